@@ -2,54 +2,12 @@ package hammer
 
 import (
 	"errors"
-	"runtime"
 	"strings"
 	"sync"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
-
-// counts are what became of the requests of one kind.
-type counts struct {
-	kind                   string
-	done, refused, unknown int64
-	// took is from when they were due, answered from when they were sent.
-	took, answered *hdr.Histogram
-}
-
-func newCounts(kind string) *counts {
-	return &counts{kind: kind, took: newHistogram(), answered: newHistogram()}
-}
-
-// add takes all of from, and leaves it empty.
-func (c *counts) add(from *counts) {
-	c.done, c.refused, c.unknown = c.done+from.done, c.refused+from.refused, c.unknown+from.unknown
-	if from.done > 0 {
-		c.took.Merge(from.took)
-		c.answered.Merge(from.answered)
-		from.took.Reset()
-		from.answered.Reset()
-	}
-	from.done, from.refused, from.unknown = 0, 0, 0
-}
-
-func (c *counts) figures(in time.Duration) Figures {
-	return Figures{
-		Kind: c.kind, Done: c.done, Refused: c.refused, Unknown: c.unknown,
-		Throughput: float64(c.done) / in.Seconds(), Latency: latencyOf(c.took),
-		Answered: latencyOf(c.answered), Histogram: barsOf(c.took),
-	}
-}
-
-// shard is where some of the clients note what they saw since the last interval ended.
-type shard struct {
-	mu     sync.Mutex
-	kinds  []*counts
-	errors map[ErrorCount]int64 // with Count 0
-	// measuring tells that the warm-up is over, and what began in it does not count.
-	measuring bool
-}
 
 // outcome is how a request ended.
 type outcome struct {
@@ -60,106 +18,143 @@ type outcome struct {
 	measured       bool // not begun in the warm-up
 }
 
-// recorder gathers what the clients note. Clients share few shards, so that each note
-// costs an uncontended lock, and no client needs histograms of its own.
+// tally is what became of some requests, and how long those took that were done.
+type tally struct {
+	done, refused, unknown int64
+	took                   *hdr.Histogram
+}
+
+func newTally() tally { return tally{took: newHistogram()} }
+
+func (t *tally) note(o outcome) {
+	switch {
+	case o.err == nil:
+		t.done++
+		record(t.took, o.took)
+	case errors.Is(o.err, ErrUnknown):
+		t.unknown++
+	default:
+		t.refused++
+	}
+}
+
+func (t *tally) reset() {
+	t.done, t.refused, t.unknown = 0, 0, 0
+	t.took.Reset()
+}
+
+func record(h *hdr.Histogram, d time.Duration) {
+	_ = h.RecordValue(min(max(int64(d), 0), highest)) // in its range
+}
+
+// counts are the tally of one kind of request, with the times from when they were sent.
+type counts struct {
+	tally
+	kind     string
+	answered *hdr.Histogram
+}
+
+func newCounts(kind string) *counts {
+	return &counts{tally: newTally(), kind: kind, answered: newHistogram()}
+}
+
+func (c *counts) add(from *counts) {
+	c.done, c.refused, c.unknown = c.done+from.done, c.refused+from.refused, c.unknown+from.unknown
+	c.took.Merge(from.took)
+	c.answered.Merge(from.answered)
+}
+
+func (c *counts) figures(in time.Duration) Figures {
+	return Figures{
+		Kind: c.kind, Done: c.done, Refused: c.refused, Unknown: c.unknown,
+		Throughput: float64(c.done) / in.Seconds(), Latency: latencyOf(c.took),
+		Answered: latencyOf(c.answered), Histogram: barsOf(c.took),
+	}
+}
+
+// recorder gathers what the clients note. A request is counted twice, for its kind and
+// for its interval, under one lock that is held for some nanoseconds. Histograms for each
+// processor would have to be merged at the end of each interval. That takes milliseconds,
+// and they show in the latencies that are measured.
 type recorder struct {
-	shards []*shard
-	// kinds and errors are since the last reset; only the clock's goroutine has them
-	// until the run is over.
+	// spare is the next interval's. The clock's goroutine has it.
+	spare tally
+
+	mu       sync.Mutex // guards what follows
+	interval tally
+	// kinds and errors are since the warm-up, if that is over.
 	kinds  []*counts
-	errors map[ErrorCount]int64
+	errors map[ErrorCount]int64 // with Count 0
+	// warm tells that it is, and what began in it does not count.
+	warm bool
 }
 
 func newRecorder() *recorder {
-	r := &recorder{errors: map[ErrorCount]int64{}}
-	for range min(runtime.GOMAXPROCS(0), 16) {
-		r.shards = append(r.shards, &shard{errors: map[ErrorCount]int64{}})
-	}
-	return r
-}
-
-// note counts a request of a client.
-func (r *recorder) note(client int, o outcome) {
-	s := r.shards[client%len(r.shards)]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.measuring && !o.measured {
-		return
-	}
-	c, err := find(&s.kinds, o.kind), o.err
-	switch {
-	case err == nil:
-		c.done++
-		_ = c.took.RecordValue(min(max(int64(o.took), 0), highest)) // in its range
-		_ = c.answered.RecordValue(min(max(int64(o.answered), 0), highest))
-		return
-	case errors.Is(err, ErrUnknown):
-		c.unknown++
-	default:
-		c.refused++
-	}
-	e := ErrorCount{
-		Text: strings.ReplaceAll(err.Error(), "\n", "; "), Unknown: errors.Is(err, ErrUnknown),
-	}
-	if _, known := s.errors[e]; !known && len(s.errors) >= maxErrorTexts {
-		e.Text = otherErrors
-	}
-	s.errors[e]++
+	return &recorder{spare: newTally(), interval: newTally(), errors: map[ErrorCount]int64{}}
 }
 
 // otherErrors stands for all texts beyond the first ones, and otherKinds for kinds.
 const otherErrors, otherKinds = "other errors", "other"
 
-func find(kinds *[]*counts, kind string) *counts {
-	for _, c := range *kinds {
+// note counts a request.
+func (r *recorder) note(o outcome) {
+	var e ErrorCount
+	if o.err != nil {
+		e.Text = strings.ReplaceAll(o.err.Error(), "\n", "; ")
+		e.Unknown = errors.Is(o.err, ErrUnknown)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.warm && !o.measured {
+		return
+	}
+	c := r.kindLocked(o.kind)
+	c.note(o)
+	r.interval.note(o)
+	if o.err == nil {
+		record(c.answered, o.answered)
+		return
+	}
+	if _, known := r.errors[e]; !known && len(r.errors) >= maxErrorTexts {
+		e.Text = otherErrors
+	}
+	r.errors[e]++
+}
+
+func (r *recorder) kindLocked(kind string) *counts {
+	for _, c := range r.kinds {
 		if c.kind == kind {
 			return c
 		}
 	}
-	if len(*kinds) == MaxKinds-1 {
+	switch len(r.kinds) {
+	case MaxKinds:
+		return r.kinds[MaxKinds-1]
+	case MaxKinds - 1:
 		kind = otherKinds
 	}
-	if len(*kinds) == MaxKinds {
-		return (*kinds)[MaxKinds-1]
-	}
 	c := newCounts(kind)
-	*kinds = append(*kinds, c)
+	r.kinds = append(r.kinds, c)
 	return c
 }
 
-// collect empties the shards, and returns what all kinds together came to since the last
-// call.
-func (r *recorder) collect() *counts {
-	all := newCounts("all")
-	for _, s := range r.shards {
-		s.mu.Lock()
-		for _, c := range s.kinds {
-			part := newCounts(c.kind)
-			part.add(c)
-			all.done, all.refused = all.done+part.done, all.refused+part.refused
-			all.unknown += part.unknown
-			all.took.Merge(part.took)
-			find(&r.kinds, c.kind).add(part)
-		}
-		for e, n := range s.errors {
-			if _, known := r.errors[e]; !known && len(r.errors) >= maxErrorTexts {
-				e.Text = otherErrors
-			}
-			r.errors[e] += n
-		}
-		clear(s.errors)
-		s.mu.Unlock()
+// collect returns what all kinds together came to since the last call, without its times.
+func (r *recorder) collect() Interval {
+	r.mu.Lock()
+	r.interval, r.spare = r.spare, r.interval
+	r.mu.Unlock()
+	t := &r.spare
+	defer t.reset()
+	return Interval{
+		Done: t.done, Refused: t.refused, Unknown: t.unknown, Latency: latencyOf(t.took),
 	}
-	return all
 }
 
 // reset forgets what has been noted: the warm-up is over.
 func (r *recorder) reset() {
-	for _, s := range r.shards {
-		s.mu.Lock()
-		s.measuring, s.kinds = true, nil
-		clear(s.errors)
-		s.mu.Unlock()
-	}
-	r.kinds, r.errors = nil, map[ErrorCount]int64{}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.warm, r.kinds = true, nil
+	r.interval.reset()
+	clear(r.errors)
 }

@@ -37,7 +37,7 @@ func Run(ctx context.Context, load Load, connect func(n int) (Client, error)) (*
 		if err != nil {
 			return nil, fmt.Errorf("client %d: %w", n, err)
 		}
-		r.clients = append(r.clients, &client{Client: c, number: n})
+		r.clients = append(r.clients, &client{Client: c})
 	}
 	r.base = time.Now()
 	if load.WarmUpMax == 0 {
@@ -101,7 +101,6 @@ func (r *run) end() {
 // client is a Client with the request that it has under way.
 type client struct {
 	Client
-	number int
 
 	mu     sync.Mutex // guards what follows
 	busy   bool
@@ -133,7 +132,7 @@ func (r *run) runClient(ctx context.Context, c *client) {
 			err = fmt.Errorf("no answer within %v: %w", r.Timeout, err)
 		}
 		ended := r.now()
-		r.note(c.number, outcome{
+		r.note(outcome{
 			kind: kind, took: ended - from, answered: ended - sent, err: err, measured: measured,
 		})
 		if r.Rate == 0 && !r.rest(err) {
@@ -279,11 +278,8 @@ func (c *client) giveUp(before time.Duration) {
 // close ends an interval that began at last.
 func (r *run) close(last *time.Duration) Interval {
 	now := r.now()
-	all := r.collect()
-	i := Interval{
-		At: now, Length: now - *last, Done: all.done, Refused: all.refused, Unknown: all.unknown,
-		Latency: latencyOf(all.took),
-	}
+	i := r.collect()
+	i.At, i.Length = now, now-*last
 	*last = now
 	if i.WarmUp = !r.measuring.Load(); !i.WarmUp {
 		i.At -= time.Duration(r.from.Load())
