@@ -18,20 +18,13 @@ var archived = []string{
 	"kvorum_archive_age_seconds", "kvorum_archive_tried_age_seconds",
 }
 
-// archiveCollector collects what is told of an archive.
-type archiveCollector struct{ status *archivist.Status }
-
-func (archiveCollector) Describe(chan<- *prometheus.Desc) {}
-
-func (c archiveCollector) Collect(out chan<- prometheus.Metric) {
-	collectArchive(sender{out}, c.status)
-}
-
 // archiveNumbers are what is served of an archive, by their names.
 func archiveNumbers(t *testing.T, a *archivist.Status) map[string]float64 {
 	t.Helper()
 	r := prometheus.NewRegistry()
-	r.MustRegister(archiveCollector{a})
+	r.MustRegister(collector(func(out chan<- prometheus.Metric) {
+		collectArchive(sender{out: out}, a)
+	}))
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -4,8 +4,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/kvorum/kvorum/internal/archivist"
 	"github.com/kvorum/kvorum/internal/openfiles"
 	"github.com/kvorum/kvorum/internal/server"
@@ -18,13 +16,7 @@ type memberCollector struct {
 	id, goVersion string
 }
 
-// Describe sends nothing: what is collected is not checked beforehand, but a test
-// compares it with docs/metrics.md.
-func (c *memberCollector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c *memberCollector) Collect(out chan<- prometheus.Metric) {
-	s := sender{out}
+func (c *memberCollector) collect(s sender) {
 	n := c.member.Measure()
 	c.collectServer(s, n)
 	c.collectStore(s, n)
@@ -186,6 +178,9 @@ func collectArchive(s sender, a *archivist.Status) {
 
 // collectFiles counts file descriptors, where the system tells.
 func collectFiles(s sender) {
+	if !s.wants("os_fd_used") && !s.wants("os_fd_limit") {
+		return
+	}
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		return
@@ -213,24 +208,4 @@ func truth(b bool) float64 {
 		return 1
 	}
 	return 0
-}
-
-// sender sends numbers with their names; labels are names and values in turn.
-type sender struct{ out chan<- prometheus.Metric }
-
-func (s sender) gauge(name, help string, value float64, labels ...string) {
-	s.send(name, help, prometheus.GaugeValue, value, labels)
-}
-
-func (s sender) counter(name, help string, value uint64, labels ...string) {
-	s.send(name, help, prometheus.CounterValue, float64(value), labels)
-}
-
-func (s sender) send(name, help string, kind prometheus.ValueType, value float64, labels []string) {
-	var names, values []string
-	for i := 0; i < len(labels); i += 2 {
-		names, values = append(names, labels[i]), append(values, labels[i+1])
-	}
-	s.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value,
-		values...)
 }

@@ -1,17 +1,13 @@
 package metrics
 
 import (
-	"net/http"
-	"regexp"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/group"
@@ -36,9 +32,11 @@ type Feature struct {
 // Metrics is what one member tells of itself. Its methods are safe for concurrent use.
 type Metrics struct {
 	cfg Config
-	// registry has everything but what is kept of each method, which methods has.
-	registry, methods *prometheus.Registry
-	rpcs              *rpcs
+	// registry has what Prometheus' library counts, goRuntime and process what it asks Go
+	// and the system for.
+	registry, goRuntime, process *prometheus.Registry
+	rpcs                         *rpcs
+	member                       atomic.Pointer[memberCollector] // nil before Watch
 
 	work *work
 	sync prometheus.Histogram
@@ -63,8 +61,8 @@ const slowApply = 100 * time.Millisecond
 // New returns the metrics of a member that is not there yet.
 func New(cfg Config) *Metrics {
 	m := &Metrics{
-		cfg: cfg, registry: prometheus.NewRegistry(), methods: prometheus.NewRegistry(),
-		stop: make(chan struct{}),
+		cfg: cfg, registry: prometheus.NewRegistry(), goRuntime: prometheus.NewRegistry(),
+		process: prometheus.NewRegistry(), stop: make(chan struct{}),
 	}
 	m.sync = histogram("etcd_disk_wal_fsync_duration_seconds",
 		"How long the disk takes to make the Raft log durable.",
@@ -91,13 +89,10 @@ func New(cfg Config) *Metrics {
 		Help: "The results of each check of /livez and /readyz.",
 	}, []string{"type", "name", "status"})
 	m.rpcs = newRPCs()
-	m.registry.MustRegister(
-		collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		m.sync, m.work, m.work.refused, m.roundTrips, m.checks, m.checkCounts, m.rpcs, m.leaseTTLs,
-		m.hashes, m.snapshots,
-	)
-	m.methods.MustRegister(perMethod{m.rpcs})
+	m.goRuntime.MustRegister(collectors.NewGoCollector())
+	m.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(m.sync, m.work.refused, m.roundTrips, m.checks, m.checkCounts,
+		m.leaseTTLs, m.hashes, m.snapshots)
 	for _, s := range []states{m.work.sent, m.work.received} {
 		m.registry.MustRegister(s.took, s.good, s.failed)
 	}
@@ -112,7 +107,7 @@ func histogram(name, help string, buckets []float64) prometheus.Histogram {
 
 // Watch adds what member tells of itself when it is asked.
 func (m *Metrics) Watch(member *server.Server) {
-	m.registry.MustRegister(&memberCollector{
+	m.member.Store(&memberCollector{
 		metrics: m, member: member, id: member.ID().String(), goVersion: runtime.Version(),
 	})
 	m.wait.Go(func() { m.runLeaders(member) })
@@ -141,27 +136,6 @@ func (m *Metrics) runLeaders(member *server.Server) {
 			return
 		}
 	}
-}
-
-// ofMethods is what the names of metrics in Metrics.methods begin with.
-var ofMethods = regexp.MustCompile("^(grpc_server_|etcd_server_(request|range)_duration_|" +
-	"etcd_server_stream_failures_|etcd_debugging_server_watch_send_loop_)")
-
-// Handler serves the metrics: all, or those that ?name[]= asks for. Who asks often for a
-// few costs the member little.
-func (m *Metrics) Handler() http.Handler {
-	few := promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
-	all := promhttp.HandlerFor(prometheus.Gatherers{m.registry, m.methods},
-		promhttp.HandlerOpts{})
-	return promhttp.InstrumentMetricHandler(m.registry,
-		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			names := r.URL.Query()["name[]"]
-			if len(names) > 0 && !slices.ContainsFunc(names, ofMethods.MatchString) {
-				few.ServeHTTP(w, r)
-				return
-			}
-			all.ServeHTTP(w, r)
-		}))
 }
 
 // LogSynced implements server.Observer.

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -423,8 +422,7 @@ func TestTwoServicesWatch(t *testing.T) {
 	}
 }
 
-// TestFewNamesAreAsked: what is kept of each method is told apart by its name, and what
-// was asked for by name is all that comes.
+// TestFewNamesAreAsked: each name can be asked for alone, and is all that comes then.
 func TestFewNamesAreAsked(t *testing.T) {
 	m := New(Config{Extensive: true})
 	m.Services(map[string]grpc.ServiceInfo{
@@ -434,20 +432,21 @@ func TestFewNamesAreAsked(t *testing.T) {
 		},
 	})
 	openMember(t, m)
-	for registry, want := range map[*prometheus.Registry]bool{m.registry: false, m.methods: true} {
-		families, err := registry.Gather()
-		if err != nil || len(families) < 5 {
-			t.Fatalf("%d names, %v", len(families), err)
-		}
-		for _, f := range families {
-			if ofMethods.MatchString(f.GetName()) != want {
-				t.Errorf("%s: of a method: %v", f.GetName(), !want)
-			}
+	families, err := m.gatherer(asked{"etcd_server_is_leader": true}).Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dear := regexp.MustCompile("^(go|process|os|grpc|kvorum|etcd_grpc_proxy)_")
+	for _, f := range families {
+		if dear.MatchString(f.GetName()) {
+			t.Errorf("%s is made, and was not asked for", f.GetName())
 		}
 	}
-	for _, names := range [][]string{
-		{"etcd_server_is_leader"}, {"etcd_server_is_leader", "grpc_server_started_total"},
-	} {
+	lists := [][]string{{"etcd_server_is_leader", "grpc_server_started_total"}}
+	for name := range kinds(scrape(m)) {
+		lists = append(lists, []string{name})
+	}
+	for _, names := range lists {
 		w := httptest.NewRecorder()
 		m.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet,
 			"/metrics?"+url.Values{"name[]": names}.Encode(), nil))

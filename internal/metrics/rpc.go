@@ -344,12 +344,7 @@ func (r *rpcs) addClient(version string, counts *map[string]*atomic.Uint64) *ato
 	return n
 }
 
-// Describe sends nothing, see memberCollector.
-func (r *rpcs) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (r *rpcs) Collect(out chan<- prometheus.Metric) {
-	s := sender{out}
+func (r *rpcs) collect(s sender) {
 	s.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.",
 		r.sentBytes.Load())
 	s.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.",
@@ -367,13 +362,10 @@ func (r *rpcs) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// perMethod collects what is kept of each method: most of all that a member tells.
-type perMethod struct{ *rpcs }
-
-// Collect implements prometheus.Collector.
-func (r perMethod) Collect(out chan<- prometheus.Metric) {
+// collectMethods sends what is kept of each method: most of all that a member tells.
+func (r *rpcs) collectMethods(s sender) {
 	for _, name := range slices.Sorted(maps.Keys(r.methods)) {
-		r.methods[name].collect(sender{out})
+		r.methods[name].collect(s)
 	}
 }
 

@@ -53,9 +53,8 @@ func weightOf(n uint64) uint64 {
 
 // histogram sends a spread; labels are names and values in turn.
 func (s sender) histogram(name, help string, from *spread, labels ...string) {
-	var names, values []string
-	for i := 0; i < len(labels); i += 2 {
-		names, values = append(names, labels[i]), append(values, labels[i+1])
+	if !s.wants(name) {
+		return
 	}
 	count, buckets := uint64(0), make(map[float64]uint64, len(from.bounds))
 	for i := range from.buckets {
@@ -65,6 +64,6 @@ func (s sender) histogram(name, help string, from *spread, labels ...string) {
 		}
 	}
 	sum := float64(from.sum.Load()) / float64(from.unit)
-	desc := prometheus.NewDesc(name, help, names, nil)
+	desc, values := describe(name, help, labels)
 	s.out <- prometheus.MustNewConstHistogram(desc, count, sum, buckets, values...)
 }

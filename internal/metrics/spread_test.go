@@ -24,19 +24,15 @@ func TestWeights(t *testing.T) {
 	}
 }
 
-// collected is a Collector of one function.
-type collected func(s sender)
-
-func (c collected) Describe(chan<- *prometheus.Desc)     {}
-func (c collected) Collect(out chan<- prometheus.Metric) { c(sender{out}) }
-
 func TestSpreadIsAHistogram(t *testing.T) {
 	h := newSpread(time.Millisecond, 1, 2)
 	for _, took := range []time.Duration{time.Millisecond, 1500 * time.Microsecond, time.Second} {
 		h.observe(took, 2)
 	}
-	m := &Metrics{registry: prometheus.NewRegistry(), methods: prometheus.NewRegistry()}
-	m.registry.MustRegister(collected(func(s sender) { s.histogram("h", "Help.", h, "a", "b") }))
+	m := New(Config{})
+	m.registry.MustRegister(collector(func(out chan<- prometheus.Metric) {
+		sender{out: out}.histogram("h", "Help.", h, "a", "b")
+	}))
 	text := scrape(m)
 	for series, want := range map[string]float64{
 		`h_bucket{a="b",le="1"}`: 2, `h_bucket{a="b",le="2"}`: 4, `h_bucket{a="b",le="+Inf"}`: 6,

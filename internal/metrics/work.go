@@ -133,12 +133,7 @@ func (m *Metrics) Promoted(err error) {
 	m.work.refused.WithLabelValues(reason).Inc()
 }
 
-// Describe sends nothing, see memberCollector.
-func (w *work) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (w *work) Collect(out chan<- prometheus.Metric) {
-	s := sender{out}
+func (w *work) collect(s sender) {
 	s.histogram("etcd_disk_backend_commit_duration_seconds",
 		"How long it takes to write what a batch of entries changes to the state.", w.commit)
 	s.histogram("etcd_debugging_disk_backend_commit_write_duration_seconds",

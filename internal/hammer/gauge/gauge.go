@@ -92,7 +92,10 @@ func Start(
 ) *Gauge {
 	g := &Gauge{
 		kept: kept,
-		http: &http.Client{Timeout: answerMax, Transport: &http.Transport{TLSClientConfig: config}},
+		http: &http.Client{Timeout: answerMax, Transport: &http.Transport{
+			TLSClientConfig:    config,
+			DisableCompression: true, // the member's processor is what is measured
+		}},
 		done: make(chan struct{}),
 	}
 	for _, e := range endpoints {
