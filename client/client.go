@@ -23,6 +23,8 @@ const (
 	DefaultConnectTimeout = 2 * time.Second
 	// MaxEndpoints bounds the endpoints of one client.
 	MaxEndpoints = 64
+	// MinWindowBytes is the least Config.WindowBytes.
+	MinWindowBytes = 64 << 10
 
 	reconnectDelay    = 50 * time.Millisecond
 	reconnectDelayMax = time.Second
@@ -47,6 +49,11 @@ type Config struct {
 	// User and Password are for a cluster with authentication. Without a User nothing is
 	// shown but the certificate of TLS.
 	User, Password string
+	// WindowBytes is how much a member may send ahead of what has been read, for each
+	// request or watch; at least MinWindowBytes. With zero gRPC finds that out, by a ping
+	// after nearly every answer on a connection that has one request at a time. A fixed
+	// window spares these, and is the most that a connection carries in one round trip.
+	WindowBytes int32
 
 	credentials *userCredentials
 }
@@ -111,17 +118,21 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 	case t.tls(cfg):
 		creds = namingCredentials{credentials.NewTLS(cfg.TLS)}
 	}
-	var authority []grpc.DialOption
+	var options []grpc.DialOption
 	if t.network == "unix" {
 		// a path is no name for a certificate
-		authority = append(authority, grpc.WithAuthority("localhost"))
+		options = append(options, grpc.WithAuthority("localhost"))
 	}
 	if u := cfg.credentials; u != nil {
 		l := newLogin(u)
-		authority = append(authority, grpc.WithChainUnaryInterceptor(l.unary),
+		options = append(options, grpc.WithChainUnaryInterceptor(l.unary),
 			grpc.WithChainStreamInterceptor(l.stream))
 	}
-	return grpc.NewClient("passthrough:///"+t.address, append(authority,
+	if cfg.WindowBytes != 0 {
+		options = append(options, grpc.WithStaticStreamWindowSize(cfg.WindowBytes),
+			grpc.WithStaticConnWindowSize(cfg.WindowBytes))
+	}
+	return grpc.NewClient("passthrough:///"+t.address, append(options,
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, t.network, address)

@@ -27,6 +27,10 @@ func (cfg Config) complete() (Config, error) {
 	if cfg.ConnectTimeout == 0 {
 		cfg.ConnectTimeout = DefaultConnectTimeout
 	}
+	if cfg.WindowBytes != 0 && cfg.WindowBytes < MinWindowBytes {
+		return cfg, fmt.Errorf("a window of %d bytes: want at least %d, or 0", cfg.WindowBytes,
+			MinWindowBytes)
+	}
 	if cfg.User == "" && cfg.Password != "" {
 		return cfg, errNoUser
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/usage"
 )
 
 const (
@@ -14,6 +15,9 @@ const (
 	dialAtOnce = 32
 	// dialMax bounds the time for all of them.
 	dialMax = 10 * time.Second
+	// windowBytes is the most to which gRPC would let a window grow. hammer reads all at
+	// once, so it costs no memory.
+	windowBytes = 16 << 20
 )
 
 // connectionClients is how many clients share a connection unless it is said, and
@@ -39,7 +43,7 @@ func (s subject) eachAlone() ([]*client.Client, error) {
 // connect opens a connection for each list of endpoints.
 func (s subject) connect(lists [][]string) (conns []*client.Client, err error) {
 	for _, endpoints := range lists {
-		conn, err := s.flags.ClientOf(endpoints)
+		conn, err := s.open(endpoints)
 		if err != nil {
 			closeAll(conns)
 			return nil, err
@@ -47,6 +51,19 @@ func (s subject) connect(lists [][]string) (conns []*client.Client, err error) {
 		conns = append(conns, conn)
 	}
 	return conns, nil
+}
+
+func (s subject) open(endpoints []string) (*client.Client, error) {
+	cfg, err := s.flags.Config(endpoints)
+	if err != nil {
+		return nil, err
+	}
+	cfg.WindowBytes = windowBytes
+	c, err := client.Open(cfg)
+	if err != nil {
+		return nil, &usage.Error{Err: err}
+	}
+	return c, nil
 }
 
 func closeAll(conns []*client.Client) {
