@@ -37,7 +37,8 @@ func (m *Member) flushArchive() {
 }
 
 // Recall puts a state of the past, out of the archive of a group, into a state that no
-// member has. p is an entry, a time, or nothing for the newest.
+// member has. p is an entry, a time, or nothing for the newest. Where a base state is
+// damaged, an earlier one and the log since are used, and Restored.Passed says so.
 //
 // The program finds what was recalled in its StateMachine, or with Disk.View; that of a
 // Disk takes memory. A new group can begin with it: give the state to the first member,
@@ -45,8 +46,10 @@ func (m *Member) flushArchive() {
 func Recall(ctx context.Context, from archive.Store, p archive.Point, into State) (
 	*archive.Restored, error,
 ) {
-	return recall(into, func(s archive.State) (*archive.Restored, error) {
-		return archive.Restore(ctx, from, p, s, nil)
+	return archive.RestoreAround(from, func(from archive.Store) (*archive.Restored, error) {
+		return recall(into, func(s archive.State) (*archive.Restored, error) {
+			return archive.Restore(ctx, from, p, s, nil)
+		})
 	})
 }
 
@@ -55,12 +58,14 @@ func Recall(ctx context.Context, from archive.Store, p archive.Point, into State
 func Retrace(ctx context.Context, from archive.Store, after, p archive.Point, into State) (
 	*archive.Restored, error,
 ) {
-	c, err := archive.Load(ctx, from)
-	if err != nil {
-		return nil, err
-	}
-	return recall(into, func(s archive.State) (*archive.Restored, error) {
-		return c.Replay(ctx, from, after, p, s, nil)
+	return archive.RestoreAround(from, func(from archive.Store) (*archive.Restored, error) {
+		c, err := archive.Load(ctx, from)
+		if err != nil {
+			return nil, err
+		}
+		return recall(into, func(s archive.State) (*archive.Restored, error) {
+			return c.Replay(ctx, from, after, p, s, nil)
+		})
 	})
 }
 

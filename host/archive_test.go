@@ -2,8 +2,11 @@ package host_test
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hosttest"
@@ -122,5 +125,70 @@ func TestRecalledDiskIsRead(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("entry %d: %q, want %s (%v)", at, got, want, err)
 		}
+	}
+}
+
+// TestRecallWithoutADamagedBaseState: an earlier one and the log since have the same.
+func TestRecallWithoutADamagedBaseState(t *testing.T) {
+	dir := t.TempDir()
+	place, err := archive.OpenDirectory(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, ctx := newGroup(t), within(t)
+	g.state = onDisk
+	cfg := host.Config{Bootstrap: true, Archive: &archive.Config{
+		Store: place, Interval: 20 * time.Millisecond, BaseInterval: 1,
+	}}
+	var sum int
+	var base, last host.Index
+	for range 2 { // a base state for each start, and a command behind it
+		m := g.start("a", cfg)
+		for before := base; base == before; sum++ {
+			if r := m.Archive(); r != nil {
+				base = max(base, r.Status().Base.Index)
+			}
+			if _, last, err = m.ProposeIndexed(ctx, []byte("1")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := errors.Join(m.Archive().Wait(ctx, last), m.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	bases, err := filepath.Glob(filepath.Join(dir, "run-*", "base-*", "whole"))
+	if err != nil || len(bases) < 2 {
+		t.Fatalf("%q, %v", bases, err)
+	}
+	damage := func(bases []string) {
+		for _, whole := range bases {
+			if err := os.Truncate(filepath.Join(whole, "..", "part-000001"), 20); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	damage(bases[1:])
+	for name, recall := range map[string]func(host.State) (*archive.Restored, error){
+		"Recall": func(into host.State) (*archive.Restored, error) {
+			return host.Recall(ctx, place, archive.Point{}, into)
+		},
+		"Retrace": func(into host.State) (*archive.Restored, error) {
+			return host.Retrace(ctx, place, archive.Point{Index: last}, archive.Point{}, into)
+		},
+	} {
+		d, got := onDisk("").(*host.Disk), ""
+		done, err := recall(d)
+		err = errors.Join(err, d.View(func(r *host.Reader) error {
+			got = string(r.Get([]byte("n")))
+			return nil
+		}))
+		if err != nil || got != strconv.Itoa(sum) || len(done.Passed) != len(bases)-1 {
+			t.Errorf("%s: %q, want %d (%+v, %v)", name, got, sum, done, err)
+		}
+	}
+	damage(bases)
+	_, err = host.Recall(ctx, place, archive.Point{}, onDisk(""))
+	if !errors.Is(err, archive.ErrDamaged) {
+		t.Errorf("without any base state: %v", err)
 	}
 }

@@ -50,10 +50,8 @@ type Made struct {
 	// Revision is the one that was restored, Now what it is called in the new cluster.
 	Revision, Now int64
 	Keys          int
-	// Passed are base states that could not be used, and why: earlier ones were.
-	Passed  []string
-	Cluster uint64
-	Member  group.MemberID
+	Cluster       uint64
+	Member        group.MemberID
 }
 
 // Restore makes the data directory with the state at a point. The directory appears when
@@ -140,7 +138,13 @@ func (m Member) recall(
 	ctx context.Context, dir *datadir.Dir, opts store.Options, from archive.Store,
 	p archive.Point, progress archive.Progress, made *Made,
 ) (state *State, err error) {
-	for first := error(nil); ; {
+	restore := func(from archive.Store) (*archive.Restored, error) {
+		if failed := state; failed != nil {
+			state = NewState(opts) // for the caller to close
+			if err := errors.Join(failed.Close(), dir.Restart()); err != nil {
+				return nil, err
+			}
+		}
 		var into archive.State
 		if m.KeepRevisions { // its history stays, and is counted
 			state = NewState(opts)
@@ -149,20 +153,8 @@ func (m Member) recall(
 			lean := NewLeanState(opts)
 			state, into = lean.State, lean
 		}
-		made.Restored, err = archive.Restore(ctx, from, p, into, progress)
-		if first != nil && errors.Is(err, archive.ErrNoSuchState) {
-			return state, first // there is no earlier one
-		}
-		around, why := archive.Around(from, err)
-		if why == nil {
-			return state, err
-		}
-		if first == nil {
-			first = err
-		}
-		from, made.Passed = around, append(made.Passed, why.Error())
-		if err := errors.Join(state.Close(), dir.Restart()); err != nil {
-			return NewState(opts), err
-		}
+		return archive.Restore(ctx, from, p, into, progress)
 	}
+	made.Restored, err = archive.RestoreAround(from, restore)
+	return state, err
 }

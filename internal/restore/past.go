@@ -45,6 +45,39 @@ func (p Past) Changes(
 	ctx context.Context, first int64, progress archive.Progress,
 	tell func([]*mvccpb.Event) error,
 ) (next int64, err error) {
+	again := false // nothing is told before a base state has been read whole
+	replay := func(from archive.Store) (done *archive.Restored, err error) {
+		if again {
+			if err := p.reload(ctx, from); err != nil {
+				return nil, err
+			}
+		}
+		again = true
+		done, next, err = p.replay(ctx, first, progress, tell)
+		return done, err
+	}
+	_, err = archive.RestoreAround(p.Archive, replay)
+	return next, err
+}
+
+// reload takes what a store lists now, if that is still of the same history.
+func (p *Past) reload(ctx context.Context, from archive.Store) error {
+	c, err := archive.Load(ctx, from)
+	if err != nil {
+		return err
+	}
+	if c.Last() == nil || c.Last().Runs[0] != p.Catalog.Last().Runs[0] {
+		return archive.ErrNoSuchState
+	}
+	p.Archive, p.Catalog = from, c
+	return nil
+}
+
+// replay is Changes from the last base state before first.
+func (p Past) replay(
+	ctx context.Context, first int64, progress archive.Progress,
+	tell func([]*mvccpb.Event) error,
+) (done *archive.Restored, next int64, err error) {
 	state := &toldState{first: first, tell: tell, State: NewState(store.Options{
 		FS: p.FS, Dir: p.Dir, ValueCacheBytes: 1, Fatal: p.Fatal,
 	})}
@@ -57,11 +90,11 @@ func (p Past) Changes(
 			state.first, state.whole = int64(from.Label)+1, p.Whole
 		}
 	}
-	_, err = p.Catalog.Replay(ctx, p.Archive, before, archive.Point{}, state, progress)
+	done, err = p.Catalog.Replay(ctx, p.Archive, before, archive.Point{}, state, progress)
 	if err != nil {
-		return 0, err
+		return nil, 0, err
 	}
-	return max(state.first, state.store.Revision()+1), nil
+	return done, max(state.first, state.store.Revision()+1), nil
 }
 
 // toldState is a State that tells of the changes on its way.

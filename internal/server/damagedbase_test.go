@@ -3,10 +3,13 @@ package server
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/restore"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -60,10 +63,32 @@ func TestRestoreWithoutADamagedBaseState(t *testing.T) {
 		if err != nil || made.Revision != revision || made.Keys != keys || len(made.Passed) != 1 {
 			t.Errorf("restored %+v, want revision %d with %d keys: %v", made, revision, keys, err)
 		}
+		if told := changesSince(t, to, revision); !slices.Equal(told, []string{"last"}) {
+			t.Errorf("the changes from revision %d on: %q", revision, told)
+		}
 		if restored, err := Open(cfg); err != nil {
 			t.Error(err)
 		} else if err := restored.Close(); err != nil {
 			t.Error(err)
 		}
 	}
+}
+
+// changesSince returns the keys that an archive has changes of from a revision on.
+func changesSince(t *testing.T, from archive.Store, revision int64) (keys []string) {
+	t.Helper()
+	c, err := archive.Load(t.Context(), from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	past := restore.Past{Archive: from, Catalog: c, FS: vfs.NewMem(), Dir: "past"}
+	if _, err := past.Changes(t.Context(), revision, nil, func(events []*mvccpb.Event) error {
+		for _, e := range events {
+			keys = append(keys, string(e.Kv.Key))
+		}
+		return nil
+	}); err != nil {
+		t.Error(err)
+	}
+	return keys
 }

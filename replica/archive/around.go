@@ -39,6 +39,32 @@ func Around(from Store, failed error) (around Store, why error) {
 	return without{from, bad.in}, bad.why
 }
 
+// RestoreAround calls restore, which makes a state out of a store, and again without each
+// base state that there is a way Around. Each call has to begin with an empty state.
+// Restored.Passed says what was wrong.
+func RestoreAround(from Store, restore func(Store) (*Restored, error)) (*Restored, error) {
+	var passed []string
+	var first error
+	for {
+		done, err := restore(from)
+		if err == nil {
+			done.Passed = passed
+			return done, nil
+		}
+		if first != nil && errors.Is(err, ErrNoSuchState) {
+			return nil, first // the earlier one was let go of meanwhile
+		}
+		around, why := Around(from, err)
+		if why == nil {
+			return nil, err
+		}
+		if first == nil {
+			first = err
+		}
+		from, passed = around, append(passed, why.Error())
+	}
+}
+
 // without is a store that does not list some objects.
 type without struct {
 	Store

@@ -64,6 +64,9 @@ type Restored struct {
 	Others []Mark
 	// Highest is the highest label in the archive, of whatever group and moment.
 	Highest uint64
+	// Passed says why base states could not be used, in whose place RestoreAround took an
+	// earlier one.
+	Passed []string
 }
 
 // Progress is told now and then how many bytes of how many are done. It may be nil.
