@@ -55,13 +55,13 @@ func TestParseReport(t *testing.T) {
 
 func TestParseHammer(t *testing.T) {
 	text := `{"runs":[{"all":{"done":7,"refused":0,"unknown":0,"throughput_per_second":3.5,` +
-		`"latency":{"p50_ns":1000,"p99_ns":2000}}}]}`
-	want := sample{Throughput: 3.5, P50: time.Microsecond, P99: 2 * time.Microsecond}
-	if got, done, err := parseHammer([]byte(text)); err != nil || got != want || done != 7 {
-		t.Errorf("got %+v, %d requests, %v", got, done, err)
+		`"latency":{"p50_ns":1000,"p99_ns":2000},"answered":{"p50_ns":900,"p99_ns":1500}}}]}`
+	want := toolSample{sample{Throughput: 3.5, P50: 1000, P99: 2000}, 900, 1500}
+	if got, err := parseHammer([]byte(text)); err != nil || got != want {
+		t.Errorf("got %+v, %v", got, err)
 	}
 	for _, bad := range []string{"", "{}", strings.Replace(text, `"refused":0`, `"refused":1`, 1)} {
-		if _, _, err := parseHammer([]byte(bad)); err == nil {
+		if _, err := parseHammer([]byte(bad)); err == nil {
 			t.Errorf("%q was taken", bad)
 		}
 	}

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,103 +18,160 @@ import (
 const (
 	// hammerRuns is how often each tool runs at each rate.
 	hammerRuns = 7
-	// fixedRate is the rate at which latencies are compared, in requests a second: far
-	// below what the cluster can do.
-	fixedRate = 1000
+	// fixedRate is the rate at which latencies are compared, in requests a second: one at
+	// which a request is mostly answered before the next is due. Above it the tool and
+	// the members wait for the same processors, and the latency tells what it costs.
+	fixedRate = 200
+	// fixedSeconds is how long each such run lasts.
+	fixedSeconds = 20
+	// hammerKeyBytes is the length of hammer's keys. It has new ones in each run and the
+	// other tool the same ones, so there are few: both write keys that exist.
+	hammerKeyBytes, hammerKeys = 36, 100
+	// unlimitedTotal is how many requests a run without a rate has.
+	unlimitedTotal = 40_000
 )
 
-// hammers are the two tools that send the same requests to one cluster.
-var hammers = [2]string{"etcd's benchmark", "kvorum hammer"}
+// hammers send the same requests to one cluster. etcd's tool runs twice: by how much it
+// differs from itself is what a ratio can be off by chance.
+var hammers = []string{etcdsTool, ownTool, etcdsToolAgain}
 
-// compareHammers runs both tools in turn, first as fast as they can and then at a fixed
+const etcdsTool, ownTool, etcdsToolAgain = "etcd's benchmark", "kvorum hammer", "benchmark again"
+
+// toolSample is what a tool says of a run. Its latencies are those that the tool prints:
+// hammer counts them from when a request was due, etcd's tool from when it was sent.
+type toolSample struct {
+	sample
+	// sentP50 and sentP99 are from when it was sent.
+	sentP50, sentP99 time.Duration
+}
+
+// compareHammers runs the tools in turn, first as fast as they can and then at a fixed
 // rate, and prints how their figures compare.
 func compareHammers(
 	ctx context.Context, o options, t *tools, dir string, out io.Writer, progress *progress,
 ) error {
-	f, err := startFleet(ctx, dir, members, []subject{t.subject}, progress)
-	if err != nil {
-		return err
-	}
-	defer f.stop()
-	endpoints := f.clusters[t.subject.name].Endpoints()
-	totals := map[int]int{0: 40_000, fixedRate: 20 * fixedRate}
-	fmt.Fprintf(out, "| %d runs each, in turn | %s | %s | ratio | wanted |\n|---|---|---|---|---|\n",
-		o.runs, hammers[0], hammers[1])
-	for _, rate := range []int{0, fixedRate} {
-		total := totals[rate]
+	fmt.Fprintf(out, "| %d runs each, in turn | %s | %s | ratio | wanted | %[2]s to itself |\n"+
+		"|---|---|---|---|---|---|\n", o.runs, etcdsTool, ownTool)
+	disturbed := 0
+	for _, rate := range []int{0, cmp.Or(o.rate, fixedRate)} {
+		total := cmp.Or(rate*fixedSeconds, unlimitedTotal)
 		if o.quick {
 			total /= 10
 		}
-		l := puts(manyConns, manyConns, total, keySize, keySpace, valueSize)
-		l.args = append(l.args, "--rate="+strconv.Itoa(rate))
-		var samples [2][]sample
-		for n := range 1 + o.runs { // the first is to warm up
-			for _, tool := range [2][2]int{{0, 1}, {1, 0}}[n%2] {
-				progress.step("%s, run %d of %d at rate %d", hammers[tool], n, o.runs, rate)
-				drive := l.tool(t.load)
-				if tool == 1 {
-					drive = hammerTool(t.subject.system.Command[0], rate)
-				}
-				s, _, err := drive(ctx, endpoints, l, nil)
-				if err != nil {
-					return fmt.Errorf("%s: %w", hammers[tool], err)
-				}
-				if n > 0 {
-					samples[tool] = append(samples[tool], s)
-				}
-			}
+		// A cluster for each: the compactions after one load are not part of the next.
+		f, err := startFleet(ctx, filepath.Join(dir, strconv.Itoa(rate)), members,
+			[]subject{t.subject}, progress)
+		if err != nil {
+			return err
 		}
-		printHammers(out, rate, samples)
+		c := contest{tools: t, fleet: f, rate: rate, total: total}
+		err = c.run(ctx, o.runs)
+		if f.stop(); err != nil {
+			return err
+		}
+		c.print(out)
+		disturbed += c.disturbed
+	}
+	if disturbed > 0 {
+		fmt.Fprintf(out, "\nThe machine was not quiet in %d of the runs.\n", disturbed)
 	}
 	return nil
 }
 
-func printHammers(out io.Writer, rate int, samples [2][]sample) {
-	row := func(what, wanted string, value func(sample) float64) {
-		a, b := spreadOf(samples[0], value), spreadOf(samples[1], value)
-		fmt.Fprintf(out, "| %s | %.2f (%.2f to %.2f) | %.2f (%.2f to %.2f) | **%.2f** | %s |\n", what,
-			a.Median, a.Min, a.Max, b.Median, b.Min, b.Max, ratio(b, a), wanted)
+// contest is the runs of all tools at one rate; 0 is as fast as they can.
+type contest struct {
+	tools       *tools
+	fleet       *fleet
+	rate, total int
+	samples     map[string][]toolSample
+	disturbed   int // runs
+}
+
+func (c *contest) run(ctx context.Context, runs int) error {
+	c.samples = map[string][]toolSample{}
+	for n := range 1 + runs { // the first is to warm up
+		for _, tool := range rotate(hammers, n) {
+			what := fmt.Sprintf("%s, run %d of %d at rate %d", tool, n, runs, c.rate)
+			var s toolSample
+			quiet, err := c.fleet.quietly(ctx, what, n > 0, func() (err error) {
+				s, err = c.once(ctx, tool)
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", what, err)
+			}
+			c.fleet.progress.step("%s: %.0f/s, p50 %v, p99 %v", what, s.Throughput, s.P50, s.P99)
+			if n == 0 {
+				continue
+			}
+			c.samples[tool] = append(c.samples[tool], s)
+			if !quiet {
+				c.disturbed++
+			}
+		}
 	}
-	if rate == 0 {
-		row("requests a second", "1 or more", func(s sample) float64 { return s.Throughput })
+	return nil
+}
+
+func (c *contest) once(ctx context.Context, tool string) (toolSample, error) {
+	endpoints := c.fleet.clusters[c.tools.subject.name].Endpoints()
+	l := puts(manyConns, manyConns, c.total, hammerKeyBytes, hammerKeys, valueSize)
+	l.args = append(l.args, "--rate="+strconv.Itoa(c.rate))
+	if tool == ownTool {
+		return runHammer(ctx, c.tools.subject.system.Command[0], endpoints, l, c.rate)
+	}
+	s, _, err := l.tool(c.tools.load)(ctx, endpoints, l, nil)
+	return toolSample{s, s.P50, s.P99}, err
+}
+
+func (c *contest) print(out io.Writer) {
+	row := func(what, wanted string, value func(toolSample) float64) {
+		a, b := spreadOf(c.samples[etcdsTool], value), spreadOf(c.samples[ownTool], value)
+		fmt.Fprintf(out,
+			"| %s | %.2f (%.2f to %.2f) | %.2f (%.2f to %.2f) | **%.2f** | %s | %.2f |\n", what,
+			a.Median, a.Min, a.Max, b.Median, b.Min, b.Max, ratio(b, a), wanted,
+			ratio(spreadOf(c.samples[etcdsToolAgain], value), a))
+	}
+	if c.rate == 0 {
+		row("requests a second", "1 or more", func(s toolSample) float64 { return s.Throughput })
 		return
 	}
 	millis := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
-	at := fmt.Sprintf(" at %d requests a second, ms", rate)
-	row("p50"+at, "0.95 to 1.05", func(s sample) float64 { return millis(s.P50) })
-	row("p99"+at, "0.85 to 1.15", func(s sample) float64 { return millis(s.P99) })
+	at := fmt.Sprintf(" at %d requests a second, ms", c.rate)
+	row("p50"+at, "0.95 to 1.05", func(s toolSample) float64 { return millis(s.P50) })
+	row("p99"+at, "0.85 to 1.15", func(s toolSample) float64 { return millis(s.P99) })
+	row("p50, both from sending", "", func(s toolSample) float64 { return millis(s.sentP50) })
+	row("p99, both from sending", "", func(s toolSample) float64 { return millis(s.sentP99) })
 }
 
-// hammerTool is the driver that calls kvorum hammer for the puts of a load.
-func hammerTool(kvorum string, rate int) driver {
-	return func(
-		ctx context.Context, endpoints []string, l load, _ func() error,
-	) (s sample, done int, err error) {
-		cmd := exec.CommandContext(ctx, kvorum, slices.Concat([]string{
-			"hammer", "--endpoints=" + strings.Join(endpoints, ","),
-			"--clients=" + strconv.Itoa(l.clients), "--connections=" + strconv.Itoa(l.conns),
-			"--total=" + strconv.Itoa(l.total), "--rate=" + strconv.Itoa(rate),
-		}, []string{
-			"--mix=put", "--distribution=sequential", "--keys=" + strconv.Itoa(keySpace),
-			"--value-size=" + strconv.Itoa(valueSize), "--warm-up=0", "--keep", "-o", "json",
-		})...)
-		cmd.SysProcAttr = dieWithParent()
-		text, err := cmd.Output()
-		if err != nil {
-			return s, 0, fmt.Errorf("%w: %s", errors.Join(err, ctx.Err()), text)
-		}
-		return parseHammer(text)
+// runHammer calls kvorum hammer for the puts of a load.
+func runHammer(
+	ctx context.Context, kvorum string, endpoints []string, l load, rate int,
+) (s toolSample, err error) {
+	cmd := exec.CommandContext(ctx, kvorum, slices.Concat([]string{
+		"hammer", "--endpoints=" + strings.Join(endpoints, ","),
+		"--clients=" + strconv.Itoa(l.clients), "--connections=" + strconv.Itoa(l.conns),
+		"--total=" + strconv.Itoa(l.total), "--rate=" + strconv.Itoa(rate),
+	}, []string{
+		"--mix=put", "--distribution=sequential", "--keys=" + strconv.Itoa(hammerKeys),
+		"--value-size=" + strconv.Itoa(valueSize), "--warm-up=0", "--keep", "-o", "json",
+	})...)
+	cmd.SysProcAttr = dieWithParent()
+	text, err := cmd.Output()
+	if err != nil {
+		return s, fmt.Errorf("%w: %s", errors.Join(err, ctx.Err()), text)
 	}
+	return parseHammer(text)
 }
 
 // parseHammer reads what kvorum hammer prints as JSON.
-func parseHammer(text []byte) (s sample, done int, err error) {
+func parseHammer(text []byte) (s toolSample, err error) {
 	var res struct {
 		Runs []struct {
 			All struct {
-				Done, Refused, Unknown int
-				Rate                   float64 `json:"throughput_per_second"`
-				Latency                struct {
+				Refused, Unknown  int
+				Rate              float64 `json:"throughput_per_second"`
+				Latency, Answered struct {
 					P50 time.Duration `json:"p50_ns"`
 					P99 time.Duration `json:"p99_ns"`
 				}
@@ -120,14 +179,17 @@ func parseHammer(text []byte) (s sample, done int, err error) {
 		}
 	}
 	if err := json.Unmarshal(text, &res); err != nil {
-		return s, 0, fmt.Errorf("output of kvorum hammer: %w", err)
+		return s, fmt.Errorf("output of kvorum hammer: %w", err)
 	}
 	if len(res.Runs) != 1 {
-		return s, 0, fmt.Errorf("output of kvorum hammer: %d runs, want one", len(res.Runs))
+		return s, fmt.Errorf("output of kvorum hammer: %d runs, want one", len(res.Runs))
 	}
 	all := res.Runs[0].All
 	if failed := all.Refused + all.Unknown; failed > 0 {
-		return s, 0, fmt.Errorf("%w: %d", errFailedRequests, failed)
+		return s, fmt.Errorf("%w: %d", errFailedRequests, failed)
 	}
-	return sample{Throughput: all.Rate, P50: all.Latency.P50, P99: all.Latency.P99}, all.Done, nil
+	return toolSample{
+		sample{Throughput: all.Rate, P50: all.Latency.P50, P99: all.Latency.P99},
+		all.Answered.P50, all.Answered.P99,
+	}, nil
 }

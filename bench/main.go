@@ -20,6 +20,7 @@ type options struct {
 	quick, self, verbose bool
 	growth, anew         bool
 	hammers, raftdemo    bool
+	rate                 int
 	runs, growthKeys     int
 	only, format         string
 	write, dir           string
@@ -73,6 +74,9 @@ func parse(args []string, stderr io.Writer) (options, error) {
 			"the table")
 	flags.BoolVar(&o.hammers, "hammers", false,
 		"compare kvorum hammer with etcd's benchmark tool instead, on one cluster")
+	flags.IntVar(&o.rate, "rate", 0, fmt.Sprintf(
+		"with --hammers: requests a second at which latencies are compared (default %d)",
+		fixedRate))
 	flags.BoolVar(&o.raftdemo, "raftdemo", false,
 		"make the measurements of raft-demo's thesis again instead, with examples/raftdemo")
 	flags.IntVar(&o.growthKeys, "growth-keys", growthKeys,
@@ -115,6 +119,9 @@ func (o *options) validate(rest []string) (err error) {
 	if o.format != "md" && o.format != "json" {
 		return fmt.Errorf("-o %s: want md or json", o.format)
 	}
+	if o.rate < 0 || o.rate > 0 && !o.hammers {
+		return fmt.Errorf("--rate %d: want requests a second, and --hammers", o.rate)
+	}
 	if o.raftdemo {
 		return o.chooseRaftdemo()
 	}
@@ -143,8 +150,8 @@ func (o *options) validate(rest []string) (err error) {
 			"anyway")
 	}
 	if o.hammers && (o.growth || o.self || o.only != "" || o.write != "" || o.format != "md") {
-		return errors.New("--hammers prints a table of its own: only --quick, --runs and --dir " +
-			"go with it")
+		return errors.New("--hammers prints a table of its own: only --quick, --runs, --rate, " +
+			"--patience and --dir go with it")
 	}
 	if o.quick {
 		o.patience = min(o.patience, quickPatience)

@@ -191,7 +191,12 @@ func (r row) measure(
 			if name == t.stub.name && !r.ceiling || refused[name] {
 				continue
 			}
-			s, quiet, err := r.quietly(ctx, f, t, name, n)
+			var s sample
+			what := fmt.Sprintf("%-34s %-10s", r.title, name)
+			quiet, err := f.quietly(ctx, what, n > 0, func() (err error) {
+				s, err = r.once(ctx, f, t, name, n)
+				return err
+			})
 			if !quiet {
 				res.Unsettled++
 			}
@@ -213,31 +218,6 @@ func (r row) measure(
 		}
 	}
 	return res, nil
-}
-
-// quietly runs the load once the machine is quiet, and again, as long as there is
-// patience, if its host took processors away meanwhile. It tells whether one was
-// undisturbed.
-func (r row) quietly(
-	ctx context.Context, f *fleet, t *tools, name string, n int,
-) (s sample, quiet bool, err error) {
-	for {
-		if quiet, err = f.settle(ctx); err != nil {
-			return s, quiet, err
-		}
-		before, began := readHost(), time.Now()
-		s, err = r.once(ctx, f, t, name, n)
-		taken := readHost().takenSince(before)
-		if err != nil || n == 0 || taken <= hostShare {
-			return s, quiet, err
-		}
-		if f.progress.patience <= 0 {
-			return s, false, nil
-		}
-		f.progress.patience -= time.Since(began)
-		f.progress.step("%-34s %-10s again: the host of this machine took %.0f %% of its "+
-			"processors", r.title, name, 100*taken)
-	}
 }
 
 func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (sample, error) {

@@ -159,6 +159,31 @@ const (
 	hostPause = 5 * time.Second
 )
 
+// quietly calls run once the machine is quiet. A run that counts is made again, as long
+// as there is patience, if the host took processors away meanwhile. It tells whether the
+// last one was undisturbed.
+func (f *fleet) quietly(
+	ctx context.Context, what string, counts bool, run func() error,
+) (quiet bool, err error) {
+	for {
+		if quiet, err = f.settle(ctx); err != nil {
+			return quiet, err
+		}
+		before, began := readHost(), time.Now()
+		err = run()
+		taken := readHost().takenSince(before)
+		if err != nil || !counts || taken <= hostShare {
+			return quiet, err
+		}
+		if f.progress.patience <= 0 {
+			return false, nil
+		}
+		f.progress.patience -= time.Since(began)
+		f.progress.step("%s again: the host of this machine took %.0f %% of its processors",
+			what, 100*taken)
+	}
+}
+
 // settle waits until the systems that were driven before have finished what they
 // do in the background (flushes, compactions), so that they are not paid for by
 // the next one, and the host of this machine leaves it alone. It reports whether
