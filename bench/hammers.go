@@ -22,8 +22,10 @@ const (
 	// which a request is mostly answered before the next is due. Above it the tool and
 	// the members wait for the same processors, and the latency tells what it costs.
 	fixedRate = 200
-	// fixedSeconds is how long each such run lasts.
-	fixedSeconds = 20
+	// A run at that rate has pieces of some seconds, and the tools take turns after each:
+	// the latencies of a shared machine drift within a minute by more than the tools
+	// differ. Medians and spreads are those of all pieces.
+	pieces, pieceSeconds = 8, 5
 	// hammerKeyBytes is the length of hammer's keys. It has new ones in each run and the
 	// other tool the same ones, so there are few: both write keys that exist.
 	hammerKeyBytes, hammerKeys = 36, 100
@@ -54,9 +56,12 @@ func compareHammers(
 		"|---|---|---|---|---|---|\n", o.runs, etcdsTool, ownTool)
 	disturbed := 0
 	for _, rate := range []int{0, cmp.Or(o.rate, fixedRate)} {
-		total := cmp.Or(rate*fixedSeconds, unlimitedTotal)
+		total, turns := unlimitedTotal, o.runs
+		if rate > 0 {
+			total, turns = rate*pieceSeconds, o.runs*pieces
+		}
 		if o.quick {
-			total /= 10
+			total, turns = max(total/10, 1), o.runs
 		}
 		// A cluster for each: the compactions after one load are not part of the next.
 		f, err := startFleet(ctx, filepath.Join(dir, strconv.Itoa(rate)), members,
@@ -65,7 +70,7 @@ func compareHammers(
 			return err
 		}
 		c := contest{tools: t, fleet: f, rate: rate, total: total}
-		err = c.run(ctx, o.runs)
+		err = c.run(ctx, turns)
 		if f.stop(); err != nil {
 			return err
 		}
@@ -73,7 +78,7 @@ func compareHammers(
 		disturbed += c.disturbed
 	}
 	if disturbed > 0 {
-		fmt.Fprintf(out, "\nThe machine was not quiet in %d of the runs.\n", disturbed)
+		fmt.Fprintf(out, "\nThe machine was not quiet in %d of the turns.\n", disturbed)
 	}
 	return nil
 }
@@ -84,14 +89,14 @@ type contest struct {
 	fleet       *fleet
 	rate, total int
 	samples     map[string][]toolSample
-	disturbed   int // runs
+	disturbed   int // turns
 }
 
-func (c *contest) run(ctx context.Context, runs int) error {
+func (c *contest) run(ctx context.Context, turns int) error {
 	c.samples = map[string][]toolSample{}
-	for n := range 1 + runs { // the first is to warm up
+	for n := range 1 + turns { // the first is to warm up
 		for _, tool := range rotate(hammers, n) {
-			what := fmt.Sprintf("%s, run %d of %d at rate %d", tool, n, runs, c.rate)
+			what := fmt.Sprintf("%s, turn %d of %d at rate %d", tool, n, turns, c.rate)
 			var s toolSample
 			quiet, err := c.fleet.quietly(ctx, what, n > 0, func() (err error) {
 				s, err = c.once(ctx, tool)
