@@ -44,6 +44,7 @@ func (d *Dir) unfinished() []string {
 // It is complete at once and durable; what a call that was cut short left is replaced by
 // the next.
 func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
+	path = fs.PathJoin(path) // without a slash at its end, so that aside is not in it
 	if err := CheckNew(fs, path); err != nil {
 		return err
 	}

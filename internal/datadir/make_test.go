@@ -51,3 +51,18 @@ func TestTwoMakesOfOneDirectory(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestMakeTakesPathsAsPeopleTypeThem(t *testing.T) {
+	for _, typed := range []string{"new/", "new//", "new/.", "above/./new/"} {
+		path := t.TempDir() + "/" + typed
+		err := Make(vfs.Default, path, func(d *Dir) error {
+			return d.Write(Identity{Complete: true})
+		})
+		if err == nil {
+			_, err = vfs.Default.Stat(path + "/" + identityFile)
+		}
+		if err != nil {
+			t.Errorf("%s: %v", typed, err)
+		}
+	}
+}
