@@ -129,8 +129,7 @@ func (d *Disk) open(
 	if d.recalled = nil; from != nil {
 		defer from.Close()
 	}
-	if err := errors.Join(fs.MkdirAll(dir, 0o700),
-		durable.SyncDir(fs, fs.PathDir(dir))); err != nil {
+	if err := durable.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("create the state directory: %w", err)
 	}
 	name, err := m.readFile(currentFile)

@@ -16,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/health"
 
 	"github.com/kvorum/kvorum/internal/api/port"
@@ -177,7 +176,7 @@ func (m *Member) loadTLS() (*tls.Config, error) {
 // openDirectory takes the member's directory, and makes up an id at the first start.
 func (m *Member) openDirectory() error {
 	var err error
-	if err := makeDir(m.cfg.FS, m.cfg.DataDir); err != nil {
+	if err := durable.MakeDir(m.cfg.FS, m.cfg.DataDir); err != nil {
 		return fmt.Errorf("--raft_data_dir: %w", err)
 	}
 	m.dir, err = datadir.Open(m.cfg.FS, m.cfg.FS.PathJoin(m.cfg.DataDir, m.cfg.ID))
@@ -202,18 +201,6 @@ func (m *Member) openDirectory() error {
 	}
 	m.id = m.said.Member
 	return nil
-}
-
-// makeDir creates a directory, and those above it, so that they survive a power cut.
-func makeDir(fs vfs.FS, dir string) error {
-	if _, err := fs.Stat(dir); err == nil || dir == "" || dir == fs.PathDir(dir) {
-		return nil
-	}
-	above := fs.PathDir(dir)
-	if err := makeDir(fs, above); err != nil {
-		return err
-	}
-	return errors.Join(fs.MkdirAll(dir, 0o700), durable.SyncDir(fs, above))
 }
 
 // randomID is never 0.

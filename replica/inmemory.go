@@ -73,8 +73,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func InMemory(
 	fs vfs.FS, dir string, voters []MemberID, state MemoryState,
 ) (DurableStateMachine, error) {
-	if err := errors.Join(fs.MkdirAll(dir, 0o700),
-		durable.SyncDir(fs, fs.PathDir(dir))); err != nil {
+	if err := durable.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("create the state directory: %w", err)
 	}
 	m := &inMemory{fs: fs, dir: dir, state: state}

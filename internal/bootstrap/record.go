@@ -95,12 +95,8 @@ func readRecord(fs vfs.FS, dir string) (*record, error) {
 
 // writeRecord keeps r, durably.
 func writeRecord(fs vfs.FS, dir string, r record) error {
-	if err := fs.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MakeDir(fs, dir); err != nil {
 		return fmt.Errorf("create data directory %s: %w", dir, err)
 	}
-	if err := durable.Replace(fs, fs.PathJoin(dir, RecordFile),
-		bytes.NewReader(r.encode())); err != nil {
-		return err
-	}
-	return durable.SyncDir(fs, fs.PathDir(dir))
+	return durable.Replace(fs, fs.PathJoin(dir, RecordFile), bytes.NewReader(r.encode()))
 }

@@ -58,14 +58,9 @@ type Dir struct {
 // Open creates the directory if need be and takes its lock. A directory that is not ours
 // yet has to be empty; but where one of known is, anything may be that is not in our way.
 func Open(fs vfs.FS, path string, known ...string) (*Dir, error) {
-	if err := fs.MkdirAll(path, 0o700); err != nil {
+	if err := durable.MakeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w (%w): make it writable for this "+
 			"user, or name the right one with --data-dir", path, ErrUnusable, cause(err))
-	}
-	if parent := fs.PathDir(path); parent != "" {
-		if err := durable.SyncDir(fs, parent); err != nil {
-			return nil, err
-		}
 	}
 	d := &Dir{fs: fs, path: path}
 	if _, err := fs.Stat(d.join(identityFile)); err != nil {

@@ -87,10 +87,9 @@ func (d *Dir) makeLogPlace(dir string) error {
 	if dir == "" {
 		return nil
 	}
-	if err := d.fs.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MakeDir(d.fs, dir); err != nil {
 		return fmt.Errorf("directory of the log %s: %w (%w): make it writable, or give another "+
-			"one "+
-			"with --wal-dir", dir, ErrUnusable, cause(err))
+			"one with --wal-dir", dir, ErrUnusable, cause(err))
 	}
-	return durable.SyncDir(d.fs, d.fs.PathDir(dir))
+	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -37,6 +39,33 @@ func Rename(fs vfs.FS, from, to string) error {
 		return fmt.Errorf("rename %s to %s: %w", from, to, err)
 	}
 	return SyncDir(fs, fs.PathDir(to))
+}
+
+// MakeDir makes a directory for this user alone, and those above it that are missing, so
+// that all of them survive a power cut.
+func MakeDir(fs vfs.FS, path string) error {
+	clean := fs.PathJoin(path) // else what is above "a/" is "a"
+	above := fs.PathDir(clean)
+	_, err := fs.Stat(path)
+	wasThere := err == nil
+	if !wasThere && above != clean {
+		if _, err := fs.Stat(above); errors.Is(err, os.ErrNotExist) {
+			if err := MakeDir(fs, above); err != nil {
+				return err
+			}
+		}
+	}
+	if err := fs.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	// Who made one that was there may have ended before this sync. But it may also be a
+	// mount in a directory that cannot be read, or on a file system that knows no syncs.
+	err = SyncDir(fs, above)
+	if wasThere && (errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EINVAL) ||
+		errors.Is(err, syscall.EROFS)) {
+		return nil
+	}
+	return err
 }
 
 // SyncDir keeps what was created, renamed or removed in a directory, "" for the

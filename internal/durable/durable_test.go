@@ -6,7 +6,11 @@ import (
 	"io"
 	"math/rand/v2"
 	"strings"
+	"syscall"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/internal/sim/disk"
@@ -59,6 +63,26 @@ func TestReplace(t *testing.T) {
 		}
 		if !errors.Is(err, errCut) {
 			t.Fatal(fmt.Errorf("operation %d: %w", at, err))
+		}
+	}
+}
+
+// TestMakeDirBelowOneWithoutSyncs: a directory that somebody else has made there will do.
+func TestMakeDirBelowOneWithoutSyncs(t *testing.T) {
+	for cause, harmless := range map[error]bool{
+		syscall.EACCES: true, syscall.EINVAL: true, syscall.EROFS: true, syscall.EIO: false,
+	} {
+		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpOpenDir {
+				return cause
+			}
+			return nil
+		}))
+		if err := durable.MakeDir(fs, "data"); !errors.Is(err, cause) {
+			t.Errorf("a new one, with %v: %v", cause, err)
+		}
+		if err := durable.MakeDir(fs, "data"); (err == nil) != harmless {
+			t.Errorf("one that is there, with %v: %v", cause, err)
 		}
 	}
 }

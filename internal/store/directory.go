@@ -157,13 +157,8 @@ func (o Options) makeDir() error {
 	case exists:
 		return fmt.Errorf("create the state: there is one in %s already", o.Dir)
 	}
-	if err := o.FS.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := durable.MakeDir(o.FS, o.Dir); err != nil {
 		return fmt.Errorf("create the state: %w", err)
-	}
-	if parent := o.FS.PathDir(o.Dir); parent != o.Dir {
-		if err := durable.SyncDir(o.FS, parent); err != nil {
-			return fmt.Errorf("create the state: %w", err)
-		}
 	}
 	return o.tidy("")
 }

@@ -194,11 +194,8 @@ func prepareDir(opts Options) error {
 		return fmt.Errorf("create raft log: %w: %s; open it, or choose another directory",
 			ErrExists, opts.Dir)
 	}
-	if err := opts.FS.MkdirAll(opts.Dir, 0o700); err != nil {
+	if err := durable.MakeDir(opts.FS, opts.Dir); err != nil {
 		return fmt.Errorf("create raft log: make directory %s: %w", opts.Dir, err)
-	}
-	if err := durable.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir)); err != nil {
-		return fmt.Errorf("create raft log: %w", err)
 	}
 	return removeLeftovers(opts, nil)
 }

@@ -1,0 +1,35 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// TestR4NewDirectoriesAreDurable cuts the power after the first write of a member, for
+// data directories as people name them.
+func TestR4NewDirectoriesAreDurable(t *testing.T) {
+	for _, dir := range []string{"data", "data/", "/var/lib/kvorum/one"} {
+		fs := vfs.NewCrashableMem()
+		s, err := Open(Config{DataDir: dir, FS: fs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.mustPut(t, "key", "value")
+		left := fs.CrashClone(vfs.CrashCloneCfg{})
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if s, err = Open(Config{DataDir: dir, FS: left}); err != nil {
+			t.Fatalf("%s: %v", dir, err)
+		}
+		resp, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("key")})
+		if err != nil || len(resp.Kvs) != 1 {
+			t.Errorf("%s: the acknowledged write is gone: %v, %v", dir, resp, err)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
