@@ -24,6 +24,7 @@ import (
 // mount. A file gets its name when it is complete and on the disk.
 type Directory struct {
 	path string
+	disk disk
 	// missing says that it may be created yet. One that was there is not made anew: it
 	// may be a disk that is gone.
 	missing atomic.Bool
@@ -66,7 +67,7 @@ func OpenDirectory(path string, make bool) (*Directory, error) {
 	if err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%s is a file, want a directory", path)
 	}
-	d := &Directory{path: path, writes: make}
+	d := &Directory{path: path, disk: ownDisk{vfs.Default}, writes: make}
 	d.missing.Store(errors.Is(err, fs.ErrNotExist))
 	return d, nil
 }
@@ -105,7 +106,7 @@ func (d *Directory) create() error {
 	if !d.missing.Load() {
 		return nil
 	}
-	err := os.MkdirAll(d.path, 0o700)
+	err := durable.MakeDir(d.disk, d.path)
 	d.missing.Store(err != nil)
 	return err
 }
@@ -120,9 +121,9 @@ func (d *Directory) at(name string) string {
 // Create implements Store.
 func (d *Directory) Create(ctx context.Context, name string, data []byte) error {
 	return d.write(ctx, name, data, func(aside, to string) error {
-		defer os.Remove(aside)
+		defer d.disk.Remove(aside)
 		// A link fails where a rename would replace.
-		if err := os.Link(aside, to); errors.Is(err, fs.ErrExist) {
+		if err := d.disk.Link(aside, to); errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("%s: %w", to, ErrExists)
 		} else if err != nil {
 			return fmt.Errorf("%w: the file system has to know links: name a directory on "+
@@ -134,7 +135,7 @@ func (d *Directory) Create(ctx context.Context, name string, data []byte) error 
 
 // Put implements Store.
 func (d *Directory) Put(ctx context.Context, name string, data []byte) error {
-	return d.write(ctx, name, data, os.Rename)
+	return d.write(ctx, name, data, d.disk.Rename)
 }
 
 // write makes a file aside, which finish gives its name.
@@ -150,12 +151,9 @@ func (d *Directory) write(
 		return err
 	}
 	aside := filepath.Join(in, asidePrefix+rand.Text())
-	if err := os.WriteFile(aside, nil, 0o600); err != nil { // nobody else may read it
-		return err
-	}
-	f, err := vfs.Default.OpenReadWrite(aside, vfs.WriteCategoryUnspecified)
+	f, err := d.disk.createPrivate(aside)
 	if err != nil {
-		return errors.Join(err, removeFile(aside))
+		return errors.Join(err, d.removeFile(aside))
 	}
 	// The log of a member may be on the same disk, and its syncs wait for what is on its
 	// way there.
@@ -168,24 +166,28 @@ func (d *Directory) write(
 		err = finish(aside, to)
 	}
 	if err != nil {
-		return errors.Join(err, removeFile(aside))
+		return errors.Join(err, d.removeFile(aside))
 	}
-	return durable.SyncDir(vfs.Default, in)
+	return durable.SyncDir(d.disk, in)
 }
 
-// makeDir makes a directory below the store's, so that it survives a power cut.
+// makeDir makes a directory below the store's, so that it survives a power cut. One that
+// is there may not be on the disk yet: who made it has ended, or is still at it.
 func (d *Directory) makeDir(path string) error {
-	if _, err := os.Stat(path); err == nil || path == d.path {
+	if path == d.path {
 		return nil
 	}
 	above := filepath.Dir(path)
+	if above == path {
+		return fmt.Errorf("a name that is not below %s", d.path)
+	}
 	if err := d.makeDir(above); err != nil {
 		return err
 	}
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := d.disk.mkdir(path); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return durable.SyncDir(vfs.Default, above)
+	return durable.SyncDir(d.disk, above)
 }
 
 // Read implements Store.
@@ -284,7 +286,7 @@ func (d *Directory) dropLeft(path string, e fs.DirEntry) {
 		return
 	}
 	if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > asideMax {
-		_ = os.Remove(path) // or at the next look
+		_ = d.disk.Remove(path) // or at the next look
 	}
 }
 
@@ -294,19 +296,19 @@ func (d *Directory) Remove(ctx context.Context, name string) error {
 		return context.Cause(ctx)
 	}
 	path := d.at(name)
-	if err := removeFile(path); err != nil {
+	if err := d.removeFile(path); err != nil {
 		return err
 	}
 	for in := filepath.Dir(path); in != d.path; in = filepath.Dir(in) {
-		if os.Remove(in) != nil {
+		if d.disk.Remove(in) != nil {
 			break // there is something in it
 		}
 	}
 	return nil
 }
 
-func removeFile(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d *Directory) removeFile(path string) error {
+	if err := d.disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

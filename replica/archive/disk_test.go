@@ -1,0 +1,140 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/kvorum/kvorum/internal/durable"
+)
+
+// memoryDisk is a disk without other users.
+type memoryDisk struct{ vfs.FS }
+
+func (d memoryDisk) mkdir(path string) error { return d.MkdirAll(path, 0o700) }
+
+func (d memoryDisk) createPrivate(path string) (vfs.File, error) {
+	return d.Create(path, vfs.WriteCategoryUnspecified)
+}
+
+const cutPlace = "/mount/backups/archive"
+
+// cutScript is what is written, in this order. Who comes second to a name replaces it.
+var cutScript = []struct{ name, text string }{
+	{"run/end", "first"}, {"run/base/part", strings.Repeat("long", 3000)},
+	{"run/end", "second"},
+}
+
+// writeScript goes on with the script behind what is done, and counts what it has done.
+// before is called before each change of the disk, and fails it.
+func writeScript(ctx context.Context, mem *vfs.MemFS, done *int, before func() error) error {
+	d := &Directory{path: cutPlace, disk: memoryDisk{
+		errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+				return before()
+			}
+			return nil
+		})),
+	}}
+	_, err := mem.Stat(cutPlace)
+	d.missing.Store(err != nil)
+	for ; *done < len(cutScript); *done++ {
+		o := cutScript[*done]
+		err := d.Create(ctx, o.name, []byte(o.text))
+		if errors.Is(err, ErrExists) {
+			err = d.Put(ctx, o.name, []byte(o.text))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkScript wants all that was done on a disk, and the next object whole or not at all.
+func checkScript(t *testing.T, mem *vfs.MemFS, done int, when string) {
+	t.Helper()
+	const none = "no file"
+	for _, o := range cutScript {
+		after := func(steps int) string {
+			text := none
+			for _, step := range cutScript[:min(steps, len(cutScript))] {
+				if step.name == o.name {
+					text = step.text
+				}
+			}
+			return text
+		}
+		got := []byte(none)
+		f, err := mem.Open(path.Join(cutPlace, o.name))
+		if err == nil {
+			got, err = io.ReadAll(f)
+			_ = f.Close()
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) ||
+			string(got) != after(done) && string(got) != after(done+1) {
+			t.Fatalf("%s, after %d objects: %s has %.20q, want %.20q (%v)", when, done, o.name,
+				got, after(done), err)
+		}
+	}
+}
+
+// TestR4DirectoryCrashAtEachOperation cuts the power before each file operation of a new
+// archive, and again before each of who goes on with what is left.
+func TestR4DirectoryCrashAtEachOperation(t *testing.T) {
+	rng, cuts := rand.New(rand.NewPCG(1, 1)), 0
+	var write func(mem *vfs.MemFS, done int, before string)
+	write = func(mem *vfs.MemFS, done int, before string) {
+		ops := 0
+		cut := func() error {
+			ops++
+			for _, kept := range []int{0, 50, 100} {
+				cuts++
+				left := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
+				when := fmt.Sprintf("%soperation %d, %d %% kept", before, ops, kept)
+				checkScript(t, left, done, when)
+				if before == "" {
+					write(left, done, when+", then ")
+				}
+			}
+			return nil
+		}
+		if err := errors.Join(writeScript(t.Context(), mem, &done, cut), cut()); err != nil {
+			t.Fatal(before, err)
+		}
+	}
+	write(vfs.NewCrashableMem(), 0, "")
+	if cuts < 1000 {
+		t.Errorf("only %d cuts", cuts)
+	}
+}
+
+// TestR4DirectoryAfterAKill: what a killed process has made is there, and not on the
+// disk. The next one must not build on it.
+func TestR4DirectoryAfterAKill(t *testing.T) {
+	for at, killed := 0, true; killed; at++ {
+		mem, done, ops := vfs.NewCrashableMem(), 0, 0
+		if err := durable.MakeDir(mem, cutPlace); err != nil {
+			t.Fatal(err)
+		}
+		killed = writeScript(t.Context(), mem, &done, func() error {
+			if ops++; ops > at {
+				return errors.New("killed")
+			}
+			return nil
+		}) != nil
+		if err := writeScript(t.Context(), mem, &done, func() error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		checkScript(t, mem.CrashClone(vfs.CrashCloneCfg{}), done, fmt.Sprint("killed at ", at))
+	}
+}
