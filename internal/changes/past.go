@@ -109,6 +109,9 @@ func (s *source) tellPast(ctx context.Context, compacted int64) error {
 			s.note("%v: make room in %s, or name another directory in TMPDIR", err, os.TempDir())
 			os.Exit(1)
 		},
+		Passed: func(why string) {
+			s.note("%s: began with the base state before that one, and the log since", why)
+		},
 		Whole: func(begin int64, read restore.Read) error {
 			s.note("the archive begins at revision %d: sending the whole state as it was then, "+
 				"and the changes since", begin)

@@ -32,6 +32,9 @@ type Past struct {
 	// is asked for: the changes that follow are those since. If it is nil, that is an
 	// error.
 	Whole func(revision int64, read Read) error
+	// Passed, if it is set, is told why a base state could not be used, in whose place
+	// an earlier one was.
+	Passed func(why string)
 }
 
 // Read reads a range of keys.
@@ -56,7 +59,12 @@ func (p Past) Changes(
 		done, next, err = p.replay(ctx, first, progress, tell)
 		return done, err
 	}
-	_, err = archive.RestoreAround(p.Archive, replay)
+	done, err := archive.RestoreAround(p.Archive, replay)
+	if err == nil && p.Passed != nil {
+		for _, why := range done.Passed {
+			p.Passed(why)
+		}
+	}
 	return next, err
 }
 

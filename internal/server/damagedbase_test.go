@@ -63,7 +63,8 @@ func TestRestoreWithoutADamagedBaseState(t *testing.T) {
 		if err != nil || made.Revision != revision || made.Keys != keys || len(made.Passed) != 1 {
 			t.Errorf("restored %+v, want revision %d with %d keys: %v", made, revision, keys, err)
 		}
-		if told := changesSince(t, to, revision); !slices.Equal(told, []string{"last"}) {
+		told := changesSince(t, to, revision)
+		if !slices.Equal(told, []string{"last", "passed"}) {
 			t.Errorf("the changes from revision %d on: %q", revision, told)
 		}
 		if restored, err := Open(cfg); err != nil {
@@ -74,7 +75,8 @@ func TestRestoreWithoutADamagedBaseState(t *testing.T) {
 	}
 }
 
-// changesSince returns the keys that an archive has changes of from a revision on.
+// changesSince returns the keys that an archive has changes of from a revision on, and
+// "passed" for each base state that could not be used.
 func changesSince(t *testing.T, from archive.Store, revision int64) (keys []string) {
 	t.Helper()
 	c, err := archive.Load(t.Context(), from)
@@ -82,6 +84,7 @@ func changesSince(t *testing.T, from archive.Store, revision int64) (keys []stri
 		t.Fatal(err)
 	}
 	past := restore.Past{Archive: from, Catalog: c, FS: vfs.NewMem(), Dir: "past"}
+	past.Passed = func(string) { keys = append(keys, "passed") }
 	if _, err := past.Changes(t.Context(), revision, nil, func(events []*mvccpb.Event) error {
 		for _, e := range events {
 			keys = append(keys, string(e.Kv.Key))

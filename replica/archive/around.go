@@ -40,8 +40,8 @@ func Around(from Store, failed error) (around Store, why error) {
 }
 
 // RestoreAround calls restore, which makes a state out of a store, and again without each
-// base state that there is a way Around. Each call has to begin with an empty state.
-// Restored.Passed says what was wrong.
+// base state that there is a way Around. Each call has to begin with an empty state, and
+// with what the store lists that it is given. Restored.Passed says what was wrong.
 func RestoreAround(from Store, restore func(Store) (*Restored, error)) (*Restored, error) {
 	var passed []string
 	var first error
@@ -55,7 +55,7 @@ func RestoreAround(from Store, restore func(Store) (*Restored, error)) (*Restore
 			return nil, first // the earlier one was let go of meanwhile
 		}
 		around, why := Around(from, err)
-		if why == nil {
+		if why == nil || slices.Contains(passed, why.Error()) {
 			return nil, err
 		}
 		if first == nil {
