@@ -152,6 +152,24 @@ func (c *cutter) set(check func(fs *vfs.MemFS, name string)) {
 	c.mu.Unlock()
 }
 
+// setTwice is set for a check that recovers. One of every so many recoveries is cut
+// before each of its operations, too, which twice counts.
+func (c *cutter) setTwice(every int, verify func(fs vfs.FS, name string)) (twice *int) {
+	recoveries, twice := 0, new(int)
+	c.set(func(fs *vfs.MemFS, name string) {
+		again := &cutter{mem: fs, rng: c.rng}
+		if recoveries++; recoveries%every == 0 {
+			again.check = func(fs *vfs.MemFS, then string) {
+				*twice++
+				verify(fs, name+", then "+then)
+			}
+		}
+		verify(again.fs(), name)
+		again.set(nil)
+	})
+	return twice
+}
+
 // TestR1CrashAtEachOperation cuts the power before each file operation of a state at
 // work, and now and then once more before each of the recovery from that. What is found
 // has everything of the entries up to its own position and nothing of later ones.
@@ -184,21 +202,10 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	c := newCutter(t)
 	c.halves = 1
 	s := mustCreate(t, testOptions(c.fs()))
-	recoveries, twice := 0, 0
-	c.set(func(fs *vfs.MemFS, name string) {
-		again := &cutter{mem: fs, rng: c.rng}
-		if recoveries++; recoveries%32 == 0 {
-			again.check = func(fs *vfs.MemFS, then string) {
-				twice++
-				verify(fs, name+", then "+then)
-			}
-		}
-		verify(again.fs(), name)
-		again.set(nil)
-	})
+	twice := c.setTwice(32, verify)
 	script(s, func() { durable.Store(uint64(s.DurableIndex())) })
-	if c.ops < 10 || twice < 10 {
-		t.Errorf("only %d operations, and %d recoveries that were cut", c.ops, twice)
+	if c.ops < 10 || *twice < 10 {
+		t.Errorf("only %d operations, and %d recoveries that were cut", c.ops, *twice)
 	}
 }
 
@@ -241,8 +248,8 @@ func TestCrashInCreate(t *testing.T) {
 }
 
 // TestR5CrashInStageAndInstall cuts the power before each file operation while a state is
-// received and installed: what is found is the old state or the new one, and what was
-// staged can be installed still.
+// received and installed, and now and then once more before each of the recovery: what is
+// found is the old state or the new one, and what was staged can be installed still.
 func TestR5CrashInStageAndInstall(t *testing.T) {
 	source := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, source)
@@ -257,18 +264,18 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 	oldPos, oldDump := s.Position(), dump(t, s)
 
 	staged, installed := false, false
-	seen := make(map[group.Index]int)
-	c.set(func(fs *vfs.MemFS, name string) {
+	seen := map[group.Index]*atomic.Int64{oldPos.Index: {}, pos.Index: {}}
+	verify := func(fs vfs.FS, name string) {
 		opts := testOptions(fs)
 		r := mustOpen(t, opts)
 		at := r.Position().Index
-		seen[at]++
 		switch got := dump(t, r); {
 		case at == oldPos.Index && got == oldDump && !installed:
 		case at == pos.Index && got == newDump && staged:
 		default:
 			t.Fatalf("%s: staged %v, installed %v, found\n%s", name, staged, installed, got)
 		}
+		seen[at].Add(1)
 		if staged && at != pos.Index {
 			if err := r.Install(pos); err != nil {
 				t.Fatalf("%s: install again: %v", name, err)
@@ -288,7 +295,8 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 			t.Fatalf("%s: leftovers in %q", name, names)
 		}
 		mustClose(t, r)
-	})
+	}
+	twice := c.setTwice(131, verify)
 	if err := s.Stage(pos, strings.NewReader(string(stream))); err != nil {
 		t.Fatal(err)
 	}
@@ -306,9 +314,10 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 	if got := dump(t, s); got != newDump {
 		t.Errorf("installed\n%s", got)
 	}
-	if seen[oldPos.Index] < 20 || seen[pos.Index] < 4 {
-		t.Errorf("crashes found the old state %d times, the new one %d times", seen[oldPos.Index],
-			seen[pos.Index])
+	old, fresh := seen[oldPos.Index].Load(), seen[pos.Index].Load()
+	if old < 20 || fresh < 4 || *twice < 100 {
+		t.Errorf("crashes found the old state %d times, the new one %d times; %d were second ones",
+			old, fresh, *twice)
 	}
 	mustApply(t, s, put("goes", "on"))
 	mustClose(t, s)
