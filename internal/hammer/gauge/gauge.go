@@ -40,6 +40,8 @@ type Reading struct {
 	// Syncs are those of the log in a second, Sync how long one took.
 	Syncs float64       `json:"syncs_per_second"`
 	Sync  time.Duration `json:"sync_ns"`
+	// LogBytes are written to the log in a second.
+	LogBytes float64 `json:"log_bytes_per_second"`
 	// ReceivedBytes and SentBytes are from and to clients and other members, in a second.
 	// Of this process they are those of its machine's networks, without loopback.
 	ReceivedBytes float64 `json:"received_bytes_per_second"`
@@ -53,6 +55,8 @@ type Process struct {
 	// Events are when it began to lead, or that it did before, and when it fell silent or
 	// answered again.
 	Events []Event `json:"events"`
+	// Unsynced tells that it wrote to its log, and by its own count never synced it.
+	Unsynced bool `json:"unsynced,omitempty"`
 	// Error is why the last reading is missing.
 	Error string `json:"error,omitempty"`
 
@@ -147,6 +151,9 @@ func (g *Gauge) Stop() []*Process {
 	g.stop()
 	<-g.done
 	g.http.CloseIdleConnections()
+	for _, p := range g.processes {
+		p.Unsynced = p.neverSynced()
+	}
 	return g.processes
 }
 
@@ -191,6 +198,7 @@ func (p *Process) read(ctx context.Context, g *Gauge) {
 		CPU: (now.cpu - before.cpu) / in, ResidentBytes: int64(now.resident),
 		MachineCPU:    (now.machine - before.machine) / in,
 		Syncs:         (now.syncs - before.syncs) / in,
+		LogBytes:      (now.logged - before.logged) / in,
 		ReceivedBytes: (now.received - before.received) / in,
 		SentBytes:     (now.sent - before.sent) / in,
 	}
@@ -198,6 +206,21 @@ func (p *Process) read(ctx context.Context, g *Gauge) {
 		r.Sync = time.Duration((now.syncing - before.syncing) / n * float64(time.Second))
 	}
 	p.Readings = append(p.Readings, r)
+}
+
+// neverSynced tells whether the log grew in several readings, and was synced in none. In
+// one it may be a disk that stands still.
+func (p *Process) neverSynced() bool {
+	grew := 0
+	for _, r := range p.Readings {
+		if r.Syncs > 0 {
+			return false
+		}
+		if r.LogBytes > 0 {
+			grew++
+		}
+	}
+	return p.last.countsSyncs && grew > 1
 }
 
 func (p *Process) totals(ctx context.Context, c *http.Client) (totals, error) {
@@ -243,6 +266,7 @@ func (p *Process) Mean(from, to time.Time) (mean Reading, ok bool) {
 		mean.MachineCPU += r.MachineCPU * n
 		mean.ResidentBytes += int64(float64(r.ResidentBytes) * n)
 		mean.Syncs += r.Syncs * n
+		mean.LogBytes += r.LogBytes * n
 		mean.ReceivedBytes += r.ReceivedBytes * n
 		mean.SentBytes += r.SentBytes * n
 		sync += float64(r.Sync) * r.Syncs * n
@@ -257,6 +281,7 @@ func (p *Process) Mean(from, to time.Time) (mean Reading, ok bool) {
 	mean.MachineCPU /= whole
 	mean.ResidentBytes = int64(float64(mean.ResidentBytes) / whole)
 	mean.Syncs /= whole
+	mean.LogBytes /= whole
 	mean.ReceivedBytes /= whole
 	mean.SentBytes /= whole
 	return mean, true

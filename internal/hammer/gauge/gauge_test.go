@@ -15,6 +15,7 @@ process_cpu_seconds_total %[1]d
 process_resident_memory_bytes 4.2e+07
 etcd_disk_wal_fsync_duration_seconds_sum 0.5
 etcd_disk_wal_fsync_duration_seconds_count 100
+etcd_disk_wal_write_bytes_total 512
 etcd_network_peer_sent_bytes_total{To="a } b"} 10
 etcd_network_peer_sent_bytes_total{To="c"} 20
 something_else{x="process_cpu_seconds_total 9"} 7
@@ -25,7 +26,7 @@ etcd_server_quota_backend_bytes 2.147483648e+09
 func TestParseAddsUp(t *testing.T) {
 	got := parse(strings.NewReader(fmt.Sprintf(metrics, 3)))
 	if got != (totals{cpu: 3, resident: 4.2e7, syncs: 100, syncing: 0.5, sent: 30, kept: 3000,
-		quota: 2 << 30}) {
+		quota: 2 << 30, countsSyncs: true, logged: 512}) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -139,5 +140,26 @@ func TestAMemberThatBeganAnew(t *testing.T) {
 	p.read(t.Context(), g)
 	if asked != 2 || p.Error != "" || len(p.Readings) > 0 {
 		t.Errorf("asked %d times: %+v", asked, p)
+	}
+}
+
+func TestNeverSynced(t *testing.T) {
+	const counts = "etcd_disk_wal_fsync_duration_seconds_count 0\n"
+	writes, syncs := Reading{LogBytes: 9}, Reading{LogBytes: 9, Syncs: 1}
+	for name, c := range map[string]struct {
+		metrics  string
+		readings []Reading
+		want     bool
+	}{
+		"writes":                {counts, []Reading{writes, writes}, true},
+		"syncs":                 {counts, []Reading{writes, writes, syncs}, false},
+		"only reads":            {counts, []Reading{{}, {}}, false},
+		"its disk stands still": {counts, []Reading{writes, {}}, false},
+		"does not count syncs":  {"", []Reading{writes, writes}, false},
+	} {
+		p := Process{Readings: c.readings, last: parse(strings.NewReader(c.metrics))}
+		if got := p.neverSynced(); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
 	}
 }

@@ -16,6 +16,8 @@ type totals struct {
 	cpu, machine   float64 // seconds of the process, and of all on its machine
 	resident       float64 // bytes
 	syncs, syncing float64 // their number, and seconds
+	countsSyncs    bool    // it tells of them, also if there are none
+	logged         float64 // bytes written to its log
 	received, sent float64 // bytes
 	leads          float64 // 1 if it does
 	kept, quota    float64 // bytes of its store, and how many it takes
@@ -25,7 +27,7 @@ type totals struct {
 // ever falls.
 func (t totals) beganAfter(before totals) bool {
 	return t.cpu < before.cpu || t.syncs < before.syncs || t.syncing < before.syncing ||
-		t.received < before.received || t.sent < before.sent
+		t.received < before.received || t.sent < before.sent || t.logged < before.logged
 }
 
 // wanted asks a member for the metrics that parse reads alone. Those who do not know this
@@ -35,7 +37,7 @@ var wanted = url.Values{"name[]": {
 	"etcd_disk_wal_fsync_duration_seconds", "etcd_network_client_grpc_received_bytes_total",
 	"etcd_network_peer_received_bytes_total", "etcd_network_client_grpc_sent_bytes_total",
 	"etcd_network_peer_sent_bytes_total", "etcd_mvcc_db_total_size_in_bytes",
-	"etcd_server_quota_backend_bytes",
+	"etcd_server_quota_backend_bytes", "etcd_disk_wal_write_bytes_total",
 }}
 
 // parse adds up the samples of Prometheus' text format that are wanted, whatever their
@@ -48,6 +50,7 @@ func parse(text io.Reader) (t totals) {
 		"etcd_server_is_leader":                         &t.leads,
 		"etcd_disk_wal_fsync_duration_seconds_count":    &t.syncs,
 		"etcd_disk_wal_fsync_duration_seconds_sum":      &t.syncing,
+		"etcd_disk_wal_write_bytes_total":               &t.logged,
 		"etcd_network_client_grpc_received_bytes_total": &t.received,
 		"etcd_network_peer_received_bytes_total":        &t.received,
 		"etcd_network_client_grpc_sent_bytes_total":     &t.sent,
@@ -64,6 +67,7 @@ func parse(text io.Reader) (t totals) {
 				_, value, _ := strings.Cut(string(line[bytes.LastIndexByte(line, '}')+1:]), " ")
 				n, _ := strconv.ParseFloat(strings.TrimSpace(value), 64)
 				*sum += n
+				t.countsSyncs = t.countsSyncs || sum == &t.syncs
 			}
 		}
 		if err != nil && err != bufio.ErrBufferFull {

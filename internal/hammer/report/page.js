@@ -266,7 +266,9 @@ function comparison(c) {
   const cell = (median, least, most) => [h('div', null, figure(median)), h('div', { class: 'dim' }, `${figure(least)} to ${figure(most)}`)];
   const system = (name, endpoints) => {
     const members = result.members.filter((m) => endpoints.split(',').some((at) => at.trim() === m.endpoint));
-    return h('p', null, h('b', null, name), ` ${[...new Set(members.map(version))].join(' and ')} at ${endpoints.split(',').join(', ')}`);
+    const unsafe = result.runs.find((r) => r.system === name && r.not_durable);
+    return h('p', null, h('b', null, name), ` ${[...new Set(members.map(version))].join(' and ')} at ${endpoints.split(',').join(', ')}`,
+      unsafe ? h('b', null, `. ${unsafe.not_durable}.`) : '');
   };
   return [
     h('h2', null, 'How they compare'), system('A', c.systems[0]), system('B', c.systems[1]),
@@ -366,6 +368,7 @@ function tiles(run) {
 function notices(run) {
   const w = run.warm_up, due = run.all.latency.p99_ns, sent = run.all.answered?.p99_ns ?? due;
   return [
+    run.not_durable && `${run.not_durable}.`,
     run.limit && `${run.limit}.`,
     !w.steady && w.spread > 0 && !run.unsent && `The figures were not steady when measuring began: throughput still differed by ${Math.round(100 * w.spread)} %.`,
     run.unsent > 0 && `${counted(run.unsent, 'request')} ${run.unsent === 1 ? 'was' : 'were'} due and not sent: the rate is more than the system, or these clients, can do.`,
@@ -391,8 +394,10 @@ function syncs(run, member) {
   const sum = (f) => readings.reduce((all, r) => all + f(r), 0);
   const times = sum((r) => r.syncs_per_second);
   if (readings.length === 0) return 'not known';
-  if (times === 0) return 'did not sync';
-  return `${count(times / readings.length)} a second of ${time(sum((r) => r.sync_ns * r.syncs_per_second) / times)}`;
+  const written = sum((r) => r.log_bytes_per_second ?? 0) / readings.length;
+  const much = written > 0 ? `, ${count(written / 1024)} KiB/s` : '';
+  if (times === 0) return `did not sync${much}`;
+  return `${count(times / readings.length)} a second of ${time(sum((r) => r.sync_ns * r.syncs_per_second) / times)}${much}`;
 }
 
 const version = (x) => (x.kvorum_version ? `Kvorum ${x.kvorum_version}` : `etcd ${x.version || 'of an unknown version'}`);

@@ -37,6 +37,7 @@ func (r *Result) print(out io.Writer, format string) error {
 	case r.Comparison != nil:
 		b.WriteString("\n")
 		r.Comparison.print(&b)
+		r.printNotDurable(&b)
 	case len(r.Runs) > 1:
 		r.printSweep(&b)
 	}
@@ -149,6 +150,9 @@ func (r *Run) print(out io.Writer) {
 	}
 	r.printFaults(out)
 	r.printUses(out)
+	if r.NotDurable != "" {
+		fmt.Fprintln(out, r.NotDurable)
+	}
 	if r.Limit != "" {
 		fmt.Fprintln(out, r.Limit)
 	}
@@ -173,7 +177,8 @@ func (r *Run) printFaults(out io.Writer) {
 // printUses is a line for each process, without what it does not do.
 func (r *Run) printUses(out io.Writer) {
 	t := terminal.Table{}
-	t.Add("PROCESS", "PROCESSORS", "MEMORY", "SYNCS/S", "A SYNC", "RECEIVED/S", "SENT/S")
+	t.Add("PROCESS", "PROCESSORS", "MEMORY", "SYNCS/S", "A SYNC", "RECEIVED/S", "SENT/S",
+		"LOG/S")
 	for _, p := range r.Processes {
 		mean, ok := r.used(p)
 		if !ok {
@@ -181,7 +186,7 @@ func (r *Run) printUses(out io.Writer) {
 		}
 		cells := []string{
 			p.Name, fmt.Sprintf("%.2f", mean.CPU),
-			terminal.Size(p.Readings[len(p.Readings)-1].ResidentBytes), "-", "-", "-", "-",
+			terminal.Size(p.Readings[len(p.Readings)-1].ResidentBytes), "-", "-", "-", "-", "-",
 		}
 		if mean.Syncs > 0 {
 			cells[3], cells[4] = fmt.Sprintf("%.0f", mean.Syncs), short(mean.Sync)
@@ -189,6 +194,9 @@ func (r *Run) printUses(out io.Writer) {
 		if mean.ReceivedBytes+mean.SentBytes > 0 {
 			cells[5] = terminal.Size(int64(mean.ReceivedBytes))
 			cells[6] = terminal.Size(int64(mean.SentBytes))
+		}
+		if mean.LogBytes > 0 {
+			cells[7] = terminal.Size(int64(mean.LogBytes))
 		}
 		t.Add(cells...)
 	}

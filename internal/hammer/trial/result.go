@@ -36,7 +36,7 @@ type Result struct {
 
 func (r *Result) add(run *Run) {
 	r.Runs = append(r.Runs, run)
-	run.Limit = r.limit(run)
+	run.Limit, run.NotDurable = r.limit(run), run.notDurable()
 	r.Interrupted = r.Interrupted || run.Interrupted
 	r.OK = r.OK && (run.Verdict == nil || run.Verdict.OK())
 }
@@ -82,6 +82,8 @@ type Run struct {
 	Processes []*gauge.Process `json:"processes"`
 	// Limit says in words whether hammer itself may have been what was slow.
 	Limit string `json:"limit,omitempty"`
+	// NotDurable says in words who did not sync what it wrote.
+	NotDurable string `json:"not_durable,omitempty"`
 	// Faults are those of --faults, and NoFaults says which could not be made and why.
 	Faults   []faults.Fault `json:"faults,omitempty"`
 	NoFaults []string       `json:"no_faults,omitempty"`
