@@ -27,7 +27,8 @@ const (
 	// differ. Medians and spreads are those of all pieces.
 	pieces, pieceSeconds = 8, 5
 	// hammerKeyBytes is the length of hammer's keys. It has new ones in each run and the
-	// other tool the same ones, so there are few: both write keys that exist.
+	// other tool the same ones, so there are few: most puts of both are to keys
+	// that exist.
 	hammerKeyBytes, hammerKeys = 36, 100
 	// unlimitedTotal is how many requests a run without a rate has.
 	unlimitedTotal = 40_000
@@ -40,7 +41,8 @@ var hammers = []string{etcdsTool, ownTool, etcdsToolAgain}
 const etcdsTool, ownTool, etcdsToolAgain = "etcd's benchmark", "kvorum hammer", "benchmark again"
 
 // toolSample is what a tool says of a run. Its latencies are those that the tool prints:
-// hammer counts them from when a request was due, etcd's tool from when it was sent.
+// hammer counts them from when a request was due, but for a millisecond that its timer
+// may be late, and etcd's tool from when it was sent.
 type toolSample struct {
 	sample
 	// sentP50 and sentP99 are from when it was sent.
@@ -52,8 +54,8 @@ type toolSample struct {
 func compareHammers(
 	ctx context.Context, o options, t *tools, dir string, out io.Writer, progress *progress,
 ) error {
-	fmt.Fprintf(out, "| %d runs each, in turn | %s | %s | ratio | wanted | %[2]s to itself |\n"+
-		"|---|---|---|---|---|---|\n", o.runs, etcdsTool, ownTool)
+	fmt.Fprintf(out, "| | turns each | %s | %s | ratio | wanted | %[1]s to itself |\n"+
+		"|---|---|---|---|---|---|---|\n", etcdsTool, ownTool)
 	disturbed := 0
 	for _, rate := range []int{0, cmp.Or(o.rate, fixedRate)} {
 		total, turns := unlimitedTotal, o.runs
@@ -133,9 +135,9 @@ func (c *contest) print(out io.Writer) {
 	row := func(what, wanted string, value func(toolSample) float64) {
 		a, b := spreadOf(c.samples[etcdsTool], value), spreadOf(c.samples[ownTool], value)
 		fmt.Fprintf(out,
-			"| %s | %.2f (%.2f to %.2f) | %.2f (%.2f to %.2f) | **%.2f** | %s | %.2f |\n", what,
-			a.Median, a.Min, a.Max, b.Median, b.Min, b.Max, ratio(b, a), wanted,
-			ratio(spreadOf(c.samples[etcdsToolAgain], value), a))
+			"| %s | %d | %.2f (%.2f to %.2f) | %.2f (%.2f to %.2f) | **%.2f** | %s | %.2f |\n",
+			what, len(c.samples[ownTool]), a.Median, a.Min, a.Max, b.Median, b.Min, b.Max,
+			ratio(b, a), wanted, ratio(spreadOf(c.samples[etcdsToolAgain], value), a))
 	}
 	if c.rate == 0 {
 		row("requests a second", "1 or more", func(s toolSample) float64 { return s.Throughput })

@@ -73,9 +73,9 @@ func (c *counts) figures(in time.Duration) Figures {
 }
 
 // recorder gathers what the clients note. A request is counted twice, for its kind and
-// for its interval, under one lock that is held for some nanoseconds. Histograms for each
-// processor would have to be merged at the end of each interval. That takes milliseconds,
-// and they show in the latencies that are measured.
+// for its interval, under one lock. Histograms for each processor would have to be
+// merged at the end of each interval. That takes milliseconds, and they show
+// in the latencies that are measured.
 type recorder struct {
 	// spare is the next interval's. The clock's goroutine has it.
 	spare tally

@@ -10,8 +10,8 @@ import (
 )
 
 // Handler serves the metrics: all, or those that ?name[]= asks for. Who asks often for a
-// few costs the member little: the others are not made, and Go's runtime, which stops all
-// goroutines to count its memory, is asked only for its own names.
+// few costs the member little: most others are not made, and Go's runtime, which stops
+// all goroutines to count its memory, is asked only for its own names.
 func (m *Metrics) Handler() http.Handler {
 	return promhttp.InstrumentMetricHandler(m.registry,
 		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
