@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/examples/raftdemo/records"
 	"github.com/kvorum/kvorum/host"
 )
 
@@ -86,7 +86,7 @@ func (c *copies) run(ctx context.Context, path string) {
 // have yet. While the member has no state there is nothing to do.
 func (c *copies) copy() (left bool, err error) {
 	_ = c.disk.View(func(r *host.Reader) error {
-		count := number(r.Get(countKey))
+		count := records.Count(r)
 		c.mu.Lock()
 		isOther := count > c.last
 		c.last = max(c.last, count)
@@ -104,7 +104,7 @@ func (c *copies) copy() (left bool, err error) {
 		}
 		for _, key := range keys {
 			if err == nil {
-				err = c.write(key, r.Get(recordKey(key)))
+				err = c.write(key, records.Get(r, key))
 			}
 		}
 		return nil
@@ -116,8 +116,8 @@ func (c *copies) copyAll(r *host.Reader) error {
 	if err := c.file.Truncate(0); err != nil {
 		return err
 	}
-	for key, value := range r.Scan([]byte("r"), []byte("s")) {
-		if err := c.write(binary.BigEndian.Uint64(key[1:]), value); err != nil {
+	for key, value := range records.All(r) {
+		if err := c.write(key, value); err != nil {
 			return err
 		}
 	}
