@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strconv"
@@ -24,6 +25,7 @@ type recording struct {
 	// notes has, under a name, up to where the commands were given up.
 	notes archive.Store
 	name  string
+	log   *slog.Logger
 
 	mu sync.Mutex
 	// floor is the index up to which commands are given up, those that will come too.
@@ -33,7 +35,10 @@ type recording struct {
 // openRecording returns the recording of the group in which this logger has an id. All
 // groups are at one place.
 func openRecording(ctx context.Context, place archive.Store, id string) (*recording, error) {
-	r := &recording{archive: archive.Below(place, id), notes: place, name: id + ".truncated"}
+	r := &recording{
+		archive: archive.Below(place, id), notes: place, name: id + ".truncated",
+		log: slog.With("id", id),
+	}
 	text, err := place.Read(ctx, r.name)
 	if errors.Is(err, archive.ErrNotExist) {
 		return r, nil
@@ -86,7 +91,7 @@ func (r *recording) commands(
 	}
 	if first <= last {
 		to := archive.Point{Index: max(after, host.Index(last))}
-		_, err = host.Retrace(ctx, r.archive, archive.Point{Index: after}, to, host.InMemory(i))
+		err = r.retrace(ctx, archive.Point{Index: after}, to, host.InMemory(i))
 	}
 	if err == nil {
 		err = i.finish(reduced)
@@ -95,6 +100,20 @@ func (r *recording) commands(
 		return nil, errors.Join(err, i.Close())
 	}
 	return i, nil
+}
+
+// retrace is host.Retrace, and tells of the damage that it meets: the answer is whole, so
+// nobody would hear of it otherwise.
+func (r *recording) retrace(ctx context.Context, after, to archive.Point, into host.State) error {
+	done, err := host.Retrace(ctx, r.archive, after, to, into)
+	if err != nil {
+		return err
+	}
+	for _, why := range done.Passed {
+		r.log.Warn("a base state is damaged: began with the one before, and the log since",
+			"error", why)
+	}
+	return nil
 }
 
 // interval is a state that keeps the commands from one index to another as records, in a
