@@ -136,7 +136,7 @@ func (l *Log) note(id uint64) {
 // IDs has a command twice when it is applied again after a crash, which makes the same
 // state.
 func (l *Log) Write(c command.Command, nth uint64) {
-	if l.failed || c.ID < l.last || c.ID == l.last && nth <= l.count {
+	if l.failed || l.Has(c.ID, nth) {
 		return
 	}
 	if l.cfg.Class != Recov {
@@ -182,6 +182,9 @@ func (l *Log) flush() error {
 	}
 	return l.file.Sync()
 }
+
+// Has tells whether the log has come as far as the nth command of an ID.
+func (l *Log) Has(id, nth uint64) bool { return id < l.last || id == l.last && nth <= l.count }
 
 // Last is the ID of the newest command, 0 if there is none.
 func (l *Log) Last() uint64 { return l.last }

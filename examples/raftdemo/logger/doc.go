@@ -6,5 +6,5 @@
 // the base states of the archive are made. recording.go gives the commands of an interval
 // back out of the archive, and lets go of them. export.go is the file that raft-demo's
 // tools read. serve.go answers those who want commands back, or have no more need of
-// them.
+// them. disk.go is what differs for a group of diskstorage, whose state is on disk.
 package main

@@ -178,8 +178,15 @@ func TestMajorityTruncates(t *testing.T) {
 
 func TestLists(t *testing.T) {
 	good := options{id: "a,b", raft: ":1,:2", join: ":3,:4", hrecov: ":5,:6"}
-	if groups, err := good.groups(); err != nil || groups[1] != (logged{"b", ":2", ":4", ":6"}) {
-		t.Errorf("%v, %v", groups, err)
+	for list, app := range map[string]string{
+		"": kvstore, "diskstorage": diskstorage, "diskstorage,kvstore": kvstore,
+	} {
+		o := good
+		o.app = list
+		groups, err := o.groups()
+		if err != nil || groups[1] != (logged{"b", ":2", ":4", ":6", app}) {
+			t.Errorf("-app %q: %v, %v", list, groups, err)
+		}
 	}
 	const same = "must run with the same number of unique IDs, raft and join addrs"
 	for _, c := range []struct {
@@ -191,6 +198,8 @@ func TestLists(t *testing.T) {
 		{func(o *options) { o.raft = ":1" }, same},
 		{func(o *options) { o.join = ":3,:4,:5" }, same},
 		{func(o *options) { o.hrecov = ":5" }, "want an address for each of the 2 ids"},
+		{func(o *options) { o.app = "chat" }, "want kvstore or diskstorage"},
+		{func(o *options) { o.app = "kvstore,kvstore,kvstore" }, "each of the 2 ids"},
 	} {
 		o := good
 		c.change(&o)

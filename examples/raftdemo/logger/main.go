@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,8 +11,10 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,6 +27,7 @@ import (
 const usage = `logger writes down every committed command of one or many groups, without a vote in them.
 
   go run ./examples/raftdemo/logger -id log0 -join :13000
+  go run ./examples/raftdemo/logger -id log0 -raft :12010 -join :13000 -app diskstorage
   go run ./examples/raftdemo/logger -id log0,log1 -raft :12010,:12011 -join :13000,:13001 -hrecov :14000,:14001
 
 The lists have a place for each group. "recovery" gets the commands back.
@@ -34,6 +38,7 @@ Flags:
 // options are the flags: lists with a place for each group.
 type options struct {
 	id, raft, join, hrecov string
+	app                    string // or one for all; "" is kvstore
 	logFolder, dir         string
 	archive                string // "" for one in logFolder
 	export                 bool
@@ -51,6 +56,8 @@ func main() {
 		"where the members of each group reach it; with a host if they are on other machines")
 	flag.StringVar(&o.join, "join", ":13000", "the -hjoin address of a member of each group")
 	flag.StringVar(&o.hrecov, "hrecov", "", "where to give the commands of each group back")
+	flag.StringVar(&o.app, "app", kvstore,
+		"the program of each group, or of all: kvstore or diskstorage")
 	flag.StringVar(&o.archive, "archive", "",
 		"where everything is recorded: a directory, or s3://BUCKET/PREFIX; each group has a place "+
 			"named by its id there (default \"archive\" in -logfolder)")
@@ -75,7 +82,10 @@ func main() {
 }
 
 // logged is one of the groups.
-type logged struct{ id, raft, join, hrecov string }
+type logged struct{ id, raft, join, hrecov, app string }
+
+// The programs whose groups can be recorded.
+const kvstore, diskstorage = "kvstore", "diskstorage"
 
 // groups reads the lists.
 func (o options) groups() ([]logged, error) {
@@ -99,11 +109,29 @@ func (o options) groups() ([]logged, error) {
 		return nil, fmt.Errorf("-hrecov %s: want an address for each of the %d ids", o.hrecov,
 			len(ids))
 	}
+	apps, err := o.apps(len(ids))
+	if err != nil {
+		return nil, err
+	}
 	var out []logged
 	for i := range ids {
-		out = append(out, logged{ids[i], rafts[i], joins[i], recovs[i]})
+		out = append(out, logged{ids[i], rafts[i], joins[i], recovs[i], apps[i]})
 	}
 	return out, nil
+}
+
+// apps reads -app for a number of groups.
+func (o options) apps(groups int) ([]string, error) {
+	apps := strings.Split(cmp.Or(o.app, kvstore), ",")
+	if len(apps) == 1 {
+		apps = slices.Repeat(apps, groups)
+	}
+	unknown := func(app string) bool { return app != kvstore && app != diskstorage }
+	if len(apps) != groups || slices.ContainsFunc(apps, unknown) {
+		return nil, fmt.Errorf("-app %s: want kvstore or diskstorage, once or for each of the "+
+			"%d ids", o.app, groups)
+	}
+	return apps, nil
 }
 
 func distinct(list []string) bool {
@@ -166,13 +194,13 @@ func run(ctx context.Context, o options) error {
 }
 
 // member is the configuration of the member that records a group.
-func (o options) member(g logged, all shared, state *writes) host.Config {
+func (o options) member(g logged, all shared, state host.State) host.Config {
 	address := g.raft
 	if strings.HasPrefix(address, ":") {
 		address = "127.0.0.1" + address
 	}
 	cfg := host.Config{
-		ID: g.id, Address: address, Listen: g.raft, DataDir: o.dir, State: host.InMemory(state),
+		ID: g.id, Address: address, Listen: g.raft, DataDir: o.dir, State: state,
 		Records: true, Archive: &archive.Config{
 			Store: archive.Below(all.place, g.id), Budget: all.memory, Interval: recordEvery,
 			BaseLogBytes: baseLogBytes,
@@ -195,25 +223,21 @@ const (
 
 // record is a member of one group until ctx ends.
 func (o options) record(ctx context.Context, g logged, all shared) (err error) {
-	state := newWrites(nil)
+	var file *export
 	if o.export {
 		path := filepath.Join(o.logFolder, "log-file-"+g.id+".log")
-		if state.export, err = openExport(path, all.failed); err != nil {
+		if file, err = openExport(path, all.failed); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, state.export.log.Close()) }()
+		defer func() { err = errors.Join(err, file.log.Close()) }()
 	}
-	recorded, err := openRecording(ctx, all.place, g.id)
+	recorded, err := openRecording(ctx, all.place, g)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(o.dir, g.id)); err == nil {
-		c, err := archive.Load(ctx, recorded.archive)
-		if err != nil {
-			return err
-		}
-		_, some := c.Newest()
-		state.unarchived = !some
+	state, counted, err := o.state(ctx, g, recorded, file)
+	if err != nil {
+		return err
 	}
 	m, err := host.Open(o.member(g, all, state))
 	if err != nil {
@@ -236,13 +260,34 @@ func (o options) record(ctx context.Context, g logged, all shared) (err error) {
 		}
 	}
 	running.Go(func() { askToJoin(ctx, m, g) })
-	running.Go(func() { count(ctx, g.id, state) })
+	running.Go(func() { count(ctx, g.id, counted) })
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-m.Done():
 		return m.Err()
 	}
+}
+
+// state returns the state of the member that records a group, and where that counts its
+// commands. file is nil for none.
+func (o options) state(
+	ctx context.Context, g logged, recorded *recording, file *export,
+) (host.State, *atomic.Int64, error) {
+	if g.app == diskstorage {
+		w := &diskWrites{export: file}
+		return host.OnDisk(w.apply), &w.recorded, nil
+	}
+	w := newWrites(file)
+	if _, err := os.Stat(filepath.Join(o.dir, g.id)); err == nil {
+		c, err := archive.Load(ctx, recorded.archive)
+		if err != nil {
+			return nil, nil, err
+		}
+		_, some := c.Newest()
+		w.unarchived = !some
+	}
+	return host.InMemory(w), &w.recorded, nil
 }
 
 // askToJoin sends join requests until the member has a group.
@@ -289,7 +334,7 @@ func accept(ctx context.Context, l net.Listener, serve func(context.Context, net
 }
 
 // count writes to ID-throughput.out how many commands each second had.
-func count(ctx context.Context, id string, w *writes) {
+func count(ctx context.Context, id string, recorded *atomic.Int64) {
 	f, err := os.Create(id + "-throughput.out")
 	if err != nil {
 		slog.Error("no figures", "error", err)
@@ -301,7 +346,7 @@ func count(ctx context.Context, id string, w *writes) {
 	for {
 		select {
 		case <-every.C:
-			fmt.Fprintln(f, w.recorded.Swap(0))
+			fmt.Fprintln(f, recorded.Swap(0))
 		case <-ctx.Done():
 			return
 		}

@@ -26,6 +26,8 @@ type recording struct {
 	notes archive.Store
 	name  string
 	log   *slog.Logger
+	// onDisk says that the base states are those of a diskstorage.
+	onDisk bool
 
 	mu sync.Mutex
 	// floor is the index up to which commands are given up, those that will come too.
@@ -34,10 +36,10 @@ type recording struct {
 
 // openRecording returns the recording of the group in which this logger has an id. All
 // groups are at one place.
-func openRecording(ctx context.Context, place archive.Store, id string) (*recording, error) {
+func openRecording(ctx context.Context, place archive.Store, g logged) (*recording, error) {
 	r := &recording{
-		archive: archive.Below(place, id), notes: place, name: id + ".truncated",
-		log: slog.With("id", id),
+		archive: archive.Below(place, g.id), notes: place, name: g.id + ".truncated",
+		log: slog.With("id", g.id), onDisk: g.app == diskstorage,
 	}
 	text, err := place.Read(ctx, r.name)
 	if errors.Is(err, archive.ErrNotExist) {
@@ -91,7 +93,11 @@ func (r *recording) commands(
 	}
 	if first <= last {
 		to := archive.Point{Index: max(after, host.Index(last))}
-		err = r.retrace(ctx, archive.Point{Index: after}, to, host.InMemory(i))
+		if from := (archive.Point{Index: after}); r.onDisk {
+			err = r.retraceDisk(ctx, from, to, i)
+		} else {
+			err = r.retrace(ctx, from, to, host.InMemory(i))
+		}
 	}
 	if err == nil {
 		err = i.finish(reduced)

@@ -21,7 +21,7 @@ func TestDamagedBasesAreTold(t *testing.T) {
 	ctx, dir, network := t.Context(), t.TempDir(), hosttest.NewNetwork()
 	to, err := place.Open(dir, "", true)
 	must(t, err)
-	r, err := openRecording(ctx, to, "a")
+	r, err := openRecording(ctx, to, logged{id: "a"})
 	must(t, err)
 	var said strings.Builder
 	r.log = slog.New(slog.NewTextHandler(&said, nil))
