@@ -27,8 +27,8 @@ func (b *Bench) Run(ctx context.Context, name string) (*Experiment, error) {
 	case "kvstore":
 		return b.saturate(ctx, name, "Keys in memory", []string{"2,250", "92 %", "90 %"}, 1, 4, 7,
 			13, 19)
-	case "diskstorage": // its state is none that a logger knows
-		return b.saturate(ctx, name, "Records on disk", []string{"285", "100 %"}, 1, 4, 7)
+	case "diskstorage":
+		return b.saturate(ctx, name, "Records on disk", []string{"285", "100 %", "100 %"}, 1, 4, 7)
 	case "groups":
 		return b.scale(ctx, 1, 3, 5, 7, 9)
 	case "recovery":

@@ -68,6 +68,7 @@ func (b *Bench) start(program string, args ...string) (*local.Member, error) {
 
 // group is a replicated store that runs.
 type group struct {
+	program string
 	members []*local.Member
 	clients []string // the members' addresses for them
 	join    string   // takes join requests
@@ -81,7 +82,7 @@ func (b *Bench) newGroup(ctx context.Context, program string, size int, log bool
 	if err != nil {
 		return nil, err
 	}
-	g := &group{join: at[0], log: at[1]}
+	g := &group{program: program, join: at[0], log: at[1]}
 	for n := range size {
 		id, client, raft := fmt.Sprintf("member%d", n), at[2+2*n], at[3+2*n]
 		args := []string{"-id", id, "-port", client, "-raft", raft, "-logreads"}
@@ -155,13 +156,14 @@ func (b *Bench) newLogger(ctx context.Context, groups ...*group) (*logger, error
 	}
 	rafts, recovs := at[:len(groups)], at[len(groups):]
 	l := &logger{recovs: recovs}
-	var joins []string
+	var joins, apps []string
 	for n, g := range groups {
 		l.ids, joins = append(l.ids, fmt.Sprintf("log%d", n)), append(joins, g.join)
+		apps = append(apps, g.program)
 	}
 	list := func(of []string) string { return strings.Join(of, ",") }
 	l.Member, err = b.start("logger", "-id", list(l.ids), "-raft", list(rafts), "-join",
-		list(joins), "-hrecov", list(recovs), "-logfolder", ".")
+		list(joins), "-hrecov", list(recovs), "-app", list(apps), "-logfolder", ".")
 	if err != nil {
 		return nil, err
 	}

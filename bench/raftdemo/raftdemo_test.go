@@ -24,7 +24,7 @@ func TestExperiments(t *testing.T) {
 			return b.saturate(ctx, "kvstore", "Memory", make([]string, 3), 1, 2)
 		},
 		"diskstorage": func(ctx context.Context) (*Experiment, error) {
-			return b.saturate(ctx, "diskstorage", "Disk", make([]string, 2), 1, 2)
+			return b.saturate(ctx, "diskstorage", "Disk", make([]string, 3), 1, 2)
 		},
 		"groups":   func(ctx context.Context) (*Experiment, error) { return b.scale(ctx, 1, 2) },
 		"recovery": func(ctx context.Context) (*Experiment, error) { return b.recover(ctx, 1, 2) },
