@@ -109,12 +109,14 @@ const (
 	clientsOfMany = 8
 )
 
-// scale has one logger record more and more groups.
+// scale has one logger record more and more groups. Each is offered a fixed rate, so it
+// shows whether they keep up with that, and not how much they could do.
 func (b *Bench) scale(ctx context.Context, sweep ...int) (*Experiment, error) {
 	e := &Experiment{
 		Name: "groups", Title: "One logger for many groups", X: "groups", Y: "commands a second",
 		Head: []string{
-			"groups", "carried out a second", "written down a second", "processors of the logger",
+			"groups", "offered a second", "carried out a second", "written down a second",
+			"processors of the logger",
 		},
 		Lines: []Line{{Name: "carried out"}, {Name: "written down by the logger"}},
 	}
@@ -139,17 +141,18 @@ func (b *Bench) scale(ctx context.Context, sweep ...int) (*Experiment, error) {
 		if err != nil {
 			return nil, err
 		}
-		e.add(n, done, noted, used)
+		offered := n * rateOfMany
+		e.add(n, offered, done, noted, used)
 		e.Lines[0].add(float64(n), done)
 		e.Lines[1].add(float64(n), noted)
 		e.Shapes = []Shape{
 			{
-				fmt.Sprintf("%d groups on one logger carry out", n),
-				fmt.Sprintf("%d times as much as one", n),
-				digits(done/e.Lines[0].Points[0].Y) + " times",
+				fmt.Sprintf("%d groups on one logger, each offered %d commands a second: "+
+					"the part carried out", n, rateOfMany),
+				"no fixed rate", fmt.Sprintf("%.0f %%", 100*done/float64(offered)),
 			},
 			{
-				"… of which it has written down when they are done", "99 %",
+				"… of which the logger has written down when they are done", "99 %",
 				fmt.Sprintf("%.0f %%", 100*noted/done),
 			},
 		}
