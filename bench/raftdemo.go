@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// raftdemoLoad is how long each load lasts, which makes some five minutes of all, and
-	// raftdemoLoadQuick that for a look.
+	// raftdemoLoad is how long each load lasts, which makes some seven minutes of all,
+	// and raftdemoLoadQuick that for a look.
 	raftdemoLoad, raftdemoLoadQuick = 5 * time.Second, time.Second
 	// raftdemoPictures is the directory of the pictures, beside the document.
 	raftdemoPictures = "measured"

@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/examples/raftdemo/command"
@@ -19,7 +18,7 @@ import (
 )
 
 // Names are the experiments, in the order in which they are told.
-var Names = []string{"kvstore", "diskstorage", "groups", "recovery"}
+var Names = []string{"kvstore", "diskstorage", "kvstores", "diskstorages", "groups", "recovery"}
 
 // Run makes the experiment of a name, in one to two minutes with loads of five seconds.
 func (b *Bench) Run(ctx context.Context, name string) (*Experiment, error) {
@@ -29,6 +28,12 @@ func (b *Bench) Run(ctx context.Context, name string) (*Experiment, error) {
 			13, 19)
 	case "diskstorage":
 		return b.saturate(ctx, name, "Records on disk", []string{"285", "100 %", "100 %"}, 1, 4, 7)
+	case "kvstores":
+		return b.sideBySide(ctx, "kvstore", "Stores in memory, side by side",
+			[]string{"6,500", "95 %", "91 %"}, 4, 3)
+	case "diskstorages":
+		return b.sideBySide(ctx, "diskstorage", "Stores on disk, side by side",
+			[]string{"593", "97 %", "99 %"}, 4, 3)
 	case "groups":
 		return b.scale(ctx, 1, 3, 5, 7, 9)
 	case "recovery":
@@ -37,12 +42,9 @@ func (b *Bench) Run(ctx context.Context, name string) (*Experiment, error) {
 	return nil, fmt.Errorf("there is no experiment %q, but %s", name, strings.Join(Names, ", "))
 }
 
-// writers are who writes the commands of a store down: the modes of the thesis.
-var writers = []string{"nobody", "the application", "a logger"}
-
 // saturate puts more and more clients on stores of three members, one for each of the
 // writers. They take turns, so that a machine that is busy for a while does not disturb
-// one only. thesis has the most commands a second there, for each writer that is wanted.
+// one only. thesis has the most commands a second there, for each writer.
 func (b *Bench) saturate(
 	ctx context.Context, program, title string, thesis []string, sweep ...int,
 ) (*Experiment, error) {
@@ -50,31 +52,22 @@ func (b *Bench) saturate(
 		Name: program, Title: title, X: "commands a second", Y: "p90 latency, ms",
 		Head: []string{"clients"},
 	}
-	var groups []*group
-	for n := range thesis {
-		writer := writers[n]
-		b.Tell("%s: three members, commands written down by %s", program, writer)
-		g, err := b.newGroup(ctx, program, 3, n == 1)
+	var all []*stores
+	for n, writer := range writers {
+		s, err := b.newStores(ctx, program, n, 1, 3)
 		if err != nil {
 			return nil, err
 		}
-		defer g.end()
-		if n == 2 {
-			l, err := b.newLogger(ctx, g)
-			if err != nil {
-				return nil, err
-			}
-			defer end(l.Member)
-		}
-		groups = append(groups, g)
+		defer s.end()
+		all = append(all, s)
 		e.Head = append(e.Head, writer+": a second", "p90, ms")
 		e.Lines = append(e.Lines, Line{Name: "written down by " + writer})
 	}
 	for _, clients := range sweep {
 		row := []any{clients}
-		for n, g := range groups {
+		for n, s := range all {
 			b.Tell("%s: %d clients, commands written down by %s", program, clients, writers[n])
-			res, err := b.put(ctx, g, hammer.Load{
+			res, err := b.put(ctx, s.groups[0], hammer.Load{
 				Clients: clients, Duration: b.Load, WarmUpMax: b.Load / 2,
 			})
 			if err != nil {
@@ -86,17 +79,12 @@ func (b *Bench) saturate(
 		}
 		e.add(row...)
 	}
-	most := e.Lines[0].most()
-	e.Shapes = []Shape{{
-		title + ": most commands a second, written down by nobody", thesis[0], digits(most),
-	}}
-	for n := 1; n < len(thesis); n++ {
-		e.Shapes = append(e.Shapes, Shape{
-			"… written down by " + writers[n], thesis[n],
-			fmt.Sprintf("%.0f %%", 100*e.Lines[n].most()/most),
-		})
+	var most []float64
+	for _, l := range e.Lines {
+		most = append(most, l.most())
 	}
-	return e, nil
+	e.Shapes = byWriter(title+": most commands a second", thesis, most)
+	return e, all[byLogger].checkLogger(ctx)
 }
 
 func millis(d time.Duration) float64 { return d.Seconds() * 1e3 }
@@ -172,20 +160,13 @@ func (b *Bench) loadMany(
 		return 0, 0, 0, err
 	}
 	began := time.Now()
-	results, errs := make([]*hammer.Result, len(groups)), make([]error, len(groups))
-	var loads sync.WaitGroup
-	for i, g := range groups {
-		loads.Go(func() {
-			results[i], errs[i] = b.put(ctx, g, hammer.Load{
-				Clients: clientsOfMany, Rate: rateOfMany, Duration: b.Load,
-			})
-		})
-	}
-	loads.Wait()
+	results, loadErr := b.putAll(ctx, groups, hammer.Load{
+		Clients: clientsOfMany, Rate: rateOfMany, Duration: b.Load,
+	})
 	to, err := l.sizes()
 	took := time.Since(began).Seconds()
 	after, usageErr := l.Usage()
-	if err = errors.Join(err, usageErr, errors.Join(errs...)); err != nil {
+	if err = errors.Join(err, usageErr, loadErr); err != nil {
 		return 0, 0, 0, err
 	}
 	for _, r := range results {

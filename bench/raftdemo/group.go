@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/examples/raftdemo/demo"
@@ -177,6 +178,19 @@ func (b *Bench) newLogger(ctx context.Context, groups ...*group) (*logger, error
 		}
 	}
 	return l, nil
+}
+
+// putAll puts a load on each of some groups, at the same time.
+func (b *Bench) putAll(
+	ctx context.Context, groups []*group, l hammer.Load,
+) ([]*hammer.Result, error) {
+	results, errs := make([]*hammer.Result, len(groups)), make([]error, len(groups))
+	var loads sync.WaitGroup
+	for i, g := range groups {
+		loads.Go(func() { results[i], errs[i] = b.put(ctx, g, l) })
+	}
+	loads.Wait()
+	return results, errors.Join(errs...)
 }
 
 // put puts a load on the group as raft-demo's clients do: each command goes to all

@@ -18,13 +18,16 @@ func TestExperiments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Bench{Programs: built, Dir: t.TempDir(), Load: time.Second, Tell: t.Logf}
+	b := &Bench{Programs: built, Dir: t.TempDir(), Load: time.Second / 2, Tell: t.Logf}
 	for name, run := range map[string]func(context.Context) (*Experiment, error){
 		"kvstore": func(ctx context.Context) (*Experiment, error) {
 			return b.saturate(ctx, "kvstore", "Memory", make([]string, 3), 1, 2)
 		},
 		"diskstorage": func(ctx context.Context) (*Experiment, error) {
 			return b.saturate(ctx, "diskstorage", "Disk", make([]string, 3), 1, 2)
+		},
+		"diskstorages": func(ctx context.Context) (*Experiment, error) {
+			return b.sideBySide(ctx, "diskstorage", "Disks", make([]string, 3), 2, 1)
 		},
 		"groups":   func(ctx context.Context) (*Experiment, error) { return b.scale(ctx, 1, 2) },
 		"recovery": func(ctx context.Context) (*Experiment, error) { return b.recover(ctx, 1, 2) },
