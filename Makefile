@@ -159,7 +159,7 @@ bench-quick: ## a quick look at the same
 bench-growth: ## draw how the cost grows with keys, members, clients, values and watchers, into docs/performance.md, half an hour
 	cd bench && $(GO) run . --growth --write ../docs/performance.md
 
-bench-raftdemo: ## make the measurements of raft-demo's thesis again, into examples/raftdemo/README.md, five minutes
+bench-raftdemo: ## make the measurements of raft-demo's thesis again, into examples/raftdemo/README.md, seven minutes
 	cd bench && $(GO) run . --raftdemo --write ../examples/raftdemo/README.md
 
 build-all: ## build for all platforms into dist/

@@ -41,8 +41,8 @@ func (m *Member) flushArchive() {
 // damaged, an earlier one and the log since are used, and Restored.Passed says so.
 //
 // The program finds what was recalled in its StateMachine, or with Disk.View; that of a
-// Disk takes memory. A new group can begin with it: give the state to the first member,
-// at its first start (Config.State, Config.Bootstrap).
+// Disk takes memory until Disk.Forget. A new group can begin with it: give the state to
+// the first member, at its first start (Config.State, Config.Bootstrap).
 func Recall(ctx context.Context, from archive.Store, p archive.Point, into State) (
 	*archive.Restored, error,
 ) {

@@ -126,6 +126,12 @@ func TestRecalledDiskIsRead(t *testing.T) {
 			t.Errorf("entry %d: %q, want %s (%v)", at, got, want, err)
 		}
 	}
+	if err := errors.Join(d.Forget(), d.Forget()); err != nil {
+		t.Error(err)
+	}
+	if d.View(func(*host.Reader) error { return nil }) == nil {
+		t.Error("what is forgotten can be read")
+	}
 }
 
 // TestRecallWithoutADamagedBaseState: an earlier one and the log since have the same.

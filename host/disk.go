@@ -34,7 +34,7 @@ type Disk struct {
 	taken
 	// open after the member has started.
 	m atomic.Pointer[onDisk]
-	// recalled is what Recall has made, until the next one or a member opens the state.
+	// recalled is what Recall has made, until the next one, Forget, or a member opens it.
 	recalled *onDisk
 }
 
@@ -55,6 +55,22 @@ func (d *Disk) View(read func(*Reader) error) error {
 	defer snapshot.Close()
 	r := &Reader{from: snapshot}
 	return errors.Join(read(r), r.err)
+}
+
+// Forget frees the memory of what Recall or Retrace has put into d, for a program that
+// has only looked at it. It waits for each View, and fails while a member has d.
+func (d *Disk) Forget() error {
+	if d.take() != nil {
+		return errors.New("host: a member has this state, or it is being recalled")
+	}
+	defer d.free()
+	recalled := d.recalled
+	if recalled == nil {
+		return nil
+	}
+	d.recalled = nil
+	d.m.Store(nil)
+	return recalled.Close()
 }
 
 // Keys of the database. The application's begin with appPrefix.

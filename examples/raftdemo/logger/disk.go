@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strconv"
 	"sync/atomic"
@@ -84,14 +85,7 @@ func (r *recording) retraceDisk(ctx context.Context, after, to archive.Point, i 
 	if err := r.retrace(ctx, after, to, disk); err != nil {
 		return err
 	}
-	defer r.forget(ctx, disk)
-	return disk.View(begin)
-}
-
-// forget frees the memory of what was recalled. A Disk keeps that until the next Recall,
-// and nothing of one that fails.
-func (r *recording) forget(ctx context.Context, disk *host.Disk) {
-	_, _ = host.Recall(ctx, archive.Below(r.archive, "nothing"), archive.Point{}, disk)
+	return errors.Join(disk.View(begin), disk.Forget())
 }
 
 // newestOf is where the last command of a state is. An earlier diskstorage has kept no
