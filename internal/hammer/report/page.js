@@ -173,7 +173,7 @@ function slowness(run) {
       ]), [4])),
     result.members.length > 0 && why.some((texts) => texts[0] === unseen) && h('p', { class: 'dim' },
       'Hammer sees faults that it made, changes of leader, slow syncs of the log and how busy its own machine is. For the rest look at what the members logged then, and what else their machines did.'),
-    found.length === 0 && h('p', null, 'At no time it was much slower than that.'),
+    found.length === 0 && h('p', null, 'At no time was it much slower than that.'),
     harmless.length > 0 && [h('h3', null, 'Not felt by clients'), harmless.map((f) =>
       h('p', null, `${seconds(moment(run, f.began))} to ${seconds(moment(run, f.ended))} s: ${faultText(f)}`))],
     (run.no_faults ?? []).map((text) => h('p', null, `Not done: ${text}.`)),
@@ -218,7 +218,7 @@ function overTime(run) {
   const errors = run.intervals.some((i) => i.refused + i.unknown > 0);
   const uses = (title, unit, y) => {
     const series = run.processes.filter((p) => p.readings?.length)
-      .map((p) => ({ name: p.name, points: p.readings.map((r) => [(Date.parse(r.at) - started) / 1e3, y(r)]) }))
+      .map((p) => ({ name: p.name, points: readOver(p.readings, started, y) }))
       .filter((s) => s.points.some((p) => p[1] > 0));
     return series.length > 0 && chart(title, { title, x, y: { unit }, series, marks: marks(run) }, 'time');
   };
@@ -239,10 +239,19 @@ function overTime(run) {
     }, 'time'),
     uses('Processors in use', '', (r) => r.cpu),
     uses('Memory', 'bytes', (r) => r.resident_bytes),
-    uses('A sync of the log', 'ms', (r) => milli(r.sync_ns)),
+    uses('A sync of the log', 'ms', (r) => (r.sync_ns > 0 ? milli(r.sync_ns) : null)),
     uses('Received', 'MB/s', (r) => r.received_bytes_per_second / 1e6),
     uses('Sent', 'MB/s', (r) => r.sent_bytes_per_second / 1e6),
     histogram(run.all));
+}
+
+// The points of a process, with a gap where no reading covers the time: it was dead then.
+function readOver(readings, started, y) {
+  const end = (r) => (Date.parse(r.at) - started) / 1e3;
+  return readings.flatMap((r, i) => {
+    const began = end(r) - r.length_ns / 1e9, point = [end(r), y(r)];
+    return i > 0 && began - end(readings[i - 1]) > 0.5 ? [[began, null], point] : [point];
+  });
 }
 
 function histogram(figures) {

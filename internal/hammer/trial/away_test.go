@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 		defer outliveReader()()
 		broken := &verdict.Verdict{Violations: []*verdict.Violation{{}}}
 		res := &Result{Runs: []*Run{{Result: &hammer.Result{}, Verdict: broken}}}
-		if exit := (program.ExitError{}); errors.As(res.tell(os.Stdout, "text", ""), &exit) {
+		if exit := (program.ExitError{}); errors.As(res.tell(os.Stdout, os.Stdout, "text", ""), &exit) {
 			os.Exit(exit.Status)
 		}
 		os.Exit(1)

@@ -111,7 +111,7 @@ func (f *CompareFlags) Run(
 		return err
 	}
 	progress.End()
-	err = res.tell(out, f.output, page)
+	err = res.tell(out, errOut, f.output, page)
 	for _, s := range both {
 		s.tellHistory(ctx, errOut)
 	}
@@ -223,4 +223,6 @@ func (c *Comparison) print(out io.Writer) {
 		t.Add(r.Figure, digits(r.A), digits(r.B), digits(r.Median), digits(r.Least), digits(r.Most))
 	}
 	t.Print(out)
+	fmt.Fprintln(out, "\nMedians. B/A is taken from each run of A and the run of B beside it; "+
+		"FROM and TO are its least and greatest.")
 }

@@ -3,7 +3,6 @@ package trial
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 )
 
@@ -23,13 +22,17 @@ func (r *Run) notDurable() string {
 		"--unsafe-no-fsync", strings.Join(names, ", "))
 }
 
-// printNotDurable says it again below the ratios of a comparison.
+// printNotDurable says it once for each system.
 func (r *Result) printNotDurable(out io.Writer) {
-	for _, system := range []string{"A", "B"} {
-		if i := slices.IndexFunc(r.Runs, func(run *Run) bool {
-			return run.System == system && run.NotDurable != ""
-		}); i >= 0 {
-			fmt.Fprintf(out, "%s is %s\n", system, r.Runs[i].NotDurable)
+	told := map[string]bool{}
+	for _, run := range r.Runs {
+		if run.NotDurable == "" || told[run.System] {
+			continue
 		}
+		told[run.System] = true
+		if run.System != "" {
+			fmt.Fprintf(out, "%s is ", run.System)
+		}
+		fmt.Fprintln(out, run.NotDurable)
 	}
 }

@@ -90,18 +90,20 @@ type Member struct {
 
 // members asks each endpoint who it is. It fails if none answers.
 func (s subject) members(ctx context.Context) (members []Member, err error) {
-	reached, last := false, error(nil)
+	clusters, last := map[string][]string{}, error(nil)
 	for _, e := range s.endpoints {
 		m, err := s.member(ctx, e)
 		if err != nil {
 			m.Error, last = err.Error(), err
+		} else {
+			clusters[m.Cluster] = append(clusters[m.Cluster], e)
 		}
-		reached = reached || err == nil
 		members = append(members, m)
 	}
-	if !reached {
+	if len(clusters) == 0 {
 		return nil, last
 	}
+	s.before.clusters = clusters
 	if err := s.checkREST(ctx); err != nil {
 		return nil, err
 	}

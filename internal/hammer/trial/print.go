@@ -177,7 +177,7 @@ func (r *Run) printFaults(out io.Writer) {
 // printUses is a line for each process, without what it does not do.
 func (r *Run) printUses(out io.Writer) {
 	t := terminal.Table{}
-	t.Add("PROCESS", "PROCESSORS", "MEMORY", "SYNCS/S", "A SYNC", "RECEIVED/S", "SENT/S",
+	t.Add("PROCESS", "PROCESSORS", "LAST MEMORY", "SYNCS/S", "A SYNC", "RECEIVED/S", "SENT/S",
 		"LOG/S")
 	for _, p := range r.Processes {
 		mean, ok := r.used(p)

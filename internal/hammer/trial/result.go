@@ -55,7 +55,10 @@ func (r *Result) cut(ctx context.Context, err error) (*Result, error) {
 }
 
 // tell prints the result, writes its page, and returns how the command ends.
-func (r *Result) tell(out io.Writer, format string, page pageFile) error {
+func (r *Result) tell(out, errOut io.Writer, format string, page pageFile) error {
+	if format == "csv" { // which has no place for it
+		r.printNotDurable(errOut)
+	}
 	if err := errors.Join(unread(r.print(out, format)), page.write(r)); err != nil {
 		return fmt.Errorf("tell the result: %w", err)
 	}

@@ -22,6 +22,9 @@ import (
 type space struct {
 	sizeBytes int64
 	known     bool
+	// clusters has the endpoints of each by its id. Several are a mistake that --verify
+	// shows.
+	clusters map[string][]string
 }
 
 // filledMost is the part of its quota to which a cluster may be filled: what is left is
@@ -126,6 +129,9 @@ func (s subject) checkQuota(ctx context.Context, steps []step, errOut io.Writer)
 func (s subject) tellHistory(ctx context.Context, errOut io.Writer) {
 	if s.lab != nil || !s.before.known {
 		return // a lab goes with its history
+	}
+	if len(s.before.clusters) > 1 {
+		return // the revision of one is no advice for another
 	}
 	st, revision, err := s.status(context.WithoutCancel(ctx))
 	if err != nil {

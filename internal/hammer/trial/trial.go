@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,7 +60,7 @@ func (s subject) run(ctx context.Context, st step) (res *Run, err error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyMax)
 		defer cancel()
 		if store.Close(); !s.flags.keep && s.lab == nil { // a lab goes with its keys
-			if left := store.Clean(ctx); err != nil {
+			if left := s.clean(ctx, store); err != nil {
 				err = errors.Join(err, left)
 			} else {
 				res.untidy = left
@@ -114,6 +116,19 @@ func (s subject) run(ctx context.Context, st step) (res *Run, err error) {
 		res.noteFull(st)
 	}
 	return res, nil
+}
+
+// clean deletes the keys of a run, in each cluster that has got some.
+func (s subject) clean(ctx context.Context, store *workload.Store) error {
+	if len(s.before.clusters) < 2 {
+		return store.Clean(ctx)
+	}
+	conns, err := s.connect(slices.Collect(maps.Values(s.before.clusters)))
+	defer closeAll(conns)
+	for _, conn := range conns {
+		err = errors.Join(err, store.CleanAt(ctx, conn))
+	}
+	return err
 }
 
 // noteFull tells of a run that ended before its time because no more requests are noted.
@@ -210,7 +225,7 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 	res, err := s.runAll(ctx, steps, version, errOut)
 	progress.End()
 	if err == nil {
-		err = res.tell(out, f.output, page)
+		err = res.tell(out, errOut, f.output, page)
 	}
 	s.tellHistory(ctx, errOut)
 	return errors.Join(err, endLab(s.lab, res.wantsLogs(ctx, err), errOut))

@@ -90,6 +90,14 @@ func TestTwoClustersAsOneAreFound(t *testing.T) {
 	if text, err := os.ReadFile(page); err != nil || !bytes.Contains(text, []byte("real time")) {
 		t.Errorf("the page does not tell it: %v", err)
 	}
+	for _, endpoint := range []string{a, b} {
+		left, err := open(t, endpoint).Range(t.Context(), &pb.RangeRequest{
+			Key: []byte("hammer/"), RangeEnd: []byte("hammer0"), CountOnly: true,
+		})
+		if err != nil || left.Count > 0 {
+			t.Errorf("%d keys are left at %s (%v)", left.GetCount(), endpoint, err)
+		}
+	}
 	if _, err := try(t, "--endpoints", a+","+b); !errors.As(err, new(*usage.Error)) ||
 		!strings.Contains(err.Error(), "belongs to cluster") {
 		t.Errorf("without --verify: %v", err)

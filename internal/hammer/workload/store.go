@@ -106,9 +106,12 @@ func passes(err error) bool {
 const cleanKeys = 10_000
 
 // Clean deletes all keys of the run, and does not note it.
-func (s *Store) Clean(ctx context.Context) error {
+func (s *Store) Clean(ctx context.Context) error { return s.CleanAt(ctx, s.conns[0]) }
+
+// CleanAt is Clean in the cluster of a connection.
+func (s *Store) CleanAt(ctx context.Context, conn *client.Client) error {
 	for from := 0; from < s.Keys; from += cleanKeys {
-		_, err := s.conns[0].DeleteRange(ctx, &pb.DeleteRangeRequest{
+		_, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
 			Key:      s.appendKey(nil, uint32(from)),
 			RangeEnd: s.appendKey(nil, uint32(min(from+cleanKeys, s.Keys))),
 		})
@@ -117,7 +120,7 @@ func (s *Store) Clean(ctx context.Context) error {
 		}
 	}
 	from, to := below(s.Prefix) // what is left are keys of leases that have not ended yet
-	if _, err := s.conns[0].DeleteRange(ctx, &pb.DeleteRangeRequest{
+	if _, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
 		Key: from, RangeEnd: to,
 	}); err != nil {
 		return fmt.Errorf("delete what is below %s: %w", s.Prefix, err)

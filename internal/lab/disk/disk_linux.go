@@ -50,6 +50,7 @@ func Mount(from, dir string) (*Disk, error) {
 		MountOptions: fuse.MountOptions{
 			Name: "badfs", FsName: from, DirectMount: true, MaxWrite: 1 << 20,
 			DisableXAttrs: true, ExplicitDataCacheControl: true,
+			DisableSplice: true, // so large a read fits into no pipe, and each would be logged
 		},
 	})
 	if err != nil {

@@ -184,7 +184,7 @@ test('where requests are rare, times without one are not slow', async () => {
   const fault = { kind: 'kill', members: ['m1'], text: 'was killed', began: at(1), ended: at(2) };
   const page = await open(1200, [run({ intervals, faults: [fault] })]);
   const text = await page.locator('main').innerText();
-  assert.match(text, /At no time it was much slower/);
+  assert.match(text, /At no time was it much slower/);
   assert.match(text, /Not felt by clients\s+1.0 to 2.0 s: m1 was killed/);
   await page.close();
 });
