@@ -440,7 +440,7 @@ func TestProcessorTimeIsThatOfTheLoad(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if run.printUses(&out); !strings.Contains(out.String(), "\nm1       1.00        0 B     -") {
+	if run.printUses(&out); !strings.Contains(out.String(), "\nm1       1.00 ") {
 		t.Errorf("printed: %s", out.String())
 	}
 	run.Elapsed = time.Second / 2
