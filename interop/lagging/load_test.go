@@ -168,7 +168,8 @@ func (l *load) report(t *testing.T) {
 			name, l.lasted[name].Seconds(), len(took), l.failed[name],
 			at(took, 50), at(took, 90), at(took, 99), at(took, 99.9), toUndisturbed(l.took, name),
 			len(alone), at(alone, 99), toUndisturbed(l.alone, name), l.percent(name))
-		if len(took) == 0 {
+		// A small state may be installed between two puts.
+		if len(took) == 0 && (name == sending || name == undisturbed) {
 			t.Errorf("no put was measured while %s", name)
 		}
 		if l.failed[name] > 0 {
