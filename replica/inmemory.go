@@ -3,6 +3,7 @@ package replica
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -111,8 +112,8 @@ func (m *inMemory) load(name string) error {
 
 func (m *inMemory) readFile(name string) (group.Position, []byte, error) {
 	full := m.fs.PathJoin(m.dir, name)
-	if _, err := m.fs.Stat(full); err != nil {
-		return group.Position{}, nil, fmt.Errorf("%s: %w", full, errNoFile)
+	if there, err := durable.Exists(m.fs, full); !there {
+		return group.Position{}, nil, fmt.Errorf("%s: %w", full, cmp.Or(err, errNoFile))
 	}
 	f, err := m.fs.Open(full)
 	if err != nil {
@@ -191,6 +192,9 @@ func (m *inMemory) Stage(pos group.Position, r io.Reader) error {
 
 func (m *inMemory) Install(pos group.Position) error {
 	got, _, err := m.readFile(memoryStaged)
+	if err != nil && !errors.Is(err, errNoFile) {
+		return fmt.Errorf("%w %d of term %d: %w", group.ErrNotStaged, pos.Index, pos.Term, err)
+	}
 	if err != nil || got.Index != pos.Index || got.Term != pos.Term {
 		return fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -59,8 +60,8 @@ type Dir struct {
 // yet has to be empty; but where one of known is, anything may be that is not in our way.
 func Open(fs vfs.FS, path string, known ...string) (*Dir, error) {
 	if err := durable.MakeDir(fs, path); err != nil {
-		return nil, fmt.Errorf("data directory %s: %w (%w): make it writable for this "+
-			"user, or name the right one with --data-dir", path, ErrUnusable, cause(err))
+		return nil, unusable("data directory "+path, err,
+			"make it writable for this user, or name the right one with --data-dir")
 	}
 	d := &Dir{fs: fs, path: path}
 	if _, err := fs.Stat(d.join(identityFile)); err != nil {
@@ -121,6 +122,15 @@ func LogPath(fs vfs.FS, dir string) string { return fs.PathJoin(dir, logDir) }
 
 // StatePath is where the state is.
 func StatePath(fs vfs.FS, dir string) string { return fs.PathJoin(dir, stateDir) }
+
+// unusable is the error of a directory that could not be made. todo helps unless its disk
+// is the reason.
+func unusable(what string, err error, todo string) error {
+	if errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+		return fmt.Errorf("%s: %w (%w): look at that disk", what, ErrUnusable, err)
+	}
+	return fmt.Errorf("%s: %w (%w): %s", what, ErrUnusable, cause(err), todo)
+}
 
 // cause drops the path that file errors repeat.
 func cause(err error) error {

@@ -3,9 +3,11 @@ package datadir
 import (
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -214,5 +216,22 @@ func TestKnownFiles(t *testing.T) {
 	}
 	if _, err := Open(fs, "d", "other"); !errors.Is(err, ErrForeign) {
 		t.Errorf("nothing that is known is there: %v", err)
+	}
+}
+
+// TestABrokenDiskIsNoMatterOfRights: no chmod would help.
+func TestABrokenDiskIsNoMatterOfRights(t *testing.T) {
+	for cause, want := range map[error]string{
+		syscall.EIO: "look at that disk", syscall.EACCES: "make it writable",
+	} {
+		_, err := Open(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileSync {
+				return cause
+			}
+			return nil
+		})), "data")
+		if !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: %v", cause, err)
+		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/durable"
 )
 
 // unfinishedDir is in a directory that an import has begun to fill.
@@ -72,8 +74,8 @@ func (d *Dir) checkEmpty(known ...string) error {
 // clear removes what is in a directory of ours, and leaves the directory: it may be where
 // another disk is mounted.
 func (d *Dir) clear(path string) error {
-	if _, err := d.fs.Stat(path); err != nil {
-		return nil
+	if there, err := durable.Exists(d.fs, path); !there {
+		return err
 	}
 	names, err := d.fs.List(path)
 	if err != nil {

@@ -88,8 +88,8 @@ func (d *Dir) makeLogPlace(dir string) error {
 		return nil
 	}
 	if err := durable.MakeDir(d.fs, dir); err != nil {
-		return fmt.Errorf("directory of the log %s: %w (%w): make it writable, or give another "+
-			"one with --wal-dir", dir, ErrUnusable, cause(err))
+		return unusable("directory of the log "+dir, err,
+			"make it writable, or give another one with --wal-dir")
 	}
 	return nil
 }

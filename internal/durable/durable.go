@@ -41,31 +41,48 @@ func Rename(fs vfs.FS, from, to string) error {
 	return SyncDir(fs, fs.PathDir(to))
 }
 
+// Exists tells whether there is a file or directory. A disk that does not say is an
+// error: who took that for a no would make anew what is there.
+func Exists(fs vfs.FS, path string) (bool, error) {
+	_, err := fs.Stat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // MakeDir makes a directory for this user alone, and those above it that are missing, so
 // that all of them survive a power cut.
 func MakeDir(fs vfs.FS, path string) error {
 	clean := fs.PathJoin(path) // else what is above "a/" is "a"
+	if info, err := fs.Stat(path); err == nil && info.IsDir() {
+		return SyncAbove(fs, clean)
+	}
 	above := fs.PathDir(clean)
-	_, err := fs.Stat(path)
-	wasThere := err == nil
-	if !wasThere && above != clean {
-		if _, err := fs.Stat(above); errors.Is(err, os.ErrNotExist) {
-			if err := MakeDir(fs, above); err != nil {
-				return err
-			}
+	if above != clean {
+		if err := MakeDir(fs, above); err != nil {
+			return err
 		}
 	}
 	if err := fs.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
-	// Who made one that was there may have ended before this sync. But it may also be a
-	// mount in a directory that cannot be read, or on a file system that knows no syncs.
-	err = SyncDir(fs, above)
-	if wasThere && (errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EINVAL) ||
-		errors.Is(err, syscall.EROFS)) {
-		return nil
+	return SyncDir(fs, above)
+}
+
+// SyncAbove keeps a directory that is there, and those above it as far as path names
+// them. Who made them may have ended before a sync, or never have thought of one.
+func SyncAbove(fs vfs.FS, path string) error {
+	for path = fs.PathJoin(path); fs.PathDir(path) != path; path = fs.PathDir(path) {
+		// It may be a mount in a directory that cannot be read, or on a file system that
+		// knows no syncs.
+		err := SyncDir(fs, fs.PathDir(path))
+		if err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, syscall.EINVAL) &&
+			!errors.Is(err, syscall.EROFS) && !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // SyncDir keeps what was created, renamed or removed in a directory, "" for the

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -83,6 +84,43 @@ func TestMakeDirBelowOneWithoutSyncs(t *testing.T) {
 		}
 		if err := durable.MakeDir(fs, "data"); (err == nil) != harmless {
 			t.Errorf("one that is there, with %v: %v", cause, err)
+		}
+	}
+}
+
+// TestR4DirectoriesOfOthersAreKept: mkdir -p syncs nothing, nor does a killed process.
+func TestR4DirectoriesOfOthersAreKept(t *testing.T) {
+	for _, path := range []string{"/var/lib/one", "/var/lib/one/new/"} {
+		fs := vfs.NewCrashableMem()
+		err := errors.Join(fs.MkdirAll("/var/lib/one", 0o700), durable.MakeDir(fs, path))
+		if _, lost := fs.CrashClone(vfs.CrashCloneCfg{}).List(path); err != nil || lost != nil {
+			t.Errorf("%s: %v; after a power cut: %v", path, err, lost)
+		}
+	}
+}
+
+// TestMarkersOfPebbleAreInOrder: when one is made or removed, all before it is durable.
+func TestMarkersOfPebbleAreInOrder(t *testing.T) {
+	mem := vfs.NewCrashableMem()
+	fs := durable.ForPebble(mem)
+	create := func(name string) error {
+		f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	}
+	for _, step := range []struct {
+		do         func(string) error
+		name, kept string
+	}{
+		{create, "marker.1", ""}, {create, "list", ""}, {create, "marker.2", "list marker.1"},
+		{fs.Remove, "marker.1", "list marker.1 marker.2"},
+	} {
+		err := step.do(step.name)
+		names, _ := mem.CrashClone(vfs.CrashCloneCfg{}).List("/")
+		if slices.Sort(names); err != nil || strings.Join(names, " ") != step.kept {
+			t.Errorf("at %s a power cut leaves %q, want %q: %v", step.name, names, step.kept, err)
 		}
 	}
 }

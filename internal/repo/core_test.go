@@ -44,7 +44,6 @@ var coreAllowed = map[string]string{
 	"internal/store/prune.go time.Now":   "for its rests",
 	"internal/store/prune.go time.Since": "for its rests",
 	"internal/store/prune.go time.After": "for its rests",
-	"internal/store/snapshot.go os":      "only os.ErrNotExist, which tells nothing of the machine",
 }
 
 // coreBreach is one use of something forbidden.

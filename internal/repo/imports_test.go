@@ -18,6 +18,7 @@ var arrows = []struct {
 	{"internal/usage", nil},
 	{"internal/plural", nil},
 	{"internal/durable", nil},
+	{"internal/durable/powercut", nil}, // of tests
 	{"internal/sleep", nil},
 	{"internal/varint", nil},
 	{"internal/tlsconfig/certtest", nil}, // of tests
@@ -276,7 +277,7 @@ var arrows = []struct {
 		"internal/up",
 		[]string{
 			"client", "internal/usage", "internal/advice", "internal/local", "internal/terminal",
-			"replica/archive/place",
+			"replica/archive/place", "internal/durable",
 		},
 	},
 	{

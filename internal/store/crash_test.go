@@ -12,21 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/kvorum/kvorum/internal/durable/powercut"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-// crashes returns file systems that a power cut now may leave: with nothing of what was
-// not synced, with all of it, and with halves.
-func crashes(mem *vfs.MemFS, rng *rand.Rand, halves int) []*vfs.MemFS {
-	out := []*vfs.MemFS{
-		mem.CrashClone(vfs.CrashCloneCfg{}),
-		mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rng}),
-	}
-	for range halves {
-		out = append(out, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rng}))
-	}
-	return out
-}
 
 // TestR1StateIsAPrefixAfterACrash cuts the power at many points of a script whose batches
 // are small, large, and larger than a memtable. What is found has everything of the
@@ -45,7 +33,7 @@ func TestR1StateIsAPrefixAfterACrash(t *testing.T) {
 				crashStep(t, s, rng)
 				want[s.Position().Index] = dump(t, s)
 				durable := s.DurableIndex()
-				for i, fs := range crashes(mem, rng, 1) {
+				for i, fs := range powercut.Leftovers(mem, rng, 1) {
 					opts.FS = fs
 					c := mustOpen(t, opts)
 					at := c.Position().Index
@@ -106,68 +94,10 @@ func crashStep(t *testing.T, s *Store, rng *rand.Rand) {
 	}
 }
 
-// cutter cuts the power before each file operation that changes something.
-type cutter struct {
-	mem   *vfs.MemFS
-	rng   *rand.Rand
-	mu    sync.Mutex
-	check func(fs *vfs.MemFS, name string) // nil: not now
-	ops   int
-	// halves is how many of the file systems that a cut may leave have a part of what
-	// was not synced.
-	halves int
-}
-
-func newCutter(t *testing.T) *cutter {
-	c := &cutter{mem: vfs.NewCrashableMem(), rng: rand.New(rand.NewPCG(1, 1)), halves: 8}
-	t.Cleanup(func() { c.set(nil) })
+func newCutter(t *testing.T, halves int) *powercut.Cutter {
+	c := powercut.New(halves)
+	t.Cleanup(func() { c.Set(nil) })
 	return c
-}
-
-func (c *cutter) fs() vfs.FS {
-	return errorfs.Wrap(c.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
-			c.cut(fmt.Sprintf("%v %s", op.Kind, op.Path))
-		}
-		return nil
-	}))
-}
-
-func (c *cutter) cut(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.check == nil {
-		return
-	}
-	c.ops++
-	for i, fs := range crashes(c.mem, c.rng, c.halves) {
-		c.check(fs, fmt.Sprintf("before operation %d (%s), crash %d", c.ops, name, i))
-	}
-}
-
-// set says what is to be checked from now on.
-func (c *cutter) set(check func(fs *vfs.MemFS, name string)) {
-	c.mu.Lock()
-	c.check = check
-	c.mu.Unlock()
-}
-
-// setTwice is set for a check that recovers. One of every so many recoveries is cut
-// before each of its operations, too, which twice counts.
-func (c *cutter) setTwice(every int, verify func(fs vfs.FS, name string)) (twice *int) {
-	recoveries, twice := 0, new(int)
-	c.set(func(fs *vfs.MemFS, name string) {
-		again := &cutter{mem: fs, rng: c.rng}
-		if recoveries++; recoveries%every == 0 {
-			again.check = func(fs *vfs.MemFS, then string) {
-				*twice++
-				verify(fs, name+", then "+then)
-			}
-		}
-		verify(again.fs(), name)
-		again.set(nil)
-	})
-	return twice
 }
 
 // TestR1CrashAtEachOperation cuts the power before each file operation of a state at
@@ -199,13 +129,34 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 		}
 		mustClose(t, r)
 	}
-	c := newCutter(t)
-	c.halves = 1
-	s := mustCreate(t, testOptions(c.fs()))
-	twice := c.setTwice(32, verify)
+	c := newCutter(t, 1)
+	s := mustCreate(t, testOptions(c.FS()))
+	twice := c.SetTwice(32, verify)
 	script(s, func() { durable.Store(uint64(s.DurableIndex())) })
-	if c.ops < 10 || *twice < 10 {
-		t.Errorf("only %d operations, and %d recoveries that were cut", c.ops, *twice)
+	if c.Ops < 10 || *twice < 10 {
+		t.Errorf("only %d operations, and %d recoveries that were cut", c.Ops, *twice)
+	}
+}
+
+// TestR4CrashAfterAStart: Pebble then begins a new list of its tables, and names it in
+// another file. A power cut may keep either of two new names and lose the other.
+func TestR4CrashAfterAStart(t *testing.T) {
+	c := newCutter(t, 16)
+	mustClose(t, mustCreate(t, testOptions(c.Mem)))
+	c.Set(func(fs *vfs.MemFS, name string) {
+		s, err := Open(testOptions(fs))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			return
+		}
+		mustClose(t, s)
+	})
+	s := mustOpen(t, testOptions(c.FS()))
+	mustApply(t, s, put("a", "1"))
+	mustFlush(t, s)
+	mustClose(t, s)
+	if c.Ops < 10 {
+		t.Errorf("only %d operations", c.Ops)
 	}
 }
 
@@ -215,8 +166,8 @@ func TestCrashInCreate(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	want := dump(t, s)
 	mustClose(t, s)
-	c := newCutter(t)
-	c.set(func(fs *vfs.MemFS, name string) {
+	c := newCutter(t, 8)
+	c.Set(func(fs *vfs.MemFS, name string) {
 		opts := testOptions(fs)
 		exists, err := Exists(fs, opts.Dir)
 		if err == nil && !exists {
@@ -234,15 +185,15 @@ func TestCrashInCreate(t *testing.T) {
 		}
 		mustClose(t, s)
 	})
-	if err := Create(testOptions(c.fs()), testPosition, testMembers); err != nil {
+	if err := Create(testOptions(c.FS()), testPosition, testMembers); err != nil {
 		t.Fatal(err)
 	}
-	c.set(nil)
-	c.cut("the end")
-	if c.ops < 20 {
-		t.Errorf("only %d operations", c.ops)
+	c.Cut("the end")
+	c.Set(nil)
+	if c.Ops < 20 {
+		t.Errorf("only %d operations", c.Ops)
 	}
-	if err := Create(testOptions(c.mem), testPosition, testMembers); err == nil {
+	if err := Create(testOptions(c.Mem), testPosition, testMembers); err == nil {
 		t.Error("a state was replaced by a new one")
 	}
 }
@@ -257,8 +208,8 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 	newDump := dump(t, source)
 	pos, stream := viewBytes(t, source)
 
-	c := newCutter(t)
-	s := mustCreate(t, testOptions(c.fs()))
+	c := newCutter(t, 8)
+	s := mustCreate(t, testOptions(c.FS()))
 	mustApply(t, s, put("old", "state"))
 	mustFlush(t, s)
 	oldPos, oldDump := s.Position(), dump(t, s)
@@ -296,21 +247,17 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 		}
 		mustClose(t, r)
 	}
-	twice := c.setTwice(131, verify)
+	twice := c.SetTwice(131, verify)
 	if err := s.Stage(pos, strings.NewReader(string(stream))); err != nil {
 		t.Fatal(err)
 	}
-	c.mu.Lock()
-	staged = true
-	c.mu.Unlock()
+	c.Between(func() { staged = true })
 	if err := s.Install(pos); err != nil {
 		t.Fatal(err)
 	}
-	c.mu.Lock()
-	installed = true
-	c.mu.Unlock()
-	c.cut("the end")
-	c.set(nil)
+	c.Between(func() { installed = true })
+	c.Cut("the end")
+	c.Set(nil)
 	if got := dump(t, s); got != newDump {
 		t.Errorf("installed\n%s", got)
 	}

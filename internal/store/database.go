@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/internal/mvcc"
 )
 
@@ -127,7 +128,7 @@ func setBlockSize(opts *pebble.Options) {
 // openPebble opens the database in a directory.
 func (o Options) openPebble(name string, mustExist bool, watch *diskWatch) (*pebble.DB, error) {
 	opts := &pebble.Options{
-		FS:                    o.FS,
+		FS:                    durable.ForPebble(o.FS),
 		Logger:                pebbleLogger{o},
 		DisableWAL:            true,
 		ReadOnly:              o.readOnly,

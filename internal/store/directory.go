@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"strconv"
 	"strings"
 
@@ -84,9 +85,14 @@ func (o Options) writePointer(name string, p pointer) error {
 
 func (o Options) syncDir() error { return durable.SyncDir(o.FS, o.Dir) }
 
-func (o Options) exists(name string) bool {
-	_, err := o.FS.Stat(o.join(name))
-	return err == nil
+// readStaged returns the pointer to the state that was received; its name is "" if there
+// is none.
+func (o Options) readStaged() (pointer, error) {
+	p, err := o.readPointer(stagedFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return pointer{}, nil
+	}
+	return p, err
 }
 
 func (o Options) readPointer(name string) (pointer, error) {
@@ -109,14 +115,7 @@ func (o Options) readPointer(name string) (pointer, error) {
 
 // Exists tells whether there is a state in a directory.
 func Exists(fs vfs.FS, dir string) (bool, error) {
-	_, err := fs.Stat(fs.PathJoin(dir, currentFile))
-	if err == nil {
-		return true, nil
-	}
-	if isNotExist(err) {
-		return false, nil
-	}
-	return false, err
+	return durable.Exists(fs, fs.PathJoin(dir, currentFile))
 }
 
 // Create writes the first state of a new cluster, the same at all its members: no keys,
@@ -196,16 +195,13 @@ func Open(opts Options) (*Store, error) {
 
 // tidy removes all databases but the current and the staged one.
 func (o Options) tidy(current string) error {
-	staged := pointer{}
-	if o.exists(stagedFile) {
-		var err error
-		if staged, err = o.readPointer(stagedFile); err != nil {
-			return err
-		}
-		if staged.name == current { // installed, and then a crash
-			if err := errors.Join(o.FS.Remove(o.join(stagedFile)), o.syncDir()); err != nil {
-				return fmt.Errorf("remove what is left of an install: %w", err)
-			}
+	staged, err := o.readStaged()
+	if err != nil {
+		return err
+	}
+	if staged.name != "" && staged.name == current { // installed, and then a crash
+		if err := errors.Join(o.FS.Remove(o.join(stagedFile)), o.syncDir()); err != nil {
+			return fmt.Errorf("remove what is left of an install: %w", err)
 		}
 	}
 	names, err := o.FS.List(o.Dir)

@@ -60,13 +60,11 @@ func Inspect(opts Options) (*Inspection, error) {
 		return nil, err
 	}
 	in := &Inspection{Database: opts.join(p.name), watch: &diskWatch{flushed: func() {}}}
-	if opts.exists(stagedFile) {
-		staged, err := opts.readPointer(stagedFile)
-		if err != nil {
-			return nil, err
-		}
-		in.Staged = staged.index
+	staged, err := opts.readStaged()
+	if err != nil {
+		return nil, err
 	}
+	in.Staged = staged.index
 	if in.db, err = opts.openPebble(p.name, true, in.watch); err != nil {
 		return nil, err
 	}

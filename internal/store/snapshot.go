@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -309,12 +308,12 @@ func (r *streamReader) each(piece []byte, visit func(key, value []byte) error) e
 func (s *Store) Install(pos group.Position) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	if !s.opts.exists(stagedFile) {
-		return fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
-	}
-	p, err := s.opts.readPointer(stagedFile)
+	p, err := s.opts.readStaged()
 	if err != nil {
 		return err
+	}
+	if p.name == "" {
+		return fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
 	}
 	if p.index != pos.Index || p.term != pos.Term {
 		return fmt.Errorf("%w %d of term %d: the staged one is at %d of term %d",
@@ -354,5 +353,3 @@ func (s *Store) Install(pos group.Position) error {
 	}
 	return s.opts.syncDir()
 }
-
-func isNotExist(err error) bool { return errors.Is(err, os.ErrNotExist) }

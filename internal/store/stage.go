@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/internal/mvcc"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -88,7 +89,11 @@ func (s *Store) Stage(pos group.Position, from io.Reader) error {
 // unstage removes what an earlier Stage left.
 func (s *Store) unstage(name string) error {
 	s.staged.Store(nil)
-	if s.opts.exists(stagedFile) {
+	there, err := durable.Exists(s.opts.FS, s.opts.join(stagedFile))
+	if err != nil {
+		return err
+	}
+	if there {
 		if err := errors.Join(s.opts.FS.Remove(s.opts.join(stagedFile)),
 			s.opts.syncDir()); err != nil {
 			return err

@@ -277,7 +277,7 @@ func TestOldReadersKeepTheirState(t *testing.T) {
 	defer mustClose(t, source)
 	mustApply(t, source, put("new", "state"))
 	transfer(t, source, s)
-	if !s.opts.exists("db-000001") {
+	if _, err := s.opts.FS.Stat(s.opts.join("db-000001")); err != nil {
 		t.Error("the old state is gone while it is read")
 	}
 	var b bytes.Buffer
@@ -288,7 +288,7 @@ func TestOldReadersKeepTheirState(t *testing.T) {
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if s.opts.exists("db-000001") {
+	if _, err := s.opts.FS.Stat(s.opts.join("db-000001")); err == nil {
 		t.Error("the old state is still there")
 	}
 	to := mustCreate(t, testOptions(vfs.NewMem()))

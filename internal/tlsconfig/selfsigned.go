@@ -94,10 +94,26 @@ func makeSelfSigned(o Options, dir string, hosts []string, validYears int, now t
 	if err != nil {
 		return err
 	}
-	return errors.Join(writePEM(o.KeyFile, "EC PRIVATE KEY", encoded),
-		writePEM(o.CertFile, "CERTIFICATE", certificate))
+	// Without a certificate both are made again. So it goes first, and comes last.
+	if err := os.Remove(o.CertFile); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := writePEM(o.KeyFile, "EC PRIVATE KEY", encoded); err != nil {
+		return err
+	}
+	return writePEM(o.CertFile, "CERTIFICATE", certificate)
 }
 
+// writePEM makes a file that is whole or not there, also after a power cut: with half of
+// one a member would not start.
 func writePEM(path, kind string, data []byte) error {
-	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: data}), 0o600)
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	err = pem.Encode(f, &pem.Block{Type: kind, Bytes: data})
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
 }

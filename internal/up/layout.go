@@ -13,6 +13,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/internal/usage"
 )
 
@@ -172,17 +175,22 @@ func (l *layout) validate(path string) error {
 	return nil
 }
 
-// write replaces the file in one step.
+// write replaces the file in one step, durably: the members' data is of no use without.
 func (l *layout) write(dir string) error {
 	data, err := json.MarshalIndent(l, "", "  ")
 	if err != nil {
 		return err
 	}
 	temporary := filepath.Join(dir, layoutFile+".tmp")
-	if err := os.WriteFile(temporary, append(data, '\n'), 0o600); err != nil {
+	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
 		return err
 	}
-	return os.Rename(temporary, filepath.Join(dir, layoutFile))
+	_, err = f.Write(append(data, '\n'))
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return durable.Rename(vfs.Default, temporary, filepath.Join(dir, layoutFile))
 }
 
 // openLayout returns the layout of the cluster in dir, which prepareDir has seen, and

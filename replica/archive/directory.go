@@ -28,6 +28,8 @@ type Directory struct {
 	// missing says that it may be created yet. One that was there is not made anew: it
 	// may be a disk that is gone.
 	missing atomic.Bool
+	// kept says that it outlasts a power cut.
+	kept atomic.Bool
 	// writes says that it is for who may write there.
 	writes bool
 }
@@ -111,6 +113,17 @@ func (d *Directory) create() error {
 	return err
 }
 
+// keep is a create for who writes: another one may have made the directory, and ended
+// before it was on the disk.
+func (d *Directory) keep() error {
+	if err := d.create(); err != nil || d.kept.Load() {
+		return err
+	}
+	err := durable.SyncAbove(d.disk, d.path)
+	d.kept.Store(err == nil)
+	return err
+}
+
 // String returns the path.
 func (d *Directory) String() string { return d.path }
 
@@ -147,7 +160,7 @@ func (d *Directory) write(
 	}
 	to := d.at(name)
 	in := filepath.Dir(to)
-	if err := errors.Join(d.create(), d.makeDir(in)); err != nil {
+	if err := errors.Join(d.keep(), d.makeDir(in)); err != nil {
 		return err
 	}
 	aside := filepath.Join(in, asidePrefix+rand.Text())

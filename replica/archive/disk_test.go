@@ -13,8 +13,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-
-	"github.com/kvorum/kvorum/internal/durable"
 )
 
 // memoryDisk is a disk without other users.
@@ -123,9 +121,6 @@ func TestR4DirectoryCrashAtEachOperation(t *testing.T) {
 func TestR4DirectoryAfterAKill(t *testing.T) {
 	for at, killed := 0, true; killed; at++ {
 		mem, done, ops := vfs.NewCrashableMem(), 0, 0
-		if err := durable.MakeDir(mem, cutPlace); err != nil {
-			t.Fatal(err)
-		}
 		killed = writeScript(t.Context(), mem, &done, func() error {
 			if ops++; ops > at {
 				return errors.New("killed")
