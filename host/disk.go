@@ -1,10 +1,14 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,7 +25,7 @@ import (
 // an error is dropped. Durability, snapshots, the place in the log and recovery are the
 // host's.
 func OnDisk(apply func(b *Batch, command []byte) (result []byte, err error)) *Disk {
-	return &Disk{apply: apply}
+	return &Disk{apply: apply, fatal: fatal}
 }
 
 // Disk is a state on disk.
@@ -31,6 +35,7 @@ type Disk struct {
 	Query func(r *Reader, query []byte) ([]byte, error)
 
 	apply func(*Batch, []byte) ([]byte, error)
+	fatal func(error) // returns in tests only
 	taken
 	// open after the member has started.
 	m atomic.Pointer[onDisk]
@@ -89,6 +94,7 @@ const (
 	currentFile = "CURRENT" // the database that counts
 	stagedFile  = "STAGED"  // the one that was received, with its position
 	dbPrefix    = "db-"
+	firstDB     = dbPrefix + "1"
 	memoryFile  = "state" // replica.InMemory's, where the state is in memory
 )
 
@@ -124,6 +130,7 @@ type onDisk struct {
 	flushed  atomic.Bool           // durable may be old
 	staging  sync.Mutex            // held by Stage
 	broken   atomic.Pointer[error] // what could not be written
+	serving  atomic.Bool           // no state is being loaded
 	retiring sync.WaitGroup        // databases that are read yet and are to go
 }
 
@@ -149,20 +156,23 @@ func (d *Disk) open(
 		return nil, fmt.Errorf("create the state directory: %w", err)
 	}
 	name, err := m.readFile(currentFile)
+	if errors.Is(err, os.ErrNotExist) {
+		name, err = firstDB, m.create(first, from)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if name == "" {
-		name, err = dbPrefix+"1", m.create(dbPrefix+"1", first, from)
-		if err != nil {
-			return nil, err
-		}
+	// Nothing is removed before it is known that the name leads to a state.
+	next, err := nextDB(name)
+	if err == nil {
+		err = m.load(name)
 	}
-	if err := m.removeOthers(name); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, fmt.Errorf("the state that %s names: %w: bring the files back, or remove "+
+			"this member and add it anew", m.join(currentFile), err)
 	}
-	if err := m.load(name); err != nil {
-		return nil, err
+	if err := m.removeOthers(name, next); err != nil {
+		return nil, errors.Join(err, m.Close())
 	}
 	d.m.Store(m)
 	return m, nil
@@ -170,11 +180,21 @@ func (d *Disk) open(
 
 // create makes the database of a member that has none. That of a group's first member
 // begins with what was recalled, if from is not nil.
-func (m *onDisk) create(name string, first *book, from *onDisk) error {
-	if err := m.fs.RemoveAll(m.join(name)); err != nil {
+func (m *onDisk) create(first *book, from *onDisk) error {
+	names, err := m.databases()
+	if err != nil {
 		return err
 	}
-	db, err := m.openDB(name)
+	for _, name := range names {
+		if name != firstDB { // which a start that was cut short may have left
+			return fmt.Errorf("%s is missing, and there is a state in %s: bring the file back, "+
+				"or remove this member and add it anew", m.join(currentFile), m.join(name))
+		}
+	}
+	if err := m.fs.RemoveAll(m.join(firstDB)); err != nil {
+		return err
+	}
+	db, err := m.openDB(firstDB, false)
 	if err != nil {
 		return err
 	}
@@ -195,7 +215,7 @@ func (m *onDisk) create(name string, first *book, from *onDisk) error {
 	if err != nil {
 		return err
 	}
-	return m.writeFile(currentFile, name)
+	return m.writeFile(currentFile, firstDB)
 }
 
 // copyKeys copies the application's keys.
@@ -213,32 +233,47 @@ func hostKey(key []byte) []byte { return append([]byte{hostPrefix}, key...) }
 
 func (m *onDisk) join(name string) string { return m.fs.PathJoin(m.dir, name) }
 
+// nextDB is the name of the database that is received while another one counts.
+func nextDB(current string) (string, error) {
+	digits, ok := strings.CutPrefix(current, dbPrefix)
+	number, err := strconv.Atoi(digits)
+	if !ok || err != nil {
+		return "", fmt.Errorf("%q is not the name of a database", current)
+	}
+	return dbPrefix + strconv.Itoa(number+1), nil
+}
+
+// databases returns the names of all that are in the directory.
+func (m *onDisk) databases() ([]string, error) {
+	names, err := m.fs.List(m.dir)
+	return slices.DeleteFunc(names, func(name string) bool {
+		return !strings.HasPrefix(name, dbPrefix)
+	}), err
+}
+
 // removeOthers removes databases that neither count nor are complete.
-func (m *onDisk) removeOthers(current string) error {
-	staged, err := m.readFile(stagedFile)
+func (m *onDisk) removeOthers(current, next string) error {
+	staged, err := durable.Exists(m.fs, m.join(stagedFile))
 	if err != nil {
 		return err
 	}
-	names, err := m.fs.List(m.dir)
+	names, err := m.databases()
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, dbPrefix) && name != current &&
-			!strings.HasPrefix(staged, name+" ") {
-			if err := m.fs.RemoveAll(m.join(name)); err != nil {
-				return err
-			}
+		if name == current || staged && name == next {
+			continue
+		}
+		if err := m.fs.RemoveAll(m.join(name)); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// readFile returns what is in a small file, "" if there is none.
+// readFile returns what is in a small file.
 func (m *onDisk) readFile(name string) (string, error) {
-	if _, err := m.fs.Stat(m.join(name)); err != nil {
-		return "", nil //nolint:nilerr // there is none
-	}
 	f, err := m.fs.Open(m.join(name))
 	if err != nil {
 		return "", err
@@ -255,11 +290,14 @@ func (m *onDisk) writeFile(name, text string) error {
 
 // load makes a database the current one.
 func (m *onDisk) load(name string) error {
-	db, err := m.openDB(name)
+	m.serving.Store(false)
+	db, err := m.openDB(name, true)
 	if err != nil {
 		return err
 	}
-	if err := m.recall(db); err != nil {
+	err = m.recall(db)
+	m.serving.Store(err == nil)
+	if err := cmp.Or(m.failure(), err); err != nil {
 		return errors.Join(fmt.Errorf("%s: %w", m.join(name), err), db.Close())
 	}
 	m.current = &generation{db: db, name: name}

@@ -96,7 +96,7 @@ func randomRuns(random *rand.Rand, n int) []run {
 
 // replay applies the runs that follow the state's position. Runs that go on beyond it are
 // cut in other places than before: so they are after a crash.
-func replay(t *testing.T, m *onDisk, runs []run) {
+func replay(t *testing.T, m machine, runs []run) {
 	t.Helper()
 	for _, r := range runs {
 		entries := slices.Clone(r.entries)
@@ -170,7 +170,7 @@ func TestCrashBetweenAnyTwoCommands(t *testing.T) {
 }
 
 // streamOf is what is sent of a state.
-func streamOf(t *testing.T, m *onDisk) []byte {
+func streamOf(t *testing.T, m machine) []byte {
 	t.Helper()
 	v, err := m.View()
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -18,11 +19,12 @@ const (
 	cacheBytes = 64 << 20
 )
 
-func (m *onDisk) openDB(name string) (*pebble.DB, error) {
+func (m *onDisk) openDB(name string, mustExist bool) (*pebble.DB, error) {
 	cache := pebble.NewCache(cacheBytes)
 	defer cache.Unref() // the database has its own reference
 	db, err := pebble.Open(m.join(name), &pebble.Options{
-		FS: m.fs, DisableWAL: true, Cache: cache, MemTableSize: memTableBytes,
+		FS: durable.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
+		Cache: cache, MemTableSize: memTableBytes,
 		FormatMajorVersion: pebble.FormatNewest, Logger: pebbleLogger{m.log},
 		EventListener: &pebble.EventListener{
 			FlushEnd: func(i pebble.FlushInfo) {
@@ -30,6 +32,7 @@ func (m *onDisk) openDB(name string) (*pebble.DB, error) {
 					m.flushed.Store(true)
 				}
 			},
+			DataCorruption: m.damaged,
 			BackgroundError: func(err error) {
 				err = fmt.Errorf("state in %s: %w", m.join(name), err)
 				m.broken.CompareAndSwap(nil, &err)
@@ -42,6 +45,19 @@ func (m *onDisk) openDB(name string) (*pebble.DB, error) {
 	return db, nil
 }
 
+// damaged hears of a file that is not what was written. While a state is loaded that is
+// an error to return. Later it is the end: who reads might take the key for absent.
+func (m *onDisk) damaged(i pebble.DataCorruptionInfo) {
+	err := fmt.Errorf("%s is damaged: %w", i.Path, i.Details)
+	m.broken.CompareAndSwap(nil, &err)
+	if m.serving.Load() {
+		m.disk.fatal(err)
+	}
+}
+
+// fatal ends the process.
+func fatal(err error) { panic("host: the disk of the state is broken: " + err.Error()) }
+
 // pebbleLogger passes on what matters.
 type pebbleLogger struct{ log *slog.Logger }
 
@@ -52,9 +68,7 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 }
 
 // Fatalf must not return: Pebble cannot go on after a sync that failed.
-func (l pebbleLogger) Fatalf(format string, args ...any) {
-	panic("host: the disk of the state is broken: " + fmt.Sprintf(format, args...))
-}
+func (l pebbleLogger) Fatalf(format string, args ...any) { fatal(fmt.Errorf(format, args...)) }
 
 // failure is what could not be written in the background.
 func (m *onDisk) failure() error {

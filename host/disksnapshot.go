@@ -7,8 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"strconv"
-	"strings"
+	"os"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -118,12 +117,15 @@ func (m *onDisk) Stage(pos group.Position, from io.Reader) error {
 	m.mu.Lock()
 	current := m.current.name
 	m.mu.Unlock()
-	number, err := strconv.Atoi(strings.TrimPrefix(current, dbPrefix))
+	name, err := nextDB(current)
 	if err != nil {
-		return fmt.Errorf("%s: %w", current, err)
+		return err
 	}
-	name := dbPrefix + strconv.Itoa(number+1)
-	if _, err := m.fs.Stat(m.join(stagedFile)); err == nil {
+	staged, err := durable.Exists(m.fs, m.join(stagedFile))
+	if err != nil {
+		return err
+	}
+	if staged {
 		if err := errors.Join(m.fs.Remove(m.join(stagedFile)),
 			durable.SyncDir(m.fs, m.dir)); err != nil {
 			return err
@@ -139,7 +141,7 @@ func (m *onDisk) Stage(pos group.Position, from io.Reader) error {
 }
 
 func (m *onDisk) receive(name string, pos group.Position, from io.Reader) error {
-	db, err := m.openDB(name)
+	db, err := m.openDB(name, false)
 	if err != nil {
 		return err
 	}
@@ -202,7 +204,7 @@ func fill(db *pebble.DB, pos group.Position, r *summed) error {
 // Install implements group.StateMachine.
 func (m *onDisk) Install(pos group.Position) error {
 	text, err := m.readFile(stagedFile)
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	var name string
@@ -215,6 +217,10 @@ func (m *onDisk) Install(pos group.Position) error {
 	defer m.mu.Unlock()
 	if m.current.name == name {
 		return nil // before a crash
+	}
+	if next, err := nextDB(m.current.name); err != nil || name != next {
+		return fmt.Errorf("%w %d of term %d: %s is damaged", group.ErrNotStaged, pos.Index,
+			pos.Term, m.join(stagedFile))
 	}
 	if err := m.writeFile(currentFile, name); err != nil {
 		return err
