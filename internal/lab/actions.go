@@ -26,6 +26,7 @@ const (
 	ofNetwork
 	ofDisk
 	ofPower
+	ofFreezer
 )
 
 // actions are all that Act knows. "start" and "mend" undo the others: mend starts only
@@ -36,11 +37,11 @@ var actions = map[string]need{
 	"delay": ofNetwork, "jitter": ofNetwork, "loss": ofNetwork, "duplicate": ofNetwork,
 	"reorder": ofNetwork, "mute": ofNetwork, "deaf": ofNetwork, "cut": ofNetwork,
 	"slow-disk": ofDisk, "stalled-disk": ofDisk, "full-disk": ofDisk, "sync-error": ofDisk,
-	"power": ofPower,
+	"power": ofPower, "freeze": ofFreezer, "thaw": ofFreezer,
 }
 
 // mending are those that undo others.
-var mending = []string{"start", "mend", "resume"}
+var mending = []string{"start", "mend", "resume", "thaw"}
 
 // refusing are those of disks that answer with an error.
 var refusing = []string{"full-disk", "sync-error"}
@@ -98,6 +99,10 @@ func (l *Lab) Act(action string, members []string) (seen string, err error) {
 		return "", each(func(m int) error { return l.cluster.Members[m].Pause() })
 	case "resume":
 		return "", each(func(m int) error { return l.cluster.Members[m].Resume() })
+	case "freeze":
+		return "", each(func(m int) error { return l.freezer.freeze(l.cluster.Members[m].PID()) })
+	case "thaw":
+		return "", each(func(m int) error { return l.freezer.thaw(l.cluster.Members[m].PID()) })
 	case "power":
 		return "", errors.Join(
 			each(func(m int) error { return l.cluster.Members[m].Pause() }),

@@ -43,7 +43,7 @@ func RemoveStale() (removed []string, err error) {
 		if err != nil {
 			continue // its process runs
 		}
-		if err = unmountBelow(dir); err == nil {
+		if err = errors.Join(unmountBelow(dir), removeFreezer(dir)); err == nil {
 			err = os.RemoveAll(dir)
 		}
 		if err = errors.Join(err, lock.Close()); err != nil {

@@ -40,7 +40,8 @@ type Lab struct {
 	network network // nil if there is none of their own
 	disks   []storage
 	doors   []*door
-	// missing is why there is no network, disk or power to break.
+	freezer *freezer // nil if there is none
+	// missing is why there is no network, disk, power or freezer.
 	missing map[need]error
 	// patience is how long a member that is started again may take to serve.
 	patience time.Duration
@@ -114,6 +115,7 @@ func (l *Lab) start(ctx context.Context, cfg Config) error {
 		return err
 	}
 	l.makeDisks(cfg.Power)
+	l.freezer, l.missing[ofFreezer] = newFreezer(l.dir)
 	for m := range l.cluster.Members {
 		if err := l.startMember(m); err != nil {
 			return err
@@ -231,6 +233,9 @@ func (l *Lab) end(disk func(storage) error) error {
 	}
 	if l.network != nil {
 		l.network.Close()
+	}
+	if l.freezer != nil {
+		errs = append(errs, l.freezer.close())
 	}
 	return errors.Join(errs...)
 }

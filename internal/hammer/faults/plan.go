@@ -22,7 +22,8 @@ var kinds = []struct {
 }{
 	{name: "kill", group: process, action: "kill", undo: "start", text: "was killed"},
 	{name: "stop", group: process, action: "stop", undo: "start", text: "was stopped"},
-	{name: "pause", group: process, action: "pause", undo: "resume", text: "was frozen"},
+	{name: "pause", group: process, action: "pause", undo: "resume", text: "was paused"},
+	{name: "freeze", group: process, action: "freeze", undo: "thaw", text: "was frozen"},
 	{
 		name: "leader", group: process, action: "kill", undo: "start", leader: true,
 		text: "led, and was killed",

@@ -31,7 +31,7 @@ func (p *pretended) Can(action string) error {
 
 func (p *pretended) Act(action string, members []string) (string, error) {
 	p.did = append(p.did, fmt.Sprint(action, members))
-	breaks := !slices.Contains([]string{"start", "resume", "mend"}, action)
+	breaks := !slices.Contains([]string{"start", "resume", "thaw", "mend"}, action)
 	if breaks && p.fails != nil {
 		return "", p.fails
 	}

@@ -93,6 +93,9 @@ func (u Up) Can(action string) error {
 	if slices.Contains([]string{"kill", "stop", "pause"}, action) {
 		return nil
 	}
+	if action == "freeze" {
+		return errors.New("only members of --lab are frozen; pause stops these with a signal")
+	}
 	return errShared
 }
 
