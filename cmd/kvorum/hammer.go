@@ -25,7 +25,7 @@ smallest part of the history that shows it is printed, and the command that repe
 		Example: `  kvorum hammer
   kvorum hammer --clients 100 --duration 10s --verify --report report.html
   kvorum hammer --rate 5000 --mix put=20,get=80
-  kvorum hammer --clients 1,10,100,1000 --report sweep.html
+  kvorum hammer --clients 1,10,100,1000 --runs 3 --report sweep.html
   kvorum hammer --total 10000 --mix put --value-size 4KiB -o json
   kvorum hammer --lab --faults --verify --duration 1m --report report.html`,
 		Args: cobra.ArbitraryArgs,

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -94,21 +90,11 @@ type Gauge struct {
 func Start(
 	endpoints []string, names map[string]string, config *tls.Config, kept func(Store),
 ) *Gauge {
-	g := &Gauge{
-		kept: kept,
-		http: &http.Client{Timeout: answerMax, Transport: &http.Transport{
-			TLSClientConfig:    config,
-			DisableCompression: true, // the member's processor is what is measured
-		}},
-		done: make(chan struct{}),
-	}
+	g := &Gauge{kept: kept, http: newClient(config), done: make(chan struct{})}
+	g.http.Timeout = answerMax
 	for _, e := range endpoints {
-		url := e
-		if !strings.Contains(e, "://") {
-			url = map[bool]string{false: "http://", true: "https://"}[config != nil] + e
-		}
 		g.processes = append(g.processes, &Process{
-			Name: cmp.Or(names[e], e), url: url + "/metrics?" + wanted.Encode(),
+			Name: cmp.Or(names[e], e), url: urlOf(e, config) + "/metrics?" + wanted.Encode(),
 		})
 	}
 	g.processes = append(g.processes, &Process{Name: "hammer itself"})
@@ -231,22 +217,12 @@ func (p *Process) totals(ctx context.Context, c *http.Client) (totals, error) {
 		t.machine = processors()
 		return t, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url, nil)
+	body, err := get(ctx, c, p.url)
 	if err != nil {
 		return totals{}, err
 	}
-	resp, err := c.Do(req)
-	if failed := (*url.Error)(nil); errors.As(err, &failed) {
-		err = failed.Err // without the names of all that is asked for
-	}
-	if err != nil {
-		return totals{}, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return totals{}, fmt.Errorf("%s: %s", req.URL.Path, resp.Status)
-	}
-	t := parse(io.LimitReader(resp.Body, maxMetricsBytes))
+	defer body.Close()
+	t := parse(io.LimitReader(body, maxMetricsBytes))
 	t.at = time.Now()
 	return t, nil
 }

@@ -240,6 +240,7 @@ function overTime(run) {
     uses('Processors in use', '', (r) => r.cpu),
     uses('Memory', 'bytes', (r) => r.resident_bytes),
     uses('A sync of the log', 'ms', (r) => (r.sync_ns > 0 ? milli(r.sync_ns) : null)),
+    uses('Written to the log', 'MB/s', (r) => (r.log_bytes_per_second ?? 0) / 1e6),
     uses('Received', 'MB/s', (r) => r.received_bytes_per_second / 1e6),
     uses('Sent', 'MB/s', (r) => r.sent_bytes_per_second / 1e6),
     histogram(run.all));
@@ -270,9 +271,10 @@ function histogram(figures) {
   });
 }
 
+const digits = (n) => (n < 100 ? n.toFixed(2) : count(n));
+const cell = (middle, least, most) => [h('div', null, digits(middle)), h('div', { class: 'dim' }, `${digits(least)} to ${digits(most)}`)];
+
 function comparison(c) {
-  const figure = (n) => (n < 100 ? n.toFixed(2) : count(n));
-  const cell = (median, least, most) => [h('div', null, figure(median)), h('div', { class: 'dim' }, `${figure(least)} to ${figure(most)}`)];
   const system = (name, endpoints) => {
     const members = result.members.filter((m) => endpoints.split(',').some((at) => at.trim() === m.endpoint));
     const unsafe = result.runs.find((r) => r.system === name && r.not_durable);
@@ -292,30 +294,48 @@ function runTabs() {
   return h('div', { class: 'tabs' }, result.runs.map((run, i) =>
     h('button', { 'aria-pressed': String(i === shown), onclick: () => { shown = i; render(); } },
       run.system ? `${i + 1}: ${run.system}` :
-        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${run.value_max_bytes} B`,
+        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${run.value_max_bytes} B${run.round ? `, run ${run.round}` : ''}`,
       notHeld(run) && h('b', { class: 'bad' }, run.verdict.unjudged ? ' not judged' : ' broken'))));
 }
 
-function sweep() {
+// What each load came to: its run, or the medians of its runs.
+const loads = () => result.spread?.map((s) => ({ ...s, done: s.throughput_per_second.median, p50: s.p50_ms.median, p99: s.p99_ms.median })) ??
+  result.runs.map((r) => ({ ...r, done: r.all.throughput_per_second, p50: milli(r.all.latency.p50_ns), p99: milli(r.all.latency.p99_ns) }));
+
+function curves(all) {
   const groups = new Map();
-  for (const run of result.runs) {
-    const name = `values of ${run.value_max_bytes} B`;
-    groups.set(name, [...(groups.get(name) ?? []), run]);
+  for (const load of all) {
+    const name = `values of ${load.value_max_bytes} B`;
+    groups.set(name, [...(groups.get(name) ?? []), load]);
   }
-  const series = (y) => [...groups].map(([name, runs]) => ({
-    name, style: 'line',
-    points: runs.map((r) => [r.all.throughput_per_second, milli(r.all.latency[y])]).sort((a, b) => a[0] - b[0]),
+  const series = (y) => [...groups].map(([name, some]) => ({
+    name, style: 'line', points: some.map((load) => [load.done, load[y]]).sort((a, b) => a[0] - b[0]),
   }));
   const x = { unit: '/s' }, y = { unit: 'ms', log: true };
-  const marks = groups.size > 1 ? [] : result.runs.map((r) =>
-    ({ at: r.all.throughput_per_second, text: r.rate ? `${count(r.rate)}/s due` : counted(r.clients, 'client'), quiet: true }));
+  const marks = groups.size > 1 ? [] : all.map((load) =>
+    ({ at: load.done, text: load.rate ? `${count(load.rate)}/s due` : counted(load.clients, 'client'), quiet: true }));
   return [
     h('h2', null, 'Throughput against latency'),
     h('div', { class: 'charts' },
-      chart('sweep50', { title: 'p50', x, y, marks, series: series('p50_ns') }),
-      chart('sweep99', { title: 'p99', x, y, marks, series: series('p99_ns') })),
-    table(['Clients', 'Due a second', 'Value', 'Done a second', 'p50', 'p99', 'Errors', 'Not sent'], result.runs.map((r) => [
-      count(r.clients), r.rate ? count(r.rate) : '–', `${r.value_max_bytes} B`, count(r.all.throughput_per_second),
+      chart('sweep50', { title: 'p50', x, y, marks, series: series('p50') }),
+      chart('sweep99', { title: 'p99', x, y, marks, series: series('p99') })),
+  ];
+}
+
+function sweep() {
+  const all = loads();
+  const asked = (r) => [count(r.clients), r.rate ? count(r.rate) : '–', `${r.value_max_bytes} B`];
+  const head = ['Clients', 'Due a second', 'Value'];
+  return [
+    all.length > 1 && curves(all),
+    result.spread ? [
+      h('h2', null, 'Spread over runs'),
+      h('div', { class: 'compared' }, table([...head, 'Runs', 'Done a second', 'p50, ms', 'p99, ms', 'Errors'], all.map((s) => [
+        ...asked(s), count(s.runs), ...[s.throughput_per_second, s.p50_ms, s.p99_ms].map((f) => cell(f.median, f.least, f.most)), count(s.errors),
+      ]))),
+      h('p', { class: 'dim' }, 'Medians, and below them the least and the greatest. A run by itself:'),
+    ] : table([...head, 'Done a second', 'p50', 'p99', 'Errors', 'Not sent'], result.runs.map((r) => [
+      ...asked(r), count(r.all.throughput_per_second),
       time(r.all.latency.p50_ns), time(r.all.latency.p99_ns), count(r.all.refused + r.all.unknown), count(r.unsent),
     ])),
     runTabs(),
@@ -426,7 +446,9 @@ function membersOf(run) {
     h('h3', null, 'Members'),
     table(columns.map((c) => c[0]), members.map((x) => columns.map((c) => c[1](x))), [columns.length - 1]),
     h('p', { class: 'dim' }, clusters.size === 1 ? `All are of cluster ${[...clusters][0]}. ` : '', result.lab ? `They were started for this run: ${result.lab}` :
-      'What other machines have, and the flags of the members, cannot be seen from here.'),
+      'What other machines have cannot be seen from here, nor what members take from their environment or a file.'),
+    h('details', null, h('summary', null, 'Flags of the members'),
+      table(['Member', 'Command line'], members.map((x) => [x.name || x.endpoint, x.flags?.join(' ') || 'none that it tells']), [1])),
   ];
 }
 

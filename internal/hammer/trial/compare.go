@@ -32,7 +32,7 @@ type CompareFlags struct {
 
 // Add adds the flags.
 func (f *CompareFlags) Add(cmd *cobra.Command) {
-	f.cmd = cmd
+	f.cmd, f.rounds = cmd, 1 // its runs are pairs
 	f.AddSecurity(cmd)
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", connect.DefaultTimeout,
 		"how long to wait for an answer")
@@ -161,9 +161,7 @@ var figures = []struct {
 	name string
 	of   func(*Run) float64
 }{
-	{"requests a second", func(r *Run) float64 { return r.All.Throughput }},
-	{"p50, ms", func(r *Run) float64 { return millis(r.All.Latency.P50) }},
-	{"p99, ms", func(r *Run) float64 { return millis(r.All.Latency.P99) }},
+	{"requests a second", throughput}, {"p50, ms", p50}, {"p99, ms", p99},
 	{"p99.9, ms", func(r *Run) float64 { return millis(r.All.Latency.P999) }},
 	{"members' CPU for 1000 requests, ms", memberCPU},
 }

@@ -31,7 +31,7 @@ type Flags struct {
 	load                        hammer.Load
 	work                        workload.Config
 	faults                      faultFlags
-	connections                 int
+	connections, rounds         int
 	keep                        bool
 	rest                        bool
 	report                      string
@@ -44,6 +44,8 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	f.cmd = cmd
 	f.Flags.Add(cmd)
 	f.addLoad(cmd.Flags())
+	cmd.Flags().IntVar(&f.rounds, "runs", 1,
+		"how often each load is measured; several give medians and their spread")
 	f.faults.add(cmd.Flags())
 }
 

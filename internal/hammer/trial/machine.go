@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/hammer/gauge"
 	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/usage"
 )
@@ -84,6 +85,8 @@ type Member struct {
 	Leader  bool   `json:"leader"`
 	// Here tells that its address is one of hammer's machine.
 	Here bool `json:"here"`
+	// Flags are those of its command line, if it tells them.
+	Flags []string `json:"flags,omitempty"`
 	// Error is why it did not answer.
 	Error string `json:"error,omitempty"`
 }
@@ -152,6 +155,9 @@ func (s subject) member(ctx context.Context, endpoint string) (Member, error) {
 				m.Name = one.Name
 			}
 		}
+	}
+	if config, err := s.flags.Config([]string{endpoint}); err == nil {
+		m.Flags = gauge.Flags(ctx, endpoint, config.TLS)
 	}
 	return m, nil
 }

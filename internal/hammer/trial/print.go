@@ -30,6 +30,8 @@ func (r *Result) print(out io.Writer, format string) error {
 		}
 		if r.Comparison != nil {
 			fmt.Fprintf(&b, "Run %d, %s: ", i+1, run.System)
+		} else if run.Round > 0 {
+			fmt.Fprintf(&b, "Run %d: ", run.Round)
 		}
 		run.print(&b)
 	}
@@ -38,6 +40,8 @@ func (r *Result) print(out io.Writer, format string) error {
 		b.WriteString("\n")
 		r.Comparison.print(&b)
 		r.printNotDurable(&b)
+	case r.Spread != nil:
+		r.printSpread(&b)
 	case len(r.Runs) > 1:
 		r.printSweep(&b)
 	}

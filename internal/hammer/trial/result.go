@@ -26,10 +26,11 @@ type Result struct {
 	Command string   `json:"command"`
 	Machine Machine  `json:"machine"`
 	Members []Member `json:"members"`
-	// Lab is what the members of --lab were started with; "" for others, whose flags
-	// hammer does not know.
+	// Lab is what the members of --lab were started with; "" for others.
 	Lab  string `json:"lab,omitempty"`
 	Runs []*Run `json:"runs"`
+	// Spread has an item for each load, when --runs has repeated them.
+	Spread []Spread `json:"spread,omitempty"`
 	// Comparison is there when two systems were compared.
 	Comparison *Comparison `json:"comparison,omitempty"`
 }
@@ -68,7 +69,9 @@ func (r *Result) tell(out, errOut io.Writer, format string, page pageFile) error
 // Run is one run, with what it asked.
 type Run struct {
 	// System is A or B in a comparison.
-	System      string  `json:"system,omitempty"`
+	System string `json:"system,omitempty"`
+	// Round counts the runs of its load, from 1 on, when --runs repeats it.
+	Round       int     `json:"round,omitempty"`
 	Clients     int     `json:"clients"`
 	Connections int     `json:"connections"`
 	Rate        float64 `json:"rate,omitempty"`

@@ -3,6 +3,7 @@ package trial
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/usage"
 )
 
-// maxSteps bounds the runs of a sweep.
+// maxSteps bounds the runs of a sweep, with those that --runs repeats.
 const maxSteps = 100
 
 // maxVerified bounds the requests of a run with --verify, whose history is in memory: it
@@ -33,6 +34,7 @@ type step struct {
 	load   hammer.Load
 	work   workload.Config
 	faults faults.Plan
+	round  int // from 1 on; 0 if there is only one
 }
 
 // steps returns the runs that the flags ask for, or what is wrong with them.
@@ -48,6 +50,9 @@ func (f *Flags) steps() ([]step, error) {
 		base.load.Duration = defaultDuration
 	}
 	base.load.Timeout, base.work.Timeout = f.Timeout, f.Timeout
+	if !f.cmd.Flags().Changed("range-keys") {
+		base.work.RangeKeys = min(base.work.RangeKeys, base.work.Keys)
+	}
 	if base.work.Seed == 0 {
 		base.work.Seed = rand.Uint64()>>32 | 1 // short enough to type
 	}
@@ -85,9 +90,12 @@ func (f *Flags) steps() ([]step, error) {
 		{"value-size", f.values, setValueSize}, {"rate", f.rates, setRate},
 		{"clients", f.clients, setClients},
 	} {
-		if steps, err = spread(steps, list.text, list.set); err != nil {
+		if steps, err = sweep(steps, list.text, list.set); err != nil {
 			return nil, fmt.Errorf("--%s %w", list.name, err)
 		}
+	}
+	if steps, err = repeat(steps, f.rounds); err != nil {
+		return nil, err
 	}
 	for i := range steps {
 		steps[i].work.Prefix = fmt.Sprintf("%s%08x-%08x/%d/", workload.Top, base.work.Seed,
@@ -106,8 +114,24 @@ func (f *Flags) steps() ([]step, error) {
 	return steps, nil
 }
 
-// spread makes of each step one for each part of a list.
-func spread(steps []step, list string, set func(s *step, text string) error) ([]step, error) {
+// repeat goes round the steps, so that what changes on the machine meets all of them.
+func repeat(steps []step, rounds int) ([]step, error) {
+	if most := maxSteps / len(steps); rounds < 1 || rounds > most {
+		return nil, usage.Errorf("--runs %d: want 1 to %d, for there are at most %d runs in all",
+			rounds, most, maxSteps)
+	}
+	if rounds == 1 {
+		return steps, nil
+	}
+	all := slices.Repeat(steps, rounds)
+	for i := range all {
+		all[i].round = 1 + i/len(steps)
+	}
+	return all, nil
+}
+
+// sweep makes of each step one for each part of a list.
+func sweep(steps []step, list string, set func(s *step, text string) error) ([]step, error) {
 	var out []step
 	for _, s := range steps {
 		for text := range strings.SplitSeq(list, ",") {

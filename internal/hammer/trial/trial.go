@@ -68,7 +68,7 @@ func (s subject) run(ctx context.Context, st step) (res *Run, err error) {
 		}
 	}()
 	res = &Run{
-		Clients: st.load.Clients, Connections: len(conns), Rate: st.load.Rate,
+		Round: st.round, Clients: st.load.Clients, Connections: len(conns), Rate: st.load.Rate,
 		Mix: workload.MixText(st.work.Mix), REST: s.flags.rest,
 		Keys: st.work.Keys, Distribution: st.work.Distribution,
 		ValueMin: st.work.ValueMin, ValueMax: st.work.ValueMax, Seed: st.work.Seed,
@@ -225,6 +225,9 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 	res, err := s.runAll(ctx, steps, version, errOut)
 	progress.End()
 	if err == nil {
+		if f.rounds > 1 {
+			res.Spread = spreadOf(res.Runs, len(steps)/f.rounds)
+		}
 		err = res.tell(out, errOut, f.output, page)
 	}
 	s.tellHistory(ctx, errOut)

@@ -456,6 +456,8 @@ func TestWrongFlagsAreRefusedAtOnce(t *testing.T) {
 		"--clients 1,0":             "want a number of clients",
 		"--clients 1,000":           "write a thousand as 1000",
 		"--rate 5,000":              "write a thousand as 1000",
+		"--runs 0":                  "want 1 to 100",
+		"--runs 51 --clients 1,2":   "want 1 to 50",
 		"--rate -1":                 "want requests a second",
 		"--value-size 10-5":         "the smaller first",
 		"--value-size 1GB":          "want bytes such as",

@@ -208,3 +208,19 @@ test('a comparison shows its ratios in a narrow window', async () => {
   assert.ok(box && box.x + box.width <= 380, JSON.stringify(box));
   await page.close();
 });
+
+test('runs of one load show their spread, and members their flags as text', async () => {
+  const span = { median: 800, least: 700, most: 950 };
+  const figures = { throughput_per_second: span, p50_ms: span, p99_ms: span };
+  const page = await open(1200, [run({ round: 1 }), run({ round: 2 })], {
+    spread: [{ clients: 1, value_max_bytes: 256, runs: 2, errors: 0, ...figures }],
+    members: [{ endpoint: 'm1:2379', name: 'm1', flags: ['--name=<b>m1</b>', '--wal-dir=/w'] }],
+  });
+  await page.getByText('Flags of the members').click();
+  await page.getByRole('button', { name: '1 client, 256 B, run 2' }).waitFor();
+  const text = await page.locator('main').innerText();
+  assert.match(text, /Spread over runs[^]*800\s+700 to 950/);
+  assert.doesNotMatch(text, /Throughput against latency/);
+  assert.ok(text.includes('--name=<b>m1</b> --wal-dir=/w'), text);
+  await page.close();
+});
