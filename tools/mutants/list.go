@@ -5,7 +5,17 @@ type mutant struct {
 	name, rule, mistake string
 	file, from, to      string
 	pkg, tests          string
+	// outside are the arguments with which a kvorum that has the mistake finds it, as a
+	// user's would; "" if it shows neither under load nor in a simulation. root says that
+	// this needs root.
+	outside string
+	root    bool
 }
+
+const (
+	hammer = "hammer --lab --verify"
+	sim    = "sim --count=3000"
+)
 
 var mutants = []mutant{
 	{
@@ -21,11 +31,19 @@ var mutants = []mutant{
 		from:    "if err := s.file.SyncData(); err != nil {",
 		to:      "if err := error(nil); err != nil {",
 		pkg:     "replica/raftlog", tests: "TestCrashAtEveryFileOperation",
+		outside: hammer + " --faults=outage", root: true,
 	},
 	{
 		name: "cut-middle", rule: "R9", mistake: "damage within the log is cut like a torn tail",
 		file: "replica/raftlog/scan.go", from: "if t.offset < t.proven {", to: "if false {",
-		pkg: "replica/raftlog", tests: "TestR9.*",
+		pkg: "replica/raftlog", tests: "TestR9.*", outside: sim,
+	},
+	{
+		name: "blind-compare", rule: "R10",
+		mistake: "a transaction does not look whether its key was changed",
+		file:    "internal/store/txn.go",
+		from:    "order = cmp.Compare(kv.ModRevision, c.GetModRevision())", to: "order = 0",
+		pkg: "internal/store", tests: "Test.*(Txn|Model).*", outside: hammer,
 	},
 	{
 		name: "derived-revision", rule: "R11",
@@ -38,7 +56,7 @@ var mutants = []mutant{
 		mistake: "a leader answers reads before an entry of its own term is committed",
 		file:    "replica/core/reads.go",
 		from:    "if now.Role != Leader || !now.CommittedInTerm ||", to: "if now.Role != Leader ||",
-		pkg: "replica/core", tests: "TestR13.*|TestR14.*|TestScenarios",
+		pkg: "replica/core", tests: "TestR13.*|TestR14.*|TestScenarios", outside: sim,
 	},
 	{
 		name: "stale-reads", rule: "R14",
@@ -46,7 +64,7 @@ var mutants = []mutant{
 		file:    "internal/server/begin.go",
 		from:    "return s.beginRead(who, req, req.Serializable)",
 		to:      "return s.beginRead(who, req, true)",
-		pkg:     "internal/server", tests: "TestWhatIsProposedAndWhatIsRead",
+		pkg:     "internal/server", tests: "TestWhatIsProposedAndWhatIsRead", outside: hammer,
 	},
 	{
 		name: "hasty-progress", rule: "R15",
@@ -54,7 +72,20 @@ var mutants = []mutant{
 		file:    "internal/watch/stream.go",
 		from:    "return w.announced && !w.gone && w.since <= revision",
 		to:      "return false",
-		pkg:     "internal/watch", tests: "TestR15",
+		pkg:     "internal/watch", tests: "TestR15", outside: sim,
+	},
+	{
+		name: "skipped-revision", rule: "R17",
+		mistake: "a watcher whose answer is full goes on one revision too late",
+		file:    "internal/watch/stream.go",
+		from:    "			next = e.Revision.Main\n", to: "			next = e.Revision.Main + 1\n",
+		pkg: "internal/watch", tests: "Test.*", outside: sim,
+	},
+	{
+		name: "untold-delete", rule: "R17", mistake: "watchers are not told of deletions",
+		file: "internal/watch/stream.go",
+		from: "if w.wants(e) {", to: "if w.wants(e) && !e.Deleted {",
+		pkg: "internal/watch", tests: "Test.*", outside: hammer,
 	},
 	{
 		name: "negative-start", rule: "R18", mistake: "a watch may start at a revision below zero",
@@ -67,7 +98,7 @@ var mutants = []mutant{
 		file:    "internal/lease/expirer.go",
 		from:    "	e.set(i, now, seconds(l.TTL))\n	return e.term, nil, nil",
 		to:      "	e.set(i, now, 100*seconds(l.TTL))\n	return e.term, nil, nil",
-		pkg:     "internal/lease", tests: "TestRenewGivesTheWholeTTL",
+		pkg:     "internal/lease", tests: "TestRenewGivesTheWholeTTL", outside: hammer,
 	},
 	{
 		name: "lease-not-checked", rule: "R21",
@@ -76,6 +107,13 @@ var mutants = []mutant{
 		from:    "case len(own) == 0 || own[0].CreateRevision != p.created:",
 		to:      "case len(own) > 1:",
 		pkg:     "internal/api/etcd", tests: "TestR21.*",
+	},
+	{
+		name: "open-lock", rule: "R21", mistake: "who wants a lock sees nobody before it",
+		file: "internal/mvcc/read.go",
+		from: "req.MaxCreateRevision != 0 && kv.CreateRevision > req.MaxCreateRevision",
+		to:   "req.MaxCreateRevision != 0",
+		pkg:  "internal/api/etcd", tests: "TestR21.*", outside: hammer,
 	},
 	{
 		name: "allowed-by-default", rule: "R27", mistake: "a request without a rule is allowed",

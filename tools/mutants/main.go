@@ -1,6 +1,7 @@
 // Command mutants makes small deliberate mistakes in the source, one at a time, and says
-// by which test each is caught. The source itself stays as it is: the go command is given
-// a changed copy of the file (-overlay). The simulator has mutants of its own.
+// by which test each is caught, and how kvorum hammer or kvorum sim finds it. The source
+// itself stays as it is: the go command is given a changed copy of the file (-overlay).
+// The simulator has more mutants of its own.
 //
 //	go run ./mutants -C .. [-run REGEXP]
 //	go run ./mutants -C .. -run '^stale-reads$' -build /tmp/stale
@@ -48,29 +49,50 @@ func tryAll(dir string, wanted *regexp.Regexp) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println("| mistake | rule | what it does | caught by | after |\n|---|---|---|---|--:|")
+	fmt.Println("| mistake | rule | what it does | caught by the test | and by `kvorum` |\n" +
+		"|---|---|---|---|---|")
 	var escaped []string
 	for _, m := range mutants {
 		if !wanted.MatchString(m.name) {
 			continue
 		}
-		began := time.Now()
-		test, err := m.try(dir)
+		inside, outside, err := m.cells(dir)
 		if err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
-		caught := "`" + strings.ReplaceAll(test, "|", "`, `") + "`"
-		if test == "" {
+		if inside == nothing || outside == nothing {
 			escaped = append(escaped, m.name)
-			caught = "**nothing**"
 		}
-		fmt.Printf("| `%s` | %s | %s | %s | %.0f s |\n", m.name, m.rule, m.mistake, caught,
-			time.Since(began).Seconds())
+		fmt.Printf("| `%s` | %s | %s | %s | %s |\n", m.name, m.rule, m.mistake, inside, outside)
 	}
 	if len(escaped) > 0 {
 		return fmt.Errorf("nothing has caught %s", strings.Join(escaped, ", "))
 	}
 	return nil
+}
+
+// nothing stands in the table where a mistake has escaped.
+const nothing = "**nothing**"
+
+// cells tries a mistake in both ways, and says for the table what has caught it.
+func (m mutant) cells(dir string) (inside, outside string, err error) {
+	began := time.Now()
+	test, err := m.try(dir)
+	if inside = nothing; test != "" {
+		inside = fmt.Sprintf("`%s`, %.0f s", strings.ReplaceAll(test, "|", "`, `"),
+			time.Since(began).Seconds())
+	}
+	switch {
+	case err != nil || m.outside == "":
+		return inside, "", err
+	case m.root && os.Geteuid() != 0:
+		return inside, "SKIPPED: it needs root", nil
+	}
+	found, took, err := m.tryOutside(dir)
+	if outside = nothing; found != "" {
+		outside = fmt.Sprintf("`%s`: %s, %.0f s", m.outside, found, took.Seconds())
+	}
+	return inside, outside, err
 }
 
 // build builds kvorum with one mistake.
@@ -89,7 +111,11 @@ func build(dir string, wanted *regexp.Regexp, program string) error {
 	if len(one) != 1 {
 		return fmt.Errorf("-run names %d mistakes, and -build takes one", len(one))
 	}
-	return one[0].with(dir, func(overlay string) error {
+	return one[0].build(dir, program)
+}
+
+func (m mutant) build(dir, program string) error {
+	return m.with(dir, func(overlay string) error {
 		cmd := exec.Command("go", "build", "-overlay="+overlay, "-o", program, "./cmd/kvorum")
 		cmd.Dir = dir
 		if output, err := cmd.CombinedOutput(); err != nil {
