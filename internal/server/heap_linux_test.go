@@ -18,7 +18,10 @@ func TestHeapInHugePages(t *testing.T) {
 	}
 	percent := debug.SetGCPercent(-1) // there is room as soon as markHeap returns
 	defer debug.SetGCPercent(percent)
-	runtime.GC() // then Go asks for some for itself
+	// Then Go asks for some for itself. It may do so after GC has returned, but not after
+	// the next one has begun.
+	runtime.GC()
+	runtime.GC()
 	const size = 64 << 20
 	before, _ := hugeMemory(t, nil)
 	done := markHeap(size)
