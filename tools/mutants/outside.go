@@ -33,8 +33,9 @@ func (m mutant) tryOutside(dir string) (found string, took time.Duration, err er
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, strings.Fields(m.outside)...)
 	cmd.Dir = scratch
-	cmd.Env = append(os.Environ(), "TMPDIR="+scratch)                     // hammer keeps what the members had
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it tidies up
+	// hammer keeps what the members had, and tidies up when it is interrupted.
+	cmd.Env = append(os.Environ(), "TMPDIR="+scratch)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	began := time.Now()
 	output, err := cmd.CombinedOutput()
 	took = time.Since(began)
