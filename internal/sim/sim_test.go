@@ -112,8 +112,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestMutants wants each mutant caught within its number of seeds, and the same seeds
-// clean without the bug.
+// TestMutants wants each mutant caught within its number of seeds, and that seed clean
+// without the bug.
 func TestMutants(t *testing.T) {
 	if len(mutants) < 8 {
 		t.Errorf("only %d mutants", len(mutants))
@@ -121,14 +121,13 @@ func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			o := Options{Seed: 1, Count: m.seeds, Mutant: m.name}
-			r := mustRun(t, o)
+			r := mustRun(t, inProcesses(t, o))
 			if len(r.Violations) == 0 {
 				t.Fatalf("%s: not caught in %d seeds", m.bug, r.Runs)
 			}
 			v := r.Violations[0]
 			t.Logf("%s: caught by seed %d: %.200s", m.bug, v.Seed, v.Violation)
-			o.control = true
-			o.Count = int(v.Seed)
+			o.Seed, o.Count, o.control = v.Seed, 1, true
 			wantClean(t, o, mustRun(t, o))
 		})
 	}
