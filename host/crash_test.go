@@ -263,7 +263,7 @@ func damage(whole []byte) (all [][]byte) {
 func filesBelow(t *testing.T, fs vfs.FS, dirs ...string) map[string][]byte {
 	files := map[string][]byte{}
 	for ; len(dirs) > 0; dirs = dirs[1:] {
-		if names, _ := fs.List(dirs[0]); len(names) > 0 { // a file has none
+		if names, err := fs.List(dirs[0]); err == nil { // else it is a file
 			for _, name := range names {
 				dirs = append(dirs, fs.PathJoin(dirs[0], name))
 			}
@@ -315,5 +315,27 @@ func TestR9DamageEndsWhoReadsIt(t *testing.T) {
 	})
 	if err == nil {
 		t.Error("it was read without an error")
+	}
+}
+
+// TestR9DamageAtTheStartIsAnError, which the program can tell.
+func TestR9DamageAtTheStartIsAnError(t *testing.T) {
+	mem := vfs.NewMem()
+	if err := testDisk(t, mem, OnDisk(appendTo)).Close(); err != nil {
+		t.Fatal(err)
+	}
+	for path, whole := range filesBelow(t, mem, "state") {
+		if strings.HasSuffix(path, ".sst") {
+			whole[0] ^= 1
+			if err := durable.Replace(mem, path, bytes.NewReader(whole)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	d := OnDisk(appendTo)
+	d.fatal = func(err error) { t.Errorf("the program ends: %v", err) }
+	_, err := d.open(mem, "state", nil, slog.New(slog.DiscardHandler))
+	if err == nil || !strings.Contains(err.Error(), ".sst is damaged") {
+		t.Errorf("it says: %v", err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -144,8 +143,8 @@ func (d *Disk) claim() error {
 func (d *Disk) open(
 	fs vfs.FS, dir string, first *book, log *slog.Logger,
 ) (machine, error) {
-	if _, err := fs.Stat(fs.PathJoin(dir, memoryFile)); err == nil {
-		return nil, otherKind(dir, "InMemory", "OnDisk")
+	if other, err := durable.Exists(fs, fs.PathJoin(dir, memoryFile)); other || err != nil {
+		return nil, cmp.Or(err, otherKind(dir, "InMemory", "OnDisk"))
 	}
 	m := &onDisk{fs: fs, dir: dir, disk: d, log: log, applying: applying{log: log}}
 	from := d.recalled
@@ -181,16 +180,6 @@ func (d *Disk) open(
 // create makes the database of a member that has none. That of a group's first member
 // begins with what was recalled, if from is not nil.
 func (m *onDisk) create(first *book, from *onDisk) error {
-	names, err := m.databases()
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if name != firstDB { // which a start that was cut short may have left
-			return fmt.Errorf("%s is missing, and there is a state in %s: bring the file back, "+
-				"or remove this member and add it anew", m.join(currentFile), m.join(name))
-		}
-	}
 	if err := m.fs.RemoveAll(m.join(firstDB)); err != nil {
 		return err
 	}
@@ -243,26 +232,18 @@ func nextDB(current string) (string, error) {
 	return dbPrefix + strconv.Itoa(number+1), nil
 }
 
-// databases returns the names of all that are in the directory.
-func (m *onDisk) databases() ([]string, error) {
-	names, err := m.fs.List(m.dir)
-	return slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, dbPrefix)
-	}), err
-}
-
 // removeOthers removes databases that neither count nor are complete.
 func (m *onDisk) removeOthers(current, next string) error {
 	staged, err := durable.Exists(m.fs, m.join(stagedFile))
 	if err != nil {
 		return err
 	}
-	names, err := m.databases()
+	names, err := m.fs.List(m.dir)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if name == current || staged && name == next {
+		if !strings.HasPrefix(name, dbPrefix) || name == current || staged && name == next {
 			continue
 		}
 		if err := m.fs.RemoveAll(m.join(name)); err != nil {

@@ -225,6 +225,11 @@ func (m *Member) bootstrap() error {
 // start opens the replica of a member that has a group. first is for one that begins it.
 // It is called once, with mu held or before anybody else knows the member.
 func (m *Member) start(first *book) error {
+	if m.said.Complete {
+		if err := checkPresent(m.cfg.FS, m.dir.StatePath()); err != nil {
+			return err
+		}
+	}
 	state, err := m.cfg.State.open(m.cfg.FS, m.dir.StatePath(), first, m.cfg.Logger)
 	if err != nil {
 		return err

@@ -6,26 +6,52 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/test/bufconn"
 )
 
+// openAlone starts the first member of a group, and ends it.
+func openAlone(fs vfs.FS, state State) error {
+	m, err := Open(Config{
+		ID: "a", Address: "a:1", DataDir: "data", Bootstrap: true, State: state,
+		FS: fs, Listener: bufconn.Listen(1 << 10), Logger: slog.New(slog.DiscardHandler),
+		Dial: func(context.Context, string) (net.Conn, error) { return nil, io.EOF },
+	})
+	if err != nil {
+		return err
+	}
+	return m.Close()
+}
+
+// TestAMissingStateIsNotMadeAnew: who brings the one file back has all again.
+func TestAMissingStateIsNotMadeAnew(t *testing.T) {
+	for file, state := range map[string]State{
+		memoryFile: InMemory(echo{}), currentFile: OnDisk(appendTo),
+	} {
+		fs, path := vfs.NewMem(), "data/a/state/"+file
+		if err := errors.Join(openAlone(fs, state), fs.Rename(path, "aside")); err != nil {
+			t.Fatal(err)
+		}
+		before := filesBelow(t, fs, "data/a/state")
+		err := openAlone(fs, state)
+		if err == nil || !strings.Contains(err.Error(), "is missing") ||
+			!reflect.DeepEqual(before, filesBelow(t, fs, "data/a/state")) {
+			t.Errorf("without %s it says %v, or has changed files", file, err)
+		}
+		if err := errors.Join(fs.Rename("aside", path), openAlone(fs, state)); err != nil {
+			t.Errorf("with %s again: %v", file, err)
+		}
+	}
+}
+
 // TestFirstStartCutShort has the power go after each change of a directory during the
 // first start of a group's first member. The next start goes on, whatever is there.
 func TestFirstStartCutShort(t *testing.T) {
-	open := func(fs vfs.FS) error {
-		m, err := Open(Config{
-			ID: "a", Address: "a:1", DataDir: "data", Bootstrap: true, State: InMemory(echo{}),
-			FS: fs, Listener: bufconn.Listen(1 << 10), Logger: slog.New(slog.DiscardHandler),
-			Dial: func(context.Context, string) (net.Conn, error) { return nil, io.EOF },
-		})
-		if err != nil {
-			return err
-		}
-		return m.Close()
-	}
+	open := func(fs vfs.FS) error { return openAlone(fs, InMemory(echo{})) }
 	mem := vfs.NewCrashableMem()
 	var crashed []*vfs.MemFS
 	err := open(&renames{FS: mem, after: func() {

@@ -3,6 +3,7 @@ package host
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/durable"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -103,8 +105,8 @@ func (m *inMemory) claim() error {
 func (m *inMemory) open(
 	fs vfs.FS, dir string, first *book, log *slog.Logger,
 ) (machine, error) {
-	if _, err := fs.Stat(fs.PathJoin(dir, currentFile)); err == nil {
-		return nil, otherKind(dir, "OnDisk", "InMemory")
+	if other, err := durable.Exists(fs, fs.PathJoin(dir, currentFile)); other || err != nil {
+		return nil, cmp.Or(err, otherKind(dir, "OnDisk", "InMemory"))
 	}
 	var voters []MemberID
 	if first == nil {
@@ -138,6 +140,18 @@ func otherKind(dir, there, now string) error {
 	return fmt.Errorf("%s is that of a state made by host.%s, and Config.State is one of host.%s: "+
 		"go on with host.%s, or begin a new group in another --raft_data_dir", dir, there, now,
 		there)
+}
+
+// checkPresent wants a state of either kind in the directory of a member that has had
+// one. Else it would be made anew, in the place of what is left of it.
+func checkPresent(fs vfs.FS, dir string) error {
+	for _, name := range []string{currentFile, memoryFile} {
+		if there, err := durable.Exists(fs, fs.PathJoin(dir, name)); there || err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("the state in %s is missing, which has the file %s or %s: bring it back, "+
+		"or remove this member and add it anew", dir, currentFile, memoryFile)
 }
 
 func (m *inMemory) records() *ledger { return m.ledger }
