@@ -61,3 +61,16 @@ func TestMountsAreFoundBelowAnyDirectory(t *testing.T) {
 		t.Error("it was still mounted")
 	}
 }
+
+// TestAFreezerThatNeverWasIsInNobodysWay where cgroups are read-only, as in a container.
+func TestAFreezerThatNeverWasIsInNobodysWay(t *testing.T) {
+	lab, cgroups := t.TempDir(), t.TempDir()
+	if err := unix.Mount("none", cgroups, "tmpfs", unix.MS_RDONLY, ""); err != nil {
+		t.Skipf("SKIPPED: %v", err)
+	}
+	path := filepath.Join(cgroups, filepath.Base(lab))
+	if err := errors.Join(os.WriteFile(filepath.Join(lab, freezerFile), []byte(path), 0o600),
+		removeFreezer(lab), unix.Unmount(cgroups, unix.MNT_DETACH)); err != nil {
+		t.Error(err)
+	}
+}

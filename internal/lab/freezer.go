@@ -72,7 +72,10 @@ func (f *freezer) close() error { return os.Remove(f.dir) }
 func removeFreezer(lab string) error {
 	path, err := os.ReadFile(filepath.Join(lab, freezerFile))
 	if err == nil && filepath.Base(string(path)) == filepath.Base(lab) {
-		err = os.Remove(string(path))
+		// A mount that is read-only refuses to remove even what is not there.
+		if _, err = os.Lstat(string(path)); err == nil {
+			err = os.Remove(string(path))
+		}
 	}
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -30,8 +31,10 @@ func TestOwnCgroup(t *testing.T) {
 // TestFrozenMembersStandStill until they are thawed, or the lab ends.
 func TestFrozenMembersStandStill(t *testing.T) {
 	l := startTwo(t, false)
+	end := sync.OnceValue(l.Close)
+	defer end()
 	if err := l.Can("freeze"); err != nil {
-		t.Skipf("SKIPPED: the freezer: %v", errors.Join(err, l.Close()))
+		t.Skipf("SKIPPED: the freezer: %v", err)
 	}
 	read := func(file string) string {
 		text, err := os.ReadFile(filepath.Join(l.freezer.dir, file))
@@ -61,7 +64,7 @@ func TestFrozenMembersStandStill(t *testing.T) {
 		t.Errorf("who has waited hears %q, %v", got, err)
 	}
 	act("freeze")
-	err = l.Close()
+	err = end()
 	if _, gone := os.Stat(l.freezer.dir); err != nil || gone == nil {
 		t.Errorf("at the end: %v, and the freezer: %v", err, gone)
 	}
