@@ -98,9 +98,11 @@ func makeSelfSigned(o Options, dir string, hosts []string, validYears int, now t
 	if err := os.Remove(o.CertFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+	syncDir(dir)
 	if err := writePEM(o.KeyFile, "EC PRIVATE KEY", encoded); err != nil {
 		return err
 	}
+	syncDir(dir)
 	return writePEM(o.CertFile, "CERTIFICATE", certificate)
 }
 
@@ -116,4 +118,12 @@ func writePEM(path, kind string, data []byte) error {
 		return err
 	}
 	return os.Rename(f.Name(), path)
+}
+
+// syncDir keeps the order of changes in a directory where the system can. Package durable
+// would bring Pebble into every client.
+func syncDir(dir string) {
+	if d, err := os.Open(dir); err == nil {
+		_, _ = d.Sync(), d.Close() // else the next start says to remove what does not fit
+	}
 }

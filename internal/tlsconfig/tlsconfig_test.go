@@ -456,6 +456,16 @@ func TestSelfSigned(t *testing.T) {
 			t.Errorf("%d years were accepted", years)
 		}
 	}
+	// A renewal that ends after the key leaves no certificate of another one.
+	blocked, later := o.CertFile+".new", now.AddDate(9, 0, 0)
+	if err := os.Mkdir(blocked, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, cut := SelfSigned(dir, nil, 1, later, log)
+	err = os.Remove(blocked)
+	if _, again := SelfSigned(dir, nil, 1, later, log); cut == nil || err != nil || again != nil {
+		t.Errorf("cut short: %v; then: %v, %v", cut, err, again)
+	}
 	certtest.Replace(t, o.CertFile, []byte("x"))
 	if _, err := SelfSigned(dir, nil, 1, now, log); err == nil ||
 		!strings.Contains(err.Error(), "remove") {
