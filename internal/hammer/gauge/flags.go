@@ -30,7 +30,7 @@ func Flags(ctx context.Context, endpoint string, config *tls.Config) []string {
 
 var (
 	// secretFlag is the name of one whose value has a password, or may have.
-	secretFlag = regexp.MustCompile(`(?i)^-.*(password|secret|-user$)`)
+	secretFlag = regexp.MustCompile(`(?i)^-.*(password|secret|token$|-user$)`)
 	// userInURL is who logs in there, and how.
 	userInURL = regexp.MustCompile(`://[^/]*@`)
 )
