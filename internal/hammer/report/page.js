@@ -97,14 +97,13 @@ function slowTimes(run) {
     const waited = i.latency.p99_ns >= Math.max(5 * usual.p99, 2e7) || i.latency.max_ns >= Math.max(20 * usual.p99, 5e8);
     if (!failed && !waited && (!asked || rate(i) > usual.rate / 2)) continue;
     // A request counts where it ended, and may have waited since long before.
-    const to = i.at_ns / 1e9, from = to - Math.max(i.length_ns, i.latency.max_ns) / 1e9, last = found.at(-1);
+    const to = i.at_ns / 1e9, from = to - Math.max(i.length_ns, i.latency.max_ns) / 1e9;
     const now = { from, to, rate: i.ended ? usual.rate : rate(i), longest: Math.max(still, i.latency.max_ns) };
-    if (!last || from - last.to > 1) found.push(now);
-    else {
-      Object.assign(last, {
-        to, from: Math.min(last.from, from), rate: Math.min(last.rate, now.rate), longest: Math.max(last.longest, now.longest),
-      });
+    while (found.length > 0 && now.from - found.at(-1).to <= 1) { // it may reach back over several
+      const last = found.pop();
+      Object.assign(now, { from: Math.min(last.from, now.from), rate: Math.min(last.rate, now.rate), longest: Math.max(last.longest, now.longest) });
     }
+    found.push(now);
   }
   // Most errors come when such a time begins, while others are still answered.
   for (const s of found) {
@@ -122,7 +121,9 @@ function reasons(run, from, to) {
   const within = (at, until = at) => at <= to && until >= from - 1;
   // Members are read once a second: what they do is seen so much later.
   const seen = (at) => at <= to + 1 && at >= from - 1;
-  const all = (run.faults ?? []).filter((f) => within(moment(run, f.began), moment(run, f.ended))).map(faultText);
+  // One that came later is no reason for what was before it.
+  const late = (f) => (moment(run, f.began) > from + 0.5 ? `, but only from ${moment(run, f.began).toFixed(1)} s on` : '');
+  const all = (run.faults ?? []).filter((f) => within(moment(run, f.began), moment(run, f.ended))).map((f) => faultText(f, late(f)));
   for (const p of run.processes) {
     for (const e of p.events ?? []) {
       if (!told(run, p, e) || !seen(moment(run, e.at))) continue;
@@ -154,7 +155,7 @@ function crowd(run, own, within) {
 
 const unseen = 'nothing that hammer can see';
 
-const faultText = (f) => [`${f.members.join(', ')} ${f.text}`, f.seen, f.error].filter(Boolean).join(': ');
+const faultText = (f, when = '') => [`${f.members.join(', ')} ${f.text}${when}`, f.seen, f.error].filter(Boolean).join(': ');
 
 function slowness(run) {
   const { usual, found } = slowTimes(run);
@@ -239,7 +240,8 @@ function overTime(run) {
     }, 'time'),
     uses('Processors in use', '', (r) => r.cpu),
     uses('Memory', 'bytes', (r) => r.resident_bytes),
-    uses('A sync of the log', 'ms', (r) => (r.sync_ns > 0 ? milli(r.sync_ns) : null)),
+    uses('Syncs of the log', '/s', (r) => r.syncs_per_second),
+    uses('A sync of the log, on average', 'ms', (r) => (r.sync_ns > 0 ? milli(r.sync_ns) : null)),
     uses('Written to the log', 'MB/s', (r) => (r.log_bytes_per_second ?? 0) / 1e6),
     uses('Received', 'MB/s', (r) => r.received_bytes_per_second / 1e6),
     uses('Sent', 'MB/s', (r) => r.sent_bytes_per_second / 1e6),
@@ -285,7 +287,7 @@ function comparison(c) {
     h('h2', null, 'How they compare'), system('A', c.systems[0]), system('B', c.systems[1]),
     h('div', { class: 'compared' }, table(['', 'A', 'B', 'B/A'], c.ratios.map((r) =>
       [r.figure, cell(r.a, r.a_least, r.a_most), cell(r.b, r.b_least, r.b_most), cell(r.median, r.least, r.most)]))),
-    h('p', { class: 'dim' }, 'Medians, and below them the least and the greatest. B/A is taken from each run of A and the run of B beside it. A run by itself:'),
+    h('p', { class: 'dim' }, 'Medians, and below them the least and the greatest. B/A is taken from each run of A and the run of B beside it: where 1 is between its least and its greatest, no difference is shown. A run by itself:'),
     runTabs(),
   ];
 }
@@ -294,7 +296,7 @@ function runTabs() {
   return h('div', { class: 'tabs' }, result.runs.map((run, i) =>
     h('button', { 'aria-pressed': String(i === shown), onclick: () => { shown = i; render(); } },
       run.system ? `${i + 1}: ${run.system}` :
-        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${run.value_max_bytes} B${run.round ? `, run ${run.round}` : ''}`,
+        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${run.value_max_bytes} B${run.round ? `, round ${run.round}` : ''}`,
       notHeld(run) && h('b', { class: 'bad' }, run.verdict.unjudged ? ' not judged' : ' broken'))));
 }
 
@@ -333,7 +335,7 @@ function sweep() {
       h('div', { class: 'compared' }, table([...head, 'Runs', 'Done a second', 'p50, ms', 'p99, ms', 'Errors'], all.map((s) => [
         ...asked(s), count(s.runs), ...[s.throughput_per_second, s.p50_ms, s.p99_ms].map((f) => cell(f.median, f.least, f.most)), count(s.errors),
       ]))),
-      h('p', { class: 'dim' }, 'Medians, and below them the least and the greatest. A run by itself:'),
+      h('p', { class: 'dim' }, 'Medians of the runs that were complete, and below them the least and the greatest. A run by itself:'),
     ] : table([...head, 'Done a second', 'p50', 'p99', 'Errors', 'Not sent'], result.runs.map((r) => [
       ...asked(r), count(r.all.throughput_per_second),
       time(r.all.latency.p50_ns), time(r.all.latency.p99_ns), count(r.all.refused + r.all.unknown), count(r.unsent),
@@ -493,6 +495,7 @@ function render() {
   draw(document.getElementById('page'), [
     h('h1', null, result.title ?? 'kvorum hammer'),
     !result.comparison && h('p', { class: 'dim' }, result.members.map((m) => m.endpoint).join(', ')),
+    result.interrupted && !result.interrupted_by && !run.interrupted && h('div', { class: 'verdict broken' }, 'It was interrupted: not all runs were made to their end.'),
     result.comparison ? comparison(result.comparison) : result.runs.length > 1 && sweep(),
     run.interrupted && h('div', { class: 'verdict broken' }, 'The run was interrupted: the figures are those of a shorter one.',
       run.interrupted_by && ` It was ended because ${run.interrupted_by}.`),

@@ -222,5 +222,5 @@ func (c *Comparison) print(out io.Writer) {
 	}
 	t.Print(out)
 	fmt.Fprintln(out, "\nMedians. B/A is taken from each run of A and the run of B beside it; "+
-		"FROM and TO are its least and greatest.")
+		"FROM and TO are its least and greatest.\nWhere 1 is between them, no difference is shown.")
 }

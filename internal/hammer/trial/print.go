@@ -31,7 +31,7 @@ func (r *Result) print(out io.Writer, format string) error {
 		if r.Comparison != nil {
 			fmt.Fprintf(&b, "Run %d, %s: ", i+1, run.System)
 		} else if run.Round > 0 {
-			fmt.Fprintf(&b, "Run %d: ", run.Round)
+			fmt.Fprintf(&b, "Round %d: ", run.Round)
 		}
 		run.print(&b)
 	}
@@ -44,6 +44,9 @@ func (r *Result) print(out io.Writer, format string) error {
 		r.printSpread(&b)
 	case len(r.Runs) > 1:
 		r.printSweep(&b)
+	}
+	if len(r.Runs) > 1 && r.Runs[0].Verdict != nil {
+		r.printVerdicts(&b)
 	}
 	if r.InterruptedBy != "" {
 		fmt.Fprintf(&b, "\nINTERRUPTED: what is above was measured before this error:\n%s\n",
@@ -234,6 +237,22 @@ func printVerdict(out io.Writer, v *verdict.Verdict) {
 	for _, note := range v.Notes {
 		fmt.Fprintln(out, "note:", note)
 	}
+}
+
+// printVerdicts sums up those of several runs, which stand far above.
+func (r *Result) printVerdicts(out io.Writer) {
+	held := 0
+	for _, run := range r.Runs {
+		if run.Verdict.OK() {
+			held++
+		}
+	}
+	if held == len(r.Runs) {
+		fmt.Fprintf(out, "\nAll promises held in all %d runs.\n", held)
+		return
+	}
+	fmt.Fprintf(out, "\nBROKEN or not judged in %d of %d runs: see above.\n", len(r.Runs)-held,
+		len(r.Runs))
 }
 
 // printSweep is a line for each run.

@@ -84,5 +84,5 @@ func (r *Result) printSpread(out io.Writer) {
 			strconv.FormatInt(s.Errors, 10))
 	}
 	t.Print(out)
-	fmt.Fprintln(out, "\nMedians of the runs, with the least and the greatest.")
+	fmt.Fprintln(out, "\nMedians of the runs that were complete, with the least and the greatest.")
 }

@@ -58,8 +58,9 @@ func TestRunsGoRoundASweep(t *testing.T) {
 	if len(res.Members[0].Flags) == 0 { // those of this test
 		t.Error("the member has no flags")
 	}
-	if out, err := try(t, append(args, "--clients", "2", "--runs", "2")...); err != nil ||
-		!strings.Contains(out, "RUNS") || !strings.Contains(out, "\nRun 2: ") {
+	out, err = try(t, append(args, "--clients", "2", "--runs", "2", "--verify")...)
+	if err != nil || !strings.Contains(out, "RUNS") || !strings.Contains(out, "\nRound 2: ") ||
+		!strings.Contains(out, "held in all 2 runs") {
 		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -213,14 +213,30 @@ test('runs of one load show their spread, and members their flags as text', asyn
   const span = { median: 800, least: 700, most: 950 };
   const figures = { throughput_per_second: span, p50_ms: span, p99_ms: span };
   const page = await open(1200, [run({ round: 1 }), run({ round: 2 })], {
+    interrupted: true,
     spread: [{ clients: 1, value_max_bytes: 256, runs: 2, errors: 0, ...figures }],
     members: [{ endpoint: 'm1:2379', name: 'm1', flags: ['--name=<b>m1</b>', '--wal-dir=/w'] }],
   });
   await page.getByText('Flags of the members').click();
-  await page.getByRole('button', { name: '1 client, 256 B, run 2' }).waitFor();
+  await page.getByRole('button', { name: '1 client, 256 B, round 2' }).waitFor();
   const text = await page.locator('main').innerText();
   assert.match(text, /Spread over runs[^]*800\s+700 to 950/);
   assert.doesNotMatch(text, /Throughput against latency/);
+  assert.match(text, /It was interrupted/);
   assert.ok(text.includes('--name=<b>m1</b> --wal-dir=/w'), text);
+  await page.close();
+});
+
+test('a long wait joins the slow times that it spans, and a late fault says so', async () => {
+  const fault = { kind: 'pause', members: ['m1'], text: 'was paused', began: at(4), ended: at(8) };
+  const slow = run({ faults: [fault] });
+  for (const [i, interval] of slow.intervals.entries()) {
+    interval.done = i === 1 || i === 5 ? 0 : 1000;
+    interval.latency = latency(i === 8 ? 8000 : 2);
+  }
+  const page = await open(1200, [slow]);
+  const rows = await page.locator('.slow tr').allInnerTexts();
+  assert.equal(rows.length, 2, rows.join('\n'));
+  assert.match(rows[1], /^1.0 to 9.0\s+down to 0[^]*m1 was paused, but only from 4.0 s on/);
   await page.close();
 });
