@@ -145,3 +145,21 @@ func TestWhatAToolSays(t *testing.T) {
 		t.Errorf("got %q", err)
 	}
 }
+
+// TestCloseWaitsForWhoHasAFileOpen for a moment.
+func TestCloseWaitsForWhoHasAFileOpen(t *testing.T) {
+	v, err := NewVolume(filepath.Join(t.TempDir(), "disk"), "")
+	if err != nil {
+		t.Skipf("SKIPPED: %v", err)
+	}
+	f, err := os.Open(v.dir)
+	if err != nil {
+		t.Fatal(errors.Join(err, v.Close()))
+	}
+	synctest.Test(t, func(t *testing.T) { // whose time passes only between two tries
+		time.AfterFunc(releasePause/2, func() { _ = f.Close() })
+		if err := v.Close(); err != nil {
+			t.Error(errors.Join(err, f.Close(), v.Close()))
+		}
+	})
+}

@@ -21,8 +21,8 @@ const (
 	// freeLeast is what a disk has free at least that is not full: members reserve room
 	// for their logs in parts of this order.
 	freeLeast = 128 << 20
-	// releaseMax bounds how long Restore waits for others, releasePause is between two
-	// looks.
+	// releaseMax bounds how long Restore and Close wait for others, releasePause is
+	// between two looks.
 	releaseMax, releasePause = 20 * time.Second, 5 * time.Millisecond
 	// shutDown ends an ext4 file system (EXT4_IOC_SHUTDOWN), and noFlush has it forget
 	// all that has not reached its disk, the journal too.
@@ -37,7 +37,7 @@ var small = []string{"-q", "-F", "-J", "size=32", "-N", "65536", "-m", "0"}
 type Volume struct {
 	dir, options string
 	mounted      bool
-	wait         time.Duration // for others that have it mounted, too
+	wait         time.Duration // for others that use it, or have it mounted, too
 }
 
 // Eager are options for a volume that writes what it has to its disk every second, synced
@@ -142,7 +142,13 @@ func (v *Volume) Close() error {
 	if !v.mounted {
 		return nil
 	}
+	// A process that is being started has all files of its parent open for a moment, also
+	// that of a Cut beside it.
 	err := run("umount", v.dir)
+	for until := time.Now().Add(v.wait); err != nil && time.Now().Before(until); {
+		time.Sleep(releasePause)
+		err = run("umount", v.dir)
+	}
 	v.mounted = err != nil
 	return err
 }
