@@ -125,6 +125,9 @@ const (
 func allocations(t *testing.T, operation func() error) float64 {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // which would empty the pools
+	// With more processors it is chance how many reads share one question to the
+	// majority, and what that allocates.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	least := math.Inf(1)
 	var before, after runtime.MemStats
 	for range allocationRounds {
