@@ -1,0 +1,289 @@
+/**
+ * A modal dialog that collects input, shows the consequence of an action, and runs the action once
+ * the user confirms it.
+ *
+ *   const done = await confirmAction({
+ *     title: 'Delete role',
+ *     action: 'Delete role',
+ *     danger: true,
+ *     values: { name: '' },
+ *     body: (values) => [field(values, 'name', 'Role'), consequence('2 users lose access.')],
+ *     run: (values) => connection.write(path, values),
+ *   });
+ *
+ * The dialog re-renders after each input and whenever the cluster status changes, so that the
+ * consequence is always current. The browser traps the focus and restores it afterward.
+ */
+import { connection } from './connection.js';
+import { h } from './element.js';
+import { View, command, failure } from './parts.js';
+
+/** @typedef {Record<string, any>} Values the state of the dialog's fields, by name */
+/**
+ * @typedef {object} Action
+ * @property {string} title
+ * @property {string} action the label of the confirmation button
+ * @property {boolean} [danger] whether the action is destructive; Cancel then has the initial focus
+ * @property {Values} [values] the initial state of the fields
+ * @property {(values: Values, update: () => void) => any} body the fields and the consequence;
+ *   update re-renders the dialog, for example after a preview has loaded
+ * @property {(values: Values) => string} [confirmation] a text that the user must type, or ''
+ * @property {(values: Values) => boolean} [isBlocked] disables the button; body must explain why
+ * @property {(values: Values) => string} [command] the equivalent command line
+ * @property {(values: Values, progress: (text: string) => void, signal: AbortSignal) => Promise<any>} run
+ *   performs the action. After an error, the dialog shows it and stays open. The signal is aborted
+ *   when the dialog closes.
+ * @property {boolean} [cancelable] whether the user may close the dialog while run is in progress
+ * @property {(result: any, values: Values) => any} [result] content to show after success; without
+ *   it, the dialog closes
+ */
+
+/**
+ * Opens the dialog. Resolves when it closes, with whether the action succeeded.
+ * @param {Action} action
+ * @returns {Promise<boolean>}
+ */
+export function confirmAction(action) {
+  return new Promise((done) => document.body.append(new Dialog(action, done)));
+}
+
+class Dialog extends View {
+  #action;
+  #done;
+  /** @type {Values} */ #values;
+  #typed = '';
+  /** @type {any} */ #error = null;
+  #isRunning = false;
+  #progress = '';
+  /** @type {{value: any} | null} */ #result = null;
+  #closed = new AbortController();
+
+  /**
+   * @param {Action} action
+   * @param {(succeeded: boolean) => void} done
+   */
+  constructor(action, done) {
+    super();
+    this.#action = action;
+    this.#done = done;
+    this.#values = { ...action.values };
+  }
+
+  get #dialog() {
+    return /** @type {HTMLDialogElement} */ (this.firstElementChild);
+  }
+
+  connectedCallback() {
+    super.connectedCallback();
+    const { signal } = this.#closed;
+    // An open dialog would cover the sign-in form.
+    connection.addEventListener('change', () => connection.locked && this.#dialog.close(), {
+      signal,
+    });
+    this.#dialog.showModal();
+    const fallback = this.#action.danger ? '.cancel' : '[type=submit]';
+    this.#focus(
+      this.querySelector('input, select, textarea') ? 'input, select, textarea' : fallback,
+    );
+  }
+
+  /** @param {string} selector */
+  #focus(selector) {
+    /** @type {HTMLElement | null} */ (this.querySelector(selector))?.focus();
+  }
+
+  get #isReady() {
+    const wanted = this.#action.confirmation?.(this.#values) ?? '';
+    return !this.#action.isBlocked?.(this.#values) && (!wanted || this.#typed.trim() === wanted);
+  }
+
+  get #mayClose() {
+    return !this.#isRunning || Boolean(this.#action.cancelable);
+  }
+
+  async #run() {
+    if (this.#isRunning || this.#result || !this.#isReady) return;
+    this.#isRunning = true;
+    this.#error = null;
+    this.#progress = 'Working…';
+    this.update();
+    const progress = (/** @type {string} */ text) => {
+      this.#progress = text;
+      this.update();
+    };
+    try {
+      this.#result = { value: await this.#action.run(this.#values, progress, this.#closed.signal) };
+    } catch (error) {
+      this.#error = error;
+    }
+    this.#isRunning = false;
+    if (!this.isConnected) return;
+    if (this.#result && !this.#action.result) return this.#dialog.close();
+    this.updateNow();
+    if (this.#result) this.#focus('.cancel');
+  }
+
+  render() {
+    return h(
+      'dialog',
+      {
+        'aria-labelledby': 'dialog-title',
+        oncancel: (/** @type {Event} */ e) => {
+          // The file picker of an input also dispatches cancel.
+          if (e.target === this.#dialog && !this.#mayClose) e.preventDefault();
+        },
+        onclose: () => {
+          this.#closed.abort();
+          this.remove();
+          this.#done(this.#result !== null);
+        },
+      },
+      h(
+        'form',
+        {
+          oninput: () => this.update(),
+          onsubmit: (/** @type {Event} */ e) => {
+            e.preventDefault();
+            void this.#run();
+          },
+        },
+        h('h2', { id: 'dialog-title' }, this.#action.title),
+        this.#result ? this.#renderResult(this.#result.value) : this.#renderForm(),
+      ),
+    );
+  }
+
+  #renderForm() {
+    const action = this.#action,
+      values = this.#values,
+      wanted = action.confirmation?.(values);
+    return [
+      h(
+        'div',
+        { key: 'body', class: 'stack' },
+        action.body(values, () => this.update()),
+      ),
+      wanted &&
+        h(
+          'label',
+          { key: 'confirmation' },
+          h('span', null, 'To confirm, type ', h('code', null, h('bdi', null, wanted))),
+          h('input', {
+            autocomplete: 'off',
+            spellcheck: 'false',
+            value: this.#typed,
+            oninput: (/** @type {any} */ e) => (this.#typed = e.target.value),
+          }),
+        ),
+      action.command && h('div', { key: 'command' }, command(action.command(values))),
+      failure(this.#error),
+      h(
+        'div',
+        { key: 'buttons', class: 'bar buttons' },
+        h('small', { role: 'status' }, this.#isRunning && this.#progress),
+        this.#renderClose('Cancel'),
+        h(
+          'button',
+          {
+            type: 'submit',
+            class: action.danger ? 'main destructive' : 'main',
+            // A disabled button would lose the focus while the action runs.
+            'aria-disabled': this.#isRunning ? 'true' : null,
+            disabled: !this.#isRunning && !this.#isReady,
+          },
+          action.action,
+        ),
+      ),
+    ];
+  }
+
+  /** @param {any} result */
+  #renderResult(result) {
+    return [
+      h(
+        'div',
+        { key: 'result', class: 'stack', role: 'status' },
+        this.#action.result?.(result, this.#values),
+      ),
+      h('div', { key: 'close', class: 'bar buttons' }, this.#renderClose('Close')),
+    ];
+  }
+
+  /** @param {string} label */
+  #renderClose(label) {
+    const onclick = () => this.#dialog.close();
+    return h(
+      'button',
+      { type: 'button', class: 'cancel', disabled: !this.#mayClose, onclick },
+      label,
+    );
+  }
+}
+
+/**
+ * Renders a labeled text input that is bound to values[name].
+ * @param {Values} values
+ * @param {string} name
+ * @param {string} label
+ * @param {Record<string, any>} [props] attributes of the input, such as required or placeholder
+ */
+export const field = (values, name, label, props = {}) =>
+  h(
+    'label',
+    { key: name },
+    label,
+    h('input', {
+      autocomplete: 'off',
+      spellcheck: 'false',
+      ...props,
+      value: values[name] ?? '',
+      oninput: (/** @type {any} */ e) => (values[name] = e.target.value),
+    }),
+  );
+
+/**
+ * Renders a labeled drop-down list that is bound to values[name].
+ * @param {Values} values
+ * @param {string} name
+ * @param {string} label
+ * @param {string[][]} options the value and the text of each option
+ */
+export const choice = (values, name, label, options) =>
+  h(
+    'label',
+    { key: name },
+    label,
+    h(
+      'select',
+      { value: values[name], oninput: (/** @type {any} */ e) => (values[name] = e.target.value) },
+      options.map(([value, text]) => h('option', { key: value, value }, text)),
+    ),
+  );
+
+/**
+ * Renders a labeled checkbox that is bound to values[name].
+ * @param {Values} values
+ * @param {string} name
+ * @param {string} label
+ */
+export const checkbox = (values, name, label) =>
+  h(
+    'label',
+    { key: name, class: 'check' },
+    h('input', {
+      type: 'checkbox',
+      checked: Boolean(values[name]),
+      oninput: (/** @type {any} */ e) => (values[name] = e.target.checked),
+    }),
+    label,
+  );
+
+/**
+ * Renders the consequence of an action as a highlighted paragraph.
+ * @param {any} text
+ * @param {'good' | 'warn' | 'bad'} [level]
+ */
+export const consequence = (text, level = 'warn') =>
+  h('div', { class: `problem ${level}` }, h('p', null, text));
+
+customElements.define('kv-dialog', Dialog);
