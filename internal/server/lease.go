@@ -190,7 +190,7 @@ func (s *Server) LeaseTimeToLive(
 // pendingKeepAlive is a keep-alive in flight.
 type pendingKeepAlive struct {
 	server   *Server
-	who      *auth.Caller
+	who      auth.Caller
 	resp     *pb.LeaseKeepAliveResponse
 	renewing lessor.PendingRenewal
 	// err is the result, or ErrSlow. ended is set once Resume has produced the result.
@@ -202,7 +202,7 @@ type pendingKeepAlive struct {
 // revision at which the lease may already be gone.
 func (s *Server) beginKeepAlive(who auth.Caller, req *pb.LeaseKeepAliveRequest) *pendingKeepAlive {
 	k := &pendingKeepAlive{
-		server: s, who: credentialsOf(who),
+		server: s, who: who,
 		resp: &pb.LeaseKeepAliveResponse{Header: s.header(nil), ID: req.ID},
 	}
 	if _, k.err = s.authorizer.AllowNow(who, s.authorizer.MayRenew(req.ID)); k.err == nil {
@@ -243,7 +243,7 @@ func (k *pendingKeepAlive) Finish(cause error) (proto.Message, error) {
 func (k *pendingKeepAlive) Resume(ctx context.Context) {
 	k.ended = true
 	a := k.server.authorizer
-	_, k.err = a.AllowCaller(ctx, callerOf(k.who), a.MayRenew(k.resp.ID))
+	_, k.err = a.AllowCaller(ctx, k.who, a.MayRenew(k.resp.ID))
 	if k.err == nil {
 		k.resp.TTL, k.err = k.server.lessor.Renew(ctx, lease.ID(k.resp.ID))
 	}

@@ -17,7 +17,7 @@ import (
 // pendingRead is a range or a read-only transaction in flight.
 type pendingRead struct {
 	server  *Server
-	who     *auth.Caller
+	who     auth.Caller
 	req     proto.Message
 	reading *replica.Reading // nil for a serializable read, and after the quorum wait
 	began   time.Time
@@ -35,7 +35,7 @@ func (s *Server) beginRead(who auth.Caller, req proto.Message, serializable bool
 	if s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
 		return rejectedRequest{store.ErrCorrupt} // never serve corrupt data (invariant R30)
 	}
-	r := &pendingRead{server: s, who: credentialsOf(who), req: req}
+	r := &pendingRead{server: s, who: who, req: req}
 	if serializable {
 		return r
 	}
@@ -78,7 +78,7 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 	if !ok {
 		return nil, ErrSlow
 	}
-	access, err := s.authorizer.AllowNow(callerOf(r.who), s.authorizer.MayExecute(get))
+	access, err := s.authorizer.AllowNow(r.who, s.authorizer.MayExecute(get))
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (r *pendingRead) Resume(ctx context.Context) {
 
 func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 	s := r.server
-	access, err := s.authorizer.AllowCaller(ctx, callerOf(r.who), s.authorizer.MayExecute(r.req))
+	access, err := s.authorizer.AllowCaller(ctx, r.who, s.authorizer.MayExecute(r.req))
 	if err != nil {
 		return nil, err
 	}

@@ -128,20 +128,3 @@ type rejectedRequest struct{ err error }
 func (rejectedRequest) Done() <-chan struct{}                 { return closed }
 func (r rejectedRequest) Finish(error) (proto.Message, error) { return nil, r.err }
 func (rejectedRequest) Resume(context.Context)                {}
-
-// credentialsOf returns a copy of the caller's credentials, or nil if there are none.
-func credentialsOf(who auth.Caller) *auth.Caller {
-	if who == (auth.Caller{}) {
-		return nil
-	}
-	kept := who
-	return &kept
-}
-
-// callerOf is the inverse of credentialsOf.
-func callerOf(credentials *auth.Caller) auth.Caller {
-	if credentials == nil {
-		return auth.Caller{}
-	}
-	return *credentials
-}

@@ -28,7 +28,7 @@ const maxSignAttempts = 8
 // pendingWrite is a write in flight.
 type pendingWrite struct {
 	server *Server
-	who    *auth.Caller
+	who    auth.Caller
 	req    proto.Message
 	sent   []byte // wire encoding of req, or nil
 	// proposal is valid if err is nil. Otherwise err is the result, or ErrSlow.
@@ -39,7 +39,7 @@ type pendingWrite struct {
 
 // beginWrite proposes a request if that is possible without blocking.
 func (s *Server) beginWrite(who auth.Caller, req proto.Message, sent []byte) *pendingWrite {
-	w := &pendingWrite{server: s, who: credentialsOf(who), req: req, sent: sent}
+	w := &pendingWrite{server: s, who: who, req: req, sent: sent}
 	if w.err = command.Check(req); w.err != nil {
 		return w
 	}
@@ -130,7 +130,7 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 
 // Resume implements PendingRequest.
 func (w *pendingWrite) Resume(ctx context.Context) {
-	by, err := w.server.authorizer.Sign(ctx, callerOf(w.who), w.req)
+	by, err := w.server.authorizer.Sign(ctx, w.who, w.req)
 	if err == nil && store.MayHaveLargeResponse(w.req) {
 		err = w.server.store.ReserveResponse(ctx, w.req)
 	}

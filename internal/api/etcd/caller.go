@@ -2,7 +2,10 @@ package etcd
 
 import (
 	"context"
+	"net"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -50,15 +53,49 @@ func callerWith(ctx context.Context, value func(key string) []string) auth.Calle
 			break
 		}
 	}
-	if p, ok := peer.FromContext(ctx); ok && len(value(gatewayHeader)) == 0 {
-		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			for _, chain := range info.State.VerifiedChains {
-				if len(chain) > 0 {
-					c.CommonName = chain[0].Subject.CommonName
-					break
-				}
-			}
+	if c.Client = clientOf(ctx, value); c.Client.Certificate != "" &&
+		c.Client.API == auth.GRPC && len(value(gatewayHeader)) == 0 {
+		c.CommonName = c.Client.Certificate
+	}
+	return c
+}
+
+// clientKey is the metadata key in which this member's JSON gateway passes the remote address of an
+// HTTP request, a space, and the URL-escaped name in its client certificate. It is trusted only on
+// an in-process connection.
+const clientKey = "kvorum-client"
+
+// GatewayMetadata returns the metadata that identifies the client of a gateway request. It must be
+// added after the metadata from the request's headers, because only the last value counts.
+func GatewayMetadata(_ context.Context, r *http.Request) metadata.MD {
+	addr := r.RemoteAddr
+	if _, err := netip.ParseAddrPort(addr); err != nil {
+		addr = "" // the path of a Unix socket may not be valid metadata
+	}
+	return metadata.MD{clientKey: {addr + " " + url.PathEscape(auth.CommonNameOf(r.TLS))}}
+}
+
+// clientOf describes the connection of a gRPC request.
+func clientOf(ctx context.Context, value func(key string) []string) auth.Client {
+	c := auth.Client{API: auth.GRPC}
+	p, ok := peer.FromContext(ctx)
+	if !ok || p.Addr == nil {
+		return c
+	}
+	if tcp, ok := p.Addr.(*net.TCPAddr); ok {
+		addr := tcp.AddrPort()
+		c.Addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
+	} else if p.Addr.Network() == inProcess {
+		values := value(clientKey)
+		if len(values) == 0 {
+			return auth.Client{API: auth.Embedded}
 		}
+		addr, certificate, _ := strings.Cut(values[len(values)-1], " ")
+		certificate, _ = url.PathUnescape(certificate) // escaped by GatewayMetadata
+		return auth.NewClient(auth.Gateway, addr, certificate)
+	}
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+		c.Certificate = auth.CommonNameOf(&info.State)
 	}
 	return c
 }

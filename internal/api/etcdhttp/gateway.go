@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -60,7 +61,7 @@ func withBodyDeadline(gateway http.Handler) http.Handler {
 func newGateway(cfg Config) (http.Handler, error) {
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &boundedMarshaler{
 		Marshaler: jsonMarshaler(), maxBytes: maxJSONBytes(cfg.MaxRequestBytes),
-	}), runtime.WithErrorHandler(writeError))
+	}), runtime.WithErrorHandler(writeError), runtime.WithMetadata(etcd.GatewayMetadata))
 	ctx := context.Background() // the caller owns the connection
 	conn := cfg.Gateway
 	return mux, errors.Join(

@@ -16,17 +16,18 @@ func WithCaller(handler http.Handler) http.Handler {
 	})
 }
 
-// CallerOf returns the credentials of a request.
+// consolePath is the URL prefix of the web console, whose handlers also use WithCaller.
+const consolePath = "/console/"
+
+// CallerOf returns the credentials and the client of a request. It ignores forwarding headers such
+// as X-Forwarded-For, which any client can set.
 func CallerOf(r *http.Request) auth.Caller {
-	var c auth.Caller
-	if r.TLS != nil {
-		for _, chain := range r.TLS.VerifiedChains {
-			if len(chain) > 0 {
-				c.CommonName = chain[0].Subject.CommonName
-				break
-			}
-		}
+	api := auth.REST
+	if strings.HasPrefix(r.URL.Path, consolePath) {
+		api = auth.Console
 	}
+	c := auth.Caller{CommonName: auth.CommonNameOf(r.TLS)}
+	c.Client = auth.NewClient(api, r.RemoteAddr, c.CommonName)
 	if user, password, ok := r.BasicAuth(); ok {
 		c.User, c.Password, c.HasPassword = user, password, true
 		return c

@@ -2,19 +2,19 @@ package auth
 
 import "context"
 
-// Caller holds the unverified credentials that an API handler found in a request. The zero Caller
-// is anonymous.
+// Caller holds the unverified credentials that an API handler found in a request, and the
+// connection on which the request arrived. The zero Caller is anonymous.
 type Caller struct {
 	// Token is the auth token as it was sent. It is valid if HasToken is set.
-	Token    string
-	HasToken bool
+	Token string
 	// User and Password come from HTTP Basic authentication. They are valid if HasPassword is set.
 	User, Password string
-	HasPassword    bool
 	// CommonName is the CN of a client certificate that TLS has verified.
 	CommonName string
+	Client     Client
 
-	internal bool
+	HasToken, HasPassword bool
+	internal              bool
 }
 
 type callerKey struct{}
