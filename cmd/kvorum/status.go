@@ -34,6 +34,8 @@ func newStatusCommand() *cobra.Command {
   IN USE    part of DB SIZE that is in use (all of it on Kvorum members)
   LAG       number of entries by which the member's applied index trails the highest one
 
+The line below the table shows the feature level, and which members keep it from rising.
+
 The exit status is 1 if a member is unreachable or reports an error, or if the archive (continuous
 backup) has a problem. The output shows the cause.`,
 		Example: `  kvorum status
@@ -90,6 +92,9 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 			formatErrors(row))
 	}
 	t.Print(out)
+	if line := memberops.FeatureLine(rows); line != "" {
+		fmt.Fprintln(out, line)
+	}
 	if line := memberops.ArchiveLine(rows, time.Now()); line != "" {
 		fmt.Fprintln(out, line)
 	}

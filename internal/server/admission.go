@@ -87,6 +87,9 @@ func (s *Server) admit(g transport.Greeting) error {
 	if g.Again {
 		return nil
 	}
+	if err := s.checkPeerLevel(g); err != nil {
+		return err
+	}
 	if err := s.checkInitialState(from, g.Began); err != nil {
 		return err
 	}

@@ -79,6 +79,7 @@ func (s *Server) checkClusterVersion() error {
 func (s *Server) monitorVersions(ctx context.Context) {
 	for {
 		s.raiseClusterVersion(ctx)
+		s.raiseFeatureLevel(ctx)
 		s.settleMigration(ctx)
 		select {
 		case <-time.After(versionInterval):

@@ -68,6 +68,9 @@ type Config struct {
 	// Use it after a permanent loss of quorum. It takes effect only on the first start with it; see
 	// forcenewcluster.go.
 	ForceNewCluster bool
+	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
+	// rollback to the previous release remains possible.
+	HoldUpgrade bool
 	// HasQuorum, if set, reports whether the member at peerURLs has a quorum. ForceNewCluster is
 	// rejected while any member has one.
 	HasQuorum func(ctx context.Context, peerURLs []string) bool

@@ -101,6 +101,7 @@ func (s *Server) loadInitialState(have *datadir.Identity) error {
 	}
 	s.initial = &began
 	if !began.running {
+		s.newCluster = true
 		s.startup.begin(s.id, s.store.Members())
 	}
 	return nil

@@ -63,6 +63,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if s.cfg.Version != "" {
 		memberspb.SetVersion(resp, s.cfg.Version)
 	}
+	memberspb.SetFeatures(resp, s.features())
 	s.addArchiveStatus(resp)
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, "etcdserver: no leader")

@@ -94,6 +94,7 @@ type Measurements struct {
 	AuthRevision           uint64
 	// ClusterVersion is the version that all members support, or "" until it is set.
 	ClusterVersion string
+	FeatureLevel   uint64
 	// Archive is nil if no archive is configured.
 	Archive *archiver.Status
 	Alarms  []Alarm
@@ -136,7 +137,7 @@ func (s *Server) Measure() Measurements {
 	m.LeasesGranted, m.LeasesRevoked = leases.Granted, leases.Revoked
 	m.LeasesRenewed, m.LeasesExpired = leases.Renewed, leases.Expired
 	m.SlowReads, m.FailedReads = s.counts.slowReads.Load(), s.counts.failedReads.Load()
-	m.AuthRevision = s.AuthRevision()
+	m.AuthRevision, m.FeatureLevel = s.AuthRevision(), s.store.FeatureLevel()
 	if v, decided := s.store.ClusterVersion(); decided {
 		m.ClusterVersion = v.String()
 	}

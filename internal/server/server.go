@@ -61,6 +61,7 @@ type Server struct {
 	book        addressBook
 	disk        string        // ID of this member's data directory
 	initial     *initialState // nil if unknown or irrelevant
+	newCluster  bool          // this member had no Raft entries at startup, and did not join
 	startup     startupBarrier
 	newPeerURLs []string                // new peer URLs to announce, or nil
 	ended       chan struct{}           // closed once the member has stopped and recorded a removal
@@ -265,7 +266,7 @@ func (s *Server) startReplica(create bool, alone *replica.Alone) error {
 		Self: s.id, Cluster: s.cluster, Listeners: s.cfg.PeerListeners, ClientTLS: s.cfg.PeerTLS,
 		Logger: s.cfg.Logger,
 		Disk:   s.disk, Knows: s.configAndLineage, Began: s.encodeInitialState, Admit: s.admit,
-		DiskOf: s.diskOf,
+		DiskOf: s.diskOf, Level: store.MaxFeatureLevel,
 		Sought: s.checkOwnDisk, Refused: s.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
 		StateSent: s.observer().StateSent,
@@ -345,6 +346,9 @@ func (s *Server) runPublish(ctx context.Context) {
 		s.retireEtcdFiles()
 	}
 	s.decideFirstVersion(ctx)
+	if s.newCluster {
+		s.decideFirstLevel(ctx)
+	}
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
 		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued
@@ -352,6 +356,7 @@ func (s *Server) runPublish(ctx context.Context) {
 	s.authorizer.Tokens().DropAll()
 	s.readyAt = time.Now()
 	close(s.ready)
+	s.raiseFeatureLevel(ctx)
 }
 
 // Ready is closed once a leader is known, this member is published, and it has applied every write

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
@@ -48,6 +49,8 @@ type MemberView struct {
 	// not report one.
 	Version string `json:"version,omitempty"`
 	Kvorum  string `json:"kvorum_version,omitempty"`
+	// Features is zero for releases that have no feature level.
+	Features memberspb.Features `json:"features,omitzero"`
 	// Leader is the leader according to this member, or "" if it knows none.
 	Leader    string `json:"leader,omitempty"`
 	Term      uint64 `json:"term"`
@@ -273,7 +276,7 @@ func (s *Server) memberView() MemberView {
 	v := rowOf(row)
 	n, st := s.Measure(), s.member.Leadership()
 	v.Role, v.Version, v.Term = st.Role.String(), s.supportedVersion().String(), uint64(st.Term)
-	v.Kvorum = s.cfg.Version
+	v.Kvorum, v.Features = s.cfg.Version, s.features()
 	if st.Leader != 0 {
 		v.Leader = st.Leader.String()
 	}

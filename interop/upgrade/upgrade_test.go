@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,8 +22,8 @@ import (
 // acksBetween is the number of writes each client completes between two restarts.
 const acksBetween = 50
 
-// TestUpgrade upgrades from each release to the current source. It upgrades and downgrades two
-// members, then upgrades all three.
+// TestUpgrade upgrades from each release to the current source. It upgrades all members with
+// --hold-upgrade, rolls them back, and then upgrades them for good.
 func TestUpgrade(t *testing.T) {
 	repo, err := programs.FindRepo()
 	if err != nil {
@@ -102,28 +103,33 @@ func upgrade(t *testing.T, old, now string) {
 		}
 	})
 	l := startLoad(t, c)
-	offered := offers(t, c.Members[0])
+	hold := []string{"--hold-upgrade"}
 	for _, step := range []struct {
 		member  int
 		program string
-	}{{0, now}, {1, now}, {1, old}, {0, old}, {2, now}, {0, now}, {1, now}} {
+		flags   []string
+	}{
+		{0, now, nil}, {1, now, nil}, {2, now, hold}, // one member holds the whole cluster
+		{1, old, nil}, {2, old, nil}, {0, old, nil},
+		{2, now, nil}, {0, now, nil}, {1, now, nil},
+	} {
 		if err := l.await(t.Context(), acksBetween); err != nil {
 			t.Fatal(err)
 		}
-		replace(t, c.Members[step.member], step.program)
+		if level := featureLevel(t, c.Members[0]); level != "" && level != "0" {
+			t.Fatalf("the feature level rose to %s before the last step", level)
+		}
+		replace(t, c.Members[step.member], step.program, step.flags...)
 		l.compact(t)
 	}
 	newest := offers(t, c.Members[0])
 	awaitVersion(t, c.Members[0], newest)
+	awaitFeatureLevel(t, c.Members[0], "1")
 	if err := l.await(t.Context(), acksBetween); err != nil {
 		t.Fatal(err)
 	}
-	if newest == offered { // a downgrade is still possible
-		replace(t, c.Members[0], old)
-	} else {
-		expectRejected(t, c.Members[0], old)
-		replace(t, c.Members[0], now)
-	}
+	expectRejected(t, c.Members[0], old)
+	replace(t, c.Members[0], now)
 	if err := l.await(t.Context(), acksBetween); err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +137,7 @@ func upgrade(t *testing.T, old, now string) {
 }
 
 // replace restarts a member with another binary, as described in docs/operations/upgrades.md.
-func replace(t *testing.T, m *procs.Member, program string) {
+func replace(t *testing.T, m *procs.Member, program string, flags ...string) {
 	t.Helper()
 	if m.Running() {
 		if err := m.Stop(phaseMax); err != nil {
@@ -141,13 +147,13 @@ func replace(t *testing.T, m *procs.Member, program string) {
 	m.Command[0] = program
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
 	defer cancel()
-	if err := errors.Join(m.Start(), m.Ready(ctx)); err != nil {
+	if err := errors.Join(m.Start(flags...), m.Ready(ctx)); err != nil {
 		t.Fatalf("%s with %s: %v", m.Name, filepath.Base(program), err)
 	}
 	t.Logf("%s runs %s", m.Name, filepath.Base(program))
 }
 
-// expectRejected checks that a binary older than the cluster version exits with status 2.
+// expectRejected checks that a binary older than the feature level exits with status 2.
 func expectRejected(t *testing.T, m *procs.Member, program string) {
 	t.Helper()
 	if err := m.Stop(phaseMax); err != nil {
@@ -211,6 +217,44 @@ func awaitVersion(t *testing.T, m *procs.Member, want string) {
 		case <-tick.C:
 		case <-ctx.Done():
 			t.Fatal(fmt.Errorf("the cluster version is %q, %v, want %s", v.Cluster, err, want))
+		}
+	}
+}
+
+// featureLevel returns the value of a member's kvorum_feature_level metric, or "" if its release
+// has none.
+func featureLevel(t *testing.T, m *procs.Member) string {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		"http://"+m.Client+"/metrics", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(text), "\nkvorum_feature_level ")
+	level, _, _ := strings.Cut(rest, "\n")
+	return level
+}
+
+// awaitFeatureLevel waits until the feature level is want.
+func awaitFeatureLevel(t *testing.T, m *procs.Member, want string) {
+	t.Helper()
+	timeout := time.After(phaseMax)
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for featureLevel(t, m) != want {
+		select {
+		case <-tick.C:
+		case <-timeout:
+			t.Fatalf("the feature level is %q, want %s", featureLevel(t, m), want)
 		}
 	}
 }

@@ -7,7 +7,17 @@ import (
 	"github.com/kvorum/kvorum/internal/util/varint"
 )
 
-const batchVersion = 1
+const (
+	batchVersion = 1
+	// barrierBit is set in the version byte of a batch that has a command with the prefix Barrier.
+	barrierBit = 0x80
+)
+
+// Barrier is a reserved command prefix. Release 8451e20 cannot decode a batch in which a command
+// begins with it, and stops at that entry. A state machine uses it for the command that enables
+// behavior which a member of that release would apply differently. Barrier is a well-formed
+// protobuf field (number 2047), so it can precede a protobuf message.
+const Barrier = "\xfa\x7f\x12kvorum-barrier\x9d\x41\xe7\x0c"
 
 // MaxBatchCommands is the maximum number of commands that DecodeBatch accepts in a batch.
 const MaxBatchCommands = 1 << 20
@@ -25,11 +35,15 @@ type Batch struct {
 //	version=1 | member | boot | seq | n | (length | bytes) * n
 func (b Batch) Encode() []byte {
 	size := 1 + 4*binary.MaxVarintLen64
+	version := byte(batchVersion)
 	for _, c := range b.Commands {
 		size += binary.MaxVarintLen32 + len(c)
+		if len(c) >= len(Barrier) && string(c[:len(Barrier)]) == Barrier {
+			version |= barrierBit
+		}
 	}
 	out := make([]byte, 0, size)
-	out = append(out, batchVersion)
+	out = append(out, version)
 	out = binary.AppendUvarint(out, uint64(b.Origin.Member))
 	out = binary.AppendUvarint(out, b.Origin.Boot)
 	out = binary.AppendUvarint(out, b.Origin.Seq)
@@ -44,7 +58,7 @@ func (b Batch) Encode() []byte {
 // DecodeBatch decodes the output of Encode. The commands alias data. Errors wrap ErrMalformed.
 func DecodeBatch(data []byte) (Batch, error) {
 	var b Batch
-	if len(data) == 0 || data[0] != batchVersion {
+	if len(data) == 0 || data[0]&^barrierBit != batchVersion {
 		return b, fmt.Errorf("batch: %w: expected version %d in the first of %d bytes",
 			ErrMalformed,
 			batchVersion, len(data))
@@ -69,7 +83,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 // Proposer returns the member that proposed an encoded batch, without decoding the rest. It returns
 // zero if data is not a batch.
 func Proposer(data []byte) MemberID {
-	if len(data) == 0 || data[0] != batchVersion {
+	if len(data) == 0 || data[0]&^barrierBit != batchVersion {
 		return 0
 	}
 	id, _ := binary.Uvarint(data[1:])

@@ -58,6 +58,9 @@ type Config struct {
 	// Began, if set, returns an application-defined fingerprint of the group's initial state, or ""
 	// if it is unknown. All members of a group must have the same fingerprint.
 	Began func() string
+	// Level, if not 0, is sent in the handshake. It is the highest feature level that this member
+	// supports; the application defines its meaning.
+	Level uint64
 	// Address, if set, is sent in the handshake, so that peers learn where this member is
 	// reachable after it has moved. The application defines its form.
 	Address string
@@ -116,6 +119,8 @@ type Greeting struct {
 	Lineage string
 	// Began is the result of the peer's Config.Began, or "" if that is not set.
 	Began string
+	// Level is the peer's Config.Level.
+	Level uint64
 	// Address is the peer's Config.Address.
 	Address string
 	// Again is set when an admitted peer is rechecked for a new frame, since it may have been
@@ -357,6 +362,9 @@ func (t *GRPC) header(to group.MemberID) metadata.MD {
 			md.Set("kvorum-began", began)
 		}
 	}
+	if t.cfg.Level != 0 {
+		md.Set("kvorum-level", strconv.FormatUint(t.cfg.Level, 10))
+	}
 	// The suffix -bin allows any bytes in a value.
 	if t.cfg.Address != "" {
 		md.Set("kvorum-address-bin", t.cfg.Address)
@@ -419,10 +427,11 @@ func (t *GRPC) handshake(ctx context.Context) (group.MemberID, error) {
 		}
 	}
 	knows, _ := strconv.ParseUint(get("kvorum-knows"), 10, 64)
+	supported, _ := strconv.ParseUint(get("kvorum-level"), 10, 64)
 	if err := t.admit(Greeting{
 		From: from, Disk: get("kvorum-disk"), Knows: group.Index(knows),
 		Lineage: get("kvorum-lineage"), Began: get("kvorum-began"),
-		Address: get("kvorum-address-bin"),
+		Address: get("kvorum-address-bin"), Level: supported,
 	}); err != nil {
 		level := slog.LevelWarn
 		if status.Code(err) == codes.PermissionDenied {

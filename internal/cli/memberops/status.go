@@ -36,6 +36,8 @@ type Status struct {
 	InUseBytes  int64    `json:"db_size_in_use_bytes"`
 	Lag         uint64   `json:"lag"`
 	Errors      []string `json:"errors"`
+	// Features is nil if the member does not report a feature level.
+	Features *memberspb.Features `json:"features,omitempty"`
 	// Archive is nil if the member has no archive.
 	Archive *memberspb.Archive `json:"archive,omitempty"`
 
@@ -84,6 +86,9 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	row.Kvorum, row.Revision = memberspb.VersionOf(s), s.Header.GetRevision()
 	row.DBSizeBytes, row.InUseBytes = s.DbSize, s.DbSizeInUse
 	row.Role, row.Leader = roleOf(s, m), s.Leader
+	if f, ok := memberspb.FeaturesOf(s); ok {
+		row.Features = &f
+	}
 	if a, ok := memberspb.ArchiveOf(s); ok {
 		row.Archive = &a
 	}

@@ -164,8 +164,12 @@ func describeOther(req *pb.InternalRaftRequest, data []byte) string {
 		}
 		return name == ""
 	})
-	if ext, err := ExtensionOf(req); name == "" && err == nil && len(ext.Expired) > 0 {
+	switch ext, _ := ExtensionOf(req); {
+	case name != "":
+	case len(ext.Expired) > 0:
 		return "revoke " + textutil.Pluralize(len(ext.Expired), "expired lease")
+	case ext.Upgrade.Level != 0:
+		return fmt.Sprintf("raise the feature level to %d", ext.Upgrade.Level)
 	}
 	if name == "" {
 		return fmt.Sprintf("request of a type that this version does not support (%s)",

@@ -18,6 +18,7 @@ import (
 //	2002  bytes   the IDs of expired leases, each 8 bytes, big-endian
 //	2003  bytes   the disk ID of a member that publishes its attributes
 //	2004  varint  1 in a command that a migration replays from etcd's WAL
+//	2005  bytes   the new feature level and the configuration index, as two varints
 type Extension struct {
 	// Term is the term of the leader that issued the command, or 0 for none. The command is
 	// rejected if it is committed in an entry of another term (invariant R19).
@@ -30,6 +31,8 @@ type Extension struct {
 	// Replayed marks a request from etcd's WAL that passed etcd's own checks. Permissions, alarms
 	// and Kvorum's stricter limits on transactions do not apply to it.
 	Replayed bool
+	// Upgrade raises the feature level, if its Level is not 0; see EncodeUpgrade.
+	Upgrade Upgrade
 }
 
 const (
@@ -37,6 +40,7 @@ const (
 	extExpired  = 2002
 	extDisk     = 2003
 	extReplayed = 2004
+	extUpgrade  = 2005
 	// maxExpired limits the length of Extension.Expired.
 	maxExpired = 4096
 )
@@ -98,7 +102,13 @@ func ExtensionOf(req *pb.InternalRaftRequest) (Extension, error) {
 			o.Disk = string(disk)
 		case number == extReplayed && kind == protowire.VarintType:
 			o.Replayed = true
-		case number >= extTerm && number <= extReplayed:
+		case number == extUpgrade && kind == protowire.BytesType:
+			body, _ := protowire.ConsumeBytes(field)
+			var ok bool
+			if o.Upgrade, ok = decodeUpgrade(body); !ok {
+				return Extension{}, ErrInvalidRequest
+			}
+		case number >= extTerm && number <= extUpgrade:
 			return Extension{}, ErrInvalidRequest
 		}
 	}

@@ -54,6 +54,7 @@ type applier struct {
 	alarms    alarmTable
 	downgrade downgradeRow
 	version   clusterVersionRow
+	level     featureLevelRow
 	hashReset hashResetRow
 	passed    []Checkpoint
 	auth      *auth.Writer
@@ -90,6 +91,9 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	}
 	if ext.Term != 0 && ext.Term != a.term {
 		return nil, ErrLeaderChanged
+	}
+	if ext.Upgrade.Level != 0 {
+		return nil, a.upgrade(ext.Upgrade)
 	}
 	if err := a.admit(req, ext); err != nil {
 		return nil, err
@@ -374,6 +378,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	a.alarms.copyFrom(&g.alarms.cell)
 	a.downgrade.copyFrom(&g.downgrade.cell)
 	a.version.copyFrom(&g.version.cell)
+	a.level.copyFrom(&g.level.cell)
 	a.hashReset.copyFrom(&g.hashReset.cell)
 	if recording {
 		a.Record()
@@ -394,6 +399,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		a.alarms.write(batch),
 		a.downgrade.write(batch),
 		a.version.write(batch),
+		a.level.write(batch),
 		a.hashReset.write(batch),
 		a.writeAuth(batch),
 	)
@@ -418,6 +424,10 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	g.version.copyFrom(&a.version.cell)
 	if a.version.changed {
 		g.upgradeFormat(s.opts)
+	}
+	if a.level.changed {
+		g.level.copyFrom(&a.level.cell)
+		s.publishLevel(g)
 	}
 	if a.members.changed && s.opts.Members != nil {
 		s.opts.Members(g.members.load())

@@ -133,7 +133,7 @@ func Create(opts Options, pos group.Position, members []Member) error {
 	}
 	b := db.NewBatch()
 	err = errors.Join(
-		b.Set([]byte(metaFormat), []byte{formatVersion}, nil),
+		b.Set([]byte(metaFormat), formatRecord(0), nil),
 		b.Set([]byte(metaPosition), pos.Encode(), nil),
 		writeMembers(b, members),
 		mvcc.Create(b),
@@ -183,6 +183,7 @@ func Open(opts Options) (*Store, error) {
 	s.opts.OnLoadProgress = nil // progress is reported only for Open, not for later snapshots
 	s.current = g
 	s.position.Store(&pos)
+	s.level.Store(g.level.load())
 	s.rejections.since = pos.Index + 1
 	if !opts.Deterministic {
 		s.running.Add(1)
@@ -269,16 +270,9 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 // loadMetadata loads everything except the keys.
 func (g *generation) loadMetadata() (group.Position, error) {
 	var none group.Position
-	format, closer, err := g.db.Get([]byte(metaFormat))
-	if err != nil {
-		return none, fmt.Errorf("%w: cannot read the format record: %w", ErrDamaged, err)
-	}
-	version := append([]byte(nil), format...)
-	_ = closer.Close()
-	if len(version) != 1 || version[0] != formatVersion {
-		return none,
-			fmt.Errorf("%w: found format %v, but this binary supports format %d: run the newer "+
-				"Kvorum version that wrote it", ErrNewerFormat, version, formatVersion)
+	var err error
+	if g.level, err = readFeatureLevel(g.db); err != nil {
+		return none, err
 	}
 	value, closer, err := g.db.Get([]byte(metaPosition))
 	if err != nil {

@@ -107,7 +107,7 @@ func (i *Import) finish(pos group.Position, members []Member) error {
 		return err
 	}
 	return errors.Join(
-		i.batch.Set([]byte(metaFormat), []byte{formatVersion}, nil),
+		i.batch.Set([]byte(metaFormat), formatRecord(0), nil),
 		i.batch.Set([]byte(metaPosition), pos.Encode(), nil),
 		writeMembers(i.batch, members),
 		i.commit(0),

@@ -112,7 +112,7 @@ const (
 	// metaRemoved is a key prefix, followed by the 8-byte ID of a removed member. The value is the
 	// index of the entry that removed the member, as a varint.
 	metaRemoved = "mremoved/"
-	metaFormat  = "mformat" // the format version of the database: one byte
+	metaFormat  = "mformat" // one byte: formatVersion plus the feature level
 
 	// maxMemberURLs limits the number of peer URLs and of client URLs of a member. maxURLBytes
 	// limits the length of a URL, and maxNameBytes the length of a name or disk ID.

@@ -338,6 +338,7 @@ func (s *Store) Install(pos group.Position) error {
 	s.mu.Lock()
 	old := s.current
 	s.current = next
+	s.level.Store(next.level.load())
 	s.position.Store(&nextPos)
 	s.mu.Unlock()
 	if s.tokens != nil {

@@ -95,7 +95,7 @@ const (
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.
 	maxHashes = 2
-	// formatVersion is the version of the database format.
+	// formatVersion is the version of the database format at feature level 0.
 	formatVersion = 1
 )
 
@@ -134,6 +134,7 @@ type Store struct {
 	closed   bool
 	current  *generation
 	position atomic.Pointer[group.Position]
+	level    atomic.Uint64 // the feature level of current
 
 	observer Observer
 	tokens   Tokens
@@ -179,6 +180,7 @@ type generation struct {
 	alarms      *alarmTable
 	downgrade   *downgradeRow
 	version     *clusterVersionRow
+	level       *featureLevelRow
 	hashReset   *hashResetRow
 	checkpoints checkpoints
 

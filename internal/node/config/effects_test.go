@@ -71,6 +71,9 @@ var effects = map[string]struct {
 		"--strict-reconfig-check=false", func(s *node.Config) any { return s.Server.StrictReconfig },
 		"true", "false",
 	},
+	"hold-upgrade": {
+		"--hold-upgrade", func(s *node.Config) any { return s.Server.HoldUpgrade }, "false", "true",
+	},
 	"max-learners": {
 		"--max-learners=5", func(s *node.Config) any { return s.Server.MaxLearners }, "1", "5",
 	},

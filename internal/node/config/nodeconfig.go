@@ -70,6 +70,7 @@ func NodeConfig(f *Config) (*node.Config, error) {
 		StrictReconfig:      f.Bool("strict-reconfig-check"), MaxLearners: f.Int("max-learners"),
 		WatchProgressInterval: f.Duration("watch-progress-notify-interval"),
 		ForceNewCluster:       f.Bool("force-new-cluster"),
+		HoldUpgrade:           f.Bool("hold-upgrade"),
 		EtcdVersion:           f.Text("etcd-version"),
 	}
 	if s.Server.DataDir == "" {

@@ -531,6 +531,9 @@ var table = []Flag{
 	{Name: "etcd-version", Group: Own,
 		Help: "Exact version of the etcd being replaced, such as 3.5.21; required only if the " +
 			"migration reports that it cannot replay etcd's log without it"},
+	{Name: "hold-upgrade", Kind: Bool, Group: Own, Default: "false",
+		Help: "Keep the cluster's feature level from rising, so that a rollback to the previous " +
+			"release remains possible; features that need the new level stay off"},
 	{Name: "statefulset", Group: Own,
 		Help: "Name of the Kubernetes StatefulSet whose pods are the members. On a scale-down, a " +
 			"member leaves the cluster; if its pod returns, it rejoins as a new member on its " +

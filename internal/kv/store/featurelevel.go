@@ -1,0 +1,81 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+)
+
+// MaxFeatureLevel is the highest feature level that this release supports. At level 0, members log,
+// store and send only what release 8451e20 understands. Level 1 adds attribution, prefix quotas and
+// extensions of the replication protocol.
+const MaxFeatureLevel = 1
+
+// ErrMembershipChanged is returned for a command.Upgrade that is based on an outdated membership.
+var ErrMembershipChanged = errors.New("the membership changed while the feature level was raised")
+
+// FeatureLevel returns the cluster's feature level as of this member's applied index. The level
+// never decreases, and it rises only after every member has reported support for it. FeatureLevel
+// is one atomic load, and is safe for concurrent use.
+func (s *Store) FeatureLevel() uint64 { return s.level.Load() }
+
+// featureLevelRow holds the feature level. It is stored as part of the format version, so a release
+// that does not support the level rejects the database and its snapshots.
+type featureLevelRow struct{ cell[uint64] }
+
+func formatRecord(level uint64) []byte { return []byte{formatVersion + byte(level)} }
+
+func (r *featureLevelRow) write(b *pebble.Batch) error {
+	if !r.changed {
+		return nil
+	}
+	return b.Set([]byte(metaFormat), formatRecord(r.load()), nil)
+}
+
+func readFeatureLevel(db pebble.Reader) (*featureLevelRow, error) {
+	format, closer, err := db.Get([]byte(metaFormat))
+	if err != nil {
+		return nil, fmt.Errorf("%w: cannot read the format record: %w", ErrDamaged, err)
+	}
+	defer closer.Close()
+	const newest = formatVersion + MaxFeatureLevel
+	if len(format) != 1 || format[0] < formatVersion || format[0] > newest {
+		return nil, fmt.Errorf("%w: found format %v, but this binary supports formats up to %d: "+
+			"run the newer Kvorum version that wrote it", ErrNewerFormat, format, newest)
+	}
+	r := new(featureLevelRow)
+	r.value.Store(new(uint64(format[0] - formatVersion)))
+	return r, nil
+}
+
+// upgrade raises the feature level. It needs no authorization, because clients cannot send it.
+func (a *applier) upgrade(u command.Upgrade) error {
+	switch {
+	case u.Level <= a.level.load():
+		return nil
+	case u.ConfigIndex != a.members.load().ConfigIndex:
+		return ErrMembershipChanged
+	case u.Level > MaxFeatureLevel:
+		return fatal(fmt.Errorf("%w: the cluster is at feature level %d, but this binary supports "+
+			"only level %d: run the Kvorum version that the other members run", ErrNewerFormat,
+			u.Level, MaxFeatureLevel))
+	}
+	a.level.set(u.Level)
+	a.Roll([]byte(metaFormat), formatRecord(u.Level))
+	return nil
+}
+
+// publishLevel makes a raised feature level visible. It also starts a flush, so that an older
+// release rejects the data directory at startup rather than while it replays the Raft log.
+func (s *Store) publishLevel(g *generation) {
+	s.level.Store(g.level.load())
+	if s.opts.Deterministic {
+		return
+	}
+	if _, err := g.db.AsyncFlush(); err != nil {
+		s.opts.Logger.Warn("failed to flush the database after the feature level rose", "error", err)
+	}
+}

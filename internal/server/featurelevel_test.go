@@ -1,0 +1,84 @@
+package server
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/transport"
+)
+
+// peerWithFeatures returns a peer that reports f, or does not respond if f is nil.
+func peerWithFeatures(f *memberspb.Features) fakePeers {
+	return fakePeers{answer: func(_ string, reply any) error {
+		if f == nil {
+			return errors.New("unreachable")
+		}
+		b, err := json.Marshal(MemberView{ID: "b", Role: "learner", Features: *f})
+		reply.(*wrapperspb.BytesValue).Value = b
+		return err
+	}}
+}
+
+func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
+	s, m := newTestServer(t)
+	old := transport.Greeting{From: 0xb}
+	for _, step := range []struct {
+		name string
+		peer *memberspb.Features
+		hold bool
+		want uint64
+	}{
+		{"unreachable peer", nil, false, 0},
+		{"older peer", &memberspb.Features{}, false, 0},
+		{"peer holds", &memberspb.Features{Supported: 1, Hold: true}, false, 0},
+		{"this member holds", &memberspb.Features{Supported: 1}, true, 0},
+		{"newer peer", &memberspb.Features{Supported: 7}, false, 1},
+		{"hold after the rise", &memberspb.Features{Supported: 1, Hold: true}, true, 1},
+	} {
+		s.peers, s.cfg.HoldUpgrade = peerWithFeatures(step.peer), step.hold
+		s.raiseFeatureLevel(t.Context())
+		if got := s.FeatureLevel(); got != step.want || m.proposed != int(step.want) {
+			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.proposed,
+				step.want)
+		}
+		if err := s.admit(old); (err != nil) != (step.want > 0) {
+			t.Errorf("%s: handshake of an older release: %v", step.name, err)
+		}
+	}
+	if err := s.admit(transport.Greeting{From: 0xb, Level: 1}); err != nil {
+		t.Errorf("handshake of this release: %v", err)
+	}
+}
+
+// TestFeatureLevelOfNewCluster checks that a new cluster has the highest level when it is ready,
+// unless it is held, and that a forced new cluster keeps the level.
+func TestFeatureLevelOfNewCluster(t *testing.T) {
+	for hold, want := range map[bool]uint64{false: store.MaxFeatureLevel, true: 0} {
+		cfg := Config{
+			FS: vfs.NewMem(), DataDir: "data", Store: store.Options{Deterministic: true},
+			Limits: replica.Limits{SegmentBytes: 64 << 10}, HoldUpgrade: hold,
+		}
+		for range 2 {
+			s, err := Open(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-s.Ready()
+			if got := s.FeatureLevel(); got != want {
+				t.Errorf("hold %t, forced %t: level %d, want %d", hold, cfg.ForceNewCluster, got,
+					want)
+			}
+			if err := s.Close(); err != nil {
+				t.Fatal(err)
+			}
+			cfg.ForceNewCluster, cfg.HoldUpgrade = true, true
+		}
+	}
+}
