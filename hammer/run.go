@@ -204,7 +204,8 @@ func (r *run) next() (from time.Duration, ok bool) {
 	if r.isOver(due) || r.isOver(now) {
 		return 0, false
 	}
-	if due > now && !r.wait(due-now) {
+	// The end of the load is unknown until the warm-up ends, which may happen during the wait.
+	if due > now && (!r.wait(due-now) || r.isOver(due)) {
 		return 0, false
 	}
 	r.begun.Add(1)

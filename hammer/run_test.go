@@ -103,6 +103,18 @@ func TestOpenLoopCountsFromWhenDue(t *testing.T) {
 	})
 }
 
+// TestOpenLoopEndsOnTime has enough clients to claim requests beyond the end during the warm-up.
+func TestOpenLoopEndsOnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		res := mustRun(t, Load{
+			Clients: 500, Rate: 100, Duration: 1100 * time.Millisecond, WarmUpMax: time.Second,
+		}, slow(time.Millisecond))
+		if res.All.Done < 109 || res.All.Done > 110 {
+			t.Errorf("%d requests were measured, want 110", res.All.Done)
+		}
+	})
+}
+
 func TestExcessiveRateIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		res := mustRun(t, Load{Clients: 2, Rate: 100, Duration: 10 * time.Second},

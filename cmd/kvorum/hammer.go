@@ -23,12 +23,17 @@ that can be viewed offline.
 With --verify, every response is recorded and checked: revisions, reads, transactions, watches,
 leases and locks. The exit status is then 0 if all guarantees held and 3 if one was violated. For a
 violation, the command prints the smallest part of the history that shows it, and a command line
-that repeats the run.`,
+that repeats the run.
+
+With --profile kubernetes, the workload is the traffic of a Kubernetes cluster with --nodes nodes.
+The command reports write latency, watch lag, and whether the cluster sustains that size. It does
+not compact the cluster unless you pass --compact-every or --lab.`,
 		Example: `  kvorum hammer
   kvorum hammer --clients 100 --duration 10s --verify --report report.html
   kvorum hammer --rate 5000 --mix put=20,get=80
   kvorum hammer --clients 1,10,100,1000 --runs 3 --report sweep.html
   kvorum hammer --total 10000 --mix put --value-size 4KiB -o json
+  kvorum hammer --profile kubernetes --nodes 1000,2000,5000 --duration 1m
   kvorum hammer --lab --faults --verify --duration 1m --report report.html`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -11,6 +11,7 @@ const time = (ns) =>
 const count = (n) => Math.round(n).toLocaleString('en');
 const counted = (n, one) => `${count(n)} ${one}${n === 1 ? '' : 's'}`;
 const clock = (text) => `${new Date(text).toISOString().slice(11, 19)} UTC`;
+const sizeOfRun = (run) => run.kubernetes ? counted(run.kubernetes.nodes, 'node') : `${run.value_max_bytes} B`;
 const failedVerification = (run) => run.verdict && (run.verdict.violations.length > 0 || run.verdict.unjudged);
 // The selected run. Initially, it is the first run that failed verification, if there is one.
 let shown = Math.max(0, result.runs.findIndex(failedVerification));
@@ -296,7 +297,7 @@ function runTabs() {
   return h('div', { class: 'tabs' }, result.runs.map((run, i) =>
     h('button', { 'aria-pressed': String(i === shown), onclick: () => { shown = i; render(); } },
       run.system ? `${i + 1}: ${run.system}` :
-        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${run.value_max_bytes} B${run.round ? `, round ${run.round}` : ''}`,
+        `${run.clients} client${run.clients === 1 ? '' : 's'}${run.rate ? `, ${run.rate}/s` : ''}, ${sizeOfRun(run)}${run.round ? `, round ${run.round}` : ''}`,
       failedVerification(run) && h('b', { class: 'bad' }, run.verdict.unjudged ? ' inconclusive' : ' violation'))));
 }
 
@@ -326,8 +327,8 @@ function curves(all) {
 
 function sweep() {
   const all = loads();
-  const asked = (r) => [count(r.clients), r.rate ? count(r.rate) : '–', `${r.value_max_bytes} B`];
-  const head = ['Clients', 'Target rate', 'Value'];
+  const asked = (r) => [count(r.clients), r.rate ? count(r.rate) : '–', sizeOfRun(r)];
+  const head = ['Clients', 'Target rate', 'Size'];
   return [
     all.length > 1 && curves(all),
     result.spread ? [
@@ -399,6 +400,7 @@ function tiles(run) {
 function notices(run) {
   const w = run.warm_up, due = run.all.latency.p99_ns, sent = run.all.answered?.p99_ns ?? due;
   return [
+    ...(run.summary ?? []).map((line) => `${line}.`),
     run.not_durable && `${run.not_durable}.`,
     run.limit && `${run.limit}.`,
     !w.steady && w.spread > 0 && !run.unsent && `The load was not steady when the measurement started: throughput still varied by ${Math.round(100 * w.spread)} %.`,
@@ -470,7 +472,8 @@ function measuredOn(run) {
     h('h2', null, 'Workload and environment'),
     table(['', ''], [
       run.mix && ['Workload', `${counted(run.clients, 'client')} ${run.rest ? 'over the REST API' : `on ${counted(run.connections, 'connection')}`}, ${run.mix}`],
-      run.mix && ['Loop', run.rate ? `open: ${counted(run.rate, 'request')} per second` : 'closed: each client sends its next request when it receives a response'],
+      run.kubernetes && ['Workload', `Kubernetes with ${sizeOfRun(run)} and ${counted(run.kubernetes.pods, 'pod')}`],
+      (run.mix || run.kubernetes) && ['Loop', run.rate ? `open: ${counted(run.rate, 'request')} per second` : 'closed: each client sends its next request when it receives a response'],
       run.mix && ['Keys', `${count(run.keys)}, ${run.distribution} distribution, values of ${values} bytes`],
       ['Warm-up', warmUp(run.warm_up)],
       ['Measured', `${time(run.elapsed_ns)}, starting ${new Date(run.started).toISOString().slice(0, 10)}, ${clock(run.started)}`],

@@ -31,6 +31,7 @@ type Flags struct {
 	load                        hammer.Load
 	work                        workload.Config
 	faults                      faultFlags
+	profile                     profileFlags
 	connections, rounds         int
 	keep                        bool
 	rest                        bool
@@ -47,6 +48,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&f.rounds, "runs", 1,
 		"number of runs per workload; with several runs, the median and the range are reported")
 	f.faults.add(cmd.Flags())
+	f.profile.add(cmd.Flags())
 }
 
 func (f *Flags) addLoad(flags *pflag.FlagSet) {

@@ -42,6 +42,8 @@ func (r *Result) print(out io.Writer, format string) error {
 		r.printNotDurable(&b)
 	case r.Spread != nil:
 		r.printSpread(&b)
+	case len(r.Runs) > 1 && r.Runs[0].Kubernetes != nil:
+		r.printNodes(&b)
 	case len(r.Runs) > 1:
 		r.printSweep(&b)
 	}
@@ -93,6 +95,9 @@ func short(d time.Duration) string {
 }
 
 func (r *Run) describe() string {
+	if r.Kubernetes != nil {
+		return r.describeKubernetes()
+	}
 	values := strconv.Itoa(r.ValueMin)
 	if r.ValueMax > r.ValueMin {
 		values += " to " + strconv.Itoa(r.ValueMax)
@@ -167,6 +172,9 @@ func (r *Run) print(out io.Writer) {
 	}
 	if r.Limit != "" {
 		fmt.Fprintln(out, r.Limit)
+	}
+	if r.Summary != nil {
+		fmt.Fprintf(out, "\n%s\n", strings.Join(r.Summary, "\n"))
 	}
 	if r.Verdict != nil {
 		printVerdict(out, r.Verdict)

@@ -150,6 +150,10 @@ func (s target) checkQuota(ctx context.Context, steps []step, errOut io.Writer) 
 	}
 	surely, atMost := int64(0), int64(0)
 	for _, step := range steps {
+		if step.nodes > 0 { // later sizes may never be reached, so a quotaGuard checks them
+			surely = s.flags.kubernetesConfig(step).SizeBytes(step.nodes)
+			break
+		}
 		atMost += step.work.Writes(s.flags.load.Requests)
 		if s.flags.load.Duration == 0 {
 			surely = atMost

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
+	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
 	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 )
 
@@ -97,6 +98,9 @@ type Run struct {
 	// interrupted it.
 	Interrupted   bool   `json:"interrupted,omitempty"`
 	InterruptedBy string `json:"interrupted_by,omitempty"`
+	// Kubernetes is set by --profile kubernetes, and Summary holds its results as text.
+	Kubernetes *kubeload.Report `json:"kubernetes,omitempty"`
+	Summary    []string         `json:"summary,omitempty"`
 	// Verdict is nil without --verify.
 	Verdict *checker.Verdict `json:"verdict,omitempty"`
 

@@ -98,21 +98,10 @@ func (s target) run(ctx context.Context, st step) (res *Run, err error) {
 		defer closeAll(members)
 		store.Observe(context.WithoutCancel(ctx), watching, members) // stopped by Finish
 	}
-	uses := resources.Start(s.endpoints, s.names, config.TLS, left.observe)
-	st.load.Tell = s.progressFunc(st.load)
-	stopFaults := s.injectFaults(ctx, &st.load, st.faults, end)
-	res.Result, err = hammer.Run(loading, st.load, func(n int) (hammer.Client, error) {
-		return store.Client(n), nil
-	})
-	res.Faults, res.recoveryErr = stopFaults()
-	if s.lab != nil && res.recoveryErr == nil {
-		res.exitErr = s.lab.Ended()
-	}
-	res.Processes = uses.Stop()
-	res.InterruptedBy = left.stopReason()
-	res.Interrupted = ctx.Err() != nil || res.InterruptedBy != ""
-	if err != nil {
-		return nil, errors.Join(err, res.recoveryErr)
+	if err := s.measure(ctx, loading, st, left, res, func(n int) hammer.Client {
+		return store.Client(n)
+	}); err != nil {
+		return nil, err
 	}
 	if st.work.Verify {
 		s.progress.Show("%sverifying", s.name)
@@ -120,6 +109,35 @@ func (s target) run(ctx context.Context, st step) (res *Run, err error) {
 		res.noteHistoryLimit(st)
 	}
 	return res, nil
+}
+
+// measure runs the load and the faults until they are done or loading is canceled, and stores the
+// results in res.
+func (s target) measure(
+	ctx, loading context.Context, st step, left *quotaGuard, res *Run,
+	client func(n int) hammer.Client,
+) error {
+	config, err := s.flags.Config(s.endpoints)
+	if err != nil {
+		return err
+	}
+	uses := resources.Start(s.endpoints, s.names, config.TLS, left.observe)
+	st.load.Tell = s.progressFunc(st.load)
+	stopFaults := s.injectFaults(ctx, &st.load, st.faults, left.end)
+	res.Result, err = hammer.Run(loading, st.load, func(n int) (hammer.Client, error) {
+		return client(n), nil
+	})
+	res.Faults, res.recoveryErr = stopFaults()
+	if s.lab != nil && res.recoveryErr == nil {
+		res.exitErr = s.lab.Ended()
+	}
+	res.Processes, res.NoFaults = uses.Stop(), st.noFaults
+	res.InterruptedBy = left.stopReason()
+	res.Interrupted = ctx.Err() != nil || res.InterruptedBy != ""
+	if err != nil {
+		return errors.Join(err, res.recoveryErr)
+	}
+	return nil
 }
 
 // clean deletes the run's keys from every cluster that may have received some.
@@ -242,7 +260,6 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 func (s target) runAll(
 	ctx context.Context, steps []step, version string, errOut io.Writer,
 ) (*Result, error) {
-	var missing []string
 	if plan := steps[0].faults; !plan.None() {
 		if at, ok := s.faultTarget().(faults.Up); ok {
 			if err := at.Check(s.endpoints); err != nil {
@@ -253,9 +270,9 @@ func (s target) runAll(
 		if err != nil {
 			return nil, err
 		}
-		missing, s.names = notes, s.faultTarget().Names(s.endpoints)
+		s.names = s.faultTarget().Names(s.endpoints)
 		for i := range steps {
-			steps[i].faults = plan
+			steps[i].faults, steps[i].noFaults = plan, notes
 		}
 	}
 	res := &Result{
@@ -279,6 +296,9 @@ func (s target) runAll(
 	if err := s.checkQuota(ctx, steps, errOut); err != nil {
 		return nil, err
 	}
+	if steps[0].nodes > 0 {
+		return s.runKubernetes(ctx, steps, res, errOut)
+	}
 	for i, st := range steps {
 		if len(steps) > 1 {
 			s.name = fmt.Sprintf("run %d of %d: ", i+1, len(steps))
@@ -287,7 +307,6 @@ func (s target) runAll(
 		if err != nil {
 			return res.abort(ctx, fmt.Errorf("%s%w", s.name, err))
 		}
-		run.NoFaults = missing
 		if res.add(run); run.Interrupted || run.recoveryErr != nil {
 			res.Interrupted = res.Interrupted || i < len(steps)-1
 			break

@@ -36,6 +36,9 @@ type step struct {
 	work   workload.Config
 	faults faults.Plan
 	round  int // counted from 1; 0 if there is only one round
+	nodes  int // number of Kubernetes nodes; 0 without the profile
+	// noFaults lists the requested faults that cannot be injected, and why.
+	noFaults []string
 }
 
 // steps validates the flags and returns the runs that they specify.
@@ -44,6 +47,9 @@ func (f *Flags) steps() ([]step, error) {
 		return nil, err
 	}
 	if err := f.faults.check(f.cmd.Flags()); err != nil {
+		return nil, err
+	}
+	if err := f.profile.check(f.cmd.Flags()); err != nil {
 		return nil, err
 	}
 	base := step{load: f.load, work: f.work}
@@ -94,6 +100,11 @@ func (f *Flags) steps() ([]step, error) {
 	} {
 		if steps, err = sweep(steps, list.text, list.set); err != nil {
 			return nil, fmt.Errorf("--%s %w", list.name, err)
+		}
+	}
+	if f.profile.name != "" {
+		if steps, err = f.kubernetesSteps(steps); err != nil {
+			return nil, err
 		}
 	}
 	if steps, err = repeat(steps, f.rounds); err != nil {
