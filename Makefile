@@ -206,14 +206,17 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 
 ##@ Benchmarks (need an idle machine)
 
-bench: ## compare with etcd and update the performance page (about an hour)
-	cd bench && $(GO) run . --write ../docs/concepts/performance.md
+bench-production: ## compare with etcd under production conditions; ARGS=--write publishes
+	cd bench && $(GO) run . production $(ARGS)
+
+bench: ## run the extended benchmarks and update bench/RESULTS.md (about an hour)
+	cd bench && $(GO) run . --write RESULTS.md
 
 bench-quick: ## run a short comparison with etcd
 	cd bench && $(GO) run . --quick
 
 bench-growth: ## chart cost by keys, members, clients, value size and watchers
-	cd bench && $(GO) run . --growth --write ../docs/concepts/performance.md
+	cd bench && $(GO) run . --growth --write RESULTS.md
 
 bench-snapshot: ## measure put latency during a 2 GB snapshot transfer
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./lagging -args -data=2048 -phase=10s -bounds

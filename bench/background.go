@@ -317,9 +317,7 @@ func (p *putter) run(ctx context.Context, addr string, client int) {
 		return
 	}
 	defer conn.Close()
-	req := &pb.PutRequest{
-		Key: fmt.Appendf(nil, "client-%d", client), Value: make([]byte, valueSize),
-	}
+	req := &pb.PutRequest{Key: fmt.Appendf(nil, "client-%d", client)}
 	due := time.Now().Add(p.every * time.Duration(client) / leaseClients) // stagger the clients
 	for ; ctx.Err() == nil; due = due.Add(p.every) {
 		if p.every == 0 {
@@ -330,6 +328,7 @@ func (p *putter) run(ctx context.Context, addr string, client int) {
 			return
 		case <-time.After(time.Until(due)):
 		}
+		req.Value = sharedValues.append(req.Value[:0], valueSize)
 		if _, err := pb.NewKVClient(conn).Put(ctx, req); ctx.Err() != nil {
 			return
 		} else if err != nil {

@@ -22,8 +22,7 @@ const (
 	bigKeysQuick = 100_000
 	bigKeySize   = 32
 	// bigIdleTime is the idle time before memory is measured. The Go runtime and Kvorum return
-	// unused
-	// memory to the OS only after a few minutes.
+	// unused memory to the OS only after a few minutes.
 	bigIdleTime = 150 * time.Second
 )
 
@@ -61,7 +60,7 @@ func bigStore(
 	for n := range runs {
 		progress.step("%s: run %d/%d", bigStoreName, n+1, runs)
 		round, err := bigRound(ctx, filepath.Join(dir, strconv.Itoa(n)), t, subjects, keys, n,
-			progress)
+			bigIdleTime, progress)
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +72,8 @@ func bigStore(
 }
 
 func bigRound(
-	ctx context.Context, dir string, t *tools, subjects []subject, keys, n int, progress *progress,
+	ctx context.Context, dir string, t *tools, subjects []subject, keys, n int,
+	idle time.Duration, progress *progress,
 ) (map[string]*bigRun, error) {
 	f, err := startFleet(ctx, dir, 1, subjects, progress)
 	if err != nil {
@@ -98,8 +98,8 @@ func bigRound(
 			return nil, err
 		}
 	}
-	progress.step("idling for %v", bigIdleTime)
-	pause(ctx, bigIdleTime)
+	progress.step("idling for %v", idle)
+	pause(ctx, idle)
 	for _, name := range runOrder(f.names, n) {
 		if err := out[name].measure(ctx, f, name, progress); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)

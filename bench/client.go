@@ -15,16 +15,17 @@ import (
 // dial returns a connection that reconnects every few milliseconds, so that client backoff does not
 // count as server startup time. Calls wait for the connection until their context expires, because
 // connecting can be slow on a busy machine.
-func dial(addr string) (*grpc.ClientConn, error) {
+func dial(addr string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	retry := backoff.Config{
 		BaseDelay: 2 * time.Millisecond, Multiplier: 1, MaxDelay: 2 * time.Millisecond,
 	}
-	conn, err := grpc.NewClient("passthrough:///"+addr,
+	conn, err := grpc.NewClient("passthrough:///"+addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: retry, MinConnectTimeout: 10 * time.Second,
-		}))
+		}),
+	}, more...)...)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -57,7 +58,7 @@ func putOne(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{
-		Key: []byte(rangeKey), Value: make([]byte, valueSize),
+		Key: []byte(rangeKey), Value: sharedValues.append(nil, valueSize),
 	}); err != nil {
 		return fmt.Errorf("put %q: %w", rangeKey, err)
 	}
@@ -65,11 +66,11 @@ func putOne(ctx context.Context, addr string) error {
 }
 
 // findLeader returns the leader's index in endpoints.
-func findLeader(ctx context.Context, endpoints []string) (int, error) {
+func findLeader(ctx context.Context, endpoints []string, more ...grpc.DialOption) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for i, addr := range endpoints {
-		leads, err := isLeader(ctx, addr)
+		leads, err := isLeader(ctx, addr, more)
 		if err != nil {
 			return 0, fmt.Errorf("failed to find the leader: %w", err)
 		}
@@ -80,8 +81,8 @@ func findLeader(ctx context.Context, endpoints []string) (int, error) {
 	return 0, errors.New("failed to find the leader: no member reports that it is the leader")
 }
 
-func isLeader(ctx context.Context, addr string) (bool, error) {
-	conn, err := dial(addr)
+func isLeader(ctx context.Context, addr string, more []grpc.DialOption) (bool, error) {
+	conn, err := dial(addr, more...)
 	if err != nil {
 		return false, err
 	}

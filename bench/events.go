@@ -108,7 +108,7 @@ type delivery struct {
 
 // put sends the puts, keeping at most putsAhead in flight.
 func (d *delivery) put(ctx context.Context, kv pb.KVClient) error {
-	req := &pb.PutRequest{Key: []byte(watchedKey), Value: make([]byte, valueSize)}
+	req := &pb.PutRequest{Key: []byte(watchedKey)}
 	for range d.puts {
 		select {
 		case d.inFlight <- time.Now():
@@ -117,6 +117,7 @@ func (d *delivery) put(ctx context.Context, kv pb.KVClient) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+		req.Value = sharedValues.append(req.Value[:0], valueSize)
 		if _, err := kv.Put(ctx, req); err != nil {
 			return err
 		}

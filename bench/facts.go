@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"os"
@@ -31,7 +32,7 @@ type facts struct {
 	Go        string        `json:"go"`
 	Commit    string        `json:"kvorum_commit"`
 	Etcd      string        `json:"etcd"`
-	Benchmark string        `json:"etcd_benchmark"`
+	Benchmark string        `json:"etcd_benchmark,omitempty"` // empty if the tool was not used
 	Fsync     string        `json:"fsync"`
 }
 
@@ -41,7 +42,9 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 		Date: now.UTC().Format("2006-01-02"), CPU: cpuModel(), Cores: runtime.NumCPU(),
 		Fsync: "on (the default of both)",
 		Go:    goVersion(ctx), Etcd: etcdVersion(ctx, t.peer.system.Command[0]),
-		Benchmark: moduleVersion(ctx, t.load, "go.etcd.io/etcd/v3"),
+	}
+	if t.load != "" {
+		f.Benchmark = moduleVersion(ctx, t.load, "go.etcd.io/etcd/v3")
 	}
 	f.MemoryMiB, f.Kernel = memoryMiB(), readFirstLine("/proc/sys/kernel/osrelease")
 	f.FileSystem = fileSystem(dir)
@@ -117,15 +120,33 @@ func moduleVersion(ctx context.Context, binary, module string) string {
 // commit identifies the source that kvorum was built from. It ignores changes to documentation and
 // results, which partial runs update.
 func commit(ctx context.Context, repo string) string {
-	if os.Getenv(programs.KvorumVariable) != "" {
-		return "unknown (" + programs.KvorumVariable + " is set)"
+	if binary := os.Getenv(programs.KvorumVariable); binary != "" {
+		return commitOf(binary)
 	}
 	hash := output(ctx, repo, "git", "rev-parse", "--short=12", "HEAD")
 	if hash == "" {
 		return "unknown"
 	}
 	if output(ctx, repo, "git", "status", "--porcelain", "--untracked-files=no", "--", ".",
-		":!docs", ":!bench/RESULTS.md", ":!bench/results") != "" {
+		":!docs", ":!README.md", ":!bench/RESULTS.md", ":!bench/results") != "" {
+		return hash + " with changes"
+	}
+	return hash
+}
+
+// commitOf returns the commit that the go command recorded in an executable.
+func commitOf(binary string) string {
+	settings := map[string]string{}
+	if info, err := buildinfo.ReadFile(binary); err == nil {
+		for _, s := range info.Settings {
+			settings[s.Key] = s.Value
+		}
+	}
+	hash := fmt.Sprintf("%.12s", settings["vcs.revision"])
+	switch {
+	case hash == "":
+		return "unknown (" + programs.KvorumVariable + " is set)"
+	case settings["vcs.modified"] == "true":
 		return hash + " with changes"
 	}
 	return hash

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -16,12 +17,13 @@ import (
 // valueSize is the default value size in bytes.
 const valueSize = 256
 
-// load is a workload: one invocation of the load tool, or one run of a custom driver.
+// load is a closed-loop workload.
 type load struct {
 	clients, conns int
 	total          int
-	args           []string // the tool's subcommand and flags
-	drive          driver   // nil to use the tool
+	drive          driver
+	// args are the subcommand and flags for the same workload in etcd's benchmark tool, if any.
+	args []string
 }
 
 // puts is a workload of puts that cycle through a key space.
@@ -31,6 +33,7 @@ func puts(clients, conns, total, keySize, keySpace, valueSize int) load {
 			"--key-size=" + strconv.Itoa(keySize),
 			"--key-space-size=" + strconv.Itoa(keySpace),
 			"--val-size=" + strconv.Itoa(valueSize)},
+		drive: generate(putRequests(binaryKeys(keySize, keySpace), valueSize)),
 	}
 }
 
@@ -45,6 +48,8 @@ func ranges(clients, conns, total int, consistency string) load {
 	return load{
 		clients: clients, conns: conns, total: total,
 		args: []string{"range", rangeKey, "--consistency=" + consistency},
+		drive: generate(getRequests(func(int) []byte { return []byte(rangeKey) }, valueSize,
+			consistency == "s")),
 	}
 }
 
@@ -52,10 +57,12 @@ func ranges(clients, conns, total int, consistency string) load {
 func txnPuts(total int) load {
 	return load{clients: manyClients, conns: manyConns, total: total, args: []string{"txn-put",
 		"--key-size=" + strconv.Itoa(keySize), "--key-space-size=" + strconv.Itoa(keySpace),
-		"--val-size=" + strconv.Itoa(valueSize)}}
+		"--val-size=" + strconv.Itoa(valueSize)},
+		drive: generate(inTxn(putRequests(binaryKeys(keySize, keySpace), valueSize))),
+	}
 }
 
-// txnMixed is a workload of transactions that randomly put one key or read the first ten. With the
+// txnMixed is a workload of transactions that either put one key or read the first ten. With the
 // tool's default limit of 1000 keys, it would mostly measure the tool's decoding speed.
 func txnMixed(total int) load {
 	return load{
@@ -63,24 +70,32 @@ func txnMixed(total int) load {
 		args: []string{"txn-mixed", rangeKey, "--limit=10",
 			"--key-size=" + strconv.Itoa(keySize), "--key-space-size=" + strconv.Itoa(keySpace),
 			"--val-size=" + strconv.Itoa(valueSize)},
+		drive: generate(inTxn(alternating(putRequests(binaryKeys(keySize, keySpace), valueSize),
+			firstKeysRequests(10)))),
 	}
 }
 
-// keepAlives is a workload of lease keep-alives. The tool opens a stream for each one.
+// keepAlives is a workload of lease keep-alives, each on its own stream.
 func keepAlives(total int) load {
 	return load{
 		clients: manyClients, conns: manyConns, total: total, args: []string{"lease-keepalive"},
+		drive: func(
+			ctx context.Context, endpoints []string, l load, begin func() error,
+		) (sample, int, error) {
+			first, grant := 1+rand.IntN(1<<62), l
+			grant.total = l.clients
+			if _, _, err := generate(grantRequests(first))(ctx, endpoints, grant, begin); err != nil {
+				return sample{}, 0, err
+			}
+			return generate(keepAliveRequests(first, l.clients))(ctx, endpoints, l, begin)
+		},
 	}
 }
 
 // String describes the workload so that it can be reproduced.
 func (l load) String() string {
-	if l.drive != nil {
-		return fmt.Sprintf("package hammer or a custom driver: %d clients on %d connections, %d "+
-			"requests", l.clients,
-			l.conns, l.total)
-	}
-	return strings.Join(l.commandLine([]string{"..."}), " ")
+	return strings.TrimSpace(fmt.Sprintf("%d clients on %d connections, %d requests %s", l.clients,
+		l.conns, l.total, strings.Join(l.args, " ")))
 }
 
 // commandLine returns the load tool's arguments.
@@ -115,6 +130,7 @@ const cpuUnit = 100_000
 var errFailedRequests = errors.New("requests failed")
 
 // run measures the workload on one cluster, with connections assigned round-robin to the endpoints.
+// If tool is set, it is the path of etcd's benchmark tool, which then runs the workloads it can.
 func (l load) run(
 	ctx context.Context, tool string, c *procs.Cluster, endpoints []string,
 ) (sample, error) {
@@ -129,7 +145,7 @@ func (l load) run(
 		return sample{}, err
 	}
 	drive := l.drive
-	if drive == nil {
+	if tool != "" && l.args != nil {
 		drive = l.tool(tool)
 	}
 	s, done, err := drive(ctx, endpoints, l, begin)
@@ -143,6 +159,24 @@ func (l load) run(
 	s.CPU = (after.CPU - before.CPU) * cpuUnit / time.Duration(done)
 	s.Resident, s.Peak = after.ResidentBytes, after.PeakBytes
 	return s, nil
+}
+
+// generate returns a driver that sends requests with the built-in generator.
+func generate(next requests) driver {
+	return func(
+		ctx context.Context, endpoints []string, l load, begin func() error,
+	) (sample, int, error) {
+		g, err := newGenerator(ctx, endpoints, l.conns, nil)
+		if err != nil {
+			return sample{}, 0, err
+		}
+		defer g.close()
+		if err := begin(); err != nil {
+			return sample{}, 0, err
+		}
+		s, err := g.closedLoop(ctx, l.clients, l.total, next)
+		return s, l.total, err
+	}
 }
 
 // tool returns a driver that runs the load tool.

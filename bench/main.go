@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kvorum/kvorum/bench/delay"
 )
 
 // options holds the command-line flags.
@@ -20,6 +22,7 @@ type options struct {
 	quick, self, verbose bool
 	growth, fresh        bool
 	hammers, raftdemo    bool
+	etcdTool             bool
 	rate                 int
 	runs, growthKeys     int
 	only, format         string
@@ -48,6 +51,9 @@ func main() {
 	if len(os.Args) > 1 && os.Args[1] == stubCommand {
 		os.Exit(runStub(os.Args[2:]))
 	}
+	if len(os.Args) > 1 && os.Args[1] == delay.Command {
+		os.Exit(delay.Main(os.Args[2:]))
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
@@ -65,6 +71,11 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
+	flags.Usage = func() {
+		fmt.Fprint(stderr, "Run the extended benchmarks. For the published comparison, see "+
+			"\"go run . production --help\".\n\nFlags:\n")
+		flags.PrintDefaults()
+	}
 	flags.BoolVar(&o.quick, "quick", false,
 		"send a tenth of the requests in fewer runs, for a rough result")
 	flags.BoolVar(&o.self, "self", false,
@@ -74,6 +85,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 			"the table")
 	flags.BoolVar(&o.hammers, "hammers", false,
 		"compare kvorum hammer with etcd's benchmark tool on one cluster")
+	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
+		"generate load with etcd's benchmark tool, which repeats one value and uses more CPU")
 	flags.IntVar(&o.rate, "rate", 0, fmt.Sprintf(
 		"with --hammers: requests per second at which latencies are compared (default %d)",
 		fixedRate))
@@ -168,6 +181,9 @@ func (o *options) validate(rest []string) (err error) {
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
+	if len(args) > 0 && args[0] == productionCommand {
+		return runProduction(ctx, args[1:], stdout, stderr)
+	}
 	o, err := parse(args, stderr)
 	if err != nil {
 		return err
@@ -187,7 +203,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	}
 	others := !o.self && !o.hammers &&
 		slices.ContainsFunc(o.rows, func(r row) bool { return r.on == oneMember })
-	t, err := prepare(ctx, o.self, others, progress)
+	t, err := prepare(ctx, needs{o.self, others, o.etcdTool || o.hammers}, progress)
 	if err != nil {
 		return err
 	}

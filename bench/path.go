@@ -94,7 +94,7 @@ func tracePuts(ctx context.Context, addr string) (io.ReadCloser, error) {
 		var err error
 		for n := 0; n < tracedPuts && err == nil; n++ {
 			_, err = pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{
-				Key: []byte(rangeKey), Value: make([]byte, valueSize),
+				Key: []byte(rangeKey), Value: sharedValues.append(nil, valueSize),
 			})
 		}
 		failed <- err

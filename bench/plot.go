@@ -41,7 +41,7 @@ var lineStyles = []lineStyle{
 }
 
 // draw writes a chart of server CPU per request and throughput.
-func (g growthResult) draw(file string, names ...string) (err error) {
+func (g growthResult) draw(file string, names ...string) error {
 	cost, err := g.plot("server CPU per request, µs", microseconds, names, true)
 	if err != nil {
 		return err
@@ -74,6 +74,10 @@ func (g growthResult) draw(file string, names ...string) (err error) {
 		p.Y.Label.Text = ""
 		p.Draw(draw.Crop(c, 0, 0, 0, -axisTitleHeight))
 	}
+	return writePNG(file, img)
+}
+
+func writePNG(file string, img *vgimg.Canvas) (err error) {
 	f, err := os.Create(file)
 	if err != nil {
 		return err

@@ -59,9 +59,13 @@ func (r report) facts(b *strings.Builder) {
 		"Measured on %s: %s, %d cores, %d MiB, Linux %s, %s; a synced 4 KiB write takes %.0f µs.\n",
 		f.Date, f.CPU, f.Cores, f.MemoryMiB,
 		f.Kernel, f.FileSystem, f.Sync.Seconds()*1e6)
+	generator := "the built-in load generator"
+	if f.Benchmark != "" {
+		generator = "etcd's benchmark tool " + f.Benchmark + " (which repeats one value)"
+	}
 	fmt.Fprintf(b,
-		"Kvorum at commit %s, etcd %s, etcd's benchmark tool %s, all built with %s without cgo, "+
-			"as they are distributed; fsync %s.\n", f.Commit, f.Etcd, f.Benchmark, f.Go, f.Fsync)
+		"Kvorum at commit %s, etcd %s, %s, all built with %s without cgo, "+
+			"as they are distributed; fsync %s.\n", f.Commit, f.Etcd, generator, f.Go, f.Fsync)
 	fmt.Fprintf(b,
 		"Three members of each system share this machine with the load tool, and runs alternate. "+
 			"Values of %d bytes, %d keys of %d bytes.\n", valueSize, keySpace, keySize)

@@ -23,12 +23,12 @@ type subject struct {
 	system procs.System
 }
 
-// kvorumName is the subject's name, unless etcd is compared with itself.
-const kvorumName = "kvorum"
+// kvorumName is the subject's name, unless etcd is compared with itself. etcdName is the peer's.
+const kvorumName, etcdName = "kvorum", "etcd"
 
 // tools holds the executables that a benchmark uses.
 type tools struct {
-	load          string // etcd's benchmark tool
+	load          string // etcd's benchmark tool, or empty for the built-in generator
 	subject, peer subject
 	stub          subject
 	others        []subject // only for single-member rows
@@ -54,27 +54,36 @@ func t4(binary string) procs.System {
 	}
 }
 
-// prepare builds the executables, including t4 if others is set. With self, etcd is compared with
-// itself to show the measurement noise.
-func prepare(ctx context.Context, self, others bool, progress *progress) (*tools, error) {
+// needs selects the executables to build.
+type needs struct {
+	// self compares etcd with itself, to show the measurement noise.
+	self bool
+	// others adds t4, and etcdTool adds etcd's benchmark tool.
+	others, etcdTool bool
+}
+
+// prepare builds the executables.
+func prepare(ctx context.Context, n needs, progress *progress) (*tools, error) {
 	repo, err := programs.FindRepo()
 	if err != nil {
 		return nil, err
 	}
 	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build")}
 	t := &tools{}
-	progress.step("building etcd's benchmark tool")
-	if t.load, err = b.Build(ctx, "bench/tool", "benchmark", etcdBenchmark); err != nil {
-		return nil, err
+	if n.etcdTool {
+		progress.step("building etcd's benchmark tool")
+		if t.load, err = b.Build(ctx, "bench/tool", "benchmark", etcdBenchmark); err != nil {
+			return nil, err
+		}
 	}
 	progress.step("building etcd")
 	etcd, err := b.Etcd(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t.peer = subject{"etcd", procs.Etcd(etcd)}
+	t.peer = subject{etcdName, procs.Etcd(etcd)}
 	t.subject = subject{"etcd again", procs.Etcd(etcd)}
-	if !self {
+	if !n.self {
 		progress.step("building kvorum")
 		kvorum, err := b.Kvorum(ctx)
 		if err != nil {
@@ -82,7 +91,7 @@ func prepare(ctx context.Context, self, others bool, progress *progress) (*tools
 		}
 		t.subject = subject{kvorumName, procs.Kvorum(kvorum)}
 	}
-	if others {
+	if n.others {
 		progress.step("building t4")
 		binary, err := b.Build(ctx, "bench/t4", "t4", t4Package)
 		if err != nil {

@@ -1,0 +1,306 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/interop/programs"
+)
+
+// productionCommand is the first argument that selects the benchmark under production conditions.
+const productionCommand = "production"
+
+// part is an independent part of the production benchmark.
+type part struct {
+	name, help string
+	measure    func(context.Context, *session) error
+	// optional parts run only if --only names them.
+	optional bool
+}
+
+// parts lists the parts in the order of the published table.
+func parts() []part {
+	all := []part{
+		{name: latencyName, help: "the latency matrix", measure: measureLatency},
+		{name: "objects", help: "memory: " + objectsFootprint.title, measure: objectsFootprint.measure},
+		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
+		{name: "firstputs", help: "the first 100,000 puts after a start", measure: measureFirstPuts},
+	}
+	for _, r := range saturationRows {
+		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
+	}
+	return append(all,
+		part{name: bigStoreName, help: "one member with a million keys", measure: measureMillion},
+	)
+}
+
+// session is one invocation of the production benchmark.
+type session struct {
+	productionOptions
+	tools    *tools
+	subjects []subject
+	dir      string // for the servers' data
+	progress *progress
+	repo     string
+	part     string // the running part
+	// measured holds this session's results, and stored the earlier ones that --write keeps.
+	measured, stored results
+}
+
+// productionOptions holds the command-line flags.
+type productionOptions struct {
+	parts                 []part
+	systems, kvorumFlags  []string
+	matrix                matrix
+	runs                  int
+	steady, patience      time.Duration
+	quick, write, discard bool
+	parent                string
+}
+
+// matrix selects the cells of the latency matrix.
+type matrix struct {
+	rtts, syncs []time.Duration
+	rates       []int
+	ops, places []string
+	duration    time.Duration
+}
+
+// Limits of the flags.
+const (
+	maxRate     = 100_000
+	maxDelay    = 200 * time.Millisecond
+	minDuration = 100 * time.Millisecond
+)
+
+// listFlag defines a flag whose value is a comma-separated list.
+func listFlag[T any](
+	flags *flag.FlagSet, to *[]T, name, initial, help string, parse func(string) (T, error),
+) {
+	set := func(text string) error {
+		*to = nil
+		for item := range strings.SplitSeq(text, ",") {
+			v, err := parse(item)
+			if err != nil {
+				return err
+			}
+			*to = append(*to, v)
+		}
+		return nil
+	}
+	if initial != "" {
+		help += " (default " + initial + ")"
+		if err := set(initial); err != nil {
+			panic(err)
+		}
+	}
+	flags.Func(name, help, set)
+}
+
+func oneOf(choices ...string) func(string) (string, error) {
+	return func(text string) (string, error) {
+		if !slices.Contains(choices, text) {
+			return "", fmt.Errorf("expected %s", strings.Join(choices, " or "))
+		}
+		return text, nil
+	}
+}
+
+func parseDelay(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d > maxDelay {
+		return 0, fmt.Errorf("expected durations from 0 to %v, such as 2ms", maxDelay)
+	}
+	return d, nil
+}
+
+func parseRate(text string) (int, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 || n > maxRate {
+		return 0, fmt.Errorf("expected 1 to %d requests per second", maxRate)
+	}
+	return n, nil
+}
+
+func parsePart(name string) (part, error) {
+	for _, p := range parts() {
+		if p.name == name {
+			return p, nil
+		}
+	}
+	return part{}, fmt.Errorf("unknown part %q: choose from the list below", name)
+}
+
+const productionUsage = `Compare Kvorum with etcd under production conditions, and check the targets.
+
+Usage:
+  go run . production [flags]
+
+Examples:
+  go run . production --write
+  go run . production --only latency --rtt 30ms --sync 0 --rates 1000 --ops put --systems kvorum
+
+Parts:
+`
+
+func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
+	flags := flag.NewFlagSet(productionCommand, flag.ContinueOnError)
+	flags.SetOutput(stderr)
+	flags.Usage = func() {
+		fmt.Fprint(stderr, productionUsage)
+		for _, p := range parts() {
+			if p.optional {
+				p.help += " (only with --only)"
+			}
+			fmt.Fprintf(stderr, "  %-12s%s\n", p.name, p.help)
+		}
+		fmt.Fprintln(stderr, "\nFlags:")
+		flags.PrintDefaults()
+	}
+	m := &o.matrix
+	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", parsePart)
+	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure",
+		oneOf(kvorumName, etcdName))
+	listFlag(flags, &m.rtts, "rtt", "0,2ms,30ms", "latency: round-trip `times` between members",
+		parseDelay)
+	listFlag(flags, &m.syncs, "sync", "0,2ms", "latency: `times` added to each sync", parseDelay)
+	listFlag(flags, &m.rates, "rates", "100,1000,5000", "latency: `requests` per second", parseRate)
+	listFlag(flags, &m.ops, "ops", "put,get", "latency: `operations`", oneOf(opPut, opGet))
+	listFlag(flags, &m.places, "at", "leader,all", "latency: `members` that receive the requests",
+		oneOf(placeLeader, placeEach))
+	flags.DurationVar(&m.duration, "duration", time.Second, fmt.Sprintf(
+		"latency: length of a run; %d times as long below %d requests/s", lowRateFactor, lowRate))
+	flags.DurationVar(&o.steady, "memory-duration", 30*time.Second,
+		"length of the steady workload when memory is measured")
+	flags.IntVar(&o.runs, "runs", 2, "runs of each system per latency cell and saturation row")
+	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
+	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
+		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
+	flags.BoolVar(&o.write, "write", false, "after each part, merge its results into "+
+		productionFile+" and update the documents")
+	flags.BoolVar(&o.discard, "new-table", false, "with --write: discard the stored results")
+	flags.DurationVar(&o.patience, "patience", time.Minute,
+		"total time to spend repeating saturation runs that suffered CPU steal")
+	flags.StringVar(&o.parent, "dir", "",
+		"directory for the servers' data (default: the system's temporary directory)")
+	return flags
+}
+
+func parseProduction(args []string, stderr io.Writer) (o productionOptions, err error) {
+	flags := productionFlags(&o, stderr)
+	if err := flags.Parse(args); err != nil {
+		return o, errUsage
+	}
+	if o.parts == nil {
+		o.parts = slices.DeleteFunc(parts(), func(p part) bool { return p.optional })
+	}
+	slices.Sort(o.matrix.rates)
+	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
+	switch {
+	case flags.NArg() > 0:
+		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	case o.runs < 1 || o.runs > maxRuns:
+		err = fmt.Errorf("--runs %d: must be between 1 and %d", o.runs, maxRuns)
+	case min(o.matrix.duration, o.steady) < minDuration:
+		err = fmt.Errorf("--duration and --memory-duration must be at least %v", minDuration)
+	case longest.Seconds()*float64(max(slices.Max(o.matrix.rates), objectsFootprint.rate)) >
+		maxOpenRequests:
+		err = fmt.Errorf("a run is limited to %d requests: reduce --rates, --duration or "+
+			"--memory-duration", maxOpenRequests)
+	case o.discard && !o.write:
+		err = errors.New("--new-table requires --write")
+	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||
+		!slices.Contains(o.systems, kvorumName)):
+		err = errors.New("--write publishes a full comparison with default flags: omit --quick, " +
+			"--systems and --kvorum-flag")
+	}
+	if err != nil {
+		fmt.Fprintln(stderr, "bench:", err)
+		return o, errUsage
+	}
+	return o, nil
+}
+
+// runProduction runs the selected parts and prints their results. A part that fails does not stop
+// the others.
+func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
+	s := &session{}
+	if s.productionOptions, err = parseProduction(args, stderr); err != nil {
+		return err
+	}
+	s.progress = &progress{out: stderr, start: time.Now(), patience: s.patience}
+	if s.dir, err = os.MkdirTemp(s.parent, "kvorum-bench-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(s.dir)) }()
+	if err := s.prepare(ctx); err != nil {
+		return err
+	}
+	for _, p := range s.parts {
+		s.part = p.name
+		if failure := p.measure(ctx, s); failure != nil {
+			s.progress.step("%s failed: %v", p.name, failure)
+			err = errors.Join(err, fmt.Errorf("%s: %w", p.name, failure))
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	_, printErr := io.WriteString(stdout, s.measured.full())
+	return errors.Join(err, printErr, s.save())
+}
+
+func (s *session) prepare(ctx context.Context) (err error) {
+	if s.repo, err = programs.FindRepo(); err != nil {
+		return err
+	}
+	if s.tools, err = prepare(ctx, needs{}, s.progress); err != nil {
+		return err
+	}
+	s.tools.subject.system.Extra = s.kvorumFlags
+	s.subjects = slices.DeleteFunc(s.tools.subjects(), func(sub subject) bool {
+		return !slices.Contains(s.systems, sub.name)
+	})
+	if s.measured.Facts, err = gather(ctx, s.tools, s.dir, time.Now()); err != nil {
+		return err
+	}
+	if !s.write || s.discard {
+		return nil
+	}
+	if s.stored, err = readResults(s.repo); err != nil {
+		return err
+	}
+	return s.stored.checkMachine(s.measured.Facts)
+}
+
+func (s *session) names() (names []string) {
+	for _, sub := range s.subjects {
+		names = append(names, sub.name)
+	}
+	return names
+}
+
+// record adds lines to the results of the running part.
+func (s *session) record(lines ...line) error {
+	for _, l := range lines {
+		l.Part, l.Commit = s.part, s.measured.Facts.Commit
+		s.measured.Lines = append(s.measured.Lines, l)
+	}
+	return s.save()
+}
+
+// save publishes the results so far, if --write is set.
+func (s *session) save() error {
+	if !s.write || s.measured.empty() {
+		return nil
+	}
+	return s.measured.over(s.stored).publish(s.repo)
+}

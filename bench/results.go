@@ -1,0 +1,167 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// Files that hold the results of the production benchmark, relative to the repository.
+const (
+	productionFile = "bench/results/production.json"
+	latencyChart   = "bench/results/latency.png"
+)
+
+// results holds the results of the production benchmark.
+type results struct {
+	Facts facts  `json:"facts"`
+	Lines []line `json:"lines"`
+	Cells []cell `json:"latency"`
+}
+
+// line is one line of the published table.
+type line struct {
+	// Part and Commit are set by session.record.
+	Part   string `json:"part"`
+	Commit string `json:"kvorum_commit"`
+	// Condition describes the workload, and Metric the value and its unit.
+	Condition string `json:"condition"`
+	Metric    string `json:"metric"`
+	// Format is the fmt verb for the values.
+	Format string `json:"format"`
+	// Values holds each system's value for each run. The table shows the median.
+	Values map[string][]float64 `json:"values"`
+	// AtLeast and AtMost, unless zero, bound the ratio of Kvorum's median to etcd's. With Absolute,
+	// they bound Kvorum's median itself.
+	AtLeast  float64 `json:"at_least,omitempty"`
+	AtMost   float64 `json:"at_most,omitempty"`
+	Absolute bool    `json:"absolute,omitempty"`
+	// Overloaded lists the systems that did not sustain the workload.
+	Overloaded []string `json:"overloaded,omitempty"`
+}
+
+// median returns a system's median, if the system was measured.
+func (l line) median(system string) (float64, bool) {
+	if len(l.Values[system]) == 0 {
+		return 0, false
+	}
+	return spreadOf(l.Values[system], func(f float64) float64 { return f }).Median, true
+}
+
+// ratio returns the ratio of Kvorum's median to etcd's, if it is defined.
+func (l line) ratio() (float64, bool) {
+	kvorum, measured := l.median(kvorumName)
+	etcd, _ := l.median(etcdName)
+	return kvorum / etcd, measured && etcd != 0
+}
+
+// check compares a line with its target. checked is false without a target, or if a required value
+// was not measured. An overloaded Kvorum misses every target.
+func (l line) check() (met, checked bool) {
+	value, known := l.ratio()
+	if l.Absolute {
+		value, known = l.median(kvorumName)
+	}
+	met = value >= l.AtLeast && (l.AtMost == 0 || value <= l.AtMost) &&
+		!slices.Contains(l.Overloaded, kvorumName)
+	return met, known && (l.AtLeast != 0 || l.AtMost != 0)
+}
+
+func (r results) empty() bool { return len(r.Lines)+len(r.Cells) == 0 }
+
+// readResults reads the stored results. They are empty if the file does not exist.
+func readResults(repo string) (r results, err error) {
+	text, err := os.ReadFile(filepath.Join(repo, productionFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("failed to read %s: %w", productionFile, err)
+	}
+	return r, nil
+}
+
+// checkMachine returns an error if r was measured on other hardware.
+func (r results) checkMachine(now facts) error {
+	if !r.empty() && (r.Facts.CPU != now.CPU || r.Facts.Cores != now.Cores) {
+		return fmt.Errorf("the results in %s are from another machine (%s, %d cores): start a new "+
+			"table with --new-table", productionFile, r.Facts.CPU, r.Facts.Cores)
+	}
+	return nil
+}
+
+// over returns r with the parts and cells of old that r does not have, in the order of the table.
+func (r results) over(old results) results {
+	all := results{Facts: r.Facts, Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells)}
+	for _, o := range old.Lines {
+		if !slices.ContainsFunc(r.Lines, func(l line) bool { return l.Part == o.Part }) {
+			all.Lines = append(all.Lines, o)
+		}
+	}
+	for _, o := range old.Cells {
+		if _, found := r.cell(o.cellKey); !found {
+			all.Cells = append(all.Cells, o)
+		}
+	}
+	order := parts()
+	place := func(l line) int {
+		return slices.IndexFunc(order, func(p part) bool { return p.name == l.Part })
+	}
+	slices.SortStableFunc(all.Lines, func(a, b line) int { return place(a) - place(b) })
+	slices.SortFunc(all.Cells, func(a, b cell) int { return a.compare(b.cellKey) })
+	return all
+}
+
+func (r results) cell(key cellKey) (cell, bool) {
+	i := slices.IndexFunc(r.Cells, func(c cell) bool { return c.cellKey == key })
+	if i < 0 {
+		return cell{}, false
+	}
+	return r.Cells[i], true
+}
+
+// section is a generated part of a document.
+type section struct {
+	path  string // relative to the repository
+	marks marks
+	text  string
+}
+
+// sections returns the generated parts of the documents.
+func (r results) sections() []section {
+	named := func(name string) marks {
+		return marks{"<!-- " + name + ": begin -->", "<!-- " + name + ": end -->"}
+	}
+	return []section{
+		{"bench/RESULTS.md", named("production"), r.full()},
+		{"docs/concepts/performance.md", named("summary"), r.summary()},
+		{"README.md", named("headline"), r.headline()},
+	}
+}
+
+// publish stores the results and updates the chart and the documents.
+func (r results) publish(repo string) error {
+	text, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return fmt.Errorf("failed to encode the results: %w", err)
+	}
+	// An interruption must not leave a partial file.
+	path := filepath.Join(repo, productionFile)
+	if err = os.WriteFile(path+".new", append(text, '\n'), 0o644); err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	for _, s := range r.sections() {
+		err = errors.Join(err, writeSection(filepath.Join(repo, s.path), s.marks, s.text))
+	}
+	if len(r.chartRoundTrips()) > 0 {
+		err = errors.Join(err, r.drawLatency(filepath.Join(repo, latencyChart)))
+	}
+	return err
+}

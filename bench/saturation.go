@@ -1,0 +1,152 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// saturationRow publishes a row of the extended benchmarks in the production table. It runs on
+// fresh clusters, so that the peak memory is its own.
+type saturationRow struct {
+	name string
+	// divisor shortens the row's runs.
+	divisor int
+	// minRate and maxCPU bound the ratios to etcd, unless they are zero.
+	minRate, maxCPU float64
+}
+
+// Targets for puts at saturation, as ratios to etcd.
+const minPutRate, maxPutCPU = 3, 0.25
+
+var saturationRows = []saturationRow{
+	{name: "puts1", divisor: 5},
+	{name: "puts1f", divisor: 5},
+	{name: "puts1000", divisor: 1, minRate: minPutRate, maxCPU: maxPutCPU},
+	{name: "ranges1000", divisor: 2, minRate: 2.2},
+	{name: "txnput", divisor: 2},
+	{name: "pages", divisor: 20},
+	{name: "events", divisor: 4},
+	{name: "keepalives", divisor: 2},
+	{name: "values64k", divisor: 2},
+}
+
+// Metrics of the saturation rows.
+const (
+	rateMetric = "throughput, /s"
+	cpuMetric  = "server CPU, s per 100,000"
+	peakMetric = "peak RSS, all members, MiB"
+)
+
+// row returns the shortened row.
+func (r saturationRow) row(quick bool) row {
+	all := rows(quick)
+	row := all[slices.IndexFunc(all, func(x row) bool { return x.name == r.name })]
+	row.load.total /= r.divisor
+	row.warm.total /= r.divisor
+	return row
+}
+
+func (r saturationRow) measure(ctx context.Context, s *session) error {
+	o := options{runs: s.runs}
+	dir := filepath.Join(s.dir, r.name)
+	defer os.RemoveAll(dir)
+	f, err := startFleet(ctx, dir, members, s.subjects, s.progress)
+	if err != nil {
+		return err
+	}
+	defer f.stop()
+	results, err := measureOn(ctx, f, []row{r.row(s.quick)}, o, s.tools, s.progress)
+	if err != nil {
+		return err
+	}
+	return s.record(r.lines(results[0].Title, results[0].Samples)...)
+}
+
+// lines returns the throughput, the CPU time and the peak memory. The peak is that of all runs.
+func (r saturationRow) lines(title string, samples map[string][]sample) []line {
+	peak := valuesOf(samples, func(s sample) float64 { return mib(s.Peak) })
+	for name, peaks := range peak {
+		peak[name] = []float64{slices.Max(peaks)}
+	}
+	return []line{
+		{
+			Condition: title, Metric: rateMetric, Format: "%.0f", AtLeast: r.minRate,
+			Values: valuesOf(samples, func(s sample) float64 { return s.Throughput }),
+		},
+		{
+			Condition: title, Metric: cpuMetric, Format: "%.2f", AtMost: r.maxCPU,
+			Values: valuesOf(samples, func(s sample) float64 { return s.CPU.Seconds() }),
+		},
+		{Condition: title, Metric: peakMetric, Format: "%.0f", AtMost: 1, Values: peak},
+	}
+}
+
+func valuesOf[T any](runs map[string][]T, value func(T) float64) map[string][]float64 {
+	out := map[string][]float64{}
+	for name, samples := range runs {
+		for _, s := range samples {
+			out[name] = append(out[name], value(s))
+		}
+	}
+	return out
+}
+
+// measureFirstPuts measures the first puts of a new cluster, without a warm-up.
+func measureFirstPuts(ctx context.Context, s *session) error {
+	total := keySpace
+	if s.quick {
+		total /= 10
+	}
+	title := fmt.Sprintf("the first %d puts after a start, %d clients", total, manyClients)
+	l := puts(manyClients, manyConns, total, keySize, keySpace, valueSize)
+	samples := map[string][]sample{}
+	for range s.runs {
+		for _, sub := range s.subjects {
+			b, err := s.start(ctx, sub, conditions{})
+			if err != nil {
+				return err
+			}
+			one, err := l.run(ctx, s.tools.load, b.Cluster, b.Endpoints())
+			if b.stop(); err != nil {
+				return fmt.Errorf("%s: %w", sub.name, err)
+			}
+			s.progress.step("%s: %-6s %.0f/s, %.2f cpu-s per 100,000, peak RSS %.0f MiB", title,
+				sub.name, one.Throughput, one.CPU.Seconds(), mib(one.Peak))
+			samples[sub.name] = append(samples[sub.name], one)
+		}
+	}
+	return s.record(saturationRow{minRate: minPutRate, maxCPU: maxPutCPU}.lines(title, samples)...)
+}
+
+// measureMillion loads one member with a million keys, once, and restarts it.
+func measureMillion(ctx context.Context, s *session) error {
+	keys := bigKeys
+	if s.quick {
+		keys = bigKeysQuick
+	}
+	round, err := bigRound(ctx, filepath.Join(s.dir, bigStoreName), s.tools, s.subjects, keys, 0, 0,
+		s.progress)
+	if err != nil {
+		return err
+	}
+	of := func(metric, format string, atMost float64, value func(*bigRun) float64) line {
+		l := line{
+			Condition: fmt.Sprintf("one member, %d keys", keys), Metric: metric, Format: format,
+			AtMost: atMost, Values: map[string][]float64{},
+		}
+		for name, run := range round {
+			l.Values[name] = []float64{value(run)}
+		}
+		return l
+	}
+	return s.record(
+		of("puts while loading, /s", "%.0f", 0, func(r *bigRun) float64 { return r.LoadRate }),
+		of("peak RSS, MiB", "%.0f", 1, func(r *bigRun) float64 { return mib(r.Loaded.PeakBytes) }),
+		of("disk, MiB", "%.0f", 0, func(r *bigRun) float64 { return mib(r.StateBytes + r.LogBytes) }),
+		of("restart to first read, s", "%.2f", 0, func(r *bigRun) float64 {
+			return r.Clean.FirstRead.Seconds()
+		}))
+}
