@@ -1,0 +1,120 @@
+package subtree
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// File is the content of an export. It has no revisions or times, so that two exports of the same
+// keys are identical and can be compared with diff.
+type File struct {
+	Prefix  string
+	Entries []Entry
+}
+
+// Entry is a key, relative to the prefix, and its value.
+type Entry struct {
+	Key   string
+	Value []byte
+}
+
+// binarySuffix marks a field whose content is base64, as in "value_base64".
+const binarySuffix = "_base64"
+
+// IsText reports whether b is UTF-8 without control characters other than tabs and line endings.
+func IsText(b []byte) bool {
+	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool {
+		return unicode.IsControl(r) && r != '\t' && r != '\n' && r != '\r'
+	})
+}
+
+// field returns the name and content under which b is written.
+func field(name string, b []byte) (string, string) {
+	if IsText(b) {
+		return name, string(b)
+	}
+	return name + binarySuffix, base64.StdEncoding.EncodeToString(b)
+}
+
+// WriteJSON writes the file as JSON, with one key on each line.
+func (f File) WriteJSON(w io.Writer) error {
+	var quoted bytes.Buffer
+	encoder := json.NewEncoder(&quoted)
+	encoder.SetEscapeHTML(false)
+	pair := func(name string, b []byte) string {
+		name, text := field(name, b)
+		quoted.Reset()
+		_ = encoder.Encode(text) // encoding a string into a buffer cannot fail
+		return fmt.Sprintf("%q: %s", name, bytes.TrimSpace(quoted.Bytes()))
+	}
+	out := bufio.NewWriter(w)
+	fmt.Fprintf(out, "{\n  %s,\n  \"keys\": [", pair("prefix", []byte(f.Prefix)))
+	for i, e := range f.Entries {
+		if i > 0 {
+			out.WriteByte(',')
+		}
+		fmt.Fprintf(out, "\n    {%s, %s}", pair("key", []byte(e.Key)), pair("value", e.Value))
+	}
+	out.WriteString("\n  ]\n}\n")
+	return out.Flush()
+}
+
+// WriteYAML writes the file as YAML. Values with several lines are written line by line.
+func (f File) WriteYAML(w io.Writer) error {
+	pair := func(name string, b []byte) string {
+		name, text := field(name, b)
+		return name + ": " + yamlScalar(text)
+	}
+	out := bufio.NewWriter(w)
+	fmt.Fprintf(out, "%s\nkeys:", pair("prefix", []byte(f.Prefix)))
+	if len(f.Entries) == 0 {
+		out.WriteString(" []")
+	}
+	for _, e := range f.Entries {
+		fmt.Fprintf(out, "\n  - %s\n    %s", pair("key", []byte(e.Key)), pair("value", e.Value))
+	}
+	out.WriteByte('\n')
+	return out.Flush()
+}
+
+var (
+	plainScalar = regexp.MustCompile(`^[A-Za-z/][\w./-]*$`)
+	// reservedScalar matches the words that YAML 1.1 does not read as strings.
+	reservedScalar = regexp.MustCompile(`(?i)^(y|n|yes|no|on|off|true|false|null)$`)
+)
+
+// yamlScalar formats text for a field of an entry. It uses a literal block only if the text would
+// survive an editor that removes trailing white space. The YAML library's encoder is not used
+// because it writes some texts with leading white space as blocks that it cannot read back.
+func yamlScalar(text string) string {
+	if plainScalar.MatchString(text) && !reservedScalar.MatchString(text) {
+		return text
+	}
+	body, finalNewline := strings.CutSuffix(text, "\n")
+	if !strings.Contains(body, "\n") || body != strings.TrimSpace(body) ||
+		strings.Contains(body, " \n") ||
+		strings.ContainsFunc(body, func(r rune) bool { return r != '\n' && !strconv.IsPrint(r) }) {
+		return strconv.Quote(text) // Go's escape sequences are valid in YAML
+	}
+	var b strings.Builder
+	b.WriteByte('|')
+	if !finalNewline {
+		b.WriteByte('-')
+	}
+	for line := range strings.SplitSeq(body, "\n") {
+		b.WriteByte('\n')
+		if line != "" {
+			b.WriteString("      " + line)
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,252 @@
+package subtree
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// These errors are returned, wrapped, if a change cannot be planned.
+var (
+	// ErrInvalid indicates that the arguments are invalid, regardless of the stored keys.
+	ErrInvalid = errors.New("invalid prefix")
+	// ErrEmpty indicates that there is nothing to copy or rename.
+	ErrEmpty = errors.New("no key has the prefix")
+	// ErrExists indicates that a copy or rename would overwrite keys.
+	ErrExists = errors.New("the destination is not empty")
+)
+
+// Action is the effect of a change on its key.
+type Action string
+
+// The actions of a Change.
+const (
+	Create Action = "create"
+	Update Action = "update"
+	Delete Action = "delete"
+)
+
+// Change is a planned write.
+type Change struct {
+	Action Action
+	Key    string
+	// Old is the current state of Key, or nil if it does not exist.
+	Old *mvccpb.KeyValue
+	// Value and Lease are the new state of Key, unless it is deleted.
+	Value []byte
+	Lease int64
+	// From, if set, is the source of a rename. The transaction that writes Key also deletes it.
+	From *mvccpb.KeyValue
+}
+
+// Plan lists the changes that an import, copy or rename requires.
+type Plan struct {
+	// Revision is the revision at which the keys were compared.
+	Revision int64
+	// Changes is sorted by key.
+	Changes []Change
+	// Unchanged is the number of keys that already have the required value.
+	Unchanged int
+}
+
+// Count returns the number of changes with the given action.
+func (p *Plan) Count(action Action) (n int) {
+	for _, c := range p.Changes {
+		if c.Action == action {
+			n++
+		}
+	}
+	return n
+}
+
+// PlanImport plans to write the entries of f under f.Prefix. With prune, it also deletes the other
+// keys under the prefix, except for keys with a lease, which an export omits. An updated key keeps
+// its lease.
+func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, error) {
+	if prune && f.Prefix == "" {
+		return nil, fmt.Errorf("%w: deleting the keys that are not in the file requires a prefix",
+			ErrInvalid)
+	}
+	// Without pruning, only the file's own part of the prefix matters, which may be much smaller.
+	scope := f.Prefix
+	if !prune {
+		if len(f.Entries) == 0 {
+			return &Plan{}, nil
+		}
+		scope += commonPrefix(f.Entries)
+	}
+	kvs, revision, err := s.read(ctx, scope, 0)
+	if err != nil {
+		return nil, err
+	}
+	p, existing := &Plan{Revision: revision}, byKey(kvs)
+	for _, e := range f.Entries {
+		key := f.Prefix + e.Key
+		if key == "" {
+			return nil, fmt.Errorf("%w: the file has an empty key, which requires a prefix",
+				ErrInvalid)
+		}
+		old := existing[key]
+		delete(existing, key)
+		p.put(Change{Key: key, Old: old, Value: e.Value, Lease: old.GetLease()})
+	}
+	for key, old := range existing {
+		if prune && old.Lease == 0 {
+			p.Changes = append(p.Changes, Change{Action: Delete, Key: key, Old: old})
+		}
+	}
+	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	return p, nil
+}
+
+// CopyOptions describes a copy or a rename.
+type CopyOptions struct {
+	// From and To are the source and destination prefixes. Neither may contain the other.
+	From, To string
+	// Rename deletes the source keys.
+	Rename bool
+	// Overwrite allows replacing destination keys that have another value or lease.
+	Overwrite bool
+}
+
+// PlanCopy plans to copy or rename a subtree. The new keys have the leases of their sources.
+func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	sources, revision, err := s.read(ctx, o.From, 0)
+	if err != nil {
+		return nil, err
+	}
+	if len(sources) == 0 {
+		return nil, fmt.Errorf("%w %q", ErrEmpty, o.From)
+	}
+	targets, _, err := s.read(ctx, o.To, revision)
+	if err != nil {
+		return nil, err
+	}
+	p, existing := &Plan{Revision: revision}, byKey(targets)
+	for _, kv := range sources {
+		key := o.To + string(kv.Key[len(o.From):])
+		c := Change{Key: key, Old: existing[key], Value: kv.Value, Lease: kv.Lease}
+		if o.Rename {
+			c.From = kv
+		}
+		p.put(c)
+	}
+	conflicts := slices.DeleteFunc(slices.Clone(p.Changes),
+		func(c Change) bool { return c.Old == nil || c.matchesOld() })
+	if len(conflicts) > 0 && !o.Overwrite {
+		return nil, fmt.Errorf("%w: %s would be overwritten, starting with %q", ErrExists,
+			textutil.Pluralize(len(conflicts), "key"), conflicts[0].Key)
+	}
+	return p, nil
+}
+
+func (o CopyOptions) validate() error {
+	if err := checkSlashes(o.From, o.To); err != nil {
+		return err
+	}
+	if strings.HasPrefix(o.From, o.To) || strings.HasPrefix(o.To, o.From) {
+		return fmt.Errorf("%w: %q and %q overlap; end both with a separator such as a slash, or "+
+			"use a temporary prefix to move keys within a subtree", ErrInvalid, o.From, o.To)
+	}
+	return nil
+}
+
+// SetPrefix replaces the prefix under which the file is imported.
+func (f *File) SetPrefix(prefix string) error {
+	if err := checkSlashes(f.Prefix, prefix); err != nil {
+		return err
+	}
+	f.Prefix = prefix
+	return nil
+}
+
+// checkSlashes rejects a forgotten final slash: replacing /a/ with /b would turn /a/x into /bx.
+func checkSlashes(from, to string) error {
+	endsInWord := func(s string) bool {
+		r, _ := utf8.DecodeLastRuneInString(s)
+		return unicode.IsLetter(r) || unicode.IsDigit(r)
+	}
+	if strings.HasSuffix(from, "/") && endsInWord(to) ||
+		strings.HasSuffix(to, "/") && endsInWord(from) {
+		return fmt.Errorf("%w: only one of %q and %q ends with a slash; use it in both or neither",
+			ErrInvalid, from, to)
+	}
+	return nil
+}
+
+// put adds a change that writes c.Key, unless it would have no effect.
+func (p *Plan) put(c Change) {
+	switch {
+	case c.Old == nil:
+		c.Action = Create
+	case c.matchesOld() && c.From == nil:
+		p.Unchanged++
+		return
+	default:
+		c.Action = Update
+	}
+	p.Changes = append(p.Changes, c)
+}
+
+func (c Change) matchesOld() bool {
+	return bytes.Equal(c.Old.Value, c.Value) && c.Old.Lease == c.Lease
+}
+
+// addTo appends the change and its preconditions to txn.
+func (c Change) addTo(txn *pb.TxnRequest) {
+	require := func(key []byte, modRevision int64) {
+		txn.Compare = append(txn.Compare, &pb.Compare{
+			Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: modRevision},
+		})
+	}
+	remove := func(key []byte) {
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
+			RequestDeleteRange: &pb.DeleteRangeRequest{Key: key},
+		}})
+	}
+	if c.From != nil {
+		require(c.From.Key, c.From.ModRevision)
+		remove(c.From.Key)
+	}
+	key := []byte(c.Key)
+	require(key, c.Old.GetModRevision())
+	if c.Action == Delete {
+		remove(key)
+		return
+	}
+	txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
+		RequestPut: &pb.PutRequest{Key: key, Value: c.Value, Lease: c.Lease},
+	}})
+}
+
+func byKey(kvs []*mvccpb.KeyValue) map[string]*mvccpb.KeyValue {
+	out := make(map[string]*mvccpb.KeyValue, len(kvs))
+	for _, kv := range kvs {
+		out[string(kv.Key)] = kv
+	}
+	return out
+}
+
+func commonPrefix(entries []Entry) string {
+	common := entries[0].Key
+	for _, e := range entries[1:] {
+		for !strings.HasPrefix(e.Key, common) {
+			common = common[:len(common)-1]
+		}
+	}
+	return common
+}

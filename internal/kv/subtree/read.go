@@ -1,0 +1,129 @@
+package subtree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+const (
+	// A page has at most maxPageKeys keys, and fewer if that would exceed about pageBytes. The size
+	// of the values is unknown before the first page, so that page is short.
+	firstPageKeys = 8
+	maxPageKeys   = 1000
+	pageBytes     = 4 << 20
+	// entryOverheadBytes is counted for each key in addition to its name and value.
+	entryOverheadBytes = 128
+)
+
+// ErrTooLarge is returned, wrapped, if a subtree exceeds Source.MaxBytes.
+var ErrTooLarge = errors.New("the subtree is too large")
+
+// Ranger reads keys. *client.Client and *server.Server implement it.
+type Ranger interface {
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+}
+
+// Source reads the subtrees of a cluster.
+type Source struct {
+	KV Ranger
+	// MaxBytes limits the size of a subtree, which is held in memory.
+	MaxBytes int64
+	// Progress, if set, is called after each page with the number of keys read and their total.
+	Progress func(done, total int64)
+}
+
+// Exported is the result of Source.Export.
+type Exported struct {
+	File
+	// Revision is the revision at which all keys were read.
+	Revision int64
+	// Leased is the number of keys that were omitted because they have a lease.
+	Leased int
+}
+
+// Export reads the keys under prefix at a revision, or at the current one if revision is 0. Keys
+// with a lease are omitted unless includeLeased is set, because an import would make them
+// permanent.
+func (s Source) Export(
+	ctx context.Context, prefix string, revision int64, includeLeased bool,
+) (Exported, error) {
+	kvs, revision, err := s.read(ctx, prefix, revision)
+	if err != nil {
+		return Exported{}, err
+	}
+	out := Exported{File: File{Prefix: prefix}, Revision: revision}
+	for _, kv := range kvs {
+		if kv.Lease != 0 && !includeLeased {
+			out.Leased++
+			continue
+		}
+		out.Entries = append(out.Entries, Entry{string(kv.Key[len(prefix):]), kv.Value})
+	}
+	return out, nil
+}
+
+// Count returns the current number of keys under prefix.
+func (s Source) Count(ctx context.Context, prefix string) (int64, error) {
+	from, end := bounds(prefix)
+	resp, err := s.KV.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: end, CountOnly: true})
+	return resp.GetCount(), err
+}
+
+// read returns the keys under prefix in order, and the revision at which it read them.
+func (s Source) read(
+	ctx context.Context, prefix string, revision int64,
+) ([]*mvccpb.KeyValue, int64, error) {
+	var kvs []*mvccpb.KeyValue
+	var sizeBytes, largest int64
+	from, end := bounds(prefix)
+	for limit := int64(firstPageKeys); ; {
+		page, err := s.KV.Range(ctx,
+			&pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
+		if err != nil {
+			return nil, 0, fmt.Errorf("read prefix %q: %w", prefix, err)
+		}
+		if revision == 0 {
+			revision = page.Header.GetRevision()
+		}
+		for _, kv := range page.Kvs {
+			n := int64(len(kv.Key) + len(kv.Value) + entryOverheadBytes)
+			sizeBytes, largest = sizeBytes+n, max(largest, n)
+		}
+		if sizeBytes > s.MaxBytes {
+			return nil, 0, fmt.Errorf("%w: prefix %q exceeds the limit of %d MiB", ErrTooLarge,
+				prefix, s.MaxBytes>>20)
+		}
+		total := int64(len(kvs)) + page.Count
+		kvs = append(kvs, page.Kvs...)
+		if s.Progress != nil {
+			s.Progress(int64(len(kvs)), total)
+		}
+		if !page.More || len(page.Kvs) == 0 {
+			return kvs, revision, nil
+		}
+		from = []byte(string(kvs[len(kvs)-1].Key) + "\x00")
+		limit = min(maxPageKeys, 4*limit, max(1, pageBytes/largest))
+	}
+}
+
+// bounds returns the key range of a prefix, in the form of the etcd API.
+func bounds(prefix string) (from, end []byte) {
+	from = []byte(prefix)
+	if prefix == "" {
+		from = []byte{0}
+	}
+	for strings.HasSuffix(prefix, "\xff") {
+		prefix = prefix[:len(prefix)-1]
+	}
+	if prefix == "" {
+		return from, []byte{0}
+	}
+	end = []byte(prefix)
+	end[len(end)-1]++
+	return from, end
+}
