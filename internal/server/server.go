@@ -407,6 +407,9 @@ func (s *Server) ReleaseCaches() { s.store.DropValueCache() }
 // MaxRequestBytes returns the size limit of a write request.
 func (s *Server) MaxRequestBytes() int { return s.cfg.MaxRequestBytes }
 
+// MaxTxnOps returns the maximum number of operations in a branch of a transaction.
+func (s *Server) MaxTxnOps() int { return s.cfg.MaxTxnOps }
+
 // RequestTimeout returns the maximum duration of any request, regardless of the client's deadline.
 func (s *Server) RequestTimeout() time.Duration {
 	return baseRequestTimeout + 2*s.cfg.electionTimeout()

@@ -26,6 +26,7 @@ var _ Member = (*server.Server)(nil)
 
 // fakeMember returns a cluster view that tests can modify.
 type fakeMember struct {
+	Subtrees
 	Browser
 	Log
 	mu        sync.Mutex

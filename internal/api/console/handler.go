@@ -31,6 +31,7 @@ const (
 // Member is the part of a running member that the console uses. *server.Server implements it.
 type Member interface {
 	Browser
+	Subtrees
 	Log
 	// RequireAdmin requires the root role, RequireReader read permission on a key range, and
 	// RequireUser any authenticated user.
@@ -85,12 +86,15 @@ type handler struct {
 	// streams counts the open cluster status streams (see serveEvents), and changes counts the open
 	// streams of key changes.
 	streams, changes atomic.Int64
+	// subtreeSlot is held while a subtree request runs.
+	subtreeSlot chan struct{}
 }
 
 // New returns the handler for the paths under Path. The page is public. With authentication
 // enabled, each API endpoint checks the caller's permissions.
 func New(m Member, cfg Config) http.Handler {
 	h := &handler{member: m, cfg: cfg, views: newViewCache(m.View)}
+	h.subtreeSlot = make(chan struct{}, 1)
 	adminMux := http.NewServeMux()
 	adminMux.HandleFunc(clusterPath, h.serveCluster)
 	adminMux.HandleFunc(eventsPath, h.serveEvents)
@@ -113,6 +117,7 @@ func New(m Member, cfg Config) http.Handler {
 	mux.Handle(membersPath, jsonHandler(h.summary))
 	mux.Handle(accountsPath, jsonHandler(h.accounts))
 	mux.Handle(changesPath, rest.WithCaller(http.HandlerFunc(h.serveChanges)))
+	mux.Handle(exportPath, h.subtreeHandler(h.export))
 	mux.Handle(sincePath, jsonHandler(h.since))
 	mux.Handle(momentsPath, jsonHandler(h.moments))
 	mux.HandleFunc(settingsPath, func(w http.ResponseWriter, _ *http.Request) {
@@ -121,6 +126,7 @@ func New(m Member, cfg Config) http.Handler {
 	})
 	mux.Handle(Path, newPage(m))
 	all := http.NewServeMux()
+	all.Handle("POST "+planPath, h.subtreeHandler(h.plan))
 	all.Handle("POST "+signInPath, withSessionRequest(h.serveSignIn))
 	all.Handle("POST "+signOutPath, withSessionRequest(h.serveSignOut))
 	all.Handle("/", onlyRead(mux))

@@ -21,9 +21,20 @@ const maxJSONDepth = 16
 const expectedForm = `expected an export ("prefix" and a list of "keys"), or a mapping from ` +
 	`keys to values`
 
+// SyntaxError is returned by Parse. It names the line, if there is one.
+type SyntaxError struct{ error }
+
 // Parse reads an export, or a plain mapping from keys to values, as JSON or YAML in UTF-8 or
 // UTF-16. Numbers and booleans are taken as written: 007 and 1.10 keep their zeros.
 func Parse(data []byte) (File, error) {
+	f, err := parseFile(data)
+	if err != nil {
+		return File{}, &SyntaxError{err}
+	}
+	return f, nil
+}
+
+func parseFile(data []byte) (File, error) {
 	text, err := decodeText(data)
 	if err != nil {
 		return File{}, err

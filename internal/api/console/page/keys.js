@@ -5,6 +5,7 @@ import { connection } from './connection.js';
 import { drafted } from './drafts.js';
 import { KvElement, h } from './element.js';
 import { fromQuery, parse, show, toQuery } from './keytext.js';
+import { renderSubtreeActions } from './subtree.js';
 
 /**
  * The selection in the tree: a key, or a prefix if folder is set.
@@ -41,6 +42,8 @@ export const goTo = (...what) => history.replaceState(null, '', addressOf(...wha
 class Keys extends KvElement {
   /** @type {Chosen} */ #chosen = addressed();
   #new = '';
+  /** Counts imports, copies and renames, after which the panel must count its keys again. */
+  #imports = 0;
 
   /** Handles a URL change, including the back button. */
   #moved = () => {
@@ -120,7 +123,7 @@ class Keys extends KvElement {
         { class: 'panel' },
         h('kv-key', {
           // A prefix and a key can have the same name, and must not share a panel's state.
-          key: String(this.#chosen.folder),
+          key: `${this.#chosen.folder} ${this.#imports}`,
           folder: this.#chosen.folder, // must be set before name
           name: this.#chosen.name,
           onchange: () => {
@@ -128,6 +131,12 @@ class Keys extends KvElement {
             void this.#tree.reload(this.#chosen.name);
           },
         }),
+        (this.#chosen.folder || !this.#chosen.name) &&
+          renderSubtreeActions(this.#chosen.name, () => {
+            this.#imports++;
+            this.update();
+            void this.#tree.refresh();
+          }),
       ),
     );
   }

@@ -1,0 +1,248 @@
+/** Dialogs that export, import, copy and rename the keys under a prefix. */
+import { mayWrite } from './allowed.js';
+import { UnknownOutcome, connection } from './connection.js';
+import { checkbox, choice, confirmAction, consequence, field } from './dialog.js';
+import { renderDiff } from './diff.js';
+import { h } from './element.js';
+import { fromArray, parse, show, toQuery } from './keytext.js';
+import { failure } from './parts.js';
+
+/** @typedef {import('./dialog.js').Values} Values */
+/** @typedef {{action: 'create' | 'update' | 'delete', key: string, from?: string, old?: string, new?: string}} Change */
+/**
+ * @typedef {object} Plan
+ * @property {number} created
+ * @property {number} updated
+ * @property {number} deleted
+ * @property {number} unchanged
+ * @property {Change[]} changes the first changes
+ * @property {{changes: number, request: object}[]} transactions
+ */
+
+/** The largest file that a member accepts. */
+const maxFileBytes = 4 << 20;
+
+/** @param {number} n */
+const keysOf = (n) => `${n.toLocaleString('en-US')} ${n === 1 ? 'key' : 'keys'}`;
+
+/** @param {Plan} plan */
+const totalOf = (plan) => plan.created + plan.updated + plan.deleted;
+
+/**
+ * Renders the buttons for a prefix, or for all keys if it is empty.
+ * @param {string} prefix
+ * @param {() => void} onChange is called when a dialog that may have written keys has closed
+ */
+export function renderSubtreeActions(prefix, onChange) {
+  const button = (/** @type {string} */ label, /** @type {() => Promise<any>} */ open) =>
+    h('button', { key: label, onclick: () => open().then(onChange) }, label);
+  return h(
+    'div',
+    { class: 'bar subtree', role: 'group', 'aria-label': prefix ? 'This prefix' : 'All keys' },
+    h('button', { onclick: () => exportKeys(prefix) }, prefix ? 'Export…' : 'Export all keys…'),
+    !connection.readOnly && button('Import…', () => importKeys(prefix)),
+    prefix && !connection.readOnly && button('Copy to…', () => copyKeys(prefix, 'copy')),
+    prefix && mayWrite(prefix, true) && button('Rename…', () => copyKeys(prefix, 'rename')),
+  );
+}
+
+/** @param {string} prefix */
+const exportKeys = (prefix) =>
+  confirmAction({
+    title: prefix ? `Export ${show(prefix)}` : 'Export all keys',
+    action: 'Download',
+    values: { format: 'yaml', leased: false },
+    body: (values) => [
+      choice(values, 'format', 'Format', [
+        ['yaml', 'YAML'],
+        ['json', 'JSON'],
+      ]),
+      checkbox(values, 'leased', 'Include keys with a lease (an import makes them permanent)'),
+    ],
+    async run({ format, leased }) {
+      const query = `prefix=${toQuery(prefix)}&format=${format}${leased ? '&leased=1' : ''}`;
+      const found = await connection.read(`/console/v1/export?${query}`);
+      const link = document.createElement('a');
+      link.href = URL.createObjectURL(new Blob([found.file]));
+      link.download = `${prefix.match(/[\w-]+/g)?.join('-') ?? 'keys'}.${format}`;
+      link.click();
+      setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+      return found;
+    },
+    result: ({ keys, revision, omitted_leased }) =>
+      h(
+        'p',
+        null,
+        `Exported ${keysOf(keys)} at revision ${revision}.`,
+        omitted_leased > 0 && ` Omitted ${keysOf(omitted_leased)} with a lease.`,
+      ),
+  });
+
+/** @param {string} prefix */
+const importKeys = (prefix) =>
+  previewAndApply({
+    title: 'Import keys',
+    action: 'Import',
+    values: { file: null, to: show(prefix), prune: false },
+    fields: (values) => [
+      h(
+        'label',
+        { key: 'file' },
+        'JSON or YAML file',
+        h('input', {
+          type: 'file',
+          oninput: (/** @type {any} */ e) => (values.file = e.target.files[0] ?? null),
+        }),
+      ),
+      field(values, 'to', 'Destination prefix', { placeholder: 'The prefix in the file' }),
+      checkbox(values, 'prune', 'Delete keys under the prefix that are not in the file'),
+    ],
+    async request({ file, to, prune }) {
+      if (!file) throw new Error('Choose a file.');
+      if (file.size > maxFileBytes)
+        throw new Error('The file is larger than 4 MiB. Use kvorum subtree import.');
+      const bytes = fromArray(new Uint8Array(await file.arrayBuffer()));
+      return { operation: 'import', file: btoa(bytes), to: btoa(parse(to)), prune };
+    },
+  });
+
+/**
+ * @param {string} prefix
+ * @param {'copy' | 'rename'} operation
+ */
+function copyKeys(prefix, operation) {
+  const action = operation === 'copy' ? 'Copy' : 'Rename';
+  return previewAndApply({
+    title: `${action} ${show(prefix)}`,
+    action,
+    values: { to: '', overwrite: false },
+    fields: (values) => [
+      field(values, 'to', 'Destination prefix'),
+      checkbox(values, 'overwrite', 'Overwrite destination keys that have another value'),
+    ],
+    async request({ to, overwrite }) {
+      if (!to) throw new Error('Enter the destination prefix.');
+      return { operation, from: btoa(prefix), to: btoa(parse(to)), overwrite };
+    },
+  });
+}
+
+/**
+ * Opens a dialog that applies exactly the changes that it has previewed.
+ * @param {object} options
+ * @param {string} options.title
+ * @param {string} options.action
+ * @param {Values} options.values
+ * @param {(values: Values) => any[]} options.fields
+ * @param {(values: Values) => Promise<object>} options.request builds the request for the plan
+ */
+function previewAndApply({ title, action, values: initial, fields, request }) {
+  /** @type {{inputs: Values, plan?: Plan, error?: any} | null} */ let preview = null;
+  /** Returns the preview, unless a field has changed since. @param {Values} values */
+  const current = (values) =>
+    Object.keys(initial).every((name) => preview?.inputs[name] === values[name]) ? preview : null;
+  /** @param {Values} values @param {() => void} update */
+  async function load(values, update) {
+    /** @type {typeof preview} */ const next = (preview = { inputs: { ...values } });
+    try {
+      next.plan = await connection.read('/console/v1/plan', { body: await request(next.inputs) });
+    } catch (error) {
+      next.error = error;
+    }
+    update();
+  }
+  return confirmAction({
+    title,
+    action,
+    values: initial,
+    cancelable: true,
+    body(values, update) {
+      const { plan, error } = current(values) ?? {};
+      const onclick = () => load(values, update);
+      return [
+        ...fields(values),
+        h(
+          'div',
+          { key: 'dry-run', class: 'bar' },
+          h('button', { type: 'button', onclick }, 'Preview changes'),
+        ),
+        h(
+          'div',
+          { key: 'preview', class: 'stack', 'aria-live': 'polite' },
+          plan ? renderPlan(plan) : failure(error),
+        ),
+      ];
+    },
+    isBlocked: (values) => !current(values)?.plan?.transactions.length,
+    run(values, progress, signal) {
+      const plan = /** @type {Plan} */ (current(values)?.plan);
+      // After a failure, the remaining changes need a new preview.
+      return apply(plan, progress, signal).finally(() => (preview = null));
+    },
+    result: (applied) => h('p', null, `Changed ${keysOf(applied)}.`),
+  });
+}
+
+/** @param {Plan} plan */
+function renderPlan(plan) {
+  const count = plan.transactions.length,
+    hidden = totalOf(plan) - plan.changes.length;
+  if (count === 0) return consequence(`No changes: ${keysOf(plan.unchanged)} up to date.`, 'good');
+  const atomicity =
+    count === 1
+      ? 'Atomic: all changes are applied in one transaction.'
+      : `Not atomic: ${count} transactions. Other clients can see the change half done.`;
+  return [
+    consequence(
+      `${plan.created} to create, ${plan.updated} to update, ${plan.deleted} to delete, ` +
+        `${plan.unchanged} unchanged. ${atomicity}`,
+      count === 1 && plan.updated + plan.deleted === 0 ? 'good' : 'warn',
+    ),
+    h(
+      'ul',
+      { class: 'plan', tabindex: 0, 'aria-label': 'Planned changes' },
+      plan.changes.map(renderChange),
+      hidden > 0 && h('li', null, `and ${hidden.toLocaleString('en-US')} more`),
+    ),
+  ];
+}
+
+/** @param {Change} change */
+function renderChange(change) {
+  const name = (/** @type {string} */ key) => h('code', null, h('bdi', null, show(atob(key))));
+  return h(
+    'li',
+    null,
+    change.from ? ['move ', name(change.from), ' to '] : `${change.action} `,
+    name(change.key),
+    change.old !== undefined &&
+      renderDiff(change.old, change.new ?? '', `Changes to ${show(atob(change.key))}`),
+  );
+}
+
+/**
+ * Executes the transactions of a plan, and returns the number of changes.
+ * @param {Plan} plan
+ * @param {(text: string) => void} progress
+ * @param {AbortSignal} signal
+ */
+async function apply(plan, progress, signal) {
+  let applied = 0;
+  try {
+    for (const { changes, request } of plan.transactions) {
+      signal.throwIfAborted();
+      const { succeeded } = await connection.write('/v3/kv/txn', request);
+      if (!succeeded) throw new Error('Another client changed one of the keys after the preview.');
+      applied += changes;
+      progress(`${applied} of ${keysOf(totalOf(plan))} changed`);
+    }
+  } catch (/** @type {any} */ cause) {
+    const done = `${cause instanceof UnknownOutcome ? 'at least ' : ''}${applied}`;
+    throw new Error(
+      `Stopped after ${done} of ${keysOf(totalOf(plan))}: ${cause.message.replace(/\.?$/, '.')} ` +
+        'Preview again to apply the remaining changes.',
+      { cause },
+    );
+  }
+  return applied;
+}

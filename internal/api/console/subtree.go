@@ -1,0 +1,207 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/kv/subtree"
+)
+
+const (
+	exportPath = dataPath + "export"
+	planPath   = dataPath + "plan"
+
+	// The console handles only small subtrees, one at a time, because they use the member's memory.
+	maxSubtreeBytes     = 2 << 20
+	maxSubtreeFileBytes = 4 << 20
+	// maxSubtreeSeparators bounds the number of nodes that parsing a file can allocate.
+	maxSubtreeSeparators = 150_000
+	// A plan describes at most maxPreviewChanges changes, with values up to maxPreviewValueBytes.
+	maxPreviewChanges    = 200
+	maxPreviewValueBytes = 16 << 10
+	// subtreeReadTimeout limits the upload of a file.
+	subtreeReadTimeout = 30 * time.Second
+)
+
+// Subtrees provides what the console needs to export keys and to plan changes to them.
+type Subtrees interface {
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	MaxTxnOps() int
+	MaxRequestBytes() int
+}
+
+// errBadSubtreeRequest is wrapped by errors in the parameters or the body of a request.
+var errBadSubtreeRequest = errors.New("cannot read the request")
+
+// subtreeHandler runs serve while no other subtree request is running, and writes its result.
+func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Handler {
+	return rest.WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := h.member.RequireUser(r.Context()); err != nil {
+			rest.Fail(w, err)
+			return
+		}
+		select {
+		case h.subtreeSlot <- struct{}{}:
+			defer func() { <-h.subtreeSlot }()
+		case <-r.Context().Done():
+			return
+		}
+		control := http.NewResponseController(w)
+		_ = control.SetReadDeadline(time.Now().Add(subtreeReadTimeout))
+		r.Body = http.MaxBytesReader(w, r.Body, maxSubtreeFileBytes*4/3+1<<20) // base64 and prefixes
+		out, err := serve(r)
+		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
+		switch {
+		case errors.Is(err, subtree.ErrTooLarge), errors.As(err, new(*http.MaxBytesError)):
+			fail(w, http.StatusRequestEntityTooLarge, "too_large",
+				"too much data for the console: use the kvorum subtree commands")
+		case errors.Is(err, subtree.ErrExists):
+			fail(w, http.StatusConflict, "conflict", err.Error())
+		case errors.Is(err, subtree.ErrInvalid), errors.Is(err, subtree.ErrEmpty),
+			errors.Is(err, errBadSubtreeRequest), errors.As(err, new(*subtree.SyntaxError)):
+			fail(w, http.StatusBadRequest, "bad_request", err.Error())
+		case err != nil:
+			rest.Fail(w, err)
+		default:
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Cache-Control", "no-store")
+			_ = encode(w, out)
+		}
+	}))
+}
+
+func (h *handler) subtrees() subtree.Source {
+	return subtree.Source{KV: h.member, MaxBytes: maxSubtreeBytes}
+}
+
+// export is the response of exportPath.
+type export struct {
+	Revision int64  `json:"revision"`
+	Keys     int    `json:"keys"`
+	Leased   int    `json:"omitted_leased"`
+	File     string `json:"file"`
+}
+
+func (h *handler) export(r *http.Request) (any, error) {
+	q := r.URL.Query()
+	write := subtree.File.WriteJSON
+	if format := q.Get("format"); format == "yaml" {
+		write = subtree.File.WriteYAML
+	} else if format != "json" && format != "" {
+		return nil, fmt.Errorf("%w: format=%s: expected json or yaml", errBadSubtreeRequest, format)
+	}
+	found, err := h.subtrees().Export(r.Context(), q.Get("prefix"), 0, q.Get("leased") != "")
+	if err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	err = write(found.File, &text)
+	return export{found.Revision, len(found.Entries), found.Leased, text.String()}, err
+}
+
+// planRequest is the body of a request to planPath.
+type planRequest struct {
+	// Operation is import, copy or rename.
+	Operation string
+	// To is the destination prefix. For an import, it defaults to the prefix in File.
+	From, To, File   []byte
+	Prune, Overwrite bool
+}
+
+// plan is the response of planPath. Planning writes nothing: the page sends the transactions to the
+// JSON gateway, so that they are authorized and attributed like any other write.
+type plan struct {
+	Created      int               `json:"created"`
+	Updated      int               `json:"updated"`
+	Deleted      int               `json:"deleted"`
+	Unchanged    int               `json:"unchanged"`
+	Changes      []plannedChange   `json:"changes"`
+	Transactions []planTransaction `json:"transactions"`
+}
+
+type plannedChange struct {
+	Action subtree.Action `json:"action"`
+	Key    []byte         `json:"key"`
+	From   []byte         `json:"from,omitempty"`
+	// Old and New are set for an update if both values are short texts.
+	Old *string `json:"old,omitempty"`
+	New *string `json:"new,omitempty"`
+}
+
+type planTransaction struct {
+	Changes int             `json:"changes"`
+	Request json.RawMessage `json:"request"`
+}
+
+func (h *handler) plan(r *http.Request) (any, error) {
+	var req planRequest
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&req); err != nil {
+		return nil, fmt.Errorf("%w: %w", errBadSubtreeRequest, err)
+	}
+	p, err := h.makePlan(r.Context(), req)
+	if err != nil {
+		return nil, err
+	}
+	out := plan{
+		Created: p.Count(subtree.Create), Updated: p.Count(subtree.Update),
+		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged,
+		Changes:      list(p.Changes[:min(len(p.Changes), maxPreviewChanges)], plannedChangeOf),
+		Transactions: []planTransaction{},
+	}
+	limits := subtree.Limits{TxnOps: h.member.MaxTxnOps(), RequestBytes: h.member.MaxRequestBytes()}
+	for _, b := range p.Batches(limits) {
+		request, err := protojson.Marshal(b.Txn)
+		if err != nil {
+			return nil, err
+		}
+		out.Transactions = append(out.Transactions, planTransaction{b.Changes, request})
+	}
+	return out, nil
+}
+
+func (h *handler) makePlan(ctx context.Context, req planRequest) (*subtree.Plan, error) {
+	if req.Operation == "copy" || req.Operation == "rename" {
+		return h.subtrees().PlanCopy(ctx, subtree.CopyOptions{
+			From: string(req.From), To: string(req.To), Rename: req.Operation == "rename",
+			Overwrite: req.Overwrite,
+		})
+	}
+	if req.Operation != "import" {
+		return nil, fmt.Errorf("%w: operation must be import, copy or rename", errBadSubtreeRequest)
+	}
+	separators := 0
+	for _, c := range []byte(":,-?[{") {
+		separators += bytes.Count(req.File, []byte{c})
+	}
+	if len(req.File) > maxSubtreeFileBytes || separators > maxSubtreeSeparators {
+		return nil, subtree.ErrTooLarge
+	}
+	file, err := subtree.Parse(req.File)
+	if err == nil && len(req.To) > 0 {
+		err = file.SetPrefix(string(req.To))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return h.subtrees().PlanImport(ctx, file, req.Prune)
+}
+
+func plannedChangeOf(c subtree.Change) plannedChange {
+	out := plannedChange{Action: c.Action, Key: []byte(c.Key), From: c.From.GetKey()}
+	isShown := func(b []byte) bool { return len(b) <= maxPreviewValueBytes && subtree.IsText(b) }
+	if c.Action == subtree.Update && isShown(c.Old.Value) && isShown(c.Value) {
+		out.Old, out.New = new(string(c.Old.Value)), new(string(c.Value))
+	}
+	return out
+}

@@ -1,0 +1,76 @@
+/** Tests exporting, importing, copying and renaming a prefix. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { after, before, test } from 'node:test';
+import { Cluster } from '../cluster.js';
+import { Viewer, screenshot } from '../view.js';
+
+/** @type {Cluster} */ let cluster;
+/** @type {Viewer} */ let viewer;
+before(async () => {
+  [cluster, viewer] = await Promise.all([Cluster.start(), Viewer.start()]);
+  await cluster.put('app/motd', 'welcome\nall of you\n');
+  await cluster.put('app/logo', new Uint8Array([0xff, 0]));
+});
+after(async () => {
+  await viewer?.close();
+  await cluster?.stop();
+});
+
+test('an export is edited, saved as UTF-16, previewed and imported', async () => {
+  const { page, errors, close } = await viewer.open(cluster.urls[0], 'keys/f/app/');
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('button', { name: 'Export…' }).click();
+  const download = page.waitForEvent('download');
+  await dialog.getByRole('button', { name: 'Download' }).click();
+  const text = readFileSync(await (await download).path(), 'utf8');
+  assert.equal(text, await cluster.run('subtree export app/ -o yaml'));
+  await dialog.getByRole('button', { name: 'Close' }).click();
+
+  const edited = text.replace('of you', 'of <b>us');
+  const buffer = Buffer.from(`\ufeff${edited.replaceAll('\n', '\r\n')}`, 'utf16le');
+  await cluster.put('app/extra', 'x');
+  await page.getByRole('button', { name: 'Import…' }).click();
+  await dialog.getByLabel('JSON or YAML').setInputFiles({ name: 'a.yaml', mimeType: '', buffer });
+  await dialog.getByLabel('Delete keys').check();
+  const confirm = dialog.getByRole('button', { name: 'Import', exact: true });
+  assert.ok(await confirm.isDisabled());
+  await dialog.getByRole('button', { name: 'Preview changes' }).click();
+  await dialog.getByText('0 to create, 1 to update, 1 to delete, 1 unchanged. Atomic').waitFor();
+  await dialog.locator('.diff .added', { hasText: 'all of <b>us' }).waitFor();
+  await screenshot(page, 'import');
+
+  await cluster.put('app/extra', 'changed after the preview');
+  await confirm.click();
+  await dialog.getByText('Stopped after 0 of 2 keys: Another client changed').waitFor();
+  await dialog.getByRole('button', { name: 'Preview changes' }).click();
+  await confirm.click();
+  await dialog.getByText('Changed 2 keys.').waitFor();
+  assert.equal(await cluster.run('subtree export app/ -o yaml'), edited);
+  assert.deepEqual(errors, []);
+  await close();
+});
+
+test('a prefix is copied atomically and renamed in two transactions', async () => {
+  await Promise.all(Array.from({ length: 70 }, (_, i) => cluster.put(`a/${i}`, `value ${i}`)));
+  const { page, close } = await viewer.open(cluster.urls[0], 'keys/f/a/');
+  const dialog = page.getByRole('dialog');
+  for (const [open, action, to, atomicity] of [
+    ['Copy to…', 'Copy', 'b/', /Atomic/],
+    ['Rename…', 'Rename', 'c/', /Not atomic: 2 transactions/],
+  ]) {
+    await page.getByRole('button', { name: open }).click();
+    await dialog.getByLabel('Destination prefix').fill(String(to));
+    await dialog.getByRole('button', { name: 'Preview changes' }).click();
+    await dialog.getByText(atomicity).waitFor();
+    await dialog.getByRole('button', { name: action, exact: true }).click();
+    await dialog.getByText('Changed 70 keys.').waitFor();
+    await dialog.getByRole('button', { name: 'Close' }).click();
+  }
+  const keysOf = async (/** @type {string} */ prefix) =>
+    JSON.parse(await cluster.run(`subtree export ${prefix}`)).keys;
+  assert.deepEqual(await keysOf('a/'), []);
+  assert.equal((await keysOf('b/')).length, 70);
+  assert.deepEqual(await keysOf('c/'), await keysOf('b/'));
+  await close();
+});
