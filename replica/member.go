@@ -345,6 +345,12 @@ func (m *Member) HandleSnapshot(
 // PeerUnreachable implements transport.Handler.
 func (m *Member) PeerUnreachable(id group.MemberID) { m.driver.Unreachable(id) }
 
+// PeerDown implements transport.LivenessHandler.
+func (m *Member) PeerDown(id group.MemberID) { m.driver.PeerDown(id) }
+
+// PeerUp implements transport.LivenessHandler.
+func (m *Member) PeerUp(id group.MemberID) { m.driver.PeerUp(id) }
+
 // SnapshotSent implements transport.Handler.
 func (m *Member) SnapshotSent(id group.MemberID, err error) { m.driver.SnapshotSent(id, err) }
 

@@ -34,8 +34,12 @@ func (s *Server) lookUp(id group.MemberID) (store.Member, bool) {
 	return store.Member{}, false
 }
 
-// HasLeader reports whether this member knows a leader. It is cheap.
-func (s *Server) HasLeader() bool { return s.member.Leadership().Leader != 0 }
+// HasLeader reports whether this member knows a leader, or is in a fast failover. Requests that
+// require a leader then wait a few milliseconds for the new one instead of failing. It is cheap.
+func (s *Server) HasLeader() bool {
+	now := s.member.Leadership()
+	return now.Leader != 0 || now.FailingOver
+}
 
 // Healthy returns nil if this member can serve reads: from local state if serializable is set,
 // otherwise with a quorum.

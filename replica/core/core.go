@@ -139,6 +139,8 @@ type Core struct {
 	read   ownRead
 	change ownChange
 
+	failover failover
+
 	readResponses []*raftpb.Message // unsent responses to followers' ReadIndex requests
 
 	err error // sticky; returned by every later Step
@@ -207,6 +209,9 @@ func (c *Core) Step(events ...Event) (Effects, error) {
 			}
 		}
 		c.collect(&fx)
+		if c.failover.respond(c, fx.Messages) {
+			c.collect(&fx)
+		}
 		return nil
 	})
 	return fx, c.err
@@ -236,9 +241,10 @@ func (c *Core) handle(e Event) error {
 		c.read.ticks++
 		c.change.ticks++
 		c.tickCommitted()
+		c.failover.tick(c)
 	case Receive:
 		for _, m := range e.Messages {
-			if c.misdirected(m) {
+			if c.misdirected(m) || c.failover.intercept(c, m) {
 				continue
 			}
 			if drop, err := c.checkBlank(m); err != nil {
@@ -273,6 +279,10 @@ func (c *Core) handle(e Event) error {
 		return c.applied(e)
 	case Unreachable:
 		c.node.ReportUnreachable(uint64(e.Member))
+	case PeerDown:
+		c.failover.peerDown(c, e.Member)
+	case PeerUp:
+		c.failover.peerUp(e.Member)
 	case SnapshotSent:
 		status := raft.SnapshotFailure
 		if e.OK {
@@ -470,6 +480,7 @@ func (c *Core) Status() Status {
 	if s.Role == Follower && !c.config.IsVoter(c.id) {
 		s.Role = Learner
 	}
+	s.FailingOver = s.Leader == 0 && c.failover.leader != 0
 	s.CommittedInTerm = s.Term != 0 && c.committedTerm == s.Term
 	return s
 }

@@ -37,6 +37,11 @@
 // requesting follower form a quorum (R14). The read may be served once the state machine has
 // applied the returned index.
 //
+// # Failover
+//
+// A [PeerDown] event for the leader starts an election without waiting for the timeout (R34). The
+// survivors agree on one candidate during the pre-vote; see failover.go.
+//
 // # Assertions
 //
 // These invariants are checked in every build: the log covers the commit index and connects to the

@@ -45,6 +45,13 @@ type (
 	// Unreachable reports that messages to a member were lost.
 	Unreachable struct{ Member group.MemberID }
 
+	// PeerDown reports that a member's process appears to have exited. If that member is the
+	// leader, an election starts without waiting for the timeout. The report may be wrong.
+	PeerDown struct{ Member group.MemberID }
+
+	// PeerUp reports that a member is running again after a PeerDown.
+	PeerUp struct{ Member group.MemberID }
+
 	// SnapshotSent reports the result of a snapshot transfer.
 	SnapshotSent struct {
 		Member group.MemberID
@@ -76,6 +83,8 @@ func (Read) event()               {}
 func (LogWritten) event()         {}
 func (Applied) event()            {}
 func (Unreachable) event()        {}
+func (PeerDown) event()           {}
+func (PeerUp) event()             {}
 func (SnapshotSent) event()       {}
 func (TransferLeadership) event() {}
 func (Campaign) event()           {}
@@ -156,4 +165,7 @@ type Status struct {
 	// Applied is the applied index as last reported to the Core. The state machine may be ahead of
 	// it.
 	Applied group.Index
+	// FailingOver is set while Leader is zero because the leader was reported down, for at most an
+	// election timeout. A new leader is normally known within milliseconds.
+	FailingOver bool
 }

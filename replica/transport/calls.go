@@ -72,7 +72,7 @@ func (p *peer) rpcConn() (*grpc.ClientConn, error) {
 	if conn != nil {
 		return conn, nil
 	}
-	conn, err := p.dial(try)
+	conn, err := p.dial(try, nil)
 	if err != nil {
 		return nil, fmt.Errorf("call member %s: %w", p.id, err)
 	}

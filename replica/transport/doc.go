@@ -7,6 +7,9 @@
 // are streamed with flow control and a rate limit, and a transfer resumes on a new connection if
 // the old one breaks. The receiver gets either the complete snapshot or an error.
 //
+// The gRPC transport also detects that a peer's process has exited; see [LivenessHandler]. On a
+// [Network], every failure is silent.
+//
 // Applications can serve their own gRPC services on the peer port, with the same admission checks.
 // Register them with Config.Register and call them through [GRPC.Conn].
 //

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,11 +139,12 @@ type GRPC struct {
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
 
-	boot        uint64        // random; distinguishes snapshot IDs across restarts
+	boot        uint64        // random; distinguishes this process from earlier ones
 	snapshotSeq atomic.Uint64 // number of the latest outgoing snapshot
 	sendSlots   chan struct{} // semaphore for outgoing snapshots
 	limiter     rateLimiter   // shared by all outgoing snapshots
 	incoming    incomingSnapshot
+	detector    detector
 
 	mu       sync.Mutex
 	peers    map[group.MemberID]*peer
@@ -175,6 +177,7 @@ func NewGRPC(cfg Config) *GRPC {
 		cfg: cfg, peers: make(map[group.MemberID]*peer), received: make(map[group.MemberID]uint64),
 		boot: rand.Uint64(), sendSlots: make(chan struct{}, cfg.StateSends),
 	}
+	t.detector = detector{self: t, peers: make(map[group.MemberID]*liveness)}
 	t.limiter.perSecond = func() int64 { return cfg.StateRate(len(t.sendSlots)) }
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t
@@ -249,6 +252,7 @@ func (t *GRPC) Close() error {
 		return nil
 	}
 	t.closed = true
+	t.detector.close()
 	t.cancel(ErrClosed)
 	for _, p := range t.peers {
 		p.cancel(ErrClosed)
@@ -346,6 +350,7 @@ func (t *GRPC) header(to group.MemberID) metadata.MD {
 		"kvorum-cluster", strconv.FormatUint(t.cfg.Cluster, 16),
 		"kvorum-from", t.cfg.Self.String(),
 		"kvorum-to", to.String(),
+		"kvorum-boot", strconv.FormatUint(t.boot, 16),
 	)
 	if t.cfg.Disk != "" {
 		md.Set("kvorum-disk", t.cfg.Disk)
@@ -472,6 +477,11 @@ func (t *GRPC) serveMessages(s grpc.ServerStream) error {
 	if err != nil {
 		return err
 	}
+	live := t.detector.track(from)
+	defer t.detector.release(live)
+	t.detector.accepted(live,
+		strings.Join(metadata.ValueFromIncomingContext(s.Context(), "kvorum-boot"), ","))
+	defer t.detector.disconnected(live)
 	if err := s.SendHeader(nil); err != nil { // signals that the stream was accepted
 		return err
 	}

@@ -107,21 +107,31 @@ func (p *peer) drain(spare []*raftpb.Message) []*raftpb.Message {
 // exchange no messages, because membership changes check which peers are connected.
 func (p *peer) runPeer() {
 	defer p.t.running.Done()
+	live := p.t.detector.track(p.id)
+	defer p.t.detector.release(live)
 	var down outage
-	for failures := 0; ; {
-		connected, err := p.stream(failures)
+	for failures, quick := 0, 0; ; {
+		connected, err := p.stream(failures, live)
 		if p.ctx.Err() != nil {
 			return
 		}
 		if connected {
-			failures = 0
+			failures, quick = 0, 0
+			if time.Since(p.status().Since) >= backoffMin { // otherwise the peer may be flapping
+				quick = quickRedials
+			}
 			p.t.cfg.Logger.Info("connection to peer closed", "peer", p.id.String(),
 				"error", err)
 		}
 		failures++
 		p.disconnected(err, down.recordFailure(p.status().Since, time.Now()))
+		delay := time.Duration(failures-1) * quickRedialStep
+		if failures > quick {
+			delay = backoff(failures-quick, p.t.cfg.Random())
+		}
 		select {
-		case <-time.After(backoff(failures, p.t.cfg.Random())):
+		case <-time.After(delay):
+		case <-live.redial:
 		case <-p.ctx.Done():
 			return
 		}
@@ -180,8 +190,9 @@ func (p *peer) disconnected(err error, warn bool) {
 
 // stream connects to the peer and sends queued messages until an error occurs. connected reports
 // whether the peer had accepted the stream.
-func (p *peer) stream(try int) (connected bool, err error) {
-	conn, err := p.dial(try)
+func (p *peer) stream(try int, live *liveness) (connected bool, err error) {
+	began, outcome := time.Now(), new(attempt)
+	conn, err := p.dial(try, outcome)
 	if err != nil {
 		return false, err
 	}
@@ -190,8 +201,14 @@ func (p *peer) stream(try int) (connected bool, err error) {
 	defer cancel(nil)
 	s, err := p.open(ctx, cancel, conn, &messagesStream)
 	if err != nil {
+		p.mu.Lock()
+		urls := len(p.urls)
+		p.mu.Unlock()
+		p.t.detector.failed(live, outcome.refused(), time.Since(began), urls)
 		return false, err
 	}
+	p.t.detector.connected(live)
+	defer p.t.detector.disconnected(live)
 	p.mu.Lock()
 	p.counts.Since = time.Now()
 	p.goodURL = try
@@ -249,8 +266,8 @@ func (p *peer) sendAll(s grpc.ClientStream, msgs []*raftpb.Message) error {
 }
 
 // dial creates a connection to one of the peer's URLs. Successive values of try rotate through
-// them.
-func (p *peer) dial(try int) (*grpc.ClientConn, error) {
+// them. outcome may be nil.
+func (p *peer) dial(try int, outcome *attempt) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	urls := p.urls
 	p.mu.Unlock()
@@ -269,6 +286,9 @@ func (p *peer) dial(try int) (*grpc.ClientConn, error) {
 		}
 		creds = credentials.NewTLS(p.t.cfg.ClientTLS())
 	}
+	if outcome != nil {
+		creds = observedCredentials{creds, outcome}
+	}
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds), callOptions(), experimental.WithBufferPool(framePool),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
@@ -282,7 +302,8 @@ func (p *peer) dial(try int) (*grpc.ClientConn, error) {
 		network, address = "unix", u.Host+u.Path
 	}
 	opts = append(opts,
-		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		grpc.WithContextDialer(func(ctx context.Context, address string) (_ net.Conn, err error) {
+			defer func() { outcome.record(err) }()
 			ctx, cancel := context.WithTimeout(ctx, connectDeadline)
 			defer cancel()
 			if dial := p.t.cfg.Dial; dial != nil && network == "tcp" {

@@ -328,7 +328,7 @@ func (s *snapshotSender) openAt(try int) error {
 	if err != nil {
 		return err
 	}
-	conn, err := s.p.dial(try)
+	conn, err := s.p.dial(try, nil)
 	if err != nil {
 		return err
 	}

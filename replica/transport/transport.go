@@ -137,6 +137,11 @@ const (
 	// backoffMin and backoffMax bound the delay between connection attempts.
 	backoffMin = 50 * time.Millisecond
 	backoffMax = 500 * time.Millisecond
+	// quickRedials is the number of attempts that skip the backoff after a connection is lost. They
+	// find out whether the peer's process has exited. The first is immediate, and each later one
+	// waits quickRedialStep longer than the one before.
+	quickRedials    = 4
+	quickRedialStep = time.Millisecond
 	// keepAliveTime and keepAliveTimeout detect a peer that has silently disappeared.
 	// keepAliveTimeout also closes a connection whose data goes unacknowledged for that long,
 	// rather than waiting for TCP's ever longer retransmission intervals.

@@ -302,13 +302,13 @@ func TestR24WrongClusterOrMemberIsRefused(t *testing.T) {
 			defer a.Close()
 			if c.self == c.to {
 				p := newPeer(a, c.to, []string{"http://b"})
-				if _, err := p.stream(0); !errors.Is(err, ErrRefused) {
+				if _, err := p.stream(0, new(liveness)); !errors.Is(err, ErrRefused) {
 					t.Errorf("%s: %v", c.name, err)
 				}
 				return
 			}
 			p := newPeer(a, c.to, []string{"http://b"})
-			if _, err := p.stream(0); !errors.Is(err, ErrRefused) ||
+			if _, err := p.stream(0, new(liveness)); !errors.Is(err, ErrRefused) ||
 				!strings.Contains(err.Error(), c.wantReason) {
 				t.Errorf("%s: %v", c.name, err)
 			}
@@ -627,7 +627,7 @@ func TestHostileFramesDoNotPanic(t *testing.T) {
 			a := member(t, w, Config{Self: 1, Cluster: 9}, one)
 			defer a.Close()
 			p := newPeer(a, 2, []string{"http://b"})
-			conn, err := p.dial(0)
+			conn, err := p.dial(0, nil)
 			if err != nil {
 				t.Fatal(err)
 			}

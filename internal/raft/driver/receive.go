@@ -133,6 +133,18 @@ func (m *Member) Unreachable(id group.MemberID) {
 	m.Inbox.put(Item{event: core.Unreachable{Member: id}})
 }
 
+// PeerDown reports that a member's process appears to have exited.
+func (m *Member) PeerDown(id group.MemberID) {
+	if id == m.Leadership().Leader {
+		m.cfg.Logger.Info("leader is down: its connections are closed and it refuses new ones, "+
+			"or it has restarted", "leader", id.String())
+	}
+	m.Inbox.put(Item{event: core.PeerDown{Member: id}})
+}
+
+// PeerUp reports that a member is running again after PeerDown.
+func (m *Member) PeerUp(id group.MemberID) { m.Inbox.put(Item{event: core.PeerUp{Member: id}}) }
+
 // SnapshotSent reports the result of a snapshot transfer.
 func (m *Member) SnapshotSent(id group.MemberID, err error) {
 	if err != nil {

@@ -19,6 +19,8 @@ const (
 	Unknowns
 	Elections
 	Transfers
+	WrongReports
+	FailoversTimed
 	Crashes
 	CrashesInTask
 	CrashesOfLeader
@@ -104,6 +106,8 @@ var counterKeys = [counters]string{
 	Unknowns:                  "operations of unknown outcome",
 	Elections:                 "leaders elected",
 	Transfers:                 "leadership transfers asked for",
+	WrongReports:              "wrong reports that a peer is down",
+	FailoversTimed:            "fast failovers timed",
 	Crashes:                   "crashes",
 	CrashesInTask:             "crashes in the middle of a disk write, a flush or a start",
 	CrashesOfLeader:           "crashes of a leader",

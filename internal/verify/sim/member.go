@@ -141,6 +141,7 @@ func (m *member) start() {
 	m.w.log.Debug("start", "member", m.id, "boot", m.log.Boot(),
 		"applied", m.driver.Position().Index)
 	m.w.invariants.started(m)
+	m.w.detector.started(m)
 	m.role = core.Follower
 	m.after(drawTime(m.w.rng, 0, tickInterval), m.tick)
 	m.after(drawMean(m.w.rng, m.w.profile.flushEvery), m.flush)

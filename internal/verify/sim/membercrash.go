@@ -34,6 +34,7 @@ func (m *member) halt() {
 	m.loopDue, m.writerDue, m.applierDue, m.paused = false, false, false, false
 	m.endReceiving(false)
 	m.close()
+	m.w.detector.exited(m)
 }
 
 // crash simulates a power loss or a killed process.

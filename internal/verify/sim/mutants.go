@@ -34,6 +34,10 @@ type mutant struct {
 	crashed func(*member)
 	// hook makes every member's disk misbehave.
 	hook disk.Hook
+	// peerDown replaces the delivery of a report that a peer is down.
+	peerDown          func(*member, group.MemberID)
+	staysDown         bool // a peer that was reported down is never reported up
+	losesEarlyPreVote bool // a follower forgets pre-vote requests while it has a leader
 
 	readLocally   bool // linearizable reads are served from the local state
 	readUnapplied bool // linearizable reads do not wait until their index is applied
@@ -67,6 +71,26 @@ var mutants = []*mutant{
 		bug:   "a leader serves a follower's read without confirming its leadership with a quorum",
 		seeds: 1000,
 		tune:  tuneForOldLeaders, unconfirmed: true,
+	},
+	{
+		name: "unranked-candidates", rule: "R34", seeds: 60, peerDown: campaignAtOnce,
+		bug: "all survivors campaign at once, without choosing one candidate",
+	},
+	{
+		name: "forced-failover", rule: "R34", seeds: 60, peerDown: forceElection,
+		bug: "a member that suspects the leader starts an election without a pre-vote",
+	},
+	{
+		name: "isolated-failover", rule: "R34", seeds: 60, peerDown: reportLeaderOnly,
+		bug: "a member that has lost all its peers at once continues the failover",
+	},
+	{
+		name: "early-prevote-lost", rule: "R34", seeds: 60, losesEarlyPreVote: true,
+		bug: "a pre-vote request that arrives before the leader is reported down is discarded",
+	},
+	{
+		name: "stays-down", rule: "R34", seeds: 60, staysDown: true,
+		bug: "a peer that has reconnected still counts as down",
 	},
 	{
 		name: "early-answer", rule: "R2", bug: "a write is acknowledged when it is proposed",

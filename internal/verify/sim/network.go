@@ -139,7 +139,9 @@ func (n *network) deliver(from, to group.MemberID, m *raftpb.Message) {
 		if mu := w.mutant; mu != nil && mu.unconfirmed && target.answerUnconfirmed(m) {
 			return
 		}
-		target.driver.Receive(from, []*raftpb.Message{m})
+		if !target.discardsEarly(m) {
+			target.driver.Receive(from, []*raftpb.Message{m})
+		}
 	})
 }
 

@@ -49,6 +49,7 @@ type world struct {
 	values  int // counter that makes each written value unique
 	history history.History
 
+	detector  detector
 	burst     burstClients
 	leases    map[lease.ID]*leaseRecord
 	authModel authModel
@@ -191,6 +192,7 @@ func (w *world) run() {
 	if w.burst.w = w; w.profile.crowded {
 		w.burst.schedule()
 	}
+	w.detector.begin(w)
 	w.scheduleFault()
 	if at := w.profile.lossAt; at != 0 {
 		w.after(at, w.loseAllButOne)
@@ -202,6 +204,7 @@ func (w *world) run() {
 	w.checkLeases()
 	w.checkWatchers()
 	w.checkHistory()
+	w.detector.checkFailover()
 }
 
 // runUntil runs events until the clock reaches end or a violation occurs.
