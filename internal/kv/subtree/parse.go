@@ -87,7 +87,8 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 		case err == io.EOF:
 			return root, nil
 		case err != nil:
-			return nil, fmt.Errorf("invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+			return nil, fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "),
+				likelyCause(text))
 		case len(document.Content) == 0 || document.Content[0].Tag == "!!null":
 			// A leading or trailing "---" produces an empty document.
 		case root != nil:
@@ -96,6 +97,21 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 			root = document.Content[0]
 		}
 	}
+}
+
+// likelyCause names a common reason for a YAML syntax error, which the parser's messages do not.
+func likelyCause(text []byte) string {
+	switch start := bytes.TrimSpace(text); {
+	case bytes.HasPrefix(start, []byte("```")):
+		return "; remove the Markdown code fence"
+	case bytes.HasPrefix(start, []byte("//")), bytes.HasPrefix(start, []byte("/*")):
+		return "; if the file is JSON, remove the comments"
+	case bytes.Contains(text, []byte("\n\t")):
+		return "; indent with spaces instead of tabs"
+	case bytes.ContainsRune(text, '\u00a0'):
+		return "; replace the non-breaking spaces"
+	}
+	return ""
 }
 
 // parseJSON builds the same tree as parseYAML. The YAML parser rejects some valid JSON, such as

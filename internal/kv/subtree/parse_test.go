@@ -115,6 +115,17 @@ func TestParse(t *testing.T) {
 	}
 }
 
+func TestParseNamesLikelyCause(t *testing.T) {
+	for text, want := range map[string]string{
+		"```yaml\na: 1\n```\n": "code fence", "// x\n{\n\"a\": 1}": "comments",
+		"keys:\n\t- key: a\n": "tabs", "a:\u00a01\nb: 2\n": "non-breaking",
+	} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
 // FuzzParse checks that any input is handled, and that any bytes survive an export and an import
 // as a prefix, a key and a value.
 func FuzzParse(f *testing.F) {
