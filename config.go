@@ -44,6 +44,12 @@ type Config struct {
 	ElectionTimeout time.Duration
 	// MaxRequestBytes limits the size of a write request. The default is 1.5 MiB.
 	MaxRequestBytes int
+	// MemoryBudgetBytes limits the member's index, caches, queues and buffers. Near the limit, the
+	// member shrinks its caches, delays writes, and finally rejects writes that add data. It must be
+	// at least 64 MiB. The default is no budget; the container's limit is not consulted, because the
+	// program needs memory too. The member never changes the settings of the garbage collector, so
+	// set GOMEMLIMIT to bound the garbage of the whole program.
+	MemoryBudgetBytes int64
 
 	// Logger receives the member's log. If nil, nothing is logged.
 	Logger *slog.Logger

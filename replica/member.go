@@ -102,8 +102,9 @@ func open(cfg Config) (*Member, error) {
 	return m, nil
 }
 
-// logCacheBytes limits the cache of recent entries, which serves slightly lagging followers. The
-// leader evicts entries early once all members have them.
+// logCacheBytes limits the cache of recent entries, which serves slightly lagging followers. A
+// follower evicts entries early once it has applied them, and the leader once all members have
+// them.
 const logCacheBytes = 8 << 20
 
 func openLog(cfg Config) (*raftlog.Log, error) {

@@ -19,11 +19,11 @@ type guards struct {
 }
 
 func newGuards(member *server.Server) guards {
-	limits := budget.LimitsFor(budget.ProcessMemory(), member.MaxRequestBytes())
+	memory := member.Memory()
 	return guards{
-		requests: budget.New(limits.RequestBytes), maxStreams: limits.Streams,
+		requests: memory.Requests, maxStreams: memory.Limits.Streams,
 		http: etcdhttp.Memory{
-			Bodies: budget.New(limits.BodyBytes), Responses: budget.New(limits.ResponseBytes),
+			Bodies: memory.Bodies, Responses: memory.Responses,
 			MaxRequestBytes: member.MaxRequestBytes(),
 		},
 		join: &etcdhttp.JoinGate{

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -103,6 +104,12 @@ type Config struct {
 	MaxRequestBytes int
 	// MaxTxnOps limits the length of each list of compares or operations in a transaction.
 	MaxTxnOps int
+
+	// MemoryBudgetBytes is the memory that the member may use, or 0 for no limit.
+	MemoryBudgetBytes int64
+	// ProcessMemory, if set, returns the memory that the process uses, not counting garbage. Set it
+	// only if the member has the process to itself. Otherwise the member adds up its components.
+	ProcessMemory func() int64
 
 	// StrictReconfig rejects membership changes that would cause a loss of quorum. MaxLearners
 	// limits the number of learners; 0 means no limit. Both work like etcd's flags.
@@ -279,6 +286,9 @@ func (c Config) validate(first bool) error {
 		return fmt.Errorf("maximum request size of %d bytes is too large to replicate: it must "+
 			"be at most %d", c.MaxRequestBytes,
 			replica.MaxCommandBytes-requestOverheadBytes)
+	case c.MemoryBudgetBytes != 0 && c.ProcessMemory == nil:
+		// A budget that was derived from a container's limit is accepted even if it is too small.
+		return budget.Check(c.MemoryBudgetBytes, c.MaxRequestBytes)
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -159,7 +160,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	t.Helper()
 	s := &Server{
 		cfg: Config{}.withDefaults(), id: testMember, cluster: testCluster,
-		opened: make(chan struct{}),
+		opened: make(chan struct{}), memory: budget.NewGovernor(Config{}.MemoryLimits()),
 	}
 	s.lessor = s.newLessor()
 	if err := s.openAuthorizer(); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -38,6 +39,7 @@ type Server struct {
 	identityMu sync.Mutex // serializes changes to dir while the member runs
 	store      *store.Store
 	hub        *watch.Hub
+	memory     *budget.Governor
 	member     member
 	lessor     *lessor.Lessor
 	peers      peers
@@ -116,6 +118,7 @@ func Open(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, ready: make(chan struct{}), opened: make(chan struct{}),
 		ended: make(chan struct{}), since: time.Now(),
+		memory: budget.NewGovernor(cfg.MemoryLimits()),
 	}
 	s.lessor = s.newLessor()
 	if err := s.open(); err != nil {
@@ -134,6 +137,7 @@ func Open(cfg Config) (*Server, error) {
 	go s.runPublish(ctx)
 	go s.runRates(ctx)
 	s.running.Go(func() { s.lessor.Run(ctx) })
+	s.running.Go(func() { s.runMemory(ctx) })
 	if s.migrating {
 		s.running.Add(1)
 		go s.runMigration(ctx)
@@ -216,9 +220,7 @@ func (s *Server) open() error {
 	if err := errors.Join(s.checkClusterVersion(), s.loadInitialState(&have)); err != nil {
 		return errors.Join(err, s.store.Close())
 	}
-	s.hub = watch.NewHub(s.store, watch.Options{
-		FragmentBytes: s.cfg.MaxRequestBytes + fragmentOverheadBytes,
-	})
+	s.hub = watch.NewHub(s.store, s.watchOptions())
 	s.store.Observe(s.hub)
 	s.store.ObserveTokens(s.authorizer.Tokens())
 	if s.cfg.InitialClusterSet && started {
@@ -250,6 +252,7 @@ func (s *Server) storeOptions() store.Options {
 	opts := s.cfg.Store
 	opts.FS, opts.Dir, opts.Logger = s.cfg.FS, s.dir.StatePath(), s.cfg.Logger
 	opts.OpenTables = fdlimit.Tables()
+	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied
 	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
@@ -269,14 +272,15 @@ func (s *Server) startReplica(create bool, alone *replica.Alone) error {
 		DiskOf: s.diskOf, Level: store.MaxFeatureLevel,
 		Sought: s.checkOwnDisk, Refused: s.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
-		StateSent: s.observer().StateSent,
+		StateSent: s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
+		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return s.cfg.PeerDialer.DialContext(ctx, "tcp", address)
 		},
 	})
 	s.peers, s.transport = t, t
 	s.book.start(t, s.store.MemberTable())
-	limits := s.cfg.Limits
+	limits := s.cfg.Limits.WithQueueBytes(s.memory.Limits.QueueBytes)
 	limits.CommandBytes = s.cfg.MaxRequestBytes + requestOverheadBytes
 	limits.WaitTicks = int(s.RequestTimeout() / s.cfg.TickInterval)
 	state := &timedStore{Store: s.store, server: s}

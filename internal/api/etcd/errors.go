@@ -138,6 +138,7 @@ var table = []struct {
 	{replica.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{replica.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrExhausted, rpctypes.ErrGRPCRequestTooManyRequests},
+	{budget.ErrOutOfMemory, status.Error(codes.ResourceExhausted, budget.ErrOutOfMemory.Error())},
 	{budget.ErrTooLarge, status.Error(codes.ResourceExhausted, budget.ErrTooLarge.Error())},
 
 	// The request was applied, but its response was omitted. The gRPC code Unknown is safe here,

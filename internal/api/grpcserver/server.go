@@ -140,7 +140,7 @@ func (c Config) withDefaults() Config {
 	set(&c.PingTimeout, DefaultPingTimeout)
 	set(&c.HTTPIdle, DefaultHTTPIdle)
 	set(&c.HTTPDrain, DefaultHTTPDrain)
-	limits := budget.LimitsFor(budget.ProcessMemory(), c.MaxRequestBytes)
+	limits := budget.LimitsFor(0, c.MaxRequestBytes)
 	set(&c.Requests, budget.New(limits.RequestBytes))
 	set(&c.Responses, budget.New(limits.ResponseBytes))
 	set(&c.MaxHandlers, limits.Streams)

@@ -65,6 +65,10 @@ var table = []struct {
 		apiError{http.StatusTooManyRequests, "overloaded", budget.ErrExhausted.Error()},
 	},
 	{
+		budget.ErrOutOfMemory,
+		apiError{http.StatusInsufficientStorage, "no_memory", budget.ErrOutOfMemory.Error()},
+	},
+	{
 		budget.ErrTooLarge,
 		apiError{http.StatusRequestEntityTooLarge, "too_large", budget.ErrTooLarge.Error()},
 	},

@@ -200,6 +200,7 @@ type cache struct {
 	// slots before it may be evicted.
 	committed int
 	large     []*entry // values too large to cache, held only until they can be read from Pebble
+	misses    uint64   // number of values offered to keep
 }
 
 // cacheSlot is an element of the cache's queue.
@@ -236,14 +237,17 @@ func (c *cache) push(e *entry, value *[]byte) {
 	c.used += cacheCost(*value)
 }
 
-// keep caches a value that was read from Pebble, if it fits.
-func (c *cache) keep(e *entry, value []byte) {
+// keep caches a value that was read from Pebble, if it fits. It evicts other values only if
+// mayEvict is set.
+func (c *cache) keep(e *entry, value []byte, mayEvict bool) {
 	if len(value) > maxCachedBytes || e.value.Load() != nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.trim(c.budget - cacheCost(value))
+	if c.misses++; mayEvict {
+		c.trim(c.budget - cacheCost(value))
+	}
 	if c.used+cacheCost(value) > c.budget || !e.value.CompareAndSwap(nil, &value) {
 		return
 	}

@@ -220,14 +220,14 @@ func TestCacheOfReads(t *testing.T) {
 		}
 		return n
 	}
-	c.keep(read[0], make([]byte, 100))
+	c.keep(read[0], make([]byte, 100), true)
 	if inMemory(written) != 3 || inMemory(read) != 0 {
 		t.Error("a value that was read evicted an uncommitted value")
 	}
 	c.markCommitted()
 	for _, e := range read[:2] {
-		c.keep(e, make([]byte, 100))
-		c.keep(e, make([]byte, 100))
+		c.keep(e, make([]byte, 100), true)
+		c.keep(e, make([]byte, 100), true)
 	}
 	if inMemory(written) != 1 || inMemory(read) != 2 || c.used != 3*cost {
 		t.Errorf("%d written and %d read values, %d bytes", inMemory(written), inMemory(read),
@@ -238,7 +238,7 @@ func TestCacheOfReads(t *testing.T) {
 		t.Error("a large value was kept")
 	}
 	for i := range 5000 {
-		c.keep(read[2+i%2], make([]byte, 100))
+		c.keep(read[2+i%2], make([]byte, 100), true)
 		read[2+i%2].value.Store(nil) // as when the entry is replaced
 	}
 	c.markCommitted()

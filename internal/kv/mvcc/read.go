@@ -21,8 +21,8 @@ const (
 	shortScan = 1024
 	// cancelEvery is the number of values that a read fetches between checks of its context.
 	cancelEvery = 256
-	// fewKeys is the maximum number of keys that a read may match for its values to be cached. A
-	// larger scan would evict frequently read values.
+	// fewKeys is the maximum number of keys that a read may match for its values to replace others
+	// in the cache. A larger scan would evict frequently read values, so it uses only free space.
 	fewKeys = 16
 	// maxTries limits how often a read is retried because its records were pruned concurrently.
 	// More than a few retries indicate a missing record.
@@ -67,7 +67,7 @@ func (s *State) Range(ctx context.Context, req *pb.RangeRequest) (*Result, error
 		p.memory = memory
 		kvs, err := p.fetch(ctx)
 		p.release()
-		if len(p.matches) <= fewKeys && err == nil {
+		if len(p.matches) <= shortScan && err == nil {
 			s.keep(p, kvs)
 		}
 		if errors.Is(err, errRevisionPruned) && try < maxTries {
@@ -168,12 +168,12 @@ func (p *plan) release() {
 	}
 }
 
-// keep caches the values that a small read had to fetch from Pebble, because they are likely to be
+// keep caches the values that a short read had to fetch from Pebble, because they are likely to be
 // read again.
 func (s *State) keep(p *plan, kvs []*mvccpb.KeyValue) {
 	for i, f := range p.matches {
 		if f.revision() == f.rev && !p.noValues && f.value.Load() == nil {
-			s.cache.keep(f.entry, kvs[i].Value)
+			s.cache.keep(f.entry, kvs[i].Value, len(p.matches) <= fewKeys)
 		}
 	}
 }

@@ -140,7 +140,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		L0StopWritesThreshold: 64,
 		// Large values can fill a memtable before the previous one is flushed. Allow several
 		// memtables, because a stalled write also blocks all reads.
-		MemTableStopWritesThreshold: 4,
+		MemTableStopWritesThreshold: int(max(o.WriteBufferBytes/o.MemTableBytes, 2)),
 		// A flush writes its revisions as one SSTable, and every SSTable in L0 triggers a
 		// compaction. A table that overlaps nothing below it, as is true of revision tables (see
 		// mvcc.TableEnd), is then moved down without being rewritten. Two adjacent tables would be
@@ -160,11 +160,11 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		opts.L0StopWritesThreshold = 1 << 20
 		opts.L0CompactionThreshold = 1 << 20
 	}
-	// Pebble charges memtables to the block cache, so add space for two: the active one and the one
-	// being flushed.
-	cache := pebble.NewCache(o.BlockCacheBytes + 2*int64(o.MemTableBytes))
-	defer cache.Unref() // the database holds its own reference
-	opts.Cache = cache
+	if o.blocks == nil {
+		o.blocks = o.newBlockCache()
+		defer o.blocks.Unref() // the database holds its own reference
+	}
+	opts.Cache = o.blocks.Cache
 	db, err := pebble.Open(o.join(name), opts)
 	if err != nil {
 		return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name),

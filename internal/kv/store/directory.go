@@ -225,10 +225,13 @@ func (s *Store) openGeneration(
 	name string, keys *mvcc.Collector,
 ) (*generation, group.Position, error) {
 	var none group.Position
-	g := &generation{name: name}
+	g := &generation{name: name, blocks: s.opts.newBlockCache()}
+	defer g.blocks.Unref() // the database holds its own reference
 	g.refs.Store(1)
 	monitor := &diskMonitor{fatal: s.opts.Fatal, flushed: func() { g.flushed.Store(true) }}
-	db, err := s.opts.openPebble(name, true, monitor)
+	opts := s.opts
+	opts.blocks = g.blocks
+	db, err := opts.openPebble(name, true, monitor)
 	if err != nil {
 		return nil, none, err
 	}

@@ -34,9 +34,12 @@ type Options struct {
 	// MemTableBytes is the size of Pebble's memtable. It is roughly the amount of data written by
 	// one flush, and the most that is replayed from the Raft log after a crash.
 	MemTableBytes uint64
+	// WriteBufferBytes limits all memtables together, including those that are waiting to be
+	// flushed. Writes stall at the limit. The default is four memtables.
+	WriteBufferBytes uint64
 	// BlockCacheBytes is the size of Pebble's block cache. The cache also uses any space that the
-	// memtables have not filled.
-	BlockCacheBytes int64
+	// memtables have not filled. ResizeCaches can raise the size up to MaxBlockCacheBytes.
+	BlockCacheBytes, MaxBlockCacheBytes int64
 	// OpenTables is the approximate limit on the number of open database files. 0 selects Pebble's
 	// default.
 	OpenTables int
@@ -83,6 +86,7 @@ type Options struct {
 
 	readOnly bool             // set by Inspect and OpenDryRun
 	formats  []databaseFormat // databaseFormats, except in tests
+	blocks   *blockCache      // if nil, openPebble creates one
 }
 
 // Default values for Options.
@@ -106,6 +110,9 @@ func (o Options) withDefaults() Options {
 	if o.MemTableBytes == 0 {
 		o.MemTableBytes = DefaultMemTableBytes
 	}
+	if o.WriteBufferBytes == 0 {
+		o.WriteBufferBytes = 4 * o.MemTableBytes
+	}
 	if o.BlockCacheBytes == 0 {
 		o.BlockCacheBytes = DefaultBlockCacheBytes
 	}
@@ -113,7 +120,7 @@ func (o Options) withDefaults() Options {
 		o.LongKeys = DefaultLongKeys
 	}
 	if o.ResponseBytes == 0 {
-		o.ResponseBytes = budget.LimitsFor(budget.ProcessMemory(), 0).ResponseBytes
+		o.ResponseBytes = budget.LimitsFor(0, 0).ResponseBytes
 	}
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(err) }
@@ -173,6 +180,7 @@ func (s *Store) Observe(o Observer) { s.observer = o }
 type generation struct {
 	name    string // subdirectory of Options.Dir
 	db      *pebble.DB
+	blocks  *blockCache // valid while db is open
 	state   *mvcc.State
 	members *memberTable
 	leases  *lease.Table

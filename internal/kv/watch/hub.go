@@ -38,6 +38,12 @@ type Options struct {
 	FragmentBytes int
 	// StreamWatchers limits the number of watchers on one stream.
 	StreamWatchers int
+	// Watchers limits the number of watchers on all streams together. The default is no limit.
+	Watchers int
+	// RevisionBytes limits the events of one revision that a watcher receives, including previous
+	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
+	// limit.
+	RevisionBytes int
 }
 
 // Default values for Options.
@@ -55,6 +61,7 @@ func (o Options) withDefaults() Options {
 	}{
 		{&o.RingBytes, DefaultRingBytes}, {&o.ResponseBytes, DefaultResponseBytes},
 		{&o.FragmentBytes, DefaultFragmentBytes}, {&o.StreamWatchers, DefaultStreamWatchers},
+		{&o.Watchers, math.MaxInt}, {&o.RevisionBytes, math.MaxInt},
 	} {
 		if *d.field == 0 {
 			*d.field = d.byDefault
@@ -73,7 +80,14 @@ var (
 	ErrCompacted = mvcc.ErrCompacted
 	// ErrTooMany is returned if the stream already has Options.StreamWatchers watchers.
 	ErrTooMany = errors.New("too many watchers on one stream: open another watch stream")
+	// ErrMemberFull is returned if the hub already has Options.Watchers watchers.
+	ErrMemberFull = errors.New("too many watchers for this member's memory budget: cancel " +
+		"watchers, use another member, or raise --memory-budget")
 )
+
+// ErrRevisionTooLarge is the Response.Reason of a watcher that exceeded Options.RevisionBytes.
+var ErrRevisionTooLarge = errors.New("the events of one revision are too large for this member's " +
+	"memory budget: read the keys again and watch from that revision, or raise --memory-budget")
 
 // Hub receives key changes and tracks all watchers. It implements store.Observer.
 type Hub struct {
@@ -86,6 +100,7 @@ type Hub struct {
 	mu       sync.Mutex // guards the fields below and the streams
 	revision int64      // latest revision reported by the store
 	ring     ring
+	misses   uint64    // see RingMisses
 	streams  []*Stream // in order of creation
 	watchers int
 	single   map[string]*group // single-key watchers, by key

@@ -62,7 +62,7 @@ func (r *ring) trim() {
 	// Readers use the backing array without the lock, so evicted slots cannot be cleared. After
 	// many small events, the array could keep very many large ones alive, so copy it from time to
 	// time.
-	if r.evictedBytes > r.maxBytes {
+	if r.evictedBytes > r.maxBytes/4 {
 		r.events, r.evictedBytes = slices.Clone(r.events), 0
 	}
 }
@@ -72,4 +72,26 @@ func (r *ring) trim() {
 func (r *ring) from(rev int64) []*event {
 	i := sort.Search(len(r.events), func(i int) bool { return r.events[i].Revision.Main >= rev })
 	return r.events[i:]
+}
+
+// ResizeRing replaces Options.RingBytes, and evicts the events that no longer fit.
+func (h *Hub) ResizeRing(sizeBytes int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ring.maxBytes = sizeBytes
+	h.ring.trim()
+}
+
+// RingBytes returns the memory that the ring buffer uses.
+func (h *Hub) RingBytes() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.ring.bytes + h.ring.evictedBytes
+}
+
+// RingMisses returns how often watchers needed events that were not in the ring buffer.
+func (h *Hub) RingMisses() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.misses
 }

@@ -240,6 +240,9 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	if len(s.watchers) >= s.hub.opts.StreamWatchers {
 		return nil, ErrTooMany
 	}
+	if s.hub.watchers >= s.hub.opts.Watchers {
+		return nil, ErrMemberFull
+	}
 	if w.id == 0 {
 		for s.watchers[s.nextID] != nil {
 			s.nextID++
@@ -377,6 +380,8 @@ func (s *Stream) round() bool {
 	s.readHistory, s.sentRevision = !inMemory, max(s.sentRevision, newest)
 	if inMemory {
 		events = h.ring.from(since)
+	} else {
+		h.misses++
 	}
 	h.mu.Unlock()
 	next := newest + 1
@@ -580,7 +585,7 @@ func (c *chunk) consumedBytes(rev int64) (size int) {
 
 // collect fills r with the events that match w. It returns r, or nil if none match, and the first
 // revision that r does not cover. events must include all of w's undelivered events before revision
-// next. If a previous value cannot be read, only r.Reason is set.
+// next. If the events cannot be delivered, only r.Reason is set.
 func (s *Stream) collect(r *Response, w *watcher, events []*event, next int64) (*Response, int64) {
 	*r = Response{WatchID: w.id, prevAfter: w.prevAfter, hub: s.hub, splittable: w.fragment}
 	r.events = r.first[:0]
@@ -604,6 +609,10 @@ func (s *Stream) collect(r *Response, w *watcher, events []*event, next int64) (
 					return r, next
 				}
 				size += len(prev)
+			}
+			if size-s.hub.opts.ResponseBytes > s.hub.opts.RevisionBytes {
+				*r = Response{Reason: ErrRevisionTooLarge}
+				return r, next
 			}
 		}
 	}

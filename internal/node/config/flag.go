@@ -98,6 +98,7 @@ func (f *Flag) FitsAll() bool {
 		return strings.HasPrefix(f.Name, "auto-") || f.Name == "strict-reconfig-check"
 	case Own:
 		return f.Name == "console-read-only" || f.Name == "snapshot-send-rate" ||
+			f.Name == "memory-budget" ||
 			strings.HasPrefix(f.Name, "archive-") || strings.HasPrefix(f.Name, "remove-")
 	}
 	return f.Kind != URLs && f.Name != "name" && !strings.HasSuffix(f.Name, "-dir")
@@ -134,6 +135,10 @@ func (f *Flag) check(text string) error {
 		if f.CheckedLate {
 			return lateError{err}
 		}
+		return err
+	}
+	if f.Name == "memory-budget" {
+		_, err := parseMemoryBudget(text)
 		return err
 	}
 	switch f.Kind {

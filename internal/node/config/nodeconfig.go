@@ -278,6 +278,9 @@ func (s *builder) addTuning() error {
 		return usage.Errorf("invalid --snapshot-send-rate %d: must be at least %d, or 0 to "+
 			"choose the rate automatically", rate, minSnapshotSendRate)
 	}
+	if err := s.addMemoryBudget(); err != nil {
+		return err
+	}
 	return s.addCompaction(f.Text("auto-compaction-mode"), f.Text("auto-compaction-retention"))
 }
 

@@ -538,6 +538,10 @@ var table = []Flag{
 		Help: "Name of the Kubernetes StatefulSet whose pods are the members. On a scale-down, a " +
 			"member leaves the cluster; if its pod returns, it rejoins as a new member on its " +
 			"old volume"},
+	{Name: "memory-budget", Group: Own, Default: "auto", Common: true,
+		Help: "Memory that the member may use, such as 512MiB or 2GiB, at least 64MiB; near the " +
+			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +
+			"the container's memory limit, if any; off: no budget)"},
 	{Name: "snapshot-send-rate", Kind: Uint, Group: Own, Default: "0",
 		Help: "Total bandwidth for sending snapshots to lagging members, in bytes per second, at " +
 			"least 65536 (0: automatic; 8 MiB/s under client load, otherwise 64 MiB/s, and more " +

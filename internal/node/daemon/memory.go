@@ -2,107 +2,111 @@ package daemon
 
 import (
 	"context"
+	"io/fs"
 	"log/slog"
+	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
-	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
-// The Go runtime retains freed memory, roughly as much as the live heap, for future allocations. A
-// member that is idle after loading a million keys would occupy twice the memory that its store
-// needs. The member therefore returns memory that it will not need soon to the operating system.
-const (
-	// heapSampleInterval is the interval between samples of the heap.
-	heapSampleInterval = 250 * time.Millisecond
-	// memoryRetention is how long free memory is kept for the next burst of requests. Obtaining it
-	// from the operating system again slowed the first seconds of a burst by 20%.
-	memoryRetention = 2 * time.Minute
-	// burstMemory is the smallest amount of free memory that is retained for bursts. A smaller
-	// amount is cheap to obtain again, and would dominate the footprint of a member with a small
-	// store. It is therefore released if, at the current allocation rate, using it up would take
-	// memoryHorizon or longer. memoryHorizon is also the minimum time between releases, because
-	// each one costs a garbage collection and small bursts may follow.
-	burstMemory   = 32 << 20
-	memoryHorizon = time.Minute
-	// minRelease is the smallest amount that justifies the garbage collection needed to release it.
-	minRelease = 4 << 20
-	// garbageHeadroom is the garbage that may accumulate in addition to Go's default allowance. A
-	// busy member allocates tens of megabytes per second, so with a small store it would otherwise
-	// collect several times per second.
-	garbageHeadroom = 64 << 20
-	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
-	minLiveHeap = 8 << 20
-)
+// containerPercent is the part of a container's memory limit that becomes the budget. The rest is
+// for the kernel, which charges socket buffers and dirty file pages to the container.
+const containerPercent = 90
 
-// heapUse is a sample of the Go heap, in bytes.
-type heapUse struct {
-	allocated uint64 // cumulative
-	live      uint64 // after the last garbage collection
-	// held counts live objects, garbage and free memory. It excludes fragmentation, which cannot be
-	// released.
-	held uint64
-}
-
-func readHeapUse() heapUse {
-	samples := []metrics.Sample{
-		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+// chooseBudget returns the memory budget, or 0 for none. requested is the value of --memory-budget,
+// and root is the root of the file system.
+func chooseBudget(requested int64, root fs.FS, maxRequestBytes int, log *slog.Logger) int64 {
+	if requested == config.MemoryBudgetOff {
+		return 0
 	}
-	metrics.Read(samples)
-	value := func(i int) uint64 { return samples[i].Value.Uint64() }
-	return heapUse{allocated: value(0), live: value(1), held: value(2) + value(3)}
-}
-
-// shouldRelease reports whether enough memory is free or garbage, and unlikely to be needed soon,
-// to return it to the operating system. last is the previous sample, and before is the sample from
-// memoryRetention ago.
-func (now heapUse) shouldRelease(last, before heapUse) bool {
-	free := now.held - now.live
+	limit, err := budget.CgroupLimit(root)
 	switch {
-	case now.held < now.live+max(minRelease, now.live/16):
-		return false
-	case free < burstMemory:
-		return (now.allocated-last.allocated)*uint64(memoryHorizon/heapSampleInterval) < free
+	case err != nil && requested == config.MemoryBudgetAuto:
+		log.Warn("failed to determine the container's memory limit; running without a memory "+
+			"budget", "error", err, "advice", "set --memory-budget to a size, or to off")
+		return 0
+	case limit == 0 && requested == config.MemoryBudgetAuto:
+		return 0
+	case requested != config.MemoryBudgetAuto && (limit == 0 || requested <= limit):
+		log.Info("using a memory budget", "memory-budget", budget.FormatSize(requested))
+		return requested
 	}
-	return now.allocated-before.allocated < free
+	total := limit * containerPercent / 100
+	log = log.With("container-limit", budget.FormatSize(limit))
+	if requested > limit {
+		log.Warn("--memory-budget exceeds the container's memory limit; ignoring it")
+	}
+	if err := budget.Check(total, maxRequestBytes); err != nil {
+		log.Warn("the container's memory limit is too low; the member may be OOM-killed",
+			"error", err)
+		total = max(total, budget.MinBytes)
+	}
+	log.Info("using a memory budget", "memory-budget", budget.FormatSize(total))
+	return total
 }
 
-// gcPercent returns the GOGC value that adds garbageHeadroom to Go's default allowance of 100% of
-// the live heap.
-func (now heapUse) gcPercent() int {
-	return 100 + int(100*garbageHeadroom/max(now.live, minLiveHeap))
+// memoryManager tunes the Go runtime of a process that runs only one member. Except for used, its
+// fields belong to the goroutine that calls update.
+type memoryManager struct {
+	limits budget.Limits
+	// used is the memory that the process cannot free: the live heap, the runtime's own memory, and
+	// memory outside of the runtime.
+	used atomic.Int64
+
+	tuneGC   bool  // GOGC is not set
+	maxLimit int64 // GOMEMLIMIT, or math.MaxInt64
+
+	percent int   // the runtime's current GOGC
+	limit   int64 // the runtime's current memory limit
+	// rate is the recent peak of the allocation rate, in bytes per second.
+	rate        uint64
+	last        heapUse
+	collectedAt time.Time // when the last garbage collection was noticed
 }
 
-// manageMemory applies the container's memory limit to the Go runtime, adjusts GOGC, and returns
-// unused memory to the operating system, until stop is called. The GOMEMLIMIT and GOGC environment
-// variables take precedence. The caller sends the member on the opened channel once it has loaded
-// its database; the memory used for loading is released at that point.
-func manageMemory(log *slog.Logger, opened <-chan *node.Node) (stop func()) {
-	if _, err := memlimit.Set(); err != nil {
-		log.Debug("failed to determine the container's memory limit", "error", err)
+// manageMemory determines the memory budget and stores it in cfg. Until stop is called, it keeps
+// the Go runtime within the budget, adjusts GOGC, and returns unused memory to the operating
+// system. The caller sends the member on the opened channel once it has loaded its database; the
+// memory used for loading is released at that point.
+func manageMemory(
+	flags *config.Config, cfg *node.Config, opened <-chan *node.Node,
+) (stop func()) {
+	s := &cfg.Server
+	s.MemoryBudgetBytes = chooseBudget(flags.MemoryBudget(), os.DirFS("/"), s.MaxRequestBytes,
+		s.Logger)
+	_, gogcSet := os.LookupEnv("GOGC")
+	limit := debug.SetMemoryLimit(-1)
+	m := &memoryManager{
+		limits: s.MemoryLimits(), tuneGC: !gogcSet, percent: 100, maxLimit: limit, limit: limit,
 	}
+	if s.MemoryBudgetBytes != 0 {
+		avoidHugePages()
+	}
+	s.ProcessMemory = m.used.Load
+	m.update(readHeapUse())
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { runMemory(ctx, opened) })
+	running.Go(func() { m.run(ctx, opened) })
 	return func() {
 		cancel()
 		running.Wait()
+		debug.SetMemoryLimit(limit)
 	}
 }
 
-func runMemory(ctx context.Context, opened <-chan *node.Node) {
+func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
 	var member *node.Node
-	percent := 100
-	_, gogcSet := os.LookupEnv("GOGC")
 	ticker := time.NewTicker(heapSampleInterval)
 	defer ticker.Stop()
 	var lastRelease time.Time
-	var last heapUse
 	// past is a ring buffer of samples. Slots that are not filled yet represent an empty heap.
 	var past [memoryRetention / heapSampleInterval]heapUse
 	for slot := 0; ; slot = (slot + 1) % len(past) {
@@ -113,18 +117,68 @@ func runMemory(ctx context.Context, opened <-chan *node.Node) {
 		case <-ctx.Done():
 			return
 		}
-		now := readHeapUse()
-		if p := now.gcPercent(); !gogcSet && p != percent {
-			debug.SetGCPercent(p)
-			percent = p
+		if m.isStale() {
+			runtime.GC()
 		}
-		if now.shouldRelease(last, past[slot]) && time.Since(lastRelease) >= memoryHorizon {
+		now := readHeapUse()
+		release := now.shouldRelease(m.last, past[slot])
+		m.update(now)
+		if release && time.Since(lastRelease) >= memoryHorizon {
 			if member != nil {
 				member.ReleaseMemory()
 			}
 			debug.FreeOSMemory()
 			lastRelease = time.Now()
 		}
-		past[slot], last = now, now
+		past[slot] = now
 	}
+}
+
+const (
+	// minStaleAge and staleScanRate determine when a garbage collection is forced under pressure:
+	// after a second, plus a second for each staleScanRate bytes that it has to scan.
+	minStaleAge   = time.Second
+	staleScanRate = 32 << 20
+	// limitStep is the unit in which the runtime's memory limit changes. Each change briefly stops
+	// all goroutines.
+	limitStep = 1 << 20
+)
+
+// isStale reports whether the size of the live heap must be measured again. A member that rejects
+// writes allocates little, so the runtime would not notice for minutes that memory was freed.
+func (m *memoryManager) isStale() bool {
+	return m.limits.TotalBytes != 0 && m.used.Load() >= m.limits.Threshold(budget.Shrinking) &&
+		time.Since(m.collectedAt) >= minStaleAge+time.Duration(m.last.scannable/staleScanRate)*
+			time.Second
+}
+
+// update adjusts the runtime to a new sample.
+func (m *memoryManager) update(now heapUse) {
+	if now.cycles != m.last.cycles {
+		m.collectedAt = time.Now()
+	}
+	rate := (now.allocated - m.last.allocated) * uint64(time.Second/heapSampleInterval)
+	m.rate, m.last = max(rate, m.rate-m.rate/16), now
+	if p := now.gcPercent(m.rate); m.tuneGC && (p > m.percent+m.percent/8 ||
+		p < m.percent-m.percent/8) {
+		debug.SetGCPercent(p)
+		m.percent = p
+	}
+	// In a build with cgo, Pebble allocates its memtables and block cache with malloc. The runtime's
+	// limit does not cover them.
+	outside := max(anonymousBytes()-int64(now.mapped), 0)
+	m.used.Store(int64(now.live+now.overhead) + outside)
+	if limit := runtimeLimit(m.limits, outside, m.maxLimit); limit != m.limit {
+		debug.SetMemoryLimit(limit)
+		m.limit = limit
+	}
+}
+
+// runtimeLimit returns the memory limit for the Go runtime, given the memory outside of it.
+func runtimeLimit(l budget.Limits, outsideBytes, maxLimit int64) int64 {
+	limit := int64(math.MaxInt64)
+	if l.TotalBytes != 0 {
+		limit = max(l.UsableBytes-outsideBytes, l.UsableBytes/4) &^ (limitStep - 1)
+	}
+	return min(limit, maxLimit)
 }

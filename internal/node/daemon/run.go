@@ -64,7 +64,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		go runStopWithStdin(std.In, stop)
 	}
 	opened := make(chan *node.Node, 1)
-	defer manageMemory(logger, opened)()
+	defer manageMemory(flags, cfg, opened)()
 	defer manageScheduling(logger)()
 	member, err := openMember(ctx, *cfg)
 	if errors.Is(err, context.Canceled) {

@@ -45,13 +45,14 @@ func (l *Loop) Tick() error {
 	progress := l.core.Progress()
 	l.keepFrom.Store(lowestActive(progress))
 	l.sends.observe(progress)
+	upTo := l.applier.Position().Index
 	if len(progress) > 0 { // leader only
-		upTo := min(l.applier.Position().Index, lowestMatch(progress))
-		if wanted := group.Index(l.unarchived.Load()); wanted != 0 {
-			upTo = min(upTo, wanted-1)
-		}
-		l.cfg.Log.Forget(upTo)
+		upTo = min(upTo, lowestMatch(progress))
 	}
+	if wanted := group.Index(l.unarchived.Load()); wanted != 0 {
+		upTo = min(upTo, wanted-1)
+	}
+	l.cfg.Log.Forget(upTo)
 	l.tickDisk()
 	l.tickApply()
 	leaderless := l.Leaderless()

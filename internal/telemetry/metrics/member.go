@@ -21,6 +21,7 @@ func (c *memberCollector) collect(s sender) {
 	c.collectServer(s, n)
 	c.collectStore(s, n)
 	c.collectPeers(s, n)
+	c.collectMemory(s)
 	collectArchive(s, n.Archive)
 	s.gauge("kvorum_build_info", "Kvorum version and build information. The value is always 1.", 1,
 		"version", c.metrics.cfg.Version,

@@ -2,7 +2,6 @@ package budget
 
 import (
 	"errors"
-	"runtime/debug"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,17 +46,4 @@ func TestReservations(t *testing.T) {
 			t.Errorf("%d bytes were not released", b.Used())
 		}
 	})
-}
-
-func TestLimitsFollowTheMemoryLimit(t *testing.T) {
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(960 * mib))
-	want := Limits{
-		RequestBytes: 120 * mib, BodyBytes: 120 * mib, ResponseBytes: 320 * mib, Streams: 20480,
-	}
-	if got := LimitsFor(ProcessMemory(), mib); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if got := LimitsFor(ProcessMemory(), 100*mib); got.RequestBytes < 400*mib {
-		t.Errorf("the largest request does not fit into %+v", got)
-	}
 }

@@ -61,11 +61,21 @@ func TestShouldRelease(t *testing.T) {
 }
 
 func TestGCPercent(t *testing.T) {
-	for live, want := range map[uint64]int{
-		0: 900, 8 << 20: 900, 64 << 20: 200, 640 << 20: 110, 64 << 30: 100,
+	const mib = 1 << 20
+	for _, c := range []struct {
+		name                  string
+		live, scannable, rate uint64
+		want                  int
+	}{
+		{"before the first collection", 0, 0, 0, 100},
+		{"light load", 8 * mib, 4 * mib, 2 * mib, 50},
+		{"moderate load", 48 * mib, 12 * mib, 24 * mib, 50},
+		{"saturated", 32 * mib, 16 * mib, 500 * mib, 150},
+		{"large and idle", 1024 * mib, 900 * mib, 0, 25},
+		{"large and saturated", 1024 * mib, 992 * mib, 500 * mib, 100},
 	} {
-		if got := (heapUse{live: live}).gcPercent(); got != want {
-			t.Errorf("%d live bytes: GOGC=%d, want %d", live, got, want)
+		if got := (heapUse{live: c.live, scannable: c.scannable}).gcPercent(c.rate); got != c.want {
+			t.Errorf("%s: GOGC=%d, want %d", c.name, got, c.want)
 		}
 	}
 }

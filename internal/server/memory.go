@@ -1,0 +1,169 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+const (
+	// memoryInterval is the interval at which the memory pressure and the cache sizes are updated.
+	memoryInterval = 250 * time.Millisecond
+	// minCacheBytes is the initial and the minimum size of each cache.
+	minCacheBytes = 2 << 20
+	// manyValueMisses is the number of misses per memoryInterval at which the value cache grows.
+	// That many reads from Pebble take about 3% of a core.
+	manyValueMisses = 500
+	// blockCacheShare is the fraction of the database's logical size that the block cache may use.
+	// The operating system caches the files too, so a miss costs little more than decompression.
+	blockCacheShare = 64
+)
+
+// MemoryLimits returns the limits that follow from the memory budget.
+func (c Config) MemoryLimits() budget.Limits {
+	return budget.LimitsFor(c.MemoryBudgetBytes, cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes))
+}
+
+// Memory returns the governor of this member's memory budget.
+func (s *Server) Memory() *budget.Governor { return s.memory }
+
+// limitStore sets the sizes of the store's buffers and caches, unless they are configured.
+func limitStore(opts *store.Options, l budget.Limits) {
+	opts.MemTableBytes = cmp.Or(opts.MemTableBytes, uint64(l.MemTableBytes))
+	opts.WriteBufferBytes = cmp.Or(opts.WriteBufferBytes, uint64(l.WriteBufferBytes))
+	opts.ValueCacheBytes = cmp.Or(opts.ValueCacheBytes, minCacheBytes)
+	opts.BlockCacheBytes = cmp.Or(opts.BlockCacheBytes, minCacheBytes)
+	opts.MaxBlockCacheBytes = cmp.Or(opts.MaxBlockCacheBytes, l.BlockCacheBytes)
+	opts.ResponseBytes = cmp.Or(opts.ResponseBytes, l.ResponseBytes)
+}
+
+// watchOptions returns the limits of the watch hub.
+func (s *Server) watchOptions() watch.Options {
+	l := s.memory.Limits
+	return watch.Options{
+		FragmentBytes: s.cfg.MaxRequestBytes + fragmentOverheadBytes, RingBytes: minCacheBytes,
+		ResponseBytes: int(min(l.ResponseBytes/256, watch.DefaultResponseBytes)),
+		// The events of a response are held as read and as encoded.
+		RevisionBytes: int(l.ResponseBytes / 2), Watchers: int(l.Watchers),
+	}
+}
+
+// cacheSizes holds the current sizes of the caches, and their miss counters as of the last update.
+type cacheSizes struct {
+	valueBytes, blockBytes, watchBytes int64
+	valueMisses, watchMisses           uint64
+}
+
+// runMemory updates the memory pressure and the cache sizes until ctx is canceled.
+func (s *Server) runMemory(ctx context.Context) {
+	ticker := time.NewTicker(memoryInterval)
+	defer ticker.Stop()
+	var caches cacheSizes
+	for {
+		select {
+		case <-ticker.C:
+			s.resizeCaches(&caches, s.updatePressure())
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// updatePressure passes the memory use to the governor, and logs when it affects writes.
+func (s *Server) updatePressure() budget.Pressure {
+	l := s.memory.Limits
+	if l.TotalBytes == 0 {
+		return budget.Normal
+	}
+	before, used := s.memory.Pressure(), s.usedMemory()
+	now := s.memory.Update(used)
+	if now == before || max(now, before) < budget.Throttling {
+		return now
+	}
+	log := s.cfg.Logger.With("memory-used", budget.FormatSize(used),
+		"memory-budget", budget.FormatSize(l.TotalBytes))
+	const advice = "delete keys and compact the history, or raise --memory-budget"
+	switch now {
+	case budget.Rejecting:
+		log.Warn("memory budget exceeded; rejecting writes that add data", "advice", advice)
+	case budget.Throttling:
+		log.Warn("memory budget nearly exhausted; delaying writes that add data", "advice", advice)
+	default:
+		log.Info("memory pressure ended; accepting writes without delay")
+	}
+	return now
+}
+
+// resizeCaches makes each cache follow its working set.
+func (s *Server) resizeCaches(c *cacheSizes, p budget.Pressure) {
+	l := s.memory.Limits
+	valueMisses, watchMisses := s.store.ValueCacheMisses(), s.hub.RingMisses()
+	c.valueBytes = p.CacheSize(c.valueBytes, minCacheBytes, l.ValueCacheBytes,
+		valueMisses >= c.valueMisses+manyValueMisses)
+	c.watchBytes = p.CacheSize(c.watchBytes, minCacheBytes, l.WatchCacheBytes,
+		watchMisses > c.watchMisses)
+	c.blockBytes = p.CacheSize(c.blockBytes, minCacheBytes,
+		min(max(s.store.LogicalBytes()/blockCacheShare, minCacheBytes), l.BlockCacheBytes), true)
+	c.valueMisses, c.watchMisses = valueMisses, watchMisses
+	s.store.ResizeCaches(c.valueBytes, c.blockBytes)
+	s.hub.ResizeRing(int(c.watchBytes))
+}
+
+// MemoryComponent is a part of a member's memory use.
+type MemoryComponent struct {
+	Name  string
+	Bytes int64
+}
+
+// MemoryUse returns the memory that counts toward the budget, and its components. The component
+// "other" is reported only if Config.ProcessMemory is set.
+func (s *Server) MemoryUse() (usedBytes int64, components []MemoryComponent) {
+	db := s.store.MemoryUse()
+	components = []MemoryComponent{
+		{"index", db.Index}, {"value_cache", db.ValueCache}, {"block_cache", db.BlockCache},
+		{"memtables", db.MemTables}, {"watch_cache", int64(s.hub.RingBytes())},
+		{"requests", s.memory.Requests.Used() + s.memory.Bodies.Used()},
+		{"responses", s.memory.Responses.Used()},
+	}
+	for _, c := range components {
+		usedBytes += c.Bytes
+	}
+	if s.cfg.ProcessMemory == nil {
+		return usedBytes, components
+	}
+	measured := s.cfg.ProcessMemory()
+	return measured, append(components, MemoryComponent{"other", max(measured-usedBytes, 0)})
+}
+
+// usedMemory is a cheaper way to obtain the first result of MemoryUse.
+func (s *Server) usedMemory() int64 {
+	if s.cfg.ProcessMemory != nil {
+		return s.cfg.ProcessMemory()
+	}
+	used, _ := s.MemoryUse()
+	return used
+}
+
+// kubernetesCompactionKey is the key that the Kubernetes API server writes before each compaction.
+const kubernetesCompactionKey = "compact_rev_key"
+
+// isThrottled reports whether a write must pass Governor.AdmitWrite. Writes that free memory, such
+// as deletes and compactions, never have to.
+func (s *Server) isThrottled(req proto.Message) bool {
+	if s.memory.Pressure() < budget.Throttling || command.Cost(req) == 0 {
+		return false
+	}
+	txn, ok := req.(*pb.TxnRequest)
+	if !ok || len(txn.Success) != 1 || command.Cost(req) > budget.SmallBytes {
+		return true
+	}
+	return string(txn.Success[0].GetRequestPut().GetKey()) != kubernetesCompactionKey
+}

@@ -1,0 +1,28 @@
+package metrics
+
+import "github.com/kvorum/kvorum/internal/util/budget"
+
+// collectMemory emits the metrics of the memory budget.
+func (c *memberCollector) collectMemory(s sender) {
+	governor := c.member.Memory()
+	used, components := c.member.MemoryUse()
+	delayed, rejected := governor.Writes()
+	s.gauge("kvorum_memory_budget_bytes", "Memory budget in bytes, or 0 if there is none.",
+		float64(governor.Limits.TotalBytes))
+	s.gauge("kvorum_memory_used_bytes",
+		"Memory in use in bytes, not counting garbage and the executable.", float64(used))
+	s.gauge("kvorum_memory_write_limit_bytes",
+		"Value of kvorum_memory_used_bytes at which writes are rejected, or 0 without a budget.",
+		float64(governor.Limits.Threshold(budget.Rejecting)))
+	for _, part := range components {
+		s.gauge("kvorum_memory_component_bytes", "Memory in use by a component, in bytes.",
+			float64(part.Bytes), "component", part.Name)
+	}
+	s.gauge("kvorum_memory_pressure",
+		"Stage of memory pressure: 0 normal, 1 shrinking caches, 2 delaying writes, 3 rejecting "+
+			"writes.", float64(governor.Pressure()))
+	s.counter("kvorum_memory_delayed_writes_total",
+		"Number of writes delayed by memory pressure.", delayed)
+	s.counter("kvorum_memory_rejected_writes_total",
+		"Number of writes rejected because the memory budget was exceeded.", rejected)
+}
