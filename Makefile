@@ -177,8 +177,9 @@ test-console-soak: build ## measure the memory use of a page left open for MINUT
 fault-kill: ## kill members during writes, CYCLES (200) times
 	cd interop && $(GO) test -count=1 -timeout 120m -run TestKillCycles -v ./fault -args -cycles=$(CYCLES)
 
-fault-leader: ## kill the leader KILLS (100) times and measure failover
-	cd interop && $(GO) test -count=1 -timeout 60m -run TestLeaderKills -v ./fault -args -kills=$(KILLS) -bounds
+fault-leader: ## kill the leader KILLS (100) times and compare failover with etcd
+	cd interop && $(GO) test -count=1 -timeout 60m -run 'TestLeaderKills|TestFailover' -v ./fault -args -kills=$(KILLS) -bounds
+	cd bench && $(GO) run . production --only failover
 
 fault-network: ## partition members for CUTS (0s,3s,4s,12s); needs root
 	cd interop && $(GO) test -count=1 -timeout 60m -run 'TestPartition|TestBadNetwork' -v ./fault -args -cuts=$(CUTS) -bounds

@@ -32,6 +32,7 @@ func parts() []part {
 		{name: latencyName, help: "the latency matrix", measure: measureLatency},
 		{name: "objects", help: "memory: " + objectsFootprint.title, measure: objectsFootprint.measure},
 		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
+		{name: "failover", help: "time without a write after a leader kill", measure: measureFailover},
 		{name: "firstputs", help: "the first 100,000 puts after a start", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {

@@ -16,6 +16,8 @@
 //   - TestLaggingMember writes while one member is down until that member needs a snapshot to catch
 //     up, then compares all members byte for byte.
 //   - TestLeaderKills repeatedly kills the leader and measures how long clients wait.
+//   - TestFailover restarts proxies between the members, which must cause no election, and kills
+//     the leader, which must fail no request at the survivors.
 //   - TestPartition partitions members that run in separate network namespaces, and TestBadNetwork
 //     delays and drops their packets. See docs/internals/testing.md for the requirements and time
 //     limits.

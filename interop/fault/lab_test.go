@@ -79,7 +79,8 @@ func hammer(t *testing.T, kvorum, name, program string) {
 				Kind, Text, Seen, Error string
 				Members                 []string
 			}
-			NoFaults []string `json:"no_faults"`
+			NoFaults  []string `json:"no_faults"`
+			Elections *int
 		}
 	}
 	if e := json.Unmarshal(text, &res); e != nil {
@@ -90,6 +91,9 @@ func hammer(t *testing.T, kvorum, name, program string) {
 		broken = broken || len(run.Verdict.Violations) > 0
 		t.Logf("%s: %d requests succeeded, %d rejected, %d unknown, maximum latency %v", name,
 			run.All.Done, run.All.Refused, run.All.Unknown, run.All.Latency.Max)
+		if run.Elections != nil {
+			t.Logf("%s: %d elections", name, *run.Elections)
+		}
 		for _, f := range run.Faults {
 			t.Logf("%s %v %s %s %s", f.Kind, f.Members, f.Text, f.Seen, f.Error)
 		}

@@ -21,9 +21,9 @@ var (
 )
 
 const (
-	// failoverMax is the limit for the 99th percentile of the client's wait after the leader is
-	// killed.
-	failoverMax = 3 * time.Second
+	// fastFailoverMax is the limit for the 99th percentile of the client's wait after the leader is
+	// killed. It is well below the election timeout.
+	fastFailoverMax = 300 * time.Millisecond
 	// leaderPoll is the polling interval while waiting for a new leader.
 	leaderPoll = 5 * time.Millisecond
 	// writesBeforeKill is the number of writes each member acknowledges before the leader is
@@ -59,8 +59,8 @@ func TestLeaderKills(t *testing.T) {
 	acks, top := b.ledger.totals()
 	t.Logf("%d writes acknowledged up to revision %d, none lost\n%v", acks, top,
 		figures)
-	figures.bound(t, rowSurvivor, 99, failoverMax)
-	figures.bound(t, rowClient, 99, failoverMax)
+	figures.bound(t, rowSurvivor, 99, fastFailoverMax)
+	figures.bound(t, rowClient, 99, fastFailoverMax)
 }
 
 // Rows of the table.

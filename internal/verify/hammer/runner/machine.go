@@ -66,6 +66,8 @@ type Member struct {
 	Flags []string `json:"flags,omitempty"`
 	// Error is set if the member did not respond.
 	Error string `json:"error,omitempty"`
+
+	term uint64 // Raft term
 }
 
 // members queries the identity of each endpoint. It fails if none responds.
@@ -125,6 +127,7 @@ func (s target) member(ctx context.Context, endpoint string) (Member, error) {
 	m.ID = fmt.Sprintf("%x", resp.Header.GetMemberId())
 	m.Cluster = fmt.Sprintf("%x", resp.Header.GetClusterId())
 	m.Version, m.Kvorum = resp.Version, memberspb.VersionOf(resp)
+	m.term = resp.RaftTerm
 	m.Leader = resp.Leader != 0 && resp.Leader == resp.Header.GetMemberId()
 	if list, err := conn.MemberList(ctx, false); err == nil && m.Name == "" {
 		for _, one := range list.Members {

@@ -189,6 +189,9 @@ func (r *Run) printFaults(out io.Writer) {
 		fmt.Fprintf(out, "%6.1f to %5.1f s  %s\n", f.Began.Sub(r.Started).Seconds(),
 			f.Ended.Sub(r.Started).Seconds(), f)
 	}
+	if len(r.Faults) > 0 && r.Elections != nil {
+		fmt.Fprintln(out, "Elections during the run:", *r.Elections)
+	}
 	for _, missing := range r.NoFaults {
 		fmt.Fprintln(out, "Faults NOT injected:", missing)
 	}

@@ -94,6 +94,8 @@ type Run struct {
 	// Faults lists the injected faults. NoFaults lists those that could not be injected, and why.
 	Faults   []faults.Fault `json:"faults,omitempty"`
 	NoFaults []string       `json:"no_faults,omitempty"`
+	// Elections is the increase of the Raft term during a run with faults, if it could be read.
+	Elections *uint64 `json:"elections,omitempty"`
 	// Interrupted is true if the load ended early. InterruptedBy gives the reason, unless the user
 	// interrupted it.
 	Interrupted   bool   `json:"interrupted,omitempty"`

@@ -123,11 +123,16 @@ func (s target) measure(
 	}
 	uses := resources.Start(s.endpoints, s.names, config.TLS, left.observe)
 	st.load.Tell = s.progressFunc(st.load)
+	elections := func() *uint64 { return nil }
+	if !st.faults.None() {
+		elections = s.countElections(ctx)
+	}
 	stopFaults := s.injectFaults(ctx, &st.load, st.faults, left.end)
 	res.Result, err = hammer.Run(loading, st.load, func(n int) (hammer.Client, error) {
 		return client(n), nil
 	})
 	res.Faults, res.recoveryErr = stopFaults()
+	res.Elections = elections()
 	if s.lab != nil && res.recoveryErr == nil {
 		res.exitErr = s.lab.Ended()
 	}
