@@ -47,7 +47,8 @@ func newCerts(dir string) (certs, error) {
 	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
 	err := errors.Join(caErr, leafErr, keyErr)
 	write := func(name, kind string, der []byte) (path string, text []byte) {
-		path, text = filepath.Join(dir, name), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+		path = filepath.Join(dir, name)
+		text = pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 		err = errors.Join(err, os.WriteFile(path, text, 0o600))
 		return path, text
 	}

@@ -1,11 +1,13 @@
 // Command bench compares the performance of Kvorum and etcd.
 //
 // It builds both from source with the same Go version, starts three members of each on this
-// machine, and drives them with etcd's benchmark tool in alternating runs. A third system, a stub
-// that responds immediately and stores nothing, shows the limit imposed by the load tool and
-// grpc-go. The tables show the median and range of the runs, the ratio of the medians, and whether
-// the targets in targets.go are met. With --growth, it plots how the cost of a request scales
-// instead.
+// machine, and drives them in alternating runs (generator.go and package rpc).
+//
+// "bench production" measures the published comparison: latency with network and disk delays
+// (package delay), memory under steady workloads, and throughput at saturation. production.go lists
+// its parts. Without that argument, the command runs the extended benchmarks. They include a stub
+// that responds immediately and stores nothing, which shows the limit imposed by grpc-go. With
+// --growth, it plots how the cost of a request scales instead.
 //
 // It stops every process that it starts. Apart from its results, it writes only to bench/.build and
 // to a temporary directory that it removes on exit.

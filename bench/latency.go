@@ -22,8 +22,8 @@ const (
 	leadIn = 100 * time.Millisecond
 	// A system is overloaded if latency grows by more than maxBacklogGrowth seconds per second,
 	// which means that it completes less than about 90% of the offered rate.
-	// A backlog that does not grow counts too, if latency exceeds the fastest request's by maxBacklog
-	// and by a factor of maxSlowdown.
+	// A backlog that does not grow counts too, if latency exceeds the fastest request's by
+	// maxBacklog and by a factor of maxSlowdown.
 	maxBacklogGrowth, maxBacklog, maxSlowdown = 0.1, 250 * time.Millisecond, 4
 	// fillClients is the number of clients that write the initial keys.
 	fillClients = 64
@@ -113,8 +113,8 @@ func measureLatency(ctx context.Context, s *session) error {
 func (s *session) measureCells(ctx context.Context, c conditions) error {
 	beds := map[string]*testbed{}
 	for _, sub := range s.subjects {
-		s.progress.step("starting %s with a round trip of %v and %v added to syncs", sub.name, c.rtt,
-			c.sync)
+		s.progress.step("starting %s with a round trip of %v and %v added to syncs", sub.name,
+			c.rtt, c.sync)
 		b, err := s.start(ctx, sub, c)
 		if err != nil {
 			return err
@@ -125,11 +125,12 @@ func (s *session) measureCells(ctx context.Context, c conditions) error {
 			return fmt.Errorf("%s: %w", sub.name, err)
 		}
 	}
-	// Rates ascend last, so that an overload cannot affect the cells with lower rates.
+	// The highest rate comes last, so that an overload cannot affect the other rates.
 	for _, rate := range s.matrix.rates {
 		for _, op := range s.matrix.ops {
 			for _, at := range s.matrix.places {
-				if err := s.measureCell(ctx, cellKey{c.rtt, c.sync, op, at, rate}, beds); err != nil {
+				key := cellKey{c.rtt, c.sync, op, at, rate}
+				if err := s.measureCell(ctx, key, beds); err != nil {
 					return err
 				}
 			}
@@ -219,8 +220,25 @@ func (b *testbed) runCell(
 	if len(run.outcomes) == 0 {
 		return run, fmt.Errorf("no request was due within %v: increase --duration", duration)
 	}
-	run.delay, err = b.delayStats()
-	return run, err
+	if run.delay, err = b.delayStats(); err != nil || !backlogged(run.outcomes) {
+		return run, err
+	}
+	return run, b.awaitIdle(ctx)
+}
+
+// awaitIdle lets lagging members catch up, so that they take no CPU time from the next run.
+func (b *testbed) awaitIdle(ctx context.Context) error {
+	const window, idleCPU = 100 * time.Millisecond, 30 * time.Millisecond
+	var before time.Duration
+	for range quietMax / window {
+		u, err := b.Usage()
+		if err != nil || u.CPU-before <= idleCPU {
+			return err
+		}
+		before = u.CPU
+		pause(ctx, window)
+	}
+	return nil
 }
 
 // summarize pools the requests of all runs.
@@ -254,8 +272,8 @@ func summarize(runs []latencyRun) latency {
 	return l
 }
 
-// backlogged compares the median latency of the last quarter of a run with that of the first quarter
-// and with the fastest request.
+// backlogged compares the median latency of the last quarter of a run with that of the first
+// quarter and with the fastest request.
 func backlogged(outcomes []outcome) bool {
 	median := func(part []outcome) (due, latency time.Duration) {
 		var took []time.Duration

@@ -84,7 +84,8 @@ func keepAlives(total int) load {
 		) (sample, int, error) {
 			first, grant := 1+rand.IntN(1<<62), l
 			grant.total = l.clients
-			if _, _, err := generate(grantRequests(first))(ctx, endpoints, grant, begin); err != nil {
+			_, _, err := generate(grantRequests(first))(ctx, endpoints, grant, begin)
+			if err != nil {
 				return sample{}, 0, err
 			}
 			return generate(keepAliveRequests(first, l.clients))(ctx, endpoints, l, begin)

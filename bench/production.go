@@ -30,10 +30,13 @@ type part struct {
 func parts() []part {
 	all := []part{
 		{name: latencyName, help: "the latency matrix", measure: measureLatency},
-		{name: "objects", help: "memory: " + objectsFootprint.title, measure: objectsFootprint.measure},
+		{
+			name: "objects", help: "memory: " + objectsFootprint.title,
+			measure: objectsFootprint.measure,
+		},
 		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
-		{name: "failover", help: "time without a write after a leader kill", measure: measureFailover},
-		{name: "firstputs", help: "the first 100,000 puts after a start", measure: measureFirstPuts},
+		{name: "failover", help: "time to recover from a leader kill", measure: measureFailover},
+		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {
 		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
@@ -140,7 +143,7 @@ func parsePart(name string) (part, error) {
 	return part{}, fmt.Errorf("unknown part %q: choose from the list below", name)
 }
 
-const productionUsage = `Compare Kvorum with etcd under production conditions, and check the targets.
+const productionUsage = `Compare Kvorum with etcd under production conditions.
 
 Usage:
   go run . production [flags]

@@ -2,17 +2,16 @@ package main
 
 import (
 	"flag"
-	"fmt"
 	"os"
-	"slices"
+	"path/filepath"
 	"strings"
 	"testing"
 )
 
-var update = flag.Bool("update", false, "regenerate the published tables from results/table.json")
+var update = flag.Bool("update", false, "regenerate the published tables from the stored results")
 
-// TestPublishedResults checks that RESULTS.md and the summary in the performance page match the
-// stored samples.
+// TestPublishedResults checks that the generated sections of the documents match the stored
+// results.
 func TestPublishedResults(t *testing.T) {
 	r, err := readStored(storedPath("RESULTS.md"))
 	if err != nil || len(r.Rows) == 0 {
@@ -22,9 +21,22 @@ func TestPublishedResults(t *testing.T) {
 	if err := r.writeMarkdown(&full); err != nil {
 		t.Fatal(err)
 	}
-	summaryMarks := marks{"<!-- summary: begin -->", "<!-- summary: end -->"}
 	checkSection(t, "RESULTS.md", tableMarks, full.String())
-	checkSection(t, "../docs/concepts/performance.md", summaryMarks, summary(r))
+	production, err := readResults("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if production.empty() {
+		t.Skipf("%s does not exist: run make bench-production ARGS=--write", productionFile)
+	}
+	if *update {
+		if err := production.publish(".."); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, s := range production.sections() {
+		checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
+	}
 }
 
 func checkSection(t *testing.T, path string, m marks, want string) {
@@ -41,53 +53,4 @@ func checkSection(t *testing.T, path string, m marks, want string) {
 	if updated, err := m.replace(string(doc), want); err != nil || updated != string(doc) {
 		t.Errorf("%s is out of date (%v): run go test -run %s . -args -update", path, err, t.Name())
 	}
-}
-
-// summaryMetrics selects the metrics of each workload that the performance page shows.
-var summaryMetrics = map[string][]string{
-	"puts1":      {"rate", "p50", "resident"},
-	"puts1f":     {"rate", "resident"},
-	"puts1000":   {"rate", "p99", "cpu", "resident"},
-	"ranges1000": {"rate", "p99", "cpu", "resident"},
-	"txnput":     {"rate"},
-	"pages":      {"rate"},
-	"events":     {"rate"},
-	"keepalives": {"rate"},
-	"values64k":  {"rate", "resident"},
-}
-
-// summary renders the table of the performance page.
-func summary(r report) string {
-	var b strings.Builder
-	b.WriteString("| Workload | Metric | Kvorum | etcd | Ratio |\n|---|---|--:|--:|--:|\n")
-	var title string // printed only on a workload's first line
-	line := func(metric, format string, s, p spread) {
-		fmt.Fprintf(&b, "| %s | %s | "+format+" | "+format+" | **%.2f** |\n", title, metric,
-			s.Median, p.Median, ratio(s, p))
-		title = ""
-	}
-	for _, row := range r.Rows {
-		title = row.Title
-		for _, c := range columns {
-			if slices.Contains(summaryMetrics[row.Name], c.name) {
-				line(c.title, c.format, spreadOf(row.Samples[r.Subject], c.value),
-					spreadOf(row.Samples[r.Peer], c.value))
-			}
-		}
-	}
-	if r.Big == nil {
-		return b.String()
-	}
-	big := func(metric, format string, value func(bigRun) float64) {
-		line(metric, format, spreadOf(r.Big[r.Subject], value), spreadOf(r.Big[r.Peer], value))
-	}
-	title = "one member, 1,000,000 keys"
-	big("peak resident while loading, MiB", "%.0f",
-		func(r bigRun) float64 { return mib(r.Loaded.PeakBytes) })
-	big("resident when idle, MiB", "%.0f",
-		func(r bigRun) float64 { return mib(r.Loaded.ResidentBytes) })
-	big("disk, MiB", "%.0f", func(r bigRun) float64 { return mib(r.StateBytes + r.LogBytes) })
-	big("restart to first read, s", "%.2f",
-		func(r bigRun) float64 { return r.Clean.FirstRead.Seconds() })
-	return b.String()
 }

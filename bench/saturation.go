@@ -145,7 +145,9 @@ func measureMillion(ctx context.Context, s *session) error {
 	return s.record(
 		of("puts while loading, /s", "%.0f", 0, func(r *bigRun) float64 { return r.LoadRate }),
 		of("peak RSS, MiB", "%.0f", 1, func(r *bigRun) float64 { return mib(r.Loaded.PeakBytes) }),
-		of("disk, MiB", "%.0f", 0, func(r *bigRun) float64 { return mib(r.StateBytes + r.LogBytes) }),
+		of("disk, MiB", "%.0f", 0, func(r *bigRun) float64 {
+			return mib(r.StateBytes + r.LogBytes)
+		}),
 		of("restart to first read, s", "%.2f", 0, func(r *bigRun) float64 {
 			return r.Clean.FirstRead.Seconds()
 		}))

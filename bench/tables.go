@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// From a round trip of wideRTT, the median at each member must be at most maxRoundTrips round trips.
+// With a round trip of wideRTT or more, each member's median is limited to maxRoundTrips.
 const wideRTT, maxRoundTrips = 30 * time.Millisecond, 1.25
 
 // Metrics of the latency matrix.
@@ -66,7 +66,8 @@ func (r results) allLines() (all []line) {
 func (r results) summaryLines() (lines []line) {
 	for _, c := range r.Cells {
 		for _, l := range c.lines() {
-			if met, checked := l.check(); checked && !met || slices.Contains(featuredCells, c.cellKey) {
+			met, checked := l.check()
+			if checked && !met || slices.Contains(featuredCells, c.cellKey) {
 				lines = append(lines, l)
 			}
 		}
@@ -174,7 +175,8 @@ func (r results) matrixTable() string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("\nLatencies are in milliseconds. The medians by member start with the leader.\n\n" +
+	b.WriteString("\nLatencies are in milliseconds. The medians by member start with the " +
+		"leader.\n\n" +
 		"| Round trip | Added to syncs | Load | Kvorum p50, p99 | etcd p50, p99 | " +
 		"Kvorum by member | etcd by member | Cores used | Targets |\n" +
 		"|--:|--:|---|--:|--:|--:|--:|--:|---|\n")
@@ -251,8 +253,8 @@ func (r results) delayAccuracy() string {
 	if b.Len() == 0 {
 		return ""
 	}
-	return "\nThe added delays last slightly longer than configured, and take CPU time. Each value " +
-		"is the median\n(minimum to maximum) of all runs with a delay.\n\n" +
+	return "\nThe added delays last slightly longer than configured, and take CPU time. Each " +
+		"value is the median\n(minimum to maximum) of all runs with a delay.\n\n" +
 		"| System | Excess p50, ms | Excess p99, ms | Cores used for the delays |\n" +
 		"|---|--:|--:|--:|\n" + b.String()
 }

@@ -133,7 +133,8 @@ func (b *testbed) fill(ctx context.Context, clients, count, size int) error {
 		return err
 	}
 	defer g.close()
-	if _, err := g.closedLoop(ctx, clients, count, putRequests(objectKeys(count), size)); err != nil {
+	_, err = g.closedLoop(ctx, clients, count, putRequests(objectKeys(count), size))
+	if err != nil {
 		return fmt.Errorf("failed to write %d keys: %w", count, err)
 	}
 	return nil

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -26,16 +28,14 @@ func newValues(seed uint64) *values { return &values{seed: seed} }
 
 // append appends the next value, of size bytes, to buf.
 func (v *values) append(buf []byte, size int) []byte {
-	const digits = "0123456789abcdef"
 	var random rand.PCG
 	random.Seed(v.seed, v.count.Add(1))
 	end := len(buf) + size
 	for field := 0; len(buf) < end; field++ {
-		var id [16]byte
-		for i, bits := 0, random.Uint64(); i < len(id); i, bits = i+1, bits>>4 {
-			id[i] = digits[bits&15]
-		}
-		buf = append(append(buf, id[:]...), valueFields[field%len(valueFields)]...)
+		var id [12]byte
+		binary.LittleEndian.PutUint64(id[:], random.Uint64())
+		binary.LittleEndian.PutUint64(id[4:], random.Uint64())
+		buf = append(hex.AppendEncode(buf, id[:]), valueFields[field%len(valueFields)]...)
 	}
 	return buf[:end]
 }

@@ -90,8 +90,8 @@ func Start(config Config) (*Process, error) {
 }
 
 // startPreferred starts cmd with scheduling attributes that keep the delays accurate while the
-// servers use all CPUs: a short time slice lets its threads preempt theirs. The process inherits the
-// attributes from a thread that exits afterward. They are optional; Stats shows the accuracy.
+// servers use all CPUs: a short time slice lets its threads preempt theirs. The process inherits
+// the attributes from a thread that exits afterward. They are optional; Stats shows the accuracy.
 func startPreferred(cmd *exec.Cmd) error {
 	const slice, niceStep = 100 * time.Microsecond, 10
 	started := make(chan error)

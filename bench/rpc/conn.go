@@ -89,7 +89,9 @@ func Dial(ctx context.Context, address string, config *tls.Config) (*Conn, error
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
 	// Write errors persist in c.out, so only Flush is checked, here and below.
 	_, _ = c.out.WriteString(http2.ClientPreface)
-	_ = c.framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: receiveWindow})
+	_ = c.framer.WriteSettings(http2.Setting{
+		ID: http2.SettingInitialWindowSize, Val: receiveWindow,
+	})
 	_ = c.framer.WriteWindowUpdate(0, receiveWindow)
 	go c.runReader()
 	return c, nil

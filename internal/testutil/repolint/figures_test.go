@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// headline matches a row of the README's results: the workload, the measure and the ratio.
-var headline = regexp.MustCompile(`(?m)^\| ([^|]+) \| (throughput|memory)[^|]*\| ([\d.]+)× \|$`)
+// headline matches a row of the README's results: the workload, the metric and the ratio.
+var headline = regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]+) \| ([\d.]+)× \|$`)
 
 // TestHeadlineFiguresAreMeasured checks the README's results against the performance page.
 func TestHeadlineFiguresAreMeasured(t *testing.T) {
@@ -19,9 +19,9 @@ func TestHeadlineFiguresAreMeasured(t *testing.T) {
 		t.Fatal("README.md has no rows that match the headline pattern")
 	}
 	for _, row := range rows {
-		workload, measure, claimed := row[1], row[2], row[3]
-		if got := fmt.Sprintf("%.1f", measuredRatio(t, workload, measure)); got != claimed {
-			t.Errorf("%s, %s: README.md has %s, but the result is %s", workload, measure, claimed,
+		workload, metric, claimed := row[1], row[2], row[3]
+		if got := fmt.Sprintf("%.2f", measuredRatio(t, workload, metric)); got != claimed {
+			t.Errorf("%s, %s: README.md has %s, but the result is %s", workload, metric, claimed,
 				got)
 		}
 	}
@@ -29,17 +29,16 @@ func TestHeadlineFiguresAreMeasured(t *testing.T) {
 
 // measuredRatio returns a ratio from the table of the performance page, in which only the first row
 // of a workload has its name.
-func measuredRatio(t *testing.T, workload, measure string) float64 {
+func measuredRatio(t *testing.T, workload, metric string) float64 {
 	t.Helper()
-	metric := map[string]string{"throughput": "throughput", "memory": "resident"}[measure]
 	current := ""
 	for line := range strings.Lines(readFile(t, "docs/concepts/performance.md")) {
 		cells := strings.Split(line, "|")
-		if len(cells) != 7 {
+		if len(cells) < 7 {
 			continue
 		}
 		current = cmp.Or(strings.TrimSpace(cells[1]), current)
-		if current == workload && strings.HasPrefix(strings.TrimSpace(cells[2]), metric) {
+		if current == workload && strings.TrimSpace(cells[2]) == metric {
 			ratio, err := strconv.ParseFloat(strings.Trim(cells[5], " *"), 64)
 			if err != nil {
 				t.Fatal(err)
@@ -47,6 +46,6 @@ func measuredRatio(t *testing.T, workload, measure string) float64 {
 			return ratio
 		}
 	}
-	t.Fatalf("docs/concepts/performance.md has no %s for %q", measure, workload)
+	t.Fatalf("docs/concepts/performance.md has no %s for %q", metric, workload)
 	return 0
 }

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"errors"
+	"image/png"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+)
+
+const ms = time.Millisecond
+
+func TestProductionOptions(t *testing.T) {
+	var stderr strings.Builder
+	args := strings.Fields("--only light,latency --rtt 30ms --rates 500,5")
+	o, err := parseProduction(args, &stderr)
+	if m := o.matrix; err != nil || len(o.parts) != 2 || o.parts[0].name != "light" ||
+		!slices.Equal(m.rtts, []time.Duration{30 * ms}) || !slices.Equal(m.rates, []int{5, 500}) ||
+		len(m.syncs) != 2 {
+		t.Errorf("got %+v, %v", o, err)
+	}
+	for _, bad := range []string{
+		"--only x", "--rtt 2", "--rtt 1s", "--sync -1ms", "--rates 0", "--rates 100001",
+		"--ops del",
+		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
+		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
+	} {
+		stderr.Reset()
+		_, err := parseProduction(strings.Fields(bad), &stderr)
+		if !errors.Is(err, errUsage) || stderr.Len() == 0 {
+			t.Errorf("%s: %v, printed %q", bad, err, stderr.String())
+		}
+	}
+}
+
+func TestSummarize(t *testing.T) {
+	// run returns 100 requests in one second, alternating between two members.
+	run := func(latency func(i int) time.Duration) latencyRun {
+		r := latencyRun{members: 2, elapsed: time.Second, cpu: 500 * ms}
+		for i := range 100 {
+			r.outcomes = append(r.outcomes,
+				outcome{conn: i, due: time.Duration(i) * 10 * ms, latency: latency(i)})
+		}
+		return r
+	}
+	steady := run(func(i int) time.Duration { return time.Duration(30+30*(i%2)) * ms })
+	growing := run(func(i int) time.Duration { return time.Duration(2*i) * ms })
+	standing := run(func(i int) time.Duration { return time.Duration(1+min(i, 1)*900) * ms })
+	failed := run(func(int) time.Duration { return ms })
+	failed.outcomes[3].err = errors.New("too many requests")
+
+	l := summarize([]latencyRun{steady})
+	if l.Overloaded || l.Min != 30*ms || l.P99 != 60*ms || l.Cores != 0.5 ||
+		!slices.Equal(l.MemberP50, []time.Duration{30 * ms, 60 * ms}) {
+		t.Errorf("steady: %+v", l)
+	}
+	if l := summarize([]latencyRun{growing, standing}); !l.Overloaded {
+		t.Errorf("a backlog in every run: %+v", l)
+	}
+	if l := summarize([]latencyRun{steady, growing}); l.Overloaded {
+		t.Errorf("a backlog in one run: %+v", l)
+	}
+	if l := summarize([]latencyRun{failed}); !l.Overloaded || l.Failed != 1 || l.P99 != drainMax {
+		t.Errorf("a failed request: %+v", l)
+	}
+}
+
+func TestPutFasterThanTheDelaysIsAnError(t *testing.T) {
+	key := cellKey{RTT: 2 * ms, Sync: 2 * ms, Op: opPut}
+	if key.checkFloor(3*ms) == nil || key.checkFloor(4*ms) != nil {
+		t.Error("the floor is not a round trip plus a sync")
+	}
+}
+
+func TestPeersAdvertiseProxies(t *testing.T) {
+	cluster, err := procs.New(procs.Config{System: procs.Etcd("etcd"), Size: 3, Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	routes, err := (&testbed{Cluster: cluster}).configure(conditions{tls: true, rtt: ms})
+	if err != nil || len(routes) != 3 {
+		t.Fatalf("got %v, %v", routes, err)
+	}
+	var all string
+	for _, m := range cluster.Members {
+		all += strings.Join(m.Command, " ") + " "
+	}
+	for proxy, peer := range routes {
+		// A proxy is in each --initial-cluster and in one --initial-advertise-peer-urls.
+		if strings.Count(all, "https://"+proxy.String()) != 4 ||
+			strings.Count(all, peer.String()) != 1 ||
+			!strings.Contains(all, "--listen-peer-urls=https://"+peer.String()) {
+			t.Errorf("%v is not behind %v in %s", peer, proxy, all)
+		}
+	}
+}
+
+func TestLineTarget(t *testing.T) {
+	both := map[string][]float64{kvorumName: {1, 2, 9}, etcdName: {4}}
+	alone := map[string][]float64{kvorumName: {2}}
+	for _, c := range []struct {
+		line line
+		want string
+	}{
+		{line{Values: both}, ""},
+		{line{Values: both, AtMost: 0.5}, "≤ 0.5×: met"},
+		{line{Values: both, AtMost: 0.4}, "≤ 0.4×: **missed**"},
+		{line{Values: both, AtLeast: 0.5}, "≥ 0.5×: met"},
+		{line{Values: both, AtLeast: 3}, "≥ 3×: **missed**"},
+		{line{Values: both, AtMost: 1, Overloaded: []string{kvorumName}}, "≤ 1×: **missed**"},
+		{line{Values: both, AtMost: 1, Overloaded: []string{etcdName}}, "≤ 1×: met"},
+		{line{Values: alone, AtMost: 1}, ""},
+		{line{Values: alone, AtMost: 1, Absolute: true}, "≤ 1: **missed**"},
+	} {
+		if got := c.line.target(); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.line, got, c.want)
+		}
+	}
+}
+
+// TestPublishMergesParts publishes invented results twice, and checks the documents.
+func TestPublishMergesParts(t *testing.T) {
+	repo := t.TempDir()
+	for _, dir := range []string{"bench/results", "docs/concepts"} {
+		if err := os.MkdirAll(filepath.Join(repo, dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, s := range (results{}).sections() {
+		text := []byte(s.marks.begin + s.marks.end)
+		if err := os.WriteFile(filepath.Join(repo, s.path), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cellOf := func(rate int, kvorum time.Duration) cell {
+		of := func(d time.Duration) latency {
+			return latency{P50: d, P99: d, MemberP50: []time.Duration{ms, d}}
+		}
+		return cell{cellKey{wideRTT, 0, opPut, placeEach, rate}, "old", map[string]latency{
+			kvorumName: of(kvorum), etcdName: of(64 * ms),
+		}}
+	}
+	lineOf := func(part, commit string, kvorum float64) line {
+		return line{
+			Part: part, Commit: commit, Condition: part, Metric: "MiB", Format: "%.0f", AtMost: 1,
+			Values: map[string][]float64{kvorumName: {kvorum}, etcdName: {10}},
+		}
+	}
+	for _, measured := range []results{
+		{
+			Cells: []cell{cellOf(100, 32*ms), cellOf(1000, 81*ms), cellOf(5000, 40*ms)},
+			Lines: []line{lineOf("objects", "old", 30), lineOf("light", "old", 40)},
+		},
+		{Cells: []cell{cellOf(1000, 32*ms)}, Lines: []line{lineOf("light", "new", 5)}},
+	} {
+		stored, err := readResults(repo)
+		if err := errors.Join(err, measured.over(stored).publish(repo)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	page, _ := os.ReadFile(filepath.Join(repo, "docs/concepts/performance.md"))
+	_, table, _ := strings.Cut(string(page), "---|\n")
+	want := `| 30 ms round trip, 1000 puts/s at all members | p50, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
+|  | p99, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
+|  | median at the slowest member, ms | 32.0 | 64.0 | **0.50** | ≤ 37.5: met |
+| 30 ms round trip, 5000 puts/s at all members | median at the slowest member, ms | 40.0 | 64.0 | **0.62** | ≤ 37.5: **missed** |
+| objects | MiB | 30 | 10 | **3.00** | ≤ 1×: **missed** |
+| light | MiB | 5 | 10 | **0.50** | ≤ 1×: met |
+`
+	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit old and new") ||
+		!strings.Contains(string(page), "9 of 11 targets") {
+		t.Errorf("got:\n%s\nwant the rows:\n%s", page, want)
+	}
+	chart, err := os.Open(filepath.Join(repo, latencyChart))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer chart.Close()
+	if _, err := png.Decode(chart); err != nil {
+		t.Error(err)
+	}
+	if stored, _ := readResults(repo); stored.checkMachine(facts{Cores: 64}) == nil {
+		t.Error("results from another machine were accepted")
+	}
+}
