@@ -22,9 +22,9 @@ const (
 	leadIn = 100 * time.Millisecond
 	// A system is overloaded if latency grows by more than maxBacklogGrowth seconds per second,
 	// which means that it completes less than about 90% of the offered rate.
-	// A backlog that does not grow counts too, if latency exceeds the fastest request's by
-	// maxBacklog and by a factor of maxSlowdown.
-	maxBacklogGrowth, maxBacklog, maxSlowdown = 0.1, 250 * time.Millisecond, 4
+	// A backlog that does not grow counts too, if latency exceeds maxBacklog plus maxDelays times
+	// the added delays.
+	maxBacklogGrowth, maxBacklog, maxDelays = 0.1, 250 * time.Millisecond, 4
 	// fillClients is the number of clients that write the initial keys.
 	fillClients = 64
 )
@@ -93,6 +93,7 @@ type latency struct {
 type latencyRun struct {
 	outcomes     []outcome // without the lead-in
 	members      int
+	added        time.Duration // round trip and sync delay
 	elapsed, cpu time.Duration
 	delay        delay.Stats
 }
@@ -216,11 +217,12 @@ func (b *testbed) runCell(
 	run = latencyRun{
 		outcomes: slices.DeleteFunc(outcomes, func(o outcome) bool { return o.due < leadIn }),
 		members:  len(endpoints), elapsed: time.Since(began), cpu: after.CPU - before.CPU,
+		added: key.RTT + key.Sync,
 	}
 	if len(run.outcomes) == 0 {
 		return run, fmt.Errorf("no request was due within %v: increase --duration", duration)
 	}
-	if run.delay, err = b.delayStats(); err != nil || !backlogged(run.outcomes) {
+	if run.delay, err = b.delayStats(); err != nil || !run.backlogged() {
 		return run, err
 	}
 	return run, b.awaitIdle(ctx)
@@ -256,7 +258,7 @@ func summarize(runs []latencyRun) latency {
 			all = append(all, o.latency)
 			byMember[o.conn%run.members] = append(byMember[o.conn%run.members], o.latency)
 		}
-		l.Overloaded = l.Overloaded && backlogged(run.outcomes)
+		l.Overloaded = l.Overloaded && run.backlogged()
 		elapsed += run.elapsed
 		l.Cores, l.DelayCores = l.Cores+run.cpu.Seconds(), l.DelayCores+run.delay.CPU.Seconds()
 		if run.delay != (delay.Stats{}) {
@@ -273,8 +275,9 @@ func summarize(runs []latencyRun) latency {
 }
 
 // backlogged compares the median latency of the last quarter of a run with that of the first
-// quarter and with the fastest request.
-func backlogged(outcomes []outcome) bool {
+// quarter and with the added delays.
+func (r latencyRun) backlogged() bool {
+	outcomes := r.outcomes
 	median := func(part []outcome) (due, latency time.Duration) {
 		var took []time.Duration
 		for _, o := range part {
@@ -285,11 +288,8 @@ func backlogged(outcomes []outcome) bool {
 	quarter := max(1, len(outcomes)/4)
 	from, first := median(outcomes[:quarter])
 	to, last := median(outcomes[len(outcomes)-quarter:])
-	fastest := slices.MinFunc(outcomes, func(a, b outcome) int {
-		return cmp.Compare(a.latency, b.latency)
-	}).latency
 	return float64(last-first) > maxBacklogGrowth*float64(to-from) ||
-		last > max(fastest+maxBacklog, fastest*maxSlowdown)
+		last > maxBacklog+maxDelays*r.added
 }
 
 // percentile sorts took and returns percentile p, which is below 100, or 0 if took is empty.

@@ -39,7 +39,7 @@ func (r results) drawLatency(file string) error {
 	title.XAlign, title.YAlign = draw.XLeft, draw.YTop
 	head.FillText(title, vg.Point{X: head.Min.X, Y: head.Max.Y},
 		"Latency in ms by request rate, lower is better.\nRequests go to all three members, with "+
-			"mTLS. A cross marks an overloaded system.")
+			"mTLS. Crosses mark overload.")
 	for n, name := range []string{kvorumName, etcdName} {
 		legend := plot.NewLegend()
 		legend.Top, legend.XOffs = true, vg.Length(n-1)*1.3*vg.Inch
