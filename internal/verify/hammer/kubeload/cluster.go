@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
@@ -76,6 +77,7 @@ type Cluster struct {
 	Admit func(sizeBytes int64) bool
 
 	servers [APIServers]*apiServer
+	members []*grpc.ClientConn
 	base    time.Time // origin of the stamps in values
 	objects [events][]*object
 	// requests counts all requests, and turns the writes of each resource.
@@ -95,9 +97,11 @@ type object struct {
 }
 
 // New returns a cluster without nodes. Connection i of the required Connections belongs to API
-// server i % APIServers.
-func New(cfg Config, conns []*client.Client) *Cluster {
-	c := &Cluster{Config: cfg, base: time.Now(), Admit: func(int64) bool { return true }}
+// server i % APIServers. The watches use members, which has one connection per endpoint.
+func New(cfg Config, conns []*client.Client, members []*grpc.ClientConn) *Cluster {
+	c := &Cluster{
+		Config: cfg, members: members, base: time.Now(), Admit: func(int64) bool { return true },
+	}
 	for i := range c.servers {
 		c.servers[i] = &apiServer{}
 		for r := range resources {

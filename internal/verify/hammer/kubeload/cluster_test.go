@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client"
@@ -26,8 +27,11 @@ func newCluster(t *testing.T) (*Cluster, *client.Client) {
 	conn, err := client.Open(client.Config{Endpoints: []string{l.Addr().String()}})
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
+	member, err := client.Dial(l.Addr().String(), client.Config{})
+	must(t, err)
+	t.Cleanup(func() { _ = member.Close() })
 	c := New(Config{Prefix: "test/", PodsPerNode: 1, Timeout: time.Minute},
-		slices.Repeat([]*client.Client{conn}, Connections))
+		slices.Repeat([]*client.Client{conn}, Connections), []*grpc.ClientConn{member})
 	must(t, c.Grow(t.Context(), 1, func(int, int) {}))
 	return c, conn
 }

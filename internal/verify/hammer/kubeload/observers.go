@@ -9,9 +9,7 @@ import (
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -50,28 +48,34 @@ func (c *Cluster) Start(ctx context.Context) error {
 	ctx, o.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.observers = o
 	var created sync.WaitGroup
-	watch := func(conn *client.Client, w client.Watch) {
+	start := func(server int, w *watch) {
 		created.Add(1)
-		settle := sync.OnceFunc(created.Done)
-		w.Request.StartRevision, w.AnswerTimeout = now.Header.GetRevision()+1, c.Timeout
-		w.Created = func(*pb.ResponseHeader) error { settle(); return nil }
+		w.request.StartRevision = now.Header.GetRevision() + 1
+		w.onCreated = sync.OnceFunc(created.Done)
 		o.running.Go(func() {
-			defer settle()
-			if err := conn.Watch(ctx, w); ctx.Err() == nil {
-				o.fail(fmt.Errorf("the watch on %s failed: %w", w.Request.Key, err))
+			defer w.onCreated()
+			if err := w.run(ctx, c.members, server); ctx.Err() == nil {
+				o.fail(fmt.Errorf("the watch on %s failed: %w", w.request.Key, err))
 			}
 		})
 	}
 	for i, s := range c.servers {
 		for r := range events {
 			c.acknowledged[r].Store(0)
-			watch(s.conns[r], c.watchCache(i, r))
+			start(i, c.watchCache(i, r))
 		}
-		watch(s.conns[events], client.Watch{Request: &pb.WatchCreateRequest{Key: key}})
+		start(i, &watch{
+			request: &pb.WatchCreateRequest{Key: key}, onEvent: func(event) error { return nil },
+			onProgress: func() {},
+		})
 		if s.compactRevision = now.Header.GetRevision(); c.CompactEvery > 0 {
 			o.running.Go(func() { c.runCompactor(ctx, s, key) })
 		}
 	}
+	defer context.AfterFunc(reading, func() {
+		o.fail(fmt.Errorf("failed to create the watches: %w", reading.Err()))
+		o.cancel()
+	})()
 	created.Wait()
 	o.mu.Lock()
 	err = o.err
@@ -87,30 +91,29 @@ func (c *Cluster) Start(ctx context.Context) error {
 var errNoPrevious = errors.New("an update or delete event has no previous value")
 
 // watchCache returns the watch that feeds an API server's cache of a resource.
-func (c *Cluster) watchCache(server int, r resource) client.Watch {
+func (c *Cluster) watchCache(server int, r resource) *watch {
 	o, prefix := c.observers, c.appendDirectory(nil, r)
-	return client.Watch{
-		Request:     &pb.WatchCreateRequest{Key: prefix, RangeEnd: prefixEnd(prefix), PrevKv: true},
-		AskProgress: progressEvery[r],
-		Progress: func(*pb.WatchResponse) error {
+	return &watch{
+		request: &pb.WatchCreateRequest{
+			Key: prefix, RangeEnd: prefixEnd(prefix), PrevKv: true, ProgressNotify: true,
+		},
+		progressEvery: progressEvery[r],
+		onProgress: func() {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			o.progress++
-			return nil
 		},
-		Tell: func(resp *pb.WatchResponse) error {
+		onEvent: func(e event) error {
+			if !e.hasPrevious && e.version != 1 {
+				return errNoPrevious
+			}
 			now := int64(time.Since(c.base))
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			for _, e := range resp.Events {
-				if e.PrevKv == nil && (e.Type == mvccpb.Event_DELETE || e.Kv.GetVersion() > 1) {
-					return errNoPrevious
-				}
-				if sent, ok := stampOf(e.Kv.GetValue()); ok {
-					record(o.lag, now-sent, 1)
-				}
-				o.received[server][r]++
+			if sent, ok := stampOf(e.value); ok {
+				record(o.lag, now-sent, 1)
 			}
+			o.received[server][r]++
 			return nil
 		},
 	}

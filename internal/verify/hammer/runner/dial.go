@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -64,6 +66,16 @@ func (s target) open(endpoints []string) (*client.Client, error) {
 		return nil, &usage.Error{Err: err}
 	}
 	return c, nil
+}
+
+// dial returns a plain gRPC connection to one member.
+func (s target) dial(endpoint string) (*grpc.ClientConn, error) {
+	cfg, err := s.flags.Config([]string{endpoint})
+	if err != nil {
+		return nil, err
+	}
+	cfg.WindowBytes = windowBytes
+	return client.Dial(endpoint, cfg)
 }
 
 func closeAll(conns []*client.Client) {

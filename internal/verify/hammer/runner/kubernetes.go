@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -134,7 +135,16 @@ func (s target) runKubernetes(
 	}
 	defer closeAll(conns)
 	dialAll(ctx, conns)
-	cluster := kubeload.New(s.flags.kubernetesConfig(steps[0]), conns)
+	var members []*grpc.ClientConn
+	for _, endpoint := range s.endpoints {
+		member, err := s.dial(endpoint)
+		if err != nil {
+			return nil, err
+		}
+		defer member.Close()
+		members = append(members, member)
+	}
+	cluster := kubeload.New(s.flags.kubernetesConfig(steps[0]), conns, members)
 	if cluster.CompactEvery > 0 && s.lab == nil {
 		s.progress.End()
 		fmt.Fprintf(errOut, "Because of --compact-every, this run discards the history of ALL "+
