@@ -51,14 +51,7 @@ func (e *event) message() *mvccpb.Event {
 // prev_kv field. The caller must not hold the hub's mutex.
 func (e *event) fields(prevAfter int64, h *Hub) (event, prev []byte) {
 	e.once.Do(func() {
-		m := e.message()
-		size := proto.Size(m)
-		b := protowire.AppendTag(make([]byte, 0,
-			protowire.SizeTag(eventsField)+
-				protowire.SizeBytes(size)), eventsField, protowire.BytesType)
-		b = protowire.AppendVarint(b, uint64(size))
-		e.body = len(b)
-		e.encoded = mustMarshal(b, m)
+		e.encoded, e.body = encodeField(eventsField, e.message())
 		h.charge(e, len(e.encoded))
 	})
 	if e.Revision.Main > prevAfter {
@@ -106,19 +99,22 @@ func (e *event) previous(h *Hub) ([]byte, error) {
 		if err != nil || kv == nil {
 			return
 		}
-		e.prev = protowire.AppendTag(nil, prevKVField, protowire.BytesType)
-		e.prev = protowire.AppendBytes(e.prev, mustMarshal(nil, kv))
+		e.prev, _ = encodeField(prevKVField, kv)
 		h.charge(e, len(e.prev))
 	})
 	return e.prev, e.prevErr
 }
 
-func mustMarshal(b []byte, m proto.Message) []byte {
-	b, err := proto.MarshalOptions{}.MarshalAppend(b, m)
+// encodeField encodes m as a field of another message, and returns the offset of m in the result.
+func encodeField(field protowire.Number, m proto.Message) (encoded []byte, body int) {
+	size := proto.Size(m)
+	b := make([]byte, 0, protowire.SizeTag(field)+protowire.SizeBytes(size))
+	b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
+	encoded, err := proto.MarshalOptions{}.MarshalAppend(b, m)
 	if err != nil {
 		panic(err) // cannot happen: keys and values are bytes fields
 	}
-	return b
+	return encoded, len(b)
 }
 
 // Response is one message to a watch client.

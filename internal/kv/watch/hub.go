@@ -49,7 +49,7 @@ type Options struct {
 // Default values for Options.
 const (
 	DefaultRingBytes      = 16 << 20
-	DefaultResponseBytes  = 512 << 10
+	DefaultResponseBytes  = 128 << 10
 	DefaultFragmentBytes  = 2 << 20
 	DefaultStreamWatchers = 1 << 18
 )
