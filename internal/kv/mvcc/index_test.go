@@ -233,7 +233,7 @@ func TestCacheOfReads(t *testing.T) {
 		t.Errorf("%d written and %d read values, %d bytes", inMemory(written), inMemory(read),
 			c.used)
 	}
-	c.keep(read[2], make([]byte, maxCachedBytes+1))
+	c.keep(read[2], make([]byte, maxCachedBytes+1), true)
 	if inMemory(read) != 2 {
 		t.Error("a large value was kept")
 	}

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 	"runtime"
@@ -135,25 +136,25 @@ func (g *Collector) parts(minPart int) []part {
 	return parts
 }
 
-// readParts reads all records, with one goroutine per part. maxRecords is an upper bound on the
-// number of records.
-func (s *State) readParts(maxRecords, minPart int, progress *loadProgress) ([]part, error) {
-	parts := make([]part, partsFor(maxRecords, minPart))
-	from := []byte{recordPrefix}
-	bounds := make([]*pebble.IterOptions, len(parts))
+// readParts reads all records, with one goroutine per part. The parts have about the same number
+// of records. Equal ranges of revisions would not do, because compaction thins out the older ones.
+func (s *State) readParts(tables []table, minPart int, progress *loadProgress) ([]part, error) {
+	records := recordsIn(tables)
+	parts := make([]part, partsFor(records, minPart))
+	bounds, sizes := make([]pebble.IterOptions, len(parts)), make([]int, len(parts))
+	from, assigned := []byte{recordPrefix}, 0
 	for i := range parts {
-		bounds[i] = &pebble.IterOptions{LowerBound: from, UpperBound: []byte{recordPrefix + 1}}
-		if i < len(parts)-1 {
-			from = appendRecordKey(nil, Revision{
-				Main: s.meta.revision / int64(len(parts)) * int64(i+1),
-			})
-			bounds[i].UpperBound = from
+		for len(tables) > 0 && assigned < records*(i+1)/len(parts) {
+			sizes[i], assigned = sizes[i]+tables[0].records, assigned+tables[0].records
+			tables = tables[1:]
 		}
+		to := []byte{recordPrefix + 1}
+		if len(tables) > 0 && i < len(parts)-1 {
+			to = tables[0].first
+		}
+		bounds[i], from = pebble.IterOptions{LowerBound: from, UpperBound: to}, to
 	}
-	parallel(len(parts), func(i int) {
-		parts[i].read(s.db, bounds[i], maxRecords/len(parts),
-			progress)
-	})
+	parallel(len(parts), func(i int) { parts[i].read(s.db, &bounds[i], sizes[i], progress) })
 	for _, p := range parts {
 		if p.err != nil {
 			return nil, p.err
@@ -406,18 +407,31 @@ func (m *merger) join(newest loadedRecord) {
 	}
 }
 
-// tableEntries returns the number of records in the SSTables of db, including Pebble's tombstones
-// and the few records that are not revisions.
-func tableEntries(db *pebble.DB) (int, error) {
-	levels, err := db.SSTables(pebble.WithProperties())
+// table describes an SSTable of revisions.
+type table struct {
+	first   []byte // its lowest key
+	records int    // including those that a tombstone in another table deletes
+}
+
+// revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
+func revisionTables(db *pebble.DB) (tables []table, err error) {
+	levels, err := db.SSTables(pebble.WithProperties(),
+		pebble.WithKeyRangeFilter([]byte{recordPrefix}, []byte{recordPrefix + 1}))
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	n := uint64(0)
-	for _, tables := range levels {
-		for _, t := range tables {
-			n += t.Properties.NumEntries
-		}
+	for _, t := range slices.Concat(levels...) {
+		first := max(string(t.Smallest.UserKey), string(recordPrefix))
+		tables = append(tables,
+			table{[]byte(first), int(t.Properties.NumEntries - t.Properties.NumDeletions)})
 	}
-	return int(n), nil
+	slices.SortFunc(tables, func(a, b table) int { return bytes.Compare(a.first, b.first) })
+	return tables, nil
+}
+
+func recordsIn(tables []table) (records int) {
+	for _, t := range tables {
+		records += t.records
+	}
+	return records
 }

@@ -46,7 +46,12 @@ func TestBuildInParts(t *testing.T) {
 	db := openDB(t)
 	s := openState(t, db, Options{})
 	random := rand.New(rand.NewPCG(1, 2))
-	for range 300 {
+	for i := range 300 {
+		if i%20 == 0 {
+			if err := db.Flush(); err != nil { // parts are split between SSTables
+				t.Fatal(err)
+			}
+		}
 		write(t, s, func(w *Writer) {
 			for n := range 1 + random.IntN(5) {
 				key := fmt.Appendf(nil, "key/%02d/%d", random.IntN(60), n)
@@ -90,14 +95,35 @@ func TestBuildInParts(t *testing.T) {
 			t.Errorf("%s: %d keys, want %d", how, len(got), len(want))
 		}
 	}
-	for _, minPart := range []int{1, 100, 300} {
-		parts, err := s.readParts(len(want), minPart, &loadProgress{})
+	tables, err := revisionTables(db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, minPart := range []int{1, 300, 1000} {
+		parts, err := s.readParts(tables, minPart, &loadProgress{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		check(fmt.Sprintf("read in %d parts", len(parts)), parts)
 		parts = collect(t, db).parts(minPart)
 		check(fmt.Sprintf("collected, in %d parts", len(parts)), parts)
+	}
+}
+
+// TestPartsAreBalanced loads a database whose records are all in the last tenth of its revisions.
+func TestPartsAreBalanced(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	s := openState(t, openDB(t), Options{})
+	write(t, s, func(w *Writer) { w.BumpRevision(900) })
+	for range 100 {
+		write(t, s, func(w *Writer) { w.Put([]byte("key"), nil, 0) })
+	}
+	parts, err := s.readParts([]table{
+		{appendRecordKey(nil, Revision{Main: 902}), 50},
+		{appendRecordKey(nil, Revision{Main: 952}), 50},
+	}, 1, &loadProgress{})
+	if err != nil || len(parts[0].list) != 50 || len(parts[1].list) != 50 {
+		t.Errorf("got %d parts (%v), want two of 50 records", len(parts), err)
 	}
 }
 

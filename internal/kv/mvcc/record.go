@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -48,6 +49,18 @@ func TableEnd(key []byte) []byte {
 	}
 	main := binary.BigEndian.Uint64(key[1:])
 	return appendRecordKey(nil, Revision{Main: int64((main/tableRevisions + 1) * tableRevisions)})
+}
+
+// TableEndAround is like TableEnd, but also ends a table after the compaction revision. Pruning
+// writes tombstones up to that revision while new revisions arrive. A table with both would overlap
+// all revisions in between, and each flush would then cause those to be rewritten.
+func TableEndAround(key []byte, compacted int64) []byte {
+	end := TableEnd(key)
+	split := appendRecordKey(nil, Revision{Main: compacted + 1})
+	if bytes.Compare(key, split) < 0 && bytes.Compare(split, end) < 0 {
+		return split
+	}
+	return end
 }
 
 const recordKeyBytes = 13

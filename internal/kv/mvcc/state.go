@@ -110,15 +110,16 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 	if opts.Collector != nil {
 		parts = opts.Collector.parts(minRebuildPart)
 	} else {
-		records, err := tableEntries(s.db)
+		tables, err := revisionTables(s.db)
 		if err != nil {
 			return nil, err
 		}
+		records := recordsIn(tables)
 		if opts.OnIndexBuild != nil {
 			defer opts.OnIndexBuild(records * rebuildBytes)()
 		}
 		progress := &loadProgress{total: records, report: opts.OnLoadProgress}
-		if parts, err = s.readParts(records, minRebuildPart, progress); err != nil {
+		if parts, err = s.readParts(tables, minRebuildPart, progress); err != nil {
 			return nil, fmt.Errorf("failed to build the key index: %w", err)
 		}
 	}

@@ -37,6 +37,8 @@ type diskMonitor struct {
 	flushed func() // called when more data has become durable
 	serving atomic.Bool
 	failure atomic.Pointer[error] // the first failure
+	// pruning is the compaction revision up to which records are being deleted, or 0.
+	pruning atomic.Int64
 }
 
 // failed records corruption or a failed write. A failure is returned as an error while the database
@@ -152,7 +154,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		EventListener:   o.listener(monitor),
 	}
 	opts.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{}, mvcc.TableEnd(key), nil
+		return pebble.SpanPolicy{}, mvcc.TableEndAround(key, monitor.pruning.Load()), nil
 	}
 	setBlockSize(opts)
 	if o.Deterministic {

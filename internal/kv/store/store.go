@@ -196,6 +196,7 @@ type generation struct {
 	refs    atomic.Int64
 	durable atomic.Uint64 // the last index known to be on disk
 	flushed atomic.Bool   // a flush has completed, so durable must be read again
+	pruning *atomic.Int64 // see diskMonitor
 	retired atomic.Bool   // replaced by a snapshot; the files are deleted after the last release
 	once    sync.Once     // guards closeGeneration
 }
