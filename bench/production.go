@@ -43,6 +43,9 @@ func parts() []part {
 	}
 	return append(all,
 		part{name: bigStoreName, help: "one member with a million keys", measure: measureMillion},
+		part{name: "kubernetes", help: "Kubernetes at saturation", measure: measureKubernetes},
+		part{name: "nodes", help: "the largest sustained Kubernetes cluster", measure: measureNodes},
+		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
 	)
 }
 
@@ -65,6 +68,7 @@ type productionOptions struct {
 	systems, kvorumFlags  []string
 	matrix                matrix
 	runs                  int
+	largeGB               float64
 	steady, patience      time.Duration
 	quick, write, discard bool
 	parent                string
@@ -184,6 +188,8 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"latency: length of a run; %d times as long below %d requests/s", lowRateFactor, lowRate))
 	flags.DurationVar(&o.steady, "memory-duration", 30*time.Second,
 		"length of the steady workload when memory is measured")
+	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
+		"large: gigabytes of pods; about half as much disk space is required")
 	flags.IntVar(&o.runs, "runs", 2, "runs of each system per latency cell and saturation row")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
@@ -219,6 +225,8 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 		maxOpenRequests:
 		err = fmt.Errorf("a run is limited to %d requests: reduce --rates, --duration or "+
 			"--memory-duration", maxOpenRequests)
+	case !(o.largeGB > 0 && o.largeGB <= maxLargeGB):
+		err = fmt.Errorf("--large-gb %g: must be positive and at most %d", o.largeGB, maxLargeGB)
 	case o.discard && !o.write:
 		err = errors.New("--new-table requires --write")
 	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
+)
+
+// Parameters of the Kubernetes benchmarks.
+const (
+	// kubernetesQuota leaves room for the objects of the largest cluster and for their history.
+	kubernetesQuota = "--quota-backend-bytes=8589934592"
+	// saturatedNodes and saturatedPods are the nodes and the pods per node at saturation.
+	saturatedNodes, saturatedPods = 1000, 5
+	// The search for the largest cluster tries these percentages of the size that the throughput at
+	// saturation would allow.
+	firstPercent, stepPercent, lastPercent = 30, 10, 120
+)
+
+// kubernetesRun is the part of a run in the output of kvorum hammer that the benchmarks use.
+type kubernetesRun struct {
+	All        hammer.Figures
+	Kubernetes kubeload.Report
+	// peakBytes is the sum of the members' peak RSS at the end of the last run.
+	peakBytes int64
+}
+
+// runKubernetes runs hammer's Kubernetes profile against a fresh cluster.
+func (s *session) runKubernetes(
+	ctx context.Context, sub subject, flags ...string,
+) ([]kubernetesRun, error) {
+	sub.system.Extra = append([]string{kubernetesQuota}, sub.system.Extra...)
+	b, err := s.start(ctx, sub, conditions{})
+	if err != nil {
+		return nil, err
+	}
+	defer b.stop()
+	cmd := exec.CommandContext(ctx, s.tools.subject.system.Command[0], slices.Concat([]string{
+		"hammer", "--endpoints=" + strings.Join(b.Endpoints(), ","), "--profile=kubernetes",
+		"--compact-every=4s", "--keep", "--output=json",
+	}, flags)...)
+	var stderr strings.Builder
+	cmd.Stderr, cmd.SysProcAttr = &stderr, dieWithParent()
+	var res struct{ Runs []kubernetesRun }
+	text, err := cmd.Output()
+	if err == nil {
+		err = json.Unmarshal(text, &res)
+	}
+	if err != nil || len(res.Runs) == 0 {
+		return nil, fmt.Errorf("%s: kvorum hammer failed: %w: %s", sub.name, err, stderr.String())
+	}
+	u, err := b.Usage()
+	res.Runs[len(res.Runs)-1].peakBytes = u.PeakBytes
+	return res.Runs, err
+}
+
+// saturateKubernetes sends the profile's requests as fast as a cluster responds.
+func (s *session) saturateKubernetes(
+	ctx context.Context, sub subject, duration time.Duration,
+) (kubernetesRun, error) {
+	s.progress.step("%s: %s: running unthrottled for %v", s.part, sub.name, duration)
+	runs, err := s.runKubernetes(ctx, sub, "--unthrottled", "--nodes="+strconv.Itoa(saturatedNodes),
+		"--pods-per-node="+strconv.Itoa(saturatedPods), "--warm-up="+(duration/2).String(),
+		"--duration="+duration.String())
+	if err != nil {
+		return kubernetesRun{}, err
+	}
+	r := runs[0]
+	s.progress.step("%s: %s: %.0f requests/s, watch lag p99 %v %s", s.part, sub.name,
+		r.All.Throughput, r.Kubernetes.WatchLag.P99, strings.Join(r.Kubernetes.Problems, "; "))
+	return r, nil
+}
+
+// measureKubernetes records the throughput of the Kubernetes profile at saturation.
+func measureKubernetes(ctx context.Context, s *session) error {
+	l := line{
+		Condition: "Kubernetes profile, unthrottled", Metric: "requests/s", Format: "%.0f",
+		AtLeast: 4, Values: map[string][]float64{},
+	}
+	peak := l
+	peak.Metric, peak.AtLeast, peak.AtMost, peak.Values = peakMetric, 0, 1, map[string][]float64{}
+	duration := 8 * time.Second
+	if s.quick {
+		duration /= 4
+	}
+	for range s.runs {
+		for _, sub := range s.subjects {
+			r, err := s.saturateKubernetes(ctx, sub, duration)
+			if err != nil {
+				return err
+			}
+			l.Values[sub.name] = append(l.Values[sub.name], r.All.Throughput)
+			peak.Values[sub.name] = append(peak.Values[sub.name], mib(r.peakBytes))
+			// Throughput does not count if requests fail or the watches cannot keep up.
+			if k := r.Kubernetes; r.All.Refused+r.All.Unknown+k.MissingEvents > 0 || k.Error != "" {
+				l.Overloaded = append(l.Overloaded, sub.name)
+			}
+		}
+	}
+	return s.record(l, peak)
+}
+
+// measureNodes records the largest number of nodes that each system sustains. Each node has one
+// pod: stored pods do not change the request rate, and writing more would take most of the time.
+func measureNodes(ctx context.Context, s *session) error {
+	l := line{
+		Condition: "Kubernetes profile, one pod per node", Metric: "largest sustained --nodes",
+		Format: "%.0f", Values: map[string][]float64{},
+	}
+	for _, sub := range s.subjects {
+		saturated, err := s.saturateKubernetes(ctx, sub, 4*time.Second)
+		if err != nil {
+			return err
+		}
+		sizes := nodeSteps(saturated.All.Throughput)
+		s.progress.step("%s: %s: trying %s nodes, for 9 s each", s.part, sub.name, sizes)
+		runs, err := s.runKubernetes(ctx, sub, "--nodes="+sizes, "--pods-per-node=1",
+			"--warm-up=1s", "--duration=8s")
+		if err != nil {
+			return err
+		}
+		for _, r := range runs {
+			k := r.Kubernetes
+			s.progress.step("%s: %s: %d nodes: write p99 %v, watch lag p99 %v %s", s.part, sub.name,
+				k.Nodes, k.Writes.P99, k.WatchLag.P99, strings.Join(k.Problems, "; "))
+		}
+		largest, err := largestSustained(runs)
+		if err != nil {
+			return fmt.Errorf("%s: %w", sub.name, err)
+		}
+		l.Values[sub.name] = []float64{float64(largest)}
+	}
+	return s.record(l)
+}
+
+// nodeSteps returns the value of --nodes for a system with the given throughput at saturation.
+func nodeSteps(throughput float64) string {
+	const roundTo = 100
+	var sizes []string
+	for percent := firstPercent; percent <= lastPercent; percent += stepPercent {
+		nodes := int(throughput / kubeload.Rate(1) * float64(percent) / 100)
+		sizes = append(sizes, strconv.Itoa(max(nodes/roundTo, 1)*roundTo))
+	}
+	return strings.Join(slices.Compact(sizes), ",")
+}
+
+// largestSustained returns the last size before the first that was not sustained. It fails unless
+// the runs include sizes on both sides of the limit.
+func largestSustained(runs []kubernetesRun) (int, error) {
+	i := slices.IndexFunc(runs, func(r kubernetesRun) bool { return r.Kubernetes.Problems != nil })
+	if i < 1 {
+		return 0, errors.New("the limit is outside the sizes that were tried: repeat the " +
+			"benchmark on an idle machine")
+	}
+	return runs[i-1].Kubernetes.Nodes, nil
+}

@@ -1,0 +1,273 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/procfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
+)
+
+// Parameters of the benchmark of one member with many pods.
+const (
+	// defaultLargeGB and maxLargeGB are the default and the limit of --large-gb.
+	defaultLargeGB, maxLargeGB = 30, 1000
+	largeBudgetMiB             = 1024
+	// largeWriters transactions of largeBatch pods each are in flight while pods are loaded.
+	largeWriters, largeBatch = 4, 96
+	// One in largeUpdated pods is updated before the compaction. The compacted revisions are then
+	// scattered over all files, which is the most expensive case.
+	largeUpdated = 20
+	// largeRate is the number of requests per second while latency is measured. Half are puts.
+	largeRate, largeClients = 1000, 200
+	// largeWindow is the length of the measurement before the compaction, and its minimum length
+	// during the compaction.
+	largeWindow = 20 * time.Second
+	// largeCompactionMax limits the duration of the compaction.
+	largeCompactionMax = 10 * time.Minute
+	// compactionFinished is logged when all compacted revisions have been removed.
+	compactionFinished = "finished scheduled compaction"
+)
+
+// largeStore is one Kvorum member that holds many pods.
+type largeStore struct {
+	*session
+	member *procs.Member
+	kv     pb.KVClient
+	pods   int
+}
+
+// measureLarge loads pods into one Kvorum member with a memory budget, measures latency before and
+// during a compaction, and restarts the member.
+func measureLarge(ctx context.Context, s *session) error {
+	dir, err := os.MkdirTemp(s.dir, "large-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	system := s.tools.subject.system
+	system.Extra = append([]string{
+		fmt.Sprintf("--memory-budget=%dMiB", largeBudgetMiB),
+		fmt.Sprintf("--quota-backend-bytes=%.0f", (2*s.largeGB+1)*1e9),
+	}, system.Extra...)
+	c, err := procs.Start(ctx, procs.Config{System: system, Size: 1, Dir: dir})
+	if err != nil {
+		return err
+	}
+	defer c.Kill()
+	conn, err := dial(c.Endpoints()[0])
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	l := largeStore{
+		session: s, member: c.Members[0], kv: pb.NewKVClient(conn),
+		pods: int(s.largeGB*1e9/((kubeload.MinPodBytes+kubeload.MaxPodBytes)/2)) + 1,
+	}
+	for _, phase := range []func(context.Context) error{l.load, l.compact, l.restart} {
+		if err := phase(ctx); err != nil {
+			return fmt.Errorf("%w; the log ends with:\n%s", err, l.member.LogTail())
+		}
+	}
+	return nil
+}
+
+// report records a result. atMost is its target, or 0 for none.
+func (l largeStore) report(metric string, value, atMost float64) error {
+	l.progress.step("%s: %s: %.1f", l.part, metric, value)
+	return l.record(line{
+		Condition: fmt.Sprintf("one member, %g GB of pods", l.largeGB), Metric: metric,
+		Format: "%.1f", Values: map[string][]float64{kvorumName: {value}},
+		AtMost: atMost, Absolute: true,
+	})
+}
+
+// reportPeak records the peak resident memory of the member's current process.
+func (l largeStore) reportPeak(when string) error {
+	u, err := l.member.Usage()
+	if err != nil {
+		return err
+	}
+	return l.report("peak RSS "+when+", MiB", mib(u.PeakBytes), largeBudgetMiB)
+}
+
+// writtenBytes returns the number of bytes that the member has written to its disk.
+func (l largeStore) writtenBytes() (float64, error) {
+	p, err := procfs.NewProc(l.member.PID())
+	if err != nil {
+		return 0, err
+	}
+	io, err := p.IO()
+	return float64(io.WriteBytes), err
+}
+
+func podKey(n int) []byte { return kubeload.AppendPodName([]byte("/registry/pods/"), n, 0) }
+
+func (l largeStore) load(ctx context.Context) error {
+	began := time.Now()
+	// Pods are not created in key order. The multiplier is a prime greater than any number of pods.
+	shuffled := func(i int) int { return i * 2_147_483_647 % l.pods }
+	if err := l.write(ctx, l.pods, shuffled); err != nil {
+		return err
+	}
+	took := time.Since(began)
+	if keys, err := countKeys(ctx, l.member.Client); err != nil || keys != int64(l.pods) {
+		return errors.Join(err, fmt.Errorf("the member has %d keys, expected %d", keys, l.pods))
+	}
+	written, err := l.writtenBytes()
+	return errors.Join(err, l.report("load, MB/s", l.largeGB*1e3/took.Seconds(), 0),
+		l.report("bytes written to disk per byte loaded", written/(l.largeGB*1e9), 0),
+		l.write(ctx, l.pods/largeUpdated, func(i int) int { return i * largeUpdated }))
+}
+
+// write writes the pods pod(0) to pod(count-1) as fast as possible.
+func (l largeStore) write(ctx context.Context, count int, pod func(int) int) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var next atomic.Int64
+	var writers sync.WaitGroup
+	for w := range largeWriters {
+		writers.Go(func() {
+			rng := rand.New(rand.NewPCG(uint64(w), uint64(count)))
+			values := make([]byte, 0, largeBatch*kubeload.MaxPodBytes)
+			for ctx.Err() == nil {
+				from := int(next.Add(largeBatch)) - largeBatch
+				if from >= count {
+					return
+				}
+				if every := max(count/10, 100_000); from%every < largeBatch {
+					l.progress.step("%s: writing pod %d of %d", l.part, from, count)
+				}
+				txn, b := &pb.TxnRequest{}, values
+				for i := from; i < min(from+largeBatch, count); i++ {
+					n, start := pod(i), len(b)
+					b = kubeload.AppendValue(b, rng, kubeload.PodBytes(n), int64(i))
+					txn.Success = append(txn.Success, &pb.RequestOp{
+						Request: &pb.RequestOp_RequestPut{
+							RequestPut: &pb.PutRequest{Key: podKey(n), Value: b[start:]},
+						},
+					})
+				}
+				request, cancel := context.WithTimeout(ctx, time.Minute)
+				if _, err := l.kv.Txn(request, txn); err != nil {
+					fail(fmt.Errorf("failed to write pod %d of %d: %w", from, count, err))
+				}
+				cancel()
+			}
+		})
+	}
+	writers.Wait()
+	return context.Cause(ctx)
+}
+
+// p99 reads and writes random pods at a fixed rate, and returns the p99 latency in milliseconds.
+// It runs for largeWindow, and then until done returns true.
+func (l largeStore) p99(ctx context.Context, done func() bool) (float64, error) {
+	window := largeWindow
+	if l.quick {
+		window /= 4
+	}
+	loading, end := context.WithCancel(ctx)
+	defer end()
+	res, err := hammer.Run(loading, hammer.Load{
+		Clients: largeClients, Rate: largeRate, Duration: largeCompactionMax,
+		Tell: func(i hammer.Interval) {
+			if done() && i.At >= window {
+				end()
+			}
+		},
+	}, func(int) (hammer.Client, error) {
+		rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
+		var value []byte
+		return hammer.ClientFunc(func(ctx context.Context) (string, error) {
+			n := rng.IntN(l.pods)
+			if rng.IntN(2) == 0 {
+				_, err := l.kv.Range(ctx, &pb.RangeRequest{Key: podKey(n)})
+				return opGet, err
+			}
+			value = kubeload.AppendValue(value[:0], rng, kubeload.PodBytes(n), rng.Int64())
+			_, err := l.kv.Put(ctx, &pb.PutRequest{Key: podKey(n), Value: value})
+			return opPut, err
+		}), nil
+	})
+	switch {
+	case err != nil || ctx.Err() != nil:
+		return 0, errors.Join(err, ctx.Err())
+	case len(res.Errors) > 0:
+		return 0, fmt.Errorf("%w: %v", errFailedRequests, res.Errors)
+	case loading.Err() == nil:
+		return 0, fmt.Errorf("the compaction did not finish within %v", largeCompactionMax)
+	}
+	return res.All.Latency.P99.Seconds() * 1e3, nil
+}
+
+func (l largeStore) compact(ctx context.Context) error {
+	l.progress.step("%s: measuring latency before the compaction", l.part)
+	f := fleet{names: []string{kvorumName}, progress: l.progress}
+	f.clusters = map[string]*procs.Cluster{kvorumName: {Members: []*procs.Member{l.member}}}
+	if _, err := f.settle(ctx); err != nil { // flushes would inflate the baseline
+		return err
+	}
+	before, err := l.p99(ctx, func() bool { return true })
+	if err != nil {
+		return err
+	}
+	now, err := l.kv.Range(ctx, &pb.RangeRequest{Key: podKey(0)})
+	if err != nil {
+		return err
+	}
+	l.progress.step("%s: measuring latency during the compaction", l.part)
+	_, err = l.kv.Compact(ctx, &pb.CompactionRequest{Revision: now.Header.Revision})
+	if err != nil {
+		return fmt.Errorf("failed to compact: %w", err)
+	}
+	writtenBefore, err := l.writtenBytes()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	var took time.Duration
+	during, err := l.p99(ctx, func() bool {
+		if took == 0 && strings.Contains(l.member.LogTail(), compactionFinished) {
+			took = time.Since(began)
+		}
+		return took > 0
+	})
+	if err != nil {
+		return err
+	}
+	written, err := l.writtenBytes()
+	return errors.Join(err,
+		l.report(fmt.Sprintf("p99 at %d requests/s, ms", largeRate), before, 0),
+		l.report("p99 during a compaction, relative to that", during/before, 2),
+		l.report("disk writes meanwhile, MB/s",
+			(written-writtenBefore)/1e6/time.Since(began).Seconds(), 0),
+		l.report("duration of the compaction, s", took.Seconds(), 0), l.reportPeak("under load"))
+}
+
+func (l largeStore) restart(ctx context.Context) error {
+	l.progress.step("%s: restarting the member", l.part)
+	if err := l.member.Stop(time.Minute); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := l.member.Start(); err != nil {
+		return err
+	}
+	if err := firstRead(ctx, l.member.Client); err != nil {
+		return err
+	}
+	return errors.Join(l.report("restart until the first read, s", time.Since(began).Seconds(), 0),
+		l.reportPeak("during a restart"))
+}
