@@ -12,7 +12,7 @@ import (
 
 // featureLevel is the highest feature level that this release supports. At level 0, a group logs
 // and stores only what release 8451e20 can read. Level 1 adds application versions, timestamps,
-// term fencing and checkpoints.
+// term fencing, checkpoints and pipelining.
 const featureLevel = 1
 
 // ErrVersion is returned, wrapped, by Open, Member.Err and Recall if the program is older than the

@@ -277,6 +277,7 @@ func (m *Member) start(first *memberTable) error {
 		Create: !m.identity.Complete, StateMachine: state, Transport: m.transport,
 		TickInterval: m.cfg.TickInterval, ElectionTicks: m.cfg.ElectionTicks,
 		HeartbeatTicks: m.cfg.HeartbeatTicks, Limits: m.cfg.replicaLimits(), Logger: m.cfg.Logger,
+		Pipelining: func() bool { return state.records().features().Level >= 1 },
 		StallTicks: -1, // runAvailability also checks the successor
 	})
 	if err != nil {

@@ -48,6 +48,19 @@ type Config struct {
 	// election timeouts. A negative value disables the transfer.
 	StallTicks int
 
+	// Pipelining, if set, reports whether the member may have several batches in flight and let
+	// followers commit without waiting for the leader. A write then takes one round trip at any
+	// member of three, regardless of other writes.
+	//
+	// Both use log entries and messages that release 8451e20 cannot read. Pipelining must return
+	// true only if no member runs that release or will be rolled back to it, and must then keep
+	// returning true. A new group can always return true. An existing group can record the decision
+	// in its state machine after a rolling upgrade. Members need not switch at the same time.
+	//
+	// It is called on the event loop, concurrently with the state machine's methods, and must not
+	// block.
+	Pipelining func() bool
+
 	Limits Limits
 	Logger *slog.Logger
 

@@ -159,8 +159,8 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 		Env:           environment{cfg.Transport, m},
 		Alone:         (*driver.Alone)(cfg.Alone),
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks,
-		StallTicks: cfg.StallTicks,
-		Limits:     driver.Limits(cfg.Limits), Logger: cfg.Logger, Now: time.Now,
+		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining,
+		Limits: driver.Limits(cfg.Limits), Logger: cfg.Logger, Now: time.Now,
 	})
 	return m, err
 }

@@ -50,7 +50,8 @@ type node struct {
 	fs    *vfs.MemFS
 	state *counter
 	// stall, if set, blocks every log sync until the channel is closed.
-	stall atomic.Pointer[chan struct{}]
+	stall    atomic.Pointer[chan struct{}]
+	syncTime time.Duration // of the log, in fake time
 }
 
 // logDisk is a node's log file system, whose syncs can be stalled.
@@ -75,6 +76,7 @@ func (f logFile) SyncData() error {
 	if still := f.of.stall.Load(); still != nil {
 		<-*still
 	}
+	time.Sleep(f.of.syncTime)
 	return f.File.SyncData()
 }
 
@@ -86,10 +88,13 @@ type group3 struct {
 	voters  []MemberID   // initial voters; nil means 1, 2 and 3
 	maxSend atomic.Int64 // largest number of bytes passed to one Send
 	nodes   []*node
+
+	delay      time.Duration // of each message, in fake time
+	pipelining bool
 }
 
 func newGroup(t *testing.T, limits Limits) *group3 {
-	g := &group3{t: t, net: transport.NewNetwork(1), limits: limits}
+	g := &group3{t: t, net: transport.NewNetwork(1), limits: limits, pipelining: true}
 	for id := range MemberID(3) {
 		g.nodes = append(g.nodes, &node{id: id + 1, fs: vfs.NewCrashableMem()})
 	}
@@ -117,9 +122,14 @@ func (g *group3) open(n *node, voters []MemberID) error {
 	if err != nil {
 		return err
 	}
+	peers := g.net.Member(n.id)
+	if g.delay > 0 {
+		peers = &distant{Transport: peers, delay: g.delay}
+	}
 	n.Member, err = Open(Config{
 		ID: n.id, Cluster: 7, FS: logDisk{n.fs, n}, Dir: "log", Create: true, StateMachine: state,
-		Transport: measured{g.net.Member(n.id), &g.maxSend}, Limits: g.limits,
+		Transport: measured{peers, &g.maxSend}, Limits: g.limits,
+		Pipelining: func() bool { return g.pipelining },
 	})
 	return err
 }

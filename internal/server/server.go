@@ -291,6 +291,7 @@ func (s *Server) startReplica(create bool, alone *replica.Alone) error {
 		ObserveWrite: s.observeWrite(),
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
 		Limits: limits, Logger: s.cfg.Logger,
+		Pipelining: func() bool { return s.store.FeatureLevel() >= 1 },
 		StallTicks: -1, // a long request is equally slow on all members
 	})
 	if err != nil {

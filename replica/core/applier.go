@@ -36,8 +36,8 @@ type Outcome struct {
 	Batches []AppliedBatch
 	// Changes holds the results of the configuration changes that this member proposed.
 	Changes []AppliedChange
-	// Skipped counts the batches that were ignored because they were duplicates or because their
-	// proposer has since restarted or been removed.
+	// Skipped counts the batches that were ignored because they were duplicates or out of order, or
+	// because their proposer has since restarted or been removed.
 	Skipped int
 }
 
@@ -265,9 +265,17 @@ func (a *Applier) decode(next *group.Position, e *raftpb.Entry, out *Outcome) (g
 		out.Skipped++
 		return entry, nil
 	}
+	local := b.Origin.Member == a.self && b.Origin.Boot == a.boot
+	if b.Pipelined && !next.IsNext(b.Origin) {
+		// Applying it would make its predecessor look like a duplicate (invariant R31).
+		out.Skipped++
+		if local {
+			out.Applied.OutOfOrder = max(out.Applied.OutOfOrder, b.Origin.Seq)
+		}
+		return entry, nil
+	}
 	next.Sessions[b.Origin.Member] = group.Session{Boot: b.Origin.Boot, Seq: b.Origin.Seq}
-	entry.Origin, entry.Commands = b.Origin, b.Commands
-	entry.Local = b.Origin.Member == a.self && b.Origin.Boot == a.boot
+	entry.Origin, entry.Commands, entry.Local = b.Origin, b.Commands, local
 	return entry, nil
 }
 

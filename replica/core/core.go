@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -56,6 +57,13 @@ type Config struct {
 	// HeartbeatTicks is the heartbeat interval in ticks. It must be less than ElectionTicks.
 	HeartbeatTicks int
 
+	// Pipelining, if set, reports whether every member of the group understands pipelined batches
+	// and MsgDurable; see replica.Config.Pipelining. Once it has returned true, it must keep doing
+	// so.
+	Pipelining func() bool
+	// ConcurrentReads allows up to MaxInflightReads reads in flight instead of one.
+	ConcurrentReads bool
+
 	Limits Limits
 	Logger *slog.Logger
 }
@@ -68,7 +76,8 @@ type Limits struct {
 	AppendBytes uint64
 	// InflightAppends limits the number of unacknowledged append messages per follower.
 	InflightAppends int
-	// InflightBytes limits the size of the unacknowledged entries per follower.
+	// InflightBytes limits the size of the unacknowledged entries per follower, and of a member's
+	// own batches in flight.
 	InflightBytes uint64
 	// UncommittedBytes limits the size of the leader's uncommitted entries. Further proposals wait.
 	UncommittedBytes uint64
@@ -109,6 +118,7 @@ type Core struct {
 	electionTicks int
 	node          *raft.RawNode
 	storage       *storage
+	pipelining    func() bool
 
 	// known is the status last seen by retryOwn, which compares it with the current status to
 	// resend in-flight requests when the leader or term changes.
@@ -135,9 +145,12 @@ type Core struct {
 	// newestChange.
 	changing bool
 
-	own    ownBatch
-	read   ownRead
+	own    ownBatches
+	read   ownReads
 	change ownChange
+	early  earlyCommit
+	// tickCommits holds the leader's commit index at the last two ticks, the older one first.
+	tickCommits [2]termIndex
 
 	failover failover
 
@@ -161,7 +174,15 @@ func New(cfg Config) (*Core, error) {
 	c := &Core{id: cfg.ID, boot: cfg.Log.Boot(), electionTicks: cfg.ElectionTicks, storage: st,
 		appliedPosition: cfg.Position.Index, appliedTerm: cfg.Position.Term,
 		config: cfg.Position.Config, blank: cfg.Position.Index == 0,
-		lastResponse: make(map[uint64]int)}
+		lastResponse: make(map[uint64]int), pipelining: cfg.Pipelining,
+		own:  ownBatches{maxBytes: int(min(limits.InflightBytes, math.MaxInt32))},
+		read: ownReads{limit: 1}}
+	if c.pipelining == nil {
+		c.pipelining = func() bool { return false }
+	}
+	if cfg.ConcurrentReads {
+		c.read.limit = MaxInflightReads
+	}
 	err := c.guarded(func() (err error) {
 		c.node, err = raft.NewRawNode(&raft.Config{
 			ID:                          uint64(cfg.ID),
@@ -237,11 +258,12 @@ func (c *Core) handle(e Event) error {
 	case Tick:
 		c.node.Tick()
 		c.ticks++
-		c.own.ticks++
-		c.read.ticks++
 		c.change.ticks++
 		c.tickCommitted()
 		c.failover.tick(c)
+		if c.known.Role == Leader && c.known.CommittedInTerm {
+			c.tickCommits = [2]termIndex{c.tickCommits[1], {c.known.Term, c.known.Committed}}
+		}
 	case Receive:
 		for _, m := range e.Messages {
 			if c.misdirected(m) || c.failover.intercept(c, m) {
@@ -254,6 +276,10 @@ func (c *Core) handle(e Event) error {
 			}
 			if m.GetType() == msgCommitted {
 				c.handleCommitted(m)
+				continue
+			}
+			if m.GetType() == MsgDurable {
+				c.early.received.advance(group.Term(m.GetTerm()), group.Index(m.GetIndex()))
 				continue
 			}
 			c.recordContact(m)
@@ -269,9 +295,10 @@ func (c *Core) handle(e Event) error {
 	case Propose:
 		c.own.start(c, e.Commands)
 	case Read:
-		c.read = ownRead{id: e.ID, attempt: c.read.attempt, waiting: true}
+		c.read.start(e.ID)
 	case LogWritten:
 		c.stepAll(e.Messages)
+		c.noteSynced(e.Messages)
 		if e.Installed != nil {
 			return c.installed(*e.Installed)
 		}
@@ -345,6 +372,7 @@ func (c *Core) applied(e Applied) error {
 		}
 	}
 	c.appliedTo(e.Position) // before stepAll, in which Raft may leave a joint configuration
+	c.own.skipped(e.OutOfOrder)
 	c.stepAll(e.Messages)
 	return nil
 }
@@ -367,20 +395,20 @@ func (c *Core) appliedTo(p group.Position) {
 	if p.Index >= c.appliedPosition {
 		c.appliedPosition, c.appliedTerm = p.Index, p.Term
 	}
-	if c.own.data != nil && p.Seen(c.own.origin) {
-		c.own.data = nil
-	}
+	c.own.appliedTo(p)
 }
 
 // collect submits pending proposals and reads, then drains Raft's Ready into fx.
 func (c *Core) collect(fx *Effects) {
 	c.retryOwn()
+	c.commitEarly()
 	for c.node.HasReady() || c.leaveJoint() {
 		rd := c.node.Ready()
 		for _, m := range afterOwnVote(rd.Messages) {
 			switch m.GetTo() {
 			case raft.LocalAppendThread:
 				c.noteChanges(m.GetEntries())
+				c.noteProposers(m.GetEntries())
 				c.snapshotIndex = max(c.snapshotIndex,
 					group.Index(m.GetSnapshot().GetMetadata().GetIndex()))
 				fx.Appends = append(fx.Appends, Append{m})
@@ -389,18 +417,24 @@ func (c *Core) collect(fx *Effects) {
 				ents := m.GetEntries()
 				c.committedTerm = max(c.committedTerm, group.Term(ents[len(ents)-1].GetTerm()))
 			default:
-				fx.Messages = append(fx.Messages, m)
+				if m.GetType() == raftpb.MsgReadIndexResp {
+					m.Index = new(uint64(c.readIndex(group.Term(m.GetTerm()), m.GetIndex())))
+				}
+				if !isEarlyCommitResponse(m) {
+					fx.Messages = append(fx.Messages, m)
+				}
 			}
 		}
 		for _, rs := range rd.ReadStates {
-			c.readState(fx, rs)
+			c.read.confirm(c, rs)
 		}
 		// A new leader, or the first commit in its term, may unblock pending requests.
 		c.retryOwn()
 	}
-	fx.Messages = append(append(fx.Messages, c.readResponses...), c.announceCommitted()...)
-	c.readResponses = nil
 	c.changing = false // noteChanges has seen all appended entries
+	fx.Reads = c.read.release(fx.Reads, c.known.Committed)
+	fx.Messages = c.respondToReads(c.reportDurable(fx.Messages))
+	fx.Messages = append(fx.Messages, c.announceCommitted()...)
 }
 
 // afterOwnVote holds back vote requests until the candidate's own vote is durable (invariant R7).
@@ -429,12 +463,14 @@ func afterOwnVote(ready []*raftpb.Message) []*raftpb.Message {
 	return now
 }
 
-// retryOwn sends the pending local batch, read and configuration change, if there is a leader that
-// has not received them.
+// retryOwn sends the pending local batches, reads and configuration change, if there is a leader
+// that has not received them.
 func (c *Core) retryOwn() {
 	now := c.Status()
 	if now.Leader != c.known.Leader || now.Term != c.known.Term {
-		c.own.sent, c.read.sent, c.change.sent = false, false, false
+		c.own.resend()
+		c.read.restart()
+		c.change.sent, c.early.proposers = false, nil
 		// A leader applies all entries of earlier terms before it accepts a change.
 		c.newestChange, c.changing = 0, false
 	}
@@ -447,17 +483,6 @@ func (c *Core) retryOwn() {
 	c.read.send(c, now)
 	c.change.send(c, now)
 }
-
-// CanPropose reports whether a Propose event is allowed: no local batch is in flight, a leader is
-// known, and this member has a state.
-func (c *Core) CanPropose() bool { return c.own.data == nil && c.known.Leader != 0 && !c.blank }
-
-// CanRead reports whether a Read event is allowed, that is, no local read is in flight. A read
-// started without a leader waits for one.
-func (c *Core) CanRead() bool { return !c.read.waiting }
-
-// OwnBatch returns the origin of the latest local batch and whether it is still in flight.
-func (c *Core) OwnBatch() (group.Origin, bool) { return c.own.origin, c.own.data != nil }
 
 // Status returns the member's view of its group.
 func (c *Core) Status() Status {
@@ -494,6 +519,8 @@ type Progress struct {
 	// Replicating reports whether the leader is streaming entries to the member, as opposed to
 	// probing its log or sending it a snapshot.
 	Replicating bool
+	// Recent reports whether the member has every entry that was committed two ticks ago.
+	Recent bool
 }
 
 // Progress returns the progress of all members in ascending ID order, or nil if this member is not
@@ -503,6 +530,7 @@ func (c *Core) Progress() []Progress {
 		return nil
 	}
 	var out []Progress
+	earlier := c.tickCommits[0].in(c.known.Term)
 	c.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		out = append(out, Progress{
 			Member:  group.MemberID(id),
@@ -511,6 +539,7 @@ func (c *Core) Progress() []Progress {
 			Active:  c.isActive(id),
 
 			Replicating: pr.State == tracker.StateReplicate,
+			Recent:      earlier != 0 && group.Index(pr.Match) >= earlier,
 		})
 	})
 	return out
@@ -543,46 +572,4 @@ func (c *Core) Successor() group.MemberID {
 func (c *Core) isActive(id uint64) bool {
 	at, ever := c.lastResponse[id]
 	return id == uint64(c.id) || ever && c.ticks-at <= c.electionTicks
-}
-
-// ownBatch is the locally proposed batch that is in flight. data is nil if there is none.
-type ownBatch struct {
-	origin group.Origin
-	data   []byte
-	sent   bool // sent to the current leader in the current term
-	ticks  int  // ticks since it was sent
-}
-
-func (b *ownBatch) start(c *Core, commands [][]byte) {
-	if b.data != nil {
-		panic(fmt.Sprintf("batch %d proposed while batch %d is in flight", b.origin.Seq+1,
-			b.origin.Seq))
-	}
-	b.origin = group.Origin{Member: c.id, Boot: c.boot, Seq: b.origin.Seq + 1}
-	b.data = group.Batch{Origin: b.origin, Commands: commands}.Encode()
-	b.sent = false
-}
-
-// announceStart proposes an empty batch for a learner that has never proposed one. This records in
-// the group's state that the learner's disk is in use (invariant R24), which is a precondition for
-// promoting it.
-func (b *ownBatch) announceStart(c *Core) {
-	if b.data == nil && !c.hasSession && slices.Contains(c.config.Learners, c.id) {
-		b.start(c, nil)
-	}
-}
-
-func (b *ownBatch) send(c *Core, now Status) {
-	if b.data == nil {
-		return
-	}
-	// A batch in the leader's own log cannot be lost, but a forwarded one can.
-	lost := b.sent && now.Role != Leader && b.ticks > c.electionTicks
-	if b.sent && !lost {
-		return
-	}
-	// Raft drops proposals during a leadership transfer or when too much is uncommitted. The next
-	// step retries.
-	b.sent = c.node.Propose(b.data) == nil
-	b.ticks = 0
 }

@@ -40,6 +40,9 @@ type (
 		Changes  []configChange
 		Decided  []uint64 // sequence numbers of the local configuration changes decided
 		Position group.Position
+		// OutOfOrder is the sequence number of the last local batch that was skipped because it was
+		// committed ahead of its predecessor, or 0.
+		OutOfOrder uint64
 	}
 
 	// Unreachable reports that messages to a member were lost.

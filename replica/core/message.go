@@ -14,7 +14,7 @@ import (
 // it before being included in a Receive event.
 func CheckMessage(m *raftpb.Message, from, self group.MemberID) error {
 	switch t := m.GetType(); {
-	case raft.IsLocalMsg(t) && t != msgCommitted, t == raftpb.MsgForgetLeader:
+	case raft.IsLocalMsg(t) && t != msgCommitted && t != MsgDurable, t == raftpb.MsgForgetLeader:
 		return fmt.Errorf("local message %s received from a peer", t)
 	case group.MemberID(m.GetFrom()) != from && t != raftpb.MsgTransferLeader:
 		// In MsgTransferLeader, From is the transfer target.

@@ -131,8 +131,9 @@ func (c *Core) mustDrop(m *raftpb.Message) bool {
 }
 
 // CaughtUp reports, given the leader's Progress, whether a learner can be promoted without delaying
-// writes. The learner must be active, replicating, and at most DefaultInflightAppends/8 entries
-// behind the leader.
+// writes. The learner must be active, replicating, and either at most DefaultInflightAppends/8
+// entries or at most two ticks behind the leader. With pipelined batches, more entries than that
+// can be in flight to a learner that keeps up.
 func CaughtUp(all []Progress, leader, learner group.MemberID) bool {
 	var first, it Progress
 	for _, p := range all {
@@ -144,7 +145,7 @@ func CaughtUp(all []Progress, leader, learner group.MemberID) bool {
 		}
 	}
 	return it.Member != 0 && it.Active && it.Replicating &&
-		it.Match+DefaultInflightAppends/8 >= first.Match
+		(it.Recent || it.Match+DefaultInflightAppends/8 >= first.Match)
 }
 
 // decideChange returns the configuration that results from a change whose precondition holds, or

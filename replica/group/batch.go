@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	batchVersion = 1
+	batchVersion          = 1
+	pipelinedBatchVersion = 2
 	// barrierBit is set in the version byte of a batch that has a command with the prefix Barrier.
 	barrierBit = 0x80
 )
@@ -22,20 +23,26 @@ const Barrier = "\xfa\x7f\x12kvorum-barrier\x9d\x41\xe7\x0c"
 // MaxBatchCommands is the maximum number of commands that DecodeBatch accepts in a batch.
 const MaxBatchCommands = 1 << 20
 
-// Batch is the payload of one log entry: the commands that a member received while its previous
-// batch was in flight.
+// Batch is the payload of one log entry: the commands that a member received since it proposed its
+// previous batch.
 type Batch struct {
 	Origin   Origin
 	Commands [][]byte
+	// Pipelined is set if the proposer's previous batch was still in flight. Such a batch is
+	// applied only if Position.IsNext is true. Release 8451e20 cannot decode it.
+	Pipelined bool
 }
 
-// Encode returns the batch as the data of a log entry. The version is one byte, and all other
-// numbers are unsigned varints:
+// Encode returns the batch as the data of a log entry. The version is one byte: 2 for a pipelined
+// batch, and otherwise 1. All other numbers are unsigned varints:
 //
-//	version=1 | member | boot | seq | n | (length | bytes) * n
+//	version | member | boot | seq | n | (length | bytes) * n
 func (b Batch) Encode() []byte {
 	size := 1 + 4*binary.MaxVarintLen64
 	version := byte(batchVersion)
+	if b.Pipelined {
+		version = pipelinedBatchVersion
+	}
 	for _, c := range b.Commands {
 		size += binary.MaxVarintLen32 + len(c)
 		if len(c) >= len(Barrier) && string(c[:len(Barrier)]) == Barrier {
@@ -58,11 +65,11 @@ func (b Batch) Encode() []byte {
 // DecodeBatch decodes the output of Encode. The commands alias data. Errors wrap ErrMalformed.
 func DecodeBatch(data []byte) (Batch, error) {
 	var b Batch
-	if len(data) == 0 || data[0]&^barrierBit != batchVersion {
-		return b, fmt.Errorf("batch: %w: expected version %d in the first of %d bytes",
-			ErrMalformed,
-			batchVersion, len(data))
+	if versionOf(data) == 0 {
+		return b, fmt.Errorf("batch: %w: expected version %d or %d in the first of %d bytes",
+			ErrMalformed, batchVersion, pipelinedBatchVersion, len(data))
 	}
+	b.Pipelined = versionOf(data) == pipelinedBatchVersion
 	d := varint.Decoder{Rest: data[1:]}
 	b.Origin.Member = MemberID(d.Uint())
 	b.Origin.Boot = d.Uint()
@@ -83,9 +90,17 @@ func DecodeBatch(data []byte) (Batch, error) {
 // Proposer returns the member that proposed an encoded batch, without decoding the rest. It returns
 // zero if data is not a batch.
 func Proposer(data []byte) MemberID {
-	if len(data) == 0 || data[0]&^barrierBit != batchVersion {
+	if versionOf(data) == 0 {
 		return 0
 	}
 	id, _ := binary.Uvarint(data[1:])
 	return MemberID(id)
+}
+
+// versionOf returns the version of an encoded batch, or 0 if it is unknown.
+func versionOf(data []byte) byte {
+	if len(data) == 0 || data[0]&^barrierBit > pipelinedBatchVersion {
+		return 0
+	}
+	return data[0] &^ barrierBit
 }

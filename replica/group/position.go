@@ -48,6 +48,11 @@ func (p Position) Seen(o Origin) bool {
 	return o.Boot < s.Boot || o.Boot == s.Boot && o.Seq <= s.Seq
 }
 
+// IsNext reports whether the batch o directly follows its proposer's last applied batch.
+func (p Position) IsNext(o Origin) bool {
+	return p.Sessions[o.Member] == Session{Boot: o.Boot, Seq: o.Seq - 1}
+}
+
 // Removed reports whether id, which must have been a member at some point, has been removed.
 func (p Position) Removed(id MemberID) bool { return p.ConfigIndex != 0 && !p.Config.Contains(id) }
 

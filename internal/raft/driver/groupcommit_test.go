@@ -75,22 +75,21 @@ func TestGroupCommit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var g groupCommit
 			began := time.Unix(1, 0)
-			g.sent = began.Add(-c.took)
-			g.markInFlight()
 			for now := began; ; {
 				n := c.there(now.Sub(began))
-				pause := g.pause(now, n, c.expected)
+				pause := g.pause(now, c.took, n, c.expected)
 				if pause == 0 {
 					if now.Sub(began) != c.after || n != c.with {
 						t.Errorf("batch was sent after %v with %d requests, want %v and %d",
 							now.Sub(began), n, c.after, c.with)
 					}
-					if !g.began.IsZero() || g.sent != now {
+					if !g.began.IsZero() {
 						t.Errorf("batch is still waiting: %+v", g)
 					}
 					return
 				}
-				if early := g.pause(now.Add(pause/2), n, c.expected); early != pause-pause/2 {
+				early := g.pause(now.Add(pause/2), c.took, n, c.expected)
+				if early != pause-pause/2 {
 					t.Fatalf("halfway through a pause of %v, %v remains", pause, early)
 				}
 				now = now.Add(pause)
@@ -112,8 +111,8 @@ func TestFullBatchDoesNotWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		var g groupCommit
-		queued, expected := p.waiting()
-		if goes := g.pause(time.Unix(1, 0), queued, expected) == 0; goes != (n == 11) {
+		d := p.demand()
+		if goes := g.pause(time.Unix(1, 0), 0, d.queued, d.expected) == 0; goes != (n == 11) {
 			t.Errorf("with %d requests, of which 10 fit: %v", n, goes)
 		}
 	}
@@ -122,7 +121,7 @@ func TestFullBatchDoesNotWait(t *testing.T) {
 // TestForwardedBatchesWait checks that forwarded proposals are withheld while the local batch
 // waits.
 func TestForwardedBatchesWait(t *testing.T) {
-	l := &Loop{batching: groupCommit{began: time.Unix(1, 0)}}
+	l := &Loop{batching: window{group: groupCommit{began: time.Unix(1, 0)}}}
 	prop := &raftpb.Message{Type: raftpb.MsgProp.Enum()}
 	other := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum()}
 	now := l.withhold([]*raftpb.Message{prop, other})

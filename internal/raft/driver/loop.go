@@ -28,8 +28,9 @@ type Loop struct {
 	tickedIndex group.Index // applied index at the previous tick
 	stuckTicks  int         // ticks for which the applier has had pending entries but applied none
 
-	batching     groupCommit
-	readBatching groupCommit       // batches reads
+	batching     window
+	readBatching window
+	floor        latencyFloor
 	forwarded    []*raftpb.Message // proposals from followers, withheld with the local batch
 }
 
@@ -53,6 +54,7 @@ func (l *Loop) Tick() error {
 		upTo = min(upTo, wanted-1)
 	}
 	l.cfg.Log.Forget(upTo)
+	l.floor.tick()
 	l.tickDisk()
 	l.tickApply()
 	leaderless := l.Leaderless()
@@ -127,26 +129,19 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	if err != nil {
 		return alarm, err
 	}
+	l.observeLatency()
 	l.queue.release(l.applier.Position().Index)
 	l.publish()
-	return earliest(l.notices.due, l.batching.due(), l.readBatching.due()), nil
+	return earliest(l.notices.due, l.batching.due, l.readBatching.due), nil
 }
 
 // startBatches passes the next proposal and read batches to the Core, if any are due.
 func (l *Loop) startBatches() (fx core.Effects, stepped bool, err error) {
 	l.proposals.copying.Lock()
 	defer l.proposals.copying.Unlock()
-	if l.mayPropose() {
-		if b, commands := l.proposals.take(); b != nil {
-			l.events = append(l.events, core.Propose{Commands: commands})
-			l.proposals.proposed(b, l.nextSeq())
-		}
-	}
-	if l.mayRead() {
-		if b := l.reads.take(); b != nil {
-			l.events = append(l.events, core.Read{ID: l.queue.request(b)})
-		}
-	}
+	l.observeLatency()
+	l.startProposal()
+	l.startRead()
 	if len(l.events) == 0 {
 		return fx, false, nil
 	}
@@ -175,12 +170,6 @@ func (l *Loop) Shutdown(cause error) {
 	l.Applies.close()
 }
 
-// nextSeq returns the sequence number that the Core will assign to the next local batch.
-func (l *Loop) nextSeq() uint64 {
-	origin, _ := l.core.OwnBatch()
-	return origin.Seq + 1
-}
-
 func (l *Loop) accept(item Item) error {
 	switch {
 	case item.messages != nil:
@@ -191,6 +180,9 @@ func (l *Loop) accept(item Item) error {
 	case item.event != nil:
 		if item.written > 0 {
 			l.writing, l.stalledTicks = l.writing-item.written, 0
+		}
+		if item.synced > 0 {
+			l.floor.sync.add(item.synced)
 		}
 		l.applying -= item.applied
 		l.noteInstalled(item.event)

@@ -37,7 +37,8 @@ type Environment interface {
 	Yield()
 }
 
-// Config configures a Member. All fields but Alone, StallTicks and Observer are required.
+// Config configures a Member. All fields but Alone, StallTicks, Pipelining and Observer are
+// required.
 type Config struct {
 	ID           group.MemberID
 	Log          Log
@@ -51,6 +52,8 @@ type Config struct {
 	StallTicks int
 	Limits     Limits
 	Logger     *slog.Logger
+	// Pipelining is replica.Config.Pipelining.
+	Pipelining func() bool
 	// Now is the clock for batching delays and LastContact. Correctness does not depend on it.
 	Now func() time.Time
 	// Observer, if set, is notified of steps and applies. The simulator uses it.
@@ -139,6 +142,8 @@ func New(cfg Config) (*Member, error) {
 		CurrentPosition: applier.Position,
 		ElectionTicks:   cfg.ElectionTicks,
 		HeartbeatTicks:  cfg.HeartbeatTicks,
+		Pipelining:      cfg.Pipelining,
+		ConcurrentReads: true,
 		Limits:          cfg.Limits.Core,
 		Logger:          cfg.Logger,
 	})
@@ -169,8 +174,9 @@ type Item struct {
 	messages []*raftpb.Message
 	bytes    int64 // size of messages
 	event    core.Event
-	written  int // number of appends that a LogWritten event completes
-	applied  int // number of applies that an Applied event completes
+	written  int           // number of appends that a LogWritten event completes
+	synced   time.Duration // duration of that write, if it had entries
+	applied  int           // number of applies that an Applied event completes
 	call     func(*core.Core) []core.Event
 	// received is the MsgSnap of a staged snapshot. settle is called once the snapshot is
 	// installed, or immediately if Raft rejects it.
@@ -196,7 +202,7 @@ func (m *Member) Position() group.Position { return m.applier.Position() }
 // releases them.
 func (m *Member) KeepLog(first group.Index) { m.unarchived.Store(uint64(first)) }
 
-// Stop fails queued requests with cause, and the in-flight batch with ErrUnknown.
+// Stop fails queued requests with cause, and the batches in flight with ErrUnknown.
 func (m *Member) Stop(cause error) {
 	m.proposals.stop(cause)
 	m.reads.stop(cause)

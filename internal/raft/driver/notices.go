@@ -47,7 +47,7 @@ func (n *commitNotices) take(to group.MemberID) *raftpb.Message {
 }
 
 // hold holds back msg if it is a commit notice, and reports whether it did. An append with entries
-// supersedes the member's held notice, and any other message releases it.
+// supersedes the member's held notice, and any other message but core.MsgDurable releases it.
 func (l *Loop) hold(to group.MemberID, msg *raftpb.Message) bool {
 	if msg.GetType() == raftpb.MsgApp {
 		if len(msg.GetEntries()) > 0 {
@@ -60,14 +60,17 @@ func (l *Loop) hold(to group.MemberID, msg *raftpb.Message) bool {
 		}
 		return true
 	}
+	if msg.GetType() == core.MsgDurable {
+		return false
+	}
 	if held := l.notices.take(to); held != nil {
 		l.outgoing.add(to, held)
 	}
 	return false
 }
 
-// releaseNoticesFor sends the held notices to the members that proposed the committed entries. A
-// configuration change releases all notices.
+// releaseNoticesFor sends the held notices to the members that proposed the committed entries,
+// unless they can commit those entries by themselves. A configuration change releases all notices.
 func (l *Loop) releaseNoticesFor(applies []core.Apply) {
 	if len(l.notices.held) == 0 {
 		return
@@ -79,6 +82,9 @@ func (l *Loop) releaseNoticesFor(applies []core.Apply) {
 				return
 			}
 			proposer := group.Proposer(e.GetData())
+			if group.Index(e.GetIndex()) <= l.core.ReportedDurable(proposer) {
+				continue
+			}
 			if held := l.notices.take(proposer); held != nil {
 				l.outgoing.add(proposer, held)
 			}

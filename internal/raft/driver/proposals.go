@@ -47,7 +47,7 @@ func (p Proposal) Taken() bool {
 	return p.batch.taken
 }
 
-// proposals queues commands while the previous batch is in flight. It is safe for concurrent use.
+// proposals queues commands and tracks the batches in flight. It is safe for concurrent use.
 type proposals struct {
 	limits Limits
 	wake   func() // wakes the loop
@@ -56,15 +56,15 @@ type proposals struct {
 	// its command once it has a result, so GiveUp and stop wait for it. It is acquired before mu.
 	copying sync.Mutex
 
-	mu       sync.Mutex
-	queue    []*batch // oldest first; new commands join the last batch
-	commands int      // commands in queue, including withdrawn ones
-	expected int      // requests in flight or queued when the last batch completed
-	bytes    int      // size of the commands in queue
-	inflight *batch   // proposed but not applied, or nil
-	seq      uint64   // sequence number of inflight
-	now      int      // ticks since startup
-	stopped  error
+	mu               sync.Mutex
+	queue            []*batch // oldest first; new commands join the last batch
+	commands         int      // commands in queue, including withdrawn ones
+	expected         int      // requests in flight or queued when the last batch completed
+	bytes            int      // size of the commands in queue
+	inflight         []*batch // proposed but not applied, oldest first
+	inflightCommands int      // commands in inflight
+	now              int      // ticks since startup
+	stopped          error
 }
 
 // batch holds the commands for one log entry. Its fields are guarded by proposals.mu until done is
@@ -74,6 +74,7 @@ type batch struct {
 	bytes     int
 	createdAt int // proposals.now when the batch was created
 	taken     bool
+	seq       uint64 // sequence number, once proposed
 	// slots[i] is the index of commands[i] among the proposed commands. slots is nil if none was
 	// withdrawn.
 	slots []int
@@ -164,15 +165,17 @@ func (b *batch) result(i int) (any, error) {
 	return b.results[i], nil
 }
 
-// waiting returns the number of queued requests and the number expected, which is how many were
+// demand returns the requests that wait for the next batch. The number expected is how many were
 // outstanding when the last batch completed.
-func (p *proposals) waiting() (queued, expected int) {
+func (p *proposals) demand() demand {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	d := demand{queued: p.commands, expected: p.expected,
+		outstanding: max(p.expected, p.commands+p.inflightCommands)}
 	if len(p.queue) > 1 { // the first batch is full
-		return p.commands, p.commands
+		d.expected = d.queued
 	}
-	return p.commands, p.expected
+	return d
 }
 
 // take dequeues the oldest non-empty batch and returns it with its remaining commands, or nil.
@@ -217,8 +220,7 @@ func (b *batch) live() [][]byte {
 	return out
 }
 
-// proposed records that b is in flight with sequence number seq. The previous batch must have been
-// applied.
+// proposed records that b is in flight with sequence number seq.
 func (p *proposals) proposed(b *batch, seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -226,37 +228,48 @@ func (p *proposals) proposed(b *batch, seq uint64) {
 		b.fail(fmt.Errorf("%w: %w", ErrUnknown, p.stopped))
 		return
 	}
-	if before := p.inflight; before != nil {
-		// The previous batch was applied as part of a snapshot, and p.lost has not been called for
-		// it yet.
-		before.fail(ErrResultLost)
-	}
-	p.inflight, p.seq = b, seq
+	b.seq = seq
+	p.inflight = append(p.inflight, b)
+	p.inflightCommands += len(b.commands)
 }
 
 // applied delivers the results of batch seq to its callers.
 func (p *proposals) applied(seq uint64, results []any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if b := p.inflight; b != nil && p.seq == seq {
-		p.inflight = nil
-		if !b.completed {
-			p.expected = p.commands + len(results)
-			b.results, b.commands = results, nil
-			b.complete()
-		}
+	// Batches are applied in order, so an earlier one was part of a snapshot, and the loop has not
+	// called lost yet.
+	p.lostLocked(seq - 1)
+	if len(p.inflight) == 0 || p.inflight[0].seq != seq {
+		return
+	}
+	if b := p.popLocked(); !b.completed {
+		p.expected = p.commands + p.inflightCommands + len(results)
+		b.results, b.commands = results, nil
+		b.complete()
 	}
 }
 
-// lost fails the in-flight batch if its sequence number is at most seq. The batch was applied as
-// part of a snapshot, so its results are unavailable.
+// lost fails the batches in flight whose sequence number is at most seq. They were applied as part
+// of a snapshot, so their results are unavailable.
 func (p *proposals) lost(seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if b := p.inflight; b != nil && p.seq <= seq {
-		p.inflight = nil
-		b.fail(ErrResultLost)
+	p.lostLocked(seq)
+}
+
+func (p *proposals) lostLocked(seq uint64) {
+	for len(p.inflight) > 0 && p.inflight[0].seq <= seq {
+		p.popLocked().fail(ErrResultLost)
 	}
+}
+
+// popLocked removes and returns the oldest batch in flight.
+func (p *proposals) popLocked() *batch {
+	b := p.inflight[0]
+	p.inflight = slices.Delete(p.inflight, 0, 1)
+	p.inflightCommands -= len(b.commands)
+	return b
 }
 
 // ErrResultLost is an ErrUnknown for a request that is known to have been applied, but whose result
@@ -272,7 +285,7 @@ func (b *batch) fail(err error) {
 	}
 }
 
-// tick fails the requests that have waited longer than WaitTicks. The in-flight batch remains in
+// tick fails the requests that have waited longer than WaitTicks. A proposed batch remains in
 // flight and may still be applied. Without a limit, it only discards abandoned batches.
 func (p *proposals) tick(leaderless bool) {
 	p.mu.Lock()
@@ -282,8 +295,10 @@ func (p *proposals) tick(leaderless bool) {
 		p.discardWithdrawn()
 		return
 	}
-	if b := p.inflight; b != nil && p.now-b.createdAt > p.limits.WaitTicks {
-		b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, p.limits.WaitTicks))
+	for _, b := range p.inflight {
+		if !b.completed && p.now-b.createdAt > p.limits.WaitTicks {
+			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, p.limits.WaitTicks))
+		}
 	}
 	refusal := ErrNotSent
 	if leaderless {
@@ -313,7 +328,7 @@ func (p *proposals) discardWithdrawn() {
 	})
 }
 
-// stop fails queued batches with cause, and the in-flight batch with ErrUnknown.
+// stop fails queued batches with cause, and the batches in flight with ErrUnknown.
 func (p *proposals) stop(cause error) {
 	p.copying.Lock()
 	defer p.copying.Unlock()
@@ -327,8 +342,8 @@ func (p *proposals) stop(cause error) {
 		b.fail(cause)
 	}
 	p.queue = nil
-	if b := p.inflight; b != nil {
+	for _, b := range p.inflight {
 		b.fail(fmt.Errorf("%w: %w", ErrUnknown, cause))
-		p.inflight = nil
 	}
+	p.inflight, p.inflightCommands = nil, 0
 }

@@ -46,7 +46,7 @@ func TestStopBetweenTakeAndPropose(t *testing.T) {
 }
 
 // TestResultLostInSnapshot checks that a batch applied as part of a snapshot is completed, at the
-// latest, when the next batch is proposed.
+// latest, when the next batch is applied.
 func TestResultLostInSnapshot(t *testing.T) {
 	p := &proposals{limits: testLimits, wake: func() {}}
 	first, i, err := p.add([]byte("x"))
@@ -60,6 +60,7 @@ func TestResultLostInSnapshot(t *testing.T) {
 	}
 	taken, _ = p.take()
 	p.proposed(taken, 2)
+	p.applied(2, []any{nil})
 	wantUnknown(t, first, i)
 }
 

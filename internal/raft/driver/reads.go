@@ -2,6 +2,7 @@ package driver
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,8 +55,7 @@ func (r *Reading) leave() {
 	}
 }
 
-// reads queues readers while the previous ReadIndex request is in flight. It is safe for concurrent
-// use.
+// reads queues readers until the next ReadIndex request. It is safe for concurrent use.
 type reads struct {
 	limit int
 	wake  func()
@@ -70,6 +70,7 @@ type reads struct {
 // readBatch is a set of reads that share one read index.
 type readBatch struct {
 	done      chan struct{}
+	id        uint64      // of the core.Read event, once requested
 	size      int         // number of reads
 	createdAt int         // reads.now when the batch was created
 	index     group.Index // set before done is closed
@@ -108,14 +109,18 @@ func (r *reads) leave() {
 	r.mu.Unlock()
 }
 
-// queued returns the number of reads in the next batch.
-func (r *reads) queued() int {
+// demand returns the reads that wait for the next batch.
+func (r *reads) demand() demand {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.next == nil {
-		return 0
+		return demand{}
 	}
-	return r.next.size
+	d := demand{queued: r.next.size, expected: r.next.size, outstanding: r.waiting}
+	if d.queued >= groupMinRequests {
+		d.expected = math.MaxInt // waiting for an exact count costs CPU and does not help reads
+	}
+	return d
 }
 
 // take removes and returns the next batch, or nil.
@@ -147,17 +152,15 @@ func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
 		b.finish(late)
 	}
 	r.mu.Unlock()
-	if q.requested != nil && now-q.requested.createdAt > limit {
-		q.requested.finish(late)
-		q.requested = nil
-	}
-	q.waiting = slices.DeleteFunc(q.waiting, func(b *readBatch) bool {
+	expire := func(b *readBatch) bool {
 		if now-b.createdAt <= limit {
 			return false
 		}
 		b.finish(late)
 		return true
-	})
+	}
+	q.requested = slices.DeleteFunc(q.requested, expire)
+	q.waiting = slices.DeleteFunc(q.waiting, expire)
 }
 
 func (r *reads) stop(cause error) {
@@ -175,27 +178,32 @@ func (b *readBatch) finish(err error) {
 	close(b.done)
 }
 
-// readQueue holds the batch whose read index has been requested, and the batches that are waiting
+// readQueue holds the batches whose read index has been requested, and the batches that are waiting
 // for their index to be applied. It is owned by the loop.
 type readQueue struct {
-	requested *readBatch
-	id        uint64
-	waiting   []*readBatch // in ascending index order
+	requested []*readBatch // oldest first
+	id        uint64       // of the latest request
+	waiting   []*readBatch // oldest first
 }
 
+// request returns the ID for the next core.Read event, which is for b. b is nil for a probe.
 func (q *readQueue) request(b *readBatch) uint64 {
-	q.requested = b
 	q.id++
+	if b != nil {
+		b.id = q.id
+		q.requested = append(q.requested, b)
+	}
 	return q.id
 }
 
+// confirm records the index of request id. The Core confirms requests in order.
 func (q *readQueue) confirm(id uint64, index group.Index) {
-	if q.requested == nil || id != q.id {
-		return
+	if len(q.requested) == 0 || q.requested[0].id != id {
+		return // a probe, or a batch that has timed out
 	}
-	q.requested.index = index
-	q.waiting = append(q.waiting, q.requested)
-	q.requested = nil
+	q.requested[0].index = index
+	q.waiting = append(q.waiting, q.requested[0])
+	q.requested = slices.Delete(q.requested, 0, 1)
 }
 
 // release completes the batches whose index has been applied.
@@ -220,11 +228,8 @@ func (q *readQueue) discardAbandoned() {
 }
 
 func (q *readQueue) stop(cause error) {
-	for _, b := range q.waiting {
+	for _, b := range slices.Concat(q.waiting, q.requested) {
 		b.finish(cause)
-	}
-	if q.requested != nil {
-		q.requested.finish(cause)
 	}
 	*q = readQueue{}
 }

@@ -113,8 +113,8 @@ func (l *Loop) stepSnapshot(item Item) error {
 func (l *Loop) noteInstalled(e core.Event) {
 	if w, ok := e.(core.LogWritten); ok && w.Installed != nil {
 		l.cfg.Logger.Info("applied snapshot", "index", w.Installed.Index, "term", w.Installed.Term)
-		if origin, _ := l.core.OwnBatch(); w.Installed.Seen(origin) {
-			l.proposals.lost(origin.Seq)
+		if s := w.Installed.Sessions[l.cfg.ID]; s.Boot == l.cfg.Log.Boot() {
+			l.proposals.lost(s.Seq)
 		}
 		l.changes.installed(*w.Installed)
 		l.settled()

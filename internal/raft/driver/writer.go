@@ -1,6 +1,9 @@
 package driver
 
 import (
+	"slices"
+	"time"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/core"
@@ -14,6 +17,7 @@ type Writer struct {
 	written core.LogWritten
 	remote  []*raftpb.Message // messages that were waiting for the appends
 	out     outbox
+	began   time.Time // when the write began
 }
 
 // NewWriter returns the Writer for m. Call it only once.
@@ -26,6 +30,7 @@ func (w *Writer) Write() (any bool, err error) {
 	if len(w.appends) == 0 {
 		return false, nil
 	}
+	w.began = w.cfg.Now()
 	w.written, w.remote, err = w.writer.Write(w.appends)
 	return true, err
 }
@@ -33,7 +38,11 @@ func (w *Writer) Write() (any bool, err error) {
 // Written notifies the loop, sends the messages that were waiting for the appends, and then
 // truncates and preallocates the log. An error is fatal to the member.
 func (w *Writer) Written() error {
-	w.Inbox.put(Item{event: w.written, written: len(w.appends)})
+	item := Item{event: w.written, written: len(w.appends)}
+	if slices.ContainsFunc(w.appends, func(a core.Append) bool { return a.EntryBytes() > 0 }) {
+		item.synced = w.cfg.Now().Sub(w.began)
+	}
+	w.Inbox.put(item)
 	// Wake the senders last: the Go scheduler runs the most recently woken goroutine first.
 	for _, msg := range w.remote {
 		w.out.add(group.MemberID(msg.GetTo()), msg)

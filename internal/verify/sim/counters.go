@@ -89,6 +89,9 @@ const (
 	AloneCutShort
 	BurstWrites
 	Alarms
+	BatchesPipelined
+	BatchesOutOfOrder
+	EarlyCommits
 	counters
 )
 
@@ -176,6 +179,9 @@ var counterKeys = [counters]string{
 	AloneCutShort:             "beginnings alone cut short by a crash",
 	BurstWrites:               "writes of many clients at once",
 	Alarms:                    "looks of a loop at what had to wait",
+	BatchesPipelined:          "pipelined batches",
+	BatchesOutOfOrder:         "local batches committed ahead of their predecessor",
+	EarlyCommits:              "entries committed by a follower before the leader",
 }
 
 // String returns the counter's key in the JSON output. The keys must not change.

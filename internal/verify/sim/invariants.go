@@ -36,6 +36,8 @@ type invariants struct {
 	changes      map[int64][]changed
 	lastRevision int64
 	lastChange   int64 // the latest revision that changed a watched key
+
+	pipelineInvariants
 }
 
 // changed is a change of one key.
@@ -67,11 +69,15 @@ func newInvariants(initial []group.MemberID) invariants {
 		states:  map[group.Index]stateAt{},
 		changes: map[int64][]changed{}, lastRevision: 1,
 		configs: newConfigs(initial),
+		pipelineInvariants: pipelineInvariants{
+			holders: map[entryID][]group.MemberID{}, batches: map[bootID]appliedBatch{},
+		},
 	}
 }
 
 // stepped checks m after a step of its Raft core, which resulted in status s.
 func (l *invariants) stepped(m *member, s core.Status) {
+	m.committed = s.Committed
 	if s.Role == m.role {
 		return
 	}
@@ -122,6 +128,7 @@ func (l *invariants) appended(m *member, batches []raftlog.Batch) {
 			}
 			termBefore, known = id.term, true
 			here[id.index] = id.term
+			l.holds(m, e)
 		}
 	}
 }
@@ -138,6 +145,9 @@ func (l *invariants) committed(m *member, entries []*raftpb.Entry) {
 			return
 		}
 		if !ok {
+			if !m.forceNew {
+				l.checkQuorum(m, e)
+			}
 			l.commits[e.GetIndex()] = now
 			if e.GetIndex() > l.lastCommitted {
 				l.lastCommitted = e.GetIndex()

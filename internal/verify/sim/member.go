@@ -71,13 +71,14 @@ type member struct {
 	settled                        <-chan struct{}
 	settle                         func(ok bool)
 
-	requests requests
-	reads    reads
-	changes  changes
-	ticks    int
-	heard    int         // the tick of the last message from a leader
-	durable  group.Index // the last observed durable index of the state machine
-	role     core.Role
+	requests  requests
+	reads     reads
+	changes   changes
+	ticks     int
+	heard     int         // the tick of the last message from a leader
+	durable   group.Index // the last observed durable index of the state machine
+	role      core.Role
+	committed group.Index // the commit index after the last step
 }
 
 func newMember(w *world, id group.MemberID, clockPercent int) *member {
@@ -172,7 +173,7 @@ func (m *member) open() error {
 		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},
 		Env: environment{m}, Observer: observer{m},
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
-		Limits: m.w.profile.limits(), Logger: m.w.log, Now: m.time,
+		Limits: m.w.profile.limits(), Logger: m.w.log, Now: m.time, Pipelining: m.pipelining,
 	}
 	if m.forceNew {
 		cfg.Alone = m.forceNewCluster()

@@ -146,6 +146,9 @@ func (m observer) Stepped(now core.Status, fx *core.Effects) {
 // Applied implements driver.Observer.
 func (m observer) Applied(out core.Outcome) {
 	m.w.counts[BatchesSkipped] += int64(out.Skipped)
+	if out.Applied.OutOfOrder != 0 {
+		m.w.counts[BatchesOutOfOrder]++
+	}
 	m.w.invariants.applied(m.member)
 	if mu := m.w.mutant; mu != nil && mu.eagerLeave && m.driver.Position().Removed(m.id) {
 		m.after(drawTime(m.w.rng, 0, 200*time.Millisecond), m.leave)
@@ -162,6 +165,15 @@ func (m environment) Send(to group.MemberID, messages []*raftpb.Message) {
 			m.w.fail("member %s sent member %s a message that is addressed to %x", m.id, to,
 				msg.GetTo())
 			return
+		}
+		if msg.GetType() == core.MsgDurable {
+			m.w.invariants.reportsDurable(m.member, msg)
+		}
+		if mu := m.w.mutant; mu != nil && mu.send != nil {
+			for _, forged := range mu.send(m.member, msg) {
+				m.w.net.send(m.id, forged)
+			}
+			continue
 		}
 		m.w.net.send(m.id, msg)
 	}

@@ -446,8 +446,9 @@ func (s observedState) Apply(entries []group.Entry, pos group.Position) error {
 	return err
 }
 
-// check passes applied configuration changes to the invariant checks.
+// check passes applied batches and configuration changes to the invariant checks.
 func (s observedState) check(entries []group.Entry, pos group.Position) {
+	s.m.w.invariants.checkOrder(s.m, entries)
 	for i := range entries {
 		switch e := &entries[i]; {
 		case s.m.forceNew && uint64(e.Index) > s.m.w.invariants.lastCommitted:

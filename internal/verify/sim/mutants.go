@@ -32,6 +32,8 @@ type mutant struct {
 	log     func(*member, core.Log) core.Log
 	machine func(*member, statemachine.Machine) statemachine.Machine
 	crashed func(*member)
+	// send returns the messages that a member sends in place of one.
+	send func(*member, *raftpb.Message) []*raftpb.Message
 	// hook makes every member's disk misbehave.
 	hook disk.Hook
 	// peerDown replaces the delivery of a report that a peer is down.
@@ -53,6 +55,7 @@ type mutant struct {
 	anyLearner    bool // a learner is promoted regardless of its lag
 	eagerLeave    bool // a removed member stops as soon as it applies its removal
 	rebootstrap   bool // a wiped member bootstraps as a founding member
+	ignoreLevel   bool // members pipeline regardless of the feature level
 	forgetAlone   bool // a member forgets --force-new-cluster after a crash
 }
 
@@ -91,6 +94,36 @@ var mutants = []*mutant{
 	{
 		name: "stays-down", rule: "R34", seeds: 60, staysDown: true,
 		bug: "a peer that has reconnected still counts as down",
+	},
+	{
+		name: "unordered-batch", rule: "R31", seeds: 300,
+		bug:  "a pipelined batch is applied although its predecessor was lost",
+		send: unorderedBatch, tune: tuneForPipelining,
+	},
+	{
+		name: "ignored-level", rule: "R31", seeds: 300,
+		bug:         "a member pipelines before the feature level has risen",
+		ignoreLevel: true,
+	},
+	{
+		name: "unsynced-report", rule: "R32", seeds: 300,
+		bug:  "the leader reports entries as durable before it has synced them",
+		send: unsyncedReport, tune: tuneForPipelining,
+	},
+	{
+		name: "minority-report", rule: "R32", seeds: 300,
+		bug:  "a follower commits early although it and the leader are not a quorum",
+		send: minorityReport, tune: tuneForOldLeaders,
+	},
+	{
+		name: "commit-index-read", rule: "R33", seeds: 300,
+		bug:  "a follower's read index omits entries that another follower committed early",
+		send: commitIndexRead, tune: tuneForPipelining,
+	},
+	{
+		name: "shared-read-index", rule: "R12", seeds: 300,
+		bug:  "a read index confirms reads that began after it was requested",
+		send: sharedReadIndex, tune: tuneForPipelining,
 	},
 	{
 		name: "early-answer", rule: "R2", bug: "a write is acknowledged when it is proposed",

@@ -55,6 +55,7 @@ type profile struct {
 	waitTicks    int
 	quick        bool // the loop applies small entries inline
 	flushEvery   time.Duration
+	pipelineFrom group.Index // the entry that enables pipelining on a member that applies it
 
 	delayMin, delayMax time.Duration
 	farDelays          []time.Duration // extra latency for each initial member

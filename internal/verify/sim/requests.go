@@ -12,13 +12,14 @@ import (
 
 // request is an operation in flight at a member.
 type request struct {
-	op       history.Operation
-	command  []byte
-	caller   auth.Identity   // the caller
-	proposal driver.Proposal // for a write
-	reading  driver.Reading  // for a linearizable read
-	finished bool
-	done     func(history.Operation)
+	op        history.Operation
+	command   []byte
+	caller    auth.Identity   // the caller
+	proposal  driver.Proposal // for a write
+	reading   driver.Reading  // for a linearizable read
+	committed uint64          // the highest committed index when a linearizable read began
+	finished  bool
+	done      func(history.Operation)
 }
 
 // finish completes the request. Only the first call has an effect.
@@ -127,6 +128,7 @@ func (q *reads) add(m *member, r *request, timeout time.Duration) {
 		m.serve(r)
 		return
 	}
+	r.committed = m.w.invariants.lastCommitted
 	if err := m.driver.BeginRead(&r.reading); err != nil {
 		r.finish(m.w, history.Refused)
 		return
@@ -146,10 +148,12 @@ func (q *reads) collect(m *member) {
 			}
 			continue
 		}
-		if _, err := r.reading.Result(); err != nil {
+		index, err := r.reading.Result()
+		if err != nil {
 			r.finish(m.w, history.Refused)
 			continue
 		}
+		m.w.invariants.checkReadIndex(m, r, index)
 		m.after(drawTime(m.w.rng, 0, time.Millisecond), func() { m.serve(r) })
 	}
 }

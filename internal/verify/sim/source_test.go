@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// sourceMutant is a deliberate bug that is patched into the source of package driver, which has no
-// boundary at which a mutant could be injected.
+// sourceMutant is a deliberate bug that is patched into the source of package driver or core, where
+// there is no boundary at which a mutant could be injected. file is relative to package driver.
 type sourceMutant struct {
 	name, rule, bug string
 	file, old, new  string
@@ -36,8 +36,20 @@ var sourceMutants = []sourceMutant{
 	},
 	{
 		name: "endless-wait", rule: "R22", bug: "a batch that waits for more requests is never proposed",
-		file: "groupcommit.go", old: "l.batching.pause(l.cfg.Now(), queued, expected) > 0",
-		new: "l.batching.pause(l.cfg.Now(), queued, expected) >= 0", seeds: 300,
+		file: "window.go", old: "		return w.due.IsZero()\n", new: "		return false\n",
+		seeds: 300,
+	},
+	{
+		name: "leader-commit-read", rule: "R33", seeds: 300,
+		bug:  "the leader's own read index omits entries that a follower committed early",
+		file: "../../../replica/core/reads.go",
+		old:  "r.attempt, c.readIndex(now.Term, 0)", new: "r.attempt, 0",
+	},
+	{
+		name: "changing-report", rule: "R32", seeds: 300,
+		bug:  "the leader reports its durable index during a configuration change",
+		file: "../../../replica/core/earlycommit.go",
+		old:  "c.acceptsChange() && ", new: "",
 	},
 	{
 		name: "taken-back", rule: "R22",
@@ -80,7 +92,7 @@ func buildMutant(t *testing.T, m sourceMutant) string {
 		t.Fatalf("%s has %q %d times, want it once", path, m.old, n)
 	}
 	dir := t.TempDir()
-	changed, overlay := filepath.Join(dir, m.file), filepath.Join(dir, "overlay.json")
+	changed, overlay := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
 	list, err := json.Marshal(map[string]map[string]string{"Replace": {path: changed}})
 	if err != nil {
 		t.Fatal(err)

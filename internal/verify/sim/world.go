@@ -119,6 +119,7 @@ func newWorld(seed uint64, o Options) *world {
 	}
 	w.profile = drawProfile(w.rng, o.Members, o.Store)
 	drawMembership(rand.New(rand.NewPCG(seed, 0x6d656d62657273)), &w.profile)
+	drawPipelining(rand.New(rand.NewPCG(seed, 0x706970656c696e65)), &w.profile)
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
 	}

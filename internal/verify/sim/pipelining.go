@@ -1,0 +1,209 @@
+package sim
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// This file has the invariants and mutants of pipelined batches, early commit and concurrent reads.
+
+// drawPipelining draws the entry that enables pipelining: the first in half of the runs, none in an
+// eighth, and otherwise one that is applied during the faults.
+func drawPipelining(rng *rand.Rand, p *profile) {
+	switch n := rng.IntN(8); {
+	case n == 0:
+		p.pipelineFrom = math.MaxUint64
+	case n < 4:
+		p.pipelineFrom = group.Index(2 + rng.IntN(300))
+	}
+}
+
+// pipelining implements driver.Config.Pipelining. Like a replicated feature level, it changes on
+// each member when that member applies a certain entry, and a crash can undo the change.
+func (m *member) pipelining() bool {
+	if mu := m.w.mutant; mu != nil && mu.ignoreLevel {
+		return true
+	}
+	return m.driver.Position().Index >= m.w.profile.pipelineFrom
+}
+
+// pipelineInvariants holds the state needed to check invariants R31 to R33.
+type pipelineInvariants struct {
+	// holders lists the members that have ever written each entry to their log.
+	holders map[entryID][]group.MemberID
+	// batches holds the last batch that was applied for each boot of a member.
+	batches map[bootID]appliedBatch
+}
+
+type bootID struct {
+	member group.MemberID
+	boot   uint64
+}
+
+type appliedBatch struct {
+	seq   uint64
+	index group.Index
+}
+
+// requireLevel checks that m uses a feature only after the entry that enables it was committed.
+func (l *invariants) requireLevel(m *member, feature string) {
+	if group.Index(l.lastCommitted) < m.w.profile.pipelineFrom {
+		m.w.fail("member %s uses %s before the feature level has risen", m.id, feature)
+	}
+}
+
+// holds records that m is writing e to its log.
+func (l *invariants) holds(m *member, e *raftpb.Entry) {
+	id := entryID{e.GetIndex(), e.GetTerm()}
+	if len(l.holders[id]) == 0 && e.GetType() == raftpb.EntryNormal {
+		if b, err := group.DecodeBatch(e.GetData()); err == nil && b.Pipelined {
+			m.w.counts[BatchesPipelined]++
+			l.requireLevel(m, "a pipelined batch")
+		}
+	}
+	if !slices.Contains(l.holders[id], m.id) {
+		l.holders[id] = append(l.holders[id], m.id)
+	}
+}
+
+// checkQuorum checks that a quorum has written e, which m is the first to treat as committed (R32).
+// The leader's configuration may be one change behind.
+func (l *invariants) checkQuorum(m *member, e *raftpb.Entry) {
+	holders := l.holders[entryID{e.GetIndex(), e.GetTerm()}]
+	latest := l.configs.order[max(0, len(l.configs.order)-2):]
+	if !slices.ContainsFunc(latest, func(at group.Index) bool {
+		return l.configs.at[at].IsQuorum(holders...)
+	}) {
+		m.w.fail("member %s commits entry %d of term %d, which only members %v have written", m.id,
+			e.GetIndex(), e.GetTerm(), holders)
+	}
+	if leader := l.leaders[group.Term(e.GetTerm())]; leader != 0 && leader != m.id {
+		if at := m.w.members[leader-1]; at.up && at.role == core.Leader &&
+			uint64(at.driver.Leadership().Committed) < e.GetIndex() {
+			m.w.counts[EarlyCommits]++
+		}
+	}
+}
+
+// reportsDurable checks a core.MsgDurable that m sends (R32).
+func (l *invariants) reportsDurable(m *member, msg *raftpb.Message) {
+	l.requireLevel(m, "early commit")
+	pos := m.driver.Position()
+	if uint64(pos.Index) >= msg.GetIndex() {
+		return
+	}
+	entries, err := m.log.Entries(uint64(pos.Index)+1, msg.GetIndex()+1, math.MaxUint64)
+	if err != nil {
+		m.w.fail("member %s reports entry %d as durable: %w", m.id, msg.GetIndex(), err)
+	}
+	for _, e := range entries {
+		if e.GetType() != raftpb.EntryNormal {
+			m.w.fail("member %s reports entry %d as durable before it has applied the "+
+				"configuration change at entry %d", m.id, msg.GetIndex(), e.GetIndex())
+		}
+	}
+}
+
+// checkOrder checks that the batches of each boot of a member are applied in order, without gaps
+// and at one index each (R31).
+func (l *invariants) checkOrder(m *member, entries []group.Entry) {
+	for i := range entries {
+		e := &entries[i]
+		id := bootID{e.Origin.Member, e.Origin.Boot}
+		last := l.batches[id]
+		if e.Config != nil || e.Origin.Seq == 0 || e.Index <= last.index {
+			continue
+		}
+		if e.Origin.Seq != last.seq+1 {
+			m.w.fail("member %s applies batch %d of member %s at entry %d, after its batch %d",
+				m.id, e.Origin.Seq, id.member, e.Index, last.seq)
+		}
+		l.batches[id] = appliedBatch{e.Origin.Seq, e.Index}
+	}
+}
+
+// checkReadIndex checks that a read's index covers every entry that any member had committed when
+// the read began (R33).
+func (l *invariants) checkReadIndex(m *member, r *request, index group.Index) {
+	if uint64(index) < r.committed {
+		m.w.fail("member %s serves a read at index %d, but entry %d was committed before the "+
+			"read began", m.id, index, r.committed)
+	}
+}
+
+// tuneForPipelining keeps three members busy, with disks that are slow compared to the network.
+func tuneForPipelining(p *profile) {
+	p.members, p.clockPercent, p.farDelays = 3, []int{100, 100, 100}, nil
+	p.realStore, p.watchers, p.holders, p.users = false, 0, 0, false
+	p.pipelineFrom, p.clients, p.thinkMean = 0, 8, 40*time.Millisecond
+	p.delayMax, p.syncMax = 10*time.Millisecond, 20*time.Millisecond
+}
+
+// unorderedBatch clears the mark of a forwarded pipelined batch.
+func unorderedBatch(_ *member, msg *raftpb.Message) []*raftpb.Message {
+	if msg.GetType() != raftpb.MsgProp || msg.GetEntries()[0].GetType() != raftpb.EntryNormal {
+		return []*raftpb.Message{msg}
+	}
+	msg = proto.CloneOf(msg)
+	for _, e := range msg.GetEntries() {
+		b, _ := group.DecodeBatch(e.GetData())
+		b.Pipelined = false
+		e.Data = b.Encode()
+	}
+	return []*raftpb.Message{msg}
+}
+
+// durableMessage returns a core.MsgDurable with the sender, recipient and term of msg.
+func durableMessage(msg *raftpb.Message, index uint64) *raftpb.Message {
+	return &raftpb.Message{
+		Type: core.MsgDurable.Enum(), From: msg.From, To: msg.To, Term: msg.Term, Index: new(index),
+	}
+}
+
+// unsyncedReport reports the leader's entries as durable as soon as it sends them.
+func unsyncedReport(_ *member, msg *raftpb.Message) []*raftpb.Message {
+	out := []*raftpb.Message{msg}
+	if n := len(msg.GetEntries()); msg.GetType() == raftpb.MsgApp && n > 0 &&
+		msg.GetEntries()[n-1].GetTerm() == msg.GetTerm() {
+		out = append(out, durableMessage(msg, msg.GetEntries()[n-1].GetIndex()))
+	}
+	return out
+}
+
+// minorityReport reports the leader's durable index to every member, whatever the configuration.
+func minorityReport(m *member, msg *raftpb.Message) []*raftpb.Message {
+	out := []*raftpb.Message{msg}
+	last, _ := m.log.LastIndex()
+	if term, _ := m.log.Term(last); msg.GetType() == raftpb.MsgHeartbeat && term == msg.GetTerm() {
+		out = append(out, durableMessage(msg, last))
+	}
+	return out
+}
+
+// commitIndexRead responds to a follower's read with the leader's commit index.
+func commitIndexRead(m *member, msg *raftpb.Message) []*raftpb.Message {
+	if msg.GetType() == raftpb.MsgReadIndexResp {
+		msg = proto.CloneOf(msg)
+		msg.Index = new(min(msg.GetIndex(), uint64(m.committed)))
+	}
+	return []*raftpb.Message{msg}
+}
+
+// sharedReadIndex makes the response to a follower's read confirm its later reads too, by raising
+// the number of the attempt at the end of the request's ID.
+func sharedReadIndex(_ *member, msg *raftpb.Message) []*raftpb.Message {
+	if msg.GetType() == raftpb.MsgReadIndexResp {
+		msg = proto.CloneOf(msg)
+		id := msg.GetEntries()[0].GetData()
+		id[len(id)-4]++
+	}
+	return []*raftpb.Message{msg}
+}

@@ -1,0 +1,120 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// MaxInflightBatches limits the local batches in flight while Config.Pipelining reports true. The
+// batches of three members together fit in DefaultInflightAppends.
+const MaxInflightBatches = 64
+
+// ownBatches holds the locally proposed batches that have not been applied.
+//
+// Every batch that is proposed while another is in flight is marked as pipelined, and the Applier
+// skips it unless it directly follows its predecessor (invariant R31). The batches that have been
+// applied are therefore always a prefix of those proposed, and recovery from any loss or reordering
+// is to send the remainder again, in order.
+type ownBatches struct {
+	origin   group.Origin // of the latest batch
+	inflight []ownBatch   // oldest first; the last one is origin
+	bytes    int          // total size of inflight
+	maxBytes int          // no further batch starts once bytes has reached it
+	sent     int          // length of the prefix of inflight that the current leader was sent
+	// resentThrough is the latest batch at the time of the last retransmission, or 0 if a batch has
+	// been applied since. Earlier copies of the batches up to it may still be skipped, which is no
+	// reason to send them once more.
+	resentThrough uint64
+}
+
+type ownBatch struct {
+	data   []byte
+	sentAt int // Core.ticks when the batch was last sent
+}
+
+// CanPropose reports whether a Propose event is allowed: a leader is known, this member has a
+// state, and either no local batch is in flight or Config.Pipelining allows another one.
+func (c *Core) CanPropose() bool {
+	b := &c.own
+	return c.known.Leader != 0 && !c.blank && (len(b.inflight) == 0 ||
+		len(b.inflight) < MaxInflightBatches && b.bytes < b.maxBytes && c.pipelining())
+}
+
+// OwnBatch returns the origin of the latest local batch and whether it is still in flight.
+func (c *Core) OwnBatch() (group.Origin, bool) { return c.own.origin, len(c.own.inflight) > 0 }
+
+// InflightBatches returns the number of local batches in flight. They are the most recent ones.
+func (c *Core) InflightBatches() int { return len(c.own.inflight) }
+
+func (b *ownBatches) start(c *Core, commands [][]byte) {
+	pipelined := len(b.inflight) > 0
+	if pipelined && (len(b.inflight) >= MaxInflightBatches || !c.pipelining()) {
+		panic(fmt.Sprintf("batch %d proposed while %d batches are in flight", b.origin.Seq+1,
+			len(b.inflight)))
+	}
+	b.origin = group.Origin{Member: c.id, Boot: c.boot, Seq: b.origin.Seq + 1}
+	data := group.Batch{Origin: b.origin, Commands: commands, Pipelined: pipelined}.Encode()
+	b.inflight = append(b.inflight, ownBatch{data: data})
+	b.bytes += len(data)
+}
+
+// announceStart proposes an empty batch for a learner that has never proposed one. This records in
+// the group's state that the learner's disk is in use (invariant R24), which is a precondition for
+// promoting it.
+func (b *ownBatches) announceStart(c *Core) {
+	if len(b.inflight) == 0 && !c.hasSession && slices.Contains(c.config.Learners, c.id) {
+		b.start(c, nil)
+	}
+}
+
+// send passes the batches that the current leader does not have to Raft, in order.
+func (b *ownBatches) send(c *Core, now Status) {
+	// A batch in the leader's own log cannot be lost, but a forwarded one can.
+	if b.sent > 0 && now.Role != Leader && c.ticks-b.inflight[0].sentAt > c.electionTicks {
+		b.resend()
+	}
+	for b.sent < len(b.inflight) {
+		// Batches that share a message cannot overtake each other.
+		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(c.id))}
+		for i, size := b.sent, 0; i < len(b.inflight) && size < DefaultAppendBytes; i++ {
+			b.inflight[i].sentAt = c.ticks
+			m.Entries = append(m.Entries, &raftpb.Entry{Data: b.inflight[i].data})
+			size += len(b.inflight[i].data)
+		}
+		// Raft drops proposals during a leadership transfer or when too much is uncommitted. The
+		// next step retries.
+		if c.node.Step(m) != nil {
+			return
+		}
+		b.sent += len(m.Entries)
+	}
+}
+
+// resend makes the next send start over with the oldest batch.
+func (b *ownBatches) resend() { b.sent, b.resentThrough = 0, b.origin.Seq }
+
+// skipped handles the report that batch seq was committed ahead of its predecessor, which was
+// therefore lost or delayed. Zero means that no batch was.
+func (b *ownBatches) skipped(seq uint64) {
+	if seq > max(b.resentThrough, b.origin.Seq-uint64(len(b.inflight))) {
+		b.resend()
+	}
+}
+
+// appliedTo releases the batches that the state at p includes.
+func (b *ownBatches) appliedTo(p group.Position) {
+	oldest := b.origin
+	oldest.Seq -= uint64(len(b.inflight)) - 1
+	n := 0
+	for ; n < len(b.inflight) && p.Seen(oldest); n++ {
+		b.bytes -= len(b.inflight[n].data)
+		oldest.Seq++
+		b.resentThrough = 0
+	}
+	b.inflight = slices.Delete(b.inflight, 0, n)
+	b.sent = max(0, b.sent-n)
+}
