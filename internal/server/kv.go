@@ -96,21 +96,6 @@ func (s *Server) Children(ctx context.Context, b mvcc.ListRequest, stale bool) (
 	return level, access.Validate()
 }
 
-// ChangesOf returns the change history of a key, newest first; see mvcc.State. The caller must be
-// allowed to read the key.
-func (s *Server) ChangesOf(
-	ctx context.Context, key string, before int64, limit int, stale bool,
-) (changes []mvcc.KeyChange, more bool, err error) {
-	access, err := s.browse(ctx, key, false, stale)
-	if err != nil {
-		return nil, false, err
-	}
-	if changes, more, err = s.store.ChangesOf(key, before, limit); err != nil {
-		return nil, false, err
-	}
-	return changes, more, access.Validate()
-}
-
 // Revision returns this member's current revision.
 func (s *Server) Revision() int64 { return s.store.Revision() }
 

@@ -95,6 +95,8 @@ type Measurements struct {
 	// ClusterVersion is the version that all members support, or "" until it is set.
 	ClusterVersion string
 	FeatureLevel   uint64
+	AuthEnabled    bool
+	Quotas         []store.Quota
 	// Archive is nil if no archive is configured.
 	Archive *archiver.Status
 	Alarms  []Alarm
@@ -138,6 +140,7 @@ func (s *Server) Measure() Measurements {
 	m.LeasesRenewed, m.LeasesExpired = leases.Renewed, leases.Expired
 	m.SlowReads, m.FailedReads = s.counts.slowReads.Load(), s.counts.failedReads.Load()
 	m.AuthRevision, m.FeatureLevel = s.AuthRevision(), s.store.FeatureLevel()
+	m.AuthEnabled, m.Quotas = s.AuthEnabled(), s.store.Quotas()
 	if v, decided := s.store.ClusterVersion(); decided {
 		m.ClusterVersion = v.String()
 	}

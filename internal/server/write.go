@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -65,12 +66,13 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 	if s.overQuota(w.req) {
 		return store.ErrNoSpace
 	}
-	data, err := command.EncodeAs(w.req, w.sent, by)
+	source := w.appendSource(make([]byte, 0, attribution.MaxBytes), by)
+	data, err := command.EncodeAs(w.req, w.sent, by, source)
 	if err != nil {
 		return err
 	}
-	if len(data) > s.cfg.MaxRequestBytes {
-		return fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, len(data),
+	if size := len(data) - command.AttributionBytes(source); size > s.cfg.MaxRequestBytes {
+		return fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, size,
 			s.cfg.MaxRequestBytes)
 	}
 	if w.proposal, err = s.member.Submit(data); err != nil {

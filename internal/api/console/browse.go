@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
@@ -95,10 +97,14 @@ type change struct {
 	Deleted  bool  `json:"deleted,omitempty"`
 	// ReadAt is the revision at which to read the value if Revision has been compacted.
 	ReadAt int64 `json:"read_at,omitempty"`
+	// Attribution is nil if the source of the change is unknown.
+	Attribution *keyspb.Attribution `json:"attribution,omitempty"`
 }
 
 func changeOf(c mvcc.KeyChange) change {
-	out := change{Revision: c.Revision, Deleted: c.Deleted}
+	out := change{
+		Revision: c.Revision, Deleted: c.Deleted, Attribution: attribution.Decode(c.Attribution),
+	}
 	if c.ReadAt > c.Revision {
 		out.ReadAt = c.ReadAt
 	}

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
@@ -195,6 +196,18 @@ func authRows() []authRow {
 			&pb.LeaseTimeToLiveRequest{ID: foreignLease, Keys: true}, onlyRoot, nil,
 		},
 		{lease + "LeaseLeases", "lease", &pb.LeaseLeasesRequest{}, onlyRoot, nil},
+
+		{"kvorum.v1.History/Key", "plain", &keyspb.HistoryRequest{Key: a}, onlyUser, nil},
+		{
+			"kvorum.v1.History/Key", "write only",
+			&keyspb.HistoryRequest{Key: []byte("w"), Serializable: true}, onlyRoot, nil,
+		},
+		{
+			"kvorum.v1.Quotas/Set", "plain", &keyspb.QuotaSetRequest{Prefix: a, MaxKeys: 9},
+			onlyRoot, nil,
+		},
+		{"kvorum.v1.Quotas/List", "plain", &keyspb.QuotaListRequest{}, users, nil},
+		{"kvorum.v1.Quotas/Delete", "plain", &keyspb.QuotaDeleteRequest{Prefix: a}, onlyRoot, nil},
 
 		{cluster + "MemberList", "plain", &pb.MemberListRequest{}, users, nil},
 		{"kvorum.v1.Members/List", "plain", &memberspb.ListRequest{}, users, nil},

@@ -91,6 +91,23 @@ var table = []struct {
 			"etcdserver: membership change lists a member twice or lists too many members"),
 	},
 
+	// Prefix quotas are specific to Kvorum. toStatus handles the errors that have details.
+	{
+		store.ErrQuotaNotFound,
+		status.Error(codes.NotFound, store.ErrQuotaNotFound.Error()+
+			`: run "kvorum quota list" to see the quotas`),
+	},
+	{
+		store.ErrTooManyQuotas,
+		status.Error(codes.FailedPrecondition, store.ErrTooManyQuotas.Error()+
+			`: remove one with "kvorum quota delete"`),
+	},
+	{
+		store.ErrFeatureLevel,
+		status.Error(codes.FailedPrecondition, store.ErrFeatureLevel.Error()+
+			`: upgrade all members and run them without --hold-upgrade; see "kvorum status"`),
+	},
+
 	// Alarms and the Maintenance service.
 	{store.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{store.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
@@ -171,6 +188,12 @@ func toStatus(err error) error {
 		if errors.Is(err, row.err) {
 			return row.status
 		}
+	}
+	if errors.Is(err, store.ErrQuotaExceeded) {
+		return quotaExceeded(err)
+	}
+	if errors.Is(err, store.ErrInvalidQuota) {
+		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()

@@ -58,7 +58,9 @@ var withoutRow = map[string]bool{
 	"store.ErrVersionDecrease": true, "server.ErrTooOld": true,
 	// Internal, or reported by RaftAdmin with its own messages.
 	"server.ErrNothingNew": true, "server.ErrAgain": true, "server.ErrSlow": true,
-	"replica.ErrNoSuccessor": true,
+	"replica.ErrNoSuccessor": true, "store.ErrMembershipChanged": true,
+	// The same value as store.ErrFeatureLevel.
+	"server.ErrFeatureLevel": true,
 	"auth.ErrMalformed":      true, "auth.ErrOptions": true, "replica.ErrBroken": true,
 	"replica.ErrRemoved": true, "replica.ErrWiped": true, "server.ErrRemoved": true,
 	"server.ErrWiped": true, "store.ErrMemberWiped": true,
@@ -158,6 +160,8 @@ func TestErrorsOutsideTheTable(t *testing.T) {
 			fmt.Errorf("%w: %w", replica.ErrUnknown, server.ErrTimeout), codes.Unavailable,
 			"etcdserver: request timed out",
 		},
+		{&store.QuotaError{}, codes.ResourceExhausted, "etcdserver: mvcc: database space exceeded"},
+		{store.ErrInvalidQuota, codes.InvalidArgument, "invalid quota"},
 		{
 			fmt.Errorf("range: %w", store.ErrCompacted), codes.OutOfRange,
 			"etcdserver: mvcc: required revision has been compacted",

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
@@ -26,6 +27,7 @@ import (
 // Member is the part of a running member that the services use. *server.Server implements it.
 type Member interface {
 	Authenticator
+	Keys
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	RangeStream(context.Context, *pb.RangeRequest, func(*pb.RangeStreamResponse) error) error
 	Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error)
@@ -76,6 +78,8 @@ func Register(r grpc.ServiceRegistrar, m Member) *Services {
 	v3electionpb.RegisterElectionServer(r, &electionServer{member: m})
 	pb.RegisterClusterServer(r, &cluster{member: m})
 	memberspb.RegisterMembersServer(r, &membersServer{member: m})
+	keyspb.RegisterHistoryServer(r, &historyServer{member: m})
+	keyspb.RegisterQuotasServer(r, &quotasServer{member: m})
 	pb.RegisterMaintenanceServer(r, &maintenance{member: m})
 	pb.RegisterAuthServer(r, &authServer{member: m})
 	s := &Services{health: health.NewServer()}

@@ -34,6 +34,7 @@ var _ Member = (*server.Server)(nil)
 // fakeMember records each call and responds with a revision that identifies the method, or with
 // err.
 type fakeMember struct {
+	Keys // nil; the tests of these services use a real member
 	fakeLeases
 	err      error
 	noLeader bool

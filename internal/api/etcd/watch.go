@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -222,5 +223,6 @@ func specOf(r *pb.WatchCreateRequest) watch.Spec {
 		NoPut:    slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		NoDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 		PrevKV:   r.PrevKv, Fragment: r.Fragment, Notify: r.ProgressNotify,
+		Attribution: keyspb.RequestsAttribution(r),
 	}
 }

@@ -227,6 +227,25 @@ var table = []struct {
 		},
 	},
 	{
+		store.ErrQuotaNotFound,
+		apiError{http.StatusNotFound, "quota_not_found", store.ErrQuotaNotFound.Error()},
+	},
+	{
+		store.ErrTooManyQuotas,
+		apiError{
+			http.StatusConflict, "too_many_quotas",
+			store.ErrTooManyQuotas.Error() + ": delete one first",
+		},
+	},
+	{
+		store.ErrFeatureLevel,
+		apiError{
+			http.StatusConflict, "feature_level",
+			store.ErrFeatureLevel.Error() + ": upgrade all members and run them without " +
+				"--hold-upgrade",
+		},
+	},
+	{
 		store.ErrCorrupt,
 		apiError{
 			http.StatusServiceUnavailable, "corrupt",
@@ -287,6 +306,16 @@ func toAPIError(err error) *apiError {
 		if errors.Is(err, table[i].err) {
 			return &table[i].apiError
 		}
+	}
+	if errors.Is(err, store.ErrQuotaExceeded) {
+		return &apiError{
+			http.StatusInsufficientStorage, "quota_exceeded",
+			err.Error() + "; nothing was written: delete keys under the prefix, or raise its " +
+				"limit with \"kvorum quota set\"",
+		}
+	}
+	if errors.Is(err, store.ErrInvalidQuota) {
+		return &apiError{http.StatusBadRequest, "bad_request", err.Error()}
 	}
 	return &apiError{http.StatusInternalServerError, "internal", err.Error()}
 }

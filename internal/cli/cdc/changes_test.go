@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -163,10 +164,20 @@ func (r *running) next() string {
 	}
 }
 
+// attributionPattern matches the attribution of a change that the test's client made.
+var attributionPattern = regexp.MustCompile(`,"attribution":\{"time":"20[-0-9T:.]+Z",` +
+	`"address":"127\.0\.0\.1:\d+"(,"cause":"lease_revoked")?\}`)
+
+// expect compares the next lines. Each change must also have an attribution, which lines omits.
 func (r *running) expect(lines ...string) {
 	r.t.Helper()
 	for _, want := range lines {
-		if got := r.next(); got != want {
+		got := r.next()
+		isChange := strings.HasPrefix(got, `{"type":"put"`) || strings.HasPrefix(got, `{"type":"delete"`)
+		if attributionPattern.MatchString(got) != isChange {
+			r.t.Errorf("missing or unexpected attribution in %s", got)
+		}
+		if got = attributionPattern.ReplaceAllString(got, ""); got != want {
 			r.t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}

@@ -3,9 +3,10 @@ package cdc
 // Help and Examples are the help text of "kvorum changes".
 const (
 	Help = `Stream every change of the cluster's keys, in order, as one JSON object per line: the
-revision, the key, its new and old value, and its lease. The last change of a revision has
-"last":true. A "progress" line reports the revision up to which everything has been sent.
-Delivery is at least once: discard revisions that you have already processed.
+revision, the key, its new and old value, its lease, and the time, user and address of the
+request. The last change of a revision has "last":true. A "progress" line reports the
+revision up to which everything has been sent. Delivery is at least once: discard revisions
+that you have already processed.
 
 A URL receives batches by POST and acknowledges them with a 2xx status. Failed requests
 are retried with exponential backoff, and a 413 response splits the batch. Put credentials

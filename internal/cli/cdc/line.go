@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -39,6 +40,8 @@ type line struct {
 	// OldValueCompacted is set if the key had a previous value that has been compacted.
 	OldValueCompacted bool   `json:"old_value_compacted,omitempty"`
 	Lease             string `json:"lease,omitempty"`
+	// Attribution is set on a put or a delete, unless the source of the change is unknown.
+	Attribution *keyspb.Attribution `json:"attribution,omitempty"`
 	// ClusterID is set on progress lines. It identifies the cluster that the revisions belong to.
 	ClusterID string `json:"cluster_id,omitempty"`
 }
@@ -91,6 +94,7 @@ func changeLine(e *mvccpb.Event, last bool) line {
 		l.Type = lineDelete
 	}
 	l.setKey(e.Kv)
+	l.Attribution = keyspb.AttributionOf(e)
 	if e.PrevKv == nil {
 		l.OldValueCompacted = l.Type == lineDelete || e.Kv.Version > 1
 		return l

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -118,10 +119,12 @@ func (s *source) follow(ctx context.Context) error {
 		}
 		s.resync = ""
 	}
+	request := &pb.WatchCreateRequest{
+		Key: s.key, RangeEnd: s.end, StartRevision: s.next, PrevKv: true,
+	}
+	keyspb.RequestAttribution(request)
 	return s.client.Watch(ctx, client.Watch{
-		Request: &pb.WatchCreateRequest{
-			Key: s.key, RangeEnd: s.end, StartRevision: s.next, PrevKv: true,
-		},
+		Request:  request,
 		Observed: s.next - 1,
 		Created: func(header *pb.ResponseHeader) error {
 			if id := header.GetClusterId(); id != 0 && id != s.cluster {

@@ -71,14 +71,21 @@ func Encode(req *pb.InternalRaftRequest) ([]byte, error) {
 
 // EncodeAs is like Encode, for a request made by the user in header, which is nil if authentication
 // is disabled. wire, if not nil, is the request as the client encoded it, which saves encoding it
-// again.
-func EncodeAs(req proto.Message, wire []byte, header *pb.RequestHeader) ([]byte, error) {
+// again. source is the attribution of the request, and may be empty.
+func EncodeAs(
+	req proto.Message, wire []byte, header *pb.RequestHeader, source []byte,
+) ([]byte, error) {
 	if field := fieldOf(req); wire != nil && field != 0 {
-		return wrap(field, wire, header), nil
+		return AppendAttribution(wrap(field, wire, header, AttributionBytes(source)), source), nil
 	}
 	cmd := Of(req)
 	cmd.Header = header
-	return Encode(cmd)
+	b := make([]byte, 0, proto.Size(cmd)+AttributionBytes(source))
+	b, err := proto.MarshalOptions{}.MarshalAppend(b, cmd)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalidRequest, err)
+	}
+	return AppendAttribution(b, source), nil
 }
 
 // fieldOf returns the InternalRaftRequest field for a request type whose original encoding can be
@@ -95,15 +102,15 @@ func fieldOf(req proto.Message) protowire.Number {
 	return 0
 }
 
-// wrap builds a command from an encoded request and an optional header.
-func wrap(field protowire.Number, wire []byte, header *pb.RequestHeader) []byte {
+// wrap builds a command from an encoded request and an optional header, with spare capacity.
+func wrap(field protowire.Number, wire []byte, header *pb.RequestHeader, spareBytes int) []byte {
 	size := protowire.SizeTag(field) + protowire.SizeBytes(len(wire))
 	headerLen := 0
 	if header != nil {
 		headerLen = headerSize(header)
 		size += protowire.SizeTag(headerField) + protowire.SizeBytes(headerLen)
 	}
-	b := make([]byte, 0, size)
+	b := make([]byte, 0, size+spareBytes)
 	b = protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), wire)
 	if header == nil {
 		return b

@@ -168,6 +168,8 @@ func describeOther(req *pb.InternalRaftRequest, data []byte) string {
 	case name != "":
 	case len(ext.Expired) > 0:
 		return "revoke " + textutil.Pluralize(len(ext.Expired), "expired lease")
+	case ext.Quota != nil:
+		return ext.Quota.describe()
 	case ext.Upgrade.Level != 0:
 		return fmt.Sprintf("raise the feature level to %d", ext.Upgrade.Level)
 	}

@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -19,6 +20,8 @@ import (
 //	2003  bytes   the disk ID of a member that publishes its attributes
 //	2004  varint  1 in a command that a migration replays from etcd's WAL
 //	2005  bytes   the new feature level and the configuration index, as two varints
+//	2006  bytes   the attribution of the changes; see package attribution
+//	2007  bytes   a quota: its limits on keys and on bytes, as two varints, and its prefix
 type Extension struct {
 	// Term is the term of the leader that issued the command, or 0 for none. The command is
 	// rejected if it is committed in an entry of another term (invariant R19).
@@ -33,14 +36,20 @@ type Extension struct {
 	Replayed bool
 	// Upgrade raises the feature level, if its Level is not 0; see EncodeUpgrade.
 	Upgrade Upgrade
+	// Attribution is stored with the changes of the command. SetExtension ignores it; see EncodeAs.
+	Attribution []byte
+	// Quota, if not nil, sets or deletes a prefix quota.
+	Quota *QuotaChange
 }
 
 const (
-	extTerm     = 2001
-	extExpired  = 2002
-	extDisk     = 2003
-	extReplayed = 2004
-	extUpgrade  = 2005
+	extTerm        = 2001
+	extExpired     = 2002
+	extDisk        = 2003
+	extReplayed    = 2004
+	extUpgrade     = 2005
+	extAttribution = 2006
+	extQuota       = 2007
 	// maxExpired limits the length of Extension.Expired.
 	maxExpired = 4096
 )
@@ -66,6 +75,10 @@ func SetExtension(req *pb.InternalRaftRequest, o Extension) {
 	}
 	if o.Replayed {
 		b = protowire.AppendVarint(protowire.AppendTag(b, extReplayed, protowire.VarintType), 1)
+	}
+	if o.Quota != nil {
+		b = protowire.AppendTag(b, extQuota, protowire.BytesType)
+		b = protowire.AppendBytes(b, o.Quota.encode())
 	}
 	req.ProtoReflect().SetUnknown(b)
 }
@@ -108,7 +121,16 @@ func ExtensionOf(req *pb.InternalRaftRequest) (Extension, error) {
 			if o.Upgrade, ok = decodeUpgrade(body); !ok {
 				return Extension{}, ErrInvalidRequest
 			}
-		case number >= extTerm && number <= extUpgrade:
+		case number == extAttribution && kind == protowire.BytesType:
+			if o.Attribution, _ = protowire.ConsumeBytes(field); !attribution.Valid(o.Attribution) {
+				return Extension{}, ErrInvalidRequest
+			}
+		case number == extQuota && kind == protowire.BytesType:
+			body, _ := protowire.ConsumeBytes(field)
+			if o.Quota = decodeQuotaChange(body); o.Quota == nil {
+				return Extension{}, ErrInvalidRequest
+			}
+		case number >= extTerm && number <= extQuota:
 			return Extension{}, ErrInvalidRequest
 		}
 	}

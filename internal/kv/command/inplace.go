@@ -6,6 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 )
 
 // Most commands are puts and transactions. The protobuf library takes longer to decode one than the
@@ -213,10 +215,12 @@ func readRange(b []byte, get *pb.RangeRequest) bool {
 	return !f.unsupported
 }
 
-// parts holds the fields of a command that consists of one request and an optional header.
+// parts holds the fields of a command that consists of one request, an optional header and an
+// optional attribution.
 type parts struct {
 	field        protowire.Number
 	wire, header []byte // header is nil if there is none
+	attribution  []byte
 }
 
 func partsOf(command []byte) (p parts, ok bool) {
@@ -227,6 +231,10 @@ func partsOf(command []byte) (p parts, ok bool) {
 			return p, false
 		case f.number == headerField && p.header == nil:
 			p.header = f.bytes
+		case f.number == extAttribution:
+			if p.attribution = f.bytes; !attribution.Valid(f.bytes) {
+				return p, false
+			}
 		case f.number != headerField && p.field == 0:
 			p.field, p.wire = f.number, f.bytes
 		default:
@@ -309,8 +317,8 @@ func NewReader() *Reader {
 
 // Read decodes and validates a command. Keys and values in the result may alias command.
 func (r *Reader) Read(command []byte) (*pb.InternalRaftRequest, Extension, error) {
-	if req := r.inPlace(command); req != nil {
-		return req, Extension{}, Validate(req)
+	if req, source := r.inPlace(command); req != nil {
+		return req, Extension{Attribution: source}, Validate(req)
 	}
 	req := new(pb.InternalRaftRequest)
 	if err := proto.Unmarshal(command, req); err != nil {
@@ -324,28 +332,27 @@ func (r *Reader) Read(command []byte) (*pb.InternalRaftRequest, Extension, error
 }
 
 // inPlace decodes a command without copying. It returns nil if the full decoder is needed.
-func (r *Reader) inPlace(command []byte) *pb.InternalRaftRequest {
+func (r *Reader) inPlace(command []byte) (req *pb.InternalRaftRequest, source []byte) {
 	p, ok := partsOf(command)
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	var req *pb.InternalRaftRequest
 	switch p.field {
 	case putField:
 		req, ok = &r.put, readPut(p.wire, r.put.Put)
 	case txnField:
 		req, ok = &r.txn, readTxn(p.wire, r.txn.Txn)
 	default:
-		return nil
+		return nil, nil
 	}
 	req.Header = nil
 	if ok && p.header != nil {
 		req.Header, ok = &r.header, readHeader(p.header, &r.header)
 	}
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	return req
+	return req, p.attribution
 }
 
 // readHeader decodes a RequestHeader in place. Consecutive requests often come from the same user,

@@ -58,11 +58,11 @@ func FuzzInPlace(f *testing.F) {
 		{&pb.DeleteRangeRequest{Key: []byte("k")}, false},
 	} {
 		for _, by := range []*pb.RequestHeader{nil, header} {
-			b, err := EncodeAs(c.req, nil, by)
+			b, err := EncodeAs(c.req, nil, by, nil)
 			if err != nil {
 				f.Fatal(err)
 			}
-			if (NewReader().inPlace(b) != nil) != c.inPlace {
+			if req, _ := NewReader().inPlace(b); (req != nil) != c.inPlace {
 				f.Errorf("%v: read in place: %v, want %v", c.req, !c.inPlace, c.inPlace)
 			}
 			f.Add(b)
@@ -76,11 +76,12 @@ func FuzzInPlace(f *testing.F) {
 			&pb.PutRequest{Key: []byte("before"), Value: []byte("before"), Lease: 1},
 			&pb.TxnRequest{Success: []*pb.RequestOp{put}, Compare: compares[:1]},
 		} {
-			if b, err := EncodeAs(before, nil, header); err != nil || r.inPlace(b) == nil {
+			b, err := EncodeAs(before, nil, header, nil)
+			if req, _ := r.inPlace(b); err != nil || req == nil {
 				t.Fatal(err)
 			}
 		}
-		got := r.inPlace(command)
+		got, _ := r.inPlace(command)
 		var want pb.InternalRaftRequest
 		err := proto.Unmarshal(command, &want)
 		if err == nil && !IsQuick(&want) && !MayBeLong(command) {
@@ -115,7 +116,7 @@ func TestEncodeAs(t *testing.T) {
 			want := Of(req)
 			want.Header = by
 			for _, as := range [][]byte{nil, wire} {
-				b, err := EncodeAs(req, as, by)
+				b, err := EncodeAs(req, as, by, nil)
 				var got pb.InternalRaftRequest
 				if err != nil || proto.Unmarshal(b, &got) != nil || !proto.Equal(&got, want) {
 					t.Errorf("%T sent as %x: %v, %v, want %v", req, as, &got, err, want)

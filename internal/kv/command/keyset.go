@@ -38,9 +38,11 @@ func NewKeySet() *KeySet {
 // AddCommand adds the keys of a command. It cannot add the keys that revoking a lease deletes, and
 // it skips the keys that a transaction reads only for its response.
 func (t *KeySet) AddCommand(command []byte) {
-	req, _, err := t.reader.Read(command)
+	req, ext, err := t.reader.Read(command)
 	switch {
 	case err != nil: // the command will be rejected
+	case ext.Quota != nil: // a new quota counts its keys
+		t.addRange(ext.Quota.Range())
 	case req.Put != nil:
 		t.Add(req.Put.Key)
 	case req.DeleteRange != nil:

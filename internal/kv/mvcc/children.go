@@ -235,6 +235,8 @@ type KeyChange struct {
 	// ReadAt is the lowest revision at which the written value can still be read: the greater of
 	// Revision and the compaction revision.
 	ReadAt int64
+	// ChangeDetails is set only by KeyHistory.
+	ChangeDetails
 }
 
 // ChangesOf returns up to limit retained changes of a key, newest first. If before is positive, it
@@ -262,7 +264,9 @@ func (s *State) ChangesOf(key string, before int64, limit int) (changes []KeyCha
 			more = true
 			return false
 		}
-		changes = append(changes, KeyChange{revision, deleted, max(revision, s.meta.compacted)})
+		changes = append(changes, KeyChange{
+			Revision: revision, Deleted: deleted, ReadAt: max(revision, s.meta.compacted),
+		})
 		return kept
 	}
 	if !add(e.main, e.dead()) {

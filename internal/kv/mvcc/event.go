@@ -13,10 +13,14 @@ type Event struct {
 	// Deleted is true if the key was deleted. KV then has only Key and ModRevision set.
 	Deleted bool
 	KV      *mvccpb.KeyValue
+	// Attribution is the value passed to Writer.Attribute, or "" if there was none.
+	Attribution string
 }
 
 // SizeBytes estimates the memory that the event uses.
-func (e Event) SizeBytes() int { return len(e.KV.Key) + len(e.KV.Value) + eventOverheadBytes }
+func (e Event) SizeBytes() int {
+	return len(e.KV.Key) + len(e.KV.Value) + len(e.Attribution) + eventOverheadBytes
+}
 
 // eventOverheadBytes is the memory that an event uses in addition to its key and value.
 const eventOverheadBytes = 160
@@ -74,7 +78,7 @@ func readEvent(it *pebble.Iterator, rev Revision) (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	e := Event{Revision: rev, Deleted: r.tombstone}
+	e := Event{Revision: rev, Deleted: r.tombstone, Attribution: string(r.attribution)}
 	if e.Deleted {
 		e.KV = &mvccpb.KeyValue{Key: r.key, ModRevision: rev.Main}
 	} else {

@@ -34,9 +34,9 @@ const (
 )
 
 // HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
-// is 0. The result does not depend on how far pruning has progressed. HashAt reads a snapshot, so
-// it does not block writes. It needs memory for one record, plus a small amount per key if the
-// index is partial. It is safe for concurrent use.
+// is 0. The result depends neither on attribution nor on how far pruning has progressed. HashAt
+// reads a snapshot, so it does not block writes. It needs memory for one record, plus a small
+// amount per key if the index is partial. It is safe for concurrent use.
 func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
 	c, snapshot := s.pin()
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
@@ -89,6 +89,7 @@ func hashRecords(
 		return 0, err
 	}
 	var sum uint32
+	var flags [1]byte
 	n := 0
 	for ok := it.First(); ok; ok = it.Next() {
 		if n++; n%cancelEvery == 0 && ctx.Err() != nil {
@@ -104,7 +105,8 @@ func hashRecords(
 		}
 		if kept {
 			sum = crc32.Update(sum, castagnoli, it.Key())
-			sum = crc32.Update(sum, castagnoli, value)
+			flags[0], value = withoutAttribution(value)
+			sum = crc32.Update(crc32.Update(sum, castagnoli, flags[:]), castagnoli, value)
 		}
 	}
 	return sum, it.Close()

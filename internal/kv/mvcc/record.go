@@ -84,12 +84,14 @@ func decodeRecordKey(b []byte) (Revision, error) {
 const (
 	flagTombstone = 1 << iota
 	flagLease
-	flagsKnown = flagTombstone | flagLease
+	flagAttribution
+	flagsKnown = flagTombstone | flagLease | flagAttribution
 )
 
 // record is one revision of one key. It is encoded as a Pebble value as follows:
 //
-//	flags, 1 byte | key length | key | main - create | version | lease, if flagLease | value
+//	flags, 1 byte | attribution length and attribution, if flagAttribution |
+//	key length | key | main - create | version | lease, if flagLease | value
 //
 // Numbers are unsigned varints, and the value takes the remaining bytes. A tombstone ends after the
 // key.
@@ -100,6 +102,8 @@ type record struct {
 	version   int64
 	lease     int64
 	tombstone bool
+	// attribution is opaque to this package, and is empty if the source of the change is unknown.
+	attribution []byte
 }
 
 func appendRecord(b []byte, main int64, r record) []byte {
@@ -115,7 +119,12 @@ func appendRecordHead(b []byte, main int64, r record) []byte {
 	if r.lease != 0 {
 		flags |= flagLease
 	}
-	b = append(b, flags)
+	if len(r.attribution) == 0 {
+		b = append(b, flags)
+	} else {
+		b = binary.AppendUvarint(append(b, flags|flagAttribution), uint64(len(r.attribution)))
+		b = append(b, r.attribution...)
+	}
 	b = binary.AppendUvarint(b, uint64(len(r.key)))
 	b = append(b, r.key...)
 	if r.tombstone {
@@ -149,6 +158,13 @@ func decodeRecord(b []byte, main int64) (record, error) {
 		rest = rest[used:]
 		return n
 	}
+	if flags&flagAttribution != 0 {
+		n := number()
+		if n == 0 || n > uint64(len(rest)) {
+			return r, malformed()
+		}
+		r.attribution, rest = rest[:n:n], rest[n:]
+	}
 	n := number()
 	if bad || n > uint64(len(rest)) {
 		return r, malformed()
@@ -170,6 +186,20 @@ func decodeRecord(b []byte, main int64) (record, error) {
 	}
 	r.value = rest
 	return r, nil
+}
+
+// withoutAttribution returns the encoding that a valid record would have without its attribution,
+// as the flags and the remaining bytes.
+func withoutAttribution(b []byte) (flags byte, rest []byte) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	flags, rest = b[0], b[1:]
+	if n, used := binary.Uvarint(rest); flags&flagAttribution != 0 && used > 0 &&
+		n <= uint64(len(rest)-used) {
+		return flags &^ flagAttribution, rest[used+int(n):]
+	}
+	return flags, rest
 }
 
 // recordOverheadBytes is the logical size of a retained revision in addition to its key and value.

@@ -13,6 +13,8 @@ type Change struct {
 	// Tombstone is true if the key was deleted. KV then has only Key set.
 	Tombstone bool
 	KV        *mvccpb.KeyValue
+	// Attribution is as in Event.
+	Attribution []byte
 }
 
 // Changes calls visit for every revision in from, which is a database or a snapshot, in revision
@@ -24,10 +26,24 @@ func Changes(from pebble.Reader, visit func(Change) error) error {
 	}
 	return eachRecord(from, all, func(rev Revision, r record) error {
 		c := Change{Revision: rev, Tombstone: r.tombstone, KV: &mvccpb.KeyValue{Key: r.key}}
+		c.Attribution = r.attribution
 		if !r.tombstone {
 			c.KV = r.keyValue(rev.Main)
 		}
 		return visit(c)
+	})
+}
+
+// Attributions is like Changes, but visits only the attribution of the revisions that have one.
+func Attributions(from pebble.Reader, visit func(Revision, []byte) error) error {
+	all := &pebble.IterOptions{
+		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
+	}
+	return eachRecord(from, all, func(rev Revision, r record) error {
+		if len(r.attribution) == 0 {
+			return nil
+		}
+		return visit(rev, r.attribution)
 	})
 }
 
@@ -122,6 +138,7 @@ func (l *Loader) Add(b *pebble.Batch, c Change) error {
 			lease: c.KV.Lease,
 		}
 	}
+	r.attribution = c.Attribution
 	var key [recordKeyBytes]byte
 	k := appendRecordKey(key[:0], c.Revision)
 	l.scratch = appendRecord(l.scratch[:0], c.Main, r)

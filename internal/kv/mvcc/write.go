@@ -31,6 +31,12 @@ type Writer struct {
 	// record is true if changes are recorded as events.
 	record bool
 	events []Event
+	// attribution is stored with each change. attributionText is a copy for events, if record is set.
+	attribution     []byte
+	attributionText string
+	// UsageChanged, if set, is called for every put and delete with its effect. It must not call the
+	// Writer.
+	UsageChanged func(key string, change Usage)
 	// LeaseChanged, if set, is called whenever the lease of a key changes from old to new, where 0
 	// means no lease. It must not call the Writer. It may retain key.
 	LeaseChanged func(key string, old, new int64)
@@ -48,6 +54,15 @@ func (s *State) writer(batch *pebble.Batch) *Writer {
 
 // Record makes the Writer record its changes for Events.
 func (w *Writer) Record() { w.record = true }
+
+// Attribute sets the attribution of subsequent changes, which may be empty. It does not count
+// toward the logical size. The caller must not modify source until the next call.
+func (w *Writer) Attribute(source []byte) {
+	w.attribution = source
+	if w.record && w.attributionText != string(source) {
+		w.attributionText = string(source)
+	}
+}
 
 // Events returns the changes made since Record was called, in order. The events are immutable and
 // may be retained.
@@ -170,7 +185,9 @@ func (w *Writer) Put(key, value []byte, lease int64) {
 	var oldLease int64
 	// One search both inserts e and finds the old entry. Completing e afterwards is safe, because
 	// readers cannot see it before Commit.
-	if old := s.live.set(e); old != nil {
+	old := s.live.set(e)
+	w.resize(e.key, old, e)
+	if old != nil {
 		oldLease = old.lease()
 		e.key, e.create, e.version = old.key, old.create, old.version+1
 		e.more = old.withOlder(lease)
@@ -184,7 +201,9 @@ func (w *Writer) Put(key, value []byte, lease int64) {
 	w.moveLease(e.key, oldLease, lease)
 	s.cache.add(e)
 	if w.record {
-		w.events = append(w.events, Event{Revision: rev, KV: e.keyValue(kept)})
+		w.events = append(w.events, Event{
+			Revision: rev, KV: e.keyValue(kept), Attribution: w.attributionText,
+		})
 	}
 	w.write(rev, record{key: key, value: value, create: e.create, version: e.version, lease: lease})
 }
@@ -195,13 +214,14 @@ func (w *Writer) delete(old *entry) {
 	e := &entry{key: old.key, main: rev.Main, sub: rev.Sub, sized: deadBit, more: old.withOlder(0)}
 	w.supersede(old, rev.Main)
 	w.moveLease(old.key, old.lease(), 0)
+	w.resize(old.key, old, nil)
 	s.live.remove(old.key)
 	s.dead.set(e)
 	r := record{key: []byte(old.key), tombstone: true}
 	w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
 	if w.record {
 		w.events = append(w.events, Event{
-			Revision: rev, Deleted: true,
+			Revision: rev, Deleted: true, Attribution: w.attributionText,
 			KV: &mvccpb.KeyValue{Key: []byte(e.key), ModRevision: rev.Main},
 		})
 	}
@@ -269,6 +289,7 @@ func (w *Writer) supersede(e *entry, at int64) {
 // write encodes a record into the batch.
 func (w *Writer) write(rev Revision, r record) {
 	s := w.s
+	r.attribution = w.attribution
 	s.scratch = appendRecordHead(s.scratch[:0], rev.Main, r)
 	op := w.batch.SetDeferred(recordKeyBytes, len(s.scratch)+len(r.value))
 	appendRecordKey(op.Key[:0], rev)

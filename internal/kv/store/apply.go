@@ -47,6 +47,8 @@ func fatal(err error) error {
 // applier executes the entries of one Apply call.
 type applier struct {
 	*mvcc.Writer
+	batch   *pebble.Batch
+	quotas  *quotaTable
 	members memberTable
 	leases  *leaseWriter
 	// term is the term of the current entry.
@@ -58,8 +60,9 @@ type applier struct {
 	hashReset hashResetRow
 	passed    []Checkpoint
 	auth      *auth.Writer
-	index     uint64 // index of the current entry
-	compacted bool   // a compaction was applied, so pruning is needed
+	caller    auth.Identity // sender of the current command, if authentication is enabled
+	index     uint64        // index of the current entry
+	compacted bool          // a compaction was applied, so pruning is needed
 	reader    *command.Reader
 	decoded   []decodedCommand // commands that ApplyQuick has already decoded
 	// compareFailed is set if the current command is a transaction that took its failure branch.
@@ -102,9 +105,17 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 		return resp, err
 	}
 	a.NextTxn()
+	if a.level.load() >= 1 {
+		a.Attribute(ext.Attribution)
+	}
 	switch {
+	case ext.Quota != nil:
+		return a.changeQuota(ext.Quota)
 	case req.Put != nil:
 		if err := a.checkPut(req.Put); err != nil {
+			return nil, err
+		}
+		if err := a.checkPutQuota(req.Put); err != nil {
 			return nil, err
 		}
 		return asMessage(a.put(req.Put, needResponse))
@@ -223,6 +234,9 @@ func (a *applier) txn(req *pb.TxnRequest, needResponse bool) (*pb.TxnResponse, e
 	}
 	a.compareFailed = !path[0]
 	if err := a.checkBranch(req, path); err != nil {
+		return nil, err
+	}
+	if err := a.checkTxnQuota(req, path); err != nil {
 		return nil, err
 	}
 	resp, err := a.run(req, &path, needResponse)
@@ -372,8 +386,9 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	a := &applier{
 		Writer: begin(batch), auth: g.auth.current.Load().Begin(), reader: s.reader,
-		decoded: decoded, responseBytes: s.opts.ResponseBytes,
+		decoded: decoded, responseBytes: s.opts.ResponseBytes, batch: batch, quotas: g.quotas,
 	}
+	a.quotas.trackUsage(a.Writer)
 	a.members.copyFrom(&g.members.cell)
 	a.alarms.copyFrom(&g.alarms.cell)
 	a.downgrade.copyFrom(&g.downgrade.cell)
@@ -400,6 +415,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		a.downgrade.write(batch),
 		a.version.write(batch),
 		a.level.write(batch),
+		a.quotas.write(batch),
 		a.hashReset.write(batch),
 		a.writeAuth(batch),
 	)
@@ -419,6 +435,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	a.members.setConfigIndex(pos)
 	g.members.copyFrom(&a.members.cell)
+	g.quotas.publish()
 	g.alarms.copyFrom(&a.alarms.cell)
 	g.downgrade.copyFrom(&a.downgrade.cell)
 	g.version.copyFrom(&a.version.cell)

@@ -53,11 +53,11 @@ func (a *applier) authorize(req *pb.InternalRaftRequest, ext command.Extension) 
 	if !table.Enabled() {
 		return nil
 	}
-	caller := auth.Identity{User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision()}
-	if ext.Term != 0 { // an internal command that the leader initiated
-		return table.RequireAdmin(caller)
+	a.caller = auth.Identity{User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision()}
+	if ext.Term != 0 || ext.Quota != nil { // a command with a term was initiated by the leader
+		return table.RequireAdmin(a.caller)
 	}
-	return table.Authorize(caller, req, leaseKeys{a.leases.table})
+	return table.Authorize(a.caller, req, leaseKeys{a.leases.table})
 }
 
 // leaseKeys adapts a lease table to auth.Leases.

@@ -296,6 +296,9 @@ func (g *generation) loadMetadata() (group.Position, error) {
 	if g.alarms, err = readAlarms(g.db); err != nil {
 		return none, err
 	}
+	if g.quotas, err = readQuotas(g.db); err != nil {
+		return none, err
+	}
 	if g.downgrade, err = readDowngrade(g.db); err != nil {
 		return none, err
 	}

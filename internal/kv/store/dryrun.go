@@ -40,6 +40,7 @@ func OpenDryRun(opts Options) (*DryRun, error) {
 	batch := db.NewBatch()
 	a := &applier{
 		Writer: g.state.Begin(batch), auth: g.auth.load().Begin(), reader: command.NewReader(),
+		batch: batch, quotas: g.quotas,
 	}
 	a.members.copyFrom(&g.members.cell)
 	a.alarms.copyFrom(&g.alarms.cell)

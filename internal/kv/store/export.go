@@ -21,6 +21,8 @@ type Export struct {
 	members []Member
 	alarms  []*pb.AlarmMember
 	auth    *auth.State
+	level   uint64
+	quotas  []Quota
 	compact int64
 	pruned  bool
 }
@@ -45,10 +47,12 @@ func (s *Store) Export() (*Export, error) {
 	users, err4 := readAuth(e.view.snap)
 	e.members, err1 = readMembers(e.view.snap)
 	e.compact, err2 = mvcc.Compacted(e.view.snap)
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	level, err5 := readFeatureLevel(e.view.snap)
+	quotas, err6 := readQuotas(e.view.snap)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), e.Close())
 	}
-	e.auth = users
+	e.auth, e.level, e.quotas = users, level.load(), quotas.list()
 	e.alarms = alarmsOf(alarms.load(), pb.AlarmType_NONE)
 	e.pruned = pruned && prunedAt == e.compact && g == e.view.g
 	return e, nil
@@ -71,6 +75,17 @@ func (e *Export) Alarms() []*pb.AlarmMember { return e.alarms }
 
 // Auth returns the users and roles.
 func (e *Export) Auth() *auth.State { return e.auth }
+
+// FeatureLevel returns the feature level.
+func (e *Export) FeatureLevel() uint64 { return e.level }
+
+// Quotas returns the prefix quotas, sorted by prefix.
+func (e *Export) Quotas() []Quota { return e.quotas }
+
+// Attributions calls visit for every revision that has an attribution; see mvcc.Attributions.
+func (e *Export) Attributions(visit func(mvcc.Revision, []byte) error) error {
+	return mvcc.Attributions(e.view.snap, visit)
+}
 
 // Compacted returns the compaction revision, and whether all compacted revisions have been pruned,
 // so that Changes visits none of them.

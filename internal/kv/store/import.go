@@ -22,6 +22,7 @@ type Import struct {
 	batch    *pebble.Batch
 	loader   *mvcc.Loader
 	revision int64
+	level    uint64
 }
 
 // Revision returns the latest revision of the database. It is valid once CreateFrom has returned.
@@ -86,6 +87,16 @@ func (i *Import) Auth(t auth.Table) error {
 	})
 }
 
+// SetFeatureLevel sets the feature level, which is 0 by default.
+func (i *Import) SetFeatureLevel(level uint64) error {
+	if level > MaxFeatureLevel {
+		return fmt.Errorf("%w: it is at feature level %d, but this binary supports only level %d: "+
+			"run the newer Kvorum version that wrote it", ErrNewerFormat, level, MaxFeatureLevel)
+	}
+	i.level = level
+	return nil
+}
+
 // AdvanceRevision records that a revision was used, even if no change at that revision remains.
 func (i *Import) AdvanceRevision(revision int64) { i.loader.AdvanceRevision(revision) }
 
@@ -107,7 +118,7 @@ func (i *Import) finish(pos group.Position, members []Member) error {
 		return err
 	}
 	return errors.Join(
-		i.batch.Set([]byte(metaFormat), formatRecord(0), nil),
+		i.batch.Set([]byte(metaFormat), formatRecord(i.level), nil),
 		i.batch.Set([]byte(metaPosition), pos.Encode(), nil),
 		writeMembers(i.batch, members),
 		i.commit(0),

@@ -23,6 +23,9 @@ func (s *Store) isLong(g *generation, entries []group.Entry) bool {
 			for _, id := range ext.Expired {
 				keys += g.leases.KeyCount(id)
 			}
+			if ext.Quota != nil {
+				keys += g.state.Count(ext.Quota.Range())
+			}
 			if req.LeaseRevoke != nil {
 				keys += g.leases.KeyCount(lease.ID(req.LeaseRevoke.ID))
 			}

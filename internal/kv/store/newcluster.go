@@ -10,10 +10,10 @@ import (
 )
 
 // ResetAsNewCluster durably turns the database into the initial database of a new cluster with the
-// given members and position. It keeps keys, leases, users and roles. It discards alarms, removed
-// members, the lineage ID, the downgrade status and the cluster version. If bump is positive, it
-// advances the revision by that amount and compacts all earlier revisions, so that watchers of the
-// old cluster notice the change. Afterwards, only Close may be called.
+// given members and position. It keeps keys, leases, users, roles, quotas and the feature level. It
+// discards alarms, removed members, the lineage ID, the downgrade status and the cluster version.
+// If bump is positive, it advances the revision by that amount and compacts all earlier revisions,
+// so that watchers of the old cluster notice the change. Afterwards, only Close may be called.
 func (s *Store) ResetAsNewCluster(pos group.Position, members []Member, bump int64) error {
 	g, err := s.acquireOpen()
 	if err != nil {

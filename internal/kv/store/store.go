@@ -184,6 +184,7 @@ type generation struct {
 	state   *mvcc.State
 	members *memberTable
 	leases  *lease.Table
+	quotas  *quotaTable
 
 	alarms      *alarmTable
 	downgrade   *downgradeRow
@@ -395,15 +396,14 @@ func (s *Store) Children(b mvcc.ListRequest) (*mvcc.Listing, error) {
 	return g.state.Children(b)
 }
 
-// ChangesOf returns the revisions at which a key changed; see mvcc.State.ChangesOf.
-func (s *Store) ChangesOf(key string, before int64, limit int) ([]mvcc.KeyChange, bool, error) {
+// KeyHistory returns the retained changes of a key; see mvcc.State.KeyHistory.
+func (s *Store) KeyHistory(q mvcc.HistoryRequest) ([]mvcc.KeyChange, bool, error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, false, err
 	}
 	defer s.release(g)
-	changes, more := g.state.ChangesOf(key, before, limit)
-	return changes, more, nil
+	return g.state.KeyHistory(q)
 }
 
 // Since compares keys with their values at an earlier revision; see mvcc.State.Since.

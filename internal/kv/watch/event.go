@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
@@ -79,6 +81,16 @@ func (e *event) append(b []byte, prevAfter int64, h *Hub) []byte {
 	return append(b, prev...)
 }
 
+// appendAttributed is like append, but includes the attribution. Few watchers request it, so its
+// encoding is not shared.
+func (e *event) appendAttributed(b []byte, prevAfter int64, h *Hub) []byte {
+	event, prev := e.fields(prevAfter, h)
+	source := keyspb.AppendAttribution(nil, attribution.Decode(e.Attribution))
+	b = protowire.AppendTag(b, eventsField, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(len(event)+len(prev)+len(source)))
+	return append(append(append(b, event...), prev...), source...)
+}
+
 // wireBytes returns the number of bytes that append adds.
 func (e *event) wireBytes(prevAfter int64, h *Hub) int {
 	event, prev := e.fields(prevAfter, h)
@@ -138,6 +150,7 @@ type Response struct {
 	first      [1]*event // backing array for the common case of one event
 	hub        *Hub
 	splittable bool // may be split into fragments
+	attributed bool // events include their attribution
 	size       int  // approximate size of the events in bytes
 	// prevAfter is the revision after which events include the previous value; see
 	// watcher.prevAfter.
@@ -161,9 +174,9 @@ func (r *Response) Message() *pb.WatchResponse {
 		CompactRevision: r.CompactRevision, Fragment: r.Fragment,
 	}
 	// Unknown fields are sent verbatim, so the events need not be encoded again.
-	switch len(r.events) {
-	case 0:
-	case 1:
+	switch n := len(r.events); {
+	case n == 0:
+	case n == 1 && !r.attributed:
 		m.ProtoReflect().SetUnknown(r.events[0].encodeAlone(r.prevAfter, r.hub))
 	default:
 		m.ProtoReflect().SetUnknown(r.AppendEvents(make([]byte, 0, r.wireBytes())))
@@ -180,7 +193,11 @@ func (r *Response) Plain() bool {
 // AppendEvents appends the events to an encoded etcdserverpb.WatchResponse.
 func (r *Response) AppendEvents(b []byte) []byte {
 	for _, e := range r.events {
-		b = e.append(b, r.prevAfter, r.hub)
+		if r.attributed {
+			b = e.appendAttributed(b, r.prevAfter, r.hub)
+		} else {
+			b = e.append(b, r.prevAfter, r.hub)
+		}
 	}
 	return b
 }

@@ -287,6 +287,7 @@ type watcher struct {
 
 	singleKey                         bool // watches a single key
 	noPut, noDelete, fragment, notify bool
+	attributed                        bool // see Spec.Attribution
 	// announced is true once the client has received the creation response. No events are sent
 	// before that.
 	announced bool

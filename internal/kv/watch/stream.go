@@ -156,6 +156,8 @@ type Spec struct {
 	Fragment bool
 	// Notify requests periodic progress notifications; see NotifyProgress.
 	Notify bool
+	// Attribution adds the source of each change to its event; see keyspb.AttributionOf.
+	Attribution bool
 }
 
 // Create creates a watcher. Next returns the confirmation or the error.
@@ -216,7 +218,7 @@ func (s *Stream) Reject(reason error) {
 func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	w := &watcher{
 		stream: s, id: spec.ID, start: spec.Start, noPut: spec.NoPut, noDelete: spec.NoDelete,
-		prevAfter: noPrev, fragment: spec.Fragment, notify: spec.Notify,
+		prevAfter: noPrev, fragment: spec.Fragment, notify: spec.Notify, attributed: spec.Attribution,
 	}
 	if spec.PrevKV {
 		w.prevAfter = s.hub.source.CompactRevision()
@@ -588,7 +590,7 @@ func (c *chunk) consumedBytes(rev int64) (size int) {
 // next. If the events cannot be delivered, only r.Reason is set.
 func (s *Stream) collect(r *Response, w *watcher, events []*event, next int64) (*Response, int64) {
 	*r = Response{WatchID: w.id, prevAfter: w.prevAfter, hub: s.hub, splittable: w.fragment}
-	r.events = r.first[:0]
+	r.events, r.attributed = r.first[:0], w.attributed
 	size := 0
 	for _, e := range events {
 		if e.Revision.Main >= next {

@@ -27,6 +27,14 @@ type Contents struct {
 func Fill(
 	into *store.Import, from *etcdsnap.Reader, progress func(changes int64),
 ) (Contents, error) {
+	return fill(into, from, nil, progress)
+}
+
+// fill implements Fill. It also copies the attribution of the changes if sources is not nil.
+func fill(
+	into *store.Import, from *etcdsnap.Reader, sources *attributionCursor,
+	progress func(changes int64),
+) (Contents, error) {
 	var c Contents
 	if err := from.CheckContents(); err != nil {
 		return c, err
@@ -47,7 +55,13 @@ func Fill(
 				uint32(math.MaxUint32))
 		}
 		rev := mvcc.Revision{Main: r.Main, Sub: uint32(r.Sub)}
-		return into.Change(mvcc.Change{Revision: rev, Tombstone: r.Tombstone, KV: r.KV})
+		source, err := sources.of(r)
+		if err != nil {
+			return err
+		}
+		return into.Change(mvcc.Change{
+			Revision: rev, Tombstone: r.Tombstone, KV: r.KV, Attribution: source,
+		})
 	})
 }
 

@@ -131,13 +131,28 @@ func (im *importer) createDatabase(opts store.Options, pos group.Position,
 	}
 	im.result.Compacted = max(head.ScheduledCompact, head.FinishedCompact)
 	pruned := head.FinishedCompact == im.result.Compacted
+	features, err := im.from.Features()
+	if err != nil {
+		return err
+	}
 	into, err := store.CreateFrom(opts, pos, members, im.result.Compacted, pruned,
 		func(into *store.Import) error {
-			var err error
-			im.result.Contents, err = Fill(into, im.from, im.progress)
+			err := into.SetFeatureLevel(features.Level)
+			if err != nil {
+				return err
+			}
+			var sources *attributionCursor
+			if features.Level > 0 {
+				sources = newAttributionCursor(im.from)
+				defer sources.stop()
+			}
+			im.result.Contents, err = fill(into, im.from, sources, im.progress)
 			return err
 		})
 	if err != nil {
+		return err
+	}
+	if err := importQuotas(opts, features.Quotas); err != nil {
 		return err
 	}
 	im.result.Revision = into.Revision()

@@ -47,6 +47,15 @@ func Snapshot(
 			})
 		})
 	}
+	st.Features = featuresOf(view)
+	st.Attributions = func(visit func(etcdsnap.Attribution) error) error {
+		return view.Attributions(func(rev mvcc.Revision, source []byte) error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return visit(etcdsnap.Attribution{Main: rev.Main, Sub: int64(rev.Sub), Source: source})
+		})
+	}
 	st.Leases = func(visit func(etcdsnap.Lease) error) error {
 		return view.Leases(func(l lease.Lease) error {
 			return visit(etcdsnap.Lease{ID: int64(l.ID), TTL: l.TTL, RemainingTTL: l.Remaining})

@@ -12,12 +12,14 @@ var ErrUnsupported = errors.New("unsupported etcd data")
 // newestMinor is the minor version of the newest etcd 3 whose formats are known.
 const newestMinor = 7
 
-// knownKeys lists etcd's buckets and, for each bucket with a fixed set of keys, those keys.
+// knownKeys lists the known buckets and, for each bucket with a fixed set of keys, those keys.
 var knownKeys = map[string][]string{
 	bucketAlarm: nil, bucketAuthRoles: nil, bucketAuthUsers: nil, bucketKey: nil,
 	bucketLease: nil, bucketMembers: nil, bucketMembersRemoved: nil,
-	bucketAuth:    {authEnabled, authRevision},
-	bucketCluster: {clusterVersion, clusterDowngrade},
+	bucketAttribution: nil,
+	bucketKvorum:      {kvorumFeatures},
+	bucketAuth:        {authEnabled, authRevision},
+	bucketCluster:     {clusterVersion, clusterDowngrade},
 	bucketMeta: {
 		metaConsistentIndex, metaTerm, metaConfState, metaFinishedCompact, metaScheduledCompact,
 		metaStorageVersion,

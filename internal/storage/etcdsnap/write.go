@@ -69,6 +69,11 @@ type State struct {
 	// Auth may be nil if authentication was never used.
 	Auth   *Auth
 	Alarms []*pb.AlarmMember
+
+	// Features and Attributions are written only if Features.Level is not 0. Attributions has the
+	// same contract as Revisions.
+	Features     Features
+	Attributions func(visit func(Attribution) error) error
 }
 
 const (
@@ -173,18 +178,19 @@ func sorted(name string, pairs []pair) bucket {
 
 // buckets returns the buckets of an etcd member, sorted by name.
 func (s State) buckets() []bucket {
-	return []bucket{
+	return slices.Concat([]bucket{
 		s.alarms(),
 		sorted(bucketAuth, s.authHead()),
 		sorted(bucketAuthRoles, s.roles()),
 		sorted(bucketAuthUsers, s.users()),
 		s.cluster(),
 		{bucketKey, s.revisions},
+	}, s.kvorumBuckets(), []bucket{
 		{bucketLease, s.leases},
 		s.members(),
 		sorted(bucketMembersRemoved, nil),
 		s.meta(),
-	}
+	})
 }
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }

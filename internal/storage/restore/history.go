@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -201,9 +203,11 @@ func (t emittingStore) apply(entries []group.Entry, pos group.Position) error {
 	return t.state.emit(out)
 }
 
-// message converts a change to a watch event that includes the previous key-value pair.
+// message converts a change to a watch event that includes the previous key-value pair and the
+// attribution.
 func (t emittingStore) message(e mvcc.Event) (*mvccpb.Event, error) {
 	m := &mvccpb.Event{Kv: e.KV}
+	m.ProtoReflect().SetUnknown(keyspb.AppendAttribution(nil, attribution.Decode(e.Attribution)))
 	if e.Deleted {
 		m.Type = mvccpb.Event_DELETE
 	} else if e.KV.CreateRevision == e.KV.ModRevision {

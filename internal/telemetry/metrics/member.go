@@ -68,6 +68,7 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 			"cluster_version label. The value is always 1.",
 			1, "cluster_version", clusterMinor(n.ClusterVersion))
 	}
+	s.quotas(&n)
 	s.gauge("kvorum_feature_level", "Feature level of the cluster.", float64(n.FeatureLevel))
 	s.gauge("etcd_server_quota_backend_bytes", "Quota on the logical database size, in bytes.",
 		float64(n.QuotaBytes))

@@ -177,6 +177,9 @@ func For(err error) string {
 			return ": this is a peer URL: pass a client URL (the member's --listen-client-urls) " +
 				"to --endpoints; for an application built on package host, use `kvorum raftadmin`"
 		}
+		if hint := forQuota(s); hint != "" {
+			return hint
+		}
 		for _, a := range requestHints {
 			if strings.HasSuffix(s.Message(), status.Convert(a.err).Message()) {
 				return ": " + a.hint
@@ -214,7 +217,7 @@ func OneLine(text string) string {
 
 // Texts returns the remedies in the tables of For and Member, so that tests can check them.
 func Texts() []string {
-	out := []string{timeoutHint}
+	out := []string{timeoutHint, quotaHint}
 	for _, a := range requestHints {
 		out = append(out, a.hint)
 	}

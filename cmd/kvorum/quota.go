@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+)
+
+func newQuotaCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "quota",
+		Short: "Limit the number and size of the keys under a prefix",
+		Long: `Limit the number and size of the keys under a prefix, so that one tenant cannot fill the database.
+
+A write that would exceed a quota fails with etcd's error "database space exceeded". No alarm is
+raised, and other prefixes are not affected. Deletes and writes that do not increase the usage
+always succeed. If quotas are nested, a write must fit into all of them.`,
+		Example: `  kvorum quota set --prefix /a/ --max-keys 5
+  kvorum quota list
+  kvorum quota delete --prefix /a/`,
+		Args: suggest.Commands,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	list := &simpleCommand{do: listQuotas}
+	cmd.AddCommand(newQuotaSetCommand(), newQuotaDeleteCommand(),
+		list.command("list", "List the quotas and their usage",
+			`List the quotas and their usage. With authentication enabled, the list contains only the quotas
+whose whole prefix the user may read. The ID identifies a quota in metrics.`,
+			"  kvorum quota list\n  kvorum quota list -o json"))
+	return cmd
+}
+
+// prefixFlag is the required --prefix flag. Its value may be empty.
+type prefixFlag struct {
+	keys   kvtext.Range
+	prefix string
+}
+
+func (f *prefixFlag) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.prefix, "prefix", "",
+		"key prefix of the quota (required; '' covers all keys)")
+	cmd.Flags().BoolVar(&f.keys.Quoted, "quoted", false,
+		"accept --prefix as a quoted Go string, the form in which binary prefixes are printed")
+}
+
+func (f *prefixFlag) read(cmd *cobra.Command) ([]byte, error) {
+	if !cmd.Flags().Changed("prefix") {
+		return nil, usageErrorf("--prefix is required: specify a key prefix, such as --prefix /a/")
+	}
+	prefix, err := f.keys.Read(f.prefix)
+	return []byte(prefix), err
+}
+
+func newQuotaSetCommand() *cobra.Command {
+	var prefix prefixFlag
+	var maxBytes string
+	req := new(keyspb.QuotaSetRequest)
+	c := &simpleCommand{do: func(
+		_ *simpleCommand, ctx context.Context, conn *client.Client, _ []string,
+	) (*commandResult, error) {
+		resp, err := conn.QuotaSet(ctx, req)
+		if err != nil {
+			return nil, fmt.Errorf("quota set: %w", err)
+		}
+		return &commandResult{object: quotaJSON(resp.Quota), table: quotaTable(resp.Quota)}, nil
+	}}
+	cmd := c.command("set", "Create or replace the quota of a prefix",
+		`Create the quota of a prefix, or replace both of its limits: a limit that you omit is removed.
+This requires the root role.
+
+The size of a prefix is the total length of its keys and their current values. Old revisions do
+not count. A limit may be below the current usage; no keys are deleted, but the prefix cannot grow.`,
+		`  kvorum quota set --prefix /a/ --max-keys 5
+  kvorum quota set --prefix /tenants/shop/ --max-keys 10000 --max-bytes 64MiB`)
+	prefix.add(cmd)
+	cmd.Flags().Int64Var(&req.MaxKeys, "max-keys", 0, "maximum number of keys (0: no limit)")
+	cmd.Flags().StringVar(&maxBytes, "max-bytes", "0",
+		"maximum size of the keys and values, such as 4096, 64MiB or 1GB (0: no limit)")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if req.Prefix, err = prefix.read(cmd); err != nil {
+			return err
+		}
+		if req.MaxBytes, err = budget.ParseSize(maxBytes); err != nil {
+			return usageErrorf("--max-bytes %q: %v", maxBytes, err)
+		}
+		if req.MaxKeys < 0 || req.MaxKeys == 0 && req.MaxBytes == 0 {
+			return usageErrorf("specify a positive --max-keys or --max-bytes; to remove a quota, " +
+				"run \"kvorum quota delete\"")
+		}
+		return nil
+	}
+	return cmd
+}
+
+func newQuotaDeleteCommand() *cobra.Command {
+	var prefix prefixFlag
+	req := new(keyspb.QuotaDeleteRequest)
+	c := &simpleCommand{do: func(
+		_ *simpleCommand, ctx context.Context, conn *client.Client, _ []string,
+	) (*commandResult, error) {
+		if _, err := conn.QuotaDelete(ctx, req); err != nil {
+			return nil, fmt.Errorf("quota delete %s: %w", terminal.Quote(req.Prefix), err)
+		}
+		return &commandResult{object: map[string]bool{"deleted": true}, lines: []string{"OK"}}, nil
+	}}
+	cmd := c.command("delete", "Remove the quota of a prefix",
+		"Remove the quota of a prefix. Its keys are not affected. This requires the root role.",
+		"  kvorum quota delete --prefix /a/")
+	prefix.add(cmd)
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
+		req.Prefix, err = prefix.read(cmd)
+		return err
+	}
+	return cmd
+}
+
+func listQuotas(
+	_ *simpleCommand, ctx context.Context, conn *client.Client, _ []string,
+) (*commandResult, error) {
+	resp, err := conn.QuotaList(ctx, &keyspb.QuotaListRequest{})
+	if err != nil {
+		return nil, fmt.Errorf("quota list: %w", err)
+	}
+	rows := []jsonQuota{}
+	for _, q := range resp.Quotas {
+		rows = append(rows, quotaJSON(q))
+	}
+	return &commandResult{object: rows, table: quotaTable(resp.Quotas...)}, nil
+}
+
+func quotaTable(quotas ...*keyspb.Quota) (t terminal.Table) {
+	t.Add("PREFIX", "KEYS", "MAX KEYS", "SIZE", "MAX SIZE", "STATUS", "ID")
+	for _, q := range quotas {
+		maxKeys, maxSize, status := "-", "-", "ok"
+		if q.MaxKeys > 0 {
+			maxKeys = strconv.FormatInt(q.MaxKeys, 10)
+		}
+		if q.MaxBytes > 0 {
+			maxSize = terminal.Size(q.MaxBytes)
+		}
+		switch {
+		case q.MaxKeys > 0 && q.Keys > q.MaxKeys, q.MaxBytes > 0 && q.Bytes > q.MaxBytes:
+			status = "exceeded"
+		case q.MaxKeys > 0 && q.Keys == q.MaxKeys, q.MaxBytes > 0 && q.Bytes == q.MaxBytes:
+			status = "full"
+		}
+		t.Add(terminal.Quote(q.Prefix), strconv.FormatInt(q.Keys, 10), maxKeys,
+			terminal.Size(q.Bytes), maxSize, status, strconv.FormatInt(q.Id, 10))
+	}
+	return t
+}
+
+// jsonQuota is the output of quota set -o json, and an element of that of quota list.
+type jsonQuota struct {
+	ID           int64   `json:"id"`
+	Prefix       *string `json:"prefix,omitempty"`
+	PrefixBase64 *string `json:"prefix_base64,omitempty"`
+	Keys         int64   `json:"keys"`
+	MaxKeys      int64   `json:"max_keys"`
+	Bytes        int64   `json:"bytes"`
+	MaxBytes     int64   `json:"max_bytes"`
+}
+
+func quotaJSON(q *keyspb.Quota) jsonQuota {
+	out := jsonQuota{ID: q.Id, Keys: q.Keys, MaxKeys: q.MaxKeys, Bytes: q.Bytes, MaxBytes: q.MaxBytes}
+	out.Prefix, out.PrefixBase64 = terminal.JSONBytes(q.Prefix)
+	return out
+}

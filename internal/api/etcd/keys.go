@@ -1,0 +1,79 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/store"
+)
+
+// Keys is the part of a Member behind the services of package keyspb.
+type Keys interface {
+	KeyHistory(context.Context, *keyspb.HistoryRequest) (*keyspb.HistoryResponse, error)
+	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
+	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
+	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
+}
+
+// historyServer implements the kvorum.v1.History service.
+type historyServer struct {
+	keyspb.UnimplementedHistoryServer
+	member Keys
+}
+
+// Key lists the changes of a key.
+func (s *historyServer) Key(
+	ctx context.Context, req *keyspb.HistoryRequest,
+) (*keyspb.HistoryResponse, error) {
+	return respond(s.member.KeyHistory(ctx, req))
+}
+
+// quotasServer implements the kvorum.v1.Quotas service.
+type quotasServer struct {
+	keyspb.UnimplementedQuotasServer
+	member Keys
+}
+
+// Set creates or changes a quota.
+func (s *quotasServer) Set(
+	ctx context.Context, req *keyspb.QuotaSetRequest,
+) (*keyspb.QuotaSetResponse, error) {
+	return respond(s.member.QuotaSet(ctx, req))
+}
+
+// Delete removes a quota.
+func (s *quotasServer) Delete(
+	ctx context.Context, req *keyspb.QuotaDeleteRequest,
+) (*keyspb.QuotaDeleteResponse, error) {
+	return respond(s.member.QuotaDelete(ctx, req))
+}
+
+// List lists the quotas.
+func (s *quotasServer) List(
+	ctx context.Context, req *keyspb.QuotaListRequest,
+) (*keyspb.QuotaListResponse, error) {
+	return respond(s.member.QuotaList(ctx, req))
+}
+
+// quotaExceeded returns the status for store.ErrQuotaExceeded. It has the code and the message of
+// etcd's "database space exceeded", which clients match, and names the quota in its details.
+func quotaExceeded(err error) error {
+	description := store.ErrQuotaExceeded.Error()
+	if e, ok := errors.AsType[*store.QuotaError](err); ok {
+		description = e.Error()
+	}
+	s, err := status.Convert(rpctypes.ErrGRPCNoSpace).WithDetails(&errdetails.QuotaFailure{
+		Violations: []*errdetails.QuotaFailure_Violation{
+			{Subject: "prefix", Description: description},
+		},
+	})
+	if err != nil {
+		return rpctypes.ErrGRPCNoSpace
+	}
+	return s.Err()
+}

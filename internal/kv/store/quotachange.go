@@ -1,0 +1,128 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
+
+// Errors for rejected changes of quotas. etcd has no equivalents.
+var (
+	ErrInvalidQuota  = command.ErrInvalidQuota
+	ErrQuotaNotFound = errors.New("this prefix has no quota")
+	ErrTooManyQuotas = fmt.Errorf("the cluster already has the maximum of %d quotas", MaxQuotas)
+	// ErrFeatureLevel is returned for a request that requires a higher feature level.
+	ErrFeatureLevel = errors.New("the cluster's feature level is too low for this request")
+)
+
+// Message converts q to the form that clients receive.
+func (q Quota) Message() *keyspb.Quota {
+	return &keyspb.Quota{
+		Id: q.ID, Prefix: []byte(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes, Keys: q.Keys,
+		Bytes: q.Bytes,
+	}
+}
+
+// trackUsage connects the table to a Writer. Without quotas, writes cost nothing extra.
+func (t *quotaTable) trackUsage(w *mvcc.Writer) {
+	if len(t.rows) > 0 {
+		w.UsageChanged = t.add
+	}
+}
+
+// changeQuota sets or deletes a quota.
+func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
+	if a.level.load() < 1 {
+		return nil, ErrFeatureLevel
+	}
+	header := revisionHeader(a.Revision())
+	if c.Deletes() {
+		return asMessage(&keyspb.QuotaDeleteResponse{Header: header},
+			a.quotas.remove(c.Prefix, a.Writer, a.batch))
+	}
+	q, err := a.quotas.set(Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}, a.Writer)
+	return asMessage(&keyspb.QuotaSetResponse{Header: header, Quota: q.Message()}, err)
+}
+
+// set replaces the limits of q.Prefix with those of q. For a new quota, it counts the existing
+// keys, and assigns an ID unless q has one.
+func (t *quotaTable) set(q Quota, w *mvcc.Writer) (Quota, error) {
+	i, found := t.search(q.Prefix)
+	if !found {
+		if len(t.rows) >= MaxQuotas {
+			return Quota{}, ErrTooManyQuotas
+		}
+		row := &quotaRow{Quota: Quota{ID: q.ID, Prefix: q.Prefix}}
+		if row.ID == 0 {
+			row.ID = t.highestID() + 1
+		}
+		row.Usage = w.Usage(mvcc.PrefixRange(q.Prefix))
+		t.setRows(slices.Insert(slices.Clone(t.rows), i, row))
+		t.trackUsage(w)
+	}
+	row := t.rows[i]
+	row.MaxKeys, row.MaxBytes = q.MaxKeys, q.MaxBytes
+	t.markDirty(row)
+	w.Roll(row.key(), row.encode())
+	return row.Quota, nil
+}
+
+func (t *quotaTable) highestID() (id int64) {
+	for _, row := range t.rows {
+		id = max(id, row.ID)
+	}
+	return id
+}
+
+func (t *quotaTable) remove(prefix string, w *mvcc.Writer, b *pebble.Batch) error {
+	i, found := t.search(prefix)
+	if !found {
+		return ErrQuotaNotFound
+	}
+	row := t.rows[i]
+	t.setRows(slices.Delete(slices.Clone(t.rows), i, i+1))
+	t.dirty = slices.DeleteFunc(t.dirty, func(r *quotaRow) bool { return r == row })
+	w.Roll(row.key())
+	return fatal(b.Delete(row.key(), nil))
+}
+
+// ImportQuotas durably adds quotas to a database that CreateFrom has just created, and counts their
+// usage. Afterward, only ResetAsNewCluster and Close may be called.
+func (s *Store) ImportQuotas(quotas []Quota) error {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return err
+	}
+	defer s.release(g)
+	batch := g.db.NewBatch()
+	defer batch.Close()
+	w := g.state.Begin(batch)
+	for _, q := range quotas {
+		c := command.QuotaChange{Prefix: q.Prefix, MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes}
+		if err = c.Check(); err == nil && (c.Deletes() || q.ID < 0) {
+			err = ErrInvalidQuota
+		}
+		if err == nil {
+			_, err = g.quotas.set(q, w)
+		}
+		if err != nil {
+			return errors.Join(fmt.Errorf("failed to import the quota of prefix %.80q: %w", q.Prefix,
+				err), w.Abort())
+		}
+	}
+	if err := g.quotas.write(batch); err != nil {
+		return errors.Join(err, w.Abort())
+	}
+	if err := w.Commit(); err != nil {
+		return err
+	}
+	g.quotas.publish()
+	return s.Flush()
+}

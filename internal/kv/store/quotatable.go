@@ -1,0 +1,204 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/varint"
+)
+
+const (
+	// metaQuota is a key prefix, followed by the prefix of a quota. The value is five varints: the
+	// ID, the two limits, and the number and size of the keys. The usage is stored because a
+	// restore replays the log without a full key index; see Options.NeededKeys.
+	metaQuota    = "mquota/"
+	metaQuotaEnd = "mquota0"
+	// MaxQuotas limits the number of prefix quotas.
+	MaxQuotas = 1024
+)
+
+// Quota is a limit on the keys under a prefix, together with their usage.
+type Quota struct {
+	// ID identifies the quota where its prefix must not be shown.
+	ID     int64
+	Prefix string
+	// MaxKeys and MaxBytes are the limits; 0 means no limit.
+	MaxKeys, MaxBytes int64
+	mvcc.Usage
+	// Rejected counts the writes that this member has rejected because of the quota, since it
+	// started or installed a snapshot. It is not replicated.
+	Rejected uint64
+}
+
+func (q *Quota) key() []byte { return []byte(metaQuota + q.Prefix) }
+
+func (q *Quota) encode() (b []byte) {
+	for _, n := range [...]int64{q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+func decodeQuota(key, value []byte) (Quota, error) {
+	d := varint.Decoder{Rest: value}
+	q := Quota{
+		Prefix: string(key[len(metaQuota):]), ID: int64(d.Uint()), MaxKeys: int64(d.Uint()),
+		MaxBytes: int64(d.Uint()), Usage: mvcc.Usage{Keys: int64(d.Uint()), Bytes: int64(d.Uint())},
+	}
+	if !d.Done() || min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes) < 0 ||
+		len(q.Prefix) > command.MaxQuotaPrefixBytes {
+		return Quota{}, fmt.Errorf("%w: invalid record %.80q", ErrDamaged, key)
+	}
+	return q, nil
+}
+
+// quotaRow is a quota in a quotaTable.
+type quotaRow struct {
+	Quota
+	parent *quotaRow // the quota with the longest proper prefix of Prefix, or nil
+	dirty  bool      // the row is in quotaTable.dirty
+	// growth is the sum of the changes that the current command would make; see quotaCheck.
+	growth  mvcc.Usage
+	checked bool // the row is in quotaTable.checked
+
+	published Quota // as of the last Apply; guarded by quotaTable.mu
+}
+
+// quotaTable holds the prefix quotas of an open database. Only the apply goroutine may use it,
+// except for list.
+type quotaTable struct {
+	rows     []*quotaRow // sorted by prefix; replaced as a whole when a row is added or removed
+	dirty    []*quotaRow // changed by the current Apply call
+	checked  []*quotaRow // affected by the current command
+	reshaped bool        // rows was replaced by the current Apply call
+
+	mu        sync.Mutex
+	published []*quotaRow // rows as of the last Apply
+}
+
+func readQuotas(db pebble.Reader) (*quotaTable, error) {
+	it, err := db.NewIter(&pebble.IterOptions{
+		LowerBound: []byte(metaQuota), UpperBound: []byte(metaQuotaEnd),
+	})
+	if err != nil {
+		return nil, err
+	}
+	var rows []*quotaRow
+	for ok := it.First(); ok; ok = it.Next() {
+		value, err1 := it.ValueAndErr()
+		q, err2 := decodeQuota(it.Key(), value)
+		if len(rows) == MaxQuotas {
+			err2 = fmt.Errorf("%w: there are more than %d quotas", ErrDamaged, MaxQuotas)
+		}
+		if err1 != nil || err2 != nil {
+			return nil, errors.Join(err1, err2, it.Close())
+		}
+		rows = append(rows, &quotaRow{Quota: q, published: q})
+	}
+	if err := it.Close(); err != nil {
+		return nil, fmt.Errorf("failed to read the quotas: %w", err)
+	}
+	t := new(quotaTable)
+	t.setRows(rows)
+	t.publish()
+	return t, nil
+}
+
+// setRows replaces the rows and links each to its parent.
+func (t *quotaTable) setRows(rows []*quotaRow) {
+	var previous *quotaRow
+	for _, row := range rows {
+		row.parent, previous = previous.covering(row.Prefix), row
+	}
+	t.rows, t.reshaped = rows, true
+}
+
+// covering returns the first of r and its ancestors whose prefix covers key, or nil.
+func (r *quotaRow) covering(key string) *quotaRow {
+	for r != nil && !strings.HasPrefix(key, r.Prefix) {
+		r = r.parent
+	}
+	return r
+}
+
+func (t *quotaTable) search(prefix string) (i int, found bool) {
+	return slices.BinarySearchFunc(t.rows, prefix, func(r *quotaRow, prefix string) int {
+		return strings.Compare(r.Prefix, prefix)
+	})
+}
+
+// innermost returns the quota with the longest prefix of key, or nil. Its ancestors are the other
+// quotas that cover key. Every string between a prefix and a key that has it also has that prefix,
+// so the result is the last row that sorts before key, or an ancestor of that row.
+func (t *quotaTable) innermost(key string) *quotaRow {
+	switch i, found := t.search(key); {
+	case found:
+		return t.rows[i]
+	case i > 0:
+		return t.rows[i-1].covering(key)
+	}
+	return nil
+}
+
+// add records a change of a key. It is an mvcc.Writer's UsageChanged.
+func (t *quotaTable) add(key string, change mvcc.Usage) {
+	if change == (mvcc.Usage{}) {
+		return
+	}
+	for row := t.innermost(key); row != nil; row = row.parent {
+		row.Usage = row.Usage.Add(change)
+		t.markDirty(row)
+	}
+}
+
+func (t *quotaTable) markDirty(row *quotaRow) {
+	if !row.dirty {
+		row.dirty, t.dirty = true, append(t.dirty, row)
+	}
+}
+
+// write adds the changed rows to the batch.
+func (t *quotaTable) write(b *pebble.Batch) (err error) {
+	for _, row := range t.dirty {
+		err = errors.Join(err, b.Set(row.key(), row.encode(), nil))
+	}
+	return err
+}
+
+// publish makes the changes of an Apply call visible to list.
+func (t *quotaTable) publish() {
+	if len(t.dirty) == 0 && !t.reshaped {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, row := range t.dirty {
+		row.published, row.dirty = row.Quota, false
+	}
+	t.published, t.dirty, t.reshaped = t.rows, t.dirty[:0], false
+}
+
+// list returns the quotas, sorted by prefix. It is safe for concurrent use.
+func (t *quotaTable) list() (all []Quota) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, row := range t.published {
+		all = append(all, row.published)
+	}
+	return all
+}
+
+// Quotas returns the prefix quotas as of this member's applied index, sorted by prefix.
+func (s *Store) Quotas() []Quota {
+	g := s.generation()
+	defer s.release(g)
+	return g.quotas.list()
+}

@@ -1,0 +1,69 @@
+package etcdsnap
+
+import "fmt"
+
+// A snapshot of a cluster at feature level 1 or above has two buckets that etcd ignores.
+const (
+	// bucketKvorum has the single key kvorumFeatures, which holds Features as JSON.
+	bucketKvorum   = "kvorum"
+	kvorumFeatures = "features"
+	// bucketAttribution maps the revisions of bucketKey, without the tombstone mark, to their
+	// attribution.
+	bucketAttribution = "kvorumAttribution"
+)
+
+// Features is the replicated state that etcd has no place for.
+type Features struct {
+	// Level is the feature level. It is 0 for a snapshot that etcd or an older release created.
+	Level  uint64  `json:"level"`
+	Quotas []Quota `json:"quotas,omitempty"`
+}
+
+// Quota is a prefix quota. Its usage is not stored, because etcd may change the keys.
+type Quota struct {
+	ID       int64  `json:"id"`
+	Prefix   []byte `json:"prefix"`
+	MaxKeys  int64  `json:"maxKeys,omitempty"`
+	MaxBytes int64  `json:"maxBytes,omitempty"`
+}
+
+// Attribution is the encoded attribution of one revision of a key.
+type Attribution struct {
+	Main, Sub int64
+	Source    []byte
+}
+
+// kvorumBuckets returns Kvorum's own buckets, sorted by name.
+func (s State) kvorumBuckets() []bucket {
+	if s.Features.Level == 0 {
+		return nil
+	}
+	return []bucket{
+		sorted(bucketKvorum, []pair{{[]byte(kvorumFeatures), mustJSON(s.Features)}}),
+		{bucketAttribution, func(put func(key, value []byte) error) error {
+			var key []byte
+			return s.Attributions(func(a Attribution) error {
+				key = appendRevisionKey(key[:0], a.Main, a.Sub, false)
+				return put(key, a.Source)
+			})
+		}},
+	}
+}
+
+// Features reads the feature level and the quotas.
+func (r *Reader) Features() (f Features, err error) {
+	err = r.readJSON(bucketKvorum, kvorumFeatures, &f)
+	return f, err
+}
+
+// Attributions calls visit for every attribution, in revision order. The argument is valid only
+// until visit returns.
+func (r *Reader) Attributions(visit func(Attribution) error) error {
+	return r.each(bucketAttribution, func(key, value []byte) error {
+		main, sub, _, err := decodeRevisionKey(key)
+		if err != nil {
+			return fmt.Errorf("attribution: %w", err)
+		}
+		return visit(Attribution{main, sub, value})
+	})
+}

@@ -1,0 +1,20 @@
+package errhint
+
+import (
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+)
+
+const quotaHint = "delete keys under the prefix, or raise its limit with kvorum quota set " +
+	"(kvorum quota list shows the usage)"
+
+// forQuota returns the description of the prefix quota that rejected a write, and the remedy. It
+// returns "" for any other status.
+func forQuota(s *status.Status) string {
+	for _, detail := range s.Details() {
+		if f, ok := detail.(*errdetails.QuotaFailure); ok && len(f.Violations) > 0 {
+			return ": " + f.Violations[0].Description + ": " + quotaHint
+		}
+	}
+	return ""
+}
