@@ -145,6 +145,18 @@ var mutants = []mutant{
 		pkg: "replica/transport", tests: "TestR24.*",
 	},
 	{
+		name: "unchecked-txn", rule: "R37", mistake: "transactions are not checked against quotas",
+		file: "internal/kv/store/quotacheck.go", from: "return a.checkGrowth(deletes)",
+		to:  "_ = a.checkGrowth(deletes)\n\treturn nil",
+		pkg: "internal/kv/store", tests: "TestQuota.*", outside: sim,
+	},
+	{
+		name: "unsaved-usage", rule: "R37", mistake: "the usage of a quota is not stored",
+		file: "internal/kv/store/quotatable.go", from: "b.Set(row.key(), row.encode(), nil)",
+		to:  "b.Set(row.key(), row.published.encode(), nil)",
+		pkg: "internal/kv/store", tests: "TestQuota.*", outside: sim,
+	},
+	{
 		name: "trusted-archive", rule: "R9", mistake: "a corrupt archive object is accepted",
 		file: "replica/archive/format.go", from: "; got != want {", to: "; got != want && false {",
 		pkg: "replica/archive", tests: ".*",

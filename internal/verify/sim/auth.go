@@ -93,6 +93,7 @@ type authModel struct {
 	revision uint64
 	allowed  map[string]bool // keys that clientUser may access
 	alarmModel
+	tenants  tenantModel
 	index    group.Index // last index evaluated
 	verdicts map[group.Index][]verdict
 }
@@ -104,26 +105,40 @@ const (
 	allowed verdict = iota
 	denied
 	noSpace
+	overQuota
 	notChecked // the command affects neither keys nor auth
 )
 
 func newAuthModel() authModel {
 	return authModel{
 		revision: 1, allowed: map[string]bool{}, alarmModel: alarmModel{full: map[uint64]bool{}},
-		verdicts: map[group.Index][]verdict{},
+		verdicts: map[group.Index][]verdict{}, tenants: newTenantModel(),
 	}
 }
 
 // applied compares m's results for entries with the model.
 func (g *authModel) applied(m *member, entries []group.Entry) {
+	real := m.users.(statemachine.StoreMachine).Store
 	for i := range entries {
 		e := &entries[i]
 		if e.Index > g.index {
 			var verdicts []verdict
 			for _, c := range e.Commands {
-				verdicts = append(verdicts, g.evaluate(statemachine.Decode(c)))
+				req := statemachine.Decode(c)
+				v := g.evaluate(req)
+				if m.w.profile.tenants && (v == allowed || v == notChecked) &&
+					!g.tenants.evaluate(req, real.MemberTable().ConfigIndex) {
+					v = overQuota
+				}
+				verdicts = append(verdicts, v)
 			}
 			g.index, g.verdicts[e.Index] = e.Index, verdicts
+		}
+		if m.w.profile.tenants && i == len(entries)-1 && e.Index == g.index {
+			if err := g.tenants.compare(real); err != nil {
+				m.w.fail("member %s at entry %d: %w", m.id, e.Index, err)
+				return
+			}
 		}
 		if !e.Local || e.Config != nil {
 			continue
@@ -137,11 +152,12 @@ func (g *authModel) applied(m *member, entries []group.Entry) {
 			}
 			if want := g.verdicts[e.Index][at]; want != notChecked &&
 				((want == denied) != statemachine.IsDenied(got.Err) ||
-					(want == noSpace) != statemachine.IsNoSpace(got.Err)) {
+					(want == noSpace) != statemachine.IsNoSpace(got.Err) ||
+					(want == overQuota) != statemachine.IsOverQuota(got.Err)) {
 				m.w.fail("member %s: command %d of entry %d, %v, returned %v; expected denied: "+
-					"%v, out of space: %v (auth revision %d)",
+					"%v, out of space: %v, over a quota: %v (auth revision %d)",
 					m.id, at, e.Index, statemachine.Decode(e.Commands[at]), got.Err, want == denied,
-					want == noSpace, g.revision)
+					want == noSpace, want == overQuota, g.revision)
 				return
 			}
 			switch {
@@ -149,6 +165,8 @@ func (g *authModel) applied(m *member, entries []group.Entry) {
 				m.w.counts[DeniedAtApply]++
 			case statemachine.IsNoSpace(got.Err):
 				m.w.counts[WithoutSpace]++
+			case statemachine.IsOverQuota(got.Err):
+				m.w.counts[OverQuota]++
 			}
 		}
 	}
@@ -158,6 +176,9 @@ func (g *authModel) applied(m *member, entries []group.Entry) {
 // Key changes must be authenticated at the current auth revision.
 func (g *authModel) evaluate(req *pb.InternalRaftRequest) verdict {
 	who, key := req.Header.GetUsername(), keyOf(req)
+	if ext, _ := command.ExtensionOf(req); ext.Quota != nil && g.enabled && who != auth.Root {
+		return denied
+	}
 	if key == "" {
 		g.alarmModel.change(req.Alarm)
 		if !g.change(req) {

@@ -96,6 +96,7 @@ func (c *client) call(what opKind, done func(history.Operation)) {
 		m.reads.add(m, r, readTimeout)
 	default:
 		r.command = statemachine.Signed(w.driver.Encode(&r.op), r.caller)
+		w.attribute(r)
 		m.requests.add(m, r, writeTimeout)
 	}
 }

@@ -61,6 +61,7 @@ const (
 	DeniedAtApply
 	DeniedBefore
 	WithoutSpace
+	OverQuota
 	ChangesMade
 	ChangesLate
 	ChangesCrossed
@@ -151,6 +152,7 @@ var counterKeys = [counters]string{
 	DeniedAtApply:             "requests denied when they were applied",
 	DeniedBefore:              "requests denied before they were proposed or read",
 	WithoutSpace:              "requests refused for want of space when they were applied",
+	OverQuota:                 "writes rejected by a prefix quota",
 	ChangesMade:               "changes of the membership made",
 	ChangesLate:               "changes refused because the membership had changed",
 	ChangesCrossed:            "changes refused because another one was under way",

@@ -280,6 +280,21 @@ var mutants = []*mutant{
 			"records it",
 		seeds: 300, tune: tuneForLoss, forgetAlone: true,
 	},
+	{
+		name: "unchecked-upgrade", rule: "R35", seeds: 60,
+		bug:  "the feature level rises although the membership has changed",
+		tune: tuneForTenants, machine: rewriting(ignoreMembership),
+	},
+	{
+		name: "local-time", rule: "R36", seeds: 60,
+		bug:  "a change is attributed to the time at which each member applies it",
+		tune: tuneForTenants, machine: rewriting(useLocalTime),
+	},
+	{
+		name: "ignored-size", rule: "R37", seeds: 60,
+		bug:  "a quota with both limits does not limit the size",
+		tune: tuneForTenants, machine: rewriting(dropByteLimit),
+	},
 	{name: "local-apply", rule: "R10", bug: "the result of applying a command differs between " +
 		"members", seeds: 300,
 		machine: func(m *member,

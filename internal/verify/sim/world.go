@@ -120,9 +120,12 @@ func newWorld(seed uint64, o Options) *world {
 	w.profile = drawProfile(w.rng, o.Members, o.Store)
 	drawMembership(rand.New(rand.NewPCG(seed, 0x6d656d62657273)), &w.profile)
 	drawPipelining(rand.New(rand.NewPCG(seed, 0x706970656c696e65)), &w.profile)
+	// A separate random source keeps the other runs unchanged.
+	w.profile.tenants = rand.New(rand.NewPCG(seed, 0x74656e616e7473)).IntN(2) == 0
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
 	}
+	w.profile.tenants = w.profile.tenants && w.profile.realStore
 	if o.control {
 		w.mutant = nil
 	}
@@ -186,6 +189,9 @@ func (w *world) run() {
 	}
 	if w.profile.users {
 		(&admin{w: w}).begin()
+	}
+	if w.profile.tenants {
+		tenantAdmin{w}.schedule()
 	}
 	for i := range w.profile.operators {
 		(&operator{w: w, id: i}).begin()

@@ -87,3 +87,6 @@ func IsDenied(err error) bool {
 
 // IsNoSpace reports whether a command was rejected because of the NOSPACE alarm.
 func IsNoSpace(err error) bool { return errors.Is(err, store.ErrNoSpace) }
+
+// IsOverQuota reports whether a command was rejected because of a prefix quota.
+func IsOverQuota(err error) bool { return errors.Is(err, store.ErrQuotaExceeded) }

@@ -143,6 +143,11 @@ func (m StoreMachine) Fingerprint() uint64 {
 	}
 	number(int64(m.Hash()))
 	_, _ = fmt.Fprint(h, m.Members())
+	for _, q := range m.Quotas() {
+		q.Rejected = 0 // not replicated
+		_, _ = fmt.Fprint(h, q)
+	}
+	number(int64(m.FeatureLevel()))
 	number(m.CompactRevision())
 	number(m.LogicalBytes())
 	for _, l := range m.Leases() {
@@ -212,7 +217,7 @@ func (Store) Decode(o *history.Operation, result any) error {
 		o.Succeeded = r.Err == nil
 		return nil
 	}
-	if IsDenied(r.Err) || IsNoSpace(r.Err) {
+	if IsDenied(r.Err) || IsNoSpace(r.Err) || IsOverQuota(r.Err) {
 		return ErrDenied
 	}
 	if r.Err != nil {

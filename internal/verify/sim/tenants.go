@@ -1,0 +1,252 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/attribution"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// tenantModel is a reference model of the feature level, of attribution and of prefix quotas
+// (invariants R35 to R37). It evaluates every command once, in log order, and covers the clients'
+// keys. It counts the usage from scratch each time.
+type tenantModel struct {
+	level  uint64
+	quotas map[string]command.QuotaChange
+	keys   map[string]modelKey
+	// expected maps the value of each compare-and-put to the value that it replaces, or to "" if the
+	// key must not exist. Values are unique, so the model needs no revisions.
+	expected map[string]string
+}
+
+// modelKey is the latest change of an existing key.
+type modelKey struct{ value, attribution string }
+
+func newTenantModel() tenantModel {
+	return tenantModel{
+		quotas: map[string]command.QuotaChange{}, keys: map[string]modelKey{},
+		expected: map[string]string{},
+	}
+}
+
+// attribute adds an attribution to a client's write. Unlike a real member, it does so at any
+// feature level, because the state machine alone must decide whether to store it.
+func (w *world) attribute(r *request) {
+	if !w.profile.tenants {
+		return
+	}
+	if r.op.Kind == history.CompareAndPut {
+		w.authModel.tenants.expected[r.op.Value] = r.op.ExpectValue
+	}
+	r.command = command.AppendAttribution(r.command, attribution.Append(nil, &attribution.Source{
+		Time: time.Unix(0, int64(w.now)), User: fmt.Sprint("client", r.op.Client),
+	}))
+}
+
+// evaluate applies a command that has passed authorization. It returns false if a quota must reject
+// the command. config is the index of the current configuration.
+func (t *tenantModel) evaluate(req *pb.InternalRaftRequest, config group.Index) bool {
+	ext, _ := command.ExtensionOf(req)
+	put := req.Put
+	if req.Txn != nil {
+		put = req.Txn.Success[0].GetRequestPut()
+		if t.expected[string(put.Value)] != t.keys[string(put.Key)].value {
+			return true // the compare fails
+		}
+	}
+	switch {
+	case ext.Upgrade.Level != 0 && ext.Upgrade.ConfigIndex == config:
+		t.level = ext.Upgrade.Level
+	case ext.Quota != nil && ext.Quota.Deletes():
+		delete(t.quotas, ext.Quota.Prefix)
+	case ext.Quota != nil && t.level > 0:
+		t.quotas[ext.Quota.Prefix] = *ext.Quota
+	case req.DeleteRange != nil:
+		delete(t.keys, string(req.DeleteRange.Key))
+	case put != nil && strings.HasPrefix(string(put.Key), lowestKey):
+		if t.level == 0 {
+			ext.Attribution = nil
+		}
+		next := maps.Clone(t.keys)
+		next[string(put.Key)] = modelKey{string(put.Value), string(ext.Attribution)}
+		for prefix, q := range t.quotas {
+			was, is := usageOf(t.keys, prefix), usageOf(next, prefix)
+			if q.MaxKeys > 0 && is.Keys > max(was.Keys, q.MaxKeys) ||
+				q.MaxBytes > 0 && is.Bytes > max(was.Bytes, q.MaxBytes) {
+				return false
+			}
+		}
+		t.keys = next
+	}
+	return true
+}
+
+func usageOf(keys map[string]modelKey, prefix string) (u mvcc.Usage) {
+	for key, k := range keys {
+		if strings.HasPrefix(key, prefix) {
+			u = u.Add(mvcc.Usage{Keys: 1, Bytes: int64(len(key) + len(k.value))})
+		}
+	}
+	return u
+}
+
+// compare returns an error if a store that has applied the same commands differs from the model.
+func (t *tenantModel) compare(s *store.Store) error {
+	quotas := s.Quotas()
+	if s.FeatureLevel() != t.level || len(quotas) != len(t.quotas) {
+		return fmt.Errorf("feature level %d and quotas %+v, expected %d and %+v", s.FeatureLevel(),
+			quotas, t.level, t.quotas)
+	}
+	for _, q := range quotas {
+		if want, usage := t.quotas[q.Prefix], usageOf(t.keys, q.Prefix); q.Usage != usage ||
+			q.MaxKeys != want.MaxKeys || q.MaxBytes != want.MaxBytes {
+			return fmt.Errorf("quota %+v, expected %+v with the usage %+v", q, want, usage)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
+		changes, _, err := s.KeyHistory(mvcc.HistoryRequest{Key: key, Limit: 1})
+		if want := t.keys[key].attribution; err != nil || len(changes) == 0 ||
+			changes[0].Attribution != want {
+			return errors.Join(err, fmt.Errorf("the latest change of %q is %#v, expected the "+
+				"attribution %q", key, changes, want))
+		}
+	}
+	return nil
+}
+
+// tenantAdmin raises the feature level, and sets and deletes quotas, at random times.
+type tenantAdmin struct{ w *world }
+
+func (g tenantAdmin) schedule() {
+	w := g.w
+	w.after(drawMean(w.rng, 500*time.Millisecond), func() {
+		m := pick(w.rng, w.active...)
+		if !m.serves() {
+			g.schedule()
+			return
+		}
+		r := &request{op: history.Operation{Kind: statemachine.KindAuth, Node: m.id.String()}}
+		r.done = func(history.Operation) { g.schedule() }
+		if r.command = g.draw(m); r.command == nil {
+			g.schedule()
+			return
+		}
+		m.requests.add(m, r, writeTimeout)
+	})
+}
+
+// draw returns the next command to submit at m, or nil for none. During healing, it deletes the
+// quotas, so that writes can succeed.
+func (g tenantAdmin) draw(m *member) []byte {
+	w, model := g.w, &g.w.authModel.tenants
+	q := &command.QuotaChange{Prefix: pick(w.rng, lowestKey, lowestKey, lowestKey+"0", lowestKey+"1")}
+	switch n := w.rng.IntN(8); {
+	case w.healing && len(model.quotas) == 0:
+		return nil
+	case w.healing:
+		q.Prefix = slices.Sorted(maps.Keys(model.quotas))[0]
+	case n == 0 || n < 4 && model.level == 0:
+		config := pick(w.rng, m.driver.Position().ConfigIndex, m.driver.Position().ConfigIndex, 0)
+		return command.EncodeUpgrade(command.Upgrade{Level: 1, ConfigIndex: config})
+	case n < 6:
+		q.MaxKeys = w.rng.Int64N(int64(w.profile.keys) + 1)
+		q.MaxBytes = w.rng.Int64N(2) * w.rng.Int64N(int64(w.profile.keys*w.profile.valueBytes))
+	}
+	req := new(pb.InternalRaftRequest)
+	command.SetExtension(req, command.Extension{Quota: q})
+	statemachine.Sign(req, w.asRoot(m))
+	return statemachine.Encode(req)
+}
+
+// tuneForTenants enables quotas and attribution, with few enough faults that writes succeed.
+func tuneForTenants(p *profile) {
+	p.realStore, p.tenants = true, true
+	p.faults, p.faultEvery = []fault{faultCrash, faultPartition}, 2*time.Second
+}
+
+// rewrittenCommands is the machine of mutants that apply something else than the logged command.
+type rewrittenCommands struct {
+	statemachine.StoreMachine
+	rewrite func(req *pb.InternalRaftRequest, ext command.Extension) []byte // nil keeps the command
+}
+
+// rewriting returns the mutant.machine for a rewrite function.
+func rewriting(
+	rewrite func(m *member, req *pb.InternalRaftRequest, ext command.Extension) []byte,
+) func(*member, statemachine.Machine) statemachine.Machine {
+	return func(m *member, s statemachine.Machine) statemachine.Machine {
+		return rewrittenCommands{s.(statemachine.StoreMachine),
+			func(req *pb.InternalRaftRequest, ext command.Extension) []byte {
+				return rewrite(m, req, ext)
+			}}
+	}
+}
+
+func (rewrittenCommands) ApplyQuick([]group.Entry, group.Position) (bool, error) {
+	return false, nil
+}
+
+func (s rewrittenCommands) Apply(entries []group.Entry, pos group.Position) error {
+	forged := slices.Clone(entries)
+	for i := range forged {
+		forged[i].Commands = slices.Clone(forged[i].Commands)
+		for j, c := range forged[i].Commands {
+			req := statemachine.Decode(c)
+			ext, _ := command.ExtensionOf(req)
+			if c = s.rewrite(req, ext); c != nil {
+				forged[i].Commands[j] = c
+			}
+		}
+	}
+	if err := s.Store.Apply(forged, pos); err != nil {
+		return err
+	}
+	for i := range forged {
+		entries[i].Results = forged[i].Results
+	}
+	s.NotifyApplied(entries)
+	return nil
+}
+
+// ignoreMembership raises the level even if the membership has changed since it was checked.
+func ignoreMembership(m *member, _ *pb.InternalRaftRequest, ext command.Extension) []byte {
+	if ext.Upgrade.Level == 0 {
+		return nil
+	}
+	ext.Upgrade.ConfigIndex = m.state.Position().ConfigIndex
+	return command.EncodeUpgrade(ext.Upgrade)
+}
+
+// useLocalTime attributes a change to the time at which the member applies it.
+func useLocalTime(m *member, req *pb.InternalRaftRequest, ext command.Extension) []byte {
+	if ext.Attribution == nil {
+		return nil
+	}
+	command.SetExtension(req, command.Extension{})
+	return command.AppendAttribution(statemachine.Encode(req), attribution.Append(nil,
+		&attribution.Source{
+			Time: time.Unix(0, int64(m.w.now)), User: attribution.Decode(string(ext.Attribution)).User,
+		}))
+}
+
+// dropByteLimit ignores the limit on the size of a quota that also limits the number of keys.
+func dropByteLimit(_ *member, req *pb.InternalRaftRequest, ext command.Extension) []byte {
+	if ext.Quota == nil || ext.Quota.MaxKeys == 0 {
+		return nil
+	}
+	ext.Quota.MaxBytes = 0
+	command.SetExtension(req, ext)
+	return statemachine.Encode(req)
+}
