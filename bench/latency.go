@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/kvorum/kvorum/bench/delay"
@@ -82,20 +83,22 @@ type latency struct {
 	Error  string `json:"error,omitempty"`
 	// Overloaded is set if requests failed, or if every run ended with a backlog.
 	Overloaded bool `json:"overloaded,omitempty"`
-	// Cores and DelayCores are the average CPU use of all members and of the delay process.
-	Cores      float64 `json:"server_cores"`
-	DelayCores float64 `json:"delay_cores"`
+	// Cores is the average CPU use of all members, DelayCores that of the delay process, and
+	// GeneratorCores that of this process.
+	Cores          float64 `json:"server_cores"`
+	DelayCores     float64 `json:"delay_cores"`
+	GeneratorCores float64 `json:"generator_cores"`
 	// Delays has the statistics of the delay process for each run.
 	Delays []delay.Stats `json:"delays,omitempty"`
 }
 
 // latencyRun is one run of one system in one cell.
 type latencyRun struct {
-	outcomes     []outcome // without the lead-in
-	members      int
-	added        time.Duration // round trip and sync delay
-	elapsed, cpu time.Duration
-	delay        delay.Stats
+	outcomes             []outcome // without the lead-in
+	members              int
+	added                time.Duration // round trip and sync delay
+	elapsed, cpu, ownCPU time.Duration
+	delay                delay.Stats
 }
 
 // measureLatency measures the selected cells of the matrix.
@@ -206,7 +209,7 @@ func (b *testbed) runCell(
 	if _, err := b.delayStats(); err != nil {
 		return run, err
 	}
-	began := time.Now()
+	began, own := time.Now(), ownCPU()
 	if err := g.openLoop(ctx, outcomes, next); err != nil {
 		return run, err
 	}
@@ -217,7 +220,7 @@ func (b *testbed) runCell(
 	run = latencyRun{
 		outcomes: slices.DeleteFunc(outcomes, func(o outcome) bool { return o.due < leadIn }),
 		members:  len(endpoints), elapsed: time.Since(began), cpu: after.CPU - before.CPU,
-		added: key.RTT + key.Sync,
+		added: key.RTT + key.Sync, ownCPU: ownCPU() - own,
 	}
 	if len(run.outcomes) == 0 {
 		return run, fmt.Errorf("no request was due within %v: increase --duration", duration)
@@ -226,6 +229,13 @@ func (b *testbed) runCell(
 		return run, err
 	}
 	return run, b.awaitIdle(ctx)
+}
+
+// ownCPU returns the CPU time of this process.
+func ownCPU() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // awaitIdle lets lagging members catch up, so that they take no CPU time from the next run.
@@ -261,11 +271,13 @@ func summarize(runs []latencyRun) latency {
 		l.Overloaded = l.Overloaded && run.backlogged()
 		elapsed += run.elapsed
 		l.Cores, l.DelayCores = l.Cores+run.cpu.Seconds(), l.DelayCores+run.delay.CPU.Seconds()
+		l.GeneratorCores += run.ownCPU.Seconds()
 		if run.delay != (delay.Stats{}) {
 			l.Delays = append(l.Delays, run.delay)
 		}
 	}
 	l.Cores, l.DelayCores = l.Cores/elapsed.Seconds(), l.DelayCores/elapsed.Seconds()
+	l.GeneratorCores /= elapsed.Seconds()
 	l.Requests, l.Overloaded = len(all), l.Overloaded || l.Failed > 0
 	l.Min, l.P50, l.P99 = percentile(all, 0), percentile(all, 50), percentile(all, 99)
 	for _, took := range byMember {

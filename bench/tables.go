@@ -236,18 +236,20 @@ func (l latency) overload() string {
 func (r results) delayAccuracy() string {
 	var b strings.Builder
 	for _, name := range []string{kvorumName, etcdName} {
-		var p50, p99, cores []float64
+		var p50, p99, cores, generator []float64
 		for _, c := range r.Cells {
 			for _, d := range c.Systems[name].Delays {
 				p50, p99 = append(p50, millis(d.LateP50)), append(p99, millis(d.LateP99))
 				cores = append(cores, c.Systems[name].DelayCores)
+				generator = append(generator, c.Systems[name].GeneratorCores)
 			}
 		}
 		if len(cores) > 0 {
 			text := func(runs []float64) string {
 				return spreadOf(runs, func(f float64) float64 { return f }).cell("%.2f")
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, text(p50), text(p99), text(cores))
+			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", name, text(p50), text(p99),
+				text(cores), text(generator))
 		}
 	}
 	if b.Len() == 0 {
@@ -255,8 +257,8 @@ func (r results) delayAccuracy() string {
 	}
 	return "\nThe added delays last slightly longer than configured, and take CPU time. Each " +
 		"value is the median\n(minimum to maximum) of all runs with a delay.\n\n" +
-		"| System | Excess p50, ms | Excess p99, ms | Cores used for the delays |\n" +
-		"|---|--:|--:|--:|\n" + b.String()
+		"| System | Excess p50, ms | Excess p99, ms | Cores for delays | Cores for load |\n" +
+		"|---|--:|--:|--:|--:|\n" + b.String()
 }
 
 // headline renders the README's table: ratios from the summary, whether or not they favor Kvorum.

@@ -144,8 +144,14 @@ func (l *loop) poll(next time.Time) error {
 	if !next.IsZero() {
 		timeout = new(unix.NsecToTimespec(int64(max(0, time.Until(next)))))
 	}
-	_, err := unix.Ppoll(l.polled, timeout, nil)
-	return err
+	// A raw call hides the wait from the Go runtime, whose monitor thread would otherwise poll
+	// every 20 µs and use more CPU than this loop. The runtime interrupts the call when it must.
+	_, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&l.polled[0])),
+		uintptr(len(l.polled)), uintptr(unsafe.Pointer(timeout)), 0, 0, 0)
+	if errno != 0 {
+		return errno
+	}
+	return nil
 }
 
 // release passes on everything that is due, and returns the next due time, or zero.

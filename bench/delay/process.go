@@ -60,7 +60,7 @@ func Start(config Config) (*Process, error) {
 		return nil, fmt.Errorf("failed to start the delay process: %w", err)
 	}
 	p := &Process{cmd: exec.Command(exe, Command, string(argument)), launches: make(chan func())}
-	p.cmd.Stderr = os.Stderr
+	p.cmd.Stderr, p.cmd.Env = os.Stderr, append(os.Environ(), "GOMAXPROCS=1")
 	go p.runLauncher()
 	if config.Sync > 0 {
 		var notifications *os.File
@@ -90,10 +90,10 @@ func Start(config Config) (*Process, error) {
 }
 
 // startPreferred starts cmd with scheduling attributes that keep the delays accurate while the
-// servers use all CPUs: a short time slice lets its threads preempt theirs. The process inherits
-// the attributes from a thread that exits afterward. They are optional; Stats shows the accuracy.
+// servers use all CPUs: the lowest real-time priority, or without privileges, a short time slice.
+// The process inherits them from a thread that exits afterward. Stats shows the accuracy.
 func startPreferred(cmd *exec.Cmd) error {
-	const slice, niceStep = 100 * time.Microsecond, 10
+	const slice = 100 * time.Microsecond
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -101,9 +101,8 @@ func startPreferred(cmd *exec.Cmd) error {
 		if attr, err := unix.SchedGetAttr(0, 0); err == nil {
 			attr.Runtime = uint64(slice)
 			_ = unix.SchedSetAttr(0, attr, 0)
-			attr.Nice -= niceStep // requires CAP_SYS_NICE
-			_ = unix.SchedSetAttr(0, attr, 0)
 		}
+		_ = unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_RR, Priority: 1}, 0)
 		started <- cmd.Start()
 	}()
 	return <-started
