@@ -50,8 +50,25 @@ func (e joiner) joinCluster(ctx context.Context, found *bootstrap.Cluster) error
 			first = false
 			return found, nil
 		}
-		return e.findCluster(ctx, []string{found.At})
+		return e.rediscover(ctx, found.ID)
 	})
+}
+
+// rediscover fetches the current members of the cluster with the given ID through the discovery
+// source. The URL at which the cluster was first found is not enough: that member may have stopped,
+// and its certificate may be valid only for the source's DNS name.
+func (e joiner) rediscover(ctx context.Context, id uint64) (*bootstrap.Cluster, error) {
+	at, err := e.Entry.Source.Lookup(ctx)
+	cluster, failed := e.peerClient().FindCluster(ctx, at)
+	switch {
+	case cluster == nil:
+		return nil, fmt.Errorf("no member of cluster %x responded at %s: %w", id, e.Entry.Source,
+			cmp.Or(errors.Join(append(failed, err)...), errors.New("no running member was found")))
+	case cluster.ID != id:
+		return nil, fmt.Errorf("discovered two running clusters, %x and %x at %s: correct "+
+			"--discover", id, cluster.ID, cluster.At)
+	}
+	return cluster, nil
 }
 
 // retryJoin tries to join the cluster that find returns, and retries transient failures for up to

@@ -1,14 +1,22 @@
 package node
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
 
 // TestClientURLHint checks that a member that is rejected on a client URL gets a hint with the
@@ -37,5 +45,54 @@ func TestClientURLHint(t *testing.T) {
 		if again == (c.want == "--join-user") {
 			t.Errorf("isRetryable(%v) = %v", c.err, again)
 		}
+	}
+}
+
+// oneAddress is a discovery source that always returns the same address.
+type oneAddress bootstrap.Address
+
+func (a oneAddress) Lookup(context.Context) ([]bootstrap.Address, error) {
+	return []bootstrap.Address{bootstrap.Address(a)}, nil
+}
+
+func (a oneAddress) String() string { return a.URL }
+
+// TestJoinRetryVerifiesTheDiscoveryName checks that a member that was discovered by its IP address
+// is still verified against the DNS name when the first attempt to join has failed.
+func TestJoinRetryVerifiesTheDiscoveryName(t *testing.T) {
+	const name, ownURL = "members.test", "https://new.members.test:2380"
+	pair := certtest.NewAuthority(t, t.TempDir(), "ca").Issue("peer", "peer", name)
+	cert, err := tls.LoadX509KeyPair(pair.Cert, pair.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	members := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/members" {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("X-Etcd-Cluster-ID", "7")
+		fmt.Fprintf(w, `[{"id": 9, "peerURLs": [%q]}]`, ownURL)
+	}
+	peer := httptest.NewUnstartedServer(http.HandlerFunc(members))
+	peer.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
+	peer.StartTLS()
+	defer peer.Close()
+	trusted := x509.NewCertPool()
+	trusted.AddCert(peer.Certificate())
+
+	e := joiner{&Config{Entry: Entry{Source: oneAddress{URL: peer.URL, ServerName: name}}}}
+	e.Server.Name, e.Server.InitialCluster = "new", map[string][]string{"new": {ownURL}}
+	e.Server.Logger = slog.New(slog.DiscardHandler)
+	e.Server.PeerTLS = func() *tls.Config { return &tls.Config{RootCAs: trusted} }
+	// The first attempt fails, because the client URL does not serve MemberAdd.
+	found := &bootstrap.Cluster{
+		ID: 7, At: peer.URL, Members: []bootstrap.Member{{ID: 1, ClientURLs: []string{peer.URL}}},
+	}
+	if err := e.joinCluster(t.Context(), found); err != nil || e.Server.Join.ID != 9 {
+		t.Fatalf("joined as %+v: %v", e.Server.Join, err)
+	}
+	if _, err := e.rediscover(t.Context(), 8); err == nil {
+		t.Error("a retry switched to another cluster")
 	}
 }
