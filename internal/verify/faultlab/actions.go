@@ -63,6 +63,10 @@ func (l *Lab) Can(action string) error {
 	if !known {
 		return fmt.Errorf("unknown action %q", action)
 	}
+	if a == ofFreezer && l.freezer == nil && l.missing[a] == nil {
+		// The cgroup is outside the lab's directory, so only runs that use it create it.
+		l.freezer, l.missing[a] = newFreezer(l.dir)
+	}
 	return l.missing[a]
 }
 

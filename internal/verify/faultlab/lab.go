@@ -40,7 +40,7 @@ type Lab struct {
 	network network // nil if network namespaces are unavailable
 	disks   []storage
 	proxies []*proxy
-	freezer *freezer // nil if unavailable
+	freezer *freezer // nil until Can is called for it, or if unavailable
 	// missing holds the reason why each unavailable facility is unavailable.
 	missing map[need]error
 	// readyTimeout is how long a restarted member may take to become ready.
@@ -116,7 +116,6 @@ func (l *Lab) start(ctx context.Context, cfg Config) error {
 		return err
 	}
 	l.makeDisks(cfg.Power)
-	l.freezer, l.missing[ofFreezer] = newFreezer(l.dir)
 	for m := range l.cluster.Members {
 		if err := l.startMember(m); err != nil {
 			return err
