@@ -17,21 +17,22 @@
 //
 // # Proposals
 //
-// A member has at most one batch of commands in flight (see [Core.CanPropose]). More would lower
-// throughput, and with one, a single sequence number per member is enough to detect duplicates. A
-// batch that a follower forwards can be lost, so the Core proposes the same bytes again when the
-// leader changes or an election timeout passes. The Applier skips any batch for which
-// group.Position.Seen is true. Retries therefore never apply a command twice, and each member's
-// batches are applied in order.
+// A member has one batch of commands in flight, or several if Config.Pipelining allows it (see
+// [Core.CanPropose]). A batch that a follower forwards can be lost, so the Core proposes the same
+// bytes again when the leader changes, a later batch overtakes it, or an election timeout passes.
+// The Applier skips any batch for which group.Position.Seen is true, and a pipelined batch whose
+// predecessor is missing. Retries therefore never apply a command twice, and each member's batches
+// are applied in order (R31). A follower may commit its batches ahead of the leader; see
+// [MsgDurable].
 //
-//	Propose ── leader known ──> appended or forwarded ── applied ──> next batch
+//	Propose ── leader known ──> appended or forwarded ── applied ──> done
 //	        ^                             │
 //	        └─────────────────────────────┘
 //	        leader or term changed, or an election timeout passed
 //
 // # Linearizable reads
 //
-// Reads are batched like proposals, with one ReadIndex request in flight at a time. Every attempt
+// Reads are batched like proposals, and several may be in flight (see [Core.CanRead]). Each attempt
 // uses a new ID (R12), and a leader serves none until it has committed an entry in its term (R13).
 // The leader responds once a quorum has confirmed its leadership, or immediately if it and the
 // requesting follower form a quorum (R14). The read may be served once the state machine has
