@@ -134,6 +134,14 @@ type Config struct {
 	HeartbeatTicks int
 	Limits         replica.Limits
 
+	// MemoryBudgetBytes, if not 0, bounds the memory of replication: queued commands, messages to
+	// other members, snapshot transfers, and the caches and memtables of an on-disk state. It must
+	// be at least 64 MiB. When the queues are full, Propose returns ErrOverloaded. Limits that are
+	// not set follow from the budget, and a command may then take at most 1/32 of it. The budget
+	// does not include an in-memory state or the results kept for client sessions, and the member
+	// never changes the settings of the garbage collector.
+	MemoryBudgetBytes int64
+
 	// FS, Listener and Dial replace the disk and the network in tests. The member closes the
 	// listener, even if Open fails.
 	FS       vfs.FS
@@ -199,6 +207,7 @@ func (c *Config) AddFlags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.HoldUpgrade, "hold-upgrade", c.HoldUpgrade,
 		"keep the group at its current version, so that members can be rolled back")
 	c.addRecoveryFlags(fs)
+	c.addBudgetFlag(fs)
 	text(&c.Listen, "listen", "", "listen address if different from --address, such as :50051")
 	text(&c.TLS.CertFile, "cert-file", "", "TLS certificate file of this member (PEM)")
 	text(&c.TLS.KeyFile, "key-file", "", "TLS private key file of this member (PEM)")
@@ -252,13 +261,14 @@ const framingBytes = stampBytes + 1 + maxNumberBytes
 
 // commandBytes returns the size limit of an application's command.
 func (c *Config) commandBytes() int {
-	return min(cmp.Or(c.Limits.CommandBytes, replica.DefaultCommandBytes),
+	budgeted := min(max(c.MemoryBudgetBytes, 0)/budgetedCommands, replica.DefaultCommandBytes)
+	return min(cmp.Or(c.Limits.CommandBytes, int(budgeted), replica.DefaultCommandBytes),
 		replica.MaxCommandBytes-framingBytes)
 }
 
 // replicaLimits returns Limits with space for the framing of the largest command.
 func (c *Config) replicaLimits() replica.Limits {
-	l := c.Limits
+	l := c.Limits.WithQueueBytes(c.memoryLimits().queueBytes)
 	l.CommandBytes = max(l.CommandBytes, c.commandBytes()+framingBytes)
 	return l
 }
@@ -287,7 +297,7 @@ func (c Config) validate() error {
 			"--raft_bootstrap to create a group, --join to join one, or --join with " +
 			"--bootstrap-expect on all members")
 	}
-	return c.validateExpect()
+	return cmp.Or(c.validateBudget(), c.validateExpect())
 }
 
 // checkAddress requires a host:port that other members can dial.

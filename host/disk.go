@@ -35,8 +35,9 @@ type Disk struct {
 	// Versioned. It must be set before the member is opened.
 	MaxVersion uint64
 
-	apply func(*Batch, []byte) ([]byte, error)
-	fatal func(error) // returns only in tests
+	apply  func(*Batch, []byte) ([]byte, error)
+	fatal  func(error)  // returns only in tests
+	memory memoryLimits // set by Open
 	inUse
 	ancestry
 	// m is set once the state is open.

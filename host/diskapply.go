@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// memTableBytes is the size of Pebble's memtable.
+	// memTableBytes is the size of Pebble's memtable without a memory budget.
 	memTableBytes = 16 << 20
-	// cacheBytes is the size of Pebble's block cache.
+	// cacheBytes is the size of Pebble's block cache without a memory budget.
 	cacheBytes = 64 << 20
 	// databaseFormat is pinned. Pebble raises the format of a database when it opens it, so a
 	// newer Pebble in the application's go.mod would otherwise prevent a rollback.
@@ -24,11 +24,11 @@ const (
 )
 
 func (m *onDisk) openDB(name string, mustExist bool) (*pebble.DB, error) {
-	cache := pebble.NewCache(cacheBytes)
+	cache := pebble.NewCache(cmp.Or(m.disk.memory.cacheBytes, cacheBytes))
 	defer cache.Unref() // the database has its own reference
 	db, err := pebble.Open(m.join(name), &pebble.Options{
 		FS: durable.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
-		Cache: cache, MemTableSize: memTableBytes,
+		Cache: cache, MemTableSize: uint64(cmp.Or(m.disk.memory.memTableBytes, memTableBytes)),
 		FormatMajorVersion: databaseFormat, Logger: pebbleLogger{m.log},
 		EventListener: &pebble.EventListener{
 			FlushEnd: func(i pebble.FlushInfo) {

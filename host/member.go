@@ -106,6 +106,9 @@ func Open(cfg Config) (_ *Member, err error) {
 	leading, m.resign = context.WithCancel(m.ctx)
 	m.metrics = newMetrics(m)
 	m.availability.set(true)
+	if d, ok := m.cfg.State.(*Disk); ok {
+		d.memory = m.cfg.memoryLimits()
+	}
 	if err := m.open(); err != nil {
 		m.cancel()
 		m.release()
@@ -254,13 +257,16 @@ func (m *Member) start(first *memberTable) error {
 		return errors.Join(err, state.Close())
 	}
 	m.addresses = newAddressBook(m)
+	memory := m.cfg.memoryLimits()
 	m.transport = transport.NewGRPC(transport.Config{
 		Self: m.id, Cluster: m.identity.Cluster, Listeners: []net.Listener{m.port.Marked()},
 		ClientTLS: m.clientTLS, Admit: m.admitAndLearn, Refused: m.handleRejection,
 		Began:   m.ownSupport().encode,
 		Strayed: m.handleForeignPeer, Name: m.cfg.ID, NameOf: m.nameOf,
 		Address: m.cfg.Address, Register: m.registerAddressService,
-		Logger: m.cfg.Logger, Dial: m.dialPeer, Advice: transport.Advice{
+		QueueBytes: int(min(memory.queueBytes, transport.DefaultQueueBytes)),
+		StateSends: memory.snapshotSends,
+		Logger:     m.cfg.Logger, Dial: m.dialPeer, Advice: transport.Advice{
 			OtherCluster: "another group has a member on record at this address; this ends when " +
 				"that member starts at its new address: if it is gone, remove it from its group",
 			OtherMember: "the group has a different member on record at this address; this ends " +

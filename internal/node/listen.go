@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -88,8 +89,10 @@ func closeListeners(groups ...[]net.Listener) {
 // cfg.
 func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
 	l := &listeners{}
+	open := budget.NewConnections(cfg.Server.MemoryLimits().Connections, cfg.Server.Logger)
 	for _, given := range cfg.ClientListeners {
-		l.client = append(l.client, fdlimit.Listen(given, fdlimit.Clients, cfg.Server.Logger))
+		l.client = append(l.client,
+			open.Listen(fdlimit.Listen(given, fdlimit.Clients, cfg.Server.Logger)))
 	}
 	for _, given := range cfg.PeerListeners {
 		l.peer = append(l.peer, fdlimit.Listen(given, fdlimit.Peers, cfg.Server.Logger))
@@ -99,19 +102,20 @@ func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
 		urls []*url.URL
 		tls  *certificates
 		who  fdlimit.Kind
+		open *budget.Connections // nil for peers and metrics, which clients must not lock out
 		into *[]net.Listener
 	}{
-		{"listen-client-urls", cfg.Clients, clients, fdlimit.Clients, &l.client},
-		{"listen-client-http-urls", cfg.HTTPClients, clients, fdlimit.Clients, &l.httpClient},
-		{"listen-peer-urls", cfg.Peers, peers, fdlimit.Peers, &l.peer},
-		{"listen-metrics-urls", cfg.Metrics, clients, fdlimit.Clients, &l.metrics},
-		{"listen-rest-urls", cfg.REST, clients, fdlimit.Clients, &l.rest},
+		{"listen-client-urls", cfg.Clients, clients, fdlimit.Clients, open, &l.client},
+		{"listen-client-http-urls", cfg.HTTPClients, clients, fdlimit.Clients, open, &l.httpClient},
+		{"listen-peer-urls", cfg.Peers, peers, fdlimit.Peers, nil, &l.peer},
+		{"listen-metrics-urls", cfg.Metrics, clients, fdlimit.Clients, nil, &l.metrics},
+		{"listen-rest-urls", cfg.REST, clients, fdlimit.Clients, open, &l.rest},
 	} {
 		for i, u := range group.urls {
 			if slices.ContainsFunc(group.urls[:i], otherScheme(u)) {
 				continue
 			}
-			listener, err := cfg.listenAt(u, group.tls, group.who,
+			listener, err := cfg.listenAt(u, group.tls, group.who, group.open,
 				slices.ContainsFunc(group.urls[i:], otherScheme(u)))
 			if err != nil {
 				l.close()
@@ -147,13 +151,13 @@ func otherScheme(u *url.URL) func(*url.URL) bool {
 // listenAt listens on u, with TLS if its scheme requires it. If both is set, the listener accepts
 // plaintext and TLS.
 func (c *Config) listenAt(
-	u *url.URL, t *certificates, kind fdlimit.Kind, both bool,
+	u *url.URL, t *certificates, kind fdlimit.Kind, open *budget.Connections, both bool,
 ) (net.Listener, error) {
 	listener, err := c.listenRaw(u)
 	if err != nil {
 		return nil, err
 	}
-	listener = fdlimit.Listen(listener, kind, c.Server.Logger)
+	listener = open.Listen(fdlimit.Listen(listener, kind, c.Server.Logger))
 	rejected := tlsconfig.LogRejected(c.Server.Logger, t.rejected)
 	switch {
 	case both:

@@ -120,7 +120,7 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 		withHeader
 	}
 	if get, ok := r.req.(*pb.RangeRequest); ok {
-		resp, err = s.store.Range(ctx, get)
+		resp, err = s.readRange(ctx, get, access)
 	} else {
 		resp, err = s.store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
 	}

@@ -45,8 +45,13 @@ func (a rangeResponse) AppendTo(b []byte) []byte {
 	for _, kv := range a.Kvs {
 		b = appendKeyValue(b, kv)
 	}
-	b = appendNumber(b, 3, uint64(protowire.EncodeBool(a.More)))
-	return appendNumber(b, 4, uint64(a.Count))
+	return appendRangeTotals(b, a.RangeResponse)
+}
+
+// appendRangeTotals appends the fields of a RangeResponse that follow its key-value pairs.
+func appendRangeTotals(b []byte, r *pb.RangeResponse) []byte {
+	b = appendNumber(b, 3, uint64(protowire.EncodeBool(r.More)))
+	return appendNumber(b, 4, uint64(r.Count))
 }
 
 // appendHeader appends the response header, which is the first field of every response.

@@ -122,6 +122,9 @@ func (c *inlineCall) Finish(cause error) (proto.Message, error) {
 
 // Wait implements grpcserver.Call.
 func (c *inlineCall) Wait(ctx context.Context) (proto.Message, error) {
+	if req, ok := c.req.(*pb.RangeRequest); ok {
+		ctx = withLargeRanges(ctx, req)
+	}
 	return c.end(c.member.Wait(ctx, c.PendingRequest))
 }
 

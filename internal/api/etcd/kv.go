@@ -14,7 +14,7 @@ type kv struct {
 }
 
 func (s *kv) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return respond(s.member.Range(ctx, req))
+	return respond(s.member.Range(withLargeRanges(ctx, req), req))
 }
 
 func (s *kv) RangeStream(

@@ -26,7 +26,8 @@
 // time; the others append to the buffer and continue.
 //
 // Memory is charged to budgets that all connections share, before it is allocated: see memory.go
-// and expansion.go. Gate describes how a server that is not ready treats clients.
+// and expansion.go. RespondInParts sends a response that does not fit in memory.
+// Gate describes how a server that is not ready treats clients.
 //
 // Non-gRPC requests on the same connections go to the handler set with HandleHTTP, or get an HTTP
 // error if there is none. The server does not compress responses and supports neither server push

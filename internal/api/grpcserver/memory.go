@@ -16,6 +16,9 @@ const (
 	// callBytes estimates the memory of an open call, and goroutineBytes that of its handler.
 	callBytes      = 512
 	goroutineBytes = 8 << 10
+	// blockedCopies estimates the memory of a handler that is blocked in SendMsg, as a multiple of
+	// the encoded message. The handler also holds the message and the data that it was built from.
+	blockedCopies = 3
 )
 
 // usage is a connection's share of the server's budgets. conn.mu guards it.
@@ -97,6 +100,22 @@ func (c *conn) hasTooMuchUnread(current *stream) bool {
 func (c *conn) retain(st *stream, n int) {
 	c.retained += n - st.retained
 	st.retained = n
+	c.chargeBacklog()
+}
+
+// addRetained charges n more bytes for a message whose handler waits for the client. If the unsent
+// responses then exceed their budget, it resets the stream. mu is held.
+func (c *conn) addRetained(st *stream, n int) {
+	c.retained += n
+	c.chargeBacklog()
+	if n > 0 && c.backlogCharged > 0 && !c.s.backlog.Admits(int64(n)) {
+		c.reset(st.id, http2.ErrCodeInternal) // clients resume their watches after this code
+		c.flushSoon()
+	}
+}
+
+// chargeBacklog updates the connection's charge to Config.Responses. mu is held.
+func (c *conn) chargeBacklog() {
 	if want := c.retained &^ (chargeStep - 1); want != c.backlogCharged {
 		c.s.backlog.Add(int64(want - c.backlogCharged))
 		c.s.cfg.Responses.Add(int64(want - c.backlogCharged))

@@ -76,6 +76,7 @@ type stream struct {
 	trailer     metadata.MD
 	trailers    []byte // the final header block, set once the handler has returned
 	noTrailers  bool   // the response ends with an empty DATA frame instead of trailers
+	responded   bool   // RespondInParts was called; only the handler's goroutine uses it
 
 	plain *exchange // nil for a gRPC call
 }
@@ -523,7 +524,7 @@ func (c *conn) runCall(st *stream, message []byte) {
 func (c *conn) finishUnary(st *stream, resp any, err error) {
 	home := responseBuffers.Get().(*[]byte)
 	b := *home
-	if err == nil {
+	if err == nil && !st.responded {
 		// Encode outside of the lock, so that a large response does not block the connection's
 		// other calls.
 		b, err = appendMessage(b, resp)
@@ -532,7 +533,7 @@ func (c *conn) finishUnary(st *stream, resp any, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !st.closed {
-		if err == nil {
+		if err == nil && !st.responded {
 			c.send(st, b, true)
 		}
 		c.sendStatus(st, toStatus(err))
@@ -837,6 +838,23 @@ func (s *serverStream) SendMsg(m any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.mustWait() {
+		held := cap(b) + (blockedCopies-1)*len(b)
+		c.addRetained((*stream)(s), held)
+		defer c.addRetained((*stream)(s), -held)
+	}
+	if err := s.awaitWritable(); err != nil {
+		return err
+	}
+	c.send((*stream)(s), b, false)
+	c.flushSoon()
+	return nil
+}
+
+// awaitWritable blocks while the client does not read. It fails if the call has ended. mu is held,
+// and released while waiting.
+func (s *serverStream) awaitWritable() error {
+	c := s.c
+	if s.mustWait() {
 		wake := context.AfterFunc(s.ctx, func() {
 			c.mu.Lock()
 			c.writable.Broadcast()
@@ -850,8 +868,6 @@ func (s *serverStream) SendMsg(m any) error {
 	if s.closed || s.ctx.Err() != nil {
 		return s.closedError()
 	}
-	c.send((*stream)(s), b, false)
-	c.flushSoon()
 	return nil
 }
 

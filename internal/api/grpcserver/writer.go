@@ -277,7 +277,7 @@ func (c *conn) data(st *stream, b []byte) int {
 		if st.unsent == 0 {
 			st.unsent = st.unitSize(b[sent:])
 		}
-		n := min(int64(st.unsent), int64(c.maxSendFrame), c.sendWindow, st.sendWindow)
+		n := min(int64(min(st.unsent, len(b)-sent, c.maxSendFrame)), c.sendWindow, st.sendWindow)
 		if n <= 0 || len(c.out) >= maxOutBytes || sent >= quantumBytes && c.ready.Len() > 0 {
 			break
 		}

@@ -1,0 +1,57 @@
+package store
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+// A range is large if its response would take more than maxBuiltRangeBytes of memory, or more than
+// 1/largeRangeShare of the response budget. Smaller ranges are faster to build in memory.
+const (
+	maxBuiltRangeBytes = 16 << 20
+	largeRangeShare    = 4
+)
+
+// RangeSender sends the response to a large range while its values are read. resp is the response
+// without the key-value pairs. scan is valid until the function returns.
+type RangeSender func(resp *pb.RangeResponse, scan *mvcc.Scan) error
+
+// RangeOrSend is like Range, but passes a large range to send, and then returns the response
+// without the key-value pairs. A range that does not satisfy mvcc.CanScan is never passed to send.
+func (s *Store) RangeOrSend(
+	ctx context.Context, req *pb.RangeRequest, send RangeSender,
+) (*pb.RangeResponse, error) {
+	if !mvcc.CanScan(req) {
+		return s.Range(ctx, req)
+	}
+	g, err := s.acquireOpen()
+	if err != nil {
+		return nil, err
+	}
+	defer s.release(g)
+	memory := budget.FromContext(ctx)
+	large := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
+	if g.state.RangeBytes(req, large) <= large {
+		// The estimate does not include superseded values, so the range may still not fit.
+		resp, err := s.Range(ctx, req)
+		if !errors.Is(err, budget.ErrTooLarge) && !errors.Is(err, budget.ErrExhausted) {
+			return resp, err
+		}
+	}
+	memory.Release()
+	scan, err := g.state.Scan(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	defer scan.Close()
+	resp := rangeResponse(&scan.Result)
+	if err := send(resp, scan); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}

@@ -1,0 +1,79 @@
+package daemon
+
+import (
+	"bytes"
+	"log/slog"
+	"math"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+func TestChooseBudget(t *testing.T) {
+	const mib, auto = 1 << 20, config.MemoryBudgetAuto
+	for _, c := range []struct {
+		limit           string
+		requested, want int64
+		warning         string
+	}{
+		{"max", auto, 0, ""},
+		{"max", 128 * mib, 128 * mib, ""},
+		{"1048576000", auto, 900 * mib, ""},
+		{"1048576000", config.MemoryBudgetOff, 0, ""},
+		{"1048576000", 950 * mib, 950 * mib, ""},
+		{"1048576000", 2000 * mib, 900 * mib, "exceeds the container's memory limit"},
+		{"33554432", auto, budget.MinBytes, "is too low"},
+		{"malformed", auto, 0, "failed to determine"},
+		{"malformed", 128 * mib, 128 * mib, ""},
+	} {
+		var log bytes.Buffer
+		got := chooseBudget(c.requested, fstest.MapFS{
+			"proc/self/cgroup":    {Data: []byte("0::/\n")},
+			"proc/self/mountinfo": {Data: []byte("1 0 0:1 / /cgroup rw - cgroup2 none rw\n")},
+			"cgroup/memory.max":   {Data: []byte(c.limit)},
+		}, mib, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
+		if got != c.want || !strings.Contains(log.String(), c.warning) ||
+			c.warning == "" && log.Len() > 0 {
+			t.Errorf("%+v: got %d and logged %q", c, got, &log)
+		}
+	}
+}
+
+func TestRuntimeLimit(t *testing.T) {
+	const mib, none = 1 << 20, math.MaxInt64
+	for _, c := range []struct{ total, outside, gomemlimit, want int64 }{
+		{0, 20 * mib, none, none},
+		{0, 20 * mib, 50 * mib, 50 * mib},
+		{128 * mib, 20 * mib, none, 76 * mib},
+		{128 * mib, 20 * mib, 50 * mib, 50 * mib},
+		{128 * mib, 20 * mib, 500 * mib, 76 * mib},
+		{128 * mib, 500 * mib, none, 24 * mib},
+	} {
+		got := runtimeLimit(budget.LimitsFor(c.total, mib), c.outside, c.gomemlimit)
+		if got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestUsedMemoryExcludesGarbage(t *testing.T) {
+	const size = 64 << 20
+	limit := debug.SetMemoryLimit(-1)
+	m := &memoryManager{limit: limit, maxLimit: limit}
+	measure := func() int64 {
+		runtime.GC()
+		m.update(readHeapUse())
+		return m.used.Load()
+	}
+	live := make([]byte, size)
+	with := measure()
+	runtime.KeepAlive(live)
+	if without := measure(); with-without < size/2 {
+		t.Errorf("%d bytes are used with an allocation of %d, and %d after it", with, size, without)
+	}
+}

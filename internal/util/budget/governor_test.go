@@ -1,0 +1,53 @@
+package budget
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPressureStages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := NewGovernor(LimitsFor(128*mib, mib))
+		for i, step := range []struct {
+			percent int64
+			want    Pressure
+			delayMs time.Duration
+			err     error
+		}{
+			{61, Normal, 0, nil},
+			{99, Shrinking, 0, nil}, // one stage at a time
+			{77, Throttling, 50, nil},
+			{84, Rejecting, 0, ErrOutOfMemory},
+			{81, Rejecting, 0, ErrOutOfMemory}, // hysteresis
+			{77, Throttling, 50, nil},
+			{10, Normal, 0, nil},
+		} {
+			got, began := g.Update(g.Limits.UsableBytes/100*step.percent), time.Now()
+			err := g.AdmitWrite(t.Context())
+			delay := time.Since(began).Round(time.Millisecond)
+			if got != step.want || !errors.Is(err, step.err) || delay != step.delayMs*1e6 {
+				t.Errorf("step %d: %v, %v after %v; want %+v", i, got, err, delay, step)
+			}
+		}
+		if delayed, rejected := g.Writes(); delayed != 2 || rejected != 2 {
+			t.Errorf("%d writes were delayed and %d rejected", delayed, rejected)
+		}
+	})
+}
+
+func TestCacheSize(t *testing.T) {
+	for _, c := range []struct {
+		pressure   Pressure
+		size, want int64
+		tooSmall   bool
+	}{
+		{Normal, 0, 1000, false}, {Normal, 2048, 4096, true}, {Normal, 4096, 5000, true},
+		{Normal, 2048, 2044, false}, {Shrinking, 4096, 2048, true}, {Rejecting, 1500, 1000, true},
+	} {
+		if got := c.pressure.CacheSize(c.size, 1000, 5000, c.tooSmall); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

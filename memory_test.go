@@ -1,0 +1,76 @@
+package kvorum_test
+
+import (
+	"bytes"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvorum/kvorum"
+)
+
+func TestMemoryBudgetIsValidated(t *testing.T) {
+	_, err := kvorum.Open(kvorum.Config{DataDir: t.TempDir(), MemoryBudgetBytes: 1 << 20})
+	if err == nil || !strings.Contains(err.Error(), "at least 64MiB") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// TestRangeLargerThanTheBudget reads ranges whose responses exceed the 12 MiB that a member with
+// the smallest budget has for them.
+func TestRangeLargerThanTheBudget(t *testing.T) {
+	const keys = 16
+	ctx, limit := bounded(t), debug.SetMemoryLimit(-1)
+	m, err := kvorum.Open(kvorum.Config{DataDir: t.TempDir(), MemoryBudgetBytes: 64 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if got := debug.SetMemoryLimit(-1); got != limit {
+		t.Errorf("the member changed the program's memory limit to %d", got)
+	}
+	key := func(i int) string { return fmt.Sprintf("k%02d", i) }
+	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, i<<16) }
+	for i := range keys {
+		if _, err := m.Client().Put(ctx, key(i), string(value(i))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(first, last int, opts ...clientv3.OpOption) {
+		t.Helper()
+		resp, err := m.Client().Get(ctx, "k", append(opts, clientv3.WithPrefix())...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := max(first, last) - min(first, last) + 1
+		if len(resp.Kvs) != want || resp.Count != keys || resp.More != (want < keys) ||
+			resp.Header.MemberId == 0 || resp.Header.Revision <= keys {
+			t.Fatalf("%d keys of %d, more: %v, header: %v", len(resp.Kvs), resp.Count, resp.More,
+				resp.Header)
+		}
+		for n, kv := range resp.Kvs {
+			i := first + n*(last-first)/(want-1)
+			if string(kv.Key) != key(i) || !bytes.Equal(kv.Value, value(i)) ||
+				kv.ModRevision != int64(i+2) {
+				t.Fatalf("pair %d is %s at revision %d with %d bytes", n, kv.Key, kv.ModRevision,
+					len(kv.Value))
+			}
+		}
+	}
+	check(0, keys-1)
+	check(0, keys-2, clientv3.WithLimit(keys-1))
+	check(keys-1, 3, clientv3.WithLimit(keys-3),
+		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
+	_, err = m.Client().Get(ctx, "k", clientv3.WithPrefix(),
+		clientv3.WithSort(clientv3.SortByValue, clientv3.SortAscend))
+	if err == nil || !strings.Contains(err.Error(), "response is too large") {
+		t.Errorf("a range that is sorted by value: %v", err)
+	}
+	if _, err := m.Client().Delete(ctx, "k", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	check(0, keys-1, clientv3.WithRev(keys+1)) // the index has no sizes for these values
+}
