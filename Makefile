@@ -222,6 +222,9 @@ bench-growth: ## chart cost by keys, members, clients, value size and watchers
 bench-snapshot: ## measure put latency during a 2 GB snapshot transfer
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./lagging -args -data=2048 -phase=10s -bounds
 
+bench-memory: ## check that members stay within a memory budget of 128 MiB
+	cd bench && $(GO) run . production --only budget
+
 bench-restore: ## measure a restore of MIB (1024) MiB from a backup
 	cd interop && $(GO) test -count=1 -timeout 30m -run TestRestoreSpeed -v ./archive -args -restore-mib=$(or $(MIB),1024) -restore-log-mib=$(or $(LOG_MIB),8) -bounds
 

@@ -37,9 +37,7 @@ func parts() []part {
 		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
 		{name: "failover", help: "time to recover from a leader kill", measure: measureFailover},
 		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
-		{name: "failover", help: "time without a write after a leader kill", measure: measureFailover},
 		{name: "budget", help: "memory: " + budgetTitle, measure: measureBudget},
-		{name: "firstputs", help: "the first 100,000 puts after a start", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {
 		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})

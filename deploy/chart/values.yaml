@@ -24,6 +24,8 @@ storage:
   # by setting replicas: 0 in these values: kubectl scale --replicas 0 would delete all of its data.
   whenScaled: Retain
 
+# With a memory limit, such as limits: {memory: 1Gi}, a member keeps itself within 90% of that
+# limit; see docs/operations/memory.md.
 resources:
   requests: {cpu: 100m, memory: 256Mi}
 

@@ -66,6 +66,19 @@ groups:
         annotations:
           summary: "the database of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its quota"
           description: "Writes are rejected when the database reaches its quota. Compact the history, delete keys, or raise --quota-backend-bytes."
+      - alert: KvorumMemoryBudgetShort
+        expr: kvorum_memory_used_bytes / (kvorum_memory_write_limit_bytes > 0) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} is using {{ $value | humanizePercentage }} of the memory at which it rejects writes"
+          description: "See kvorum_memory_component_bytes for the cause. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
+      - alert: KvorumMemoryBudgetExceeded
+        expr: increase(kvorum_memory_rejected_writes_total[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.instance }} is rejecting writes because its memory budget is exceeded"
+          description: "Reads, deletes and compactions still work. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
       - alert: KvorumAlarm
         expr: sum by (job) (etcd_debugging_server_alarms and on (job, instance) kvorum_build_info) > 0
         labels: {severity: critical}

@@ -30,3 +30,18 @@ tests:
         exp_samples:
           - {labels: '{job="kvorum",alertname="KvorumNoQuorumLeft"}', value: 1}
           - {labels: '{job="kvorum",alertname="KvorumMemberWithoutLeader"}', value: 1}
+  - name: memory alerts fire only for members that have a budget
+    interval: 1m
+    input_series:
+      - {series: 'kvorum_memory_used_bytes{instance="full"}', values: "90x30"}
+      - {series: 'kvorum_memory_write_limit_bytes{instance="full"}', values: "100x30"}
+      - {series: 'kvorum_memory_rejected_writes_total{instance="full"}', values: "0+1x30"}
+      - {series: 'kvorum_memory_used_bytes{instance="unlimited"}', values: "90x30"}
+      - {series: 'kvorum_memory_write_limit_bytes{instance="unlimited"}', values: "0x30"}
+      - {series: 'kvorum_memory_rejected_writes_total{instance="unlimited"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{instance="full",alertname="KvorumMemoryBudgetShort"}', value: 1}
+          - {labels: '{instance="full",alertname="KvorumMemoryBudgetExceeded"}', value: 1}
