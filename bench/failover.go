@@ -49,7 +49,9 @@ func measureFailover(ctx context.Context, s *session) error {
 		pauses, errs := make([][]float64, failoverClusters), make([]error, failoverClusters)
 		var running sync.WaitGroup
 		for i := range failoverClusters {
-			running.Go(func() { pauses[i], errs[i] = s.killLeaders(ctx, sub, kills/failoverClusters) })
+			running.Go(func() {
+				pauses[i], errs[i] = s.killLeaders(ctx, sub, kills/failoverClusters)
+			})
 		}
 		running.Wait()
 		if err := errors.Join(errs...); err != nil {

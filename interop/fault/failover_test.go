@@ -120,7 +120,8 @@ func (b *harness) restartProxies(ctx context.Context, all []*peerProxy) error {
 
 // awaitConnections waits until every proxy carries a connection from each of the other members.
 func (b *harness) awaitConnections(ctx context.Context, all []*peerProxy) error {
-	for slices.ContainsFunc(all, func(p *peerProxy) bool { return int(p.open.Load()) < b.size()-1 }) {
+	incomplete := func(p *peerProxy) bool { return int(p.open.Load()) < b.size()-1 }
+	for slices.ContainsFunc(all, incomplete) {
 		if err := pause(ctx, leaderPoll); err != nil {
 			return fmt.Errorf("waiting for the members to reconnect: %w", err)
 		}
