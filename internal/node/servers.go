@@ -82,6 +82,7 @@ func startServers(
 	})
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)
+	meter.RecordHistory(member)
 	diag.Follow(member)
 	d.inProcess = bufconn.Listen(inProcessBytes)
 	pages := cfg.webConfig(member, meter, diag)
@@ -153,7 +154,7 @@ func (d *servers) newGRPCServer(
 func (c *Config) webConfig(
 	member *server.Server, meter *metrics.Metrics, diag *diagnostics.Recorder,
 ) etcdhttp.Config {
-	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag}
+	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
 	if c.Server.Archive != nil {
 		page.Archive = c.Server.Archive.Store
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted

@@ -54,6 +54,7 @@ type Server struct {
 	// Statistics for View.
 	rates      rates
 	roundTrips roundTrips
+	reporters  sync.Map  // of Reporter, by kind; see ServeReport
 	syncs      recentMax // Raft log sync times
 	// transport provides the status of peer connections.
 	transport transport.Transport

@@ -44,6 +44,10 @@ type MemberView struct {
 	// Learner is set for a non-voting member. It comes from the member table, so it is valid even
 	// if the member did not respond.
 	Learner bool `json:"learner"`
+	// AutoPromote is set for a learner that becomes a voter once it has caught up. Replaces is the
+	// member that is removed at the same time, or "".
+	AutoPromote bool   `json:"auto_promote,omitempty"`
+	Replaces    string `json:"replaces,omitempty"`
 
 	// Version is the member's etcd API version. Kvorum is its release, or "" for releases that do
 	// not report one.
@@ -162,15 +166,20 @@ func (s *Server) View(ctx context.Context) ClusterView {
 	for _, a := range s.Measure().Alarms {
 		view.Alarms = append(view.Alarms, AlarmView{a.Member.String(), a.Kind})
 	}
-	order, learns := make(map[string]int), make(map[string]bool)
+	order, rows := make(map[string]int), make(map[string]store.Member)
 	for i, m := range s.store.Members() {
-		order[m.ID.String()], learns[m.ID.String()] = i, m.IsLearner
+		order[m.ID.String()], rows[m.ID.String()] = i, m
 	}
 	slices.SortFunc(view.Members, func(a, b MemberView) int { return order[a.ID] - order[b.ID] })
 	// Take the learner flag from the local member table, because a member that has just joined does
 	// not know that it is a learner.
 	for i := range view.Members {
-		view.Members[i].Learner = learns[view.Members[i].ID]
+		m := &view.Members[i]
+		row := rows[m.ID]
+		m.Learner, m.AutoPromote = row.IsLearner, row.IsLearner && row.AutoPromote
+		if row.IsLearner && row.Replaces != 0 {
+			m.Replaces = row.Replaces.String()
+		}
 	}
 	st := s.member.Leadership()
 	view.Term = uint64(st.Term)
@@ -258,7 +267,10 @@ func decodeView(b []byte) (MemberView, error) {
 func (s *Server) viewPeerService() *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{
 		ServiceName: viewService, HandlerType: (*any)(nil),
-		Methods: []grpc.MethodDesc{{MethodName: "Member", Handler: peerMethod((*Server).peerView)}},
+		Methods: []grpc.MethodDesc{
+			{MethodName: "Member", Handler: peerMethod((*Server).peerView)},
+			{MethodName: "Report", Handler: peerMethod((*Server).peerReport)},
+		},
 	}
 }
 

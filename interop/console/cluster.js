@@ -4,7 +4,9 @@
  * the binary, which is useful while editing them.
  */
 import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,7 +24,9 @@ export class Cluster {
   folder = mkdtempSync(join(tmpdir(), 'console-'));
   /** @type {string[]} */ urls = [];
   /** @type {import('node:child_process').ChildProcess | undefined} */ #process;
-  #end = () => void this.#process?.kill('SIGINT');
+  /** The members that a test has added. @type {import('node:child_process').ChildProcess[]} */
+  #added = [];
+  #end = () => [this.#process, ...this.#added].forEach((child) => child?.kill('SIGINT'));
 
   /**
    * Starts a cluster and resolves when all members are serving.
@@ -77,6 +81,18 @@ export class Cluster {
   }
 
   /**
+   * Starts a new member with the command that the console shows, and resolves when it has exited.
+   * @param {string} line
+   */
+  async join(line) {
+    const args = line.replace('HOST:2379', `127.0.0.1:${await freePort()}`).split(' ');
+    const cwd = mkdtempSync(join(this.folder, 'added-'));
+    const member = spawn(binary, args.slice(1), { cwd, stdio: 'ignore' });
+    this.#added.push(member);
+    await once(member, 'exit');
+  }
+
+  /**
    * Posts a request to the JSON gateway of a member, by default the first.
    * @param {string} path
    * @param {any} body
@@ -117,6 +133,8 @@ export class Cluster {
   async stop() {
     const up = this.#process;
     process.off('exit', this.#end);
+    const running = this.#added.filter((m) => m.exitCode === null && m.kill('SIGKILL'));
+    await Promise.all(running.map((m) => once(m, 'exit')));
     if (up && up.exitCode === null) {
       up.removeAllListeners('exit');
       const ended = new Promise((done) => up.once('exit', done));
@@ -126,6 +144,15 @@ export class Cluster {
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
+
+/** Returns an unused local port. @returns {Promise<number>} */
+export const freePort = () =>
+  new Promise((done) => {
+    const server = createServer().listen(0, '127.0.0.1', () => {
+      const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+      server.close(() => done(port));
+    });
+  });
 
 /**
  * Serves the console's files from the repository if PAGE_FILES=live.

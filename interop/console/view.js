@@ -1,4 +1,5 @@
 /** Opens views of the console for tests. */
+import axe from 'axe-core';
 import { collectErrors, launch } from './browser.js';
 import { useLiveFiles } from './cluster.js';
 
@@ -52,6 +53,22 @@ export async function shownIn(part, text) {
   await part.page().evaluate(() => new Promise((done) => requestAnimationFrame(done)));
   const copy = part.getByRole('button', { name: new RegExp(`^Copy: .*${text.source}`, 's') });
   return ((await copy.getAttribute('aria-label')) ?? '').replace('Copy: ', '');
+}
+
+/**
+ * Returns the page's violations of the axe accessibility rules.
+ * @param {import('playwright-core').Page} page
+ * @returns {Promise<{rule: string, where: string[]}[]>}
+ */
+export async function violationsOf(page) {
+  await page.evaluate(axe.source);
+  return page.evaluate(async () => {
+    const found = await /** @type {any} */ (window).axe.run();
+    return found.violations.map((/** @type {any} */ v) => ({
+      rule: v.help,
+      where: v.nodes.map((/** @type {any} */ n) => `${n.html} ${n.failureSummary}`),
+    }));
+  });
 }
 
 /** The maximum screenshot height in pixels, and the time to wait for the expected cluster state. */

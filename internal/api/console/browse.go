@@ -34,6 +34,8 @@ type Browser interface {
 	) ([]mvcc.KeyChange, bool, error)
 	// Since compares the current keys with the keys at an earlier revision.
 	Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error)
+	// Deleted finds the most recently deleted keys of a range.
+	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedKeys, error)
 	// RangeStream returns keys in chunks. Only the last chunk has a header.
 	RangeStream(
 		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,

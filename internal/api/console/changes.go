@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	changesPath = dataPath + "changes"
+	changesPath       = dataPath + "changes"
+	latestChangesPath = dataPath + "latest-changes"
 	// changesInterval is the minimum time between events of a change stream. An event lists at most
 	// maxReported changes. Further changes, and changes to keys longer than maxReportedKeyBytes,
 	// are only counted.
@@ -76,6 +77,42 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		}
 		s.run(ctx)
 	})
+}
+
+// latestChanges is the response of latestChangesPath.
+type latestChanges struct {
+	changesEvent
+	// Revision is the revision up to which changes have been counted.
+	Revision int64 `json:"revision"`
+}
+
+// latestChanges is the polled form of serveChanges: it returns the latest changes after a revision.
+// It reads at most maxReported revisions, and counts each earlier one as one change.
+func (h *handler) latestChanges(q *query) (any, error) {
+	ctx, now := q.r.Context(), h.member.Revision()
+	after := q.number("after", now, 0)
+	if q.err != nil {
+		return nil, nil
+	}
+	spec := watch.Spec{Key: []byte{0}, End: []byte{0}}
+	if err := h.member.RequireReader(ctx, spec.Key, spec.End); err != nil {
+		return nil, err
+	}
+	s := &changeStream{member: h.member, spec: spec, revision: after}
+	if after < now {
+		spec.Start = max(after+1, now-maxReported+1, h.member.CompactRevision())
+		s.revision, s.pending = spec.Start-1, spec.Start-1-after
+		s.watch = h.member.NewWatch(ctx)
+		defer func() { s.watch.Close() }() // gather may replace s.watch
+		s.watch.Create(spec)
+		if created := s.watch.Next(); created.Canceled {
+			return nil, created.Reason
+		}
+		if err := s.gather(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return latestChanges{s.take(), s.revision}, nil
 }
 
 // changeStream reports key changes to one client. Regardless of the write rate, each event lists
@@ -200,7 +237,10 @@ func (s *changeStream) record(r *watch.Response) {
 }
 
 // flush sends the changes since the previous event.
-func (s *changeStream) flush() error {
+func (s *changeStream) flush() error { return s.event("changes", s.take()) }
+
+// take returns the changes since the previous call.
+func (s *changeStream) take() changesEvent {
 	event := changesEvent{
 		Changes: make([]keyChange, 0, len(s.newest)), LeftOut: s.pending - int64(len(s.newest)),
 	}
@@ -208,5 +248,5 @@ func (s *changeStream) flush() error {
 		event.Changes = append(event.Changes, s.newest[i])
 	}
 	s.newest, s.pending = s.newest[:0], 0
-	return s.event("changes", event)
+	return event
 }

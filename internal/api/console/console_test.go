@@ -29,6 +29,11 @@ type fakeMember struct {
 	Subtrees
 	Browser
 	Log
+	Reports
+	ClusterAdmin
+	AccountAdmin
+	QuotaAdmin
+	LeasedWriter
 	mu        sync.Mutex
 	view      server.ClusterView
 	collected int
@@ -124,7 +129,7 @@ func TestPaths(t *testing.T) {
 			`200 application/json {"cluster_id":"c","version":"3.7.0","asked":"a","leader":"a","term":2,"members":[{"id":"a",`,
 		},
 		{
-			"GET", "/console/v1/members", `200 application/json {"asked":"a","majority":true,"members":[` +
+			"GET", "/console/v1/members", `200 application/json {"asked":"a","revision":9,"majority":true,"members":[` +
 				`{"id":"a","name":"one","client_urls":["http://h:1"]},` +
 				`{"id":"b","name":"","client_urls":null}],"alarms":[]}`,
 		},
@@ -175,12 +180,28 @@ func TestViewIsCollectedOncePerInterval(t *testing.T) {
 		if m.collected != 3 {
 			t.Errorf("collected %d times in three intervals", m.collected)
 		}
-		<-f.lock // simulate a collection in progress
+		f.collect = func(context.Context) server.ClusterView {
+			time.Sleep(time.Second) // a member hangs
+			return server.ClusterView{Leader: "b"}
+		}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		cancel(gone)
 		if _, err := f.get(ctx); !errors.Is(err, gone) {
 			t.Errorf("a canceled request: %v", err)
+		}
+		began := time.Now()
+		if view, _ := f.getPromptly(t.Context()); view.Leader != "a" ||
+			time.Since(began) != promptWait {
+			t.Errorf("a prompt request got leader %q after %v", view.Leader, time.Since(began))
+		}
+		if view, _ := f.get(t.Context()); view.Leader != "b" {
+			t.Errorf("a request got the outdated leader %q", view.Leader)
+		}
+		time.Sleep(maxPromptAge)
+		began = time.Now()
+		if _, _ = f.getPromptly(t.Context()); time.Since(began) != time.Second {
+			t.Errorf("a prompt request accepted a view older than %v", maxPromptAge)
 		}
 	})
 }

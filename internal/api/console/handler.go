@@ -6,12 +6,14 @@ import (
 	"io"
 	"net/http"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
+	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -33,6 +35,11 @@ type Member interface {
 	Browser
 	Subtrees
 	Log
+	Reports
+	ClusterAdmin
+	AccountAdmin
+	QuotaAdmin
+	LeasedWriter
 	// RequireAdmin requires the root role, RequireReader read permission on a key range, and
 	// RequireUser any authenticated user.
 	RequireAdmin(context.Context) error
@@ -64,8 +71,10 @@ type Member interface {
 
 // Config configures the console.
 type Config struct {
-	// ReadOnly hides all controls that modify data.
+	// ReadOnly hides all controls that modify data, and rejects the administrative actions.
 	ReadOnly bool
+	// History returns the member's samples of the given last period. It may be nil.
+	History func(time.Duration) []metrics.Sample
 	// Notes holds the member's diagnostics. It may be nil.
 	Notes *diagnostics.Recorder
 	// Archive is the member's continuous backup location, or nil if it has none.
@@ -83,6 +92,7 @@ type handler struct {
 	views        *viewCache
 	archiveCache archiveStatusCache
 	backfill     backfill
+	tickets      tickets
 	// streams counts the open cluster status streams (see serveEvents), and changes counts the open
 	// streams of key changes.
 	streams, changes atomic.Int64
@@ -95,6 +105,9 @@ type handler struct {
 func New(m Member, cfg Config) http.Handler {
 	h := &handler{member: m, cfg: cfg, views: newViewCache(m.View)}
 	h.subtreeSlot = make(chan struct{}, 1)
+	if cfg.History != nil {
+		m.ServeReport(metricsReport, h.reportMetrics)
+	}
 	adminMux := http.NewServeMux()
 	adminMux.HandleFunc(clusterPath, h.serveCluster)
 	adminMux.HandleFunc(eventsPath, h.serveEvents)
@@ -120,6 +133,11 @@ func New(m Member, cfg Config) http.Handler {
 	mux.Handle(exportPath, h.subtreeHandler(h.export))
 	mux.Handle(sincePath, jsonHandler(h.since))
 	mux.Handle(momentsPath, jsonHandler(h.moments))
+	mux.Handle(metricsPath, jsonHandler(h.metrics))
+	mux.Handle(quotasPath, jsonHandler(h.quotas))
+	mux.Handle(deletedPath, jsonHandler(h.deleted))
+	mux.Handle(latestChangesPath, jsonHandler(h.latestChanges))
+	mux.HandleFunc(snapshotPath, h.serveSnapshot)
 	mux.HandleFunc(settingsPath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = encode(w, map[string]bool{"read_only": cfg.ReadOnly})
@@ -129,6 +147,11 @@ func New(m Member, cfg Config) http.Handler {
 	all.Handle("POST "+planPath, h.subtreeHandler(h.plan))
 	all.Handle("POST "+signInPath, withSessionRequest(h.serveSignIn))
 	all.Handle("POST "+signOutPath, withSessionRequest(h.serveSignOut))
+	all.Handle("POST "+putTTLPath, rest.WithCaller(http.HandlerFunc(h.servePutTTL)))
+	for name, do := range h.actions() {
+		serve := h.serveAction(do, func() int64 { return maxActionBytes })
+		all.Handle("POST "+adminPath+name, rest.OnlyRoot(m, serve))
+	}
 	all.Handle("/", onlyRead(mux))
 	return withoutAuthChallenge(all)
 }
@@ -167,7 +190,11 @@ func onlyRead(next http.Handler) http.Handler {
 }
 
 func (h *handler) serveCluster(w http.ResponseWriter, r *http.Request) {
-	view, err := h.views.get(r.Context())
+	get := h.views.get
+	if r.URL.Query().Has("prompt") {
+		get = h.views.getPromptly
+	}
+	view, err := get(r.Context())
 	if err != nil {
 		return // the client has disconnected
 	}
@@ -188,6 +215,8 @@ func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
 type clusterSummary struct {
 	// Asked is the ID of the responding member.
 	Asked string `json:"asked"`
+	// Revision is that member's current revision.
+	Revision int64 `json:"revision"`
 	// Majority is set if the cluster has a quorum, so that writes and linearizable reads work.
 	Majority bool            `json:"majority"`
 	Members  []memberAddress `json:"members"`
@@ -205,13 +234,13 @@ func (h *handler) summary(q *query) (any, error) {
 	if err := h.member.RequireUser(q.r.Context()); err != nil {
 		return nil, err
 	}
-	view, err := h.views.get(q.r.Context())
+	view, err := h.views.getPromptly(q.r.Context())
 	if err != nil {
 		return nil, err // the client has disconnected
 	}
 	out := clusterSummary{
 		Asked: view.Asked, Majority: view.HasMajority(), Members: []memberAddress{},
-		Alarms: append([]server.AlarmView{}, view.Alarms...),
+		Alarms: append([]server.AlarmView{}, view.Alarms...), Revision: h.member.Revision(),
 	}
 	for _, m := range view.Members {
 		out.Members = append(out.Members, memberAddress{m.ID, m.Name, m.ClientURLs})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -38,6 +39,8 @@ type Log interface {
 	Refused(index group.Index) (store.Rejections, bool)
 	// KnownLeases returns leases from the member's local state, and their total number.
 	KnownLeases(ctx context.Context, limit int) ([]server.KnownLease, int, error)
+	// FindLeases is like KnownLeases for the leases that match a query.
+	FindLeases(ctx context.Context, q server.LeaseQuery) ([]server.KnownLease, int, error)
 }
 
 // entry is a human-readable description of a Raft log entry. It contains no values or passwords.
@@ -140,7 +143,7 @@ func (h *handler) locks(q *query) (any, error) {
 
 // leases is the response of leasesPath.
 type leases struct {
-	// Count is the total number of leases.
+	// Count is the total number of leases, or of those that match the query.
 	Count  int          `json:"count"`
 	Leases []knownLease `json:"leases"`
 }
@@ -155,7 +158,7 @@ type knownLease struct {
 }
 
 func (h *handler) leases(q *query) (any, error) {
-	found, all, err := h.member.KnownLeases(q.r.Context(), maxLocks)
+	found, all, err := h.findLeases(q)
 	if err != nil {
 		return nil, err
 	}
@@ -167,4 +170,24 @@ func (h *handler) leases(q *query) (any, error) {
 		}
 	}
 	return out, nil
+}
+
+// findLeases returns the leases that a query selects. Without a query, locks come first.
+func (h *handler) findLeases(q *query) ([]server.KnownLease, int, error) {
+	order, descending := strings.CutPrefix(q.text("sort"), "-")
+	find := server.LeaseQuery{
+		Text: q.text("text"), Order: server.LeaseOrder(order), Descending: descending,
+		Limit: maxLocks,
+	}
+	switch find.Order {
+	case server.LeasesByID, server.LeasesByTTL, server.LeasesByKeys:
+	case "":
+		if find.Text == "" {
+			return h.member.KnownLeases(q.r.Context(), maxLocks)
+		}
+	default:
+		q.err = fmt.Errorf("sort=%s: expected id, ttl or keys, with - for descending order", order)
+		return nil, 0, q.err
+	}
+	return h.member.FindLeases(q.r.Context(), find)
 }

@@ -16,6 +16,7 @@ import (
 )
 
 type fakeLog struct {
+	Log
 	entries []*raftpb.Entry
 	limit   int
 	leases  []lease.ID

@@ -6,6 +6,7 @@
 // at scrape time and adds no cost to requests. docs/reference/metrics.md lists the exported names
 // and the etcd metrics that are omitted; a test checks it against what is served.
 //
-// Watch starts one goroutine, runLeaders, which counts leader changes until the member stops or
+// Watch starts runLeaders, which counts leader changes. RecordHistory starts runHistory, which
+// keeps an hour of samples for the console's charts. Both run until the member stops or
 // Close is called.
 package metrics

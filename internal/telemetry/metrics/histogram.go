@@ -27,13 +27,20 @@ func newHistogram(unit time.Duration, first float64, count int) *histogram {
 }
 
 // seconds returns a histogram with etcd's most common latency buckets.
-func seconds() *histogram { return newHistogram(time.Second, 0.001, 14) }
+func seconds() *histogram { return newHistogram(time.Second, 0.001, requestBuckets-1) }
 
 // observe records a duration weight times.
 func (s *histogram) observe(took time.Duration, weight uint64) {
 	i := sort.SearchFloat64s(s.bounds, float64(took)/float64(s.unit))
 	s.buckets[i].Add(weight)
 	s.sum.Add(int64(took) * int64(weight))
+}
+
+// addTo adds the count of each bucket to counts.
+func (s *histogram) addTo(counts []uint64) {
+	for i := range s.buckets {
+		counts[i] += s.buckets[i].Load()
+	}
 }
 
 // sampleRate is the number of frequent events per measured one.

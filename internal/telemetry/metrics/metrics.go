@@ -40,6 +40,9 @@ type Metrics struct {
 
 	work *work
 	sync prometheus.Histogram
+	// syncTimes holds the same durations as sync in finer buckets, for the history.
+	syncTimes *histogram
+	history   history
 	// leaseTTLs records the TTLs of granted leases. hashes and snapshots record durations.
 	leaseTTLs, hashes, snapshots prometheus.Histogram
 	roundTrips                   *prometheus.HistogramVec
@@ -67,6 +70,7 @@ func New(cfg Config) *Metrics {
 	m.sync = newPromHistogram("etcd_disk_wal_fsync_duration_seconds",
 		"Latency of Raft log fsyncs.",
 		prometheus.ExponentialBuckets(0.001, 2, 14))
+	m.syncTimes = newHistogram(time.Millisecond, firstSyncMillis, syncBuckets-1)
 	m.work = newWork()
 	m.leaseTTLs = newPromHistogram("etcd_debugging_lease_ttl_total",
 		"TTLs of granted leases, in seconds.", prometheus.ExponentialBuckets(1, 2, 24))
@@ -113,7 +117,7 @@ func (m *Metrics) Watch(member *server.Server) {
 	m.wait.Go(func() { m.runLeaders(member) })
 }
 
-// Close stops the goroutine started by Watch. The metrics remain available.
+// Close stops the goroutines of Watch and RecordHistory. The metrics remain available.
 func (m *Metrics) Close() {
 	m.once.Do(func() { close(m.stop) })
 	m.wait.Wait()
@@ -139,7 +143,10 @@ func (m *Metrics) runLeaders(member *server.Server) {
 }
 
 // LogSynced implements server.Observer.
-func (m *Metrics) LogSynced(took time.Duration) { m.sync.Observe(took.Seconds()) }
+func (m *Metrics) LogSynced(took time.Duration) {
+	m.sync.Observe(took.Seconds())
+	m.syncTimes.observe(took, 1)
+}
 
 // Applied implements server.Observer.
 func (m *Metrics) Applied(_ int, took time.Duration) {

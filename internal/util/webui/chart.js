@@ -17,7 +17,8 @@
  * 7, selects a color. A histogram has `bins: [{ from, to, count }]` instead of series, and can use
  * marks for percentiles. To update a live chart, set data again; it is drawn at most once per frame
  * and downsampled to the pixel width. Charts with the same `group` share a cursor, which the arrow
- * keys also move. The "Table" button shows the same data in an accessible form.
+ * keys also move. A click or the Enter key dispatches `pick`, whose detail is the cursor's x value.
+ * The "Table" button shows the same data in an accessible form.
  */
 import { KvElement, h } from './element.js';
 import { clock, number, withUnit } from './format.js';
@@ -121,6 +122,10 @@ export class KvChart extends KvElement {
             'aria-label': this.summary(),
             style: { height: this.#drawn() },
             onpointermove: (/** @type {PointerEvent} */ e) => this.#point(e.offsetX),
+            onclick: (/** @type {PointerEvent} */ e) => {
+              this.#point(e.offsetX);
+              this.#pick();
+            },
             onpointerleave: () => this.#share(null),
             onblur: () => this.#share(null),
             onkeydown: (/** @type {KeyboardEvent} */ e) => this.#step(e),
@@ -256,8 +261,14 @@ export class KvChart extends KvElement {
     }
   }
 
+  #pick() {
+    if (this.#cursor !== null)
+      this.dispatchEvent(new CustomEvent('pick', { detail: this.#cursor }));
+  }
+
   /** @param {KeyboardEvent} event */
   #step(event) {
+    if (event.key === 'Enter') return this.#pick();
     const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     const points = this.#data.series?.[0]?.points ?? [];
     if (!by || points.length === 0) return;

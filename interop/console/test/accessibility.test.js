@@ -1,9 +1,8 @@
 /** Accessibility tests: phones, dark mode, keyboard and screen reader use, and read-only mode. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import axe from 'axe-core';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot } from '../view.js';
+import { Viewer, screenshot, violationsOf } from '../view.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -14,6 +13,11 @@ before(async () => {
   const { ID } = await cluster.post('/v3/lease/grant', { TTL: 6000 });
   const key = btoa(`deploy/${BigInt(ID).toString(16)}`);
   await cluster.post('/v3/kv/put', { key, value: btoa('build-7'), lease: ID });
+  await cluster.put('config/gone', 'x');
+  await cluster.post('/v3/kv/deleterange', { key: btoa('config/gone') });
+  await cluster.run('kvorum quota set --prefix config/ --max-keys 5');
+  await cluster.run('kvorum role add readers');
+  await cluster.run('kvorum role grant-permission readers read config/ --prefix');
 });
 after(async () => {
   await viewer?.close();
@@ -27,8 +31,10 @@ const views = {
   'time/k/config/limits': '.diff',
   leases: '.queue li',
   log: '.entries li',
-  load: '.hot li',
-  users: '.problem',
+  load: '.busiest tbody tr',
+  users: '.grant',
+  quotas: '.usage',
+  time: '.deleted li',
 };
 
 const phone = { width: 375, height: 760 };
@@ -42,7 +48,7 @@ for (const colorScheme of /** @type {('light' | 'dark')[]} */ (['light', 'dark']
         colorScheme,
       });
       await page.locator(complete).first().waitFor();
-      await screenshot(page, `phone-${view.split('/')[0]}-${colorScheme}`);
+      await screenshot(page, `phone-${view.replaceAll('/', '-')}-${colorScheme}`);
       const width = await page.evaluate(() => document.documentElement.scrollWidth);
       if (width > phone.width) all.push({ view, width });
       const broken = await page.evaluate(() => {
@@ -64,14 +70,7 @@ for (const colorScheme of /** @type {('light' | 'dark')[]} */ (['light', 'dark']
         return out;
       });
       if (broken.length > 0) all.push({ view, broken });
-      await page.evaluate(axe.source);
-      const violations = await page.evaluate(async () => {
-        const found = await /** @type {any} */ (window).axe.run();
-        return found.violations.map((/** @type {any} */ v) => ({
-          rule: v.help,
-          where: v.nodes.map((/** @type {any} */ n) => `${n.html} ${n.failureSummary}`),
-        }));
-      });
+      const violations = await violationsOf(page);
       if (violations.length > 0) all.push({ view, violations });
       assert.deepEqual(errors, []);
       await close();
@@ -133,6 +132,17 @@ test('a read-only console offers no modifications', async () => {
     await page.locator('.versions button').last().click();
     await page.locator('.diff .added', { hasText: 'one' }).first().waitFor();
     assert.equal(await page.getByRole('button', { name: 'Restore this value' }).count(), 0);
+    for (const [view, text] of [
+      ['Cluster', 'Peer URLs'],
+      ['Users', 'Authentication is disabled'],
+      ['Quotas', 'There are no quotas'],
+    ]) {
+      await page.getByRole('link', { name: view }).click();
+      await page.getByText(text).waitFor();
+      const name = /^(Add|Remove|Replace|Make|Compact|Download|Enable)/;
+      assert.equal(await page.getByRole('button', { name }).count(), 0, view);
+    }
+    await assert.rejects(shown.post('/console/v1/admin/compact', { revision: 2 }), /read_only/);
     assert.deepEqual(errors, []);
     await close();
   } finally {

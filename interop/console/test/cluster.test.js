@@ -1,9 +1,8 @@
 /** Tests the Cluster view against real members that are killed while the page is open. */
 import assert from 'node:assert/strict';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Cluster } from '../cluster.js';
+import { Cluster, freePort } from '../cluster.js';
 import { Viewer, timeout, screenshot } from '../view.js';
 
 /** @type {Cluster} */ let cluster;
@@ -120,15 +119,6 @@ test('fails over when its member is killed, and shows a command that restarts it
   assert.deepEqual(errors, []);
   await close();
 });
-
-/** Returns an unused local port. @returns {Promise<number>} */
-const freePort = () =>
-  new Promise((done) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-      server.close(() => done(port));
-    });
-  });
 
 test('a learner that is down does not affect the quorum', async () => {
   const peerURLs = [`http://127.0.0.1:${await freePort()}`];

@@ -98,10 +98,8 @@ test('an open key shows a notice when another client changes it', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[1], 'keys');
   const value = page.getByLabel('Value', { exact: true }),
     look = page.getByRole('button', { name: 'Show changes' });
-  const reported = page.waitForRequest('**/console/v1/changes?key=open'); // a stream, not polling
   await page.getByRole('treeitem', { name: 'open' }).click();
   await value.filter({ hasText: 'one' }).waitFor();
-  await reported;
   await cluster.put('open', 'two');
   await page.getByText('Changed by another client at revision').waitFor();
   await look.click();

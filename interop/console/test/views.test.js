@@ -78,7 +78,7 @@ test('the tree and a key are shown at an earlier revision, and the key is restor
   await page.getByText('1 newer').waitFor();
   await page.getByRole('searchbox').fill('limits');
   await page.keyboard.press('Enter');
-  await page.getByText('To find deleted keys, search at an earlier revision').waitFor();
+  await page.locator('.side .deleted li', { hasText: 'config/limits' }).waitFor();
   await page.goto(`${cluster.urls[0]}/console/#/time/f/config/`);
   await now.click();
   await page.getByText(/^Last change: .*revision 8\./).waitFor();
@@ -170,7 +170,7 @@ test('log entries, elections and load are updated live', async () => {
   page.on('request', (r) => void (r.url().endsWith('/v3/watch') && watches.push(r.url())));
   await page.getByRole('heading', { name: 'Live changes' }).waitFor();
   await page.locator('.track').first().waitFor();
-  // The change stream opens shortly after the page loads.
+  // The changes are polled shortly after the page loads.
   for (let i = 0; (await page.locator('.feed .name').count()) < 8; i++)
     await cluster.put(`jobs/${i}`, 'x');
   await cluster.run('kvorum leader transfer --any');
@@ -194,17 +194,16 @@ test('log entries, elections and load are updated live', async () => {
   await page.locator('.cell.begins').first().waitFor();
   await screenshot(page, 'log');
   await page.getByRole('link', { name: 'Load' }).click();
-  await page.locator('.hot li', { hasText: 'jobs/' }).waitFor();
+  await page.locator('.busiest tr', { hasText: 'jobs/' }).waitFor();
   await page
     .locator('kv-chart', { hasText: 'CPU' })
     .getByText(/node1 [\d.]+%/)
     .waitFor();
   // Watchers whose traffic is not measured are still counted.
-  const log = await viewer.open(cluster.urls[0], 'log');
-  const costs = page.locator('section', { hasText: 'Watch traffic' });
-  await costs.getByText('Only console and REST API watchers are open (1)').waitFor();
-  await log.close();
   const watch = new AbortController();
+  const unmeasured = await fetch(`${cluster.urls[0]}/kv/a?watch`, { signal: watch.signal });
+  assert.ok(unmeasured.ok);
+  await page.getByText('Only REST API watchers are open (1)').waitFor();
   const all = { create_request: { key: btoa('\0'), range_end: btoa('\0') } };
   const options = { method: 'POST', body: JSON.stringify(all), signal: watch.signal };
   fetch(`${cluster.urls[1]}/v3/watch`, options)
@@ -222,14 +221,12 @@ test('log entries, elections and load are updated live', async () => {
   for (const name of ['node2', 'node3']) await cluster.run(`kvorum up resume ${name}`);
   await slow;
   await page.locator('.slow li', { hasText: /Put jobs\/slow.*waited for / }).waitFor();
-  await cluster.generateLoad(40);
-  await screenshot(page, 'load');
   watch.abort();
   assert.deepEqual(errors, []);
   await close();
 });
 
-test('the change stream fails over when its member stalls', async () => {
+test('the live changes fail over when their member stalls', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'log');
   await page.locator('.via', { hasText: 'node1' }).waitFor();
   const reported = page.locator('.feed .name', { hasText: 'still/' });
@@ -299,7 +296,7 @@ test('with authentication enabled, each user sees what their roles allow', async
   assert.equal(await page.locator('.failure').count(), 0);
   await page.getByRole('link', { name: 'Users' }).click();
   await page.getByText('Changing users and roles requires the root role').waitFor();
-  assert.equal(await page.getByText('kvorum user add').count(), 0, 'only root can do that');
+  assert.equal(await page.locator('kv-users button').count(), 0, 'only root can change accounts');
   await page.getByRole('link', { name: 'Keys' }).click();
   await page.getByRole('treeitem', { name: /^0/ }).click();
   await page.getByRole('button', { name: 'Edit' }).click();

@@ -1,15 +1,33 @@
 /** The Cluster view: the members, their health, and commands that fix any problems. */
 import './chart.js';
+import { mayAdminister } from './admin.js';
 import { connection } from './connection.js';
-import { diagnose, faultTolerance, isLowOnDisk, leaderOf, nameOf } from './diagnosis.js';
+import { diagnose, faultTolerance, isLowOnDisk, nameOf } from './diagnosis.js';
 import { h } from './element.js';
 import { bytes, duration, number } from './format.js';
+import { clearAlarm, renderMaintenance } from './maintenance.js';
 import { renderMap } from './map.js';
+import { renderMembership } from './membership.js';
+import { metrics, renderRange } from './metrics.js';
 import { View, withClusterFlags, command } from './parts.js';
 
 /** @typedef {import('./connection.js').MemberView} MemberView */
 
 class ClusterPage extends View {
+  #changed = () => this.update();
+
+  connectedCallback() {
+    super.connectedCallback();
+    metrics.addEventListener('change', this.#changed);
+    metrics.start();
+  }
+
+  disconnectedCallback() {
+    metrics.removeEventListener('change', this.#changed);
+    metrics.stop();
+    super.disconnectedCallback();
+  }
+
   rendered() {
     // This mark lets tests and browser tools measure the load time.
     if (connection.view && performance.getEntriesByName('first view').length === 0) {
@@ -28,13 +46,16 @@ class ClusterPage extends View {
       h(
         'section',
         { class: 'verdict', 'aria-label': 'Cluster health' },
-        problems.map((p) =>
+        problems.map(({ alarm, ...p }) =>
           h(
             'div',
             // The key omits changing figures, but keeps the digits in member names.
             { key: p.text.replace(/(?<![\w.-])[\d,.]+/g, ''), class: `problem ${p.level}` },
             h('p', null, p.text),
             p.command && command(p.command),
+            alarm &&
+              mayAdminister() &&
+              h('button', { onclick: () => clearAlarm(alarm) }, 'Clear alarm'),
           ),
         ),
         works && h('div', { key: 'works', class: 'problem good' }, h('p', null, works)),
@@ -58,7 +79,10 @@ class ClusterPage extends View {
             'section',
             { class: 'panel', key: 'map' },
             h('h2', null, 'Topology'),
-            renderMap(view.members, isBusy()),
+            renderMap(
+              view.members,
+              view.members.some((m) => m.rates.entries_per_second > 0),
+            ),
           ),
           h(
             'section',
@@ -67,8 +91,10 @@ class ClusterPage extends View {
             renderTrips(view.members),
           ),
         ],
-        h('section', { class: 'panel' }, renderCharts()),
+        h('section', { class: 'panel' }, renderChart(), renderRange()),
       ),
+      renderMembership(),
+      renderMaintenance(),
       h(
         'p',
         { class: 'note' },
@@ -112,6 +138,7 @@ const columns = [
     'Reads served by this member per second',
     (m) => `${number(Math.round(m.rates.ranges_per_second))}/s`,
   ],
+  ['Keys', 'num', 'The number of keys', (m) => m.load.keys.toLocaleString('en-US')],
   [
     'Database',
     'meter',
@@ -169,6 +196,7 @@ function renderMembers(members, alarms) {
             h('b', null, nameOf(m)),
             ' ',
             h('small', null, (m.client_urls[0] ?? '').replace(/^https?:\/\//, '')),
+            h('small', { class: 'id', title: 'Member ID' }, m.id),
           ),
           h(
             'td',
@@ -274,71 +302,19 @@ function renderTrips(members) {
   );
 }
 
-/**
- * The highest commit index that any member reports.
- * @param {{view: import('./connection.js').ClusterView}} seen
- */
-const committed = ({ view }) => Math.max(...view.members.map((m) => m.committed_index));
-
-/** Whether any entry was committed since the previous view. */
-function isBusy() {
-  const [before, now] = connection.views.slice(-2);
-  return now !== undefined && committed(now) > committed(before);
-}
-
-/** Renders the chart of committed entries per second. */
-function renderCharts() {
-  const { views } = connection;
-  /** @type {[number, number | null][]} */
-  const points = [];
-  for (let i = 1; i < views.length; i++) {
-    const last = views[i - 1],
-      now = views[i];
-    const seconds = (now.at - last.at) / 1000;
-    points.push([
-      now.at,
-      seconds > 10 || seconds <= 0 ? null : Math.max(0, committed(now) - committed(last)) / seconds,
-    ]);
-  }
-  return h('kv-chart', {
-    height: 130,
+const renderChart = () =>
+  h('kv-chart', {
+    height: 110,
     data: {
       title: 'Entries committed',
-      x: recent(views[0]?.at ?? 0),
+      x: metrics.axis,
       y: { unit: '/s', from: 0 },
-      series: [{ name: 'all members', points, style: 'area' }],
-      marks: changes(),
-      empty: 'Collecting…',
+      series: [
+        { name: 'all members', points: metrics.highest('entries_per_second'), style: 'area' },
+      ],
+      marks: metrics.leaderChanges(),
+      empty: metrics.empty,
     },
   });
-}
-
-/**
- * The time axis for the last five minutes, or since the page was opened if that is shorter.
- * @param {number} since
- */
-export function recent(since) {
-  const to = Date.now();
-  return { clock: true, from: Math.min(Math.max(since, to - 300e3), to - 30e3), to };
-}
-
-/** Chart marks for leader changes and for periods without a leader. */
-export function changes() {
-  /** @type {import('./chart.js').Mark[]} */
-  const out = [];
-  let last = null,
-    since = null;
-  for (const { at, view } of connection.views) {
-    const id = leaderOf(view);
-    if (last !== null && id !== last) {
-      const leader = view.members.find((m) => m.id === id);
-      if (since) since.to = at;
-      since = leader ? null : { at, to: Date.now(), text: 'no leader' };
-      out.push(since ?? { at, text: `${leader ? nameOf(leader) : id} elected` });
-    }
-    last = id;
-  }
-  return out;
-}
 
 customElements.define('kv-cluster', ClusterPage);

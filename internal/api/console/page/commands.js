@@ -3,7 +3,7 @@
  * binary data, are quoted in Go syntax, which works for keys with --quoted and for all words of a
  * transaction.
  */
-import { show, printable } from './keytext.js';
+import { show, printable, rangeEnd } from './keytext.js';
 import { withClusterFlags, quote } from './parts.js';
 
 /** The longest value included in a command. A longer one is read from a file. */
@@ -81,4 +81,49 @@ export function writing(name, value, from, lease = '0', before = '') {
     return transaction(`put ${txnWords(name, value)}`, `mod ${txnWords(name)} = ${from}`);
   const file = `${withClusterFlags(put, `${behind([name], word)} -`)} < FILE`;
   return before ? `${before} > FILE && ${file}` : file;
+}
+
+/**
+ * Appends positional arguments, such as the name of a member or user, to a command.
+ * @param {string} text
+ * @param {string[]} words
+ */
+export const withArguments = (text, ...words) => withClusterFlags(text, behind(words, quote));
+
+/**
+ * Appends positional arguments and a key range to a command.
+ * @param {string} text
+ * @param {string[]} words
+ * @param {{key: string | null, range_end?: string}} range in base64
+ */
+export function withRange(text, words, range) {
+  const end = atob(range.range_end ?? ''),
+    isAll = range.key === btoa('\0') && end === '\0',
+    key = isAll ? '' : atob(range.key ?? '');
+  const isPrefix = btoa(end) === rangeEnd(key),
+    hasEnd = end !== '' && end !== '\0' && !isPrefix;
+  const [quoted, word] = asKeys(hasEnd ? key + end : key);
+  const flag = hasEnd ? ` --range-end ${word(end)}` : isPrefix ? ' --prefix' : end && ' --from-key';
+  const write = (/** @type {string} */ w, /** @type {number} */ i) =>
+    i < words.length ? quote(w) : word(w);
+  return withClusterFlags(text + quoted + flag, behind([...words, key], write));
+}
+
+/**
+ * The command that writes a key with a new lease, if its mod revision is `from`.
+ * @param {string} name
+ * @param {string | null} value null to read the value from a file
+ * @param {string} from
+ * @param {number} seconds the TTL
+ */
+export function writingWithTTL(name, value, from, seconds) {
+  const [quoted, word] = asKeys(name),
+    lease = `"$(${withClusterFlags(`kvorum lease grant ${seconds} -o json`)} | jq -r .id)"`;
+  const put = `kvorum put --if-mod ${from} --lease ${lease}${quoted}`;
+  if (value === null || value === '-' || printable(value) === null)
+    return `${withClusterFlags(put, `${behind([name], word)} -`)} < FILE`;
+  return withClusterFlags(
+    put,
+    behind([name, value], (bytes, i) => (i ? shellWord : word)(bytes)),
+  );
 }

@@ -1,9 +1,10 @@
 /**
- * The console's connection to the cluster. It follows the cluster status through one member, and
- * fails over to another member when that one stops responding.
+ * The console's connection to the cluster. It polls the cluster status through one member, and fails
+ * over to another member when that one stops responding. It keeps no stream open; see polled.js.
  *
  * Events: `change` when any state of the connection has changed; `signed` after a sign-in; `leave`
- * before a different user takes over; `stale` when the quorum is lost or regained.
+ * before a different user takes over; `stale` when the quorum is lost or regained; `revision` when
+ * any key has changed.
  */
 import { fromText } from './keytext.js';
 
@@ -18,6 +19,8 @@ import { fromText } from './keytext.js';
  * @property {string} role
  * @property {string} [error]
  * @property {boolean} learner whether it is a non-voting member
+ * @property {boolean} [auto_promote] whether the learner becomes a voter once it has caught up
+ * @property {string} [replaces] the member that the learner will replace
  * @property {string} [version] the etcd API version
  * @property {string} [kvorum_version] not reported by older releases
  * @property {string} [leader]
@@ -47,16 +50,17 @@ import { fromText } from './keytext.js';
  * The cluster information that every user may see.
  * @typedef {object} Summary
  * @property {string} asked
+ * @property {number} [revision] not reported by older releases
  * @property {boolean} majority
  * @property {{id: string, name: string, client_urls: string[]}[]} members
  * @property {{alarm: string}[]} [alarms] not reported by older releases
  */
 
-/** How long a member may be silent before it is probed, and the timeout of the probe. */
-const probeAfter = 1000;
-const probeTimeout = 800;
-/** The polling interval for the cluster summary. */
-const summaryInterval = 800;
+/** How long a status request may take before the member is probed, and the timeout of the probe. */
+const probeAfter = 500;
+const probeTimeout = 1500;
+/** The polling interval for the cluster status. */
+const statusInterval = 700;
 /** The polling interval and the timeout for /health, which needs a quorum. */
 const healthInterval = 2000;
 const healthTimeout = 3000;
@@ -64,8 +68,8 @@ const healthTimeout = 3000;
 const requestTimeout = 15_000;
 /** How long the quorum must be lost before writes are rejected without being sent. */
 const quorumGrace = 2200;
-/** The number of cluster views kept for the charts: 15 minutes. */
-const keptViews = 900;
+/** The number of cluster views kept, so that the diagnosis can ignore brief problems. */
+const keptViews = 30;
 
 /** The URL of the member that served the page, including any path prefix of a proxy. */
 const home = new URL('..', location.href).href.replace(/\/$/, '');
@@ -98,7 +102,7 @@ const timedOut = 'The request timed out while waiting for a quorum.';
 /** Maps server errors about availability and permissions to messages for the user. */
 const explanations = /** @type {[RegExp, string][]} */ ([
   [/^(etcdserver: )?no leader/, noQuorum],
-  [/^etcdserver: request timed out|^no quorum answered in time;/, timedOut],
+  [/^etcdserver: request timed out|^no quorum answered in time[;:]/, timedOut],
   [/^etcdserver: leader changed/, 'The leader changed and the request was not applied. Try again.'],
   [
     /^etcdserver: mvcc: database space exceeded/,
@@ -157,7 +161,7 @@ export class Connection extends EventTarget {
    * locally, whereas a token expires and a new one requires a quorum.
    */
   #password = '';
-  #stream = new AbortController();
+  #polling = new AbortController();
   #restarted = false;
   /** Aborts the requests to the current member on failover. */
   #current = new AbortController();
@@ -204,9 +208,7 @@ export class Connection extends EventTarget {
     for (let silent = 0; ;) {
       if (document.hidden) await once(document, 'visibilitychange');
       const before = this.#updates;
-      const why = await (this.#isNonRoot ? this.#pollSummary() : this.#listen()).catch(
-        (error) => error,
-      );
+      const why = await this.#pollStatus().catch((error) => error);
       if (this.#restarted) {
         this.#restarted = false;
         continue;
@@ -236,7 +238,7 @@ export class Connection extends EventTarget {
           ? 'This address now leads to a different cluster. The data shown is outdated: reload the page.'
           : 'No member is responding. The data shown is outdated.';
       this.#changed();
-      if (!left) await new Promise((done) => setTimeout(done, 500));
+      if (!left) await pause(500);
     }
   }
 
@@ -251,14 +253,14 @@ export class Connection extends EventTarget {
     const response = await fetch(`${home}/console/v1/cluster`).catch(() => null);
     if (!response?.ok) return;
     const view = await response.json();
-    if (!this.view) this.#setView(view); // otherwise the event stream was faster
+    if (!this.view) this.#setView(view); // otherwise the first poll was faster
   }
 
-  /** Aborts the stream so that it is reopened, without counting that as a failure. */
+  /** Aborts the polling so that it starts again, without counting that as a failure. */
   #restart() {
     this.#restarted = true;
     this.#isNonRoot = false; // the user may have changed
-    this.#stream.abort();
+    this.#polling.abort();
   }
 
   /** Requires a sign-in and discards the cluster data, which can no longer be kept up to date. */
@@ -267,7 +269,7 @@ export class Connection extends EventTarget {
     this.locked = true;
     this.view = this.summary = this.healthReason = null;
     this.views = [];
-    this.#restart(); // the open stream may belong to the previous user
+    this.#restart(); // the pending request may belong to the previous user
     this.#changed();
   }
 
@@ -287,8 +289,7 @@ export class Connection extends EventTarget {
       this.healthReason = response?.reason ?? (silent < this.bases.length ? null : 'silent');
       if (!response) this.#failOver();
       this.#changed();
-      if (response || this.healthReason)
-        await new Promise((done) => setTimeout(done, healthInterval));
+      if (response || this.healthReason) await pause(healthInterval);
     }
   }
 
@@ -301,74 +302,30 @@ export class Connection extends EventTarget {
     return member?.name || new URL(base).host;
   }
 
-  /**
-   * Aborts control if a member is silent and does not respond to a probe either.
-   * @param {string} base
-   * @param {AbortController} control
-   * @returns {() => void} to call whenever data arrives
-   */
-  #watchdog(base, control) {
-    let timer = 0;
-    const check = async () => {
-      const signal = AbortSignal.timeout(probeTimeout);
-      const alive = await fetch(`${base}/version`, { signal }).catch(() => null);
-      if (!alive) control.abort();
-      else onData();
-    };
-    const onData = () => {
-      clearTimeout(timer);
-      if (!control.signal.aborted) timer = window.setTimeout(check, probeAfter);
-    };
-    control.signal.addEventListener('abort', () => clearTimeout(timer));
-    onData();
-    return onData;
-  }
-
-  /** Follows the event stream of the current member until it closes. */
-  async #listen() {
-    const control = (this.#stream = new AbortController());
-    const onData = this.#watchdog(this.base, control);
-    try {
-      /** @param {string} kind @param {any} value */
-      const take = (kind, value) => {
-        this.locked = false;
-        if (kind === 'cluster') {
-          this.#verified.delete(this.base); // the members, and so the fingerprint, may have changed
-          this.#verify(this.base, control.signal).catch(() => {});
-          this.#setView(value);
-        } else if (kind === 'members' && this.view) {
-          const members = this.view.members.map(
-            (m) => value.members.find((/** @type {MemberView} */ n) => n.id === m.id) ?? m,
-          );
-          this.#setView({ ...this.view, members });
-        }
-      };
-      await this.events('/console/v1/events', control.signal, take, onData);
-    } finally {
-      control.abort();
-    }
-  }
-
-  /** Polls the current member for the cluster summary until it stops responding. */
-  async #pollSummary() {
-    const control = (this.#stream = new AbortController()),
+  /** Polls the status through the current member until that member stops responding. */
+  async #pollStatus() {
+    const control = (this.#polling = new AbortController()),
       { signal } = control;
-    const onData = this.#watchdog(this.base, control);
-    try {
-      for (;;) {
-        const summary = await this.#request(this.base, '/console/v1/members', { signal });
-        onData();
-        this.locked = false;
-        this.#record(summary.members, () => {
-          this.view = null;
-          this.summary = summary;
-        });
-        await new Promise((done) => setTimeout(done, summaryInterval));
-        signal.throwIfAborted();
-      }
-    } finally {
-      control.abort();
+    for (;;) {
+      const isRoot = !this.#isNonRoot,
+        path = isRoot ? '/console/v1/cluster?prompt' : '/console/v1/members';
+      const answered = new AbortController();
+      void watchdog(this.base, answered.signal).then((isDown) => isDown && control.abort());
+      const status = await this.#request(this.base, path, { signal }).finally(() =>
+        answered.abort(),
+      );
+      this.locked = false;
+      if (isRoot) this.#setView(status);
+      else this.#record(status.members, () => ([this.view, this.summary] = [null, status]));
+      await pause(statusInterval, signal);
+      signal.throwIfAborted();
     }
+  }
+
+  /** The current member's revision, or 0 if it is not known. */
+  get revision() {
+    const { view, summary } = this;
+    return view?.members.find((m) => m.id === view.asked)?.revision ?? summary?.revision ?? 0;
   }
 
   /** Whether a majority of the voting members is reachable, as far as is known. */
@@ -409,7 +366,7 @@ export class Connection extends EventTarget {
    * @param {() => void} note
    */
   #record(members, note) {
-    const { stale } = this;
+    const { stale, revision } = this;
     note();
     this.#memberAt.set(this.base, (this.view ?? this.summary)?.asked ?? '');
     this.#updates++;
@@ -419,6 +376,7 @@ export class Connection extends EventTarget {
     const urls = members.flatMap((m) => m.client_urls).filter((url) => url.startsWith('http'));
     this.bases = [...new Set([home, ...urls.map((url) => new URL(url).origin)])];
     if (this.stale !== stale) this.dispatchEvent(new Event('stale'));
+    if (this.revision !== revision) this.dispatchEvent(new Event('revision'));
     this.#changed();
   }
 
@@ -447,7 +405,7 @@ export class Connection extends EventTarget {
   /**
    * Sends a read-only request, and tries the other members if the current one does not respond.
    * @param {string} path
-   * @param {{body?: any, signal?: AbortSignal, text?: boolean}} [options]
+   * @param {{body?: any, signal?: AbortSignal}} [options]
    * @returns {Promise<any>}
    */
   async read(path, options = {}) {
@@ -467,10 +425,11 @@ export class Connection extends EventTarget {
    * @param {string} base
    * @param {string} path
    * @param {number} timeout in milliseconds
+   * @param {any} [body]
    * @returns {Promise<any>}
    */
-  readAt(base, path, timeout) {
-    return this.#request(base, path, { signal: AbortSignal.timeout(timeout) });
+  readAt(base, path, timeout, body) {
+    return this.#request(base, path, { body, signal: AbortSignal.timeout(timeout) });
   }
 
   /**
@@ -480,8 +439,7 @@ export class Connection extends EventTarget {
    * @returns {Promise<any>}
    */
   async write(path, body) {
-    while (!this.hasQuorum && Date.now() - this.#lostSince < quorumGrace)
-      await new Promise((done) => setTimeout(done, 100));
+    while (!this.hasQuorum && Date.now() - this.#lostSince < quorumGrace) await pause(100);
     if (this.#allDown)
       throw new RequestError(503, 'No member is responding. The request was not applied.');
     if (!this.hasQuorum) throw new RequestError(503, noQuorum);
@@ -500,9 +458,9 @@ export class Connection extends EventTarget {
   /**
    * @param {string} base
    * @param {string} path
-   * @param {{body?: any, signal?: AbortSignal, text?: boolean}} options
+   * @param {{body?: any, signal?: AbortSignal}} options
    */
-  async #request(base, path, { body, signal, text }) {
+  async #request(base, path, { body, signal }) {
     const signals = [AbortSignal.timeout(requestTimeout)];
     if (signal) signals.push(signal);
     if (base === this.base) signals.push(this.#current.signal);
@@ -517,7 +475,7 @@ export class Connection extends EventTarget {
       if (rejection.status === 401 || /user name is empty/.test(rejection.message)) this.#lock();
       throw rejection;
     }
-    return text ? response.text() : response.json();
+    return response.json();
   }
 
   /**
@@ -531,7 +489,9 @@ export class Connection extends EventTarget {
     await this.#verify(base, options.signal);
     // The member checks the header too, because another cluster may have taken over the address.
     const headers = { ...options.headers, [clusterHeader]: this.#fingerprint.join() };
-    const response = await fetch(base + path, { ...options, headers }).catch((error) => {
+    // Without no-store, identical requests from several windows wait for each other in the cache.
+    const init = { ...options, headers, cache: /** @type {const} */ ('no-store') };
+    const response = await fetch(base + path, init).catch((error) => {
       if (!options.signal?.aborted) this.#verified.delete(base);
       throw error;
     });
@@ -573,32 +533,6 @@ export class Connection extends EventTarget {
     this.#verified.delete(base);
     if (base !== home) this.bases = this.bases.filter((other) => other !== base);
     throw new Unverified(`${new URL(base).host} is not a member of this cluster.`);
-  }
-
-  /**
-   * Reads server-sent events from the current member until the stream closes.
-   * @param {string} path
-   * @param {AbortSignal} signal
-   * @param {(kind: string, value: any) => void} take is called for each event
-   * @param {() => void} [onData] is called whenever data arrives
-   */
-  async events(path, signal, take, onData) {
-    const response = await this.send(this.base, path, { headers: this.#headers(), signal });
-    if (!response.ok || !response.body) throw await errorOf(response);
-    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    let text = '';
-    for (;;) {
-      const { done, value } = await reader.read();
-      if (done) return;
-      onData?.();
-      const events = (text + value).split('\n\n');
-      text = events.pop() ?? '';
-      for (const event of events) {
-        const [, kind] = event.match(/^event: (.*)$/m) ?? [],
-          [, data] = event.match(/^data: (.*)$/m) ?? [];
-        if (kind && data) take(kind, JSON.parse(data));
-      }
-    }
   }
 
   /**
@@ -651,10 +585,14 @@ export class Connection extends EventTarget {
   }
 
   async signOut() {
-    const pause = new Promise((done) => setTimeout(done, signOutTimeout));
-    const pending = await Promise.race([this.#signingIn, pause]);
+    const pending = await Promise.race([this.#signingIn, pause(signOutTimeout)]);
     if (!(await this.#revoke(pending?.token ?? this.#token)))
       alert('The cluster could not revoke your token. The token stays valid until it expires.');
+    this.forgetUser();
+  }
+
+  /** Discards the user's credentials and data, without revoking the token. */
+  forgetUser() {
     this.view = this.summary = null;
     this.#password = '';
     this.#restart();
@@ -670,7 +608,7 @@ export class Connection extends EventTarget {
     this.user = name;
     this.#keepToken(token);
     sessionStorage.setItem('user', name);
-    // Reload, so that the next user inherits none of the previous user's data or streams.
+    // Reload, so that the next user inherits none of the previous user's data.
     if (other) {
       sessionStorage.removeItem('drafts'); // also if no view has loaded drafts.js
       this.dispatchEvent(new Event('leave'));
@@ -689,6 +627,42 @@ export class Connection extends EventTarget {
  */
 export const once = (target, type, signal) =>
   new Promise((done) => target.addEventListener(type, done, { once: true, signal }));
+
+/**
+ * Waits for some milliseconds, or until the signal is aborted.
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<void>}
+ */
+const pause = (ms, signal) =>
+  new Promise((done) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener('abort', end);
+      done();
+    };
+    const timer = setTimeout(end, signal?.aborted ? 0 : ms);
+    signal?.addEventListener('abort', end);
+  });
+
+/**
+ * Probes a member while a request to it is pending, and returns whether the member is down.
+ * @param {string} base
+ * @param {AbortSignal} answered aborted when the request has ended
+ */
+async function watchdog(base, answered) {
+  for (;;) {
+    await pause(probeAfter, answered);
+    if (answered.aborted) return false;
+    // The request may only be queued behind those of other windows. Browsers use separate
+    // connections for requests without credentials, but a client certificate needs credentials.
+    const signal = AbortSignal.any([answered, AbortSignal.timeout(probeTimeout)]);
+    const probes = /** @type {RequestCredentials[]} */ (['omit', 'same-origin']).map(
+      (credentials) => fetch(`${base}/version`, { signal, credentials, cache: 'no-store' }),
+    );
+    if (!(await Promise.any(probes).catch(() => null))) return !answered.aborted;
+  }
+}
 
 /** @param {Response} response */
 async function errorOf(response) {

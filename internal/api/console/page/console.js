@@ -14,6 +14,7 @@ const views = /** @type {Record<string, [string, () => Promise<any>]>} */ ({
   log: ['Log', () => import('./log.js')],
   load: ['Load', () => import('./load.js')],
   users: ['Users', () => import('./users.js')],
+  quotas: ['Quotas', () => import('./quotas.js')],
 });
 
 /**

@@ -117,7 +117,7 @@ export function renderWatchStreams() {
         'p',
         { class: 'note' },
         watchers > 0
-          ? `Only console and REST API watchers are open (${number(watchers)}), and their traffic is not measured.`
+          ? `Only REST API watchers are open (${number(watchers)}), and their traffic is not measured.`
           : 'There are no watchers.',
       ),
     h(

@@ -8,7 +8,9 @@ import { userFlag, withClusterFlags, quote } from './parts.js';
 /**
  * @typedef {import('./connection.js').ClusterView} ClusterView
  * @typedef {import('./connection.js').MemberView} MemberView
- * @typedef {{level: 'bad' | 'warn', text: string, command: string}} Problem command may be ''
+ * @typedef {ClusterView['alarms'][0]} Alarm
+ * @typedef {{level: 'bad' | 'warn', text: string, command: string, alarm?: Alarm}} Problem
+ *   command may be ''
  */
 
 /** Warning thresholds: lag in entries, round-trip and fsync time in milliseconds. */
@@ -24,7 +26,10 @@ const minFree = 4 * 2 ** 30;
 export const nameOf = (m) => m.name || m.id;
 
 /** @param {MemberView} m */
-const isReachable = (m) => m.role !== 'unknown';
+export const isReachable = (m) => m.role !== 'unknown';
+
+/** Whether a member has ever run. It publishes its client URLs then. @param {MemberView} m */
+export const hasStarted = (m) => isReachable(m) || m.client_urls.length > 0;
 
 /**
  * Whether a member has less free disk space than it may need. Its database can grow to the quota,
@@ -91,8 +96,8 @@ export function diagnose(view, views = [], compacted = 0) {
   }
   for (const m of members.filter((m) => !votes(m) && !isReachable(m))) {
     warn(
-      `${nameOf(m)} is unreachable. It is a learner, so the quorum is not affected.`,
-      startCommand(m, reachable),
+      `${nameOf(m)} ${hasStarted(m) ? 'is unreachable' : 'has not started yet'}. It is a learner, so the quorum is not affected.`,
+      hasStarted(m) ? startCommand(m, reachable) : joinCommand(m, members),
     );
   }
   for (const a of view.alarms) {
@@ -111,6 +116,7 @@ export function diagnose(view, views = [], compacted = 0) {
         commandFor('kvorum hashkv'),
       );
     } else bad(`${who} has raised the ${a.alarm} alarm.`, commandFor('kvorum alarm list'));
+    out[out.length - 1].alarm = a;
   }
   const since = (views.at(-1)?.at ?? 0) - minDuration;
   const recent = views.filter(({ at }) => at >= since).map((v) => v.view.members);
@@ -254,6 +260,25 @@ function startCommand(m, reachable) {
   // A restart fixes both a crashed and a hung member.
   const folder = reachable?.data_dir?.replace(/[/\\][^/\\]*$/, '');
   return `kvorum up restart ${nameOf(m)}${folder ? ` --dir ${quote(folder)}` : ''}`;
+}
+
+/**
+ * The command that starts a member that was added. It joins through the peer URLs of the voters,
+ * except the one that it replaces, which may be down.
+ * @param {Pick<MemberView, 'name' | 'peer_urls' | 'replaces'>} added
+ * @param {MemberView[]} members
+ */
+export function joinCommand({ name, peer_urls, replaces }, members) {
+  const voters = members.filter((m) => votes(m) && hasStarted(m));
+  const via = voters.filter((m) => m.id !== replaces || voters.length === 1);
+  const scheme = voters.some((m) => m.client_urls[0]?.startsWith('https:')) ? 'https' : 'http';
+  const flags = [
+    `--name ${quote(name || 'NAME')}`,
+    `--listen-peer-urls ${quote(peer_urls.join())}`,
+    `--listen-client-urls ${scheme}://HOST:2379`,
+    `--join ${quote(via.flatMap((m) => m.peer_urls).join())}`,
+  ];
+  return `kvorum serve ${flags.join(' ')}`;
 }
 
 /** The disk check, to be run on the member's host. @param {MemberView} m */

@@ -1,7 +1,7 @@
 /**
  * The diagnostics of each member, shared by the views that show them: slow requests and their
- * causes, snapshots, watch traffic and hot key prefixes. The members are polled while such a view
- * is open. All times are converted to the browser's clock.
+ * causes, snapshots and watch traffic. The members are polled while such a view is open.
+ * All times are converted to the browser's clock.
  */
 import { connection } from './connection.js';
 import { nameOf } from './diagnosis.js';
@@ -57,11 +57,6 @@ import { Polled } from './polled.js';
  * @property {SlowRequest[]} slow_requests
  * @property {Work[]} works
  * @property {WatchStream[]} watch_streams
- * @property {Hot[]} hot
- */
-/**
- * The request rates of a key prefix.
- * @typedef {{folder: string, reads_per_second: number, writes_per_second: number}} Hot
  */
 
 /** The polling interval. */
@@ -144,21 +139,6 @@ class Diagnostics extends Polled {
         });
       })
       .sort((a, b) => (b.bytes ?? 0) - (a.bytes ?? 0) || b.stream.watchers - a.stream.watchers);
-  }
-
-  /** The most requested key prefixes, summed over all members. */
-  hottest() {
-    /** @type {Map<string, {folder: string, reads: number, writes: number}>} */
-    const sum = new Map();
-    for (const { folder, reads_per_second, writes_per_second } of this.members.flatMap(
-      (notes) => notes.hot,
-    )) {
-      const of = sum.get(folder) ?? { folder: atob(folder), reads: 0, writes: 0 };
-      of.reads += reads_per_second;
-      of.writes += writes_per_second;
-      sum.set(folder, of);
-    }
-    return [...sum.values()].sort((a, b) => b.reads + b.writes - a.reads - a.writes);
   }
 
   /**

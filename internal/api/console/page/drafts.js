@@ -9,6 +9,7 @@ import { connection } from './connection.js';
  * @property {'text' | 'hex'} format
  * @property {string} text
  * @property {boolean} crlf
+ * @property {string} [ttl] the TTL of a new key, as typed
  * @property {string} from the mod revision that the edit is based on; '0' for a new key
  */
 

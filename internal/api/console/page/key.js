@@ -3,13 +3,21 @@
  * (true for a prefix) before `name`. It dispatches `change` after a write or a deletion.
  */
 import { loadAllowed, mayWrite, renderDenied } from './allowed.js';
-import { Changes } from './changes.js';
-import { reading, transaction, txnWords, maxInlineValue, writing } from './commands.js';
+import { authorOf, describeChange } from './attribution.js';
+import {
+  reading,
+  transaction,
+  txnWords,
+  maxInlineValue,
+  writing,
+  writingWithTTL,
+} from './commands.js';
 import { RequestError, connection } from './connection.js';
 import { renderDiff } from './diff.js';
 import { draftOf, dropDraft, keepDraft } from './drafts.js';
 import { h } from './element.js';
-import { bytes } from './format.js';
+import { bytes, duration } from './format.js';
+import { highlight } from './highlight.js';
 import { fromText, rangeEnd, show, toQuery, toText } from './keytext.js';
 import { isKubernetes, readKubernetes } from './kubernetes.js';
 import { shown, timesOf } from './moments.js';
@@ -29,8 +37,6 @@ import { format, formats, fromEdit, possible, problemOf, toEdit, toHex } from '.
 
 /** The number of characters of a value shown at first, so that large values stay responsive. */
 const maxShown = 100_000;
-/** How long a key must stay selected before it is watched, in milliseconds. */
-const watchDelay = 300;
 /** The number of attempts to look up when a key was modified, and the delay between them. */
 const timeTries = 3;
 const timeEvery = 1000;
@@ -60,6 +66,34 @@ export function writeKey(name, value, was) {
   const key = btoa(name);
   const put = { key, value: btoa(value), ignore_lease: was !== '0' };
   return changeKey(key, { request_put: put }, was);
+}
+
+/**
+ * Like writeKey, but attaches the key to a new lease.
+ * @param {string} name
+ * @param {string} value
+ * @param {string} was
+ * @param {number} ttl_seconds
+ * @returns {ReturnType<typeof writeKey>}
+ */
+async function writeKeyWithTTL(name, value, was, ttl_seconds) {
+  const body = { key: btoa(name), value: btoa(value), ttl_seconds, mod_revision: Number(was) };
+  try {
+    return { saved: String((await connection.write('/console/v1/put-with-ttl', body)).revision) };
+  } catch (error) {
+    if (!(error instanceof RequestError && error.status === 412)) throw error;
+    return { saved: '', theirs: await readKey(name) };
+  }
+}
+
+/**
+ * Parses a TTL such as 90, 10m or 2h into seconds. Returns 0 for no TTL and NaN for an invalid one.
+ * @param {string} [text]
+ */
+function parseTTL(text = '') {
+  if (!text.trim()) return 0;
+  const [, count, unit = 's'] = text.match(/^\s*([1-9]\d{0,9}) ?([smhd])?\s*$/) ?? [];
+  return Number(count) * ({ m: 60, h: 3600, d: 86400 }[unit] ?? 1);
 }
 
 /**
@@ -160,8 +194,9 @@ class KeyPanel extends CommandElement {
   #before = null;
   /** The revision of a concurrent change to the key shown: '0' for a deletion, '' for none. */
   #changedAt = '';
-  /** The change stream for the key. @type {Changes | null} */ #changes = null;
-  #timer = 0;
+  /** The key's latest change. @type {import('./attribution.js').Change | null} */ #last = null;
+  /** When the key's lease expires unless it is renewed, or 0 if that is not known. */
+  #expires = 0;
   /** Whether a change notification is waiting to be checked. */
   #isNotified = false;
   /** The times of revisions. @type {Map<number, Date>} */
@@ -186,30 +221,15 @@ class KeyPanel extends CommandElement {
   connectedCallback() {
     connection.addEventListener('stale', this.#retry);
     connection.addEventListener('signed', this.#retry);
-    this.#listen();
+    connection.addEventListener('revision', this.#checkForChange);
     super.connectedCallback();
   }
 
   disconnectedCallback() {
     connection.removeEventListener('stale', this.#retry);
     connection.removeEventListener('signed', this.#retry);
-    this.#listen();
+    connection.removeEventListener('revision', this.#checkForChange);
     super.disconnectedCallback();
-  }
-
-  /** Watches the selected key after a short delay, and stops watching the previous one. */
-  #listen() {
-    clearTimeout(this.#timer);
-    this.#changes?.removeEventListener('change', this.#checkForChange);
-    this.#changes?.stop();
-    this.#changes = null;
-    this.#isNotified = false;
-    if (!this.isConnected || !this.#name || this.folder) return;
-    this.#timer = window.setTimeout(() => {
-      this.#changes = new Changes(this.#name);
-      this.#changes.addEventListener('change', this.#checkForChange);
-      this.#changes.start();
-    }, watchDelay);
   }
 
   rendered() {
@@ -233,7 +253,7 @@ class KeyPanel extends CommandElement {
     this.#draft = this.folder ? null : draftOf(value);
     this.#theirs = undefined;
     this.#done = this.#next = '';
-    this.#listen();
+    this.#isNotified = false;
     void this.read();
   }
 
@@ -276,7 +296,33 @@ class KeyPanel extends CommandElement {
    */
   #take(entry) {
     this.#entry = entry;
+    this.#last = null;
+    this.#expires = 0;
     if (entry) void this.#time(entry);
+    void this.#loadDetails(entry);
+  }
+
+  /**
+   * Looks up who made the latest change, and the remaining TTL. Both are optional.
+   * @param {Entry | null} entry
+   */
+  async #loadDetails(entry) {
+    const name = this.#name,
+      before = entry ? Number(entry.mod_revision) + 1 : 0,
+      hasLease = entry?.lease && entry.lease !== '0' && !connection.stale;
+    if (!name) return;
+    const [history, lease] = await Promise.all(
+      [
+        connection.read(
+          `/console/v1/history?key=${toQuery(name)}&before=${before}&limit=1&stale=1`,
+        ),
+        hasLease && connection.read('/v3/lease/timetolive', { body: { ID: entry.lease } }),
+      ].map((request) => Promise.resolve(request).catch(() => null)),
+    );
+    if (name !== this.#name || entry !== this.#entry) return;
+    this.#last = history?.changes[0] ?? null;
+    this.#expires = lease?.TTL > 0 ? Date.now() + 1000 * lease.TTL : 0;
+    this.update();
   }
 
   /** @param {Entry} entry */
@@ -291,8 +337,9 @@ class KeyPanel extends CommandElement {
     }
   }
 
-  /** Checks after a change notification whether another client has modified the key. */
+  /** Checks after each new revision whether another client has modified the key. */
   #checkForChange = async () => {
+    if (!this.#name || this.folder) return;
     const generation = this.#generation;
     this.#isNotified = true;
     if (this.#entry === undefined || this.#acting > 0) return; // checked again afterward
@@ -375,12 +422,17 @@ class KeyPanel extends CommandElement {
     await this.#try(async () => {
       const { text } = draft;
       const value = fromEdit(text, draft.format, draft.crlf);
-      const response = await writeKey(name, value, over).catch(saveFailed);
+      const ttl = parseTTL(draft.ttl);
+      if (Number.isNaN(ttl))
+        throw new Error('Invalid TTL: enter seconds, or a duration such as 10m, 2h or 7d.');
+      const write = ttl ? writeKeyWithTTL(name, value, over, ttl) : writeKey(name, value, over);
+      const response = await write.catch(saveFailed);
       const { theirs } = response;
       // An earlier attempt may have succeeded although its response was lost.
       const saved = response.saved || (theirs?.value === value && theirs.mod_revision);
       const typedOn = draft.text !== text;
-      if (saved) draft.from = saved; // further edits are based on the saved version
+      // Further edits are based on the saved version, and keep its lease.
+      if (saved) [draft.from, draft.ttl] = [saved, ''];
       // The user may have discarded this draft and started another.
       if (saved && !typedOn && draftOf(name) === draft) dropDraft(name);
       // Another key is shown by now, or the draft was discarded.
@@ -455,7 +507,7 @@ class KeyPanel extends CommandElement {
    */
   #onDeleted(name, deleted) {
     if (name === this.#name) {
-      this.#deleting = this.#entry = this.#before = null;
+      this.#deleting = this.#entry = this.#before = this.#last = null;
       this.#changedAt = '';
       this.#keys = 0;
       this.#next = 'h1';
@@ -557,6 +609,13 @@ class KeyPanel extends CommandElement {
           'This key does not exist.',
           mayWrite(this.#name) && h('button', { onclick: () => this.create() }, 'Create it'),
         ),
+        this.#last?.deleted &&
+          h(
+            'p',
+            null,
+            `It was deleted ${describeChange(this.#last)}. `,
+            h('a', { href: `#/time/k/${toQuery(this.#name)}` }, 'Key history'),
+          ),
         renderDenied(this.#name),
         change,
       ];
@@ -575,9 +634,11 @@ class KeyPanel extends CommandElement {
         [
           ['Size', bytes(entry.value.length)],
           ['Modified', this.#when(entry.mod_revision)],
+          ['By', this.#last?.attribution && h('bdi', null, authorOf(this.#last.attribution))],
           ['Created', entry.version !== '1' && this.#when(entry.create_revision)],
           ['Version', entry.version],
           ['Lease', entry.lease && entry.lease !== '0' ? BigInt(entry.lease).toString(16) : ''],
+          ['Expires', this.#expires > 0 && `${shown(new Date(this.#expires))}, unless renewed`],
         ].map(
           ([name, value]) => value && h('div', null, h('dt', null, name), h('dd', null, value)),
         ),
@@ -610,7 +671,7 @@ class KeyPanel extends CommandElement {
       h(
         'pre',
         { class: 'value', tabindex: 0, 'aria-label': 'Value', dir: 'auto' },
-        cut ? text.slice(0, maxShown) : text || '(empty)',
+        text ? highlight(cut ? text.slice(0, maxShown) : text, chosen) : '(empty)',
       ),
       cut &&
         h(
@@ -677,6 +738,7 @@ class KeyPanel extends CommandElement {
           }
         },
       }),
+      draft.from === '0' && this.#renderTTL(draft),
       broken &&
         h('p', { class: 'warn', role: 'status' }, `This is no longer valid JSON: ${broken}`),
       this.#saving &&
@@ -726,6 +788,30 @@ class KeyPanel extends CommandElement {
     ];
   }
 
+  /** @param {Draft} draft */
+  #renderTTL(draft) {
+    const ttl = parseTTL(draft.ttl);
+    return h(
+      'div',
+      { key: 'ttl', class: 'bar ttl' },
+      h(
+        'label',
+        null,
+        'TTL',
+        h('input', {
+          placeholder: 'none, or 90, 10m, 2h',
+          value: draft.ttl ?? '',
+          oninput: (/** @type {any} */ e) => {
+            draft.ttl = e.target.value;
+            keepDraft(this.#name, draft);
+            this.update();
+          },
+        }),
+      ),
+      ttl > 0 && h('small', null, `The key is deleted after ${duration(ttl * 1000)}.`),
+    );
+  }
+
   /**
    * Renders the command that saves a draft.
    * @param {Draft} draft
@@ -738,7 +824,9 @@ class KeyPanel extends CommandElement {
     } catch {
       return null; // the error is reported on save
     }
-    return command(writing(this.#name, value, draft.from, this.#entry?.lease));
+    const ttl = parseTTL(draft.ttl);
+    if (ttl) return command(writingWithTTL(this.#name, value, draft.from, ttl));
+    return ttl === 0 && command(writing(this.#name, value, draft.from, this.#entry?.lease));
   }
 
   /**

@@ -84,6 +84,7 @@ class Keys extends KvElement {
         'section',
         { class: 'panel side' },
         h('kv-key-tree', {
+          live: true,
           chosen: this.#chosen.name,
           onpick: (/** @type {CustomEvent} */ e) => this.#choose(e.detail),
         }),

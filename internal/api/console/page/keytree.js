@@ -3,6 +3,7 @@
  * search box.
  *
  *   tree.revision = 0;                              // 0 for the current revision
+ *   tree.live = true;                               // reloads whenever keys have changed
  *   tree.chosen = 'a/b';                            // the key or prefix to select and reveal
  *   tree.addEventListener('pick', (e) => e.detail)  // { name, folder }: the user's selection
  *   tree.addEventListener('revisions', …)           // newest or compacted has changed
@@ -13,7 +14,9 @@
  * In a large folder, only the rows around the target are loaded. A placeholder row represents the
  * rest, and loads them when it scrolls into view.
  */
+import './attribution.js';
 import './tree.js';
+import { counted } from './admin.js';
 import { loadAllowed, readings } from './allowed.js';
 import { reading } from './commands.js';
 import { RequestError, connection } from './connection.js';
@@ -21,6 +24,7 @@ import { h } from './element.js';
 import { bytes, number } from './format.js';
 import { parse, rangeEnd, show, toQuery } from './keytext.js';
 import { CommandElement, command, failure, quote } from './parts.js';
+import { separator, setSeparator } from './separator.js';
 
 /**
  * @typedef {object} Row
@@ -37,6 +41,7 @@ import { CommandElement, command, failure, quote } from './parts.js';
 
 /**
  * @typedef {object} Found
+ * @property {string} text
  * @property {{name: string, inValue: boolean}[]} keys
  * @property {number} looked
  * @property {string} next
@@ -48,6 +53,9 @@ const page = 500;
 const spare = 5;
 /** The maximum number of commands shown for a search, which needs one per readable key range. */
 const maxCommands = 3;
+/** A live tree reloads at most once per minLivePause, and spends at most 1/liveShare of its time. */
+const minLivePause = 1500;
+const liveShare = 10;
 
 /** The query parameter for reads while there is no quorum. */
 export const stale = () => (connection.stale ? '&stale=1' : '');
@@ -57,6 +65,7 @@ export class KeyTree extends CommandElement {
   /** The current and the compacted revision, from the latest response. */
   newest = 0;
   compacted = 0;
+  live = false;
 
   #chosen = '';
   #revision = 0;
@@ -70,6 +79,13 @@ export class KeyTree extends CommandElement {
   #generation = 0;
   /** The range of rows that the tree rendered last. */
   #seen = {};
+  /** Whether the user may not list all keys, so that the top level comes from the permissions. */
+  #isRestricted = false;
+  /** The member's revision when the latest reload began, and the earliest time for a live one. */
+  #loadedAt = 0;
+  #nextLive = 0;
+  #liveTimer = 0;
+  #typedSeparator = show(separator());
 
   get chosen() {
     return this.#chosen;
@@ -95,16 +111,28 @@ export class KeyTree extends CommandElement {
   /** Retries a read that is blocked on a lost quorum or has failed. */
   #retry = () => (this.#busy || this.#error) && this.reload();
 
+  /** Reloads a live tree if keys have changed, as soon as nothing else is in progress. */
+  #follow = () => {
+    clearTimeout(this.#liveTimer);
+    if (!this.live || !this.isConnected || connection.revision === this.#loadedAt) return;
+    if (this.#busy || this.#found || this.#loading.size > 0 || Date.now() < this.#nextLive)
+      this.#liveTimer = window.setTimeout(this.#follow, minLivePause / 3);
+    else void this.reload('', true).then(this.#follow);
+  };
+
   connectedCallback() {
     super.connectedCallback();
     connection.addEventListener('signed', this.#signed);
     connection.addEventListener('stale', this.#retry);
+    connection.addEventListener('revision', this.#follow);
     void this.reload();
   }
 
   disconnectedCallback() {
     connection.removeEventListener('signed', this.#signed);
     connection.removeEventListener('stale', this.#retry);
+    connection.removeEventListener('revision', this.#follow);
+    clearTimeout(this.#liveTimer);
     super.disconnectedCallback();
   }
 
@@ -122,34 +150,46 @@ export class KeyTree extends CommandElement {
   /**
    * Reloads the open folders and keeps the scroll position.
    * @param {string} [shown] the key or folder to reveal
+   * @param {boolean} [isLive] whether the user did not request the reload
    */
-  async reload(shown = this.rows.length === 0 ? this.#chosen : '') {
+  async reload(shown = this.rows.length === 0 ? this.#chosen : '', isLive = false) {
     if (!this.isConnected) return;
     const generation = ++this.#generation;
     this.#busy = true;
-    this.update();
+    this.#isRestricted &&= isLive;
+    if (!isLive) this.update();
+    const began = Date.now(),
+      before = this.rows;
     try {
       await connection.known(); // without a quorum, the read must be stale
       if (generation !== this.#generation) return;
       shown ||= this.rows.length === 0 ? this.#chosen : ''; // it may have been set during the wait
       const around = shown || this.rows[Math.floor(this.#tree?.top ?? 0)]?.name || '';
-      const rows = await this.#readAround('', around, 1).catch((e) => this.#readAllowed(e));
+      const { revision } = connection;
+      const rows = this.#isRestricted
+        ? await this.#readAllowed(null)
+        : await this.#readAround('', around, 1).catch((e) => this.#readAllowed(e));
       // The user may open another folder while these are loading.
       for (let i = -1; (i = this.#toOpen(rows, shown)) >= 0;) {
         rows[i].open = true;
         rows.splice(i + 1, 0, ...(await this.#readAround(rows[i].name, around, rows[i].level + 1)));
       }
       if (generation !== this.#generation) return;
-      this.#take(rows);
+      // A live reload must not undo what the user has done in the meantime. It is repeated.
+      if (!isLive || this.rows === before) {
+        this.#loadedAt = revision;
+        this.#take(rows);
+      }
       if (shown) this.#scroll(shown);
       this.#error = null;
       // If the only row is a folder, open it.
-      if (rows.length === 1 && rows[0].kind === 'folder' && !rows[0].open)
-        await this.#toggle(rows[0]);
+      const isOnly = rows.length === 1 && rows[0].kind === 'folder' && !rows[0].open;
+      if (isOnly && (!isLive || before.length === 0)) await this.#toggle(rows[0]);
     } catch (error) {
       if (generation === this.#generation) this.#error = error;
     }
     if (generation === this.#generation) this.#busy = false;
+    this.#nextLive = Date.now() + Math.max(minLivePause, liveShare * (Date.now() - began));
     this.update();
   }
 
@@ -228,6 +268,7 @@ export class KeyTree extends CommandElement {
   async #read(prefix, level, { from = '', back = 0, until = '', limit = page } = {}) {
     const response = await connection.read(
       `/console/v1/children?prefix=${toQuery(prefix)}&from=${toQuery(from)}&limit=${limit}` +
+        `&delimiter=${toQuery(separator())}` +
         (back ? `&back=${back}` : '') +
         (this.#revision ? `&rev=${this.#revision}` : '') +
         stale(),
@@ -260,16 +301,19 @@ export class KeyTree extends CommandElement {
 
   /**
    * For users who may not read all keys, builds the top-level rows from their permissions.
-   * @param {any} rejection
+   * @param {any} rejection the error of listing all keys, or null if that was not attempted
    * @returns {Promise<Row[]>}
    */
   async #readAllowed(rejection) {
-    if (!(rejection instanceof RequestError) || rejection.status !== 403) throw rejection;
+    if (rejection && !(rejection instanceof RequestError && rejection.status === 403))
+      throw rejection;
+    this.#isRestricted = true;
     const [allowed, { roles }] = await Promise.all([
       loadAllowed(),
       connection.read('/console/v1/users'), // a non-root user gets only their own roles
     ]);
-    if (!allowed || allowed.read.length === 0) throw rejection;
+    if (!allowed || allowed.read.length === 0)
+      throw rejection ?? new Error('Your roles do not allow you to read any key.');
     this.#note(allowed);
     /** @type {Map<string, Row>} */
     const rows = new Map();
@@ -404,7 +448,9 @@ export class KeyTree extends CommandElement {
       return this.#reveal();
     }
     const before =
-      more && this.#found ? this.#found : { keys: [], looked: 0, next: '', busy: true };
+      more && this.#found
+        ? this.#found
+        : { text: parse(text), keys: [], looked: 0, next: '', busy: true };
     /** @type {Found} */
     const found = { ...before, busy: true };
     this.#found = found;
@@ -474,7 +520,35 @@ export class KeyTree extends CommandElement {
         h('button', null, 'Search'),
       ),
       failure(this.#error),
-      this.#found ? this.#renderFound(this.#found) : this.#renderTree(),
+      this.#found ? this.#renderFound(this.#found) : [this.#renderOptions(), this.#renderTree()],
+    );
+  }
+
+  #renderOptions() {
+    const { view } = connection,
+      count = this.#revision
+        ? undefined
+        : view?.members.find((m) => m.id === view.asked)?.load.keys;
+    return h(
+      'div',
+      { key: 'options', class: 'tree-options' },
+      h('small', null, count !== undefined && counted(count, 'key')),
+      h(
+        'label',
+        null,
+        'Separator',
+        h('input', {
+          placeholder: '/',
+          spellcheck: 'false',
+          autocomplete: 'off',
+          value: this.#typedSeparator,
+          oninput: (/** @type {any} */ e) => {
+            setSeparator(parse((this.#typedSeparator = e.target.value)));
+            [this.rows, this.#loadedAt] = [[], 0];
+            void this.reload();
+          },
+        }),
+      ),
     );
   }
 
@@ -483,7 +557,11 @@ export class KeyTree extends CommandElement {
       return h(
         'p',
         { class: 'note' },
-        this.#busy ? 'Loading…' : this.#error ? '' : 'There are no keys.',
+        this.#busy && (!this.#loadedAt || this.#revision)
+          ? 'Loading…'
+          : this.#error
+            ? ''
+            : 'There are no keys.',
       );
     }
     // Capture the rows, because the tree may re-render after this.rows has been replaced.
@@ -520,18 +598,6 @@ export class KeyTree extends CommandElement {
         !busy && next && h('button', { onclick: () => this.#search(true) }, 'Continue'),
       ),
       !busy &&
-        !next &&
-        keys.length === 0 &&
-        !this.#revision &&
-        h(
-          'p',
-          { class: 'note', key: 'deleted' },
-          'To find deleted keys, search at an earlier revision',
-          location.hash.startsWith('#/time')
-            ? ': select one above.'
-            : [' in the ', h('a', { href: '#/time' }, 'History'), ' tab.'],
-        ),
-      !busy &&
         readings()
           .slice(0, maxCommands)
           .map(([name, flags, end]) => {
@@ -555,6 +621,8 @@ export class KeyTree extends CommandElement {
           }),
           onchoose: (/** @type {CustomEvent} */ e) => this.#pick(keys[e.detail].name, false),
         }),
+      !this.#revision &&
+        h('kv-deleted', { key: 'deleted', quiet: true, text: found.text, revision: this.newest }),
     ];
   }
 }

@@ -4,7 +4,7 @@ import { changes } from './changes.js';
 import { RequestError, connection } from './connection.js';
 import { KvElement, h } from './element.js';
 import { duration, number } from './format.js';
-import { show, toQuery } from './keytext.js';
+import { parse, show, toQuery } from './keytext.js';
 import { withClusterFlags, command, failure, focus } from './parts.js';
 
 /**
@@ -64,13 +64,44 @@ async function fetchLease(id, signal) {
   };
 }
 
+/** @typedef {'id' | 'left' | 'ttl' | 'keys'} Order */
+/** @typedef {{text: string, order: Order | '', descending: boolean}} Query text is as typed */
+
+/** The sortable columns. @type {[Order, string, (l: Lease) => number | bigint][]} */
+const columns = [
+  ['id', 'Lease', (l) => BigInt(l.id)],
+  ['left', 'Expires in', (l) => l.ends],
+  ['ttl', 'TTL', (l) => l.granted],
+  ['keys', 'Keys', (l) => l.count],
+];
+
+/**
+ * Filters and sorts leases. The text must occur in the hexadecimal ID or in a key.
+ * @param {Lease[]} leases
+ * @param {Query} query
+ */
+function select(leases, { text, order, descending }) {
+  const wanted = parse(text),
+    [, , value] = columns.find(([name]) => name === order) ?? [];
+  const found = leases.filter(
+    (l) => hexOf(l.id).includes(wanted) || l.keys.some((key) => key.includes(wanted)),
+  );
+  if (value) found.sort((a, b) => Number(value(a) > value(b)) - Number(value(a) < value(b)));
+  return descending ? found.reverse() : found;
+}
+
 /**
  * Fetches the member's local view of the leases, which needs no quorum.
  * @param {AbortSignal} signal
+ * @param {Query} [query]
  * @returns {Promise<{count: number, leases: Lease[]}>}
  */
-async function fetchLocalLeases(signal) {
-  const { count, leases } = await connection.read('/console/v1/leases', { signal });
+async function fetchLocalLeases(signal, query) {
+  // Only the leader knows the remaining TTL, so the granted one selects the leases to compare.
+  const sort =
+    query?.order && `${query.descending ? '-' : ''}${query.order.replace('left', 'ttl')}`;
+  const search = query ? `?text=${toQuery(parse(query.text))}&sort=${sort}` : '';
+  const { count, leases } = await connection.read(`/console/v1/leases${search}`, { signal });
   return {
     count,
     leases: leases.map((/** @type {any} */ l) => ({
@@ -150,6 +181,12 @@ async function locksFirst(ids, signal) {
 class Leases extends KvElement {
   /** @type {Lease[] | null} */ #leases = null;
   #count = 0;
+  /** @type {Query} */ #query = { text: '', order: '', descending: false };
+  /**
+   * The result of the query, if there are too many leases to filter and sort them in the browser.
+   * @type {{query: Query, count: number, leases: Lease[]} | null}
+   */
+  #matches = null;
   /** Whether the data is a member's local view, read without a quorum. */
   #isStale = false;
   /** The scan result for a user who may not list all leases. @type {Awaited<ReturnType<typeof findReadable>> | null} */
@@ -168,7 +205,7 @@ class Leases extends KvElement {
   /** Leases whose keys have changed since they were fetched. @type {Set<string>} */
   #touched = new Set();
   #refreshedAt = 0;
-  #watch = 0;
+  #hasChanges = false;
   #newest = 0;
   #reading = false;
   #early = false;
@@ -246,7 +283,28 @@ class Leases extends KvElement {
     this.#queues = await this.#findQueues(leases, signal);
     this.#leases = leases;
     this.#count = all?.count ?? this.#part?.leases.length ?? 0;
+    this.#matches = await this.#findMatches(this.#count, signal);
     this.#isStale = true;
+  }
+
+  /**
+   * Runs the query on all leases, if they are not all loaded.
+   * @param {number} count the number of leases
+   * @param {AbortSignal} signal
+   */
+  async #findMatches(count, signal) {
+    const query = this.#query;
+    if (count <= maxShown || (!query.text && !query.order)) return null;
+    if (!this.#part) return { query, ...(await fetchLocalLeases(signal, query)) };
+    const found = select(this.#part.leases, query);
+    return { query, count: found.length, leases: found.slice(0, maxShown) };
+  }
+
+  /** @param {Partial<Query>} change */
+  #changeQuery(change) {
+    this.#query = { ...this.#query, ...change };
+    this.update();
+    if (this.#count > maxShown) this.#retry();
   }
 
   /**
@@ -267,13 +325,13 @@ class Leases extends KvElement {
    */
   async #readCurrent(touched, signal) {
     const now = Date.now();
-    // Changes are missed before a stream opens, and at high write rates.
+    // Changes are missed before the first poll, and at high write rates.
     const blind = changes.error || now - changes.missed < allEveryBlind;
     const all =
       this.#isStale ||
-      changes.watches !== this.#watch ||
+      changes.hasStarted !== this.#hasChanges ||
       now - this.#refreshedAt >= (blind ? allEveryBlind : allEvery);
-    this.#watch = changes.watches;
+    this.#hasChanges = changes.hasStarted;
     const listed = await connection
       .read('/v3/lease/leases', { body: {}, signal })
       .catch(unlessDenied);
@@ -284,10 +342,16 @@ class Leases extends KvElement {
         (listed.leases ?? []).map((/** @type {{ID: string}} */ { ID }) => ID),
         signal,
       ));
+    const matches = await this.#findMatches(ids.length, signal);
+    // The locks are loaded regardless of the query.
+    const wanted = new Set([
+      ...ids.slice(0, maxShown),
+      ...(matches?.leases ?? []).map((l) => l.id),
+    ]);
     const known = new Map((this.#leases ?? []).map((l) => [l.id, l]));
     let isNew = this.#leases === null;
     const some = await Promise.all(
-      ids.slice(0, maxShown).map((id) => {
+      [...wanted].map((id) => {
         const lease = known.get(id);
         const due = lease && lease.ends - now < lease.granted * 500;
         if (lease && !due && !all && !touched.has(id)) return lease;
@@ -298,6 +362,7 @@ class Leases extends KvElement {
     const there = some.filter((l) => l !== null);
     if (isNew || there.length !== known.size) this.#queues = await this.#findQueues(there, signal);
     this.#leases = there;
+    this.#matches = matches;
     this.#count = ids.length > maxShown ? ids.length : there.length;
     this.#isStale = false;
     if (all) this.#refreshedAt = now;
@@ -417,75 +482,122 @@ class Leases extends KvElement {
           ),
         ),
       ),
+      this.#renderLeases(leases),
+    );
+  }
+
+  /** @param {Lease[]} loaded */
+  #renderLeases(loaded) {
+    const query = this.#query,
+      matches = this.#matches?.query === query ? this.#matches : null,
+      byId = new Map(loaded.map((l) => [l.id, l]));
+    // A member omits the keys of a large lease, so its matches must not be filtered again.
+    const leases = matches
+      ? select(
+          matches.leases.map((l) => byId.get(l.id) ?? l),
+          { ...query, text: '' },
+        )
+      : select(loaded, query).slice(0, maxShown);
+    const isPending = !matches && this.#count > maxShown && query.text !== '',
+      count = matches?.count ?? (query.text ? leases.length : this.#count);
+    return h(
+      'section',
+      { class: 'panel', key: 'leases' },
       h(
-        'section',
-        { class: 'panel' },
+        'div',
+        { class: 'heading' },
         h(
           'h2',
           null,
-          `Leases: ${number(this.#count)}`,
-          this.#count > maxShown && `, showing the first ${maxShown}`,
+          `Leases: ${query.text ? `${isPending ? '…' : number(count)} of ` : ''}${number(this.#count)}`,
+          count > maxShown && `, showing the first ${maxShown}`,
+          count > maxShown && query.order === 'left' && ' by TTL',
         ),
-        leases.length > 0 &&
-          h(
-            'table',
-            { class: 'plain' },
-            h(
-              'thead',
-              null,
-              h(
-                'tr',
-                null,
-                ['Lease', 'Expires in', 'Keys'].map((text) => h('th', { scope: 'col' }, text)),
-                h('td'),
-              ),
-            ),
-            h(
-              'tbody',
-              null,
-              leases.map((lease) =>
-                h(
-                  'tr',
-                  { key: lease.id },
-                  h('th', { scope: 'row', class: 'mono' }, hexOf(lease.id)),
-                  h('td', null, this.#renderTime(lease)),
-                  h(
-                    'td',
-                    null,
-                    lease.keys
-                      .slice(0, 3)
-                      .map((key) =>
-                        h(
-                          'a',
-                          { href: `#/keys/k/${toQuery(key)}` },
-                          h('bdi', { class: 'name' }, show(key)),
-                          ' ',
-                        ),
-                      ),
-                    lease.count > 3 && `and ${number(lease.count - 3)} more`,
-                  ),
-                  h('td', null, this.#renderRevoke(lease, 'lease')),
-                ),
-              ),
-            ),
-          ),
-        (leases.length > 0 || !this.#part) &&
-          h(
-            'p',
-            { class: 'note' },
-            'From the command line: ',
-            command(
-              withClusterFlags(
-                leases[0] ? `kvorum lease ttl ${hexOf(leases[0].id)}` : 'kvorum lease list',
-              ),
-            ),
-          ),
+        h('input', {
+          type: 'search',
+          'aria-label': 'Filter by lease ID or key',
+          placeholder: 'Filter by lease ID or key',
+          value: query.text,
+          oninput: (/** @type {any} */ e) => this.#changeQuery({ text: e.target.value }),
+        }),
       ),
+      leases.length > 0 &&
+        h(
+          'table',
+          { class: 'plain leases' },
+          h(
+            'thead',
+            null,
+            h(
+              'tr',
+              null,
+              columns.map(([order, text]) => this.#renderHeading(order, text)),
+              h('td'),
+            ),
+          ),
+          h(
+            'tbody',
+            null,
+            leases.map((lease) => this.#renderLease(lease)),
+          ),
+        ),
+      (leases.length > 0 || !this.#part) &&
+        h(
+          'p',
+          { class: 'note' },
+          'From the command line: ',
+          command(
+            withClusterFlags(
+              leases[0] ? `kvorum lease ttl ${hexOf(leases[0].id)}` : 'kvorum lease list',
+            ),
+          ),
+        ),
+    );
+  }
+
+  /**
+   * @param {Order} order
+   * @param {string} text
+   */
+  #renderHeading(order, text) {
+    const isSorted = this.#query.order === order,
+      { descending } = this.#query;
+    const onclick = () => this.#changeQuery({ order, descending: isSorted && !descending });
+    return h(
+      'th',
+      { scope: 'col', 'aria-sort': isSorted && (descending ? 'descending' : 'ascending') },
+      h('button', { class: 'kv-quiet', onclick }, text),
     );
   }
 
   /** @param {Lease} lease */
-  #renderTime(lease) {
+  #renderLease(lease) {
+    const wanted = parse(this.#query.text),
+      found = lease.keys.filter((key) => key.includes(wanted)),
+      keys = (found.length > 0 ? found : lease.keys).slice(0, 3);
+    return h(
+      'tr',
+      { key: lease.id },
+      h('th', { scope: 'row', class: 'mono' }, hexOf(lease.id)),
+      h('td', null, !Number.isNaN(lease.ends) && this.#renderTime(lease, false)),
+      h('td', null, !Number.isNaN(lease.granted) && duration(lease.granted * 1000)),
+      h(
+        'td',
+        null,
+        keys.map((key) =>
+          h('a', { href: `#/keys/k/${toQuery(key)}` }, h('bdi', { class: 'name' }, show(key)), ' '),
+        ),
+        lease.count > keys.length && `and ${number(lease.count - keys.length)} more`,
+      ),
+      h('td', null, this.#renderRevoke(lease, 'lease')),
+    );
+  }
+
+  /**
+   * @param {Lease} lease
+   * @param {boolean} [withGranted]
+   */
+  #renderTime(lease, withGranted = true) {
     if (Number.isNaN(lease.granted)) return null;
     if (Number.isNaN(lease.ends))
       return h('span', { class: 'left' }, `TTL ${duration(lease.granted * 1000)}`);
@@ -498,7 +610,8 @@ class Leases extends KvElement {
         { 'aria-hidden': 'true' },
         h('i', { style: { width: `${Math.min(100, (left / lease.granted) * 100)}%` } }),
       ),
-      `${duration(left * 1000)} of ${duration(lease.granted * 1000)}`,
+      duration(left * 1000),
+      withGranted && ` of ${duration(lease.granted * 1000)}`,
     );
   }
 

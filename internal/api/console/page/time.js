@@ -2,12 +2,13 @@
 import './keytree.js';
 import './restore.js';
 import { loadAllowed, mayWrite, renderDenied } from './allowed.js';
+import { clientOf, userOf } from './attribution.js';
 import { reading, maxInlineValue, writing } from './commands.js';
 import { connection } from './connection.js';
 import { renderDiff } from './diff.js';
 import { h } from './element.js';
 import { clock } from './format.js';
-import { show, toQuery } from './keytext.js';
+import { parse, show, toQuery } from './keytext.js';
 import { comparable, readKey, writeKey } from './key.js';
 import { addressed, goTo } from './keys.js';
 import { stale } from './keytree.js';
@@ -15,7 +16,7 @@ import { parseMoment, revisionAt, shown, timesOf } from './moments.js';
 import { CommandElement, command, failure } from './parts.js';
 
 /** @typedef {import('./key.js').Entry} Entry */
-/** @typedef {{revision: number, deleted?: boolean, read_at?: number}} Change */
+/** @typedef {import('./attribution.js').Change} Change */
 
 class Time extends CommandElement {
   /** @type {import('./keys.js').Chosen} */ #chosen = addressed();
@@ -36,6 +37,8 @@ class Time extends CommandElement {
   #times = new Map();
   /** The latest revision that the cluster has reported. */
   #latest = 0;
+  /** The text that the listed deleted keys must contain. */
+  #deletedText = '';
 
   /** Applies the selection in the URL, on load and after each change. */
   #moved = () => {
@@ -98,7 +101,12 @@ class Time extends CommandElement {
       if (more && last !== this.#history?.changes.at(-1)?.revision) return; // a duplicate request
       const changes = (more ? (this.#history?.changes ?? []) : []).concat(response.changes);
       this.#history = { changes, more: response.more };
-      void this.#time(response.changes.map((/** @type {Change} */ c) => c.revision));
+      void this.#time(
+        changes
+          .filter((c) => !c.attribution)
+          .slice(-50)
+          .map((c) => c.revision),
+      );
       if (!more)
         await this.#selectChange(
           changes.find((c) => !this.#revision || c.revision <= this.#revision)?.revision ?? 0,
@@ -327,7 +335,7 @@ class Time extends CommandElement {
 
   #renderKey() {
     const { name, folder } = this.#chosen;
-    if (!name) return h('p', { class: 'note' }, 'Select a key or a prefix to see its history.');
+    if (!name) return this.#renderDeleted();
     if (folder) {
       return h('kv-restore', {
         key: 'folder',
@@ -347,32 +355,83 @@ class Time extends CommandElement {
       this.#history &&
         changes.length === 0 &&
         h('p', { class: 'note' }, 'No history is available for this key.'),
-      h(
-        'ol',
-        { class: 'versions', 'aria-label': 'Changes' },
-        changes.map((c) =>
-          h(
-            'li',
-            { key: c.revision },
-            h(
-              'button',
-              {
-                'aria-pressed': String(c.revision === this.#at),
-                onclick: () => {
-                  goTo('time', this.#chosen, c.revision);
-                  void this.#selectChange(c.revision);
-                },
-              },
-              `${c.deleted ? 'deleted at' : 'written at'} ${c.revision.toLocaleString('en-US')}`,
-              h('small', null, this.#when(c.revision)),
-            ),
-          ),
-        ),
-        more &&
-          h('li', { key: 'more' }, h('button', { onclick: () => this.#read(true) }, 'Older…')),
-      ),
+      changes.length > 0 && this.#renderChanges(changes, more),
       this.#entries && this.#renderEntries(this.#entries),
       this.#at > 0 && command(reading(name, ` --rev ${this.#readAt}`)),
+    );
+  }
+
+  #renderDeleted() {
+    return h(
+      'div',
+      { key: 'deleted', class: 'stack' },
+      h('p', { class: 'note' }, 'Select a key or a prefix to see who changed it, and when.'),
+      h(
+        'div',
+        { class: 'heading' },
+        h('h2', null, 'Recently deleted keys'),
+        h('input', {
+          'aria-label': 'Filter the deleted keys',
+          placeholder: 'Filter by name',
+          value: this.#deletedText,
+          oninput: (/** @type {any} */ e) => {
+            this.#deletedText = e.target.value;
+            this.update();
+          },
+        }),
+      ),
+      h('kv-deleted', { text: parse(this.#deletedText), revision: this.#tree?.newest ?? 0 }),
+    );
+  }
+
+  /**
+   * @param {Change[]} changes
+   * @param {boolean} more
+   */
+  #renderChanges(changes, more) {
+    const row = (/** @type {Change} */ { revision, deleted, attribution: a }) =>
+      h(
+        'tr',
+        { key: revision },
+        h(
+          'th',
+          { scope: 'row' },
+          h(
+            'button',
+            {
+              class: deleted ? 'small danger' : 'small',
+              'aria-pressed': String(revision === this.#at),
+              onclick: () => {
+                goTo('time', this.#chosen, revision);
+                void this.#selectChange(revision);
+              },
+            },
+            `${deleted ? 'deleted at' : 'written at'} ${revision.toLocaleString('en-US')}`,
+          ),
+        ),
+        h('td', { title: a?.time }, a ? shown(new Date(a.time)) : this.#when(revision)),
+        h('td', { class: a ? '' : 'none' }, h('bdi', null, userOf(a))),
+        h('td', null, clientOf(a)),
+      );
+    const headings = ['Revision', 'Time', 'User', 'Client'];
+    return h(
+      'div',
+      { key: 'versions', class: 'versions' },
+      h(
+        'table',
+        { class: 'plain', 'aria-label': 'Changes' },
+        h(
+          'thead',
+          null,
+          h(
+            'tr',
+            null,
+            headings.map((text) => h('th', { scope: 'col' }, text)),
+          ),
+        ),
+        h('tbody', null, changes.map(row)),
+      ),
+      more && h('button', { onclick: () => this.#read(true) }, 'Older…'),
     );
   }
 

@@ -1,16 +1,14 @@
-/** The Users view: users, roles and permissions, with the commands that change them. */
+/** The Users view: users, roles and permissions. */
+import * as dialogs from './accounts.js';
+import { heading, mayAdminister, rowButton, showName, table } from './admin.js';
 import { connection } from './connection.js';
 import { h } from './element.js';
-import { rangeEnd, show } from './keytext.js';
-import { CommandElement, withClusterFlags, command, failure } from './parts.js';
+import { View, withClusterFlags, command, failure } from './parts.js';
 
-/** @typedef {{permType?: string, key?: string, range_end?: string}} Permission */
+/** @typedef {import('./accounts.js').Accounts} Accounts */
 
-class Users extends CommandElement {
-  /** @type {boolean | null} */ #enabled = null;
-  /** @type {{name: string, roles: string[]}[]} */ #users = [];
-  /** @type {{name: string, permissions: Permission[]}[]} */ #roles = [];
-  #more = false;
+class Users extends View {
+  /** @type {Accounts | null} */ #accounts = null;
   /** @type {any} */ #error = null;
   #signed = () => this.#read();
 
@@ -28,11 +26,7 @@ class Users extends CommandElement {
   async #read() {
     try {
       // Non-root users receive only their own account and roles.
-      const response = await connection.read('/console/v1/users');
-      this.#enabled = response.enabled;
-      this.#users = response.users;
-      this.#roles = response.roles;
-      this.#more = response.more;
+      this.#accounts = await connection.read('/console/v1/users');
       this.#error = null;
     } catch (error) {
       this.#error = error;
@@ -40,138 +34,167 @@ class Users extends CommandElement {
     this.update();
   }
 
+  /**
+   * Returns a click handler that opens a dialog and reloads the accounts afterward.
+   * @param {() => Promise<boolean>} open
+   */
+  #opening(open) {
+    return () => open().then(() => this.#read());
+  }
+
   render() {
-    if (this.#enabled === null)
+    const accounts = this.#accounts;
+    if (!accounts)
       return this.#error ? failure(this.#error) : h('p', { class: 'loading' }, 'Loading…');
-    const isRoot = (/** @type {{name: string, roles: string[]}} */ u) => u.roles.includes('root');
-    // Non-root users see only their own account and cannot change anything here.
-    const mayChange =
-      !this.#enabled || this.#users.some((u) => u.name !== connection.user || isRoot(u));
     return h(
       'div',
       { class: 'stack' },
-      this.#enabled
-        ? h(
-            'p',
-            { class: 'note' },
-            connection.user
-              ? `You are signed in as ${connection.user}. All actions use your roles.${mayChange ? '' : ' Changing users and roles requires the root role.'}`
-              : 'Authentication is enabled. Sign in to use your roles.',
-          )
-        : h(
-            'div',
-            { class: 'problem warn' },
-            h(
-              'p',
-              null,
-              'Authentication is disabled: anyone who can reach this port can read and write all keys.',
-            ),
-            !this.#users.some((u) => u.name === 'root') &&
-              command(withClusterFlags('kvorum user add root')),
-            !this.#users.some((u) => u.name === 'root' && isRoot(u)) &&
-              command(withClusterFlags('kvorum user grant-role root root')),
-            command(withClusterFlags('kvorum auth enable')),
-          ),
+      accounts.enabled ? this.#renderEnabled() : this.#renderDisabled(accounts),
       failure(this.#error),
-      this.#more &&
+      accounts.more &&
         h(
           'p',
           { class: 'note' },
           'The list is truncated. To list all users: ',
           command(withClusterFlags('kvorum user list')),
         ),
+      this.#renderUsers(accounts),
+      this.#renderRoles(accounts),
+    );
+  }
+
+  #renderEnabled() {
+    return h(
+      'p',
+      { class: 'note' },
+      connection.user
+        ? `You are signed in as ${connection.user}. All actions use your roles.`
+        : 'Authentication is enabled.',
+      connection.summary && ' Changing users and roles requires the root role.',
+      mayAdminister() &&
+        h(
+          'button',
+          { class: 'small danger', onclick: this.#opening(dialogs.disableAuth) },
+          'Disable authentication',
+        ),
+    );
+  }
+
+  /** @param {Accounts} accounts */
+  #renderDisabled(accounts) {
+    const root = accounts.users.find((u) => u.name === 'root');
+    return h(
+      'div',
+      { class: 'problem warn' },
+      h(
+        'p',
+        null,
+        'Authentication is disabled: anyone who can reach this port can read and write all keys.',
+      ),
+      mayAdminister() &&
+        h(
+          'button',
+          { onclick: this.#opening(() => dialogs.enableAuth(accounts)) },
+          'Enable authentication',
+        ),
       h(
         'div',
-        { class: 'pair' },
-        h(
-          'section',
-          { class: 'panel' },
-          h('h2', null, 'Users'),
-          table(
-            ['User', 'Roles'],
-            this.#users.map((u) => [u.name, u.roles.join(', ') || 'none']),
-          ),
-          mayChange &&
-            h(
-              'p',
-              { class: 'note' },
-              command(withClusterFlags('kvorum user add NAME')),
-              command(withClusterFlags('kvorum user grant-role NAME ROLE')),
-            ),
-        ),
-        h(
-          'section',
-          { class: 'panel' },
-          h('h2', null, 'Roles'),
-          table(
-            ['Role', 'Permissions'],
-            this.#roles.map((r) => [
-              r.name,
-              r.name === 'root'
-                ? 'full access'
-                : r.permissions.map((p) => h('div', null, describe(p))),
-            ]),
-          ),
-          mayChange &&
-            h(
-              'p',
-              { class: 'note' },
-              command(withClusterFlags('kvorum role add ROLE')),
-              command(withClusterFlags('kvorum role grant-permission ROLE readwrite KEY --prefix')),
-            ),
-        ),
+        { class: 'bar steps' },
+        !root && command(withClusterFlags('kvorum user add root')),
+        !root?.roles.includes('root') &&
+          command(withClusterFlags('kvorum user grant-role root root')),
+        command(withClusterFlags('kvorum auth enable')),
       ),
+    );
+  }
+
+  /**
+   * Renders a row's button that opens a dialog, if the user may administer the cluster.
+   * @param {string} label
+   * @param {string} subject
+   * @param {() => Promise<boolean>} open
+   */
+  #button(label, subject, open) {
+    const danger = label === 'Delete' || label === 'Revoke';
+    return mayAdminister() && rowButton(label, subject, this.#opening(open), danger);
+  }
+
+  /** @param {Accounts} accounts */
+  #renderUsers(accounts) {
+    const rows = accounts.users.map((user) => {
+      // With authentication enabled, the user root must exist and keep the root role.
+      const name = showName(user.name),
+        isRequired = accounts.enabled && user.name === 'root';
+      const roles = user.roles.map((role) =>
+        h(
+          'div',
+          { key: role, class: 'grant' },
+          h('bdi', null, showName(role)),
+          !(isRequired && role === 'root') &&
+            this.#button('Revoke', `role ${showName(role)} of ${name}`, () =>
+              dialogs.revokeRole(accounts, user, role),
+            ),
+        ),
+      );
+      const actions = [
+        dialogs.grantable(accounts, user).length > 0 &&
+          this.#button('Grant role', name, () => dialogs.grantRole(accounts, user)),
+        this.#button('Change password', name, () => dialogs.changePassword(user)),
+        !isRequired && this.#button('Delete', `user ${name}`, () => dialogs.deleteUser(user)),
+      ];
+      return { key: user.name, cells: [h('bdi', null, name), orNone(roles), actions] };
+    });
+    return this.#renderPanel(['User', 'Roles', ''], rows, dialogs.addUser);
+  }
+
+  /** @param {Accounts} accounts */
+  #renderRoles(accounts) {
+    const rows = accounts.roles.map((role) => {
+      const name = showName(role.name),
+        isRoot = role.name === 'root';
+      const permissions = role.permissions.map((p) =>
+        h(
+          'div',
+          { key: `${p.key} ${p.range_end}`, class: 'grant' },
+          h('bdi', null, dialogs.describe(p)),
+          this.#button('Revoke', `permission of ${name} to ${dialogs.describe(p)}`, () =>
+            dialogs.revokePermission(accounts, role, p),
+          ),
+        ),
+      );
+      const actions = [
+        !isRoot &&
+          this.#button('Grant permission', name, () => dialogs.grantPermission(accounts, role)),
+        !(isRoot && accounts.enabled) &&
+          this.#button('Delete', `role ${name}`, () => dialogs.deleteRole(accounts, role)),
+      ];
+      const cells = [h('bdi', null, name), isRoot ? 'full access' : orNone(permissions), actions];
+      return { key: role.name, cells };
+    });
+    return this.#renderPanel(['Role', 'Permissions', ''], rows, dialogs.addRole);
+  }
+
+  /**
+   * @param {string[]} headings
+   * @param {{key: string, cells: any[]}[]} rows
+   * @param {() => Promise<boolean>} add
+   */
+  #renderPanel(headings, rows, add) {
+    const [noun] = headings;
+    return h(
+      'section',
+      { class: 'panel accounts', key: noun },
+      heading(
+        `${noun}s`,
+        mayAdminister() &&
+          h('button', { onclick: this.#opening(add) }, `Add ${noun.toLowerCase()}`),
+      ),
+      rows.length > 0 ? table(headings, rows) : h('p', { class: 'note' }, 'None.'),
     );
   }
 }
 
-/** @param {Permission} p */
-function describe(p) {
-  const key = atob(p.key ?? ''),
-    end = atob(p.range_end ?? '');
-  const verb =
-    { READ: 'read', WRITE: 'write', READWRITE: 'read and write' }[p.permType ?? 'READ'] ?? 'use';
-  if (!end) return [`${verb} `, h('code', null, show(key))];
-  if (end === '\0')
-    return key === '\0'
-      ? `${verb} all keys`
-      : [`${verb} all keys from `, h('code', null, show(key)), ' onward'];
-  if (btoa(end) === rangeEnd(key))
-    return [`${verb} keys with the prefix `, h('code', null, show(key))];
-  return [`${verb} keys from `, h('code', null, show(key)), ' up to ', h('code', null, show(end))];
-}
-
-/**
- * @param {string[]} head
- * @param {any[][]} rows
- */
-function table(head, rows) {
-  if (rows.length === 0) return h('p', { class: 'note' }, 'None.');
-  return h(
-    'table',
-    { class: 'plain' },
-    h(
-      'thead',
-      null,
-      h(
-        'tr',
-        null,
-        head.map((text) => h('th', { scope: 'col' }, text)),
-      ),
-    ),
-    h(
-      'tbody',
-      null,
-      rows.map(([first, ...rest]) =>
-        h(
-          'tr',
-          { key: first },
-          h('th', { scope: 'row' }, first),
-          rest.map((cell) => h('td', null, cell)),
-        ),
-      ),
-    ),
-  );
-}
+/** @param {any[]} list */
+const orNone = (list) => (list.length > 0 ? list : h('span', { class: 'none' }, 'none'));
 
 customElements.define('kv-users', Users);

@@ -1,0 +1,53 @@
+package console
+
+import (
+	"context"
+
+	"github.com/kvorum/kvorum/client/keyspb"
+)
+
+const quotasPath = dataPath + "quotas"
+
+// QuotaAdmin lists and changes the quotas by prefix. Every method authorizes its caller.
+type QuotaAdmin interface {
+	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
+	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
+	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
+}
+
+type quotaPrefix struct {
+	Prefix []byte `json:"prefix"`
+}
+
+// quotaLimits are the limits of a prefix. A limit of 0 means no limit.
+type quotaLimits struct {
+	quotaPrefix
+	MaxKeys  int64 `json:"max_keys"`
+	MaxBytes int64 `json:"max_bytes"`
+}
+
+// quota is an element of the response of quotasPath.
+type quota struct {
+	quotaLimits
+	Keys  int64 `json:"keys"`
+	Bytes int64 `json:"bytes"`
+}
+
+// quotas lists the quotas of the prefixes that the caller may read.
+func (h *handler) quotas(q *query) (any, error) {
+	resp, err := h.member.QuotaList(q.r.Context(),
+		&keyspb.QuotaListRequest{Serializable: q.stale()})
+	return map[string][]quota{"quotas": list(resp.GetQuotas(), func(q *keyspb.Quota) quota {
+		prefix := quotaPrefix{append([]byte{}, q.Prefix...)} // "" rather than null for all keys
+		return quota{quotaLimits{prefix, q.MaxKeys, q.MaxBytes}, q.Keys, q.Bytes}
+	})}, err
+}
+
+func (h *handler) setQuota(ctx context.Context, req *quotaLimits) (done, error) {
+	return doneAfter(h.member.QuotaSet(ctx,
+		&keyspb.QuotaSetRequest{Prefix: req.Prefix, MaxKeys: req.MaxKeys, MaxBytes: req.MaxBytes}))
+}
+
+func (h *handler) deleteQuota(ctx context.Context, req *quotaPrefix) (done, error) {
+	return doneAfter(h.member.QuotaDelete(ctx, &keyspb.QuotaDeleteRequest{Prefix: req.Prefix}))
+}

@@ -1,0 +1,29 @@
+package mvcc
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+// TestDeletedIsBounded checks that a scan stops at its limit, and that the parts add up.
+func TestDeletedIsBounded(t *testing.T) {
+	s := openState(t, openDB(t), Options{})
+	for _, key := range []string{"c", "a", "e", "b", "d", "a"} {
+		write(t, s, func(w *Writer) { w.Put([]byte(key), nil, 0) })
+		write(t, s, func(w *Writer) {
+			if _, _, err := w.DeleteRange([]byte(key), nil, false); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	write(t, s, func(w *Writer) { w.Put([]byte("d"), nil, 0) })
+	var got []string
+	for from := ""; len(got) == 0 || from != ""; {
+		part := s.deleted(DeletedRequest{From: from, Limit: 1}, 3)
+		got, from = append(got, fmt.Sprint(part.Count, part.Keys)), part.Next
+	}
+	if want := []string{"3 [{a 13}]", "1 [{e 7}]"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,13 @@
+package store
+
+import "github.com/kvorum/kvorum/internal/kv/mvcc"
+
+// Deleted finds recently deleted keys; see mvcc.State.Deleted.
+func (s *Store) Deleted(q mvcc.DeletedRequest) (mvcc.DeletedKeys, error) {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return mvcc.DeletedKeys{}, err
+	}
+	defer s.release(g)
+	return g.state.Deleted(q), nil
+}

@@ -1,0 +1,28 @@
+package server
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
+
+// Deleted finds the most recently deleted keys of a range, which the caller must be allowed to
+// read.
+func (s *Server) Deleted(
+	ctx context.Context, q mvcc.DeletedRequest, stale bool,
+) (mvcc.DeletedKeys, error) {
+	if err := s.readBarrier(ctx, stale); err != nil {
+		return mvcc.DeletedKeys{}, err
+	}
+	key, end := []byte(cmp.Or(q.From, "\x00")), []byte(cmp.Or(q.End, "\x00"))
+	access, err := s.authorizer.Allow(ctx, mayRead(key, end))
+	if err != nil {
+		return mvcc.DeletedKeys{}, err
+	}
+	found, err := s.store.Deleted(q)
+	if err != nil {
+		return mvcc.DeletedKeys{}, err
+	}
+	return found, access.Validate()
+}
