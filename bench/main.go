@@ -386,11 +386,8 @@ func measureOn(
 	return out, nil
 }
 
-// minFillPercent is the percentage of keys that must exist after a fill. A few missing keys do not
-// affect the results.
-const minFillPercent = 99
-
-// fill writes the given number of keys to each system.
+// fill writes the given number of keys to each system. It uses only the leader, because an etcd
+// follower that lags rejects requests.
 func (f *fleet) fill(ctx context.Context, t *tools, keys int, progress *progress) error {
 	for _, name := range f.names {
 		if name == t.stub.name {
@@ -398,14 +395,10 @@ func (f *fleet) fill(ctx context.Context, t *tools, keys int, progress *progress
 		}
 		progress.step("%s: putting %d keys", name, keys)
 		c := f.clusters[name]
-		_, err := puts(manyClients, manyConns, keys, keySize, keys, valueSize).run(ctx, t.load, c,
-			c.Endpoints())
-		if errors.Is(err, errFailedRequests) { // etcd rejects some requests when a member lags
-			there, countErr := countKeys(ctx, c.Endpoints()[0])
-			if countErr == nil && there >= int64(keys)*minFillPercent/100 {
-				progress.step("%s: %d keys were written; %v", name, there, err)
-				err = nil
-			}
+		leader, err := findLeader(ctx, c.Endpoints())
+		if err == nil {
+			_, err = puts(manyClients, manyConns, keys, keySize, keys, valueSize).run(ctx, t.load,
+				c, c.Endpoints()[leader:leader+1])
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)

@@ -35,9 +35,9 @@ func parts() []part {
 			measure: objectsFootprint.measure,
 		},
 		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
+		{name: "budget", help: "memory: " + budgetTitle, measure: measureBudget},
 		{name: "failover", help: "time to recover from a leader kill", measure: measureFailover},
 		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
-		{name: "budget", help: "memory: " + budgetTitle, measure: measureBudget},
 	}
 	for _, r := range saturationRows {
 		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
@@ -45,7 +45,7 @@ func parts() []part {
 	return append(all,
 		part{name: bigStoreName, help: "one member with a million keys", measure: measureMillion},
 		part{name: "kubernetes", help: "Kubernetes at saturation", measure: measureKubernetes},
-		part{name: "nodes", help: "the largest sustained Kubernetes cluster", measure: measureNodes},
+		part{name: "nodes", help: "the largest Kubernetes cluster", measure: measureNodes},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
 	)
 }
