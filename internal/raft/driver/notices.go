@@ -31,7 +31,12 @@ type heldNotice struct {
 
 // put holds back a commit notice, replacing any earlier one for the same member.
 func (n *commitNotices) put(to group.MemberID, msg *raftpb.Message) {
-	n.take(to)
+	for i := range n.held {
+		if n.held[i].to == to {
+			n.held[i].message = msg
+			return
+		}
+	}
 	n.held = append(n.held, heldNotice{to, msg})
 }
 
@@ -39,7 +44,9 @@ func (n *commitNotices) put(to group.MemberID, msg *raftpb.Message) {
 func (n *commitNotices) take(to group.MemberID) *raftpb.Message {
 	for i, h := range n.held {
 		if h.to == to {
-			n.held = slices.Delete(n.held, i, i+1)
+			if n.held = slices.Delete(n.held, i, i+1); len(n.held) == 0 {
+				n.due = time.Time{} // a later notice gets the full delay
+			}
 			return h.message
 		}
 	}

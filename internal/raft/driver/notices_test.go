@@ -54,6 +54,9 @@ func TestCommitNotices(t *testing.T) {
 	}
 	l.send([]*raftpb.Message{msg(raftpb.MsgApp, 2, 6, entry)})
 	expect("entries after notices", "MsgApp to 2: 1 entries, commit 6")
+	if !l.notices.due.IsZero() {
+		t.Error("the next notice would inherit the deadline of a superseded one")
+	}
 	now = now.Add(noticeDelay)
 	l.Alarm()
 	expect("nothing is left")

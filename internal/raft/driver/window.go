@@ -15,7 +15,7 @@ const (
 	// An open window spaces batches by 1/paceDivisor of the queueing delay, but at most by
 	// maxPaceInterval. paceBurst batches may start ahead of that schedule.
 	paceDivisor     = 2
-	maxPaceInterval = 4 * time.Millisecond
+	maxPaceInterval = 2 * time.Millisecond
 	paceBurst       = 2
 	// floorTicks is the number of ticks with samples over which a latency floor is the minimum.
 	floorTicks = 8

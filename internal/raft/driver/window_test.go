@@ -21,7 +21,7 @@ func TestWindow(t *testing.T) {
 		"some queueing":          {30 * ms, samples{34 * ms, 34 * ms, 34 * ms}, 999, false, 17},
 		"after one stall":        {30 * ms, samples{900 * ms, 30 * ms, 30 * ms}, 999, false, 50},
 		"waiting on the CPU":     {ms, samples{9 * ms, 9 * ms, 9 * ms}, 999, false, 0},
-		"few slow requests":      {ms, samples{9 * ms, 9 * ms, 9 * ms}, 2, false, 10},
+		"few slow requests":      {ms, samples{9 * ms, 9 * ms, 9 * ms}, 2, false, 17},
 		"idle, far away":         {30 * ms, samples{34 * ms, 34 * ms, 34 * ms}, 999, true, 3000},
 	} {
 		w := window{latencies: c.latencies}
