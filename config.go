@@ -44,6 +44,10 @@ type Config struct {
 	ElectionTimeout time.Duration
 	// MaxRequestBytes limits the size of a write request. The default is 1.5 MiB.
 	MaxRequestBytes int
+	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
+	// rollback to the previous release remains possible. Attribution and prefix quotas require
+	// level 1.
+	HoldUpgrade bool
 	// MemoryBudgetBytes limits the member's index, caches, queues and buffers. Near the limit, the
 	// member shrinks its caches, delays writes, and finally rejects writes that add data. It must be
 	// at least 64 MiB. The default is no budget; the container's limit is not consulted, because the

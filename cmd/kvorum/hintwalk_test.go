@@ -187,6 +187,10 @@ func TestHintsWork(t *testing.T) {
 	w.do(hintCase{line: full, then: []string{"compact " + newestRevision(t, small),
 		"alarm disarm"}})
 	w.more = []string{address}
+	mustRun(t, w.more, "quota set --prefix q/ --max-keys 1", "put q/1 v")
+	w.do(hintCase{
+		line: "put q/2 v", then: []string{"quota list", "quota set --prefix q/ --max-keys 2"},
+	})
 
 	// Authentication and authorization.
 	w.do(hintCase{line: "user get nobody", then: []string{"user list"}, stillFails: true})

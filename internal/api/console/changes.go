@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 )
@@ -46,11 +48,14 @@ type keyChange struct {
 	Deleted  bool   `json:"deleted,omitempty"`
 	Size     int    `json:"size_bytes"`
 	Lease    string `json:"lease,omitempty"`
+	// Attribution is nil if the source of the change is unknown.
+	Attribution *keyspb.Attribution `json:"attribution,omitempty"`
 }
 
 func keyChangeOf(e mvcc.Event) keyChange {
 	c := keyChange{
 		Revision: e.Revision.Main, Key: e.KV.Key, Deleted: e.Deleted, Size: len(e.KV.Value),
+		Attribution: attribution.Decode(e.Attribution),
 	}
 	if e.KV.Lease != 0 {
 		c.Lease = fmt.Sprint(e.KV.Lease)

@@ -152,7 +152,11 @@ func TestChangesOf(t *testing.T) {
 	check := func(before int64, most int, want string) {
 		t.Helper()
 		changes, more := s.ChangesOf("k", before, most)
-		if got := fmt.Sprint(changes, more); got != want {
+		var shown []string
+		for _, c := range changes {
+			shown = append(shown, fmt.Sprintf("{%d %t %d}", c.Revision, c.Deleted, c.ReadAt))
+		}
+		if got := fmt.Sprint(shown, more); got != want {
 			t.Errorf("%d before %d: %s, want %s", most, before, got, want)
 		}
 	}

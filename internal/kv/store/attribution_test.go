@@ -1,16 +1,21 @@
 package store
 
 import (
+	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/attribution"
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // sentBy returns the command for req, attributed to a user.
@@ -87,5 +92,35 @@ func TestKeyHistoryLimitsTheSizeOfAPage(t *testing.T) {
 	changes, more, err := s.KeyHistory(mvcc.HistoryRequest{Key: "k", Limit: 9, MaxValueBytes: 1 << 30})
 	if len(changes) != 2 || !more || err != nil {
 		t.Errorf("got %d changes, more %t, %v", len(changes), more, err)
+	}
+}
+
+// BenchmarkAttribution measures what attribution adds to a put: reading the clock, encoding the
+// command, and applying it in batches of 100.
+func BenchmarkAttribution(b *testing.B) {
+	for _, attributed := range []bool{false, true} {
+		b.Run(fmt.Sprint(attributed), func(b *testing.B) {
+			s := mustCreate(b, benchOptions(b))
+			defer mustClose(b, s)
+			mustApply(b, s, upgradeTo(s, 1))
+			req := put(benchKey(0), benchValue)
+			wire, _ := proto.Marshal(req)
+			client := auth.NewClient(auth.GRPC, "10.0.0.7:5123", "")
+			var e group.Entry
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				source := make([]byte, 0, attribution.MaxBytes)
+				if attributed {
+					source = attribution.Append(source,
+						&attribution.Source{Time: time.Now(), Client: client})
+				}
+				binary.BigEndian.PutUint64(wire[2:], uint64(i)) // a new key
+				c, _ := command.EncodeAs(req, wire, nil, source)
+				if e.Commands = append(e.Commands, c); len(e.Commands) == 100 {
+					applyEntry(b, s, e)
+					e.Commands = e.Commands[:0]
+				}
+			}
+		})
 	}
 }

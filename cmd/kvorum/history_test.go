@@ -1,0 +1,45 @@
+package main
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// expectOutput runs a command line and matches its output against a regular expression.
+func expectOutput(t *testing.T, s *served, line string, status int, pattern string) {
+	t.Helper()
+	r := runLine(t, "", append(strings.Fields(line), "--endpoints="+s.client)...)
+	if r.status != status || !regexp.MustCompile(pattern).MatchString(r.out+r.errOut) {
+		t.Errorf("%s: %v\nwant status %d and %s", line, r, status, pattern)
+	}
+}
+
+func TestHistoryCommand(t *testing.T) {
+	s := startServed(t, "http", "--bcrypt-cost=4")
+	at := []string{"--endpoints=" + s.client}
+	// The lock service writes its key, l/7, on behalf of the client.
+	mustRun(t, at, "lease grant 60 --id 7", "put a/1 "+strings.Repeat("v", 50))
+	if status, body := httpDo(t, http.MethodPost, "http://"+s.client+"/v3/lock/lock",
+		`{"name":"bA==","lease":7}`); status != http.StatusOK {
+		t.Fatal(status, body)
+	}
+	mustRun(t, at, "lease revoke 7", "user add root:pw", "user grant-role root root",
+		"user add ada:pw", "role add a", "role grant-permission a readwrite a/ --prefix",
+		"user grant-role ada a", "auth enable")
+	mustRun(t, append(at, "--user=ada:pw"), "del a/1")
+
+	const time, client = ` +20\S+Z +`, ` +127\.0\.0\.1:\d+`
+	expectOutput(t, s, "history a/1 --user=ada:pw", 0, `^REVISION +TIME +CHANGE +USER +CLIENT +VALUE\n`+
+		`5`+time+`delete +ada`+client+`\n2`+time+`put +-`+client+` +v{40}\.\.\. \(50 B\)\n$`)
+	expectOutput(t, s, "history a/1 --user=ada:pw --limit=1", 0, `add --before 5\n$`)
+	expectOutput(t, s, "history a/1 --user=ada:pw --before=5 -o json", 0,
+		`^{"changes":\[{"type":"put","revision":2,"version":1,"value":"v{50}","attribution":{"time`)
+	expectOutput(t, s, "history l/7 --user=root:pw", 0,
+		`\n4`+time+`delete \(lease revoked\) +-`+client+`\n3`+time+`put +-`+client)
+	expectOutput(t, s, "history l/7 --user=ada:pw", exitFailure, `permission denied`)
+	expectOutput(t, s, "history a/2 --user=ada:pw", exitFailure, `no changes found`)
+	mustRun(t, append(at, "--user=root:pw"), "compact 5")
+	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure, `before revision 5 has been compacted`)
+}

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestQuotaCommands(t *testing.T) {
+	s := startServed(t, "http", "--bcrypt-cost=4")
+	expectOutput(t, s, "quota set --prefix /a/ --max-keys 1", 0, `\n/a/ +0 +1 +0 B +- +ok +1\n$`)
+	expectOutput(t, s, "put /a/1 v", 0, `OK`)
+	expectOutput(t, s, "put /a/2 v", exitFailure,
+		`database space exceeded: the quota of prefix "/a/" limits its keys to 1`)
+	expectOutput(t, s, "alarm list", 0, `^$`)
+	expectOutput(t, s, "quota set --prefix= --max-bytes 1KiB -o json", 0,
+		`^{"id":2,"prefix":"","keys":1,"max_keys":0,"bytes":5,"max_bytes":1024}`)
+	expectOutput(t, s, "quota list", 0, `\n"" +1 +- +5 B +1.0 KiB +ok +2\n/a/ +1 +1 +5 B +- +full +1\n$`)
+	expectOutput(t, s, "quota delete --prefix=", 0, `OK`)
+	expectOutput(t, s, "quota delete --prefix=", exitFailure, `has no quota`)
+	for _, flags := range []string{
+		"--max-keys 1", "--prefix a", "--prefix a --max-keys -1", "--prefix a --max-bytes lots",
+	} {
+		expectOutput(t, s, "quota set "+flags, exitUsage, `--`)
+	}
+
+	expectMetric := func(line string) {
+		t.Helper()
+		if _, body := httpDo(t, http.MethodGet, "http://"+s.client+"/metrics", ""); !strings.Contains(
+			body, "\n"+line+"\n") {
+			t.Errorf("/metrics has no line %s", line)
+		}
+	}
+	expectMetric(`kvorum_quota_rejections_total{id="1",prefix="/a/"} 1`)
+	mustRun(t, []string{"--endpoints=" + s.client}, "user add root:pw", "user grant-role root root",
+		"auth enable")
+	expectMetric(`kvorum_quota_keys{id="1",prefix=""} 1`)
+}
