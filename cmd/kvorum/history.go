@@ -92,8 +92,8 @@ func (c *historyCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	switch n := len(all.Changes); {
 	case n == 0 && all.CompactRevision > 0:
-		return fmt.Errorf("history %s: no changes are retained: the history before revision %d has "+
-			"been compacted", name, all.CompactRevision)
+		return fmt.Errorf("history %s: no changes are retained: the history before revision %d "+
+			"has been compacted", name, all.CompactRevision)
 	case n == 0:
 		return fmt.Errorf("history %s: no changes found: check the key with \"kvorum get\"", name)
 	case all.More && !c.output.JSON():
@@ -192,7 +192,9 @@ type jsonChange struct {
 }
 
 func historyJSON(resp *keyspb.HistoryResponse) jsonHistory {
-	out := jsonHistory{Changes: []jsonChange{}, More: resp.More, CompactRevision: resp.CompactRevision}
+	out := jsonHistory{
+		Changes: []jsonChange{}, More: resp.More, CompactRevision: resp.CompactRevision,
+	}
 	for _, c := range resp.Changes {
 		row := jsonChange{
 			Type: "delete", Revision: c.Revision, Version: c.Version, Attribution: c.Attribution,

@@ -31,8 +31,9 @@ func TestHistoryCommand(t *testing.T) {
 	mustRun(t, append(at, "--user=ada:pw"), "del a/1")
 
 	const time, client = ` +20\S+Z +`, ` +127\.0\.0\.1:\d+`
-	expectOutput(t, s, "history a/1 --user=ada:pw", 0, `^REVISION +TIME +CHANGE +USER +CLIENT +VALUE\n`+
-		`5`+time+`delete +ada`+client+`\n2`+time+`put +-`+client+` +v{40}\.\.\. \(50 B\)\n$`)
+	expectOutput(t, s, "history a/1 --user=ada:pw", 0,
+		`^REVISION +TIME +CHANGE +USER +CLIENT +VALUE\n`+
+			`5`+time+`delete +ada`+client+`\n2`+time+`put +-`+client+` +v{40}\.\.\. \(50 B\)\n$`)
 	expectOutput(t, s, "history a/1 --user=ada:pw --limit=1", 0, `add --before 5\n$`)
 	expectOutput(t, s, "history a/1 --user=ada:pw --before=5 -o json", 0,
 		`^{"changes":\[{"type":"put","revision":2,"version":1,"value":"v{50}","attribution":{"time`)
@@ -41,5 +42,6 @@ func TestHistoryCommand(t *testing.T) {
 	expectOutput(t, s, "history l/7 --user=ada:pw", exitFailure, `permission denied`)
 	expectOutput(t, s, "history a/2 --user=ada:pw", exitFailure, `no changes found`)
 	mustRun(t, append(at, "--user=root:pw"), "compact 5")
-	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure, `before revision 5 has been compacted`)
+	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure,
+		`before revision 5 has been compacted`)
 }

@@ -171,7 +171,9 @@ type jsonQuota struct {
 }
 
 func quotaJSON(q *keyspb.Quota) jsonQuota {
-	out := jsonQuota{ID: q.Id, Keys: q.Keys, MaxKeys: q.MaxKeys, Bytes: q.Bytes, MaxBytes: q.MaxBytes}
+	out := jsonQuota{
+		ID: q.Id, Keys: q.Keys, MaxKeys: q.MaxKeys, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
+	}
 	out.Prefix, out.PrefixBase64 = terminal.JSONBytes(q.Prefix)
 	return out
 }

@@ -15,7 +15,8 @@ func TestQuotaCommands(t *testing.T) {
 	expectOutput(t, s, "alarm list", 0, `^$`)
 	expectOutput(t, s, "quota set --prefix= --max-bytes 1KiB -o json", 0,
 		`^{"id":2,"prefix":"","keys":1,"max_keys":0,"bytes":5,"max_bytes":1024}`)
-	expectOutput(t, s, "quota list", 0, `\n"" +1 +- +5 B +1.0 KiB +ok +2\n/a/ +1 +1 +5 B +- +full +1\n$`)
+	expectOutput(t, s, "quota list", 0,
+		`\n"" +1 +- +5 B +1.0 KiB +ok +2\n/a/ +1 +1 +5 B +- +full +1\n$`)
 	expectOutput(t, s, "quota delete --prefix=", 0, `OK`)
 	expectOutput(t, s, "quota delete --prefix=", exitFailure, `has no quota`)
 	for _, flags := range []string{
@@ -26,8 +27,8 @@ func TestQuotaCommands(t *testing.T) {
 
 	expectMetric := func(line string) {
 		t.Helper()
-		if _, body := httpDo(t, http.MethodGet, "http://"+s.client+"/metrics", ""); !strings.Contains(
-			body, "\n"+line+"\n") {
+		_, body := httpDo(t, http.MethodGet, "http://"+s.client+"/metrics", "")
+		if !strings.Contains(body, "\n"+line+"\n") {
 			t.Errorf("/metrics has no line %s", line)
 		}
 	}

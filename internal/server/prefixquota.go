@@ -22,7 +22,9 @@ var ErrFeatureLevel = store.ErrFeatureLevel
 func (s *Server) QuotaSet(
 	ctx context.Context, req *keyspb.QuotaSetRequest,
 ) (*keyspb.QuotaSetResponse, error) {
-	c := command.QuotaChange{Prefix: string(req.Prefix), MaxKeys: req.MaxKeys, MaxBytes: req.MaxBytes}
+	c := command.QuotaChange{
+		Prefix: string(req.Prefix), MaxKeys: req.MaxKeys, MaxBytes: req.MaxBytes,
+	}
 	if c.Deletes() {
 		return nil, fmt.Errorf("%w: it has no limit: specify a maximum number of keys or bytes",
 			store.ErrInvalidQuota)

@@ -42,7 +42,8 @@ func openReady(t *testing.T, cfg Config) *Server {
 func tenantState(t *testing.T, s *Server, limit int64) string {
 	t.Helper()
 	quotas, err1 := s.QuotaList(t.Context(), &keyspb.QuotaListRequest{})
-	history, err2 := s.KeyHistory(t.Context(), &keyspb.HistoryRequest{Key: []byte("a/1"), Limit: limit})
+	history, err2 := s.KeyHistory(t.Context(),
+		&keyspb.HistoryRequest{Key: []byte("a/1"), Limit: limit})
 	mustSucceed(t)(nil, errors.Join(err1, err2))
 	return fmt.Sprint(s.FeatureLevel(), quotas.Quotas, history.Changes)
 }
@@ -90,7 +91,9 @@ func TestTenantStateSurvivesUpgradesAndRestores(t *testing.T) {
 		{"archive with a bump", 1, func(c Config) (any, error) {
 			return Restore(ctx, c, to, archive.Point{}, false, nil)
 		}},
-		{"snapshot", 2, func(c Config) (any, error) { return ImportEtcd(c, snapshotOf(t, s), nil) }},
+		{"snapshot", 2, func(c Config) (any, error) {
+			return ImportEtcd(c, snapshotOf(t, s), nil)
+		}},
 		{"snapshot with a bump", 1, func(c Config) (any, error) {
 			return ImportEtcdBumped(c, snapshotOf(t, s), 1000, nil)
 		}},
@@ -140,7 +143,8 @@ func TestUsersSeeOnlyReadableQuotas(t *testing.T) {
 		history, err := s.KeyHistory(ctx, &keyspb.HistoryRequest{Key: []byte("a/1")})
 		check(nil, err)
 		if by := history.Changes[0].Attribution.GetUser(); got != want || by != user {
-			t.Errorf("%s sees the quotas %q, want %q; the put is attributed to %q", user, got, want, by)
+			t.Errorf("%s sees the quotas %q, want %q; the put is attributed to %q", user, got,
+				want, by)
 		}
 	}
 }

@@ -173,7 +173,8 @@ func (r *running) expect(lines ...string) {
 	r.t.Helper()
 	for _, want := range lines {
 		got := r.next()
-		isChange := strings.HasPrefix(got, `{"type":"put"`) || strings.HasPrefix(got, `{"type":"delete"`)
+		isChange := strings.HasPrefix(got, `{"type":"put"`) ||
+			strings.HasPrefix(got, `{"type":"delete"`)
 		if attributionPattern.MatchString(got) != isChange {
 			r.t.Errorf("missing or unexpected attribution in %s", got)
 		}

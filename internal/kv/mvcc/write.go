@@ -31,11 +31,11 @@ type Writer struct {
 	// record is true if changes are recorded as events.
 	record bool
 	events []Event
-	// attribution is stored with each change. attributionText is a copy for events, if record is set.
+	// attribution is stored with each change. attributionText is a copy for recorded events.
 	attribution     []byte
 	attributionText string
-	// UsageChanged, if set, is called for every put and delete with its effect. It must not call the
-	// Writer.
+	// UsageChanged, if set, is called for every put and delete with its effect. It must not call
+	// the Writer.
 	UsageChanged func(key string, change Usage)
 	// LeaseChanged, if set, is called whenever the lease of a key changes from old to new, where 0
 	// means no lease. It must not call the Writer. It may retain key.

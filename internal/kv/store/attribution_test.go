@@ -89,7 +89,8 @@ func TestKeyHistoryLimitsTheSizeOfAPage(t *testing.T) {
 	s := upgradedStore(t)
 	large := put("k", strings.Repeat("v", 600<<10))
 	mustApply(t, s, large, large, large)
-	changes, more, err := s.KeyHistory(mvcc.HistoryRequest{Key: "k", Limit: 9, MaxValueBytes: 1 << 30})
+	all := mvcc.HistoryRequest{Key: "k", Limit: 9, MaxValueBytes: 1 << 30}
+	changes, more, err := s.KeyHistory(all)
 	if len(changes) != 2 || !more || err != nil {
 		t.Errorf("got %d changes, more %t, %v", len(changes), more, err)
 	}

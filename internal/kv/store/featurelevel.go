@@ -76,6 +76,7 @@ func (s *Store) publishLevel(g *generation) {
 		return
 	}
 	if _, err := g.db.AsyncFlush(); err != nil {
-		s.opts.Logger.Warn("failed to flush the database after the feature level rose", "error", err)
+		s.opts.Logger.Warn("failed to flush the database after the feature level rose",
+			"error", err)
 	}
 }

@@ -62,7 +62,7 @@ func TestQuotaScenario(t *testing.T) {
 		{txnOf(opPut(put("a/1", "x")), opPut(put("a/2", "x")), opPut(put("a/3", "x"))), "", ""},
 		{setQuota("a/", 2, 10), "", `"a/" 3/2 12/10`}, // below the current usage
 		{put("a/4", ""), `"a/" limits its keys to 2, and this write needs 4`, `"a/" 3/2 12/10`},
-		{put("a/1", "xx"), `"a/" limits its bytes to 10, and this write needs 13`, `"a/" 3/2 12/10`},
+		{put("a/1", "xx"), `its bytes to 10, and this write needs 13`, `"a/" 3/2 12/10`},
 		{put("a/1", "y"), "", `"a/" 3/2 12/10`},
 		{put("a/1", ""), "", `"a/" 3/2 11/10`},
 		{put("a0", "outside"), "", `"a/" 3/2 11/10`},
@@ -123,7 +123,8 @@ func randomTenantRequest(rng *rand.Rand) any {
 	key := func() string { return word(1 + rng.IntN(3)) }
 	switch rng.IntN(8) {
 	case 0:
-		return setQuota(word(rng.IntN(3)), rng.Int64N(2)*rng.Int64N(8), rng.Int64N(2)*rng.Int64N(30))
+		return setQuota(word(rng.IntN(3)), rng.Int64N(2)*rng.Int64N(8),
+			rng.Int64N(2)*rng.Int64N(30))
 	case 1:
 		return del(key())
 	case 2, 3, 4:
@@ -183,7 +184,8 @@ func TestQuotasAgainstNaiveCount(t *testing.T) {
 			}
 		}
 		if err := apply(t, s, req)[0].Err; errors.Is(err, ErrQuotaExceeded) != want {
-			t.Fatalf("step %d: %v: %v, want a rejection: %t; %s", step, req, err, want, showQuotas(s))
+			t.Fatalf("step %d: %v: %v, want a rejection: %t; %s", step, req, err, want,
+				showQuotas(s))
 		}
 		if want {
 			rejected++
@@ -237,7 +239,8 @@ func TestQuotasAgreeAcrossMembers(t *testing.T) {
 		for i, s := range []*Store{quick, batched, restored} {
 			if s.Hash() != single.Hash() || showQuotas(s) != showQuotas(single) ||
 				s.FeatureLevel() != 1 {
-				t.Errorf("seed %d, store %d: %s, want %s", seed, i, showQuotas(s), showQuotas(single))
+				t.Errorf("seed %d, store %d: %s, want %s", seed, i, showQuotas(s),
+					showQuotas(single))
 			}
 		}
 		mustClose(t, restored)

@@ -47,7 +47,8 @@ func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
 		return asMessage(&keyspb.QuotaDeleteResponse{Header: header},
 			a.quotas.remove(c.Prefix, a.Writer, a.batch))
 	}
-	q, err := a.quotas.set(Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}, a.Writer)
+	limits := Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}
+	q, err := a.quotas.set(limits, a.Writer)
 	return asMessage(&keyspb.QuotaSetResponse{Header: header, Quota: q.Message()}, err)
 }
 
@@ -113,8 +114,8 @@ func (s *Store) ImportQuotas(quotas []Quota) error {
 			_, err = g.quotas.set(q, w)
 		}
 		if err != nil {
-			return errors.Join(fmt.Errorf("failed to import the quota of prefix %.80q: %w", q.Prefix,
-				err), w.Abort())
+			return errors.Join(fmt.Errorf("failed to import the quota of prefix %.80q: %w",
+				q.Prefix, err), w.Abort())
 		}
 	}
 	if err := g.quotas.write(batch); err != nil {

@@ -218,7 +218,8 @@ func (s *Stream) Reject(reason error) {
 func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	w := &watcher{
 		stream: s, id: spec.ID, start: spec.Start, noPut: spec.NoPut, noDelete: spec.NoDelete,
-		prevAfter: noPrev, fragment: spec.Fragment, notify: spec.Notify, attributed: spec.Attribution,
+		prevAfter: noPrev, fragment: spec.Fragment, notify: spec.Notify,
+		attributed: spec.Attribution,
 	}
 	if spec.PrevKV {
 		w.prevAfter = s.hub.source.CompactRevision()

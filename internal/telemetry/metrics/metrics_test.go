@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -119,7 +120,10 @@ func TestNamesMatchEtcd(t *testing.T) {
 			Methods: []grpc.MethodInfo{{Name: "Watch", IsClientStream: true, IsServerStream: true}},
 		},
 	})
-	openMember(t, m)
+	quota := &keyspb.QuotaSetRequest{Prefix: []byte("\xff"), MaxKeys: 1, MaxBytes: 1}
+	if _, err := openMember(t, m).QuotaSet(t.Context(), quota); err != nil {
+		t.Fatal(err)
+	}
 	m.Promoted(membership.ErrLearnerNotReady)
 	for _, err := range []error{nil, server.ErrTimeout} {
 		m.StateSent(2, time.Second, err)

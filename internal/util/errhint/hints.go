@@ -177,8 +177,9 @@ func For(err error) string {
 			return ": this is a peer URL: pass a client URL (the member's --listen-client-urls) " +
 				"to --endpoints; for an application built on package host, use `kvorum raftadmin`"
 		}
-		if s.Code() == codes.Unimplemented && (strings.HasSuffix(s.Message(), "kvorum.v1.History") ||
-			strings.HasSuffix(s.Message(), "kvorum.v1.Quotas")) {
+		if s.Code() == codes.Unimplemented &&
+			(strings.HasSuffix(s.Message(), "kvorum.v1.History") ||
+				strings.HasSuffix(s.Message(), "kvorum.v1.Quotas")) {
 			return ": this member runs etcd or a Kvorum release before 0.2.0: upgrade it, or " +
 				"specify another member with --endpoints"
 		}

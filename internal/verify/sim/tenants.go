@@ -26,8 +26,8 @@ type tenantModel struct {
 	level  uint64
 	quotas map[string]command.QuotaChange
 	keys   map[string]modelKey
-	// expected maps the value of each compare-and-put to the value that it replaces, or to "" if the
-	// key must not exist. Values are unique, so the model needs no revisions.
+	// expected maps the value of each compare-and-put to the value that it replaces, or to "" if
+	// the key must not exist. Values are unique, so the model needs no revisions.
 	expected map[string]string
 }
 
@@ -151,7 +151,7 @@ func (g tenantAdmin) schedule() {
 // quotas, so that writes can succeed.
 func (g tenantAdmin) draw(m *member) []byte {
 	w, model := g.w, &g.w.authModel.tenants
-	q := &command.QuotaChange{Prefix: pick(w.rng, lowestKey, lowestKey, lowestKey+"0", lowestKey+"1")}
+	q := &command.QuotaChange{Prefix: lowestKey + pick(w.rng, "", "", "0", "1")}
 	switch n := w.rng.IntN(8); {
 	case w.healing && len(model.quotas) == 0:
 		return nil
@@ -237,7 +237,8 @@ func useLocalTime(m *member, req *pb.InternalRaftRequest, ext command.Extension)
 	command.SetExtension(req, command.Extension{})
 	return command.AppendAttribution(statemachine.Encode(req), attribution.Append(nil,
 		&attribution.Source{
-			Time: time.Unix(0, int64(m.w.now)), User: attribution.Decode(string(ext.Attribution)).User,
+			Time: time.Unix(0, int64(m.w.now)),
+			User: attribution.Decode(string(ext.Attribution)).User,
 		}))
 }
 
