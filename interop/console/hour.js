@@ -35,13 +35,14 @@ const views = {
   },
   History: async (page) => {
     await openKey(page);
-    await page.locator('.changes button').first().waitFor();
+    await page.locator('.versions button').first().waitFor();
     for (let i = 0; i < 5; i++) await page.getByRole('slider').press('ArrowLeft');
   },
   Leases: (page) => page.locator('.queue li').first().waitFor(),
   Log: (page) => page.locator('.feed .name').first().waitFor(),
-  Load: (page) => page.locator('.hot li').first().waitFor(),
+  Load: (page) => page.locator('.busiest tbody tr').first().waitFor(),
   Users: (page) => page.getByRole('heading', { name: 'Roles' }).waitFor(),
+  Quotas: (page) => page.getByRole('heading', { name: 'Quotas by prefix' }).waitFor(),
 };
 
 /**

@@ -36,7 +36,7 @@ var authRows = []authRow{
 	{"GET archive", "", onlyRoot, 404},
 	{"GET snapshot", "", onlyRoot, 200},
 	{"GET members", "", users, 200},
-	{"GET users", "", users, 200},
+	{"GET users", "", anyone, 200}, // anonymous callers learn only that authentication is enabled
 	{"GET allowed", "", users, 200},
 	{"GET moments?rev=1", "", users, 200},
 	{"GET metrics", "", users, 200},
@@ -50,7 +50,7 @@ var authRows = []authRow{
 	{"HEAD changes?key=a/1", "", onlyUser, 200},
 	{"HEAD changes", "", onlyRoot, 200},
 	{"GET latest-changes?after=1", "", onlyRoot, 200},
-	{"POST plan", `{"operation":"copy","from":"YS8xLw==","to":"YS8yLw=="}`, onlyUser, 200},
+	{"POST plan", `{"operation":"copy","from":"YS8x","to":"YS8y"}`, onlyUser, 200},
 	{"POST put-with-ttl", `{"key":"YS8x","ttl_seconds":600,"mod_revision":99}`, onlyUser, 412},
 	{"GET locks", "", onlyUser, 200},
 	{"GET leases", "", onlyUser, 200},

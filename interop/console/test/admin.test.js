@@ -176,7 +176,8 @@ test('a removal that would cause a loss of quorum cannot be confirmed', slow, as
   await begin('Remove: node2', { 'To confirm': 'node2' });
   await dialog().getByText('With 2 reachable, the cluster cannot tolerate any failure.').waitFor();
   assert.deepEqual(await violationsOf(page), []);
-  await screenshot(page, 'remove-member');
+  if (process.env.PICTURES)
+    await dialog().screenshot({ path: `${process.env.PICTURES}/remove-member.png` });
   await cluster.run('kvorum up kill node3');
   await dialog().getByText('With 1 reachable, the cluster would lose its quorum.').waitFor();
   assert.ok(await dialog().locator('[type=submit]').isDisabled());

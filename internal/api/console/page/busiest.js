@@ -108,7 +108,7 @@ class Busiest extends Polled {
         'p',
         { class: 'note', key: 'hint' },
         'Rates are averages over the period. Click a chart to see who was busiest at that time.',
-        command(withClusterFlags('kvorum top')),
+        !this.period && command(withClusterFlags(`kvorum top --last ${metrics.range / 60e3}m`)),
       ),
     );
   }

@@ -53,8 +53,9 @@ const page = 500;
 const spare = 5;
 /** The maximum number of commands shown for a search, which needs one per readable key range. */
 const maxCommands = 3;
-/** A live tree reloads at most once per minLivePause, and spends at most 1/liveShare of its time. */
+/** Between live reloads, the tree pauses for liveShare times as long as the last one took. */
 const minLivePause = 1500;
+const maxLivePause = 15_000;
 const liveShare = 10;
 
 /** The query parameter for reads while there is no quorum. */
@@ -189,7 +190,8 @@ export class KeyTree extends CommandElement {
       if (generation === this.#generation) this.#error = error;
     }
     if (generation === this.#generation) this.#busy = false;
-    this.#nextLive = Date.now() + Math.max(minLivePause, liveShare * (Date.now() - began));
+    const pause = Math.min(liveShare * (Date.now() - began), maxLivePause);
+    this.#nextLive = Date.now() + Math.max(minLivePause, pause);
     this.update();
   }
 

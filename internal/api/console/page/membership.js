@@ -27,7 +27,7 @@ export function renderMembership() {
       members().map((m) => ({
         key: m.id,
         cells: [
-          [h('b', null, nameOf(m)), ' ', h('small', { class: 'id' }, m.id)],
+          [h('b', null, nameOf(m)), ' ', m.name && h('small', { class: 'id' }, m.id)],
           m.peer_urls.join(', '),
           statusOf(m),
           ...(isAdmin ? [renderActions(m)] : []),
