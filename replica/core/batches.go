@@ -23,8 +23,8 @@ type ownBatches struct {
 	origin   group.Origin // of the latest batch
 	inflight []ownBatch   // oldest first; the last one is origin
 	bytes    int          // total size of inflight
-	maxBytes int          // no further batch starts once bytes has reached it
-	sent     int          // length of the prefix of inflight that the current leader was sent
+	limits   Limits
+	sent     int // length of the prefix of inflight that the current leader was sent
 	// resentThrough is the latest batch at the time of the last retransmission, or 0 if a batch has
 	// been applied since. Earlier copies of the batches up to it may still be skipped, which is no
 	// reason to send them once more.
@@ -41,7 +41,21 @@ type ownBatch struct {
 func (c *Core) CanPropose() bool {
 	b := &c.own
 	return c.known.Leader != 0 && !c.blank && (len(b.inflight) == 0 ||
-		len(b.inflight) < MaxInflightBatches && b.bytes < b.maxBytes && c.pipelining())
+		len(b.inflight) < MaxInflightBatches && b.hasSpace(c.config) && c.pipelining())
+}
+
+// windowsDivisor limits the batches in flight of all members together to this fraction of
+// Limits.UncommittedBytes. The rest is for each member's last batch, which may exceed its share,
+// and for entries that the leader has yet to apply.
+const windowsDivisor = 4
+
+// hasSpace reports whether the size of the batches in flight allows another one. A leader that has
+// reached Limits.UncommittedBytes silently drops a forwarded batch, which can then wait for an
+// election timeout, so each member keeps to a share of that limit.
+func (b *ownBatches) hasSpace(config group.Configuration) bool {
+	members := uint64(max(len(config.Voters)+len(config.Learners), 1))
+	return uint64(b.bytes) < min(b.limits.InflightBytes,
+		b.limits.UncommittedBytes/windowsDivisor/members)
 }
 
 // OwnBatch returns the origin of the latest local batch and whether it is still in flight.

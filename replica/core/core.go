@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -80,6 +79,7 @@ type Limits struct {
 	// own batches in flight.
 	InflightBytes uint64
 	// UncommittedBytes limits the size of the leader's uncommitted entries. Further proposals wait.
+	// With pipelining, it also limits the batches in flight of each member to a share of it.
 	UncommittedBytes uint64
 	// ApplyBytes limits the size of the entries that have been handed to the Applier but not
 	// applied.
@@ -175,7 +175,7 @@ func New(cfg Config) (*Core, error) {
 		appliedPosition: cfg.Position.Index, appliedTerm: cfg.Position.Term,
 		config: cfg.Position.Config, blank: cfg.Position.Index == 0,
 		lastResponse: make(map[uint64]int), pipelining: cfg.Pipelining,
-		own:  ownBatches{maxBytes: int(min(limits.InflightBytes, math.MaxInt32))},
+		own:  ownBatches{limits: limits},
 		read: ownReads{limit: 1}}
 	if c.pipelining == nil {
 		c.pipelining = func() bool { return false }

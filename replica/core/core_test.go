@@ -74,6 +74,7 @@ type member struct {
 	writer  *LogWriter
 	applier *Applier
 	state   *words
+	limits  Limits // takes effect at the next start
 
 	broken  error // first error from the core
 	inbox   []*raftpb.Message
@@ -198,6 +199,7 @@ func (m *member) start() (err error) {
 	m.core, err = New(Config{
 		ID: m.id, Log: m.log, Position: m.applier.Position(), CurrentPosition: m.applier.Position,
 		ElectionTicks: 10, HeartbeatTicks: 1, Logger: slog.New(slog.DiscardHandler),
+		Limits: m.limits,
 	})
 	return err
 }

@@ -11,9 +11,14 @@ import (
 )
 
 // newPipelinedWorld returns n members that pipeline, with member 1 as the leader.
-func newPipelinedWorld(t *testing.T, n int) *world {
+func newPipelinedWorld(t *testing.T, n int) *world { return newLimitedWorld(t, n, Limits{}) }
+
+// newLimitedWorld is like newPipelinedWorld, with the given limits.
+func newLimitedWorld(t *testing.T, n int, limits Limits) *world {
 	w := newWorld(t, n)
 	for _, m := range w.members {
+		m.limits = limits
+		w.must(m.start())
 		m.core.pipelining, m.core.read.limit = func() bool { return true }, MaxInflightReads
 	}
 	w.step(w.members[0], Campaign{})
@@ -96,6 +101,24 @@ func TestInflightLimits(t *testing.T) {
 		if m.core.InflightBatches() != c.want || m.core.InflightReads() != MaxInflightReads {
 			t.Errorf("%s: %d batches and %d reads are in flight", name, m.core.InflightBatches(),
 				m.core.InflightReads())
+		}
+	}
+}
+
+// TestFullWindowsFitInTheLeader fills every member's window under limits that have the proportions
+// of a small memory budget. A batch that the leader drops would wait for an election timeout.
+func TestFullWindowsFitInTheLeader(t *testing.T) {
+	for _, n := range []int{3, 5} {
+		w := newLimitedWorld(t, n, Limits{UncommittedBytes: 8000, InflightBytes: 4000})
+		proposed := 0
+		for _, m := range w.members {
+			for ; m.core.CanPropose(); proposed++ {
+				w.propose(m, strings.Repeat("x", 300))
+			}
+		}
+		w.settle()
+		if applied := len(w.members[0].state.list); applied != proposed || proposed <= n {
+			t.Errorf("%d members: applied %d of %d batches", n, applied, proposed)
 		}
 	}
 }
