@@ -5,10 +5,6 @@ import (
 	"context"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -150,20 +146,4 @@ func (s *Server) usedMemory() int64 {
 	}
 	used, _ := s.MemoryUse()
 	return used
-}
-
-// kubernetesCompactionKey is the key that the Kubernetes API server writes before each compaction.
-const kubernetesCompactionKey = "compact_rev_key"
-
-// isThrottled reports whether a write must pass Governor.AdmitWrite. Writes that free memory, such
-// as deletes and compactions, never have to.
-func (s *Server) isThrottled(req proto.Message) bool {
-	if s.memory.Pressure() < budget.Throttling || command.Cost(req) == 0 {
-		return false
-	}
-	txn, ok := req.(*pb.TxnRequest)
-	if !ok || len(txn.Success) != 1 || command.Cost(req) > budget.SmallBytes {
-		return true
-	}
-	return string(txn.Success[0].GetRequestPut().GetKey()) != kubernetesCompactionKey
 }

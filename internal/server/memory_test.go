@@ -17,6 +17,10 @@ import (
 func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) {
 	s, _ := newTestServer(t)
 	s.mustPut(t, "a", "1")
+	const many = 1001
+	for i := range many {
+		s.mustPut(t, fmt.Sprintf("k%04d", i), "1")
+	}
 	used := int64(budget.MinBytes)
 	s.cfg.ProcessMemory = func() int64 { return used }
 	s.memory = budget.NewGovernor(budget.LimitsFor(budget.MinBytes, 0))
@@ -32,6 +36,7 @@ func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) {
 		}
 	}
 	del := &pb.DeleteRangeRequest{Key: []byte("a")}
+	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	for _, c := range []struct {
 		req  proto.Message
 		want error
@@ -42,6 +47,13 @@ func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) {
 		{&pb.RangeRequest{Key: []byte("a"), Serializable: true}, nil},
 		{del, nil},
 		{txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: del}}), nil},
+		{
+			txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}),
+			budget.ErrDeleteTooLarge,
+		},
+		{all, budget.ErrDeleteTooLarge},
+		{&pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("k0500")}, nil},
+		{all, nil},
 		{txn(put(kubernetesCompactionKey)), nil},
 		{&pb.CompactionRequest{Revision: 2}, nil},
 	} {

@@ -44,8 +44,8 @@ func (s *Server) beginWrite(who auth.Caller, req proto.Message, sent []byte) *pe
 	if w.err = command.Check(req); w.err != nil {
 		return w
 	}
-	if store.MayHaveLargeResponse(req) || s.isThrottled(req) {
-		w.err = ErrSlow // Resume reserves memory for the response, or applies the memory pressure
+	if store.MayHaveLargeResponse(req) || s.needsMemoryCheck(req) {
+		w.err = ErrSlow // Resume reserves memory for the response, or checks the memory budget
 		return w
 	}
 	by, err := s.authorizer.SignNow(who, req)
@@ -133,8 +133,8 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 // Resume implements PendingRequest.
 func (w *pendingWrite) Resume(ctx context.Context) {
 	by, err := w.server.authorizer.Sign(ctx, w.who, w.req)
-	if err == nil && w.server.isThrottled(w.req) {
-		err = w.server.memory.AdmitWrite(ctx)
+	if err == nil && w.server.needsMemoryCheck(w.req) {
+		err = w.server.admitToMemory(ctx, w.req)
 	}
 	if err == nil && store.MayHaveLargeResponse(w.req) {
 		err = w.server.store.ReserveResponse(ctx, w.req)

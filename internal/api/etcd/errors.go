@@ -156,6 +156,10 @@ var table = []struct {
 	{replica.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrExhausted, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrOutOfMemory, status.Error(codes.ResourceExhausted, budget.ErrOutOfMemory.Error())},
+	{
+		budget.ErrDeleteTooLarge,
+		status.Error(codes.ResourceExhausted, budget.ErrDeleteTooLarge.Error()),
+	},
 	{budget.ErrTooLarge, status.Error(codes.ResourceExhausted, budget.ErrTooLarge.Error())},
 
 	// The request was applied, but its response was omitted. The gRPC code Unknown is safe here,

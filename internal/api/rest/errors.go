@@ -69,6 +69,10 @@ var table = []struct {
 		apiError{http.StatusInsufficientStorage, "no_memory", budget.ErrOutOfMemory.Error()},
 	},
 	{
+		budget.ErrDeleteTooLarge,
+		apiError{http.StatusInsufficientStorage, "no_memory", budget.ErrDeleteTooLarge.Error()},
+	},
+	{
 		budget.ErrTooLarge,
 		apiError{http.StatusRequestEntityTooLarge, "too_large", budget.ErrTooLarge.Error()},
 	},

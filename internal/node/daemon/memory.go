@@ -4,7 +4,6 @@ import (
 	"context"
 	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -90,6 +89,7 @@ func manageMemory(
 	if s.MemoryBudgetBytes != 0 {
 		avoidHugePages()
 	}
+	releaseExecutable()
 	s.ProcessMemory = m.used.Load
 	m.update(readHeapUse())
 	ctx, cancel := context.WithCancel(context.Background())
@@ -114,6 +114,7 @@ func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
 		case <-ticker.C:
 		case member = <-opened:
 			debug.FreeOSMemory()
+			releaseExecutable()
 		case <-ctx.Done():
 			return
 		}
@@ -166,19 +167,25 @@ func (m *memoryManager) update(now heapUse) {
 	}
 	// In a build with cgo, Pebble allocates its memtables and block cache with malloc. The runtime's
 	// limit does not cover them.
-	outside := max(anonymousBytes()-int64(now.mapped), 0)
-	m.used.Store(int64(now.live+now.overhead) + outside)
-	if limit := runtimeLimit(m.limits, outside, m.maxLimit); limit != m.limit {
+	anonymous, files := residentBytes()
+	outside := max(anonymous-int64(now.mapped), 0)
+	used := int64(now.live+now.overhead) + outside
+	m.used.Store(used)
+	if limit := runtimeLimit(m.limits, used, outside, files, m.maxLimit); limit != m.limit {
 		debug.SetMemoryLimit(limit)
 		m.limit = limit
 	}
 }
 
-// runtimeLimit returns the memory limit for the Go runtime, given the memory outside of it.
-func runtimeLimit(l budget.Limits, outsideBytes, maxLimit int64) int64 {
-	limit := int64(math.MaxInt64)
-	if l.TotalBytes != 0 {
-		limit = max(l.UsableBytes-outsideBytes, l.UsableBytes/4) &^ (limitStep - 1)
+// runtimeLimit returns the memory limit for the Go runtime, given the memory in use, the part of it
+// that is outside of the runtime, and the resident pages of files.
+func runtimeLimit(l budget.Limits, usedBytes, outsideBytes, fileBytes, maxLimit int64) int64 {
+	if l.TotalBytes == 0 {
+		return maxLimit
 	}
-	return min(limit, maxLimit)
+	// Leave a tenth of the budget for what is allocated between two updates. The kernel can evict
+	// file pages, so they never take the space that the garbage collector needs.
+	margin := l.TotalBytes / 10
+	usable := min(max(l.TotalBytes-margin-fileBytes, usedBytes+margin), l.UsableBytes)
+	return min(max(usable-outsideBytes, usable/4)&^(limitStep-1), maxLimit)
 }

@@ -2,7 +2,9 @@
 
 package daemon
 
-// anonymousBytes returns 0, because only the Go runtime's memory is measured on this system.
-func anonymousBytes() int64 { return 0 }
+// residentBytes returns zeros, because only the Go runtime's memory is measured on this system.
+func residentBytes() (anonymous, files int64) { return 0, 0 }
 
 func avoidHugePages() {}
+
+func releaseExecutable() {}

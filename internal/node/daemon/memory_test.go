@@ -46,15 +46,18 @@ func TestChooseBudget(t *testing.T) {
 
 func TestRuntimeLimit(t *testing.T) {
 	const mib, none = 1 << 20, math.MaxInt64
-	for _, c := range []struct{ total, outside, gomemlimit, want int64 }{
-		{0, 20 * mib, none, none},
-		{0, 20 * mib, 50 * mib, 50 * mib},
-		{128 * mib, 20 * mib, none, 76 * mib},
-		{128 * mib, 20 * mib, 50 * mib, 50 * mib},
-		{128 * mib, 20 * mib, 500 * mib, 76 * mib},
-		{128 * mib, 500 * mib, none, 24 * mib},
+	for _, c := range []struct{ total, used, outside, files, gomemlimit, want int64 }{
+		{0, 40 * mib, 20 * mib, 0, none, none},
+		{0, 40 * mib, 20 * mib, 0, 50 * mib, 50 * mib},
+		{128 * mib, 40 * mib, 20 * mib, 0, none, 76 * mib},
+		{128 * mib, 40 * mib, 20 * mib, 40 * mib, none, 55 * mib},
+		{128 * mib, 80 * mib, 20 * mib, 40 * mib, none, 72 * mib},
+		{128 * mib, 40 * mib, 20 * mib, 0, 50 * mib, 50 * mib},
+		{128 * mib, 40 * mib, 20 * mib, 0, 500 * mib, 76 * mib},
+		{128 * mib, 520 * mib, 500 * mib, 0, none, 24 * mib},
 	} {
-		got := runtimeLimit(budget.LimitsFor(c.total, mib), c.outside, c.gomemlimit)
+		l := budget.LimitsFor(c.total, mib)
+		got := runtimeLimit(l, c.used, c.outside, c.files, c.gomemlimit)
 		if got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

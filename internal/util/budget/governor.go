@@ -12,6 +12,11 @@ import (
 var ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: delete keys and " +
 	"compact the history, or raise --memory-budget")
 
+// ErrDeleteTooLarge is returned for a delete that would exceed the memory budget. A deleted key
+// needs more memory than before until the history is compacted. The delete was not applied.
+var ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +
+	"nothing was deleted: delete smaller ranges, and compact the history after each")
+
 // Pressure is the stage of a member's response to a memory shortage. Each stage includes the
 // measures of the stages before it.
 type Pressure int32
@@ -37,6 +42,10 @@ const (
 	hysteresis = 4
 	// maxWriteDelay is the delay of a write at the end of the Throttling stage.
 	maxWriteDelay = 100 * time.Millisecond
+	// deleteBytes is the memory needed to delete a key: its tombstone, its record in the batch, and
+	// its watch event. smallDeleteKeys keys can always be deleted at once.
+	deleteBytes     = 500
+	smallDeleteKeys = 1000
 )
 
 // Governor keeps a member within its memory budget. Its methods are safe for concurrent use, but
@@ -47,7 +56,7 @@ type Governor struct {
 	Requests, Bodies, Responses *Budget
 
 	pressure          atomic.Int32
-	writeDelay        atomic.Int64
+	used, writeDelay  atomic.Int64
 	delayed, rejected atomic.Uint64
 }
 
@@ -82,6 +91,7 @@ func (g *Governor) Update(usedBytes int64) Pressure {
 	from := l.Threshold(Throttling) - l.UsableBytes/100*hysteresis
 	share := float64(usedBytes-from) / float64(l.Threshold(Rejecting)-from)
 	g.writeDelay.Store(int64(min(max(share, 0), 1) * float64(maxWriteDelay)))
+	g.used.Store(usedBytes)
 	g.pressure.Store(int32(p))
 	return p
 }
@@ -102,6 +112,19 @@ func (g *Governor) AdmitWrite(ctx context.Context) error {
 	if g.Pressure() == Rejecting {
 		g.rejected.Add(1)
 		return ErrOutOfMemory
+	}
+	return nil
+}
+
+// AdmitDelete returns ErrDeleteTooLarge unless there is memory to delete that many keys at once.
+func (g *Governor) AdmitDelete(keys int64) error {
+	if g.Limits.TotalBytes == 0 || keys <= smallDeleteKeys {
+		return nil
+	}
+	// Concurrent deletes share the free memory. The next Update measures what they have used.
+	if g.used.Add(keys*deleteBytes) > g.Limits.UsableBytes {
+		g.used.Add(-keys * deleteBytes)
+		return ErrDeleteTooLarge
 	}
 	return nil
 }

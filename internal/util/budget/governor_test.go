@@ -51,3 +51,16 @@ func TestCacheSize(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletesShareTheFreeMemory(t *testing.T) {
+	g := NewGovernor(LimitsFor(128*mib, mib))
+	g.Update(g.Limits.UsableBytes - 10_000*deleteBytes)
+	for i, step := range []struct {
+		keys int64
+		want error
+	}{{10_001, ErrDeleteTooLarge}, {10_000, nil}, {1001, ErrDeleteTooLarge}, {1000, nil}} {
+		if err := g.AdmitDelete(step.keys); !errors.Is(err, step.want) {
+			t.Errorf("step %d: got %v, want %v", i, err, step.want)
+		}
+	}
+}
