@@ -39,6 +39,7 @@ type diskMonitor struct {
 	failure atomic.Pointer[error] // the first failure
 	// pruning is the compaction revision up to which records are being deleted, or 0.
 	pruning atomic.Int64
+	pacer   pacer
 }
 
 // failed records corruption or a failed write. A failure is returned as an error while the database
@@ -82,9 +83,11 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 				flush.Store(&i.Err)
 				return
 			}
+			monitor.pacer.flushEnded(i.InputBytes)
 			monitor.flushed()
 		},
 		CompactionEnd: func(i pebble.CompactionInfo) {
+			monitor.pacer.compactionEnded()
 			if i.Err != nil && !errors.Is(i.Err, pebble.ErrCancelledCompaction) {
 				failed("compact", i.Err)
 			}
@@ -161,6 +164,8 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		opts.DisableAutomaticCompactions = true
 		opts.L0StopWritesThreshold = 1 << 20
 		opts.L0CompactionThreshold = 1 << 20
+	} else {
+		opts.FS = pacedFS{opts.FS, &monitor.pacer}
 	}
 	if o.blocks == nil {
 		o.blocks = o.newBlockCache()

@@ -229,7 +229,7 @@ func (s *Store) openGeneration(
 	defer g.blocks.Unref() // the database holds its own reference
 	g.refs.Store(1)
 	monitor := &diskMonitor{fatal: s.opts.Fatal, flushed: func() { g.flushed.Store(true) }}
-	g.pruning = &monitor.pruning
+	g.monitor = monitor
 	opts := s.opts
 	opts.blocks = g.blocks
 	db, err := opts.openPebble(name, true, monitor)

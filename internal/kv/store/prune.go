@@ -58,7 +58,7 @@ func (s *Store) runPrune() {
 		for more := true; more; {
 			g := s.generation()
 			began, pruned := time.Now(), g.state.Counts().Pruned
-			g.pruning.Store(max(g.state.CompactRevision(), 0))
+			g.monitor.pruning.Store(max(g.state.CompactRevision(), 0))
 			var err error
 			more, err = g.state.Prune(pruneStepSize)
 			took := time.Since(began)

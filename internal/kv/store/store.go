@@ -181,6 +181,7 @@ type generation struct {
 	name    string // subdirectory of Options.Dir
 	db      *pebble.DB
 	blocks  *blockCache // valid while db is open
+	monitor *diskMonitor
 	state   *mvcc.State
 	members *memberTable
 	leases  *lease.Table
@@ -197,7 +198,6 @@ type generation struct {
 	refs    atomic.Int64
 	durable atomic.Uint64 // the last index known to be on disk
 	flushed atomic.Bool   // a flush has completed, so durable must be read again
-	pruning *atomic.Int64 // see diskMonitor
 	retired atomic.Bool   // replaced by a snapshot; the files are deleted after the last release
 	once    sync.Once     // guards closeGeneration
 }
@@ -243,6 +243,7 @@ func (s *Store) release(g *generation) {
 
 // closeGeneration closes a generation that has no references left.
 func (s *Store) closeGeneration(g *generation) {
+	g.monitor.pacer.stop()
 	err := g.db.Close()
 	if g.retired.Load() {
 		err = errors.Join(err, s.opts.FS.RemoveAll(s.opts.join(g.name)))

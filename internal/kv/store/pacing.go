@@ -1,0 +1,96 @@
+package store
+
+import (
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	// compactionCategory is the category with which Pebble creates the output of a compaction.
+	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+	// A paced compaction works for paceSlice, and then pauses pacePauseFactor times as long as it
+	// worked, but at most maxPacePause.
+	paceSlice       = 500 * time.Microsecond
+	pacePauseFactor = 3
+	maxPacePause    = 10 * time.Millisecond
+	// maxPacedRate is the highest write rate, in bytes per second, at which compactions are paced.
+	// At higher rates, they need their full speed to keep up.
+	maxPacedRate = 16 << 20
+	// maxPacedFlushes limits the flushes that may queue up behind one paced compaction. Each adds a
+	// table that reads must check.
+	maxPacedFlushes = 16
+)
+
+// pacer slows down Pebble's compactions while the write rate is moderate. After pruning, they
+// rewrite tables as fast as possible, which takes a core and delays the syncs of the Raft log. The
+// zero value is ready for concurrent use.
+type pacer struct {
+	mu        sync.Mutex
+	lastFlush time.Time
+	busy      bool // the write rate between the last two flushes exceeded maxPacedRate
+	queued    int  // flushes since the last compaction ended
+	stopped   bool
+}
+
+func (p *pacer) flushEnded(flushedBytes uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.busy = float64(flushedBytes) > maxPacedRate*time.Since(p.lastFlush).Seconds()
+	p.lastFlush = time.Now()
+	p.queued++
+}
+
+func (p *pacer) compactionEnded() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queued = 0
+}
+
+// stop ends pacing, so that closing the database does not wait longer than necessary.
+func (p *pacer) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+}
+
+// pauseAfter returns how long a compaction should pause after it has worked for the given time.
+func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped || p.busy || p.queued >= maxPacedFlushes {
+		return 0
+	}
+	return min(pacePauseFactor*worked, maxPacePause)
+}
+
+// pacedFS applies a pacer to the files that compactions write. Flushes are never delayed.
+type pacedFS struct {
+	vfs.FS
+	pacer *pacer
+}
+
+// Create implements vfs.FS.
+func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil || category != compactionCategory {
+		return f, err
+	}
+	return &pacedFile{File: f, pacer: fs.pacer, resumed: time.Now()}, nil
+}
+
+type pacedFile struct {
+	vfs.File
+	pacer   *pacer
+	resumed time.Time // the end of the last pause
+}
+
+// Write implements vfs.File.
+func (f *pacedFile) Write(b []byte) (int, error) {
+	if worked := time.Since(f.resumed); worked >= paceSlice {
+		time.Sleep(f.pacer.pauseAfter(worked))
+		f.resumed = time.Now()
+	}
+	return f.File.Write(b)
+}

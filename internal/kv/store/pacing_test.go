@@ -1,0 +1,75 @@
+package store
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestCompactionsArePaced(t *testing.T) {
+	flushes := func(n int, gap time.Duration) func(*pacer) {
+		return func(p *pacer) {
+			for range n {
+				time.Sleep(gap)
+				p.flushEnded(maxPacedRate)
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		category      vfs.DiskWriteCategory
+		before        func(*pacer)
+		worked, pause time.Duration
+	}{
+		"moderate load": {compactionCategory, flushes(2, time.Second), 1e6, 3e6},
+		"short work":    {compactionCategory, flushes(0, 0), paceSlice - 1, 0},
+		"long work":     {compactionCategory, flushes(0, 0), time.Second, maxPacePause},
+		"flush":         {"pebble-memtable-flush", flushes(0, 0), 1e6, 0},
+		"heavy load":    {compactionCategory, flushes(2, time.Second/2), 1e6, 0},
+		"backlog":       {compactionCategory, flushes(maxPacedFlushes, time.Second), 1e6, 0},
+		"closing":       {compactionCategory, (*pacer).stop, 1e6, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fs := pacedFS{vfs.NewMem(), new(pacer)}
+			c.before(fs.pacer)
+			f, err := fs.Create("table", c.category)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			time.Sleep(c.worked)
+			began := time.Now()
+			if _, err := f.Write([]byte("block")); err != nil || time.Since(began) != c.pause {
+				t.Errorf("%s: paused for %v (%v), want %v", name, time.Since(began), err, c.pause)
+			}
+		})
+	}
+}
+
+// categoryFS records whether a file of compactionCategory was created.
+type categoryFS struct {
+	vfs.FS
+	seen atomic.Bool
+}
+
+func (fs *categoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.seen.CompareAndSwap(false, category == compactionCategory)
+	return fs.FS.Create(name, category)
+}
+
+// TestCompactionCategory fails if Pebble renames the category, which it does not export.
+func TestCompactionCategory(t *testing.T) {
+	fs := &categoryFS{FS: vfs.NewMem()}
+	s := mustCreate(t, testOptions(fs))
+	defer mustClose(t, s)
+	for range 2 {
+		mustApply(t, s, put("a", "1"))
+		mustFlush(t, s)
+	}
+	err := s.current.db.Compact(t.Context(), []byte("a"), []byte("z"), false)
+	if err != nil || !fs.seen.Load() {
+		t.Errorf("the compaction created no file of category %q (%v)", compactionCategory, err)
+	}
+}
