@@ -49,10 +49,10 @@ type Config struct {
 	// level 1.
 	HoldUpgrade bool
 	// MemoryBudgetBytes limits the member's index, caches, queues and buffers. Near the limit, the
-	// member shrinks its caches, delays writes, and finally rejects writes that add data. It must be
-	// at least 64 MiB. The default is no budget; the container's limit is not consulted, because the
-	// program needs memory too. The member never changes the settings of the garbage collector, so
-	// set GOMEMLIMIT to bound the garbage of the whole program.
+	// member shrinks its caches, delays writes, and finally rejects writes that add data. It must
+	// be at least 64 MiB. The default is no budget; the container's limit is not consulted, because
+	// the program needs memory too. The member never changes the settings of the garbage collector,
+	// so set GOMEMLIMIT to bound the garbage of the whole program.
 	MemoryBudgetBytes int64
 
 	// Logger receives the member's log. If nil, nothing is logged.

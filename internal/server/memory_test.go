@@ -46,7 +46,10 @@ func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) {
 		{&pb.LeaseGrantRequest{TTL: 60}, budget.ErrOutOfMemory},
 		{&pb.RangeRequest{Key: []byte("a"), Serializable: true}, nil},
 		{del, nil},
-		{txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: del}}), nil},
+		{
+			txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: del}}),
+			nil,
+		},
 		{
 			txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: all}}),
 			budget.ErrDeleteTooLarge,

@@ -23,8 +23,8 @@ const (
 	maxReported         = 20
 	maxReportedKeyBytes = 1 << 10
 	// gatherInterval is how often the watch is drained between events. The watch hub keeps only
-	// a few MiB of changes in memory; a watcher that falls further behind causes reads of the store's
-	// history.
+	// a few MiB of changes in memory; a watcher that falls further behind causes reads of the
+	// store's history.
 	gatherInterval = 50 * time.Millisecond
 	// maxGatherTime limits the time spent draining the watch. Remaining changes are skipped.
 	maxGatherTime = 100 * time.Millisecond

@@ -165,8 +165,8 @@ func (m *memoryManager) update(now heapUse) {
 		debug.SetGCPercent(p)
 		m.percent = p
 	}
-	// In a build with cgo, Pebble allocates its memtables and block cache with malloc. The runtime's
-	// limit does not cover them.
+	// In a build with cgo, Pebble allocates its memtables and block cache with malloc. The
+	// runtime's limit does not cover them.
 	anonymous, files := residentBytes()
 	outside := max(anonymous-int64(now.mapped), 0)
 	used := int64(now.live+now.overhead) + outside

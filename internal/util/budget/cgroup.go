@@ -78,7 +78,7 @@ var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", 
 // findGroup returns the mount point that contains a group, and the group's directory, both relative
 // to the root. A line of mountinfo has this form (see proc_pid_mountinfo(5)):
 //
-//	40 36 0:36 /root/of/mount /mount/point rw,relatime - cgroup cgroup rw,memory
+//	40 36 0:36 /mounted/group /mount/point rw,relatime - cgroup cgroup rw,memory
 func findGroup(mounts, group string, v1 bool) (top, dir string, found bool) {
 	for line := range strings.Lines(mounts) {
 		before, after, _ := strings.Cut(line, " - ")
