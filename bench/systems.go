@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/programs"
@@ -91,6 +94,11 @@ func prepare(ctx context.Context, n needs, progress *progress) (*tools, error) {
 		}
 		t.subject = subject{kvorumName, procs.Kvorum(kvorum)}
 	}
+	for _, s := range t.subjects() {
+		if err := evict(s.system.Command[0]); err != nil {
+			return nil, fmt.Errorf("failed to evict %s from the page cache: %w", s.name, err)
+		}
+	}
 	if n.others {
 		progress.step("building t4")
 		binary, err := b.Build(ctx, "bench/t4", "t4", t4Package)
@@ -105,6 +113,21 @@ func prepare(ctx context.Context, n needs, progress *progress) (*tools, error) {
 	}
 	t.stub = subject{"stub", procs.System{Name: "stub", Command: []string{exe, stubCommand}}}
 	return t, nil
+}
+
+// evict removes an executable from the page cache. The kernel maps a file that was just written in
+// larger pieces than one that it reads from disk, so RSS would otherwise depend on the file's age.
+func evict(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	// Only clean pages are evicted. A read-only file system may reject the sync with EINVAL.
+	if err := f.Sync(); err != nil && !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 }
 
 // fleet is the set of clusters that run during a measurement. Only one is under load at a time.
