@@ -37,6 +37,10 @@ func parts() []part {
 		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
 		{name: "budget", help: "memory: " + budgetTitle, measure: measureBudget},
 		{name: "failover", help: "time to recover from a leader kill", measure: measureFailover},
+		{
+			name: fairnessName, help: "one user's latency and leases during another's flood",
+			measure: measureFairness, optional: true,
+		},
 		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {

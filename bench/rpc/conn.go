@@ -35,6 +35,9 @@ type Done func(responseBytes int, err error)
 
 // Conn is a connection to one server. Its methods are safe for concurrent use.
 type Conn struct {
+	// Token, if set before the first call, authenticates all calls.
+	Token string
+
 	conn            net.Conn
 	address, scheme string
 	framer          *http2.Framer
@@ -157,6 +160,9 @@ func (c *Conn) openLocked(r *call) {
 		{"content-type", "application/grpc"}, {"te", "trailers"},
 	} {
 		_ = c.encoder.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]})
+	}
+	if c.Token != "" {
+		_ = c.encoder.WriteField(hpack.HeaderField{Name: "token", Value: c.Token})
 	}
 	_ = c.framer.WriteHeaders(http2.HeadersFrameParam{
 		StreamID: r.id, BlockFragment: c.headers.Bytes(), EndHeaders: true,

@@ -135,6 +135,11 @@ func TestR27EveryAPIRequiresAuth(t *testing.T) {
 			"GET", rest + "/z?watch", "", []string{"Authorization", "Bearer " + alice}, 403,
 			"permission_denied",
 		},
+		{"GET", "http://" + s.client + "/console/v1/top", "", nil, 401, "unauthenticated"},
+		{
+			"GET", "http://" + s.client + "/console/v1/top", "", []string{"Authorization", alice},
+			200, `"restricted":true`,
+		},
 		{"GET", example + "/k", "", nil, 401, "unauthenticated"},
 		{
 			"GET", example + "/k", "", []string{"Authorization", "Bearer " + alice}, 403,

@@ -105,6 +105,19 @@ groups:
         annotations:
           summary: "no restore test of {{ $labels.job }} has succeeded for {{ $value | humanizeDuration }}"
           description: "A restore test runs every day. Run 'kvorum status' for the last error, and 'kvorum archive verify URL' to list corrupt objects."
+      - alert: KvorumAuditLogFailing
+        expr: kvorum_audit_log_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.instance }} cannot write its audit log"
+          description: "Free space on the disk of --audit-log. Until then, the member drops events once its buffer is full, or rejects writes with --audit-log-on-failure reject."
+      - alert: KvorumAuditLogGap
+        expr: increase(kvorum_audit_log_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} has dropped audit events"
+          description: "The audit log's disk was full or too slow. Records of type gap mark the missing events."
       - alert: KvorumFileDescriptorsShort
         expr: os_fd_used / os_fd_limit > 0.8 and on (job, instance) kvorum_build_info
         for: 10m

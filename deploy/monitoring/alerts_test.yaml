@@ -45,3 +45,14 @@ tests:
         exp_samples:
           - {labels: '{instance="full",alertname="KvorumMemoryBudgetShort"}', value: 1}
           - {labels: '{instance="full",alertname="KvorumMemoryBudgetExceeded"}', value: 1}
+  - name: a failing audit log and dropped events are reported
+    interval: 1m
+    input_series:
+      - {series: 'kvorum_audit_log_failing{job="kvorum",instance="a"}', values: "0x4 1x10"}
+      - {series: 'kvorum_audit_log_dropped_total{job="kvorum",instance="a"}', values: "0x6 9x8"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"KvorumAudit.*",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="KvorumAuditLogFailing"}', value: 1}
+          - {labels: '{alertname="KvorumAuditLogGap"}', value: 1}

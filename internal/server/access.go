@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -25,6 +24,7 @@ func (s *Server) openAuthorizer() (err error) {
 		Store:       func() *store.Store { return s.store },
 		CatchUp:     func(ctx context.Context) error { return s.barrier(ctx, false) },
 		Logger:      s.cfg.Logger,
+		Denied:      s.auditDenied, LoggedIn: s.auditLogin,
 		Changed: func() {
 			if s.hub != nil {
 				s.hub.PermissionsChanged()
@@ -34,10 +34,7 @@ func (s *Server) openAuthorizer() (err error) {
 	if err != nil {
 		return fmt.Errorf("authentication: %w", err)
 	}
-	write := func(ctx context.Context, req *pb.InternalRaftRequest) (proto.Message, error) {
-		return s.Wait(ctx, s.beginWrite(auth.CallerFrom(ctx), req, nil))
-	}
-	s.Accounts = access.NewAccounts(s.authorizer, write,
+	s.Accounts = access.NewAccounts(s.authorizer, s.command,
 		func() *pb.ResponseHeader { return s.header(nil) }, s.bounded)
 	return nil
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -122,6 +124,10 @@ type Config struct {
 
 	// Tuning holds the settings of individual subsystems.
 	Tuning Tuning
+
+	// Fairness configures fair scheduling and rate limits. Audit, if set, enables the audit log.
+	Fairness fairness.Config
+	Audit    *audit.Config
 
 	// Observer, if set, receives timing measurements.
 	Observer Observer

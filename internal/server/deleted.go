@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/server/access"
 )
 
 // Deleted finds the most recently deleted keys of a range, which the caller must be allowed to
@@ -16,7 +18,11 @@ func (s *Server) Deleted(
 		return mvcc.DeletedKeys{}, err
 	}
 	key, end := []byte(cmp.Or(q.From, "\x00")), []byte(cmp.Or(q.End, "\x00"))
-	access, err := s.authorizer.Allow(ctx, mayRead(key, end))
+	var allowed access.Access
+	err := s.allowRead(ctx, "Browse", key, end, func() (err error) {
+		allowed, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), mayRead(key, end))
+		return err
+	})
 	if err != nil {
 		return mvcc.DeletedKeys{}, err
 	}
@@ -24,5 +30,5 @@ func (s *Server) Deleted(
 	if err != nil {
 		return mvcc.DeletedKeys{}, err
 	}
-	return found, access.Validate()
+	return found, allowed.Validate()
 }

@@ -16,6 +16,7 @@
 //	runLeaderTask          runs one leader-only task while this member leads (leadertasks.go)
 //	runCompactor           runs auto-compaction, if configured
 //	runPings               measures peer round-trip times, if there is an Observer
+//	runScheduler           adjusts fair scheduling and starts queued requests (scheduling.go)
 //	runRates               samples the request counters once a second
 //	runStopWatcher       * waits for the replica to stop, and records a removal
 //	runMigration         * waits for a migration from etcd to complete

@@ -8,9 +8,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 )
 
 // Errors for requests that exceed a limit of this member. Such requests are never proposed.
@@ -55,7 +57,7 @@ func (s *Server) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResp
 // only ascending key order.
 func (s *Server) RangeStream(
 	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-) error {
+) (err error) {
 	if err := command.Check(req); err != nil {
 		return err
 	}
@@ -63,11 +65,19 @@ func (s *Server) RangeStream(
 		(req.SortTarget != pb.RangeRequest_KEY || req.SortOrder != pb.RangeRequest_ASCEND) {
 		return ErrStreamSorted
 	}
+	done, err := s.admitStream(ctx, req)
+	if err != nil {
+		return err
+	}
+	var sent traffic.Size
+	defer func() { done(sent, err) }()
 	if err := s.readBarrier(ctx, req.Serializable); err != nil {
 		return err
 	}
 	access, check := s.authorizer.NewStreamAccess(ctx), s.authorizer.MayExecute(req)
-	if err := access.Allow(check); err != nil {
+	if err := s.allowRead(ctx, "RangeStream", req.Key, req.RangeEnd, func() error {
+		return access.Allow(check)
+	}); err != nil {
 		return err
 	}
 	return s.store.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
@@ -77,6 +87,7 @@ func (s *Server) RangeStream(
 		if err := access.Recheck(check); err != nil {
 			return err
 		}
+		sent.Add(traffic.OfResponse(resp.GetRangeResponse()))
 		return send(resp)
 	})
 }
@@ -128,7 +139,13 @@ func (s *Server) browse(
 	if prefix {
 		req.Key, req.RangeEnd = mvcc.PrefixRange(key)
 	}
-	return s.authorizer.Allow(ctx, s.authorizer.MayExecute(req))
+	var allowed access.Access
+	err := s.allowRead(ctx, "Browse", req.Key, req.RangeEnd, func() (err error) {
+		allowed, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx),
+			s.authorizer.MayExecute(req))
+		return err
+	})
+	return allowed, err
 }
 
 // barrier waits until a local read is linearizable. It does nothing if serializable is set.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -162,7 +163,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 		cfg: Config{}.withDefaults(), id: testMember, cluster: testCluster,
 		opened: make(chan struct{}), memory: budget.NewGovernor(Config{}.MemoryLimits()),
 	}
-	s.lessor = s.newLessor()
+	s.lessor, s.scheduler = s.newLessor(), fairness.New(fairness.Config{})
 	if err := s.openAuthorizer(); err != nil {
 		t.Fatal(err)
 	}

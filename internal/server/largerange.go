@@ -8,6 +8,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 )
 
 type rangeSenderKey struct{}
@@ -19,9 +20,10 @@ func WithRangeSender(ctx context.Context, send store.RangeSender) context.Contex
 }
 
 // readRange reads a range that was authorized with allowed.
-func (s *Server) readRange(
+func (r *pendingRead) readRange(
 	ctx context.Context, req *pb.RangeRequest, allowed access.Access,
 ) (*pb.RangeResponse, error) {
+	s := r.server
 	send, ok := ctx.Value(rangeSenderKey{}).(store.RangeSender)
 	if !ok {
 		return s.store.Range(ctx, req)
@@ -32,6 +34,9 @@ func (s *Server) readRange(
 			return err
 		}
 		s.header(resp.Header)
-		return send(resp, scan)
+		err := send(resp, scan)
+		streamed := traffic.OfPairs(scan.VisitedKeys, scan.VisitedBytes)
+		r.streamed = &streamed
+		return err
 	})
 }

@@ -198,19 +198,16 @@ type pendingKeepAlive struct {
 	ended bool
 }
 
-// beginKeepAlive starts a keep-alive. It takes the header first, so that the response never has a
-// revision at which the lease may already be gone.
-func (s *Server) beginKeepAlive(who auth.Caller, req *pb.LeaseKeepAliveRequest) *pendingKeepAlive {
-	k := &pendingKeepAlive{
-		server: s, who: who,
-		resp: &pb.LeaseKeepAliveResponse{Header: s.header(nil), ID: req.ID},
-	}
-	if _, k.err = s.authorizer.AllowNow(who, s.authorizer.MayRenew(req.ID)); k.err == nil {
-		if k.renewing = s.lessor.Begin(lease.ID(req.ID)); k.renewing.Done() == nil {
+// start implements operation. It takes the header first, so that the response never has a revision
+// at which the lease may already be gone.
+func (k *pendingKeepAlive) start() {
+	s, id := k.server, k.resp.ID
+	k.resp.Header = s.header(nil)
+	if _, k.err = s.authorizer.AllowNow(k.who, s.authorizer.MayRenew(id)); k.err == nil {
+		if k.renewing = s.lessor.Begin(lease.ID(id)); k.renewing.Done() == nil {
 			k.err = ErrSlow
 		}
 	}
-	return k
 }
 
 // Done implements PendingRequest.

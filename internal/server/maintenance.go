@@ -81,10 +81,12 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 // Defragment is a no-op: compacted data is removed in the background, and sizes are logical.
 func (s *Server) Defragment(
 	ctx context.Context, _ *pb.DefragmentRequest,
-) (*pb.DefragmentResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.DefragmentResponse, err error) {
+	end, err := s.beginAdmin(ctx, "Defragment")
+	if err != nil {
 		return nil, err
 	}
+	defer end(&err)
 	s.cfg.Logger.Info("defragmentation requested; skipped because space is reclaimed automatically")
 	s.observer().Took(DefragmentNoop, 0)
 	return &pb.DefragmentResponse{}, nil
@@ -144,10 +146,12 @@ func (s *Server) hashAt(
 // must be called on the leader.
 func (s *Server) MoveLeader(
 	ctx context.Context, req *pb.MoveLeaderRequest,
-) (*pb.MoveLeaderResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.MoveLeaderResponse, err error) {
+	end, err := s.beginAdmin(ctx, "MoveLeader", "member", group.MemberID(req.TargetID))
+	if err != nil {
 		return nil, err
 	}
+	defer end(&err)
 	if s.member.Leadership().Role != replica.Leader {
 		return nil, ErrNotLeader
 	}
@@ -175,11 +179,12 @@ func (s *Server) MoveLeader(
 // other effect, because Kvorum's storage does not depend on the etcd version.
 func (s *Server) Downgrade(
 	ctx context.Context, req *pb.DowngradeRequest,
-) (*pb.DowngradeResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.DowngradeResponse, err error) {
+	end, err := s.beginAdmin(ctx, "Downgrade", "action", req.Action, "version", req.Version)
+	if err != nil {
 		return nil, err
 	}
-	var err error
+	defer end(&err)
 	switch req.Action {
 	case pb.DowngradeRequest_VALIDATE:
 		err = s.checkDowngrade(ctx, req.Version)

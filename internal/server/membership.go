@@ -65,20 +65,25 @@ func (s *Server) MemberTable() store.MemberTable { return s.store.MemberTable() 
 // role. It skips the connectivity checks of --strict-reconfig-check, which are left to the caller.
 func (s *Server) ChangeMembers(
 	ctx context.Context, c membership.Change,
-) (store.MemberTable, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ store.MemberTable, err error) {
+	end, err := s.beginAdmin(ctx, "ChangeMembers", "change", describeChange(c))
+	if err != nil {
 		return store.MemberTable{}, err
 	}
+	defer end(&err)
 	return s.memberManager().Change(ctx, c)
 }
 
 // MemberReplace starts replacing a member; see membership.Manager.
 func (s *Server) MemberReplace(
 	ctx context.Context, old group.MemberID, peerURLs []string, name string,
-) (store.Member, store.MemberTable, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ store.Member, _ store.MemberTable, err error) {
+	end, err := s.beginAdmin(ctx, "MemberReplace",
+		"member", old, "name", name, "peer_urls", peerURLs)
+	if err != nil {
 		return store.Member{}, store.MemberTable{}, err
 	}
+	defer end(&err)
 	return s.memberManager().Replace(ctx, old, peerURLs, name)
 }
 
@@ -109,10 +114,13 @@ func (s *Server) memberHeader() *pb.ResponseHeader { return s.header(&pb.Respons
 // until it has caught up.
 func (s *Server) MemberAdd(
 	ctx context.Context, req *pb.MemberAddRequest,
-) (*pb.MemberAddResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.MemberAddResponse, err error) {
+	end, err := s.beginAdmin(ctx, "MemberAdd",
+		"name", memberspb.AddedName(req), "peer_urls", req.PeerURLs, "learner", req.IsLearner)
+	if err != nil {
 		return nil, err
 	}
+	defer end(&err)
 	added, table, err := s.memberManager().Add(ctx, memberspb.AddedName(req), req.PeerURLs,
 		req.IsLearner)
 	if err != nil {
@@ -126,10 +134,12 @@ func (s *Server) MemberAdd(
 // MemberRemove removes a member permanently.
 func (s *Server) MemberRemove(
 	ctx context.Context, req *pb.MemberRemoveRequest,
-) (*pb.MemberRemoveResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.MemberRemoveResponse, err error) {
+	end, err := s.beginAdmin(ctx, "MemberRemove", "member", group.MemberID(req.ID))
+	if err != nil {
 		return nil, err
 	}
+	defer end(&err)
 	table, err := s.memberManager().Remove(ctx, group.MemberID(req.ID))
 	if err != nil {
 		return nil, err
@@ -163,10 +173,13 @@ func (s *Server) Leave(ctx context.Context) error {
 // MemberUpdate changes a member's peer URLs.
 func (s *Server) MemberUpdate(
 	ctx context.Context, req *pb.MemberUpdateRequest,
-) (*pb.MemberUpdateResponse, error) {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+) (_ *pb.MemberUpdateResponse, err error) {
+	end, err := s.beginAdmin(ctx, "MemberUpdate",
+		"member", group.MemberID(req.ID), "peer_urls", req.PeerURLs)
+	if err != nil {
 		return nil, err
 	}
+	defer end(&err)
 	table, err := s.memberManager().UpdatePeerURLs(ctx, group.MemberID(req.ID), req.PeerURLs)
 	if err != nil {
 		return nil, err
@@ -179,10 +192,11 @@ func (s *Server) MemberUpdate(
 // MemberPromote promotes a learner that has caught up to a voter.
 func (s *Server) MemberPromote(
 	ctx context.Context, req *pb.MemberPromoteRequest,
-) (*pb.MemberPromoteResponse, error) {
-	err := s.authorizer.RequireAdmin(ctx)
+) (_ *pb.MemberPromoteResponse, err error) {
+	end, err := s.beginAdmin(ctx, "MemberPromote", "member", group.MemberID(req.ID))
 	var table store.MemberTable
 	if err == nil {
+		defer end(&err)
 		table, err = s.memberManager().Promote(ctx, group.MemberID(req.ID))
 	}
 	s.observer().Promoted(err)

@@ -98,10 +98,12 @@ var ErrNothingNew = errors.New("all applied entries are already durable")
 
 // Flush makes all applied entries durable in the database, so that a restart need not replay them
 // and the Raft log can be truncated. It returns ErrNothingNew if they already are.
-func (s *Server) Flush(ctx context.Context) error {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+func (s *Server) Flush(ctx context.Context) (err error) {
+	end, err := s.beginAdmin(ctx, "Flush")
+	if err != nil {
 		return err
 	}
+	defer end(&err)
 	if s.member.LogStatus().Durable >= s.member.Status().Applied {
 		return ErrNothingNew
 	}
@@ -113,10 +115,12 @@ func (s *Server) Flush(ctx context.Context) error {
 
 // TransferLeadership transfers leadership to a voter, or to the most up-to-date voter if to is 0,
 // and waits for the transfer to complete. It must be called on the leader.
-func (s *Server) TransferLeadership(ctx context.Context, to group.MemberID) error {
-	if err := s.authorizer.RequireAdmin(ctx); err != nil {
+func (s *Server) TransferLeadership(ctx context.Context, to group.MemberID) (err error) {
+	end, err := s.beginAdmin(ctx, "MoveLeader", "member", to)
+	if err != nil {
 		return err
 	}
+	defer end(&err)
 	if s.member.Leadership().Role != replica.Leader {
 		return ErrNotLeader
 	}
@@ -125,7 +129,7 @@ func (s *Server) TransferLeadership(ctx context.Context, to group.MemberID) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
 	defer cancel()
-	err := s.member.TransferLeadership(ctx, to)
+	err = s.member.TransferLeadership(ctx, to)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ErrTransferTimeout, err)
 	}

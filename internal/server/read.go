@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -21,31 +22,30 @@ type pendingRead struct {
 	req     proto.Message
 	reading *replica.Reading // nil for a serializable read, and after the quorum wait
 	began   time.Time
-	// resp and err are the result of Resume, valid if ended is set.
+	// resp and err are the result, valid if ended is set.
 	resp  proto.Message
 	err   error
 	ended bool
+
+	serializable bool
+	// streamed is the size of the pairs that were sent without being put in resp, or nil.
+	streamed *traffic.Size
 }
 
-// beginRead starts a read. Unless it is serializable, it requests a read index.
-func (s *Server) beginRead(who auth.Caller, req proto.Message, serializable bool) PendingRequest {
-	if err := command.Check(req); err != nil {
-		return rejectedRequest{err}
+// start implements operation. Unless the read is serializable, it requests a read index.
+func (r *pendingRead) start() {
+	s := r.server
+	r.err = command.Check(r.req)
+	if r.err == nil && s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
+		r.err = store.ErrCorrupt // never serve corrupt data (invariant R30)
 	}
-	if s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
-		return rejectedRequest{store.ErrCorrupt} // never serve corrupt data (invariant R30)
+	if r.err == nil && !r.serializable {
+		r.began = time.Now()
+		if r.reading, r.err = s.member.BeginRead(); r.err != nil {
+			s.countRead(r.began, r.err)
+		}
 	}
-	r := &pendingRead{server: s, who: who, req: req}
-	if serializable {
-		return r
-	}
-	r.began = time.Now()
-	var err error
-	if r.reading, err = s.member.BeginRead(); err != nil {
-		s.countRead(r.began, err)
-		return rejectedRequest{err}
-	}
-	return r
+	r.ended = r.err != nil
 }
 
 // Done implements PendingRequest.
@@ -120,7 +120,7 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 		withHeader
 	}
 	if get, ok := r.req.(*pb.RangeRequest); ok {
-		resp, err = s.readRange(ctx, get, access)
+		resp, err = r.readRange(ctx, get, access)
 	} else {
 		resp, err = s.store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
 	}

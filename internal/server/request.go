@@ -44,22 +44,22 @@ func (s *Server) Begin(who auth.Caller, req proto.Message, sent []byte) PendingR
 	}
 	switch req := req.(type) {
 	case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.CompactionRequest, *pb.LeaseRevokeRequest:
-		return s.beginWrite(who, req, sent)
+		return s.trackWrite(who, req, sent)
 	case *pb.TxnRequest:
 		s.counts.txns.Add(1)
 		if err := checkOps(req, s.cfg.MaxTxnOps); err != nil {
 			return rejectedRequest{err}
 		}
 		if command.IsReadOnly(req) {
-			return s.beginRead(who, req, allSerializable(req))
+			return s.trackRead(who, req, allSerializable(req))
 		}
-		return s.beginWrite(who, req, sent)
+		return s.trackWrite(who, req, sent)
 	case *pb.RangeRequest:
-		return s.beginRead(who, req, req.Serializable)
+		return s.trackRead(who, req, req.Serializable)
 	case *pb.LeaseGrantRequest:
-		return s.beginWrite(who, s.grant(req), nil)
+		return s.trackWrite(who, s.grant(req), nil)
 	case *pb.LeaseKeepAliveRequest:
-		return s.beginKeepAlive(who, req)
+		return s.trackKeepAlive(who, req)
 	}
 	return nil
 }
@@ -85,19 +85,18 @@ func (s *Server) Wait(ctx context.Context, b PendingRequest) (proto.Message, err
 
 // call begins a request for the caller in ctx and waits for the response.
 func call[R proto.Message](ctx context.Context, s *Server, req proto.Message) (R, error) {
-	return wait[R](ctx, s, s.Begin(auth.CallerFrom(ctx), req, nil))
+	return responseAs[R](s.Wait(ctx, s.Begin(auth.CallerFrom(ctx), req, nil)))
 }
 
 // write is like call for a Raft command built by this package.
 func write[R proto.Message](
 	ctx context.Context, s *Server, req *pb.InternalRaftRequest,
 ) (R, error) {
-	return wait[R](ctx, s, s.beginWrite(auth.CallerFrom(ctx), req, nil))
+	return responseAs[R](s.command(ctx, req))
 }
 
-func wait[R proto.Message](ctx context.Context, s *Server, b PendingRequest) (R, error) {
+func responseAs[R proto.Message](response proto.Message, err error) (R, error) {
 	var none R
-	response, err := s.Wait(ctx, b)
 	if err != nil {
 		return none, err
 	}
@@ -109,7 +108,7 @@ func wait[R proto.Message](ctx context.Context, s *Server, b PendingRequest) (R,
 	return resp, nil
 }
 
-// propose is like write, but discards the response.
+// propose is like write, but discards the response and is not audited.
 func (s *Server) propose(ctx context.Context, req *pb.InternalRaftRequest) error {
 	_, err := s.Wait(ctx, s.beginWrite(auth.CallerFrom(ctx), req, nil))
 	return err

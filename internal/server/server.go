@@ -19,7 +19,10 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/lessor"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
@@ -48,6 +51,11 @@ type Server struct {
 	// authorizer authenticates and authorizes callers.
 	authorizer *access.Authorizer
 	*access.Accounts
+	// scheduler, traffic and audit see every client request; see tracked.go. audit is nil if there
+	// is no audit log.
+	scheduler *fairness.Scheduler
+	traffic   traffic.History
+	audit     *audit.Log
 
 	snapshots atomic.Int32 // number of snapshots being streamed to clients
 	counts    requestCounts
@@ -121,8 +129,10 @@ func Open(cfg Config) (*Server, error) {
 		ended: make(chan struct{}), since: time.Now(),
 		memory: budget.NewGovernor(cfg.MemoryLimits()),
 	}
-	s.lessor = s.newLessor()
+	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
+	s.ServeReport(topReport, s.reportTop)
 	if err := s.open(); err != nil {
+		s.closeAudit()
 		for _, l := range cfg.PeerListeners {
 			_ = l.Close()
 		}
@@ -138,6 +148,7 @@ func Open(cfg Config) (*Server, error) {
 	go s.runPublish(ctx)
 	go s.runRates(ctx)
 	s.running.Go(func() { s.lessor.Run(ctx) })
+	s.running.Go(func() { s.runScheduler(ctx) })
 	s.running.Go(func() { s.runMemory(ctx) })
 	if s.migrating {
 		s.running.Add(1)
@@ -214,6 +225,9 @@ func (s *Server) open() error {
 		if err := begin(); err != nil {
 			return err
 		}
+	}
+	if err := s.openAudit(); err != nil {
+		return err
 	}
 	if s.store, err = store.Open(s.storeOptions()); err != nil {
 		return err
@@ -439,6 +453,7 @@ func (s *Server) Close() error {
 		err := s.member.Close()
 		s.running.Wait()
 		<-s.ended
+		s.closeAudit()
 		s.closed = errors.Join(err, s.dir.Close())
 	})
 	return s.closed

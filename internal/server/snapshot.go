@@ -21,7 +21,12 @@ const maxSnapshots = 4
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
 // by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
 // concurrent calls are rejected with replica.ErrOverloaded.
-func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) error {
+func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
+	end, err := s.beginAudit(ctx, "Snapshot")
+	if err != nil {
+		return err
+	}
+	defer end(&err)
 	access := s.authorizer.NewStreamAccess(ctx)
 	if err := access.Allow((*auth.State).RequireAdmin); err != nil {
 		return err

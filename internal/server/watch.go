@@ -26,7 +26,9 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 		if len(key) == 0 {
 			key = []byte{0} // an empty key watches "\x00"
 		}
-		return access.Allow(mayRead(key, spec.End))
+		return s.allowRead(ctx, "Watch", key, spec.End, func() error {
+			return access.Allow(mayRead(key, spec.End))
+		})
 	}
 	return s.hub.NewRecheckedStream(permit, func(key, end []byte) error {
 		return access.Recheck(mayRead(key, end))

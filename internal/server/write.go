@@ -41,14 +41,21 @@ type pendingWrite struct {
 // beginWrite proposes a request if that is possible without blocking.
 func (s *Server) beginWrite(who auth.Caller, req proto.Message, sent []byte) *pendingWrite {
 	w := &pendingWrite{server: s, who: who, req: req, sent: sent}
+	w.start()
+	return w
+}
+
+// start implements operation.
+func (w *pendingWrite) start() {
+	s, req := w.server, w.req
 	if w.err = command.Check(req); w.err != nil {
-		return w
+		return
 	}
 	if store.MayHaveLargeResponse(req) || s.needsMemoryCheck(req) {
 		w.err = ErrSlow // Resume reserves memory for the response, or checks the memory budget
-		return w
+		return
 	}
-	by, err := s.authorizer.SignNow(who, req)
+	by, err := s.authorizer.SignNow(w.who, req)
 	if err == nil {
 		err = w.propose(by)
 	}
@@ -56,7 +63,6 @@ func (s *Server) beginWrite(who auth.Caller, req proto.Message, sent []byte) *pe
 		err = ErrSlow // Resume raises the alarm, or catches up and checks again
 	}
 	w.err = err
-	return w
 }
 
 // propose submits the request to Raft with a header that identifies the caller.

@@ -38,6 +38,7 @@ var authRows = []authRow{
 	{"GET members", "", users, 200},
 	{"GET users", "", anyone, 200}, // anonymous callers learn only that authentication is enabled
 	{"GET allowed", "", users, 200},
+	{"GET top", "", users, 200},
 	{"GET moments?rev=1", "", users, 200},
 	{"GET metrics", "", users, 200},
 	{"GET quotas", "", users, 200},

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -28,6 +29,7 @@ var _ Member = (*server.Server)(nil)
 type fakeMember struct {
 	Subtrees
 	Browser
+	Traffic
 	Log
 	Reports
 	ClusterAdmin
@@ -61,6 +63,13 @@ func newFakeMember() *fakeMember {
 func (m *fakeMember) Members() []store.Member {
 	urls := []string{"http://10.0.0.1:2379", "unix://x", "http://[::1]:1"}
 	return []store.Member{{ClientURLs: urls}}
+}
+
+func (m *fakeMember) LocalTop(_, _ time.Time) traffic.Report {
+	return traffic.Report{
+		Clients:  []traffic.Client{},
+		Prefixes: []traffic.Prefix{{Prefix: []byte("jobs/"), Load: traffic.Load{Writes: 0.1}}},
+	}
 }
 
 func (m *fakeMember) Done() <-chan struct{} { return m.done }

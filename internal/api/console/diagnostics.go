@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -18,7 +19,7 @@ const (
 
 	// maxStreamCosts limits the watch streams in a response to the most expensive ones.
 	maxStreamCosts = 50
-	// maxHot limits the key prefixes in a response to the most requested ones.
+	// maxHot limits the key prefixes and the clients in a response to the busiest ones.
 	maxHot = 50
 	// archiveLookupTimeout limits an archive lookup. A request waits for up to archiveLookupTimeout
 	// plus archiveLookupGrace. The result is cached for archiveLookupTTL.
@@ -41,6 +42,8 @@ type memberDiagnostics struct {
 	Works   []activity    `json:"works"`
 	Watches []watchStream `json:"watch_streams"`
 	Hot     []hotPrefix   `json:"hot"`
+	// Clients lists the busiest clients of this member.
+	Clients []traffic.Client `json:"clients"`
 }
 
 // hotPrefix is the request rate of a key prefix. Folder is the base64-encoded prefix, or "" for
@@ -106,6 +109,12 @@ func (h *handler) serveMember(w http.ResponseWriter, r *http.Request) {
 		Slow: []slowRequest{}, Works: []activity{}, Watches: []watchStream{},
 		Hot: []hotPrefix{},
 	}
+	top := h.member.LocalTop(out.Now.Add(-defaultTopRange), out.Now)
+	top.Trim(maxHot)
+	out.Clients = top.Clients
+	for _, p := range top.Prefixes {
+		out.Hot = append(out.Hot, hotPrefix{p.Prefix, p.Reads, p.Writes})
+	}
 	if h.cfg.Notes != nil {
 		out.read(h.cfg.Notes)
 	}
@@ -136,9 +145,6 @@ func (out *memberDiagnostics) read(notes *diagnostics.Recorder) {
 	for _, c := range notes.Costs(maxStreamCosts) {
 		c.Since = c.Since.UTC()
 		out.Watches = append(out.Watches, watchStream(c))
-	}
-	for _, f := range notes.Hottest(maxHot) {
-		out.Hot = append(out.Hot, hotPrefix{[]byte(f.Prefix), f.Reads, f.Writes})
 	}
 }
 

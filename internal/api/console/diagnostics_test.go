@@ -46,9 +46,6 @@ func TestMemberDiagnostics(t *testing.T) {
 			Method: "Put", Key: []byte("k"), Client: "10.0.0.9:1", Began: began, Took: time.Second,
 			Agreed: time.Second,
 		})
-		for range 3 {
-			notes.CountRequest(time.Now(), &pb.PutRequest{Key: []byte("jobs/1")}, nil)
-		}
 		h := New(newFakeMember(), Config{Notes: notes})
 		info := &grpc.StreamServerInfo{FullMethod: pb.Watch_Watch_FullMethodName}
 		err := notes.Stream(nil, fakeWatchStream{ctx: t.Context()}, info,
@@ -67,7 +64,8 @@ func TestMemberDiagnostics(t *testing.T) {
 					`"member":"b","error":"cut"}]`,
 					`"watch_streams":[{"id":1,"client":"unknown","since":"2000-01-01T00:00:01Z",` +
 						`"watchers":1,"messages":1,"events":0,"bytes":2}],` +
-						`"hot":[{"folder":"am9icy8=","reads_per_second":0,"writes_per_second":0.1}]}`,
+						`"hot":[{"folder":"am9icy8=","reads_per_second":0,"writes_per_second":0.1}],` +
+						`"clients":[]}`,
 				} {
 					if !strings.Contains(got, want) {
 						t.Errorf("no %s in\n%s", want, got)

@@ -33,6 +33,7 @@ const (
 // Member is the part of a running member that the console uses. *server.Server implements it.
 type Member interface {
 	Browser
+	Traffic
 	Subtrees
 	Log
 	Reports
@@ -124,6 +125,7 @@ func New(m Member, cfg Config) http.Handler {
 	mux.Handle(childrenPath, jsonHandler(h.children))
 	mux.Handle(searchPath, jsonHandler(h.search))
 	mux.Handle(historyPath, jsonHandler(h.history))
+	mux.Handle(topPath, jsonHandler(h.top))
 	mux.Handle(allowedPath, jsonHandler(h.allowed))
 	mux.Handle(locksPath, jsonHandler(h.locks))
 	mux.Handle(leasesPath, jsonHandler(h.leases))

@@ -12,6 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -148,6 +150,8 @@ var table = []struct {
 	{auth.ErrInvalidManagement, rpctypes.ErrGRPCInvalidAuthMgmt},
 
 	// Size and rate limits.
+	{fairness.ErrThrottled, rpctypes.ErrGRPCRequestTooManyRequests},
+	{audit.ErrUnavailable, rpctypes.ErrGRPCRequestTooManyRequests},
 	{auth.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{server.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},
 	{store.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},

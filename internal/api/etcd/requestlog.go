@@ -32,7 +32,7 @@ type RequestLog struct {
 	log  *slog.Logger
 	warn time.Duration
 	all  bool
-	// notes, if not nil, records slow requests and hot keys for the console.
+	// notes, if not nil, records slow requests for the console.
 	notes *diagnostics.Recorder
 	// users, if not nil, resolves a caller's credentials to a user name.
 	users interface{ UserOf(auth.Caller) string }
@@ -75,11 +75,7 @@ type completedRequest struct {
 // record logs and records a request if it is slow or debug logging is enabled. header looks up a
 // key in the request's metadata.
 func (l *RequestLog) record(ctx context.Context, r completedRequest, header func(string) []string) {
-	now := time.Now()
-	took := now.Sub(r.began)
-	if l.notes != nil && r.err == nil {
-		l.notes.CountRequest(now, r.req, r.resp)
-	}
+	took := time.Since(r.began)
 	if !l.all && took <= l.warn {
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"net"
 	"strings"
 	"sync"
@@ -217,9 +216,5 @@ func TestSlowRequestsAreRecorded(t *testing.T) {
 		if got != c.want || r.Client != "ann at 10.0.0.9 over HTTP" || r.Agreed != r.Took {
 			t.Errorf("%s by %s, want %s", got, r.Client, c.want)
 		}
-	}
-	hot := notes.Hottest(1) // one read and three writes succeeded
-	if len(hot) != 1 || hot[0].Prefix != "a" || math.Round(hot[0].Writes/hot[0].Reads) != 3 {
-		t.Errorf("hottest prefixes: %+v", hot)
 	}
 }

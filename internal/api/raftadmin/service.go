@@ -19,6 +19,8 @@ type Config struct {
 	// Stop starts a graceful shutdown of the member, as a signal would, and returns without
 	// waiting. It is called at most once.
 	Stop func()
+	// OnShutdown, if not nil, is called with the context of each accepted Shutdown request.
+	OnShutdown func(context.Context)
 }
 
 // Service is the RaftAdmin service of one member.
@@ -27,6 +29,7 @@ type Service struct {
 	member     Member
 	operations *operations
 	stop       func()
+	onShutdown func(context.Context)
 
 	ctx      context.Context // canceled by Close
 	end      context.CancelFunc
@@ -37,7 +40,9 @@ type Service struct {
 // Register registers the service and starts publishing this member's leadership to the health
 // service.
 func Register(r grpc.ServiceRegistrar, cfg Config) *Service {
-	s := &Service{member: cfg.Member, operations: newOperations(), stop: cfg.Stop}
+	s := &Service{
+		member: cfg.Member, operations: newOperations(), stop: cfg.Stop, onShutdown: cfg.OnShutdown,
+	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	raftadminpb.RegisterRaftAdminServer(r, s)
 	s.running.Add(1)

@@ -40,6 +40,9 @@ func (s *Service) Shutdown(
 	if err != nil {
 		return nil, s.grpcError(err)
 	}
+	if s.onShutdown != nil {
+		s.onShutdown(ctx)
+	}
 	s.shutdown.once.Do(func() {
 		s.shutdown.mu.Lock()
 		s.shutdown.requested = true

@@ -12,7 +12,8 @@ import (
 // or without "Bearer", or Basic credentials) and the client certificate.
 func WithCaller(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler.ServeHTTP(w, r.WithContext(auth.WithCaller(r.Context(), CallerOf(r))))
+		ctx := auth.WithRoute(r.Context(), r.Method+" "+r.URL.Path)
+		handler.ServeHTTP(w, r.WithContext(auth.WithCaller(ctx, CallerOf(r))))
 	})
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -59,6 +61,18 @@ var table = []struct {
 			http.StatusBadRequest, "future_revision",
 			"the requested revision is a future revision: omit rev to read the current one",
 		},
+	},
+	{
+		fairness.ErrThrottled,
+		apiError{
+			http.StatusTooManyRequests, "throttled",
+			"this client exceeds its rate limit or its fair share of an overloaded cluster: " +
+				"retry with backoff",
+		},
+	},
+	{
+		audit.ErrUnavailable,
+		apiError{http.StatusServiceUnavailable, "audit_log", audit.ErrUnavailable.Error()},
 	},
 	{
 		budget.ErrExhausted,

@@ -53,3 +53,17 @@ func CallerFrom(ctx context.Context) Caller {
 
 // IsInternal reports whether the caller is the server itself.
 func (c Caller) IsInternal() bool { return c.internal }
+
+type routeKey struct{}
+
+// WithRoute returns a context that carries the method and path of an HTTP request, which the audit
+// log records if the request is denied.
+func WithRoute(ctx context.Context, route string) context.Context {
+	return context.WithValue(ctx, routeKey{}, route)
+}
+
+// RouteFrom returns the route stored in ctx, or "".
+func RouteFrom(ctx context.Context) string {
+	route, _ := ctx.Value(routeKey{}).(string)
+	return route
+}

@@ -19,6 +19,9 @@ const scanBufferBytes = 512 << 10
 type Scan struct {
 	// Result has no KVs.
 	Result
+	// VisitedKeys and VisitedBytes count the pairs that Each has loaded.
+	VisitedKeys, VisitedBytes int
+
 	plan *plan
 }
 
@@ -78,6 +81,8 @@ func (s *Scan) Each(ctx context.Context, visit func(*mvccpb.KeyValue) error) err
 	for i := range s.plan.matches {
 		kv, err := s.load(ctx, i)
 		if err == nil {
+			s.VisitedKeys++
+			s.VisitedBytes += len(kv.Key) + len(kv.Value)
 			err = visit(kv)
 		}
 		if err != nil {

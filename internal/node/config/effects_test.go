@@ -11,6 +11,8 @@ import (
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
 )
 
+func auditConfig(s *node.Config) any { return s.Server.Audit }
+
 // effects describes how each flag changes the node configuration: got returns before without the
 // flag, and after with args.
 var effects = map[string]struct {
@@ -23,6 +25,30 @@ var effects = map[string]struct {
 	},
 	"data-dir": {
 		"--data-dir=d", func(s *node.Config) any { return s.Server.DataDir }, "default.etcd", "d",
+	},
+	"fair-scheduling": {
+		"--fair-scheduling=false", func(s *node.Config) any { return s.Server.Fairness.Disabled },
+		"false", "true",
+	},
+	"user-rate-limits": {
+		"--user-rate-limits=a=b=5,*=9", func(s *node.Config) any { return s.Server.Fairness },
+		"{false map[] 0}", "{false map[a=b:5 root:0] 9}",
+	},
+	"audit-log": {"--audit-log=a", auditConfig, "<nil>", "&{a 104857600 10 <nil> [] false}"},
+	"audit-log-reads": {
+		"--audit-log=a --audit-log-reads=x/,*", auditConfig, "<nil>",
+		"&{a 104857600 10 <nil> [x/ ] false}",
+	},
+	"audit-log-max-size": {
+		"--audit-log=a --audit-log-max-size=0", auditConfig, "<nil>", "&{a 0 10 <nil> [] false}",
+	},
+	"audit-log-max-files": {
+		"--audit-log=a --audit-log-max-files=2", auditConfig, "<nil>",
+		"&{a 104857600 2 <nil> [] false}",
+	},
+	"audit-log-on-failure": {
+		"--audit-log=a --audit-log-on-failure=reject", auditConfig, "<nil>",
+		"&{a 104857600 10 <nil> [] true}",
 	},
 	"wal-dir": {
 		"--wal-dir=/w", func(s *node.Config) any { return filepath.ToSlash(s.Server.LogDir) }, "",

@@ -98,6 +98,7 @@ func (f *Flag) FitsAll() bool {
 		return strings.HasPrefix(f.Name, "auto-") || f.Name == "strict-reconfig-check"
 	case Own:
 		return f.Name == "console-read-only" || f.Name == "snapshot-send-rate" ||
+			f.Name == "fair-scheduling" || f.Name == "user-rate-limits" ||
 			f.Name == "memory-budget" ||
 			strings.HasPrefix(f.Name, "archive-") || strings.HasPrefix(f.Name, "remove-")
 	}

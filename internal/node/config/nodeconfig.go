@@ -89,6 +89,9 @@ func NodeConfig(f *Config) (*node.Config, error) {
 		return nil, err
 	}
 	s.addServers()
+	if err := cmp.Or(s.addFairness(), s.addAudit()); err != nil {
+		return nil, err
+	}
 	if err := s.addArchive(); err != nil {
 		return nil, err
 	}

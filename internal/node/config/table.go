@@ -542,6 +542,26 @@ var table = []Flag{
 		Help: "Memory that the member may use, such as 512MiB or 2GiB, at least 64MiB; near the " +
 			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +
 			"the container's memory limit, if any; off: no budget)"},
+	{Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
+		Help: "Under overload, throttle the heaviest users (or connections, without " +
+			"authentication) so that lighter ones keep their latency"},
+	{Name: "user-rate-limits", Kind: List, Group: Own,
+		Help: "Maximum request cost per second on this member, by user, such as " +
+			"batch=500,*=5000; a small request costs 1, and * applies to each other user except " +
+			"root, and to each unauthenticated connection"},
+	{Name: "audit-log", Kind: Text, Group: Own,
+		Help: "File to which writes, administration, logins and denied requests are appended as " +
+			"JSON lines, or stdout"},
+	{Name: "audit-log-reads", Kind: List, Group: Own,
+		Help: "Key prefixes whose reads are also recorded in the audit log, or * for all keys"},
+	{Name: "audit-log-max-size", Kind: Text, Group: Own, Default: "100MiB",
+		Help: "Size at which the audit log is rotated (0: never, for use with logrotate)"},
+	{Name: "audit-log-max-files", Kind: Uint, Group: Own, Default: "10",
+		Help: "Number of rotated audit log files to keep"},
+	{Name: "audit-log-on-failure", Kind: Text, Group: Own, Default: "continue",
+		Choices: []string{"continue", "reject"},
+		Help: "What to do while the audit log cannot be written: continue serving and record " +
+			"a gap once the buffer is full, or reject the requests that would be recorded"},
 	{Name: "snapshot-send-rate", Kind: Uint, Group: Own, Default: "0",
 		Help: "Total bandwidth for sending snapshots to lagging members, in bytes per second, at " +
 			"least 65536 (0: automatic; 8 MiB/s under client load, otherwise 64 MiB/s, and more " +

@@ -7,7 +7,9 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"os/signal"
 	"runtime"
+	"syscall"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/node"
@@ -49,6 +51,11 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
+	if a := cfg.Server.Audit; a != nil && (a.Path == "stdout" || a.Path == "-") {
+		a.Stream = std.Out
+		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
+		signal.Ignore(syscall.SIGPIPE)
+	}
 	cfg.Server.Store.Fatal = func(err error) {
 		// The disk has failed, and the caller may hold locks that will never be released, so a
 		// graceful shutdown is not possible.

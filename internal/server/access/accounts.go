@@ -59,9 +59,9 @@ func (a *Accounts) readAuth(ctx context.Context, req *pb.InternalRaftRequest) (*
 	table := a.authorizer.store().Auth()
 	who, err := a.authorizer.identifyBlocking(ctx, auth.CallerFrom(ctx), table)
 	if err != nil {
-		return nil, err
+		return nil, a.authorizer.reportDenial(ctx, err)
 	}
-	return table, table.Authorize(who, req, nil)
+	return table, a.authorizer.reportDenial(ctx, table.Authorize(who, req, nil))
 }
 
 // AuthEnable enables authentication.
@@ -128,15 +128,24 @@ func (a *Accounts) SignOut(ctx context.Context, token string) error {
 		return err
 	}
 	_, err = a.write(auth.Internal(ctx), auth.RevokeRequest(user, token))
+	a.authorizer.loggedIn(ctx, "SignOut", user, err)
 	return err
 }
 
 // authenticate checks a password and issues a token: a simple one if jwt is nil.
 func (a *Accounts) authenticate(
 	ctx context.Context, req *pb.AuthenticateRequest, jwt *auth.JWT,
-) (*pb.AuthenticateResponse, error) {
+) (_ *pb.AuthenticateResponse, err error) {
 	ctx, cancel := a.within(ctx)
 	defer cancel()
+	defer func() {
+		if IsLoginFailure(err) {
+			a.authorizer.logFailure(auth.CallerFrom(ctx).Client, req.Name)
+		}
+		if !errors.Is(err, auth.ErrNotEnabled) {
+			a.authorizer.loggedIn(ctx, "Authenticate", a.authorizer.ExistingUser(req.Name), err)
+		}
+	}()
 	if err := a.authorizer.catchUp(ctx); err != nil {
 		return nil, err
 	}
@@ -147,7 +156,6 @@ func (a *Accounts) authenticate(
 			return nil, err
 		}
 		if err := a.authorizer.passwords.Compare(ctx, hash, req.Password); err != nil {
-			a.authorizer.logger.Warn("invalid authentication was requested", "user", req.Name)
 			return nil, err
 		}
 		resp, err := a.issue(ctx, req.Name, table, jwt)
@@ -188,13 +196,23 @@ func (a *Accounts) hash(ctx context.Context, password string) (string, error) {
 	return base64.StdEncoding.EncodeToString(b), nil
 }
 
+// precheck returns the errors of a check for the root role that are final. The write that follows
+// repeats the check and reports a denial.
+func (a *Accounts) precheck(ctx context.Context) error {
+	_, err := a.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), (*auth.State).RequireAdmin)
+	if MayBeStale(err) {
+		return nil
+	}
+	return a.authorizer.reportDenial(ctx, err)
+}
+
 // UserAdd adds a user.
 func (a *Accounts) UserAdd(
 	ctx context.Context, req *pb.AuthUserAddRequest,
 ) (*pb.AuthUserAddResponse, error) {
 	add := &pb.AuthUserAddRequest{Name: req.Name, Options: req.Options}
 	// Reject unauthorized callers before the expensive hash.
-	if err := a.authorizer.RequireAdmin(ctx); err != nil && !MayBeStale(err) {
+	if err := a.precheck(ctx); err != nil {
 		return nil, err
 	}
 	if !req.Options.GetNoPassword() {
@@ -219,7 +237,7 @@ func (a *Accounts) UserChangePassword(
 	ctx context.Context, req *pb.AuthUserChangePasswordRequest,
 ) (*pb.AuthUserChangePasswordResponse, error) {
 	change := &pb.AuthUserChangePasswordRequest{Name: req.Name, HashedPassword: req.HashedPassword}
-	if err := a.authorizer.RequireAdmin(ctx); err != nil && !MayBeStale(err) {
+	if err := a.precheck(ctx); err != nil {
 		return nil, err
 	}
 	if req.Password != "" {

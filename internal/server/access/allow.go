@@ -30,10 +30,11 @@ func (a Access) Validate() error {
 func (a *Authorizer) Allow(
 	ctx context.Context, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
-	return a.AllowCaller(ctx, auth.CallerFrom(ctx), check)
+	access, err := a.AllowCaller(ctx, auth.CallerFrom(ctx), check)
+	return access, a.reportDenial(ctx, err)
 }
 
-// AllowCaller is like Allow for an explicit caller.
+// AllowCaller is like Allow for an explicit caller. It does not report a denial.
 func (a *Authorizer) AllowCaller(
 	ctx context.Context, c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {

@@ -33,7 +33,12 @@ type Config struct {
 	// Changed, if not nil, is called when a caller may have lost a permission, before later changes
 	// of keys are reported to watches. It must not block.
 	Changed func()
-	Logger  *slog.Logger
+	// Denied is called when Allow, or a read of the users and roles, denies the caller in ctx.
+	// Users of AllowCaller, Sign and StreamAccess report denials themselves. LoggedIn is called with
+	// the result of each login and logout. Both are required and must not block.
+	Denied   func(ctx context.Context, err error)
+	LoggedIn func(ctx context.Context, operation, user string, err error)
+	Logger   *slog.Logger
 }
 
 // Authorizer authenticates callers and checks their permissions. It is safe for concurrent use.
@@ -49,6 +54,9 @@ type Authorizer struct {
 	store       func() *store.Store
 	catchUp     func(ctx context.Context) error
 	logger      *slog.Logger
+	denied      func(context.Context, error)
+	loggedIn    func(ctx context.Context, operation, user string, err error)
+	failures    failureLimiter
 }
 
 // New returns an Authorizer. It fails if the token options are invalid.
@@ -61,6 +69,7 @@ func New(c Config) (*Authorizer, error) {
 		passwords:   auth.NewPasswords(c.BcryptCost),
 		simple:      auth.NewSimpleTokens(c.TokenTTL, time.Now),
 		commonNames: c.CommonNames, store: c.Store, catchUp: c.CatchUp, logger: c.Logger,
+		denied: c.Denied, loggedIn: c.LoggedIn,
 	}
 	a.observer = &observer{authorizer: a, changed: c.Changed}
 	if opts.JWT {
@@ -158,6 +167,9 @@ func (a *Authorizer) identifyBlocking(
 		err = a.passwords.CompareCached(ctx, c.User, hash, c.Password)
 	}
 	if err != nil {
+		if IsLoginFailure(err) {
+			a.logFailure(c.Client, c.User)
+		}
 		return auth.Identity{}, err
 	}
 	return auth.Identity{User: c.User, Revision: table.Revision()}, nil

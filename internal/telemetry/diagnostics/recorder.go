@@ -82,7 +82,6 @@ type Recorder struct {
 	// recorded counts the slow requests within one Unix second, which the field second holds.
 	// dropped counts the slow requests that were skipped since the last recorded one.
 	second, recorded, dropped atomic.Int64
-	prefixes                  prefixCounter
 
 	mu       sync.Mutex // guards the fields below
 	events   map[Kind][]Event

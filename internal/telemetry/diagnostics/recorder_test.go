@@ -248,8 +248,7 @@ func TestOnlyTheGatewayCanForward(t *testing.T) {
 		t.Errorf("a client of gRPC is %.99s", got)
 	}
 	gateway := peer.NewContext(t.Context(), &peer.Peer{Addr: bufconn.Listen(1).Addr()})
-	if got := ClientOf(gateway, header); len(got) > MaxTextBytes ||
-		!strings.HasSuffix(got, ", 10.0.0.9 over HTTP") {
+	if got := ClientOf(gateway, header); got != "10.0.0.9 over HTTP" {
 		t.Errorf("a client of the gateway is %.99s", got)
 	}
 }

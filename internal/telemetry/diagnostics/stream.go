@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -168,11 +169,9 @@ func (s *Stream) recordRange(req *pb.WatchCreateRequest) {
 }
 
 const (
-	// forwardedFor is the metadata key in which the JSON gateway passes the client address: the
-	// values set by proxies, followed by the remote address that the gateway saw.
+	// forwardedFor is the metadata key in which the JSON gateway passes the client address. Only
+	// the last address is the one that the gateway saw; a client can forge those before it.
 	forwardedFor = "x-forwarded-for"
-	// maxForwardedBytes is how much of the end of that value is used.
-	maxForwardedBytes = 100
 	// inProcess is the network of the gateway's connection. External clients cannot use it.
 	inProcess = "bufconn"
 )
@@ -186,7 +185,7 @@ func ClientOf(ctx context.Context, header func(name string) []string) string {
 	}
 	if via := header(forwardedFor); len(via) > 0 && p.Addr.Network() == inProcess {
 		last := via[len(via)-1]
-		return last[max(0, len(last)-maxForwardedBytes):] + " over HTTP"
+		return last[strings.LastIndexByte(last, ' ')+1:] + " over HTTP"
 	}
 	address := p.Addr.String()
 	if _, isTCP := p.Addr.(*net.TCPAddr); !isTCP {

@@ -1,0 +1,143 @@
+package audit
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+)
+
+// stream is an output without rotation, such as standard output.
+type stream struct{ io.Writer }
+
+func (s stream) write(lines []byte) (int, error) { return s.Write(lines) }
+func (stream) sync() error                       { return nil }
+func (stream) close() error                      { return nil }
+
+// file is an output that rotates PATH to PATH.1, PATH.1 to PATH.2, and so on. It also follows an
+// external tool such as logrotate, without a signal: it reopens the path when the file has been
+// renamed or deleted, and appends, so that a truncation leaves no hole.
+type file struct {
+	path     string
+	maxBytes int64
+	maxFiles int
+
+	f    *os.File    // nil after a failure to open
+	info fs.FileInfo // of f
+	torn bool        // the file ends in an incomplete line
+}
+
+func (f *file) open() (err error) {
+	if f.f, err = os.OpenFile(f.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
+		return err
+	}
+	if f.info, err = f.f.Stat(); err != nil {
+		return errors.Join(err, f.close())
+	}
+	f.torn = false
+	if size := f.info.Size(); size > 0 && f.info.Mode().IsRegular() {
+		var last [1]byte
+		_, err := f.f.ReadAt(last[:], size-1)
+		f.torn = err != nil || last[0] != '\n'
+	}
+	return nil
+}
+
+func (f *file) write(lines []byte) (written int, err error) {
+	for written < len(lines) && err == nil {
+		var n int
+		n, err = f.writeSome(lines[written:])
+		written += n
+	}
+	return written, err
+}
+
+// writeSome writes the lines that fit in the current file, or rotates it.
+func (f *file) writeSome(lines []byte) (int, error) {
+	size, err := f.follow()
+	if err != nil {
+		return 0, err
+	}
+	if !f.info.Mode().IsRegular() { // such as a named pipe
+		return f.f.Write(lines)
+	}
+	if room := f.maxBytes - size; f.maxBytes > 0 && int64(len(lines)) > room {
+		end := bytes.LastIndexByte(lines[:max(room, 0)], '\n') + 1
+		if end == 0 && size > 0 {
+			return 0, f.rotate()
+		}
+		lines = lines[:max(end, bytes.IndexByte(lines, '\n')+1)]
+	}
+	if f.torn {
+		if _, err := f.f.WriteString("\n"); err != nil {
+			return 0, err
+		}
+		f.torn = false
+		size++
+	}
+	n, err := f.f.Write(lines)
+	// A full disk can cut a line. Remove the fragment; the whole line is written again.
+	whole := bytes.LastIndexByte(lines[:n], '\n') + 1
+	if whole < n {
+		f.torn = f.f.Truncate(size+int64(whole)) != nil
+	}
+	return whole, err
+}
+
+// follow makes sure that the open file is the one at the path, and returns its size.
+func (f *file) follow() (size int64, err error) {
+	if info, err := os.Stat(f.path); err == nil && f.f != nil && os.SameFile(info, f.info) {
+		return info.Size(), nil
+	}
+	if err := errors.Join(f.sync(), f.close()); err != nil {
+		return 0, err
+	}
+	if err := f.open(); err != nil {
+		return 0, err
+	}
+	return f.info.Size(), nil
+}
+
+// rotate renames the files, which overwrites the oldest. The next write creates a new file.
+func (f *file) rotate() error {
+	if err := errors.Join(f.sync(), f.close()); err != nil {
+		return err
+	}
+	name := func(n int) string {
+		if n == 0 {
+			return f.path
+		}
+		return fmt.Sprintf("%s.%d", f.path, n)
+	}
+	// Stop at the first free number, so that retries after a failure do not overwrite more files.
+	last := 1
+	for ; last < f.maxFiles; last++ {
+		if _, err := os.Lstat(name(last)); err != nil {
+			break
+		}
+	}
+	for n := last; n > 0; n-- {
+		if err := os.Rename(name(n-1), name(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *file) sync() error {
+	if f.f == nil || !f.info.Mode().IsRegular() {
+		return nil
+	}
+	return f.f.Sync()
+}
+
+func (f *file) close() error {
+	if f.f == nil {
+		return nil
+	}
+	err := f.f.Close()
+	f.f = nil
+	return err
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server/fairness"
+	"github.com/kvorum/kvorum/internal/server/traffic"
+)
+
+const (
+	// fairnessReport is the kind of report in which members exchange a fairness.Report for a
+	// fairness.Reply.
+	fairnessReport = "fairness"
+	// fairnessTimeout limits such an exchange, and thus the number in flight.
+	fairnessTimeout = 500 * time.Millisecond
+)
+
+// uptime is the scheduler's clock.
+func (s *Server) uptime() time.Duration { return time.Since(s.since) }
+
+// SchedulerStats returns the counters of fair scheduling and rate limits.
+func (s *Server) SchedulerStats() fairness.Stats { return s.scheduler.Stats() }
+
+// runScheduler drives the scheduler and sends its reports to the other members.
+func (s *Server) runScheduler(ctx context.Context) {
+	s.ServeReport(fairnessReport, func(query []byte) (any, error) {
+		var r fairness.Report
+		if err := json.Unmarshal(query, &r); err != nil {
+			return nil, err
+		}
+		return s.scheduler.Receive(s.uptime(), r), nil
+	})
+	s.scheduler.Run(ctx, s.uptime, func(r fairness.Report) {
+		if s.FeatureLevel() < 1 {
+			return
+		}
+		query, _ := json.Marshal(r) // cannot fail
+		request := wrapperspb.Bytes(append([]byte(fairnessReport+"?"), query...))
+		for _, m := range s.store.Members() {
+			if m.ID == s.id || m.Pending() {
+				continue
+			}
+			s.running.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, fairnessTimeout)
+				defer cancel()
+				// A lost report does no harm, because the next one follows soon.
+				var reply fairness.Reply
+				if b, err := s.fetchReport(ctx, m.ID, request); err == nil &&
+					json.Unmarshal(b, &reply) == nil {
+					s.scheduler.Replied(s.uptime(), reply)
+				}
+			})
+		}
+	})
+}
+
+// admitStream schedules a range that is streamed, and so does not pass through Begin. The stream
+// must call done with its total size.
+func (s *Server) admitStream(
+	ctx context.Context, req *pb.RangeRequest,
+) (done func(traffic.Size, error), err error) {
+	who := auth.CallerFrom(ctx)
+	user := s.authorizer.UserOf(who)
+	size, _ := traffic.OfRequest(req)
+	var ticket fairness.Ticket
+	// The client sets the pace of a stream, so it does not count as a scan in flight, and its
+	// latency is ignored.
+	r := fairness.Request{Class: fairness.Read, Cost: size.Cost}
+	err = s.scheduler.Admit(s.uptime(), flowOf(user, who.Client), r, &ticket)
+	if err == nil && ticket.Queued() {
+		err = s.scheduler.Wait(ctx, &ticket)
+	}
+	done = func(sent traffic.Size, err error) {
+		size.Add(sent)
+		s.scheduler.Done(s.uptime(), &ticket, fairness.Outcome{Cost: size.Cost})
+		s.traffic.Count(time.Now(), &traffic.Request{
+			Client: who.Client, User: cmp.Or(user, who.Client.Certificate), Request: req,
+			Size: size, Failed: err != nil,
+			Throttled: ticket.Queued() || errors.Is(err, fairness.ErrThrottled),
+		})
+	}
+	if err != nil {
+		done(traffic.Size{}, err)
+	}
+	return done, err
+}

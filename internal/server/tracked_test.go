@@ -1,0 +1,102 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/fairness"
+	"github.com/kvorum/kvorum/replica"
+)
+
+var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000", "")}
+
+// TestThrottledClientKeepsEssentials exhausts a rate limit. The server has no start time, so its
+// uptime is stuck at the maximum, and the limit never admits another request.
+func TestThrottledClientKeepsEssentials(t *testing.T) {
+	s, _ := newTestServer(t)
+	s.scheduler = fairness.New(fairness.Config{DefaultLimit: 1})
+	ctx := auth.WithCaller(t.Context(), remoteCaller)
+	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
+	if _, err := s.Put(ctx, put); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		req    proto.Message
+		queued bool
+	}{
+		{put, true},
+		{&pb.RangeRequest{Key: []byte("k")}, true},
+		{&pb.RangeRequest{Key: []byte("health")}, false},
+		{&pb.LeaseKeepAliveRequest{ID: 1}, false},
+		{&pb.CompactionRequest{Revision: 1}, false},
+	} {
+		r := s.Begin(remoteCaller, c.req, nil)
+		if queued := s.SchedulerStats().Queued == 1; queued != c.queued {
+			t.Errorf("%T: queued is %t", c.req, queued)
+		}
+		if c.queued {
+			canceled, cancel := context.WithCancel(ctx)
+			cancel()
+			r.Resume(canceled)
+			if _, err := r.Finish(nil); !errors.Is(err, fairness.ErrThrottled) {
+				t.Errorf("%T: %v", c.req, err)
+			}
+		}
+	}
+	if _, err := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}); err != nil || s.Revision() != 2 {
+		t.Errorf("administration: %v, revision %d", err, s.Revision())
+	}
+}
+
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+
+func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
+	s, _ := newTestServer(t)
+	s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: true, ReadPrefixes: []string{"a"}}
+	synctest.Test(t, func(t *testing.T) {
+		ctx := auth.WithCaller(t.Context(), remoteCaller)
+		if err := s.openAudit(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		defer s.closeAudit()
+		_, put := s.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		_, read := s.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+		_, role := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})
+		_, member := s.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 9})
+		for i, err := range []error{put, read, role, member} {
+			if !errors.Is(err, audit.ErrUnavailable) {
+				t.Errorf("request %d: %v", i, err)
+			}
+		}
+		_, err := s.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+		if err != nil || s.Revision() != 1 {
+			t.Errorf("a read that is not audited: %v, revision %d", err, s.Revision())
+		}
+	})
+}
+
+func TestAuditOutcomes(t *testing.T) {
+	for err, want := range map[error]audit.Outcome{
+		ErrResponseOmitted:       audit.OK,
+		auth.ErrPermissionDenied: audit.Denied,
+		fairness.ErrThrottled:    audit.Failed,
+		fmt.Errorf("%w: %w", replica.ErrNotSent, context.Canceled): audit.Failed,
+		fmt.Errorf("%w: %w", replica.ErrUnknown, context.Canceled): audit.Unknown,
+	} {
+		if got := outcomeOf(audit.Write, err); got != want {
+			t.Errorf("%v: got %s, want %s", err, got, want)
+		}
+	}
+}
