@@ -183,8 +183,9 @@ func checkOp(op *pb.RequestOp, depth int, left *int) error {
 
 // checkOverlap rejects operations that could write the same key twice. It follows etcd's rule:
 // within a list of operations and its nested transactions, no key may be put twice, or both put and
-// deleted. The two branches of a nested transaction are mutually exclusive, and deletes may
-// overlap. It returns the keys that the list puts and deletes.
+// deleted. The two branches of a nested transaction are mutually exclusive, deletes may overlap,
+// and a nested transaction may delete a key that an earlier one puts. It returns the keys that the
+// list puts and deletes.
 func checkOverlap(ops []*pb.RequestOp) (puts map[string]bool, dels spans, err error) {
 	puts = make(map[string]bool)
 	var deleted []span
@@ -235,6 +236,16 @@ func checkOverlap(ops []*pb.RequestOp) (puts map[string]bool, dels spans, err er
 		}
 	}
 	return puts, dels, nil
+}
+
+// DeletedBy returns a function that reports whether a key is in the range of one of the deletes.
+func DeletedBy(deletes []*pb.DeleteRangeRequest) func(key []byte) bool {
+	var list []span
+	for _, d := range deletes {
+		list = append(list, spanOf(d.Key, d.RangeEnd))
+	}
+	ranges := spansOf(list)
+	return func(key []byte) bool { return len(ranges) > 0 && ranges.contain(string(key)) }
 }
 
 // span is the key range [start, end), or all keys from start onward.

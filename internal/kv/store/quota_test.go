@@ -90,6 +90,24 @@ func TestQuotaScenario(t *testing.T) {
 	}
 }
 
+// TestQuotaWithPutThenDelete covers the only overlap that a valid transaction can have: a nested
+// transaction deletes a key that an earlier nested transaction has put.
+func TestQuotaWithPutThenDelete(t *testing.T) {
+	s := upgradedStore(t)
+	mustApply(t, s, setQuota("a/", 2, 10), put("a/1", "1234567"))
+	putThenDelete := func(key, value string) *pb.TxnRequest {
+		return txnOf(opTxn(txnOf(opPut(put(key, value)))), opTxn(txnOf(opDelete(key, ""))))
+	}
+	if err := apply(t, s, putThenDelete("a/2", "x"))[0].Err; err != nil {
+		t.Errorf("a transaction without a net effect: %v", err)
+	}
+	grow := putThenDelete("a/1", "")
+	grow.Success = append(grow.Success, opPut(put("a/2", "12345678")))
+	if err := apply(t, s, grow)[0].Err; !errors.Is(err, ErrQuotaExceeded) {
+		t.Errorf("the old value was credited twice: %v; %s", err, showQuotas(s))
+	}
+}
+
 func TestQuotaLimits(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)

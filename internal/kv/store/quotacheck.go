@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
@@ -48,14 +49,20 @@ func (a *applier) checkTxnQuota(req *pb.TxnRequest, path []bool) error {
 	if len(a.quotas.rows) == 0 {
 		return nil
 	}
-	// A valid transaction puts each key at most once, and never deletes a key that it puts. Every
-	// operation can therefore be measured against the state before the transaction.
+	// A valid transaction puts each key at most once, and never after deleting it. Every operation
+	// can therefore be measured against the state before the transaction. As in etcd, a nested
+	// transaction may delete a key that an earlier one has put; such a put has no net effect.
 	var deletes []*pb.DeleteRangeRequest
 	_, _ = walk(req, path, func(op *pb.RequestOp) error {
-		if p := op.GetRequestPut(); p != nil {
-			a.addGrowth(p)
-		} else if d := op.GetRequestDeleteRange(); d != nil {
+		if d := op.GetRequestDeleteRange(); d != nil {
 			deletes = append(deletes, d)
+		}
+		return nil
+	})
+	deleted := command.DeletedBy(deletes)
+	_, _ = walk(req, path, func(op *pb.RequestOp) error {
+		if p := op.GetRequestPut(); p != nil && !deleted(p.Key) {
+			a.addGrowth(p)
 		}
 		return nil
 	})
