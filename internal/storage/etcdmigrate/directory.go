@@ -191,6 +191,11 @@ func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
 	if err := dir.Write(id); err != nil {
 		return err
 	}
+	if len(result.DroppedQuotas) > 0 {
+		p.Logger.Warn("did not migrate the prefix quotas that etcd's database retained from a "+
+			`Kvorum snapshot; set them again with "kvorum quota set"`,
+			"prefixes", result.DroppedQuotas)
+	}
 	p.Logger.Info("migrated etcd's data",
 		"data-dir", p.DataDir, "cluster-id", fmt.Sprintf("%x", id.Cluster),
 		"member-id", id.Member.String(), "members", result.Members, "revision", result.Revision,

@@ -47,6 +47,9 @@ type Result struct {
 	// First and Last are the range of entries in the Raft log. Last is at least Index.
 	First, Last uint64
 	Members     int
+	// DroppedQuotas lists the prefixes whose quotas were not migrated. etcd's database holds quotas
+	// if it was restored from a snapshot of Kvorum.
+	DroppedQuotas []string
 }
 
 // Migrate creates the database and the Raft log from an etcd data directory. After an error, the
@@ -81,6 +84,13 @@ func (t *migrator) createDatabase() error {
 	info, err := t.migrationInfo()
 	if err != nil {
 		return err
+	}
+	features, err := t.from.Database.Features()
+	if err != nil {
+		return err
+	}
+	for _, q := range features.Quotas {
+		t.result.DroppedQuotas = append(t.result.DroppedQuotas, string(q.Prefix))
 	}
 	pos := group.Position{Index: info.Index, Term: group.Term(t.from.Term)}
 	var members []store.Member
