@@ -545,11 +545,11 @@ var table = []Flag{
 	{Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
 		Help: "Under overload, throttle the heaviest users (or connections, without " +
 			"authentication) so that lighter ones keep their latency"},
-	{Name: "user-rate-limits", Kind: List, Group: Own,
+	{Name: "user-rate-limits", Kind: List, Group: Own, Common: true,
 		Help: "Maximum request cost per second on this member, by user, such as " +
 			"batch=500,*=5000; a small request costs 1, and * applies to each other user except " +
 			"root, and to each unauthenticated connection"},
-	{Name: "audit-log", Kind: Text, Group: Own,
+	{Name: "audit-log", Kind: Text, Group: Own, Common: true,
 		Help: "File to which writes, administration, logins and denied requests are appended as " +
 			"JSON lines, or stdout"},
 	{Name: "audit-log-reads", Kind: List, Group: Own,

@@ -59,6 +59,10 @@ func (s *builder) addAudit() error {
 		}
 		return nil
 	}
+	if f.Text("audit-log") == "stderr" {
+		return usage.Errorf("--audit-log stderr is not supported, because the server log uses " +
+			"standard error: specify stdout or a file")
+	}
 	size, err := budget.ParseSize(f.Text("audit-log-max-size"))
 	if err != nil || size != 0 && size < minAuditFileBytes {
 		return usage.Errorf("invalid --audit-log-max-size %q: expected a size of at least 4KiB, "+

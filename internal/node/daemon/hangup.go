@@ -11,9 +11,15 @@ import (
 // sends SIGHUP to such a command, so SIGHUP cancels the context only if the controlling terminal is
 // gone.
 func NotifyTerminalClosed(ctx context.Context) (context.Context, context.CancelFunc) {
+	return notifyTerminalClosed(ctx, syscall.SIGHUP, syscall.SIGQUIT)
+}
+
+func notifyTerminalClosed(
+	ctx context.Context, handled ...os.Signal,
+) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	signals := make(chan os.Signal, 2)
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {
+	for _, s := range handled {
 		if !signal.Ignored(s) {
 			signal.Notify(signals, s)
 		}

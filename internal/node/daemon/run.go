@@ -51,10 +51,17 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
-	if a := cfg.Server.Audit; a != nil && (a.Path == "stdout" || a.Path == "-") {
+	switch a := cfg.Server.Audit; {
+	case a == nil:
+	case a.Path == "stdout" || a.Path == "-":
 		a.Stream = std.Out
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
+	default:
+		// Many logrotate configurations send SIGHUP, and do so on all members at the same time.
+		var stop context.CancelFunc
+		ctx, stop = notifyTerminalClosed(ctx, syscall.SIGHUP)
+		defer stop()
 	}
 	cfg.Server.Store.Fatal = func(err error) {
 		// The disk has failed, and the caller may hold locks that will never be released, so a
