@@ -152,7 +152,7 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 		err = os.WriteFile(c.file, text.Bytes(), 0o600) // values may be secrets
 	}
 	if err != nil {
-		return fmt.Errorf("write the export: %w", err)
+		return fmt.Errorf("failed to write the export: %w", err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "Exported %s at revision %d.\n",
 		textutil.Pluralize(len(exported.Entries), "key"), exported.Revision)
@@ -168,7 +168,7 @@ func newSubtreeImportCommand() *cobra.Command {
 		Use:   "import FILE",
 		Short: "Write the keys in a JSON or YAML file",
 		Long: `Write the keys in FILE, or in standard input if FILE is "-". The file is an export, or a plain
-mapping from keys to values, as JSON or YAML in UTF-8 or UTF-16. Keys that already have the right
+mapping from keys to values, as JSON or YAML in UTF-8 or UTF-16. Keys that already have the same
 value are not written. An updated key keeps its lease.` + subtreeAtomicityHelp,
 		Example: `  kvorum subtree import app.yaml --dry-run
   kvorum subtree import app.yaml --prefix /app/staging/ --prune`,
@@ -241,7 +241,7 @@ revision start again.` + subtreeAtomicityHelp
 	}
 	change := addSubtreeChangeFlags(cmd)
 	overwrite := cmd.Flags().Bool("overwrite", false,
-		"replace keys under TO that have another value")
+		"replace keys under TO that have a different value")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o := subtree.CopyOptions{From: args[0], To: args[1], Rename: rename, Overwrite: *overwrite}
 		var vacated string

@@ -57,9 +57,9 @@ func addSubtreeChangeFlags(cmd *cobra.Command) *subtreeChange {
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&c.atomic, "atomic", false, "fail unless all changes fit in one transaction")
 	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", server.DefaultMaxTxnOps,
-		"the members' --max-txn-ops")
+		"maximum operations per transaction; must not exceed the members' --max-txn-ops")
 	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", server.DefaultMaxRequestBytes,
-		"the members' --max-request-bytes")
+		"maximum size of a transaction; must not exceed the members' --max-request-bytes")
 	return c
 }
 

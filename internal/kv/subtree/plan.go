@@ -169,16 +169,21 @@ func (f *File) SetPrefix(prefix string) error {
 	if err := checkSlashes(f.Prefix, prefix); err != nil {
 		return err
 	}
+	// A plain mapping has no prefix to compare with, but /app and the key port would give /appport.
+	if f.Prefix == "" && endsInWord(prefix) {
+		for _, e := range f.Entries {
+			if r, _ := utf8.DecodeRuneInString(e.Key); isWordRune(r) {
+				return fmt.Errorf("%w: the key %q would become %q; end the prefix with a "+
+					"separator, such as %q", ErrInvalid, e.Key, prefix+e.Key, prefix+"/")
+			}
+		}
+	}
 	f.Prefix = prefix
 	return nil
 }
 
 // checkSlashes rejects a forgotten final slash: replacing /a/ with /b would turn /a/x into /bx.
 func checkSlashes(from, to string) error {
-	endsInWord := func(s string) bool {
-		r, _ := utf8.DecodeLastRuneInString(s)
-		return unicode.IsLetter(r) || unicode.IsDigit(r)
-	}
 	if strings.HasSuffix(from, "/") && endsInWord(to) ||
 		strings.HasSuffix(to, "/") && endsInWord(from) {
 		return fmt.Errorf("%w: only one of %q and %q ends with a slash; use it in both or neither",
@@ -186,6 +191,13 @@ func checkSlashes(from, to string) error {
 	}
 	return nil
 }
+
+func endsInWord(s string) bool {
+	r, _ := utf8.DecodeLastRuneInString(s)
+	return isWordRune(r)
+}
+
+func isWordRune(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 
 // put adds a change that writes c.Key, unless it would have no effect.
 func (p *Plan) put(c Change) {

@@ -118,7 +118,7 @@ function copyKeys(prefix, operation) {
     values: { to: '', overwrite: false },
     fields: (values) => [
       field(values, 'to', 'Destination prefix'),
-      checkbox(values, 'overwrite', 'Overwrite destination keys that have another value'),
+      checkbox(values, 'overwrite', 'Overwrite destination keys that have a different value'),
     ],
     async request({ to, overwrite }) {
       if (!to) throw new Error('Enter the destination prefix.');
