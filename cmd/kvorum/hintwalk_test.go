@@ -285,10 +285,11 @@ var untriggeredHints = map[string]string{
 		" status\" to check the members": needsFailure,
 	"the request may have been applied: check before retrying, and run \"kvorum" +
 		" status\" to find unreachable members": needsFailure,
-	"retry the request, or use another member with --endpoints":           needsFailure,
-	"retry later, and run \"kvorum status\" to check for lagging members": needsFailure,
-	"authenticate again with --user NAME:PASSWORD":                        needsFailure,
-	"send the request to a voting member: see kvorum member list":         needsOthers,
+	"retry the request, or use another member with --endpoints": needsFailure,
+	"retry later: \"kvorum top\" shows throttled clients, \"kvorum status\" shows lagging " +
+		"members, and the server log reports a failing audit log": needsFailure,
+	"authenticate again with --user NAME:PASSWORD":                needsFailure,
+	"send the request to a voting member: see kvorum member list": needsOthers,
 	"find the member that is down with `kvorum status`, and start it before you" +
 		" change the membership; if all members are up, one has only just " +
 		"connected: retry in 5 s": needsOthers,

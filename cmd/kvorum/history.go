@@ -94,8 +94,12 @@ func (c *historyCommand) run(cmd *cobra.Command, args []string) error {
 	case n == 0 && all.CompactRevision > 0:
 		return fmt.Errorf("history %s: no changes are retained: the history before revision %d "+
 			"has been compacted", name, all.CompactRevision)
+	case n == 0 && c.before > 0:
+		return fmt.Errorf("history %s: no changes found before revision %d: omit --before to "+
+			"show the latest changes", name, c.before)
 	case n == 0:
-		return fmt.Errorf("history %s: no changes found: check the key with \"kvorum get\"", name)
+		return fmt.Errorf("history %s: no changes found: specify a whole key, not a prefix; "+
+			"\"kvorum get --prefix\" lists the keys under a prefix", name)
 	case all.More && !c.output.JSON():
 		fmt.Fprintf(cmd.ErrOrStderr(), "to show older changes, add --before %d\n",
 			all.Changes[n-1].Revision)

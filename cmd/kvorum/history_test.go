@@ -41,6 +41,7 @@ func TestHistoryCommand(t *testing.T) {
 		`\n4`+time+`delete \(lease revoked\) +-`+client+`\n3`+time+`put +-`+client)
 	expectOutput(t, s, "history l/7 --user=ada:pw", exitFailure, `permission denied`)
 	expectOutput(t, s, "history a/2 --user=ada:pw", exitFailure, `no changes found`)
+	expectOutput(t, s, "history a/1 --user=ada:pw --before=2", exitFailure, `omit --before`)
 	mustRun(t, append(at, "--user=root:pw"), "compact 5")
 	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure,
 		`before revision 5 has been compacted`)

@@ -110,7 +110,11 @@ func (c *topCommand) print(out io.Writer, top server.Top) error {
 		fmt.Fprintln(out, "Showing only your own clients and the prefixes that you may read.")
 	}
 	if len(top.Clients)+len(top.Prefixes) == 0 {
-		fmt.Fprintln(out, "\nNo requests. Use --last 1h to search the whole history.")
+		fmt.Fprintln(out, "\nNo requests are recorded for this time range. A member loses its "+
+			"history when it restarts.")
+		if c.last < traffic.Retention {
+			fmt.Fprintln(out, "Use --last 1h to search the whole history.")
+		}
 	}
 	printLoads(out, top.Clients, []string{"CLIENT", "USER", "API"},
 		func(r traffic.Client) ([]string, traffic.Load) {

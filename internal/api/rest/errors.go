@@ -351,6 +351,9 @@ func (c *call) fail(err error) {
 			c.Header().Set("Retry-After", "1")
 		}
 	}
+	if f.status == http.StatusTooManyRequests { // the request was not applied
+		c.Header().Set("Retry-After", "1")
+	}
 	writeError(c.ResponseWriter, f)
 }
 

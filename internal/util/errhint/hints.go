@@ -27,8 +27,8 @@ var requestHints = []struct {
 	{
 		rpctypes.ErrGRPCPermissionDenied,
 		"grant the user a role with this permission (kvorum role add, kvorum role " +
-			"grant-permission, kvorum user grant-role); managing users, members, snapshots and " +
-			"compaction requires the root role (--user root)",
+			"grant-permission, kvorum user grant-role); managing users, members, quotas, " +
+			"snapshots and compaction requires the root role (--user root)",
 	},
 	{
 		rpctypes.ErrGRPCNoSpace,
@@ -57,8 +57,11 @@ var requestHints = []struct {
 			"find unreachable members",
 	},
 	{rpctypes.ErrGRPCStopped, "retry the request, or use another member with --endpoints"},
-	{rpctypes.ErrGRPCRequestTooManyRequests,
-		"retry later, and run \"kvorum status\" to check for lagging members"},
+	{
+		rpctypes.ErrGRPCRequestTooManyRequests,
+		"retry later: \"kvorum top\" shows throttled clients, \"kvorum status\" shows lagging " +
+			"members, and the server log reports a failing audit log",
+	},
 	{
 		rpctypes.ErrGRPCRequestTooLarge,
 		"split the request, or start the members with a larger --max-request-bytes",

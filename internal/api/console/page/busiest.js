@@ -175,7 +175,7 @@ function renderTables({ restricted, missing, clients, users, prefixes }) {
         'Only your own requests and the prefixes that you may read are shown.',
       ),
     clients.length + prefixes.length === 0
-      ? h('p', { class: 'note' }, 'No requests in this period.')
+      ? h('p', { class: 'note' }, 'No requests are recorded for this period.')
       : [
           renderTable('Client', clients, (c) => [
             h('bdi', { class: 'name' }, c.address),
