@@ -56,6 +56,7 @@ func TestOneRoundTrip(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := &group3{
 					t: t, net: transport.NewNetwork(1), delay: roundTrip / 2, pipelining: true,
+					limits: Limits{SegmentBytes: 64 << 10}, // a sync in memory copies the file
 				}
 				for id := range MemberID(3) {
 					n := &node{id: id + 1, fs: vfs.NewCrashableMem(), syncTime: syncTime}

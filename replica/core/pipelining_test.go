@@ -66,6 +66,23 @@ func TestR31BatchesAreAppliedOnceAndInOrder(t *testing.T) {
 		}
 		w.settle()
 		w.wantState("a b c", w.members...)
+		w.wantReplay(leader)
+	}
+}
+
+// wantReplay checks that a restore from a snapshot at any index makes the same decisions as m.
+func (w *world) wantReplay(m *member) {
+	w.t.Helper()
+	entries, err := m.log.Entries(2, uint64(m.state.pos.Index)+1, scanBytes)
+	w.must(err)
+	restored := &words{pos: group.Position{Index: 1, Term: 1, Config: m.state.pos.Config}}
+	for i := range entries {
+		restored.pos, err = group.DecodePosition(restored.pos.Encode())
+		w.must(err)
+		w.must(NewReplay(restored).Replay(entries[i : i+1]))
+	}
+	if !slices.Equal(restored.list, m.state.list) {
+		w.t.Errorf("the replay has %q, want %q", restored.list, m.state.list)
 	}
 }
 

@@ -1,0 +1,42 @@
+package host_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvorum/kvorum/host"
+)
+
+// TestPipeliningFollowsTheFeatureLevel proposes three commands while the leader is partitioned. At
+// level 0, the last two must wait for the first, and then share an entry.
+func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
+	for hold, wantEntries := range map[bool]int{true: 2, false: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newJournals(t, journal.inMemory)
+			leader := g.run("a", journal{}, host.Config{HoldUpgrade: hold})
+			g.runAll(journal{}, "b")
+			g.settle()
+			g.network.Cut("a", "b")
+			var proposals sync.WaitGroup
+			indexes := make([]host.Index, 3)
+			for i := range indexes {
+				proposals.Go(func() {
+					var err error
+					_, indexes[i], err = leader.ProposeIndexed(within(t), []byte("x"))
+					if err != nil {
+						t.Error(err)
+					}
+				})
+				time.Sleep(10 * time.Millisecond) // fake time
+			}
+			g.network.Heal()
+			proposals.Wait()
+			if len(slices.Compact(slices.Clone(indexes))) != wantEntries {
+				t.Errorf("hold %t: indexes %v, want %d entries", hold, indexes, wantEntries)
+			}
+		})
+	}
+}
