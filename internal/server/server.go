@@ -266,7 +266,7 @@ func (s *Server) open() error {
 func (s *Server) storeOptions() store.Options {
 	opts := s.cfg.Store
 	opts.FS, opts.Dir, opts.Logger = s.cfg.FS, s.dir.StatePath(), s.cfg.Logger
-	opts.OpenTables = fdlimit.Tables()
+	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
 	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied

@@ -83,7 +83,9 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 				flush.Store(&i.Err)
 				return
 			}
-			monitor.pacer.flushEnded(i.InputBytes)
+			if o.Now != nil && o.Sleep != nil {
+				monitor.pacer.flushEnded(i.InputBytes, o.Now())
+			}
 			monitor.flushed()
 		},
 		CompactionEnd: func(i pebble.CompactionInfo) {
@@ -164,8 +166,8 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		opts.DisableAutomaticCompactions = true
 		opts.L0StopWritesThreshold = 1 << 20
 		opts.L0CompactionThreshold = 1 << 20
-	} else {
-		opts.FS = pacedFS{opts.FS, &monitor.pacer}
+	} else if o.Now != nil && o.Sleep != nil {
+		opts.FS = pacedFS{opts.FS, &monitor.pacer, o.Now, o.Sleep}
 	}
 	if o.blocks == nil {
 		o.blocks = o.newBlockCache()

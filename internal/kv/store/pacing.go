@@ -34,11 +34,11 @@ type pacer struct {
 	stopped   bool
 }
 
-func (p *pacer) flushEnded(flushedBytes uint64) {
+func (p *pacer) flushEnded(flushedBytes uint64, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.busy = float64(flushedBytes) > maxPacedRate*time.Since(p.lastFlush).Seconds()
-	p.lastFlush = time.Now()
+	p.busy = float64(flushedBytes) > maxPacedRate*now.Sub(p.lastFlush).Seconds()
+	p.lastFlush = now
 	p.queued++
 }
 
@@ -69,6 +69,8 @@ func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
 type pacedFS struct {
 	vfs.FS
 	pacer *pacer
+	now   func() time.Time
+	sleep func(time.Duration)
 }
 
 // Create implements vfs.FS.
@@ -77,20 +79,20 @@ func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err != nil || category != compactionCategory {
 		return f, err
 	}
-	return &pacedFile{File: f, pacer: fs.pacer, resumed: time.Now()}, nil
+	return &pacedFile{File: f, fs: fs, resumed: fs.now()}, nil
 }
 
 type pacedFile struct {
 	vfs.File
-	pacer   *pacer
+	fs      pacedFS
 	resumed time.Time // the end of the last pause
 }
 
 // Write implements vfs.File.
 func (f *pacedFile) Write(b []byte) (int, error) {
-	if worked := time.Since(f.resumed); worked >= paceSlice {
-		time.Sleep(f.pacer.pauseAfter(worked))
-		f.resumed = time.Now()
+	if worked := f.fs.now().Sub(f.resumed); worked >= paceSlice {
+		f.fs.sleep(f.fs.pacer.pauseAfter(worked))
+		f.resumed = f.fs.now()
 	}
 	return f.File.Write(b)
 }

@@ -77,6 +77,9 @@ type Options struct {
 	Now       func() time.Time
 	SlowApply time.Duration
 	Applied   func(entries int, took time.Duration)
+	// Sleep, if set together with Now, paces Pebble's compactions; see pacer. Both are then also
+	// called from Pebble's goroutines.
+	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
 	// Fatal is called when the disk fails. The process must then exit promptly (invariant R6).
