@@ -81,7 +81,7 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	ctx := auth.WithCaller(r.Context(), caller)
+	ctx := auth.WithCaller(auth.WithRoute(r.Context(), r.Method+" "+snapshotPath), caller)
 	err := h.member.RequireAdmin(ctx)
 	if err == nil && h.cfg.ReadOnly {
 		err = errReadOnly

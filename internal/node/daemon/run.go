@@ -53,7 +53,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
 	switch a := cfg.Server.Audit; {
 	case a == nil:
-	case a.Path == "stdout" || a.Path == "-":
+	case a.Path == "stdout" || a.Path == "-" || a.Path == "/dev/stdout": // never rotate that link
 		a.Stream = std.Out
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
