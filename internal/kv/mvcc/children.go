@@ -240,7 +240,8 @@ type KeyChange struct {
 }
 
 // ChangesOf returns up to limit retained changes of a key, newest first. If before is positive, it
-// returns only changes before that revision. more is true if there are further changes.
+// returns only changes before that revision. more is true if there are further changes. If a
+// transaction changed the key twice, only the last change counts.
 func (s *State) ChangesOf(key string, before int64, limit int) (changes []KeyChange, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -273,7 +274,13 @@ func (s *State) ChangesOf(key string, before int64, limit int) (changes []KeyCha
 		return changes, more
 	}
 	list := e.older()
-	for i := len(list) - 1; i >= 0 && add(list[i].main, list[i].dead); i-- {
+	for i, newer := len(list)-1, e.main; i >= 0; i-- {
+		if list[i].main == newer {
+			continue // the same transaction changed the key again
+		}
+		if newer = list[i].main; !add(newer, list[i].dead) {
+			break
+		}
 	}
 	return changes, more
 }

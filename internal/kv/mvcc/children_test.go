@@ -184,4 +184,11 @@ func TestChangesOf(t *testing.T) {
 	if changes, more := s.ChangesOf("none", 0, 9); len(changes) != 0 || more {
 		t.Errorf("changes of a key that never existed: %v", changes)
 	}
+	write(t, s, func(w *Writer) {
+		w.Put([]byte("k"), []byte("never visible"), 0)
+		if _, _, err := w.DeleteRange([]byte("k"), nil, false); err != nil {
+			t.Fatal(err)
+		}
+	})
+	check(0, 2, "[{10 true 10} {8 false 8}] true")
 }
