@@ -40,7 +40,10 @@ func measureFairness(ctx context.Context, s *session) error {
 		{Metric: "p99 before the flood, ms", Format: "%.2f"},
 		{Metric: "p99 during the flood, ms", Format: "%.2f"},
 		{Metric: "ratio of the two", Format: "%.1f", AtMost: 3, Absolute: true},
-		{Metric: "expired leases of 1,000 with a 5 s TTL", Format: "%.0f", AtMost: 0.5, Absolute: true},
+		{
+			Metric: "expired leases of 1,000 with a 5 s TTL", Format: "%.0f", AtMost: 0.5,
+			Absolute: true,
+		},
 		{Metric: "flooder's requests/s", Format: "%.0f"},
 	}
 	for i := range lines {

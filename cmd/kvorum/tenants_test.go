@@ -80,7 +80,8 @@ func TestTopCountsStreamedRanges(t *testing.T) {
 	s := startServed(t, "http")
 	const keys = 18
 	for i := range keys {
-		httpDo(t, "PUT", fmt.Sprintf("http://%s/kv/big/%d", s.client, i), strings.Repeat("v", 1<<20))
+		httpDo(t, "PUT", fmt.Sprintf("http://%s/kv/big/%d", s.client, i),
+			strings.Repeat("v", 1<<20))
 	}
 	mustRun(t, []string{"--endpoints=" + s.client}, "get big/ --prefix")
 	r := runLine(t, "", "top", "-o", "json", "--last=1h", "--endpoints="+s.client)
@@ -172,8 +173,8 @@ func TestAuditLog(t *testing.T) {
 	}
 	for _, api := range []string{"gateway", "rest", "console"} {
 		if !slices.ContainsFunc(strings.Split(s.log.String(), "\n"), func(line string) bool {
-			return strings.Contains(line, "invalid authentication") && strings.Contains(line, api) &&
-				strings.Contains(line, "127.0.0.1:")
+			return strings.Contains(line, "invalid authentication") &&
+				strings.Contains(line, api) && strings.Contains(line, "127.0.0.1:")
 		}) {
 			t.Errorf("the server log has no failed login with an address for %s:\n%s", api, s.log)
 		}

@@ -65,7 +65,8 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 		return usage.Errorf("invalid --ago %v: must be between 0 and 1h, the length of the history",
 			c.ago)
 	case c.limit < 1 || c.limit > traffic.MaxRows:
-		return usage.Errorf("invalid --limit %d: must be between 1 and %d", c.limit, traffic.MaxRows)
+		return usage.Errorf("invalid --limit %d: must be between 1 and %d", c.limit,
+			traffic.MaxRows)
 	}
 	api, err := c.flags.HTTP()
 	if err != nil {

@@ -52,7 +52,8 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 			}
 		}
 	}
-	if _, err := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}); err != nil || s.Revision() != 2 {
+	if _, err := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}); err != nil ||
+		s.Revision() != 2 {
 		t.Errorf("administration: %v, revision %d", err, s.Revision())
 	}
 }

@@ -34,8 +34,8 @@ type Config struct {
 	// of keys are reported to watches. It must not block.
 	Changed func()
 	// Denied is called when Allow, or a read of the users and roles, denies the caller in ctx.
-	// Users of AllowCaller, Sign and StreamAccess report denials themselves. LoggedIn is called with
-	// the result of each login and logout. Both are required and must not block.
+	// Users of AllowCaller, Sign and StreamAccess report denials themselves. LoggedIn is called
+	// with the result of each login and logout. Both are required and must not block.
 	Denied   func(ctx context.Context, err error)
 	LoggedIn func(ctx context.Context, operation, user string, err error)
 	Logger   *slog.Logger

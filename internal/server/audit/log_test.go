@@ -57,13 +57,15 @@ func FuzzEvent(f *testing.F) {
 			e.AddKey(Key{Operation: "Put", Key: []byte(text)})
 		}
 		line := e.appendBody(appendHead(nil, time.Now(), 1, text))
-		if bytes.ContainsFunc(line[:len(line)-1], func(r rune) bool { return !unicode.IsPrint(r) }) {
+		unprintable := func(r rune) bool { return !unicode.IsPrint(r) }
+		if bytes.ContainsFunc(line[:len(line)-1], unprintable) {
 			t.Fatalf("not printable: %q", line)
 		}
 		keys := parse(t, line)[0].Keys
 		k := keys[0]
 		got := k.Key + string(k.Base64)
-		truncated := k.Bytes == len(text) && len(got) <= maxTextBytes && strings.HasPrefix(text, got)
+		truncated := k.Bytes == len(text) && len(got) <= maxTextBytes &&
+			strings.HasPrefix(text, got)
 		if got != text && !truncated || len(keys) != MaxKeys || e.OmittedKeys != 1 {
 			t.Errorf("%d keys, the first is %+v", len(keys), k)
 		}
@@ -138,8 +140,9 @@ func TestFailureLeavesNoSilentGap(t *testing.T) {
 				next++
 			}
 			n := len(all)
-			if got := fmt.Sprint(all[0].Type, " ", all[n-3].Type, " ", all[n-2].Type, " ", all[n-1].Type,
-				" ", n-4+int(stats.Dropped)); got != fmt.Sprint("start gap admin stop ", events) {
+			got := fmt.Sprint([]Type{all[0].Type, all[n-3].Type, all[n-2].Type, all[n-1].Type},
+				n-4+int(stats.Dropped))
+			if got != fmt.Sprint("[start gap admin stop] ", events) {
 				t.Errorf("full=%t: %s", full, got)
 			}
 		})

@@ -54,8 +54,10 @@ const (
 	// the share has been at its floor for stuckTime, because the latency then has another cause.
 	quietRate = 2 * modestRate
 	stuckTime = time.Second
-	// A period multiplies the baseline by baselineUp if it had a slower request, and by baselineDown
-	// otherwise. baselineDrop applies if all requests took less than 1/dropDivisor of the baseline.
+	// A member above quietRate notifies the others every busyInterval while there is a light flow.
+	busyInterval = 4 * period
+	// A period multiplies the baseline by baselineUp if it had a slower request, and otherwise by
+	// baselineDown, or by baselineDrop if all requests took less than 1/dropDivisor of it.
 	baselineUp   = 1.15
 	baselineDown = 0.99
 	baselineDrop = 0.9
@@ -87,6 +89,8 @@ type Report struct {
 	Rate float64 `json:"rate,omitempty"`
 	// Steady, if not nil, is the user of a steady light flow, or "" if it has none; see guard.go.
 	Steady *string `json:"steady,omitempty"`
+	// Busy is set if the member has a load that would distort the baselines of the others.
+	Busy bool `json:"busy,omitempty"`
 }
 
 // outranks reports whether r calls for more throttling than other. Of two slow flows, the lighter
@@ -150,8 +154,8 @@ type controller struct {
 	peak       float64 // load when throttling started
 	recovering bool    // no slow period since then
 	floorSince time.Duration
-	// protected is the flow that last had slow requests, if it is on this member. The share does not
-	// apply to it but follows its rate, so that it can use the capacity that was freed for it.
+	// protected is the flow that last had slow requests, if it is on this member. The share does
+	// not apply to it but follows its rate, so that it can use the capacity that was freed for it.
 	// protectedRate is its rate when the share was last at the floor.
 	protected     *flow
 	protectedRate float64
@@ -161,9 +165,10 @@ type controller struct {
 
 	heaviestUser string
 	remote       Report // the worst one received in this period
-	// Other members count as throttling until peersThrottle, and as able to throttle further until
-	// peersActing.
+	// Other members count as throttling until peersThrottle, and as having a load that they could
+	// throttle further until peersActing.
 	peersThrottle, peersActing time.Duration
+	busySent                   time.Duration // last Report with Busy
 }
 
 // observe records the latency of a completed request.
@@ -233,9 +238,12 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 	if s.steady != nil && now-s.guardSent >= guardInterval {
 		local.Steady, s.guardSent = &s.steady.key.User, now
 	}
+	if l.total >= quietRate && s.share == 0 && s.guards.any(now) && now-s.busySent >= busyInterval {
+		local.Busy, s.busySent = true, now
+	}
 	urgent := local.Verdict >= Starved || local.Verdict == Slow && s.steady != nil
 	awaited := local.Verdict != Unknown && now < s.peersThrottle
-	return local, !s.cfg.Disabled && (urgent || awaited || local.Steady != nil)
+	return local, !s.cfg.Disabled && (urgent || awaited || local.Steady != nil || local.Busy)
 }
 
 // measureLocked updates the rates of all flows and removes the idle ones.
@@ -405,7 +413,7 @@ func (c *controller) stuck(now time.Duration) bool {
 
 // learn moves the baselines toward the latencies of this period, unless a flood explains them.
 func (c *controller) learn(now time.Duration, l load) {
-	calm := now >= c.peersActing && (c.stuck(now) || c.share == 0 && l.total < quietRate)
+	calm := c.stuck(now) || c.share == 0 && l.total < quietRate && now >= c.peersActing
 	for i := range c.baselines {
 		b := &c.baselines[i]
 		if calm && b.longest > 0 {
@@ -425,6 +433,9 @@ func (c *controller) learn(now time.Duration, l load) {
 func (s *Scheduler) Receive(now time.Duration, r Report) Reply {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if r.Busy {
+		s.peersActing = now + 2*busyInterval
+	}
 	if r.Steady != nil && !s.cfg.Disabled {
 		key := Key{User: *r.Steady}
 		if key.User == "" {
@@ -446,7 +457,7 @@ func (s *Scheduler) Replied(now time.Duration, r Reply) {
 	if r.Throttling {
 		s.peersThrottle = now + protectTime
 		if !r.Stuck {
-			s.peersActing = now + 4*period
+			s.peersActing = now + 2*busyInterval
 		}
 	}
 }

@@ -38,6 +38,8 @@ func (g *guards) add(now time.Duration, key Key) {
 	slot.key, slot.until = key, now+guardTTL
 }
 
+func (g *guards) any(now time.Duration) bool { return now < max(g[0].until, g[1].until) }
+
 // holds reports whether a request must wait because its flow is surging next to a light flow.
 func (c *controller) holds(now time.Duration, f *flow, r Request) bool {
 	if r.Scan {

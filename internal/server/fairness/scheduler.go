@@ -24,6 +24,9 @@ const (
 	// TickInterval is how often Tick must be called. Queued requests start in bursts at this
 	// interval, so that they share a Raft entry and an fsync.
 	TickInterval = 10 * time.Millisecond
+	// Below a share of smallShare, the bursts would be too small, so Run uses slowTickInterval.
+	smallShare       = 3000
+	slowTickInterval = 25 * time.Millisecond
 	// maxConnectionFlows limits the flows of unauthenticated clients, and maxFlows all flows. The
 	// requests of further clients are admitted unmeasured until a flow expires after flowTTL.
 	// Users who have their own rate limit always get a flow.
@@ -31,7 +34,8 @@ const (
 	maxFlows           = 4096
 	flowTTL            = 2 * time.Second
 	// maxQueuedBytes limits the memory of a flow's queued requests, each of which counts
-	// waiterBytes in addition to its size. All flows together may use twice as much.
+	// waiterBytes in addition to its size. All flows together may use twice as much. A flow can
+	// always queue one request.
 	maxQueuedBytes = 16 << 20
 	waiterBytes    = 8 << 10
 	// maxWait limits the time that a request spends in a queue.
@@ -40,7 +44,7 @@ const (
 	// share, and maxDebt limits the wait after an expensive request. All are times at the flow's
 	// rate.
 	limitBurst = time.Second
-	shareBurst = 2 * TickInterval
+	shareBurst = 3 * TickInterval
 	maxDebt    = 3 * time.Second
 )
 
@@ -182,8 +186,8 @@ func (s *Scheduler) Admit(now time.Duration, key Key, r Request, t *Ticket) erro
 	}
 	size := r.Bytes + waiterBytes
 	f.heldUntil = now + holdTime
-	if f.queuedBytes > 0 && f.queuedBytes+size > maxQueuedBytes ||
-		s.queuedBytes > 0 && s.queuedBytes+size > 2*maxQueuedBytes {
+	if f.queuedBytes > 0 &&
+		(f.queuedBytes+size > maxQueuedBytes || s.queuedBytes+size > 2*maxQueuedBytes) {
 		t.flow = nil
 		s.stats.Rejected++
 		return s.reasonLocked(f)
@@ -216,7 +220,7 @@ func (s *Scheduler) Wait(ctx context.Context, t *Ticket) error {
 type Outcome struct {
 	// Cost is the actual cost, or 0 if it is not known.
 	Cost float64
-	// Served is set if the request succeeded at the member's pace. Otherwise its latency is ignored.
+	// Served is set if the request succeeded and its latency does not depend on the client.
 	Served bool
 	// Overloaded is set if the member rejected the request because a queue was full.
 	Overloaded bool
@@ -310,6 +314,8 @@ func (s *Scheduler) nextTick() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case s.share > 0 && s.share < smallShare:
+		return slowTickInterval
 	case len(s.backlogged) > 0 || s.share > 0:
 		return TickInterval
 	case len(s.flows) > 0:

@@ -126,7 +126,8 @@ func (m *model) send(c *client) {
 }
 
 func (m *model) start(r *call) {
-	m.busyUntil = max(m.busyUntil, m.now) + time.Duration(r.client.cost*float64(time.Second)/capacity)
+	m.busyUntil = max(m.busyUntil, m.now) +
+		time.Duration(r.client.cost*float64(time.Second)/capacity)
 	r.due = m.busyUntil + m.roundTrip
 	m.running = append(m.running, r)
 }
@@ -136,10 +137,13 @@ func (c *client) p99() time.Duration {
 	return c.latencies[len(c.latencies)*99/100]
 }
 
+var scan = Request{Scan: true}
+
 func user(name string) Key { return Key{User: name} }
 
 func connection(n int) Key {
-	return Key{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(n >> 16)}), uint16(n))}
+	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(n >> 16)})
+	return Key{Addr: netip.AddrPortFrom(addr, uint16(n))}
 }
 
 func TestFloodDoesNotDelayLightUser(t *testing.T) {
@@ -149,7 +153,7 @@ func TestFloodDoesNotDelayLightUser(t *testing.T) {
 	}{
 		"writes":             {flooder: client{concurrency: 1000}},
 		"at another member":  {flooder: client{concurrency: 1000, member: 1}},
-		"ranges":             {flooder: client{concurrency: 50, cost: 60, request: Request{Scan: true}}},
+		"ranges":             {flooder: client{concurrency: 50, cost: 60, request: scan}},
 		"without scheduling": {flooder: client{concurrency: 1000}, disabled: true},
 	} {
 		m := newModel(2, Config{Disabled: c.disabled})
@@ -240,7 +244,7 @@ func TestSlowRenewalsThrottleTheirOwnUser(t *testing.T) {
 		key: user("a"), interval: 10 * time.Millisecond, request: Request{Class: Renewal},
 	})
 	m.run(time.Second)
-	m.add(client{key: user("a"), concurrency: 400, cost: 100, request: Request{Scan: true}})
+	m.add(client{key: user("a"), concurrency: 400, cost: 100, request: scan})
 	m.run(5 * time.Second)
 	if m.run(2 * time.Second); renewer.p99() > 2*looseLatency || renewer.delayed > 0 {
 		t.Errorf("p99 %v, %d delayed", renewer.p99(), renewer.delayed)
@@ -252,9 +256,9 @@ func TestRateLimits(t *testing.T) {
 		Disabled: true, Limits: map[string]float64{"small": 100, "free": 0}, DefaultLimit: 1000,
 	})
 	want := map[*client]int{
-		m.add(client{key: user("small"), concurrency: 10}):                                        100,
-		m.add(client{key: connection(1), concurrency: 100}):                                       1000,
-		m.add(client{key: user("scan"), concurrency: 2, cost: 100, request: Request{Scan: true}}): 10,
+		m.add(client{key: user("small"), concurrency: 10}):                         100,
+		m.add(client{key: connection(1), concurrency: 100}):                        1000,
+		m.add(client{key: user("scan"), concurrency: 2, cost: 100, request: scan}): 10,
 	}
 	free := m.add(client{key: user("free"), interval: 5 * step})
 	exempt := m.add(client{key: connection(2), interval: 5 * step, request: Request{Exempt: true}})
@@ -286,7 +290,7 @@ func TestQueueLimits(t *testing.T) {
 	}
 	const full = maxQueuedBytes / waiterBytes
 	if got := []int{fill(user("a")), fill(user("b")), fill(user("c"))}; !slices.Equal(got,
-		[]int{full, full, 0}) {
+		[]int{full, full, 1}) {
 		t.Errorf("queued %v", got)
 	}
 	canceled, cancel := context.WithCancel(t.Context())
@@ -349,4 +353,13 @@ func TestRunStartsQueuedRequests(t *testing.T) {
 			t.Errorf("a burst of 10 and 30 more requests took %v", took)
 		}
 	})
+}
+
+func BenchmarkAdmit(b *testing.B) {
+	s, key := New(Config{}), connection(1)
+	var ticket Ticket
+	for b.Loop() {
+		_ = s.Admit(0, key, Request{Cost: 1}, &ticket) // never rejected without a limit
+		s.Done(time.Millisecond, &ticket, Outcome{Served: true, Cost: 1})
+	}
 }

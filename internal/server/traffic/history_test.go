@@ -101,7 +101,8 @@ func TestHeavyHitterAmongManyClients(t *testing.T) {
 			h.every.Store(1)
 			h.Count(epoch, request(0, strings.Repeat("u", 999), put(strings.Repeat("k", 999)), nil))
 		}
-		if n := max(len(h.clients.rows), len(h.users.rows), len(h.prefixes.rows)); n > maxTableRows {
+		n := max(len(h.clients.rows), len(h.users.rows), len(h.prefixes.rows))
+		if n > maxTableRows {
 			t.Fatalf("%d rows", n)
 		}
 	}

@@ -10,7 +10,8 @@ func (c *memberCollector) collectTenants(s sender) {
 	s.gauge("kvorum_throttled_queue_length",
 		"Number of requests that fair scheduling or a rate limit is delaying.", float64(n.Queued))
 	s.gauge("kvorum_fair_share_cost_per_second",
-		"Cost per second to which heavy clients are limited, or 0 if there is no overload.", n.Share)
+		"Cost per second to which heavy clients are limited, or 0 if there is no overload.",
+		n.Share)
 	log := c.member.AuditStats()
 	s.counter("kvorum_audit_log_written_total", "Number of records written to the audit log.",
 		log.Written)
