@@ -108,7 +108,8 @@ func (c *subtreeChange) run(
 	}
 	switch left, err := kv.source(progress).Count(cmd.Context(), vacated); {
 	case err != nil:
-		return fmt.Errorf("renamed the keys, but failed to check that %q is empty: %w", vacated, err)
+		return fmt.Errorf("renamed the keys, but failed to check that %q is empty: %w", vacated,
+			err)
 	case left > 0:
 		return fmt.Errorf("another client created %s under %q during the rename; stop that "+
 			"client and run the command again", textutil.Pluralize(left, "key"), vacated)

@@ -79,7 +79,8 @@ func (c *Core) noteProposers(entries []*raftpb.Entry) {
 		}
 		i := slices.IndexFunc(c.early.proposers, func(p proposer) bool { return p.id == id })
 		if i < 0 {
-			i, c.early.proposers = len(c.early.proposers), append(c.early.proposers, proposer{id: id})
+			i = len(c.early.proposers)
+			c.early.proposers = append(c.early.proposers, proposer{id: id})
 		}
 		p := &c.early.proposers[i]
 		p.waiting = append(p.waiting, group.Index(e.GetIndex()))

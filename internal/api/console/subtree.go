@@ -57,7 +57,8 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 		}
 		control := http.NewResponseController(w)
 		_ = control.SetReadDeadline(time.Now().Add(subtreeReadTimeout))
-		r.Body = http.MaxBytesReader(w, r.Body, maxSubtreeFileBytes*4/3+1<<20) // base64 and prefixes
+		// The body has the file in base64, and the prefixes.
+		r.Body = http.MaxBytesReader(w, r.Body, maxSubtreeFileBytes*4/3+1<<20)
 		out, err := serve(r)
 		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
 		switch {

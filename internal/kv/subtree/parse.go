@@ -59,7 +59,7 @@ func parseFile(data []byte) (File, error) {
 }
 
 func decodeText(data []byte) ([]byte, error) {
-	// Both formats start with an ASCII character, which identifies UTF-16 without a byte-order mark.
+	// Both formats start with ASCII, which identifies UTF-16 without a byte-order mark.
 	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
 		data = append([]byte("\xff\xfe"), data...)
 	} else if len(data) >= 2 && data[0] == 0 && data[1] != 0 {

@@ -109,7 +109,8 @@ var parseCases = map[string]string{
 func TestParse(t *testing.T) {
 	for text, want := range parseCases {
 		f, err := Parse([]byte(text))
-		if err == nil && describe(f) != want || err != nil && !strings.HasPrefix(err.Error(), want) {
+		if err == nil && describe(f) != want ||
+			err != nil && !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: got %s, %v; want %s", text, describe(f), err, want)
 		}
 	}
