@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/util/cleanup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -47,11 +48,10 @@ func (k Keys) Empty(ctx context.Context, conn *client.Client) error {
 func (k Keys) CleanUp(conn *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanUpTimeout)
 	defer cancel()
-	resp, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
-		Key: []byte(k.Prefix), RangeEnd: kvtext.PrefixEnd([]byte(k.Prefix)),
-	})
+	prefix := []byte(k.Prefix)
+	revision, err := cleanup.DeleteRange(ctx, conn, prefix, kvtext.PrefixEnd(prefix))
 	if err == nil && k.Compact {
-		_, err = conn.Compact(ctx, resp.GetHeader().GetRevision())
+		_, err = conn.Compact(ctx, revision)
 	}
 	if err == nil && k.Defrag {
 		_, err = conn.Defragment(ctx)

@@ -17,6 +17,9 @@ var ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: de
 var ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +
 	"nothing was deleted: delete smaller ranges, and compact the history after each")
 
+// RejectingStatus is the error in the status of a member while it rejects writes.
+const RejectingStatus = "memory budget exceeded: writes that add data are rejected"
+
 // Pressure is the stage of a member's response to a memory shortage. Each stage includes the
 // measures of the stages before it.
 type Pressure int32

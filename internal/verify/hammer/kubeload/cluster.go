@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/util/cleanup"
 )
 
 // Limits of a workload.
@@ -234,7 +235,7 @@ func (c *Cluster) Clean(ctx context.Context) error {
 			end = page.Kvs[len(page.Kvs)-1].Key
 		}
 		if err == nil {
-			_, err = conn.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: from, RangeEnd: end})
+			_, err = cleanup.DeleteRange(ctx, conn, from, end)
 		}
 		if err != nil {
 			return fmt.Errorf("failed to delete the run's keys with prefix %s: %w", c.Prefix, err)

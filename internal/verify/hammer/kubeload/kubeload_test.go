@@ -91,3 +91,15 @@ func TestCriterion(t *testing.T) {
 		}
 	}
 }
+
+func TestShortRunIsNotSustained(t *testing.T) {
+	for _, writes := range []int64{0, MinWrites - 1, MinWrites} {
+		r := &Report{}
+		r.Evaluate(&hammer.Result{Kinds: []hammer.Figures{
+			{Kind: kindLease, Histogram: []hammer.Bar{{UpTo: time.Millisecond, Count: writes}}},
+		}}, true)
+		if short := writes < MinWrites; r.TooShort != short || (r.Sustained == nil) != short {
+			t.Errorf("after %d writes: %+v", writes, r)
+		}
+	}
+}

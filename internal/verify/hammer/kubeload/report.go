@@ -18,6 +18,8 @@ const (
 	MaxLagP99 = time.Second
 	// maxUnsent is the fraction of the scheduled requests that may still be queued at the end.
 	maxUnsent = 0.01
+	// MinWrites is the smallest number of writes that has a 99th percentile.
+	MinWrites = 100
 )
 
 // Report holds the results that are specific to the Kubernetes workload.
@@ -36,14 +38,17 @@ type Report struct {
 	Compactions       int   `json:"compactions"`
 	// Error is the first failure of a watch or a compaction.
 	Error string `json:"error,omitempty"`
-	// Sustained is nil if the run was interrupted or its rate was not derived from Nodes.
+	// TooShort is set if the run had no problem, but fewer than MinWrites writes.
+	TooShort bool `json:"too_short,omitempty"`
+	// Sustained is nil if the run was interrupted or too short, or if its rate was not derived from
+	// Nodes.
 	Sustained *bool `json:"sustained,omitempty"`
 	// Problems lists the parts of the criterion that the run did not meet.
 	Problems []string `json:"problems,omitempty"`
 }
 
 // Evaluate adds the write latency of the load and checks the criterion. If conclusive is set, it
-// also sets Sustained.
+// also sets Sustained or TooShort.
 func (r *Report) Evaluate(load *hammer.Result, conclusive bool) {
 	writes := newHistogram()
 	for _, kind := range load.Kinds {
@@ -69,7 +74,8 @@ func (r *Report) Evaluate(load *hammer.Result, conclusive bool) {
 	check(r.MissingEvents > 0, "%s did not arrive",
 		textutil.Pluralize(r.MissingEvents, "watch event"))
 	check(r.Error != "", "%s", r.Error)
-	if conclusive && (writes.TotalCount() > 0 || len(r.Problems) > 0) {
+	r.TooShort = conclusive && len(r.Problems) == 0 && writes.TotalCount() < MinWrites
+	if conclusive && !r.TooShort {
 		r.Sustained = new(len(r.Problems) == 0)
 	}
 }

@@ -233,6 +233,9 @@ func (r *Run) describeKubernetes() string {
 // summarize returns the lines that follow a run's tables.
 func summarize(k *kubeload.Report, compactEvery time.Duration) []string {
 	percentiles := func(l hammer.Latency) string {
+		if l.Max == 0 {
+			return "not measured"
+		}
 		return fmt.Sprintf("p50 %s, p99 %s, max %s", short(l.P50), short(l.P99), short(l.Max))
 	}
 	lines := []string{
@@ -249,6 +252,9 @@ func summarize(k *kubeload.Report, compactEvery time.Duration) []string {
 	}
 	nodes, problems := textutil.Pluralize(k.Nodes, "node"), strings.Join(k.Problems, "; ")
 	switch {
+	case k.TooShort:
+		return append(lines, fmt.Sprintf("No result for %s: the run had fewer than %d writes; use "+
+			"a longer --duration or a larger --total", nodes, kubeload.MinWrites))
 	case k.Sustained == nil && problems != "":
 		return append(lines, "Warning: "+problems)
 	case k.Sustained == nil:

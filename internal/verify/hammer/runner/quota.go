@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
@@ -195,8 +196,9 @@ func (s target) reportGrowth(ctx context.Context, errOut io.Writer) {
 	noSpace := slices.ContainsFunc(st.Errors, func(text string) bool {
 		return strings.Contains(text, pb.AlarmType_NOSPACE.String())
 	})
+	noMemory := slices.Contains(st.Errors, budget.RejectingStatus)
 	more := st.DbSize - s.before.sizeBytes
-	if more < minReportedGrowth && !noSpace {
+	if more < minReportedGrowth && !noSpace && !noMemory {
 		return
 	}
 	quota := "its quota"
@@ -208,6 +210,9 @@ func (s target) reportGrowth(ctx context.Context, errOut io.Writer) {
 	if noSpace {
 		text = fmt.Sprintf("The cluster rejects all writes because it has reached %s. Key "+
 			"history, including that of deleted keys, counts toward the quota.", quota)
+	} else if noMemory {
+		text = "The cluster rejects writes because it has reached its memory budget. Key history, " +
+			"including that of deleted keys, uses memory."
 	}
 	fmt.Fprintf(errOut, "\n%s To discard the history of all keys up to now, run:\n  %s\n", text,
 		s.command(fmt.Sprintf("compact %d", revision)))

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/util/cleanup"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
@@ -140,18 +140,14 @@ func (s *Store) Clean(ctx context.Context) error { return s.CleanAt(ctx, s.conns
 // CleanAt is like Clean, but uses the cluster behind conn.
 func (s *Store) CleanAt(ctx context.Context, conn *client.Client) error {
 	for from := 0; from < s.Keys; from += cleanKeys {
-		_, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
-			Key:      s.appendKey(nil, uint32(from)),
-			RangeEnd: s.appendKey(nil, uint32(min(from+cleanKeys, s.Keys))),
-		})
+		_, err := cleanup.DeleteRange(ctx, conn, s.appendKey(nil, uint32(from)),
+			s.appendKey(nil, uint32(min(from+cleanKeys, s.Keys))))
 		if err != nil {
 			return fmt.Errorf("failed to delete the run's keys with prefix %s: %w", s.Prefix, err)
 		}
 	}
 	from, to := prefixRange(s.Prefix) // only the keys of unexpired leases remain
-	if _, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
-		Key: from, RangeEnd: to,
-	}); err != nil {
+	if _, err := cleanup.DeleteRange(ctx, conn, from, to); err != nil {
 		return fmt.Errorf("failed to delete the remaining keys with prefix %s: %w", s.Prefix, err)
 	}
 	return nil
