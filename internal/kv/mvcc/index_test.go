@@ -246,3 +246,16 @@ func TestCacheOfReads(t *testing.T) {
 		t.Errorf("%d bytes of %d, %d slots", c.used, c.budget, len(c.queue))
 	}
 }
+
+func TestMemoryEstimateFollowsTheKeyLength(t *testing.T) {
+	for _, keys := range []int{0, 2, 10_000} {
+		tr := newTree()
+		for i := range keys / 2 {
+			tr.set(&entry{key: fmt.Sprintf("a%09d", i)})
+			tr.set(&entry{key: fmt.Sprintf("b%0489d", i)})
+		}
+		if got, want := tr.memoryBytes(), int64(keys*(indexKeyBytes+250)); got != want {
+			t.Errorf("%d keys: got %d bytes, want %d", keys, got, want)
+		}
+	}
+}

@@ -1,9 +1,12 @@
 package mvcc
 
-// Estimates for IndexBytes, for keys of 50 bytes.
 const (
-	indexKeyBytes      = 150
+	// indexKeyBytes and indexRevisionBytes estimate the memory of a key, without its name, and of an
+	// older revision.
+	indexKeyBytes      = 100
 	indexRevisionBytes = 100
+	// keySamples is the number of keys from which the average length of a key is estimated.
+	keySamples = 64
 )
 
 // IndexBytes estimates the memory of the key index, including the retained older revisions. It is
@@ -12,7 +15,27 @@ func (s *State) IndexBytes() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	older := max(len(s.superseded.blocks)*garbageBlock-s.superseded.head, 0)
-	return int64(s.live.Len()+s.dead.Len())*indexKeyBytes + int64(older)*indexRevisionBytes
+	return s.live.memoryBytes() + s.dead.memoryBytes() + int64(older)*indexRevisionBytes
+}
+
+// memoryBytes estimates the memory of the tree from evenly spaced keys.
+func (t *tree) memoryBytes() int64 {
+	if t.Len() == 0 {
+		return 0
+	}
+	sampled := 0
+	for i := range keySamples {
+		n, rank := t.root, int(int64(t.Len())*int64(i)/keySamples)
+		for n.inner != nil {
+			child := 0
+			for ; rank >= n.inner.sizes[child]; child++ {
+				rank -= n.inner.sizes[child]
+			}
+			n = n.inner.children[child]
+		}
+		sampled += len(n.leaf.entries[rank].key)
+	}
+	return int64(t.Len()) * int64(indexKeyBytes+sampled/keySamples)
 }
 
 // ValueCache returns the memory that the value cache uses, and the number of values that were read
