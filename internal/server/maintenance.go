@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -71,6 +72,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if s.cfg.ForceNewCluster {
 		resp.Errors = append(resp.Errors,
 			"running with --force-new-cluster: restart the member without it")
+	}
+	if s.memory.Pressure() == budget.Rejecting {
+		resp.Errors = append(resp.Errors, budget.RejectingStatus)
 	}
 	for _, a := range s.ActiveAlarms() {
 		resp.Errors = append(resp.Errors, fmt.Sprintf("memberID:%d alarm:%s", a.MemberID, a.Alarm))

@@ -35,6 +35,10 @@ func chooseBudget(requested int64, root fs.FS, maxRequestBytes int, log *slog.Lo
 	case limit == 0 && requested == config.MemoryBudgetAuto:
 		return 0
 	case requested != config.MemoryBudgetAuto && (limit == 0 || requested <= limit):
+		if machine := budget.MachineMemory(root); machine != 0 && requested > machine {
+			log.Warn("--memory-budget exceeds the machine's memory; the member may be OOM-killed",
+				"machine-memory", budget.FormatSize(machine), "advice", "lower --memory-budget")
+		}
 		log.Info("using a memory budget", "memory-budget", budget.FormatSize(requested))
 		return requested
 	}

@@ -23,6 +23,7 @@ func TestChooseBudget(t *testing.T) {
 	}{
 		{"max", auto, 0, ""},
 		{"max", 128 * mib, 128 * mib, ""},
+		{"max", 1025 * mib, 1025 * mib, "exceeds the machine's memory"},
 		{"1048576000", auto, 900 * mib, ""},
 		{"1048576000", config.MemoryBudgetOff, 0, ""},
 		{"1048576000", 950 * mib, 950 * mib, ""},
@@ -33,6 +34,7 @@ func TestChooseBudget(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		got := chooseBudget(c.requested, fstest.MapFS{
+			"proc/meminfo":        {Data: []byte("MemTotal:        1048576 kB\n")},
 			"proc/self/cgroup":    {Data: []byte("0::/\n")},
 			"proc/self/mountinfo": {Data: []byte("1 0 0:1 / /cgroup rw - cgroup2 none rw\n")},
 			"cgroup/memory.max":   {Data: []byte(c.limit)},

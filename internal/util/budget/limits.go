@@ -1,7 +1,9 @@
 package budget
 
 import (
+	"cmp"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"runtime/debug"
@@ -119,11 +121,17 @@ func availableMemory() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		return limit
 	}
+	return cmp.Or(MachineMemory(os.DirFS("/")), assumedMemoryBytes)
+}
+
+// MachineMemory returns the machine's memory in bytes, or 0 if the system does not report it. root
+// is the root of the file system.
+func MachineMemory(root fs.FS) int64 {
 	var kibibytes int64
-	if text, err := os.ReadFile("/proc/meminfo"); err == nil {
+	if text, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
 		if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kibibytes); err == nil {
 			return kibibytes << 10
 		}
 	}
-	return assumedMemoryBytes
+	return 0
 }

@@ -142,15 +142,20 @@ var transportHints = []struct {
 	{true, "broken pipe", clientCertHint},
 	{true, "connection reset", clientCertHint},
 	{true, "server preface", clientCertHint},
-	{false, "server preface", "this endpoint may require TLS: try https://"},
-	{false, "connection reset", "this endpoint may require TLS: try https://"},
+	{false, "server preface", closedHint},
+	{false, "connection reset", closedHint},
+	{false, "broken pipe", closedHint},
 }
 
 const (
 	clientCertHint = "the member may have rejected the client certificate: pass one from a CA " +
 		"that it trusts with --cert FILE and --key FILE; if this is a peer URL, use one of the " +
 		"member's --listen-client-urls instead. A trusted certificate is also rejected if its " +
-		"extended key usage lacks clientAuth; the member logs the reason"
+		"extended key usage lacks clientAuth; the member logs the reason (" + connectionLimitHint + ")"
+	closedHint = "this endpoint may require TLS: try https:// (" + connectionLimitHint + ")"
+	// A member closes connections beyond its limit without a response.
+	connectionLimitHint = "if the member logs \"refused new connections\", it has too many " +
+		"clients: close idle connections"
 	timeoutHint = "run \"kvorum status\" to find unreachable members, or increase --timeout"
 	// closedLocally appears in the error for a connection that the client closed because the member
 	// never responded.
