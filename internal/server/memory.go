@@ -21,6 +21,9 @@ const (
 	// blockCacheShare is the fraction of the database's logical size that the block cache may use.
 	// The operating system caches the files too, so a miss costs little more than decompression.
 	blockCacheShare = 64
+	// historyReadCopies estimates the memory needed to read and encode a revision for a watcher, as a
+	// multiple of the default maximum request size.
+	historyReadCopies = 4
 )
 
 // MemoryLimits returns the limits that follow from the memory budget.
@@ -49,6 +52,7 @@ func (s *Server) watchOptions() watch.Options {
 		ResponseBytes: int(min(l.ResponseBytes/256, watch.DefaultResponseBytes)),
 		// The events of a response are held as read and as encoded.
 		RevisionBytes: int(l.ResponseBytes / 2), Watchers: int(l.Watchers),
+		HistoryReads: int(max(l.ResponseBytes/(historyReadCopies*DefaultMaxRequestBytes), 2)),
 	}
 }
 

@@ -2,6 +2,7 @@ package etcdhttp
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc"
@@ -25,6 +26,8 @@ func GuardGateway(conn grpc.ClientConnInterface, gate *JoinGate) grpc.ClientConn
 type gatewayConn struct {
 	conn grpc.ClientConnInterface
 	gate *JoinGate
+	// waitingBytes is the size of the responses that streams have received but not yet charged.
+	waitingBytes atomic.Int64
 }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -56,13 +59,14 @@ func (c *gatewayConn) NewStream(
 	if err != nil {
 		return nil, err
 	}
-	return &gatewayStream{ClientStream: stream, ctx: ctx}, nil
+	return &gatewayStream{ClientStream: stream, ctx: ctx, conn: c}, nil
 }
 
 // gatewayStream reserves memory for one response at a time.
 type gatewayStream struct {
 	grpc.ClientStream
-	ctx context.Context // the HTTP request's context
+	ctx  context.Context // the HTTP request's context
+	conn *gatewayConn
 }
 
 // RecvMsg is called when the previous response has been written.
@@ -74,11 +78,23 @@ func (s *gatewayStream) RecvMsg(m any) error {
 		return err
 	}
 	size := int64(proto.Size(m.(proto.Message)))
-	if err := memory.Use(s.ctx, jsonCopies*size); err != nil {
+	if err := s.conn.charge(s.ctx, size); err != nil {
 		return etcd.Status(err)
 	}
 	memoryOf(s.ctx).limitWriteTime(size)
 	return nil
+}
+
+// charge reserves the memory to encode a response of a stream. The response already occupies memory
+// while it waits, so charge fails at once if the waiting responses exceed the whole budget.
+func (c *gatewayConn) charge(ctx context.Context, sizeBytes int64) error {
+	memory := budget.FromContext(ctx)
+	waiting := c.waitingBytes.Add(sizeBytes)
+	defer c.waitingBytes.Add(-sizeBytes)
+	if sizeBytes > budget.SmallBytes/jsonCopies && waiting > max(sizeBytes, memory.Max()) {
+		return budget.ErrExhausted
+	}
+	return memory.Use(ctx, jsonCopies*sizeBytes)
 }
 
 // isFromBrowser reports whether the HTTP request behind a call came from a browser.

@@ -3,6 +3,7 @@ package etcdhttp
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -70,6 +71,31 @@ func TestLargeBodiesWaitForMemory(t *testing.T) {
 		}
 		if took := time.Since(began); took != 3*time.Second {
 			t.Errorf("three bodies, of which one fits at a time, took %v", took)
+		}
+	})
+}
+
+func TestWaitingStreamResponsesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, fitting = 100 << 10, 10
+		responses, conn := budget.New(fitting*size), &gatewayConn{}
+		responses.Add(responses.Limit()) // held by clients that do not read
+		done := make(chan error, fitting+1)
+		for range fitting + 1 {
+			go func() {
+				memory := responses.NewReservation(1)
+				defer memory.Release()
+				done <- conn.charge(budget.NewContext(t.Context(), memory), size)
+			}()
+		}
+		if synctest.Wait(); len(done) != 1 || !errors.Is(<-done, budget.ErrExhausted) {
+			t.Fatal("exactly one response must be rejected without waiting")
+		}
+		responses.Add(-responses.Limit())
+		for range fitting {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
 		}
 	})
 }

@@ -3,7 +3,11 @@ package watch
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
 func TestStreamsShareTheWatcherLimit(t *testing.T) {
@@ -52,5 +56,51 @@ func TestResizedRingLosesNoEvents(t *testing.T) {
 		w.hub.RingBytes() != 0 || w.hub.RingMisses() != 1 {
 		t.Errorf("got %q; the ring had %d bytes, and has %d after %d misses", got, before,
 			w.hub.RingBytes(), w.hub.RingMisses())
+	}
+}
+
+// slowSource completes one History call for each value that is sent on proceed.
+type slowSource struct {
+	*fakeSource
+	started atomic.Int32
+	proceed chan struct{}
+}
+
+func (s *slowSource) History(from, to int64, maxBytes int) ([]mvcc.Event, int64, error) {
+	s.started.Add(1)
+	<-s.proceed
+	return s.fakeSource.History(from, to, maxBytes)
+}
+
+func TestHistoryReadsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit, streams = 2, 4
+		source := &slowSource{fakeSource: newFakeSource(), proceed: make(chan struct{})}
+		source.write("a=1")
+		hub := NewHub(source, Options{HistoryReads: limit})
+		for range streams {
+			s := hub.NewStream()
+			s.Create(Spec{Key: []byte("a"), Start: 1})
+			go drain(s)
+		}
+		for done := range int32(streams) {
+			synctest.Wait()
+			if got, want := source.started.Load(), min(done+limit, streams); got != want {
+				t.Errorf("%d reads have started after %d completed, want %d", got, done, want)
+			}
+			source.proceed <- struct{}{}
+		}
+	})
+}
+
+func TestDeliveredHistoryIsReleased(t *testing.T) {
+	source := newFakeSource()
+	source.write("a=1")
+	source.write("a=2")
+	s := NewHub(source, Options{ResponseBytes: 1}).NewStream()
+	s.Create(Spec{Key: []byte("a"), Start: 1})
+	s.Next() // the confirmation
+	if r := s.Next(); r.EventCount() != 1 || len(s.behind) != 1 || s.chunk.events != nil {
+		t.Errorf("after %s, the stream holds %d events", show(r), len(s.chunk.events))
 	}
 }

@@ -44,6 +44,10 @@ type Options struct {
 	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
 	// limit.
 	RevisionBytes int
+	// HistoryReads limits the streams that read events from the store at the same time. Each read
+	// allocates at least a whole revision, which nothing accounts for until it is sent. The default
+	// is no limit.
+	HistoryReads int
 }
 
 // Default values for Options.
@@ -62,6 +66,7 @@ func (o Options) withDefaults() Options {
 		{&o.RingBytes, DefaultRingBytes}, {&o.ResponseBytes, DefaultResponseBytes},
 		{&o.FragmentBytes, DefaultFragmentBytes}, {&o.StreamWatchers, DefaultStreamWatchers},
 		{&o.Watchers, math.MaxInt}, {&o.RevisionBytes, math.MaxInt},
+		{&o.HistoryReads, math.MaxInt32},
 	} {
 		if *d.field == 0 {
 			*d.field = d.byDefault
@@ -93,6 +98,7 @@ var ErrRevisionTooLarge = errors.New("the events of one revision are too large f
 type Hub struct {
 	opts      Options
 	source    Source
+	reading   chan struct{} // semaphore for Options.HistoryReads
 	delivered atomic.Uint64 // events delivered, counted once per watcher
 	// permissionChanges counts the calls of PermissionsChanged. It is written with mu held.
 	permissionChanges atomic.Uint64
@@ -113,6 +119,7 @@ func NewHub(source Source, opts Options) *Hub {
 		opts: opts.withDefaults(), source: source, single: make(map[string]*group),
 		revision: source.Revision(),
 	}
+	h.reading = make(chan struct{}, h.opts.HistoryReads)
 	h.ring = ring{maxBytes: h.opts.RingBytes, first: h.revision + 1}
 	return h
 }

@@ -387,6 +387,10 @@ func (s *Stream) round() bool {
 		h.misses++
 	}
 	h.mu.Unlock()
+	if !inMemory {
+		h.reading <- struct{}{}
+		defer func() { <-h.reading }()
+	}
 	next := newest + 1
 	var err error
 	switch {
@@ -505,9 +509,11 @@ func (w *watcher) noteEmptyRound(history bool) *Response {
 	return &Response{WatchID: w.id, Revision: w.next - 1}
 }
 
-// dropChunk releases the cached history if no watcher has undelivered events.
+// dropChunk releases the cached history if no watcher needs it. It does not search a long queue of
+// watchers, because the caller holds the hub's mutex.
 func (s *Stream) dropChunk() {
-	if len(s.behind) == 0 {
+	needs := func(w *watcher) bool { return w.since < s.chunk.next }
+	if len(s.behind) <= roundWatchers && !slices.ContainsFunc(s.behind, needs) {
 		s.chunk = chunk{}
 	}
 }
