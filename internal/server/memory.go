@@ -115,6 +115,10 @@ func (s *Server) resizeCaches(c *cacheSizes, p budget.Pressure) {
 	c.valueMisses, c.watchMisses = valueMisses, watchMisses
 	s.store.ResizeCaches(c.valueBytes, c.blockBytes)
 	s.hub.ResizeRing(int(c.watchBytes))
+	if p == budget.Rejecting {
+		// Cached values keep their keys in memory even after a compaction, and no write evicts them.
+		s.store.DropValueCache()
+	}
 }
 
 // MemoryComponent is a part of a member's memory use.

@@ -99,4 +99,7 @@ func TestValueCacheFollowsTheWorkingSet(t *testing.T) {
 		t.Errorf("the cache holds %d bytes after writes, %d after misses, and %d under pressure",
 			written, read, shrunk)
 	}
+	if cachedAfter(budget.Rejecting); s.store.MemoryUse().ValueCache != 0 {
+		t.Error("the cache is not empty while writes are rejected")
+	}
 }
