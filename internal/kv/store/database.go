@@ -167,7 +167,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		opts.L0StopWritesThreshold = 1 << 20
 		opts.L0CompactionThreshold = 1 << 20
 	} else if o.Now != nil && o.Sleep != nil {
-		opts.FS = pacedFS{opts.FS, &monitor.pacer, o.Now, o.Sleep}
+		opts.FS = &pacedFS{opts.FS, &monitor.pacer, o.Now, o.Sleep}
 	}
 	if o.blocks == nil {
 		o.blocks = o.newBlockCache()

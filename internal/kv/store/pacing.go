@@ -65,7 +65,8 @@ func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
 	return min(pacePauseFactor*worked, maxPacePause)
 }
 
-// pacedFS applies a pacer to the files that compactions write. Flushes are never delayed.
+// pacedFS applies a pacer to the files that compactions write. Flushes are never delayed. It must
+// be passed to Pebble as a pointer, because Pebble compares file systems with ==.
 type pacedFS struct {
 	vfs.FS
 	pacer *pacer
@@ -74,7 +75,7 @@ type pacedFS struct {
 }
 
 // Create implements vfs.FS.
-func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
 	if err != nil || category != compactionCategory {
 		return f, err
@@ -84,7 +85,7 @@ func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 
 type pacedFile struct {
 	vfs.File
-	fs      pacedFS
+	fs      *pacedFS
 	resumed time.Time // the end of the last pause
 }
 

@@ -32,7 +32,7 @@ func TestCompactionsArePaced(t *testing.T) {
 		"closing":       {compactionCategory, (*pacer).stop, 1e6, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			fs := pacedFS{vfs.NewMem(), new(pacer), time.Now, time.Sleep}
+			fs := &pacedFS{vfs.NewMem(), new(pacer), time.Now, time.Sleep}
 			c.before(fs.pacer)
 			f, err := fs.Create("table", c.category)
 			if err != nil {

@@ -80,9 +80,8 @@ func TestBlocksAreLarge(t *testing.T) {
 func TestOnIndexBuildIsCalled(t *testing.T) {
 	opts := testOptions(vfs.NewMem())
 	s := mustCreate(t, opts)
-	if err := s.Flush(); err != nil {
-		t.Fatal(err)
-	}
+	mustApply(t, s, put("key", "value"))
+	mustFlush(t, s)
 	mustClose(t, s)
 	var estimates []int
 	done := 0
