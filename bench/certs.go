@@ -76,14 +76,6 @@ func (c certs) serverFlags() (flags []string) {
 	return flags
 }
 
-// clientFlags returns the TLS flags of a kvorum client command.
-func (c certs) clientFlags() []string {
-	if c.config == nil {
-		return nil
-	}
-	return []string{"--cacert=" + c.ca, "--cert=" + c.cert, "--key=" + c.key}
-}
-
 // dialOptions returns the options that dial needs for these certificates.
 func (c certs) dialOptions() []grpc.DialOption {
 	if c.config == nil {
