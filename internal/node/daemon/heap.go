@@ -33,8 +33,8 @@ const (
 	proportionalRate = 12 << 20
 	// minGarbage is the lowest allowance.
 	minGarbage = 4 << 20
-	// maxExtraGarbage is how far the allowance may exceed the scannable heap.
-	maxExtraGarbage = 32 << 20
+	// maxExtraGarbage is how far the allowance may exceed half of the scannable heap.
+	maxExtraGarbage = 8 << 20
 	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
 	minLiveHeap = 4 << 20
 )
@@ -88,6 +88,6 @@ func (now heapUse) shouldRelease(last, before heapUse) bool {
 // gcPercent returns the GOGC value for an allocation rate in bytes per second.
 func (now heapUse) gcPercent(rate uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
-	garbage = max(min(garbage, now.scannable+maxExtraGarbage), now.live/4, minGarbage)
+	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, minGarbage)
 	return int(100 * garbage / max(now.live, minLiveHeap))
 }
