@@ -18,7 +18,8 @@ const (
 	// manyValueMisses is the number of misses per memoryInterval at which the value cache grows.
 	// That many reads from Pebble take about 3% of a core.
 	manyValueMisses = 500
-	// blockCacheShare is the fraction of the database's logical size that the block cache may use.
+	// blockCacheShare is the fraction of the database's logical size that the block cache uses
+	// while reads from disk are rare.
 	// The operating system caches the files too, so a miss costs little more than decompression.
 	blockCacheShare = 64
 	// historyReadCopies estimates the memory needed to read and encode a revision for a watcher, as a
@@ -106,12 +107,17 @@ func (s *Server) updatePressure() budget.Pressure {
 func (s *Server) resizeCaches(c *cacheSizes, p budget.Pressure) {
 	l := s.memory.Limits
 	valueMisses, watchMisses := s.store.ValueCacheMisses(), s.hub.RingMisses()
-	c.valueBytes = p.CacheSize(c.valueBytes, minCacheBytes, l.ValueCacheBytes,
-		valueMisses >= c.valueMisses+manyValueMisses)
+	missing := valueMisses >= c.valueMisses+manyValueMisses
+	c.valueBytes = p.CacheSize(c.valueBytes, minCacheBytes, l.ValueCacheBytes, missing)
 	c.watchBytes = p.CacheSize(c.watchBytes, minCacheBytes, l.WatchCacheBytes,
 		watchMisses > c.watchMisses)
+	// A block holds many small values. Without the block cache, the first list of such keys would
+	// decompress a block for each of them.
+	dbBytes := s.store.LogicalBytes()
+	usual := min(max(dbBytes/blockCacheShare, minCacheBytes), l.BlockCacheBytes)
 	c.blockBytes = p.CacheSize(c.blockBytes, minCacheBytes,
-		min(max(s.store.LogicalBytes()/blockCacheShare, minCacheBytes), l.BlockCacheBytes), true)
+		max(usual, min(dbBytes, l.ValueCacheBytes, l.BlockCacheBytes)),
+		missing || c.blockBytes < usual/2)
 	c.valueMisses, c.watchMisses = valueMisses, watchMisses
 	s.store.ResizeCaches(c.valueBytes, c.blockBytes)
 	s.hub.ResizeRing(int(c.watchBytes))

@@ -71,7 +71,7 @@ const (
 // and accepts writes of up to maxRequestBytes.
 func LimitsFor(totalBytes int64, maxRequestBytes int) Limits {
 	l := Limits{
-		ValueCacheBytes: 64 << 20, BlockCacheBytes: 256 << 20, WatchCacheBytes: 16 << 20,
+		ValueCacheBytes: 32 << 20, BlockCacheBytes: 256 << 20, WatchCacheBytes: 16 << 20,
 		MemTableBytes: 4 << 20, WriteBufferBytes: 64 << 20,
 	}
 	least := minRequests * int64(maxRequestBytes)
