@@ -51,16 +51,17 @@ func DidYouMean(name string, names []string, prefix string, distanceMax int) str
 }
 
 // commandHint suggests a command for a word that is not among names, the subcommands of cmd. In
-// order of preference, it suggests a nearly identical subcommand, a command of that name elsewhere
-// in the tree, or the most similar subcommand.
+// order of preference, it suggests a synonym, a command of that name elsewhere in the tree, or the
+// most similar subcommand.
 func commandHint(cmd *cobra.Command, word string, names []string) string {
-	if hint := DidYouMean(word, names, "", 1); hint != "" {
+	if hint := DidYouMean(word, names, "", 0); hint != "" {
 		return hint
 	}
 	if found := findElsewhere(cmd, word); found != "" {
 		return ", did you mean " + found + "?"
 	}
-	if hint := DidYouMean(word, names, "", len(word)/2); hint != "" || !cmd.HasParent() {
+	if hint := DidYouMean(word, names, "", max(len(word)/2, 1)); hint != "" ||
+		!cmd.HasParent() {
 		return hint
 	}
 	return ": expected one of " + strings.Join(names, ", ")
