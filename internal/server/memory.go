@@ -22,8 +22,8 @@ const (
 	// while reads from disk are rare.
 	// The operating system caches the files too, so a miss costs little more than decompression.
 	blockCacheShare = 64
-	// historyReadCopies estimates the memory needed to read and encode a revision for a watcher, as a
-	// multiple of the default maximum request size.
+	// historyReadCopies estimates the memory needed to read and encode a revision for a watcher,
+	// as a multiple of the default maximum request size.
 	historyReadCopies = 4
 )
 
@@ -122,7 +122,7 @@ func (s *Server) resizeCaches(c *cacheSizes, p budget.Pressure) {
 	s.store.ResizeCaches(c.valueBytes, c.blockBytes)
 	s.hub.ResizeRing(int(c.watchBytes))
 	if p == budget.Rejecting {
-		// Cached values keep their keys in memory even after a compaction, and no write evicts them.
+		// Cached values keep their keys in memory after a compaction, and no write evicts them.
 		s.store.DropValueCache()
 	}
 }

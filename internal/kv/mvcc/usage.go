@@ -1,8 +1,8 @@
 package mvcc
 
 const (
-	// indexKeyBytes and indexRevisionBytes estimate the memory of a key, without its name, and of an
-	// older revision.
+	// indexKeyBytes and indexRevisionBytes estimate the memory of a key, without its name, and of
+	// an older revision.
 	indexKeyBytes      = 100
 	indexRevisionBytes = 100
 	// keySamples is the number of keys from which the average length of a key is estimated.

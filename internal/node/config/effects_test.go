@@ -390,7 +390,7 @@ var effectsElsewhere = map[string]string{
 }
 
 // TestEveryFlagHasATestedEffect checks every etcd flag that is not marked as ignored or
-// unsupported.
+// unsupported, and those of Kvorum's own flags that are listed in effects.
 func TestEveryFlagHasATestedEffect(t *testing.T) {
 	plain, err := parseAs(Etcd)
 	if err != nil {
@@ -398,10 +398,9 @@ func TestEveryFlagHasATestedEffect(t *testing.T) {
 	}
 	for _, f := range Flags() {
 		e, here := effects[f.Name]
-		if f.Group == Own || f.NoEffect != "" || f.Unsupported != "" {
+		if f.Group == Own && !here || f.NoEffect != "" || f.Unsupported != "" {
 			if here {
-				t.Errorf("--%s is listed in effects, but is ignored, unsupported or not an etcd "+
-					"flag", f.Name)
+				t.Errorf("--%s is listed in effects, but is ignored or unsupported", f.Name)
 			}
 			continue
 		}

@@ -37,7 +37,10 @@ var forbidden = []struct {
 	{
 		module: "go.etcd.io/bbolt",
 		reason: "the database is Pebble; bbolt only checks snapshot files in tests",
-		except: func(f *goFile) bool { return f.dir == "internal/storage/etcdsnap" && f.isTest() },
+		except: func(f *goFile) bool {
+			return f.isTest() &&
+				(f.dir == "internal/storage/etcdsnap" || f.dir == "internal/storage/etcdmigrate")
+		},
 	},
 	{module: "github.com/stretchr/testify", reason: "tests use testing and datadriven"},
 	{module: "github.com/hashicorp/raft", reason: "consensus is go.etcd.io/raft"},

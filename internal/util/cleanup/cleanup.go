@@ -1,4 +1,3 @@
-// Package cleanup deletes the keys that a load test has written.
 package cleanup
 
 import (

@@ -211,8 +211,8 @@ func (s target) reportGrowth(ctx context.Context, errOut io.Writer) {
 		text = fmt.Sprintf("The cluster rejects all writes because it has reached %s. Key "+
 			"history, including that of deleted keys, counts toward the quota.", quota)
 	} else if noMemory {
-		text = "The cluster rejects writes because it has reached its memory budget. Key history, " +
-			"including that of deleted keys, uses memory."
+		text = "The cluster rejects writes because it has reached its memory budget. Key " +
+			"history, including that of deleted keys, uses memory."
 	}
 	fmt.Fprintf(errOut, "\n%s To discard the history of all keys up to now, run:\n  %s\n", text,
 		s.command(fmt.Sprintf("compact %d", revision)))

@@ -1,0 +1,2 @@
+// Package cleanup deletes the keys that a load test has written.
+package cleanup
