@@ -30,6 +30,9 @@ func TestCommittedNeverChanges(t *testing.T) {
 	entry := func(term uint64, data string) []*raftpb.Entry {
 		return []*raftpb.Entry{{Index: new(uint64(7)), Term: new(term), Data: []byte(data)}}
 	}
+	for _, m := range []*member{a, b} { // only an entry that a quorum has written can be committed
+		w.invariants.holds(m, entry(2, "x")[0])
+	}
 	w.invariants.committed(a, entry(2, "x"))
 	w.invariants.committed(b, entry(2, "x"))
 	if w.err != nil {

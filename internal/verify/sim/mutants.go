@@ -170,7 +170,7 @@ var mutants = []*mutant{
 	{
 		name: "late-own-vote", rule: "R7",
 		bug: "a candidate requests votes before its own vote is synced", seeds: 2000,
-		tune: tuneForVotes,
+		tune: tuneForOwnVotes,
 		log:  func(m *member, l core.Log) core.Log { return lateOwnVoteLog{l, m} },
 	},
 	{
@@ -227,7 +227,7 @@ var mutants = []*mutant{
 	{
 		name: "eager-expiry", rule: "R19",
 		bug: "a new leader ignores the remaining TTL of leases", seeds: 1000,
-		eagerExpiry: true,
+		tune: tuneForLeases, eagerExpiry: true,
 	},
 	{
 		name: "unasked-apply", rule: "R26",
@@ -335,6 +335,30 @@ func tuneForVotes(p *profile) {
 	p.clockPercent = []int{100, 100, 100}
 	p.faults = []fault{faultCrash, faultCrash, faultCampaign, faultCampaign, faultPartition}
 	p.faultEvery = repairMean / 10
+}
+
+// tuneForOwnVotes makes new leaders crash in their first write, which would sync their own vote,
+// while the third member has not seen their term. The cluster is nearly idle, so that most disk
+// writes, and therefore most armed crashes, belong to elections.
+func tuneForOwnVotes(p *profile) {
+	tuneForVotes(p)
+	p.realStore, p.watchers, p.holders, p.users = false, 0, 0, false
+	p.operators, p.lossAt, p.crowded = 0, 0, false
+	p.clients, p.thinkMean = 1, 2*time.Second
+	p.faults = []fault{
+		faultCrashInTask, faultCrashInTask, faultCrashInTask,
+		faultIsolateLeader, faultTransfer, faultCampaign,
+	}
+	p.faultEvery = 100 * time.Millisecond
+}
+
+// tuneForLeases changes the leader often while leases are kept alive.
+func tuneForLeases(p *profile) {
+	p.members, p.clockPercent = 3, []int{100, 100, 100}
+	p.realStore, p.watchers, p.holders, p.users = true, 0, 3, false
+	p.operators, p.lossAt = 0, 0
+	p.faults = []fault{faultCrashLeader, faultIsolateLeader, faultTransfer}
+	p.faultEvery = 2 * time.Second
 }
 
 // tuneForOldLeaders repeatedly leaves leaders with slow clocks in a minority partition, under a

@@ -102,14 +102,51 @@ func TestCatchUpThroughASmallInbox(t *testing.T) {
 func TestReplay(t *testing.T) {
 	o := Options{Seed: 1000, Count: 40, VerifyReplay: true}
 	here := mustRun(t, o)
+	o.VerifyReplay = false
 	there := mustRun(t, inProcesses(t, o))
 	if here.Trace != there.Trace || here.Counts != there.Counts {
 		t.Errorf("trace %x in this process, %x in others", here.Trace, there.Trace)
 	}
-	o.Seed++
-	if other := mustRun(t, o); other.Trace == here.Trace {
-		t.Errorf("other seeds have the same trace %x", other.Trace)
+	one := mustRun(t, Options{Seed: o.Seed, Count: 1})
+	if other := mustRun(t, Options{Seed: o.Seed + 1, Count: 1}); other.Trace == one.Trace {
+		t.Errorf("two seeds have the same trace %x", other.Trace)
 	}
+}
+
+// recordedSeeds holds a seed that catches each mutant whose search is slow. A change to the
+// simulator or to the code under test can outdate a seed, which costs time but fails no test.
+var recordedSeeds = map[string]uint64{
+	"late-own-vote":      59,
+	"forgotten-vote":     30,
+	"early-promotion":    175,
+	"eager-expiry":       15,
+	"unasked-apply":      10,
+	"leader-commit-read": 15,
+}
+
+// mustCatch returns a run among o's seeds that catches a mutant. It tries the recorded seed first.
+func mustCatch(t *testing.T, name, bug string, o Options) RunResult {
+	t.Helper()
+	var r Report
+	if seed, ok := recordedSeeds[name]; ok {
+		if seed < o.Seed || seed >= o.Seed+uint64(o.Count) {
+			t.Fatalf("recorded seed %d is not among the mutant's %d seeds", seed, o.Count)
+		}
+		one := o
+		one.Seed, one.Count = seed, 1
+		if r = mustRun(t, one); len(r.Violations) == 0 {
+			t.Logf("seed %d no longer catches the mutant: update recordedSeeds", seed)
+		}
+	}
+	if len(r.Violations) == 0 {
+		r = mustRun(t, o)
+	}
+	if len(r.Violations) == 0 {
+		t.Fatalf("%s: not caught in %d seeds", bug, r.Runs)
+	}
+	v := r.Violations[0]
+	t.Logf("%s: caught by seed %d: %.200s", bug, v.Seed, v.Violation)
+	return v
 }
 
 // TestMutants checks that each mutant is caught within its number of seeds, and that the failing
@@ -121,12 +158,7 @@ func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			o := Options{Seed: 1, Count: m.seeds, Mutant: m.name}
-			r := mustRun(t, inProcesses(t, o))
-			if len(r.Violations) == 0 {
-				t.Fatalf("%s: not caught in %d seeds", m.bug, r.Runs)
-			}
-			v := r.Violations[0]
-			t.Logf("%s: caught by seed %d: %.200s", m.bug, v.Seed, v.Violation)
+			v := mustCatch(t, m.name, m.bug, inProcesses(t, o))
 			o.Seed, o.Count, o.control = v.Seed, 1, true
 			wantClean(t, o, mustRun(t, o))
 		})
