@@ -13,7 +13,7 @@ func TestPressureStages(t *testing.T) {
 		for i, step := range []struct {
 			percent int64
 			want    Pressure
-			delayMs time.Duration
+			delay   time.Duration
 			err     error
 		}{
 			{61, Normal, 0, nil},
@@ -27,7 +27,7 @@ func TestPressureStages(t *testing.T) {
 			got, began := g.Update(g.Limits.UsableBytes/100*step.percent), time.Now()
 			err := g.AdmitWrite(t.Context())
 			delay := time.Since(began).Round(time.Millisecond)
-			if got != step.want || !errors.Is(err, step.err) || delay != step.delayMs*1e6 {
+			if got != step.want || !errors.Is(err, step.err) || delay != step.delay*1e6 {
 				t.Errorf("step %d: %v, %v after %v; want %+v", i, got, err, delay, step)
 			}
 		}
