@@ -18,16 +18,16 @@ func TestPressureStages(t *testing.T) {
 		}{
 			{61, Normal, 0, nil},
 			{99, Shrinking, 0, nil}, // one stage at a time
-			{77, Throttling, 50, nil},
+			{77, Throttling, 50 * time.Millisecond, nil},
 			{84, Rejecting, 0, ErrOutOfMemory},
 			{81, Rejecting, 0, ErrOutOfMemory}, // hysteresis
-			{77, Throttling, 50, nil},
+			{77, Throttling, 50 * time.Millisecond, nil},
 			{10, Normal, 0, nil},
 		} {
 			got, began := g.Update(g.Limits.UsableBytes/100*step.percent), time.Now()
 			err := g.AdmitWrite(t.Context())
 			delay := time.Since(began).Round(time.Millisecond)
-			if got != step.want || !errors.Is(err, step.err) || delay != step.delay*1e6 {
+			if got != step.want || !errors.Is(err, step.err) || delay != step.delay {
 				t.Errorf("step %d: %v, %v after %v; want %+v", i, got, err, delay, step)
 			}
 		}
