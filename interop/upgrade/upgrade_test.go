@@ -153,7 +153,8 @@ func replace(t *testing.T, m *procs.Member, program string, flags ...string) {
 	t.Logf("%s runs %s", m.Name, filepath.Base(program))
 }
 
-// expectRejected checks that a binary older than the feature level exits with status 2.
+// expectRejected checks that a binary older than the feature level refuses the data directory.
+// The exit status differs between releases.
 func expectRejected(t *testing.T, m *procs.Member, program string) {
 	t.Helper()
 	if err := m.Stop(phaseMax); err != nil {
@@ -165,7 +166,8 @@ func expectRejected(t *testing.T, m *procs.Member, program string) {
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if status, err := m.ExitStatus(ctx); err != nil || status != 2 {
+	status, err := m.ExitStatus(ctx)
+	if err != nil || status == 0 || !strings.Contains(m.LogTail(), "newer version") {
 		t.Fatalf("an older binary exited with status %d, %v", status, err)
 	}
 }
