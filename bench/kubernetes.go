@@ -23,7 +23,7 @@ const (
 	saturatedNodes, saturatedPods = 1000, 5
 	// The search for the largest cluster tries these percentages of the size that the throughput at
 	// saturation would allow.
-	firstPercent, stepPercent, lastPercent = 30, 10, 120
+	firstPercent, stepPercent, lastPercent = 10, 10, 120
 )
 
 // kubernetesRun is the part of a run in the output of kvorum hammer that the benchmarks use.

@@ -9,8 +9,8 @@ import (
 
 func TestNodeSteps(t *testing.T) {
 	got := nodeSteps(kubeload.Rate(10_010))
-	if !strings.HasPrefix(got, "3000,4000,") || !strings.HasSuffix(got, ",12000") {
-		t.Errorf("got %s, want 3000 to 12000", got)
+	if !strings.HasPrefix(got, "1000,2000,") || !strings.HasSuffix(got, ",12000") {
+		t.Errorf("got %s, want 1000 to 12000", got)
 	}
 	if got := nodeSteps(1); got != "100" { // hammer rejects a repeated size
 		t.Errorf("got %s, want 100", got)

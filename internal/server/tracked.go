@@ -177,14 +177,17 @@ func (t *tracked) report(resp proto.Message, err error) {
 	}
 }
 
-// flowOf returns the flow that a request is charged to: its user, or else its connection. HTTP
-// clients often open a connection for each request, so their flow is the host.
+// flowOf returns the flow that a request is charged to: its user, or else its certificate name, or
+// else its host. A connection is not a flow, because one application can load its connections very
+// unequally: kube-apiserver would have its pod writes throttled for the sake of its own events.
 func flowOf(user string, c auth.Client) fairness.Key {
 	switch {
 	case user != "":
 		return fairness.Key{User: user}
-	case c.API == auth.GRPC || c.API == auth.Embedded:
-		return fairness.Key{Addr: c.Addr, API: uint8(c.API)}
+	case c.Certificate != "":
+		return fairness.Key{User: c.Certificate}
+	case c.API == auth.Embedded:
+		return fairness.Key{API: uint8(c.API)}
 	}
 	return fairness.Key{Addr: netip.AddrPortFrom(c.Addr.Addr(), 0)}
 }

@@ -543,12 +543,12 @@ var table = []Flag{
 			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +
 			"the container's memory limit, if any; off: no budget)"},
 	{Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
-		Help: "Under overload, throttle the heaviest users (or connections, without " +
-			"authentication) so that lighter ones keep their latency"},
+		Help: "Under overload, throttle the heaviest users (without authentication, " +
+			"certificate names or hosts) so that lighter ones keep their latency"},
 	{Name: "user-rate-limits", Kind: List, Group: Own, Common: true,
 		Help: "Maximum request cost per second on this member, by user, such as " +
 			"batch=500,*=5000; a small request costs 1, and * applies to each other user except " +
-			"root, and to each unauthenticated connection"},
+			"root, and to each unauthenticated host"},
 	{Name: "audit-log", Kind: Text, Group: Own, Common: true,
 		Help: "File to which writes, administration, logins and denied requests are appended as " +
 			"JSON lines, or stdout"},

@@ -439,7 +439,7 @@ func (s *Scheduler) Receive(now time.Duration, r Report) Reply {
 	if r.Steady != nil && !s.cfg.Disabled {
 		key := Key{User: *r.Steady}
 		if key.User == "" {
-			key = remoteConnection
+			key = remoteHost
 		}
 		s.guards.add(now, key)
 	}

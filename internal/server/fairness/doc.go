@@ -1,6 +1,6 @@
 // Package fairness keeps one client from starving the others, and enforces rate limits by user.
 //
-// The requests of one user, or of one connection without authentication, form a flow. Every
+// The requests of one user, or of one host without authentication, form a flow. Every
 // request has a cost, where 1 is a small put. Normally the Scheduler only measures each flow's cost
 // per second, and admits requests at once. A fair queue in front of the member would not be enough:
 // a flood that saturates the CPUs delays the other clients in the kernel, in the Go scheduler and

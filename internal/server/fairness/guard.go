@@ -21,8 +21,8 @@ const (
 	guardTTL      = 3 * guardInterval
 )
 
-// remoteConnection stands for any unauthenticated flow of another member.
-var remoteConnection = Key{API: 255}
+// remoteHost stands for any unauthenticated flow of another member.
+var remoteHost = Key{API: 255}
 
 // guards remembers steady light flows. Two are enough for every flow to find one other than itself.
 type guards [2]struct {

@@ -27,12 +27,12 @@ const (
 	// Below a share of smallShare, the bursts would be too small, so Run uses slowTickInterval.
 	smallShare       = 3000
 	slowTickInterval = 25 * time.Millisecond
-	// maxConnectionFlows limits the flows of unauthenticated clients, and maxFlows all flows. The
+	// maxHostFlows limits the flows of unauthenticated clients, and maxFlows all flows. The
 	// requests of further clients are admitted unmeasured until a flow expires after flowTTL.
 	// Users who have their own rate limit always get a flow.
-	maxConnectionFlows = 2048
-	maxFlows           = 4096
-	flowTTL            = 2 * time.Second
+	maxHostFlows = 2048
+	maxFlows     = 4096
+	flowTTL      = 2 * time.Second
 	// maxQueuedBytes limits the memory of a flow's queued requests, each of which counts
 	// waiterBytes in addition to its size. All flows together may use twice as much. A flow can
 	// always queue one request.
@@ -108,7 +108,7 @@ type waiter struct {
 // Queued reports whether the request must call Wait before it starts.
 func (t *Ticket) Queued() bool { return t.waiter != nil }
 
-// flow is the state of one user or connection.
+// flow is the state of one user or host.
 type flow struct {
 	key   Key
 	limit float64 // 0 if there is none
@@ -333,7 +333,7 @@ func (s *Scheduler) flowLocked(now time.Duration, key Key) *flow {
 	if !own {
 		limit = s.cfg.DefaultLimit
 	}
-	full := len(s.flows) >= maxFlows || key.User == "" && len(s.flows) >= maxConnectionFlows
+	full := len(s.flows) >= maxFlows || key.User == "" && len(s.flows) >= maxHostFlows
 	if full && !own || s.cfg.Disabled && limit == 0 {
 		return nil
 	}

@@ -141,7 +141,7 @@ var scan = Request{Scan: true}
 
 func user(name string) Key { return Key{User: name} }
 
-func connection(n int) Key {
+func host(n int) Key {
 	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(n >> 16)})
 	return Key{Addr: netip.AddrPortFrom(addr, uint16(n))}
 }
@@ -201,7 +201,7 @@ func TestLoneAndEqualFlowsAreNotThrottled(t *testing.T) {
 			m.run(time.Second)
 		}
 		for i := range c.flows {
-			m.add(client{key: connection(i), member: i % 3, concurrency: 1000 / c.flows})
+			m.add(client{key: host(i), member: i % 3, concurrency: 1000 / c.flows})
 		}
 		if c.probe {
 			m.run(time.Second) // next to a light flow, the others ramp up
@@ -257,11 +257,11 @@ func TestRateLimits(t *testing.T) {
 	})
 	want := map[*client]int{
 		m.add(client{key: user("small"), concurrency: 10}):                         100,
-		m.add(client{key: connection(1), concurrency: 100}):                        1000,
+		m.add(client{key: host(1), concurrency: 100}):                              1000,
 		m.add(client{key: user("scan"), concurrency: 2, cost: 100, request: scan}): 10,
 	}
 	free := m.add(client{key: user("free"), interval: 5 * step})
-	exempt := m.add(client{key: connection(2), interval: 5 * step, request: Request{Exempt: true}})
+	exempt := m.add(client{key: host(2), interval: 5 * step, request: Request{Exempt: true}})
 	m.run(2 * time.Second)
 	m.run(4 * time.Second)
 	for c, rate := range want {
@@ -322,13 +322,13 @@ func TestFlowsAreBounded(t *testing.T) {
 		s.Done(0, &ticket, Outcome{Served: true})
 	}
 	for i := range 100_000 {
-		request(connection(i))
+		request(host(i))
 	}
 	connections := len(s.flows)
 	for i := range maxFlows {
-		request(user(connection(i).Addr.String()))
+		request(user(host(i).Addr.String()))
 	}
-	if request(user("limited")); connections != maxConnectionFlows || len(s.flows) != maxFlows+1 {
+	if request(user("limited")); connections != maxHostFlows || len(s.flows) != maxFlows+1 {
 		t.Errorf("%d flows of connections, %d in all", connections, len(s.flows))
 	}
 }
@@ -356,7 +356,7 @@ func TestRunStartsQueuedRequests(t *testing.T) {
 }
 
 func BenchmarkAdmit(b *testing.B) {
-	s, key := New(Config{}), connection(1)
+	s, key := New(Config{}), host(1)
 	var ticket Ticket
 	for b.Loop() {
 		_ = s.Admit(0, key, Request{Cost: 1}, &ticket) // never rejected without a limit
