@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -296,14 +295,26 @@ func TestServeRejectsDirectories(t *testing.T) {
 	}
 }
 
+// TestServeStopsWithStdin closes standard input once the member serves. If it were closed earlier,
+// a slow startup would be abandoned instead of being stopped gracefully.
 func TestServeStopsWithStdin(t *testing.T) {
-	var log bytes.Buffer
+	var log safeBuffer
+	stdin, stdinWriter := io.Pipe()
+	logReader, logWriter := io.Pipe()
+	defer logWriter.Close()
+	go func() {
+		for lines := bufio.NewScanner(logReader); lines.Scan(); {
+			if strings.Contains(lines.Text(), "serving client traffic") {
+				stdinWriter.Close()
+			}
+		}
+	}()
 	status := run(t.Context(),
 		[]string{
 			"serve", "--stop-with-stdin", "--data-dir=" + t.TempDir(),
 			"--listen-client-urls=http://" + freeAddress(t),
 			"--listen-peer-urls=http://" + freeAddress(t),
-		}, strings.NewReader(""), io.Discard, &log)
+		}, stdin, io.Discard, io.MultiWriter(&log, logWriter))
 	if status != 0 || !strings.Contains(log.String(), `"msg":"stopping"`) {
 		t.Fatalf("status %d:\n%s", status, log.String())
 	}
