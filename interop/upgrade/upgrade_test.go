@@ -23,7 +23,7 @@ import (
 const acksBetween = 50
 
 // TestUpgrade upgrades from each release to the current source. It upgrades all members with
-// --hold-upgrade, rolls them back, and then upgrades them for good.
+// --hold-upgrade, rolls them back, and then upgrades them without that flag.
 func TestUpgrade(t *testing.T) {
 	repo, err := programs.FindRepo()
 	if err != nil {
