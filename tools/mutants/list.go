@@ -63,8 +63,8 @@ var mutants = []mutant{
 		name: "stale-reads", rule: "R14",
 		mistake: "a member serves linearizable reads from its local state",
 		file:    "internal/server/request.go",
-		from:    "return s.beginRead(who, req, req.Serializable)",
-		to:      "return s.beginRead(who, req, true)",
+		from:    "return s.trackRead(who, req, req.Serializable)",
+		to:      "return s.trackRead(who, req, true)",
 		pkg:     "internal/server", tests: "TestWhatIsProposedAndWhatIsRead", outside: hammer,
 	},
 	{
