@@ -35,6 +35,7 @@ func newStatusCommand() *cobra.Command {
   LAG       number of entries by which the member's applied index trails the highest one
 
 The line below the table shows the feature level, and which members keep it from rising.
+During a migration from etcd, it shows the phase and which members still run etcd.
 
 The exit status is 1 if a member is unreachable or reports an error, or if the archive (continuous
 backup) has a problem. The output shows the cause.`,
@@ -92,7 +93,8 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 			formatErrors(row))
 	}
 	t.Print(out)
-	if line := memberops.FeatureLine(rows); line != "" {
+	// The feature level cannot rise during a migration.
+	if line := cmp.Or(memberops.MigrationLine(rows), memberops.FeatureLine(rows)); line != "" {
 		fmt.Fprintln(out, line)
 	}
 	if line := memberops.ArchiveLine(rows, time.Now()); line != "" {

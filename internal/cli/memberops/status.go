@@ -38,6 +38,8 @@ type Status struct {
 	Errors      []string `json:"errors"`
 	// Features is nil if the member does not report a feature level.
 	Features *memberspb.Features `json:"features,omitempty"`
+	// Migration is nil unless the member has replaced etcd or joined an etcd cluster.
+	Migration *memberspb.Migration `json:"migration,omitempty"`
 	// Archive is nil if the member has no archive.
 	Archive *memberspb.Archive `json:"archive,omitempty"`
 
@@ -88,6 +90,9 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	row.Role, row.Leader = roleOf(s, m), s.Leader
 	if f, ok := memberspb.FeaturesOf(s); ok {
 		row.Features = &f
+	}
+	if m, ok := memberspb.MigrationOf(s); ok {
+		row.Migration = &m
 	}
 	if a, ok := memberspb.ArchiveOf(s); ok {
 		row.Archive = &a

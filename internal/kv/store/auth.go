@@ -82,6 +82,10 @@ func (a *applier) changeAuth(
 		if done, err = true, a.auth.ReplayGrant(grant); err == nil {
 			resp = &pb.AuthRoleGrantPermissionResponse{}
 		}
+	} else if req.Authenticate != nil && isReplayed(req) {
+		// etcd names a token after the index that precedes its entry, and the token must be the
+		// same on etcd and Kvorum members.
+		resp, done, err = a.auth.Do(req, a.index-1)
 	} else {
 		resp, done, err = a.auth.Do(req, a.index)
 	}

@@ -103,9 +103,9 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		if user, ok := a.simple.User(c.Token); ok {
 			return auth.Identity{User: user, Revision: table.Revision()}, nil
 		}
-		if index, ok := auth.TokenIndex(c.Token); ok && index > uint64(a.store().Position().Index) {
-			// The issuing member is ahead of this one. Catch up before deciding whether the token
-			// is valid.
+		if index, ok := auth.TokenIndex(c.Token); ok && index >= uint64(a.store().Position().Index) {
+			// The issuing member may be ahead of this one (a token from etcd holds the index before
+			// its entry). Catch up before deciding whether the token is valid.
 			return auth.Identity{}, ErrSlow
 		}
 		return auth.Identity{}, auth.ErrInvalidToken
