@@ -225,9 +225,10 @@ func validate(m *raftpb.Message, self uint64, hasDatabase bool) error {
 	case hasDatabase && (snapshot.GetIndex() == 0 || snapshot.GetTerm() == 0 ||
 		len(snapshot.GetConfState().GetVoters()) == 0):
 		problem = "has no index, term or voters"
-	case (kind == raftpb.MsgProp || kind == raftpb.MsgReadIndex) &&
-		(len(m.Entries) == 0 || m.GetTerm() != 0):
-		problem = "must have entries and no term"
+	case (kind == raftpb.MsgProp || kind == raftpb.MsgReadIndex) && len(m.Entries) == 0:
+		problem = "has no entries"
+	case kind == raftpb.MsgReadIndex && m.GetTerm() != 0:
+		problem = "has a term"
 	case kind == raftpb.MsgApp && !consecutive(m):
 		problem = "has entries that are not consecutive"
 	default:

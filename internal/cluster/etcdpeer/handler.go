@@ -227,22 +227,20 @@ func (t *Transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	}
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
-	for frame := kind.heartbeat(); ; {
-		if conn.write(frame, len(queue) == 0) != nil {
-			signal(p.dropped)
-			return
-		}
+	for err := conn.write(kind.heartbeat(), true); err == nil; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.Context().Done():
 			return
 		case <-ticker.C:
-			frame = kind.heartbeat()
-		case frame = <-queue:
-			p.dequeued(frame)
+			err = conn.write(kind.heartbeat(), true)
+		case frame := <-queue:
+			err = conn.write(frame, len(queue) == 0)
+			p.release(frame)
 		}
 	}
+	signal(p.dropped)
 }
 
 // deadlines limits how long each read and write of a request may take, and interrupts them when a

@@ -45,6 +45,8 @@ type peer struct {
 	queuedBytes atomic.Int64
 	// dropped and streamChanged wake runPoster.
 	dropped, streamChanged chan struct{}
+	// emptied wakes awaitSent.
+	emptied chan struct{}
 
 	mu sync.Mutex
 	// urls starts with the URL to use next.
@@ -65,7 +67,7 @@ func newPeer(t *Transport, id uint64) *peer {
 	p := &peer{
 		t: t, id: id, queue: make(chan []byte, maxQueuedMessages),
 		dropped: make(chan struct{}, 1), streamChanged: make(chan struct{}, 1),
-		outgoing: map[streamType]*outgoingStream{},
+		emptied: make(chan struct{}, 1), outgoing: map[streamType]*outgoingStream{},
 	}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	t.wait.Go(p.runPoster)
@@ -123,10 +125,22 @@ func (p *peer) enqueue(frame []byte) {
 	signal(p.dropped)
 }
 
-// dequeued releases the space of a frame that was taken from the queue.
-func (p *peer) dequeued(frame []byte) []byte {
-	p.queuedBytes.Add(-int64(len(frame)))
-	return frame
+// release frees the space of a frame from the queue that has been sent or dropped.
+func (p *peer) release(frame []byte) {
+	if p.queuedBytes.Add(-int64(len(frame))) == 0 {
+		signal(p.emptied)
+	}
+}
+
+// awaitSent waits until the open stream, if there is one, has sent all queued messages.
+func (p *peer) awaitSent(ctx context.Context) {
+	for p.queuedBytes.Load() > 0 && p.postQueue() == nil {
+		select {
+		case <-p.emptied:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func signal(c chan struct{}) {
@@ -176,9 +190,10 @@ func (p *peer) runPoster() {
 			p.t.cfg.Receiver.Unreachable(p.id)
 		case frame := <-p.postQueue():
 			ctx, cancel := context.WithTimeoutCause(p.ctx, ioTimeout, errTimeout)
-			err := p.post(ctx, raftPath, "application/protobuf",
-				bytes.NewReader(p.dequeued(frame)[lengthBytes:]))
+			body := bytes.NewReader(frame[lengthBytes:])
+			err := p.post(ctx, raftPath, "application/protobuf", body)
 			cancel()
+			p.release(frame)
 			if err != nil {
 				p.discardQueue() // otherwise each message would wait for its own timeout
 				signal(p.dropped)
@@ -191,7 +206,7 @@ func (p *peer) discardQueue() {
 	for range len(p.queue) {
 		select {
 		case frame := <-p.postQueue():
-			p.dequeued(frame)
+			p.release(frame)
 		default:
 			return
 		}

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,6 +55,8 @@ const (
 	ioTimeout = 5 * time.Second
 	// snapshotTimeout replaces ioTimeout for a snapshot, which the peer has to read or sync.
 	snapshotTimeout = 30 * time.Second
+	// flushTimeout limits how long Close waits for queued messages to be sent.
+	flushTimeout = 200 * time.Millisecond
 	// maxUnlisted limits the peers that are not in the latest call to SetPeers.
 	maxUnlisted = 64
 )
@@ -112,9 +116,17 @@ func New(cfg Config) *Transport {
 	return t
 }
 
-// Close closes all connections and waits for the calls to the Receiver. It does not close the
-// Client. It may be called more than once.
+// Close sends the messages that are queued for open streams, closes all connections, and waits for
+// the calls to the Receiver. It does not close the Client. It may be called more than once.
 func (t *Transport) Close() {
+	t.mu.Lock()
+	peers := slices.Collect(maps.Values(t.peers))
+	t.mu.Unlock()
+	ctx, cancel := context.WithTimeout(t.ctx, flushTimeout)
+	defer cancel()
+	for _, p := range peers {
+		p.awaitSent(ctx)
+	}
 	t.mu.Lock()
 	t.cancel()
 	t.mu.Unlock()

@@ -65,6 +65,8 @@ type Directory struct {
 	snap string // the directory of the database and the snapshot files
 	file vfs.File
 	lock io.Closer
+	// mayBeEmpty accepts the directory of a joining member that has not received any members yet.
+	mayBeEmpty bool
 
 	membership *Membership // at Index
 	v2         *v2Snapshot // the newest one, nil if there is none
@@ -88,11 +90,14 @@ func OpenFiles(fs vfs.FS, snap, wal string) (*Directory, error) {
 // Lock prevents etcd from opening a database file until the result is closed. It returns ErrInUse
 // if etcd is running. It does nothing unless fs is the operating system's file system.
 func Lock(fs vfs.FS, database string) (io.Closer, error) {
-	if fs != vfs.Default {
+	if !isReal(fs) {
 		return io.NopCloser(nil), nil
 	}
 	return lockDatabase(database)
 }
+
+// isReal reports whether fs is, or wraps, the operating system's file system.
+func isReal(fs vfs.FS) bool { return vfs.Root(fs) == vfs.Default }
 
 func open(fs vfs.FS, path, snap, wal string) (*Directory, error) {
 	lock, err := Lock(fs, fs.PathJoin(snap, database))
@@ -130,8 +135,7 @@ func (d *Directory) read() error {
 	}
 	if snapRecord := d.Log.Newest(); head.ConsistentIndex < snapRecord.Index {
 		// etcd received a snapshot from the leader, but stopped before it replaced the database.
-		name := fmt.Sprintf("%016x.snap.db", snapRecord.Index)
-		sent := d.fs.PathJoin(d.snap, name)
+		sent := d.fs.PathJoin(d.snap, receivedName(snapRecord.Index))
 		if head, err = d.openDatabase(sent); errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%w: the database ends at entry %d, the WAL starts at entry %d, "+
 				"and %s is missing: restore that file, or remove this member from the cluster "+

@@ -9,8 +9,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
@@ -74,6 +72,10 @@ func ReadLog(fs vfs.FS, dir string, visitor Visitor) (*Log, error) {
 	if visitor == nil {
 		visitor = nopVisitor{}
 	}
+	return (&logReader{visitor: visitor}).read(fs, dir)
+}
+
+func (r *logReader) read(fs vfs.FS, dir string) (*Log, error) {
 	names, err := logFiles(fs, dir)
 	if err != nil {
 		return nil, err
@@ -82,8 +84,9 @@ func ReadLog(fs vfs.FS, dir string, visitor Visitor) (*Log, error) {
 		return nil, fmt.Errorf("%w: no WAL files in %s: restore the directory, or set --wal-dir "+
 			"to the directory that etcd used", ErrDamaged, dir)
 	}
-	r := &logReader{visitor: visitor}
 	for i, name := range names {
+		s, _ := parseLogName(name)
+		r.segments = append(r.segments, s)
 		r.path, r.last = fs.PathJoin(dir, name), i == len(names)-1
 		if err := r.file(fs); err != nil {
 			return nil, err
@@ -117,7 +120,7 @@ func logFiles(fs vfs.FS, dir string) ([]string, error) {
 	}
 	for i := 1; i < len(names); i++ {
 		before, _ := parseLogName(names[i-1])
-		if seq, _ := parseLogName(names[i]); seq != before+1 {
+		if s, _ := parseLogName(names[i]); s.seq != before.seq+1 {
 			return nil, fmt.Errorf("%w: in %s, a WAL file is missing between %s and %s: restore "+
 				"it, or remove this member from the cluster and add it back with an empty data "+
 				"directory", ErrDamaged, dir, names[i-1], names[i])
@@ -126,15 +129,21 @@ func logFiles(fs vfs.FS, dir string) ([]string, error) {
 	return names, nil
 }
 
-// parseLogName returns the sequence number in the name of a WAL file:
+// segment identifies a WAL file. Its name has both numbers in hex:
 //
-//	0000000000000001-0000000000002710.wal   sequence number and first index, in hex
-func parseLogName(name string) (seq uint64, ok bool) {
-	digits, isLog := strings.CutSuffix(name, ".wal")
-	first, second, two := strings.Cut(digits, "-")
-	seq, err1 := strconv.ParseUint(first, 16, 64)
-	_, err2 := strconv.ParseUint(second, 16, 64)
-	return seq, isLog && two && len(first) == 16 && len(second) == 16 && err1 == nil && err2 == nil
+//	0000000000000001-0000000000002710.wal
+type segment struct {
+	seq uint64
+	// index selects the file at which etcd starts to read: the last one whose index does not exceed
+	// that of the newest snapshot record. It is usually the index of the first entry.
+	index uint64
+}
+
+func (s segment) name() string { return fmt.Sprintf("%016x-%016x.wal", s.seq, s.index) }
+
+func parseLogName(name string) (s segment, ok bool) {
+	_, err := fmt.Sscanf(name, "%016x-%016x.wal", &s.seq, &s.index)
+	return s, err == nil && s.name() == name
 }
 
 // logReader reads the files of a WAL in order.
@@ -145,12 +154,16 @@ type logReader struct {
 	// received is a snapshot record that does not match the entries, and so came from the leader.
 	// It takes effect when a hard state commits it.
 	received *Snapshot
+	// metadata is the data of the metadata record, which must be identical in all files.
+	metadata []byte
+	segments []segment // the files so far
 
 	path   string
 	last   bool // path is the last file
 	offset int64
 	size   int64
-	buf    []byte
+	buf    []byte // the current record with its framing
+	data   []byte // the data of the current record
 }
 
 func (r *logReader) damaged(format string, args ...any) error {
@@ -238,7 +251,7 @@ func (r *logReader) next(from io.Reader) (record, error) {
 		}
 		return record{}, r.damaged("%v", err)
 	}
-	r.sum = sum
+	r.sum, r.data = sum, rec.data
 	return rec, nil
 }
 
@@ -262,7 +275,7 @@ func (r *logReader) process(rec record) error {
 			return r.damaged("this file belongs to member %x, but the preceding files belong to "+
 				"member %x", id.member, was.member)
 		}
-		r.log.Member, r.log.Cluster = id.member, id.cluster
+		r.log.Member, r.log.Cluster, r.metadata = id.member, id.cluster, slices.Clone(rec.data)
 	case typeState:
 		var hard raftpb.HardState
 		if err := proto.Unmarshal(rec.data, &hard); err != nil {

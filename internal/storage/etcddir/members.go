@@ -16,6 +16,10 @@ import (
 // decides which members vote.
 func (d *Directory) findMembers(storage string) error {
 	d.skipBootstrap()
+	if d.mayBeEmpty && d.Index == 0 {
+		d.membership = newMembership()
+		return nil
+	}
 	stored, err := d.storedMembership()
 	if err != nil {
 		return err

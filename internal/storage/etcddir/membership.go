@@ -71,6 +71,19 @@ func newMembership() *Membership {
 	}
 }
 
+// NewMembership returns the membership of a cluster whose member table matches its Raft
+// configuration.
+func NewMembership(members []etcdsnap.Member, removed []uint64) *Membership {
+	m := newMembership()
+	for _, row := range members {
+		m.table[row.ID], m.isLearner[row.ID] = row, row.IsLearner
+	}
+	for _, id := range removed {
+		m.removed[id] = true
+	}
+	return m
+}
+
 // Membership returns a copy of the membership at Index.
 func (d *Directory) Membership() *Membership {
 	m := d.membership

@@ -1,6 +1,7 @@
 package etcddir
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -99,6 +100,55 @@ func decodeRecord(b []byte) (record, error) {
 		err = fmt.Errorf("%w: unknown record type %d", errMalformed, r.typ)
 	}
 	return r, err
+}
+
+// encoder collects framed records.
+type encoder struct {
+	buf []byte
+	sum uint32 // running CRC of all data so far
+}
+
+// record appends a record.
+func (e *encoder) record(typ recordType, data []byte) {
+	e.sum = crc32.Update(e.sum, castagnoli, data)
+	start := len(e.buf)
+	b := append(e.buf, make([]byte, frameBytes)...)
+	b = appendNumber(appendNumber(b, 1, uint64(typ)), 2, uint64(e.sum))
+	if data != nil {
+		b = appendData(b, 3, data)
+	}
+	length := uint64(len(b) - start - frameBytes)
+	if padding := -length % frameBytes; padding != 0 {
+		b = append(b, make([]byte, padding)...)
+		length |= (0x80 | padding) << 56
+	}
+	binary.LittleEndian.PutUint64(b[start:], length)
+	e.buf = b
+}
+
+func (e *encoder) snapshot(s Snapshot) {
+	data := appendNumber(appendNumber(nil, 1, s.Index), 2, s.Term)
+	if s.Config != nil {
+		data = appendData(data, 3, mustMarshal(s.Config))
+	}
+	e.record(typeSnapshot, data)
+}
+
+func appendNumber(b []byte, field protowire.Number, value uint64) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), value)
+}
+
+func appendData(b []byte, field protowire.Number, data []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), data)
+}
+
+// mustMarshal encodes a message of package raftpb, which has no field that can fail to encode.
+func mustMarshal(m proto.Message) []byte {
+	b, err := proto.Marshal(m)
+	if err != nil {
+		panic(err)
+	}
+	return b
 }
 
 // Snapshot is a snapshot record in the WAL. It states that the database contains all entries up to

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"strconv"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
@@ -55,6 +56,17 @@ func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
 		return nil, unknownEntry(e)
 	}
 	return req, nil
+}
+
+// WritesV2 reports whether an entry creates or changes a key, user or role of etcd's v2 API, which
+// Kvorum does not store.
+func WritesV2(e *raftpb.Entry) bool {
+	if e.GetType() != raftpb.EntryNormal {
+		return false
+	}
+	r, err := decodeV2Request(e.GetData())
+	return err == nil && r != nil && (r.method == "PUT" || r.method == "POST") &&
+		!strings.HasPrefix(r.path, "/0/")
 }
 
 func unknownEntry(e *raftpb.Entry) error {

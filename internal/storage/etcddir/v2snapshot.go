@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -26,8 +27,12 @@ type v2Snapshot struct {
 	root   *v2Node
 }
 
+// fileName returns the name of the *.snap file for a snapshot record.
+func (s Snapshot) fileName() string { return fmt.Sprintf("%016x-%016x.snap", s.Term, s.Index) }
+
 // v2Node is a key of the v2 store, or a directory if Children is not nil.
 type v2Node struct {
+	Path       string
 	Value      string
 	ExpireTime time.Time
 	Children   map[string]*v2Node
@@ -53,7 +58,7 @@ func (d *Directory) readV2Snapshot() (*v2Snapshot, error) {
 		if i < len(d.Log.Snapshots)-1 && (d.Log.First == 0 || d.Log.First > snapRecord.Index+1) {
 			break
 		}
-		name := d.fs.PathJoin(d.snap, fmt.Sprintf("%016x-%016x.snap", snapRecord.Term, snapRecord.Index))
+		name := d.fs.PathJoin(d.snap, snapRecord.fileName())
 		f, err := d.fs.Open(name)
 		if errors.Is(err, os.ErrNotExist) {
 			continue
@@ -130,4 +135,68 @@ func (s *v2Snapshot) membership() (*Membership, error) {
 		return nil, fmt.Errorf("%w: %s: member table: %w", ErrDamaged, s.file, err)
 	}
 	return m, nil
+}
+
+// RaftSnapshot returns the Raft snapshot that etcd would create for a database. Its data is a v2
+// store with the members and the cluster version, which etcd 3.5 reads instead of the database.
+func RaftSnapshot(s etcdsnap.State) *raftpb.Snapshot {
+	root := &v2Node{Path: "/", Children: map[string]*v2Node{}}
+	root.directory("1") // the keys of the v2 API
+	cluster := root.directory("0")
+	for _, m := range s.Members {
+		node := cluster.directory("members").directory(strconv.FormatUint(m.ID, 16))
+		node.set("raftAttributes", mustJSON(struct {
+			PeerURLs  []string `json:"peerURLs"`
+			IsLearner bool     `json:"isLearner,omitempty"`
+		}{m.PeerURLs, m.IsLearner}))
+		node.set("attributes", mustJSON(struct {
+			Name       string   `json:"name,omitempty"`
+			ClientURLs []string `json:"clientURLs,omitempty"`
+		}{m.Name, m.ClientURLs}))
+	}
+	for _, id := range s.Removed {
+		cluster.directory("removed_members").set(strconv.FormatUint(id, 16), nil)
+	}
+	if s.ClusterVersion != "" {
+		cluster.set("version", []byte(s.ClusterVersion))
+	}
+	return &raftpb.Snapshot{
+		Data: mustJSON(struct {
+			Root           *v2Node
+			CurrentVersion int
+		}{root, 2}),
+		Metadata: &raftpb.SnapshotMetadata{
+			Index: new(s.ConsistentIndex), Term: new(s.Term),
+			ConfState: &raftpb.ConfState{
+				Voters: s.ConfState.Voters, Learners: s.ConfState.Learners,
+			},
+		},
+	}
+}
+
+// directory returns a subdirectory, which it creates if necessary.
+func (n *v2Node) directory(name string) *v2Node {
+	if n.Children[name] == nil {
+		n.Children[name] = &v2Node{Path: path.Join(n.Path, name), Children: map[string]*v2Node{}}
+	}
+	return n.Children[name]
+}
+
+func (n *v2Node) set(name string, value []byte) {
+	n.Children[name] = &v2Node{Path: path.Join(n.Path, name), Value: string(value)}
+}
+
+// encodeV2Snapshot returns the content of a *.snap file.
+func encodeV2Snapshot(s *raftpb.Snapshot) []byte {
+	data := mustMarshal(s)
+	return appendData(appendNumber(nil, 1, uint64(crc32.Checksum(data, castagnoli))), 2, data)
+}
+
+// mustJSON encodes a value that has no field that can fail to encode.
+func mustJSON(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return b
 }

@@ -26,12 +26,15 @@ func (r *Reader) ClusterVersion() (version string, err error) {
 // clusterDowngrade is the key of the downgrade status in the "cluster" bucket.
 const clusterDowngrade = "downgrade"
 
+// downgradeInfo is the value of clusterDowngrade.
+type downgradeInfo struct {
+	Target  string `json:"target-version"`
+	Enabled bool   `json:"enabled"`
+}
+
 // DowngradeTarget returns the target version of a downgrade in progress, or "".
 func (r *Reader) DowngradeTarget() (string, error) {
-	var info struct {
-		Target  string `json:"target-version"`
-		Enabled bool   `json:"enabled"`
-	}
+	var info downgradeInfo
 	if err := r.readJSON(bucketCluster, clusterDowngrade, &info); err != nil || !info.Enabled {
 		return "", err
 	}

@@ -54,9 +54,12 @@ type State struct {
 	ConsistentIndex, Term uint64
 	ConfState             ConfState
 	Members               []Member
+	// Removed lists the IDs of the removed members.
+	Removed []uint64
 	// StorageVersion is the schema version as MAJOR.MINOR.PATCH. ClusterVersion is the cluster
-	// version.
-	StorageVersion, ClusterVersion string
+	// version, and DowngradeTarget is the target of a downgrade in progress. Each is omitted if it
+	// is empty.
+	StorageVersion, ClusterVersion, DowngradeTarget string
 
 	// Compacted is the compaction revision, or 0 if there is none. Pruned is true if all compacted
 	// revisions have been deleted.
@@ -119,6 +122,19 @@ func (w *Writer) Stream(send func(chunk []byte, remainingBytes int64) error) err
 		return fmt.Errorf("failed to send the snapshot: %w", err)
 	}
 	return send(p.hash.Sum(nil), 0)
+}
+
+// WriteTo writes the database without the trailer, as etcd stores it in a data directory.
+func (w *Writer) WriteTo(to io.Writer) (written int64, err error) {
+	err = w.Stream(func(chunk []byte, _ int64) error {
+		if written == w.SizeBytes() {
+			return nil
+		}
+		n, err := to.Write(chunk)
+		written += int64(n)
+		return err
+	})
+	return written, err
 }
 
 // chunkWriter splits its input into chunks and hashes it.
@@ -188,7 +204,7 @@ func (s State) buckets() []bucket {
 	}, s.kvorumBuckets(), []bucket{
 		{bucketLease, s.leases},
 		s.members(),
-		sorted(bucketMembersRemoved, nil),
+		s.removed(),
 		s.meta(),
 	})
 }
@@ -220,7 +236,9 @@ func (s State) meta() bucket {
 		{[]byte(metaConsistentIndex), number(s.ConsistentIndex)},
 		{[]byte(metaTerm), number(s.Term)},
 		{[]byte(metaConfState), mustJSON(s.ConfState)},
-		{[]byte(metaStorageVersion), []byte(s.StorageVersion)},
+	}
+	if s.StorageVersion != "" {
+		pairs = append(pairs, pair{[]byte(metaStorageVersion), []byte(s.StorageVersion)})
 	}
 	if s.Compacted > 0 {
 		// etcd completes a scheduled but unfinished compaction when it starts on the file.
@@ -234,7 +252,23 @@ func (s State) meta() bucket {
 }
 
 func (s State) cluster() bucket {
-	return sorted(bucketCluster, []pair{{[]byte(clusterVersion), []byte(s.ClusterVersion)}})
+	var pairs []pair
+	if s.ClusterVersion != "" {
+		pairs = append(pairs, pair{[]byte(clusterVersion), []byte(s.ClusterVersion)})
+	}
+	if s.DowngradeTarget != "" {
+		info := downgradeInfo{Target: s.DowngradeTarget, Enabled: true}
+		pairs = append(pairs, pair{[]byte(clusterDowngrade), mustJSON(info)})
+	}
+	return sorted(bucketCluster, pairs)
+}
+
+func (s State) removed() bucket {
+	var pairs []pair
+	for _, id := range s.Removed {
+		pairs = append(pairs, pair{[]byte(strconv.FormatUint(id, 16)), []byte("removed")})
+	}
+	return sorted(bucketMembersRemoved, pairs)
 }
 
 func (s State) members() bucket {
