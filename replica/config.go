@@ -61,6 +61,12 @@ type Config struct {
 	// block.
 	Pipelining func() bool
 
+	// Witness returns the store that holds the record of a witness in the group's configuration;
+	// see the package documentation. It is called before every call on the store, from any
+	// goroutine, and possibly shortly after Close. If it is nil or fails, the witness is reported
+	// as unreachable.
+	Witness func(id MemberID) (WitnessStore, error)
+
 	Limits Limits
 	Logger *slog.Logger
 
@@ -189,6 +195,8 @@ func (c Config) validate() error {
 	switch {
 	case c.ID == 0:
 		return errors.New("replica: Config.ID is zero")
+	case c.ID.IsWitness():
+		return fmt.Errorf("replica: Config.ID %s is reserved for witnesses", c.ID)
 	case c.Dir == "":
 		return errors.New("replica: Config.Dir is empty")
 	case c.StateMachine == nil:

@@ -23,6 +23,14 @@
 //   - Unknown: the error matches ErrUnknown. The command may have been applied or may still be.
 //   - Fatal: the member has stopped. See [Member.Err].
 //
+// # Witness
+//
+// A witness lets two members, or two sites with two members each, survive the loss of either half.
+// It is a voter that stores one small record in a [WitnessStore] instead of a log, and the record
+// is written only during faults. Set Config.Witness on every member, call [CreateWitness] once, and
+// add the witness with [Member.Reconfigure]. While one of two members is down, new commands are
+// durable on one disk only; [Member.Witness] reports that.
+//
 // # Goroutines
 //
 // A Member runs these goroutines until it is closed or one of them fails:
@@ -31,7 +39,10 @@
 //   - runLogWriter appends to the log and syncs it.
 //   - runApplier applies committed entries.
 //   - runFlush, started on demand, flushes the state machine.
+//   - runSave, started on demand, saves a copy of the witness's record.
 //   - runShutdown waits for the others to exit and releases the member's resources.
+//
+// Each call on a witness's store has a goroutine that Close cancels but does not wait for.
 //
 // Their logic lives in internal/raft/driver, which the simulator also uses. The transport's own
 // goroutines deliver messages to the loop's inbox. All callers in a batch wait on one shared

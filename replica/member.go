@@ -25,6 +25,8 @@ type Member struct {
 	log    *raftlog.Log
 	driver *driver.Member
 
+	witness *witnessIO
+
 	// held from the start of an incoming snapshot until it is installed or rejected
 	receiving sync.Mutex
 
@@ -153,6 +155,7 @@ func openDirect(path string) (raftlog.Writer, error) {
 
 func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 	m := &Member{cfg: cfg, log: log, stop: make(chan struct{}), done: make(chan struct{})}
+	m.witness = newWitnessIO(m)
 	var err error
 	m.driver, err = driver.New(driver.Config{
 		ID: cfg.ID, Log: log, StateMachine: cfg.StateMachine,
@@ -160,6 +163,7 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 		Alone:         (*driver.Alone)(cfg.Alone),
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining,
+		Witness: m.witness, WitnessRecord: savedWitnessRecord(cfg),
 		Limits: driver.Limits(cfg.Limits), Logger: cfg.Logger, Now: time.Now,
 	})
 	return m, err
@@ -401,6 +405,7 @@ func (m *Member) fail(err error) {
 			cause = fmt.Errorf("%w: %w", ErrStopped, err)
 		}
 		m.driver.Stop(cause)
+		m.witness.cancel()
 		close(m.stop)
 	})
 }

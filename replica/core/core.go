@@ -62,6 +62,9 @@ type Config struct {
 	Pipelining func() bool
 	// ConcurrentReads allows up to MaxInflightReads reads in flight instead of one.
 	ConcurrentReads bool
+	// WitnessRecord is the newest WitnessStatus.Record of an earlier boot, if it is known. An older
+	// record in the witness's store is then recognized as a rollback.
+	WitnessRecord group.WitnessRecord
 
 	Limits Limits
 	Logger *slog.Logger
@@ -152,7 +155,8 @@ type Core struct {
 	// tickCommits holds the leader's commit index at the last two ticks, the older one first.
 	tickCommits [2]termIndex
 
-	failover failover
+	failover  failover
+	witnesses witnesses
 
 	readResponses []*raftpb.Message // unsent responses to followers' ReadIndex requests
 
@@ -180,6 +184,9 @@ func New(cfg Config) (*Core, error) {
 	if c.pipelining == nil {
 		c.pipelining = func() bool { return false }
 	}
+	c.witnesses = witnesses{saved: cfg.WitnessRecord,
+		patience: max(cfg.ElectionTicks/2, cfg.HeartbeatTicks+1)}
+	c.witnesses.configure(c.config)
 	if cfg.ConcurrentReads {
 		c.read.limit = MaxInflightReads
 	}
@@ -256,11 +263,14 @@ func (c *Core) guarded(f func() error) (err error) {
 func (c *Core) handle(e Event) error {
 	switch e := e.(type) {
 	case Tick:
-		c.node.Tick()
+		if !c.witnesses.awaitsVote(c) {
+			c.node.Tick()
+		}
 		c.ticks++
 		c.change.ticks++
 		c.tickCommitted()
 		c.failover.tick(c)
+		c.witnesses.tick(c)
 		if c.known.Role == Leader && c.known.CommittedInTerm {
 			c.tickCommits = [2]termIndex{c.tickCommits[1], {c.known.Term, c.known.Committed}}
 		}
@@ -283,6 +293,7 @@ func (c *Core) handle(e Event) error {
 				continue
 			}
 			c.recordContact(m)
+			c.witnesses.campaign.observe(c, m)
 			if m.GetType() == raftpb.MsgReadIndex && c.answerRead(m) {
 				continue
 			}
@@ -317,7 +328,11 @@ func (c *Core) handle(e Event) error {
 		}
 		c.node.ReportSnapshot(uint64(e.Member), status)
 	case TransferLeadership:
-		c.node.TransferLeader(uint64(e.To))
+		if !e.To.IsWitness() {
+			c.node.TransferLeader(uint64(e.To))
+		}
+	case WitnessResult:
+		c.witnesses.result(c, e)
 	case Campaign:
 		_ = c.node.Campaign()
 	case Reconfigure:
@@ -344,6 +359,7 @@ func (c *Core) misdirected(m *raftpb.Message) bool {
 
 func (c *Core) stepAll(messages []*raftpb.Message) {
 	for _, m := range messages {
+		c.witnesses.campaign.observe(c, m)
 		_ = c.node.Step(m)
 	}
 }
@@ -365,6 +381,7 @@ func (c *Core) applied(e Applied) error {
 				ErrBroken, change.index, got, change.config)
 		}
 		c.config = change.config
+		c.witnesses.configure(c.config)
 	}
 	for _, seq := range e.Decided {
 		if seq == c.change.origin.Seq {
@@ -383,6 +400,7 @@ func (c *Core) installed(p group.Position) error {
 		return fmt.Errorf("%w (snapshot at index %d)", ErrWiped, p.Index)
 	}
 	c.blank, c.config = false, p.Config
+	c.witnesses.configure(c.config)
 	if p.ConfigIndex > c.change.expectedIndex {
 		c.change.data = nil // already applied or rejected within the snapshot
 	}
@@ -402,13 +420,20 @@ func (c *Core) appliedTo(p group.Position) {
 func (c *Core) collect(fx *Effects) {
 	c.retryOwn()
 	c.commitEarly()
-	for c.node.HasReady() || c.leaveJoint() {
+	for c.node.HasReady() || c.leaveJoint() || c.witnesses.advance(c) {
 		rd := c.node.Ready()
 		for _, m := range afterOwnVote(rd.Messages) {
+			if group.MemberID(m.GetTo()).IsWitness() {
+				c.witnesses.intercept(c, m)
+				continue
+			}
 			switch m.GetTo() {
 			case raft.LocalAppendThread:
 				c.noteChanges(m.GetEntries())
 				c.noteProposers(m.GetEntries())
+				if ents := m.GetEntries(); len(ents) > 0 {
+					c.witnesses.appended = group.Index(ents[len(ents)-1].GetIndex())
+				}
 				c.snapshotIndex = max(c.snapshotIndex,
 					group.Index(m.GetSnapshot().GetMetadata().GetIndex()))
 				fx.Appends = append(fx.Appends, Append{m})
@@ -435,14 +460,18 @@ func (c *Core) collect(fx *Effects) {
 	fx.Reads = c.read.release(fx.Reads, c.known.Committed)
 	fx.Messages = c.respondToReads(c.reportDurable(fx.Messages))
 	fx.Messages = append(fx.Messages, c.announceCommitted()...)
+	fx.WitnessCalls, c.witnesses.calls = append(fx.WitnessCalls, c.witnesses.calls...), nil
 }
 
 // afterOwnVote holds back vote requests until the candidate's own vote is durable (invariant R7).
 // Raft sends them immediately, so a candidate could win with the other members' votes alone and
 // lead a term that is not on its disk. After a crash, it could win the same term again and write
-// different entries with the same index and term.
+// different entries with the same index and term. A request to a witness is not held back,
+// because witnesses.needsVote waits for the candidate's own vote.
 func afterOwnVote(ready []*raftpb.Message) []*raftpb.Message {
-	isRequest := func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgVote }
+	isRequest := func(m *raftpb.Message) bool {
+		return m.GetType() == raftpb.MsgVote && !group.MemberID(m.GetTo()).IsWitness()
+	}
 	if !slices.ContainsFunc(ready, isRequest) {
 		return ready
 	}
@@ -524,7 +553,7 @@ type Progress struct {
 }
 
 // Progress returns the progress of all members in ascending ID order, or nil if this member is not
-// the leader.
+// the leader. A witness is not a member.
 func (c *Core) Progress() []Progress {
 	if c.known.Role != Leader {
 		return nil
@@ -532,6 +561,9 @@ func (c *Core) Progress() []Progress {
 	var out []Progress
 	earlier := c.tickCommits[0].in(c.known.Term)
 	c.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if group.MemberID(id).IsWitness() {
+			return
+		}
 		out = append(out, Progress{
 			Member:  group.MemberID(id),
 			Match:   group.Index(pr.Match),
@@ -547,7 +579,7 @@ func (c *Core) Progress() []Progress {
 
 // Successor returns the best target for a leadership transfer if this leader's disk stalls: the
 // most up-to-date active voter. It returns 0 unless the other active voters form a quorum without
-// this member.
+// this member, possibly with a witness.
 func (c *Core) Successor() group.MemberID {
 	var best Progress
 	var others []group.MemberID
@@ -560,7 +592,7 @@ func (c *Core) Successor() group.MemberID {
 			best = p
 		}
 	}
-	if !c.config.IsQuorum(others...) {
+	if !c.config.IsQuorum(append(others, c.witnesses.available(c)...)...) {
 		return 0
 	}
 	return best.Member

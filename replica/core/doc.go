@@ -43,6 +43,11 @@
 // A [PeerDown] event for the leader starts an election without waiting for the timeout (R34). The
 // survivors agree on one candidate during the pre-vote; see failover.go.
 //
+// # Witness
+//
+// A witness is a voter that stores one small record instead of a log. The Core responds in its
+// name, and reads and writes the record through [WitnessCall] and [WitnessResult]; see witness.go.
+//
 // # Assertions
 //
 // These invariants are checked in every build: the log covers the commit index and connects to the

@@ -106,6 +106,8 @@ type Effects struct {
 	Applies []Apply
 	// Reads lists the reads whose index has been confirmed.
 	Reads []ReadIndex
+	// WitnessCalls must be executed in the background. They may overlap, fail or never complete.
+	WitnessCalls []WitnessCall
 }
 
 // Append is one write to the log (entries, hard state or snapshot metadata), together with the

@@ -109,6 +109,12 @@ func (f *failover) tick(c *Core) {
 	if f.ranking(c) && !f.isolated {
 		_ = c.node.Campaign()
 	}
+	// Survivors that need a witness campaign once the leader has had time to reconnect.
+	if f.leader != 0 && f.isolated && c.ticks-f.began == c.electionTicks/2+1 &&
+		c.node.BasicStatus().GetTerm() == f.term && c.node.BasicStatus().Lead == raft.None &&
+		len(c.witnesses.list) > 0 {
+		_ = c.node.Campaign()
+	}
 }
 
 // intercept records m if it is a pre-vote request, and reports whether to withhold it from Raft.

@@ -21,6 +21,8 @@ func CheckMessage(m *raftpb.Message, from, self group.MemberID) error {
 		return fmt.Errorf("message %s from member %s arrived on the stream of member %s",
 			m.GetType(),
 			group.MemberID(m.GetFrom()), from)
+	case group.MemberID(m.GetFrom()).IsWitness():
+		return fmt.Errorf("message %s claims to be from a witness", t)
 	case group.MemberID(m.GetTo()) != self:
 		return fmt.Errorf("message %s is addressed to member %s, but this is member %s",
 			m.GetType(),

@@ -167,9 +167,16 @@ func decideChange(
 			return at.Config, fmt.Errorf("promote member %s: %w", id, group.ErrNotStarted)
 		}
 	}
+	switch witness := at.Config.Witness; {
+	case c.RemoveWitness != 0 && c.RemoveWitness != witness:
+		return at.Config, fmt.Errorf("remove witness %s: %w", c.RemoveWitness, group.ErrNotMember)
+	case c.AddWitness != 0 && c.RemoveWitness != witness:
+		return at.Config, fmt.Errorf("%w: the group already has witness %s", group.ErrBadChange,
+			witness)
+	}
 	next, err := nextConfiguration(at.Config, change)
 	switch {
-	case err != nil && len(votersAfter(at.Config, c)) == 0:
+	case len(votersAfter(at.Config, c)) == 0: // Raft would accept a witness as the only voter
 		return at.Config, group.ErrNoVoters
 	case err != nil:
 		return at.Config, fmt.Errorf("%w: %w", group.ErrBadChange, err)

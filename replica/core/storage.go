@@ -142,7 +142,8 @@ func sameConfiguration(a, b group.Configuration) bool {
 	same := func(x, y []group.MemberID) bool { return slices.Equal(sorted(x), sorted(y)) }
 	return same(a.Voters, b.Voters) && same(a.Learners, b.Learners) &&
 		same(a.VotersOutgoing, b.VotersOutgoing) &&
-		same(a.LearnersNext, b.LearnersNext) && a.AutoLeave == b.AutoLeave
+		same(a.LearnersNext, b.LearnersNext) && a.AutoLeave == b.AutoLeave &&
+		a.Witness == b.Witness && a.WitnessOutgoing == b.WitnessOutgoing
 }
 
 func sorted(ids []group.MemberID) []group.MemberID {

@@ -31,7 +31,8 @@ type Index uint64
 // Term is a Raft term.
 type Term uint64
 
-// Configuration lists the voters and learners of a group. It mirrors raftpb.ConfState.
+// Configuration lists the voters and learners of a group. It mirrors raftpb.ConfState, except that
+// a witness, which is a voter to Raft, is not listed among the members.
 type Configuration struct {
 	// Voters are the voting members. In a joint configuration, they are the incoming half.
 	Voters []MemberID
@@ -44,6 +45,9 @@ type Configuration struct {
 	LearnersNext []MemberID
 	// AutoLeave is set if the leader leaves the joint configuration automatically.
 	AutoLeave bool
+	// Witness is the tie-breaking voter that stores no log, or zero. WitnessOutgoing is the witness
+	// of the outgoing half of a joint configuration.
+	Witness, WitnessOutgoing MemberID
 }
 
 // ConfigurationOf converts a raftpb.ConfState to a Configuration.
@@ -54,15 +58,22 @@ func ConfigurationOf(cs *raftpb.ConfState) Configuration {
 		VotersOutgoing: memberIDs(cs.GetVotersOutgoing()),
 		LearnersNext:   memberIDs(cs.GetLearnersNext()),
 		AutoLeave:      cs.GetAutoLeave(),
-	}
+	}.separateWitnesses()
+}
+
+// separateWitnesses moves the witnesses from the lists of voters to their own fields.
+func (c Configuration) separateWitnesses() Configuration {
+	c.Voters, c.Witness = cutWitness(c.Voters)
+	c.VotersOutgoing, c.WitnessOutgoing = cutWitness(c.VotersOutgoing)
+	return c
 }
 
 // ConfState converts c to a raftpb.ConfState that shares no memory with c.
 func (c Configuration) ConfState() *raftpb.ConfState {
 	cs := &raftpb.ConfState{
-		Voters:         numbers(c.Voters),
+		Voters:         numbers(withWitness(c.Voters, c.Witness)),
 		Learners:       numbers(c.Learners),
-		VotersOutgoing: numbers(c.VotersOutgoing),
+		VotersOutgoing: numbers(withWitness(c.VotersOutgoing, c.WitnessOutgoing)),
 		LearnersNext:   numbers(c.LearnersNext),
 	}
 	if c.AutoLeave {
@@ -83,18 +94,23 @@ func (c Configuration) IsVoter(id MemberID) bool {
 }
 
 // IsQuorum reports whether ids, which must be distinct, form a majority of the voters. A joint
-// configuration requires a majority in both halves.
+// configuration requires a majority in both halves. A witness counts as a voter, and ids may
+// include it.
 func (c Configuration) IsQuorum(ids ...MemberID) bool {
-	decide := func(voters []MemberID) bool {
-		n := 0
+	decide := func(voters []MemberID, witness MemberID) bool {
+		n, size := 0, len(voters)
+		if witness != 0 {
+			size++
+		}
 		for _, id := range ids {
-			if slices.Contains(voters, id) {
+			if slices.Contains(voters, id) || id == witness && id != 0 {
 				n++
 			}
 		}
-		return 2*n > len(voters)
+		return 2*n > size
 	}
-	return decide(c.Voters) && (!c.IsJoint() || decide(c.VotersOutgoing))
+	return decide(c.Voters, c.Witness) &&
+		(!c.IsJoint() || decide(c.VotersOutgoing, c.WitnessOutgoing))
 }
 
 func memberIDs(in []uint64) []MemberID {

@@ -63,7 +63,8 @@ const (
 )
 
 // Encode returns the canonical encoding of p: a version byte followed by unsigned varints. Lists
-// are prefixed with their length, and sessions are sorted by member ID.
+// are prefixed with their length, and sessions are sorted by member ID. A witness is the last of
+// its half's voters.
 //
 //	version=2 | index | term | voters | learners | votersOutgoing | learnersNext |
 //	autoLeave | configIndex | n | (member | boot | seq) * n
@@ -75,7 +76,8 @@ func (p Position) Encode() []byte {
 	b = binary.AppendUvarint(b, uint64(p.Index))
 	b = binary.AppendUvarint(b, uint64(p.Term))
 	for _, list := range [][]MemberID{
-		p.Config.Voters, p.Config.Learners, p.Config.VotersOutgoing, p.Config.LearnersNext,
+		withWitness(p.Config.Voters, p.Config.Witness), p.Config.Learners,
+		withWitness(p.Config.VotersOutgoing, p.Config.WitnessOutgoing), p.Config.LearnersNext,
 	} {
 		b = binary.AppendUvarint(b, uint64(len(list)))
 		for _, id := range list {
@@ -120,6 +122,7 @@ func DecodePosition(b []byte) (Position, error) {
 			*list = append(*list, MemberID(d.Uint()))
 		}
 	}
+	p.Config = p.Config.separateWitnesses()
 	p.Config.AutoLeave = d.Count(1) == 1
 	if b[0] > 1 {
 		p.ConfigIndex = Index(d.Uint())

@@ -27,8 +27,8 @@ var (
 	ErrNotStarted = errors.New("only a learner that has started can become a voter")
 	// ErrTooManyMembers is returned for a change that would exceed MaxMembers.
 	ErrTooManyMembers = errors.New("too many members")
-	// ErrBadChange is returned for a change that lists a member twice, lists member 0 or exceeds a
-	// size limit.
+	// ErrBadChange is returned for a change that lists a member twice, lists member 0, exceeds a
+	// size limit or would result in two witnesses.
 	ErrBadChange = errors.New("invalid configuration change")
 )
 
@@ -55,6 +55,9 @@ type Reconfiguration struct {
 	Learn []MemberID
 	// Remove lists the members to remove.
 	Remove []MemberID
+	// AddWitness adds a witness, whose record must exist; see replica.CreateWitness. RemoveWitness
+	// removes one. Set both to replace the witness. Release 8451e20 does not support witnesses.
+	AddWitness, RemoveWitness MemberID
 	// Context is opaque application data, passed to the state machine in ConfigChange.
 	Context []byte
 }
@@ -73,6 +76,11 @@ func (r Reconfiguration) Validate() error {
 			MaxChangeContextBytes)
 	case len(ids) > 0 && ids[0] == 0:
 		return fmt.Errorf("%w: member ID 0 is not valid", ErrBadChange)
+	case slices.ContainsFunc(ids, MemberID.IsWitness):
+		return fmt.Errorf("%w: a member has an ID that is reserved for witnesses", ErrBadChange)
+	case r.AddWitness != 0 && (!r.AddWitness.IsWitness() || r.AddWitness == r.RemoveWitness),
+		r.RemoveWitness != 0 && !r.RemoveWitness.IsWitness():
+		return fmt.Errorf("%w: a witness needs its own ID from NewWitnessID", ErrBadChange)
 	}
 	for i := 1; i < len(ids); i++ {
 		if ids[i] == ids[i-1] {
@@ -101,8 +109,9 @@ func (c ProposedChange) Encode() ([]byte, error) {
 		kind raftpb.ConfChangeType
 		ids  []MemberID
 	}{
-		{raftpb.ConfChangeAddNode, c.Add}, {raftpb.ConfChangeAddLearnerNode, c.Learn},
-		{raftpb.ConfChangeRemoveNode, c.Remove},
+		{raftpb.ConfChangeAddNode, withWitness(c.Add, c.AddWitness)},
+		{raftpb.ConfChangeAddLearnerNode, c.Learn},
+		{raftpb.ConfChangeRemoveNode, withWitness(c.Remove, c.RemoveWitness)},
 	} {
 		for _, id := range part.ids {
 			v2.Changes = append(v2.Changes, &raftpb.ConfChangeSingle{
@@ -169,6 +178,8 @@ func DecodeChange(data []byte) (ProposedChange, error) {
 				ErrMalformed, one.GetType())
 		}
 	}
+	c.Add, c.AddWitness = cutWitness(c.Add)
+	c.Remove, c.RemoveWitness = cutWitness(c.Remove)
 	if err := c.Validate(); err != nil {
 		return ProposedChange{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}

@@ -132,6 +132,7 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	l.observeLatency()
 	l.queue.release(l.applier.Position().Index)
 	l.publish()
+	l.publishWitness()
 	return earliest(l.notices.due, l.batching.due, l.readBatching.due), nil
 }
 
@@ -221,6 +222,9 @@ func (l *Loop) dispatch(fx core.Effects) error {
 	// Send first, so that followers work in parallel with the local disk.
 	l.send(fx.Messages)
 	l.releaseNoticesFor(fx.Applies)
+	for _, call := range fx.WitnessCalls {
+		l.cfg.Witness.Call(call)
+	}
 	if len(fx.Messages) > 0 && isOneSmall(fx.Appends) {
 		// A single client's latency depends on a follower's sync. Let the senders run before the
 		// local sync blocks the thread that they are queued on. Under more load, other threads are

@@ -37,8 +37,8 @@ type Environment interface {
 	Yield()
 }
 
-// Config configures a Member. All fields but Alone, StallTicks, Pipelining and Observer are
-// required.
+// Config configures a Member. All fields but Alone, StallTicks, Pipelining, Observer and those for
+// a witness are required.
 type Config struct {
 	ID           group.MemberID
 	Log          Log
@@ -54,6 +54,10 @@ type Config struct {
 	Logger     *slog.Logger
 	// Pipelining is replica.Config.Pipelining.
 	Pipelining func() bool
+	// Witness is required if the configuration can have a witness. WitnessRecord is the last record
+	// that it has saved.
+	Witness       WitnessEnvironment
+	WitnessRecord group.WitnessRecord
 	// Now is the clock for batching delays and LastContact. Correctness does not depend on it.
 	Now func() time.Time
 	// Observer, if set, is notified of steps and applies. The simulator uses it.
@@ -116,6 +120,8 @@ type Member struct {
 	keepFrom   atomic.Uint64 // lowest index needed by active followers, or 0
 	unarchived atomic.Uint64 // lowest index needed by the archive, or 0
 
+	witness atomic.Pointer[WitnessStatus] // nil if the configuration has no witness
+
 	status atomic.Pointer[statusChange]
 	ready  chan struct{} // closed once an entry of the current term is applied (invariant R13)
 }
@@ -144,6 +150,7 @@ func New(cfg Config) (*Member, error) {
 		HeartbeatTicks:  cfg.HeartbeatTicks,
 		Pipelining:      cfg.Pipelining,
 		ConcurrentReads: true,
+		WitnessRecord:   cfg.WitnessRecord,
 		Limits:          cfg.Limits.Core,
 		Logger:          cfg.Logger,
 	})
@@ -161,6 +168,7 @@ func New(cfg Config) (*Member, error) {
 	m.proposals = proposals{limits: cfg.Limits, wake: m.Inbox.poke}
 	m.reads = reads{limit: cfg.Limits.WaitingReads, wake: m.Inbox.poke}
 	m.status.Store(&statusChange{Status: protocol.Status(), next: make(chan struct{})})
+	m.publishWitness()
 	c := applier.Position().Config
 	if len(c.Voters) == 1 && c.IsVoter(cfg.ID) && len(c.VotersOutgoing) == 0 {
 		// The only voter need not wait for an election timeout.

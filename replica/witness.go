@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"sync/atomic"
+
+	"github.com/kvorum/kvorum/internal/raft/driver"
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Aliases for the witness types of other packages.
+type (
+	// WitnessStore holds the record of one witness.
+	WitnessStore = group.WitnessStore
+	// WitnessHealth is the state of a witness, as observed by one member.
+	WitnessHealth = core.WitnessHealth
+	// WitnessStatus is a core.WitnessStatus with LastContact, the time at which the witness's store
+	// last served a call.
+	WitnessStatus = driver.WitnessStatus
+)
+
+// The states of a witness.
+const (
+	WitnessUnknown     = core.WitnessUnknown
+	WitnessHealthy     = core.WitnessHealthy
+	WitnessUnreachable = core.WitnessUnreachable
+	WitnessMissing     = core.WitnessMissing
+	WitnessInvalid     = core.WitnessInvalid
+)
+
+// CreateWitness creates the record of a new witness, whose id comes from group.NewWitnessID. Then
+// add the witness with Reconfiguration.AddWitness.
+//
+// It must never be called for a witness that is or was in a configuration. A recreated record has
+// forgotten its votes, and could elect a member that has missed acknowledged writes.
+func CreateWitness(ctx context.Context, store WitnessStore, id MemberID) error {
+	if !id.IsWitness() {
+		return fmt.Errorf("%w: %s is not a witness ID", ErrBadChange, id)
+	}
+	record := group.WitnessRecord{Witness: id, Sequence: 1}
+	if err := store.Swap(ctx, "", record.Encode()); err != nil {
+		return fmt.Errorf("failed to create the record of witness %s: %w", id, err)
+	}
+	return nil
+}
+
+// Witness returns the status of the group's witness, or false if there is none. It takes no locks.
+func (m *Member) Witness() (WitnessStatus, bool) { return m.driver.Witness() }
+
+// maxWitnessCalls limits the calls in progress for each witness, including abandoned ones that
+// ignore their context, as calls on a network file system can.
+const maxWitnessCalls = 4
+
+var (
+	errNoWitnessStore = errors.New("this member has no witness store configured")
+	errWitnessHangs   = fmt.Errorf("%d earlier calls to the witness store have not returned",
+		maxWitnessCalls)
+)
+
+// witnessIO implements driver.WitnessEnvironment.
+type witnessIO struct {
+	member *Member
+	ctx    context.Context // canceled when the member stops
+	cancel context.CancelFunc
+	calls  map[MemberID]*atomic.Int32 // calls in progress; the map is owned by the loop
+
+	unsaved atomic.Pointer[group.WitnessRecord]
+	saving  atomic.Bool // runSave is running
+}
+
+func newWitnessIO(m *Member) *witnessIO {
+	w := &witnessIO{member: m, calls: map[MemberID]*atomic.Int32{}}
+	w.ctx, w.cancel = context.WithCancel(context.Background())
+	return w
+}
+
+// Call implements driver.WitnessEnvironment. Close does not wait for the call, which may hang.
+func (w *witnessIO) Call(call core.WitnessCall) {
+	for id, n := range w.calls {
+		if id != call.Witness && n.Load() == 0 {
+			delete(w.calls, id)
+		}
+	}
+	inProgress := w.calls[call.Witness]
+	if inProgress == nil {
+		inProgress = new(atomic.Int32)
+		w.calls[call.Witness] = inProgress
+	}
+	if inProgress.Load() >= maxWitnessCalls {
+		w.member.driver.WitnessResult(core.WitnessResult{Call: call, Err: errWitnessHangs})
+		return
+	}
+	inProgress.Add(1)
+	go func() {
+		result := w.execute(call)
+		inProgress.Add(-1)
+		w.member.driver.WitnessResult(result)
+	}()
+}
+
+func (w *witnessIO) execute(call core.WitnessCall) core.WitnessResult {
+	result := core.WitnessResult{Call: call, Err: errNoWitnessStore}
+	if w.member.cfg.Witness == nil {
+		return result
+	}
+	var store WitnessStore
+	if store, result.Err = w.member.cfg.Witness(call.Witness); result.Err != nil {
+		return result
+	}
+	ctx, cancel := context.WithTimeout(w.ctx, core.WitnessCallTimeouts*w.member.electionTimeout())
+	defer cancel()
+	if call.Data == nil {
+		result.Data, result.Version, result.Err = store.Load(ctx)
+	} else {
+		result.Err = store.Swap(ctx, call.Version, call.Data)
+	}
+	return result
+}
+
+// witnessFile, in the log's directory, holds the newest witness record that the member has seen.
+const witnessFile = "witness.json"
+
+// Save implements driver.WitnessEnvironment.
+func (w *witnessIO) Save(record group.WitnessRecord) {
+	w.unsaved.Store(&record)
+	if w.saving.CompareAndSwap(false, true) {
+		w.member.running.Go(w.runSave)
+	}
+}
+
+// runSave writes the newest record until none is left to write.
+func (w *witnessIO) runSave() {
+	cfg := &w.member.cfg
+	for again := true; again; {
+		if record := w.unsaved.Swap(nil); record != nil {
+			path := cfg.FS.PathJoin(cfg.Dir, witnessFile)
+			if err := durable.Replace(cfg.FS, path, bytes.NewReader(record.Encode())); err != nil {
+				cfg.Logger.Warn("failed to save a copy of the witness record", "error", err)
+			}
+		}
+		w.saving.Store(false)
+		again = w.unsaved.Load() != nil && w.saving.CompareAndSwap(false, true)
+	}
+}
+
+// savedWitnessRecord returns the record in witnessFile, or zero if there is none. An unreadable
+// file does not keep the member from starting, because the next record that is loaded replaces it.
+func savedWitnessRecord(cfg Config) (record group.WitnessRecord) {
+	path := cfg.FS.PathJoin(cfg.Dir, witnessFile)
+	f, err := cfg.FS.Open(path)
+	if err == nil {
+		var data []byte
+		data, err = io.ReadAll(io.LimitReader(f, group.MaxWitnessRecordBytes+1))
+		if err = errors.Join(err, f.Close()); err == nil {
+			record, err = group.DecodeWitnessRecord(data)
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		cfg.Logger.Warn("failed to read the saved copy of the witness record; a rollback of the "+
+			"witness while this member was down cannot be detected", "path", path, "error", err)
+	}
+	return record
+}
