@@ -134,7 +134,7 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	case req.DowngradeInfoSet != nil:
 		return nil, a.downgrade.change(req.DowngradeInfoSet)
 	case req.ClusterVersionSet != nil:
-		return nil, a.version.raise(req.ClusterVersionSet)
+		return nil, a.version.raise(req.ClusterVersionSet, ext.Replayed)
 	case req.ClusterMemberAttrSet != nil:
 		return nil, a.members.setAttributes(req.ClusterMemberAttrSet, ext.Disk)
 	case req.LeaseGrant != nil:

@@ -55,16 +55,17 @@ func (v Version) MajorMinor() Version { return Version{Major: v.Major, Minor: v.
 // clusterVersionRow holds the cluster version.
 type clusterVersionRow struct{ cell[Version] }
 
-// raise executes a request to raise the cluster version.
-func (r *clusterVersionRow) raise(req *membershippb.ClusterVersionSetRequest) error {
+// raise executes a request to raise the cluster version. A request from etcd's log can also lower
+// it, which is part of a downgrade of etcd.
+func (r *clusterVersionRow) raise(req *membershippb.ClusterVersionSetRequest, replayed bool) error {
 	v, err := ParseVersion(req.Ver)
 	if err != nil || v == (Version{}) {
 		return ErrInvalidRequest
 	}
-	switch v.Compare(r.load()) {
-	case -1:
+	switch order := v.Compare(r.load()); {
+	case order < 0 && !replayed:
 		return ErrVersionDecrease
-	case 1:
+	case order != 0:
 		r.set(v)
 	}
 	return nil

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 
+	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
@@ -23,12 +24,7 @@ type DryRun struct {
 // OpenDryRun opens the database in opts.Dir read-only. The directory must not be open elsewhere.
 func OpenDryRun(opts Options) (*DryRun, error) {
 	opts = opts.withDefaults()
-	opts.FS, opts.readOnly = readOnlyFS{opts.FS}, true
-	p, err := opts.readPointer(currentFile)
-	if err != nil {
-		return nil, err
-	}
-	db, err := opts.openPebble(p.name, true, &diskMonitor{flushed: func() {}})
+	db, err := opts.openReadOnly()
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +46,58 @@ func OpenDryRun(opts Options) (*DryRun, error) {
 	a.leases = newLeaseWriter(g.leases, a.Writer, batch, nil)
 	d.a = a
 	d.close = func() error { return errors.Join(a.Abort(), batch.Close(), db.Close()) }
+	return d, nil
+}
+
+// ReadPosition returns the position of the database in opts.Dir, without loading its keys. The
+// directory must not be open elsewhere.
+func ReadPosition(opts Options) (group.Position, error) {
+	db, err := opts.withDefaults().openReadOnly()
+	if err != nil {
+		return group.Position{}, err
+	}
+	pos, err := (&generation{db: db}).loadMetadata()
+	return pos, errors.Join(err, db.Close())
+}
+
+// openReadOnly opens the current database without changing any file.
+func (o Options) openReadOnly() (*pebble.DB, error) {
+	o.FS, o.readOnly = readOnlyFS{o.FS}, true
+	p, err := o.readPointer(currentFile)
+	if err != nil {
+		return nil, err
+	}
+	return o.openPebble(p.name, true, &diskMonitor{flushed: func() {}})
+}
+
+// DryRun opens a dry run on the current state of an open store, which must not apply entries
+// concurrently. It works on hard links to the database files, and builds its own key index.
+func (s *Store) DryRun() (*DryRun, error) {
+	if err := s.Flush(); err != nil {
+		return nil, err
+	}
+	g, err := s.acquireOpen()
+	if err != nil {
+		return nil, err
+	}
+	defer s.release(g)
+	opts := Options{FS: s.opts.FS, Dir: s.opts.join("dry-run"), Logger: s.opts.Logger}
+	remove := func() error { return s.opts.FS.RemoveAll(opts.Dir) }
+	if err = remove(); err == nil {
+		err = g.db.Checkpoint(opts.join(g.name))
+	}
+	if err == nil {
+		err = opts.writePointer(currentFile, pointer{name: g.name})
+	}
+	var d *DryRun
+	if err == nil {
+		d, err = OpenDryRun(opts)
+	}
+	if err != nil {
+		return nil, errors.Join(err, remove())
+	}
+	closeDatabase := d.close
+	d.close = func() error { return errors.Join(closeDatabase(), remove()) }
 	return d, nil
 }
 

@@ -39,8 +39,34 @@ func CreateFrom(
 	if err := opts.makeDir(); err != nil {
 		return nil, err
 	}
-	name := dbName(1)
-	db, err := opts.openPebble(name, false, opts.newDiskMonitor())
+	i, err := opts.importInto(dbName(1), pos, members, compacted, pruned, fill)
+	if err != nil {
+		return nil, err
+	}
+	return i, opts.writePointer(currentFile, pointer{name: dbName(1)})
+}
+
+// InstallFrom is like CreateFrom, but replaces the database of an open store, as Install does.
+func (s *Store) InstallFrom(
+	pos group.Position, members []Member, compacted int64, pruned bool, fill func(*Import) error,
+) (*Import, error) {
+	var i *Import
+	err := s.stage(pos, func(name string) (_ *mvcc.Collector, err error) {
+		i, err = s.opts.importInto(name, pos, members, compacted, pruned, fill)
+		return nil, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return i, s.Install(pos)
+}
+
+// importInto creates a durable database in the named subdirectory.
+func (o Options) importInto(
+	name string, pos group.Position, members []Member, compacted int64, pruned bool,
+	fill func(*Import) error,
+) (*Import, error) {
+	db, err := o.openPebble(name, false, o.newDiskMonitor())
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +76,12 @@ func CreateFrom(
 	}
 	err = errors.Join(err, i.batch.Close(), db.Close())
 	if err == nil {
-		err = opts.syncDir() // the database must be durable before CURRENT points to it
+		err = o.syncDir() // the database must be durable before CURRENT points to it
 	}
 	if err != nil {
-		return nil, fmt.Errorf("failed to import into %s: %w", opts.join(name), err)
+		return nil, fmt.Errorf("failed to import into %s: %w", o.join(name), err)
 	}
-	return i, opts.writePointer(currentFile, pointer{name: name})
+	return i, nil
 }
 
 // Change adds one revision of a key. Changes must be added in ascending revision order.

@@ -87,6 +87,10 @@ func (t MemberTable) Removed(id group.MemberID) bool {
 	return found
 }
 
+// RemovedIDs returns the IDs of all former members in ascending order. The caller must not modify
+// the result.
+func (t MemberTable) RemovedIDs() []group.MemberID { return t.removed }
+
 // Admit decides whether to accept a peer that presents the given member ID, disk ID and
 // configuration index. It returns nil, ErrMemberRemoved, ErrMemberWiped or ErrMemberNotFound. An
 // unknown peer with a newer configuration is accepted, because it may be the leader while this

@@ -59,6 +59,13 @@ type stagedRecords struct {
 // Stage implements group.StateMachine. It checks free disk space and writes the received snapshot
 // to a separate database.
 func (s *Store) Stage(pos group.Position, from io.Reader) error {
+	return s.stage(pos, func(name string) (*mvcc.Collector, error) {
+		return s.receive(name, pos, from)
+	})
+}
+
+// stage calls create to write a database with the given name, and records it as staged at pos.
+func (s *Store) stage(pos group.Position, create func(name string) (*mvcc.Collector, error)) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
 	s.mu.RLock()
@@ -71,7 +78,7 @@ func (s *Store) Stage(pos group.Position, from io.Reader) error {
 	if err := s.unstage(name); err != nil {
 		return err
 	}
-	keys, err := s.receive(name, pos, from)
+	keys, err := create(name)
 	if err != nil {
 		return errors.Join(err, s.opts.FS.RemoveAll(s.opts.join(name)))
 	}

@@ -25,6 +25,9 @@ const (
 	// replayedFormat is the format of a migrated directory whose log entries are applied by etcd's
 	// rules. Release 8451e20 would reject some of them.
 	replayedFormat = 3
+	// followingFormat is the format of a directory whose member still uses etcd's protocol. Older
+	// releases would treat its database as authoritative, and miss its Raft log.
+	followingFormat = 4
 	// maxIdentityBytes is the maximum size of the identity file.
 	maxIdentityBytes = 64 << 10
 )
@@ -70,6 +73,12 @@ type Etcd struct {
 	Files EtcdFiles `json:"files,omitempty"`
 	// Settled is set once the cluster has committed an entry under Kvorum.
 	Settled bool `json:"settled,omitempty"`
+	// Following is set until the cutover of a rolling migration. The member then keeps its Raft
+	// log in etcd's WAL, and its database is derived from etcd's files. That database is valid only
+	// if Database is the transaction counter of etcd's database.
+	Following bool `json:"following,omitempty"`
+	// Version is the exact version of the etcd cluster that the member follows, if it is known.
+	Version string `json:"version,omitempty"`
 }
 
 // EtcdFiles is the location of etcd's files in a migrated directory.
@@ -127,6 +136,9 @@ func (id Identity) encode() []byte {
 	if id.Etcd.Replayed {
 		format = replayedFormat
 	}
+	if id.Etcd.Following {
+		format = followingFormat
+	}
 	return identityLine{
 		Format: format, Cluster: strconv.FormatUint(id.Cluster, 16),
 		Member: id.Member.String(), Name: id.Name, Complete: id.Complete, Disk: id.Disk,
@@ -162,10 +174,10 @@ func decodeIdentity(b []byte) (Identity, error) {
 	if err := json.Unmarshal([]byte(line), &l); err != nil {
 		return Identity{}, fmt.Errorf("%w: invalid %s file: %w", ErrDamaged, identityFile, err)
 	}
-	if l.Format < identityFormat || l.Format > replayedFormat {
+	if l.Format < identityFormat || l.Format > followingFormat {
 		return Identity{},
 			fmt.Errorf("%w: found format %d, but this binary supports formats up to %d: run the "+
-				"newer Kvorum version that wrote it", ErrNewer, l.Format, replayedFormat)
+				"newer Kvorum version that wrote it", ErrNewer, l.Format, followingFormat)
 	}
 	cluster, err1 := strconv.ParseUint(l.Cluster, 16, 64)
 	member, err2 := strconv.ParseUint(l.Member, 16, 64)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/crypto/bcrypt"
@@ -27,6 +28,13 @@ type State interface {
 	Compacted() bool
 }
 
+// LiveState is a State that ResolveWithReads can use.
+type LiveState interface {
+	State
+	// CheckRevision returns the error of a read at a positive revision.
+	CheckRevision(revision int64) error
+}
+
 // Options describe the etcd that wrote the log.
 type Options struct {
 	// ClusterVersion is etcd's cluster version, such as "3.5.0", or "" if it is unknown.
@@ -37,6 +45,8 @@ type Options struct {
 	MinLeaseTTL int64
 	// PersistsCheckpoints is set if etcd stores lease checkpoints, as 3.6 and later always do.
 	PersistsCheckpoints bool
+	// Logins keeps Authenticate requests, so that tokens are valid on this member too.
+	Logins bool
 }
 
 // Resolver resolves the requests of one log, in order. The caller applies each resulting
@@ -66,11 +76,37 @@ type Decision struct {
 	Command []byte
 	// Ambiguous wraps ErrAmbiguous if only some of the possible releases apply Command.
 	Ambiguous error
+	// Rejection is the error that etcd returns for a request that it rejects.
+	Rejection error
+	// FailedRead holds, for the success and the failure branch of a transaction, the error of a
+	// read that does not keep the transaction from being applied. The response is not valid if the
+	// branch is taken. Only ResolveWithReads sets it.
+	FailedRead [2]error
 }
 
 // Resolve decides a request. It does not modify req.
 func (r *Resolver) Resolve(req *pb.InternalRaftRequest) (Decision, error) {
+	return r.resolve(req, false)
+}
+
+// ResolveWithReads is like Resolve, for a request whose response a client is waiting for. The
+// command for a transaction keeps all reads, and has the same effect as the one from Resolve. The
+// Resolver's state must be a LiveState.
+func (r *Resolver) ResolveWithReads(req *pb.InternalRaftRequest) (Decision, error) {
+	return r.resolve(req, true)
+}
+
+func (r *Resolver) resolve(req *pb.InternalRaftRequest, withReads bool) (Decision, error) {
 	var d Decision
+	if login := req.Authenticate; login != nil && r.opts.Logins {
+		var err error
+		d.Command, err = r.encode(&pb.InternalRaftRequest{
+			Authenticate: &pb.InternalAuthenticateRequest{
+				Name: login.Name, SimpleToken: login.SimpleToken,
+			},
+		}, false)
+		return d, err
+	}
 	var accepted *pb.InternalRaftRequest
 	var accepts, rejects *server
 	for _, s := range r.servers {
@@ -84,29 +120,40 @@ func (r *Resolver) Resolve(req *pb.InternalRaftRequest) (Decision, error) {
 		}
 	}
 	if accepts == nil {
+		d.Rejection = rejects.reason(req)
 		return d, nil
 	}
 	if rejects != nil {
 		d.Ambiguous = fmt.Errorf("%w: etcd %s applies the request, and etcd %s rejects it",
 			ErrAmbiguous, accepts.release, rejects.release)
 	}
-	if req.LeaseCheckpoint != nil && accepts.minor < 6 && !r.opts.PersistsCheckpoints {
+	if req.LeaseCheckpoint != nil && !r.opts.PersistsCheckpoints &&
+		(accepts.minor < 6 || PredatesCheckpoints(r.opts.ClusterVersion)) {
 		return d, nil // members that have applied it keep no trace of it in their database
 	}
+	if withReads && accepted != req {
+		accepted = accepts.withHarmlessReads(req, &d)
+	}
 	var err error
-	d.Command, err = r.encode(accepted)
+	d.Command, err = r.encode(accepted, withReads)
 	return d, err
 }
 
+// PredatesCheckpoints reports whether a cluster version is older than 3.6, from which on etcd
+// always stores lease checkpoints.
+func PredatesCheckpoints(clusterVersion string) bool {
+	return strings.HasPrefix(clusterVersion, "3.5.") || strings.HasPrefix(clusterVersion, "3.4.")
+}
+
 // encode returns an accepted request as a command.
-func (r *Resolver) encode(req *pb.InternalRaftRequest) ([]byte, error) {
+func (r *Resolver) encode(req *pb.InternalRaftRequest, withReads bool) ([]byte, error) {
 	req = proto.CloneOf(req)
 	var err error
 	switch {
 	case req.LeaseGrant != nil:
 		req.LeaseGrant.TTL = max(req.LeaseGrant.TTL, r.opts.MinLeaseTTL, 1)
 	case req.Txn != nil:
-		r.reduceReads(req.Txn)
+		r.reduceReads(req.Txn, withReads)
 	case req.AuthUserAdd != nil:
 		err = hashPassword(&req.AuthUserAdd.Password, &req.AuthUserAdd.HashedPassword)
 	case req.AuthUserChangePassword != nil:
@@ -125,10 +172,11 @@ func (r *Resolver) encode(req *pb.InternalRaftRequest) ([]byte, error) {
 }
 
 // reduceReads keeps only the part of each read that can make a transaction fail: its revision.
-func (r *Resolver) reduceReads(txn *pb.TxnRequest) {
+// If keep is set, it only translates the revision.
+func (r *Resolver) reduceReads(txn *pb.TxnRequest, keep bool) {
 	for _, op := range operations(txn) {
 		if nested := op.GetRequestTxn(); nested != nil {
-			r.reduceReads(nested)
+			r.reduceReads(nested, keep)
 		}
 		read := op.GetRequestRange()
 		if read == nil {
@@ -138,6 +186,9 @@ func (r *Resolver) reduceReads(txn *pb.TxnRequest) {
 		revision := read.Revision
 		if revision < -1 || revision == -1 && r.state.Compacted() {
 			revision = math.MaxInt64
+		}
+		if read.Revision = revision; keep {
+			continue
 		}
 		op.Request = &pb.RequestOp_RequestRange{
 			RequestRange: &pb.RangeRequest{Key: read.Key, Revision: revision},

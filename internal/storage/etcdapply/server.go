@@ -63,12 +63,7 @@ func (s *server) accepts(req *pb.InternalRaftRequest) bool {
 	if s.minor >= 6 {
 		s.loadAlarms()
 	}
-	c := caller{server: s, table: s.state.Auth(), identity: auth.Identity{
-		User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision(),
-	}}
-	if s.skipsAuth {
-		c.table = auth.Empty()
-	}
+	c := s.callerOf(req)
 	switch {
 	case req.Put != nil:
 		return !s.corrupt && !s.noSpace && c.mayPut(req.Put)
@@ -97,7 +92,7 @@ func (s *server) accepts(req *pb.InternalRaftRequest) bool {
 		req.AuthRoleDelete != nil, req.AuthRoleRevokePermission != nil:
 		return c.isAdmin()
 	}
-	return false // a read, or a login: tokens are not migrated
+	return false // a read, or a login: see Options.Logins
 }
 
 // needsSpace reports whether a transaction has a put in either branch.
@@ -124,6 +119,16 @@ type caller struct {
 	*server
 	table    *auth.State
 	identity auth.Identity
+}
+
+func (s *server) callerOf(req *pb.InternalRaftRequest) caller {
+	c := caller{server: s, table: s.state.Auth(), identity: auth.Identity{
+		User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision(),
+	}}
+	if s.skipsAuth {
+		c.table = auth.Empty()
+	}
+	return c
 }
 
 func (c caller) isAdmin() bool { return c.table.RequireAdmin(c.identity) == nil }

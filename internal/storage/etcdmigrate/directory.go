@@ -1,6 +1,7 @@
 package etcdmigrate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -33,6 +34,8 @@ type Target struct {
 	// Rules describes how etcd applies the entries in its WAL.
 	Rules  Rules
 	Logger *slog.Logger
+
+	follow bool // set by PrepareFollower
 }
 
 func (p Target) storeOptions(dir *datadir.Dir) store.Options {
@@ -44,10 +47,33 @@ func (p Target) storeOptions(dir *datadir.Dir) store.Options {
 // progressInterval is the time between two progress messages of a long migration.
 const progressInterval = 2 * time.Second
 
+// progress returns a function that logs the progress of a migration that begins now.
+func (p Target) progress() func(changes int64) {
+	lastLogged := time.Now()
+	return func(changes int64) {
+		if time.Since(lastLogged) >= progressInterval {
+			lastLogged = time.Now()
+			p.Logger.Info("migrating etcd's data", "changes", changes)
+		}
+	}
+}
+
+// logOptions returns the options for a Raft log that is created now.
+func (p Target) logOptions(dir *datadir.Dir, id datadir.Identity) raftlog.Options {
+	return raftlog.Options{
+		FS: p.FS, Dir: dir.LogPath(), Logger: p.Logger,
+		Identity:         raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
+		SegmentSizeBytes: p.SegmentBytes,
+		// A second migration of this member must not reuse the boot number of the first.
+		FirstBoot: raftlog.JoinBoot(time.Now()),
+	}
+}
+
 // Prepare prepares the data directory for startup. It migrates the data of an etcd member, converts
 // the directory of a drop-in replacement for etcd to the nested layout, and rejects a directory in
 // which etcd's files and Kvorum's data disagree. A migration only reads etcd's files, and is
-// committed by one write of the identity. An interrupted migration starts over.
+// committed by one write of the identity. An interrupted migration starts over. The member cannot
+// communicate with etcd afterward; see PrepareFollower for a rolling migration.
 func (p Target) Prepare() error {
 	hasMember, err := durable.Exists(p.FS, datadir.SnapDir(p.FS, p.DataDir))
 	if err != nil && !errors.Is(err, syscall.ENOTDIR) {
@@ -145,6 +171,10 @@ func (p Target) migrate() (err error) {
 	if err := dir.PrepareLog(p.LogDir); err != nil {
 		return err
 	}
+	if p.follow && hasPeers(from) {
+		return p.followInto(dir, from)
+	}
+	p.Rules.Version = cmp.Or(p.Rules.Version, id.Etcd.Version)
 	return p.migrateInto(dir, from)
 }
 
@@ -165,23 +195,9 @@ func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
 		return err
 	}
 	began := time.Now()
-	lastLogged := began
 	opts := Options{
-		Store: p.storeOptions(dir),
-		Log: raftlog.Options{
-			FS: p.FS, Dir: dir.LogPath(), Logger: p.Logger,
-			Identity:         raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
-			SegmentSizeBytes: p.SegmentBytes,
-			// A second migration of this member must not reuse the boot number of the first.
-			FirstBoot: raftlog.JoinBoot(began),
-		},
-		Rules: p.Rules,
-		Progress: func(changes int64) {
-			if time.Since(lastLogged) >= progressInterval {
-				lastLogged = time.Now()
-				p.Logger.Info("migrating etcd's data", "changes", changes)
-			}
-		},
+		Store: p.storeOptions(dir), Log: p.logOptions(dir, id), Rules: p.Rules,
+		Progress: p.progress(),
 	}
 	result, err := Migrate(from, opts)
 	if err != nil {
@@ -191,6 +207,13 @@ func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
 	if err := dir.Write(id); err != nil {
 		return err
 	}
+	p.logResult(id, result, from, began)
+	return nil
+}
+
+func (p Target) logResult(
+	id datadir.Identity, result *Result, from *etcddir.Directory, began time.Time,
+) {
 	if len(result.DroppedQuotas) > 0 {
 		p.Logger.Warn("did not migrate the prefix quotas that etcd's database retained from a "+
 			`Kvorum snapshot; set them again with "kvorum quota set"`,
@@ -201,9 +224,4 @@ func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
 		"member-id", id.Member.String(), "members", result.Members, "revision", result.Revision,
 		"applied-index", result.Index, "last-index", result.Last, "leases", result.Leases,
 		"users", result.Users, "torn", from.Log.Torn, "took", time.Since(began).String())
-	if result.Members > 1 {
-		p.Logger.Info("etcd and Kvorum members cannot communicate; the cluster becomes " +
-			"available when a majority of its members runs Kvorum")
-	}
-	return nil
 }

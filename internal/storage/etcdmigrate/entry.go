@@ -3,7 +3,6 @@ package etcdmigrate
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -32,10 +31,6 @@ func convert(from *etcddir.Directory, entries []*raftpb.Entry, opts Options) (er
 	if len(entries) == 0 {
 		return nil
 	}
-	c := converter{members: from.Membership(), maxLearners: opts.Rules.MaxLearners}
-	if strings.HasPrefix(from.Version, "3.5.") || strings.HasPrefix(from.Version, "3.4.") {
-		c.maxLearners = 1 // not configurable in these versions
-	}
 	rules := etcdapply.Options{
 		ClusterVersion: from.Version, Version: opts.Rules.Version,
 		MinLeaseTTL: opts.Rules.MinLeaseTTL,
@@ -47,9 +42,15 @@ func convert(from *etcddir.Directory, entries []*raftpb.Entry, opts Options) (er
 	if err != nil {
 		return err
 	}
+	c := converter{members: from.Membership(), maxLearners: opts.Rules.LearnerLimit(from.Version)}
 	if c.state, err = store.OpenDryRun(opts.Store); err != nil {
 		return err
 	}
+	return c.convert(entries, rules)
+}
+
+// convert converts the entries in place, and closes c.state.
+func (c *converter) convert(entries []*raftpb.Entry, rules etcdapply.Options) (err error) {
 	defer func() { err = errors.Join(err, c.state.Close()) }()
 	if c.resolver, err = etcdapply.NewResolver(c.state, rules); err != nil {
 		return err
@@ -82,11 +83,8 @@ func (c *converter) request(e, out *raftpb.Entry) error {
 	if err != nil || d.Command == nil {
 		return err
 	}
-	_, _, err = command.NewReader().Read(d.Command)
-	if err != nil && !errors.Is(err, lease.ErrTTLTooLarge) { // etcd rejects such a TTL too
-		return fmt.Errorf("%w: WAL entry %d (%s): %w: start etcd on this directory, stop it with "+
-			"SIGTERM so that it applies its WAL, and retry", etcddir.ErrUnsupported, e.GetIndex(),
-			command.Describe(d.Command), err)
+	if err := CheckCommand(e, d.Command); err != nil {
+		return err
 	}
 	changed, err := c.state.Apply(group.Index(e.GetIndex()), d.Command)
 	if err != nil {
@@ -102,6 +100,17 @@ func (c *converter) request(e, out *raftpb.Entry) error {
 	return nil
 }
 
+// CheckCommand rejects the command for a request that etcd applies and the store would reject.
+func CheckCommand(e *raftpb.Entry, data []byte) error {
+	_, _, err := command.NewReader().Read(data)
+	if err != nil && !errors.Is(err, lease.ErrTTLTooLarge) { // etcd rejects such a TTL too
+		return fmt.Errorf("%w: WAL entry %d (%s): %w: start etcd on this directory, stop it with "+
+			"SIGTERM so that it applies its WAL, and retry", etcddir.ErrUnsupported, e.GetIndex(),
+			command.Describe(data), err)
+	}
+	return nil
+}
+
 // change converts a membership change.
 func (c *converter) change(e, out *raftpb.Entry) error {
 	change, err := etcddir.DecodeChange(e)
@@ -112,6 +121,13 @@ func (c *converter) change(e, out *raftpb.Entry) error {
 		out.Data = new(group.Batch).Encode()
 		return nil
 	}
+	out.Type = raftpb.EntryConfChangeV2.Enum()
+	out.Data, err = group.ProposedChange{Reconfiguration: Reconfiguration(change)}.Encode()
+	return err
+}
+
+// Reconfiguration returns the equivalent of a membership change that etcd accepts.
+func Reconfiguration(change etcddir.Change) group.Reconfiguration {
 	var config group.Reconfiguration
 	var table store.MemberChange
 	ids := []group.MemberID{group.MemberID(change.ID)}
@@ -129,9 +145,7 @@ func (c *converter) change(e, out *raftpb.Entry) error {
 		config.Add, table.New = ids, rows
 	}
 	config.Context = store.EncodeMemberChange(table)
-	out.Type = raftpb.EntryConfChangeV2.Enum()
-	out.Data, err = group.ProposedChange{Reconfiguration: config}.Encode()
-	return err
+	return config
 }
 
 func memberOf(m etcdsnap.Member) store.Member {

@@ -27,24 +27,30 @@ type Contents struct {
 func Fill(
 	into *store.Import, from *etcdsnap.Reader, progress func(changes int64),
 ) (Contents, error) {
-	return fill(into, from, nil, progress)
+	return fill(into, from, fillOptions{progress: progress})
 }
 
-// fill implements Fill. It also copies the attribution of the changes if sources is not nil.
-func fill(
-	into *store.Import, from *etcdsnap.Reader, sources *attributionCursor,
-	progress func(changes int64),
-) (Contents, error) {
+// fillOptions configures fill. All fields are optional.
+type fillOptions struct {
+	progress func(changes int64)
+	// sources provides the attribution of the changes.
+	sources *attributionCursor
+	// dropCheckpoints restores every lease to its full TTL.
+	dropCheckpoints bool
+}
+
+// fill implements Fill.
+func fill(into *store.Import, from *etcdsnap.Reader, opts fillOptions) (Contents, error) {
 	var c Contents
 	if err := from.CheckContents(); err != nil {
 		return c, err
 	}
-	if err := errors.Join(c.users(into, from), c.leases(into, from)); err != nil {
+	if err := errors.Join(c.users(into, from), c.leases(into, from, opts)); err != nil {
 		return c, err
 	}
 	return c, from.Revisions(func(r etcdsnap.Revision) error {
-		if c.Changes++; progress != nil && c.Changes%progressEvery == 0 {
-			progress(c.Changes)
+		if c.Changes++; opts.progress != nil && c.Changes%progressEvery == 0 {
+			opts.progress(c.Changes)
 		}
 		if len(r.KV.Key) == 0 {
 			into.AdvanceRevision(r.Main)
@@ -55,7 +61,7 @@ func fill(
 				uint32(math.MaxUint32))
 		}
 		rev := mvcc.Revision{Main: r.Main, Sub: uint32(r.Sub)}
-		source, err := sources.of(r)
+		source, err := opts.sources.of(r)
 		if err != nil {
 			return err
 		}
@@ -65,9 +71,12 @@ func fill(
 	})
 }
 
-func (c *Contents) leases(into *store.Import, from *etcdsnap.Reader) error {
+func (c *Contents) leases(into *store.Import, from *etcdsnap.Reader, opts fillOptions) error {
 	return from.Leases(func(l etcdsnap.Lease) error {
 		c.Leases++
+		if opts.dropCheckpoints {
+			l.RemainingTTL = 0
+		}
 		// etcd never stores a larger TTL, and the remaining TTL cannot exceed the granted one.
 		ttl := min(l.TTL, lease.MaxTTL)
 		return into.Lease(lease.Lease{

@@ -146,7 +146,8 @@ func (im *importer) createDatabase(opts store.Options, pos group.Position,
 				sources = newAttributionCursor(im.from)
 				defer sources.stop()
 			}
-			im.result.Contents, err = fill(into, im.from, sources, im.progress)
+			im.result.Contents, err = fill(into, im.from,
+				fillOptions{progress: im.progress, sources: sources})
 			return err
 		})
 	if err != nil {

@@ -3,11 +3,13 @@ package etcdmigrate
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -36,6 +38,14 @@ type Rules struct {
 	// Version is etcd's exact version, such as "3.5.21", or "" if it is unknown. It is required
 	// only for a log entry whose outcome differs between patch releases.
 	Version string
+}
+
+// LearnerLimit returns the maximum number of learners at a cluster version, or 0 for no limit.
+func (r Rules) LearnerLimit(clusterVersion string) int {
+	if strings.HasPrefix(clusterVersion, "3.5.") || strings.HasPrefix(clusterVersion, "3.4.") {
+		return 1 // not configurable in these versions
+	}
+	return r.MaxLearners
 }
 
 // Result describes a completed migration.
@@ -73,6 +83,10 @@ type migrator struct {
 	from   *etcddir.Directory
 	opts   Options
 	result Result
+	// following is set for a rolling migration. live, if set, is the open store whose database is
+	// replaced.
+	following bool
+	live      *store.Store
 }
 
 // createDatabase creates the database at the applied index of etcd's database.
@@ -104,14 +118,24 @@ func (t *migrator) createDatabase() error {
 	}
 	compacted := max(head.ScheduledCompact, head.FinishedCompact)
 	pruned := head.FinishedCompact == compacted
-	into, err := store.CreateFrom(t.opts.Store, pos, members, compacted, pruned,
-		func(into *store.Import) error {
-			if err := into.MarkMigrated(info); err != nil {
-				return err
-			}
-			t.result.Contents, err = Fill(into, t.from.Database, t.opts.Progress)
+	populate := func(into *store.Import) error {
+		if err := into.MarkMigrated(info); err != nil {
 			return err
+		}
+		// etcd 3.5 may or may not store lease checkpoints, and the members of a rolling migration
+		// must agree on them. A lease without a checkpoint only expires later.
+		t.result.Contents, err = fill(into, t.from.Database, fillOptions{
+			progress:        t.opts.Progress,
+			dropCheckpoints: t.following && etcdapply.PredatesCheckpoints(info.Version),
 		})
+		return err
+	}
+	var into *store.Import
+	if t.live != nil {
+		into, err = t.live.InstallFrom(pos, members, compacted, pruned, populate)
+	} else {
+		into, err = store.CreateFrom(t.opts.Store, pos, members, compacted, pruned, populate)
+	}
 	if err != nil {
 		return err
 	}
@@ -147,16 +171,26 @@ func (t *migrator) createLog() error {
 		return err
 	}
 	t.result.First, t.result.Last = from.Index+1, from.Index+uint64(len(entries))
-	log, err := raftlog.Create(t.opts.Log,
-		raftlog.Snapshot{Index: group.Index(from.Index), Term: group.Term(from.Term)})
+	return writeLog(t.opts.Log,
+		raftlog.Snapshot{Index: group.Index(from.Index), Term: group.Term(from.Term)}, entries,
+		&raftpb.HardState{Term: &from.Log.Term, Vote: &from.Log.Vote, Commit: &from.Log.Commit})
+}
+
+// writeLog creates a Raft log that starts after base, with converted entries and etcd's hard state.
+func writeLog(
+	opts raftlog.Options, base raftlog.Snapshot, entries []*raftpb.Entry, etcd *raftpb.HardState,
+) error {
+	index := uint64(base.Index)
+	last := index + uint64(len(entries))
+	log, err := raftlog.Create(opts, base)
 	if err != nil {
 		return err
 	}
 	// Preserve etcd's commit index, so that a committed membership change that is not yet in the
 	// database can take effect without a quorum of the previous members.
-	hard := &raftpb.HardState{Term: new(max(from.Log.Term, from.Term)), Commit: new(from.Index)}
-	if hard.GetTerm() == from.Log.Term {
-		hard.Vote = new(from.Log.Vote)
+	hard := &raftpb.HardState{Term: new(max(etcd.GetTerm(), uint64(base.Term))), Commit: &index}
+	if hard.GetTerm() == etcd.GetTerm() {
+		hard.Vote = new(etcd.GetVote())
 	}
 	err = log.Append(raftlog.Batch{HardState: proto.CloneOf(hard)})
 	for len(entries) > 0 && err == nil {
@@ -167,7 +201,7 @@ func (t *migrator) createLog() error {
 		err, entries = log.Append(raftlog.Batch{Entries: entries[:n]}), entries[n:]
 	}
 	if err == nil {
-		hard.Commit = new(max(from.Index, min(from.Log.Commit, t.result.Last)))
+		hard.Commit = new(max(index, min(etcd.GetCommit(), last)))
 		err = log.Append(raftlog.Batch{HardState: hard, Sync: true})
 	}
 	return errors.Join(err, log.Close())

@@ -31,6 +31,8 @@ func (p Target) reconcile(dir *datadir.Dir, id datadir.Identity) (migrate bool, 
 	}
 	migrated := id.Etcd != (datadir.Etcd{})
 	switch {
+	case id.Etcd.Following:
+		return p.reconcileFollower(dir, id, l)
 	case migrated && !id.Complete && !l.database:
 		return false, fmt.Errorf("data directory %s: %w: the migration from etcd was "+
 			"interrupted, and %s is missing: restore etcd's files", p.DataDir, datadir.ErrForeign,

@@ -1,0 +1,156 @@
+package etcdfollow
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// graceTimeouts is the number of election timeouts for which a caretaker waits for an etcd voter
+// to return before it starts the cutover.
+const graceTimeouts = 10
+
+// cutover decides when a member leaves etcd's protocol.
+//
+// A member keeps its term, its vote and its log when it cuts over, and afterward exchanges messages
+// only with members that have cut over too. To Raft, that is a network partition, so a cutover is
+// safe at any time (invariant R42). The rules here decide only about availability, and about when
+// the rollback to etcd ends (invariant R43).
+//
+// Normally the caretaker starts the cutover. It seals its term: it stops appending, waits until it
+// has applied its whole log and the other Kvorum members have stored it, and sends them a notice
+// with the last index. Each member then knows the outcome of all its proposals, and has no
+// uncommitted entries to convert.
+//
+// A member that misses the notice cuts over when it finds that a peer has.
+type cutover struct {
+	// etcdSeenAt is the last tick at which an etcd voter was running.
+	etcdSeenAt int
+	// sealing is set while the caretaker appends nothing, until the tick sealBy at the latest.
+	// retryAt is the earliest tick for the next attempt.
+	sealing         bool
+	sealBy, retryAt int
+	// begun is set once the member has left Raft. It then only applies its committed entries.
+	begun bool
+	// sealed is the term whose last entry is known to be committed, or 0.
+	sealed group.Term
+	// first is set on the caretaker that started the cutover.
+	first bool
+}
+
+// due reports whether the caller must now convert the log.
+func (o *cutover) due(c *core) bool { return o.begun && c.applied.Index >= c.committed() }
+
+// sealedTerm returns the latest term of which this member has applied all entries that can ever be
+// committed, as far as the cutover has shown.
+func (o *cutover) sealedTerm(c *core) group.Term {
+	if !o.due(c) {
+		return 0
+	}
+	return o.sealed
+}
+
+func (o *cutover) step(c *core) {
+	if o.mustFollow(c) {
+		o.begun = true
+		return
+	}
+	members, ok := o.participants(c)
+	switch {
+	case !ok:
+		o.sealing = false
+		return
+	case !o.sealing && c.ticks < o.retryAt:
+		return
+	case !o.sealing:
+		o.sealing, o.sealBy = true, c.ticks+c.fraction(2)
+	}
+	last, err := c.log.LastIndex()
+	if err != nil {
+		panic(err) // as Raft does
+	}
+	// Entries that Raft has not handed out yet are missing from c.log.
+	drained := !c.node.HasReady() && uint64(c.applied.Index) == last && c.applied.Term == c.term()
+	var complete []group.MemberID
+	for _, p := range c.progress() {
+		if slices.Contains(members, p.Member) && uint64(p.Match) == last {
+			complete = append(complete, p.Member)
+		}
+	}
+	late := c.ticks >= o.sealBy
+	switch {
+	case drained && (len(complete) == len(members) ||
+		late && o.graceEnded(c) && c.applied.Config.IsQuorum(complete...)):
+		o.begun, o.first, o.sealed = true, true, c.term()
+		for _, id := range slices.DeleteFunc(complete, func(id group.MemberID) bool {
+			return id == c.id
+		}) {
+			c.send(id, &raftpb.Message{
+				Type: raftpb.MsgHeartbeat.Enum(), Commit: new(last), Vote: new(markCutover),
+			})
+		}
+	case late:
+		o.sealing, o.retryAt = false, c.ticks+2*c.electionTicks
+	}
+}
+
+// participants returns the Kvorum members that have caught up, and whether this member is a
+// caretaker that may cut over with them.
+func (o *cutover) participants(c *core) (members []group.MemberID, ok bool) {
+	if c.hold || c.node.BasicStatus().LeadTransferee != raft.None {
+		return nil, false
+	}
+	all := c.progress()
+	for _, p := range all {
+		switch peer := c.peers[p.Member]; {
+		case peer.kind == Kvorum && peer.hold:
+			return nil, false
+		case p.Member == c.id, peer.kind == Kvorum && p.Recent:
+			members = append(members, p.Member)
+		}
+	}
+	return members, c.applied.Config.IsQuorum(members...) &&
+		(len(members) == len(all) || o.graceEnded(c))
+}
+
+func (o *cutover) graceEnded(c *core) bool {
+	return c.ticks-o.etcdSeenAt >= graceTimeouts*c.electionTicks
+}
+
+// receiveNotice handles the caretaker's notice. It is a heartbeat that commits the last entry of
+// its term, and is sent only to members that have acknowledged that entry.
+func (o *cutover) receiveNotice(c *core, m *raftpb.Message) {
+	if group.Term(m.GetTerm()) != c.term() {
+		c.probed(group.MemberID(m.GetFrom()), Native, false)
+		return
+	}
+	_ = c.node.Step(m)
+	o.begun, o.sealed = true, c.term()
+}
+
+// mustFollow reports whether a peer has cut over, and this member is of more use on its side.
+func (o *cutover) mustFollow(c *core) bool {
+	found := false
+	for _, p := range c.peers {
+		found = found || p.kind == Native
+	}
+	if !found {
+		return false
+	}
+	var kvorum, remaining []group.MemberID
+	for _, id := range c.applied.Config.Voters {
+		kind := c.peers[id].kind
+		if id == c.id || (kind == Kvorum || kind == Native) && c.isUp(id) {
+			kvorum = append(kvorum, id)
+		}
+		if kind != Native {
+			remaining = append(remaining, id)
+		}
+	}
+	// The last condition covers a member whose configuration is outdated.
+	return c.applied.Config.IsQuorum(kvorum...) || !c.applied.Config.IsQuorum(remaining...) ||
+		c.silence() >= graceTimeouts*c.electionTicks
+}
