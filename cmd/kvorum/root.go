@@ -67,6 +67,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		newImportCommand(),
 		newArchiveCommand(),
 		newRestoreCommand(),
+		newRecoverCommand(),
 		newInspectCommand(),
 		newForgetEtcdCommand(),
 		newRollbackToEtcdCommand(),
@@ -88,7 +89,7 @@ var groups = []struct{ title, commands string }{
 	{"Cluster Administration Commands:",
 		"status top member leader move-leader raftadmin alarm quota user role auth"},
 	{"Maintenance, Backup and Migration Commands:",
-		"compact defrag hashkv snapshot import archive restore inspect forget-etcd " +
+		"compact defrag hashkv snapshot import archive restore recover inspect forget-etcd " +
 			"rollback-to-etcd"},
 	{"Testing Commands:", "check hammer sim"},
 }

@@ -175,6 +175,8 @@ func (c *exampleCluster) localize(host, script string) string {
 		"/etc/", root + "/etc/",
 		"/mnt/", c.dir + "/mnt/",
 		"--name a ", "--name " + host + " ",
+		"--rev REVISION", `--rev "$(kvorum status -o json | grep -o '"revision":[0-9]*' |
+			cut -d: -f2 | sort -n | head -1)"`,
 		"REVISION", "2",
 		// Every member gets the same time: the first one asks the archive.
 		"2026-12-20T14:03:07Z", `"$([ -e time ] || kvorum archive status -o json ` + c.dir +

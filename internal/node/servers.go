@@ -87,6 +87,7 @@ func startServers(
 	diag.Follow(member)
 	d.inProcess = bufconn.Listen(inProcessBytes)
 	pages := cfg.webConfig(member, meter, diag)
+	pages.LogPosition = member.LogPosition
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -62,6 +63,14 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 	}
 	warnOfOpenPeerPort(clients, peers, c.Server.Logger)
 	return clients, peers, nil
+}
+
+// PeerClient returns a client with which a command queries the other members, using this member's
+// peer TLS and dialer settings.
+func (c Config) PeerClient() (bootstrap.PeerClient, error) {
+	c.Server.Logger = slog.New(slog.DiscardHandler)
+	_, _, err := c.loadTLS(time.Now())
+	return bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}, err
 }
 
 // used reports whether a listener uses TLS.

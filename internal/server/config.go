@@ -74,6 +74,9 @@ type Config struct {
 	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
 	// rollback to the previous release remains possible.
 	HoldUpgrade bool
+	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
+	// this member is healthy; see package preference.
+	LeaderPriority uint32
 	// HasQuorum, if set, reports whether the member at peerURLs has a quorum. ForceNewCluster is
 	// rejected while any member has one.
 	HasQuorum func(ctx context.Context, peerURLs []string) bool

@@ -23,6 +23,7 @@ func (s *Server) memberPeerService() *grpc.ServiceDesc {
 		ServiceName: memberService, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{
 			{MethodName: "Progress", Handler: peerMethod((*Server).peerProgress)},
+			{MethodName: "OfferLeadership", Handler: peerMethod((*Server).peerOfferLeadership)},
 		},
 	}
 }

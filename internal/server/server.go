@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/lessor"
+	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -93,6 +94,7 @@ type Server struct {
 	versionMu sync.Mutex
 	failed    atomic.Pointer[error]
 	behind    leftBehindState
+	offers    preference.Tracker
 	once      sync.Once
 	closed    error
 }
@@ -159,6 +161,9 @@ func Open(cfg Config) (*Server, error) {
 		go s.runLeaderTask(ctx, f)
 	}
 	s.startArchiver(ctx)
+	if cfg.LeaderPriority > 0 {
+		s.running.Go(func() { s.runLeadershipOffers(ctx) })
+	}
 	if t := cfg.Tuning; t.CompactionPeriod > 0 || t.CompactionRevisions > 0 {
 		s.running.Add(1)
 		go s.runCompactor(ctx, t.CompactionPeriod, t.CompactionRevisions)

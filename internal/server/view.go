@@ -55,6 +55,8 @@ type MemberView struct {
 	Kvorum  string `json:"kvorum_version,omitempty"`
 	// Features is zero for releases that have no feature level.
 	Features memberspb.Features `json:"features,omitzero"`
+	// LeaderPriority is the member's --leader-priority.
+	LeaderPriority uint32 `json:"leader_priority,omitempty"`
 	// Leader is the leader according to this member, or "" if it knows none.
 	Leader    string `json:"leader,omitempty"`
 	Term      uint64 `json:"term"`
@@ -288,7 +290,7 @@ func (s *Server) memberView() MemberView {
 	v := rowOf(row)
 	n, st := s.Measure(), s.member.Leadership()
 	v.Role, v.Version, v.Term = st.Role.String(), s.supportedVersion().String(), uint64(st.Term)
-	v.Kvorum, v.Features = s.cfg.Version, s.features()
+	v.Kvorum, v.Features, v.LeaderPriority = s.cfg.Version, s.features(), s.cfg.LeaderPriority
 	if st.Leader != 0 {
 		v.Leader = st.Leader.String()
 	}

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
 )
@@ -54,6 +55,8 @@ type Config struct {
 	// MaxRequestBytes is the maximum size of a write request. The gateway derives its limit for
 	// JSON messages from it.
 	MaxRequestBytes int
+	// LogPosition, if not nil, serves bootstrap.PositionPath on the peer port.
+	LogPosition func() bootstrap.LogPosition
 	// Metrics, if not nil, serves /metrics.
 	Metrics http.Handler
 	// Checks, if not nil, records the results of health checks.

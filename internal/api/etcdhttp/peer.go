@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 )
 
 // peerMember is one entry in the response of /members on the peer port.
@@ -15,7 +17,8 @@ type peerMember struct {
 	ClientURLs []string `json:"clientURLs,omitempty"`
 }
 
-// NewPeer returns the HTTP handler for the peer port: /members, /version and the health checks.
+// NewPeer returns the HTTP handler for the peer port: /members, /version, /position and the health
+// checks.
 func NewPeer(cfg Config) http.Handler {
 	cfg = cfg.withDefaults()
 	mux := http.NewServeMux()
@@ -33,6 +36,9 @@ func NewPeer(cfg Config) http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(members)
 	}))
+	if cfg.LogPosition != nil {
+		mux.HandleFunc(bootstrap.PositionPath, onlyGet(cfg.servePosition))
+	}
 	for _, path := range []string{"/{$}", "/kv/", "/v3/", "/console/"} { // paths of the client port
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "404 page not found: this is the peer port; use a client URL, as "+
@@ -40,4 +46,9 @@ func NewPeer(cfg Config) http.Handler {
 		})
 	}
 	return Guard(cfg, mux)
+}
+
+func (c Config) servePosition(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(c.LogPosition())
 }

@@ -15,6 +15,18 @@ import (
 // If bump is positive, it advances the revision by that amount and compacts all earlier revisions,
 // so that watchers of the old cluster notice the change. Afterwards, only Close may be called.
 func (s *Store) ResetAsNewCluster(pos group.Position, members []Member, bump int64) error {
+	return s.reset(pos, members, bump, "")
+}
+
+// ResetAsRecovered is like ResetAsNewCluster for a cluster that keeps its ID and continues with one
+// member. lineage becomes MemberTable.Lineage.
+func (s *Store) ResetAsRecovered(
+	pos group.Position, self Member, bump int64, lineage string,
+) error {
+	return s.reset(pos, []Member{self}, bump, lineage)
+}
+
+func (s *Store) reset(pos group.Position, members []Member, bump int64, lineage string) error {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return err
@@ -36,6 +48,9 @@ func (s *Store) ResetAsNewCluster(pos group.Position, members []Member, bump int
 		batch.DeleteRange([]byte(metaRemoved), end, nil),
 		deleteAll(batch, metaLineage, metaAlarms, metaDowngrade, metaClusterVersion, metaMigrated),
 	)
+	if err == nil && lineage != "" {
+		err = batch.Set([]byte(metaLineage), []byte(lineage), nil)
+	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("failed to reset the database for a new cluster: %w", err),
 			w.Abort())

@@ -100,6 +100,9 @@ var effects = map[string]struct {
 	"hold-upgrade": {
 		"--hold-upgrade", func(s *node.Config) any { return s.Server.HoldUpgrade }, "false", "true",
 	},
+	"leader-priority": {
+		"--leader-priority=5", func(s *node.Config) any { return s.Server.LeaderPriority }, "0", "5",
+	},
 	"max-learners": {
 		"--max-learners=5", func(s *node.Config) any { return s.Server.MaxLearners }, "1", "5",
 	},

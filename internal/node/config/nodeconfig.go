@@ -35,6 +35,8 @@ const (
 	maxStreams = 1 << 16
 	// maxElectionMillis is the longest election timeout that etcd allows.
 	maxElectionMillis = 50000
+	// maxLeaderPriority limits --leader-priority.
+	maxLeaderPriority = 1000
 )
 
 // builder converts flags to a node.Config.
@@ -78,6 +80,11 @@ func NodeConfig(f *Config) (*node.Config, error) {
 			Serve: ".kvorum", Etcd: ".etcd",
 		}[f.Dialect()]
 	}
+	if priority := f.Number("leader-priority"); priority > maxLeaderPriority {
+		return nil, usage.Errorf("--leader-priority %d is out of range: use 0 to %d", priority,
+			maxLeaderPriority)
+	}
+	s.Server.LeaderPriority = uint32(f.Number("leader-priority"))
 	s.Server.AsEtcd = f.Dialect() == Etcd
 	s.Server.LogDir = logDir(s.Server.DataDir, f.Text("wal-dir"))
 	s.addTLS()

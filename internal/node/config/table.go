@@ -534,6 +534,9 @@ var table = []Flag{
 	{Name: "hold-upgrade", Kind: Bool, Group: Own, Default: "false",
 		Help: "Keep the cluster's feature level from rising, so that a rollback to the previous " +
 			"release remains possible; features that need the new level stay off"},
+	{Name: "leader-priority", Kind: Uint, Group: Own, Default: "0", Common: true,
+		Help: "Preference for this member as the leader, from 0 to 1000; leadership moves to the " +
+			"healthy, caught-up member with the highest priority"},
 	{Name: "statefulset", Group: Own,
 		Help: "Name of the Kubernetes StatefulSet whose pods are the members. On a scale-down, a " +
 			"member leaves the cluster; if its pod returns, it rejoins as a new member on its " +

@@ -14,6 +14,11 @@ import (
 // who is expected to run the member. It never follows symbolic links out of the directory. Errors
 // are ignored: at startup, the member reports any file that it cannot open.
 func chownToDirOwner(files vfs.FS, path string) {
+	chownLike(files, path, path, lockFile, logDir, stateDir, unfinishedDir)
+}
+
+// chownLike transfers the named trees in the directory path to the owner of the file like.
+func chownLike(files vfs.FS, like, path string, names ...string) {
 	if os.Geteuid() != 0 || vfs.Root(files) != vfs.Default {
 		return
 	}
@@ -22,7 +27,7 @@ func chownToDirOwner(files vfs.FS, path string) {
 		return
 	}
 	defer root.Close()
-	info, err := root.Stat(".")
+	info, err := os.Stat(like)
 	if err != nil {
 		return
 	}
@@ -30,7 +35,7 @@ func chownToDirOwner(files vfs.FS, path string) {
 	if !ok || owner.Uid == 0 {
 		return
 	}
-	for _, ours := range []string{lockFile, logDir, stateDir, unfinishedDir} {
+	for _, ours := range names {
 		_ = fs.WalkDir(root.FS(), ours, func(name string, _ fs.DirEntry, err error) error {
 			if err != nil {
 				return err

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/storage/restore"
+)
+
+// startThree starts the members a, b and c. flags returns the extra flags of each.
+func startThree(t *testing.T, dir string, flags func(name string) []string) (a, b, c *served) {
+	a, _ = newMember(t, dir, "a", flags("a")...)
+	a.start(t)
+	b, _ = newMember(t, dir, "b", append(flags("b"), "--join="+a.client)...)
+	b.start(t)
+	awaitVoters(t, a.client, 2)
+	c, _ = newMember(t, dir, "c", append(flags("c"), "--join="+a.client)...)
+	c.start(t)
+	awaitVoters(t, a.client, 3)
+	return a, b, c
+}
+
+func (s *served) halt() {
+	s.stop()
+	<-s.result
+}
+
+// expect runs a command, and checks its exit status and that its output contains the texts.
+func expect(t *testing.T, status int, args []string, texts ...string) result {
+	t.Helper()
+	r := runLine(t, "", args...)
+	if r.status != status || slices.ContainsFunc(texts, func(text string) bool {
+		return !strings.Contains(r.out+r.errOut, text)
+	}) {
+		t.Fatalf("%q: want status %d and %q, got\n%v", args, status, texts, r)
+	}
+	return r
+}
+
+func (s *served) recoverWith(more ...string) []string {
+	return slices.Concat([]string{"recover"}, s.args[1:], more)
+}
+
+func (s *served) command(args ...string) []string {
+	return append(args, "--endpoints="+s.client, "--timeout=1m")
+}
+
+// TestRecover loses two of three members, one of which has missed a write, and recovers from each
+// kind of source.
+func TestRecover(t *testing.T) {
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, b, c := startThree(t, dir, func(string) []string { return []string{"--archive=" + place} })
+	expect(t, 0, c.command("put", "first", "1"))
+	expect(t, exitUsage, c.recoverWith("--yes"), "stop this member")
+	c.halt()
+	expect(t, 1, c.recoverWith("--yes", "--from=c"), "has a quorum")
+	expect(t, 0, b.command("put", "second", "2"))
+	awaitArchived(t, place, 3)
+	a.halt()
+	expect(t, 1, c.recoverWith("--yes"), "2 of 3 voting members have their data")
+	expect(t, 1, c.recoverWith("--yes", "--from=b"), `run "kvorum recover" there`)
+	b.halt()
+	expect(t, 0, c.recoverWith("--dry-run", "--from=c"), "archive has NEWER data", "only a and b")
+	expect(t, exitUsage, c.recoverWith(), "with the data of archive", "pass --yes")
+	if kept, _ := filepath.Glob(filepath.Join(dir, "c", "before-*")); len(kept) > 0 {
+		t.Fatalf("a recovery that was not confirmed created %v", kept)
+	}
+
+	revision := int64(3)
+	for _, from := range []string{"archive", filepath.Join(dir, "b"), "c"} {
+		r := expect(t, 0, c.recoverWith("--yes", "-o=json", "--from="+from,
+			"--survivor="+filepath.Join(dir, "b")))
+		var done recoverResult
+		if err := json.Unmarshal([]byte(r.out), &done); err != nil {
+			t.Fatal(err)
+		}
+		if done.Keys != 2 || done.NewRevision < revision+restore.RevisionBump {
+			t.Fatalf("from %s, after revision %d: %v", from, revision, r)
+		}
+		revision = done.NewRevision
+		expect(t, 0, []string{"inspect", done.Kept}, "No corruption found")
+	}
+
+	c.start(t)
+	expect(t, 0, c.command("get", "second"), "2")
+	expect(t, 0, c.command("put", "third", "3"))
+	expect(t, 0, c.command("get", "third", "-o=json"), fmt.Sprintf(`"mod_revision":%d`, revision+1))
+	expect(t, 1, c.command("get", "first", "--rev=2"), "compacted")
+	awaitArchived(t, place, revision+1)
+	expect(t, 0, []string{"archive", "verify", place}, "no problems found")
+
+	// A former member is rejected until it has an empty directory.
+	a.run(t)
+	if status := <-a.result; status == 0 || !strings.Contains(a.log.String(), "re-created") {
+		t.Fatalf("a former member exited with status %d:\n%s", status, a.log)
+	}
+	if err := os.RemoveAll(filepath.Join(dir, "a")); err != nil {
+		t.Fatal(err)
+	}
+	a.args = append(a.args, "--join="+c.client)
+	a.start(t)
+	awaitVoters(t, a.client, 2)
+	expect(t, 0, a.command("get", "third"), "3")
+
+	// After the loss of all directories, the archive remains.
+	a.halt()
+	c.halt()
+	d, _ := newMember(t, dir, "d", "--archive="+place)
+	expect(t, 0, d.recoverWith("--yes"), "Recovered 3 keys")
+	d.start(t)
+	expect(t, 0, d.command("get", "third"), "3")
+}
+
+func TestRecoverWithoutData(t *testing.T) {
+	s, _ := newMember(t, t.TempDir(), "a")
+	expect(t, 1, s.recoverWith("--yes"), "no source has usable data")
+	expect(t, 1, s.recoverWith("--yes", "--archive="+t.TempDir()), "cannot determine")
+}
+
+// TestLeaderPriority checks that leadership moves to the member with the highest priority, and
+// returns to it after a restart.
+func TestLeaderPriority(t *testing.T) {
+	a, b, c := startThree(t, t.TempDir(), func(name string) []string {
+		return []string{"--leader-priority=" + map[string]string{"a": "0", "b": "1", "c": "2"}[name]}
+	})
+	awaitLeader := func(name string, client string) {
+		for !strings.Contains(runLine(t, "", a.command("leader", "-o=json")...).out, client) {
+			if t.Context().Err() != nil {
+				t.Fatalf("%s never became the leader", name)
+			}
+		}
+	}
+	awaitLeader("c", c.client)
+	c.halt()
+	awaitLeader("b", b.client)
+	c.start(t)
+	awaitLeader("c", c.client)
+}

@@ -1,0 +1,169 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// compare orders two sources from older to newer data.
+func compare(a, b *Source) int {
+	if gap := a.Revision - b.Revision; max(gap, -gap) > restore.RevisionBump/2 {
+		return cmp.Compare(gap, 0) // one of them descends from a restore or a recovery
+	}
+	// The archive has only committed entries, so a member whose log is shorter lacks some of them.
+	switch {
+	case a.State == Restorable && a.Index > b.Index:
+		return 1
+	case b.State == Restorable && b.Index > a.Index:
+		return -1
+	}
+	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
+}
+
+// Newest returns the usable source with the newest data, or nil if there is none. Of several equal
+// sources, it returns the first.
+func (s *Survey) Newest() (newest *Source) {
+	for _, source := range s.Sources {
+		if source.usable() && (newest == nil || compare(source, newest) > 0) {
+			newest = source
+		}
+	}
+	return newest
+}
+
+// Choose returns the source to recover from: the one named from, or by default the newest. It
+// returns an error with the remedy if the recovery is unnecessary or cannot run on this member.
+func (s *Survey) Choose(from string) (*Source, error) {
+	voters, alive := 0, 0
+	for _, m := range s.members {
+		if !m.Learner {
+			voters++
+		}
+	}
+	var unknown []string
+	seen := make(map[string]bool)
+	for _, source := range s.Sources {
+		if source.hasQuorum {
+			return nil, fmt.Errorf("member %s has a quorum, so the cluster needs no recovery: "+
+				"start this member, or replace it with \"kvorum member replace\" if its data is "+
+				"lost", source.Name)
+		}
+		if source.voter && source.usable() && !seen[source.ID] {
+			seen[source.ID] = true
+			alive++
+		}
+		if source.State == Unknown {
+			unknown = append(unknown, source.Name)
+		}
+	}
+	chosen := s.Newest()
+	switch {
+	case from != "":
+		i := slices.IndexFunc(s.Sources, func(c *Source) bool {
+			return c.Name == from || c.ID == from || c.Location == from
+		})
+		if i < 0 {
+			return nil, usage.Errorf("--from %s is not one of the sources above", from)
+		}
+		if chosen = s.Sources[i]; !chosen.usable() && chosen.Problem != errCorruptAlarm.Error() {
+			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
+		}
+	case 2*alive > voters && voters > 0:
+		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum: start "+
+			"them and check the network, and the cluster resumes without data loss; to recover "+
+			"anyway, select a source with --from", alive, voters)
+	case len(unknown) > 0:
+		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix the problem "+
+			"above, or select a source with --from", strings.Join(unknown, " and "))
+	case chosen == nil:
+		return nil, fmt.Errorf("no source has usable data: run this command on another member, " +
+			"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
+	}
+	return chosen, s.checkFeasible(chosen)
+}
+
+// checkFeasible returns an error if the member to recover cannot take its data from source.
+func (s *Survey) checkFeasible(source *Source) error {
+	local := s.Sources[0]
+	switch {
+	case source.remote:
+		return fmt.Errorf("the data to recover is on member %s: stop that member and run \"kvorum "+
+			"recover\" there", source.Name)
+	case local.State != Unusable, s.Empty && source.State == Restorable:
+		return nil
+	case source.State == Restorable:
+		return fmt.Errorf("%s is unusable: move it away and retry, to restore the archive into an "+
+			"empty directory", local.Location)
+	}
+	return fmt.Errorf("the data to recover is in %s: run \"kvorum recover\" with the flags of "+
+		"member %s and --data-dir %s", source.Location, source.Name, source.Location)
+}
+
+// Losses describes the acknowledged writes that a recovery from source can lose.
+func (s *Survey) Losses(source *Source) []string {
+	out := []string{}
+	var missing []string
+	hasArchive := false
+	for _, other := range s.Sources {
+		hasArchive = hasArchive || other.Name == ArchiveName
+		switch {
+		case other == source:
+		case other.usable() && compare(other, source) > 0:
+			out = append(out, fmt.Sprintf("%s has NEWER data, up to log entry %d. Those writes "+
+				"will be lost.", other.Name, other.Index))
+		case other.State == Unknown, other.voter && !other.usable():
+			missing = append(missing, other.Name)
+		}
+	}
+	if len(missing) > 0 {
+		after := fmt.Sprintf("log entry %d", source.Index)
+		if !source.Time.IsZero() {
+			after = fmt.Sprintf("revision %d (%s)", source.Revision,
+				source.Time.UTC().Format(time.RFC3339))
+		}
+		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even if "+
+			"they were acknowledged. If the data of these members still exists, start them "+
+			"instead.", after, strings.Join(missing, " and ")))
+	}
+	if !hasArchive {
+		out = append(out, "No archive was inspected. If the cluster has continuous backup, pass "+
+			"--archive: the archive may have newer data.")
+	}
+	return out
+}
+
+// Print prints the sources and their problems.
+func (s *Survey) Print(out io.Writer) {
+	var t terminal.Table
+	t.Add("SOURCE", "STATE", "LAST ENTRY", "TERM", "REVISION", "LOCATION")
+	newest := s.Newest()
+	for _, source := range s.Sources {
+		state, index, term, revision := string(source.State), "-", "-", "-"
+		if source == newest {
+			state += ", newest"
+		}
+		if source.Index != 0 {
+			index, term = strconv.FormatUint(source.Index, 10), strconv.FormatUint(source.Term, 10)
+			if revision = strconv.FormatInt(source.Revision, 10); source.State != Restorable {
+				revision += " or later"
+			}
+		}
+		t.Add(source.Name, state, index, term, revision, source.Location)
+	}
+	t.Print(out)
+	fmt.Fprintln(out)
+	for _, source := range s.Sources {
+		if source.Problem != "" {
+			fmt.Fprintf(out, "%s: %s\n", source.Name, source.Problem)
+		}
+	}
+}

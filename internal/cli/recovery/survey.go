@@ -1,0 +1,292 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/cli/inspect"
+	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// State is the condition of a source.
+type State string
+
+// The states of a source. Only the first three have usable data.
+const (
+	Stopped    State = "stopped"
+	Running    State = "running"
+	Restorable State = "restorable"
+	// Unreachable is a member that does not accept connections.
+	Unreachable State = "unreachable"
+	// Unusable is a source that is known to have no data of this cluster, or corrupt data.
+	Unusable State = "unusable"
+	// Unknown is a source that exists but could not be inspected. It may have the newest data.
+	Unknown State = "unknown"
+)
+
+// ArchiveName is the name of the archive among the sources.
+const ArchiveName = "archive"
+
+// Source is a member or the archive.
+type Source struct {
+	Name string `json:"name"`
+	ID   string `json:"member_id,omitempty"`
+	// Location is a data directory, peer URLs, or the archive's location.
+	Location string `json:"location"`
+	State    State  `json:"state"`
+	Problem  string `json:"problem,omitempty"`
+	// Term and Index identify the last Raft log entry. Revision is the last applied revision; the
+	// log of a stopped member usually holds later ones.
+	Term     uint64 `json:"last_term"`
+	Index    uint64 `json:"last_index"`
+	Revision int64  `json:"revision"`
+	// Time is the latest point in time in the archive.
+	Time time.Time `json:"time,omitzero"`
+
+	voter, remote, hasQuorum bool
+}
+
+func (s *Source) usable() bool {
+	return s.State == Stopped || s.State == Running || s.State == Restorable
+}
+
+func (s *Source) fail(state State, err error) {
+	s.State, s.Problem = state, errhint.OneLine(err.Error())
+}
+
+// Options specify what Inspect examines.
+type Options struct {
+	// Name and DataDir describe the member to recover.
+	Name, DataDir string
+	// Survivors are the data directories of other stopped members.
+	Survivors []string
+	// Members maps names to peer URLs. It is used if no data directory has a member list.
+	Members map[string][]string
+	Peers   bootstrap.PeerClient
+	// Archive is nil if there is none.
+	Archive archive.Store
+}
+
+// Survey is the result of Inspect.
+type Survey struct {
+	ClusterID string `json:"cluster_id,omitempty"`
+	// Sources starts with the member to recover.
+	Sources []*Source `json:"sources"`
+	// Empty is set if the data directory of the member to recover is empty.
+	Empty bool `json:"-"`
+	// HighestIndex and HighestRevision cover all sources, and all histories in the archive.
+	HighestIndex, HighestTerm uint64 `json:"-"`
+	HighestRevision           int64  `json:"-"`
+
+	members []memberops.Member
+	newest  *Source // the directory from which members came
+	locks   []*inspect.Directory
+}
+
+// Inspect examines all sources without changing them. The surviving members' directories stay
+// locked until Close.
+func Inspect(ctx context.Context, o Options) (*Survey, error) {
+	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil}
+	if s.Empty {
+		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
+			Problem: "the data directory is empty or does not exist"}}
+	} else if err := s.addDirectory(o.DataDir, o.Name); err != nil {
+		return nil, err
+	}
+	s.Close() // the recovery takes the exclusive lock of this directory
+	for _, path := range o.Survivors {
+		if err := s.addDirectory(path, ""); err != nil {
+			s.Close()
+			return nil, err
+		}
+	}
+	s.addPeers(ctx, o)
+	if o.Archive != nil {
+		s.addArchive(ctx, o.Archive)
+	}
+	for _, source := range s.Sources {
+		s.HighestIndex = max(s.HighestIndex, source.Index)
+		s.HighestTerm = max(s.HighestTerm, source.Term)
+		s.HighestRevision = max(s.HighestRevision, source.Revision)
+	}
+	return s, nil
+}
+
+// Close unlocks the surviving members' directories.
+func (s *Survey) Close() {
+	for _, dir := range s.locks {
+		_ = dir.Close() // nothing was written
+	}
+	s.locks = nil
+}
+
+// sameCluster reports whether id is the surveyed cluster's. The first ID defines the cluster.
+func (s *Survey) sameCluster(id string, source *Source) bool {
+	if s.ClusterID = cmp.Or(s.ClusterID, id); id != s.ClusterID {
+		source.fail(Unusable, fmt.Errorf("belongs to cluster %s, not %s", id, s.ClusterID))
+	}
+	return id == s.ClusterID
+}
+
+func (s *Survey) addDirectory(path, name string) error {
+	source := &Source{Name: name, Location: path, State: Stopped}
+	s.Sources = append(s.Sources, source)
+	dir, err := inspect.Open(path)
+	switch {
+	case errors.Is(err, datadir.ErrInUse):
+		return usage.Errorf("%w: check with \"kvorum status\" that the quorum is lost, then stop "+
+			"this member and retry; leave the other members running so that they can be "+
+			"inspected", err)
+	case errors.Is(err, datadir.ErrDamaged):
+		source.fail(Unusable, err)
+		return nil
+	case err != nil:
+		return usage.Errorf("%w: specify a member's data directory, and run this command as root "+
+			"or as the user that runs the member", err)
+	}
+	s.locks = append(s.locks, dir)
+	if dir.IsHost() {
+		return usage.Errorf("%s belongs to an application built on package host: see "+
+			"docs/guides/raft-library-recovery.md", path)
+	}
+	r := inspect.Check(dir)
+	source.Name, source.ID = r.Name, r.Member
+	if !s.sameCluster(r.Cluster, source) {
+		return nil
+	}
+	switch {
+	case len(r.Damage) > 0:
+		source.fail(Unusable, errors.New(r.Damage[0]))
+	case r.State == nil || r.State.Index == 0:
+		source.fail(Unusable, errors.New("the member has not received any data yet"))
+	case dir.Identity.Removed:
+		source.fail(Unusable, errors.New("the member was removed from the cluster"))
+	case slices.Contains(r.State.Alarms, "CORRUPT of member "+r.Member):
+		source.fail(Unknown, errCorruptAlarm)
+	}
+	if r.State != nil && r.Log != nil {
+		source.Term, source.Index, source.Revision = r.Log.LastTerm, r.Log.Last, r.State.Revision
+		if s.newest == nil || compare(source, s.newest) > 0 {
+			s.members, s.newest = r.State.Members, source
+		}
+	}
+	return nil
+}
+
+var errCorruptAlarm = errors.New("a CORRUPT alarm names this member, so its data differs from " +
+	"that of other members")
+
+// addPeers queries the members whose data directories were not inspected.
+func (s *Survey) addPeers(ctx context.Context, o Options) {
+	if len(s.members) == 0 {
+		for _, name := range slices.Sorted(maps.Keys(o.Members)) {
+			s.members = append(s.members, memberops.Member{Name: name, PeerURLs: o.Members[name]})
+		}
+	}
+	slices.SortFunc(s.members, func(a, b memberops.Member) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+	clusters := make([]string, len(s.members))
+	sources := make([]*Source, len(s.members))
+	var wait sync.WaitGroup
+	for i, m := range s.members {
+		for _, known := range s.Sources {
+			if m.ID != "" && known.ID == m.ID || m.ID == "" && known.Name == m.Name {
+				sources[i], known.voter = known, !m.Learner
+			}
+		}
+		if sources[i] != nil {
+			// A directory can be an old copy of a member that is running.
+			wait.Go(func() { sources[i].hasQuorum = hasQuorum(ctx, o.Peers, m) })
+			continue
+		}
+		sources[i] = &Source{
+			Name: cmp.Or(m.Name, m.ID), ID: m.ID, Location: strings.Join(m.PeerURLs, ","),
+			State: Unreachable, voter: !m.Learner, remote: true,
+		}
+		s.Sources = append(s.Sources, sources[i])
+		wait.Go(func() { clusters[i] = sources[i].query(ctx, o.Peers, m) })
+	}
+	wait.Wait()
+	for i, id := range clusters {
+		if id != "" && !s.sameCluster(id, sources[i]) {
+			sources[i].hasQuorum = false
+		}
+	}
+}
+
+func hasQuorum(ctx context.Context, peers bootstrap.PeerClient, m memberops.Member) bool {
+	return slices.ContainsFunc(m.PeerURLs, func(u string) bool {
+		return peers.HasQuorum(ctx, bootstrap.Address{URL: u})
+	})
+}
+
+// query fills in the state of a member, and returns its cluster ID if it responds.
+func (s *Source) query(
+	ctx context.Context, peers bootstrap.PeerClient, m memberops.Member,
+) (cluster string) {
+	for _, u := range m.PeerURLs {
+		p, err := peers.Position(ctx, bootstrap.Address{URL: u})
+		var op *net.OpError
+		switch {
+		case err == nil:
+			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
+			s.Term, s.Index, s.Revision = p.Term, p.Index, p.Revision
+			if p.Corrupt {
+				s.fail(Unknown, errCorruptAlarm)
+			} else if p.Index == 0 {
+				s.fail(Unusable, errors.New("the member has not received any data yet"))
+			}
+			s.hasQuorum = hasQuorum(ctx, peers, m)
+			return fmt.Sprintf("%x", p.Cluster)
+		case s.State == Unknown:
+		case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):
+			s.fail(Unreachable, cmp.Or(errors.Unwrap(err), err))
+		default:
+			s.fail(Unknown, err)
+		}
+	}
+	s.hasQuorum = s.State == Unknown && hasQuorum(ctx, peers, m)
+	return ""
+}
+
+func (s *Survey) addArchive(ctx context.Context, from archive.Store) {
+	source := &Source{Name: ArchiveName, Location: from.String(), State: Restorable}
+	s.Sources = append(s.Sources, source)
+	catalog, err := archive.Load(ctx, from)
+	if err == nil {
+		for _, h := range catalog.Histories {
+			s.HighestIndex = max(s.HighestIndex, uint64(h.Until.Index))
+			s.HighestRevision = max(s.HighestRevision, int64(h.Until.Label))
+		}
+		err = catalog.CheckNewest()
+	}
+	if err != nil {
+		source.fail(Unknown, err)
+		return
+	}
+	history := catalog.Last()
+	newest, _ := catalog.Newest()
+	source.Revision, source.Time = int64(newest.Label), newest.Time
+	index, term, err := history.LastEntry(ctx, from)
+	if err != nil {
+		source.fail(Unknown, err)
+	} else if s.sameCluster(history.Group, source) {
+		source.Index, source.Term = cmp.Or(uint64(index), uint64(newest.Index)), uint64(term)
+	}
+}

@@ -1,0 +1,36 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+)
+
+// PositionPath is the HTTP path on a peer address that serves the member's LogPosition as JSON.
+const PositionPath = "/position"
+
+// LogPosition describes how recent a running member's data is. kvorum recover compares the
+// positions of the surviving members.
+type LogPosition struct {
+	Cluster uint64 `json:"cluster"`
+	Member  uint64 `json:"member"`
+	// Index and Term identify the last entry of the Raft log, whether or not it is committed.
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	// Revision is the last applied revision.
+	Revision int64 `json:"revision"`
+	// Corrupt is set if a CORRUPT alarm names the member.
+	Corrupt bool `json:"corrupt,omitempty"`
+}
+
+// Position queries the member at an address. It takes at most ProbeTimeout.
+func (a PeerClient) Position(ctx context.Context, at Address) (p LogPosition, err error) {
+	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	defer cancel()
+	status, _, err := get(ctx, a.client(at), at.URL+PositionPath, &p)
+	if err == nil && (status != http.StatusOK || p.Member == 0) {
+		err = fmt.Errorf("no log position in the response (status %d): the member is still "+
+			"starting, or runs an older release", status)
+	}
+	return p, err
+}

@@ -1,0 +1,13 @@
+package server
+
+import "github.com/kvorum/kvorum/internal/cluster/bootstrap"
+
+// LogPosition reports how recent this member's data is. It needs no quorum.
+func (s *Server) LogPosition() bootstrap.LogPosition {
+	log := s.member.LogStatus()
+	return bootstrap.LogPosition{
+		Cluster: s.cluster, Member: uint64(s.id), Index: uint64(log.Last),
+		Term: uint64(log.LastTerm), Revision: s.store.Revision(),
+		Corrupt: checkerCluster{s}.IsCorrupt(s.id),
+	}
+}

@@ -1,0 +1,87 @@
+package datadir
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// Copy creates a data directory at to, in the flat layout, with the data of the stopped member at
+// from. The caller must hold the lock of from. Database tables never change, so they become hard
+// links where possible.
+func Copy(fs vfs.FS, from, to string) error {
+	id, err := ReadIdentity(fs, from)
+	if err != nil {
+		return err
+	}
+	err = Make(fs, to, func(d *Dir) error {
+		if err := copyTree(fs, StatePath(fs, from), d.StatePath()); err != nil {
+			return err
+		}
+		if err := copyTree(fs, id.LogPath(fs, from), d.LogPath()); err != nil {
+			return err
+		}
+		id.LogDir, id.Etcd.Files = "", EtcdMoved
+		if id.Etcd == (Etcd{Files: EtcdMoved}) {
+			id.Etcd = Etcd{}
+		}
+		return d.Write(id)
+	})
+	if err != nil {
+		return fmt.Errorf("failed to copy %s to %s: %w", from, to, err)
+	}
+	return nil
+}
+
+func copyTree(fs vfs.FS, from, to string) error {
+	names, err := fs.List(from)
+	if err != nil {
+		return err
+	}
+	if err := durable.MakeDir(fs, to); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if isIgnored(name) {
+			continue
+		}
+		source, target := fs.PathJoin(from, name), fs.PathJoin(to, name)
+		info, err := fs.Stat(source)
+		switch {
+		case err != nil:
+		case info.IsDir():
+			err = copyTree(fs, source, target)
+		case !isTable(name) || fs.Link(source, target) != nil:
+			err = copyFile(fs, source, target)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return durable.SyncDir(fs, to)
+}
+
+func isTable(name string) bool {
+	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
+}
+
+func copyFile(fs vfs.FS, from, to string) error {
+	source, err := fs.Open(from)
+	if err != nil {
+		return err
+	}
+	return errors.Join(durable.Replace(fs, to, bufio.NewReader(source)), source.Close())
+}
+
+// RestoreOwner gives the files that root has created in the Raft log, in the database and below the
+// extra paths to the owner of the identity file, who runs the member.
+func (d *Dir) RestoreOwner(extra ...string) {
+	for _, path := range append(extra, d.LogPath(), d.StatePath(), d.join(lockFile)) {
+		chownLike(d.fs, d.join(identityFile), d.fs.PathDir(path), d.fs.PathBase(path))
+	}
+}
