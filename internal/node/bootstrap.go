@@ -29,7 +29,7 @@ type joiner struct{ *Config }
 func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners) error {
 	e := joiner{cfg}
 	e.Server.HasQuorum = e.hasQuorum
-	if err := server.MigrateEtcdDir(e.Server); err != nil {
+	if err := server.PrepareDataDir(e.Server); err != nil {
 		return openError(e.Server.DataDir, err)
 	}
 	started := Started(cfg.Server.FS, cfg.Server.DataDir)

@@ -212,15 +212,16 @@ func (e joiner) claimMembership(ctx context.Context, cluster *bootstrap.Cluster)
 	if err != nil {
 		return err
 	}
+	etcd := e.usesEtcdProtocol(ctx, cluster)
 	if slot.ID == 0 {
-		if cluster, slot.ID, err = e.addSelf(ctx, cluster, own); err != nil {
+		if cluster, slot.ID, err = e.addSelf(ctx, cluster, own, etcd); err != nil {
 			return err
 		}
 	}
 	e.Server.Logger.Info("joining the cluster", "cluster-id", idText(cluster.ID),
 		"member-id", idText(slot.ID), "members", len(cluster.Members))
-	if !e.startAsFounder(cluster, slot.ID) {
-		e.setJoin(cluster, slot.ID)
+	if etcd || !e.startAsFounder(cluster, slot.ID) {
+		e.setJoin(cluster, slot.ID, etcd)
 	}
 	return nil
 }
@@ -262,8 +263,11 @@ func hasInitialMembers(cluster *bootstrap.Cluster) bool {
 
 // addSelf adds this member to the cluster. If the response is lost, the next attempt finds the
 // member in the member list and does not add it again.
+//
+// etcd would count a new voter toward the quorum before it has caught up, and cannot promote a
+// learner automatically. In an etcd cluster, the member therefore stays a learner.
 func (e joiner) addSelf(
-	ctx context.Context, cluster *bootstrap.Cluster, own []string,
+	ctx context.Context, cluster *bootstrap.Cluster, own []string, etcd bool,
 ) (*bootstrap.Cluster, uint64, error) {
 	var at []string
 	for _, m := range cluster.Members {
@@ -281,7 +285,7 @@ func (e joiner) addSelf(
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
-	resp, err := conn.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: own})
+	resp, err := conn.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: own, IsLearner: etcd})
 	if err != nil && isAuthError(err) {
 		return nil, 0,
 			fmt.Errorf("add this member to cluster %x: %w: set --join-user to the root user, or "+
@@ -290,6 +294,10 @@ func (e joiner) addSelf(
 	}
 	if err != nil {
 		return nil, 0, errhint.Member(fmt.Sprintf("add this member to cluster %x", cluster.ID), err)
+	}
+	if etcd {
+		e.Server.Logger.Info("added this member to the etcd cluster as a learner; to make it a " +
+			"voter, run: kvorum member promote " + idText(resp.Member.GetID()))
 	}
 	out := &bootstrap.Cluster{ID: cluster.ID, At: cluster.At}
 	for _, m := range resp.Members {
@@ -440,6 +448,8 @@ func (e joiner) checkNotStarted(ctx context.Context) error {
 		// The member was removed and added again, so the ID derived from the flags cannot be
 		// reused.
 		return e.claimMembership(ctx, cluster)
+	case slot.ID != 0 && e.usesEtcdProtocol(ctx, cluster):
+		e.setJoin(cluster, slot.ID, true) // the other initial members run etcd
 	}
 	return nil
 }
@@ -470,8 +480,8 @@ func (e joiner) mismatch(ctx context.Context, cluster *bootstrap.Cluster) error 
 }
 
 // setJoin configures the server to join the cluster as the member with the given ID.
-func (e joiner) setJoin(cluster *bootstrap.Cluster, id uint64) {
-	j := &server.Join{Cluster: cluster.ID, ID: id}
+func (e joiner) setJoin(cluster *bootstrap.Cluster, id uint64, etcd bool) {
+	j := &server.Join{Cluster: cluster.ID, ID: id, Etcd: etcd}
 	for _, m := range cluster.Members {
 		j.Members = append(j.Members, server.JoinMember{
 			ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,

@@ -104,7 +104,7 @@ func startServers(
 	d.serve(d.inProcess, d.grpc.Serve)
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
-			log), etcdhttp.NewServer(etcdhttp.NewPeer(pages), log)
+			log), etcdhttp.NewServer(member.PeerHandler(etcdhttp.NewPeer(pages)), log)
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
 		log)
 	d.https = []*http.Server{client, monitoring, peer, plain}
@@ -166,7 +166,7 @@ func (c *Config) webConfig(
 		Other:   rest.New(member),
 		Console: console.New(member, page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,
-		Embedded: c.HTTP.Embedded, Logger: c.Server.Logger,
+		Migration: member.Migration, Embedded: c.HTTP.Embedded, Logger: c.Server.Logger,
 	}
 }
 

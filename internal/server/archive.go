@@ -21,6 +21,9 @@ const (
 	scratchCacheBytes = 4 << 20
 	// archiveFlushTimeout limits how long shutdown waits for the archive to be flushed.
 	archiveFlushTimeout = 300 * time.Millisecond
+	// archivePaused is the status of the archive before the cutover from etcd.
+	archivePaused = "continuous backup starts after the cutover from etcd; until then, back up " +
+		`with "kvorum snapshot save"`
 )
 
 // Restore initializes cfg.DataDir from an archive, as a member of a new cluster. See
@@ -64,7 +67,14 @@ func (s *Server) startArchiver(ctx context.Context) {
 			BlockCacheBytes: scratchCacheBytes, MemTableBytes: scratchCacheBytes,
 		},
 	})
-	s.running.Go(func() { s.archiver.Follow(ctx) })
+	if s.following() {
+		s.cfg.Logger.Warn(archivePaused)
+	}
+	s.running.Go(func() {
+		if s.awaitCutover(ctx) {
+			s.archiver.Follow(ctx)
+		}
+	})
 	for _, f := range []func(context.Context){s.archiver.Record, s.archiver.RunRestoreTests} {
 		s.running.Add(1)
 		go s.runLeaderTask(ctx, func(ctx context.Context, _ group.Term) { f(ctx) })
@@ -101,7 +111,7 @@ func (s *Server) mayContinueArchive(newest archive.Mark) bool {
 // flushArchive makes a brief attempt to upload pending entries. The rest is uploaded after the next
 // start.
 func (s *Server) flushArchive() {
-	if s.archiver != nil {
+	if s.archiver != nil && !s.following() {
 		ctx, cancel := context.WithTimeout(context.Background(), archiveFlushTimeout)
 		defer cancel()
 		s.archiver.Flush(ctx)
@@ -120,6 +130,9 @@ func (s *Server) archiveStatus() *archiver.Status {
 		return nil
 	}
 	status := s.archiver.Status()
+	if s.following() {
+		status.Problem = archivePaused
+	}
 	return &status
 }
 

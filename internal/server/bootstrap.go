@@ -17,6 +17,8 @@ type Join struct {
 	// Members is the member list reported by an existing member. It is used only until the
 	// replicated member table arrives.
 	Members []JoinMember
+	// Etcd is set if the cluster uses etcd's peer protocol. The member then joins as a follower.
+	Etcd bool
 }
 
 // JoinMember is an entry of the member list. Its fields are those of etcd's Member.

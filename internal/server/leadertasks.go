@@ -19,10 +19,9 @@ import (
 )
 
 // leaderTasks returns the tasks that run only while this member is the leader, each in its own
-// goroutine.
+// goroutine. They do not run before the cutover from etcd.
 func (s *Server) leaderTasks() []func(ctx context.Context, term group.Term) {
 	all := []func(context.Context, group.Term){
-		s.lessor.RunExpiry,
 		func(ctx context.Context, _ group.Term) { s.monitorVersions(ctx) },
 		func(ctx context.Context, _ group.Term) { s.memberManager().Reconcile(ctx) },
 		func(ctx context.Context, _ group.Term) { s.corruptionChecker().Run(ctx) },
@@ -37,7 +36,9 @@ func (s *Server) leaderTasks() []func(ctx context.Context, term group.Term) {
 
 func (s *Server) runLeaderTask(ctx context.Context, f func(context.Context, group.Term)) {
 	defer s.running.Done()
-	leadertask.Run(ctx, s.member, f)
+	if s.awaitCutover(ctx) {
+		leadertask.Run(ctx, s.member, f)
+	}
 }
 
 // corruptionChecker returns the checker that compares the members' states.

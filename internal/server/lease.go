@@ -256,6 +256,9 @@ func (l lessorMember) BeginRead() (*replica.Reading, error) { return l.member.Be
 func (l lessorMember) CatchUp(ctx context.Context) error    { return l.barrier(ctx, false) }
 
 func (l lessorMember) Order(ctx context.Context, req *pb.InternalRaftRequest) error {
+	if l.following() {
+		return l.orderAsEtcd(ctx, req)
+	}
 	return l.propose(auth.Internal(ctx), req)
 }
 

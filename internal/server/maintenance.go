@@ -66,6 +66,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	}
 	memberspb.SetFeatures(resp, s.features())
 	s.addArchiveStatus(resp)
+	if m, ok := s.Migration(); ok {
+		memberspb.SetMigration(resp, m)
+	}
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, "etcdserver: no leader")
 	}
@@ -111,10 +114,14 @@ func (s *Server) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse,
 func nonZeroHash(h uint32) uint32 { return max(h, 1) }
 
 // HashKV returns a checksum of the keys at the requested revision (0 for the current one). It is
-// equal on all members, and is not changed by compacting to that revision.
+// equal on all members, and is not changed by compacting to that revision. Before the cutover from
+// etcd, it is etcd's checksum instead.
 func (s *Server) HashKV(ctx context.Context, req *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	if err := s.authorizer.RequireAdmin(ctx); err != nil {
 		return nil, err
+	}
+	if s.following() {
+		return s.hashAsEtcd(ctx, req.Revision)
 	}
 	resp, err := s.hashAt(ctx, req.Revision, mvcc.HashRetained)
 	if err == nil {
@@ -189,6 +196,9 @@ func (s *Server) Downgrade(
 		return nil, err
 	}
 	defer end(&err)
+	if s.following() {
+		return nil, afterCutover("a downgrade through a Kvorum member")
+	}
 	switch req.Action {
 	case pb.DowngradeRequest_VALIDATE:
 		err = s.checkDowngrade(ctx, req.Version)

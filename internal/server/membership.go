@@ -197,7 +197,7 @@ func (s *Server) MemberPromote(
 	var table store.MemberTable
 	if err == nil {
 		defer end(&err)
-		table, err = s.memberManager().Promote(ctx, group.MemberID(req.ID))
+		table, err = s.promote(ctx, group.MemberID(req.ID))
 	}
 	s.observer().Promoted(err)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
@@ -14,9 +15,29 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// MigrateEtcdDir migrates cfg.DataDir in place if it belongs to etcd, and selects its layout; see
-// package etcdmigrate. Open also calls it.
+// MigrateEtcdDir migrates cfg.DataDir in place if it belongs to etcd, without a phase in which the
+// member follows an etcd leader; see package etcdmigrate.
 func MigrateEtcdDir(cfg Config) error { return cfg.withDefaults().migrationTarget().Prepare() }
+
+// PrepareDataDir selects the layout of cfg.DataDir, and converts etcd's data if there is any. Open
+// also calls it.
+func PrepareDataDir(cfg Config) error {
+	_, err := cfg.withDefaults().prepareDataDir()
+	return err
+}
+
+// prepareDataDir implements PrepareDataDir. It reports whether the member must start as a follower
+// of an etcd leader.
+func (c Config) prepareDataDir() (following bool, err error) {
+	if c.ForceNewCluster {
+		return false, MigrateEtcdDir(c)
+	}
+	var join *etcdmigrate.Join
+	if j := c.Join; j != nil && j.Etcd {
+		join = &etcdmigrate.Join{Cluster: j.Cluster, ID: j.ID}
+	}
+	return c.migrationTarget().PrepareFollower(join)
+}
 
 // ImportEtcd initializes cfg.DataDir from an etcd snapshot, as a member of a new cluster; see
 // package etcdmigrate.
@@ -62,6 +83,12 @@ func (s *Server) settleMigration(ctx context.Context) {
 // runMigration waits until the migration from etcd is complete across the cluster.
 func (s *Server) runMigration(ctx context.Context) {
 	defer s.running.Done()
+	if s.etcd != nil {
+		if !s.logUntilCutover(ctx) {
+			return
+		}
+		s.electAfterCutover(ctx)
+	}
 	missing := ""
 	for {
 		leader, changed := s.member.LeaderChanged()
@@ -115,7 +142,8 @@ func (s *Server) recordMigrated() bool {
 		return false
 	}
 	s.migrating = false
-	s.cfg.Logger.Info("migration from etcd completed", "data-dir", s.cfg.DataDir)
+	s.cfg.Logger.Info("migration from etcd completed", "phase", memberspb.PhaseComplete,
+		"data-dir", s.cfg.DataDir)
 	return true
 }
 

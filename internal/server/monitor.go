@@ -95,6 +95,8 @@ type Measurements struct {
 	// ClusterVersion is the version that all members support, or "" until it is set.
 	ClusterVersion string
 	FeatureLevel   uint64
+	// MigrationPhase is the phase of the migration from etcd, or "" if there was none.
+	MigrationPhase string
 	AuthEnabled    bool
 	Quotas         []store.Quota
 	// Archive is nil if no archive is configured.
@@ -147,7 +149,7 @@ func (s *Server) Measure() Measurements {
 	for _, a := range s.ActiveAlarms() {
 		m.Alarms = append(m.Alarms, Alarm{group.MemberID(a.MemberID), a.Alarm.String()})
 	}
-	m.Peers = s.PeerStatuses()
+	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
 	return m
 }
 

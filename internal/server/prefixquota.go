@@ -60,6 +60,9 @@ func (s *Server) requireFeatureLevel(ctx context.Context, level uint64) error {
 	if s.store.FeatureLevel() >= level {
 		return nil
 	}
+	if s.following() {
+		return afterCutover("this feature")
+	}
 	if err := s.barrier(ctx, false); err != nil { // this member may lag behind
 		return err
 	}

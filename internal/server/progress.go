@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -55,6 +56,9 @@ func (s *Server) Progress(
 		if leader != 0 {
 			if all, err = s.progressAt(ctx, leader); err == nil && all != nil {
 				return leader, all, nil
+			}
+			if errors.Is(err, ErrAfterCutover) {
+				return leader, nil, afterCutover("the leader's replication progress")
 			}
 		}
 		select {

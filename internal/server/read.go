@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -28,6 +29,8 @@ type pendingRead struct {
 	ended bool
 
 	serializable bool
+	// interrupted is set if the cutover from etcd ended the quorum wait, which Resume must repeat.
+	interrupted bool
 	// streamed is the size of the pairs that were sent without being put in resp, or nil.
 	streamed *traffic.Size
 }
@@ -42,7 +45,7 @@ func (r *pendingRead) start() {
 	if r.err == nil && !r.serializable {
 		r.began = time.Now()
 		if r.reading, r.err = s.member.BeginRead(); r.err != nil {
-			s.countRead(r.began, r.err)
+			r.err = r.endWait(r.err)
 		}
 	}
 	r.ended = r.err != nil
@@ -63,8 +66,7 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 	if r.reading != nil {
 		err := endReading(r.reading, cause)
 		r.reading = nil
-		s.countRead(r.began, err)
-		if err != nil {
+		if err = r.endWait(err); err != nil {
 			return nil, err
 		}
 	}
@@ -75,7 +77,7 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 		return nil, cause
 	}
 	get, ok := r.req.(*pb.RangeRequest)
-	if !ok {
+	if !ok || r.interrupted {
 		return nil, ErrSlow
 	}
 	access, err := s.authorizer.AllowNow(r.who, s.authorizer.MayExecute(get))
@@ -91,6 +93,15 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 	}
 	s.header(resp.Header)
 	return resp, nil
+}
+
+// endWait records the result of the quorum wait, and returns it if it is final.
+func (r *pendingRead) endWait(err error) error {
+	if r.interrupted = err != nil && errors.Is(err, etcdfollow.ErrCutOver); r.interrupted {
+		return nil
+	}
+	r.server.countRead(r.began, err)
+	return err
 }
 
 // endReading returns the result of the wait for a read index, or abandons the wait if cause is not
@@ -111,6 +122,9 @@ func (r *pendingRead) Resume(ctx context.Context) {
 
 func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 	s := r.server
+	if err := s.barrier(ctx, !r.interrupted); err != nil {
+		return nil, err
+	}
 	access, err := s.authorizer.AllowCaller(ctx, r.who, s.authorizer.MayExecute(r.req))
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
@@ -28,7 +29,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -66,7 +66,7 @@ type Server struct {
 	reporters  sync.Map  // of Reporter, by kind; see ServeReport
 	syncs      recentMax // Raft log sync times
 	// transport provides the status of peer connections.
-	transport transport.Transport
+	transport peerStatuses
 	opened    chan struct{} // closed when Open has finished
 	since     time.Time     // start time
 
@@ -82,6 +82,8 @@ type Server struct {
 	ready       chan struct{}
 	readyAt     time.Time  // written before ready is closed
 	noSpaceMu   sync.Mutex // held while the NOSPACE alarm is being raised
+	// etcd is nil unless the member started as a follower of an etcd leader.
+	etcd *etcdFollower
 	// migrated is set if the directory was migrated from etcd.
 	migrated bool
 	// migrating is set until the data directory records that the migration is complete. migrationMu
@@ -101,24 +103,12 @@ type Server struct {
 
 // member is the subset of replica.Member that a Server uses.
 type member interface {
+	commonMember
 	Submit(command []byte) (replica.Proposal, error)
-	BeginRead() (*replica.Reading, error)
 	Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error)
-	Progress(ctx context.Context) ([]core.Progress, error)
 	HandleRemoved(by group.MemberID)
-	Read(ctx context.Context) (group.Index, error)
-	Status() replica.Status
-	Leadership() core.Status
-	LeaderChanged() (group.MemberID, <-chan struct{})
-	TransferLeadership(ctx context.Context, to group.MemberID) error
-	LogStatus() replica.LogStatus
-	Flush(ctx context.Context) error
 	Committed(first group.Index, maxBytes uint64) ([]*raftpb.Entry, error)
 	KeepLog(first group.Index)
-	Ready() <-chan struct{}
-	Done() <-chan struct{}
-	Err() error
-	Close() error
 }
 
 // Open starts a member in cfg.DataDir. It resumes from existing data, or bootstraps a new cluster
@@ -156,13 +146,19 @@ func Open(cfg Config) (*Server, error) {
 		s.running.Add(1)
 		go s.runMigration(ctx)
 	}
+	// Leases must expire under any leader, even one that still uses etcd's protocol.
+	s.running.Go(func() { leadertask.Run(ctx, s.member, s.lessor.RunExpiry) })
 	for _, f := range s.leaderTasks() {
 		s.running.Add(1)
 		go s.runLeaderTask(ctx, f)
 	}
 	s.startArchiver(ctx)
 	if cfg.LeaderPriority > 0 {
-		s.running.Go(func() { s.runLeadershipOffers(ctx) })
+		s.running.Go(func() {
+			if s.awaitCutover(ctx) {
+				s.runLeadershipOffers(ctx)
+			}
+		})
 	}
 	if t := cfg.Tuning; t.CompactionPeriod > 0 || t.CompactionRevisions > 0 {
 		s.running.Add(1)
@@ -186,7 +182,8 @@ func Open(cfg Config) (*Server, error) {
 }
 
 func (s *Server) open() error {
-	if err := MigrateEtcdDir(s.cfg); err != nil {
+	following, err := s.cfg.prepareDataDir()
+	if err != nil {
 		return err
 	}
 	started := datadir.Started(s.cfg.FS, s.cfg.DataDir)
@@ -203,7 +200,6 @@ func (s *Server) open() error {
 	}
 	members := s.cfg.members()
 	s.id, s.cluster = s.cfg.ids(members)
-	var err error
 	if s.dir, err = datadir.Open(s.cfg.FS, s.cfg.DataDir); err != nil {
 		return err
 	}
@@ -253,9 +249,14 @@ func (s *Server) open() error {
 	if err != nil {
 		return errors.Join(err, s.store.Close())
 	}
-	if err := s.startReplica(fresh, alone); err != nil {
+	if following {
+		return s.startFollower()
+	}
+	m, t, err := s.openReplica(fresh, alone)
+	if err != nil {
 		return err
 	}
+	s.member, s.peers, s.transport = m, t, t
 	if !have.Complete || alone != nil {
 		have.Complete = true
 		if alone != nil {
@@ -282,9 +283,11 @@ func (s *Server) storeOptions() store.Options {
 	return opts
 }
 
-// startReplica opens the transport and the replica. create allows a new Raft log. If alone is not
+// openReplica opens the transport and the replica. create allows a new Raft log. If alone is not
 // nil, the replica first becomes the only member.
-func (s *Server) startReplica(create bool, alone *replica.Alone) error {
+func (s *Server) openReplica(
+	create bool, alone *replica.Alone,
+) (*replica.Member, *transport.GRPC, error) {
 	t := transport.NewGRPC(transport.Config{
 		Self: s.id, Cluster: s.cluster, Listeners: s.cfg.PeerListeners, ClientTLS: s.cfg.PeerTLS,
 		Logger: s.cfg.Logger,
@@ -298,7 +301,6 @@ func (s *Server) startReplica(create bool, alone *replica.Alone) error {
 			return s.cfg.PeerDialer.DialContext(ctx, "tcp", address)
 		},
 	})
-	s.peers, s.transport = t, t
 	s.book.start(t, s.store.MemberTable())
 	limits := s.cfg.Limits.WithQueueBytes(s.memory.Limits.QueueBytes)
 	limits.CommandBytes = s.cfg.MaxRequestBytes + requestOverheadBytes
@@ -314,36 +316,33 @@ func (s *Server) startReplica(create bool, alone *replica.Alone) error {
 		Pipelining: func() bool { return s.store.FeatureLevel() >= 1 },
 		StallTicks: -1, // a long request is equally slow on all members
 	})
-	if err != nil {
-		return err
-	}
-	s.member = m
 	state.member.Store(m)
-	return nil
+	return m, t, err
 }
 
-// runPublish publishes this member's name and client URLs, retrying until it succeeds, and then
-// closes s.ready.
-func (s *Server) runPublish(ctx context.Context) {
-	defer s.running.Done()
+// publish publishes this member's name and client URLs, retrying until it succeeds. It returns
+// false if the member stops first.
+func (s *Server) publish(ctx context.Context) bool {
 	req := &pb.InternalRaftRequest{ClusterMemberAttrSet: &membershippb.ClusterMemberAttrSetRequest{
 		Member_ID: uint64(s.id),
 		MemberAttributes: &membershippb.Attributes{
 			Name: s.cfg.Name, ClientUrls: s.cfg.AdvertiseClientURLs,
 		},
 	}}
-	command.SetExtension(req, command.Extension{Disk: s.disk})
+	if !s.following() { // etcd has no disk IDs
+		command.SetExtension(req, command.Extension{Disk: s.disk})
+	}
 	for {
 		err := s.propose(auth.Internal(ctx), req)
 		if err == nil {
-			break
+			return true
 		}
 		if ctx.Err() != nil || errors.Is(err, replica.ErrStopped) {
-			return
+			return false
 		}
 		if errors.Is(err, store.ErrMemberWiped) {
 			s.fail(ErrWiped)
-			return
+			return false
 		}
 		s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
 			"peer-urls", s.cfg.InitialCluster[s.cfg.Name],
@@ -351,15 +350,24 @@ func (s *Server) runPublish(ctx context.Context) {
 		select {
 		case <-time.After(s.cfg.electionTimeout()):
 		case <-ctx.Done():
-			return
+			return false
 		}
+	}
+}
+
+// runPublish publishes this member and then closes s.ready.
+func (s *Server) runPublish(ctx context.Context) {
+	defer s.running.Done()
+	if !s.publish(ctx) {
+		return
 	}
 	select {
 	case <-s.member.Ready():
 	case <-ctx.Done():
 		return
 	}
-	if s.cfg.Tuning.InitialCorruptCheck {
+	following := s.following()
+	if s.cfg.Tuning.InitialCorruptCheck && !following {
 		if err := s.corruptionChecker().CheckBeforeServing(ctx); err != nil {
 			if ctx.Err() == nil {
 				s.fail(err)
@@ -367,10 +375,12 @@ func (s *Server) runPublish(ctx context.Context) {
 			return
 		}
 	}
-	if s.migrated {
+	if s.migrated && !following {
 		s.retireEtcdFiles()
 	}
-	s.decideFirstVersion(ctx)
+	if !following {
+		s.decideFirstVersion(ctx)
+	}
 	if s.newCluster {
 		s.decideFirstLevel(ctx)
 	}
@@ -381,6 +391,9 @@ func (s *Server) runPublish(ctx context.Context) {
 	s.authorizer.Tokens().DropAll()
 	s.readyAt = time.Now()
 	close(s.ready)
+	if s.etcd != nil && !(s.awaitCutover(ctx) && s.publish(ctx)) { // now with the disk ID
+		return
+	}
 	s.raiseFeatureLevel(ctx)
 }
 

@@ -54,9 +54,8 @@ func (s *Server) sendSnapshot(
 	ctx context.Context, view *store.Export, send func(*pb.SnapshotResponse) error,
 ) error {
 	started := time.Now()
-	w, err := etcdsnap.Prepare(etcdmigrate.Snapshot(ctx, view,
-		s.supportedVersion().MajorMinor().String(),
-		storageVersion))
+	cluster, storage := s.snapshotVersions()
+	w, err := etcdsnap.Prepare(etcdmigrate.Snapshot(ctx, view, cluster, storage))
 	if err != nil {
 		return err
 	}
@@ -64,7 +63,7 @@ func (s *Server) sendSnapshot(
 	log.Info("sending database snapshot to client")
 	err = w.Stream(func(piece []byte, remainingBytes int64) error {
 		return send(&pb.SnapshotResponse{
-			Blob: piece, RemainingBytes: uint64(remainingBytes), Version: storageVersion,
+			Blob: piece, RemainingBytes: uint64(remainingBytes), Version: storage,
 		})
 	})
 	if err != nil {

@@ -41,6 +41,9 @@ type MemberView struct {
 	// and Error then gives the reason.
 	Role  string `json:"role"`
 	Error string `json:"error,omitempty"`
+	// Partial is set before the cutover from etcd, when only the role and the version of the other
+	// members are known.
+	Partial bool `json:"partial,omitempty"`
 	// Learner is set for a non-voting member. It comes from the member table, so it is valid even
 	// if the member did not respond.
 	Learner bool `json:"learner"`
@@ -199,7 +202,7 @@ func fillLag(members []MemberView) {
 		furthest = max(furthest, m.Committed)
 	}
 	for i := range members {
-		if m := &members[i]; m.Role != roleUnknown {
+		if m := &members[i]; m.Role != roleUnknown && !m.Partial {
 			m.Lag = furthest - m.Applied
 		}
 	}
@@ -220,7 +223,11 @@ func (s *Server) fetchViews(ctx context.Context, timeout time.Duration) []Member
 	var wait sync.WaitGroup
 	for i, m := range others {
 		wait.Go(func() {
-			view, err := s.fetchView(ctx, m)
+			fetch := s.fetchView
+			if s.following() {
+				fetch = s.etcdView
+			}
+			view, err := fetch(ctx, m)
 			if err != nil {
 				view = rowOf(m)
 				view.Role, view.Error = roleUnknown, err.Error()

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -34,6 +35,8 @@ type pendingWrite struct {
 	sent   []byte // wire encoding of req, or nil
 	// proposal is valid if err is nil. Otherwise err is the result, or ErrSlow.
 	proposal replica.Proposal
+	// etcd replaces proposal before the cutover from etcd.
+	etcd     proposal
 	err      error
 	attempts int // number of attempts
 }
@@ -59,8 +62,9 @@ func (w *pendingWrite) start() {
 	if err == nil {
 		err = w.propose(by)
 	}
-	if err != nil && (errors.Is(err, store.ErrNoSpace) || access.MayBeStale(err)) {
-		err = ErrSlow // Resume raises the alarm, or catches up and checks again
+	if err != nil && (errors.Is(err, store.ErrNoSpace) || access.MayBeStale(err) ||
+		errors.Is(err, etcdfollow.ErrCutOver)) {
+		err = ErrSlow // Resume raises the alarm, or waits and tries again
 	}
 	w.err = err
 }
@@ -81,7 +85,12 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 		return fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, size,
 			s.cfg.MaxRequestBytes)
 	}
-	if w.proposal, err = s.member.Submit(data); err != nil {
+	if w.etcd = nil; s.following() {
+		w.etcd, err = s.etcd.submit(data)
+	} else {
+		w.proposal, err = s.member.Submit(data)
+	}
+	if err != nil {
 		s.counts.failed.Add(1)
 	}
 	return err
@@ -91,6 +100,9 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 func (w *pendingWrite) Done() <-chan struct{} {
 	if w.err != nil {
 		return closed
+	}
+	if w.etcd != nil {
+		return w.etcd.Done()
 	}
 	return w.proposal.Done()
 }
@@ -107,6 +119,12 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 		return nil, cause
 	case err != nil:
 		return nil, err
+	case w.etcd != nil:
+		if response, err = resultOf(w.etcd, cause); errors.Is(err, etcdfollow.ErrCutOver) &&
+			cause == nil {
+			w.err = ErrSlow // Resume proposes the request to the replica
+			return nil, w.err
+		}
 	case cause != nil:
 		response, err = w.proposal.GiveUp(cause)
 	default:
@@ -148,7 +166,10 @@ func (w *pendingWrite) Resume(ctx context.Context) {
 	if err == nil {
 		err = w.propose(by)
 	}
-	if errors.Is(err, store.ErrNoSpace) {
+	if etcd := w.server.etcd; etcd != nil {
+		err = etcd.retryAfterCutover(ctx, err, func() error { return w.propose(by) })
+	}
+	if errors.Is(err, store.ErrNoSpace) && w.server.mayRaiseAlarms() {
 		w.server.raiseNoSpace(ctx)
 	}
 	w.err = err

@@ -203,6 +203,9 @@ func toStatus(err error) error {
 	if errors.Is(err, store.ErrInvalidQuota) {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
+	if errors.Is(err, server.ErrAfterCutover) {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()
 	}

@@ -1,6 +1,7 @@
 package etcdhttp
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"expvar"
@@ -13,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
@@ -63,6 +65,8 @@ type Config struct {
 	Checks Checks
 	// Console, if not nil, serves /console/.
 	Console http.Handler
+	// Migration, if not nil, returns the state for /migration; see server.Server.Migration.
+	Migration func() (memberspb.Migration, bool)
 	// Pprof enables the profiles under /debug/pprof/.
 	Pprof bool
 	// Other serves all other paths.
@@ -103,6 +107,9 @@ func New(cfg Config) (http.Handler, error) {
 	mux := http.NewServeMux()
 	addMonitoring(mux, cfg)
 	mux.HandleFunc("/version", onlyGet(cfg.serveVersion))
+	if cfg.Migration != nil {
+		mux.HandleFunc("/migration", onlyGet(cfg.serveMigration))
+	}
 	mux.HandleFunc("/debug/vars", onlyGet(cfg.serveVars))
 	if cfg.Console != nil {
 		mux.Handle(consolePath, cfg.Console)
@@ -193,6 +200,14 @@ func (c Config) serveVersion(w http.ResponseWriter, _ *http.Request) {
 		Server: server.APIVersion, Cluster: c.Member.ClusterVersion(),
 		Storage: c.Member.StorageVersion(),
 	})
+}
+
+// serveMigration reports the phase of the migration from etcd, or "native" if there was none. It
+// needs no authentication, so it omits the members.
+func (c Config) serveMigration(w http.ResponseWriter, _ *http.Request) {
+	m, _ := c.Migration()
+	w.Header().Set("Content-Type", "application/json")
+	writeJSON(w, memberspb.Migration{Phase: cmp.Or(m.Phase, "native"), Held: m.Held})
 }
 
 // serveVars serves the process's expvar variables. daemon.HideSecrets has already removed the

@@ -335,6 +335,9 @@ func toAPIError(err error) *apiError {
 	if errors.Is(err, store.ErrInvalidQuota) {
 		return &apiError{http.StatusBadRequest, "bad_request", err.Error()}
 	}
+	if errors.Is(err, server.ErrAfterCutover) {
+		return &apiError{http.StatusConflict, "after_cutover", err.Error()}
+	}
 	return &apiError{http.StatusInternalServerError, "internal", err.Error()}
 }
 

@@ -71,6 +71,10 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 	}
 	s.quotas(&n)
 	s.gauge("kvorum_feature_level", "Feature level of the cluster.", float64(n.FeatureLevel))
+	if n.MigrationPhase != "" {
+		s.gauge("kvorum_migration_phase", "Phase of the migration from etcd, in the phase label. "+
+			"The value is always 1.", 1, "phase", n.MigrationPhase)
+	}
 	s.gauge("etcd_server_quota_backend_bytes", "Quota on the logical database size, in bytes.",
 		float64(n.QuotaBytes))
 	s.counter("etcd_server_slow_read_indexes_total",
