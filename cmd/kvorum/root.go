@@ -69,6 +69,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		newRestoreCommand(),
 		newRecoverCommand(),
 		newInspectCommand(),
+		newMigrateCommand(),
 		newForgetEtcdCommand(),
 		newRollbackToEtcdCommand(),
 		newCheckCommand(),
@@ -90,7 +91,7 @@ var groups = []struct{ title, commands string }{
 		"status top member leader move-leader raftadmin alarm quota user role auth"},
 	{"Maintenance, Backup and Migration Commands:",
 		"compact defrag hashkv snapshot import archive restore recover inspect forget-etcd " +
-			"rollback-to-etcd"},
+			"rollback-to-etcd migrate"},
 	{"Testing Commands:", "check hammer sim"},
 }
 
