@@ -125,6 +125,9 @@ test-etcd-e2e: ## run etcd's end-to-end tests against Kvorum (up to an hour)
 test-migrations: ## compare MIGRATIONS (500) migrations with what etcd recovers
 	cd interop && $(GO) test -count=1 -timeout 120m -v ./takeover -run Differential -args -seed=$(or $(SEED),1) -migrations=$(or $(MIGRATIONS),500)
 
+test-rolling: ## replace etcd one member at a time, and roll back, in every setup
+	cd interop && $(GO) test -count=1 -timeout 120m -parallel $(or $(PARALLEL),3) -v ./rolling -skip TestMigrations -args -all -bounds
+
 test-upgrade: ## upgrade from each release, and roll back, under load
 	cd interop && $(GO) test -count=1 -v ./upgrade
 
@@ -148,6 +151,11 @@ test-kube-cluster: build build-elector bin/helm $(KUBE) ## run the manifests on 
 	CGO_ENABLED=0 $(GO) build -o bin/leaderpage ./examples/leaderpage
 	cd kubernetes && CGO_ENABLED=0 $(GO) test ./cluster -run '$(or $(RUN),.)' -count=1 -timeout 60m -v -args \
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin -rounds=$(or $(ROUNDS),2)
+
+test-kube-migration: build $(KUBE) ## migrate from etcd under a real API server
+	cd interop/programs/etcd36 && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/etcd-3.6 go.etcd.io/etcd/server/v3
+	cd kubernetes && $(GO) test ./cluster -run TestRollingMigration -count=1 -v -args \
+	  -programs=$(KUBE) -bin=$(CURDIR)/bin -etcd=$(CURDIR)/bin/etcd-3.6
 
 bin/helm: kubernetes/chart/go.mod
 	cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/$@ helm.sh/helm/v4/cmd/helm
@@ -192,6 +200,10 @@ fault-power: ## cut the power of disks under load, CYCLES times; needs root
 
 fault-migration: ## kill etcd under load and migrate it, CYCLES times
 	cd interop && $(GO) test -count=1 -timeout 120m -v ./takeover -skip Differential -args -cycles=$(CYCLES)
+
+fault-rolling: ## run MIGRATIONS (20) rolling migrations, half with a kill or partition
+	cd interop && $(GO) test -count=1 -timeout 120m -parallel $(or $(PARALLEL),3) -v ./rolling -run TestMigrations -args \
+	  -seed=$(or $(SEED),1) -migrations=$(or $(MIGRATIONS),20) -bounds
 
 fault-backup: ## kill members and the backup STORE for DURATION (30m), then restore
 	cd interop && $(GO) test -count=1 -timeout 120m -run TestKills -v ./archive -args -duration=$(or $(DURATION),30m) -store=$(or $(STORE),versitygw) -restores=100 -bounds

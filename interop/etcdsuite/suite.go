@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,13 @@ const (
 // packages lists etcd's test packages that run its binaries.
 var packages = []string{"common", "e2e"}
 
+// upgradeTests matches the tests that upgrade from etcd's previous release, or mix the two. Only
+// they are given that binary, because it would multiply the cases of all tests in tests/common.
+var upgradeTests = regexp.MustCompile(`^Test(ReleaseUpgrade|MixVersions|ClusterUpgradeAfter)`)
+
+// previousRelease is the name of etcd 3.6 in the bin directory.
+const previousRelease = "etcd-3.6"
+
 // test is a test function of one of the packages.
 type test struct{ pkg, name string }
 
@@ -42,7 +50,7 @@ type result struct {
 // suite is the test environment, laid out like etcd's repository:
 //
 //	dir/etcd.conf.yml.sample
-//	dir/bin/{etcd,etcdctl,etcdutl}
+//	dir/bin/{etcd,etcdctl,etcdutl,etcd-3.6}
 //	dir/tests/fixtures          certificates and keys
 //	dir/tests/{common,e2e}      the working directories
 type suite struct {
@@ -76,7 +84,7 @@ func (b builder) build(ctx context.Context, subject string) (*suite, error) {
 	}
 	s := &suite{dir: dir, logs: b.logs, binaries: make(map[string]string)}
 	programs := map[string]func(context.Context) (string, error){
-		"etcd": start, "etcdctl": b.Etcdctl, "etcdutl": b.Etcdutl,
+		"etcd": start, "etcdctl": b.Etcdctl, "etcdutl": b.Etcdutl, previousRelease: b.Etcd36,
 	}
 	if err := errors.Join(s.link(ctx, programs), s.compile(ctx, b.Builder),
 		s.copyFiles(ctx, b.Builder)); err != nil {
@@ -235,8 +243,14 @@ func (s *suite) runOne(ctx context.Context, t test) (result, error) {
 	}
 	defer out.Close()
 
-	cmd, err := supervisor(ctx, s.binaries[t.pkg], "-test.v", "-test.run=^"+t.name+"$",
-		"-test.timeout="+s.limit.String(), "-bin-dir="+filepath.Join(s.dir, "bin"))
+	args := []string{
+		"-test.v", "-test.run=^" + t.name + "$", "-test.timeout=" + s.limit.String(),
+		"-bin-dir=" + filepath.Join(s.dir, "bin"),
+	}
+	if upgradeTests.MatchString(t.name) {
+		args = append(args, "-bin-last-release="+filepath.Join(s.dir, "bin", previousRelease))
+	}
+	cmd, err := supervisor(ctx, s.binaries[t.pkg], args...)
 	if err != nil {
 		return r, err
 	}

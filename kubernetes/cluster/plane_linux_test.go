@@ -58,7 +58,7 @@ func startPlane(t *testing.T) *plane {
 	})
 	must(t, err)
 	t.Cleanup(storage.Kill)
-	p.startAPI(storage.Endpoints())
+	p.startAPI(storage.Endpoints(), apiPort)
 	p.restrict()
 	p.start("kube-controller-manager", "--service-account-private-key-file="+p.file("sa.key"),
 		"--root-ca-file="+p.file("ca.crt"), "--controllers=*,-node-lifecycle-controller")
@@ -71,7 +71,7 @@ func startPlane(t *testing.T) *plane {
 func (p *plane) file(name string) string { return filepath.Join(p.dir, name) }
 
 // startAPI starts the API server, and waits until it is ready.
-func (p *plane) startAPI(storage []string) {
+func (p *plane) startAPI(storage []string, port string, flags ...string) {
 	ca := certtest.NewAuthority(p.t, p.dir, "ca")
 	own := ca.Issue("api", "kube-apiserver", "127.0.0.1", "10.0.0.1", fakekubelet.NodeAddress)
 	accounts := ca.Issue("sa", "accounts")
@@ -83,14 +83,15 @@ clusters: [{name: test, cluster: {server: "https://127.0.0.1:%s", certificate-au
 users: [{name: admin, user: {token: %s}}]
 contexts: [{name: test, context: {cluster: test, user: admin}}]
 current-context: test
-`, apiPort, ca.File, adminToken), 0o600))
-	api := p.run("kube-apiserver", "--etcd-servers=http://"+strings.Join(storage, ",http://"),
-		"--secure-port="+apiPort, "--advertise-address="+fakekubelet.NodeAddress,
+`, port, ca.File, adminToken), 0o600))
+	api := p.run("kube-apiserver", append(flags,
+		"--etcd-servers=http://"+strings.Join(storage, ",http://"),
+		"--secure-port="+port, "--advertise-address="+fakekubelet.NodeAddress,
 		"--service-cluster-ip-range=10.0.0.0/16", "--authorization-mode=RBAC",
 		"--token-auth-file="+p.file("tokens"),
 		"--tls-cert-file="+own.Cert, "--tls-private-key-file="+own.Key,
 		"--service-account-issuer="+issuer, "--service-account-key-file="+accounts.Key,
-		"--service-account-signing-key-file="+accounts.Key, "--shutdown-delay-duration=0")
+		"--service-account-signing-key-file="+accounts.Key, "--shutdown-delay-duration=0")...)
 	config, err := clientcmd.BuildConfigFromFlags("", p.config)
 	must(p.t, err)
 	config.QPS, config.Burst = 500, 1000

@@ -1,0 +1,292 @@
+package rolling
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+const (
+	// writeInterval is the time between two writes to one member. Writes do not wait for each
+	// other, so a lost request does not count as a pause.
+	writeInterval = 60 * time.Millisecond
+	writeTimeout  = 5 * time.Second
+	// leaseTTL is in seconds. The lease is renewed every renewInterval.
+	leaseTTL      = 5
+	renewInterval = 500 * time.Millisecond
+	hammerKeys    = 20
+)
+
+// load is the traffic of a test.
+type load struct {
+	*cluster
+	stopWrites, stopAll  context.CancelFunc
+	writers, observers   sync.WaitGroup
+	hammer               *exec.Cmd
+	hammerOut, hammerErr bytes.Buffer
+	watched              atomic.Int64 // the revision up to which the watch has seen every revision
+
+	mu     sync.Mutex
+	acked  map[string]int64 // revisions by key
+	times  []time.Time      // of the acknowledgments
+	faults [][2]time.Time
+}
+
+// startLoad starts the clients, and returns once they are all active.
+func (c *cluster) startLoad() *load {
+	c.t.Helper()
+	l := &load{cluster: c, acked: make(map[string]int64)}
+	ctx, stopAll := context.WithCancel(c.ctx)
+	writing, stopWrites := context.WithCancel(ctx)
+	l.stopWrites, l.stopAll = stopWrites, stopAll
+	c.t.Cleanup(func() { stopAll(); l.writers.Wait(); l.observers.Wait() })
+
+	l.hammer = exec.CommandContext(c.ctx, program(c.t, "kvorum"), append([]string{
+		"hammer", "--verify", "--rate=60", "--clients=6", fmt.Sprint("--keys=", hammerKeys),
+		"--warm-up=0", "--duration=1h", "--keep", "--output=json",
+	}, c.clientFlags()...)...)
+	l.hammer.Stdout, l.hammer.Stderr = &l.hammerOut, &l.hammerErr
+	l.hammer.SysProcAttr = procs.WithParent()
+	must(c.t, l.hammer.Start())
+
+	client := c.connect(c.endpoints...)
+	c.until("hammer has written its keys", func(ctx context.Context) error {
+		resp, err := client.Get(ctx, "hammer/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		if err == nil && resp.Count < hammerKeys/2 {
+			err = fmt.Errorf("found %d", resp.Count)
+		}
+		return err
+	})
+	l.watched.Store(1)
+	l.observers.Go(func() { l.runWatch(ctx, client) })
+	l.observers.Go(func() { l.runLease(ctx, client) })
+	var clients []*clientv3.Client
+	for _, endpoint := range c.endpoints {
+		clients = append(clients, c.connect(endpoint))
+	}
+	l.writers.Go(func() { l.runWrites(writing, clients) })
+	l.waitWrites(30)
+	return l
+}
+
+func (l *load) runWrites(ctx context.Context, clients []*clientv3.Client) {
+	for i := 0; retry.For(ctx, writeInterval/time.Duration(len(clients))); i++ {
+		l.writers.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+			defer cancel()
+			key := fmt.Sprint("load/", i)
+			if resp, err := clients[i%len(clients)].Put(ctx, key, key); err == nil {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				l.acked[key], l.times = resp.Header.Revision, append(l.times, time.Now())
+			}
+		})
+	}
+}
+
+// runWatch checks that a watch of all keys delivers every revision once and in order. The client
+// resumes it on other members; it is created again only if its auth token is rejected.
+func (l *load) runWatch(ctx context.Context, client *clientv3.Client) {
+	for ; ctx.Err() == nil; retry.For(ctx, 100*time.Millisecond) {
+		watcher := clientv3.NewWatcher(client)
+		for resp := range watcher.Watch(ctx, "", clientv3.WithPrefix(),
+			clientv3.WithRev(l.watched.Load()+1)) {
+			if err := resp.Err(); err != nil && ctx.Err() == nil {
+				if l.logf("the watch ended: %v", err); !l.auth {
+					l.t.Errorf("the watch failed: %v", err)
+				}
+			}
+			for i, e := range resp.Events {
+				last, next := l.watched.Load(), e.Kv.ModRevision
+				if next != last+1 && (next != last || i == 0) {
+					l.t.Errorf("the watch delivered revision %d after %d", next, last)
+				}
+				l.watched.Store(next)
+			}
+		}
+		_ = watcher.Close()
+	}
+}
+
+// runLease keeps a lease alive, and checks that it does not expire within its TTL of a renewal.
+func (l *load) runLease(ctx context.Context, client *clientv3.Client) {
+	var id clientv3.LeaseID
+	var renewed time.Time
+	for ; ctx.Err() == nil; retry.For(ctx, renewInterval) {
+		attempt, cancel := context.WithTimeout(ctx, 2*renewInterval)
+		sent := time.Now()
+		if id == 0 {
+			if resp, err := client.Grant(attempt, leaseTTL); err == nil {
+				id, renewed = resp.ID, sent
+			}
+		} else if _, err := client.KeepAliveOnce(attempt, id); err == nil {
+			renewed = sent
+		} else if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+			age := time.Since(renewed)
+			if l.logf("the lease expired %v after its renewal", age); age < leaseTTL*time.Second {
+				l.t.Errorf("lease %x expired before its TTL of %d s", id, leaseTTL)
+			}
+			id = 0
+		}
+		cancel()
+	}
+}
+
+func (l *load) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.times)
+}
+
+// waitWrites waits until n more writes have been acknowledged.
+func (l *load) waitWrites(n int) {
+	l.t.Helper()
+	goal := l.count() + n
+	l.until("writes are acknowledged", func(context.Context) error {
+		if missing := goal - l.count(); missing > 0 {
+			return fmt.Errorf("%d of %d are missing", missing, n)
+		}
+		return nil
+	})
+}
+
+// during runs a fault. Its duration does not count toward the limit on pauses, because the fault
+// may take away the quorum while another member is being replaced.
+func (l *load) during(fault func()) {
+	began := time.Now()
+	fault()
+	l.faults = append(l.faults, [2]time.Time{began, time.Now()})
+}
+
+// finish stops the load and checks all guarantees on every member.
+func (l *load) finish() {
+	l.t.Helper()
+	l.waitHealthy(l.members...)
+	l.waitWrites(30)
+	summary := l.finishHammer()
+	l.stopWrites()
+	l.writers.Wait()
+	var revision int64
+	for _, m := range l.members {
+		revision = l.checkWrites(m)
+	}
+	l.until("the watch has caught up", func(context.Context) error {
+		if at := l.watched.Load(); at < revision {
+			return fmt.Errorf("it is at revision %d of %d", at, revision)
+		}
+		return nil
+	})
+	l.stopAll()
+	l.observers.Wait()
+	l.checkHashes(revision)
+	longest, healthy, at := l.pauses()
+	l.t.Logf("RESULT %d acknowledged writes; longest pause %v, outside faults %v (until %s); %s",
+		len(l.acked), longest.Round(time.Millisecond), healthy.Round(time.Millisecond),
+		at.Format("15:04:05.000"), summary)
+	if *bounds && healthy > 2*electionTimeout {
+		l.t.Errorf("writes paused for %v, more than two election timeouts", healthy)
+	}
+}
+
+// finishHammer interrupts hammer, which then verifies its history.
+func (l *load) finishHammer() string {
+	l.t.Helper()
+	must(l.t, l.hammer.Process.Signal(os.Interrupt))
+	err := l.hammer.Wait()
+	var result struct {
+		OK   bool
+		Runs []struct {
+			InterruptedBy string `json:"interrupted_by"`
+			Verdict       json.RawMessage
+		}
+	}
+	if json.Unmarshal(l.hammerOut.Bytes(), &result) != nil || len(result.Runs) != 1 {
+		l.t.Fatalf("hammer failed: %v (%v): %s", err, context.Cause(l.ctx), &l.hammerErr)
+	}
+	run := result.Runs[0]
+	var checked struct {
+		Operations, Events, Leases int
+		Notes                      []string
+	}
+	must(l.t, json.Unmarshal(run.Verdict, &checked))
+	if !result.OK || run.InterruptedBy != "" || min(checked.Operations, checked.Events) == 0 {
+		l.t.Errorf("hammer: %s %s %s", run.Verdict, run.InterruptedBy, &l.hammerErr)
+	}
+	return fmt.Sprintf("hammer verified %+v", checked)
+}
+
+// checkWrites checks that a member has every acknowledged write, and returns its revision.
+func (l *load) checkWrites(m *member) int64 {
+	l.t.Helper()
+	var resp *clientv3.GetResponse
+	l.until(m.Name+" returns the keys", func(ctx context.Context) (err error) {
+		resp, err = l.clientOf(m).Get(ctx, "load/", clientv3.WithPrefix())
+		return err
+	})
+	found := make(map[string]int64)
+	for _, kv := range resp.Kvs {
+		if bytes.Equal(kv.Key, kv.Value) {
+			found[string(kv.Key)] = kv.ModRevision
+		}
+	}
+	for key, revision := range l.acked {
+		if found[key] != revision {
+			l.t.Fatalf("%s was acknowledged at revision %d, but %s has it at %d", key, revision,
+				m.Name, found[key])
+		}
+	}
+	return resp.Header.Revision
+}
+
+// checkHashes checks that all members have the same history and no alarm.
+func (l *load) checkHashes(revision int64) {
+	l.t.Helper()
+	hashes := make(map[uint32][]string)
+	for _, m := range l.members {
+		l.until(m.Name+" returns its hash and has no alarm", func(ctx context.Context) error {
+			status, err := l.status(ctx, m)
+			if err != nil || len(status.Errors) > 0 {
+				return fmt.Errorf("status %v: %w", status, err)
+			}
+			resp, err := l.maintenance(m).HashKV(ctx, "", revision)
+			if err == nil {
+				hashes[resp.Hash] = append(hashes[resp.Hash], m.Name)
+			}
+			return err
+		})
+	}
+	if len(hashes) != 1 {
+		l.t.Errorf("the members have different hashes at revision %d: %v", revision, hashes)
+	}
+}
+
+// pauses returns the longest time without an acknowledged write, the longest such time that
+// contains no fault, and the end of the latter.
+func (l *load) pauses() (longest, healthy time.Duration, end time.Time) {
+	for i := 1; i < len(l.times); i++ {
+		from, to := l.times[i-1], l.times[i]
+		longest = max(longest, to.Sub(from))
+		for _, f := range l.faults {
+			if f[0].Before(to) && f[1].After(from) {
+				from = f[1]
+			}
+		}
+		if pause := to.Sub(from); pause > healthy {
+			healthy, end = pause, to
+		}
+	}
+	return longest, healthy, end
+}

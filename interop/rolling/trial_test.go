@@ -1,0 +1,190 @@
+package rolling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// TestRollback returns to etcd from each phase before the cutover. The last phase is held by
+// --hold-upgrade.
+func TestRollback(t *testing.T) {
+	forVersions(t, "3.5", func(t *testing.T, version string) {
+		for replaced := 1; replaced <= 3; replaced++ {
+			for i, after := range []string{"stop", "kill", "checkpoint", "snapshot"} {
+				if !*all && (replaced != 2 || after != "checkpoint") {
+					continue
+				}
+				t.Run(fmt.Sprintf("replaced=%d/%s", replaced, after), func(t *testing.T) {
+					t.Parallel()
+					secure := (replaced+i)%2 == 0
+					s := setup{version: version, size: 3, tls: secure, auth: secure}
+					rollBack(startCluster(t, s).startLoad(), replaced, after)
+				})
+			}
+		}
+	})
+}
+
+func rollBack(l *load, replaced int, after string) {
+	members := l.members[:replaced]
+	for i, m := range members {
+		l.restart(m, "kvorum", "--hold-upgrade")
+		l.waitWrites(15)
+		if i == 0 && after == "snapshot" {
+			l.sendSnapshot(m)
+		}
+	}
+	if after == "checkpoint" {
+		l.waitCheckpoint(members[0])
+	}
+	for _, m := range members {
+		if after == "stop" {
+			l.restart(m, l.version)
+		} else {
+			l.during(func() {
+				must(l.t, m.Kill())
+				l.start(m, l.version)
+			})
+			l.waitHealthy(m)
+		}
+		l.waitWrites(15)
+	}
+	l.expectStatus("not-started", "possible")
+	// The directory must also be fit for a second attempt, and for a second rollback.
+	l.restart(members[0], "kvorum")
+	l.expectStatus("following", "possible")
+	l.restart(members[0], l.version)
+	l.finish()
+}
+
+// waitCheckpoint waits until a Kvorum member has rewritten etcd's database.
+func (l *load) waitCheckpoint(m *member) {
+	l.t.Helper()
+	path := filepath.Join(m.Dir, "member", "snap", "db")
+	before, err := os.Stat(path)
+	must(l.t, err)
+	l.until(m.Name+" writes a checkpoint", func(ctx context.Context) error {
+		err := l.fill(ctx, m, 20)
+		if now, _ := os.Stat(path); now != nil && now.ModTime().After(before.ModTime()) {
+			return nil
+		}
+		return errors.Join(err, errors.New("the database has not changed"))
+	})
+}
+
+// fill appends n entries to the log.
+func (l *load) fill(ctx context.Context, via *member, n int) error {
+	client, errs := l.clientOf(via), make(chan error)
+	for range n {
+		go func() {
+			_, err := client.Put(ctx, "filler", "x")
+			errs <- err
+		}()
+	}
+	var err error
+	for range n {
+		err = errors.Join(err, <-errs)
+	}
+	return err
+}
+
+// sendSnapshot stops a member until etcd has discarded the entries that it lacks.
+func (l *load) sendSnapshot(m *member) {
+	l.t.Helper()
+	l.stop(m)
+	leader := l.leader()
+	for range 10 { // more than twice --snapshot-count
+		l.until("the log grows", func(ctx context.Context) error { return l.fill(ctx, leader, 50) })
+	}
+	sent := func() (n int) {
+		for _, other := range l.others(m) {
+			n += logCount(other, `"sent database snapshot"`)
+		}
+		return n
+	}
+	before := sent()
+	must(l.t, m.Start())
+	l.waitHealthy(m)
+	l.until("etcd logs that it sent a snapshot", func(context.Context) error {
+		if sent() == before {
+			return errors.New("the member caught up without one")
+		}
+		return nil
+	})
+}
+
+// TestLaggingMemberAcceptsSnapshot also checks that the snapshot carries changes of users and
+// leases, and that the member can cut over afterward.
+func TestLaggingMemberAcceptsSnapshot(t *testing.T) {
+	forVersions(t, "3.7", func(t *testing.T, version string) {
+		l := startCluster(t, setup{version: version, size: 3, tls: true, auth: true}).startLoad()
+		m, client := l.members[0], l.clientOf(l.members[1])
+		l.restart(m, "kvorum")
+		l.stop(m)
+		l.until("a user and a lease are added", func(ctx context.Context) error {
+			_, _ = client.UserDelete(ctx, "late") // an earlier attempt may have added it
+			_, err := client.UserAdd(ctx, "late", password)
+			if err != nil {
+				return err
+			}
+			lease, err := client.Grant(ctx, 3600)
+			if err == nil {
+				_, err = client.Put(ctx, "leased", "x", clientv3.WithLease(lease.ID))
+			}
+			return err
+		})
+		l.sendSnapshot(m)
+		l.expectStatus("following", "possible")
+		for _, other := range l.others(m) {
+			l.restart(other, "kvorum")
+		}
+		l.expectStatus("complete", "impossible")
+		l.finish()
+	})
+}
+
+// TestLossOfAnyMember kills each member in turn while one of three runs Kvorum.
+func TestLossOfAnyMember(t *testing.T) {
+	forVersions(t, "3.6", func(t *testing.T, version string) {
+		l := startCluster(t, setup{version: version, size: 3}).startLoad()
+		kvorum := l.members[0]
+		l.restart(kvorum, "kvorum")
+		for _, m := range l.members {
+			l.logf("killing %s; %s leads", m.Name, l.leader().Name)
+			must(t, m.Kill())
+			l.waitWrites(30)
+			must(t, m.Start())
+			l.waitHealthy(m)
+		}
+
+		// Lose the leader when only the Kvorum member has the newest entries.
+		var leader, behind *member
+		l.until("etcd leads", func(context.Context) error {
+			if leader = l.leader(); leader == kvorum {
+				return errors.New("the Kvorum member leads")
+			}
+			return nil
+		})
+		if behind = l.members[1]; behind == leader {
+			behind = l.members[2]
+		}
+		must(t, behind.Kill())
+		l.waitWrites(30)
+		l.during(func() {
+			must(t, leader.Kill())
+			must(t, behind.Start())
+			must(t, behind.Printed(l.ctx))
+		})
+		l.waitHealthy(behind, kvorum)
+		l.waitWrites(30)
+		must(t, leader.Start())
+		l.expectStatus("following", "possible")
+		l.finish()
+	})
+}
