@@ -174,6 +174,9 @@ func (s *Server) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVRespons
 	case rev == 0:
 		rev = newest
 	}
+	if state, err = s.etcd.core.ForEtcd(state); err != nil {
+		return nil, err
+	}
 	hash, err := state.HashKV(rev)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/interop/programs"
 	"github.com/kvorum/kvorum/replica/group"
@@ -39,11 +40,12 @@ const (
 )
 
 // TestJoinAndRollBack joins an etcd cluster, and then starts etcd on the directory that Kvorum has
-// written: first as it was replicated, and then after a checkpoint of Kvorum's store.
+// written: first as it was replicated, and then after a checkpoint of Kvorum's store. The member
+// receives either the whole log or a snapshot.
 func TestJoinAndRollBack(t *testing.T) {
-	repo, err := programs.FindRepo()
+	b := builder(t)
+	kvorum, err := b.Kvorum(t.Context())
 	must(t, err)
-	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
 	etcdutl, err := b.Etcdutl(t.Context())
 	must(t, err)
 	for i, build := range []func(context.Context) (string, error){b.Etcd35, b.Etcd36, b.Etcd} {
@@ -57,10 +59,22 @@ func TestJoinAndRollBack(t *testing.T) {
 				if source == "snapshot" {
 					c.restore(etcdutl)
 				}
-				c.run(source == "snapshot")
+				second, id := c.joinAndRollBack(source == "snapshot")
+				if source == "snapshot" {
+					c.runKvorum(kvorum, second)
+					c.rollBack(second)
+				} else {
+					c.remove(second, id)
+				}
 			})
 		}
 	}
+}
+
+func builder(t *testing.T) programs.Builder {
+	repo, err := programs.FindRepo()
+	must(t, err)
+	return programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
 }
 
 // cluster has a first member that always runs etcd.
@@ -190,11 +204,13 @@ func (c *cluster) restore(etcdutl string) {
 	must(c.t, m.Ready(c.ctx))
 }
 
-func (c *cluster) run(wantSnapshot bool) {
+// joinAndRollBack returns the second member, which is stopped, and its ID.
+func (c *cluster) joinAndRollBack(wantSnapshot bool) (*procs.Member, uint64) {
 	t := c.t
 	c.eventually("decide the cluster version", func(ctx context.Context) error {
 		v, err := c.peers.Version(ctx, c.firstURL)
-		if err == nil && (v.Cluster != c.version || v.Kvorum != nil || v.Server[:4] != c.version[:4]) {
+		if err == nil && (v.Cluster != c.version || v.Kvorum != nil ||
+			v.Server[:4] != c.version[:4]) {
 			err = fmt.Errorf("got %+v", v)
 		}
 		return err
@@ -219,11 +235,64 @@ func (c *cluster) run(wantSnapshot bool) {
 	c.rollBack(second)
 	c.checkpoint(second, gone.Member.ID)
 	c.rollBack(second)
+	return second, id
+}
 
-	m = c.startMember(second)
+// runKvorum runs Kvorum in place of a member until it has written a checkpoint, and kills it.
+func (c *cluster) runKvorum(kvorum string, m *procs.Member) {
+	t := c.t
+	etcd := m.Command
+	defer func() { m.Command = etcd }()
+	m.Command = slices.Concat([]string{kvorum, "etcd"}, etcd[1:])
+	must(t, m.Start())
+	must(t, m.Ready(c.ctx))
+	c.write()
+	c.eventually("revoke a lease and add a user", func(ctx context.Context) error {
+		grant, err := c.client.Grant(ctx, leaseTTL)
+		if err != nil {
+			return err
+		}
+		name := fmt.Sprint(grant.ID)
+		var puts []clientv3.Op
+		for _, key := range []string{"z", "b", "m", "a"} { // deleted in order of their keys
+			puts = append(puts, clientv3.OpPut(key, "", clientv3.WithLease(grant.ID)))
+		}
+		_, err1 := c.client.Txn(ctx).Then(puts...).Commit()
+		_, err2 := c.client.Revoke(ctx, grant.ID)
+		_, err3 := c.client.RoleAdd(ctx, name)
+		_, err4 := c.client.UserAddWithOptions(ctx, name, "",
+			&clientv3.UserAddOptions{NoPassword: true})
+		return errors.Join(err1, err2, err3, err4)
+	})
+	c.compare(m) // Kvorum reports etcd's hash until the cutover
+	snapFiles := func() []string {
+		names, err := filepath.Glob(filepath.Join(m.Dir, "member", "snap", "*.snap"))
+		must(t, err)
+		return names
+	}
+	before := snapFiles()
+	// The branch is not taken, so the WAL grows and the database does not.
+	large := clientv3.OpPut("unused", strings.Repeat("x", 1<<20))
+	for range etcdfollow.DefaultCheckpointBytes>>20 + 1 {
+		c.eventually("fill the WAL", func(ctx context.Context) error {
+			_, err := c.client.Txn(ctx).Else(large).Commit()
+			return err
+		})
+	}
+	c.await("write a checkpoint", func() bool { // which deletes the older files when it is done
+		now := snapFiles()
+		return len(now) == 1 && !slices.Contains(before, now[0])
+	})
+	c.write()
+	must(t, m.Kill())
+}
+
+func (c *cluster) remove(at *procs.Member, id uint64) {
+	m := c.startMember(at)
 	c.write()
 	c.eventually("remove the member", func(ctx context.Context) error {
-		if _, err = c.client.MemberRemove(ctx, id); m.removed.Load() {
+		_, err := c.client.MemberRemove(ctx, id)
+		if m.removed.Load() {
 			return nil
 		}
 		return err
@@ -310,6 +379,16 @@ func (c *cluster) rollBack(m *procs.Member) {
 		t.Fatalf("opening the directory of a running etcd returned %v", err)
 	}
 	c.write()
+	c.compare(m)
+	v, err := c.peers.Version(c.ctx, "http://"+m.Peer)
+	if err != nil || v.Cluster != c.version {
+		t.Errorf("versions %+v: %v", v, err)
+	}
+	must(t, m.Stop(testTimeout))
+}
+
+// compare checks that a member has the state of the first member.
+func (c *cluster) compare(m *procs.Member) {
 	client := c.connect(m)
 	c.eventually("compare the members", func(ctx context.Context) error {
 		want, err1 := describe(ctx, c.client)
@@ -317,14 +396,9 @@ func (c *cluster) rollBack(m *procs.Member) {
 		if err := errors.Join(err1, err2); err != nil || got == want {
 			return err
 		}
-		t.Fatalf("the rolled back member has\n%s\nand the first member has\n%s", got, want)
+		c.t.Fatalf("%s has\n%s\nand the first member has\n%s", m.Command[0], got, want)
 		return nil
 	})
-	v, err := c.peers.Version(c.ctx, "http://"+m.Peer)
-	if err != nil || v.Cluster != c.version {
-		t.Errorf("versions %+v: %v", v, err)
-	}
-	must(t, m.Stop(testTimeout))
 }
 
 // describe returns the state of a member, including the hash that etcd's corruption checks compare.
@@ -333,11 +407,13 @@ func describe(ctx context.Context, client *clientv3.Client) (string, error) {
 	hash, err2 := client.HashKV(ctx, client.Endpoints()[0], 0)
 	members, err3 := client.MemberList(ctx)
 	leases, err4 := client.Leases(ctx)
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	users, err5 := client.UserList(ctx)
+	auth, err6 := client.AuthStatus(ctx)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
 		return "", err
 	}
 	return fmt.Sprint(keys.Count, keys.Header.Revision, hash.Hash, hash.CompactRevision,
-		members.Members, leases.Leases), nil
+		members.Members, len(leases.Leases), users.Users, auth.AuthRevision), nil
 }
 
 // checkpoint replaces the database with one that was written from Kvorum's store, and deletes the

@@ -79,8 +79,10 @@ func TestSizesAreLimitedBeforeAllocation(t *testing.T) {
 			messageStream, append(number(uint64(len(emptyEntries))), emptyEntries...), errMalformed,
 		},
 		"entry count": {appendStream, append([]byte{1}, number(maxEntries+1)...), errMalformed},
-		"entry size":  {appendStream, slices.Concat([]byte{1}, number(1), number(1<<63)), errMalformed},
-		"frame type":  {appendStream, []byte{3}, errMalformed},
+		"entry size": {
+			appendStream, slices.Concat([]byte{1}, number(1), number(1<<63)), errMalformed,
+		},
+		"frame type": {appendStream, []byte{3}, errMalformed},
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/internal/util/origin"
 )
 
 const (
@@ -85,8 +87,7 @@ func (t *Transport) admit(w http.ResponseWriter, r *http.Request, method string)
 	case r.Method != method:
 		h.Set("Allow", method)
 		http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
-	case r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" ||
-		strings.HasPrefix(r.UserAgent(), "Mozilla/"):
+	case origin.FromBrowser(r):
 		http.Error(w, "browsers may not use the peer protocol", http.StatusBadRequest)
 	case r.Header.Get(clusterHeader) != formatID(t.cfg.Cluster):
 		http.Error(w, "cluster ID mismatch", http.StatusPreconditionFailed) // etcd matches the text

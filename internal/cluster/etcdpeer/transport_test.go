@@ -30,7 +30,10 @@ type network struct {
 }
 
 func inNetwork(t *testing.T, test func(t *testing.T, n *network)) {
-	synctest.Test(t, func(t *testing.T) { test(t, &network{t: t, hosts: map[string]*pipeListener{}}) })
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Second) }) // net/http delays closing some connections
+		test(t, &network{t: t, hosts: map[string]*pipeListener{}})
+	})
 }
 
 type pipeListener struct {
@@ -357,7 +360,7 @@ func TestRequestStatus(t *testing.T) {
 	m := newMember(1, NewClient(nil, net.Dialer{}))
 	defer m.Close()
 	m.SetPeers(nil, []uint64{9})
-	valid := message(raftpb.MsgHeartbeat, 2, 1)
+	valid, ofRemoved := message(raftpb.MsgHeartbeat, 2, 1), message(raftpb.MsgVote, 9, 1)
 	gap := appendMessage(2, 1, 5, "a", "b")
 	gap.Entries[1].Index = new(uint64(9))
 	oversized := postMessage(valid)
@@ -379,8 +382,8 @@ func TestRequestStatus(t *testing.T) {
 		"no database":      {postMessage(snapshotMessage(2, 1)), 400},
 		"not a snapshot":   {post(snapshotPath, mustEncode(valid)), 400},
 		"empty snapshot":   {post(snapshotPath, mustEncode(message(raftpb.MsgSnap, 2, 1))), 400},
-		"removed sender":   {postMessage(message(raftpb.MsgVote, 9, 1)), 403},
-		"removed creator":  {with(postMessage(message(raftpb.MsgVote, 9, 1)), fromHeader, "2"), 500},
+		"removed sender":   {postMessage(ofRemoved), 403},
+		"removed creator":  {with(postMessage(ofRemoved), fromHeader, "2"), 500},
 		"removed stream":   {streamRequest("message/9"), 410},
 		"unknown stream":   {streamRequest("message/2"), 404},
 		"stream type":      {streamRequest("other/2"), 404},

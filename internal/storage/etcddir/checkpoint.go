@@ -16,6 +16,9 @@ import (
 // This file replaces the database, either with a snapshot from the leader or with a checkpoint of
 // Kvorum's store, and deletes the files that are no longer needed afterward.
 
+// receiveBytes is the size of the buffer for a received database.
+const receiveBytes = 64 << 10
+
 // receivedName returns the name of a database that was received from the leader.
 func receivedName(index uint64) string { return fmt.Sprintf("%016x.snap.db", index) }
 
@@ -30,9 +33,7 @@ func (w *Writer) ReceiveSnapshot(index uint64, from io.Reader) error {
 	}); err != nil {
 		return err
 	}
-	// The wrapper hides the file's ReadFrom method, if any, which would bypass the periodic syncs.
-	if err := w.writeTemp(temp, bufio.NewReaderSize(struct{ io.Reader }{from},
-		readBytes)); err != nil {
+	if err := w.writeTemp(temp, bufio.NewReaderSize(from, receiveBytes)); err != nil {
 		return err
 	}
 	err := w.checkReceived(temp, index)

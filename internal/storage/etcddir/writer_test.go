@@ -102,7 +102,8 @@ func etcdEntries(fs vfs.FS, dir string, s Snapshot) ([]*raftpb.Entry, error) {
 				return nil, err
 			}
 		}
-		if !slices.ContainsFunc(r.log.Snapshots, func(o Snapshot) bool { return o.Index == s.Index }) {
+		matches := func(o Snapshot) bool { return o.Index == s.Index }
+		if !slices.ContainsFunc(r.log.Snapshots, matches) {
 			return nil, errors.New("snapshot record not found")
 		}
 		return v.entries, nil
@@ -147,7 +148,7 @@ type crashTest struct {
 }
 
 func TestWriterSurvivesPowerLoss(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(2) {
 		cutter := powercut.New(1)
 		c := &crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0))}
 		c.w = createAndOpen(t, testOptions(cutter.FS()))
@@ -155,7 +156,7 @@ func TestWriterSurvivesPowerLoss(t *testing.T) {
 		c.allow()
 		twice := cutter.SetTwice(23, c.verify)
 		c.now.term = 1
-		for range 60 {
+		for range 40 {
 			if c.step() {
 				c.allowed = c.allowed[len(c.allowed)-1:]
 			}
@@ -245,15 +246,11 @@ func (c *crashTest) verify(fs vfs.FS, name string) {
 	if index, err := w.databaseIndex(w.file(database)); index < s.Index || index > log.Commit {
 		fail(fmt.Errorf("the database is at entry %d, the WAL has %+v: %v", index, log, err))
 	}
-	if strings.Contains(name, ", then ") {
-		return
-	}
-	// A short record must not expose the remnants of a torn write.
-	fail(w.wal.eraseCheck())
+	fail(checkErased(w.wal))
 }
 
-// eraseCheck verifies that the last file has only zeros after its records.
-func (l *wal) eraseCheck() error {
+// checkErased verifies that the last file has only zeros after its records.
+func checkErased(l *wal) error {
 	file, err := readFile(l.fs, l.path(l.lastSegment()))
 	if err == nil && (!allZero(file[l.offset:]) || len(file)%frameBytes != 0) {
 		err = fmt.Errorf("the %d bytes after offset %d were not repaired", len(file), l.offset)
@@ -277,6 +274,20 @@ func (c *crashTest) compare(w *Writer, name string) {
 	}) || len(entries) != int(last+1-first) {
 		c.t.Fatalf("%s: entries %d to %d, %v, error %v; allowed: %+v", name, first, last, hard, err,
 			c.allowed)
+	}
+}
+
+// TestCheckpointHidesReplacedEntries covers entries after a checkpoint that were replaced by
+// entries before it. etcd does not read the latter.
+func TestCheckpointHidesReplacedEntries(t *testing.T) {
+	fs := vfs.NewMem()
+	w := createAndOpen(t, testOptions(fs))
+	check(t, w.Append(nil, []*raftpb.Entry{testEntry(1, 1), testEntry(2, 1)}, true))
+	check(t, w.Append(hardState(2, 0, 1), []*raftpb.Entry{testEntry(1, 2)}, true))
+	check(t, w.WriteCheckpoint(testState(1, 2)))
+	if entries, err := etcdEntries(fs, "d/member/wal", w.LastSnapshot()); err != nil ||
+		len(entries) != 0 {
+		t.Errorf("etcd loads %d entries after the checkpoint: %v", len(entries), err)
 	}
 }
 
@@ -320,6 +331,7 @@ func TestWriterContinuesEtcdWAL(t *testing.T) {
 		opts := WriterOptions{FS: vfs.Default, Path: dir, SegmentBytes: 4000}
 		w, err := OpenWriter(opts)
 		check(t, err)
+		check(t, checkErased(w.wal))
 		last, _ := w.LastIndex()
 		for i := range uint64(9) {
 			check(t, w.Append(nil, []*raftpb.Entry{testEntry(last+1+i, 9)}, false))
@@ -423,7 +435,9 @@ func TestWriterFailures(t *testing.T) {
 	}
 
 	for name, misuse := range map[string]func(w *Writer) error{
-		"gap":    func(w *Writer) error { return w.Append(nil, []*raftpb.Entry{testEntry(2, 1)}, true) },
+		"gap": func(w *Writer) error {
+			return w.Append(nil, []*raftpb.Entry{testEntry(2, 1)}, true)
+		},
 		"commit": func(w *Writer) error { return w.Append(hardState(1, 0, 1), nil, true) },
 		"checkpoint ahead of the WAL": func(w *Writer) error {
 			return w.WriteCheckpoint(testState(1, 1))

@@ -153,6 +153,11 @@ func (m *Member) withSnapshot(use func(*raftpb.Snapshot, io.Reader) error) error
 	})
 }
 
+// ForEtcd adds to a state of the store what only etcd's database holds; see etcddir.Writer.ForEtcd.
+func (m *Member) ForEtcd(state etcdsnap.State) (etcdsnap.State, error) {
+	return m.wal.ForEtcd(state)
+}
+
 // recordDatabase records in the identity that the store matches etcd's current database file.
 func (m *Member) recordDatabase() error {
 	return m.updateIdentity(func(e *datadir.Etcd) (err error) {
