@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,7 +106,7 @@ func (l *load) runWatch(ctx context.Context, client *clientv3.Client) {
 		for resp := range watcher.Watch(ctx, "", clientv3.WithPrefix(),
 			clientv3.WithRev(l.watched.Load()+1)) {
 			if err := resp.Err(); err != nil && ctx.Err() == nil {
-				if l.logf("the watch ended: %v", err); !l.auth {
+				if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) {
 					l.t.Errorf("the watch failed: %v", err)
 				}
 			}

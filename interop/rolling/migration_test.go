@@ -149,17 +149,7 @@ func (m *migration) addLearnerAndRemove(i int) {
 	added := m.add("", m.members, true)
 	m.members = append(m.members, added)
 	m.reach(afterStart)
-	m.reconfigure(added.Name+" is promoted", old, func(
-		ctx context.Context, c *clientv3.Client, members []*pb.Member,
-	) (err error) {
-		if m.auth && m.version == "3.5" { // it does not forward the credentials to the leader
-			c = m.clientOf(m.leader())
-		}
-		if find(members, added).GetIsLearner() {
-			_, err = c.MemberPromote(ctx, added.id)
-		}
-		return err
-	})
+	m.promote(added)
 	m.waitHealthy(added)
 	m.forwards[i].target.Store(&added.Client)
 	m.remove(old, m.others(old))
@@ -190,6 +180,21 @@ func (c *cluster) add(client string, others []*member, asLearner bool) *member {
 		initialCluster(append(slices.Clone(others), added)))
 	c.start(added, "kvorum")
 	return added
+}
+
+func (c *cluster) promote(added *member) {
+	c.t.Helper()
+	c.reconfigure(added.Name+" is promoted", c.members[0], func(
+		ctx context.Context, client *clientv3.Client, members []*pb.Member,
+	) (err error) {
+		if c.auth && c.version == "3.5" { // it does not forward the credentials to the leader
+			client = c.clientOf(c.leader())
+		}
+		if find(members, added).GetIsLearner() {
+			_, err = client.MemberPromote(ctx, added.id)
+		}
+		return err
+	})
 }
 
 // remove removes a member and stops it. Like cluster managers, it first moves the leadership away,

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,7 +19,7 @@ func TestRollback(t *testing.T) {
 	forVersions(t, "3.5", func(t *testing.T, version string) {
 		for replaced := 1; replaced <= 3; replaced++ {
 			for i, after := range []string{"stop", "kill", "checkpoint", "snapshot"} {
-				if !*all && (replaced != 2 || after != "checkpoint") {
+				if !*all && (replaced != 2 || after != "kill") {
 					continue
 				}
 				t.Run(fmt.Sprintf("replaced=%d/%s", replaced, after), func(t *testing.T) {
@@ -70,7 +72,9 @@ func (l *load) waitCheckpoint(m *member) {
 	before, err := os.Stat(path)
 	must(l.t, err)
 	l.until(m.Name+" writes a checkpoint", func(ctx context.Context) error {
-		err := l.fill(ctx, m, 20)
+		// A checkpoint follows 64 MiB of log. A branch that is not taken fills only the log.
+		large := clientv3.OpPut("filler", strings.Repeat("x", 1<<20))
+		_, err := l.clientOf(m).Txn(ctx).Else(large).Commit()
 		if now, _ := os.Stat(path); now != nil && now.ModTime().After(before.ModTime()) {
 			return nil
 		}
@@ -186,5 +190,64 @@ func TestLossOfAnyMember(t *testing.T) {
 		must(t, leader.Start())
 		l.expectStatus("following", "possible")
 		l.finish()
+	})
+}
+
+// TestLearnerTrial adds a Kvorum learner, sends clients to it, starts etcd on the directory that it
+// created, and removes it.
+func TestLearnerTrial(t *testing.T) {
+	forVersions(t, "", func(t *testing.T, version string) {
+		s := setup{version: version, size: 3, tls: true, auth: true, movingClients: true}
+		l := startCluster(t, s).startLoad()
+		trial := l.add("", l.members, true)
+		l.waitHealthy(trial)
+		l.forwards[0].target.Store(&trial.Client)
+		l.restart(l.members[0], version) // its clients reconnect to the learner
+		l.waitWrites(100)
+		l.expectStatus("following", "possible")
+		l.forwards[0].target.Store(&l.members[0].Client)
+		l.stop(trial)
+		l.start(trial, version)
+		l.members = append(l.members, trial)
+		l.promote(trial)
+		l.finish()
+	})
+}
+
+// TestRollbackAfterCutover checks that "kvorum rollback-to-etcd" keeps the writes that were accepted
+// before the cutover, and only those.
+func TestRollbackAfterCutover(t *testing.T) {
+	forVersions(t, "", func(t *testing.T, version string) {
+		c := startCluster(t, setup{version: version, size: 3})
+		put := func(m *member, key string) {
+			c.until(key+" is written", func(ctx context.Context) error {
+				_, err := c.clientOf(m).Put(ctx, key, "")
+				return err
+			})
+		}
+		for _, m := range c.members {
+			put(c.members[0], "before/"+m.Name)
+			c.restart(m, "kvorum")
+		}
+		c.expectStatus("complete", "impossible")
+		put(c.members[0], "after")
+		for _, m := range c.members {
+			c.stop(m)
+		}
+		for _, m := range c.members {
+			out, err := exec.Command(program(t, "kvorum"), "rollback-to-etcd", m.Dir).CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			c.start(m, version)
+		}
+		c.waitHealthy(c.members...)
+		for _, m := range c.members {
+			resp, err := c.clientOf(m).Get(c.ctx, "", clientv3.WithPrefix())
+			must(t, err)
+			if len(resp.Kvs) != 3 || string(resp.Kvs[0].Key) != "before/m1" {
+				t.Errorf("%s has %v", m.Name, resp.Kvs)
+			}
+		}
 	})
 }

@@ -137,7 +137,7 @@ func TestOneByOne(t *testing.T) {
 		must(t, m.Stop(procs.DefaultStopGrace))
 		must(t, after.Members[i].Start())
 		must(t, after.Members[i].Printed(ctx))
-		if i == 1 { // two Kvorum members form a quorum without the third
+		if i == 1 { // keep a quorum when the third member stops
 			must(t, after.Members[0].Ready(ctx))
 		}
 	}
