@@ -244,13 +244,13 @@ func (s *suite) runOne(ctx context.Context, t test) (result, error) {
 	defer out.Close()
 
 	args := []string{
-		"-test.v", "-test.run=^" + t.name + "$", "-test.timeout=" + s.limit.String(),
-		"-bin-dir=" + filepath.Join(s.dir, "bin"),
+		s.binaries[t.pkg], "-test.v", "-test.run=^" + t.name + "$",
+		"-test.timeout=" + s.limit.String(), "-bin-dir=" + filepath.Join(s.dir, "bin"),
 	}
 	if upgradeTests.MatchString(t.name) {
 		args = append(args, "-bin-last-release="+filepath.Join(s.dir, "bin", previousRelease))
 	}
-	cmd, err := supervisor(ctx, s.binaries[t.pkg], args...)
+	cmd, err := supervisor(ctx, args...)
 	if err != nil {
 		return r, err
 	}
