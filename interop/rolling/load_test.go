@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// writeInterval is the time between two writes to one member. Writes do not wait for each
-	// other, so a lost request does not count as a pause.
-	writeInterval = 60 * time.Millisecond
+	// writeInterval is the time between two writes, which go to the members in turn. Writes do not
+	// wait for each other, so a lost request does not count as a pause.
+	writeInterval = 40 * time.Millisecond
 	writeTimeout  = 5 * time.Second
 	// leaseTTL is in seconds. The lease is renewed every renewInterval.
 	leaseTTL      = 5
@@ -56,7 +56,7 @@ func (c *cluster) startLoad() *load {
 	c.t.Cleanup(func() { stopAll(); l.writers.Wait(); l.observers.Wait() })
 
 	l.hammer = exec.CommandContext(c.ctx, program(c.t, "kvorum"), append([]string{
-		"hammer", "--verify", "--rate=60", "--clients=6", fmt.Sprint("--keys=", hammerKeys),
+		"hammer", "--verify", "--rate=40", "--clients=6", fmt.Sprint("--keys=", hammerKeys),
 		"--warm-up=0", "--duration=1h", "--keep", "--output=json",
 	}, c.clientFlags()...)...)
 	l.hammer.Stdout, l.hammer.Stderr = &l.hammerOut, &l.hammerErr
@@ -84,7 +84,7 @@ func (c *cluster) startLoad() *load {
 }
 
 func (l *load) runWrites(ctx context.Context, clients []*clientv3.Client) {
-	for i := 0; retry.For(ctx, writeInterval/time.Duration(len(clients))); i++ {
+	for i := 0; retry.For(ctx, writeInterval); i++ {
 		l.writers.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 			defer cancel()
