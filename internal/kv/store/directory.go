@@ -187,7 +187,7 @@ func Open(opts Options) (*Store, error) {
 	s.rejections.since = pos.Index + 1
 	if !opts.Deterministic {
 		s.running.Add(1)
-		go s.runPrune()
+		go s.runPrune(s.CompactRevision())
 		s.triggerPrune(g)
 	}
 	return s, nil

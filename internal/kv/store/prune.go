@@ -45,9 +45,10 @@ func (s *Store) triggerPrune(g *generation) {
 }
 
 // runPrune removes compacted revisions in small steps, so that writes can proceed in between.
-func (s *Store) runPrune() {
+// reported is the compaction revision at startup. The caller reads it, because a compaction can be
+// applied before this goroutine runs.
+func (s *Store) runPrune(reported int64) {
 	defer s.running.Done()
-	reported := s.CompactRevision()
 	for {
 		select {
 		case <-s.prune:
