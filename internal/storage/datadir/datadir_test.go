@@ -32,8 +32,8 @@ func TestIdentityFile(t *testing.T) {
 			t.Errorf("cut to %d bytes: %+v, %v", i, got, err)
 		}
 	}
-	if _, err := decodeIdentity(identityLine{Format: 4}.encode()); !errors.Is(err, ErrNewer) {
-		t.Errorf("format 4: %v", err)
+	if _, err := decodeIdentity(identityLine{Format: 99}.encode()); !errors.Is(err, ErrNewer) {
+		t.Errorf("format 99: %v", err)
 	}
 	// Release e8515da supports only format 1, and must not start on a migrated directory.
 	id.Etcd.Database = 7
@@ -64,7 +64,7 @@ func TestClaim(t *testing.T) {
 			"letter.txt",
 		},
 		"newer": {func(fs vfs.FS) {
-			writeFile(t, fs, "d/IDENTITY", string(identityLine{Format: 4}.encode()))
+			writeFile(t, fs, "d/IDENTITY", string(identityLine{Format: 99}.encode()))
 		}, mine, ErrNewer, "newer version"},
 		"damaged": {
 			func(fs vfs.FS) { writeFile(t, fs, "d/IDENTITY", "{}\n") }, mine, ErrDamaged,

@@ -129,9 +129,14 @@ func (r *Resolver) resolve(req *pb.InternalRaftRequest, withReads bool) (Decisio
 	}
 	if req.LeaseCheckpoint != nil && !r.opts.PersistsCheckpoints &&
 		(accepts.minor < 6 || PredatesCheckpoints(r.opts.ClusterVersion)) {
-		return d, nil // members that have applied it keep no trace of it in their database
+		// Members that have applied it keep no trace of it in their database. It still clears a
+		// checkpoint from before a downgrade, which would otherwise shorten the lease.
+		accepted = proto.CloneOf(accepted)
+		for _, c := range accepted.LeaseCheckpoint.Checkpoints {
+			c.Remaining_TTL = 0
+		}
 	}
-	if withReads && accepted != req {
+	if withReads && req.Txn != nil && accepted != req {
 		accepted = accepts.withHarmlessReads(req, &d)
 	}
 	var err error

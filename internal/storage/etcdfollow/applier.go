@@ -1,6 +1,7 @@
 package etcdfollow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -94,7 +95,7 @@ func (a *applier) request(e *raftpb.Entry) error {
 	}
 	if d.Command == nil {
 		if local {
-			own.result = a.resultWithoutCommand(req, d.Rejection)
+			own.result = &store.Result{Err: cmp.Or(d.Rejection, store.ErrInvalidRequest)}
 			a.result.outcomes = append(a.result.outcomes, own)
 		}
 		a.add(e, group.Entry{})
@@ -138,18 +139,6 @@ func (a *applier) resolve(req *pb.InternalRaftRequest, local bool) (d etcdapply.
 	return d, fmt.Errorf("%w: no etcd member has reported its version: set KVORUM_ETCD_VERSION to "+
 		"the version that \"etcd --version\" prints for the replaced binary, such as "+
 		"KVORUM_ETCD_VERSION=3.5.21, and restart", d.Ambiguous)
-}
-
-func (a *applier) resultWithoutCommand(req *pb.InternalRaftRequest, rejection error) *store.Result {
-	switch {
-	case rejection != nil:
-		return &store.Result{Err: rejection}
-	case req.LeaseCheckpoint != nil:
-		return &store.Result{Response: &pb.LeaseCheckpointResponse{
-			Header: &pb.ResponseHeader{Revision: a.store.Revision()},
-		}}
-	}
-	return &store.Result{Err: store.ErrInvalidRequest}
 }
 
 // change applies a membership change.

@@ -154,3 +154,41 @@ func (o *cutover) mustFollow(c *core) bool {
 	return c.applied.Config.IsQuorum(kvorum...) || !c.applied.Config.IsQuorum(remaining...) ||
 		c.silence() >= graceTimeouts*c.electionTicks
 }
+
+// campaignPlan is the schedule on which a member campaigns right after its cutover.
+type campaignPlan struct {
+	term group.Term
+	// wait is the number of ticks until the next campaign, and every is the interval after that.
+	wait, every int
+}
+
+// campaignPlan lets the former caretaker, which has the newest log, campaign first and most often.
+// The other voters follow in order of their IDs.
+func (c *core) campaignPlan() campaignPlan {
+	plan := campaignPlan{term: c.term(), every: 1}
+	if c.cutover.first {
+		return plan
+	}
+	plan.every = max(1, len(c.applied.Config.Voters))
+	for _, id := range c.applied.Config.Voters {
+		if id < c.id {
+			plan.wait++
+		}
+	}
+	if c.cutover.sealed != 0 {
+		plan.wait += c.fraction(3)
+	}
+	return plan
+}
+
+// isDue is called once per tick with the current term, and reports whether to campaign now.
+func (p *campaignPlan) isDue(term group.Term) bool {
+	if term != p.term { // let the election in progress finish
+		p.term, p.wait = term, p.every+2
+	}
+	if p.wait--; p.wait >= 0 {
+		return false
+	}
+	p.wait = p.every - 1
+	return true
+}

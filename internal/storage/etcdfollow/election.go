@@ -26,6 +26,9 @@ type election struct {
 	hadLeader bool       // a leader has been known since startup
 	contactAt int        // tick of the last message from a leader
 	lostTicks int        // ticks since the leader was lost
+	// suspectUntil is set when the leader closes a connection. Its last messages can still arrive on
+	// other connections, so until that tick, a silence of suspectTicks means that it is gone.
+	suspectUntil int
 	// quietUntil is the tick before which this member leaves the election to another candidate.
 	quietUntil int
 	backoff    int // length of the last quiet period; doubles with every term without a leader
@@ -33,6 +36,8 @@ type election struct {
 	// that have a newer log.
 	responded, rejected []group.MemberID
 }
+
+const suspectTicks = 2
 
 // silence returns the number of ticks since the last contact with a leader.
 func (c *core) silence() int { return c.ticks - c.election.contactAt }
@@ -51,7 +56,9 @@ func (e *election) observe(c *core) {
 		e.backoff = min(max(c.fraction(5), 2*e.backoff), c.electionTicks)
 		e.quietUntil, e.responded, e.rejected = c.ticks+e.backoff, nil, nil
 	}
-	e.term = term
+	if term != e.term {
+		e.term, e.suspectUntil = term, 0
+	}
 }
 
 // received is called after Raft has processed m.
@@ -84,7 +91,7 @@ func (e *election) sending(c *core, m *raftpb.Message) {
 func (e *election) tick(c *core) {
 	e.observe(c)
 	if leader := c.leader(); leader != 0 {
-		if c.silence() < c.electionTicks {
+		if c.silence() < c.electionTicks && (c.ticks > e.suspectUntil || c.silence() < suspectTicks) {
 			return
 		}
 		_ = c.node.ForgetLeader()

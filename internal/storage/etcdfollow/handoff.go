@@ -47,44 +47,19 @@ func (m *Member) convert() (int, error) {
 	return len(tail), target.CutOver(m.cfg.Dir, m.cfg.Store, hard, tail)
 }
 
-// campaignPlan is the schedule, in ticks after the cutover, on which a member campaigns.
-type campaignPlan struct{ first, every, until int }
-
-// campaignPlan lets the former caretaker, which has the newest log, campaign first and most often.
-// The other voters follow in order of their IDs.
-func (c *core) campaignPlan() campaignPlan {
-	plan := campaignPlan{every: 1, until: 3 * c.electionTicks}
-	if c.cutover.first {
-		return plan
-	}
-	plan.every = max(1, len(c.applied.Config.Voters))
-	for _, id := range c.applied.Config.Voters {
-		if id < c.id {
-			plan.first++
-		}
-	}
-	if c.cutover.sealed != 0 {
-		plan.first += c.fraction(3)
-	}
-	return plan
-}
+// electTimeouts is the number of election timeouts after which Elect gives up.
+const electTimeouts = 3
 
 // Elect makes the replica.Member that has taken over after the cutover campaign without waiting
-// for an election timeout. It returns once a leader is known, or after three election timeouts.
+// for an election timeout. It returns once a leader is known, or after electTimeouts.
 func (m *Member) Elect(ctx context.Context, native *replica.Member) {
 	ticker := time.NewTicker(m.cfg.TickInterval)
 	defer ticker.Stop()
-	term, next := native.Leadership().Term, m.plan.first
-	for tick := 0; tick < m.plan.until; tick++ {
-		switch s := native.Leadership(); {
-		case s.Leader != 0:
+	plan := m.plan
+	for range electTimeouts * m.cfg.ElectionTicks {
+		s := native.Leadership()
+		if s.Leader != 0 || plan.isDue(s.Term) && native.Campaign(ctx) != nil {
 			return
-		case s.Term != term: // let the election in progress finish
-			term, next = s.Term, tick+m.plan.every+2
-		case tick >= next:
-			if next = tick + m.plan.every; native.Campaign(ctx) != nil {
-				return
-			}
 		}
 		select {
 		case <-ticker.C:

@@ -78,6 +78,8 @@ type Member struct {
 
 	// applying is held during a job, so that the store can be read at one position.
 	applying sync.Mutex
+	// flushing keeps flushes of the store and installations of snapshots apart.
+	flushing sync.Mutex
 	// receiving and sending allow one snapshot at a time in each direction.
 	receiving, sending sync.Mutex
 	checkpoints        checkpoints
@@ -232,8 +234,8 @@ func (m *Member) TransferLeadership(ctx context.Context, to group.MemberID) erro
 
 // Flush makes the applied entries durable in the store.
 func (m *Member) Flush(context.Context) error {
-	m.applying.Lock() // a flush must not overlap with the installation of a snapshot
-	defer m.applying.Unlock()
+	m.flushing.Lock()
+	defer m.flushing.Unlock()
 	return m.cfg.Store.Flush()
 }
 

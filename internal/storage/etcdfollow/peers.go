@@ -82,6 +82,7 @@ func (c *core) disconnected(id group.MemberID) {
 	}
 	if id == c.leader() && id != c.id && !c.cutover.begun {
 		_ = c.node.ForgetLeader()
+		c.election.suspectUntil = c.ticks + 2*suspectTicks
 	}
 }
 

@@ -235,6 +235,8 @@ func (m *Member) installSnapshot(out *output) (*etcddir.Directory, error) {
 // loadSnapshot replaces the store's database with an installed snapshot, and closes from. After a
 // crash in between, etcdmigrate.Target.PrepareFollower rebuilds the store.
 func (m *Member) loadSnapshot(from *etcddir.Directory) error {
+	m.flushing.Lock()
+	defer m.flushing.Unlock()
 	began := time.Now()
 	if err := errors.Join(m.cfg.Target.Reload(m.cfg.Store, from), from.Close()); err != nil {
 		return fmt.Errorf("failed to load the leader's snapshot at index %d: %w", from.Index, err)

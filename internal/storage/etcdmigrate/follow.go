@@ -124,9 +124,9 @@ func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, wal.Close()) }()
-	interrupted := !id.Complete || id.Etcd.Files != datadir.EtcdInPlace || id.LogDir != p.LogDir
-	if !interrupted && p.isDerived(dir, id, wal) {
-		return nil
+	changed := !id.Complete || id.Etcd.Files != datadir.EtcdInPlace || id.LogDir != p.LogDir
+	if !changed && p.isDerived(dir, id, wal) {
+		return dir.ResetLog() // an interrupted cutover may have left one
 	}
 	from, err := wal.Directory()
 	if err != nil {
@@ -195,7 +195,9 @@ func (p Target) derive(dir *datadir.Dir, id datadir.Identity, from *etcddir.Dire
 		return err
 	}
 	t.result.Index, t.result.Last, t.result.Members = from.Index, from.Log.Last, len(from.Members)
-	p.logResult(id, &t.result, from, began)
+	if from.Index > 0 { // a joining member has no data yet
+		p.logResult(id, &t.result, from, began)
+	}
 	return nil
 }
 

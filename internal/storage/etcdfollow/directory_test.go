@@ -1,0 +1,186 @@
+package etcdfollow
+
+import (
+	"math"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+// markFollowing gives an etcd directory the identity of a follower without a database.
+func markFollowing(t *testing.T, fs vfs.FS) {
+	t.Helper()
+	must(t, datadir.Nest(fs, "d"))
+	changeIdentity(t, fs, func(id *datadir.Identity) {
+		*id = datadir.Identity{Complete: true, Etcd: datadir.Etcd{Following: true, Replayed: true}}
+	})
+}
+
+func changeIdentity(t *testing.T, fs vfs.FS, change func(*datadir.Identity)) {
+	t.Helper()
+	dir, err := datadir.Open(fs, "d")
+	must(t, err)
+	id, _ := dir.Read()
+	change(&id)
+	must(t, dir.Write(id), dir.Close())
+}
+
+// crashImages runs do, and returns what a power cut before each sync or rename may leave.
+func crashImages(mem *vfs.MemFS, do func(vfs.FS)) (images []vfs.FS) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	do(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData ||
+			op.Kind == errorfs.OpRename {
+			images = append(images, mem.CrashClone(vfs.CrashCloneCfg{
+				UnsyncedDataPercent: 100 * (len(images) % 2), RNG: rng,
+			}))
+		}
+		return nil
+	})))
+	return append(images, mem.CrashClone(vfs.CrashCloneCfg{}))
+}
+
+// TestR42CutoverCrash checks that a crash at any step leaves either a follower that etcd can
+// replace, or a member with the same term, vote and entries on which etcd cannot start.
+func TestR42CutoverCrash(t *testing.T) {
+	mem := etcdDirectory(t, 1, twoURLs, encode(put("a", 1)), encode(put("b", 1)))
+	dir, s := openStore(t, mem, nil)
+	wal, err := etcddir.OpenWriter(targetOn(mem).WriterOptions())
+	must(t, err)
+	tail, err := wal.Entries(3, 6, math.MaxUint64)
+	must(t, err, wal.Close(), s.Close(), dir.Close())
+	var following, native int
+	for _, fs := range crashImages(mem, func(fs vfs.FS) {
+		dir, s := openStore(t, fs, nil)
+		must(t, targetOn(fs).CutOver(dir, s, wal.HardState(), tail), s.Close(), dir.Close())
+	}) {
+		follows, err := targetOn(fs).PrepareFollower(nil)
+		must(t, err)
+		if guarded := !etcddir.Exists(fs, "d"); guarded == follows {
+			t.Fatalf("following: %v, guarded: %v\n%s", follows, guarded, fs)
+		}
+		exists, err := raftlog.Exists(fs, datadir.LogPath(fs, "d"))
+		if must(t, err); follows && !exists {
+			following++
+			continue
+		}
+		log, err := raftlog.Open(raftlog.Options{
+			FS: fs, Dir: datadir.LogPath(fs, "d"), SegmentSizeBytes: 32 << 10,
+			Identity: raftlog.Identity{Cluster: testCluster, Member: 1},
+		})
+		must(t, err)
+		last, err := log.LastIndex()
+		if hard := log.HardState(); follows || last != 5 || hard.GetTerm() != 2 || hard.GetVote() != 1 {
+			t.Fatalf("following: %v, last index %d, hard state %v", follows, last, hard)
+		}
+		entries, readErr := log.Entries(5, 6, math.MaxUint64)
+		must(t, err, readErr, log.Close())
+		if b, err := group.DecodeBatch(entries[0].GetData()); err != nil || len(b.Commands) != 1 {
+			t.Fatalf("the last entry has %v, %v", b, err)
+		}
+		native++
+	}
+	if following == 0 || native == 0 {
+		t.Errorf("%d crashes left a follower, and %d a native member", following, native)
+	}
+}
+
+func TestFirstStartCrash(t *testing.T) {
+	for mem, join := range map[*vfs.MemFS]*etcdmigrate.Join{
+		etcdDirectory(t, 1, twoURLs): nil, vfs.NewCrashableMem(): {Cluster: testCluster, ID: 1},
+	} {
+		prepare := func(fs vfs.FS) {
+			dir, s := openStore(t, fs, join)
+			id, err := dir.Read()
+			if must(t, err, s.Close(), dir.Close()); id.Cluster != testCluster || !id.Complete {
+				t.Fatalf("got %+v", id)
+			}
+		}
+		for _, fs := range crashImages(mem, prepare) {
+			prepare(fs)
+		}
+	}
+}
+
+// TestDatabaseIsRebuiltAfterEtcd checks that the derived database is kept across restarts, unless
+// etcd has run in between.
+func TestDatabaseIsRebuiltAfterEtcd(t *testing.T) {
+	m := newTestMember(t, 1)
+	m.fs = etcdDirectory(t, 1, twoURLs, encode(put("a", 1)))
+	m.start()
+	eventually(t, "the WAL to be applied", func() bool { return m.cfg.Store.Revision() == 2 })
+	m.stop()
+	revision := func() int64 {
+		dir, s := openStore(t, m.fs, nil)
+		defer func() { must(t, s.Close(), dir.Close()) }()
+		return s.Revision()
+	}
+	if got := revision(); got != 2 {
+		t.Errorf("got revision %d after a restart", got)
+	}
+	changeIdentity(t, m.fs, func(id *datadir.Identity) { id.Etcd.Database++ })
+	if got := revision(); got != 1 {
+		t.Errorf("got revision %d after etcd has run, want that of its database", got)
+	}
+}
+
+// TestDatabaseAheadOfTheWAL starts a member after etcd has applied an entry that it had not synced.
+func TestDatabaseAheadOfTheWAL(t *testing.T) {
+	m := newTestMember(t, 1)
+	m.fs = etcdDirectory(t, 1, twoURLs, encode(put("a", 1)))
+	m.start()
+	eventually(t, "the WAL to be applied", func() bool { return m.cfg.Store.Revision() == 2 })
+	must(t, m.checkpoint())
+	m.stop()
+	ahead := m.fs
+	m.fs = etcdDirectory(t, 1, twoURLs)
+	must(t, vfs.CopyAcrossFS(ahead, "d/member/snap/db", m.fs, "d/member/snap/db"))
+	m.start()
+	if s := m.LogStatus(); s.Last != 4 || m.cfg.Store.Revision() != 2 {
+		t.Errorf("got %+v at revision %d", s, m.cfg.Store.Revision())
+	}
+}
+
+// TestOfflineCutover checks the conversion for --force-new-cluster.
+func TestOfflineCutover(t *testing.T) {
+	fs := etcdDirectory(t, 1, twoURLs, encode(put("a", 1)))
+	dir, s := openStore(t, fs, nil)
+	must(t, s.Close(), dir.Close(), targetOn(fs).Prepare())
+	following, err := targetOn(fs).PrepareFollower(nil)
+	exists, logErr := raftlog.Exists(fs, datadir.LogPath(fs, "d"))
+	if must(t, err, logErr); following || !exists {
+		t.Errorf("following: %v, Raft log: %v", following, exists)
+	}
+}
+
+func TestSingleMemberIsMigratedInPlace(t *testing.T) {
+	following, err := targetOn(etcdDirectory(t, 1, twoURLs[:1])).PrepareFollower(nil)
+	if must(t, err); following {
+		t.Error("a single member follows")
+	}
+}
+
+func TestHeldProposalsAreBounded(t *testing.T) {
+	w := newWorld(t, 1, 1, 0)
+	n := w.nodes[0]
+	w.hold = true
+	w.replace(n, Kvorum)
+	n.core.cutover.sealing = true
+	for range 20 {
+		n.core.receive(&raftpb.Message{
+			Type: raftpb.MsgProp.Enum(), Entries: []*raftpb.Entry{{Data: make([]byte, 1<<20)}},
+		})
+	}
+	if held := len(n.core.caretaker.held); held != maxHeldBytes>>20-1 {
+		t.Errorf("holding %d proposals of 1 MiB", held)
+	}
+}

@@ -1,0 +1,252 @@
+package etcdfollow
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/membershippb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/replica"
+)
+
+func TestR40WritesSurviveAPowerCut(t *testing.T) {
+	all := newCluster(t)
+	startAll(all...)
+	for round := range int64(3) {
+		for i, m := range all {
+			got := m.do(put("k", 1)).Response.(*pb.PutResponse).Header.Revision
+			if want := 2 + 3*round + int64(i); got != want {
+				t.Fatalf("got revision %d, want %d", got, want)
+			}
+		}
+		checkEqual(t, all...)
+		for _, m := range all {
+			m.cutPower()
+		}
+		startAll(all...)
+	}
+}
+
+// TestCheckpointsAndSnapshots checks that the WAL stays bounded, and that members that need deleted
+// entries receive a snapshot.
+func TestCheckpointsAndSnapshots(t *testing.T) {
+	all := newCluster(t)
+	for _, m := range all {
+		m.configure = func(c *Config) { c.CheckpointBytes = 100 << 10 }
+	}
+	startAll(all[:2]...)
+	joiner := newTestMember(t, 4)
+	add := changeOf(raftpb.ConfChangeAddLearnerNode, joiner.id, joiner.url)
+	all[0].do(put("first", 1)) // a new leader ignores changes until it has applied its log
+	must(t, all[0].ProposeChange(t.Context(), add), all[0].do(&pb.InternalRaftRequest{
+		DowngradeInfoSet: &membershippb.DowngradeInfoSetRequest{Enabled: true, Ver: "3.5.0"},
+	}).Err)
+	eventually(t, "old WAL files to be deleted", func() bool {
+		all[0].putMany(1000)
+		return !slices.ContainsFunc(all[:2], func(m *testMember) bool {
+			first, _ := m.wal.FirstIndex()
+			return first < 100
+		})
+	})
+	joiner.fs = vfs.NewCrashableMem()
+	joiner.join = &etcdmigrate.Join{Cluster: testCluster, ID: uint64(joiner.id)}
+	all = append(all, joiner)
+	startAll(all[2:]...)
+	checkEqual(t, all...)
+	joiner.putMany(10)
+	for _, m := range all {
+		m.cutPower()
+	}
+	startAll(all...)
+	checkEqual(t, all...)
+}
+
+func TestMembershipChanges(t *testing.T) {
+	all := newCluster(t)
+	startAll(all...)
+	joiner := newTestMember(t, 4)
+	promote := func(id string) *raftpb.ConfChange {
+		return &raftpb.ConfChange{
+			Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(id[0] - '0')),
+			Context: []byte(`{"id":` + id + `,"isPromote":true}`),
+		}
+	}
+	change := func(c *raftpb.ConfChange, want error) {
+		t.Helper()
+		for _, m := range all[:3] { // the leader must have applied the previous change
+			m.do(put("k", 1))
+		}
+		if err := all[0].ProposeChange(t.Context(), c); !errors.Is(err, want) {
+			t.Fatalf("%v: got %v, want %v", c, err, want)
+		}
+	}
+	const learner, remove = raftpb.ConfChangeAddLearnerNode, raftpb.ConfChangeRemoveNode
+	change(changeOf(learner, 4, joiner.url), nil)
+	change(changeOf(learner, 4, "http://127.0.0.1:1"), store.ErrMemberExists)
+	change(changeOf(learner, 5, joiner.url), store.ErrPeerURLExists)
+	change(changeOf(learner, 5, "http://127.0.0.1:1"), store.ErrTooManyLearners)
+	change(changeOf(remove, 5, ""), store.ErrMemberNotFound)
+	change(promote("2"), store.ErrMemberNotLearner)
+
+	joiner.fs = vfs.NewCrashableMem()
+	joiner.join = &etcdmigrate.Join{Cluster: testCluster, ID: 4}
+	joiner.configure = func(c *Config) { c.Seeds = all[0].cfg.Store.Members() }
+	joiner.start()
+	joiner.cutPower()
+	joiner.join = nil
+	joiner.start()
+	change(promote("4"), nil)
+	checkEqual(t, append(all, joiner)...)
+	if config := joiner.Status().Config; len(config.Voters) != 4 || len(config.Learners) != 0 {
+		t.Errorf("got %+v after the promotion", config)
+	}
+
+	change(changeOf(remove, 4, ""), nil)
+	if <-joiner.Done(); !errors.Is(joiner.Err(), replica.ErrRemoved) {
+		t.Errorf("the removed member stopped with %v", joiner.Err())
+	}
+	change(changeOf(learner, 4, joiner.url), store.ErrMemberRemoved)
+}
+
+func TestUnsupportedEntryStopsTheMember(t *testing.T) {
+	text := func(b []byte, field protowire.Number, value string) []byte {
+		return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), value)
+	}
+	for name, data := range map[string][]byte{
+		"v2 key space": text(text(text(nil, 2, "PUT"), 3, "/1/key"), 4, "value"),
+		"unknown type": text(nil, 1999, "x"),
+	} {
+		all := newCluster(t)
+		startAll(all...)
+		all[0].do(put("k", 1))
+		_, err := all[0].submit(1, raftpb.EntryNormal, data, 0)
+		must(t, err)
+		// The leader stops too, so other members may never find out that the entry is committed.
+		var m *testMember
+		select {
+		case <-all[0].Done():
+			m = all[0]
+		case <-all[1].Done():
+			m = all[1]
+		case <-all[2].Done():
+			m = all[2]
+		}
+		if !errors.Is(m.Err(), etcddir.ErrUnsupported) || !strings.Contains(m.Err().Error(), name) {
+			t.Errorf("%s: the member stopped with %v", name, m.Err())
+		}
+		m.stop()
+		from, err := etcddir.Open(m.fs, "d", "")
+		must(t, err)
+		tail, err := from.Tail()
+		must(t, err, from.Close())
+		if !slices.ContainsFunc(tail, func(e *raftpb.Entry) bool {
+			return slices.Equal(e.GetData(), data)
+		}) {
+			t.Errorf("%s: the entry is not in etcd's WAL", name)
+		}
+	}
+}
+
+func TestProposeAsLeader(t *testing.T) {
+	all := newCluster(t)
+	startAll(all...)
+	must(t, all[0].TransferLeadership(t.Context(), 1))
+	all[0].do(put("k", 1))
+	old := all[0].Leadership().Term
+	must(t, all[0].TransferLeadership(t.Context(), 0))
+	p, err := all[0].ProposeAsLeader(old, put("k", 1))
+	must(t, err)
+	<-p.Done()
+	if _, err := p.Result(); !errors.Is(err, store.ErrLeaderChanged) {
+		t.Errorf("a deposed leader got %v", err)
+	}
+}
+
+func TestRequestLimits(t *testing.T) {
+	m := newCluster(t)[0]
+	m.start() // without a quorum
+	var first *Proposal
+	for i := range maxProposals + 1 {
+		p, err := m.Propose(put("k", 1))
+		if errors.Is(err, replica.ErrOverloaded) != (i == maxProposals) {
+			t.Fatalf("proposal %d: %v", i, err)
+		}
+		if i == 0 {
+			first = p
+		}
+	}
+	for i := range maxReads + 1 {
+		if _, err := m.BeginRead(); errors.Is(err, replica.ErrOverloaded) != (i == maxReads) {
+			t.Fatalf("read %d: %v", i, err)
+		}
+	}
+	if _, err := first.GiveUp(context.Canceled); !errors.Is(err, replica.ErrNoLeader) {
+		t.Errorf("a proposal without a leader ended with %v", err)
+	}
+	m.stop()
+	m.start()
+	_, err := m.submit(1, raftpb.EntryNormal, make([]byte, maxProposalBytes), 0)
+	must(t, err)
+	if _, err := m.Propose(put("k", 1)); !errors.Is(err, replica.ErrOverloaded) {
+		t.Errorf("a proposal above the size limit: %v", err)
+	}
+}
+
+// TestCutoverUnderLoad checks that every write is either applied or reported as not applied.
+func TestCutoverUnderLoad(t *testing.T) {
+	all := newCluster(t)
+	all[0].configure = func(c *Config) { c.Hold = false }
+	all[1].configure = all[0].configure
+	startAll(all...)
+	applied := make(chan int64)
+	for _, m := range all[:2] {
+		m.do(put("k", 1))
+		go func() {
+			n, err := int64(1), error(nil)
+			for err == nil {
+				var p *Proposal
+				if p, err = m.Propose(put("k", 1)); err != nil {
+					break
+				}
+				<-p.Done()
+				if _, err = p.Result(); err == nil {
+					n++
+				}
+			}
+			// A member that misses the notice, as on an overloaded machine, reports ErrUnknown.
+			if !errors.Is(err, ErrCutOver) && !errors.Is(err, replica.ErrUnknown) {
+				t.Errorf("member %d: %v", m.id, err)
+			}
+			if errors.Is(err, replica.ErrUnknown) {
+				n = -1 << 32
+			}
+			applied <- n
+		}()
+	}
+	all[2].configure = all[0].configure
+	all[2].stop()
+	all[2].start()
+	want, got := 1+<-applied+<-applied, int64(0)
+	for _, m := range all {
+		if <-m.Done(); !errors.Is(m.Err(), ErrCutOver) {
+			t.Fatalf("member %d stopped with %v", m.id, m.Err())
+		}
+		got = max(got, m.cfg.Store.Revision())
+		if etcddir.Exists(m.fs, "d") {
+			t.Errorf("etcd can start on member %d", m.id)
+		}
+	}
+	if want > 0 && got != want {
+		t.Errorf("got revision %d, want %d", got, want)
+	}
+}
