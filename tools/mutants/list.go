@@ -199,7 +199,7 @@ var mutants = []mutant{
 		file:    "internal/storage/etcdfollow/proposals.go",
 		from:    "case p.term > sealed:",
 		to:      "case false:",
-		pkg:     "internal/storage/etcdfollow", tests: "TestR42Migration.*",
+		pkg:     "internal/storage/etcdfollow", tests: "TestR41.*",
 	},
 	{
 		name: "shared-read-index", rule: "R41",

@@ -121,7 +121,8 @@ func (a *applier) request(e *raftpb.Entry) error {
 func (a *applier) resolve(req *pb.InternalRaftRequest, local bool) (d etcdapply.Decision, _ error) {
 	for _, wait := range []bool{false, true} {
 		var err error
-		if options := a.rules(wait).ForFollower(a.store); a.resolver == nil || options != a.options {
+		options := a.rules(wait).ForFollower(a.store)
+		if a.resolver == nil || options != a.options {
 			if a.resolver, err = etcdapply.NewResolver(liveState{a}, options); err != nil {
 				return d, err
 			}

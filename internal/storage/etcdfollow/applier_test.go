@@ -54,7 +54,8 @@ func TestApplierMatchesEtcd(t *testing.T) {
 			summaries = append(summaries, summarize(t, newApplier(t, fs, version).store))
 		}
 		if summaries[0] != summaries[1] {
-			t.Errorf("%s: applying the WAL gives\n%s\netcd has\n%s", version, summaries[0], summaries[1])
+			t.Errorf("%s: applying the WAL gives\n%s\netcd has\n%s", version, summaries[0],
+				summaries[1])
 		}
 	}
 }
@@ -126,7 +127,8 @@ func TestRejections(t *testing.T) {
 		check(want, put("k", 1))
 		check(nil, alarm(pb.AlarmRequest_DEACTIVATE, kind))
 	}
-	check(store.ErrLeaseNotFound, &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 7}})
+	check(store.ErrLeaseNotFound,
+		&pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 7}})
 	for _, name := range []string{"root", "guest"} {
 		check(nil, &pb.InternalRaftRequest{
 			AuthUserAdd: &pb.AuthUserAddRequest{Name: name, HashedPassword: "aGFzaA=="},
@@ -143,7 +145,9 @@ func TestRejections(t *testing.T) {
 	})
 	check(nil, &pb.InternalRaftRequest{AuthEnable: &pb.AuthEnableRequest{}})
 	as := func(user string, age uint64, req *pb.InternalRaftRequest) *pb.InternalRaftRequest {
-		req.Header = &pb.RequestHeader{Username: user, AuthRevision: a.store.Auth().Revision() - age}
+		req.Header = &pb.RequestHeader{
+			Username: user, AuthRevision: a.store.Auth().Revision() - age,
+		}
 		return req
 	}
 	check(auth.ErrUserEmpty, put("k", 1))

@@ -107,7 +107,8 @@ func (c *core) progress() (all []replicacore.Progress) {
 		id := group.MemberID(raw)
 		p := replicacore.Progress{
 			Member: id, Match: group.Index(pr.Match), Learner: kind == raft.ProgressTypeLearner,
-			Active: id == c.id || c.isResponsive(id), Replicating: pr.State == tracker.StateReplicate,
+			Active:      id == c.id || c.isResponsive(id),
+			Replicating: pr.State == tracker.StateReplicate,
 		}
 		p.Recent = p.Active && pr.Match > 0 && pr.Match+maxRecentLag >= committed &&
 			(p.Replicating || pr.Match >= committed)

@@ -246,8 +246,8 @@ func summarize(t *testing.T, s *store.Store) string {
 	must(t, err)
 	version, _ := s.ClusterVersion()
 	users, table := s.Auth().Table(), s.MemberTable()
-	return fmt.Sprintf("%+v\n%v\n%v %v %v\n%v %v %v %v\n%+v", hash, s.Leases(), s.Alarms(0), version,
-		s.Downgrade(), users.Enabled, users.Revision, users.Users, users.Roles, table)
+	return fmt.Sprintf("%+v\n%v\n%v %v %v\n%v %v %v %v\n%+v", hash, s.Leases(), s.Alarms(0),
+		version, s.Downgrade(), users.Enabled, users.Revision, users.Users, users.Roles, table)
 }
 
 // checkEqual waits for the members to catch up, and compares their contents.

@@ -79,7 +79,8 @@ func TestR42CutoverCrash(t *testing.T) {
 		})
 		must(t, err)
 		last, err := log.LastIndex()
-		if hard := log.HardState(); follows || last != 5 || hard.GetTerm() != 2 || hard.GetVote() != 1 {
+		hard := log.HardState()
+		if follows || last != 5 || hard.GetTerm() != 2 || hard.GetVote() != 1 {
 			t.Fatalf("following: %v, last index %d, hard state %v", follows, last, hard)
 		}
 		entries, readErr := log.Entries(5, 6, math.MaxUint64)

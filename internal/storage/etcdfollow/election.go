@@ -26,8 +26,8 @@ type election struct {
 	hadLeader bool       // a leader has been known since startup
 	contactAt int        // tick of the last message from a leader
 	lostTicks int        // ticks since the leader was lost
-	// suspectUntil is set when the leader closes a connection. Its last messages can still arrive on
-	// other connections, so until that tick, a silence of suspectTicks means that it is gone.
+	// suspectUntil is set when the leader closes a connection. Its last messages can still arrive
+	// on other connections, so until that tick, a silence of suspectTicks means that it is gone.
 	suspectUntil int
 	// quietUntil is the tick before which this member leaves the election to another candidate.
 	quietUntil int
@@ -90,8 +90,12 @@ func (e *election) sending(c *core, m *raftpb.Message) {
 
 func (e *election) tick(c *core) {
 	e.observe(c)
-	if leader := c.leader(); leader != 0 {
-		if c.silence() < c.electionTicks && (c.ticks > e.suspectUntil || c.silence() < suspectTicks) {
+	if c.leader() != 0 {
+		timeout := c.electionTicks
+		if c.ticks <= e.suspectUntil {
+			timeout = suspectTicks
+		}
+		if c.silence() < timeout {
 			return
 		}
 		_ = c.node.ForgetLeader()

@@ -104,8 +104,8 @@ func (m *Member) ProposeAsLeader(term group.Term, req *pb.InternalRaftRequest) (
 	// A decoder merges this second header into the first. ID is its field 1.
 	id := m.requests.nextID()
 	header := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), id)
-	data = protowire.AppendBytes(protowire.AppendTag(data, headerField, protowire.BytesType), header)
-	return m.submit(id, raftpb.EntryNormal, data, term)
+	data = protowire.AppendTag(data, headerField, protowire.BytesType)
+	return m.submit(id, raftpb.EntryNormal, protowire.AppendBytes(data, header), term)
 }
 
 // ProposeChange proposes a membership change in etcd's format, and waits until it is applied. It

@@ -44,6 +44,8 @@ func (w *world) fault() {
 	}
 }
 
+func (w *world) allNative() bool { return w.count(Native) == len(w.nodes) }
+
 func (w *world) heal() {
 	for _, n := range w.nodes {
 		n.side = 0
@@ -86,8 +88,8 @@ func TestR42MigrationWithFaults(t *testing.T) {
 	}
 	t.Log(counts)
 	for _, name := range []string{
-		"read", "snapshot", "promotion", "rollback", "cutover by the caretaker", "cutover on notice",
-		"cutover after a peer",
+		"read", "snapshot", "promotion", "rollback", "cutover by the caretaker",
+		"cutover on notice", "cutover after a peer",
 	} {
 		if counts[name] == 0 && *seeds >= 60 {
 			t.Errorf("no seed covered the event %q", name)
@@ -166,6 +168,31 @@ func TestR41LeaderLoss(t *testing.T) {
 	}
 }
 
+// TestR41WriteInFlightAtTheCutover checks the outcome of a write that is in a member's log, but not
+// yet committed, when the member follows a peer that has cut over.
+func TestR41WriteInFlightAtTheCutover(t *testing.T) {
+	mixes(t, map[int][]int{3: {2}}, func(w *world) {
+		voters := slices.DeleteFunc(slices.Clone(w.nodes[:3]), func(n *node) bool {
+			return n.kind != Kvorum
+		})
+		n, peer := voters[0], voters[1]
+		for !slices.ContainsFunc(n.core.proposals.pending(), func(p *Proposal) bool {
+			return n.live.last() > uint64(n.core.committed()) &&
+				slices.Equal(p.data, n.live.entries[len(n.live.entries)-1].GetData())
+		}) {
+			w.run(1)
+		}
+		w.stop(peer, false)
+		w.start(peer, Native)
+		n.core.probed(peer.id, Native, false)
+		w.drive(n)
+		w.run(3 * timeoutMillis)
+		if w.checkWrites() == 0 {
+			w.failf("no write has an unknown outcome")
+		}
+	})
+}
+
 // TestR43BriefLossOfTheLastEtcd checks that the last etcd member can restart or be partitioned, and
 // that all members can then be rolled back.
 func TestR43BriefLossOfTheLastEtcd(t *testing.T) {
@@ -196,9 +223,34 @@ func TestR43BriefLossOfTheLastEtcd(t *testing.T) {
 func TestR43LastReplacement(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		w.replace(w.leader(), Kvorum)
-		w.await("the cutover", 2*timeoutMillis, func() bool { return w.count(Native) == len(w.nodes) })
+		w.await("the cutover", 2*timeoutMillis, w.allNative)
 		w.run(timeoutMillis)
 		w.checkNoUnknown()
+	})
+}
+
+// TestR42FaultDuringTheCutover checks the pause if a member is lost while some members have cut
+// over and others have not.
+func TestR42FaultDuringTheCutover(t *testing.T) {
+	mixes(t, lastEtcd, func(w *world) {
+		last := w.leader()
+		w.shutDown(last)
+		w.run(3 * timeoutMillis)
+		w.start(last, Kvorum)
+		for w.count(Native) == 0 {
+			w.run(1)
+		}
+		w.run(w.rng.IntN(3))
+		n := w.nodes[w.rng.IntN(len(w.nodes)-1)]
+		if n.side = w.rng.IntN(2); n.side == 0 {
+			w.stop(n, false)
+		}
+		w.run(4 * timeoutMillis)
+		if w.heal(); !n.up {
+			w.start(n, Kvorum)
+		}
+		w.await("the cutover", 2*timeoutMillis, w.allNative)
+		w.checkWrites()
 	})
 }
 
@@ -213,7 +265,7 @@ func TestR43HoldByOneMember(t *testing.T) {
 			w.failf("%d members have cut over", w.count(Native))
 		}
 		w.replace(held, Kvorum)
-		w.await("the cutover", 3*timeoutMillis, func() bool { return w.count(Native) == len(w.nodes) })
+		w.await("the cutover", 3*timeoutMillis, w.allNative)
 	})
 }
 

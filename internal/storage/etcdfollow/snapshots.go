@@ -188,7 +188,8 @@ func (m *Member) sendSnapshot(msg *raftpb.Message) {
 	m.sending.Lock()
 	defer m.sending.Unlock()
 	msg = proto.CloneOf(msg)
-	status, log := raft.SnapshotFinish, m.cfg.Target.Logger.With("to", fmt.Sprintf("%x", msg.GetTo()))
+	status := raft.SnapshotFinish
+	log := m.cfg.Target.Logger.With("to", fmt.Sprintf("%x", msg.GetTo()))
 	if err := m.withSnapshot(func(snapshot *raftpb.Snapshot, db io.Reader) error {
 		msg.Snapshot = snapshot
 		return m.transport.SendSnapshot(m.ctx, msg, db)

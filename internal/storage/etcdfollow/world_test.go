@@ -264,8 +264,9 @@ func (w *world) start(n *node, kind Kind) {
 	if n.kind != Kvorum {
 		n.raw, err = raft.NewRawNode(&raft.Config{
 			ID: uint64(n.id), ElectionTick: simTicks, HeartbeatTick: 1, MaxInflightMsgs: 256,
-			Storage: plainStorage{&n.live, w, n}, Applied: uint64(n.applied), MaxSizePerMsg: 1 << 20,
-			CheckQuorum: true, PreVote: n.kind == Native || !w.stormy || w.seed%4 != 0,
+			Storage: plainStorage{&n.live, w, n}, Applied: uint64(n.applied),
+			MaxSizePerMsg: 1 << 20,
+			CheckQuorum:   true, PreVote: n.kind == Native || !w.stormy || w.seed%4 != 0,
 			Logger: raftLogger{&raft.DefaultLogger{
 				Logger: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 			}},
@@ -349,7 +350,9 @@ func (w *world) send(from *node, messages []*raftpb.Message) {
 		w.checkDurable(from, m)
 		m, to := proto.CloneOf(m), w.nodes[m.GetTo()-1]
 		if m.GetType() == raftpb.MsgSnap {
-			w.after(from, 50, func() { from.raft().ReportSnapshot(uint64(to.id), raft.SnapshotFinish) })
+			w.after(from, 50, func() {
+				from.raft().ReportSnapshot(uint64(to.id), raft.SnapshotFinish)
+			})
 		}
 		if from.side != to.side || w.stormy && w.rng.IntN(50) == 0 {
 			continue
@@ -374,7 +377,8 @@ func (w *world) checkDurable(n *node, m *raftpb.Message) {
 	switch kind := m.GetType(); {
 	case m.GetReject() || hard.GetTerm() > m.GetTerm():
 	case kind == raftpb.MsgAppResp && m.GetIndex() > n.durable.last(),
-		kind == raftpb.MsgVoteResp && (hard.GetVote() != m.GetTo() || hard.GetTerm() != m.GetTerm()),
+		kind == raftpb.MsgVoteResp &&
+			(hard.GetVote() != m.GetTo() || hard.GetTerm() != m.GetTerm()),
 		kind == raftpb.MsgVote && hard.GetTerm() != m.GetTerm():
 		w.failf("member %d sent %v before it had synced", n.id, m)
 	}
@@ -386,7 +390,8 @@ func (w *world) persist(n *node, out *output) {
 		d.base, d.entries = w.positions[out.snapshot.GetMetadata().GetIndex()], nil
 	}
 	if len(out.entries) > 0 {
-		if kept := out.entries[0].GetIndex() - uint64(d.base.Index) - 1; kept < uint64(len(d.entries)) {
+		kept := out.entries[0].GetIndex() - uint64(d.base.Index) - 1
+		if kept < uint64(len(d.entries)) {
 			d.entries = slices.Clone(d.entries[:kept])
 		}
 		d.entries = append(d.entries, out.entries...)
@@ -497,7 +502,8 @@ func (w *world) cutOver(n *node) {
 	w.after(n, 20+w.rng.IntN(100), func() {
 		w.start(n, Native)
 		campaign := func() {
-			if s := n.raw.BasicStatus(); plan.isDue(group.Term(s.GetTerm())) && s.Lead == raft.None {
+			s := n.raw.BasicStatus()
+			if plan.isDue(group.Term(s.GetTerm())) && s.Lead == raft.None {
 				_ = n.raw.Campaign()
 			}
 		}
@@ -538,7 +544,7 @@ func (w *world) commit(e *raftpb.Entry) {
 	pos := w.positions[len(w.positions)-1]
 	pos.Index, pos.Term = group.Index(e.GetIndex()), group.Term(e.GetTerm())
 	if value := string(e.GetData()); e.GetType() == raftpb.EntryConfChange {
-		pos.Config = group.Configuration{Voters: pos.Config.Members()} // the only change; see promote
+		pos.Config = group.Configuration{Voters: pos.Config.Members()} // see promote
 		w.counts["promotion"]++
 	} else if value != "" {
 		if before, ok := w.indexOf[value]; ok {
@@ -580,7 +586,8 @@ func (w *world) request() {
 	newest := group.Index(len(w.history) - 1)
 	n.core.read(func(index group.Index, err error) {
 		if err == nil && (index < newest || n.applied < index) {
-			w.failf("stale read at member %d: index %d, but %d was applied before", n.id, index, newest)
+			w.failf("stale read at member %d: index %d, but %d was applied before", n.id,
+				index, newest)
 		} else if err == nil {
 			w.counts["read"]++
 		}
@@ -609,7 +616,9 @@ func (w *world) awaitProgress() {
 	w.t.Helper()
 	target := group.Index(len(w.history))
 	w.await("progress on all members", 30*timeoutMillis, func() bool {
-		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.up && n.applied < target })
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool {
+			return n.up && n.applied < target
+		})
 	})
 }
 

@@ -212,9 +212,9 @@ func (p Target) Reload(s *store.Store, from *etcddir.Directory) error {
 func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
 	req, err := etcddir.DecodeRequest(e)
 	if err == nil && req == nil && etcddir.WritesV2(e) {
-		err = fmt.Errorf("%w: entry %d writes to the v2 key space, and Kvorum has no v2 API: start "+
-			"etcd on this directory, move the applications to the v3 API, delete the v2 keys, "+
-			"and retry", etcddir.ErrUnsupported, e.GetIndex())
+		err = fmt.Errorf("%w: entry %d writes to the v2 key space, and Kvorum has no v2 API: "+
+			"start etcd on this directory, move the applications to the v3 API, delete the v2 "+
+			"keys, and retry", etcddir.ErrUnsupported, e.GetIndex())
 	}
 	return req, err
 }
