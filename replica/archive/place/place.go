@@ -30,35 +30,44 @@ func Open(text, keyFile string, make bool) (archive.Store, error) {
 }
 
 func open(text string, make bool) (archive.Store, error) {
+	dir, u, err := parse(text)
+	switch {
+	case err != nil:
+		return nil, err
+	case u != nil:
+		return openBucket(u)
+	}
+	return archive.OpenDirectory(dir, make)
+}
+
+// parse returns either the path of a directory or the URL of a bucket.
+func parse(text string) (dir string, bucket *url.URL, err error) {
 	if text == "" {
-		return nil, errForm
+		return "", nil, errForm
 	}
 	scheme, _, isURL := strings.Cut(text, "://")
 	if !isURL {
-		if err := checkPath(text); err != nil {
-			return nil, err
-		}
-		return archive.OpenDirectory(text, make)
+		return text, nil, checkPath(text)
 	}
 	u, err := url.Parse(text)
 	switch {
 	case err != nil: // The error would repeat the URL, including any password.
-		return nil, fmt.Errorf("%q is not a valid URL: %w", redact(text), errForm)
+		return "", nil, fmt.Errorf("%q is not a valid URL: %w", redact(text), errForm)
 	case scheme == "s3":
-		return openBucket(u)
+		return "", u, nil
 	case scheme == "gs" || scheme == "gcs":
-		return nil, fmt.Errorf("%q is not supported: for Google Cloud Storage, use "+
+		return "", nil, fmt.Errorf("%q is not supported: for Google Cloud Storage, use "+
 			"'s3://%s%s?endpoint=https://storage.googleapis.com'", redact(text), u.Host, u.Path)
 	case scheme == "http" || scheme == "https":
-		return nil, fmt.Errorf("%q is an endpoint: %w?endpoint=%s://%s", redact(text), errForm,
-			scheme, u.Host)
+		return "", nil, fmt.Errorf("%q is an endpoint: %w?endpoint=%s://%s", redact(text),
+			errForm, scheme, u.Host)
 	case scheme != "file":
-		return nil, fmt.Errorf("%q has an unsupported scheme: %w", redact(text), errForm)
+		return "", nil, fmt.Errorf("%q has an unsupported scheme: %w", redact(text), errForm)
 	case u.Host != "" && u.Host != "localhost" || u.Path == "" || u.RawQuery+u.Fragment != "":
-		return nil, fmt.Errorf("%q is not a valid file URL: expected an absolute path without "+
-			"a host or parameters, such as file:///var/backups/kvorum", redact(text))
+		return "", nil, fmt.Errorf("%q is not a valid file URL: expected an absolute path "+
+			"without a host or parameters, such as file:///var/backups/kvorum", redact(text))
 	}
-	return archive.OpenDirectory(u.Path, make)
+	return u.Path, nil, nil
 }
 
 // pathMistakes are the texts that are valid paths, but almost certainly mean something else.

@@ -89,7 +89,7 @@ func (b *bucket) do(ctx context.Context, request func(context.Context, *s3.Clien
 // Create implements archive.Store.
 func (b *bucket) Create(ctx context.Context, name string, data []byte) error {
 	id := rand.Text()
-	err := b.upload(ctx, name, data, s3.PutObjectInput{
+	_, err := b.upload(ctx, name, data, s3.PutObjectInput{
 		IfNoneMatch: aws.String("*"), Metadata: map[string]string{uploadIDKey: id},
 	})
 	if statusOf(err) != http.StatusPreconditionFailed {
@@ -110,12 +110,15 @@ func (b *bucket) Create(ctx context.Context, name string, data []byte) error {
 
 // Put implements archive.Store.
 func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	return b.explain(b.upload(ctx, name, data, s3.PutObjectInput{}), permissionPut)
+	_, err := b.upload(ctx, name, data, s3.PutObjectInput{})
+	return b.explain(err, permissionPut)
 }
 
 // upload sends data with a checksum in a header. Buckets with Object Lock require a checksum,
 // and Content-MD5 is the one that all providers understand.
-func (b *bucket) upload(ctx context.Context, name string, data []byte, in s3.PutObjectInput) error {
+func (b *bucket) upload(
+	ctx context.Context, name string, data []byte, in s3.PutObjectInput, opts ...func(*s3.Options),
+) (out *s3.PutObjectOutput, err error) {
 	in.Bucket, in.Key = &b.name, b.key(name)
 	if b.clients.url.sha256 || fips140.Enforced() {
 		sum := sha256.Sum256(data)
@@ -124,11 +127,12 @@ func (b *bucket) upload(ctx context.Context, name string, data []byte, in s3.Put
 		sum := md5.Sum(data)
 		in.ContentMD5 = aws.String(base64.StdEncoding.EncodeToString(sum[:]))
 	}
-	return b.do(ctx, func(ctx context.Context, client *s3.Client) error {
+	err = b.do(ctx, func(ctx context.Context, client *s3.Client) (err error) {
 		in.Body = bytes.NewReader(data)
-		_, err := client.PutObject(ctx, &in)
+		out, err = client.PutObject(ctx, &in, opts...)
 		return err
 	})
+	return out, err
 }
 
 // Read implements archive.Store.
