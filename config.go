@@ -27,6 +27,10 @@ type Config struct {
 	// InitialClusterToken distinguishes clusters that have the same peer URLs. The default is
 	// "etcd-cluster".
 	InitialClusterToken string
+	// Witness is the location of a witness, which lets a cluster of two or four members survive the
+	// loss of half of them: a shared directory or s3://BUCKET/PREFIX. It is added if the cluster has
+	// never had one. See docs/operations/witness.md.
+	Witness string
 	// PeerListeners accept connections from other members. In a multi-member cluster they must
 	// listen on this member's peer URLs. The member closes them.
 	PeerListeners []net.Listener

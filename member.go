@@ -91,6 +91,7 @@ func (c Config) node() node.Config {
 			InitialClusterSet:   len(c.InitialCluster) > 0,
 			TickInterval:        cmp.Or(c.HeartbeatInterval, server.DefaultTickInterval),
 			MaxRequestBytes:     c.MaxRequestBytes, Logger: c.Logger,
+			Witness:           c.Witness,
 			HoldUpgrade:       c.HoldUpgrade,
 			MemoryBudgetBytes: c.MemoryBudgetBytes,
 		},

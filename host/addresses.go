@@ -55,6 +55,7 @@ type addressService struct {
 
 func (m *Member) registerAddressService(r grpc.ServiceRegistrar) {
 	hostpb.RegisterHostServer(r, addressService{m: m})
+	m.witness.Register(r)
 }
 
 func (s addressService) Members(

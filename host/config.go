@@ -57,6 +57,13 @@ type Config struct {
 	// Learner makes the member join as a non-voting learner.
 	Learner bool
 
+	// Witness is the location of a witness, which lets a group of two or four voters survive the
+	// loss of half of them. It is added if the group has never had one, as soon as the group has
+	// two or four voters. Afterward, it is only this member's alternative path to the same record;
+	// see Member.ReplaceWitness. Every member of a group with a witness needs a WitnessProvider.
+	Witness         string
+	WitnessProvider WitnessProvider
+
 	// State is the replicated state machine: InMemory or OnDisk.
 	State State
 	// HoldUpgrade keeps a rollback possible: while any member runs with it, the group's application

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -57,6 +58,8 @@ type memberTable struct {
 	Removed []MemberID `json:"removed,omitempty"`
 	// RestoredFrom are the groups that this one was restored from, the most recent last.
 	RestoredFrom []uint64 `json:"restoredFrom,omitempty"`
+	// Witness is nil if the group has never had a witness. It requires feature level 1.
+	Witness *witnessctl.Setting `json:"witness,omitempty"`
 
 	// lastSession is where session IDs start. It is set only in the first table of a new group.
 	lastSession uint64
@@ -66,8 +69,9 @@ type memberTable struct {
 
 // memberChange is the host's payload in a Raft configuration change.
 type memberChange struct {
-	Set     []Peer     `json:"set,omitempty"`
-	Removed []MemberID `json:"removed,omitempty"`
+	Set     []Peer              `json:"set,omitempty"`
+	Witness *witnessctl.Setting `json:"witness,omitempty"`
+	Removed []MemberID          `json:"removed,omitempty"`
 }
 
 func (b *memberTable) find(id MemberID) (Peer, bool) {
@@ -90,6 +94,7 @@ func (b *memberTable) named(name string) (Peer, bool) {
 func (b *memberTable) with(c memberChange) *memberTable {
 	next := &memberTable{
 		Removed: append(slices.Clone(b.Removed), c.Removed...), RestoredFrom: b.RestoredFrom,
+		Witness: cmp.Or(c.Witness, b.Witness),
 	}
 	slices.Sort(next.Removed)
 	for _, p := range b.Peers {
@@ -357,7 +362,7 @@ func memberCommand(c *group.ConfigChange) [][]byte {
 	// already validated, or empty when leaving a joint configuration
 	_ = json.Unmarshal(c.Change.Context, &change)
 	change.Removed = c.Removed()
-	if len(change.Removed)+len(change.Set) == 0 {
+	if len(change.Removed)+len(change.Set) == 0 && change.Witness == nil {
 		return nil
 	}
 	b, err := json.Marshal(change)

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/health"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -61,6 +62,7 @@ type Member struct {
 	state     machine
 	transport *transport.GRPC
 	addresses *addressBook
+	witness   *witnessctl.Controller
 	recorder  *archive.Recorder // nil without an archive
 	replayEnd Index             // last entry of the Raft log at the start
 
@@ -91,7 +93,7 @@ func Open(cfg Config) (_ *Member, err error) {
 		}
 	}()
 	cfg = cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
+	if err := cmp.Or(cfg.validate(), cfg.resolveWitness()); err != nil {
 		return nil, err
 	}
 	if err := cfg.State.claim(); err != nil {
@@ -256,7 +258,7 @@ func (m *Member) start(first *memberTable) error {
 	if err := m.haltIfDiverged(); err != nil {
 		return errors.Join(err, state.Close())
 	}
-	m.addresses = newAddressBook(m)
+	m.addresses, m.witness = newAddressBook(m), m.newWitnessController()
 	memory := m.cfg.memoryLimits()
 	m.transport = transport.NewGRPC(transport.Config{
 		Self: m.id, Cluster: m.identity.Cluster, Listeners: []net.Listener{m.port.Marked()},
@@ -284,6 +286,7 @@ func (m *Member) start(first *memberTable) error {
 		TickInterval: m.cfg.TickInterval, ElectionTicks: m.cfg.ElectionTicks,
 		HeartbeatTicks: m.cfg.HeartbeatTicks, Limits: m.cfg.replicaLimits(), Logger: m.cfg.Logger,
 		Pipelining: func() bool { return state.records().features().Level >= 1 },
+		Witness:    m.witness.Store,
 		StallTicks: -1, // runAvailability also checks the successor
 	})
 	if err != nil {
@@ -305,6 +308,9 @@ func (m *Member) start(first *memberTable) error {
 	go m.runLearnerManager()
 	m.running.Go(m.runCheckpoints)
 	m.running.Go(m.runUpgrades)
+	if m.cfg.WitnessProvider != nil {
+		m.running.Go(func() { m.witness.Run(m.ctx) })
+	}
 	m.running.Go(m.runPeerSearch)
 	m.running.Go(m.runAddressUpdates)
 	if m.hasMoved() {
@@ -430,6 +436,7 @@ func (m *Member) WaitReady(ctx context.Context) error {
 			return m.stoppedError(nil)
 		}
 		if !m.awaitsPromotion() {
+			m.witness.Settle(ctx)
 			return m.state.records().checkServing()
 		}
 		select {

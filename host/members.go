@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -239,7 +240,7 @@ func (m *Member) reconfigure(
 		}
 	}
 	change.If = index
-	_, err = r.Reconfigure(ctx, change)
+	_, err = r.Reconfigure(ctx, witnessctl.Adjust(m.state.Position().Config, change))
 	return err
 }
 

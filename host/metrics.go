@@ -55,6 +55,7 @@ func newMetrics(m *Member) *metrics {
 		})
 	}
 	out.registry.MustRegister(out.calls, out.took, out.panics, archiveCollector{m},
+		witnessCollector{m},
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		flag("kvorum_host_is_leader", "1 if this member is the leader, 0 otherwise.", m.IsLeader),

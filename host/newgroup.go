@@ -109,7 +109,7 @@ func (l *hostState) applyNewGroup(payload []byte) reply {
 		l.setFeatures(f)
 	}
 	next := *l.members()
-	next.Peers, next.Removed = []Peer{g.Member}, nil
+	next.Peers, next.Removed, next.Witness = []Peer{g.Member}, nil, nil
 	if g.From != 0 {
 		groups := append(slices.Clone(next.RestoredFrom), g.From)
 		next.RestoredFrom = groups[max(0, len(groups)-maxAncestors):]

@@ -1,5 +1,6 @@
-// Package memberspb contains Kvorum's membership service (kvorum.v1.Members), generated from
-// members.proto, and accessors for the fields that Kvorum adds to etcd's messages.
+// Package memberspb contains Kvorum's membership services (kvorum.v1.Members and
+// kvorum.v1.Witnesses), and accessors for the fields that Kvorum adds to etcd's messages.
 package memberspb
 
 //go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb members.proto"
+//go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb witness.proto"

@@ -37,8 +37,8 @@ func newStatusCommand() *cobra.Command {
 The line below the table shows the feature level, and which members keep it from rising.
 During a migration from etcd, it shows the phase and which members still run etcd.
 
-The exit status is 1 if a member is unreachable or reports an error, or if the archive (continuous
-backup) has a problem. The output shows the cause.`,
+The exit status is 1 if a member is unreachable or reports an error, if the archive (continuous
+backup) or the witness has a problem, or if writes are on one disk only. The output shows the cause.`,
 		Example: `  kvorum status
   kvorum status --endpoints 127.0.0.1:22379 -o json`,
 		Args: suggest.Exact(),
@@ -95,6 +95,9 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 	t.Print(out)
 	// The feature level cannot rise during a migration.
 	if line := cmp.Or(memberops.MigrationLine(rows), memberops.FeatureLine(rows)); line != "" {
+		fmt.Fprintln(out, line)
+	}
+	for _, line := range memberops.WitnessLines(rows) {
 		fmt.Fprintln(out, line)
 	}
 	if line := memberops.ArchiveLine(rows, time.Now()); line != "" {

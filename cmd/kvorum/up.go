@@ -22,6 +22,7 @@ type upCommand struct {
 	nodes     int
 	basePort  int
 	archive   devcluster.Archive
+	witness   string
 	logLevel  string
 	logFormat string
 	output    terminal.OutputFlag
@@ -47,10 +48,17 @@ kill, pause, resume, add or remove members.`,
 		Example: `  kvorum up
   kvorum up --nodes 5 --dir five
   kvorum up --archive /mnt/backup/kvorum
+  kvorum up --witness --dir two
   kvorum up kill node2
   kvorum up start node2
   kvorum up status`,
-		Args: suggest.Commands,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if c.witness == devcluster.LocalWitness && len(args) == 1 { // --witness LOCATION
+				c.witness = args[0]
+				return nil
+			}
+			return suggest.Commands(cmd, args)
+		},
 		RunE: c.run,
 	}
 	cmd.PersistentFlags().StringVar(&c.dir, "dir", devcluster.DefaultDir,
@@ -69,6 +77,10 @@ kill, pause, resume, add or remove members.`,
 			"runs until you pass --archive=")
 	cmd.Flags().StringVar(&c.archive.KeyFile, "archive-key", "",
 		"key file from age-keygen with which the archive is encrypted")
+	cmd.Flags().StringVar(&c.witness, "witness", "",
+		"run two members and a witness, optionally at this `location`: a directory or "+
+			"s3://BUCKET/PREFIX; remembered for later runs")
+	cmd.Flags().Lookup("witness").NoOptDefVal = devcluster.LocalWitness
 	c.output.Add(cmd)
 	for _, a := range upActions {
 		cmd.AddCommand(newUpActionCommand(a.action, a.short, a.long, &c.dir))
@@ -105,8 +117,9 @@ func (c *upCommand) run(cmd *cobra.Command, _ []string) error {
 	}
 	cluster, err := devcluster.Open(devcluster.Config{
 		Dir: c.dir, Nodes: c.nodes, BasePort: c.basePort, Archive: archive, Program: program,
-		Flags: []string{"--log-level=" + c.logLevel, "--log-format=" + c.logFormat},
-		Log:   errOut, Color: terminal.Is(errOut) && os.Getenv("NO_COLOR") == "",
+		Witness: c.witness,
+		Flags:   []string{"--log-level=" + c.logLevel, "--log-format=" + c.logFormat},
+		Log:     errOut, Color: terminal.Is(errOut) && os.Getenv("NO_COLOR") == "",
 	})
 	if err != nil {
 		return err

@@ -3,7 +3,8 @@ image: kvorum
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: registry}]
 
-# The number of members; use an odd number. Members join and leave automatically when it changes.
+# The number of members: an odd number, or 2 or 4 with a witness. Members join and leave
+# automatically when it changes.
 # Setting it to 0 pauses the cluster, which resumes with all of its members when you scale up again.
 # A count set with kubectl scale is preserved until you change this value.
 replicas: 3
@@ -84,6 +85,16 @@ archive:
   # Alternatively, a secret whose key "credentials" is an AWS shared credentials file. Members
   # pick up changes without a restart.
   credentialsFileSecret: ""
+
+# A witness lets 2 or 4 members survive the loss of half of them. Set either location or
+# existingClaim. See docs/operations/witness.md.
+witness:
+  location: "" # s3://BUCKET/PREFIX
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The witness and the archive use the
+  # same credentials, so leave it empty if the archive has some.
+  secret: ""
+  # A ReadWriteMany claim whose storage does not depend on the members' nodes.
+  existingClaim: ""
 
 # Flags for kvorum hammer, such as {clients: 8, duration: 60s}. If set, a job runs a load test
 # against the cluster and prints the results. Every helm upgrade starts a new job.

@@ -105,6 +105,20 @@ groups:
         annotations:
           summary: "no restore test of {{ $labels.job }} has succeeded for {{ $value | humanizeDuration }}"
           description: "A restore test runs every day. Run 'kvorum status' for the last error, and 'kvorum archive verify URL' to list corrupt objects."
+      - alert: KvorumWitnessFailing
+        expr: kvorum_witness_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} cannot use the witness"
+          description: "The cluster may not survive the loss of a member. Run 'kvorum witness status' for the cause."
+      - alert: KvorumWritesOnOneDisk
+        expr: max by (job) (kvorum_witness_single_copy) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.job }} acknowledges writes that are on one disk only"
+          description: "One of two members is down or behind, and the loss of the other's disk would lose acknowledged writes. Run 'kvorum status', then start or replace the member."
       - alert: KvorumAuditLogFailing
         expr: kvorum_audit_log_failing == 1
         for: 1m

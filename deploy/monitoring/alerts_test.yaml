@@ -56,3 +56,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="KvorumAuditLogFailing"}', value: 1}
           - {labels: '{alertname="KvorumAuditLogGap"}', value: 1}
+  - name: a failing witness and writes on one disk are reported
+    interval: 1m
+    input_series:
+      - {series: 'kvorum_witness_failing{job="bad",instance="a"}', values: "1x15"}
+      - {series: 'kvorum_witness_single_copy{job="bad",instance="a"}', values: "1x15"}
+      - {series: 'kvorum_witness_failing{job="restart",instance="b"}', values: "0x15"}
+      - {series: 'kvorum_witness_single_copy{job="restart",instance="b"}', values: "0x9 1 0x4"}
+    promql_expr_test:
+      - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{job="bad",alertname="KvorumWitnessFailing"}', value: 1}
+          - {labels: '{job="bad",alertname="KvorumWritesOnOneDisk"}', value: 1}

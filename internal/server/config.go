@@ -99,6 +99,9 @@ type Config struct {
 
 	// Archive, if set, enables continuous backup of every committed command.
 	Archive *archive.Config
+	// Witness is the location of a witness for a cluster that has never had one, and otherwise this
+	// member's alternative path to the witness; see witnessctl.Config.Location.
+	Witness string
 
 	// TickInterval is the heartbeat interval. The election timeout is ElectionTicks times
 	// TickInterval.
@@ -254,6 +257,9 @@ func (c Config) withDefaults() Config {
 // validate checks the configuration. If first is set, it includes the checks that apply only to a
 // first start.
 func (c Config) validate(first bool) error {
+	if err := c.validateWitness(); err != nil && first {
+		return err
+	}
 	if _, ok := c.InitialCluster[c.Name]; !ok && first {
 		return fmt.Errorf("member name %q is not in the initial cluster (%s): set --name to one "+
 			"of these names, or add the member to --initial-cluster",

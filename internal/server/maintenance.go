@@ -69,6 +69,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if m, ok := s.Migration(); ok {
 		memberspb.SetMigration(resp, m)
 	}
+	if w := s.witnessView(); w != nil {
+		memberspb.SetWitness(resp, *w)
+	}
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, "etcdserver: no leader")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -48,7 +49,7 @@ func (c cluster) ConnectedSince(id group.MemberID) time.Time {
 }
 
 func (c cluster) Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error) {
-	return c.member.Reconfigure(ctx, r)
+	return c.member.Reconfigure(ctx, witnessctl.Adjust(c.MemberTable().Config, r))
 }
 
 func (c cluster) Within(ctx context.Context) (context.Context, context.CancelFunc) {

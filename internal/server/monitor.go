@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -101,6 +102,8 @@ type Measurements struct {
 	Quotas         []store.Quota
 	// Archive is nil if no archive is configured.
 	Archive *archiver.Status
+	// Witness is nil if the cluster neither has nor requests a witness.
+	Witness *witnessctl.Status
 	Alarms  []Alarm
 	Peers   []PeerMeasurement
 }
@@ -150,6 +153,7 @@ func (s *Server) Measure() Measurements {
 		m.Alarms = append(m.Alarms, Alarm{group.MemberID(a.MemberID), a.Alarm.String()})
 	}
 	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
+	m.Witness = s.witnessStatus()
 	return m
 }
 

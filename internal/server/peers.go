@@ -33,6 +33,7 @@ func (s *Server) registerPeerServices(r grpc.ServiceRegistrar) {
 	r.RegisterService(s.statePeerService(), s)
 	r.RegisterService(s.memberPeerService(), s)
 	r.RegisterService(s.viewPeerService(), s)
+	s.witness.Register(r)
 }
 
 // peerMethod wraps a Server method as a gRPC handler. The handler waits for Open to finish and maps

@@ -47,6 +47,7 @@ type Server struct {
 	member     member
 	lessor     *lessor.Lessor
 	peers      peers
+	witness    *witnessGroup
 	// archiver is nil if no archive is configured.
 	archiver *archiver.Archiver
 	// authorizer authenticates and authorizes callers.
@@ -142,6 +143,7 @@ func Open(cfg Config) (*Server, error) {
 	s.running.Go(func() { s.lessor.Run(ctx) })
 	s.running.Go(func() { s.runScheduler(ctx) })
 	s.running.Go(func() { s.runMemory(ctx) })
+	s.running.Go(func() { s.witness.Run(ctx) })
 	if s.migrating {
 		s.running.Add(1)
 		go s.runMigration(ctx)
@@ -212,6 +214,9 @@ func (s *Server) open() error {
 		return err
 	}
 	s.cluster, s.id = have.Cluster, have.Member
+	if s.witness, err = s.newWitnessGroup(); err != nil {
+		return err
+	}
 	s.migrated = have.Etcd != (datadir.Etcd{})
 	s.migrating = s.migrated && !have.Etcd.Settled
 	fresh, err := s.claimDisk(&have)
@@ -314,9 +319,11 @@ func (s *Server) openReplica(
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
 		Limits: limits, Logger: s.cfg.Logger,
 		Pipelining: func() bool { return s.store.FeatureLevel() >= 1 },
+		Witness:    s.witness.Store,
 		StallTicks: -1, // a long request is equally slow on all members
 	})
 	state.member.Store(m)
+	s.witness.replica.Store(m)
 	return m, t, err
 }
 
@@ -384,6 +391,7 @@ func (s *Server) runPublish(ctx context.Context) {
 	if s.newCluster {
 		s.decideFirstLevel(ctx)
 	}
+	s.witness.Settle(ctx)
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
 		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued

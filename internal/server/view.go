@@ -75,6 +75,8 @@ type MemberView struct {
 	Peers []PeerView `json:"peers"`
 	// Archive is the archive status according to this member, or nil if no archive is configured.
 	Archive *ArchiveView `json:"archive,omitempty"`
+	// Witness is this member's view of the witness, or nil if there is none.
+	Witness *memberspb.Witness `json:"witness,omitempty"`
 }
 
 // ArchiveView is the status of continuous backup.
@@ -136,6 +138,8 @@ type ClusterView struct {
 	// Members is sorted by ID.
 	Members []MemberView `json:"members"`
 	Alarms  []AlarmView  `json:"alarms"`
+	// Witness is the leader's view of the witness if it is known, or nil if there is no witness.
+	Witness *memberspb.Witness `json:"witness,omitempty"`
 }
 
 // AlarmView is an active alarm. Member is "0" for a cluster-wide alarm.
@@ -156,6 +160,12 @@ func (v ClusterView) HasMajority() bool {
 		if m.Role != roleUnknown {
 			up++
 		}
+	}
+	if v.Witness != nil && v.Witness.ID != "" {
+		voters++
+	}
+	if v.Witness.CountsTowardQuorum() {
+		up++
 	}
 	return v.Leader != "" && 2*up > voters
 }
@@ -192,6 +202,7 @@ func (s *Server) View(ctx context.Context) ClusterView {
 		view.Leader = st.Leader.String()
 	}
 	fillLag(view.Members)
+	view.Witness = view.leadersWitness()
 	return view
 }
 
@@ -304,7 +315,7 @@ func (s *Server) memberView() MemberView {
 	v.Committed, v.Applied, v.Revision = n.Committed, n.Applied, n.Revision
 	v.Disk = s.diskView(n)
 	v.DataDir, _ = filepath.Abs(s.cfg.DataDir) // "" if the working directory no longer exists
-	v.Rates = s.rates.now()
+	v.Rates, v.Witness = s.rates.now(), s.witnessView()
 	if a := n.Archive; a != nil {
 		to := a.Latest()
 		v.Archive = &ArchiveView{a.Recording, to.Label, to.Time, a.Problem}

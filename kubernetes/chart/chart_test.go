@@ -188,6 +188,10 @@ extraVolumes: [{name: ca, configMap: {name: ca}}],
 extraVolumeMounts: [{name: ca, mountPath: /ca}], flags: {archive-key: /ca/key}}`: {
 			"value: /archive-credentials/credentials", "secretName: keys", "name: AWS_CA_BUNDLE",
 		},
+		`{replicas: 4, witness: {location: "s3://b/p?region=r", secret: keys}}`: {
+			"--bootstrap-expect=2", "--witness=s3://b/p?region=r", "secretRef: {name: keys}",
+		},
+		"{replicas: 2, witness: {existingClaim: nfs}}": {"--witness=/witness", "claimName: nfs"},
 		"serviceAccount: {annotations: {eks.amazonaws.com/role-arn: role}}": {
 			"role-arn: role\nautomountServiceAccountToken",
 		},
@@ -251,6 +255,10 @@ func TestWrongValues(t *testing.T) {
 		"archive: {place: /a, secret: a, credentialsFileSecret: b}": "set only one",
 
 		"serviceAccount: {name: a, annotations: {b: c}}": "annotate the existing account",
+
+		"witness: {location: /a}":                         "set witness.existingClaim",
+		"witness: {secret: a}":                            "set witness.location",
+		"witness: {location: 's3://b', existingClaim: c}": "set only one",
 
 		"podLabels: {app: web}": "podLabels.app",
 	} {

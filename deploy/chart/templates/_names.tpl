@@ -31,6 +31,14 @@
 {{- fail "archive.secret and archive.credentialsFileSecret are both set: set only one" }}
 {{- else if not (regexMatch "^($|/|file:///|s3://[^/?])" .Values.archive.place) }}
 {{- fail "archive.place is not a bucket or an absolute path: write s3://BUCKET/PREFIX" }}
+{{- else if and .Values.witness.location .Values.witness.existingClaim }}
+{{- fail "witness.location and witness.existingClaim are both set: set only one" }}
+{{- else if not (regexMatch "^($|s3://[^/?])" .Values.witness.location) }}
+{{- fail "witness.location is not a bucket: write s3://BUCKET/PREFIX, or set witness.existingClaim" }}
+{{- else if and .Values.witness.secret (not .Values.witness.location) }}
+{{- fail "witness.secret requires a bucket: set witness.location" }}
+{{- else if and .Values.witness.secret (or .Values.archive.secret .Values.archive.credentialsFileSecret) }}
+{{- fail "the witness and the archive use the same credentials: remove witness.secret" }}
 {{- else if and .Values.serviceAccount.name .Values.serviceAccount.annotations }}
 {{- fail "serviceAccount.annotations has no effect with serviceAccount.name: annotate the existing account instead" }}
 {{- else if and .Values.tls.clientSecret (not (include "kvorum.secret" .)) }}
@@ -45,6 +53,7 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- define "kvorum.witness" -}}{{ if .Values.witness.existingClaim }}/witness{{ else }}{{ .Values.witness.location }}{{ end }}{{- end }}
 {{- define "kvorum.scheme" -}}{{ if include "kvorum.secret" . }}https{{ else }}http{{ end }}{{- end }}
 {{- /* Prefers the nodes with the fewest members of any group, because any member may become a leader. */ -}}
 {{- define "kvorum.apart" -}}

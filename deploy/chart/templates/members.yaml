@@ -5,6 +5,7 @@
 {{- $host := printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc" (include "kvorum.members" .) }}
 {{- $scheme := include "kvorum.scheme" . }}
 {{- $secret := include "kvorum.secret" . }}
+{{- $witness := include "kvorum.witness" . }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -81,7 +82,7 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with .Values.archive.secret }}
+          {{- with or .Values.archive.secret .Values.witness.secret }}
           envFrom: [{secretRef: {name: {{ . }}}}]
           {{- end }}
           args:
@@ -95,7 +96,7 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster-token={{ $name }}
             # Members beyond this number join the existing cluster.
-            - --bootstrap-expect={{ max 1 (min 3 (int .Values.replicas)) }}
+            - --bootstrap-expect={{ max 1 (min (empty $witness | ternary 3 2) (int .Values.replicas)) }}
             - --discover=dns:{{ include "kvorum.members" . }}
             - --statefulset={{ $name }}
             {{- if $secret }}
@@ -113,6 +114,9 @@ spec:
             # The CA also signs client certificates. Only the members' certificate has this name.
             - --peer-cert-allowed-hostname={{ $host }}
             {{- end }}
+            {{- end }}
+            {{- with $witness }}
+            - {{ printf "--witness=%s" . | quote }}
             {{- end }}
             {{- with .Values.archive.place }}
             {{- $place := splitn "?" 2 . }}
@@ -140,10 +144,13 @@ spec:
             {{- if .Values.archive.credentialsFileSecret }}
             - {name: archive-credentials, mountPath: /archive-credentials, readOnly: true}
             {{- end }}
+            {{- if .Values.witness.existingClaim }}
+            - {name: witness, mountPath: /witness}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or $secret .Values.archive.credentialsFileSecret .Values.extraVolumes }}
+      {{- if or $secret .Values.archive.credentialsFileSecret .Values.witness.existingClaim .Values.extraVolumes }}
       volumes:
         {{- if $secret }}
         - {name: tls, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
@@ -151,6 +158,9 @@ spec:
         {{- with .Values.archive.credentialsFileSecret }}
         - name: archive-credentials
           secret: {secretName: {{ . }}, defaultMode: 0440, items: [{key: credentials, path: credentials}]}
+        {{- end }}
+        {{- with .Values.witness.existingClaim }}
+        - {name: witness, persistentVolumeClaim: {claimName: {{ . }}}}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -212,6 +212,11 @@ func authRows() []authRow {
 		{cluster + "MemberList", "plain", &pb.MemberListRequest{}, users, nil},
 		{"kvorum.v1.Members/List", "plain", &memberspb.ListRequest{}, users, nil},
 		{
+			"kvorum.v1.Witnesses/Change", "plain",
+			&memberspb.WitnessChangeRequest{Action: memberspb.WitnessChangeRequest_REMOVE},
+			onlyRoot, nil,
+		},
+		{
 			"kvorum.v1.Members/Replace", "plain",
 			&memberspb.ReplaceRequest{Old: 1, PeerUrls: []string{"http://127.0.0.1:1"}}, onlyRoot,
 			nil,

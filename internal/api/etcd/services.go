@@ -38,6 +38,9 @@ type Member interface {
 	MemberReplace(
 		ctx context.Context, old group.MemberID, peerURLs []string, name string,
 	) (store.Member, store.MemberTable, error)
+	ChangeWitness(
+		context.Context, *memberspb.WitnessChangeRequest,
+	) (*memberspb.WitnessChangeResponse, error)
 	MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error)
 	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
 	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
@@ -78,6 +81,7 @@ func Register(r grpc.ServiceRegistrar, m Member) *Services {
 	v3electionpb.RegisterElectionServer(r, &electionServer{member: m})
 	pb.RegisterClusterServer(r, &cluster{member: m})
 	memberspb.RegisterMembersServer(r, &membersServer{member: m})
+	memberspb.RegisterWitnessesServer(r, &witnessesServer{member: m})
 	keyspb.RegisterHistoryServer(r, &historyServer{member: m})
 	keyspb.RegisterQuotasServer(r, &quotasServer{member: m})
 	pb.RegisterMaintenanceServer(r, &maintenance{member: m})

@@ -44,6 +44,8 @@ type Config struct {
 	Nodes, BasePort int
 	// Archive replaces the members' archive configuration. If it is nil, the saved one is kept.
 	Archive *Archive
+	// Witness is the location of a witness, or LocalWitness. If it is empty, the saved one is kept.
+	Witness string
 	// Program is the kvorum executable. Flags are passed to every member in addition to its name,
 	// directory and addresses.
 	Program string
@@ -93,6 +95,9 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	_, missing := os.Stat(filepath.Join(cfg.Dir, layoutFile))
+	if cfg, err = cfg.withWitness(missing != nil); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
 	var taken []string
 	l, err := openLayout(cfg.Dir, cfg.Nodes, cfg.BasePort, func(address string) bool {
 		free := procs.Free(address)
@@ -101,6 +106,9 @@ func Open(cfg Config) (*Cluster, error) {
 		}
 		return free
 	})
+	if err == nil {
+		err = l.setWitness(cfg.Dir, cfg.Witness)
+	}
 	if err == nil && cfg.Archive != nil {
 		err = l.setArchive(cfg.Dir, *cfg.Archive)
 	}
@@ -119,6 +127,9 @@ func Open(cfg Config) (*Cluster, error) {
 	c.lock = lock
 	if note := l.portNote(cfg.Dir, cfg.BasePort, missing != nil, taken); note != "" {
 		c.Say("%s", note)
+	}
+	if at := l.witnessLocation(cfg.Dir); at != "" {
+		c.Say("a witness at %s breaks ties; check it with \"kvorum witness status\"", at)
 	}
 	if at := l.Archive.At; at != "" {
 		c.Say("continuous backup to %s is enabled; check it with \"kvorum archive status %[1]s\"",
@@ -413,6 +424,9 @@ func serveArgs(l *layout, dir string, i int, flags []string) []string {
 		"--stop-with-stdin",
 	}, flags...)
 	args = append(args, l.Archive.args()...)
+	if at := l.witnessLocation(dir); at != "" {
+		args = append(args, "--witness="+at)
+	}
 	if n.Joined {
 		return append(args, "--join="+strings.Join(l.others(i), ","))
 	}

@@ -44,6 +44,8 @@ type layout struct {
 	Nodes  []node `json:"nodes"`
 	// Archive applies to all members.
 	Archive Archive `json:"archive,omitzero"`
+	// Witness is the location of the witness, LocalWitness, or "" for none.
+	Witness string `json:"witness,omitempty"`
 }
 
 // node is one member. Client and Peer are "host:port".
@@ -100,7 +102,8 @@ func (l *layout) initialCluster() string {
 	return strings.Join(parts, ",")
 }
 
-// quorum returns the number of members that must be running.
+// quorum returns the number of members that must be running. It ignores the witness, which
+// denies its vote to a member that has missed writes.
 func (l *layout) quorum() int { return len(l.present())/2 + 1 }
 
 // nodePrefix followed by a number forms a node's name.

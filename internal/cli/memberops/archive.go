@@ -72,9 +72,9 @@ func ArchiveProblem(rows []Status) string {
 	return ""
 }
 
-// Healthy reports whether neither a member nor the archive has a problem.
+// Healthy reports whether no member, archive or witness has a problem.
 func Healthy(rows []Status) bool {
-	return ArchiveProblem(rows) == "" &&
+	return ArchiveProblem(rows) == "" && WitnessHealthy(rows) &&
 		!slices.ContainsFunc(rows, func(row Status) bool { return len(row.Errors) > 0 })
 }
 

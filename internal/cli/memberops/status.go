@@ -42,6 +42,8 @@ type Status struct {
 	Migration *memberspb.Migration `json:"migration,omitempty"`
 	// Archive is nil if the member has no archive.
 	Archive *memberspb.Archive `json:"archive,omitempty"`
+	// Witness is nil if the member reports no witness.
+	Witness *memberspb.Witness `json:"witness,omitempty"`
 
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`
@@ -96,6 +98,9 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	}
 	if a, ok := memberspb.ArchiveOf(s); ok {
 		row.Archive = &a
+	}
+	if w, ok := memberspb.WitnessOf(s); ok {
+		row.Witness = &w
 	}
 	row.Errors = append(row.Errors, s.Errors...)
 	return row
@@ -160,7 +165,8 @@ func (o Open) Leader(
 	follow := make(map[uint64]int) // number of followers, by leader ID
 	term := make(map[uint64]uint64)
 	found := Leader{ClientURLs: []string{}}
-	for i, row := range o.Statuses(ctx, members.Members) {
+	rows := o.Statuses(ctx, members.Members)
+	for i, row := range rows {
 		if memberspb.Learns(members.Members[i]) {
 			continue
 		}
@@ -170,8 +176,10 @@ func (o Open) Leader(
 			term[row.Leader] = max(term[row.Leader], row.Term)
 		}
 	}
-	for _, m := range members.Members {
-		if n := follow[m.ID]; n > found.Voters/2 {
+	for i, m := range members.Members {
+		// A witness breaks a tie in favor of the leader that has engaged it.
+		engaged := rows[i].Role == "leader" && rows[i].Witness != nil && rows[i].Witness.Engaged
+		if n := follow[m.ID]; n > found.Voters/2 || engaged && 2*n == found.Voters {
 			found.ID, found.Name, found.ClientURLs, found.Term, found.FollowedBy = ID(m.ID),
 				m.Name, m.ClientURLs, term[m.ID], n
 		}

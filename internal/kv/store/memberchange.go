@@ -27,6 +27,8 @@ type MemberChange struct {
 	Lineage string `json:"lineage,omitempty"`
 	// ResetHash resets the rolling hash; see Store.AwaitsHashReset.
 	ResetHash bool `json:"settle,omitempty"`
+	// Witness, if not nil, is the new MemberTable.Witness. It requires feature level 1.
+	Witness *WitnessSetting `json:"witness,omitempty"`
 }
 
 // EncodeMemberChange encodes c as the context of a configuration change.
@@ -70,6 +72,9 @@ func (s *Store) CheckConfig(c *group.ConfigChange) error {
 		return fmt.Errorf("%w: a membership change must not set a lineage ID; only "+
 			"--force-new-cluster does",
 			ErrInvalidRequest)
+	}
+	if err := s.checkWitness(change.Witness); err != nil {
+		return err
 	}
 	if err := table.checkRows(c, change); err != nil {
 		return err
@@ -191,7 +196,7 @@ func (t *memberTable) configure(c *group.ConfigChange, at group.Index) (resetHas
 	}
 	next := MemberTable{
 		ConfigIndex: at, Config: c.Config, Lineage: cmp.Or(change.Lineage, now.Lineage),
-		removed: slices.Clone(now.removed),
+		Witness: cmp.Or(change.Witness, now.Witness), removed: slices.Clone(now.removed),
 	}
 	for _, m := range rows {
 		m.IsLearner = slices.Contains(c.Config.Learners, m.ID)

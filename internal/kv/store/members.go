@@ -66,6 +66,8 @@ type MemberTable struct {
 	// the members that were left behind from those of the recovered cluster, which has the same
 	// cluster ID.
 	Lineage string
+	// Witness is nil if the cluster has never had a witness. Config shows whether the witness votes.
+	Witness *WitnessSetting
 	// removed holds the IDs of all former members in ascending order (invariant R24).
 	removed []group.MemberID
 }
@@ -173,6 +175,9 @@ func (t *memberTable) write(b *pebble.Batch) error {
 			return err
 		}
 	}
+	if err := writeWitness(b, now.Witness); err != nil {
+		return err
+	}
 	return writeMembers(b, now.Rows)
 }
 
@@ -202,6 +207,9 @@ func readMemberTable(db pebble.Reader, pos group.Position) (*memberTable, error)
 	t := &MemberTable{ConfigIndex: pos.ConfigIndex, Config: pos.Config}
 	var err error
 	if t.Rows, err = readMembers(db); err != nil {
+		return nil, err
+	}
+	if t.Witness, err = readWitness(db); err != nil {
 		return nil, err
 	}
 	lineage, closer, err := db.Get([]byte(metaLineage))

@@ -11,9 +11,10 @@ import (
 
 // ResetAsNewCluster durably turns the database into the initial database of a new cluster with the
 // given members and position. It keeps keys, leases, users, roles, quotas and the feature level. It
-// discards alarms, removed members, the lineage ID, the downgrade status and the cluster version.
-// If bump is positive, it advances the revision by that amount and compacts all earlier revisions,
-// so that watchers of the old cluster notice the change. Afterwards, only Close may be called.
+// discards alarms, removed members, the lineage ID, the witness, the downgrade status and the
+// cluster version. If bump is positive, it advances the revision by that amount and compacts all
+// earlier revisions, so that watchers of the old cluster notice the change. Afterwards, only Close
+// may be called.
 func (s *Store) ResetAsNewCluster(pos group.Position, members []Member, bump int64) error {
 	return s.reset(pos, members, bump, "")
 }
@@ -46,7 +47,8 @@ func (s *Store) reset(pos group.Position, members []Member, bump int64, lineage 
 		batch.Set([]byte(metaPosition), pos.Encode(), nil),
 		writeMembers(batch, members),
 		batch.DeleteRange([]byte(metaRemoved), end, nil),
-		deleteAll(batch, metaLineage, metaAlarms, metaDowngrade, metaClusterVersion, metaMigrated),
+		deleteAll(batch, metaLineage, metaAlarms, metaDowngrade, metaClusterVersion, metaMigrated,
+			metaWitness),
 	)
 	if err == nil && lineage != "" {
 		err = batch.Set([]byte(metaLineage), []byte(lineage), nil)

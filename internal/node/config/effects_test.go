@@ -103,6 +103,9 @@ var effects = map[string]struct {
 	"leader-priority": {
 		"--leader-priority=5", func(s *node.Config) any { return s.Server.LeaderPriority }, "0", "5",
 	},
+	"witness": {
+		"--witness=s3://b/p", func(s *node.Config) any { return s.Server.Witness }, "", "s3://b/p",
+	},
 	"max-learners": {
 		"--max-learners=5", func(s *node.Config) any { return s.Server.MaxLearners }, "1", "5",
 	},

@@ -84,7 +84,8 @@ func (s *settings) setFromVariable(variable, name, text string) error {
 // redacted returns the value of a flag for logging, with secrets hidden.
 func redacted(name, text string) string {
 	if strings.Contains(name, "password") || name == "join-user" || name == "discovery-user" ||
-		name == "archive" && strings.Contains(text, "@") {
+		name == "archive" && strings.Contains(text, "@") ||
+		name == "witness" && strings.ContainsAny(text, "@?") {
 		return "(hidden)"
 	}
 	return text

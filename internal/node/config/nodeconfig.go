@@ -99,7 +99,7 @@ func NodeConfig(f *Config) (*node.Config, error) {
 	if err := cmp.Or(s.addFairness(), s.addAudit()); err != nil {
 		return nil, err
 	}
-	if err := s.addArchive(); err != nil {
+	if err := cmp.Or(s.addArchive(), s.addWitness()); err != nil {
 		return nil, err
 	}
 	if err := s.addStatefulSet(); err != nil {

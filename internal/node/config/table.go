@@ -511,6 +511,10 @@ var table = []Flag{
 	{Name: "discover", Group: Own, Common: true,
 		Help: "Source of peer addresses for discovery: dns:NAME for all addresses of a DNS name, " +
 			"dns-srv:NAME for SRV records, or a list of peer addresses"},
+	{Name: "witness", Group: Own, Common: true,
+		Help: "Location of a witness that breaks ties between 2 or 4 members: a shared directory " +
+			"or s3://BUCKET/PREFIX. It is added if the cluster has never had one; use " +
+			"\"kvorum witness\" to replace or remove it"},
 	{Name: "archive", Group: Own, Common: true,
 		Help: "Location of the continuous backup for point-in-time recovery: a directory or " +
 			"s3://BUCKET/PREFIX. Use the same value on all members"},

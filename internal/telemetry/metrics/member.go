@@ -23,6 +23,7 @@ func (c *memberCollector) collect(s sender) {
 	c.collectPeers(s, n)
 	c.collectMemory(s)
 	collectArchive(s, n.Archive)
+	collectWitness(s, n.Witness)
 	c.collectTenants(s)
 	s.gauge("kvorum_build_info", "Kvorum version and build information. The value is always 1.", 1,
 		"version", c.metrics.cfg.Version,

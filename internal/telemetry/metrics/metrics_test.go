@@ -168,7 +168,7 @@ func TestNamesMatchEtcd(t *testing.T) {
 	}
 	for _, name := range ours {
 		if served[name] == "" && !slices.Contains(clustered, name) &&
-			!slices.Contains(archived, name) {
+			!slices.Contains(archived, name) && !strings.HasPrefix(name, "kvorum_witness_") {
 			t.Errorf("docs/reference/metrics.md has %s, which is not served", name)
 		}
 	}

@@ -10,6 +10,7 @@ import { renderMap } from './map.js';
 import { renderMembership } from './membership.js';
 import { metrics, renderRange } from './metrics.js';
 import { View, withClusterFlags, command } from './parts.js';
+import { describeWitness } from './witness.js';
 
 /** @typedef {import('./connection.js').MemberView} MemberView */
 
@@ -64,11 +65,13 @@ class ClusterPage extends View {
         'section',
         { class: 'panel wide' },
         renderMembers(view.members, view.alarms),
+        view.witness && h('p', { class: 'note', key: 'witness' }, describeWitness(view.witness)),
         view.members.length > 1 &&
           h(
             'p',
             { class: 'note legend' },
             'The leader replicates each write to the followers. A write is committed once a majority of the members has it on disk.',
+            view.witness?.id && ' While half of them are down, the witness breaks the tie.',
           ),
       ),
       h(

@@ -7,6 +7,7 @@
  * any key has changed.
  */
 import { fromText } from './keytext.js';
+import { countVotes, votingWitness } from './witness.js';
 
 /**
  * @typedef {{id: string, connected: boolean, round_trip_ms: number, lost_messages: number}} Contact
@@ -34,6 +35,7 @@ import { fromText } from './keytext.js';
  * @property {Record<string, number>} load
  * @property {Contact[]} peers
  * @property {{recording: boolean, revision: number, time?: string, problem?: string}} [archive]
+ * @property {import('./witness.js').Witness} [witness]
  */
 /**
  * @typedef {object} ClusterView
@@ -44,6 +46,7 @@ import { fromText } from './keytext.js';
  * @property {number} term
  * @property {MemberView[]} members
  * @property {{member: string, alarm: string}[]} alarms
+ * @property {import('./witness.js').Witness} [witness] according to the leader, if there is one
  */
 
 /**
@@ -332,8 +335,8 @@ export class Connection extends EventTarget {
   get hasQuorum() {
     if (!this.view) return this.summary?.majority ?? true;
     const voters = this.view.members.filter((m) => !m.learner);
-    const away = voters.filter((m) => m.role === 'unknown');
-    return 2 * away.length < voters.length;
+    const up = voters.filter((m) => m.role !== 'unknown');
+    return countVotes(voters.length, up.length, votingWitness(this.view)).spare >= 0;
   }
 
   /** Whether reads must be served locally, because there is no quorum or no leader. */

@@ -4,6 +4,7 @@
 import { isFull } from './connection.js';
 import { bytes, duration } from './format.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
+import { countVotes, votingWitness, witnessProblems } from './witness.js';
 
 /**
  * @typedef {import('./connection.js').ClusterView} ClusterView
@@ -67,11 +68,13 @@ export function diagnose(view, views = [], compacted = 0) {
 
   const voters = members.filter(votes),
     up = voters.filter(isReachable);
-  const majority = Math.floor(voters.length / 2) + 1;
+  const witness = votingWitness(view);
+  const { quorum, spare } = countVotes(voters.length, up.length, witness);
   const down = voters.filter((m) => !isReachable(m));
-  if (up.length < majority) {
+  if (spare < 0) {
     bad(
-      `No quorum: ${up.length} of ${voters.length} voting members are reachable, but ${majority} are required. ` +
+      `No quorum: ${up.length} of ${voters.length} voting members are reachable, but ${quorum} are required` +
+        `${witness ? ' without the vote of the witness' : ''}. ` +
         'Writes are unavailable, and reads may be stale.',
       startCommand(down[0], reachable),
     );
@@ -82,18 +85,19 @@ export function diagnose(view, views = [], compacted = 0) {
     );
   }
   for (const m of down) {
-    if (up.length < majority && m === down[0]) continue; // already reported above
-    const after = up.length - majority;
+    if (spare < 0 && m === down[0]) continue; // already reported above
     bad(
       `${nameOf(m)} is unreachable. ` +
-        (after < 0
+        (spare < 0
           ? 'Starting it counts toward restoring the quorum.'
-          : after === 0
+          : spare === 0
             ? 'The cluster is available, but cannot tolerate another failure.'
-            : `The cluster is available and can tolerate the loss of ${after} more.`),
+            : `The cluster is available and can tolerate the loss of ${spare} more.`),
       startCommand(m, reachable),
     );
   }
+  for (const problem of witnessProblems(view))
+    out.push({ ...problem, command: commandFor('kvorum witness status') });
   for (const m of members.filter((m) => !votes(m) && !isReachable(m))) {
     warn(
       `${nameOf(m)} ${hasStarted(m) ? 'is unreachable' : 'has not started yet'}. It is a learner, so the quorum is not affected.`,
@@ -314,10 +318,11 @@ export function leaderOf({ members }) {
  * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or has an alarm.
  * @param {ClusterView} view
  */
-export function faultTolerance({ members, alarms }) {
+export function faultTolerance(view) {
+  const { members, alarms } = view;
   const voters = members.filter(votes),
     up = voters.filter(isReachable);
-  const spare = up.length - Math.floor(voters.length / 2) - 1;
+  const { spare } = countVotes(voters.length, up.length, votingWitness(view));
   if (alarms.length > 0 || spare < 0 || !up.some((m) => m.role === 'leader')) return '';
   if (voters.length === 1)
     return 'Reads and writes are available. A single member has no fault tolerance; a cluster of three tolerates one failure.';

@@ -11,6 +11,7 @@ import { shown } from './moments.js';
 import { CommandElement, View, userFlag, withClusterFlags, command, failure } from './parts.js';
 import { diagnostics } from './diagnostics.js';
 import { timeline } from './timeline.js';
+import { votingWitness } from './witness.js';
 
 /** @typedef {import('./connection.js').MemberView} MemberView */
 
@@ -316,7 +317,10 @@ const derived = new WeakMap();
 function renderEvents(all, more) {
   const { view, views } = connection;
   /** @type {{at: number, text: string}[]} */
-  const out = [...snapshotEvents(), ...timeline(diagnostics.members, view?.members ?? [])];
+  const out = [
+    ...snapshotEvents(),
+    ...timeline(diagnostics.members, view?.members ?? [], Boolean(votingWitness(view))),
+  ];
   for (let i = 1; i < views.length; i++) {
     const { view } = views[i];
     let texts = derived.get(view);

@@ -7,6 +7,7 @@ import { hasStarted, isReachable, joinCommand, nameOf } from './diagnosis.js';
 import { checkbox, confirmAction, consequence, field } from './dialog.js';
 import { h } from './element.js';
 import { command, quote } from './parts.js';
+import { countVotes } from './witness.js';
 
 /** @typedef {import('./connection.js').MemberView} MemberView */
 /** @typedef {import('./dialog.js').Values} Values */
@@ -68,9 +69,11 @@ function renderActions(m) {
 function votersAfter(without, isAddedUp) {
   const staying = members().filter((m) => !m.learner && m.id !== without?.id);
   const voters = staying.length + Number(isAddedUp !== null),
-    up = staying.filter(isReachable).length + Number(isAddedUp === true),
-    quorum = Math.floor(voters / 2) + 1;
-  return { voters, up, quorum, spare: up - quorum };
+    up = staying.filter(isReachable).length + Number(isAddedUp === true);
+  // A witness votes only with two or four voters.
+  const configured = connection.view?.witness;
+  const witness = [2, 4].includes(voters) && configured?.state !== 'removed' ? configured : undefined;
+  return { voters, up, witness, ...countVotes(voters, up, witness) };
 }
 
 /**
@@ -78,7 +81,7 @@ function votersAfter(without, isAddedUp) {
  * @param {string} when
  * @param {ReturnType<typeof votersAfter>} after
  */
-function renderQuorum(when, { voters, up, quorum, spare }) {
+function renderQuorum(when, { voters, up, witness, quorum, spare }) {
   const tolerance =
     spare < 0
       ? 'the cluster would lose its quorum'
@@ -86,7 +89,8 @@ function renderQuorum(when, { voters, up, quorum, spare }) {
         ? 'the cluster cannot tolerate any failure'
         : `the cluster can tolerate ${counted(spare, 'failure')}`;
   return consequence(
-    `${when}, the quorum is ${quorum} of ${counted(voters, 'voting member')}. ` +
+    `${when}, the quorum is ${quorum} of ${counted(voters, 'voting member')}` +
+      `${witness ? ' and the witness' : ''}. ` +
       `With ${up} reachable, ${tolerance}.`,
     spare < 0 ? 'bad' : spare === 0 ? 'warn' : 'good',
   );

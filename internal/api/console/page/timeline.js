@@ -49,16 +49,19 @@ function merge(spans, join = () => {}) {
 class Timeline {
   #notes;
   #members;
+  #hasWitness;
   #now;
 
   /**
    * @param {MemberDiagnostics[]} notes of the reachable members
    * @param {Member[]} members all of them
+   * @param {boolean} hasWitness
    */
-  constructor(notes, members) {
+  constructor(notes, members, hasWitness) {
     this.#now = Math.max(0, ...notes.map((n) => n.asked));
     this.#notes = notes.filter((n) => n.began > 0 && this.#now - n.asked < silentAfter);
     this.#members = members;
+    this.#hasWitness = hasWitness;
   }
 
   /** @param {string} id */
@@ -138,7 +141,7 @@ class Timeline {
         { at: to, by: -1 },
       ])
       .sort((a, b) => a.at - b.at || b.by - a.by);
-    const spare = Math.ceil(voters.length / 2) - 1;
+    const spare = Math.ceil((voters.length + Number(this.#hasWitness)) / 2) - 1;
     /** @type {Span[]} */
     const out = [];
     let count = 0;
@@ -237,5 +240,7 @@ class Timeline {
  * Returns the cluster's events, unsorted.
  * @param {MemberDiagnostics[]} notes of the reachable members
  * @param {Member[]} members all of them
+ * @param {boolean} [hasWitness] whether a witness breaks ties
  */
-export const timeline = (notes, members) => new Timeline(notes, members).timeline();
+export const timeline = (notes, members, hasWitness = false) =>
+  new Timeline(notes, members, hasWitness).timeline();

@@ -1,0 +1,95 @@
+package host_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/witness"
+)
+
+// machine is the witness provider of a member that has its own root directory.
+type machine struct {
+	witness.Provider
+	root string
+}
+
+func (m machine) Create(ctx context.Context, cluster uint64, id host.MemberID, at string) error {
+	return m.Provider.Create(ctx, cluster, id, m.root+at)
+}
+
+func (m machine) Delete(ctx context.Context, cluster uint64, id host.MemberID, at string) error {
+	return m.Provider.Delete(ctx, cluster, id, m.root+at)
+}
+
+func (m machine) Open(cluster uint64, id host.MemberID, at, or string) replica.WitnessStore {
+	return struct{ replica.WitnessStore }{m.Provider.Open(cluster, id, m.root+at, m.root+or)}
+}
+
+func (g *group) awaitWitness(name string, is func(host.WitnessStatus) bool) {
+	g.t.Helper()
+	for ctx := within(g.t); ; {
+		status, _ := g.members[name].Witness()
+		if is(status) {
+			return
+		}
+		if !retry.For(ctx, 10*time.Millisecond) {
+			g.t.Fatalf("%s reports %+v", name, status)
+		}
+	}
+}
+
+// TestWitness runs two members that mount the witness's directory at different paths.
+func TestWitness(t *testing.T) {
+	g, share, rootA, rootB := newGroup(t), t.TempDir(), t.TempDir(), t.TempDir()
+	if err := errors.Join(os.Symlink(share, filepath.Join(rootA, "nas-a")),
+		os.Symlink(share, filepath.Join(rootB, "nas-b"))); err != nil || os.PathSeparator != '/' {
+		t.Skipf("SKIPPED: the test requires symbolic links and Unix paths: %v", err)
+	}
+	tick := 20 * time.Millisecond
+	a := g.start("a", host.Config{
+		Bootstrap: true, TickInterval: tick, Witness: "/nas-a", WitnessProvider: machine{root: rootA},
+	})
+	configB := host.Config{
+		Join: []string{"a:1"}, TickInterval: tick, Witness: "/nas-b",
+		WitnessProvider: machine{root: rootB},
+	}
+	g.start("b", configB)
+	atRest := func(s host.WitnessStatus) bool { return s.State == "healthy" && !s.Engaged }
+	g.awaitWitness("a", atRest)
+	g.awaitWitness("b", atRest)
+
+	err := a.ReplaceWitness(within(t), "/not-mounted")
+	if !errors.Is(err, host.ErrWitnessRejected) || !strings.Contains(err.Error(), "member b cannot") {
+		t.Errorf("with a directory that only one member has: %v", err)
+	}
+	if left, _ := os.ReadDir(filepath.Join(rootA, "not-mounted")); len(left) > 0 {
+		t.Errorf("the rejected change left %v", left)
+	}
+
+	// On a slow machine, the leader may have engaged the witness, and b could then not take over.
+	if err := a.TransferLeadership(within(t), "b"); err != nil {
+		t.Fatal(err)
+	}
+	_ = a.Close()
+	g.awaitWitness("b", func(s host.WitnessStatus) bool { return s.SingleCopy })
+	if _, err := g.members["b"].Propose(within(t), []byte("7")); err != nil {
+		t.Fatal(err)
+	}
+	_ = g.members["b"].Close()
+	b := g.start("b", configB)
+	if got := g.read("b"); got != 7 {
+		t.Errorf("after a restart without the other member: %d, want 7", got)
+	}
+	if err := b.Remove(within(t), "a"); err != nil {
+		t.Fatal(err)
+	}
+	g.awaitWitness("b", func(s host.WitnessStatus) bool { return s.State == "suspended" })
+}

@@ -1,0 +1,37 @@
+package memberops
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+)
+
+func TestWitnessLines(t *testing.T) {
+	row := func(name, role string, w memberspb.Witness) Status {
+		w.ID, w.State, w.Location = "77", "healthy", "/w"
+		return Status{Name: name, Role: role, Witness: &w}
+	}
+	engaged := memberspb.Witness{Engaged: true, SingleCopy: true}
+	for _, c := range []struct {
+		rows    []Status
+		want    string
+		healthy bool
+	}{
+		{[]Status{{Name: "a", Role: "leader"}}, "", true},
+		// The follower's view is out of date.
+		{
+			[]Status{row("a", "follower", engaged), row("b", "leader", memberspb.Witness{})},
+			"witness: healthy at /w; not engaged", true,
+		},
+		{[]Status{row("a", "leader", engaged)}, "on one disk only", false},
+		{[]Status{row("a", "no leader", memberspb.Witness{WaitsFor: "b"})}, "start member b", false},
+		{[]Status{row("a", "follower", memberspb.Witness{Problem: "x"})}, "member a: x", false},
+		{[]Status{row("a", "follower", memberspb.Witness{Note: "y"})}, "member a: y", true},
+	} {
+		got := strings.Join(WitnessLines(c.rows), "\n")
+		if !strings.Contains(got, c.want) || Healthy(c.rows) != c.healthy {
+			t.Errorf("got %q, healthy %t; want %q, %t", got, Healthy(c.rows), c.want, c.healthy)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package config
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/witness"
+)
+
+// addWitness configures the witness without accessing it, so that a member can start while the
+// witness is unavailable.
+func (s *builder) addWitness() error {
+	text := s.flags.Text("witness")
+	if text == "" {
+		return nil
+	}
+	location, err := witness.Provider{}.Resolve(text)
+	if err != nil {
+		return usage.Errorf("--witness: %w", err)
+	}
+	if !strings.Contains(text, "://") && !filepath.IsAbs(text) && !strings.HasPrefix(text, ".") {
+		s.flags.Warn("--witness is a relative path, so it names a local directory; for a bucket, "+
+			"write s3://BUCKET/PREFIX", "directory", location)
+	}
+	if isWithinOrTimeout(location, s.Server.DataDir) {
+		return usage.Errorf("--witness %s is inside the data directory and would be lost with "+
+			"this member: choose a location on a third machine", text)
+	}
+	s.Server.Witness = location
+	return nil
+}

@@ -1,0 +1,104 @@
+package witnessctl
+
+import (
+	"fmt"
+
+	"github.com/kvorum/kvorum/replica"
+)
+
+// The states of a witness that does not vote. Those of one that votes are the names of
+// replica.WitnessStatus.Health.
+const (
+	// Pending means that a witness is requested but has not been added.
+	Pending = "pending"
+	// Suspended means that the number of voters is neither two nor four.
+	Suspended = "suspended"
+	// Removed means that the witness was removed, but this member still runs with --witness.
+	Removed = "removed"
+)
+
+// Status is one member's view of the witness.
+type Status struct {
+	// WitnessStatus is zero unless the witness votes.
+	replica.WitnessStatus
+	State string
+	// Location is the path or URL that this member uses.
+	Location string
+	// Problem states why the witness cannot break a tie, and the remedy. Note describes a setting
+	// that is harmless but probably unintended.
+	Problem, Note string
+}
+
+// Status returns this member's view of the witness. ok is false if the group has none and this
+// member requests none. It performs no I/O.
+func (c *Controller) Status() (st Status, ok bool) {
+	s := c.cfg.Group.State()
+	has := s.Setting != nil && s.Setting.ID != 0
+	if !has && c.cfg.Location == "" {
+		return st, false
+	}
+	st.Location, st.Note = c.cfg.Location, c.note()
+	if has {
+		st.Location = c.localLocation(*s.Setting)
+	}
+	if r := c.cfg.Group.Replica(); r != nil && s.Config.Witness != 0 {
+		st.WitnessStatus, _ = r.Witness()
+		st.ID, st.State = s.Config.Witness, st.Health.String()
+		st.Problem = problem(st.WitnessStatus)
+		return st, true
+	}
+	c.mu.Lock()
+	setupErr := c.setupErr
+	c.mu.Unlock()
+	st.State = Pending
+	switch voters := len(s.Config.Voters); {
+	case s.Setting != nil && !has:
+		st.State = Removed
+	case !IsUseful(voters):
+		st.State = Suspended
+	case !s.Supported:
+		st.Problem = errUnsupported.Error()
+	case setupErr != nil:
+		st.Problem = setupErr.Error()
+	}
+	return st, true
+}
+
+// problem returns the witness's error. Only that of an unreachable witness lacks a remedy.
+func problem(w replica.WitnessStatus) string {
+	switch {
+	case w.Err == nil:
+		return ""
+	case w.Health == replica.WitnessUnreachable:
+		return fmt.Sprintf("%v: restore access to the witness, or replace it", w.Err)
+	}
+	return w.Err.Error()
+}
+
+// note returns a warning about a setting that has no effect, or "".
+func (c *Controller) note() string {
+	s := c.cfg.Group.State()
+	has, voters := s.Setting != nil && s.Setting.ID != 0, len(s.Config.Voters)
+	switch {
+	case !has && c.cfg.Location == "", voters == 0, s.Config.IsJoint():
+		return ""
+	case s.Setting != nil && !has:
+		return "ignoring --witness because the witness was removed: remove the flag, or add a " +
+			"witness again"
+	case !IsUseful(voters):
+		return fmt.Sprintf("the witness is suspended until the cluster has 2 or 4 voting "+
+			"members; it has %d", voters)
+	case !has || c.cfg.Location == "" || c.cfg.Location == c.localLocation(*s.Setting):
+		return ""
+	}
+	if r := c.cfg.Group.Replica(); r != nil {
+		store, _ := c.Store(s.Setting.ID)
+		_, isNamed := store.(fmt.Stringer)
+		w, _ := r.Witness()
+		if isNamed && w.ID == s.Setting.ID && w.Health == replica.WitnessHealthy {
+			return fmt.Sprintf("this member uses the witness at %s, not --witness %s: update the "+
+				"flag, or replace the witness to move it", s.Setting.Location, c.cfg.Location)
+		}
+	}
+	return ""
+}
