@@ -201,6 +201,9 @@ fault-members: ## add, remove, wipe and replace members under load
 fault-power: ## cut the power of disks under load, CYCLES times; needs root
 	cd interop && $(GO) test -count=1 -timeout 120m -run TestPowerCuts -v ./fault -args -cycles=$(CYCLES)
 
+fault-witness: ## fault two members and a witness in STORE (directory, seaweedfs) for DURATION; needs root
+	cd interop && $(GO) test -count=1 -timeout 120m -run 'TestWitness$$' -v ./fault -args -witness=$(or $(DURATION),30m) -witness-store=$(or $(STORE),directory) -seed=$(or $(SEED),1) -bounds
+
 fault-migration: ## kill etcd under load and migrate it, CYCLES times
 	cd interop && $(GO) test -count=1 -timeout 120m -v ./takeover -skip Differential -args -cycles=$(CYCLES)
 
@@ -230,6 +233,9 @@ bench: ## run the extended benchmarks and update bench/RESULTS.md (about an hour
 
 bench-quick: ## run a short comparison with etcd
 	cd bench && $(GO) run . --quick
+
+bench-witness: build ## compare two members with and without a witness
+	cd bench && $(GO) run ./witness
 
 bench-growth: ## chart cost by keys, members, clients, value size and watchers
 	cd bench && $(GO) run . --growth --write RESULTS.md

@@ -21,6 +21,7 @@
 //   - TestPartition partitions members that run in separate network namespaces, and TestBadNetwork
 //     delays and drops their packets. See docs/internals/testing.md for the requirements and time
 //     limits.
+//   - TestWitness injects faults into two members and their witness.
 //   - TestGrowAndShrink changes the membership while clients write.
 //
 // To run the tests:

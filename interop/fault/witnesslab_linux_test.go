@@ -1,0 +1,302 @@
+package fault
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
+	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+)
+
+// The hosts of a witnessLab, after members 0 and 1.
+const (
+	witnessHost = 2
+	clientHost  = 3
+)
+
+// witnessLab is two members and a witness, each on its own host. Every member's disk loses unsynced
+// data in a power cut.
+type witnessLab struct {
+	t       *testing.T
+	network *lan.Switch
+	members []*procs.Member
+	volumes []*disk.Volume
+	conns   []*grpc.ClientConn
+	witness witnessServer
+	ledger  *ledger
+	// resumed holds the times until writes resumed, by fault.
+	resumed map[string][]time.Duration
+	fault   string // the name of the current fault
+}
+
+// witnessServer is the third machine.
+type witnessServer struct {
+	location string // the members' --witness
+	// impair applies an impairment between a member and the witness.
+	impair func(member int, how impairment)
+	// crash stops the server without warning, and restarts it.
+	crash func()
+}
+
+type impairment int
+
+const (
+	unimpaired  impairment = iota
+	partitioned            // requests hang
+	slow                   // a write takes several hundred milliseconds
+	failing                // writes report no success, but some take effect
+)
+
+func (l *witnessLab) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatalf("%s: %v", l.fault, err)
+	}
+}
+
+func startWitnessLab(t *testing.T, store string) *witnessLab {
+	l := &witnessLab{
+		t: t, ledger: newLedger(2, 2), resumed: map[string][]time.Duration{}, fault: "setup",
+	}
+	system := subject(t)
+	var err error
+	if l.network, err = lan.NewSwitch(4, *seedFlag); err != nil {
+		t.Skipf("SKIPPED: %v", err)
+	}
+	t.Cleanup(l.network.Close)
+	dir, err := os.MkdirTemp("", "kvorum-witness-")
+	l.must(err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the disk images and logs are kept in %s", dir)
+		} else if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	switch store {
+	case "directory":
+		l.witness = l.startFileServer(dir)
+	case "seaweedfs":
+		l.witness = l.startSeaweedFS(dir)
+	default:
+		t.Fatalf("unknown -witness-store %q: expected directory or seaweedfs", store)
+	}
+	cfg := procs.Config{System: system, Size: 2, Dir: dir}
+	for m := range cfg.Size {
+		host := l.network.Address(m)
+		cfg.Addresses = append(cfg.Addresses, host+":2379", host+":2380")
+	}
+	cluster, err := procs.New(cfg)
+	l.must(err)
+	l.members = cluster.Members
+	for m, member := range l.members {
+		l.volumes = append(l.volumes, l.newVolume(member.Dir))
+		member.Command = append(member.Command, "--witness="+l.witness.location)
+		member.Log = filepath.Join(workingDir(dir, m), "member.log")
+		l.must(os.MkdirAll(workingDir(dir, m), 0o700))
+		conn, err := dial(member.Client, l.network.Dial)
+		l.must(err)
+		t.Cleanup(func() { _ = conn.Close() })
+		l.conns = append(l.conns, conn)
+	}
+	t.Cleanup(func() {
+		l.heal() // a process that is blocked on the witness's mount cannot exit
+		cluster.Kill()
+	})
+	l.start(0, 1)
+	return l
+}
+
+// workingDir returns a member's working directory, which holds its log.
+func workingDir(dir string, m int) string { return filepath.Join(dir, fmt.Sprint("host", m+1)) }
+
+func (l *witnessLab) newVolume(dir string) *disk.Volume {
+	v, err := disk.NewVolume(dir, disk.Eager)
+	if err != nil {
+		l.t.Skipf("SKIPPED: %v", err)
+	}
+	l.t.Cleanup(func() { l.must(v.Close()) })
+	return v
+}
+
+// startFileServer mounts one directory separately for each member. Like a network file
+// system, each mount has its own cache, and can hang or fail by itself.
+func (l *witnessLab) startFileServer(dir string) witnessServer {
+	volume := l.newVolume(filepath.Join(dir, "export"))
+	path := func(m int) string { return filepath.Join(workingDir(dir, m), "mount") }
+	var mounts [2]*disk.Disk
+	for m := range mounts {
+		l.must(os.MkdirAll(path(m), 0o700))
+		var err error
+		if mounts[m], err = disk.Mount(filepath.Join(dir, "export"), path(m)); err != nil {
+			l.t.Skipf("SKIPPED: %v", err)
+		}
+		l.t.Cleanup(func() { l.must(mounts[m].Close()) })
+	}
+	return witnessServer{
+		location: "/proc/self/cwd/mount", // leads each member to its own mount
+		impair: func(m int, how impairment) {
+			mounts[m].Set(map[impairment]disk.Faults{
+				partitioned: {Stalled: true}, slow: {Slow: 50 * time.Millisecond},
+				failing: {Unsynced: true},
+			}[how])
+		},
+		crash: func() {
+			l.must(volume.Cut())
+			l.eventually("remount the witness's disk", func(context.Context) error {
+				return volume.Restore() // fails while a member has a file open
+			})
+		},
+	}
+}
+
+// startSeaweedFS runs the S3 server of SeaweedFS on the witness's host.
+func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
+	weed, err := exec.LookPath(cmp.Or(os.Getenv("WEED_BIN"), "weed"))
+	if err != nil {
+		l.t.Fatalf("%v: install seaweedfs, for example from conda-forge, or set WEED_BIN", err)
+	}
+	for name, value := range map[string]string{
+		"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secretsecret",
+		"AWS_EC2_METADATA_DISABLED": "true", "AWS_REGION": "us-east-1",
+	} {
+		l.t.Setenv(name, value)
+	}
+	host, data := l.network.Address(witnessHost), filepath.Join(dir, "seaweedfs")
+	l.must(os.Mkdir(data, 0o700))
+	server := &procs.Member{Name: "seaweedfs", Log: data + ".log", Command: []string{
+		weed, "server", "-dir=" + data, "-ip=" + host, "-s3", "-s3.port.iceberg=0",
+		"-master.volumeSizeLimitMB=16", "-volume.max=32", "-master.electionTimeout=1s",
+		"-master.resumeState", "-master.telemetry=false", "-filer.localSocket=" + data + "/f.sock",
+		"-s3.localSocket=" + data + "/s.sock",
+	}}
+	endpoint := "http://" + host + ":8333"
+	start := func() {
+		l.must(l.network.Within(witnessHost, func() error { return server.Start() }))
+	}
+	start()
+	l.t.Cleanup(func() { _ = server.Kill() })
+	l.eventually("create the bucket", func(ctx context.Context) error {
+		curl := exec.CommandContext(ctx, "curl", "--silent", "--show-error", "--fail-with-body",
+			"--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "key:secretsecret",
+			"--request", "PUT", endpoint+"/witness")
+		return l.network.Within(witnessHost, func() error {
+			if out, err := curl.CombinedOutput(); err != nil {
+				return fmt.Errorf("%w: %s; %s", err, out, server.LastLine())
+			}
+			return nil
+		})
+	})
+	return witnessServer{
+		location: "s3://witness/kvorum?endpoint=" + endpoint,
+		impair: func(m int, how impairment) {
+			delay := lan.Faults{DelayLeast: 75 * time.Millisecond, DelayMost: 75 * time.Millisecond}
+			to := map[impairment]lan.Faults{partitioned: {Loss: 1}, slow: delay}[how]
+			from := to
+			if how == failing { // requests on open connections arrive, but their responses are lost
+				from.Loss = 1
+			}
+			l.network.SetLink(m, witnessHost, to)
+			l.network.SetLink(witnessHost, m, from)
+		},
+		crash: func() {
+			l.must(server.Kill())
+			start()
+		},
+	}
+}
+
+// eventually retries f until it succeeds.
+func (l *witnessLab) eventually(what string, f func(context.Context) error) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(l.t.Context(), phaseMax)
+	defer cancel()
+	for {
+		attempt, cancel := context.WithTimeout(ctx, writeMax)
+		err := f(attempt)
+		cancel()
+		if err == nil {
+			return
+		}
+		if !retry.For(ctx, 5*pollPause) {
+			l.t.Fatalf("%s: failed to %s: %v", l.fault, what, err)
+		}
+	}
+}
+
+func (l *witnessLab) start(members ...int) {
+	for _, m := range members {
+		l.must(l.network.Within(m, func() error { return l.members[m].Start() }))
+	}
+}
+
+// link sets the packet loss between a host and others, in both directions.
+func (l *witnessLab) link(loss float64, host int, others ...int) {
+	for _, other := range others {
+		l.network.SetLink(host, other, lan.Faults{Loss: loss})
+		l.network.SetLink(other, host, lan.Faults{Loss: loss})
+	}
+}
+
+// cutPower stops a member without a packet to the others, and discards its unsynced data. The
+// member stays disconnected until link or heal.
+func (l *witnessLab) cutPower(m int) {
+	l.link(1, m, 1-m, witnessHost, clientHost)
+	l.must(errors.Join(l.members[m].Pause(), l.volumes[m].Cut(), l.members[m].Kill(),
+		l.volumes[m].Restore()))
+}
+
+// heal removes all faults of the network and the witness.
+func (l *witnessLab) heal() {
+	l.network.Set(lan.Faults{})
+	l.witness.impair(0, unimpaired)
+	l.witness.impair(1, unimpaired)
+}
+
+// restore ends a fault, and returns the leader once the cluster can tolerate the next one.
+func (l *witnessLab) restore() (leader int) {
+	l.heal()
+	for m, member := range l.members {
+		if !member.Running() {
+			l.start(m)
+		}
+	}
+	l.eventually("recover", func(ctx context.Context) error {
+		leader = -1
+		for m, conn := range l.conns {
+			if _, err := pb.NewKVClient(conn).Put(ctx, probePut); err != nil {
+				return err
+			}
+			s, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+			if err != nil {
+				return err
+			}
+			w, _ := memberspb.WitnessOf(s)
+			leads := s.Leader == s.Header.MemberId
+			if w.State != "healthy" || leads && (w.Engaged || w.SingleCopy) {
+				return fmt.Errorf("member %d reports %+v", m+1, w)
+			}
+			if leads {
+				leader = m
+			}
+		}
+		if leader < 0 {
+			return errors.New("no leader")
+		}
+		return nil
+	})
+	return leader
+}
