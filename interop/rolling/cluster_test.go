@@ -24,6 +24,9 @@ import (
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
+// These limits on etcd's log are so low that a slow restart needs a snapshot.
+const snapshotCount, catchUpEntries = 200, 200
+
 // setup describes an etcd cluster.
 type setup struct {
 	version   string
@@ -133,12 +136,13 @@ func (c *cluster) newMember(client string) *member {
 	if c.partitions {
 		m.peerURL = c.scheme + c.network.forward(m.Peer, m.Member).address()
 	}
-	catchUp := "--snapshot-catchup-entries=20"
+	catchUp := "--snapshot-catchup-entries="
 	if c.version == "3.5" {
-		catchUp = "--experimental-snapshot-catchup-entries=20"
+		catchUp = "--experimental-snapshot-catchup-entries="
 	}
 	m.flags = append([]string{
-		"--name=" + name, "--data-dir=" + m.Dir, "--bcrypt-cost=4", "--snapshot-count=200", catchUp,
+		"--name=" + name, "--data-dir=" + m.Dir, "--bcrypt-cost=4",
+		fmt.Sprint("--snapshot-count=", snapshotCount), fmt.Sprint(catchUp, catchUpEntries),
 		"--listen-client-urls=" + c.scheme + client, "--advertise-client-urls=" + c.scheme + client,
 		"--listen-peer-urls=" + c.scheme + m.Peer, "--initial-advertise-peer-urls=" + m.peerURL,
 		"--initial-cluster-token=" + filepath.Base(c.dir),

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -98,29 +99,24 @@ func (l *load) fill(ctx context.Context, via *member, n int) error {
 	return err
 }
 
-// sendSnapshot stops a member until etcd has discarded the entries that it lacks.
+// sendSnapshot stops a member until etcd has discarded the entries that it lacks. It may need
+// several attempts, because etcd keeps its log for 30 s after it has sent an earlier snapshot.
 func (l *load) sendSnapshot(m *member) {
 	l.t.Helper()
-	l.stop(m)
-	leader := l.leader()
-	for range 10 { // more than twice --snapshot-count
-		l.until("the log grows", func(ctx context.Context) error { return l.fill(ctx, leader, 50) })
-	}
-	sent := func() (n int) {
-		for _, other := range l.others(m) {
-			n += logCount(other, `"sent database snapshot"`)
+	const installed = "installed a snapshot from the leader"
+	before := logCount(m, installed)
+	for began := time.Now(); logCount(m, installed) == before; {
+		if time.Since(began) > *stepMax {
+			l.t.Fatalf("%s keeps catching up without a snapshot", m.Name)
 		}
-		return n
-	}
-	before := sent()
-	must(l.t, m.Start())
-	l.waitHealthy(m)
-	l.until("etcd logs that it sent a snapshot", func(context.Context) error {
-		if sent() == before {
-			return errors.New("the member caught up without one")
+		l.stop(m)
+		leader := l.leader()
+		for range (snapshotCount+catchUpEntries)/50 + 1 {
+			l.until("the log grows", func(ctx context.Context) error { return l.fill(ctx, leader, 50) })
 		}
-		return nil
-	})
+		must(l.t, m.Start())
+		l.waitHealthy(m)
+	}
 }
 
 // TestLaggingMemberAcceptsSnapshot also checks that the snapshot carries changes of users and
