@@ -131,9 +131,6 @@ func (d *Dir) Reset() error {
 	return errors.Join(d.clear(d.LogPath()), d.clear(d.StatePath()))
 }
 
-// ResetLog is like Reset, but deletes only the Raft log.
-func (d *Dir) ResetLog() error { return d.clear(d.LogPath()) }
-
 func (d *Dir) join(name string) string { return d.fs.PathJoin(d.home, name) }
 
 // LogPath returns the directory of the Raft log in the data directory dir, ignoring --wal-dir.

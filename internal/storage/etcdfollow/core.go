@@ -261,6 +261,9 @@ func (c *core) route(out *output, m *raftpb.Message) {
 	if c.hold {
 		marks |= markHold
 	}
+	if c.cutover.prepared {
+		marks |= markPrepared
+	}
 	m.Vote = &marks
 	c.election.sending(c, m)
 	out.messages = append(out.messages, m)

@@ -29,6 +29,8 @@ const graceTimeouts = 10
 type cutover struct {
 	// etcdSeenAt is the last tick at which an etcd voter was running.
 	etcdSeenAt int
+	// prepared is set by the caller once it can convert the log quickly; see isNear.
+	prepared bool
 	// sealing is set while the caretaker appends nothing, until the tick sealBy at the latest.
 	// retryAt is the earliest tick for the next attempt.
 	sealing         bool
@@ -39,6 +41,19 @@ type cutover struct {
 	sealed group.Term
 	// first is set on the caretaker that started the cutover.
 	first bool
+}
+
+// isNear reports whether the caller should prepare for the cutover.
+func (o *cutover) isNear(c *core) bool {
+	withoutEtcd := c.peers[c.leader()].kind == Kvorum && c.ticks-o.etcdSeenAt > 2*c.electionTicks
+	return !c.hold && (withoutEtcd || c.applied.Config.IsQuorum(c.kvorumVoters()...))
+}
+
+// kvorumVoters returns the voters that are running Kvorum, in either protocol.
+func (c *core) kvorumVoters() []group.MemberID {
+	return slices.DeleteFunc(slices.Clone(c.applied.Config.Voters), func(id group.MemberID) bool {
+		return id != c.id && (c.peers[id].kind == Etcd || !c.isUp(id))
+	})
 }
 
 // due reports whether the caller must now convert the log.
@@ -97,10 +112,10 @@ func (o *cutover) step(c *core) {
 	}
 }
 
-// participants returns the Kvorum members that have caught up, and whether this member is a
-// caretaker that may cut over with them.
+// participants returns the Kvorum members that are prepared and have caught up, and whether this
+// member is a caretaker that may cut over with them.
 func (o *cutover) participants(c *core) (members []group.MemberID, ok bool) {
-	if c.hold || c.node.BasicStatus().LeadTransferee != raft.None {
+	if c.hold || !o.prepared || c.node.BasicStatus().LeadTransferee != raft.None {
 		return nil, false
 	}
 	all := c.progress()
@@ -108,7 +123,7 @@ func (o *cutover) participants(c *core) (members []group.MemberID, ok bool) {
 		switch peer := c.peers[p.Member]; {
 		case peer.kind == Kvorum && peer.hold:
 			return nil, false
-		case p.Member == c.id, peer.kind == Kvorum && p.Recent:
+		case p.Member == c.id, peer.kind == Kvorum && peer.prepared && p.Recent:
 			members = append(members, p.Member)
 		}
 	}
@@ -140,16 +155,9 @@ func (o *cutover) mustFollow(c *core) bool {
 	if !found {
 		return false
 	}
-	var kvorum, remaining []group.MemberID
-	for _, id := range c.applied.Config.Voters {
-		kind := c.peers[id].kind
-		if id == c.id || (kind == Kvorum || kind == Native) && c.isUp(id) {
-			kvorum = append(kvorum, id)
-		}
-		if kind != Native {
-			remaining = append(remaining, id)
-		}
-	}
+	kvorum := c.kvorumVoters()
+	remaining := slices.DeleteFunc(slices.Clone(c.applied.Config.Voters),
+		func(id group.MemberID) bool { return c.peers[id].kind == Native })
 	// The last condition covers a member whose configuration is outdated.
 	return c.applied.Config.IsQuorum(kvorum...) || !c.applied.Config.IsQuorum(remaining...) ||
 		c.silence() >= graceTimeouts*c.electionTicks

@@ -3,6 +3,7 @@ package etcdfollow
 import (
 	"math"
 	"math/rand/v2"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -37,7 +38,10 @@ func changeIdentity(t *testing.T, fs vfs.FS, change func(*datadir.Identity)) {
 // crashImages runs do, and returns what a power cut before each sync or rename may leave.
 func crashImages(mem *vfs.MemFS, do func(vfs.FS)) (images []vfs.FS) {
 	rng := rand.New(rand.NewPCG(1, 1))
+	var mu sync.Mutex
 	do(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
 		if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData ||
 			op.Kind == errorfs.OpRename {
 			images = append(images, mem.CrashClone(vfs.CrashCloneCfg{
@@ -54,14 +58,17 @@ func crashImages(mem *vfs.MemFS, do func(vfs.FS)) (images []vfs.FS) {
 func TestR42CutoverCrash(t *testing.T) {
 	mem := etcdDirectory(t, 1, twoURLs, encode(put("a", 1)), encode(put("b", 1)))
 	dir, s := openStore(t, mem, nil)
-	wal, err := etcddir.OpenWriter(targetOn(mem).WriterOptions())
-	must(t, err)
-	tail, err := wal.Entries(3, 6, math.MaxUint64)
-	must(t, err, wal.Close(), s.Close(), dir.Close())
+	must(t, s.Close(), dir.Close())
 	var following, native int
 	for _, fs := range crashImages(mem, func(fs vfs.FS) {
 		dir, s := openStore(t, fs, nil)
-		must(t, targetOn(fs).CutOver(dir, s, wal.HardState(), tail), s.Close(), dir.Close())
+		target := targetOn(fs)
+		wal, err := etcddir.OpenWriter(target.WriterOptions())
+		must(t, err)
+		cutover, err := target.PrepareCutover(dir, new(sync.Mutex))
+		must(t, err)
+		must(t, cutover.Commit(s, wal, target.Rules), etcdmigrate.Retire(fs, dir, target.Logger),
+			s.Close(), dir.Close())
 	}) {
 		follows, err := targetOn(fs).PrepareFollower(nil)
 		must(t, err)
@@ -88,6 +95,9 @@ func TestR42CutoverCrash(t *testing.T) {
 		if b, err := group.DecodeBatch(entries[0].GetData()); err != nil || len(b.Commands) != 1 {
 			t.Fatalf("the last entry has %v, %v", b, err)
 		}
+		changeIdentity(t, fs, func(id *datadir.Identity) { id.Etcd.Settled = true })
+		_, err = etcdmigrate.Forget(fs, "d", false) // verifies etcd's retained files
+		must(t, err)
 		native++
 	}
 	if following == 0 || native == 0 {

@@ -12,6 +12,7 @@
 //	run             owns the core and appends to the WAL; ends at the cutover, a failure or Close
 //	runApplier      applies entries and installs snapshots in the store
 //	runCheckpoints  rewrites etcd's database from the store, and deletes old WAL files
+//	prepare         creates the files for the cutover in advance
 //	probe           one per peer at a time: finds out what software the peer runs
 //	sendSnapshot    one at a time, on a caretaker
 //

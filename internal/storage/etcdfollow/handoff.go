@@ -3,48 +3,50 @@ package etcdfollow
 import (
 	"context"
 	"fmt"
-	"math"
 	"time"
-
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica"
 )
 
+// prepareRetryTimeouts is the number of election timeouts between attempts to prepare the cutover.
+const prepareRetryTimeouts = 10
+
+// prepare prepares the cutover, and retries until it succeeds or the member stops.
+func (m *Member) prepare() {
+	for {
+		var err error
+		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir, m.cfg.IdentityLock)
+		if err == nil {
+			_ = m.post(m.ctx, func(c *core) { c.cutover.prepared = true })
+			return
+		}
+		m.cfg.Target.Logger.Error("failed to prepare the cutover from etcd; retrying", "error", err)
+		select {
+		case <-time.After(prepareRetryTimeouts * m.electionTimeout()):
+		case <-m.ctx.Done():
+			return
+		}
+	}
+}
+
 // cutOver converts the data directory for a replica.Member. It returns ErrCutOver if it succeeds.
-func (m *Member) cutOver(c *core) error {
+func (m *Member) cutOver(c *core) (err error) {
 	began := time.Now()
 	m.plan = c.campaignPlan()
-	tail, err := m.convert()
+	if m.prepared == nil {
+		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir, m.cfg.IdentityLock)
+	}
+	if err == nil {
+		err = m.prepared.Commit(m.cfg.Store, m.wal, m.rules(false))
+	}
 	if err != nil {
 		m.leaving.Store(false)
 		return fmt.Errorf("failed to cut over from etcd: %w", err)
 	}
 	m.cfg.Target.Logger.Info("cutover from etcd completed; etcd can no longer start on this data "+
 		"directory", "term", uint64(c.term()), "applied-index", uint64(c.applied.Index),
-		"uncommitted-entries", tail, "took", time.Since(began).String())
+		"took", time.Since(began).String())
 	return ErrCutOver
-}
-
-// convert implements cutOver, and returns the number of entries in the new Raft log.
-func (m *Member) convert() (int, error) {
-	var tail []*raftpb.Entry
-	applied, hard := uint64(m.cfg.Store.Position().Index), m.wal.HardState()
-	last, err := m.wal.LastIndex()
-	if err == nil && last > applied {
-		tail, err = m.wal.Entries(applied+1, last+1, math.MaxUint64)
-	}
-	if err == nil {
-		err = m.wal.Close()
-	}
-	if err != nil {
-		return 0, err
-	}
-	target := m.cfg.Target
-	target.Rules = m.rules(false)
-	m.cfg.IdentityLock.Lock()
-	defer m.cfg.IdentityLock.Unlock()
-	return len(tail), target.CutOver(m.cfg.Dir, m.cfg.Store, hard, tail)
 }
 
 // electTimeouts is the number of election timeouts after which Elect gives up.

@@ -70,6 +70,8 @@ type Member struct {
 	ready   chan struct{}
 	done    chan struct{}
 	err     error // set before done is closed
+	// prepared is written by prepare, and read after that goroutine has ended.
+	prepared *etcdmigrate.Cutover
 	// plan is set before done is closed if the member has cut over.
 	plan    campaignPlan
 	leaving atomic.Bool // the cutover has begun

@@ -24,6 +24,8 @@ const (
 	markKvorum uint64 = 1 << iota
 	// markHold means that the sender holds back the cutover.
 	markHold
+	// markPrepared means that the sender has prepared for the cutover.
+	markPrepared
 	// markCutover turns a heartbeat into the cutover notice; see cutover.
 	markCutover
 )
@@ -32,8 +34,8 @@ func isMarked(marks, mark uint64) bool { return marks&markKvorum != 0 && marks&m
 
 // peer is the latest information about another member.
 type peer struct {
-	kind Kind
-	hold bool
+	kind           Kind
+	hold, prepared bool
 	// seenAt is the tick of the last message or successful probe. Both it and messageAt are valid
 	// only if the corresponding flag is set. A closed connection clears the flags.
 	seenAt, messageAt int
@@ -51,7 +53,7 @@ func (t peerTable) heard(c *core, id group.MemberID, marks uint64) {
 	}
 	c.probed(id, kind, isMarked(marks, markHold))
 	if p, ok := t[id]; ok {
-		p.messageAt, p.talking = c.ticks, true
+		p.messageAt, p.talking, p.prepared = c.ticks, true, isMarked(marks, markPrepared)
 		t[id] = p
 	}
 }

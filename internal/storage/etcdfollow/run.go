@@ -24,10 +24,11 @@ type queuedJob struct {
 // loop is the state of the goroutine run.
 type loop struct {
 	*Member
-	core    *core
-	jobs    []queuedJob // bounded by maxApplyBytes
-	apply   chan queuedJob
-	results chan jobResult
+	core      *core
+	jobs      []queuedJob // bounded by maxApplyBytes
+	apply     chan queuedJob
+	results   chan jobResult
+	preparing bool // prepare has been started
 }
 
 // run drives the core until the member stops, and then releases everything.
@@ -55,6 +56,8 @@ func (m *Member) run(c *core) {
 	}
 	if m.leaving.Load() {
 		err = m.cutOver(c)
+	} else if m.prepared != nil {
+		_ = m.prepared.Discard() // the next start deletes what remains
 	}
 	m.receiving.Unlock()
 	m.transport.Close()
@@ -97,6 +100,10 @@ func (l *loop) serve() (err error) {
 			c.tick()
 			if c.leader() == 0 || c.ticks%c.fraction(2) == 0 {
 				l.probeAll()
+			}
+			if !l.preparing && c.cutover.isNear(c) {
+				l.preparing = true
+				l.running.Go(l.prepare)
 			}
 		case f := <-l.events:
 			f(c)

@@ -283,6 +283,9 @@ func (w *world) start(n *node, kind Kind) {
 			if n.core.tick(); n.core.leader() == 0 || n.core.ticks%n.core.fraction(2) == 0 {
 				w.probe(n)
 			}
+			if o := &n.core.cutover; !o.prepared && w.rng.IntN(2) == 0 {
+				o.prepared = o.isNear(n.core)
+			}
 		})
 	}
 	if err != nil {

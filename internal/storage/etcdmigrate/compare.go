@@ -56,7 +56,7 @@ func summarizeLog(files etcdFiles, dir string) (s logSummary, err error) {
 		switch {
 		case r.Boot != first:
 			s.advanced = s.advanced || s.last == 0 || r.Type == "entry" || r.Type == "snapshot"
-		case r.Type == "entry":
+		case r.Type == "entry", r.Type == "snapshot":
 			s.last = r.Index
 		case r.Type == "hardstate":
 			s.term = r.Term

@@ -1,7 +1,10 @@
 package etcdmigrate
 
 import (
+	"errors"
 	"fmt"
+	"math"
+	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -10,45 +13,133 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// CutOver ends the rolling migration of a running member. s is its store, tail holds the WAL
-// entries that s has not applied, and hard is the WAL's hard state. The WAL must be closed, and the
-// caller must not write the identity concurrently.
+// stagedLogSuffix is appended to the path of the Raft log until the cutover.
+const stagedLogSuffix = ".next"
+
+// Cutover ends the rolling migration of a running member. The cluster accepts no writes during
+// Commit, so PrepareCutover does as much of the work as possible beforehand.
+type Cutover struct {
+	target Target
+	dir    *datadir.Dir
+	log    *raftlog.Log // empty, in the staging directory
+}
+
+// PrepareCutover prepares the cutover of a member, which keeps running. It holds identityLock while
+// it writes the identity. etcd can still start on the directory afterward. The caller must call
+// Commit or Discard.
+func (p Target) PrepareCutover(dir *datadir.Dir, identityLock sync.Locker) (*Cutover, error) {
+	identityLock.Lock()
+	id, err := dir.Read()
+	if id.Etcd.Files = datadir.EtcdMoving; err == nil {
+		err = dir.Write(id)
+	}
+	identityLock.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	kept := liveFiles(p.FS, p.DataDir, id.LogDir).retained()
+	if err := errors.Join(p.removeLogs(dir), kept.makeEmpty()); err != nil {
+		return nil, err
+	}
+	opts := p.logOptions(dir, id)
+	opts.Dir += stagedLogSuffix
+	log, err := raftlog.Create(opts, raftlog.Snapshot{})
+	if err != nil {
+		return nil, errors.Join(err, p.removeLogs(dir))
+	}
+	return &Cutover{p, dir, log}, nil
+}
+
+// makeEmpty creates the directory for the retained database. It first sets aside the retained files
+// of a removed member that used the same data directory.
+func (f etcdFiles) makeEmpty() error {
+	for _, dir := range []string{f.snap, f.wal} {
+		names, err := listDir(f.fs, dir)
+		if err == nil && len(names) > 0 {
+			err = datadir.Move(f.fs, dir, dir+".old")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return durable.MakeDir(f.fs, f.snap)
+}
+
+// removeLogs deletes the Raft log and the staged one from a directory that follows etcd.
+func (p Target) removeLogs(dir *datadir.Dir) error {
+	return errors.Join(p.FS.RemoveAll(dir.LogPath()), p.FS.RemoveAll(dir.LogPath()+stagedLogSuffix))
+}
+
+// Discard deletes the prepared files.
+func (c *Cutover) Discard() error {
+	liveFiles(c.target.FS, c.target.DataDir, c.target.LogDir).retained().removeIfEmpty()
+	return errors.Join(c.log.Close(), c.target.removeLogs(c.dir))
+}
+
+// Commit creates the Raft log from the WAL's entries that the member's store s has not applied,
+// closes the WAL, and locks etcd out. rules replaces the rules of the Target.
 //
 // The cutover takes effect when etcd's database is moved away. After a crash before that, the
-// member follows etcd again and the new Raft log is discarded. Retire moves the remaining files.
-func (p Target) CutOver(
-	dir *datadir.Dir, s *store.Store, hard *raftpb.HardState, tail []*raftpb.Entry,
-) error {
-	id, err := dir.Read()
+// member follows etcd again. Retire updates the identity and moves the remaining files.
+func (c *Cutover) Commit(s *store.Store, wal *etcddir.Writer, rules Rules) error {
+	p, pos, hard := c.target, s.Position(), wal.HardState()
+	p.Rules = rules
+	var tail []*raftpb.Entry
+	last, err := wal.LastIndex()
+	if err == nil && last > uint64(pos.Index) {
+		tail, err = wal.Entries(uint64(pos.Index)+1, last+1, math.MaxUint64)
+	}
+	if err == nil {
+		err = p.convertTail(s, tail)
+	}
+	if err != nil {
+		return errors.Join(err, c.Discard())
+	}
+	var steps sync.WaitGroup
+	var flushErr, closeErr error
+	steps.Go(func() { flushErr = s.Flush() }) // the new log starts at the applied index
+	steps.Go(func() { closeErr = wal.Close() })
+	base := raftlog.Snapshot{Index: pos.Index, Term: pos.Term}
+	if err = fillLog(c.log, base, tail, hard); err == nil {
+		err = durable.Rename(p.FS, c.dir.LogPath()+stagedLogSuffix, c.dir.LogPath())
+	}
+	steps.Wait()
+	if err := errors.Join(err, flushErr, closeErr); err != nil {
+		return err
+	}
+	if err := liveFiles(p.FS, p.DataDir, p.LogDir).blockDatabase(); err != nil {
+		return fmt.Errorf("failed to move etcd's database: %w", err)
+	}
+	return nil
+}
+
+// blockDatabase durably replaces etcd's database with an empty directory, which is the part of the
+// guard that keeps etcd from starting. The directory for the retained files must exist.
+func (f etcdFiles) blockDatabase() error {
+	lock, err := etcddir.Lock(f.fs, f.database())
 	if err != nil {
 		return err
 	}
-	if err := s.Flush(); err != nil { // the new log starts at the applied index
+	defer lock.Close()
+	if err := durable.Rename(f.fs, f.database(), f.retained().database()); err != nil {
 		return err
 	}
-	if err := p.convertTail(s, tail); err != nil {
+	if err := f.fs.MkdirAll(f.database(), 0o700); err != nil {
 		return err
 	}
-	pos := s.Position()
-	if err := dir.ResetLog(); err != nil {
-		return err
+	return durable.SyncDir(f.fs, f.snap)
+}
+
+// hasCutOver reports whether Cutover.Commit has taken effect. l lists etcd's files.
+func hasCutOver(dir *datadir.Dir, id datadir.Identity, l listing) (bool, error) {
+	if id.Etcd.Files != datadir.EtcdMoving || l.database {
+		return false, nil
 	}
-	base := raftlog.Snapshot{Index: pos.Index, Term: pos.Term}
-	if err := writeLog(p.logOptions(dir, id), base, tail, hard); err != nil {
-		return fmt.Errorf("failed to create the Raft log: %w", err)
-	}
-	if id.Etcd.Database, err = etcddir.LastTxID(p.FS, p.DataDir); err != nil {
-		return err
-	}
-	live := liveFiles(p.FS, p.DataDir, id.LogDir)
-	if err := live.lockOut(dir, id, listing{database: true}); err != nil {
-		return fmt.Errorf("failed to move etcd's database: %w", err)
-	}
-	id.Etcd.Following, id.Etcd.Files = false, datadir.EtcdMoving
-	return dir.Write(id)
+	return dir.HasLog()
 }
 
 // convertTail converts, in place, the entries that follow the state of an open store.

@@ -11,12 +11,12 @@
 //
 // Members can start from different entries; see store.Store.AwaitsHashReset for the consequences.
 //
-// In a rolling migration, Target.PrepareFollower creates only the database, and Target.CutOver
-// creates the Raft log later. Package etcdfollow runs the member in between.
+// In a rolling migration, Target.PrepareFollower creates only the database, and a Cutover creates
+// the Raft log later. Package etcdfollow runs the member in between.
 //
 // Target.Import creates a new cluster from an etcd snapshot file instead. Snapshot converts in the
 // other direction, from a Kvorum database to etcd's snapshot format.
 //
 // The package never changes the data in etcd's files. Retire and Rollback move them, and Forget
-// deletes them. It starts no goroutines.
+// deletes them.
 package etcdmigrate

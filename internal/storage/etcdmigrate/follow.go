@@ -90,9 +90,12 @@ func (p Target) followInto(dir *datadir.Dir, from *etcddir.Directory) error {
 func (p Target) reconcileFollower(
 	dir *datadir.Dir, id datadir.Identity, l listing,
 ) (migrate bool, err error) {
-	if id.Etcd.Files == datadir.EtcdMoving && !l.database || id.Removed {
-		// The cutover took effect when etcd's database was moved. The files of a removed member
-		// must not be mistaken for data once the directory is reused.
+	done, err := hasCutOver(dir, id, l)
+	if err != nil {
+		return false, err
+	}
+	// The files of a removed member must not be mistaken for data once the directory is reused.
+	if done || id.Removed {
 		id.Etcd.Following, id.Etcd.Files = false, datadir.EtcdMoving
 		if err := dir.Write(id); err != nil {
 			return false, err
@@ -104,8 +107,17 @@ func (p Target) reconcileFollower(
 			"remove this member from the cluster and add it back with an empty data directory",
 			p.DataDir, datadir.ErrDamaged, datadir.DatabasePath(p.FS, p.DataDir))
 	}
+	if id.Etcd.Files != datadir.EtcdInPlace { // a cutover was prepared or interrupted
+		if err := p.removeLogs(dir); err != nil {
+			return false, err
+		}
+		id.Etcd.Files = datadir.EtcdInPlace
+		if err := dir.Write(id); err != nil {
+			return false, err
+		}
+	}
 	if !p.follow {
-		id.Complete, id.Etcd.Following, id.Etcd.Files = false, false, datadir.EtcdInPlace
+		id.Complete, id.Etcd.Following = false, false
 		return true, dir.Write(id)
 	}
 	return false, p.resumeFollower(dir, id)
@@ -124,9 +136,8 @@ func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, wal.Close()) }()
-	changed := !id.Complete || id.Etcd.Files != datadir.EtcdInPlace || id.LogDir != p.LogDir
-	if !changed && p.isDerived(dir, id, wal) {
-		return dir.ResetLog() // an interrupted cutover may have left one
+	if id.Complete && id.LogDir == p.LogDir && p.isDerived(dir, id, wal) {
+		return nil
 	}
 	from, err := wal.Directory()
 	if err != nil {
@@ -141,8 +152,7 @@ func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error
 	}
 	// etcd's files may have been replaced by those of another member.
 	id.Cluster, id.Member = from.Log.Cluster, group.MemberID(from.Log.Member)
-	id.Complete, id.LogDir = true, p.LogDir
-	id.Etcd.Database, id.Etcd.Files = 0, datadir.EtcdInPlace
+	id.Complete, id.LogDir, id.Etcd.Database = true, p.LogDir, 0
 	return p.derive(dir, id, from)
 }
 

@@ -171,28 +171,33 @@ func (t *migrator) createLog() error {
 		return err
 	}
 	t.result.First, t.result.Last = from.Index+1, from.Index+uint64(len(entries))
-	return writeLog(t.opts.Log,
-		raftlog.Snapshot{Index: group.Index(from.Index), Term: group.Term(from.Term)}, entries,
-		&raftpb.HardState{Term: &from.Log.Term, Vote: &from.Log.Vote, Commit: &from.Log.Commit})
-}
-
-// writeLog creates a Raft log that starts after base, with converted entries and etcd's hard state.
-func writeLog(
-	opts raftlog.Options, base raftlog.Snapshot, entries []*raftpb.Entry, etcd *raftpb.HardState,
-) error {
-	index := uint64(base.Index)
-	last := index + uint64(len(entries))
-	log, err := raftlog.Create(opts, base)
+	base := raftlog.Snapshot{Index: group.Index(from.Index), Term: group.Term(from.Term)}
+	log, err := raftlog.Create(t.opts.Log, base)
 	if err != nil {
 		return err
 	}
+	return fillLog(log, base, entries,
+		&raftpb.HardState{Term: &from.Log.Term, Vote: &from.Log.Vote, Commit: &from.Log.Commit})
+}
+
+// fillLog makes an empty Raft log start after base, with converted entries and etcd's hard state.
+// It closes the log, which syncs it.
+func fillLog(
+	log *raftlog.Log, base raftlog.Snapshot, entries []*raftpb.Entry, etcd *raftpb.HardState,
+) error {
+	index := uint64(base.Index)
+	last := index + uint64(len(entries))
 	// Preserve etcd's commit index, so that a committed membership change that is not yet in the
 	// database can take effect without a quorum of the previous members.
 	hard := &raftpb.HardState{Term: new(max(etcd.GetTerm(), uint64(base.Term))), Commit: &index}
 	if hard.GetTerm() == etcd.GetTerm() {
 		hard.Vote = new(etcd.GetVote())
 	}
-	err = log.Append(raftlog.Batch{HardState: proto.CloneOf(hard)})
+	first := raftlog.Batch{HardState: proto.CloneOf(hard)}
+	if log.Snapshot().Index != base.Index {
+		first.Snapshot = &base
+	}
+	err := log.Append(first)
 	for len(entries) > 0 && err == nil {
 		n := 0
 		for size := 0; n < len(entries) && size < appendBytes; n++ {
@@ -202,7 +207,7 @@ func writeLog(
 	}
 	if err == nil {
 		hard.Commit = new(max(index, min(etcd.GetCommit(), last)))
-		err = log.Append(raftlog.Batch{HardState: hard, Sync: true})
+		err = log.Append(raftlog.Batch{HardState: hard})
 	}
 	return errors.Join(err, log.Close())
 }

@@ -18,12 +18,18 @@ import (
 func Retire(fs vfs.FS, dir *datadir.Dir, log *slog.Logger) error {
 	id, err := dir.Read()
 	if err != nil || id.Etcd == (datadir.Etcd{}) || id.Etcd.Files == datadir.EtcdMoved ||
-		id.Etcd.Following || !dir.Nested() {
+		!dir.Nested() {
 		return err
 	}
 	live := liveFiles(fs, dir.Path(), id.LogDir)
 	kept := live.retained()
 	l, err := live.list()
+	if err == nil && id.Etcd.Following {
+		if done, err := hasCutOver(dir, id, l); !done {
+			return err
+		}
+		id.Etcd.Following = false
+	}
 	if err == nil {
 		err = live.retire(dir, id, l)
 	}
@@ -41,18 +47,6 @@ func Retire(fs vfs.FS, dir *datadir.Dir, log *slog.Logger) error {
 // retire implements Retire. It moves the database before the WAL, so that etcd never starts with an
 // incomplete WAL: etcd cannot start once a placeholder has replaced its database.
 func (f etcdFiles) retire(dir *datadir.Dir, id datadir.Identity, l listing) error {
-	if err := f.lockOut(dir, id, l); err != nil {
-		return err
-	}
-	if err := f.moveAllButDatabase(l, f.retained()); err != nil {
-		return err
-	}
-	id.Etcd.Files = datadir.EtcdMoved
-	return dir.Write(id)
-}
-
-// lockOut replaces etcd's database with the guard.
-func (f etcdFiles) lockOut(dir *datadir.Dir, id datadir.Identity, l listing) error {
 	kept := f.retained()
 	if l.database {
 		lock, err := etcddir.Lock(f.fs, f.database())
@@ -70,7 +64,14 @@ func (f etcdFiles) lockOut(dir *datadir.Dir, id datadir.Identity, l listing) err
 			return err
 		}
 	}
-	return dir.Guard(id)
+	if err := dir.Guard(id); err != nil {
+		return err
+	}
+	if err := f.moveAllButDatabase(l, kept); err != nil {
+		return err
+	}
+	id.Etcd.Files = datadir.EtcdMoved
+	return dir.Write(id)
 }
 
 func (f etcdFiles) moveAllButDatabase(l listing, to etcdFiles) error {
