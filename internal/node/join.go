@@ -212,7 +212,10 @@ func (e joiner) claimMembership(ctx context.Context, cluster *bootstrap.Cluster)
 	if err != nil {
 		return err
 	}
-	etcd := e.usesEtcdProtocol(ctx, cluster)
+	etcd, err := e.usesEtcdProtocol(ctx, cluster)
+	if err != nil {
+		return err
+	}
 	if slot.ID == 0 {
 		if cluster, slot.ID, err = e.addSelf(ctx, cluster, own, etcd); err != nil {
 			return err
@@ -313,7 +316,11 @@ func (e joiner) addSelf(
 // members of --initial-cluster, and joins as the member that was previously added for these peer
 // URLs.
 func (e joiner) joinExisting(ctx context.Context) error {
-	cluster, err := e.queryPeers(ctx)
+	var cluster *bootstrap.Cluster
+	err := e.retryQuery(ctx, func() (again bool, err error) {
+		cluster, err = e.queryPeers(ctx)
+		return errors.Is(err, context.DeadlineExceeded), err // the members are up, but busy
+	})
 	if err != nil {
 		return fmt.Errorf("cannot fetch cluster info from peer urls: %w: to bootstrap a new "+
 			"cluster, set --initial-cluster-state new; to join a running one, check that its "+
@@ -448,8 +455,12 @@ func (e joiner) checkNotStarted(ctx context.Context) error {
 		// The member was removed and added again, so the ID derived from the flags cannot be
 		// reused.
 		return e.claimMembership(ctx, cluster)
-	case slot.ID != 0 && e.usesEtcdProtocol(ctx, cluster):
-		e.setJoin(cluster, slot.ID, true) // the other initial members run etcd
+	case slot.ID != 0:
+		etcd, err := e.usesEtcdProtocol(ctx, cluster)
+		if etcd { // the other initial members run etcd
+			e.setJoin(cluster, slot.ID, true)
+		}
+		return err
 	}
 	return nil
 }

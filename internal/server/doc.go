@@ -9,6 +9,13 @@
 //	Put:   API -> Server.Put -> replica.Member.Submit => store.Apply -> result -> API
 //	Range: API -> Server.Range -> replica.Member.BeginRead -> store.Range -> API
 //
+// # Members of an etcd cluster
+//
+// A Server that starts on an etcd directory, or joins an etcd cluster, runs an etcdfollow.Member
+// until the cutover, and then opens its replica on the same store (etcdmember.go). Until then, it
+// proposes only what etcd can apply (etcdrequest.go), and uses etcd's peer protocol for leases
+// (etcdpeers.go, etcdhandler.go). Tasks that an etcd member would not run wait in awaitCutover.
+//
 // # Goroutines
 //
 // Close stops all of these. Those marked with * also exit when their work is done.
@@ -19,6 +26,7 @@
 //	runScheduler           adjusts fair scheduling and starts queued requests (scheduling.go)
 //	runRates               samples the request counters once a second
 //	runStopWatcher       * waits for the replica to stop, and records a removal
+//	migratingMember.run    swaps the follower of an etcd leader for the replica
 //	runMigration         * waits for a migration from etcd to complete
 //	runStartupBarrier    * times out the wait for the other members of a new cluster
 //	runAnnouncePeerURLs  * announces changed peer URLs

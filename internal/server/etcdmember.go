@@ -235,7 +235,7 @@ func (m *migratingMember) Reconfigure(
 	if n := m.native.Load(); n != nil {
 		return n.Reconfigure(ctx, r)
 	}
-	change, err := etcdChange(r)
+	change, err := etcdChange(r, m.follower.Status().Config)
 	if err != nil {
 		return nil, err
 	}

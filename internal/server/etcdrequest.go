@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -67,8 +68,8 @@ func checkEtcdAlarm(r *pb.AlarmRequest) error {
 }
 
 // etcdChange converts a membership change to etcd's format. etcd has no automatic promotion, so a
-// new voter is added as a voter at once.
-func etcdChange(r replica.Reconfiguration) (*raftpb.ConfChange, error) {
+// new voter is added as a voter at once. now is the current configuration.
+func etcdChange(r replica.Reconfiguration, now group.Configuration) (*raftpb.ConfChange, error) {
 	change, err := store.DecodeMemberChange(r.Context)
 	if err != nil {
 		return nil, err
@@ -92,6 +93,8 @@ func etcdChange(r replica.Reconfiguration) (*raftpb.ConfChange, error) {
 	case len(change.Set) == 1:
 		m := store.Member{ID: change.Set[0].ID, PeerURLs: change.Set[0].PeerURLs}
 		if is(replica.Reconfiguration{}, store.MemberChange{Set: []store.Member{m}}) {
+			// Some etcd releases overwrite the learner flag, and then cannot promote the member.
+			m.IsLearner = slices.Contains(now.Learners, m.ID)
 			return confChange(raftpb.ConfChangeUpdateNode, m, false), nil
 		}
 	case len(change.New) == 1:

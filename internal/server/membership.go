@@ -72,6 +72,9 @@ func (s *Server) ChangeMembers(
 		return store.MemberTable{}, err
 	}
 	defer end(&err)
+	if s.following() { // skipping the checks is safe only if new voters start as learners
+		return store.MemberTable{}, afterCutover("changing members through this API")
+	}
 	return s.memberManager().Change(ctx, c)
 }
 

@@ -53,6 +53,10 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 	content, late := etcdDir(t)
 	fs := diskOf(t, content)
 	cfg := migrationConfig(fs)
+	// The cluster has a learner, for which the member would first wait in etcd's protocol.
+	if err := MigrateEtcdDir(cfg); err != nil {
+		t.Fatal(err)
+	}
 	for range 2 {
 		s, err := Open(cfg)
 		if err != nil {

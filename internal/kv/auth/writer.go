@@ -136,7 +136,11 @@ func (w *Writer) authenticate(
 	if _, revoked, ok := strings.Cut(r.SimpleToken, revokeMark); ok && revoked != "" {
 		change = TokenChange{Revoke: revoked}
 	}
-	w.tokens = append(w.tokens, change)
+	// An etcd member that issues JSON Web Tokens logs its logins without a prefix. The token would
+	// be easy to guess.
+	if r.SimpleToken != "" {
+		w.tokens = append(w.tokens, change)
+	}
 	return &pb.AuthenticateResponse{Token: token}, nil
 }
 

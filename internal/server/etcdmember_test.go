@@ -1,0 +1,282 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/membershippb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// stalledFollower completes no request until cutOver.
+type stalledFollower struct {
+	*fakeMember
+	// outcomes holds the error with which the put of each key ends.
+	outcomes map[string]error
+	pending  []func()
+	err      error
+}
+
+func (f *stalledFollower) propose(req *pb.InternalRaftRequest, _ group.Term) (proposal, error) {
+	p, end := replica.NewProposal()
+	f.pending = append(f.pending, func() { end(nil, f.outcomes[string(req.Put.Key)]) })
+	return p, f.err
+}
+
+func (f *stalledFollower) BeginRead() (*replica.Reading, error) {
+	if f.err != nil {
+		return nil, f.err
+	}
+	r, end := replica.NewReading()
+	f.pending = append(f.pending, func() { end(0, etcdfollow.ErrCutOver) })
+	return r, nil
+}
+
+func (f *stalledFollower) Read(context.Context) (group.Index, error) { return 0, f.err }
+func (f *stalledFollower) Err() error                                { return f.err }
+
+func (f *stalledFollower) ProposeChange(context.Context, *raftpb.ConfChange) error { return f.err }
+
+func (f *stalledFollower) cutOver() {
+	f.err, f.leader = etcdfollow.ErrCutOver, 0
+	for _, end := range f.pending {
+		end()
+	}
+	close(f.done)
+}
+
+func TestCutoverResolvesRequestsInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, native := newTestServer(t)
+		f := &stalledFollower{
+			fakeMember: &fakeMember{store: s.store, leader: 0xb, done: make(chan struct{})},
+			outcomes: map[string]error{
+				"not applied": etcdfollow.ErrCutOver, "maybe applied": replica.ErrUnknown,
+			},
+		}
+		opened := make(chan struct{})
+		m := newMigratingMember(migratingConfig{follower: f, cutOver: func() (*nativeMember, error) {
+			<-opened
+			return &nativeMember{member: native}, nil
+		}})
+		s.member, s.etcd = m, &etcdFollower{migratingMember: m}
+		go m.run()
+		defer m.Close()
+
+		put := func(key string) PendingRequest {
+			return s.Begin(auth.Caller{}, &pb.PutRequest{Key: []byte(key)}, nil)
+		}
+		get := func() PendingRequest {
+			return s.Begin(auth.Caller{}, &pb.RangeRequest{Key: []byte("k")}, nil)
+		}
+		synctest.Wait()
+		unknown, requests := put("maybe applied"), []PendingRequest{put("not applied"), get()}
+		_, changed := s.LeaderChanged()
+		f.cutOver()
+		requests = append(requests, put("during the cutover"), get())
+		expired, cancel := context.WithCancel(t.Context())
+		late := put("canceled")
+		cancel()
+		if late.Resume(expired); !errors.Is(errorOf(late.Finish(nil)), replica.ErrNotSent) {
+			t.Error("a request that was canceled during the cutover is not reported as unsent")
+		}
+		for _, r := range requests {
+			if _, err := r.Finish(nil); !errors.Is(err, ErrSlow) {
+				t.Errorf("before the replica has opened: %v", err)
+			}
+		}
+		close(opened)
+		<-changed
+		if native.leader = 0; !s.HasLeader() {
+			t.Error("requests that require a leader fail before the first election")
+		}
+		for i, r := range requests {
+			r.Resume(t.Context())
+			if _, err := s.Wait(t.Context(), r); err != nil {
+				t.Errorf("request %d: %v", i, err)
+			}
+		}
+		if _, err := s.Wait(t.Context(), unknown); !errors.Is(err, replica.ErrUnknown) {
+			t.Errorf("a request that may have been applied: %v", err)
+		}
+		if native.proposed != 2 || native.reads != 2 || s.store.Keys() != 2 {
+			t.Errorf("the replica got %d writes and %d read barriers, want 2 of each",
+				native.proposed, native.reads)
+		}
+	})
+}
+
+func errorOf(_ proto.Message, err error) error { return err }
+
+func TestEtcdGetsOnlyRequestsThatItCanApply(t *testing.T) {
+	quota := new(pb.InternalRaftRequest)
+	command.SetExtension(quota, command.Extension{Quota: &command.QuotaChange{Prefix: "a"}})
+	disk := &pb.InternalRaftRequest{
+		ClusterMemberAttrSet: &membershippb.ClusterMemberAttrSetRequest{},
+	}
+	command.SetExtension(disk, command.Extension{Disk: "d"})
+	for _, c := range []struct {
+		req  *pb.InternalRaftRequest
+		want error
+	}{
+		{&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k")}}, nil},
+		{quota, ErrAfterCutover},
+		{disk, ErrAfterCutover},
+		{&pb.InternalRaftRequest{}, ErrAfterCutover},
+		{&pb.InternalRaftRequest{
+			ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.7.0"},
+		}, ErrAfterCutover},
+		{&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: 9}}, store.ErrUnknownAction},
+		{&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: 1, Alarm: 9}}, ErrAfterCutover},
+		{&pb.InternalRaftRequest{
+			AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{},
+		}, auth.ErrPermissionNotGiven},
+	} {
+		data, _ := command.Encode(c.req)
+		if _, err := etcdRequest(data); !errors.Is(err, c.want) {
+			t.Errorf("%v: got %v, want %v", c.req, err, c.want)
+		}
+	}
+}
+
+func TestEtcdGetsOnlyMembershipChangesThatItCanApply(t *testing.T) {
+	one, urls := []group.MemberID{1}, []string{"http://h:1"}
+	add := func(m store.Member) replica.Reconfiguration {
+		m.ID, m.Name, m.PeerURLs, m.IsLearner = 1, "n", urls, true
+		rows := store.EncodeMemberChange(store.MemberChange{New: []store.Member{m}})
+		return replica.Reconfiguration{Learn: one, Context: rows}
+	}
+	for _, c := range []struct {
+		change replica.Reconfiguration
+		want   string // "" if the change is rejected
+	}{
+		{
+			add(store.Member{AutoPromote: true}),
+			`ConfChangeAddNode {"id":1,"peerURLs":["http://h:1"],"isPromote":false}`,
+		},
+		{add(store.Member{}), `ConfChangeAddLearnerNode {"id":1,"peerURLs":["http://h:1"],"isL`},
+		{add(store.Member{AutoPromote: true, Replaces: 2}), ""},
+		{replica.Reconfiguration{Remove: one}, "ConfChangeRemoveNode"},
+		{replica.Reconfiguration{Remove: one, If: 5}, ""},
+		{replica.Reconfiguration{Remove: []group.MemberID{1, 2}}, ""},
+		{replica.Reconfiguration{Learn: one}, ""},
+		{replica.Reconfiguration{
+			Context: store.EncodeMemberChange(store.MemberChange{ResetHash: true}),
+		}, ""},
+	} {
+		got, err := etcdChange(c.change, group.Configuration{})
+		text := got.GetType().String() + " " + string(got.GetContext())
+		if errors.Is(err, ErrAfterCutover) != (c.want == "") || !strings.HasPrefix(text, c.want) {
+			t.Errorf("%+v: got %s, %v; want %q", c.change, text, err, c.want)
+		}
+	}
+}
+
+func TestEtcdGetsNoCheckpointThatShortensALease(t *testing.T) {
+	got := etcdLeaseRequests(&pb.InternalRaftRequest{LeaseCheckpoint: &pb.LeaseCheckpointRequest{
+		Checkpoints: []*pb.LeaseCheckpoint{{ID: 1, Remaining_TTL: 5}, {ID: 2}},
+	}}, command.Extension{Expired: []lease.ID{3}})
+	if len(got) != 2 || got[0].LeaseRevoke.ID != 3 || got[1].LeaseCheckpoint.Checkpoints[0].ID != 2 {
+		t.Errorf("got %v", got)
+	}
+}
+
+// revokingFollower completes each proposal when its result is requested.
+type revokingFollower struct {
+	*stalledFollower
+	total, inFlight, peak int
+}
+
+func (f *revokingFollower) propose(*pb.InternalRaftRequest, group.Term) (proposal, error) {
+	f.total++
+	f.inFlight++
+	f.peak = max(f.peak, f.inFlight)
+	return revocation{f}, nil
+}
+
+type revocation struct{ *revokingFollower }
+
+func (revocation) Done() <-chan struct{}       { return closed }
+func (r revocation) GiveUp(error) (any, error) { return r.Result() }
+
+func (r revocation) Result() (any, error) {
+	r.inFlight--
+	return &store.Result{Err: store.ErrLeaseNotFound}, nil
+}
+
+func TestEtcdGetsALimitedNumberOfRevocations(t *testing.T) {
+	s, _ := newTestServer(t)
+	f := new(revokingFollower)
+	s.etcd = &etcdFollower{migratingMember: newMigratingMember(migratingConfig{follower: f})}
+	req, n := new(pb.InternalRaftRequest), 2*maxEtcdRevocations+1
+	command.SetExtension(req, command.Extension{Term: testTerm, Expired: make([]lease.ID, n)})
+	if err := s.orderAsEtcd(t.Context(), req); err != nil || f.total != n ||
+		f.peak != maxEtcdRevocations {
+		t.Errorf("proposed %d of %d revocations, up to %d at once: %v", f.total, n, f.peak, err)
+	}
+}
+
+func TestEtcdLeaderRenewsABatchOfLeases(t *testing.T) {
+	var inFlight atomic.Int32
+	full := make(chan struct{})
+	release := sync.OnceFunc(func() { close(full) })
+	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n := inFlight.Add(1); n > maxEtcdRenewals {
+			t.Errorf("%d renewals are in flight", n)
+		} else if n == maxEtcdRenewals {
+			release()
+		}
+		<-full
+		req := new(pb.LeaseKeepAliveRequest)
+		err := readMessage(r, req)
+		if inFlight.Add(-1); err != nil || req.ID == 0 {
+			http.Error(w, etcdpeer.ErrLeaseNotFound.Error(), http.StatusNotFound)
+			return
+		}
+		body, _ := proto.Marshal(&pb.LeaseKeepAliveResponse{ID: req.ID, TTL: req.ID})
+		_, _ = w.Write(body)
+	}))
+	defer leader.Close()
+	s, m := newTestServer(t)
+	_, err := s.memberManager().UpdatePeerURLs(t.Context(), 0xb, []string{leader.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn := etcdConn{etcdPeers{server: s, client: etcdpeer.NewClient(nil, net.Dialer{})}, 0xb}
+	defer conn.client.Close()
+	req := new(pb.LeaseCheckpointRequest)
+	for id := range int64(3 * maxEtcdRenewals) {
+		req.Checkpoints = append(req.Checkpoints, &pb.LeaseCheckpoint{ID: id})
+	}
+	m.leader = 0xb
+	resp, err := conn.keepAllAlive(t.Context(), req)
+	if err != nil || slices.ContainsFunc(resp.Checkpoints, func(c *pb.LeaseCheckpoint) bool {
+		return c.Remaining_TTL != c.ID
+	}) {
+		t.Errorf("got %v, %v", resp, err)
+	}
+	m.leader = testMember
+	if _, err := conn.keepAllAlive(t.Context(), req); !errors.Is(err, lease.ErrNotLeader) {
+		t.Errorf("renewals by a deposed leader: %v", err)
+	}
+}
