@@ -315,9 +315,6 @@ func (c *cluster) checkLeases() {
 	if !errors.Is(err1, etcdpeer.ErrLeaseNotFound) || !errors.Is(err2, etcdpeer.ErrLeaseNotFound) {
 		t.Errorf("unknown lease: %v, %v", err1, err2)
 	}
-	if enabled, err := c.peers.DowngradeEnabled(c.ctx, c.firstURL); enabled || err != nil {
-		t.Errorf("downgrade enabled: %t, %v", enabled, err)
-	}
 }
 
 // join adds a learner and promotes it.
@@ -396,8 +393,8 @@ func (c *cluster) compare(m *procs.Member) {
 		if err := errors.Join(err1, err2); err != nil || got == want {
 			return err
 		}
-		c.t.Fatalf("%s has\n%s\nand the first member has\n%s", m.Command[0], got, want)
-		return nil
+		// A write that timed out may have been applied in between, so this is not final.
+		return fmt.Errorf("%s has\n%s\nand the first member has\n%s", m.Command[0], got, want)
 	})
 }
 

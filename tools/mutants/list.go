@@ -34,6 +34,13 @@ var mutants = []mutant{
 		outside: hammer + " --faults=outage", root: true,
 	},
 	{
+		name: "etcd-wal-unsynced", rule: "R2",
+		mistake: "a member that follows etcd acknowledges entries before they are synced",
+		file:    "internal/storage/etcddir/wal.go",
+		from:    "return l.tail.SyncData()", to: "return nil",
+		pkg: "internal/storage/etcddir", tests: "TestWriterSurvivesPowerLoss",
+	},
+	{
 		name: "cut-middle", rule: "R9", mistake: "corruption in the middle of the log is " +
 			"truncated like a torn tail",
 		file: "replica/raftlog/scan.go", from: "if t.offset < t.proven {", to: "if false {",

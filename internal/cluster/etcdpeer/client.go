@@ -96,19 +96,6 @@ func (c *Client) Members(ctx context.Context, peerURL string) (uint64, []Member,
 	return cluster, members, nil
 }
 
-// DowngradeEnabled reports whether a downgrade of the cluster is in progress.
-func (c *Client) DowngradeEnabled(ctx context.Context, peerURL string) (bool, error) {
-	r, err := c.get(ctx, peerURL, downgradePath)
-	if err != nil {
-		return false, err
-	}
-	enabled, err := strconv.ParseBool(string(r.body))
-	if err != nil || r.status != http.StatusOK {
-		return false, r.unexpected()
-	}
-	return enabled, nil
-}
-
 // PromoteMember requests that the leader promote a learner, and returns the new member list. token
 // is the caller's authentication token, or empty.
 func (c *Client) PromoteMember(

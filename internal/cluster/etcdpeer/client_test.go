@@ -82,15 +82,15 @@ func TestUnixSocket(t *testing.T) {
 		t.Skip(err)
 	}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		WriteDowngradeEnabled(w, true)
+		WriteVersion(w, "3.5.0", Marker{Cluster: 1})
 	})}
 	go func() { _ = server.Serve(listener) }()
 	defer server.Close()
 	c := NewClient(nil, net.Dialer{})
-	if enabled, err := c.DowngradeEnabled(t.Context(), "unix://socket"); !enabled {
+	if _, err := c.Version(t.Context(), "unix://socket"); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.DowngradeEnabled(t.Context(), "unixs://socket"); err == nil ||
+	if _, err := c.Version(t.Context(), "unixs://socket"); err == nil ||
 		!strings.Contains(err.Error(), "requires TLS") {
 		t.Errorf("TLS without a configuration: %v", err)
 	}
@@ -131,8 +131,7 @@ func FuzzResponse(f *testing.F) {
 		}
 		_, err1 := c.RenewLease(ctx, url, 7)
 		_, err2 := c.PromoteMember(ctx, url, 7, "token")
-		_, err3 := c.DowngradeEnabled(ctx, url)
-		if status != 0 && (err1 == nil || err2 == nil || err3 == nil) {
+		if status != 0 && (err1 == nil || err2 == nil) {
 			t.Errorf("accepted status %d", 200+int(status))
 		}
 	})

@@ -30,7 +30,6 @@ const (
 	membersPath       = "/members"
 	promotePath       = "/members/promote/"
 	hashPath          = "/members/hashkv"
-	downgradePath     = "/downgrade/enabled"
 	leasePath         = "/leases"
 	leaseInternalPath = "/leases/internal"
 )
