@@ -155,7 +155,8 @@ func (m *member) record(format string, args ...any) {
 // expect waits a second, and compares the messages and the sorted events since the last call.
 func (m *member) expect(t *testing.T, events string, messages ...*raftpb.Message) {
 	t.Helper()
-	time.Sleep(time.Second)
+	// The extra millisecond keeps the test's next step from racing with a heartbeat or a redial.
+	time.Sleep(time.Second + time.Millisecond)
 	synctest.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
