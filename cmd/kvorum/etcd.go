@@ -11,10 +11,12 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/kvorum/kvorum/internal/cli/tcpproxy"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -22,6 +24,10 @@ import (
 // etcdName is the name of the command that emulates etcd's command line. The program also runs that
 // command when it is invoked under this name.
 const etcdName = "etcd"
+
+// k0sVariable is set in the processes that k0s supervises. k0s repeats the join procedure at every
+// start unless member/snap/db exists and is not a directory.
+const k0sVariable = "_K0S_MANAGED"
 
 func newEtcdCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -74,6 +80,11 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 	member, err := config.NodeConfig(flags)
 	if err != nil {
 		return logFatal(std.ErrOut, "failed to verify flags", flags.Explain(err))
+	}
+	if os.Getenv(k0sVariable) == "yes" {
+		if err := datadir.UseFileGuard(vfs.Default, member.Server.DataDir); err != nil {
+			return logFatal(std.ErrOut, "failed to prepare the data directory for k0s", err)
+		}
 	}
 	if err := runMember(cmd, flags, member); err != nil {
 		return logFatal(std.ErrOut, "member stopped with an error", err)

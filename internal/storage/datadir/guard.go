@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -16,7 +17,7 @@ import (
 //
 //   - member/snap/db is a directory, so copying it or opening it as a database fails. If the path
 //     did not exist, etcd and etcdutl would create an empty database, which a backup job would then
-//     copy.
+//     copy. After UseFileGuard, it is a text file instead.
 //   - The WAL directory contains a file named *.wal, by which etcd and many installers recognize an
 //     initialized member.
 const (
@@ -25,6 +26,10 @@ const (
 	// GuardWAL is the name of the placeholder file in etcd's WAL directory.
 	GuardWAL = "kvorum.wal"
 
+	// fileGuardMarker, in member/, records a call of UseFileGuard.
+	fileGuardMarker = ".kvorum-file-guard"
+
+	// guardText must not change: IsGuard recognizes a placeholder file by it.
 	guardText = `This member runs Kvorum, which has no etcd database or WAL files.
 
 To back it up:       etcdctl snapshot save FILE
@@ -32,15 +37,58 @@ To return to etcd:   kvorum rollback-to-etcd --help
 `
 )
 
-// DatabasePath returns the path of etcd's database. Guard creates a placeholder directory at the
-// same path.
+// DatabasePath returns the path of etcd's database. Guard creates a placeholder at the same path.
 func DatabasePath(fs vfs.FS, path string) string { return fs.PathJoin(SnapDir(fs, path), "db") }
+
+// UseFileGuard makes the placeholder for etcd's database a regular file from now on, for installers
+// that take a directory at that path to mean that the member has not joined. etcd and its tools
+// still fail to open the placeholder, but copying it succeeds.
+func UseFileGuard(fs vfs.FS, path string) error {
+	marker := fileGuardPath(fs, path)
+	if !absent(fs, marker) {
+		return nil
+	}
+	err := durable.MakeDir(fs, fs.PathDir(marker))
+	if err == nil {
+		err = durable.Replace(fs, marker, strings.NewReader(""))
+	}
+	if err != nil {
+		return unusable("data directory "+path, err, "make it writable for this user")
+	}
+	return nil
+}
+
+func fileGuardPath(fs vfs.FS, path string) string {
+	return fs.PathJoin(path, "member", fileGuardMarker)
+}
+
+// IsGuard reports whether db, the path of etcd's database, holds a placeholder.
+func IsGuard(fs vfs.FS, db string) (bool, error) {
+	info, err := fs.Stat(db)
+	if err != nil {
+		return false, err
+	}
+	if info.IsDir() || info.Size() != int64(len(guardText)) {
+		return info.IsDir(), nil
+	}
+	f, err := fs.Open(db)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(f)
+	return string(text) == guardText, err
+}
 
 // Guard creates any missing placeholder files that keep etcd from using the directory. etcd's
 // database must have been moved.
 func (d *Dir) Guard(id Identity) error {
 	wal := WALDir(d.fs, d.path, id.LogDir)
-	files := []string{d.fs.PathJoin(DatabasePath(d.fs, d.path), GuardNote)}
+	db, err := d.prepareDatabaseGuard()
+	if err != nil {
+		return fmt.Errorf("data directory %s: %w", d.path, err)
+	}
+	files := []string{db}
 	if id.LogDir == "" || !absent(d.fs, wal) { // its disk may not be mounted
 		files = append(files, d.fs.PathJoin(wal, GuardWAL))
 	}
@@ -59,15 +107,46 @@ func (d *Dir) Guard(id Identity) error {
 	return nil
 }
 
+// prepareDatabaseGuard returns the file that makes the path of etcd's database a placeholder. If
+// that must be the path itself, it first removes a placeholder directory.
+func (d *Dir) prepareDatabaseGuard() (string, error) {
+	db := DatabasePath(d.fs, d.path)
+	info, err := d.fs.Stat(db)
+	switch {
+	case err == nil && !info.IsDir():
+		return db, nil
+	case absent(d.fs, fileGuardPath(d.fs, d.path)):
+		return d.fs.PathJoin(db, GuardNote), nil
+	}
+	return db, d.removeDatabaseGuard()
+}
+
 // Unguard removes the placeholder files that Guard created. It fails rather than remove any other
 // file.
 func (d *Dir) Unguard(id Identity) error {
-	db := DatabasePath(d.fs, d.path)
-	paths := []string{d.fs.PathJoin(WALDir(d.fs, d.path, id.LogDir), GuardWAL)}
-	if info, err := d.fs.Stat(db); err == nil && info.IsDir() {
-		note := d.fs.PathJoin(db, GuardNote)
-		paths = append(paths, note, note+durable.NewSuffix, db)
+	if err := d.removeDurably(d.fs.PathJoin(WALDir(d.fs, d.path, id.LogDir), GuardWAL)); err != nil {
+		return err
 	}
+	return d.removeDatabaseGuard()
+}
+
+func (d *Dir) removeDatabaseGuard() error {
+	db := DatabasePath(d.fs, d.path)
+	if absent(d.fs, db) {
+		return nil
+	}
+	if guard, err := IsGuard(d.fs, db); !guard {
+		return err
+	}
+	if info, err := d.fs.Stat(db); err == nil && !info.IsDir() {
+		return d.removeDurably(db)
+	}
+	note := d.fs.PathJoin(db, GuardNote)
+	return d.removeDurably(note, note+durable.NewSuffix, db)
+}
+
+// removeDurably removes the paths that exist, in order.
+func (d *Dir) removeDurably(paths ...string) error {
 	for _, path := range paths {
 		err := d.fs.Remove(path)
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 )
 
@@ -21,8 +22,8 @@ const (
 
 // Exists reports whether path is the data directory of an etcd member.
 func Exists(fs vfs.FS, path string) bool {
-	info, err := fs.Stat(databasePath(fs, path))
-	return err == nil && !info.IsDir()
+	guard, err := datadir.IsGuard(fs, databasePath(fs, path))
+	return err == nil && !guard
 }
 
 // Name is the subdirectory of the data directory that holds all of etcd's files, except for a WAL

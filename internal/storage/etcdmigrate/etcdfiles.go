@@ -47,7 +47,7 @@ func (f etcdFiles) open() (*etcddir.Directory, error) {
 // listing is the content of an etcdFiles. Files that etcd did not write are not listed, and
 // are therefore never moved or deleted.
 type listing struct {
-	// database is set if db is a file; guard is set if it is a directory.
+	// database is set if db is etcd's file; guard is set if it is a placeholder.
 	database, guard bool
 	// snap and wal are the names of the other files with data.
 	snap, wal []string
@@ -66,11 +66,10 @@ func (f etcdFiles) list() (l listing, err error) {
 	for _, name := range snap {
 		switch {
 		case name == databaseFile:
-			info, err := f.fs.Stat(f.database())
-			if err != nil {
+			if l.guard, err = datadir.IsGuard(f.fs, f.database()); err != nil {
 				return l, err
 			}
-			l.database, l.guard = !info.IsDir(), info.IsDir()
+			l.database = !l.guard
 		case strings.HasSuffix(name, ".snap"), strings.HasSuffix(name, ".snap.db"):
 			l.snap = append(l.snap, name)
 		case strings.HasPrefix(name, "db.tmp"), strings.HasSuffix(name, ".snap.broken"):
