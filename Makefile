@@ -21,6 +21,8 @@ LINT_MODULES = . interop bench bench/hashicorp kubernetes
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+comma := ,
+IMAGE_PLATFORMS = $(or $(filter linux/%,$(subst $(comma), ,$(PLATFORMS))),$(error images require a Linux platform, such as PLATFORMS=linux/amd64))
 
 .DEFAULT_GOAL := help
 # All targets except the paths are phony.
@@ -65,6 +67,14 @@ packages: build-all ## build .deb, .rpm and archives into dist/packages/
 	cd tools && $(GO) run ./packages
 	$(GO) test ./cmd/kvorum -run TestDebianPackage -count=1 -args \
 	  -debian-package=$$(echo $(CURDIR)/dist/packages/*_$$($(GO) env GOARCH).deb)
+
+images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
+	$(MAKE) build-all PLATFORMS="$(IMAGE_PLATFORMS)"
+	for p in $(IMAGE_PLATFORMS); do for tool in etcdctl etcdutl; do \
+	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C interop/programs/etcd -trimpath -buildvcs=false \
+	    -o $(CURDIR)/dist/$$tool-linux-$${p#*/} go.etcd.io/etcd/$$tool/v3 || exit 1; done; done
+	rm -rf dist/images
+	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)"
 
 release: build ## record the API and data fixtures of release NAME
 	@test -n "$(NAME)" || { echo "usage: make release NAME=v1.2.3"; exit 1; }
@@ -133,6 +143,9 @@ test-rolling: ## replace etcd one member at a time, and roll back, in every setu
 
 test-upgrade: ## upgrade from each release, and roll back, under load
 	cd interop && $(GO) test -count=1 -v ./upgrade
+
+test-installers: ## replay installers on the images; KUBEADM=DIR also runs DIR/kubeadm
+	cd interop && $(GO) test -count=1 -v ./installers -args -kubeadm=$(abspath $(KUBEADM))
 
 test-http2: ## run the h2spec conformance tests against the gRPC server
 	cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec

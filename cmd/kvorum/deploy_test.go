@@ -1,10 +1,8 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -101,37 +99,12 @@ func TestSystemdUnit(t *testing.T) {
 	}
 }
 
-// TestContainerfile checks that the variables and commands in the Containerfile exist.
-func TestContainerfile(t *testing.T) {
-	text := deployFile(t, "container/Containerfile")
-	known := make(map[string]bool)
-	for _, f := range config.Flags() {
-		known["KVORUM_"+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))] = true
-	}
-	variables := regexp.MustCompile(`KVORUM_[A-Z_]+`).FindAllString(text, -1)
-	for _, v := range variables {
-		if !known[v] {
-			t.Errorf("unknown variable %s", v)
-		}
-	}
-	commands := regexp.MustCompile(`(?m)CMD (\[.*\])$`).FindAllStringSubmatch(text, -1)
-	if len(variables) == 0 || len(commands) != 2 {
-		t.Fatalf("variables %q, commands %q", variables, commands)
-	}
-	for _, c := range commands {
-		var words []string
-		if err := json.Unmarshal([]byte(c[1]), &words); err != nil {
-			t.Fatal(err)
-		}
-		if words[0] == "/kvorum" {
-			words = words[1:]
-		}
-		cmd, rest, err := newRootCommand().Find(words)
-		if err == nil {
-			err = cmd.ParseFlags(rest)
-		}
-		if err != nil || !cmd.Runnable() || cmd.Name() == "kvorum" {
-			t.Errorf("%q: %v", words, err)
+// TestComposeImages checks that the compose files use the tag that "make images" assigns.
+func TestComposeImages(t *testing.T) {
+	for _, name := range []string{"container/compose.yaml", "../examples/cluster/compose.yaml"} {
+		want := "image: localhost/kvorum:" + node.Version
+		if !strings.Contains(deployFile(t, name), want) {
+			t.Errorf("%s does not contain %q", name, want)
 		}
 	}
 }

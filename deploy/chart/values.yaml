@@ -1,4 +1,4 @@
-# The image built from deploy/container/Containerfile.
+# The image that "make images" builds as kvorum-VERSION-ARCH.tar.
 image: kvorum
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: registry}]

@@ -1,11 +1,10 @@
 # A three-member test cluster on one machine:
-#   docker compose -f deploy/container/compose.yaml up --build
+#   make images PLATFORMS=linux/amd64 && docker load -i dist/images/kvorum-0.2.0-amd64.tar
+#   docker compose -f deploy/container/compose.yaml up
 # Then, on the host: kvorum status --endpoints 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379
 x-member: &member
-  build:
-    context: ../..
-    dockerfile: deploy/container/Containerfile
-  image: kvorum
+  image: localhost/kvorum:0.2.0
+  pull_policy: never
   restart: on-failure
   stop_grace_period: 5s
   ulimits:

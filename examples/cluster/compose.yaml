@@ -1,7 +1,7 @@
 # Three members with etcd-style configuration files, published on host ports 2001, 2002 and 2003.
 x-kvorum: &kvorum
-  image: kvorum
-  build: {context: ../.., dockerfile: deploy/container/Containerfile}
+  image: localhost/kvorum:0.2.0 # from "make images"
+  pull_policy: never
 x-member: &member
   <<: *kvorum
   command: ["etcd", "--config-file=/etc/etcd.conf"]

@@ -132,7 +132,7 @@ func decode(t *testing.T, file, document string) (object, bool) {
 
 // manifestHead is the usage comment at the top of the manifest.
 const manifestHead = `# A three-member cluster, generated from deploy/chart by "make manifest". Build the image
-# (deploy/container/Containerfile), set its name below, and run:
+# (make images), set its name below, and run:
 #
 #   kubectl apply -f deploy/kubernetes/kvorum.yaml
 #   kubectl exec kvorum-0 -- /kvorum status

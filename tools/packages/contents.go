@@ -30,6 +30,10 @@ type file struct {
 // paths holds a file's location in a deb, an rpm and an archive. An empty path omits the file.
 type paths struct{ deb, rpm, archive string }
 
+var licensePaths = paths{
+	"/usr/share/doc/kvorum/copyright", "/usr/share/licenses/kvorum/LICENSE", "LICENSE",
+}
+
 // everywhere returns paths with the same location for deb and rpm.
 func everywhere(at, archive string) paths { return paths{at, at, archive} }
 

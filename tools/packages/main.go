@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kvorum/kvorum/tools/internal/licenses"
 )
 
 func main() {
@@ -121,7 +123,7 @@ func newRelease(root, dist, name string) (*release, error) {
 	if r.files, err = contents(root, dist); err != nil {
 		return nil, err
 	}
-	terms, err := licenses(root, built)
-	r.files = append(r.files, terms)
+	terms, err := licenses.Text(root, built)
+	r.files = append(r.files, file{terms, licensePaths})
 	return r, err
 }

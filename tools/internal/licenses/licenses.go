@@ -1,4 +1,5 @@
-package main
+// Package licenses collects the license texts that must be distributed with Go binaries.
+package licenses
 
 import (
 	"bytes"
@@ -19,26 +20,29 @@ import (
 // licenseName matches the names of license files.
 var licenseName = regexp.MustCompile(`(?i)^(un)?(licen[sc]e|copying|notice|copyright)`)
 
-// licenses returns Kvorum's license followed by those of all modules linked into the binaries,
-// which must be distributed with them. The first binary must be from Kvorum's main module.
-func licenses(root string, built []*buildinfo.BuildInfo) (file, error) {
+// ownModule is the path of Kvorum's main module, and the prefix of its other modules.
+const ownModule = "github.com/kvorum/kvorum"
+
+// Text returns Kvorum's license, read from the repository at root, followed by those of all modules
+// linked into the binaries. The modules must be in the module cache.
+func Text(root string, built []*buildinfo.BuildInfo) ([]byte, error) {
 	own, err := os.ReadFile(filepath.Join(root, "LICENSE"))
 	if err != nil {
-		return file{}, err
+		return nil, err
 	}
 	paths, err := exec.Command("go", "env", "GOROOT", "GOMODCACHE").Output()
 	if err != nil {
-		return file{}, fmt.Errorf("failed to run go env: %w", err)
+		return nil, fmt.Errorf("failed to run go env: %w", err)
 	}
 	goroot, cache, _ := strings.Cut(strings.TrimSpace(string(paths)), "\n")
 	holders := map[string][]string{} // module names by license text
 	standard := addLicenses(holders, "Go's standard library", goroot)
 	var modules []*debug.Module
 	for _, b := range built {
-		modules = append(modules, b.Deps...)
+		modules = append(append(modules, &b.Main), b.Deps...)
 	}
 	for _, m := range modules {
-		if m.Path == built[0].Main.Path {
+		if m.Path == ownModule || strings.HasPrefix(m.Path, ownModule+"/") {
 			continue
 		}
 		if m.Replace != nil {
@@ -46,11 +50,11 @@ func licenses(root string, built []*buildinfo.BuildInfo) (file, error) {
 		}
 		path, err := module.EscapePath(m.Path)
 		if err != nil {
-			return file{}, err
+			return nil, err
 		}
 		dir := filepath.Join(cache, filepath.FromSlash(path)+"@"+m.Version)
 		if err := addLicenses(holders, m.Path, dir); err != nil {
-			return file{}, err
+			return nil, err
 		}
 		if standard != nil && strings.HasPrefix(m.Path, "golang.org/x/") {
 			// Distributions omit the license from GOROOT. The golang.org/x modules have the same
@@ -59,7 +63,7 @@ func licenses(root string, built []*buildinfo.BuildInfo) (file, error) {
 		}
 	}
 	if standard != nil {
-		return file{}, standard
+		return nil, standard
 	}
 	b := bytes.NewBuffer(own)
 	for _, text := range slices.SortedFunc(maps.Keys(holders), func(a, b string) int {
@@ -68,11 +72,7 @@ func licenses(root string, built []*buildinfo.BuildInfo) (file, error) {
 		fmt.Fprintf(b, "\n%s\n\nThe programs contain, under the terms below:\n\n  %s\n\n%s\n",
 			strings.Repeat("-", 78), strings.Join(holders[text], "\n  "), text)
 	}
-	return file{b.Bytes(), licensePaths}, nil
-}
-
-var licensePaths = paths{
-	"/usr/share/doc/kvorum/copyright", "/usr/share/licenses/kvorum/LICENSE", "LICENSE",
+	return b.Bytes(), nil
 }
 
 // addLicenses reads the license files of one module.
