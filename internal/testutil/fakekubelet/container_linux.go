@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +22,9 @@ const containerVariable = "KUBELET_TEST_CONTAINER"
 type sandbox struct {
 	Host string
 	// Root is an empty directory on which the container's file system is mounted.
-	Root         string
+	Root string
+	// Image is the directory to mount there. If it is empty, the file system starts out empty.
+	Image        string
 	Mounts       []bind
 	ReadOnlyRoot bool
 	User, Group  int
@@ -68,13 +71,34 @@ func enterContainer(text string) error {
 	if err := e.switchUser(); err != nil {
 		return fmt.Errorf("failed to switch to user %d and group %d: %w", e.User, e.Group, err)
 	}
-	return fmt.Errorf("start %q: %w", e.Line[0], syscall.Exec(e.Line[0], e.Line, e.Env))
+	program, err := e.lookPath()
+	if err == nil {
+		err = syscall.Exec(program, e.Line, e.Env)
+	}
+	return fmt.Errorf("start %q: %w", e.Line[0], err)
 }
 
-// enterRoot changes to a root file system that contains only the mounts.
+// lookPath finds the command in the container's PATH.
+func (e *sandbox) lookPath() (string, error) {
+	for _, variable := range e.Env {
+		if path, found := strings.CutPrefix(variable, "PATH="); found {
+			if err := os.Setenv("PATH", path); err != nil {
+				return "", err
+			}
+		}
+	}
+	return exec.LookPath(e.Line[0])
+}
+
+// enterRoot changes to a root file system that contains only the image and the mounts.
 func (e *sandbox) enterRoot() error {
 	if err := unix.Mount("tmpfs", e.Root, "tmpfs", 0, "mode=755"); err != nil {
 		return err
+	}
+	if e.Image != "" {
+		if err := (bind{From: e.Image}).do(e.Root); err != nil {
+			return err
+		}
 	}
 	for _, m := range e.Mounts {
 		if err := m.do(e.Root); err != nil {
@@ -82,8 +106,7 @@ func (e *sandbox) enterRoot() error {
 		}
 	}
 	if e.ReadOnlyRoot {
-		if err := unix.Mount("", e.Root, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY,
-			""); err != nil {
+		if err := remountReadOnly(e.Root); err != nil {
 			return err
 		}
 	}
@@ -107,6 +130,10 @@ func (m bind) do(root string) error {
 	if err := unix.Mount(m.From, at, "", unix.MS_BIND|unix.MS_REC, ""); err != nil || !m.ReadOnly {
 		return err
 	}
+	return remountReadOnly(at)
+}
+
+func remountReadOnly(at string) error {
 	var now unix.Statfs_t
 	if err := unix.Statfs(at, &now); err != nil {
 		return err

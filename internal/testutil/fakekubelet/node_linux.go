@@ -8,10 +8,13 @@ import (
 	"sync"
 )
 
-// Image is a container image that consists of one binary.
+// Image is a container image: either one binary or an unpacked root file system.
 type Image struct {
 	// Program is the path of a static binary. It is mounted at /NAME and is the entry point.
 	Program string
+	// Root, if set instead of Program, is the directory with the image's files. Mount points are
+	// created in it. Its containers must have a command, which is looked up in the PATH of Env.
+	Root string
 	// User is the default user ID.
 	User int
 	// Env is added to the environment of every container of the image.

@@ -30,6 +30,8 @@ type Config struct {
 	Env []string
 	// Volumes maps volume names to directories.
 	Volumes map[string]string
+	// Host, if set, provides the pod's network and address, as with hostNetwork.
+	Host *Host
 	// Changed, if set, is called after a container's state changes.
 	Changed func()
 }
@@ -86,7 +88,13 @@ func (n *Node) Start(cfg Config) (*Pod, error) {
 		os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err != nil {
 		return nil, err
 	}
-	if p.network, err = connect(p.link, address.String()); err != nil {
+	if cfg.Host != nil {
+		p.Address = cfg.Host.Address
+		p.network, err = os.Open(fmt.Sprintf("/proc/self/fd/%d", cfg.Host.network.Fd()))
+	} else {
+		p.network, err = connect(p.link, address.String())
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", cfg.Name, err), p.log.Close())
 	}
 	for i, c := range cfg.Spec.Containers {
@@ -116,10 +124,15 @@ func (p *Pod) sandbox(c Container) (sandbox, error) {
 		ReadOnlyRoot: c.Security.ReadOnlyRoot, FSGroup: security.FSGroup,
 		User: cmp.Or(security.User, image.User), Group: cmp.Or(security.Group, image.User),
 		Mounts: []bind{
-			{From: image.Program, To: entry, ReadOnly: true}, {From: "/proc", To: "/proc"},
-			{From: "/dev", To: "/dev"}, {From: names, To: "/etc/resolv.conf"},
-			{From: hosts, To: "/etc/hosts"},
+			{From: "/proc", To: "/proc"}, {From: "/dev", To: "/dev"},
+			{From: names, To: "/etc/resolv.conf"}, {From: hosts, To: "/etc/hosts"},
 		},
+		Image: image.Root,
+	}
+	e.Env = slices.Concat([]string{"HOSTNAME=" + p.Name}, image.Env, p.Env)
+	if image.Root == "" {
+		e.Mounts = append(e.Mounts, bind{From: image.Program, To: entry, ReadOnly: true})
+		e.Env = append(e.Env, "PATH=/")
 	}
 	for _, m := range c.Mounts {
 		dir, found := p.Volumes[m.Name]
@@ -129,7 +142,6 @@ func (p *Pod) sandbox(c Container) (sandbox, error) {
 		e.Mounts = append(e.Mounts, bind{From: dir, To: m.Path, ReadOnly: m.ReadOnly})
 	}
 	environ := map[string]string{}
-	e.Env = slices.Concat([]string{"PATH=/", "HOSTNAME=" + p.Name}, image.Env, p.Env)
 	for _, v := range c.Env {
 		value := expand(v.Value, environ) + p.field(v.From.Field.Path)
 		environ[v.Name] = value
