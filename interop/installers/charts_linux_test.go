@@ -204,7 +204,7 @@ func TestAPISIX(t *testing.T) {
 	}
 	in.runLifecycle(in, etcd36Image)
 	for line := range strings.Lines(in.machines[0].log()) {
-		// etcd logs the values of unknown variables, and is the only one to name a Go file.
+		// etcd itself logs the values of unknown variables, from its package flags.
 		if strings.Contains(line, password) && !strings.Contains(line, `"caller":"flags/`) {
 			t.Errorf("the log contains the root password: %s", line)
 		}

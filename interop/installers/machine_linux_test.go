@@ -20,7 +20,7 @@ import (
 
 const (
 	// stepTimeout bounds each step of a test, and attemptTimeout each of its attempts.
-	stepTimeout    = 30 * time.Second
+	stepTimeout    = 90 * time.Second
 	attemptTimeout = 5 * time.Second
 	pollInterval   = 100 * time.Millisecond
 

@@ -61,6 +61,8 @@ type realKubeadm struct {
 	version string
 	api     *http.Client
 	server  *exec.Cmd
+	// serverLog may be read only while the server is stopped.
+	serverLog bytes.Buffer
 	// synced holds the manifests that the kubelets have processed, by path.
 	synced map[string]string
 }
@@ -77,7 +79,12 @@ func TestRealKubeadm(t *testing.T) {
 	t.Logf("kubeadm %s", version)
 	in := &realKubeadm{cluster: newCluster(t), version: strings.TrimSpace(string(version))}
 	in.dataDir = kubeadmDataDir
-	defer in.stopAPIServer()
+	defer func() {
+		in.stopAPIServer()
+		if log := in.serverLog.String(); t.Failed() {
+			t.Logf("end of the API server's log:\n%s", log[max(0, len(log)-3000):])
+		}
+	}()
 	in.runLifecycle(in, etcd36Image)
 }
 
@@ -182,7 +189,7 @@ func (in *realKubeadm) startAPIServer() {
 	pki := first.path("/etc/kubernetes/pki")
 	must(in.t, os.WriteFile(pki+"/tokens.csv", []byte("kubelet,kubelet,1,system:masters\n"), 0o600))
 	var endpoints []string
-	for _, m := range in.machines {
+	for _, m := range in.running() {
 		endpoints = append(endpoints, m.clientURL())
 	}
 	in.server = exec.Command(*kubeadmFlag+"/kube-apiserver",
@@ -194,7 +201,7 @@ func (in *realKubeadm) startAPIServer() {
 		"--etcd-servers="+strings.Join(endpoints, ","), "--etcd-cafile=etcd/ca.crt",
 		"--etcd-certfile=apiserver-etcd-client.crt", "--etcd-keyfile=apiserver-etcd-client.key",
 		"--watch-cache=false", "--enable-priority-and-fairness=false")
-	in.server.Dir = pki
+	in.server.Dir, in.server.Stderr = pki, &in.serverLog
 	must(in.t, in.server.Start())
 	config, err := transport.TLSInfo{TrustedCAFile: pki + "/ca.crt"}.ClientConfig()
 	must(in.t, err)
