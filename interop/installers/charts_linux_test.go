@@ -78,7 +78,8 @@ func TestKamaji(t *testing.T) {
 		command := append([]string{
 			"etcd", "--data-dir=" + c.dataDir, "--name=" + m.name, "--initial-cluster-state=new",
 			"--initial-cluster=" + initialCluster(c.machines...), "--initial-cluster-token=kamaji",
-			"--initial-advertise-peer-urls=" + m.peerURL(), "--advertise-client-urls=" + m.clientURL(),
+			"--initial-advertise-peer-urls=" + m.peerURL(),
+			"--advertise-client-urls=" + m.clientURL(),
 			"--listen-client-urls=https://0.0.0.0:2379", "--listen-peer-urls=https://0.0.0.0:2380",
 			"--listen-metrics-urls=http://0.0.0.0:2381", "--auto-compaction-mode=periodic",
 			"--auto-compaction-retention=5m", "--snapshot-count=10000",
@@ -102,7 +103,8 @@ func addKamajiTenant(c *cluster) {
 			_, _ = cl.UserDelete(ctx, tenant) // left by an attempt that timed out
 			return fmt.Errorf("expected no user: %v", err)
 		}
-		_, err1 := cl.UserAddWithOptions(ctx, tenant, "", &clientv3.UserAddOptions{NoPassword: true})
+		_, err1 := cl.UserAddWithOptions(ctx, tenant, "",
+			&clientv3.UserAddOptions{NoPassword: true})
 		_, _ = cl.RoleAdd(ctx, tenant) // the next two calls fail without the role
 		_, err2 := cl.RoleGrantPermission(ctx, tenant, "/tenant/", "/tenant0",
 			clientv3.PermissionType(clientv3.PermReadWrite))
@@ -140,7 +142,8 @@ func (c *cluster) writeTokenKeys(dir string) {
 	must(c.t, err)
 	for _, m := range c.machines {
 		m.makeDir(dir, 0)
-		certtest.Write(c.t, m.path(dir+"/jwt.key"), "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key))
+		certtest.Write(c.t, m.path(dir+"/jwt.key"), "RSA PRIVATE KEY",
+			x509.MarshalPKCS1PrivateKey(key))
 		certtest.Write(c.t, m.path(dir+"/jwt.pub"), "PUBLIC KEY", public)
 	}
 }
@@ -173,7 +176,8 @@ func newBitnamiChart(t *testing.T, env ...string) chart {
 				"ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379",
 				"ETCD_INITIAL_ADVERTISE_PEER_URLS=" + m.peerURL(),
 				"ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380",
-				"ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-k8s", "ETCD_INITIAL_CLUSTER_STATE=" + state,
+				"ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-k8s",
+				"ETCD_INITIAL_CLUSTER_STATE=" + state,
 				"ETCD_INITIAL_CLUSTER=" + initialCluster(c.machines...),
 				// Kubernetes adds these variables if the service is named etcd.
 				"ETCD_PORT=tcp://10.0.0.9:2379", "ETCD_SERVICE_HOST=10.0.0.9",

@@ -114,8 +114,9 @@ func (c *cluster) issueCertificates(dir string, user int) {
 // useTLS selects TLS with the given files of an administrator.
 func (c *cluster) useTLS(ca, cert, key string) {
 	dir := c.machines[0].path(adminDir)
+	files := map[string]string{"ca.crt": ca, "admin.crt": cert, "admin.key": key}
 	for _, m := range c.machines {
-		for name, from := range map[string]string{"ca.crt": ca, "admin.crt": cert, "admin.key": key} {
+		for name, from := range files {
 			must(c.t, copyFile(from, m.path(adminDir+"/"+name)))
 		}
 	}
@@ -185,7 +186,8 @@ func (m *machine) tryCall(ctx context.Context, f func(context.Context, *client) 
 // call repeats tryCall until it succeeds, as all of the installers do.
 func (m *machine) call(what string, f func(context.Context, *client) error) {
 	m.t.Helper()
-	eventually(m.t, what+" on "+m.name, func(ctx context.Context) error { return m.tryCall(ctx, f) })
+	eventually(m.t, what+" on "+m.name,
+		func(ctx context.Context) error { return m.tryCall(ctx, f) })
 }
 
 // findMember returns the member of a machine, or nil.
@@ -301,7 +303,8 @@ func (c *cluster) check() {
 }
 
 func (c *cluster) running() []*machine {
-	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.pod == nil })
+	return slices.DeleteFunc(slices.Clone(c.machines),
+		func(m *machine) bool { return m.pod == nil })
 }
 
 // saveSnapshot saves and verifies a snapshot with the tools in Kvorum's image.

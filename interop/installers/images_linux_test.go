@@ -145,8 +145,9 @@ func buildImages(ctx context.Context, b programs.Builder, dist string) (string, 
 	if err != nil {
 		return "", err
 	}
-	if out, err := exec.Command(tool, "-root", b.Repo, "-dist", dist, "-platforms",
-		"linux/"+runtime.GOARCH, "-only", nativeImage+","+kvorumImage).CombinedOutput(); err != nil {
+	cmd := exec.Command(tool, "-root", b.Repo, "-dist", dist, "-platforms", "linux/"+runtime.GOARCH,
+		"-only", nativeImage+","+kvorumImage)
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
 	return filepath.Join(dist, "images"), nil

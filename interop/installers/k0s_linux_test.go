@@ -77,7 +77,8 @@ func (in k0s) join(m *machine, image string) {
 	if in.hasJoined(m) {
 		in.t.Fatalf("k0s would skip the join of %s", m.name)
 	}
-	in.supervise(m, image, "--initial-cluster-state=existing", "--initial-cluster="+in.addLearner(m))
+	in.supervise(m, image, "--initial-cluster-state=existing",
+		"--initial-cluster="+in.addLearner(m))
 	in.promote(m)
 }
 

@@ -34,11 +34,14 @@ func (in *operator) scale(state string, replicas int) {
 }
 
 func (in *operator) startPod(m *machine, image string) {
-	m.start(container{image: image, env: in.configMap, mounts: []string{in.dataDir}, command: []string{
+	command := []string{
 		"/usr/local/bin/etcd", "--name=" + m.name,
 		"--listen-peer-urls=http://0.0.0.0:2380", "--listen-client-urls=http://0.0.0.0:2379",
 		"--initial-advertise-peer-urls=" + m.peerURL(), "--advertise-client-urls=" + m.clientURL(),
-	}})
+	}
+	m.start(container{
+		image: image, command: command, env: in.configMap, mounts: []string{in.dataDir},
+	})
 }
 
 func (in *operator) install(image string) {

@@ -91,7 +91,10 @@ func TestRealKubeadm(t *testing.T) {
 // run runs kubeadm on a machine, and acts as the machine's kubelet in the meantime.
 func (in *realKubeadm) run(m *machine, args string) {
 	in.t.Helper()
-	cmd := exec.Command(*kubeadmFlag+"/kubeadm", append(strings.Fields(args), "--rootfs", m.root)...)
+	ctx, cancel := context.WithTimeout(in.t.Context(), stepTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, *kubeadmFlag+"/kubeadm",
+		append(strings.Fields(args), "--v=5", "--rootfs", m.root)...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	must(in.t, cmd.Start())
@@ -102,7 +105,7 @@ func (in *realKubeadm) run(m *machine, args string) {
 		case <-tick:
 		case err := <-done:
 			if err != nil {
-				in.t.Fatalf("kubeadm %s: %v\n%s", args, err, &out)
+				in.t.Fatalf("kubeadm %s: %v\n%s", args, err, out.Bytes()[max(0, out.Len()-4000):])
 			}
 			in.syncPods(m)
 			return
@@ -230,10 +233,11 @@ func (in *realKubeadm) configure(m *machine, image string) {
 // register creates the files and objects that a control plane node has besides etcd's.
 func (in *realKubeadm) register(m *machine) {
 	in.run(m, "init phase control-plane all --config /init.yaml")
-	in.send(http.MethodPost, "/api/v1/nodes", map[string]any{"metadata": map[string]any{
-		"name":        m.name,
-		"annotations": map[string]any{"kubeadm.alpha.kubernetes.io/cri-socket": "unix:///unused.sock"},
-	}}, http.StatusConflict)
+	in.send(http.MethodPost, "/api/v1/nodes",
+		map[string]any{"metadata": map[string]any{"name": m.name}}, http.StatusConflict)
+	m.makeDir("/var/lib/kubelet", 0)
+	must(in.t, os.WriteFile(m.path("/var/lib/kubelet/instance-config.yaml"),
+		[]byte("containerRuntimeEndpoint: unix:///unused.sock\n"), 0o600))
 }
 
 func (in *realKubeadm) install(image string) {
@@ -250,13 +254,15 @@ func (in *realKubeadm) install(image string) {
 	in.useTLS(pki+"/ca.crt", pki+"/healthcheck-client.crt", pki+"/healthcheck-client.key")
 	in.run(m, "init phase etcd local --config /init.yaml")
 	if want := (kubeadm{in.cluster}).staticPod(m, image); !reflect.DeepEqual(m.member, want) {
-		in.t.Errorf("%s is outdated:\n%+v\nkubeadm generated:\n%+v", recordedManifest, want, m.member)
+		in.t.Errorf("%s is outdated:\n%+v\nkubeadm generated:\n%+v",
+			recordedManifest, want, m.member)
 	}
 	m.awaitReady()
 	in.startAPIServer()
 	in.publishMirrorPod(m, []byte(in.synced[m.path(manifestsDir+"/etcd.yaml")]))
 	in.register(m)
 	in.run(m, "init phase upload-config all --config /init.yaml")
+	in.run(m, "init phase bootstrap-token --config /init.yaml")
 	for _, m := range in.machines[1:] {
 		in.join(m, image)
 	}
@@ -272,10 +278,11 @@ func (in *realKubeadm) join(m *machine, image string) {
 		must(in.t, copyFile(in.machines[0].path(path), m.path(path)))
 	}
 	in.configure(m, image)
-	must(in.t, os.WriteFile(m.path("/join.yaml"), fmt.Appendf(nil, joinConfig, m.ip, m.name), 0o600))
+	must(in.t, os.WriteFile(m.path("/join.yaml"),
+		fmt.Appendf(nil, joinConfig, m.ip, m.name), 0o600))
 	in.run(m, "init phase certs all --config /init.yaml")
 	in.run(m, "init phase kubeconfig all --config /init.yaml")
-	in.run(m, "join phase control-plane-join etcd --config /join.yaml")
+	in.run(m, "join phase etcd-join --config /join.yaml")
 	m.awaitReady()
 	in.register(m)
 }

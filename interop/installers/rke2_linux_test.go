@@ -28,7 +28,8 @@ func TestRKE2(t *testing.T) {
 			probes: []string{"http://127.0.0.1:2381/health?serializable=true"},
 			command: append([]string{
 				"etcd", "--name=" + m.name, "--data-dir=" + c.dataDir,
-				"--listen-client-urls=https://0.0.0.0:2379", "--advertise-client-urls=" + m.clientURL(),
+				"--listen-client-urls=https://0.0.0.0:2379",
+				"--advertise-client-urls=" + m.clientURL(),
 				"--listen-peer-urls=" + m.peerURL(), "--initial-advertise-peer-urls=" + m.peerURL(),
 				"--listen-metrics-urls=http://127.0.0.1:2381",
 				"--initial-cluster=" + initialCluster(members...),
@@ -48,8 +49,8 @@ func TestRKE2(t *testing.T) {
 	server.saveSnapshot()
 	server.stop()
 
-	// At startup, RKE2 opens member/snap/db with etcd's storage packages (pkg/etcd/store in K3s), as
-	// etcdutl does. That must fail on Kvorum's directory, rather than return outdated data.
+	// At startup, RKE2 opens member/snap/db with etcd's storage packages (pkg/etcd/store in K3s),
+	// as etcdutl does. That must fail on Kvorum's directory, rather than return outdated data.
 	readDatabase := container{
 		image: kvorumImage, mounts: []string{c.dataDir},
 		command: []string{"etcdutl", "hashkv", c.dataDir + "/member/snap/db"},
@@ -64,8 +65,9 @@ func TestRKE2(t *testing.T) {
 	}
 
 	c.dataDir = "/var/lib/kvorum"
+	mounts := []string{backupDir, c.dataDir}
 	for _, m := range c.machines {
-		m.run(container{image: kvorumImage, mounts: []string{backupDir, c.dataDir}, command: []string{
+		m.run(container{image: kvorumImage, mounts: mounts, command: []string{
 			"kvorum", "import", "etcd-snapshot", snapshotFile, "--name=" + m.name,
 			"--data-dir=" + c.dataDir, "--initial-cluster=" + initialCluster(c.machines...),
 		}})

@@ -81,7 +81,8 @@ func timeZones() (files []file, err error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, file{path: "usr/share/zoneinfo/" + zone.Name, mode: 0o644, data: data})
+		path := "usr/share/zoneinfo/" + zone.Name
+		files = append(files, file{path: path, mode: 0o644, data: data})
 	}
 	return files, nil
 }

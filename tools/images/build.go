@@ -42,7 +42,8 @@ func (d definition) build(in inputs) (image, error) {
 		if err != nil {
 			return image{}, err
 		}
-		files, built = append(files, file{path: p.path, mode: 0o755, data: data}), append(built, info)
+		files = append(files, file{path: p.path, mode: 0o755, data: data})
+		built = append(built, info)
 	}
 	terms, err := licenses.Text(in.root, built)
 	if err != nil {
@@ -88,7 +89,8 @@ func readProgram(path, arch string) ([]byte, *buildinfo.BuildInfo, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if slices.ContainsFunc(binary.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
+	isLoader := func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }
+	if slices.ContainsFunc(binary.Progs, isLoader) {
 		return nil, nil, fmt.Errorf("%s is linked dynamically: build it with CGO_ENABLED=0", path)
 	}
 	return data, info, nil

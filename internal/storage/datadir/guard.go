@@ -124,7 +124,8 @@ func (d *Dir) prepareDatabaseGuard() (string, error) {
 // Unguard removes the placeholder files that Guard created. It fails rather than remove any other
 // file.
 func (d *Dir) Unguard(id Identity) error {
-	if err := d.removeDurably(d.fs.PathJoin(WALDir(d.fs, d.path, id.LogDir), GuardWAL)); err != nil {
+	wal := WALDir(d.fs, d.path, id.LogDir)
+	if err := d.removeDurably(d.fs.PathJoin(wal, GuardWAL)); err != nil {
 		return err
 	}
 	return d.removeDatabaseGuard()
