@@ -91,6 +91,7 @@ type group3 struct {
 
 	delay      time.Duration // of each message, in fake time
 	pipelining bool
+	witness    func(MemberID) (WitnessStore, error)
 }
 
 func newGroup(t *testing.T, limits Limits) *group3 {
@@ -129,7 +130,7 @@ func (g *group3) open(n *node, voters []MemberID) error {
 	n.Member, err = Open(Config{
 		ID: n.id, Cluster: 7, FS: logDisk{n.fs, n}, Dir: "log", Create: true, StateMachine: state,
 		Transport: measured{peers, &g.maxSend}, Limits: g.limits,
-		Pipelining: func() bool { return g.pipelining },
+		Pipelining: func() bool { return g.pipelining }, Witness: g.witness,
 	})
 	return err
 }

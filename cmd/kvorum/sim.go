@@ -53,10 +53,13 @@ includes a command that reproduces the run exactly. See docs/internals/simulator
 	f.Uint64Var(&c.options.Seed, "seed", 1, "first seed")
 	f.IntVar(&c.options.Count, "count", 1000, "number of seeds to run")
 	f.IntVar(&c.options.Members, "members", 0,
-		"number of members per cluster (0: the seed selects 1, 3 or 5); a replay requires the "+
+		"number of members per cluster (0: the seed selects 1 to 5); a replay requires the "+
 			"same value")
 	f.StringVar(&c.options.Store, "store", "",
 		`state machine: "real" or "memory" (empty: the seed selects one); a replay requires the same value`)
+	f.BoolVar(&c.options.Witness, "witness", false,
+		"run only clusters with a witness (default: one seed in five); a replay requires the "+
+			"same value")
 	f.BoolVar(&c.options.VerifyReplay, "verify-replay", false,
 		"run each seed twice and check that both runs are identical")
 	f.BoolVar(&c.options.KeepGoing, "keep-going", false, "continue after the first failure")

@@ -180,6 +180,10 @@ func decideChange(
 		return at.Config, group.ErrNoVoters
 	case err != nil:
 		return at.Config, fmt.Errorf("%w: %w", group.ErrBadChange, err)
+	case next.Witness != 0 && len(next.Voters) < 2:
+		// The voter would depend on the witness, which a removed leader may have left engaged.
+		return at.Config, fmt.Errorf("%w: a witness requires at least two voters; remove it in "+
+			"the same change", group.ErrBadChange)
 	case len(next.Members()) > group.MaxMembers:
 		return at.Config, fmt.Errorf("%w: %d, the maximum is %d", group.ErrTooManyMembers,
 			len(next.Members()), group.MaxMembers)

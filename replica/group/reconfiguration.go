@@ -28,7 +28,7 @@ var (
 	// ErrTooManyMembers is returned for a change that would exceed MaxMembers.
 	ErrTooManyMembers = errors.New("too many members")
 	// ErrBadChange is returned for a change that lists a member twice, lists member 0, exceeds a
-	// size limit or would result in two witnesses.
+	// size limit or would result in two witnesses, or in a witness with fewer than two voters.
 	ErrBadChange = errors.New("invalid configuration change")
 )
 

@@ -120,6 +120,7 @@ func isQuorum(c group.Configuration, ids []group.MemberID, set uint) bool {
 
 // disjointQuorums searches exhaustively for a quorum of a and a quorum of b that do not intersect.
 func disjointQuorums(a, b group.Configuration) (qa, qb []group.MemberID, found bool) {
+	a, b = witnessesAsVoters(a), witnessesAsVoters(b)
 	voters := slices.Concat(a.Voters, a.VotersOutgoing, b.Voters, b.VotersOutgoing)
 	slices.Sort(voters)
 	voters = slices.Compact(voters)
@@ -130,6 +131,17 @@ func disjointQuorums(a, b group.Configuration) (qa, qb []group.MemberID, found b
 		}
 	}
 	return nil, nil, false
+}
+
+// witnessesAsVoters returns c as Raft sees it, with the witnesses in the lists of voters.
+func witnessesAsVoters(c group.Configuration) group.Configuration {
+	if c.Witness != 0 {
+		c.Voters = append(slices.Clip(c.Voters), c.Witness)
+	}
+	if c.WitnessOutgoing != 0 {
+		c.VotersOutgoing = append(slices.Clip(c.VotersOutgoing), c.WitnessOutgoing)
+	}
+	return c
 }
 
 func pickSet(ids []group.MemberID, set uint) []group.MemberID {
@@ -151,5 +163,6 @@ func sameConfiguration(a, b group.Configuration) bool {
 	}
 	return same(a.Voters, b.Voters) && same(a.Learners, b.Learners) &&
 		same(a.VotersOutgoing, b.VotersOutgoing) &&
-		same(a.LearnersNext, b.LearnersNext) && a.AutoLeave == b.AutoLeave
+		same(a.LearnersNext, b.LearnersNext) && a.AutoLeave == b.AutoLeave &&
+		a.Witness == b.Witness && a.WitnessOutgoing == b.WitnessOutgoing
 }

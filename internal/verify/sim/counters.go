@@ -93,6 +93,15 @@ const (
 	BatchesPipelined
 	BatchesOutOfOrder
 	EarlyCommits
+	WitnessRuns
+	WitnessChanges
+	WitnessVotes
+	WitnessEngagements
+	WitnessReleases
+	WitnessCommits
+	WitnessConflicts
+	WitnessWritesUnknown
+	WitnessDrills
 	counters
 )
 
@@ -184,6 +193,15 @@ var counterKeys = [counters]string{
 	BatchesPipelined:          "pipelined batches",
 	BatchesOutOfOrder:         "local batches committed ahead of their predecessor",
 	EarlyCommits:              "entries committed by a follower before the leader",
+	WitnessRuns:               "runs with a witness",
+	WitnessChanges:            "witnesses added, replaced or removed",
+	WitnessVotes:              "votes of a witness",
+	WitnessEngagements:        "witness engagements by a leader",
+	WitnessReleases:           "witness releases",
+	WitnessCommits:            "commits that needed a witness",
+	WitnessConflicts:          "witness writes rejected by their condition",
+	WitnessWritesUnknown:      "witness writes of unknown outcome",
+	WitnessDrills:             "witness failovers timed",
 }
 
 // String returns the counter's key in the JSON output. The keys must not change.

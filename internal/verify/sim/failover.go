@@ -122,7 +122,7 @@ func (m *member) peerUp(id group.MemberID) {
 	}
 }
 
-// checkFailover tests invariant R34. It must be the last check, because it kills the leader.
+// checkFailover tests invariant R34. It kills the leader, so it follows the other checks.
 func (d *detector) checkFailover() {
 	w := d.w
 	if w.err != nil || d.rng == nil {

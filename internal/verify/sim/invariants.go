@@ -77,6 +77,10 @@ func newInvariants(initial []group.MemberID) invariants {
 
 // stepped checks m after a step of its Raft core, which resulted in status s.
 func (l *invariants) stepped(m *member, s core.Status) {
+	witness := m.w.profile.witness.enabled
+	if witness && s.Role == core.Leader && m.role == core.Leader && s.Committed > m.committed {
+		m.w.witnesses.checkCommit(m, s)
+	}
 	m.committed = s.Committed
 	if s.Role == m.role {
 		return
@@ -92,6 +96,9 @@ func (l *invariants) stepped(m *member, s core.Status) {
 		m.w.fail("two leaders in term %d: members %s and %s", s.Term, other, m.id)
 	}
 	l.leaders[s.Term] = m.id
+	if witness {
+		m.w.witnesses.checkLeader(m, s.Term)
+	}
 }
 
 // appended checks batches that m is about to write to its log.

@@ -43,6 +43,8 @@ type member struct {
 	forceNew bool
 	// reached is the highest index that the member's log ever contained.
 	reached uint64
+	// witnessRecord is the copy of the witness's record that the member has saved.
+	witnessRecord group.WitnessRecord
 	// deferred holds the tasks that became due while the member was paused.
 	deferred []func()
 
@@ -172,6 +174,7 @@ func (m *member) open() error {
 	cfg := driver.Config{
 		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},
 		Env: environment{m}, Observer: observer{m},
+		Witness: witnessEnvironment{m}, WitnessRecord: m.witnessRecord,
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		Limits: m.w.profile.limits(), Logger: m.w.log, Now: m.time, Pipelining: m.pipelining,
 	}

@@ -151,7 +151,7 @@ func (l *invariants) sends(m *member, msg *raftpb.Message) {
 // settleMembership waits for membership changes to complete after healing: the group must leave any
 // joint configuration, removed members must stop, and wiped members must be removable.
 func (w *world) settleMembership() {
-	if w.err != nil || w.profile.operators == 0 {
+	if w.err != nil || w.profile.operators == 0 && !w.profile.witness.enabled {
 		return
 	}
 	end := w.now + healTime
@@ -414,6 +414,9 @@ func (l *invariants) countChange(m *member, e *group.Entry, before group.Configu
 		if leader := w.leaderNow(); leader != nil && leader.id == id {
 			w.counts[LeadersRemoved]++
 		}
+	}
+	if now.Witness != before.Witness {
+		w.counts[WitnessChanges]++
 	}
 	switch {
 	case now.IsJoint():

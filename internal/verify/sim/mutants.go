@@ -57,6 +57,9 @@ type mutant struct {
 	rebootstrap   bool // a wiped member bootstraps as a founding member
 	ignoreLevel   bool // members pipeline regardless of the feature level
 	forgetAlone   bool // a member forgets --force-new-cluster after a crash
+	witness       bool // every run has a witness
+	unconditional bool // the witness's store ignores the condition of a write
+	recreate      bool // a missing witness record is created again
 }
 
 var mutants = []*mutant{
@@ -94,6 +97,14 @@ var mutants = []*mutant{
 	{
 		name: "stays-down", rule: "R34", seeds: 60, staysDown: true,
 		bug: "a peer that has reconnected still counts as down",
+	},
+	{
+		name: "witness-unconditional", rule: "R47", seeds: 300, witness: true, unconditional: true,
+		bug: "the witness's store ignores the condition of a write",
+	},
+	{
+		name: "witness-recreated", rule: "R50", seeds: 300, witness: true, recreate: true,
+		bug: "a missing witness record is created again",
 	},
 	{
 		name: "unordered-batch", rule: "R31", seeds: 300,

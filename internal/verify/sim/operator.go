@@ -22,8 +22,9 @@ const (
 	changeReuse                        // try to add a removed ID again
 	changeRewrite                      // change nothing but the configuration index
 	numChanges
-	changeRepair // remove a wiped member after healing
-	changeAlone  // force a new cluster from the last remaining member
+	changeRepair  // remove a wiped member after healing
+	changeAlone   // force a new cluster from the last remaining member
+	changeWitness // add, replace or remove the witness
 )
 
 var changeNames = map[changeKind]string{
@@ -31,6 +32,7 @@ var changeNames = map[changeKind]string{
 	changeRemoveLead: "remove the leader", changeShrink: "shrink",
 	changeReplace: "replace", changeDemote: "demote", changeReuse: "reuse",
 	changeRewrite: "rewrite", changeRepair: "repair", changeAlone: "alone",
+	changeWitness: "witness",
 }
 
 // String returns the name of the kind.
@@ -175,6 +177,10 @@ func (w *world) fill(c *change, m *member, at group.Position) bool {
 	case changeRewrite:
 		return true
 	}
+	if config.Witness != 0 && len(after(config, c.Reconfiguration).Voters)%2 != 0 &&
+		w.rng.IntN(4) > 0 {
+		c.RemoveWitness = config.Witness // as the server does
+	}
 	return len(c.Add)+len(c.Learn)+len(c.Remove) > 0 &&
 		w.hasQuorum(after(config, c.Reconfiguration))
 }
@@ -187,7 +193,11 @@ func after(now group.Configuration, r group.Reconfiguration) group.Configuration
 			return slices.Contains(named, id)
 		})
 	}
+	if r.AddWitness != 0 || r.RemoveWitness != 0 {
+		now.Witness = r.AddWitness
+	}
 	return group.Configuration{
+		Witness:  now.Witness,
 		Voters:   append(keep(now.Voters), r.Add...),
 		Learners: append(append(keep(now.Learners), keep(now.LearnersNext)...), r.Learn...),
 	}
@@ -200,10 +210,9 @@ func (w *world) intact(ids []group.MemberID) []group.MemberID {
 	})
 }
 
-// hasQuorum reports whether the intact members form a quorum of c.
+// hasQuorum reports whether the intact members form a quorum of c without a witness.
 func (w *world) hasQuorum(c group.Configuration) bool {
-	majority := func(voters []group.MemberID) bool { return len(w.intact(voters)) > len(voters)/2 }
-	return majority(c.Voters) && (!c.IsJoint() || majority(c.VotersOutgoing))
+	return c.IsQuorum(w.intact(c.Members())...)
 }
 
 // spares returns up to n machines that were never members, and creates new ones if necessary.

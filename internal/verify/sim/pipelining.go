@@ -77,15 +77,16 @@ func (l *invariants) holds(m *member, e *raftpb.Entry) {
 // checkQuorum checks that a quorum has written e, which m is the first to treat as committed (R32).
 // The leader's configuration may be one change behind.
 func (l *invariants) checkQuorum(m *member, e *raftpb.Entry) {
-	holders := l.holders[entryID{e.GetIndex(), e.GetTerm()}]
+	holders, term := l.holders[entryID{e.GetIndex(), e.GetTerm()}], group.Term(e.GetTerm())
 	latest := l.configs.order[max(0, len(l.configs.order)-2):]
 	if !slices.ContainsFunc(latest, func(at group.Index) bool {
-		return l.configs.at[at].IsQuorum(holders...)
+		config := l.configs.at[at]
+		return config.IsQuorum(m.w.witnesses.withWitnesses(config, holders, term)...)
 	}) {
 		m.w.fail("member %s commits entry %d of term %d, which only members %v have written", m.id,
 			e.GetIndex(), e.GetTerm(), holders)
 	}
-	if leader := l.leaders[group.Term(e.GetTerm())]; leader != 0 && leader != m.id {
+	if leader := l.leaders[term]; leader != 0 && leader != m.id {
 		if at := m.w.members[leader-1]; at.up && at.role == core.Leader &&
 			uint64(at.driver.Leadership().Committed) < e.GetIndex() {
 			m.w.counts[EarlyCommits]++

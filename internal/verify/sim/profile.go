@@ -75,6 +75,8 @@ type profile struct {
 	jointPercent  int           // share of joint configurations that get an extra fault
 	lossAt        time.Duration // when all machines but one are lost; 0 = never
 
+	witness witnessProfile
+
 	faultEvery time.Duration
 	faults     []fault // enabled faults, all equally likely
 }

@@ -21,11 +21,14 @@ type Options struct {
 	// Seed is the first seed, and Count the number of consecutive seeds, at least 1.
 	Seed  uint64
 	Count int
-	// Members is the size of the group. If it is 0, the seed selects 1, 3 or 5. Replaying a seed
+	// Members is the size of the group. If it is 0, the seed selects 1 to 5. Replaying a seed
 	// requires the same value.
 	Members int
 	// Store is StoreDrawn, StoreReal or StoreMemory. Replaying a seed requires the same value.
 	Store string
+	// Witness gives every run a witness, and 2 or 4 members unless Members is set. Otherwise, one
+	// seed in five has a witness. Replaying a seed requires the same value.
+	Witness bool
 	// Mutant is the name of a deliberate bug to inject, or "" for none.
 	Mutant string
 	// VerifyReplay runs each seed twice and compares the traces.
@@ -162,6 +165,9 @@ func (o Options) ReplayCommand(seed uint64) string {
 	}
 	if o.Store != StoreDrawn {
 		s += " --store " + o.Store
+	}
+	if o.Witness {
+		s += " --witness"
 	}
 	if o.Mutant != "" {
 		s += " --mutant " + o.Mutant

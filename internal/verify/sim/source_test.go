@@ -17,7 +17,8 @@ import (
 type sourceMutant struct {
 	name, rule, bug string
 	file, old, new  string
-	seeds           int // number of seeds within which it must be caught
+	seeds           int  // number of seeds within which it must be caught
+	witness         bool // use only runs with a witness
 }
 
 var sourceMutants = []sourceMutant{
@@ -57,6 +58,84 @@ var sourceMutants = []sourceMutant{
 		old:  "c.acceptsChange() && ", new: "(BUG || c.acceptsChange()) && ",
 	},
 	{
+		name: "witness-unsynced", rule: "R46", seeds: 300, witness: true,
+		bug:  "the witness is counted for entries that the leader has not synced",
+		file: "../../../replica/core/witnesslead.go",
+		old:  "if w.counting(c) && recovered {",
+		new:  "if BUG { synced = ws.appended }; if w.counting(c) && recovered {",
+	},
+	{
+		name: "witness-unknown", rule: "R47", seeds: 300, witness: true,
+		bug:  "a write with an unknown outcome engages the witness",
+		file: "../../../replica/core/witness.go",
+		old:  "written && w.writing.Engaged {",
+		new:  "(BUG || written) && w.writing.Engaged {",
+	},
+	{
+		name: "witness-unengaged-read", rule: "R47", seeds: 300, witness: true,
+		bug:  "the witness confirms reads before it is engaged",
+		file: "../../../replica/core/witnesslead.go",
+		old:  "if w.counting(c) {\n\t\tw.respond",
+		new:  "if w.counting(c) || BUG && engaging {\n\t\tw.respond",
+	},
+	{
+		name: "witness-unfenced", rule: "R47", seeds: 300, witness: true,
+		bug:  "a leader engages the witness without a write if the record shows it engaged",
+		file: "../../../replica/core/witnesslead.go",
+		old:  "\tcase engage:\n",
+		new: "\tcase BUG && engage && w.record.Engaged && w.record.Term == term:\n" +
+			"w.engagedIn = term\n\tcase engage:\n",
+	},
+	{
+		name: "witness-takeover", rule: "R48", seeds: 300, witness: true,
+		bug:  "an engaged witness votes for a member other than the engaged one",
+		file: "../../../replica/core/witnessvote.go",
+		old:  "case !r.Engaged ||",
+		new:  "case BUG || !r.Engaged ||",
+	},
+	{
+		name: "witness-old-disk", rule: "R48", seeds: 300, witness: true,
+		bug:  "the engaged member gets the witness's vote with an old copy of its disk",
+		file: "../../../replica/core/witnessvote.go",
+		old:  "\tcase last.term < r.LogTerm",
+		new:  "\tcase BUG && r.Member == c.id: return true\n\tcase last.term < r.LogTerm",
+	},
+	{
+		name: "witness-deadlock", rule: "R48", seeds: 300, witness: true,
+		bug:  "an engaged witness ignores that the engaged member has voted for the candidate",
+		file: "../../../replica/core/witnessvote.go",
+		old:  "return slices.Contains(v.granted, r.Member)",
+		new:  "return !BUG && slices.Contains(v.granted, r.Member)",
+	},
+	{
+		name: "witness-low-mark", rule: "R49", seeds: 300, witness: true,
+		bug:  "a release omits the entries for which the witness was counted",
+		file: "../../../replica/core/witnessrecord.go",
+		old:  "\tr.swaps++\n",
+		new:  "\tr.swaps++; if BUG && !next.Engaged { next.LogIndex = 0 }\n",
+	},
+	{
+		name: "witness-late-release", rule: "R49", seeds: 300, witness: true,
+		bug:  "a leader counts the witness while it writes the release",
+		file: "../../../replica/core/witnesslead.go",
+		old:  "\tif w.counting(c) {\n\t\t// The witness stores",
+		new:  "\tif w.counting(c) || BUG && w.call != 0 && w.counted.term == term {\n//",
+	},
+	{
+		name: "witness-hasty", rule: "R49", seeds: 300, witness: true,
+		bug:  "a leader engages the witness as soon as a peer is silent",
+		file: "../../../replica/core/witnesslead.go",
+		old:  "c.ticks-at > ws.patience)",
+		new:  "c.ticks-at > ws.patience || BUG && c.ticks-at > 1)",
+	},
+	{
+		name: "witness-rollback", rule: "R50", seeds: 300, witness: true,
+		bug:  "a rollback of the witness record is not detected",
+		file: "../../../replica/core/witnessrecord.go",
+		old:  "if rolledBack ||",
+		new:  "if !BUG && rolledBack ||",
+	},
+	{
 		name: "taken-back", rule: "R22",
 		bug:  "a caller that times out is notified that a proposed request was not proposed",
 		file: "proposals.go", old: "		b.taken = true\n",
@@ -81,7 +160,7 @@ func TestSourceMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			t.Setenv(mutantVariable, m.name) // inherited by the workers
 			o := patched
-			o.Count = m.seeds
+			o.Count, o.Witness = m.seeds, m.witness
 			mustCatch(t, m.name, m.bug, o)
 		})
 	}

@@ -26,6 +26,7 @@ type workerOptions struct {
 	Stride       int    `json:"stride"`
 	Members      int    `json:"members,omitempty"`
 	Store        string `json:"store,omitempty"`
+	Witness      bool   `json:"witness,omitempty"`
 	Mutant       string `json:"mutant,omitempty"`
 	VerifyReplay bool   `json:"verify_replay,omitempty"`
 }
@@ -39,7 +40,7 @@ func Worker(in io.Reader, out io.Writer) error {
 	}
 	o := Options{
 		Seed: wo.Seed, Count: wo.Count, Members: wo.Members, Store: wo.Store, Mutant: wo.Mutant,
-		VerifyReplay: wo.VerifyReplay,
+		VerifyReplay: wo.VerifyReplay, Witness: wo.Witness,
 	}
 	if err := o.Validate(); err != nil {
 		return err
@@ -65,6 +66,7 @@ func runWorkers(o Options, emit func(seedRun) bool) error {
 		wo := workerOptions{
 			Seed: o.Seed + uint64(i), Count: o.Count - i, Stride: n,
 			Members: o.Members, Store: o.Store, Mutant: o.Mutant, VerifyReplay: o.VerifyReplay,
+			Witness: o.Witness,
 		}
 		running.Go(func() { errs <- runWorker(o.Worker, wo, results, stop) })
 	}

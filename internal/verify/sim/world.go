@@ -50,6 +50,7 @@ type world struct {
 	history history.History
 
 	detector  detector
+	witnesses witnessStore
 	burst     burstClients
 	leases    map[lease.ID]*leaseRecord
 	authModel authModel
@@ -122,6 +123,7 @@ func newWorld(seed uint64, o Options) *world {
 	drawPipelining(rand.New(rand.NewPCG(seed, 0x706970656c696e65)), &w.profile)
 	// A separate random source keeps the other runs unchanged.
 	w.profile.tenants = rand.New(rand.NewPCG(seed, 0x74656e616e7473)).IntN(2) == 0
+	drawWitness(rand.New(rand.NewPCG(seed, 0x7769746e657373)), &w.profile, o)
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
 	}
@@ -200,6 +202,7 @@ func (w *world) run() {
 		w.burst.schedule()
 	}
 	w.detector.begin(w)
+	w.witnesses.begin(w)
 	w.scheduleFault()
 	if at := w.profile.lossAt; at != 0 {
 		w.after(at, w.loseAllButOne)
@@ -212,6 +215,7 @@ func (w *world) run() {
 	w.checkWatchers()
 	w.checkHistory()
 	w.detector.checkFailover()
+	w.drillWitness()
 }
 
 // runUntil runs events until the clock reaches end or a violation occurs.
@@ -262,6 +266,7 @@ func (w *world) heal() {
 	w.healing = true
 	w.trace.note("heal", 0, uint64(w.now), 0)
 	w.net.heal()
+	w.profile.witness.failPercent, w.witnesses.missing = 0, 0
 	for _, m := range slices.Clone(w.active) {
 		m.resume()
 		m.disarm()
