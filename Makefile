@@ -153,6 +153,9 @@ test-upgrade: ## upgrade from each release, and roll back, under load
 test-installers: ## replay installers on the images; KUBEADM=DIR also runs DIR/kubeadm
 	cd interop && $(GO) test -count=1 -v ./installers -args -kubeadm=$(abspath $(KUBEADM))
 
+test-autopilot: ## damage a member's files ROUNDS (50) times under load, and overwrite keys for a minute
+	cd interop && $(GO) test -count=1 -timeout 60m -v ./autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
+
 test-http2: ## run the h2spec conformance tests against the gRPC server
 	cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec
 	$(GO) test ./internal/api/grpcserver -run TestH2spec -count=1 -v -args -h2spec=$(CURDIR)/bin/h2spec

@@ -18,7 +18,7 @@ func newAlarmCommand() *cobra.Command {
 		Short: "List or clear alarms",
 		Long: `List or clear alarms. NOSPACE is raised when a member reaches its storage quota, and CORRUPT when
 a member's data differs from that of the other members. The cluster rejects writes while an alarm
-is active. Alarms are never cleared automatically.`,
+is active. Alarms are cleared automatically only if the members run with --autopilot.`,
 		Example: "  kvorum alarm list\n  kvorum alarm disarm",
 		Args:    suggest.Commands,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -28,6 +28,7 @@ func TestDebianPackage(t *testing.T) {
 	packages := debianPackages(t, "1.0.0", "1.0.1")
 	m.dpkg("--install", packages[0])
 	m.has("/usr/bin/kvorum-elector", true)
+	m.has("/etc/kvorum/kvorum.env", true)
 	m.configure()
 	m.start()
 	if r := runLine(t, "", "put", "greeting", "hello", m.endpoint()); r.status != 0 {

@@ -13,6 +13,11 @@ replicas: 3
 # RELEASE-alpha and RELEASE-beta.
 groups: []
 
+# Whether members repair themselves and manage their quota: true, false or auto. With auto, it is on
+# in a new installation, and an upgrade keeps the current setting. Tools that run "helm template",
+# such as Argo CD, cannot tell the two apart: set true or false there.
+autopilot: auto
+
 # Flags for kvorum serve. See docs/reference/configuration.md.
 flags:
   auto-compaction-mode: periodic

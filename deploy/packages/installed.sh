@@ -2,6 +2,16 @@
 # Runs after the package is installed or upgraded. A running member is restarted with the new
 # version; a stopped member is not started.
 set -e
+# Autopilot is on only in new installations. The setting cannot be in kvorum.yaml, because an upgrade
+# replaces that file unless it has been edited.
+case "$1$2" in
+configure | 1) # first installation with dpkg or rpm
+	if [ ! -e "$DPKG_ROOT/etc/kvorum/kvorum.env" ] && [ ! -e "$DPKG_ROOT/var/lib/kvorum/data" ]; then
+		mkdir -p "$DPKG_ROOT/etc/kvorum"
+		echo KVORUM_AUTOPILOT=true >"$DPKG_ROOT/etc/kvorum/kvorum.env"
+	fi
+	;;
+esac
 [ -z "$DPKG_ROOT" ] || exit 0 # installing into an alternate root
 if command -v systemd-sysusers >/dev/null; then
 	systemd-sysusers kvorum.conf

@@ -1,6 +1,9 @@
 #!/bin/sh
 # Runs after the package is removed. The data directory is kept, even on purge, because it may be
 # the last copy.
+case "$1" in
+purge | 0) rm -f "$DPKG_ROOT/etc/kvorum/kvorum.env" ;; # written by the first installation
+esac
 [ -z "$DPKG_ROOT" ] || exit 0
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload || :

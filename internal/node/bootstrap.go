@@ -57,6 +57,11 @@ func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners) error {
 	if e.Entry.Existing {
 		return e.joinExisting(ctx)
 	}
+	if e.Server.Autopilot {
+		if err := e.awaitInitialMembers(ctx, l); err != nil {
+			return err
+		}
+	}
 	return e.checkNotStarted(ctx)
 }
 

@@ -51,6 +51,11 @@ type Config struct {
 
 	// Entry configures how a member without data bootstraps or joins a cluster.
 	Entry Entry
+	// Damage is the error with which the member's previous run ended, if IsDamage reports it. With
+	// Server.Autopilot, Open then waits until the cluster has replaced the member.
+	Damage error
+	// HasPeers is set if the flags refer to other members, even if Entry is ignored.
+	HasPeers bool
 
 	// Set is the Kubernetes StatefulSet whose pods are the members, or nil. A member whose pod is
 	// removed by a scale-down leaves the cluster, and rejoins as a new member when the pod returns.

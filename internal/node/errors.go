@@ -22,7 +22,7 @@ var (
 	// ErrNoCluster is returned when the cluster is expected to exist and no member responds.
 	ErrNoCluster = errors.New("could not retrieve cluster information from the given URLs")
 	// ErrBootstrapped is returned when the member has lost its data.
-	ErrBootstrapped = errors.New("already been bootstrapped")
+	ErrBootstrapped = bootstrap.ErrBootstrapped
 	// ErrOtherCluster is returned when the listed peers belong to a different cluster.
 	ErrOtherCluster = errors.New("is not the cluster that the flags describe")
 )

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -28,6 +29,8 @@ type listeners struct {
 	clientPorts, peerPorts, metricsPorts, restPorts []*portmux.Port
 	// If not nil, these handlers are already serving HTTP on their ports.
 	peerStartup, clientStartup, metricsStartup *startupHandler
+	// peerMux holds the routes of peerStartup.
+	peerMux *http.ServeMux
 	// why is the reason why the member is not ready. clientStartup and metricsStartup report it to
 	// health probes.
 	why atomic.Pointer[etcdhttp.Waiting]

@@ -51,7 +51,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	cfg.Server.PeerListeners = listeners.split()
-	if err := bootstrapOrJoin(ctx, &cfg, listeners); err != nil {
+	if err := enter(ctx, &cfg, listeners); err != nil {
 		listeners.close()
 		closeListeners(listeners.peer)
 		if ctx.Err() != nil {

@@ -104,7 +104,8 @@ func startServers(
 	d.serve(d.inProcess, d.grpc.Serve)
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
-			log), etcdhttp.NewServer(member.PeerHandler(etcdhttp.NewPeer(pages)), log)
+			log),
+		etcdhttp.NewServer(member.PeerHandler(withAutopilot(member, etcdhttp.NewPeer(pages))), log)
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
 		log)
 	d.https = []*http.Server{client, monitoring, peer, plain}

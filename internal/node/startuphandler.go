@@ -75,12 +75,19 @@ func notRunning(w http.ResponseWriter, _ *http.Request) {
 // serveCandidate serves the discovery endpoint on the peer ports while the member waits for its
 // cluster.
 func (l *listeners) serveCandidate(waiting http.Handler, log *slog.Logger) {
-	mux := http.NewServeMux()
-	mux.Handle("GET "+bootstrap.CandidatePath, waiting)
-	mux.HandleFunc("/", notRunning)
-	guarded := origin.Guard(mux)
-	l.peerStartup = newStartupHandler(l.peerPorts,
-		func(http.Handler) http.Handler { return guarded }, log)
+	l.peerStartupMux(log).Handle("GET "+bootstrap.CandidatePath, waiting)
+}
+
+// peerStartupMux returns the routes that the peer ports serve until the member is running.
+func (l *listeners) peerStartupMux(log *slog.Logger) *http.ServeMux {
+	if l.peerMux == nil {
+		l.peerMux = http.NewServeMux()
+		l.peerMux.HandleFunc("/", notRunning)
+		guarded := origin.Guard(l.peerMux)
+		l.peerStartup = newStartupHandler(l.peerPorts,
+			func(http.Handler) http.Handler { return guarded }, log)
+	}
+	return l.peerMux
 }
 
 // serveProbes serves health probes on the client and metrics ports during a slow startup. The

@@ -74,6 +74,8 @@ type Config struct {
 	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
 	// rollback to the previous release remains possible.
 	HoldUpgrade bool
+	// Autopilot replaces members that have lost their data and manages the quota; see autopilot.go.
+	Autopilot bool
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package preference.
 	LeaderPriority uint32
@@ -186,6 +188,9 @@ type Tuning struct {
 	// if RemoveDeadFloor voters remain.
 	RemoveDeadAfter time.Duration
 	RemoveDeadFloor int
+	// ReplaceInterval is the minimum time between two replacements by autopilot. 0 means
+	// autopilot.DefaultReplaceInterval.
+	ReplaceInterval time.Duration
 
 	// ArchiveTryInterval is the interval of restore tests. 0 means one day; a negative value
 	// disables them.

@@ -3,6 +3,7 @@ package server
 import (
 	"sync/atomic"
 
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
@@ -100,6 +101,10 @@ type Measurements struct {
 	MigrationPhase string
 	AuthEnabled    bool
 	Quotas         []store.Quota
+	// AutopilotActions counts autopilot's actions in the cluster. It is nil if autopilot is off and
+	// has never acted. BlockedRepairs counts the members that autopilot cannot replace now.
+	AutopilotActions map[command.ActionKind]uint64
+	BlockedRepairs   int
 	// Archive is nil if no archive is configured.
 	Archive *archiver.Status
 	// Witness is nil if the cluster neither has nor requests a witness.
@@ -154,6 +159,7 @@ func (s *Server) Measure() Measurements {
 	}
 	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
 	m.Witness = s.witnessStatus()
+	m.AutopilotActions, m.BlockedRepairs = s.autopilotCounts()
 	return m
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,6 +19,9 @@ func (s *Server) Quota() int64 {
 	if q := s.cfg.Tuning.QuotaBytes; q != 0 {
 		return q
 	}
+	if s.cfg.Autopilot {
+		return cmp.Or(s.store.Autopilot().QuotaBytes, DefaultQuotaBytes)
+	}
 	return DefaultQuotaBytes
 }
 
@@ -34,10 +38,11 @@ func (s *Server) overQuota(req proto.Message) bool {
 }
 
 // raiseNoSpace raises the NOSPACE alarm for this member. All members then reject requests that need
-// space until an operator disarms the alarm. It does nothing if the alarm is active or being
-// raised.
+// space until an operator or autopilot disarms the alarm. It does nothing if the alarm is active or
+// being raised, or if only one request was too large and autopilot would disarm the alarm at once.
 func (s *Server) raiseNoSpace(ctx context.Context) {
-	if s.store.AlarmActive(pb.AlarmType_NOSPACE, s.id) || !s.noSpaceMu.TryLock() {
+	if s.store.AlarmActive(pb.AlarmType_NOSPACE, s.id) ||
+		s.autopilotActive() && s.usage(0).HasSpace() || !s.noSpaceMu.TryLock() {
 		return
 	}
 	defer s.noSpaceMu.Unlock()

@@ -97,6 +97,7 @@ type Server struct {
 	versionMu sync.Mutex
 	failed    atomic.Pointer[error]
 	behind    leftBehindState
+	pilot     autopilotState
 	offers    preference.Tracker
 	once      sync.Once
 	closed    error
@@ -155,6 +156,7 @@ func Open(cfg Config) (*Server, error) {
 		go s.runLeaderTask(ctx, f)
 	}
 	s.startArchiver(ctx)
+	s.startAutopilot(ctx)
 	if cfg.LeaderPriority > 0 {
 		s.running.Go(func() {
 			if s.awaitCutover(ctx) {
@@ -281,6 +283,7 @@ func (s *Server) storeOptions() store.Options {
 	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied
+	opts.PruneUrgently = s.pruneUrgently
 	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
 	if opts.SlowApply == 0 {
 		opts.SlowApply = DefaultWarnApply

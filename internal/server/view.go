@@ -140,6 +140,8 @@ type ClusterView struct {
 	Alarms  []AlarmView  `json:"alarms"`
 	// Witness is the leader's view of the witness if it is known, or nil if there is no witness.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
+	// Autopilot is nil if autopilot is off on this member and has never acted in the cluster.
+	Autopilot *AutopilotView `json:"autopilot,omitempty"`
 }
 
 // AlarmView is an active alarm. Member is "0" for a cluster-wide alarm.
@@ -201,6 +203,7 @@ func (s *Server) View(ctx context.Context) ClusterView {
 	if st.Leader != 0 {
 		view.Leader = st.Leader.String()
 	}
+	view.Autopilot = s.autopilotView()
 	fillLag(view.Members)
 	view.Witness = view.leadersWitness()
 	return view

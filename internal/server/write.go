@@ -169,6 +169,12 @@ func (w *pendingWrite) Resume(ctx context.Context) {
 	if etcd := w.server.etcd; etcd != nil {
 		err = etcd.retryAfterCutover(ctx, err, func() error { return w.propose(by) })
 	}
+	for errors.Is(err, store.ErrNoSpace) {
+		if err = w.server.makeRoom(ctx, w.req); err != nil {
+			break
+		}
+		err = w.propose(by)
+	}
 	if errors.Is(err, store.ErrNoSpace) && w.server.mayRaiseAlarms() {
 		w.server.raiseNoSpace(ctx)
 	}

@@ -144,7 +144,8 @@ const manifestHead = `# A three-member cluster, generated from deploy/chart by "
 
 // TestManifest checks that the plain manifest matches the rendered chart.
 func TestManifest(t *testing.T) {
-	objects, _ := render(t, "")
+	// Users upgrade by applying the new manifest, which must not turn autopilot on.
+	objects, _ := render(t, "autopilot: false")
 	want := manifestHead
 	for _, o := range objects {
 		want += "---\n" + o.text

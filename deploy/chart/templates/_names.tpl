@@ -8,6 +8,14 @@
 {{- $before := dig "metadata" "annotations" "helm-replicas" "" $set }}
 {{- if eq $before (int .Values.replicas | toString) }}{{ $set.spec.replicas }}{{ else }}{{ int .Values.replicas }}{{ end }}
 {{- end }}
+{{- /* "true" if the members run with --autopilot. An upgrade never turns it on by default. */ -}}
+{{- define "kvorum.autopilot" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
+{{- if kindIs "bool" .Values.autopilot }}{{ .Values.autopilot }}
+{{- else if $set }}{{ contains "\"--autopilot\"" (toJson (dig "spec" "template" "spec" "containers" (list) $set)) }}
+{{- else }}{{ not .Release.IsUpgrade }}
+{{- end }}
+{{- end }}
 {{- /* The volume retention policy on scale-down. A cluster scaled to 0 is paused and keeps its volumes. */ -}}
 {{- define "kvorum.whenScaled" -}}
 {{- if eq (include "kvorum.replicas" .) "0" }}Retain{{ else }}{{ .Values.storage.whenScaled }}{{ end }}

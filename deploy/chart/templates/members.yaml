@@ -99,6 +99,9 @@ spec:
             - --bootstrap-expect={{ max 1 (min (empty $witness | ternary 3 2) (int .Values.replicas)) }}
             - --discover=dns:{{ include "kvorum.members" . }}
             - --statefulset={{ $name }}
+            {{- if eq (include "kvorum.autopilot" .) "true" }}
+            - --autopilot
+            {{- end }}
             {{- if $secret }}
             - --cert-file=/tls/tls.crt
             - --key-file=/tls/tls.key

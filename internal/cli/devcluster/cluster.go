@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -423,6 +424,9 @@ func serveArgs(l *layout, dir string, i int, flags []string) []string {
 		"--initial-advertise-peer-urls=" + n.peerURL(),
 		"--stop-with-stdin",
 	}, flags...)
+	if l.Autopilot { // first, so that the user's --autopilot=false overrides it
+		args = slices.Insert(args, 1, "--autopilot")
+	}
 	args = append(args, l.Archive.args()...)
 	if at := l.witnessLocation(dir); at != "" {
 		args = append(args, "--witness="+at)

@@ -46,6 +46,8 @@ type layout struct {
 	Archive Archive `json:"archive,omitzero"`
 	// Witness is the location of the witness, LocalWitness, or "" for none.
 	Witness string `json:"witness,omitempty"`
+	// Autopilot is set unless the cluster was created by a release that had no autopilot.
+	Autopilot bool `json:"autopilot,omitempty"`
 }
 
 // node is one member. Client and Peer are "host:port".
@@ -254,6 +256,7 @@ func newLayout(nodes, basePort int, free func(string) bool) (*layout, error) {
 	token := make([]byte, 8)
 	rand.Read(token) // never fails
 	l := &layout{Format: layoutFormat, Token: "kvorum-up-" + hex.EncodeToString(token)}
+	l.Autopilot = true
 	taken := make(map[int]bool)
 	for i := range nodes {
 		port, err := pickPorts(firstPort(i, basePort), taken, free)

@@ -1,10 +1,14 @@
 package bootstrap
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 )
+
+// ErrBootstrapped is returned, wrapped, for a member that has run before and has lost its data.
+var ErrBootstrapped = errors.New("already been bootstrapped")
 
 // Slot is a member's entry in the member list of a running cluster.
 type Slot struct {
@@ -32,10 +36,9 @@ func FindSlot(c *Cluster, name string, peerURLs []string) (Slot, error) {
 			return Slot{}, fmt.Errorf("%w: cluster %x expects the member at %s to be named %s: "+
 				"start it with --name %[4]s", ErrConflict, c.ID, strings.Join(want, ","), m.Name)
 		default:
-			return Slot{}, fmt.Errorf("%w: member %x of cluster %x at %s has already been "+
-				"bootstrapped as %s, but its data directory is now empty: %s", ErrConflict, m.ID,
-				c.ID,
-				strings.Join(want, ","), m.Name, HowToReplace(c, m, want))
+			return Slot{}, fmt.Errorf("%w: member %x of cluster %x at %s has %w as %s, but "+
+				"its data directory is now empty: %s", ErrConflict, m.ID, c.ID,
+				strings.Join(want, ","), ErrBootstrapped, m.Name, HowToReplace(c, m, want))
 		}
 	}
 	for _, m := range c.Members {

@@ -65,6 +65,8 @@ type Change struct {
 	Promote, Learn, Remove []group.MemberID
 	// MaxLearners limits the number of learners after a change that adds some. 0 means no limit.
 	MaxLearners int
+	// Autopilot, if not nil, records the change as a replacement by autopilot.
+	Autopilot *store.AutopilotChange
 }
 
 // Change applies a membership change and returns the resulting member table. It skips the quorum
@@ -72,7 +74,7 @@ type Change struct {
 func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error) {
 	ctx, cancel := k.Within(ctx)
 	defer cancel()
-	change, err := c.reconfiguration()
+	change, err := c.Reconfiguration()
 	if err != nil {
 		return store.MemberTable{}, err
 	}
@@ -98,11 +100,14 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	}
 }
 
-func (c Change) reconfiguration() (replica.Reconfiguration, error) {
+// Reconfiguration returns the change in the form that Raft replicates.
+func (c Change) Reconfiguration() (replica.Reconfiguration, error) {
 	r := replica.Reconfiguration{
 		If: c.If, Add: c.Promote, Learn: slices.Clone(c.Learn), Remove: c.Remove,
 	}
-	change := store.MemberChange{MaxLearners: c.MaxLearners, Promote: len(c.Promote) > 0}
+	change := store.MemberChange{
+		MaxLearners: c.MaxLearners, Promote: len(c.Promote) > 0, Autopilot: c.Autopilot,
+	}
 	for _, m := range c.New {
 		urls, err := sortedURLs(m.PeerURLs)
 		if err != nil {

@@ -168,6 +168,8 @@ func describeOther(req *pb.InternalRaftRequest, data []byte) string {
 	case name != "":
 	case len(ext.Expired) > 0:
 		return "revoke " + textutil.Pluralize(len(ext.Expired), "expired lease")
+	case ext.Autopilot != nil:
+		return ext.Autopilot.describe()
 	case ext.Quota != nil:
 		return ext.Quota.describe()
 	case ext.Upgrade.Level != 0:

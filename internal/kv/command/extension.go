@@ -22,6 +22,7 @@ import (
 //	2005  bytes   the new feature level and the configuration index, as two varints
 //	2006  bytes   the attribution of the changes; see package attribution
 //	2007  bytes   a quota: its limits on keys and on bytes, as two varints, and its prefix
+//	2010  bytes   a change of autopilot's state, as JSON
 type Extension struct {
 	// Term is the term of the leader that issued the command, or 0 for none. The command is
 	// rejected if it is committed in an entry of another term (invariant R19).
@@ -40,6 +41,8 @@ type Extension struct {
 	Attribution []byte
 	// Quota, if not nil, sets or deletes a prefix quota.
 	Quota *QuotaChange
+	// Autopilot, if not nil, changes the replicated state of autopilot.
+	Autopilot *Autopilot
 }
 
 const (
@@ -50,6 +53,7 @@ const (
 	extUpgrade     = 2005
 	extAttribution = 2006
 	extQuota       = 2007
+	extAutopilot   = 2010
 	// maxExpired limits the length of Extension.Expired.
 	maxExpired = 4096
 )
@@ -79,6 +83,10 @@ func SetExtension(req *pb.InternalRaftRequest, o Extension) {
 	if o.Quota != nil {
 		b = protowire.AppendTag(b, extQuota, protowire.BytesType)
 		b = protowire.AppendBytes(b, o.Quota.encode())
+	}
+	if o.Autopilot != nil {
+		b = protowire.AppendTag(b, extAutopilot, protowire.BytesType)
+		b = protowire.AppendBytes(b, o.Autopilot.encode())
 	}
 	req.ProtoReflect().SetUnknown(b)
 }
@@ -130,7 +138,12 @@ func ExtensionOf(req *pb.InternalRaftRequest) (Extension, error) {
 			if o.Quota = decodeQuotaChange(body); o.Quota == nil {
 				return Extension{}, ErrInvalidRequest
 			}
-		case number >= extTerm && number <= extQuota:
+		case number == extAutopilot && kind == protowire.BytesType:
+			body, _ := protowire.ConsumeBytes(field)
+			if o.Autopilot = decodeAutopilot(body); o.Autopilot == nil {
+				return Extension{}, ErrInvalidRequest
+			}
+		case number >= extTerm && number <= extQuota, number == extAutopilot:
 			return Extension{}, ErrInvalidRequest
 		}
 	}

@@ -58,6 +58,7 @@ type applier struct {
 	version   clusterVersionRow
 	level     featureLevelRow
 	hashReset hashResetRow
+	autopilot autopilotRow
 	passed    []Checkpoint
 	auth      *auth.Writer
 	caller    auth.Identity // sender of the current command, if authentication is enabled
@@ -109,6 +110,8 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 		a.Attribute(ext.Attribution)
 	}
 	switch {
+	case ext.Autopilot != nil:
+		return nil, a.changeAutopilot(req, ext.Autopilot)
 	case ext.Quota != nil:
 		return a.changeQuota(ext.Quota)
 	case req.Put != nil:
@@ -395,6 +398,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	a.version.copyFrom(&g.version.cell)
 	a.level.copyFrom(&g.level.cell)
 	a.hashReset.copyFrom(&g.hashReset.cell)
+	a.autopilot.copyFrom(&g.autopilot.cell)
 	if recording {
 		a.Record()
 	}
@@ -417,6 +421,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		a.level.write(batch),
 		a.quotas.write(batch),
 		a.hashReset.write(batch),
+		a.autopilot.write(batch),
 		a.writeAuth(batch),
 	)
 	if err != nil {
@@ -434,6 +439,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		s.observer.Applied(revision, a.Events(), recording)
 	}
 	a.members.setConfigIndex(pos)
+	g.autopilot.copyFrom(&a.autopilot.cell) // before the members; see Store.Autopilot
 	g.members.copyFrom(&a.members.cell)
 	g.quotas.publish()
 	g.alarms.copyFrom(&a.alarms.cell)
@@ -509,6 +515,7 @@ func (a *applier) entry(e *group.Entry) error {
 		}
 	}
 	if e.Config != nil {
+		a.recordReplacement(e.Config)
 		if a.members.configure(e.Config, e.Index) {
 			a.resetHash()
 		}

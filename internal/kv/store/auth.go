@@ -54,7 +54,8 @@ func (a *applier) authorize(req *pb.InternalRaftRequest, ext command.Extension) 
 		return nil
 	}
 	a.caller = auth.Identity{User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision()}
-	if ext.Term != 0 || ext.Quota != nil { // a command with a term was initiated by the leader
+	// A command with a term was initiated by the leader.
+	if ext.Term != 0 || ext.Quota != nil || ext.Autopilot != nil {
 		return table.RequireAdmin(a.caller)
 	}
 	return table.Authorize(a.caller, req, leaseKeys{a.leases.table})

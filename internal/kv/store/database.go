@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"sync/atomic"
 
@@ -26,6 +27,11 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 // Fatalf must not return, because Pebble would continue as if the failed operation had succeeded.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	err := fmt.Errorf("fatal error in database %s: %s", l.o.Dir, fmt.Sprintf(format, args...))
+	for _, arg := range args {
+		if cause, ok := arg.(error); ok && errors.Is(cause, fs.ErrNotExist) {
+			err = fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+	}
 	l.o.Fatal(err)
 	panic(err)
 }
@@ -176,8 +182,10 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 	opts.Cache = o.blocks.Cache
 	db, err := pebble.Open(o.join(name), opts)
 	if err != nil {
-		return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name),
-			wrapOpenError(err))
+		if err = wrapOpenError(err); mustExist && isAboutContents(err) {
+			err = fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+		return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name), err)
 	}
 	return db, nil
 }
@@ -190,6 +198,15 @@ func wrapOpenError(err error) error {
 			oneLine{err})
 	}
 	return oneLine{err}
+}
+
+// isAboutContents reports whether Pebble failed to open a database because of missing or invalid
+// files. Pebble marks only some of those errors as corruption.
+func isAboutContents(err error) bool {
+	if errors.As(err, new(interface{ Timeout() bool })) { // an error from a system call
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return !errors.Is(err, ErrNewerFormat) && !strings.Contains(err.Error(), "lock held")
 }
 
 // oneLine wraps a Pebble error and collapses its message to a single line.

@@ -308,6 +308,9 @@ func (g *generation) loadMetadata() (group.Position, error) {
 	if g.hashReset, err = readHashResetRow(g.db); err != nil {
 		return none, err
 	}
+	if g.autopilot, err = readAutopilot(g.db); err != nil {
+		return none, err
+	}
 	table, err := readAuth(g.db)
 	if err != nil {
 		return none, err

@@ -29,6 +29,8 @@ type MemberChange struct {
 	ResetHash bool `json:"settle,omitempty"`
 	// Witness, if not nil, is the new MemberTable.Witness. It requires feature level 1.
 	Witness *WitnessSetting `json:"witness,omitempty"`
+	// Autopilot, if not nil, records the change as a replacement by autopilot.
+	Autopilot *AutopilotChange `json:"autopilot,omitempty"`
 }
 
 // EncodeMemberChange encodes c as the context of a configuration change.
@@ -51,6 +53,9 @@ func DecodeMemberChange(b []byte) (MemberChange, error) {
 		return MemberChange{}, fmt.Errorf("%w: cannot decode the membership change: %w",
 			ErrInvalidRequest,
 			err)
+	}
+	if a := c.Autopilot; a != nil && (!a.Action.Valid() || len(a.Replacement.Name) > maxNameBytes) {
+		return MemberChange{}, ErrInvalidRequest
 	}
 	for _, m := range slices.Concat(c.New, c.Set) {
 		if err := m.check(); err != nil {

@@ -48,7 +48,7 @@ func (s *Store) reset(pos group.Position, members []Member, bump int64, lineage 
 		writeMembers(batch, members),
 		batch.DeleteRange([]byte(metaRemoved), end, nil),
 		deleteAll(batch, metaLineage, metaAlarms, metaDowngrade, metaClusterVersion, metaMigrated,
-			metaWitness),
+			metaWitness, metaAutopilot),
 	)
 	if err == nil && lineage != "" {
 		err = batch.Set([]byte(metaLineage), []byte(lineage), nil)

@@ -78,8 +78,12 @@ func (s *Store) runPrune(reported int64) {
 			if s.opts.Pruned != nil {
 				s.opts.Pruned(step)
 			}
+			pause := pauseAfterStep(took, time.Since(start))
+			if s.opts.PruneUrgently != nil && s.opts.PruneUrgently() {
+				pause = minPrunePause
+			}
 			select {
-			case <-time.After(pauseAfterStep(took, time.Since(start))):
+			case <-time.After(pause):
 			case <-s.stop:
 				return
 			}
@@ -95,4 +99,12 @@ func (s *Store) runPrune(reported int64) {
 func pauseAfterStep(took, elapsed time.Duration) time.Duration {
 	return max(min(prunePauseFactor*took, maxPrunePause)>>(elapsed/prunePauseHalfLife),
 		minPrunePause)
+}
+
+// Pruning reports whether compacted revisions are still being removed.
+func (s *Store) Pruning() bool {
+	g := s.generation()
+	defer s.release(g)
+	_, done := g.state.Pruned()
+	return !done
 }

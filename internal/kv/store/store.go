@@ -82,6 +82,8 @@ type Options struct {
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
+	// PruneUrgently, if set, reports whether pruning should shorten its pauses to free memory.
+	PruneUrgently func() bool
 	// Fatal is called when the disk fails. The process must then exit promptly (invariant R6).
 	// Fatal may be
 	// called more than once, and from Pebble's goroutines. The default panics.
@@ -195,6 +197,7 @@ type generation struct {
 	version     *clusterVersionRow
 	level       *featureLevelRow
 	hashReset   *hashResetRow
+	autopilot   *autopilotRow
 	checkpoints checkpoints
 
 	auth    authTable

@@ -97,6 +97,13 @@ var effects = map[string]struct {
 		"--strict-reconfig-check=false", func(s *node.Config) any { return s.Server.StrictReconfig },
 		"true", "false",
 	},
+	"autopilot": {
+		"--autopilot", func(s *node.Config) any { return s.Server.Autopilot }, "false", "true",
+	},
+	"autopilot-replace-interval": {
+		"--autopilot-replace-interval=1m",
+		func(s *node.Config) any { return s.Server.Tuning.ReplaceInterval }, "5s", "1m0s",
+	},
 	"hold-upgrade": {
 		"--hold-upgrade", func(s *node.Config) any { return s.Server.HoldUpgrade }, "false", "true",
 	},

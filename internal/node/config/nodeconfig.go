@@ -120,6 +120,9 @@ func NodeConfig(f *Config) (*node.Config, error) {
 	if f.Gate("SetMemberLocalAddr") {
 		s.Server.PeerDialer.LocalAddr = localPeerAddr(s.Server.InitialCluster[name])
 	}
+	if err := s.addAutopilot(); err != nil {
+		return nil, err
+	}
 	s.Entry.Existing = f.Text("initial-cluster-state") == "existing"
 	return s.Config, s.addEntry()
 }

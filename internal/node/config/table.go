@@ -76,7 +76,7 @@ var table = []Flag{
 	},
 	{Name: "quota-backend-bytes", Kind: Int, Group: Member, Default: "0", Common: true,
 		Help: "Storage quota in bytes for all retained revisions; writes are rejected when it is " +
-			"exceeded (0: 2 GiB)"},
+			"exceeded (0: 2 GiB, or automatic with --autopilot)"},
 	{
 		Name: "backend-bbolt-freelist-type", Group: Member,
 		Help: "Freelist type of the bbolt database", NoEffect: noBolt,
@@ -573,6 +573,13 @@ var table = []Flag{
 		Help: "Total bandwidth for sending snapshots to lagging members, in bytes per second, at " +
 			"least 65536 (0: automatic; 8 MiB/s under client load, otherwise 64 MiB/s, and more " +
 			"if a snapshot would take too long)"},
+	{Name: "autopilot", Kind: Bool, Group: Own, Default: "false", Common: true,
+		Help: "Replace members that have lost their data, derive the quota from the members' " +
+			"disks and memory, compact the history near the quota, and clear the NOSPACE alarm; " +
+			"set it on all members"},
+	{Name: "autopilot-replace-interval", Kind: Duration, Group: Own, Default: "5s",
+		Help: "Minimum time between two replacements by --autopilot; it doubles for a member " +
+			"that is replaced more than three times in a row"},
 	{Name: "remove-dead-after", Kind: Duration, Group: Own, Default: "0s",
 		Help: "Automatically remove a voting member that has been unreachable from the leader " +
 			"for this long, provided that all other members are reachable; at least 10s (0s: " +

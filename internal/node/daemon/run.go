@@ -66,6 +66,9 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	cfg.Server.Store.Fatal = func(err error) {
 		// The disk has failed, and the caller may hold locks that will never be released, so a
 		// graceful shutdown is not possible.
+		if cfg.Server.Autopilot {
+			restartForRepair(err, logger)
+		}
 		logger.Error("disk failure; exiting (check the disk, then restart or replace this member)",
 			"error", err)
 		fmt.Fprintf(std.ErrOut, "kvorum: %v\n", err)
@@ -80,15 +83,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	opened := make(chan *node.Node, 1)
 	defer manageMemory(flags, cfg, opened)()
 	defer manageScheduling(logger)()
-	member, err := openMember(ctx, *cfg)
-	if errors.Is(err, context.Canceled) {
-		return nil // stopped while waiting for its cluster or loading its history
-	}
-	if err != nil {
-		return err
-	}
-	opened <- member
-	return serveUntilDone(ctx, member, logger)
+	return runMembers(ctx, *cfg, opened)
 }
 
 // openMember opens a member. If ctx is canceled and the member does not stop within

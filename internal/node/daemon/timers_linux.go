@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"os"
-	"os/exec"
 	"runtime"
 	"time"
 
@@ -49,23 +48,4 @@ func RelaxTimers() {
 	_ = unix.Exec(program, os.Args, append(os.Environ(), reexecVariable+"=1"))
 	_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &files)
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(linuxTimerSlack), 0, 0, 0)
-}
-
-// ownPath returns the path of this executable. It prefers the path by which the program was
-// invoked, because that determines the process name.
-func ownPath() (string, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return "", err
-	}
-	called, err := exec.LookPath(os.Args[0])
-	if err != nil {
-		return self, nil
-	}
-	a, errA := os.Stat(called)
-	b, errB := os.Stat(self)
-	if errA == nil && errB == nil && os.SameFile(a, b) {
-		return called, nil
-	}
-	return self, nil
 }

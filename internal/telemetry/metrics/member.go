@@ -71,6 +71,7 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 			1, "cluster_version", clusterMinor(n.ClusterVersion))
 	}
 	s.quotas(&n)
+	s.autopilot(&n)
 	s.gauge("kvorum_feature_level", "Feature level of the cluster.", float64(n.FeatureLevel))
 	if n.MigrationPhase != "" {
 		s.gauge("kvorum_migration_phase", "Phase of the migration from etcd, in the phase label. "+

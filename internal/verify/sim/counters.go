@@ -86,6 +86,7 @@ const (
 	Wipes
 	WipedRefused
 	WipedRemoved
+	AutopilotReplacements
 	MajoritiesLost
 	AloneCutShort
 	BurstWrites
@@ -186,6 +187,7 @@ var counterKeys = [counters]string{
 	Wipes:                     "disks of members lost",
 	WipedRefused:              "members with a lost disk refused",
 	WipedRemoved:              "members with a lost disk removed, after all is healed",
+	AutopilotReplacements:     "replacements started by autopilot",
 	MajoritiesLost:            "groups of which one machine was left, which went on alone",
 	AloneCutShort:             "beginnings alone cut short by a crash",
 	BurstWrites:               "writes of many clients at once",

@@ -60,6 +60,8 @@ type mutant struct {
 	witness       bool // every run has a witness
 	unconditional bool // the witness's store ignores the condition of a write
 	recreate      bool // a missing witness record is created again
+
+	forgetReplacement bool // autopilot ignores the last replacement
 }
 
 var mutants = []*mutant{
@@ -305,6 +307,11 @@ var mutants = []*mutant{
 		name: "ignored-size", rule: "R37", seeds: 60,
 		bug:  "a quota with both limits does not limit the size",
 		tune: tuneForTenants, machine: rewriting(dropByteLimit),
+	},
+	{
+		name: "forgotten-replacement", rule: "R44", seeds: 100,
+		bug:  "autopilot ignores the replicated time of the last replacement",
+		tune: tuneForAutopilot, forgetReplacement: true,
 	},
 	{name: "local-apply", rule: "R10", bug: "the result of applying a command differs between " +
 		"members", seeds: 300,

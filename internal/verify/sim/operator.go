@@ -22,9 +22,10 @@ const (
 	changeReuse                        // try to add a removed ID again
 	changeRewrite                      // change nothing but the configuration index
 	numChanges
-	changeRepair  // remove a wiped member after healing
-	changeAlone   // force a new cluster from the last remaining member
-	changeWitness // add, replace or remove the witness
+	changeRepair    // remove a wiped member after healing
+	changeAlone     // force a new cluster from the last remaining member
+	changeWitness   // add, replace or remove the witness
+	changeAutopilot // a change that autopilot planned
 )
 
 var changeNames = map[changeKind]string{
@@ -32,7 +33,8 @@ var changeNames = map[changeKind]string{
 	changeRemoveLead: "remove the leader", changeShrink: "shrink",
 	changeReplace: "replace", changeDemote: "demote", changeReuse: "reuse",
 	changeRewrite: "rewrite", changeRepair: "repair", changeAlone: "alone",
-	changeWitness: "witness",
+	changeWitness:   "witness",
+	changeAutopilot: "autopilot",
 }
 
 // String returns the name of the kind.

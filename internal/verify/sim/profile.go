@@ -39,6 +39,7 @@ type profile struct {
 	pumpMean     time.Duration
 	holders      int  // lease holders; real store only
 	users        bool // exercise auth; real store only
+	autopilot    bool // autopilot replaces wiped members; requires tenants
 	tenants      bool // exercise the feature level, attribution and quotas; real store only
 	crowded      bool // enable bursts of concurrent writes
 	thinkMean    time.Duration

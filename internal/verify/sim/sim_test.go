@@ -74,7 +74,9 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("%d runs, want %d", r.Runs, *seedCount)
 	}
 	// These occur once in several hundred seeds.
-	rare := []Counter{TornTails, SnapshotsInstalledAtStart, LeaseOrdersRefused}
+	rare := []Counter{
+		TornTails, SnapshotsInstalledAtStart, LeaseOrdersRefused, AutopilotReplacements,
+	}
 	for _, c := range Counters() {
 		if r.Counts[c] == 0 && *seedCount >= 300 &&
 			(!slices.Contains(rare, c) || *seedCount >= 2000) {

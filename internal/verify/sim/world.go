@@ -124,6 +124,11 @@ func newWorld(seed uint64, o Options) *world {
 	// A separate random source keeps the other runs unchanged.
 	w.profile.tenants = rand.New(rand.NewPCG(seed, 0x74656e616e7473)).IntN(2) == 0
 	drawWitness(rand.New(rand.NewPCG(seed, 0x7769746e657373)), &w.profile, o)
+	if w.mutant == nil && w.profile.tenants && w.profile.realStore && w.profile.operators > 0 &&
+		w.profile.lossAt == 0 && !w.profile.witness.enabled {
+		w.profile.autopilot = true
+		w.profile.faults = append(w.profile.faults, faultWipe)
+	}
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
 	}
@@ -194,6 +199,9 @@ func (w *world) run() {
 	}
 	if w.profile.tenants {
 		tenantAdmin{w}.schedule()
+	}
+	if w.profile.autopilot {
+		pilot{w}.schedule()
 	}
 	for i := range w.profile.operators {
 		(&operator{w: w, id: i}).begin()

@@ -1,6 +1,7 @@
 /** The Cluster view: the members, their health, and commands that fix any problems. */
 import './chart.js';
 import { mayAdminister } from './admin.js';
+import { renderAutopilot } from './autopilot.js';
 import { connection } from './connection.js';
 import { diagnose, faultTolerance, isLowOnDisk, nameOf } from './diagnosis.js';
 import { h } from './element.js';
@@ -96,6 +97,7 @@ class ClusterPage extends View {
         ],
         h('section', { class: 'panel' }, renderChart(), renderRange()),
       ),
+      renderAutopilot(view.autopilot),
       renderMembership(),
       renderMaintenance(),
       h(

@@ -47,6 +47,7 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {MemberView[]} members
  * @property {{member: string, alarm: string}[]} alarms
  * @property {import('./witness.js').Witness} [witness] according to the leader, if there is one
+ * @property {import('./autopilot.js').AutopilotView} [autopilot]
  */
 
 /**

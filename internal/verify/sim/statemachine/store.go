@@ -142,7 +142,7 @@ func (m StoreMachine) Fingerprint() uint64 {
 		_, _ = h.Write(kv.Value)
 	}
 	number(int64(m.Hash()))
-	_, _ = fmt.Fprint(h, m.Members())
+	_, _ = fmt.Fprint(h, m.Members(), m.Autopilot(), m.HistoryBytes())
 	for _, q := range m.Quotas() {
 		q.Rejected = 0 // not replicated
 		_, _ = fmt.Fprint(h, q)

@@ -1,0 +1,192 @@
+package store
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// metaAutopilot is the key of the JSON-encoded Autopilot. It is absent until the first change.
+	metaAutopilot = "mautopilot"
+	// MaxActionsPerKind limits the journal. Each kind has its own limit, so that frequent
+	// compactions do not displace the record of a replacement.
+	MaxActionsPerKind = 16
+)
+
+// Autopilot is the replicated state of autopilot. It is immutable.
+type Autopilot struct {
+	// QuotaBytes is the automatic quota, or 0 if none has been set.
+	QuotaBytes int64 `json:"quotaBytes,omitempty"`
+	// Journal holds the latest actions, oldest first.
+	Journal []JournalEntry `json:"journal,omitempty"`
+	// Counts is the number of actions of each kind since the cluster was bootstrapped.
+	Counts map[command.ActionKind]uint64 `json:"counts,omitempty"`
+	// Last is the latest replacement, on which the rate limit is based.
+	Last      Replacement        `json:"last,omitzero"`
+	Locations []command.Location `json:"locations,omitempty"`
+}
+
+// JournalEntry is an action and its position among all actions, counting from 1.
+type JournalEntry struct {
+	Sequence uint64 `json:"sequence"`
+	command.Action
+}
+
+// Replacement describes a member replacement that autopilot started.
+type Replacement struct {
+	// Old is the member that lost its data, and New is the learner that replaces it.
+	Old  group.MemberID `json:"old"`
+	New  group.MemberID `json:"new"`
+	Name string         `json:"name"`
+	Time time.Time      `json:"time"`
+	// Streak counts the consecutive replacements of members with this name, including this one.
+	Streak int `json:"streak"`
+}
+
+// AutopilotChange marks a MemberChange as a replacement by autopilot.
+type AutopilotChange struct {
+	Replacement Replacement    `json:"replacement"`
+	Action      command.Action `json:"action"`
+}
+
+// Sequence returns the number of actions since the cluster was bootstrapped.
+func (p Autopilot) Sequence() uint64 {
+	if len(p.Journal) == 0 {
+		return 0
+	}
+	return p.Journal[len(p.Journal)-1].Sequence
+}
+
+// Location returns where a member last reported its files, and whether it has reported them.
+func (p Autopilot) Location(id group.MemberID) (command.Location, bool) {
+	for _, l := range p.Locations {
+		if l.Member == id {
+			return l, true
+		}
+	}
+	return command.Location{}, false
+}
+
+// withAction returns a copy of p with the action added to the journal.
+func (p Autopilot) withAction(a command.Action) Autopilot {
+	p.Journal = append(slices.Clone(p.Journal), JournalEntry{p.Sequence() + 1, a})
+	counts := map[command.ActionKind]uint64{}
+	maps.Copy(counts, p.Counts)
+	p.Counts = counts
+	if counts[a.Kind]++; counts[a.Kind] > MaxActionsPerKind {
+		i := slices.IndexFunc(p.Journal, func(e JournalEntry) bool { return e.Kind == a.Kind })
+		p.Journal = slices.Delete(p.Journal, i, i+1)
+	}
+	return p
+}
+
+type autopilotRow struct{ cell[Autopilot] }
+
+// write adds the row to the batch if it has changed.
+func (r *autopilotRow) write(b *pebble.Batch) error {
+	if !r.changed {
+		return nil
+	}
+	text, err := json.Marshal(r.load())
+	if err != nil {
+		return fmt.Errorf("failed to encode the autopilot state: %w", err)
+	}
+	return b.Set([]byte(metaAutopilot), text, nil)
+}
+
+func readAutopilot(db pebble.Reader) (*autopilotRow, error) {
+	r, state := new(autopilotRow), new(Autopilot)
+	r.value.Store(state)
+	text, closer, err := db.Get([]byte(metaAutopilot))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return r, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("failed to read the autopilot state: %w", err)
+	}
+	defer closer.Close()
+	if err := json.Unmarshal(text, state); err != nil {
+		return nil, fmt.Errorf("%w: autopilot state: %w", ErrDamaged, err)
+	}
+	return r, nil
+}
+
+// changeAutopilot executes a command of autopilot. Several members may propose the same compaction
+// or clear the same alarm, and only the command that has an effect is recorded.
+func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopilot) error {
+	switch {
+	case a.level.load() < 1:
+		return ErrUnknownCommand
+	case req.Compaction != nil:
+		if err := a.Compact(req.Compaction.Revision); err != nil {
+			return err
+		}
+		a.compacted = true
+	case req.Alarm != nil:
+		if resp, err := a.alarm(req.Alarm); err != nil || len(resp.Alarms) == 0 {
+			return err
+		}
+	}
+	state := a.autopilot.load()
+	if c.Action != nil {
+		state = state.withAction(*c.Action)
+	}
+	if c.QuotaBytes != 0 {
+		state.QuotaBytes = c.QuotaBytes
+	}
+	if c.Location != nil {
+		table := a.members.load()
+		others := slices.DeleteFunc(slices.Clone(state.Locations), func(l command.Location) bool {
+			return l.Member == c.Location.Member || !table.Config.Contains(l.Member)
+		})
+		state.Locations = append(others, *c.Location)
+	}
+	a.autopilot.set(state)
+	return nil
+}
+
+// recordReplacement records a configuration change that autopilot proposed. The record and the new
+// member are in one entry, so the rate limit survives a leader change (invariant R44).
+func (a *applier) recordReplacement(c *group.ConfigChange) {
+	// CheckConfig has already rejected a change that cannot be decoded.
+	change, _ := DecodeMemberChange(c.Change.Context)
+	if change.Autopilot == nil || a.level.load() < 1 {
+		return
+	}
+	state := a.autopilot.load().withAction(change.Autopilot.Action)
+	state.Last = change.Autopilot.Replacement
+	a.autopilot.set(state)
+}
+
+// Autopilot returns the state of autopilot. It is at least as new as the result of an earlier call
+// to MemberTable.
+func (s *Store) Autopilot() Autopilot {
+	g := s.generation()
+	defer s.release(g)
+	return g.autopilot.load()
+}
+
+// HistoryBytes returns the logical size of the revisions that a compaction can discard.
+func (s *Store) HistoryBytes() int64 {
+	g := s.generation()
+	defer s.release(g)
+	return g.state.HistoryBytes()
+}
+
+// RevisionKeeping returns the lowest revision whose compaction leaves at most keepBytes of history,
+// or 0 if no compaction would discard anything.
+func (s *Store) RevisionKeeping(keepBytes int64) int64 {
+	g := s.generation()
+	defer s.release(g)
+	return g.state.RevisionKeeping(keepBytes)
+}

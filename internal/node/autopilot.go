@@ -1,0 +1,153 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+// This file decides whether a starting member needs to be replaced. autopilotwait.go waits for the
+// replacement. Package autopilot describes the protocol.
+
+// ErrNotRepaired is returned, together with the cause, if autopilot gives up on a damaged member.
+var ErrNotRepaired = errors.New("autopilot cannot replace this member")
+
+// pollWindow is how long a member listens for polls before it concludes that no running cluster has
+// a member at its address.
+const pollWindow = 6 * autopilot.PollInterval
+
+// lostEntries identifies the cases of replica.ErrBroken in which the Raft log does not fit the
+// database or the leader's records. The first text is from a panic in go.etcd.io/raft. The other
+// cases are bugs or disk failures, which a replacement would hide.
+var lostEntries = []string{
+	"Was the raft log corrupted, truncated, or lost?", "entries are missing",
+	"the Raft log has lost entries", "the two do not belong to the same member",
+}
+
+// IsDamage reports whether an error from Open or Node.Err means that the member's data is lost,
+// corrupt or outdated. Failures of the environment, such as I/O errors, a full disk or wrong
+// permissions, are not damage, and neither are wrong flags or a newer format. Nor is a failed
+// initial corruption check, which does not show which member is wrong.
+func IsDamage(err error) bool {
+	if errno, ok := errors.AsType[syscall.Errno](err); err == nil ||
+		ok && !errors.Is(errno, fs.ErrNotExist) || errors.Is(err, ErrNotRepaired) {
+		return false
+	}
+	for _, target := range []error{
+		datadir.ErrDamaged, raftlog.ErrDamaged, store.ErrDamaged, server.ErrWiped,
+		server.ErrNeedsRepair,
+	} {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	if errors.Is(err, replica.ErrBroken) || errors.Is(err, raftlog.ErrBroken) {
+		return errors.Is(err, fs.ErrNotExist) || slices.ContainsFunc(lostEntries,
+			func(text string) bool { return strings.Contains(err.Error(), text) })
+	}
+	return false
+}
+
+// enter finds the cluster of a member that has no data or, with autopilot, no usable data.
+func enter(ctx context.Context, cfg *Config, l *listeners) error {
+	e, s := joiner{cfg}, &cfg.Server
+	if !s.Autopilot || s.ForceNewCluster || etcdmigrate.HasEtcdData(s.FS, s.DataDir) {
+		if cfg.Damage != nil {
+			return fmt.Errorf("%w: %w while its directory holds etcd's data, or with "+
+				"--force-new-cluster", cfg.Damage, ErrNotRepaired)
+		}
+		return bootstrapOrJoin(ctx, cfg, l)
+	}
+	id, err := datadir.Verify(s.FS, s.DataDir, s.LogDir)
+	switch {
+	case cfg.Damage != nil:
+		return e.repair(ctx, l, id, cfg.Damage)
+	case errors.Is(err, datadir.ErrDamaged):
+		return e.repair(ctx, l, id, err)
+	case err != nil || id.Complete && !cfg.rejoins():
+		return bootstrapOrJoin(ctx, cfg, l)
+	}
+	return e.enterEmpty(ctx, l, id)
+}
+
+// repair waits until the cluster has replaced this damaged member.
+func (e joiner) repair(ctx context.Context, l *listeners, id datadir.Identity, damage error) error {
+	s := &e.Server
+	if err := datadir.CheckUsable(s.FS, s.DataDir, s.LogDir); err != nil {
+		return usage.Errorf("%w: %w: correct that and restart the member (it stopped because: %w)",
+			ErrNotRepaired, err, damage)
+	}
+	w := e.newWaiter(l, autopilot.Request{
+		Reason: withoutRemedy(damage), Cluster: id.Cluster, Member: id.Member,
+	})
+	defer w.close()
+	// Without a flag that names other members, this may be the only one. The same applies to a
+	// removed member, unless its directory is an old copy and the cluster polls its address.
+	if (!e.HasPeers || errors.Is(damage, server.ErrRemoved)) && !w.polledWithin(ctx, 2*pollWindow) {
+		return errors.Join(ctx.Err(), fmt.Errorf("%w (%w: no running cluster has a member at its "+
+			"address; its files are unchanged)", openError(s.DataDir, damage), ErrNotRepaired))
+	}
+	return w.await(ctx)
+}
+
+// withoutRemedy returns the text of an error up to its advice for a manual repair.
+func withoutRemedy(err error) string {
+	text := err.Error()
+	for _, advice := range []string{
+		": restore ", "; restore ", "; the member cannot safely", ": locate the corruption",
+		": check its data directory", ": run kvorum member", ": remove the member", ": to rejoin",
+	} {
+		text, _, _ = strings.Cut(text, advice)
+	}
+	return text
+}
+
+// enterEmpty handles an empty data directory, which belongs either to a new member or to one that
+// has lost its data. It takes the usual path of a new member until the cluster shows otherwise.
+// id is zero, unless a first start was interrupted or the member of a pod was removed.
+func (e joiner) enterEmpty(ctx context.Context, l *listeners, id datadir.Identity) error {
+	s := &e.Server
+	if err := server.PrepareDataDir(*s); err != nil { // selects the layout
+		return openError(s.DataDir, err)
+	}
+	dir, err := datadir.Open(s.FS, s.DataDir)
+	if err == nil {
+		err = dir.Close()
+	}
+	if err != nil {
+		return openError(s.DataDir, err)
+	}
+	w := e.newWaiter(l, autopilot.Request{
+		Empty: true, Reason: fmt.Sprintf("the data directory %s is empty", s.DataDir),
+		Cluster: id.Cluster,
+	})
+	defer w.close()
+	usual, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.polled, cancel)()
+	err = bootstrapOrJoin(usual, e.Config, l)
+	window := time.Duration(0)
+	if err != nil || s.Join == nil && len(s.InitialCluster) == 1 {
+		// The flags may be outdated. The first member of a cluster that grew later has none that
+		// name its peers, and would bootstrap a second cluster.
+		window = pollWindow
+	}
+	if errors.Is(err, ErrBootstrapped) || w.polledWithin(ctx, window) {
+		return w.await(ctx)
+	}
+	return errors.Join(err, ctx.Err())
+}

@@ -1,0 +1,31 @@
+package config
+
+import (
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// maxReplaceInterval limits --autopilot-replace-interval.
+const maxReplaceInterval = 30 * 24 * time.Hour
+
+// addAutopilot reads --autopilot and --autopilot-replace-interval.
+func (s *builder) addAutopilot() error {
+	f := s.flags
+	interval := f.Duration("autopilot-replace-interval")
+	if interval <= 0 || interval > maxReplaceInterval {
+		return usage.Errorf("invalid --autopilot-replace-interval %v: must be positive and at "+
+			"most %v", interval, maxReplaceInterval)
+	}
+	s.Server.Autopilot, s.Server.Tuning.ReplaceInterval = f.Bool("autopilot"), interval
+	s.HasPeers = len(s.Server.InitialCluster) > 1 || f.Number("bootstrap-expect") > 1 ||
+		f.Text("join")+f.Text("discovery-srv")+f.Text("discovery-endpoints") != ""
+	for _, u := range s.Server.InitialCluster[s.Server.Name] {
+		if s.Server.Autopilot && s.HasPeers && strings.HasPrefix(u, "unix") {
+			return usage.Errorf("--autopilot requires http or https peer URLs, but this member "+
+				"has %s: change the peer URLs, or omit --autopilot", u)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"sync"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/server"
+)
+
+// damageVariable passes the reason for a repair to the program that restartForRepair executes.
+const damageVariable = "KVORUM_FOUND_DAMAGE"
+
+// runMembers runs the member until it stops. With autopilot, a member that stops because of damage
+// is opened again, and then waits to be replaced. Each open member is sent on opened.
+func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) error {
+	if reason := os.Getenv(damageVariable); reason != "" && cfg.Server.Autopilot {
+		cfg.Damage = fmt.Errorf("%w: %s", server.ErrNeedsRepair, reason)
+		_ = os.Unsetenv(damageVariable)
+	}
+	for removed := false; ; {
+		member, err := openMember(ctx, cfg)
+		// A member that was stopped while it waited for its cluster or loaded its history has not
+		// failed, and neither has a removed one.
+		if errors.Is(err, context.Canceled) || removed && errors.Is(err, server.ErrRemoved) {
+			return nil
+		}
+		cause := err
+		if err == nil {
+			opened <- member
+			err = serveUntilDone(ctx, member, cfg.Server.Logger)
+			cause = member.Err()
+		}
+		// A member that is rejected as removed before it is ready may run on an old copy of its
+		// directory. In a StatefulSet, it rejoins after the restart of its container.
+		oldCopy := errors.Is(cause, server.ErrRemoved) && !errors.Is(cause, node.ErrNotRepaired) &&
+			cfg.Set == nil && (member == nil || !isClosed(member.Ready()))
+		if !cfg.Server.Autopilot || ctx.Err() != nil || !oldCopy && !node.IsDamage(cause) {
+			return err
+		}
+		cfg.Damage, removed = cause, oldCopy && member != nil
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// restarting is never unlocked, so that only the first of several failures restarts the program.
+var restarting sync.Mutex
+
+// restartForRepair handles a fatal error of the database. If the cause is corruption or a missing
+// file, it executes the program again in this process, because the member may hold locks that are
+// never released. It returns if the cause is another, or if the system cannot do that.
+func restartForRepair(cause error, log *slog.Logger) {
+	if !node.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
+		return
+	}
+	restarting.Lock()
+	log.Error("autopilot: the database is corrupt; restarting to have this member replaced",
+		"error", cause)
+	err := execute(append(os.Environ(), damageVariable+"="+command.Shorten(cause.Error())))
+	log.Error("autopilot failed to restart the member", "error", err)
+}

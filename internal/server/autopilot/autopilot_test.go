@@ -1,0 +1,190 @@
+package autopilot
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const newID = 9
+
+// threeMembers returns a cluster in which member 3, named c, has lost its data, and its request.
+func threeMembers() (Cluster, Request) {
+	c := Cluster{
+		ID: 7, Active: []group.MemberID{1, 2}, Healthy: []group.MemberID{1, 2},
+		Interval: time.Minute, Now: time.Unix(1e9, 0),
+	}
+	c.Table.ConfigIndex, c.Table.Config.Voters = 5, []group.MemberID{1, 2, 3}
+	for i, name := range []string{"a", "b", "c"} {
+		c.Table.Rows = append(c.Table.Rows, store.Member{
+			ID: group.MemberID(i + 1), Name: name, PeerURLs: []string{"http://" + name}, Disk: name,
+		})
+	}
+	location := command.Location{Member: 3, DataDir: "/mnt/disk/data", DataMount: "/mnt/disk"}
+	c.State.Locations = []command.Location{location}
+	return c, Request{Name: "c", Empty: true, Reason: "empty", Location: location, FreeBytes: -1}
+}
+
+// addLearner adds member 4 as the replacement of another member.
+func addLearner(c *Cluster, replaces group.MemberID, disk string) {
+	m := c.Table.Rows[replaces-1]
+	m.ID, m.IsLearner, m.AutoPromote, m.Replaces, m.Disk = 4, true, true, replaces, disk
+	c.Table.Rows = append(c.Table.Rows, m)
+}
+
+func plan(c Cluster, r Request) (group.MemberID, error) {
+	id, _, err := c.Plan(At(c.Table, c.Table.Rows[2]), r, newID)
+	return id, err
+}
+
+func TestR44Plan(t *testing.T) {
+	twoMembers := func(c *Cluster) {
+		c.Table.Config.Voters, c.Healthy = []group.MemberID{1, 3}, []group.MemberID{1}
+	}
+	for name, tc := range map[string]struct {
+		change func(*Cluster, *Request)
+		id     group.MemberID
+		err    error
+	}{
+		"healthy quorum": {func(*Cluster, *Request) {}, newID, nil},
+		"no leader":      {func(c *Cluster, _ *Request) { c.Healthy = nil }, 0, ErrNoQuorum},
+		"second damaged": {
+			func(c *Cluster, _ *Request) { c.Healthy = c.Healthy[:1] }, 0, ErrNoQuorum,
+		},
+		"two members": {func(c *Cluster, _ *Request) { twoMembers(c) }, 0, ErrNoQuorum},
+		"two members and a witness": {func(c *Cluster, _ *Request) {
+			twoMembers(c)
+			c.Table.Config.Witness = 99
+		}, newID, nil},
+		"still alive": {
+			func(c *Cluster, _ *Request) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
+		},
+		"other name": {func(_ *Cluster, r *Request) { r.Name = "x" }, 0, ErrMismatch},
+		"other path": {func(_ *Cluster, r *Request) { r.Location.DataDir = "/x" }, 0, ErrMismatch},
+		"other log":  {func(_ *Cluster, r *Request) { r.Location.LogDir = "/x" }, 0, ErrMismatch},
+		"unmounted": {
+			func(_ *Cluster, r *Request) { r.Location.DataMount = "/" }, 0, ErrMismatch,
+		},
+		"new disk": {
+			func(_ *Cluster, r *Request) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
+		},
+		"other cluster": {func(_ *Cluster, r *Request) { r.Cluster = 8 }, 0, ErrMismatch},
+		"other member":  {func(_ *Cluster, r *Request) { r.Member = 2 }, 0, ErrMismatch},
+		"full disk": {
+			func(_ *Cluster, r *Request) { r.FreeBytes = spareBytes - 1 }, 0, ErrNoSpace,
+		},
+		"too many kept": {func(_ *Cluster, r *Request) { r.Kept = MaxKept }, 0, ErrNoSpace},
+		"first start": {
+			func(c *Cluster, _ *Request) { c.Table.Rows[2].Disk = "" }, 0, ErrFirstStart,
+		},
+		"other replacement": {
+			func(c *Cluster, _ *Request) { addLearner(c, 2, "") }, 0, ErrInProgress,
+		},
+		"repeated grant": {func(c *Cluster, _ *Request) { addLearner(c, 3, "") }, 4, nil},
+		"learner wiped":  {func(c *Cluster, _ *Request) { addLearner(c, 3, "d") }, newID, nil},
+		"learner failed before it published": {func(c *Cluster, r *Request) {
+			addLearner(c, 3, "")
+			r.Empty, r.Member = false, 4
+		}, newID, nil},
+	} {
+		c, r := threeMembers()
+		tc.change(&c, &r)
+		if id, err := plan(c, r); id != tc.id || !errors.Is(err, tc.err) {
+			t.Errorf("%s: got %d, %v, want %d, %v", name, id, err, tc.id, tc.err)
+		}
+	}
+}
+
+func TestFailedReplacementStillReplacesTheVoter(t *testing.T) {
+	c, r := threeMembers()
+	addLearner(&c, 3, "d")
+	_, change, err := c.Plan(At(c.Table, c.Table.Rows[2]), r, newID)
+	if err != nil || change.If != 5 || !slices.Equal(change.Remove, []group.MemberID{4}) ||
+		change.New[0].Replaces != 3 || !change.New[0].AutoPromote {
+		t.Errorf("got %+v, %v", change, err)
+	}
+}
+
+func TestR44RateLimit(t *testing.T) {
+	c, r := threeMembers()
+	c.Interval = time.Second
+	var waits []int
+	for range 12 {
+		began := c.Now
+		_, err := plan(c, r)
+		for ; errors.Is(err, ErrRateLimited); _, err = plan(c, r) {
+			c.Now = c.Now.Add(time.Second)
+		}
+		_, change, err := c.Plan(c.Table.Rows[2:], r, newID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.State.Last = change.Autopilot.Replacement
+		waits = append(waits, int(c.Now.Sub(began).Seconds()))
+	}
+	if want := []int{0, 1, 1, 2, 4, 8, 16, 32, 64, 128, 128, 128}; !slices.Equal(waits, want) {
+		t.Errorf("waited %v seconds, want %v", waits, want)
+	}
+	if c.wait("b") != time.Second {
+		t.Errorf("another member waits %v", c.wait("b"))
+	}
+	c.Now = c.Now.Add(-24 * time.Hour)
+	if _, err := plan(c, r); err != nil {
+		t.Errorf("after a replacement by a member whose clock was a day ahead: %v", err)
+	}
+}
+
+func TestQuota(t *testing.T) {
+	var q Quota
+	q.Limit("a", Report{DiskBytes: 8 << 30, MachineBytes: 16 << 30})
+	if q.Bytes != 2<<30 || !strings.Contains(q.Reason, "a has 8GiB of disk") {
+		t.Errorf("got %+v", q)
+	}
+	q.Limit("b", Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, MachineBytes: 1 << 20})
+	q.Limit("unknown", Report{})
+	if q.Bytes != 1<<30 || !strings.Contains(q.Reason, "b has 512MiB of memory budget") {
+		t.Errorf("got %+v", q)
+	}
+	if q.Replaces(1000<<20, true) || q.Replaces(512<<20, false) || !q.Replaces(512<<20, true) ||
+		!q.Replaces(2<<30, false) {
+		t.Error("the quota must change only in large steps, and rise only with all reports")
+	}
+	if q.Limit("c", Report{DiskBytes: 1}); q.Bytes != MinQuotaBytes {
+		t.Errorf("got %+v", q)
+	}
+}
+
+// TestOverwritesStayBelowTheQuota checks, for every size of the current keys up to 97% of the
+// quota, that a compaction is due before the quota is reached, and keeps the safe minimum.
+func TestOverwritesStayBelowTheQuota(t *testing.T) {
+	const quota = 1000
+	for live := int64(0); live <= 970; live++ {
+		u := Usage{QuotaBytes: quota, SizeBytes: live}
+		keep, due := u.Compaction()
+		for ; !due && u.SizeBytes < quota; keep, due = u.Compaction() {
+			u.SizeBytes++
+			u.HistoryBytes++
+		}
+		if u.SizeBytes >= quota || u.SizeBytes < 800 || keep < max((quota-live)/4, 10) ||
+			u.HasSpace() != (live <= 900) {
+			t.Fatalf("%+v keeps %d", u, keep)
+		}
+	}
+}
+
+func TestMountPoint(t *testing.T) {
+	const info = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /mnt/my\\040disk rw - xfs b rw\nshort\n"
+	for path, want := range map[string]string{
+		"/mnt/my disk/data": "/mnt/my disk", "/mnt/my disk": "/mnt/my disk", "/mnt/my disk2": "/",
+	} {
+		if got := mountPoint(info, path); got != want {
+			t.Errorf("%s is on %q, want %q", path, got, want)
+		}
+	}
+}

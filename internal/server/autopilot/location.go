@@ -1,0 +1,55 @@
+package autopilot
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+)
+
+// Locate returns the location of a member's files. logDir is --wal-dir, or empty. Mount points are
+// known only on Linux.
+func Locate(dataDir, logDir string) command.Location {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // absent on other systems
+	l := command.Location{DataDir: dataDir, LogDir: logDir}
+	if abs, err := filepath.Abs(dataDir); err == nil {
+		l.DataDir = abs
+	}
+	l.DataMount = mountPoint(string(mounts), resolve(l.DataDir))
+	if logDir != "" {
+		l.LogMount = mountPoint(string(mounts), resolve(logDir))
+	}
+	return l
+}
+
+// resolve follows the symbolic links in the part of path that exists.
+func resolve(path string) string {
+	resolved, err := filepath.EvalSymlinks(path)
+	if err == nil || filepath.Dir(path) == path {
+		return resolved
+	}
+	return filepath.Join(resolve(filepath.Dir(path)), filepath.Base(path))
+}
+
+// unescapeMount reverses the escaping of paths in proc_pid_mountinfo(5).
+var unescapeMount = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+// mountPoint returns the innermost mount point in mountinfo that contains path, or "".
+func mountPoint(mountinfo, path string) (innermost string) {
+	for line := range strings.Lines(mountinfo) {
+		fields := strings.Split(line, " ")
+		if len(fields) < 5 {
+			continue
+		}
+		if at := unescapeMount.Replace(fields[4]); contains(at, path) && len(at) > len(innermost) {
+			innermost = at
+		}
+	}
+	return innermost
+}
+
+// contains reports whether path is dir or is below it.
+func contains(dir, path string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
+}

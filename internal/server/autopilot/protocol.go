@@ -1,0 +1,67 @@
+package autopilot
+
+import (
+	"time"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// Path is the HTTP path on a peer address that receives a Poll and returns a Request.
+	Path = "/autopilot"
+	// PollInterval is the interval at which members poll the addresses of unreachable members.
+	PollInterval = 250 * time.Millisecond
+)
+
+// Poll is the message that a running member sends to the address of an unreachable member. The zero
+// value only fetches the Request.
+type Poll struct {
+	// Cluster, Lineage and ConfigIndex describe the sender's member table.
+	Cluster     uint64      `json:"cluster,omitempty"`
+	Lineage     string      `json:"lineage,omitempty"`
+	ConfigIndex group.Index `json:"configIndex,omitempty"`
+	// Members lists the members that are registered at the polled address. Started is set if one of
+	// them has run before, so that an empty data directory there means lost data.
+	Members []group.MemberID `json:"members,omitempty"`
+	Started bool             `json:"started,omitempty"`
+
+	// Instance is that of the Request to which Grant or Refusal responds.
+	Instance string `json:"instance,omitempty"`
+	Grant    *Grant `json:"grant,omitempty"`
+	Refusal  string `json:"refusal,omitempty"`
+}
+
+// Grant allows a waiting member to join as the learner with the given ID.
+type Grant struct {
+	ID      group.MemberID     `json:"id"`
+	Members []bootstrap.Member `json:"members"`
+}
+
+// Request describes a process that has no usable data.
+type Request struct {
+	// Instance is a random ID of this wait. It is empty in the response of a running member.
+	Instance string `json:"instance,omitempty"`
+	Name     string `json:"name,omitempty"`
+	// Empty is set if there are no files. Reason describes the damage or the empty directory.
+	Empty  bool   `json:"empty,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	// Cluster and Member are from the directory's identity, or 0 if that is unreadable.
+	Cluster  uint64           `json:"cluster,omitempty"`
+	Member   group.MemberID   `json:"member,omitempty"`
+	Location command.Location `json:"location,omitzero"`
+	// FreeBytes is the free disk space, or -1 if unknown.
+	FreeBytes int64 `json:"freeBytes,omitempty"`
+	// Kept is the number of earlier replacements whose files are still in the data directory.
+	Kept int `json:"kept,omitempty"`
+}
+
+// KeptName returns the name of the directory that keeps the files which the member id replaced.
+// With the lineage, the name proves in which cluster the replacement took place.
+func KeptName(id group.MemberID, lineage string) string {
+	if lineage == "" {
+		return id.String()
+	}
+	return id.String() + "-" + lineage
+}

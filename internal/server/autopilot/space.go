@@ -1,0 +1,106 @@
+package autopilot
+
+import (
+	"fmt"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+const (
+	// diskShare is the part of a disk that the quota may take. The rest is for the Raft log, a
+	// received snapshot, Pebble's compactions and kept files.
+	diskShare = 4
+	// memoryFactor is the quota as a multiple of the memory budget. Only the key index must fit in
+	// memory. A member without a budget counts 1/machineShare of the machine's memory.
+	memoryFactor = 2
+	machineShare = 4
+	// MinQuotaBytes is the lowest automatic quota.
+	MinQuotaBytes = 16 << 20
+	// quotaStepPercent is the smallest change of the automatic quota.
+	quotaStepPercent = 10
+	// compactPercent of the quota is the size from which history is compacted.
+	compactPercent = 80
+	// disarmPercent of the quota is the size to which the current keys must shrink before NOSPACE
+	// is cleared. The alarm is raised at 100%.
+	disarmPercent = 90
+)
+
+// Report is what a member reports about itself to autopilot on the other members.
+type Report struct {
+	// Damage describes missing or corrupt files, or is empty.
+	Damage string `json:"damage,omitempty"`
+	// DiskBytes is the free space plus the member's own files, or 0 if unknown.
+	DiskBytes int64 `json:"diskBytes"`
+	// BudgetBytes is the memory budget and MachineBytes the machine's memory. Each may be 0.
+	BudgetBytes  int64 `json:"budgetBytes"`
+	MachineBytes int64 `json:"machineBytes"`
+	// QuotaBytes is the quota that the member enforces. It is negative if there is none.
+	QuotaBytes int64 `json:"quotaBytes"`
+	// AutoQuota is set if the member follows the automatic quota.
+	AutoQuota bool `json:"autoQuota,omitempty"`
+}
+
+// Quota is an automatic quota and the resource that determines it.
+type Quota struct {
+	Bytes  int64
+	Reason string
+}
+
+// Limit lowers the quota to what the named member can hold. The zero Quota has no limit yet.
+func (q *Quota) Limit(name string, r Report) {
+	lower := func(resource string, size, quota int64) {
+		if quota = max(quota&^(1<<20-1), MinQuotaBytes); size > 0 &&
+			(q.Bytes == 0 || quota < q.Bytes) {
+			*q = Quota{quota, fmt.Sprintf("member %s has %s of %s", name, budget.FormatSize(size),
+				resource)}
+		}
+	}
+	lower("disk space", r.DiskBytes, r.DiskBytes/diskShare)
+	if r.BudgetBytes != 0 {
+		lower("memory budget", r.BudgetBytes, r.BudgetBytes*memoryFactor)
+	} else {
+		lower("memory", r.MachineBytes, r.MachineBytes/machineShare*memoryFactor)
+	}
+}
+
+// Replaces reports whether q should replace the current quota, which is 0 if there is none. Unless
+// all members have reported, the quota only falls, because a missing member may be the smallest.
+func (q Quota) Replaces(currentBytes int64, allReported bool) bool {
+	step := currentBytes / 100 * quotaStepPercent
+	return q.Bytes != 0 && (currentBytes == 0 || q.Bytes < currentBytes-step ||
+		allReported && q.Bytes > currentBytes+step)
+}
+
+// Usage is the logical size of a database. HistoryBytes is the part that a compaction can discard.
+type Usage struct{ QuotaBytes, SizeBytes, HistoryBytes int64 }
+
+// Compaction reports whether history should be compacted, and how much of the newest history must
+// remain: a quarter of the space that the current keys leave free, and at least 1% of the quota.
+// A compaction is due only if it at least halves the history.
+//
+// The minimum is a size and not an age, because a fast enough client exceeds any quota within any
+// fixed time.
+func (u Usage) Compaction() (keepBytes int64, due bool) {
+	keepBytes = max((u.QuotaBytes-u.liveBytes())/4, u.QuotaBytes/100)
+	return keepBytes, u.QuotaBytes > 0 && u.SizeBytes >= u.QuotaBytes/100*compactPercent &&
+		u.HistoryBytes >= 2*keepBytes
+}
+
+// HasSpace reports whether the current keys are far enough below the quota for NOSPACE to be
+// cleared, or not to be raised.
+func (u Usage) HasSpace() bool {
+	return u.QuotaBytes < 0 ||
+		u.SizeBytes < u.QuotaBytes && u.liveBytes() <= u.QuotaBytes/100*disarmPercent
+}
+
+func (u Usage) liveBytes() int64 { return u.SizeBytes - u.HistoryBytes }
+
+// String describes the usage for the reason of an action.
+func (u Usage) String() string {
+	text := fmt.Sprintf("the database holds %s, of which %s is history",
+		budget.FormatSize(u.SizeBytes), budget.FormatSize(u.HistoryBytes))
+	if u.QuotaBytes < 0 {
+		return text + ", and there is no quota"
+	}
+	return text + ", and the quota is " + budget.FormatSize(u.QuotaBytes)
+}

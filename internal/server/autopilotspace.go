@@ -1,0 +1,189 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// quotaInterval is the interval at which the leader reviews the quota and the alarms. NOSPACE
+	// is cleared after two consecutive reviews have found space.
+	quotaInterval = 2 * time.Second
+	// History is halved while the key index takes more than 1/indexShare of the usable memory, at
+	// most once per indexInterval, and never to less than minIndexHistoryBytes.
+	indexShare           = 4
+	indexInterval        = 2 * time.Second
+	minIndexHistoryBytes = 1 << 20
+)
+
+// spaceManager keeps the database within its quota. It belongs to one goroutine.
+type spaceManager struct {
+	*Server
+	reviewed, indexChecked time.Time
+	// hadSpace is set if the last review found both a NOSPACE alarm and enough space.
+	hadSpace bool
+}
+
+func (m *spaceManager) step(ctx context.Context) {
+	if !m.isReady() {
+		return
+	}
+	m.relieveMemory(ctx)
+	if m.member.Leadership().Role != replica.Leader {
+		m.hadSpace = false
+		return
+	}
+	if time.Since(m.reviewed) >= quotaInterval {
+		m.reviewed = time.Now()
+		reports, all := m.autopilotReports(ctx)
+		m.adjustQuota(ctx, reports, all)
+		m.disarm(ctx, reports)
+	}
+	m.pilot.compacting.Lock()
+	defer m.pilot.compacting.Unlock()
+	_, _ = m.compactNearQuota(ctx, 0) // act has logged the error, and the next step retries
+}
+
+// usage returns the size of the database after a write that costs costBytes.
+func (s *Server) usage(costBytes int64) autopilot.Usage {
+	return autopilot.Usage{
+		QuotaBytes: s.Quota(), SizeBytes: s.store.SizeBytes() + costBytes,
+		HistoryBytes: s.store.HistoryBytes(),
+	}
+}
+
+// compactNearQuota compacts the history if that is due, and reports whether the database shrank.
+// The caller holds s.pilot.compacting.
+func (s *Server) compactNearQuota(ctx context.Context, costBytes int64) (bool, error) {
+	usage := s.usage(costBytes)
+	keepBytes, due := usage.Compaction()
+	if !due {
+		return false, nil
+	}
+	return s.compactKeeping(ctx, keepBytes, usage.String())
+}
+
+func (s *Server) compactKeeping(ctx context.Context, keepBytes int64, reason string) (bool, error) {
+	revision := s.store.RevisionKeeping(keepBytes)
+	if revision == 0 {
+		return false, nil
+	}
+	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
+	err := s.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
+		time.Now(), fmt.Sprintf("compacted the history before revision %d", revision), reason)})
+	if errors.Is(err, store.ErrCompacted) {
+		err = nil // another member was faster
+	}
+	return err == nil, err
+}
+
+// makeRoom handles a write that exceeds the quota. It returns nil if the write should be proposed
+// again. A client can fill the quota between two periodic checks, so the write itself waits for a
+// compaction.
+func (s *Server) makeRoom(ctx context.Context, req proto.Message) error {
+	if !s.autopilotActive() {
+		return store.ErrNoSpace
+	}
+	s.pilot.compacting.Lock()
+	defer s.pilot.compacting.Unlock()
+	for s.overQuota(req) {
+		shrank, err := s.compactNearQuota(ctx, command.Cost(req))
+		switch {
+		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
+			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
+				err.Error())
+		case !shrank && s.overQuota(req):
+			return store.ErrNoSpace
+		}
+	}
+	return nil
+}
+
+// relieveMemory compacts the history if the key index, which holds every revision, outgrows this
+// member's memory budget. Small values fill the memory long before they fill the quota.
+func (m *spaceManager) relieveMemory(ctx context.Context) {
+	limits := m.memory.Limits
+	if limits.TotalBytes == 0 || time.Since(m.indexChecked) < indexInterval {
+		return
+	}
+	m.indexChecked = time.Now()
+	usage, indexBytes := m.usage(0), m.store.MemoryUse().Index
+	if indexBytes < limits.UsableBytes/indexShare || m.store.Pruning() ||
+		usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) {
+		return
+	}
+	_, _ = m.compactKeeping(ctx, usage.HistoryBytes/2, fmt.Sprintf("the key index of member %s "+
+		"takes %s of its memory budget of %s", m.cfg.Name, budget.FormatSize(indexBytes),
+		budget.FormatSize(limits.TotalBytes))) // act has logged the error
+}
+
+// pruneUrgently reports whether compacted revisions should be removed from the index at the expense
+// of write latency.
+func (s *Server) pruneUrgently() bool {
+	return s.cfg.Autopilot && s.memory.Pressure() >= budget.Shrinking
+}
+
+// adjustQuota makes the automatic quota follow the smallest member.
+func (m *spaceManager) adjustQuota(
+	ctx context.Context, reports map[group.MemberID]autopilot.Report, all bool,
+) {
+	var quota autopilot.Quota
+	follows := false
+	for _, row := range m.store.Members() {
+		if r, ok := reports[row.ID]; ok {
+			quota.Limit(row.Name, r)
+			follows = follows || r.AutoQuota
+		}
+	}
+	if follows && quota.Replaces(m.store.Autopilot().QuotaBytes, all) {
+		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
+			QuotaBytes: quota.Bytes,
+			Action: command.NewAction(command.ActionQuota, time.Now(),
+				"set the quota to "+budget.FormatSize(quota.Bytes), quota.Reason),
+		})
+	}
+}
+
+// disarm clears the NOSPACE alarms once every member has space, and the CORRUPT alarms of members
+// that have left the cluster.
+func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]autopilot.Report) {
+	usage := m.usage(0)
+	for _, r := range reports {
+		if r.QuotaBytes > 0 && (usage.QuotaBytes < 0 || r.QuotaBytes < usage.QuotaBytes) {
+			usage.QuotaBytes = r.QuotaBytes
+		}
+	}
+	full := len(m.store.Alarms(pb.AlarmType_NOSPACE)) > 0
+	if keepBytes, due := usage.Compaction(); full && due { // another member has a lower quota
+		_, _ = m.compactKeeping(ctx, keepBytes, usage.String()) // the next review retries
+	}
+	settled := m.hadSpace && usage.HasSpace()
+	m.hadSpace = full && usage.HasSpace()
+	for _, a := range m.ActiveAlarms() {
+		id, reason := group.MemberID(a.MemberID), ""
+		switch {
+		case a.Alarm == pb.AlarmType_NOSPACE && settled:
+			reason = usage.String()
+		case a.Alarm == pb.AlarmType_CORRUPT && m.store.MemberTable().Removed(id):
+			reason = "the member is no longer in the cluster"
+		default:
+			continue
+		}
+		_ = m.act(ctx, &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{ // the next review retries
+			Action: pb.AlarmRequest_DEACTIVATE, Alarm: a.Alarm, MemberID: a.MemberID,
+		}}, command.Autopilot{Action: command.NewAction(command.ActionDisarm, time.Now(),
+			fmt.Sprintf("cleared the %s alarm of member %s", a.Alarm, id), reason)})
+	}
+}

@@ -1,0 +1,130 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// Verify checks that a directory has its identity, its database and its Raft log, without reading
+// the last two. walDir is --wal-dir, or empty. The error wraps ErrDamaged if a part is missing or
+// the identity is corrupt. For a directory that no member has initialized yet, Verify returns an
+// identity that is not Complete. It changes nothing and takes no lock.
+func Verify(fs vfs.FS, path, walDir string) (Identity, error) {
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	missing := func(what string) error {
+		return fmt.Errorf("%w: %s is missing", ErrDamaged, what)
+	}
+	id, err := d.Read()
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		if d.unfinished() == nil && d.hasMemberFiles() {
+			return id, missing(d.join(identityFile))
+		}
+		return id, nil
+	case err != nil:
+		return id, fmt.Errorf("data directory %s: %w", path, err)
+	case !id.Complete || id.LogDir != walDir: // Claim handles a changed --wal-dir
+		return id, nil
+	}
+	if marker := fs.PathJoin(d.StatePath(), stateMarker); absent(fs, marker) {
+		return id, missing(marker)
+	}
+	if exists, err := d.HasLog(); err != nil || exists {
+		return id, err
+	}
+	return id, missing("the Raft log in " + d.LogPath())
+}
+
+// hasMemberFiles reports whether there are files where the database or the Raft log belongs.
+func (d *Dir) hasMemberFiles() bool {
+	for _, path := range []string{d.StatePath(), d.LogPath()} {
+		if !absent(d.fs, path) && !d.isEmpty(path, emptyDepth) {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckUsable returns an error unless the directory is unlocked and writable, and its database and
+// Raft log can be opened for writing. It distinguishes corruption from problems that a new member
+// would have too, such as wrong permissions, or a full or read-only disk.
+func CheckUsable(fs vfs.FS, path, walDir string) error {
+	d, err := lockDamaged(fs, path, walDir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	for _, part := range []string{d.join(identityFile), d.StatePath(), d.LogPath()} {
+		if err := d.checkAccess(part, emptyDepth); err != nil {
+			return fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)
+		}
+	}
+	if err := d.checkWritable(d.home); err != nil {
+		return fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)
+	}
+	return nil
+}
+
+// lockDamaged locks a directory regardless of its contents.
+func lockDamaged(fs vfs.FS, path, walDir string) (*Dir, error) {
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	err := durable.MakeDir(fs, d.home)
+	if err == nil {
+		d.lock, err = lockDirectory(fs, d.home)
+	}
+	switch {
+	case err == nil:
+		return d, nil
+	case errors.As(err, new(*os.PathError)):
+		return nil, fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)
+	}
+	return nil, fmt.Errorf("data directory %s: %w (%w)", path, ErrInUse, err)
+}
+
+// checkAccess opens every file at or below path for writing, and writes to every directory.
+func (d *Dir) checkAccess(path string, depth int) error {
+	info, err := d.fs.Stat(path)
+	switch {
+	case errors.Is(err, os.ErrNotExist) || depth == 0:
+		return nil
+	case err != nil:
+		return err
+	case !info.IsDir():
+		f, err := d.fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	}
+	names, err := d.fs.List(path)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if isIgnored(name) {
+			continue
+		}
+		if err := d.checkAccess(d.fs.PathJoin(path, name), depth-1); err != nil {
+			return err
+		}
+	}
+	return d.checkWritable(path)
+}
+
+// checkWritable writes and deletes a small file in dir.
+func (d *Dir) checkWritable(dir string) error {
+	path := d.fs.PathJoin(dir, ".write-test")
+	f, err := d.fs.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(make([]byte, 4096))
+	return errors.Join(err, f.Sync(), f.Close(), d.fs.Remove(path))
+}

@@ -1,0 +1,152 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// keptDir holds the files of members that autopilot replaced, one subdirectory for each
+// replacement. It is inside the data directory, which may be a mount point, and its leading dot
+// makes a new member ignore it.
+const keptDir = ".autopilot"
+
+// Keep moves a member's files into the subdirectory name of keptDir, so that a new member can start
+// in the directory. It returns that subdirectory, or "" if there was nothing to move. It deletes
+// nothing. Files on another file system are moved into a keptDir next to them.
+//
+// The database is moved first and the identity last. After an interruption, Verify therefore
+// reports damage, the old member cannot start with part of its Raft log, and a second call with the
+// same name completes the move.
+func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
+	d, err := lockDamaged(fs, path, walDir)
+	if err != nil {
+		return "", err
+	}
+	defer d.Close()
+	kept = fs.PathJoin(path, keptDir, name)
+	all := func(n string) bool { return !isIgnored(n) }
+	for _, step := range []struct {
+		from, to string
+		selects  func(string) bool
+	}{
+		{d.StatePath(), stateDir, all},
+		{d.LogPath(), logDir, all},
+		{d.home, "", func(n string) bool { return strings.HasPrefix(n, bootstrapFile) }},
+		{d.home, "", func(n string) bool { return n == identityFile }},
+	} {
+		if err := d.keepFiles(step.from, name, step.to, step.selects); err != nil {
+			return "", fmt.Errorf("failed to move the files in %s to %s: %w", step.from, kept, err)
+		}
+	}
+	for _, root := range d.keptRoots() {
+		if kept = fs.PathJoin(root, name); !absent(fs, kept) {
+			return kept, nil
+		}
+	}
+	return "", nil
+}
+
+// keepFiles moves the selected entries of from, which may itself be a mount point.
+func (d *Dir) keepFiles(from, name, to string, selects func(string) bool) error {
+	names, err := d.fs.List(from)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	slices.Sort(names)
+	for _, n := range names {
+		if !selects(n) {
+			continue
+		}
+		file := d.fs.PathJoin(from, n)
+		err := Move(d.fs, file, d.fs.PathJoin(d.path, keptDir, name, to, n))
+		if errors.Is(err, syscall.EXDEV) {
+			err = Move(d.fs, file, d.fs.PathJoin(from, keptDir, name, n))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keptRoots returns the directories in which Keep may have put files.
+func (d *Dir) keptRoots() (roots []string) {
+	for _, dir := range []string{d.path, d.StatePath(), d.LogPath(), d.home} {
+		if root := d.fs.PathJoin(dir, keptDir); !slices.Contains(roots, root) {
+			roots = append(roots, root)
+		}
+	}
+	return roots
+}
+
+// Kept is the set of files that one call of Keep moved.
+type Kept struct {
+	Name string
+	// Paths has one directory for each file system.
+	Paths     []string
+	SizeBytes int64
+	Time      time.Time
+}
+
+// ListKept returns the kept files of a data directory, oldest first.
+func ListKept(fs vfs.FS, path, walDir string) (all []Kept, err error) {
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	for _, root := range d.keptRoots() {
+		names, err := fs.List(root)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+		for _, name := range names {
+			dir := fs.PathJoin(root, name)
+			info, err := fs.Stat(dir)
+			if err != nil {
+				return nil, err
+			}
+			i := slices.IndexFunc(all, func(k Kept) bool { return k.Name == name })
+			if i < 0 {
+				i, all = len(all), append(all, Kept{Name: name, Time: info.ModTime()})
+			}
+			all[i].Paths = append(all[i].Paths, dir)
+			all[i].SizeBytes += treeBytes(fs, dir, emptyDepth+1)
+		}
+	}
+	slices.SortFunc(all, func(a, b Kept) int { return a.Time.Compare(b.Time) })
+	return all, nil
+}
+
+// treeBytes returns the size of the readable files at or below path.
+func treeBytes(fs vfs.FS, path string, depth int) (total int64) {
+	info, err := fs.Stat(path)
+	if err != nil || depth == 0 {
+		return 0
+	}
+	if !info.IsDir() {
+		return info.Size()
+	}
+	names, _ := fs.List(path)
+	for _, name := range names {
+		total += treeBytes(fs, fs.PathJoin(path, name), depth-1)
+	}
+	return total
+}
+
+// Delete deletes the files.
+func (k Kept) Delete(fs vfs.FS) (err error) {
+	for _, path := range k.Paths {
+		err = errors.Join(err, fs.RemoveAll(path), durable.SyncDir(fs, fs.PathDir(path)))
+	}
+	return err
+}

@@ -1,0 +1,20 @@
+package metrics
+
+import (
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/server"
+)
+
+// autopilot sends the metrics of autopilot, unless it is off and has never acted.
+func (s sender) autopilot(n *server.Measurements) {
+	if n.AutopilotActions == nil {
+		return
+	}
+	for _, kind := range command.ActionKinds {
+		s.counter("kvorum_autopilot_actions_total", "Number of autopilot's actions in the cluster.",
+			n.AutopilotActions[kind], "action", string(kind))
+	}
+	s.gauge("kvorum_autopilot_blocked_repairs",
+		"Number of members that have lost their data and that autopilot cannot replace now.",
+		float64(n.BlockedRepairs))
+}

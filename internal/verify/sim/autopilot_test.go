@@ -1,0 +1,17 @@
+package sim
+
+import "testing"
+
+// TestR44AutopilotSeeds runs the profile in which autopilot makes most membership changes.
+func TestR44AutopilotSeeds(t *testing.T) {
+	o := Options{
+		Seed: *firstSeed, Count: max(*seedCount/100, 3), Mutant: "forgotten-replacement",
+		control: true, KeepGoing: true,
+	}
+	r := mustRun(t, o)
+	wantClean(t, o, r)
+	if r.Counts[AutopilotReplacements] == 0 {
+		t.Error("autopilot replaced no member")
+	}
+	t.Logf("%d runs, %d replacements", r.Runs, r.Counts[AutopilotReplacements])
+}
