@@ -96,6 +96,8 @@ func (s *Server) ChangeWitness(
 	defer end(&err)
 	action, known := witnessActions[req.Action]
 	switch {
+	case s.following():
+		return nil, afterCutover("a witness")
 	case !known:
 		return nil, fmt.Errorf("%w: unknown action %d", witnessctl.ErrRejected, req.Action)
 	case invalid != nil:

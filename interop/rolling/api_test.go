@@ -304,7 +304,13 @@ func (x mixed) checkRejections() {
 	_, downgrade := pb.NewMaintenanceClient(conn).Downgrade(x.ctx, &pb.DowngradeRequest{
 		Action: pb.DowngradeRequest_ENABLE, Version: "3.6",
 	})
-	for _, err := range []error{quota, downgrade} {
+	_, witness := memberspb.NewWitnessesClient(conn).Change(x.ctx, &memberspb.WitnessChangeRequest{
+		Action: memberspb.WitnessChangeRequest_ADD, Location: filepath.Join(x.dir, "witness"),
+	})
+	_, replace := memberspb.NewMembersClient(conn).Replace(x.ctx, &memberspb.ReplaceRequest{
+		Old: x.etcd.id, PeerUrls: []string{x.scheme + "127.0.0.1:1"},
+	})
+	for _, err := range []error{quota, downgrade, witness, replace} {
 		if err == nil || !strings.Contains(err.Error(), "after the cutover") {
 			x.t.Errorf("a feature that etcd lacks: %v", err)
 		}
