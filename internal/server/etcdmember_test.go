@@ -75,10 +75,11 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 			},
 		}
 		opened := make(chan struct{})
-		m := newMigratingMember(migratingConfig{follower: f, cutOver: func() (*nativeMember, error) {
+		open := func() (*nativeMember, error) {
 			<-opened
 			return &nativeMember{member: native}, nil
-		}})
+		}
+		m := newMigratingMember(migratingConfig{follower: f, cutOver: open})
 		s.member, s.etcd = m, &etcdFollower{migratingMember: m}
 		go m.run()
 		defer m.Close()
@@ -196,7 +197,8 @@ func TestEtcdGetsNoCheckpointThatShortensALease(t *testing.T) {
 	got := etcdLeaseRequests(&pb.InternalRaftRequest{LeaseCheckpoint: &pb.LeaseCheckpointRequest{
 		Checkpoints: []*pb.LeaseCheckpoint{{ID: 1, Remaining_TTL: 5}, {ID: 2}},
 	}}, command.Extension{Expired: []lease.ID{3}})
-	if len(got) != 2 || got[0].LeaseRevoke.ID != 3 || got[1].LeaseCheckpoint.Checkpoints[0].ID != 2 {
+	if len(got) != 2 || got[0].LeaseRevoke.ID != 3 ||
+		got[1].LeaseCheckpoint.Checkpoints[0].ID != 2 {
 		t.Errorf("got %v", got)
 	}
 }

@@ -188,6 +188,9 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	t.Cleanup(func() { _ = st.Close() })
 	m := &fakeMember{store: st, leader: testMember, role: replica.Leader, done: make(chan struct{})}
 	s.store, s.member = st, m
+	if s.witness, err = s.newWitnessGroup(); err != nil {
+		t.Fatal(err)
+	}
 	close(s.opened)
 	return s, m
 }

@@ -416,7 +416,9 @@ func (l *loopback) RegisterService(d *grpc.ServiceDesc, impl any) {
 	for _, m := range d.Methods {
 		l.methods["/"+d.ServiceName+"/"+m.MethodName] = m
 	}
-	l.server = impl
+	if s, ok := impl.(*Server); ok {
+		l.server = s
+	}
 }
 
 func (l *loopback) NewStream(

@@ -103,7 +103,8 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		if user, ok := a.simple.User(c.Token); ok {
 			return auth.Identity{User: user, Revision: table.Revision()}, nil
 		}
-		if index, ok := auth.TokenIndex(c.Token); ok && index >= uint64(a.store().Position().Index) {
+		index, ok := auth.TokenIndex(c.Token)
+		if ok && index >= uint64(a.store().Position().Index) {
 			// The issuing member may be ahead of this one (a token from etcd holds the index before
 			// its entry). Catch up before deciding whether the token is valid.
 			return auth.Identity{}, ErrSlow
