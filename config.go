@@ -28,8 +28,8 @@ type Config struct {
 	// "etcd-cluster".
 	InitialClusterToken string
 	// Witness is the location of a witness, which lets a cluster of two or four members survive the
-	// loss of half of them: a shared directory or s3://BUCKET/PREFIX. It is added if the cluster has
-	// never had one. See docs/operations/witness.md.
+	// loss of half of them: a shared directory or s3://BUCKET/PREFIX. It is added if the cluster
+	// has never had one. See docs/operations/witness.md.
 	Witness string
 	// PeerListeners accept connections from other members. In a multi-member cluster they must
 	// listen on this member's peer URLs. The member closes them.

@@ -67,7 +67,8 @@ func TestWitness(t *testing.T) {
 	g.awaitWitness("b", atRest)
 
 	err := a.ReplaceWitness(within(t), "/not-mounted")
-	if !errors.Is(err, host.ErrWitnessRejected) || !strings.Contains(err.Error(), "member b cannot") {
+	if !errors.Is(err, host.ErrWitnessRejected) ||
+		!strings.Contains(err.Error(), "member b cannot") {
 		t.Errorf("with a directory that only one member has: %v", err)
 	}
 	if left, _ := os.ReadDir(filepath.Join(rootA, "not-mounted")); len(left) > 0 {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -48,6 +49,13 @@ func (s *Server) Healthy(ctx context.Context, serializable bool) error {
 	case <-s.member.Done():
 		return replica.ErrStopped
 	default:
+	}
+	if !serializable {
+		within, cancel := s.bounded(ctx)
+		defer cancel()
+		if err := s.witness.awaitSetup(within, auth.Caller{}); err != nil {
+			return err
+		}
 	}
 	return s.barrier(ctx, serializable)
 }

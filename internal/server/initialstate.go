@@ -102,6 +102,7 @@ func (s *Server) loadInitialState(have *datadir.Identity) error {
 	s.initial = &began
 	if !began.running {
 		s.newCluster = true
+		s.witness.settingUp.Store(s.cfg.Witness != "")
 		s.startup.begin(s.id, s.store.Members())
 	}
 	return nil

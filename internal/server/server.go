@@ -394,7 +394,7 @@ func (s *Server) runPublish(ctx context.Context) {
 	if s.newCluster {
 		s.decideFirstLevel(ctx)
 	}
-	s.witness.Settle(ctx)
+	s.witness.finishSetup(ctx)
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
 		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -24,6 +25,10 @@ type witnessGroup struct {
 	*witnessctl.Controller
 	server  *Server
 	replica atomic.Pointer[replica.Member] // nil until the replica has been opened
+	// settingUp is set while a new cluster with --witness starts. Client writes and health checks
+	// wait for setupDone, so that a cluster that appears to work survives the loss of a member.
+	settingUp atomic.Bool
+	setupDone chan struct{}
 }
 
 // newWitnessGroup must be called once the server's IDs are known.
@@ -35,12 +40,38 @@ func (s *Server) newWitnessGroup() (*witnessGroup, error) {
 			return nil, fmt.Errorf("witness: %w", err)
 		}
 	}
-	g := &witnessGroup{server: s}
+	g := &witnessGroup{server: s, setupDone: make(chan struct{})}
 	g.Controller = witnessctl.New(witnessctl.Config{
 		Cluster: s.cluster, Self: s.id, Group: g, Provider: witness.Provider{}, Location: location,
 		Logger: s.cfg.Logger,
 	})
 	return g, nil
+}
+
+// finishSetup returns once the witness has been added, or an attempt has failed.
+func (g *witnessGroup) finishSetup(ctx context.Context) {
+	g.Settle(ctx)
+	close(g.setupDone)
+	g.settingUp.Store(false)
+}
+
+// delays reports whether a caller's write must wait for finishSetup.
+func (g *witnessGroup) delays(who auth.Caller) bool {
+	return g != nil && g.settingUp.Load() && !who.IsInternal()
+}
+
+// awaitSetup blocks for as long as delays is true.
+func (g *witnessGroup) awaitSetup(ctx context.Context, who auth.Caller) error {
+	if !g.delays(who) {
+		return nil
+	}
+	select {
+	case <-g.setupDone:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the new cluster is still starting: %w", replica.ErrNoLeader,
+			context.Cause(ctx))
+	}
 }
 
 func (g *witnessGroup) State() witnessctl.State {

@@ -176,6 +176,33 @@ func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
 	}
 }
 
+// TestWitnessPrecedesTheFirstWrite also forces a new cluster, which must not depend on the witness.
+func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
+	l, flag := &live{t: t}, withWitness(t.TempDir())
+	all := l.bootstrap(flag, flag)
+	a := all[0]
+	for put := (&pb.PutRequest{Key: []byte("k")}); ; {
+		if _, err := a.Put(t.Context(), put); err == nil {
+			break
+		}
+	}
+	select {
+	case <-a.witness.setupDone:
+	default:
+		t.Errorf("a write succeeded during the setup: %+v", a.witnessView())
+	}
+	awaitWitness(t, witnessAtRest, all...)
+	_, _ = a.Close(), all[1].Close()
+	a.cfg.ForceNewCluster = true
+	if err := os.RemoveAll(a.cfg.Witness); err != nil {
+		t.Fatal(err)
+	}
+	a = l.reopen(a)
+	<-a.Ready()
+	a.mustPut(t, "k", "1")
+	awaitWitness(t, "State:suspended", a)
+}
+
 func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
 	flag := withWitness(t.TempDir())
 	all := (&live{t: t}).bootstrap(flag, flag, flag, flag)

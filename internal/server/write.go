@@ -58,6 +58,10 @@ func (w *pendingWrite) start() {
 		w.err = ErrSlow // Resume reserves memory for the response, or checks the memory budget
 		return
 	}
+	if s.witness.delays(w.who) {
+		w.err = ErrSlow
+		return
+	}
 	by, err := s.authorizer.SignNow(w.who, req)
 	if err == nil {
 		err = w.propose(by)
@@ -156,6 +160,9 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 
 // Resume implements PendingRequest.
 func (w *pendingWrite) Resume(ctx context.Context) {
+	if w.err = w.server.witness.awaitSetup(ctx, w.who); w.err != nil {
+		return
+	}
 	by, err := w.server.authorizer.Sign(ctx, w.who, w.req)
 	if err == nil && w.server.needsMemoryCheck(w.req) {
 		err = w.server.admitToMemory(ctx, w.req)

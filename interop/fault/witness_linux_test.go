@@ -183,10 +183,12 @@ func (l *witnessLab) loseBoth(a, b int) {
 func (l *witnessLab) hold() { retry.For(l.t.Context(), holdFor) }
 
 // measure records the time from the start of inject until one of the members acknowledges a write.
+// The first write follows after probeInterval, because a signal takes a moment to stop a process.
 func (l *witnessLab) measure(inject func(), members ...int) {
 	l.t.Helper()
 	began := time.Now()
 	inject()
+	retry.For(l.t.Context(), probeInterval)
 	l.resumed[l.fault] = append(l.resumed[l.fault], l.awaitWrite(members...).Sub(began))
 }
 

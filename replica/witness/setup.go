@@ -2,6 +2,7 @@ package witness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,9 +18,12 @@ import (
 var ErrUnsuitable = errors.New("the store does not honor conditional writes")
 
 const (
-	// testWriters write concurrently in each of testRounds.
-	testWriters = 8
-	testRounds  = 8
+	// The test of a location runs testPairs pairs of writers at once. Then, for as long as it has
+	// taken less than testBudget, testCrowd writers race in up to testRounds rounds.
+	testPairs  = maxPending / 2
+	testCrowd  = 8
+	testRounds = 8
+	testBudget = time.Second
 	// setupTimeout limits Create.
 	setupTimeout = 30 * time.Second
 )
@@ -63,23 +67,42 @@ func (Provider) Delete(
 	return b.remove(ctx, recordName(cluster, id))
 }
 
-// testBackend checks conditional writes on a scratch name. It can expose a store that ignores or
+// testBackend checks conditional writes on scratch names. It can expose a store that ignores or
 // races them, but cannot prove that a store never does.
-func testBackend(ctx context.Context, b backend, name string) error {
+//
+// It begins with many pairs of writers. Only if the store is fast does it continue with a crowd of
+// writers on one name: some stores take a second for each writer that has to wait for another.
+func testBackend(ctx context.Context, b backend, prefix string) error {
+	// Start with a read, so that an unreachable store costs one timeout.
+	first, cancel := withTimeout(ctx)
+	defer cancel()
+	if _, _, err := b.get(first, prefix); err != nil && !errors.Is(err, group.ErrWitnessMissing) {
+		return err
+	}
+	until := time.Now().Add(testBudget)
+	var errs [testPairs]error
+	var wait sync.WaitGroup
+	for i := range errs {
+		wait.Go(func() { errs[i] = testName(ctx, b, fmt.Sprint(prefix, "-", i), 2, time.Time{}) })
+	}
+	wait.Wait()
+	if err := cmp.Or(errs[:]...); err != nil || time.Now().After(until) {
+		return err
+	}
+	return testName(ctx, b, prefix, testCrowd, until)
+}
+
+// testName lets writers race to create a name and to replace it. It repeats the latter until the
+// given time, for at most testRounds rounds in total.
+func testName(ctx context.Context, b backend, name string, writers int, until time.Time) error {
 	defer func() {
 		ctx, cancel := withTimeout(ctx)
 		defer cancel()
 		_ = b.remove(ctx, name) // a leftover is harmless
 	}()
-	// Start with a read, so that an unreachable store costs one timeout.
-	first, cancel := withTimeout(ctx)
-	defer cancel()
-	if _, _, err := b.get(first, name); err != nil && !errors.Is(err, group.ErrWitnessMissing) {
-		return err
-	}
 	version := ""
-	for range testRounds {
-		next, err := race(ctx, b, name, version)
+	for round := 0; round < 2 || round < testRounds && time.Now().Before(until); round++ {
+		next, err := race(ctx, b, name, version, writers)
 		if err != nil {
 			return err
 		}
@@ -95,8 +118,8 @@ func testBackend(ctx context.Context, b backend, name string) error {
 }
 
 // race lets several writers replace the same version, and returns the winner's version.
-func race(ctx context.Context, b backend, name, version string) (string, error) {
-	var writes [testWriters]versioned
+func race(ctx context.Context, b backend, name, version string, writers int) (string, error) {
+	writes := make([]versioned, writers)
 	var wait sync.WaitGroup
 	start := make(chan struct{})
 	for i := range writes {
@@ -109,28 +132,26 @@ func race(ctx context.Context, b backend, name, version string) (string, error) 
 	}
 	close(start)
 	wait.Wait()
+	// A loser may get any error, as long as its write has no effect.
 	var winners []versioned
+	var failure error
 	for _, w := range writes {
 		if w.err == nil {
 			winners = append(winners, w)
 		} else if !errors.Is(w.err, group.ErrWitnessConflict) {
-			return "", w.err
+			failure = w.err
 		}
 	}
-	if len(winners) == 0 { // a store may reject all writes that overlap, but not a single one
-		w := writes[0]
-		w.version, w.err = b.swap(ctx, name, version, w.data)
-		if errors.Is(w.err, group.ErrWitnessConflict) {
-			return "", fmt.Errorf("%w: it rejected a write to the current version", ErrUnsuitable)
-		}
-		if w.err != nil {
-			return "", w.err
-		}
-		winners = append(winners, w)
-	}
-	if len(winners) > 1 {
+	switch {
+	case len(winners) > 1:
 		return "", fmt.Errorf("%w: %d of %d concurrent writes to one version succeeded",
-			ErrUnsuitable, len(winners), testWriters)
+			ErrUnsuitable, len(winners), writers)
+	case len(winners) == 0 && failure != nil:
+		return "", failure
+	case len(winners) == 0 && writers > 1: // a store may reject all writes that overlap
+		return race(ctx, b, name, version, 1)
+	case len(winners) == 0:
+		return "", fmt.Errorf("%w: it rejected a write to the current version", ErrUnsuitable)
 	}
 	data, current, err := b.get(ctx, name)
 	if err != nil && !errors.Is(err, group.ErrWitnessMissing) {

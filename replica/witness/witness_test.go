@@ -53,14 +53,16 @@ type fakeS3 struct {
 	mu      sync.Mutex
 	objects map[string][]byte
 	defect  string
-	puts    int
-	// checked holds back the writes of the defect "races" until two have passed their check.
-	checked chan struct{}
+	// checked holds back the first write to a key, with the defect "races", until a second one has
+	// passed its check.
+	checked map[string]chan struct{}
 }
 
 // newBucket starts a fake store and returns its location. The SDK sees only the test's variables.
 func newBucket(t *testing.T, defect string) (*fakeS3, string) {
-	fake := &fakeS3{objects: map[string][]byte{}, defect: defect, checked: make(chan struct{})}
+	fake := &fakeS3{
+		objects: map[string][]byte{}, defect: defect, checked: map[string]chan struct{}{},
+	}
 	server := httptest.NewServer(fake)
 	t.Cleanup(server.Close)
 	for _, variable := range os.Environ() {
@@ -101,12 +103,14 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		exists && match != "" && match != etag(data) && f.defect != "ignores If-Match":
 		fail(http.StatusPreconditionFailed, "PreconditionFailed")
 	default:
-		if f.puts++; f.defect == "races" && f.puts == 1 {
+		if second := f.checked[r.URL.Path]; second != nil {
+			close(second)
+		} else if f.defect == "races" {
+			second = make(chan struct{})
+			f.checked[r.URL.Path] = second
 			f.mu.Unlock()
-			<-f.checked
+			<-second
 			f.mu.Lock()
-		} else if f.defect == "races" && f.puts == 2 {
-			close(f.checked)
 		}
 		f.objects[r.URL.Path] = body
 		if f.defect == "loses responses" {

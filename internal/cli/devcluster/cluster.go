@@ -20,7 +20,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -398,8 +400,13 @@ func probeReady(ctx context.Context, conn *client.Client, quorum bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	if quorum {
-		if s, err := conn.Status(ctx); err == nil && s.Leader == 0 {
-			return errors.New("the member has no leader")
+		if s, err := conn.Status(ctx); err == nil {
+			switch w, _ := memberspb.WitnessOf(s); {
+			case s.Leader == 0:
+				return errors.New("the member has no leader")
+			case w.State == witnessctl.Pending && (w.Problem == "" || !isUpgraded(s)):
+				return errors.New("the witness has not been added")
+			}
 		}
 	}
 	_, err := conn.Range(ctx, &pb.RangeRequest{

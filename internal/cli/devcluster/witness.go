@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/witness"
@@ -58,4 +61,11 @@ func (l *layout) witnessLocation(dir string) string {
 		return filepath.Join(dir, "witness")
 	}
 	return l.Witness
+}
+
+// isUpgraded reports whether a cluster has the feature level that a witness requires. A new cluster
+// reaches it shortly after its first election.
+func isUpgraded(s *pb.StatusResponse) bool {
+	f, _ := memberspb.FeaturesOf(s)
+	return f.Level >= 1
 }

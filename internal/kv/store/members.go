@@ -66,7 +66,7 @@ type MemberTable struct {
 	// the members that were left behind from those of the recovered cluster, which has the same
 	// cluster ID.
 	Lineage string
-	// Witness is nil if the cluster has never had a witness. Config shows whether the witness votes.
+	// Witness is nil if the cluster has never had a witness. Config shows whether it votes.
 	Witness *WitnessSetting
 	// removed holds the IDs of all former members in ascending order (invariant R24).
 	removed []group.MemberID
