@@ -80,7 +80,7 @@ var witnessFaults = []struct {
 		l.measure(func() {}, a)
 	}},
 	{"crash of the witness", func(l *witnessLab, a, b int) {
-		l.witness.crash()
+		l.crashWitness()
 		l.measure(func() {}, a)
 	}},
 	{"kill with a slow witness", func(l *witnessLab, a, b int) {
@@ -106,7 +106,7 @@ var witnessFaults = []struct {
 	}},
 	{"loss of the only current copy and a crash of the witness", func(l *witnessLab, a, b int) {
 		l.loseBoth(a, b)
-		l.witness.crash()
+		l.crashWitness()
 		l.link(0, a, witnessHost, clientHost)
 		l.start(a)
 		l.expectNoWrite(a)

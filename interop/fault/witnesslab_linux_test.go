@@ -40,6 +40,8 @@ type witnessLab struct {
 	// resumed holds the times until writes resumed, by fault.
 	resumed map[string][]time.Duration
 	fault   string // the name of the current fault
+	// crashed is when the witness last crashed. An earlier health check says nothing about it.
+	crashed time.Time
 }
 
 // witnessServer is the third machine.
@@ -259,6 +261,11 @@ func (l *witnessLab) cutPower(m int) {
 		l.volumes[m].Restore()))
 }
 
+func (l *witnessLab) crashWitness() {
+	l.witness.crash()
+	l.crashed = time.Now()
+}
+
 // heal removes all faults of the network and the witness.
 func (l *witnessLab) heal() {
 	l.network.Set(lan.Faults{})
@@ -286,7 +293,7 @@ func (l *witnessLab) restore() (leader int) {
 			}
 			w, _ := memberspb.WitnessOf(s)
 			leads := s.Leader == s.Header.MemberId
-			if w.State != "healthy" || leads && (w.Engaged || w.SingleCopy) {
+			if w.State != "healthy" || w.LastContact.Before(l.crashed) || leads && w.Engaged {
 				return fmt.Errorf("member %d reports %+v", m+1, w)
 			}
 			if leads {

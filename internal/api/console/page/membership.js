@@ -72,7 +72,8 @@ function votersAfter(without, isAddedUp) {
     up = staying.filter(isReachable).length + Number(isAddedUp === true);
   // A witness votes only with two or four voters.
   const configured = connection.view?.witness;
-  const witness = [2, 4].includes(voters) && configured?.state !== 'removed' ? configured : undefined;
+  const witness =
+    [2, 4].includes(voters) && configured?.state !== 'removed' ? configured : undefined;
   return { voters, up, witness, ...countVotes(voters, up, witness) };
 }
 
