@@ -205,10 +205,11 @@ func (c *cluster) restart(m *member, name string, flags ...string) {
 // connect returns a new client. With authentication, it needs a quorum.
 func (c *cluster) connect(endpoints ...string) (client *clientv3.Client) {
 	c.t.Helper()
+	const redial = 100 * time.Millisecond
 	cfg := clientv3.Config{
 		Endpoints: endpoints, Logger: zap.NewNop(), DialTimeout: *stepMax / 10, TLS: c.clientTLS(),
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, MaxDelay: time.Second / 10},
+			Backoff:           backoff.Config{BaseDelay: redial, MaxDelay: redial},
 			MinConnectTimeout: *stepMax,
 		})},
 	}
@@ -288,7 +289,8 @@ func logCount(m *member, text string) int {
 func (c *cluster) enableAuth() {
 	client := c.clientOf(c.members[0])
 	done := func(_ any, err error) error { // a retried request may have been applied
-		if errors.Is(err, rpctypes.ErrUserAlreadyExist) || errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+		if errors.Is(err, rpctypes.ErrUserAlreadyExist) ||
+			errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
 			return nil
 		}
 		return err

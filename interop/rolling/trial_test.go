@@ -112,7 +112,9 @@ func (l *load) sendSnapshot(m *member) {
 		l.stop(m)
 		leader := l.leader()
 		for range (snapshotCount+catchUpEntries)/50 + 1 {
-			l.until("the log grows", func(ctx context.Context) error { return l.fill(ctx, leader, 50) })
+			l.until("the log grows", func(ctx context.Context) error {
+				return l.fill(ctx, leader, 50)
+			})
 		}
 		must(l.t, m.Start())
 		l.waitHealthy(m)
@@ -210,8 +212,8 @@ func TestLearnerTrial(t *testing.T) {
 	})
 }
 
-// TestRollbackAfterCutover checks that "kvorum rollback-to-etcd" keeps the writes that were accepted
-// before the cutover, and only those.
+// TestRollbackAfterCutover checks that "kvorum rollback-to-etcd" keeps the writes that were
+// accepted before the cutover, and only those.
 func TestRollbackAfterCutover(t *testing.T) {
 	forVersions(t, "", func(t *testing.T, version string) {
 		c := startCluster(t, setup{version: version, size: 3})

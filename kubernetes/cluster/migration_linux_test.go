@@ -109,7 +109,9 @@ func (p *plane) inform(resource string, kind runtime.Object) cache.Store {
 		ObjectType: kind, Handler: cache.ResourceEventHandlerFuncs{},
 	})
 	go controller.RunWithContext(p.t.Context())
-	until(p.t, "the informer has synced", func(context.Context) bool { return controller.HasSynced() })
+	until(p.t, "the informer has synced", func(context.Context) bool {
+		return controller.HasSynced()
+	})
 	return store
 }
 

@@ -48,7 +48,7 @@ type Member struct {
 	Error     string `json:"error,omitempty"`
 
 	held        bool               // --hold-upgrade prevents the cutover
-	cuttingOver bool               // the cutover is recorded, but no Kvorum leader has completed it yet
+	cuttingOver bool               // no Kvorum leader has completed the cutover yet
 	status      *pb.StatusResponse // nil if the member did not respond
 	conn        *client.Client     // a client of this member only; nil if status is nil
 }

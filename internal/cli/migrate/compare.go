@@ -102,7 +102,8 @@ func (c comparison) keys(ctx context.Context) (string, error) {
 		return "", err
 	}
 	req := &pb.RangeRequest{
-		Key: []byte{0}, RangeEnd: []byte{0}, Limit: minPageKeys, Revision: first, Serializable: true,
+		Key: []byte{0}, RangeEnd: []byte{0}, Limit: minPageKeys, Revision: first,
+		Serializable: true,
 	}
 	done, compactions := 0, 0
 	for more := true; more; {
@@ -254,12 +255,15 @@ func (c comparison) listAccounts(ctx context.Context, conn *client.Client) (item
 	a := authReader{ctx: ctx, conn: conn, timeout: c.Timeout}
 	status := readAuth(&a, pb.AuthClient.AuthStatus, &pb.AuthStatusRequest{})
 	found := items{"authentication": fmt.Sprint("enabled: ", status.GetEnabled())}
-	for _, name := range readAuth(&a, pb.AuthClient.UserList, &pb.AuthUserListRequest{}).GetUsers() {
-		if user := readAuth(&a, pb.AuthClient.UserGet, &pb.AuthUserGetRequest{Name: name}); user != nil {
+	users := readAuth(&a, pb.AuthClient.UserList, &pb.AuthUserListRequest{})
+	for _, name := range users.GetUsers() {
+		user := readAuth(&a, pb.AuthClient.UserGet, &pb.AuthUserGetRequest{Name: name})
+		if user != nil {
 			found["user "+name] = fmt.Sprint("roles: ", slices.Sorted(slices.Values(user.Roles)))
 		}
 	}
-	for _, name := range readAuth(&a, pb.AuthClient.RoleList, &pb.AuthRoleListRequest{}).GetRoles() {
+	roles := readAuth(&a, pb.AuthClient.RoleList, &pb.AuthRoleListRequest{})
+	for _, name := range roles.GetRoles() {
 		role := readAuth(&a, pb.AuthClient.RoleGet, &pb.AuthRoleGetRequest{Role: name})
 		var granted []string
 		for _, p := range role.GetPerm() {

@@ -77,7 +77,8 @@ func parseEnvironment(text string) (pairs []string, err error) {
 			return nil, fmt.Errorf("line %d: expected NAME=value", i+1)
 		}
 		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
-		if n := len(value); n > 1 && value[0] == value[n-1] && strings.ContainsAny(value[:1], `"'`) {
+		n := len(value)
+		if n > 1 && value[0] == value[n-1] && strings.ContainsAny(value[:1], `"'`) {
 			value = value[1 : n-1]
 		}
 		pairs = slices.DeleteFunc(pairs, func(earlier string) bool {

@@ -104,7 +104,8 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 	case phase == Cutover, len(etcd) == 0 && len(held) == 0:
 		return "Wait for all members to cut over."
 	case len(etcd) == 0:
-		return fmt.Sprintf("Restart member %s without --hold-upgrade to allow the cutover.", held[0].Name)
+		return fmt.Sprintf("Restart member %s without --hold-upgrade to allow the cutover.",
+			held[0].Name)
 	case comparison == Unchecked:
 		return "Repeat the comparison before you replace another member."
 	case phase == NotStarted:

@@ -80,7 +80,9 @@ func (f *fake) Range(_ context.Context, req *pb.RangeRequest) (*pb.RangeResponse
 	return resp, f.onPage(req)
 }
 
-func (f *fake) LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+func (f *fake) LeaseLeases(
+	context.Context, *pb.LeaseLeasesRequest,
+) (*pb.LeaseLeasesResponse, error) {
 	resp := &pb.LeaseLeasesResponse{Header: f.header()}
 	for _, id := range f.leases() {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: id})
@@ -92,18 +94,24 @@ func (f *fake) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatu
 	return &pb.AuthStatusResponse{}, nil
 }
 
-func (f *fake) UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
+func (f *fake) UserList(
+	context.Context, *pb.AuthUserListRequest,
+) (*pb.AuthUserListResponse, error) {
 	return &pb.AuthUserListResponse{Users: []string{"app", "deleted"}}, nil
 }
 
-func (f *fake) UserGet(_ context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
+func (f *fake) UserGet(
+	_ context.Context, r *pb.AuthUserGetRequest,
+) (*pb.AuthUserGetResponse, error) {
 	if r.Name == "deleted" {
 		return nil, rpctypes.ErrGRPCUserNotFound
 	}
 	return &pb.AuthUserGetResponse{Roles: f.roles}, nil
 }
 
-func (f *fake) RoleList(context.Context, *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
+func (f *fake) RoleList(
+	context.Context, *pb.AuthRoleListRequest,
+) (*pb.AuthRoleListResponse, error) {
 	return &pb.AuthRoleListResponse{Roles: []string{"reader"}}, nil
 }
 
