@@ -7,6 +7,8 @@
 //	make test-rolling    # every version, size and method; rollbacks; loss of a member; snapshots
 //	make fault-rolling   # 20 seeded migrations, half of them with a kill or a partition
 //
+// The sample mostly waits, so run it with -parallel 8.
+//
 // The limit on pauses depends on the machine, so it is enforced only with -bounds. With -baseline,
 // TestMigrations replaces etcd with etcd, which shows the pauses of etcd's own rolling restart.
 //
