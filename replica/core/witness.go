@@ -91,6 +91,7 @@ func (ws *witnesses) tick(c *Core) {
 	if len(ws.list) > 0 && c.known.Role == Leader {
 		ws.tickLeader(c)
 	}
+	ws.repeatPreVote(c)
 }
 
 // result handles a WitnessResult. A write with an unknown outcome does not engage the witness.

@@ -66,6 +66,18 @@ func (v *witnessCampaign) observe(c *Core, m *raftpb.Message) {
 	}
 }
 
+// repeatPreVote repeats a pre-vote once if too few members have granted it. A member ignores a
+// request that arrives just before its own timeout, and with half of the voters down, waiting for
+// the next one would double the failover time.
+func (ws *witnesses) repeatPreVote(c *Core) {
+	v := &ws.campaign
+	if v.request.GetType() == raftpb.MsgPreVote && c.ticks-v.requestedAt == ws.patience &&
+		!ws.completeQuorum(c, v.granted...) &&
+		c.node.BasicStatus().RaftState == raft.StatePreCandidate {
+		_ = c.node.Campaign()
+	}
+}
+
 // advanceCandidate obtains the witness's pre-vote or vote, and reports whether it has stepped Raft.
 func (ws *witnesses) advanceCandidate(c *Core, w *witness) bool {
 	v := &ws.campaign

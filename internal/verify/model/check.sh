@@ -67,7 +67,13 @@ quick)
   optimization=-O0
   ;;
 '')
-  # RUNS
+  holds TWO 3 3 -DWIPE
+  holds TWO_PLUS_TWO 2 2
+  holds ADD_AND_REMOVE_WITNESS 3 4
+  holds REPLACE_WITNESS 2 4
+  holds SHRINK 2 4
+  holds REPLACE_MEMBER 2 3
+  holds GROW 2 3
   ;;
 *)
   echo "usage: $0 [quick | FLAG...]" >&2

@@ -360,7 +360,7 @@ mtype = {
 #define OFFER(condition, what, first, second) \
 	:: d_step { condition -> action = what; a = first; b = second }
 #define MAY_VOTE(c) (c < N && c != _pid && MAY_START && member[c % N].role == CANDIDATE && \
-	!me.wiped && !member[c % N].wiped && \
+	!me.wiped && !member[c % N].wiped && IS_VOTER(_pid, member[c % N].config) && \
 	(member[c % N].term > me.term || member[c % N].term == me.term && !me.voted) && \
 	AT_LEAST(member[c % N].lastTerm, member[c % N].lastIndex, me.lastTerm, me.lastIndex))
 #define MAY_RECEIVE(t, n) (t <= TERMS && n <= length[t % (TERMS + 1)] && !me.wiped && \
@@ -414,9 +414,9 @@ end:
 				count_changes(me.lastTerm, me.lastIndex);
 				j = (changes > 0 -> changes - 1 : 0);
 				i = me.term + 1;
-				follow(i);
 				if
 				:: IS_VOTER(_pid, j) || IS_VOTER(_pid, changes) ->
+					follow(i);
 					me.role = CANDIDATE; me.config = j; me.voted = 1; me.votes = 1 << _pid
 				:: else
 				fi

@@ -25,6 +25,9 @@
 // all members must converge to the same state. The invariants type checks the internal invariants
 // after each step, and package history checks the clients' history at the end.
 //
+// One run in five has a witness, whose store is simulated as well (witness.go). Such a run ends
+// with a timed failover (witnessdrill.go).
+//
 // # Mutants
 //
 // A mutant is a deliberate bug at a boundary of the production code. A test checks that the
