@@ -70,10 +70,10 @@ quick)
   holds TWO 3 3 -DWIPE
   holds TWO_PLUS_TWO 2 2
   holds ADD_AND_REMOVE_WITNESS 3 4
-  holds REPLACE_WITNESS 2 4
-  holds SHRINK 2 4
-  holds REPLACE_MEMBER 2 3
-  holds GROW 2 3
+  holds REPLACE_WITNESS 2 4 -DCHANGES_ONLY
+  holds SHRINK 3 4 -DCHANGES_ONLY
+  holds REPLACE_MEMBER 2 4 -DCHANGES_ONLY
+  holds GROW 2 4 -DCHANGES_ONLY
   ;;
 *)
   echo "usage: $0 [quick | FLAG...]" >&2

@@ -379,7 +379,8 @@ mtype = {
 	OFFER(MAY_CALL(w) && me.role == CANDIDATE && !HAS(me.engaged, w) && WOULD_WIN && \
 		GRANTS(record[w % WITNESSES]), RequestVote, w, MAY_LAND(w)) \
 	OFFER(MAY_LEAD(w) && !HAS(me.engaged, w), Engage, w, MAY_LAND(w)) \
-	OFFER(MAY_LEAD(w) && committed[me.term] != 0 && MAY_LAND(w), Release, w, true) \
+	OFFER(MAY_LEAD(w) && committed[me.term] != 0 && MAY_LAND(w) && \
+		record[w % WITNESSES].engaged && record[w % WITNESSES].term == me.term, Release, w, true) \
 	OFFER(MAY_LEAD(w) && HAS(me.engaged, w), Release, w, false) \
 	OFFER(_pid == 0 && IN_TRANSIT(w) && transit[w % WITNESSES].awaited, Land, w, true) \
 	OFFER(_pid == 0 && IN_TRANSIT(w), Land, w, false)
@@ -395,7 +396,9 @@ end:
 		OFFER(MAY_VOTE(0), Vote, 0, 0) OFFER(MAY_VOTE(1), Vote, 1, 0)
 		OFFER(MAY_VOTE(2), Vote, 2, 0) OFFER(MAY_VOTE(3), Vote, 3, 0)
 		OFFER_LOG(1) OFFER_LOG(2) OFFER_LOG(3) OFFER_LOG(4) OFFER_LOG(5)
+#ifndef CHANGES_ONLY /* limits the log to changes and the first entry of each term */
 		OFFER(me.role == LEADER && length[me.term] < ENTRIES, Propose, false, 0)
+#endif
 		OFFER(me.role == LEADER && length[me.term] < ENTRIES && me.config < CHANGES &&
 			committed[me.term] != 0, Propose, true, 0)
 		OFFER(me.role == LEADER && me.lastIndex < length[me.term], Sync, 0, 0)
