@@ -174,7 +174,7 @@ func TestNamesMatchEtcd(t *testing.T) {
 	}
 }
 
-// clustered lists the metrics that are served only with peers or an active alarm.
+// clustered lists the metrics that are served only with peers, an alarm or a migration.
 var clustered = []string{
 	"etcd_network_active_peers", "etcd_network_peer_sent_bytes_total",
 	"etcd_network_peer_received_bytes_total",
@@ -182,6 +182,7 @@ var clustered = []string{
 	"etcd_network_snapshot_receive_inflights_total",
 	"etcd_network_peer_sent_failures_total", "etcd_debugging_server_alarms",
 	"process_network_receive_bytes_total", "process_network_transmit_bytes_total",
+	"kvorum_migration_phase",
 }
 
 func TestMemberIsMeasured(t *testing.T) {
