@@ -55,7 +55,8 @@ func TestWitness(t *testing.T) {
 	}
 	tick := 20 * time.Millisecond
 	a := g.start("a", host.Config{
-		Bootstrap: true, TickInterval: tick, Witness: "/nas-a", WitnessProvider: machine{root: rootA},
+		Bootstrap: true, TickInterval: tick, Witness: "/nas-a",
+		WitnessProvider: machine{root: rootA},
 	})
 	configB := host.Config{
 		Join: []string{"a:1"}, TickInterval: tick, Witness: "/nas-b",

@@ -38,7 +38,8 @@ The line below the table shows the feature level, and which members keep it from
 During a migration from etcd, it shows the phase and which members still run etcd.
 
 The exit status is 1 if a member is unreachable or reports an error, if the archive (continuous
-backup) or the witness has a problem, or if writes are on one disk only. The output shows the cause.`,
+backup) or the witness has a problem, or if writes are on one disk only. The output shows the
+cause.`,
 		Example: `  kvorum status
   kvorum status --endpoints 127.0.0.1:22379 -o json`,
 		Args: suggest.Exact(),

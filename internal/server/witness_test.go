@@ -230,7 +230,8 @@ func TestWitnessThatCannotBeAdded(t *testing.T) {
 	<-held[0].Ready()
 	awaitWitness(t, "requires feature level 1", held[0])
 
-	three := Config{Witness: file, InitialCluster: map[string][]string{"a": nil, "b": nil, "c": nil}}
+	three := Config{Witness: file}
+	three.InitialCluster = map[string][]string{"a": nil, "b": nil, "c": nil}
 	if err := three.validate(true); err == nil || !strings.Contains(err.Error(), "2 or 4") {
 		t.Errorf("three members: %v", err)
 	}

@@ -185,6 +185,7 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 		"-master.resumeState", "-master.telemetry=false", "-filer.localSocket=" + data + "/f.sock",
 		"-s3.localSocket=" + data + "/s.sock",
 	}}
+	server.Env = []string{"TMPDIR=" + dir} // for its own log files
 	endpoint := "http://" + host + ":8333"
 	start := func() {
 		l.must(l.network.Within(witnessHost, func() error { return server.Start() }))

@@ -292,7 +292,8 @@ func TestStalledWriter(t *testing.T) {
 			<-reached
 			write(overtaken)
 			close(resume)
-			if err, renamed := <-result, step == "sync" || step == "prune"; (err == nil) != renamed {
+			renamed := step == "sync" || step == "prune"
+			if err := <-result; (err == nil) != renamed {
 				t.Errorf("stalled before %s, overtaken %d times: got %v", step, overtaken, err)
 			}
 			_, got, err := other.get(t.Context(), "w")

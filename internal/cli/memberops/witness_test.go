@@ -25,7 +25,10 @@ func TestWitnessLines(t *testing.T) {
 			"witness: healthy at /w; not engaged", true,
 		},
 		{[]Status{row("a", "leader", engaged)}, "on one disk only", false},
-		{[]Status{row("a", "no leader", memberspb.Witness{WaitsFor: "b"})}, "start member b", false},
+		{
+			[]Status{row("a", "no leader", memberspb.Witness{WaitsFor: "b"})}, "start member b",
+			false,
+		},
 		{[]Status{row("a", "follower", memberspb.Witness{Problem: "x"})}, "member a: x", false},
 		{[]Status{row("a", "follower", memberspb.Witness{Note: "y"})}, "member a: y", true},
 	} {

@@ -34,7 +34,7 @@ func (s Status) Metrics() []Metric {
 			float64(s.Loads)},
 		{"kvorum_witness_writes_total", "Number of writes of the witness record.", true,
 			float64(s.Swaps)},
-		{"kvorum_witness_failures_total", "Number of failed reads and writes of the witness record.",
+		{"kvorum_witness_failures_total", "Number of failed accesses to the witness record.",
 			true, float64(s.Failures)},
 	}
 }
