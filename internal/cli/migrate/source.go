@@ -101,8 +101,9 @@ func FindProcess(root string) (int, error) {
 	}
 	switch len(found) {
 	case 0:
-		return 0, errors.New("no process named etcd is visible: run this command on each member's " +
-			"machine, or specify --manifest, --config-file, --env-file or etcd's flags after --")
+		return 0, errors.New("no process named etcd is visible: run this command on each " +
+			"member's machine, or specify --manifest, --config-file, --env-file or etcd's flags " +
+			"after --")
 	case 1:
 		return found[0], nil
 	}
