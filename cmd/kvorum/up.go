@@ -23,6 +23,7 @@ type upCommand struct {
 	basePort  int
 	archive   devcluster.Archive
 	witness   string
+	autopilot bool
 	logLevel  string
 	logFormat string
 	output    terminal.OutputFlag
@@ -81,6 +82,8 @@ kill, pause, resume, add or remove members.`,
 		"run two members and a witness, optionally at this `location`: a directory or "+
 			"s3://BUCKET/PREFIX; remembered for later runs")
 	cmd.Flags().Lookup("witness").NoOptDefVal = devcluster.LocalWitness
+	cmd.Flags().BoolVar(&c.autopilot, "autopilot", true,
+		"let the members repair themselves and manage their quota; remembered for later runs")
 	c.output.Add(cmd)
 	for _, a := range upActions {
 		cmd.AddCommand(newUpActionCommand(a.action, a.short, a.long, &c.dir))
@@ -115,11 +118,15 @@ func (c *upCommand) run(cmd *cobra.Command, _ []string) error {
 	if cmd.Flags().Changed("archive") || cmd.Flags().Changed("archive-key") {
 		archive = &c.archive
 	}
+	var autopilot *bool
+	if cmd.Flags().Changed("autopilot") {
+		autopilot = &c.autopilot
+	}
 	cluster, err := devcluster.Open(devcluster.Config{
 		Dir: c.dir, Nodes: c.nodes, BasePort: c.basePort, Archive: archive, Program: program,
-		Witness: c.witness,
-		Flags:   []string{"--log-level=" + c.logLevel, "--log-format=" + c.logFormat},
-		Log:     errOut, Color: terminal.Is(errOut) && os.Getenv("NO_COLOR") == "",
+		Witness: c.witness, Autopilot: autopilot,
+		Flags: []string{"--log-level=" + c.logLevel, "--log-format=" + c.logFormat},
+		Log:   errOut, Color: terminal.Is(errOut) && os.Getenv("NO_COLOR") == "",
 	})
 	if err != nil {
 		return err

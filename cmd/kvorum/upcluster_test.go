@@ -118,7 +118,7 @@ func TestUp(t *testing.T) {
 	if err := os.WriteFile(identity, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	damaged := startUp(t, dir)
+	damaged := startUp(t, dir, "--autopilot=false") // which would repair the node
 	if states := damaged.summary.Nodes; states[0].State != "running" ||
 		states[2].State != "stopped" || !strings.Contains(damaged.log.String(),
 		"node3 exited") {

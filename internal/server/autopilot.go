@@ -80,11 +80,9 @@ func (s *Server) autopilotView() *AutopilotView {
 }
 
 // autopilotCounts returns the number of autopilot's actions in the cluster by kind, and the number
-// of repairs that are blocked. The counts are nil if autopilot is off and has never acted.
+// of repairs that are blocked.
 func (s *Server) autopilotCounts() (counts map[command.ActionKind]uint64, blocked int) {
-	if counts = s.store.Autopilot().Counts; counts == nil && s.cfg.Autopilot {
-		counts = map[command.ActionKind]uint64{}
-	}
+	counts = s.store.Autopilot().Counts
 	s.pilot.mu.Lock()
 	defer s.pilot.mu.Unlock()
 	return counts, len(s.pilot.blocked)

@@ -101,8 +101,8 @@ type Measurements struct {
 	MigrationPhase string
 	AuthEnabled    bool
 	Quotas         []store.Quota
-	// AutopilotActions counts autopilot's actions in the cluster. It is nil if autopilot is off and
-	// has never acted. BlockedRepairs counts the members that autopilot cannot replace now.
+	// AutopilotActions counts autopilot's actions in the cluster. BlockedRepairs counts the members
+	// that autopilot cannot replace now.
 	AutopilotActions map[command.ActionKind]uint64
 	BlockedRepairs   int
 	// Archive is nil if no archive is configured.

@@ -31,12 +31,13 @@ export class Cluster {
   /**
    * Starts a cluster and resolves when all members are serving.
    * @param {Record<string, string>} [settings] environment variables for the members
+   * @param {boolean} [autopilot] off by default, because it would clear the alarms that tests raise
    */
-  static async start(settings = {}) {
+  static async start(settings = {}, autopilot = false) {
     const cluster = new Cluster();
     const port = Number(process.env.KVORUM_PORT ?? 0);
     const base = port && port + apart * Cluster.#started++;
-    const args = ['up', '--dir', 'data', '--base-port', String(base)];
+    const args = ['up', '--dir', 'data', '--base-port', String(base), `--autopilot=${autopilot}`];
     const up = spawn(binary, args, {
       cwd: cluster.folder,
       stdio: ['ignore', 'pipe', 'inherit'],

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -49,6 +48,8 @@ type Config struct {
 	Archive *Archive
 	// Witness is the location of a witness, or LocalWitness. If it is empty, the saved one is kept.
 	Witness string
+	// Autopilot turns autopilot on or off. If it is nil, the saved setting is kept.
+	Autopilot *bool
 	// Program is the kvorum executable. Flags are passed to every member in addition to its name,
 	// directory and addresses.
 	Program string
@@ -111,6 +112,10 @@ func Open(cfg Config) (*Cluster, error) {
 	})
 	if err == nil {
 		err = l.setWitness(cfg.Dir, cfg.Witness)
+	}
+	if err == nil && cfg.Autopilot != nil {
+		l.Autopilot = *cfg.Autopilot
+		err = l.write(cfg.Dir)
 	}
 	if err == nil && cfg.Archive != nil {
 		err = l.setArchive(cfg.Dir, *cfg.Archive)
@@ -431,8 +436,8 @@ func serveArgs(l *layout, dir string, i int, flags []string) []string {
 		"--initial-advertise-peer-urls=" + n.peerURL(),
 		"--stop-with-stdin",
 	}, flags...)
-	if l.Autopilot { // first, so that the user's --autopilot=false overrides it
-		args = slices.Insert(args, 1, "--autopilot")
+	if l.Autopilot {
+		args = append(args, "--autopilot")
 	}
 	args = append(args, l.Archive.args()...)
 	if at := l.witnessLocation(dir); at != "" {

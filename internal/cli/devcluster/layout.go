@@ -46,7 +46,7 @@ type layout struct {
 	Archive Archive `json:"archive,omitzero"`
 	// Witness is the location of the witness, LocalWitness, or "" for none.
 	Witness string `json:"witness,omitempty"`
-	// Autopilot is set unless the cluster was created by a release that had no autopilot.
+	// Autopilot is set in a new cluster, but not in one that an older release created.
 	Autopilot bool `json:"autopilot,omitempty"`
 }
 

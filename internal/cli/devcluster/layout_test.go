@@ -4,9 +4,22 @@ import (
 	"bytes"
 	"encoding/json"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
+
+func TestAutopilotOnlyInNewClusters(t *testing.T) {
+	l, err := newLayout(1, 0, func(string) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	older := &layout{Format: l.Format, Token: l.Token, Nodes: l.Nodes}
+	if !slices.Contains(serveArgs(l, "dir", 0, nil), "--autopilot") ||
+		slices.Contains(serveArgs(older, "dir", 0, nil), "--autopilot") {
+		t.Error("want --autopilot in a new layout only")
+	}
+}
 
 func TestLayoutTakesEtcdsPortsAndAvoidsTakenOnes(t *testing.T) {
 	taken := map[string]bool{

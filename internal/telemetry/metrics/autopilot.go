@@ -5,11 +5,8 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 )
 
-// autopilot sends the metrics of autopilot, unless it is off and has never acted.
+// autopilot sends the metrics of autopilot.
 func (s sender) autopilot(n *server.Measurements) {
-	if n.AutopilotActions == nil {
-		return
-	}
 	for _, kind := range command.ActionKinds {
 		s.counter("kvorum_autopilot_actions_total", "Number of autopilot's actions in the cluster.",
 			n.AutopilotActions[kind], "action", string(kind))

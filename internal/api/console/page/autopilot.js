@@ -19,7 +19,9 @@ export function renderAutopilot(autopilot) {
   if (!autopilot) return null;
   const actions = [...autopilot.actions]
     .reverse()
-    .filter((a, i, all) => all.slice(0, i).filter((b) => b.action === a.action).length < shownPerKind);
+    .filter(
+      (a, i, all) => all.slice(0, i).filter((b) => b.action === a.action).length < shownPerKind,
+    );
   return h(
     'section',
     { class: 'panel autopilot', key: 'autopilot' },
