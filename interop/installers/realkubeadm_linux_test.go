@@ -79,6 +79,9 @@ func TestRealKubeadm(t *testing.T) {
 	t.Logf("kubeadm %s", version)
 	in := &realKubeadm{cluster: newCluster(t), version: strings.TrimSpace(string(version))}
 	in.dataDir = kubeadmDataDir
+	for _, m := range in.machines {
+		m.installCp()
+	}
 	defer func() {
 		in.stopAPIServer()
 		if log := in.serverLog.String(); t.Failed() {
@@ -86,6 +89,20 @@ func TestRealKubeadm(t *testing.T) {
 		}
 	}()
 	in.runLifecycle(in, etcd36Image)
+}
+
+// installCp copies cp and its libraries to the machine, because kubeadm runs it in the chroot.
+func (m *machine) installCp() {
+	cp, err := exec.LookPath("cp")
+	must(m.t, err)
+	libraries, err := exec.Command("ldd", cp).Output()
+	must(m.t, err)
+	for _, path := range append(strings.Fields(string(libraries)), cp) {
+		if filepath.IsAbs(path) {
+			must(m.t, copyFile(path, m.path(path)))
+		}
+	}
+	must(m.t, copyFile(os.DevNull, m.path(os.DevNull))) // an empty file, for its standard input
 }
 
 // run runs kubeadm on a machine, and acts as the machine's kubelet in the meantime.
