@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
@@ -35,7 +36,10 @@ const (
 	WitnessInvalid     = core.WitnessInvalid
 )
 
-// CreateWitness creates the record of a new witness, whose id comes from group.NewWitnessID. Then
+// NewWitnessID returns a random ID for a new witness.
+func NewWitnessID() MemberID { return group.WitnessID(rand.Uint32()) }
+
+// CreateWitness creates the record of a new witness, whose id comes from NewWitnessID. Then
 // add the witness with Reconfiguration.AddWitness.
 //
 // It must never be called for a witness that is or was in a configuration. A recreated record has

@@ -96,7 +96,7 @@ func withWitness(t *testing.T, members MemberID, test func(*testing.T, *witnessG
 }
 
 func (g *witnessGroup) create() MemberID {
-	id := group.NewWitnessID()
+	id := NewWitnessID()
 	g.store = &memoryWitness{}
 	g.stores.Store(id, g.store)
 	if err := CreateWitness(g.t.Context(), g.store, id); err != nil {
@@ -291,7 +291,7 @@ func TestR50MissingRecordIsNeverRecreated(t *testing.T) {
 		g.store.with(func() { g.store.data = record[:len(record)/2] })
 		g.wantWitness(g.second, "corrupt", hasHealth(WitnessInvalid))
 		g.store.with(func() {
-			g.store.data = group.WitnessRecord{Witness: group.NewWitnessID(), Sequence: 1}.Encode()
+			g.store.data = group.WitnessRecord{Witness: NewWitnessID(), Sequence: 1}.Encode()
 		})
 		g.wantWitness(g.second, "foreign", hasHealth(WitnessInvalid))
 		if s, _ := g.second.Witness(); s.Swaps != 0 || g.second.Leadership().Leader != 0 {
@@ -330,7 +330,7 @@ func TestR50RollbackIsDetectedAfterARestart(t *testing.T) {
 
 func TestWitnessChanges(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
-		old, other := g.first.Status().Config.Witness, group.NewWitnessID()
+		old, other := g.first.Status().Config.Witness, NewWitnessID()
 		for _, c := range []struct {
 			change Reconfiguration
 			want   error

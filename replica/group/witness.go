@@ -3,8 +3,6 @@ package group
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,12 +13,9 @@ import (
 // witnessPrefix is the upper half of every witness ID: "witn" in ASCII.
 const witnessPrefix = 0x7769746e
 
-// NewWitnessID returns a random ID for a new witness. Like a member ID, it must never be reused.
-func NewWitnessID() MemberID {
-	var b [4]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return witnessPrefix<<32 | MemberID(binary.BigEndian.Uint32(b[:]))
-}
+// WitnessID returns the witness ID with the number n. Like a member ID, it must never be reused, so
+// applications should call replica.NewWitnessID.
+func WitnessID(n uint32) MemberID { return witnessPrefix<<32 | MemberID(n) }
 
 // IsWitness reports whether id is in the range that is reserved for witnesses.
 func (id MemberID) IsWitness() bool { return id>>32 == witnessPrefix }

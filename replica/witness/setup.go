@@ -29,7 +29,7 @@ const (
 )
 
 // Create tests that a location honors conditional writes, and creates the record of a new witness
-// in it. A missing directory is created. Call it once, with an ID from group.NewWitnessID, before
+// in it. A missing directory is created. Call it once, with an ID from replica.NewWitnessID, before
 // the witness is added to its group: a record that is created again has forgotten its votes.
 func (Provider) Create(
 	ctx context.Context, cluster uint64, id group.MemberID, location string,

@@ -21,7 +21,7 @@ import (
 
 const testCluster = 0xc1
 
-var testID = group.NewWitnessID()
+var testID = group.WitnessID(1)
 
 func must(t *testing.T, err error) {
 	t.Helper()

@@ -20,7 +20,7 @@ func TestWitnessSetting(t *testing.T) {
 		c.Change.Context = EncodeMemberChange(MemberChange{Witness: &w})
 		return c
 	}
-	want := WitnessSetting{ID: group.NewWitnessID(), Location: "/w"}
+	want := WitnessSetting{ID: group.WitnessID(1), Location: "/w"}
 	if err := s.CheckConfig(change(want)); !errors.Is(err, ErrFeatureLevel) {
 		t.Errorf("at level 0: %v", err)
 	}

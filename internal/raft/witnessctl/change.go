@@ -152,7 +152,7 @@ func (s State) successor(id group.MemberID, location string) Setting {
 func (c *Controller) install(
 	ctx context.Context, state State, location, local string,
 ) (Setting, error) {
-	next := state.successor(group.NewWitnessID(), location)
+	next := state.successor(replica.NewWitnessID(), location)
 	if err := c.cfg.Provider.Create(ctx, c.cfg.Cluster, next.ID, local); err != nil {
 		return Setting{}, rejected("%w", err)
 	}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks witness.pml with Spin. It needs the programs spin and cc.
 #
-#   check.sh          the default bounds and all traps (about two CPU-minutes)
+#   check.sh          the default bounds and all traps (about 70 CPU-seconds)
 #   check.sh quick    small bounds and all traps (seconds)
 #   check.sh FLAG...  one configuration, such as: -DTWO -DTERMS=4 -DENTRIES=3 -DTRAP=LOW_MARK
 #

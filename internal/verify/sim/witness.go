@@ -144,7 +144,7 @@ func (s *witnessStore) manage() {
 
 // create creates the record of a new witness.
 func (s *witnessStore) create() group.MemberID {
-	id := group.NewWitnessID() // runs replace its source of randomness
+	id := group.WitnessID(uint32(len(s.records)))
 	s.records[id] = &storedRecord{WitnessRecord: group.WitnessRecord{Witness: id, Sequence: 1}}
 	return id
 }
