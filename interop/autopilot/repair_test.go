@@ -75,7 +75,8 @@ func (m *member) logFiles() []string {
 
 func (m *member) remove(paths []string) {
 	for _, path := range paths {
-		must(m.c.t, os.RemoveAll(path))
+		// A running member may create a file in a directory that is being deleted.
+		eventually(m.c.t, func() error { return os.RemoveAll(path) })
 	}
 }
 
