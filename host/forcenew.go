@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/core"
@@ -19,7 +20,7 @@ const forcingMark = "forcing from %x"
 // forceNewCluster implements Config.ForceNewCluster, in steps that are safe to repeat:
 //
 //  1. Record the new group ID. From here on, every start completes the operation.
-//  2. Apply the whole Raft log, and turn the state into the new group's first one.
+//  2. Apply the whole Raft log, fence the witness, and turn the state into the new group's first.
 //  3. Replace the log, and record the completion.
 //
 // The flag is easily left in a unit file. It takes effect only once, so that a restart does not
@@ -120,5 +121,7 @@ func (m *Member) forceState(state machine) (err error) {
 	if err != nil {
 		return err
 	}
+	witnessctl.FenceAndLog(m.cfg.WitnessProvider, old, state.records().members().Witness,
+		m.cfg.Witness, m.cfg.Logger)
 	return m.succeed(&restored{state: state, group: old}, true)
 }

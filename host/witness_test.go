@@ -95,3 +95,26 @@ func TestWitness(t *testing.T) {
 	}
 	g.awaitWitness("b", func(s host.WitnessStatus) bool { return s.State == "suspended" })
 }
+
+func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
+	g := newGroup(t)
+	config := host.Config{
+		TickInterval: 20 * time.Millisecond, Witness: t.TempDir(),
+		WitnessProvider: witness.Provider{},
+	}
+	first, joining, forced := config, config, config
+	first.Bootstrap, joining.Join, forced.ForceNewCluster = true, []string{"a:1"}, true
+	a, b := g.start("a", first), g.start("b", joining)
+	for _, name := range []string{"a", "b"} {
+		g.awaitWitness(name, func(s host.WitnessStatus) bool { return s.State == "healthy" })
+	}
+	_, _ = a.Close(), b.Close()
+	g.start("b", forced)
+	versions, _ := filepath.Glob(filepath.Join(config.Witness, "*", "*", "record"))
+	for _, path := range versions {
+		if record, _ := os.ReadFile(path); strings.Contains(string(record), `"invalid":true`) {
+			return
+		}
+	}
+	t.Errorf("none of %v is fenced", versions)
+}

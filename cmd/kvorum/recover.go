@@ -12,10 +12,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/cli/recovery"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -38,12 +40,14 @@ started with their data, do that instead: the cluster then resumes without data 
 
 Stop one surviving member, and run this command on its machine with the flags or the configuration
 file of "kvorum serve". Leave the other survivors running. The command inspects the data directory,
-the other members and the archive, and reports which has the newest data and what may be lost.
+the other members, the witness and the archive, and reports which has the newest data and what may
+be lost.
 
 After your confirmation, the member becomes a single-member cluster with the newest data, and its
 previous data is kept in a subdirectory. The revision increases by 1000000000, so revisions and
 fencing tokens never go back, and watching clients read their keys again. Start the member as
-usual, or with --start, and add the other members with --join.
+usual, or with --start, and add the other members with --join. A witness is fenced, so that the
+former members cannot form a quorum with it.
 
 If no data directory survives, run the command with an empty one to restore the archive.`,
 		Example: `  kvorum recover --config-file /etc/kvorum/kvorum.yaml --dry-run
@@ -111,6 +115,9 @@ type recoverResult struct {
 	NewRevision int64    `json:"new_revision,omitempty"`
 	Keys        int      `json:"total_key,omitempty"`
 	Kept        string   `json:"previous_data,omitempty"`
+	// WitnessFenced is set if the cluster had a witness and it no longer votes.
+	WitnessFenced bool     `json:"witness_fenced,omitempty"`
+	Warnings      []string `json:"warnings,omitempty"`
 }
 
 func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {
@@ -153,6 +160,7 @@ func (c *recoverCommand) recover(
 	cfg := member.Server
 	o := recovery.Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Survivors: c.survivors, Members: cfg.InitialCluster,
+		Witness: cfg.Witness,
 	}
 	if o.Peers, err = member.PeerClient(); err != nil {
 		return result, err
@@ -184,13 +192,25 @@ func (c *recoverCommand) recover(
 	if err := c.confirm(cmd); err != nil {
 		return result, err
 	}
-	done, err := recoverMember(cmd, cfg, result.Survey, source)
+	done, err := recoverMember(cmd, cfg, result.Survey, source, func(w *store.WitnessSetting) {
+		fenced, errs := result.FenceWitness(cmd.Context(), w)
+		for _, err := range errs {
+			result.Warnings = append(result.Warnings, errhint.OneLine(err.Error()))
+		}
+		result.WitnessFenced = fenced
+	})
+	if result.WitnessFenced {
+		fmt.Fprintln(out, "\nFenced the witness, so that the former members cannot use it.")
+	}
+	for _, warning := range result.Warnings {
+		fmt.Fprintln(out, "\nWARNING: "+warning)
+	}
 	if err != nil {
 		return result, err
 	}
 	result.Revision, result.NewRevision = done.Revision, done.NewRevision
 	result.Keys, result.Kept = done.Keys, done.Kept
-	c.printNextSteps(out, done)
+	c.printNextSteps(out, done, cfg)
 	return result, nil
 }
 
@@ -208,9 +228,11 @@ func (c *recoverCommand) confirm(cmd *cobra.Command) error {
 	return nil
 }
 
-// recoverMember replaces the member's data with that of source.
+// recoverMember replaces the member's data with that of source. It calls fence once, with the
+// witness that the data names.
 func recoverMember(
 	cmd *cobra.Command, cfg server.Config, survey *recovery.Survey, source *recovery.Source,
+	fence func(*store.WitnessSetting),
 ) (restore.Recovered, error) {
 	bar := terminal.NewProgress(cmd.ErrOrStderr())
 	defer bar.End()
@@ -229,15 +251,17 @@ func recoverMember(
 		if err != nil {
 			return restore.Recovered{}, err
 		}
+		fence(done.Witness)
 		return restore.Recovered{
 			Revision: done.Revision, NewRevision: done.NewRevision, Keys: done.Keys,
+			Witness: done.Witness,
 		}, nil
 	}
 	r := restore.Recovery{
 		FS: vfs.Default, DataDir: cfg.DataDir, SourceDir: source.Location, Fatal: fatal,
 		HighestIndex: group.Index(survey.HighestIndex), HighestTerm: group.Term(survey.HighestTerm),
-		HighestRevision: survey.HighestRevision,
-		Lineage:         rand.Text(), Stamp: time.Now().UTC().Format("20060102T150405.000Z"),
+		HighestRevision: survey.HighestRevision, Fence: fence,
+		Lineage: rand.Text(), Stamp: time.Now().UTC().Format("20060102T150405.000Z"),
 		Step:     func(step string) { bar.Show("%s", step) },
 		Progress: byteProgress(bar, "restored"),
 	}
@@ -247,7 +271,7 @@ func recoverMember(
 	return r.Run(cmd.Context())
 }
 
-func (c *recoverCommand) printNextSteps(out io.Writer, done restore.Recovered) {
+func (c *recoverCommand) printNextSteps(out io.Writer, done restore.Recovered, cfg server.Config) {
 	fmt.Fprintf(out, "\nRecovered %s at revision %d. The cluster resumes at revision %d.\n",
 		textutil.Pluralize(done.Keys, "key"), done.Revision, done.NewRevision)
 	if done.Kept != "" {
@@ -258,6 +282,10 @@ func (c *recoverCommand) printNextSteps(out io.Writer, done restore.Recovered) {
 		"On each other machine, stop the member, move its data directory away, and start it with " +
 			"--join and a client URL of this member.",
 		"Verify the cluster with \"kvorum status\".",
+	}
+	if w := done.Witness; w != nil && w.ID != 0 && cfg.Witness == "" {
+		steps = append(steps, fmt.Sprintf("Add a new witness with \"kvorum witness add %s\", "+
+			"unless a member runs with --witness.", shellWord(w.Location)))
 	}
 	if !c.start {
 		steps = append([]string{"Start this member as usual, for example with \"systemctl start " +

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // startThree starts the members a, b and c. flags returns the extra flags of each.
@@ -115,6 +117,55 @@ func TestRecover(t *testing.T) {
 	expect(t, 0, d.recoverWith("--yes"), "Recovered 3 keys")
 	d.start(t)
 	expect(t, 0, d.command("get", "third"), "3")
+}
+
+// TestRecoverWithWitness loses the one of two members that has acknowledged a write alone.
+func TestRecoverWithWitness(t *testing.T) {
+	dir := t.TempDir()
+	share, place := filepath.Join(dir, "witness"), filepath.Join(dir, "archive")
+	await := func(s *served, status int, text string) {
+		t.Helper()
+		for ; t.Context().Err() == nil; retry.For(t.Context(), 10*time.Millisecond) {
+			r := runLine(t, "", s.command("witness", "status")...)
+			if r.status == status && strings.Contains(r.out+r.errOut, text) {
+				return
+			}
+		}
+	}
+	a, _ := newMember(t, dir, "a", "--witness="+share, "--archive="+place)
+	a.start(t)
+	b, _ := newMember(t, dir, "b", "--witness="+share, "--join="+a.client)
+	b.start(t)
+	awaitVoters(t, a.client, 2)
+	await(b, 0, "healthy")
+	expect(t, 0, b.command("put", "first", "1"))
+	b.halt()
+	expect(t, 0, a.command("put", "second", "2"))
+	awaitArchived(t, place, 3)
+	a.halt()
+	expect(t, 1, a.recoverWith("--yes"), "engaged by a", "a quorum with the witness")
+	expect(t, 0, b.recoverWith("--dry-run"), "engaged by a", "The witness shows that")
+
+	if err := os.Rename(share, share+".unmounted"); err != nil {
+		t.Fatal(err)
+	}
+	d, _ := newMember(t, dir, "d", "--archive="+place)
+	expect(t, 0, d.recoverWith("--yes"), "WARNING: failed to fence", "kvorum witness add")
+	expect(t, 0, b.recoverWith("--dry-run"), "The witness could not be read")
+	if err := os.Rename(share+".unmounted", share); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, 0, b.recoverWith("--yes"), "Fenced the witness")
+	expect(t, 0, a.recoverWith("--dry-run"), "fenced by an earlier recovery")
+
+	// With the flag still set, the member works alone, and gets a new witness with a new peer.
+	b.start(t)
+	expect(t, 0, b.command("put", "third", "3"))
+	c, _ := newMember(t, dir, "c", "--join="+b.client)
+	c.start(t)
+	await(c, 0, "healthy")
+	c.halt()
+	expect(t, 0, b.command("put", "fourth", "4"))
 }
 
 func TestRecoverWithoutData(t *testing.T) {

@@ -267,6 +267,7 @@ func (s *Server) open() error {
 	if !have.Complete || alone != nil {
 		have.Complete = true
 		if alone != nil {
+			s.witness.fence()
 			have.ForceNew = datadir.ForceNewDone
 		}
 		if err := s.dir.Write(have); err != nil {

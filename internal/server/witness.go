@@ -48,6 +48,14 @@ func (s *Server) newWitnessGroup() (*witnessGroup, error) {
 	return g, nil
 }
 
+// fence invalidates the witness of the cluster that --force-new-cluster has replaced. It must be
+// called once the whole Raft log has been applied.
+func (g *witnessGroup) fence() {
+	s := g.server
+	witnessctl.FenceAndLog(witness.Provider{}, s.cluster, g.State().Setting, s.cfg.Witness,
+		s.cfg.Logger)
+}
+
 // finishSetup returns once the witness has been added, or an attempt has failed.
 func (g *witnessGroup) finishSetup(ctx context.Context) {
 	g.Settle(ctx)

@@ -203,6 +203,24 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 	awaitWitness(t, "State:suspended", a)
 }
 
+// TestWitnessIsFencedByForceNewCluster forces a new cluster without the member that has engaged
+// the witness, which could otherwise resume alone.
+func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
+	l, flag := &live{t: t}, withWitness(t.TempDir())
+	all := l.bootstrap(flag, flag)
+	a, b := all[0], all[1]
+	awaitWitness(t, witnessAtRest, a, b)
+	b.stopGracefully(t)
+	awaitWitness(t, "SingleCopy:true", a)
+	_ = a.Close()
+	b.cfg.ForceNewCluster = true
+	b = l.reopen(b)
+	<-b.Ready()
+	b.mustPut(t, "k", "1")
+	_ = b.Close()
+	awaitWitness(t, "fenced by a forced new cluster", l.reopen(a))
+}
+
 func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
 	flag := withWitness(t.TempDir())
 	all := (&live{t: t}).bootstrap(flag, flag, flag, flag)

@@ -41,9 +41,9 @@ var (
 	// ErrWitnessTimeout is reported for a call that was abandoned.
 	ErrWitnessTimeout = errors.New("the witness store did not respond in time")
 	// ErrWitnessRolledBack is reported permanently once any member has loaded a record that is
-	// older than one it had seen before.
-	ErrWitnessRolledBack = errors.New("the witness record was rolled back to an older version " +
-		"and can no longer be trusted: replace the witness")
+	// older than one it had seen before, or a forced new cluster has fenced the record.
+	ErrWitnessRolledBack = errors.New("the witness record was rolled back, or fenced by a forced " +
+		"new cluster: replace the witness, or join the new cluster with an empty data directory")
 )
 
 // WitnessHealth is the state of a witness, as observed by one member.
@@ -58,7 +58,7 @@ const (
 	WitnessUnreachable
 	// WitnessMissing means that the record does not exist. It is never recreated.
 	WitnessMissing
-	// WitnessInvalid means that the record is corrupt or was rolled back.
+	// WitnessInvalid means that the record is corrupt, or was rolled back or fenced.
 	WitnessInvalid
 )
 

@@ -83,7 +83,8 @@ type WitnessRecord struct {
 	// LogTerm and LogIndex are the mark: the witness never votes for a log that ends before it.
 	LogTerm  Term  `json:"logTerm"`
 	LogIndex Index `json:"logIndex"`
-	// Invalid is set permanently once a member has found that the record was rolled back.
+	// Invalid is set permanently once a member has found that the record was rolled back, or when
+	// a new cluster is forced.
 	Invalid bool `json:"invalid"`
 }
 

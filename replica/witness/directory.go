@@ -274,6 +274,7 @@ func (d *directory) stage(staged string, data []byte) error {
 		return err
 	}
 	_ = f.Chmod(mode & 0o666) // see mkdir
+	inheritOwner(staged, f)
 	_, err = f.Write(data)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err

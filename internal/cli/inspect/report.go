@@ -67,6 +67,9 @@ type StateReport struct {
 	LogicalBytes   int64              `json:"db_size_bytes"`
 	DiskBytes      uint64             `json:"disk_bytes"`
 	Hash           string             `json:"hash"`
+	// Witness is nil if the cluster has never had one. WitnessVotes is false while it is suspended.
+	Witness      *store.WitnessSetting `json:"-"`
+	WitnessVotes bool                  `json:"-"`
 }
 
 // Check verifies the Raft log and the database. A problem in one does not prevent checking the
@@ -234,6 +237,8 @@ func stateReportOf(in *store.Inspection) *StateReport {
 		Leases: in.Leases, Revision: in.Revision, Compacted: in.Compacted,
 		Keys: in.Keys, LogicalBytes: in.LogicalBytes, DiskBytes: in.DiskBytes,
 		Hash: fmt.Sprintf("%016x", in.Hash),
+
+		Witness: in.Witness, WitnessVotes: in.Position.Config.Witness != 0,
 	}
 	if in.Version != (store.Version{}) {
 		s.Version = in.Version.String()

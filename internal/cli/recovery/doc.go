@@ -1,4 +1,4 @@
-// Package recovery implements the read-only part of kvorum recover. It inspects the surviving
-// members and the archive, selects the source with the newest data, and describes what may be lost.
-// restore.Recovery changes the data directory.
+// Package recovery plans kvorum recover. It inspects the surviving members, the witness and the
+// archive, selects the source with the newest data, and describes what may be lost. It writes only
+// to fence the witness; restore.Recovery changes the data directory.
 package recovery

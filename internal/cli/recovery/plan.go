@@ -43,7 +43,8 @@ func (s *Survey) Newest() (newest *Source) {
 // Choose returns the source to recover from: the one named from, or by default the newest. It
 // returns an error with the remedy if the recovery is unnecessary or cannot run on this member.
 func (s *Survey) Choose(from string) (*Source, error) {
-	voters, alive := 0, 0
+	voters := 0
+	var alive []*Source
 	for _, m := range s.members {
 		if !m.Learner {
 			voters++
@@ -59,7 +60,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		}
 		if source.voter && source.usable() && !seen[source.ID] {
 			seen[source.ID] = true
-			alive++
+			alive = append(alive, source)
 		}
 		if source.State == Unknown {
 			unknown = append(unknown, source.Name)
@@ -77,10 +78,15 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		if chosen = s.Sources[i]; !chosen.usable() && chosen.Problem != errCorruptAlarm.Error() {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
-	case 2*alive > voters && voters > 0:
+	case 2*len(alive) > voters && voters > 0:
 		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum: start "+
 			"them and check the network, and the cluster resumes without data loss; to recover "+
-			"anyway, select a source with --from", alive, voters)
+			"anyway, select a source with --from", len(alive), voters)
+	case 2*len(alive) == voters && s.Witness.votes() && s.Witness.elects(alive):
+		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum with "+
+			"the witness: start them and check their access to the witness, and the cluster "+
+			"resumes without data loss; to recover anyway, select a source with --from", len(alive),
+			voters)
 	case len(unknown) > 0:
 		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix the problem "+
 			"above, or select a source with --from", strings.Join(unknown, " and "))
@@ -134,6 +140,9 @@ func (s *Survey) Losses(source *Source) []string {
 			"they were acknowledged. If the data of these members still exists, start them "+
 			"instead.", after, strings.Join(missing, " and ")))
 	}
+	if loss := s.witnessLoss(source); loss != "" {
+		out = append(out, loss)
+	}
 	if !hasArchive {
 		out = append(out, "No archive was inspected. If the cluster has continuous backup, pass "+
 			"--archive: the archive may have newer data.")
@@ -159,8 +168,22 @@ func (s *Survey) Print(out io.Writer) {
 		}
 		t.Add(source.Name, state, index, term, revision, source.Location)
 	}
+	w := s.Witness
+	if w != nil {
+		state, index, term := w.State, "-", "-"
+		if w.EngagedBy != "" {
+			state += " by " + w.EngagedBy
+		}
+		if w.Index != 0 {
+			index, term = fmt.Sprintf("%d or later", w.Index), strconv.FormatUint(w.Term, 10)
+		}
+		t.Add("witness", state, index, term, "-", w.Location)
+	}
 	t.Print(out)
 	fmt.Fprintln(out)
+	if w != nil && w.Problem != "" {
+		fmt.Fprintf(out, "witness: %s\n", w.Problem)
+	}
 	for _, source := range s.Sources {
 		if source.Problem != "" {
 			fmt.Fprintf(out, "%s: %s\n", source.Name, source.Problem)

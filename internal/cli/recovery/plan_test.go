@@ -1,6 +1,11 @@
 package recovery
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
 
 func TestNewest(t *testing.T) {
 	member := func(term, index uint64, revision int64) *Source {
@@ -23,6 +28,35 @@ func TestNewest(t *testing.T) {
 			if got := (&Survey{Sources: sources}).Newest(); got != c.newer {
 				t.Errorf("%s: the newest is %+v", name, got)
 			}
+		}
+	}
+}
+
+// TestWitnessFindings evaluates records for member 1, whose log ends with entry 10 of term 3.
+func TestWitnessFindings(t *testing.T) {
+	for name, c := range map[string]struct {
+		engagedBy   group.MemberID
+		boot        uint64
+		term, index uint64
+		loss        string // empty if starting the member is enough
+	}{
+		"never used":                  {0, 0, 0, 0, ""},
+		"released":                    {0, 0, 3, 10, ""},
+		"released at a later entry":   {0, 0, 3, 11, "MISSED"},
+		"released in a later term":    {0, 0, 4, 9, "MISSED"},
+		"engaged by this member":      {1, 2, 3, 8, ""},
+		"engaged by a newer disk":     {1, 3, 3, 8, "whether there were any"},
+		"engaged by the peer":         {2, 1, 3, 10, "whether there were any"},
+		"engaged at a later entry":    {2, 1, 3, 11, "MISSED"},
+		"engaged in an obsolete term": {2, 1, 2, 5, ""},
+	} {
+		source := &Source{ID: group.MemberID(1).String(), Term: 3, Index: 10, starts: 2}
+		s := Survey{Witness: &Witness{Term: c.term, Index: c.index, record: group.WitnessRecord{
+			Term: group.Term(c.term), Member: c.engagedBy, Boot: c.boot, Engaged: c.engagedBy != 0,
+		}}}
+		loss, elects := s.witnessLoss(source), s.Witness.elects([]*Source{source})
+		if elects != (c.loss == "") || elects != (loss == "") || !strings.Contains(loss, c.loss) {
+			t.Errorf("%s: elected %t, loss %q", name, elects, loss)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/inspect"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -59,6 +60,10 @@ type Source struct {
 	Time time.Time `json:"time,omitzero"`
 
 	voter, remote, hasQuorum bool
+	// These are known only for a data directory.
+	starts       uint64
+	witness      *store.WitnessSetting
+	witnessVotes bool
 }
 
 func (s *Source) usable() bool {
@@ -80,6 +85,8 @@ type Options struct {
 	Peers   bootstrap.PeerClient
 	// Archive is nil if there is none.
 	Archive archive.Store
+	// Witness is the member's --witness, which is an alternative path to the witness's record.
+	Witness string
 }
 
 // Survey is the result of Inspect.
@@ -87,6 +94,8 @@ type Survey struct {
 	ClusterID string `json:"cluster_id,omitempty"`
 	// Sources starts with the member to recover.
 	Sources []*Source `json:"sources"`
+	// Witness is nil unless the newest data directory names a witness that votes.
+	Witness *Witness `json:"witness,omitempty"`
 	// Empty is set if the data directory of the member to recover is empty.
 	Empty bool `json:"-"`
 	// HighestIndex and HighestRevision cover all sources, and all histories in the archive.
@@ -96,12 +105,14 @@ type Survey struct {
 	members []memberops.Member
 	newest  *Source // the directory from which members came
 	locks   []*inspect.Directory
+
+	witnessFlag string
 }
 
 // Inspect examines all sources without changing them. The surviving members' directories stay
 // locked until Close.
 func Inspect(ctx context.Context, o Options) (*Survey, error) {
-	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil}
+	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, witnessFlag: o.Witness}
 	if s.Empty {
 		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
 			Problem: "the data directory is empty or does not exist"}}
@@ -116,8 +127,13 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 		}
 	}
 	s.addPeers(ctx, o)
+	s.addWitness(ctx)
 	if o.Archive != nil {
 		s.addArchive(ctx, o.Archive)
+	}
+	if w := s.Witness; w != nil {
+		s.HighestIndex = max(s.HighestIndex, w.Index)
+		s.HighestTerm = uint64(w.record.Term)
 	}
 	for _, source := range s.Sources {
 		s.HighestIndex = max(s.HighestIndex, source.Index)
@@ -181,6 +197,8 @@ func (s *Survey) addDirectory(path, name string) error {
 	}
 	if r.State != nil && r.Log != nil {
 		source.Term, source.Index, source.Revision = r.Log.LastTerm, r.Log.Last, r.State.Revision
+		source.starts, source.witness = r.Log.Starts, r.State.Witness
+		source.witnessVotes = r.State.WitnessVotes
 		if s.newest == nil || compare(source, s.newest) > 0 {
 			s.members, s.newest = r.State.Members, source
 		}

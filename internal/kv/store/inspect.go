@@ -26,6 +26,8 @@ type Inspection struct {
 	Position group.Position
 	Members  []Member
 	Alarms   []*pb.AlarmMember
+	// Witness is MemberTable.Witness.
+	Witness *WitnessSetting
 	// Version is the cluster version, or the zero value if it has not been decided.
 	Version   Version
 	Downgrade Downgrade
@@ -85,6 +87,7 @@ func (in *Inspection) load(opts Options) error {
 	}
 	in.Position, in.Members, in.Version, in.Downgrade = pos, g.members.list(), g.version.load(),
 		g.downgrade.load()
+	in.Witness = g.members.load().Witness
 	in.Alarms = alarmsOf(g.alarms.load(), pb.AlarmType_NONE)
 	users := g.auth.current.Load().Table()
 	in.Auth, in.Users, in.Roles = users.Enabled, len(users.Users), len(users.Roles)

@@ -55,6 +55,8 @@ type Result struct {
 	Keys                  int
 	Cluster               uint64
 	Member                group.MemberID
+	// Witness is the witness of the old cluster, or nil. The new cluster has none.
+	Witness *store.WitnessSetting
 }
 
 // Restore creates the data directory with the data as of point p. The directory appears only when
@@ -128,6 +130,7 @@ func (m Member) restoreDatabase(
 	}
 	if err == nil {
 		result.Revision, result.Keys = state.store.Revision(), state.store.Keys()
+		result.Witness = state.store.MemberTable().Witness
 		bump := m.revisionBump(result.Revision, result.Highest)
 		result.NewRevision = result.Revision + bump
 		err = state.store.ResetAsNewCluster(m.Position, m.Members, bump)

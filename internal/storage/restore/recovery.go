@@ -49,6 +49,9 @@ type Recovery struct {
 	Lineage, Stamp string
 	// Fatal is called if the disk fails; see store.Options.
 	Fatal func(error)
+	// Fence is called with Recovered.Witness before the commit point, after which the data
+	// directory no longer names the witness.
+	Fence func(*store.WitnessSetting)
 	// Step is called when a step begins, and Progress while the archive is read.
 	Step     func(description string)
 	Progress archive.Progress
@@ -61,6 +64,8 @@ type Recovered struct {
 	Keys                  int
 	// Kept is a data directory with the member's previous data.
 	Kept string
+	// Witness is the witness of the old cluster, or nil. The recovered cluster has none.
+	Witness *store.WitnessSetting
 }
 
 // Run performs the recovery.
@@ -116,6 +121,7 @@ func (r Recovery) Run(ctx context.Context) (done Recovered, err error) {
 	if err := ctx.Err(); err != nil {
 		return done, err
 	}
+	r.Fence(done.Witness)
 	r.Step("installing the recovered data")
 	return done, member.install(r.options(datadir.StatePath(r.FS, scratch)), pos)
 }
@@ -140,6 +146,7 @@ func (r Recovery) build(
 		return err
 	}
 	done.Revision, done.Keys = state.Revision(), state.Keys()
+	done.Witness = state.MemberTable().Witness
 	done.NewRevision = max(done.Revision, r.HighestRevision) + RevisionBump
 	err = state.ResetAsRecovered(pos, self, done.NewRevision-done.Revision, r.Lineage)
 	return errors.Join(err, state.Close())
