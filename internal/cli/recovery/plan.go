@@ -136,8 +136,8 @@ func (s *Survey) Losses(source *Source) []string {
 			after = fmt.Sprintf("revision %d (%s)", source.Revision,
 				source.Time.UTC().Format(time.RFC3339))
 		}
-		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even if "+
-			"they were acknowledged. If the data of these members still exists, start them "+
+		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even "+
+			"if they were acknowledged. If the data of these members still exists, start them "+
 			"instead.", after, strings.Join(missing, " and ")))
 	}
 	if loss := s.witnessLoss(source); loss != "" {
