@@ -91,8 +91,9 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 	held := s.where(func(m *Member) bool { return m.Following && m.held })
 	switch {
 	case comparison == Failed:
-		return "Do not continue: the data differs. Restart etcd on the members that differ, and " +
-			"report the difference."
+		// A rollback would keep the difference, because checkpoints write it to etcd's database.
+		return "Do not continue: the data differs. Remove each member that differs from the " +
+			"cluster, add it back as etcd with an empty data directory, and report the difference."
 	case len(silent) > 0:
 		return fmt.Sprintf("Start or repair member %s before you replace another one.",
 			silent[0].Name)
