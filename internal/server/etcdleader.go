@@ -9,7 +9,9 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -18,14 +20,57 @@ import (
 // which needs one entry for each.
 const maxEtcdRevocations = 128
 
+const (
+	// etcdCheckpointSeconds is etcd's interval between lease checkpoints. Shorter leases have none.
+	etcdCheckpointSeconds = 300
+	// maxEtcdCheckpoints limits the lease checkpoints in one entry, as in etcd.
+	maxEtcdCheckpoints = 1000
+)
+
+// clearEtcdCheckpoints runs before this member renews leases as the leader of term.
+//
+// etcd 3.5 can hold lease checkpoints that the store does not record. A renewal would not clear
+// them, and the next etcd leader would let the lease expire early.
+func (s *Server) clearEtcdCheckpoints(ctx context.Context, term group.Term) error {
+	if v, _ := s.store.ClusterVersion(); !s.following() ||
+		!etcdapply.PredatesCheckpoints(v.String()) {
+		return nil
+	}
+	return s.orderAllAsEtcd(ctx, term, etcdCheckpointResets(s.store.Leases()))
+}
+
+// etcdCheckpointResets returns the requests that restore the full TTL of every lease for which etcd
+// may have a checkpoint.
+func etcdCheckpointResets(leases []lease.Lease) (out []*pb.InternalRaftRequest) {
+	var all []*pb.LeaseCheckpoint
+	for _, l := range leases {
+		if l.TTL > etcdCheckpointSeconds {
+			all = append(all, &pb.LeaseCheckpoint{ID: int64(l.ID)})
+		}
+	}
+	for chunk := range slices.Chunk(all, maxEtcdCheckpoints) {
+		out = append(out, &pb.InternalRaftRequest{
+			LeaseCheckpoint: &pb.LeaseCheckpointRequest{Checkpoints: chunk},
+		})
+	}
+	return out
+}
+
 // orderAsEtcd proposes a command of the lessor while this member leads in etcd's protocol.
 func (s *Server) orderAsEtcd(ctx context.Context, req *pb.InternalRaftRequest) error {
 	ext, err := command.ExtensionOf(req)
 	if err != nil {
 		return err
 	}
-	for chunk := range slices.Chunk(etcdLeaseRequests(req, ext), maxEtcdRevocations) {
-		err := s.proposeAsEtcdLeader(ctx, ext.Term, chunk)
+	return s.orderAllAsEtcd(ctx, ext.Term, etcdLeaseRequests(req, ext))
+}
+
+// orderAllAsEtcd proposes any number of requests that are valid only in term.
+func (s *Server) orderAllAsEtcd(
+	ctx context.Context, term group.Term, requests []*pb.InternalRaftRequest,
+) error {
+	for chunk := range slices.Chunk(requests, maxEtcdRevocations) {
+		err := s.proposeAsEtcdLeader(ctx, term, chunk)
 		if errors.Is(err, etcdfollow.ErrCutOver) {
 			return store.ErrLeaderChanged
 		}

@@ -193,6 +193,20 @@ func TestEtcdGetsOnlyMembershipChangesThatItCanApply(t *testing.T) {
 	}
 }
 
+func TestCaretakerResetsCheckpointsOfLongLeases(t *testing.T) {
+	leases := []lease.Lease{{ID: -1, TTL: etcdCheckpointSeconds}}
+	for id := range lease.ID(maxEtcdCheckpoints + 1) {
+		leases = append(leases, lease.Lease{ID: id + 1, TTL: etcdCheckpointSeconds + 1})
+	}
+	got := etcdCheckpointResets(leases)
+	want := &pb.LeaseCheckpointRequest{
+		Checkpoints: []*pb.LeaseCheckpoint{{ID: maxEtcdCheckpoints + 1}},
+	}
+	if len(got) != 2 || !proto.Equal(got[1].LeaseCheckpoint, want) {
+		t.Errorf("got %d requests, want a full one followed by %v", len(got), want)
+	}
+}
+
 func TestEtcdGetsNoCheckpointThatShortensALease(t *testing.T) {
 	got := etcdLeaseRequests(&pb.InternalRaftRequest{LeaseCheckpoint: &pb.LeaseCheckpointRequest{
 		Checkpoints: []*pb.LeaseCheckpoint{{ID: 1, Remaining_TTL: 5}, {ID: 2}},

@@ -35,8 +35,13 @@ func (l *Lessor) Revoked(id lease.ID) {
 func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 	// After a linearizable read, an entry of this term has been applied, and with it all proposals
 	// of earlier leaders.
-	if !l.retryInTerm(ctx, func() error { return l.member.CatchUp(ctx) }) ||
-		!l.leads(uint64(term)) {
+	begin := func() error {
+		if err := l.member.CatchUp(ctx); err != nil || l.cfg.BeginTerm == nil {
+			return err
+		}
+		return l.cfg.BeginTerm(ctx, term)
+	}
+	if !l.retryInTerm(ctx, begin) || !l.leads(uint64(term)) {
 		return
 	}
 	l.expirer.Start(time.Now(), uint64(term), l.cfg.Grace, l.member.Store().Leases)

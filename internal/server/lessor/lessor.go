@@ -42,7 +42,9 @@ type Config struct {
 	Grace time.Duration
 	// Granted, if set, is called with the TTL of each granted lease.
 	Granted func(ttl time.Duration)
-	Logger  *slog.Logger
+	// BeginTerm, if set, must succeed before the leader of term renews or expires a lease.
+	BeginTerm func(ctx context.Context, term group.Term) error
+	Logger    *slog.Logger
 }
 
 // Lessor renews and expires leases. It implements lease.Observer and is safe for concurrent use.
