@@ -91,7 +91,8 @@ func etcdChange(r replica.Reconfiguration, now group.Configuration) (*raftpb.Con
 			}, nil
 		}
 	case len(change.Set) == 1:
-		m := store.Member{ID: change.Set[0].ID, PeerURLs: change.Set[0].PeerURLs}
+		row := change.Set[0]
+		m := store.Member{ID: row.ID, PeerURLs: row.PeerURLs, AutoPromote: row.AutoPromote}
 		if is(replica.Reconfiguration{}, store.MemberChange{Set: []store.Member{m}}) {
 			// Some etcd releases overwrite the learner flag, and then cannot promote the member.
 			m.IsLearner = slices.Contains(now.Learners, m.ID)

@@ -29,10 +29,27 @@ var (
 	// authorizesDuringAlarms is the fix that made etcd check permissions even after an alarm was
 	// raised.
 	authorizesDuringAlarms = fix{36, 0, 0}
+	// keepsLearnerFlag is the fix that made etcd keep the learner flag of an updated member.
+	keepsLearnerFlag = fix{31, 12, 0}
 )
 
 func (r release) has(f fix) bool {
 	return r.minor >= oldestMinor && r.patch >= f[r.minor-oldestMinor]
+}
+
+// UpdateClearsLearnerFlag reports whether etcd lists a learner as a voter after an update of its
+// peer URLs. The error wraps ErrAmbiguous if that depends on an unknown patch release.
+func UpdateClearsLearnerFlag(opts Options) (bool, error) {
+	all, err := candidates(opts.ClusterVersion, opts.Version)
+	if err != nil {
+		return false, err
+	}
+	oldest, newest := all[0], all[len(all)-1]
+	if oldest.has(keepsLearnerFlag) != newest.has(keepsLearnerFlag) {
+		return false, fmt.Errorf("%w: etcd %s clears the learner flag of an updated member, and "+
+			"etcd %s keeps it", ErrAmbiguous, oldest, newest)
+	}
+	return !oldest.has(keepsLearnerFlag), nil
 }
 
 // candidates returns the releases that may have written a log, oldest first: the exact one if

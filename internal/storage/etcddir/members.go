@@ -136,12 +136,11 @@ func (d *Directory) replayMembership(stored *Membership) (*Membership, error) {
 		}
 		accepted := m.Apply(c, maxLearners)
 		if accepted && c.Kind == raftpb.ConfChangeUpdateNode &&
-			slices.Contains(final.Learners, c.ID) && d.promotedAfter(e.GetIndex(), c.ID) {
+			slices.Contains(final.Learners, c.ID) && (d.promotedAfter(e.GetIndex(), c.ID) ||
+			stored.wasAdded(c.ID) && !stored.ListsAsLearner(c.ID)) {
 			// Older releases clear the learner flag in the table on an update, and then
 			// reject the promotion.
-			row := m.table[c.ID]
-			row.IsLearner = false
-			m.table[c.ID] = row
+			m.ListAsVoter(c.ID)
 		}
 	}
 	return m, nil

@@ -21,6 +21,9 @@ type Change struct {
 	Member etcdsnap.Member
 	// Promote means that a learner becomes a voter. Member is then ignored.
 	Promote bool
+	// OmitsLearnerFlag is set for an update that describes the member as a voter, as all of etcd's
+	// own updates do. Older releases then clear the flag; see Membership.ListAsVoter.
+	OmitsLearnerFlag bool
 }
 
 // DecodeChange decodes a configuration change entry.
@@ -50,6 +53,7 @@ func DecodeChange(e *raftpb.Entry) (Change, error) {
 			e.GetIndex(), c.ID, cc.GetContext())
 	}
 	c.Member, c.Promote = context.Member, context.IsPromote
+	c.OmitsLearnerFlag = c.Kind == raftpb.ConfChangeUpdateNode && !context.IsLearner
 	c.Member.IsLearner = c.Kind == raftpb.ConfChangeAddLearnerNode
 	return c, nil
 }
@@ -134,6 +138,17 @@ func (m *Membership) Apply(c Change, maxLearners int) bool {
 	}
 	m.table[c.ID] = row
 	return configured
+}
+
+// ListsAsLearner reports whether a member has the learner flag in etcd's member table.
+func (m *Membership) ListsAsLearner(id uint64) bool { return m.table[id].IsLearner }
+
+// ListAsVoter clears the learner flag of an existing member. It remains a learner in Raft, but etcd
+// rejects its promotion and does not count it toward the limit on learners.
+func (m *Membership) ListAsVoter(id uint64) {
+	row := m.table[id]
+	row.IsLearner = false
+	m.table[id] = row
 }
 
 // urlTaken reports whether another member has one of the peer URLs in c.

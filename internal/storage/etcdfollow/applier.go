@@ -87,6 +87,11 @@ func (a *applier) request(e *raftpb.Entry) error {
 		a.add(e, group.Entry{})
 		return nil
 	}
+	if set := req.ClusterMemberAttrSet; set != nil {
+		if err := a.checkPublisher(group.MemberID(set.GetMember_ID())); err != nil {
+			return err
+		}
+	}
 	own := outcome{id: req.GetHeader().GetID(), data: e.GetData()}
 	local := isOwnID(a.self, own.id)
 	d, err := a.resolve(req, local)
@@ -150,12 +155,17 @@ func (a *applier) change(e *raftpb.Entry) error {
 		return err
 	}
 	a.write()
-	rules, result, entry := a.rules(false), new(store.Result), group.Entry{}
-	limit := rules.LearnerLimit(rules.ForFollower(a.store).ClusterVersion)
-	if etcdmigrate.Membership(a.store).Apply(change, limit) {
-		r := etcdmigrate.Reconfiguration(change)
+	r, err := a.resolveChange(change, false)
+	if errors.Is(err, etcdapply.ErrAmbiguous) {
+		r, err = a.resolveChange(change, true)
+	}
+	if err != nil {
+		return err
+	}
+	result, entry := new(store.Result), group.Entry{}
+	if r != nil {
 		entry.Config = &group.ConfigChange{
-			Before: a.pos.Config, Config: reconfigure(a.pos.Config, r), Change: r,
+			Before: a.pos.Config, Config: reconfigure(a.pos.Config, *r), Change: *r,
 		}
 		a.pos.Config = entry.Config.Config
 		a.result.changes = append(a.result.changes, appliedChange{group.Index(e.GetIndex()), raw})
@@ -166,6 +176,28 @@ func (a *applier) change(e *raftpb.Entry) error {
 	a.write()
 	a.result.outcomes = append(a.result.outcomes, outcome{raw.GetId(), e.GetData(), result})
 	return nil
+}
+
+// resolveChange returns the equivalent of a membership change, or nil if etcd rejects it.
+func (a *applier) resolveChange(change etcddir.Change, wait bool) (*group.Reconfiguration, error) {
+	rules := a.rules(wait)
+	options := rules.ForFollower(a.store)
+	return etcdmigrate.ApplyChange(etcdmigrate.Membership(a.store), change,
+		rules.LearnerLimit(options.ClusterVersion), options)
+}
+
+// checkPublisher fails if a member that was never added publishes its attributes. The other members
+// have then accepted a change that this one rejected, and it would miscount the quorum. etcd panics
+// in the same situation.
+func (a *applier) checkPublisher(id group.MemberID) error {
+	table := a.store.MemberTable()
+	if _, exists := table.Lookup(id); exists || table.Removed(id) {
+		return nil
+	}
+	return fmt.Errorf("%w: member %s has started, but is missing from this member's list, most "+
+		"likely because --max-learners is lower than etcd's: remove this member from the cluster, "+
+		"and add it back with an empty data directory and etcd's --max-learners",
+		replica.ErrBroken, id)
 }
 
 // reconfigure returns the configuration after a change of at most one member.

@@ -216,3 +216,54 @@ func TestAmbiguousEntryWaitsForTheVersion(t *testing.T) {
 		}
 	}
 }
+
+func (a *applier) applyChange(change *raftpb.ConfChange) error {
+	r, err := a.apply(job{entries: []*raftpb.Entry{{
+		Index: new(uint64(a.store.Position().Index + 1)), Term: new(uint64(2)),
+		Type: raftpb.EntryConfChange.Enum(), Data: encode(change),
+	}}})
+	if err != nil {
+		return err
+	}
+	return r.outcomes[0].result.(*store.Result).Err
+}
+
+// TestUpdatedLearner checks the voters after an update that makes older releases of etcd list a
+// learner as a voter, and reject its promotion.
+func TestUpdatedLearner(t *testing.T) {
+	promote := &raftpb.ConfChange{
+		Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(3)),
+		Context: []byte(`{"id":3,"isPromote":true}`),
+	}
+	for version, want := range map[string]error{
+		"3.6.11": store.ErrMemberNotLearner, "3.6.12": nil, "": etcdapply.ErrAmbiguous,
+	} {
+		a := newApplier(t, etcdDirectory(t, 1, twoURLs), version)
+		must(t, a.applyChange(changeOf(raftpb.ConfChangeAddLearnerNode, 3, "http://127.0.0.1:3")))
+		err := a.applyChange(changeOf(raftpb.ConfChangeUpdateNode, 3, "http://127.0.0.1:4"))
+		if err == nil {
+			err = a.applyChange(promote)
+		}
+		if !errors.Is(err, want) || a.store.Position().Config.IsVoter(3) != (want == nil) {
+			t.Errorf("%q: got %v and %v, want %v", version, err, a.store.Position().Config, want)
+		}
+		if version != "" { // the updated member no longer counts as a learner
+			second := changeOf(raftpb.ConfChangeAddLearnerNode, 4, "http://127.0.0.1:5")
+			must(t, a.applyChange(second))
+		}
+	}
+}
+
+func TestStopsIfARejectedMemberStarts(t *testing.T) {
+	a := newApplier(t, etcdDirectory(t, 1, twoURLs), "3.6.5")
+	must(t, a.applyChange(&raftpb.ConfChange{
+		Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(2)),
+	}))
+	for id, want := range []error{nil, nil, replica.ErrBroken} { // current, removed and unknown
+		set := &membershippb.ClusterMemberAttrSetRequest{Member_ID: uint64(id + 1)}
+		_, err := a.applyLocal(&pb.InternalRaftRequest{ClusterMemberAttrSet: set})
+		if !errors.Is(err, want) {
+			t.Errorf("member %d: got %v, want %v", id+1, err, want)
+		}
+	}
+}

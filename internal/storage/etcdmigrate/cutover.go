@@ -179,7 +179,7 @@ func Membership(s *store.Store) *etcddir.Membership {
 	var members []etcdsnap.Member
 	for _, m := range table.Rows {
 		members = append(members,
-			etcdsnap.Member{ID: uint64(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsLearner})
+			etcdsnap.Member{ID: uint64(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsManualLearner()})
 	}
 	return etcddir.NewMembership(members, numbers(table.RemovedIDs()))
 }

@@ -60,7 +60,7 @@ func (c *converter) convert(entries []*raftpb.Entry, rules etcdapply.Options) (e
 		if e.GetType() == raftpb.EntryNormal {
 			err = c.request(e, entries[i])
 		} else {
-			err = c.change(e, entries[i])
+			err = c.change(e, entries[i], rules)
 		}
 		if err != nil {
 			return err
@@ -91,13 +91,17 @@ func (c *converter) request(e, out *raftpb.Entry) error {
 		return err
 	}
 	if d.Ambiguous != nil && changed {
-		return fmt.Errorf("entry %d (%s): %w: set KVORUM_ETCD_VERSION to the version that "+
-			"\"etcd --version\" prints for the replaced binary, such as "+
-			"KVORUM_ETCD_VERSION=3.5.21, and retry", e.GetIndex(), command.Describe(d.Command),
-			d.Ambiguous)
+		return fmt.Errorf("entry %d (%s): %w", e.GetIndex(), command.Describe(d.Command),
+			requireVersion(d.Ambiguous))
 	}
 	out.Data = (&group.Batch{Commands: [][]byte{d.Command}}).Encode()
 	return nil
+}
+
+// requireVersion adds the remedy to an error that wraps etcdapply.ErrAmbiguous.
+func requireVersion(err error) error {
+	return fmt.Errorf("%w: set KVORUM_ETCD_VERSION to the version that \"etcd --version\" prints "+
+		"for the replaced binary, such as KVORUM_ETCD_VERSION=3.5.21, and retry", err)
 }
 
 // CheckCommand rejects the command for a request that etcd applies and the store would reject.
@@ -112,23 +116,47 @@ func CheckCommand(e *raftpb.Entry, data []byte) error {
 }
 
 // change converts a membership change.
-func (c *converter) change(e, out *raftpb.Entry) error {
+func (c *converter) change(e, out *raftpb.Entry, rules etcdapply.Options) error {
 	change, err := etcddir.DecodeChange(e)
 	if err != nil {
 		return err
 	}
-	if !c.members.Apply(change, c.maxLearners) {
+	r, err := ApplyChange(c.members, change, c.maxLearners, rules)
+	if err != nil && !errors.Is(err, etcdapply.ErrAmbiguous) { // etcd has left the cluster
+		return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+	}
+	if r == nil {
 		out.Data = new(group.Batch).Encode()
 		return nil
 	}
 	out.Type = raftpb.EntryConfChangeV2.Enum()
-	out.Data, err = group.ProposedChange{Reconfiguration: Reconfiguration(change)}.Encode()
+	out.Data, err = group.ProposedChange{Reconfiguration: *r}.Encode()
 	return err
 }
 
-// Reconfiguration returns the equivalent of a membership change that etcd accepts.
-func Reconfiguration(change etcddir.Change) group.Reconfiguration {
-	var config group.Reconfiguration
+// ApplyChange applies a membership change to members and returns its equivalent, or nil if etcd
+// rejects the change.
+//
+// A learner that etcd lists as a voter becomes a learner with AutoPromote, which has the same
+// meaning until the cutover. If that depends on an unknown patch release, ApplyChange keeps the
+// learner flag, and returns an error that wraps etcdapply.ErrAmbiguous along with the result.
+func ApplyChange(
+	members *etcddir.Membership, change etcddir.Change, maxLearners int, rules etcdapply.Options,
+) (_ *group.Reconfiguration, ambiguous error) {
+	if !members.Apply(change, maxLearners) {
+		return nil, nil
+	}
+	if change.OmitsLearnerFlag && members.ListsAsLearner(change.ID) {
+		switch clears, err := etcdapply.UpdateClearsLearnerFlag(rules); {
+		case errors.Is(err, etcdapply.ErrAmbiguous):
+			ambiguous = requireVersion(err)
+		case err != nil:
+			return nil, err
+		case clears:
+			members.ListAsVoter(change.ID)
+		}
+	}
+	config := new(group.Reconfiguration)
 	var table store.MemberChange
 	ids := []group.MemberID{group.MemberID(change.ID)}
 	rows := []store.Member{memberOf(change.Member)}
@@ -136,6 +164,7 @@ func Reconfiguration(change etcddir.Change) group.Reconfiguration {
 	case change.Kind == raftpb.ConfChangeRemoveNode:
 		config.Remove = ids
 	case change.Kind == raftpb.ConfChangeUpdateNode:
+		rows[0].AutoPromote = !members.ListsAsLearner(change.ID) // ignored for a voter
 		table.Set = rows
 	case change.Promote:
 		config.Add, table.Promote = ids, true
@@ -145,7 +174,7 @@ func Reconfiguration(change etcddir.Change) group.Reconfiguration {
 		config.Add, table.New = ids, rows
 	}
 	config.Context = store.EncodeMemberChange(table)
-	return config
+	return config, ambiguous
 }
 
 func memberOf(m etcdsnap.Member) store.Member {

@@ -108,8 +108,11 @@ func (t *migrator) createDatabase() error {
 	}
 	pos := group.Position{Index: info.Index, Term: group.Term(t.from.Term)}
 	var members []store.Member
+	listed := t.from.Membership()
 	for _, m := range t.from.Members {
-		members = append(members, memberOf(m))
+		row := memberOf(m)
+		row.AutoPromote = t.following && m.IsLearner && !listed.ListsAsLearner(m.ID)
+		members = append(members, row)
 		if m.IsLearner {
 			pos.Config.Learners = append(pos.Config.Learners, group.MemberID(m.ID))
 		} else {
