@@ -71,7 +71,8 @@ func (s *Server) etcdView(_ context.Context, row store.Member) (MemberView, erro
 	} else if s.member.Leadership().Leader == row.ID {
 		role = replica.Leader
 	}
-	v.Role, v.Version, v.Partial = role.String(), cmp.Or(m.Version, APIVersion), true
+	v.Role, v.Version = role.String(), cmp.Or(m.Version, APIVersion)
+	v.Partial, v.Runs = true, m.Runs
 	return v, nil
 }
 

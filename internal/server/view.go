@@ -42,8 +42,9 @@ type MemberView struct {
 	Role  string `json:"role"`
 	Error string `json:"error,omitempty"`
 	// Partial is set before the cutover from etcd, when only the role and the version of the other
-	// members are known.
-	Partial bool `json:"partial,omitempty"`
+	// members are known. Runs is then memberspb.RunsEtcd or memberspb.RunsKvorum.
+	Partial bool   `json:"partial,omitempty"`
+	Runs    string `json:"runs,omitempty"`
 	// Learner is set for a non-voting member. It comes from the member table, so it is valid even
 	// if the member did not respond.
 	Learner bool `json:"learner"`

@@ -3,7 +3,7 @@ import './chart.js';
 import { mayAdminister } from './admin.js';
 import { renderAutopilot } from './autopilot.js';
 import { connection } from './connection.js';
-import { diagnose, faultTolerance, isLowOnDisk, nameOf } from './diagnosis.js';
+import { diagnose, faultTolerance, hasFigures, isLowOnDisk, nameOf } from './diagnosis.js';
 import { h } from './element.js';
 import { bytes, duration, number } from './format.js';
 import { clearAlarm, renderMaintenance } from './maintenance.js';
@@ -211,11 +211,11 @@ function renderMembers(members, alarms) {
               .filter((a) => a.member === m.id)
               .map((a) => h('span', { class: 'role unknown' }, a.alarm)),
           ),
-          m.role === 'unknown'
+          !hasFigures(m)
             ? h(
                 'td',
                 { colspan: columns.length, class: 'why', title: m.error },
-                shortError(m.error ?? ''),
+                m.partial ? describePartial(m) : shortError(m.error ?? ''),
               )
             : columns.map(([name, kind, , value]) =>
                 h('td', { class: kind, 'data-name': name }, value(m)),
@@ -225,6 +225,10 @@ function renderMembers(members, alarms) {
     ),
   );
 }
+
+/** @param {MemberView} m */
+const describePartial = (m) =>
+  `Runs ${m.runs === 'etcd' ? `etcd ${m.version}` : 'Kvorum'}. Statistics are available after the cutover.`;
 
 /**
  * @param {number} used

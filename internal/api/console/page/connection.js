@@ -19,6 +19,8 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {string} [data_dir]
  * @property {string} role
  * @property {string} [error]
+ * @property {boolean} [partial] set before the cutover from etcd: the figures are unknown
+ * @property {string} [runs] with partial, etcd or kvorum
  * @property {boolean} learner whether it is a non-voting member
  * @property {boolean} [auto_promote] whether the learner becomes a voter once it has caught up
  * @property {string} [replaces] the member that the learner will replace

@@ -29,6 +29,9 @@ export const nameOf = (m) => m.name || m.id;
 /** @param {MemberView} m */
 export const isReachable = (m) => m.role !== 'unknown';
 
+/** Whether a member reported its figures, which are 0 otherwise. @param {MemberView} m */
+export const hasFigures = (m) => isReachable(m) && !m.partial;
+
 /** Whether a member has ever run. It publishes its client URLs then. @param {MemberView} m */
 export const hasStarted = (m) => isReachable(m) || m.client_urls.length > 0;
 
@@ -51,7 +54,7 @@ const votes = (m) => !m.learner;
  */
 export function diagnose(view, views = [], compacted = 0) {
   const { members } = view;
-  const reachable = members.find(isReachable);
+  const reachable = members.find(hasFigures);
   const commandFor = (/** @type {string} */ text) => memberCommand(reachable, text);
   /**
    * The command that compacts a member's history, or '' if there is nothing to compact.
@@ -126,8 +129,18 @@ export function diagnose(view, views = [], compacted = 0) {
   const recent = views.filter(({ at }) => at >= since).map((v) => v.view.members);
   // A page that was just opened cannot know yet which conditions persist.
   const justOpened = views.length > 0 && Date.now() - views[0].at < minDuration;
-  for (const m of members.filter(isReachable))
+  for (const m of members.filter(hasFigures))
     diagnoseMember(m, members, justOpened ? null : recent, compactCommand, commandFor, bad, warn);
+  if (members.some((m) => m.partial)) {
+    const etcd = members.filter((m) => m.runs === 'etcd').map(nameOf);
+    warn(
+      'A migration from etcd is in progress. ' +
+        (etcd.length > 0
+          ? `Members that run etcd: ${etcd.join(', ')}.`
+          : 'The cutover is pending.'),
+      commandFor('kvorum migrate status'),
+    );
+  }
   return out.sort((a, b) => Number(a.level === 'warn') - Number(b.level === 'warn'));
 }
 
@@ -202,7 +215,7 @@ function diagnoseMember(m, members, recent, compactCommand, commandFor, bad, war
       podOf(m) ? `kubectl get pvc --namespace ${podOf(m)?.namespace}` : 'df -h',
     );
   }
-  const newest = members.filter(isReachable).map(versionOf).sort(compareVersions).at(-1) ?? '';
+  const newest = members.filter(hasFigures).map(versionOf).sort(compareVersions).at(-1) ?? '';
   if (compareVersions(versionOf(m), newest) < 0) {
     warn(
       `${who} runs ${versionOf(m)} while other members run ${newest}: complete the rolling upgrade.`,

@@ -3,6 +3,7 @@ import './chart.js';
 import { busiest } from './busiest.js';
 import { connection } from './connection.js';
 import { Archive, renderSlow, renderWatchStreams } from './costs.js';
+import { hasFigures } from './diagnosis.js';
 import { diagnostics } from './diagnostics.js';
 import { KvElement, h } from './element.js';
 import { number } from './format.js';
@@ -142,7 +143,7 @@ class Load extends KvElement {
               { key: m.id },
               h('th', { scope: 'row' }, m.name),
               [m.load.watchers, m.load.watch_streams, m.load.pending].map((n) =>
-                h('td', null, number(n ?? 0)),
+                h('td', null, hasFigures(m) ? number(n ?? 0) : '–'),
               ),
             ),
           ),

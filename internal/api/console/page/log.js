@@ -2,7 +2,7 @@
 import { changes } from './changes.js';
 import { waiting } from './cluster.js';
 import { connection } from './connection.js';
-import { leaderOf, nameOf } from './diagnosis.js';
+import { hasFigures, leaderOf, nameOf } from './diagnosis.js';
 import { h } from './element.js';
 import { entries, partsOf } from './entries.js';
 import { bytes, duration, number } from './format.js';
@@ -187,14 +187,13 @@ function renderTracks(members) {
           { class: 'cells' },
           Array.from({ length: last - first }, (_, i) => {
             const end = (first + i + 1) * each - 1;
-            const state =
-              m.role === 'unknown'
-                ? ''
-                : end <= m.applied_index || (end >= newest && m.applied_index === newest)
-                  ? 'applied'
-                  : end <= m.committed_index
-                    ? 'committed'
-                    : '';
+            const state = !hasFigures(m)
+              ? ''
+              : end <= m.applied_index || (end >= newest && m.applied_index === newest)
+                ? 'applied'
+                : end <= m.committed_index
+                  ? 'committed'
+                  : '';
             const saved = snapshotOf(m) > 0 && end <= snapshotOf(m) ? 'saved' : '';
             const term = state && entries.termFrom(end - each + 1, end);
             return h('i', {
@@ -206,7 +205,11 @@ function renderTracks(members) {
         h(
           'small',
           null,
-          m.role === 'unknown' ? 'unreachable' : m.applied_index.toLocaleString('en-US'),
+          m.role === 'unknown'
+            ? 'unreachable'
+            : m.partial
+              ? 'unknown'
+              : m.applied_index.toLocaleString('en-US'),
         ),
         h(
           'small',
@@ -272,7 +275,9 @@ function renderEntries() {
 const describe = (m) =>
   m.role === 'unknown'
     ? `${nameOf(m)} is unreachable`
-    : `${nameOf(m)}, ${m.role}, has applied ${m.applied_index} of ${m.committed_index + m.lag} entries`;
+    : m.partial
+      ? `${nameOf(m)}, ${m.role}; its progress is unknown before the cutover from etcd`
+      : `${nameOf(m)}, ${m.role}, has applied ${m.applied_index} of ${m.committed_index + m.lag} entries`;
 
 /**
  * The last index in a member's snapshot, or 0 if it is unknown.

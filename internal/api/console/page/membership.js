@@ -14,6 +14,9 @@ import { countVotes } from './witness.js';
 
 const members = () => connection.view?.members ?? [];
 
+/** Whether the cluster still uses etcd's protocol, which cannot replace a member in one step. */
+const isMigrating = () => members().some((m) => m.partial);
+
 /** The current status of a member. @param {MemberView} m */
 const current = (m) => members().find(({ id }) => id === m.id) ?? m;
 
@@ -56,7 +59,7 @@ function renderActions(m) {
   return [
     m.role === 'follower' && !m.learner && rowButton('Make leader', name, () => transfer(m)),
     m.learner && !m.auto_promote && rowButton('Promote', name, () => promote(m)),
-    !m.learner && !isReplaced && rowButton('Replace', name, () => replace(m)),
+    !m.learner && !isReplaced && !isMigrating() && rowButton('Replace', name, () => replace(m)),
     members().length > 1 && rowButton('Remove', name, () => remove(m), true),
   ];
 }
@@ -211,7 +214,8 @@ const promote = (m) =>
 
 /** @param {MemberView} m */
 function lagOf(m) {
-  const { lag } = current(m);
+  const { lag, partial } = current(m);
+  if (partial) return 'Its lag is unknown before the cutover from etcd.';
   return lag === 0 ? 'It has caught up.' : `Its lag is ${lag.toLocaleString('en-US')} entries.`;
 }
 
