@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -53,7 +54,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 			"If quorum has been lost again, start this member once without the flag, then with it")
 		return nil, nil
 	default:
-		if err := s.checkForceNewCluster(); err != nil {
+		if err := s.cfg.checkForceNewCluster(s.id, s.store.Members()); err != nil {
 			return nil, err
 		}
 	}
@@ -77,29 +78,28 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 	}, nil
 }
 
-// checkForceNewCluster rejects --force-new-cluster if this member is not in the Raft configuration
-// or another member reports a quorum.
-func (s *Server) checkForceNewCluster() error {
-	table := s.store.MemberTable()
-	if !table.Config.Contains(s.id) {
+// checkForceNewCluster rejects --force-new-cluster if self is not a member, or if another member
+// reports a quorum.
+func (c Config) checkForceNewCluster(self group.MemberID, members []store.Member) error {
+	if !slices.ContainsFunc(members, func(m store.Member) bool { return m.ID == self }) {
 		return fmt.Errorf("%w: the member in %s has no data yet or was removed from the cluster: "+
 			"choose another surviving member, or restore a backup with kvorum restore or kvorum "+
-			"import etcd-snapshot", ErrNoData, s.cfg.DataDir)
+			"import etcd-snapshot", ErrNoData, c.DataDir)
 	}
-	if s.cfg.HasQuorum == nil {
+	if c.HasQuorum == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), quorumProbeTimeout)
 	defer cancel()
 	var wait sync.WaitGroup
-	has := make([]bool, len(table.Rows))
-	for i, m := range table.Rows {
-		if m.ID != s.id {
-			wait.Go(func() { has[i] = s.cfg.HasQuorum(ctx, m.PeerURLs) })
+	has := make([]bool, len(members))
+	for i, m := range members {
+		if m.ID != self {
+			wait.Go(func() { has[i] = c.HasQuorum(ctx, m.PeerURLs) })
 		}
 	}
 	wait.Wait()
-	for i, m := range table.Rows {
+	for i, m := range members {
 		if has[i] {
 			return fmt.Errorf("%w, according to member %s (%s): start this member without "+
 				"--force-new-cluster to let it catch up", ErrHasQuorum, m.ID, m.Name)

@@ -30,7 +30,10 @@ func PrepareDataDir(cfg Config) error {
 // of an etcd leader.
 func (c Config) prepareDataDir() (following bool, err error) {
 	if c.ForceNewCluster {
-		return false, MigrateEtcdDir(c)
+		// A member that is rejected only after the migration would make its peers cut over.
+		target := c.migrationTarget()
+		target.CheckMembers = c.checkForceNewCluster
+		return false, target.Prepare()
 	}
 	var join *etcdmigrate.Join
 	if j := c.Join; j != nil && j.Etcd {

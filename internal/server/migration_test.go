@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -45,6 +46,23 @@ func migrationConfig(fs vfs.FS) Config {
 	return Config{
 		Name: "a", DataDir: "d", FS: fs, MaxLearners: 1,
 		InitialCluster: map[string][]string{"a": {"http://127.0.0.1:22001"}}, Limits: smallLog,
+	}
+}
+
+func TestRejectedForceNewClusterIsNoCutover(t *testing.T) {
+	content, late := etcdDir(t)
+	content["d/member/snap/db"] = late // which lists a second member
+	cfg := migrationConfig(diskOf(t, content)).withDefaults()
+	force := cfg
+	force.ForceNewCluster = true
+	force.HasQuorum = func(context.Context, []string) bool { return true }
+	for range 2 { // on etcd's directory, and then on a follower's
+		if _, err := Open(force); !errors.Is(err, ErrHasQuorum) {
+			t.Fatalf("got %v, want %v", err, ErrHasQuorum)
+		}
+		if following, err := cfg.prepareDataDir(); !following || err != nil {
+			t.Fatalf("the next start does not follow etcd: %v", err)
+		}
 	}
 }
 

@@ -21,7 +21,7 @@ var mutants = []mutant{
 	{
 		name: "unsafe-allowed", rule: "R8",
 		mistake: "--force-new-cluster does not check whether the cluster still has quorum",
-		file:    "internal/server/forcenewcluster.go", from: "if s.cfg.HasQuorum == nil {", to: "if true {",
+		file:    "internal/server/forcenewcluster.go", from: "if c.HasQuorum == nil {", to: "if true {",
 		pkg: "internal/server", tests: "TestForceNewClusterIsRefused",
 	},
 	{

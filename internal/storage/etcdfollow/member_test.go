@@ -105,6 +105,9 @@ func TestMembershipChanges(t *testing.T) {
 	joiner.cutPower()
 	joiner.join = nil
 	joiner.start()
+	eventually(t, "etcd's database to list the new member", func() bool {
+		return joiner.wal.LastSnapshot().Index > 0
+	})
 	change(promote("4"), nil)
 	checkEqual(t, append(all, joiner)...)
 	if config := joiner.Status().Config; len(config.Voters) != 4 || len(config.Learners) != 0 {

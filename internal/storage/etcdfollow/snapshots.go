@@ -25,6 +25,8 @@ const (
 	DefaultCheckpointBytes = 64 << 20
 	// recordBytes is the approximate size in the WAL of an entry without data and of a hard state.
 	recordBytes = 80
+	// overdueBytes exceeds every checkpoint interval.
+	overdueBytes = 1 << 42
 	// catchUpEntries is the number of entries that are kept before a checkpoint, as in etcd.
 	catchUpEntries = 5000
 )
@@ -39,13 +41,27 @@ type checkpoints struct {
 // noteApplied counts applied entries, and requests a checkpoint if one is due. A checkpoint writes
 // the whole database, so the interval grows with the data.
 func (m *Member) noteApplied(entries []*raftpb.Entry) {
-	size := 0
+	var size int64
 	for _, e := range entries {
-		size += len(e.GetData()) + recordBytes
+		size += int64(len(e.GetData())) + recordBytes
+		if m.addsSelf(e) { // --force-new-cluster requires a database that lists this member
+			size += overdueBytes
+		}
 	}
-	if m.checkpoints.walBytes.Add(int64(size)) >= m.checkpointBytes() {
+	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() {
 		signal(m.checkpoints.due)
 	}
+}
+
+// addsSelf reports whether an entry adds this member to a running cluster, or promotes it. The
+// entries that bootstrap a cluster have term 1.
+func (m *Member) addsSelf(e *raftpb.Entry) bool {
+	if e.GetType() == raftpb.EntryNormal || e.GetTerm() == 1 {
+		return false
+	}
+	c, err := etcddir.DecodeChange(e)
+	return err == nil && c.ID == uint64(m.cfg.ID) &&
+		(c.Kind == raftpb.ConfChangeAddNode || c.Kind == raftpb.ConfChangeAddLearnerNode)
 }
 
 func (m *Member) checkpointBytes() int64 {

@@ -34,6 +34,9 @@ type Target struct {
 	// Rules describes how etcd applies the entries in its WAL.
 	Rules  Rules
 	Logger *slog.Logger
+	// CheckMembers, if not nil, is called with the members in etcd's database before a migration
+	// in place. If it fails, the member can still follow an etcd leader at its next start.
+	CheckMembers func(self group.MemberID, members []store.Member) error
 
 	follow bool // set by PrepareFollower
 }
@@ -179,6 +182,15 @@ func (p Target) migrate() (err error) {
 }
 
 func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
+	if p.CheckMembers != nil {
+		var members []store.Member
+		for _, m := range from.Members {
+			members = append(members, memberOf(m))
+		}
+		if err := p.CheckMembers(group.MemberID(from.Log.Member), members); err != nil {
+			return err
+		}
+	}
 	if err := p.checkDiskSpace(dir.Path(), from.Database.SizeBytes()); err != nil {
 		return fmt.Errorf("failed to migrate etcd's data: %w: free up disk space and retry", err)
 	}
