@@ -135,6 +135,9 @@ func (s *survey) describe(m *pb.Member, probes []probe) *Member {
 		ID: memberops.ID(m.ID), Name: memberops.Name(m.Name), Runs: runsUnknown,
 		Learner: memberspb.Learns(m),
 	}
+	if m.Name == "" { // messages must identify the member
+		row.Name = row.ID
+	}
 	p := s.find(probes, m.ID)
 	if p == nil {
 		err := errors.New("the member has not started")

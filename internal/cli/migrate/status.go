@@ -94,6 +94,9 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 		// A rollback would keep the difference, because checkpoints write it to etcd's database.
 		return "Do not continue: the data differs. Remove each member that differs from the " +
 			"cluster, add it back as etcd with an empty data directory, and report the difference."
+	case len(silent) > 0 && phase == Cutover:
+		return fmt.Sprintf("Start Kvorum on member %s, or repair it; etcd cannot rejoin the cluster.",
+			silent[0].Name)
 	case len(silent) > 0:
 		return fmt.Sprintf("Start or repair member %s before you replace another one.",
 			silent[0].Name)
@@ -117,7 +120,17 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 			"member has --hold-upgrade, that starts the cutover, which cannot be undone.",
 			etcd[0].Name)
 	}
-	return fmt.Sprintf("Replace etcd with Kvorum on member %s.", nextToReplace(etcd).Name)
+	next := nextToReplace(etcd)
+	voters := s.where(func(m *Member) bool { return !m.Learner })
+	replaced := s.where(func(m *Member) bool {
+		return !m.Learner && (m.Runs == runsKvorum || m == next)
+	})
+	if 2*len(replaced) > len(voters) && len(held) == 0 {
+		return fmt.Sprintf("Replace etcd with Kvorum on member %s. Unless a member has "+
+			"--hold-upgrade, an outage of the remaining etcd voters then starts the cutover.",
+			next.Name)
+	}
+	return fmt.Sprintf("Replace etcd with Kvorum on member %s.", next.Name)
 }
 
 // nextToReplace selects learners first, because they cannot lead, and the leader last.

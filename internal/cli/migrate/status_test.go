@@ -176,7 +176,8 @@ func TestPhases(t *testing.T) {
 		want    string
 	}{
 		{[]string{"", "", ""}, nil, "ok not-started possible: .* on member m2, or add"},
-		{[]string{"", following, ""}, nil, "ok following possible: Replace .* member m3"},
+		{[]string{"", following, ""}, nil, "ok following possible: Replace .* m3.*an outage"},
+		{[]string{"", following, "", "", ""}, nil, `ok following possible: Replace .* m3\.$`},
 		{[]string{"", following, following}, nil, "ok following possible: .*m1.*cannot be undone"},
 		{[]string{"", following, ""}, notStarted, "unchecked following possible: Start .* m3"},
 		{[]string{following, following, ""}, notStarted, "unchecked unknown unknown: Start"},
@@ -185,6 +186,7 @@ func TestPhases(t *testing.T) {
 			"ok following possible: Restart member m2 without --hold-upgrade",
 		},
 		{[]string{complete, complete, ""}, nil, "ok cutover impossible: .*m3; etcd cannot rejoin"},
+		{[]string{complete, complete, ""}, notStarted, "unchecked cutover .*: Start Kvorum on .*m3"},
 		{[]string{complete, memberspb.PhaseCuttingOver}, nil, "ok cutover impossible: Wait"},
 		{[]string{complete, complete}, nil, "ok complete impossible: None"},
 	} {

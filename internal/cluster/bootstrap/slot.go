@@ -62,7 +62,8 @@ func (m Member) IsAt(peerURLs []string) bool {
 // has lost its data directory.
 func HowToReplace(c *Cluster, lost Member, peerURLs []string) string {
 	return "restore the directory, or run `" + replaceCommand(c, lost, peerURLs) + "` and start " +
-		"this member again while the command waits (with etcdctl: member remove, then member add)"
+		"this member again while the command waits (with etcdctl, or before the cutover from " +
+		"etcd: member remove, then member add)"
 }
 
 // replaceCommand returns the command line that replaces the member old. It lists the other voters
