@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -132,6 +133,11 @@ func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return flags.Explain(err)
 	}
+	state := datadir.StatePath(vfs.Default, member.Server.DataDir)
+	if _, err := os.Stat(state); c.start && err == nil && os.Geteuid() == 0 && !ownedByRoot(state) {
+		return usageErrorf("recover: --start would run the member as root and create files that "+
+			"the owner of %s cannot use: omit --start, or run the command as that user", state)
+	}
 	out := cmd.OutOrStdout()
 	if c.output.JSON() {
 		out = cmd.ErrOrStderr() // the user still has to see what to confirm
@@ -242,12 +248,18 @@ func recoverMember(
 		os.Exit(1)
 	}
 	if survey.Empty {
+		if err := datadir.CheckLogUnused(vfs.Default, cfg.DataDir, cfg.LogDir); err != nil {
+			return restore.Recovered{}, err
+		}
 		cmd.PostRun = ownershipNotice(cfg.DataDir)
 		cfg.Store.Fatal = fatal
 		cfg.InitialCluster = map[string][]string{cfg.Name: cfg.InitialCluster[cfg.Name]}
 		cfg.InitialClusterToken = rand.Text() // former members must not recognize the cluster
 		done, err := server.Restore(cmd.Context(), cfg, cfg.Archive.Store, archive.Point{}, false,
 			byteProgress(bar, "restored"))
+		if err == nil {
+			err = datadir.MoveLog(vfs.Default, cfg.DataDir, cfg.LogDir)
+		}
 		if err != nil {
 			return restore.Recovered{}, err
 		}
@@ -279,8 +291,9 @@ func (c *recoverCommand) printNextSteps(out io.Writer, done restore.Recovered, c
 			done.Kept)
 	}
 	steps := []string{
-		"On each other machine, stop the member, move its data directory away, and start it with " +
-			"--join and a client URL of this member.",
+		"On each other machine, stop the member, move its data directory and any --wal-dir away, " +
+			"and start it with --join and a client URL of this member (with authentication, also " +
+			"--join-user).",
 		"Verify the cluster with \"kvorum status\".",
 	}
 	if w := done.Witness; w != nil && w.ID != 0 && cfg.Witness == "" {

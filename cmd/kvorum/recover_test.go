@@ -113,7 +113,7 @@ func TestRecover(t *testing.T) {
 	// After the loss of all directories, the archive remains.
 	a.halt()
 	c.halt()
-	d, _ := newMember(t, dir, "d", "--archive="+place)
+	d, _ := newMember(t, dir, "d", "--archive="+place, "--wal-dir="+filepath.Join(dir, "wal"))
 	expect(t, 0, d.recoverWith("--yes"), "Recovered 3 keys")
 	d.start(t)
 	expect(t, 0, d.command("get", "third"), "3")
@@ -166,6 +166,31 @@ func TestRecoverWithWitness(t *testing.T) {
 	await(c, 0, "healthy")
 	c.halt()
 	expect(t, 0, b.command("put", "fourth", "4"))
+}
+
+// TestRecoverWithWaitingMembers follows autopilot's advice after two of three members were wiped.
+func TestRecoverWithWaitingMembers(t *testing.T) {
+	dir := t.TempDir()
+	a, b, c := startThree(t, dir, func(string) []string { return []string{"--autopilot"} })
+	peerURL := func(s *served) string {
+		return strings.TrimPrefix(s.args[4], "--listen-peer-urls=")
+	}
+	expect(t, 0, c.command("put", "key", "value"))
+	for _, s := range []*served{a, b, c} {
+		s.halt()
+	}
+	if err := os.RemoveAll(filepath.Join(dir, "b")); err != nil {
+		t.Fatal(err)
+	}
+	// Instead of --join, which fails without a running member, b lists a member that is down.
+	b.args[len(b.args)-1] = fmt.Sprintf("--initial-cluster=b=%s,a=%s", peerURL(b), peerURL(a))
+	b.run(t)
+	for !strings.Contains(runLine(t, "", c.recoverWith("--dry-run")...).out, "for autopilot") {
+		if len(b.result) > 0 || !retry.For(t.Context(), 10*time.Millisecond) {
+			t.Fatalf("b is never reported as waiting:\n%s", b.log)
+		}
+	}
+	expect(t, 0, c.recoverWith("--yes"), "Recovered 1 key")
 }
 
 func TestRecoverWithoutData(t *testing.T) {

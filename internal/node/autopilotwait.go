@@ -208,8 +208,9 @@ func (w *waiter) lookUp(ctx context.Context) (autopilot.Poll, error) {
 			"removed, start it with --join and an empty --data-dir (%s)", ErrNotRepaired,
 			cluster.ID, strings.Join(own, ","), w.request.Reason)
 	case err == nil && slot.ID == 0:
-		return autopilot.Poll{Refusal: "this member was removed from the cluster: to add it " +
-			"again, run \"kvorum member add\""}, nil
+		return autopilot.Poll{Refusal: "this member is no longer in the cluster, because it was " +
+			"removed or the cluster was recovered: restart it with --join and an empty " +
+			"--data-dir, or run \"kvorum member add\""}, nil
 	case err == nil && w.request.Empty && !hasInitialMembers(cluster):
 		return autopilot.Poll{Cluster: cluster.ID, Grant: &autopilot.Grant{
 			ID: group.MemberID(slot.ID), Members: cluster.Members,

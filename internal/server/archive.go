@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// archiveScratch is the subdirectory of the data directory used by restore tests.
-	archiveScratch    = "archive-try"
 	scratchCacheBytes = 4 << 20
 	// archiveFlushTimeout limits how long shutdown waits for the archive to be flushed.
 	archiveFlushTimeout = 300 * time.Millisecond
@@ -46,7 +44,7 @@ func Restore(
 
 // startArchiver starts continuous backup, if an archive is configured.
 func (s *Server) startArchiver(ctx context.Context) {
-	scratch := s.cfg.FS.PathJoin(datadir.Home(s.cfg.FS, s.cfg.DataDir), archiveScratch)
+	scratch := s.cfg.FS.PathJoin(datadir.Home(s.cfg.FS, s.cfg.DataDir), datadir.ArchiveScratch)
 	if err := s.cfg.FS.RemoveAll(scratch); err != nil { // left over after a crash
 		s.cfg.Logger.Warn("failed to remove the temporary directory of a restore test", "error", err)
 	}

@@ -282,7 +282,7 @@ func TestScratchIsRemoved(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	left := fs.PathJoin(cfg.DataDir, archiveScratch)
+	left := fs.PathJoin(cfg.DataDir, datadir.ArchiveScratch)
 	if err := fs.MkdirAll(left, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +305,7 @@ type breaking struct {
 
 // fails returns the error to inject for a write to name.
 func (b *breaking) fails(name string) error {
-	if strings.Contains(name, archiveScratch) && b.left.Add(-1) < 0 {
+	if strings.Contains(name, datadir.ArchiveScratch) && b.left.Add(-1) < 0 {
 		return fmt.Errorf("write %s: %w", name, syscall.ENOSPC)
 	}
 	return nil
@@ -319,7 +319,7 @@ func (b *breaking) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 }
 
 func (b *breaking) RemoveAll(name string) error {
-	if strings.HasSuffix(name, archiveScratch) { // called before and after each test
+	if strings.HasSuffix(name, datadir.ArchiveScratch) { // called before and after each test
 		b.left.Store(3 * b.begun.Add(1) / 2)
 	}
 	return b.FS.RemoveAll(name)

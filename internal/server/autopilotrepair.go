@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -55,6 +56,10 @@ func (s *Server) assess(ctx context.Context, table store.MemberTable) autopilot.
 		if r, ok := reports[p.Member]; ok && r.Damage == "" {
 			c.Healthy = append(c.Healthy, p.Member)
 		}
+	}
+	if w := s.witnessStatus(); w != nil && w.Engaged &&
+		s.member.Leadership().Role == replica.Leader {
+		c.EngagedBy = s.id
 	}
 	c.Now = time.Now()
 	return c

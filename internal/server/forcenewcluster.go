@@ -130,8 +130,8 @@ func (s *Server) checkLineage(t store.MemberTable, g transport.Greeting) error {
 	if len(s.cfg.AdvertiseClientURLs) > 0 {
 		at = s.cfg.AdvertiseClientURLs[0]
 	}
-	return fmt.Errorf("%w: the data of member %s predates --force-new-cluster: to rejoin, move "+
-		"its --data-dir away and start it with --join %s",
+	return fmt.Errorf("%w: the data of member %s predates \"kvorum recover\" or "+
+		"--force-new-cluster: to rejoin, move its --data-dir away and start it with --join %s",
 		transport.ErrLeftBehind, g.From, at)
 }
 

@@ -38,7 +38,8 @@ type Advice struct {
 const (
 	adviceOtherCluster = "check that both members are configured for the same cluster (for " +
 		"kvorum serve, --initial-cluster and --initial-cluster-token)"
-	adviceOtherMember = "check the peer URLs configured for each member"
+	adviceOtherMember = "this is expected while a member is replaced at the same address; " +
+		"otherwise check the peer URLs configured for each member"
 )
 
 // Config configures a gRPC transport.

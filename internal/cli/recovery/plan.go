@@ -78,7 +78,8 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		if chosen = s.Sources[i]; !chosen.usable() && chosen.Problem != errCorruptAlarm.Error() {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
-	case 2*len(alive) > voters && voters > 0:
+	case 2*len(alive) > voters && voters > 0 && chosen.State != Restorable:
+		// If the archive is newer than a quorum, those members have lost committed entries.
 		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum: start "+
 			"them and check the network, and the cluster resumes without data loss; to recover "+
 			"anyway, select a source with --from", len(alive), voters)

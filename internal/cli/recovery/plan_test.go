@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -58,5 +59,17 @@ func TestWitnessFindings(t *testing.T) {
 		if elects != (c.loss == "") || elects != (loss == "") || !strings.Contains(loss, c.loss) {
 			t.Errorf("%s: elected %t, loss %q", name, elects, loss)
 		}
+	}
+}
+
+// TestArchiveNewerThanQuorum covers a member that has bootstrapped again after losing its data.
+func TestArchiveNewerThanQuorum(t *testing.T) {
+	archive := &Source{State: Restorable, Term: 2, Index: 9}
+	s := &Survey{
+		Sources: []*Source{{State: Stopped, Term: 2, Index: 7, voter: true}, archive},
+		members: make([]memberops.Member, 1),
+	}
+	if got, err := s.Choose(""); got != archive || err != nil {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }

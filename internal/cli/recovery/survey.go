@@ -18,7 +18,9 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -171,6 +173,8 @@ func (s *Survey) addDirectory(path, name string) error {
 	case errors.Is(err, datadir.ErrDamaged):
 		source.fail(Unusable, err)
 		return nil
+	case errors.Is(err, datadir.ErrForeign) && etcdmigrate.HasEtcdData(vfs.Default, path):
+		return usage.Errorf("%s holds etcd's data: %s", path, forceNewAdvice)
 	case err != nil:
 		return usage.Errorf("%w: specify a member's data directory, and run this command as root "+
 			"or as the user that runs the member", err)
@@ -179,6 +183,10 @@ func (s *Survey) addDirectory(path, name string) error {
 	if dir.IsHost() {
 		return usage.Errorf("%s belongs to an application built on package host: see "+
 			"docs/guides/raft-library-recovery.md", path)
+	}
+	if dir.Identity.Etcd.Following {
+		return usage.Errorf("%s belongs to a member that has not completed its migration from "+
+			"etcd: %s", path, forceNewAdvice)
 	}
 	r := inspect.Check(dir)
 	source.Name, source.ID = r.Name, r.Member
@@ -205,6 +213,10 @@ func (s *Survey) addDirectory(path, name string) error {
 	}
 	return nil
 }
+
+// forceNewAdvice is the remedy for a directory whose Raft log is still in etcd's format.
+const forceNewAdvice = "start the other members or, if a majority is lost, start the member " +
+	"with the newest data once with --force-new-cluster"
 
 var errCorruptAlarm = errors.New("a CORRUPT alarm names this member, so its data differs from " +
 	"that of other members")
@@ -277,10 +289,27 @@ func (s *Source) query(
 			s.fail(Unreachable, cmp.Or(errors.Unwrap(err), err))
 		default:
 			s.fail(Unknown, err)
+			if waiting := waitingMember(ctx, peers, u); waiting.Instance != "" {
+				s.fail(Unusable, fmt.Errorf("waiting for autopilot: %s", waiting.Reason))
+				return ""
+			}
 		}
 	}
 	s.hasQuorum = s.State == Unknown && hasQuorum(ctx, peers, m)
 	return ""
+}
+
+// waitingMember returns the request of a member that has no usable data and waits to be replaced,
+// or the zero value.
+func waitingMember(
+	ctx context.Context, peers bootstrap.PeerClient, url string,
+) (r autopilot.Request) {
+	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
+	defer cancel()
+	if peers.Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) != nil {
+		return autopilot.Request{}
+	}
+	return r
 }
 
 func (s *Survey) addArchive(ctx context.Context, from archive.Store) {

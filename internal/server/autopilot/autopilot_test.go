@@ -62,6 +62,10 @@ func TestR44Plan(t *testing.T) {
 			twoMembers(c)
 			c.Table.Config.Witness = 99
 		}, newID, nil},
+		"only copy of writes with a witness": {func(c *Cluster, _ *Request) {
+			twoMembers(c)
+			c.Table.Config.Witness, c.EngagedBy = 99, 3
+		}, 0, ErrNoQuorum},
 		"still alive": {
 			func(c *Cluster, _ *Request) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
 		},

@@ -52,6 +52,9 @@ type Cluster struct {
 	// Active lists the members that respond to the leader. Healthy lists those of them that have
 	// verified their files and have no CORRUPT alarm. Both are empty without a quorum.
 	Active, Healthy []group.MemberID
+	// EngagedBy is the leader if it has committed entries with the witness in place of a peer, and
+	// that peer has not caught up. It is 0 on the other members.
+	EngagedBy group.MemberID
 	// DatabaseBytes is the size of the database on disk.
 	DatabaseBytes int64
 	// Interval is the minimum time between two replacements.
@@ -168,6 +171,11 @@ func (c Cluster) MayReplace(old store.Member) error {
 		return fmt.Errorf("%w: %d of %d voting members are down or damaged (%s): start them or, "+
 			"if their data is lost, run \"kvorum recover\"", ErrNoQuorum, len(missing),
 			len(c.Table.Config.Voters), strings.Join(missing, ", "))
+	}
+	if c.EngagedBy == old.ID {
+		// The others respond, but the witness would deny them its vote.
+		return fmt.Errorf("%w: they lack writes that this member acknowledged with the witness, "+
+			"and must catch up first", ErrNoQuorum)
 	}
 	for _, m := range c.Table.Rows {
 		replaces := m.Replaces != 0 || m.AutoPromote && m.ID == c.State.Last.New

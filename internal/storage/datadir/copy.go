@@ -78,6 +78,19 @@ func copyFile(fs vfs.FS, from, to string) error {
 	return errors.Join(durable.Replace(fs, to, bufio.NewReader(source)), source.Close())
 }
 
+// RemoveRecoveryLeftovers deletes the temporary directory and the incomplete copies of recoveries
+// that were interrupted.
+func (d *Dir) RemoveRecoveryLeftovers() error {
+	names, err := d.fs.List(d.home)
+	for _, name := range names {
+		if strings.TrimSuffix(name, tempSuffix) == RecoveryScratch ||
+			strings.HasPrefix(name, RecoveryCopyPrefix) && strings.HasSuffix(name, tempSuffix) {
+			err = errors.Join(err, d.fs.RemoveAll(d.join(name)))
+		}
+	}
+	return err
+}
+
 // RestoreOwner gives the files that root has created in the Raft log, in the database and below the
 // extra paths to the owner of the identity file, who runs the member.
 func (d *Dir) RestoreOwner(extra ...string) {

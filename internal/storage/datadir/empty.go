@@ -11,6 +11,23 @@ import (
 // unfinishedDir marks a directory that an import has started to fill.
 const unfinishedDir = "UNFINISHED-IMPORT"
 
+// Names of the directories that Kvorum creates next to the identity file. They can outlast the
+// member, for example when autopilot replaces it, and must not keep a new member from starting.
+const (
+	// RecoveryCopyPrefix starts the name of the copy that kvorum recover keeps.
+	RecoveryCopyPrefix = "before-recovery-"
+	// RecoveryScratch and ArchiveScratch are the temporary directories of kvorum recover and of a
+	// restore test.
+	RecoveryScratch = "recovery.tmp"
+	ArchiveScratch  = "archive-try"
+)
+
+func isAuxiliary(name string) bool {
+	name = strings.TrimSuffix(name, tempSuffix)
+	return name == fixturesDir || name == RecoveryScratch || name == ArchiveScratch ||
+		strings.HasPrefix(name, RecoveryCopyPrefix)
+}
+
 // ignoredNames are the files that file systems, network storage and file managers create in
 // otherwise empty directories. Names that start with a dot are ignored too.
 var ignoredNames = []string{
@@ -56,7 +73,7 @@ func (d *Dir) checkEmpty(known ...string) error {
 			func(n string) bool { return n != logDir && n != stateDir })
 	}
 	names = slices.DeleteFunc(names, func(n string) bool {
-		return n == lockFile || n == identityNew || n == fixturesDir || isIgnored(n) ||
+		return n == lockFile || n == identityNew || isAuxiliary(n) || isIgnored(n) ||
 			strings.HasPrefix(n, bootstrapFile) || slices.Contains(known, n) ||
 			d.isEmpty(d.join(n), emptyDepth)
 	})

@@ -105,3 +105,33 @@ func TestCheckUsableRejectsALockedDirectory(t *testing.T) {
 		t.Errorf("got %v, want ErrInUse", err)
 	}
 }
+
+// TestKeepAfterRecovery replaces a member whose directory holds the files of earlier recoveries.
+func TestKeepAfterRecovery(t *testing.T) {
+	fs := memberFiles(t, "")
+	remains := map[string]bool{
+		RecoveryCopyPrefix + "1": true, RecoveryCopyPrefix + "2" + tempSuffix: false,
+		RecoveryScratch: false, RecoveryScratch + tempSuffix: false, ArchiveScratch: true,
+	}
+	for name := range remains {
+		if err := errors.Join(durable.MakeDir(fs, "data/"+name),
+			durable.Replace(fs, "data/"+name+"/file", strings.NewReader("text"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := Keep(fs, "data", "", "new"); err != nil {
+		t.Fatal(err)
+	}
+	d, err := Open(fs, "data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(d.RemoveRecoveryLeftovers(), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range remains {
+		if got := !absent(fs, "data/"+name); got != want {
+			t.Errorf("%s exists: %v, want %v", name, got, want)
+		}
+	}
+}

@@ -116,3 +116,43 @@ func (d *Dir) makeLogDir(dir string) error {
 	}
 	return nil
 }
+
+// CheckLogUnused returns an error if a new member at path cannot keep its Raft log in walDir.
+func CheckLogUnused(fs vfs.FS, path, walDir string) error {
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	return d.checkLogUnused()
+}
+
+// MoveLog moves the Raft log of a restored data directory from the default location to walDir,
+// which may be on another file system. An empty walDir leaves the log in place.
+func MoveLog(fs vfs.FS, path, walDir string) (err error) {
+	if walDir == "" {
+		return nil
+	}
+	d, err := Open(fs, path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	id, err := d.Read()
+	if err != nil {
+		return err
+	}
+	from := d.LogPath()
+	if id.LogDir = walDir; id.LogPath(fs, path) == from {
+		return d.Write(id)
+	}
+	if err := d.PrepareLog(walDir); err != nil {
+		return err
+	}
+	if err := copyTree(fs, from, d.LogPath()); err != nil {
+		return fmt.Errorf("failed to copy the Raft log to %s: %w", d.LogPath(), err)
+	}
+	chownLike(fs, path, walDir, logDir)
+	if err := d.Write(id); err != nil {
+		return err
+	}
+	chownLike(fs, path, d.home, identityFile)
+	return d.clear(from)
+}

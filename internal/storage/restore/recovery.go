@@ -18,12 +18,6 @@ import (
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// Names of the directories that a Recovery creates next to the identity file.
-const (
-	scratchName = "recovery.tmp"
-	keptPrefix  = "before-recovery-"
-)
-
 // replayBytes limits the size of each read from the Raft log.
 const replayBytes = 4 << 20
 
@@ -75,8 +69,8 @@ func (r Recovery) Run(ctx context.Context) (done Recovered, err error) {
 		return done, err
 	}
 	home := datadir.Home(r.FS, r.DataDir)
-	scratch := r.FS.PathJoin(home, scratchName)
-	done.Kept = r.FS.PathJoin(home, keptPrefix+r.Stamp)
+	scratch := r.FS.PathJoin(home, datadir.RecoveryScratch)
+	done.Kept = r.FS.PathJoin(home, datadir.RecoveryCopyPrefix+r.Stamp)
 	defer func() {
 		dir.RestoreOwner(done.Kept)
 		err = errors.Join(err, r.FS.RemoveAll(scratch), dir.Close())
@@ -86,7 +80,7 @@ func (r Recovery) Run(ctx context.Context) (done Recovered, err error) {
 		return done, err
 	}
 	dir.SetLogDir(id.LogDir)
-	if err := r.FS.RemoveAll(scratch); err != nil { // left over after a crash
+	if err := dir.RemoveRecoveryLeftovers(); err != nil {
 		return done, err
 	}
 	r.Step("copying the current data to " + done.Kept)
