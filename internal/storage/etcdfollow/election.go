@@ -17,7 +17,7 @@ import (
 // pre-vote, in turn with the other Kvorum voters, until a quorum responds. Members that still have
 // a leader ignore these requests.
 //
-// If a quorum responds but a voter with a newer log rejects the pre-vote, that voter is told to
+// If a quorum responds but a voter with a newer log rejects the pre-vote, that voter is made to
 // campaign now, instead of when its own timer expires.
 //
 // These rules only start elections earlier, so they cannot affect Raft's safety.
