@@ -138,6 +138,9 @@ func TestWitness(t *testing.T) {
 		if count >= len(witnessFaults) && random.IntN(2) == 0 {
 			l.fault, a = fault.name+", follower", 1-leader
 		}
+		if count%len(witnessFaults) == 0 { // the faults that are timed require a working witness
+			retry.For(t.Context(), time.Until(l.crashed.Add(l.witness.warmUp)))
+		}
 		began := time.Now()
 		for _, member := range l.members {
 			if !member.Running() {

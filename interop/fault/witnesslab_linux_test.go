@@ -51,6 +51,8 @@ type witnessServer struct {
 	impair func(member int, how impairment)
 	// crash stops the server without warning, and restarts it.
 	crash func()
+	// warmUp is the time after a crash during which the server can stall writes.
+	warmUp time.Duration
 }
 
 type impairment int
@@ -219,6 +221,7 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 			l.must(server.Kill())
 			start()
 		},
+		warmUp: 25 * time.Second,
 	}
 }
 

@@ -334,7 +334,7 @@ func (c *cluster) status(ctx context.Context, m *member) (*clientv3.StatusRespon
 	return c.maintenance(m).Status(ctx, "")
 }
 
-// maintenance uses the member's existing connection, whereas the client's own methods open a new one.
+// maintenance uses the member's existing connection. The client's own methods open a new one.
 func (c *cluster) maintenance(m *member) clientv3.Maintenance {
 	client := c.clientOf(m)
 	remote := clientv3.RetryMaintenanceClient(client, client.ActiveConnection())
