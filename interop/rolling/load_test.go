@@ -15,6 +15,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -99,14 +100,16 @@ func (l *load) runWrites(ctx context.Context, clients []*clientv3.Client) {
 }
 
 // runWatch checks that a watch of all keys delivers every revision once and in order. The client
-// resumes it on other members; it is created again only if its auth token is rejected.
+// resumes it on other members; it is created again only if its auth token is rejected, or if the
+// login that precedes the watch fails during an election.
 func (l *load) runWatch(ctx context.Context, client *clientv3.Client) {
 	for ; ctx.Err() == nil; retry.For(ctx, 100*time.Millisecond) {
 		watcher := clientv3.NewWatcher(client)
 		for resp := range watcher.Watch(ctx, "", clientv3.WithPrefix(),
 			clientv3.WithRev(l.watched.Load()+1)) {
 			if err := resp.Err(); err != nil && ctx.Err() == nil {
-				if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) {
+				if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) &&
+					!isUnavailable(err) {
 					l.t.Errorf("the watch failed: %v", err)
 				}
 			}
@@ -120,6 +123,11 @@ func (l *load) runWatch(ctx context.Context, client *clientv3.Client) {
 		}
 		_ = watcher.Close()
 	}
+}
+
+func isUnavailable(err error) bool {
+	var known rpctypes.EtcdError
+	return errors.As(err, &known) && known.Code() == codes.Unavailable
 }
 
 // runLease keeps a lease alive, and checks that it does not expire within its TTL of a renewal.
