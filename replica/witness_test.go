@@ -210,6 +210,7 @@ func TestWitnessFailover(t *testing.T) {
 				}
 				for _, n := range lost {
 					g.net.Isolate(n.id, true)
+					synctest.Wait() // a heartbeat that arrives later would refute PeerDown
 					for _, other := range g.nodes {
 						if c.kill {
 							other.PeerDown(n.id)

@@ -108,6 +108,7 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 		}
 		close(opened)
 		<-changed
+		synctest.Wait()
 		if native.leader = 0; !s.HasLeader() {
 			t.Error("requests that require a leader fail before the first election")
 		}

@@ -129,7 +129,8 @@ func TestCrashAtEveryChange(t *testing.T) {
 				status = writeArchive(t, newCrashing(store, at%7, made), m, 2)
 				store.setUnavailable(false)
 				checkArchived(t, store, m, status, what+", and again")
-				writeArchive(t, store, m, 2*int(maxRetryDelay/time.Second)+5)
+				// If the crash left no proof of who wrote the archive, the recorder waits first.
+				writeArchive(t, store, m, int(takeoverDelay/time.Second)+5)
 				mustVerify(t, store)
 				all := m.state(group.Index(len(m.entries)))
 				if got, _, err := restore(t, store, Point{}); err != nil ||
