@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // Environment variables that name an existing executable to use instead of building one.
@@ -96,6 +97,9 @@ func (b Builder) build(ctx context.Context, variable, module, name, pkg string) 
 	return b.Build(ctx, module, name, pkg)
 }
 
+// building serializes the builds of parallel tests, which share a temporary file name.
+var building sync.Mutex
+
 // Build compiles one package of the module in a directory below Repo, and
 // returns the absolute path of the executable.
 func (b Builder) Build(ctx context.Context, module, name, pkg string) (string, error) {
@@ -103,6 +107,8 @@ func (b Builder) Build(ctx context.Context, module, name, pkg string) (string, e
 	if err != nil {
 		return "", fmt.Errorf("build %s: %w", name, err)
 	}
+	building.Lock()
+	defer building.Unlock()
 	// Other processes may be running the executable, so replace it atomically.
 	fresh := fmt.Sprintf("%s.%d", out, os.Getpid())
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", fresh, pkg)
