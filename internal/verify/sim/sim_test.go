@@ -124,7 +124,7 @@ var recordedSeeds = map[string]uint64{
 	"eager-expiry":           15,
 	"unasked-apply":          10,
 	"leader-commit-read":     23,
-	"witness-unengaged-read": 69,
+	"witness-unengaged-read": 590,
 }
 
 // mustCatch returns a run among o's seeds that catches a mutant. It tries the recorded seed first.

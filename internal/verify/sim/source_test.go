@@ -72,7 +72,7 @@ var sourceMutants = []sourceMutant{
 		new:  "(BUG || written) && w.writing.Engaged {",
 	},
 	{
-		name: "witness-unengaged-read", rule: "R47", seeds: 300, witness: true,
+		name: "witness-unengaged-read", rule: "R47", seeds: 3000, witness: true,
 		bug:  "the witness confirms reads before it is engaged",
 		file: "../../../replica/core/witnesslead.go",
 		old:  "if w.counting(c) {\n\t\tw.respond",
