@@ -79,13 +79,19 @@ func (m *Member) Demote(ctx context.Context, name string) error {
 
 // Remove removes a member, which then stops with ErrRemoved.
 func (m *Member) Remove(ctx context.Context, name string) error {
-	return m.change(ctx, func(b *memberTable, _ []Peer) (replica.Reconfiguration, []Peer, error) {
+	var id MemberID
+	err := m.change(ctx, func(b *memberTable, _ []Peer) (replica.Reconfiguration, []Peer, error) {
 		p, known := b.named(name)
 		if !known {
 			return replica.Reconfiguration{}, nil, fmt.Errorf("%w: %q", ErrNoSuchMember, name)
 		}
-		return replica.Reconfiguration{Remove: []MemberID{p.ID}}, nil, nil
+		id = p.ID
+		return replica.Reconfiguration{Remove: []MemberID{id}}, nil, nil
 	})
+	if id == m.id && errors.Is(err, ErrRemoved) {
+		return nil // the peers confirmed the removal before this member could apply it
+	}
+	return err
 }
 
 // TransferLeadership transfers leadership to the named member, or to the most up-to-date one if

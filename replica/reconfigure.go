@@ -15,6 +15,9 @@ import (
 // same classes as for Propose. The rejections are ErrConfigChanged, ErrReconfiguring, ErrNoVoters,
 // ErrNotMember, ErrNotStarted, ErrTooManyMembers, ErrBadChange, ErrNoLeader, ErrNotSent, and any
 // error from the state machine's CheckConfig.
+//
+// A member that removes itself can stop before it applies the change; see HandleRemoved. The error
+// then wraps ErrUnknown and ErrRemoved: the member was removed, but possibly by another change.
 func (m *Member) Reconfigure(ctx context.Context, r Reconfiguration) (any, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
@@ -46,6 +49,9 @@ func (m *Member) reconfigureOnce(ctx context.Context, r Reconfiguration) (any, e
 	}
 	if err == nil {
 		return c.Result()
+	}
+	if errors.Is(m.Err(), ErrRemoved) {
+		err = fmt.Errorf("%w: %w", ErrStopped, m.Err())
 	}
 	acked := m.wait(context.Background(), c.Abandon()) == nil
 	return c.AbandonResult(err, acked)

@@ -128,6 +128,37 @@ func growAndShrink(t *testing.T, partition bool) {
 	}
 }
 
+// TestSelfRemovalWithoutTheCommit removes a follower at its own request, while it receives nothing
+// from the leader.
+func TestSelfRemovalWithoutTheCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := groupOf(t, 3)
+		defer g.close()
+		leader := g.leader()
+		i := slices.IndexFunc(g.nodes, func(n *node) bool { return n != leader })
+		leaving := g.nodes[i]
+		add(t, leaving, 1)
+		g.nodes = slices.Delete(g.nodes, i, i+1)
+		defer leaving.Close()
+		g.net.SetFaults(leader.id, leaving.id, transport.Faults{Cut: true})
+
+		done := make(chan error)
+		go func() {
+			done <- reconfigure(t, leaving, Reconfiguration{Remove: []MemberID{leaving.id}})
+		}()
+		time.Sleep(200 * time.Millisecond) // fake time
+		for _, n := range g.nodes {
+			if n.Status().Config.Contains(leaving.id) {
+				t.Errorf("member %d has not applied the removal", n.id)
+			}
+			leaving.HandleRemoved(n.id)
+		}
+		if err := <-done; !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrRemoved) {
+			t.Errorf("got %v, want ErrUnknown and ErrRemoved", err)
+		}
+	})
+}
+
 // TestR25CompareAndSet checks that a change with a stale precondition is rejected, that an
 // unconditional one is applied, and that each kind of rejection has its own error.
 func TestR25CompareAndSet(t *testing.T) {

@@ -85,7 +85,7 @@ func TestHostBackupAndInspect(t *testing.T) {
 			must(m.Close())
 			run(true, "host."+kind, "inspect", dir)
 			run(true, `"restored_from"`, "inspect", dir, "-o", "json")
-			run(true, ": command (", "inspect", "log", dir)
+			run(true, " command (", "inspect", "log", dir) // it may share an entry
 			damaged := []string{filepath.Join(dir, "state", "state")}
 			if kind == "OnDisk" {
 				run(true, "last", "inspect", "state", dir)

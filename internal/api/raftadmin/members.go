@@ -85,7 +85,7 @@ func unknownID(id string) error {
 // change calls plan with the latest member table and applies the resulting change, provided that
 // the configuration has not changed in between. If previous is not 0, the configuration must also
 // have that index. Otherwise change plans again after a concurrent change. It returns the index of
-// the resulting configuration.
+// the resulting configuration, or 0 if this member removed itself without learning that index.
 func (s *Service) change(
 	ctx context.Context, previous uint64, plan func(directory) (Change, error),
 ) (uint64, error) {
@@ -109,6 +109,9 @@ func (s *Service) change(
 		switch {
 		case err == nil:
 			return uint64(table.ConfigIndex), nil
+		case previous == 0 && errors.Is(err, replica.ErrRemoved) &&
+			slices.Contains(c.Remove, s.member.ID()):
+			return 0, nil // the peers confirmed the removal before this member could apply it
 		case errors.Is(err, replica.ErrConfigChanged) && previous != 0:
 			return 0, changedSince(previous, s.member.Table())
 		case !errors.Is(err, replica.ErrConfigChanged) && !errors.Is(err, replica.ErrReconfiguring):

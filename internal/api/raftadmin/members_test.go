@@ -222,3 +222,22 @@ func TestAVoterThatDoesNotStart(t *testing.T) {
 		}
 	})
 }
+
+// TestSelfRemovalWithoutTheCommit stops the member, as removed, before it applies its change.
+func TestSelfRemovalWithoutTheCommit(t *testing.T) {
+	stopped := fmt.Errorf("%w: %w", replica.ErrUnknown, replica.ErrRemoved)
+	for _, c := range []struct {
+		id       string
+		previous uint64
+		ok       bool
+	}{{"nodeA", 0, true}, {"nodeA", 4, false}, {"nodeB", 0, false}} {
+		m := newFakeMember()
+		s, _ := startService(t, m, nil)
+		m.before = func() { m.fail = stopped }
+		f, err := s.RemoveServer(t.Context(),
+			&raftadminpb.RemoveServerRequest{Id: c.id, PreviousIndex: c.previous})
+		if got := await(t, s, f, err); c.ok != (got == "index 0") {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}

@@ -2,6 +2,8 @@ package membership
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -42,7 +44,16 @@ func (k Manager) Remove(ctx context.Context, id group.MemberID) (store.MemberTab
 	if err := k.mayRemove(id); err != nil {
 		return store.MemberTable{}, err
 	}
-	return k.Change(ctx, Change{Remove: []group.MemberID{id}})
+	table, err := k.Change(ctx, Change{Remove: []group.MemberID{id}})
+	if id != k.ID() || !errors.Is(err, replica.ErrRemoved) {
+		return table, err
+	}
+	// The peers confirmed the removal before this member could apply it.
+	table = k.MemberTable()
+	table.Rows = slices.DeleteFunc(slices.Clone(table.Rows), func(m store.Member) bool {
+		return m.ID == id
+	})
+	return table, nil
 }
 
 // UpdatePeerURLs changes a member's peer URLs.

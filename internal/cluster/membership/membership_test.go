@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -158,5 +160,27 @@ func TestRemoveDeadMembers(t *testing.T) {
 		if c, due := off.removal(table, 1, all(3), start.Add(at)); due {
 			t.Errorf("with removal disabled: %+v", c)
 		}
+	}
+}
+
+// removed is a member that stops because of its removal while it waits for a change.
+type removed struct{ pair }
+
+func (*removed) Within(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithCancel(ctx)
+}
+
+func (*removed) Reconfigure(context.Context, replica.Reconfiguration) (any, error) {
+	return nil, fmt.Errorf("%w: %w", replica.ErrUnknown, replica.ErrRemoved)
+}
+
+func TestSelfRemovalWithoutTheCommit(t *testing.T) {
+	k := Manager{Cluster: &removed{pair{rows: []store.Member{{ID: 1}, {ID: 2}}}}}
+	table, err := k.Remove(t.Context(), 1)
+	if err != nil || len(table.Rows) != 1 || table.Rows[0].ID != 2 {
+		t.Errorf("remove this member: %+v, %v", table.Rows, err)
+	}
+	if _, err := k.Remove(t.Context(), 2); !errors.Is(err, replica.ErrUnknown) {
+		t.Errorf("remove another member: %v", err)
 	}
 }

@@ -2,6 +2,7 @@ package etcdfollow
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -125,6 +126,9 @@ func (m *Member) ProposeChange(ctx context.Context, change *raftpb.ConfChange) e
 	case <-ctx.Done():
 	}
 	result, err := p.GiveUp(context.Cause(ctx))
+	if errors.Is(err, replica.ErrUnknown) && errors.Is(context.Cause(m.ctx), replica.ErrRemoved) {
+		return fmt.Errorf("%w: %w", replica.ErrUnknown, replica.ErrRemoved)
+	}
 	if err != nil {
 		return err
 	}
