@@ -26,6 +26,7 @@ func TestStatusOfUnhealthyCluster(t *testing.T) {
 		RaftAppliedIndex: 4, IsLearner: true, Errors: []string{"NOSPACE"},
 	}
 	memberspb.SetVersion(behind.status, "1.2.3")
+	memberspb.SetWarning(behind.status, "a warning")
 	r := runLine(t, "", "status", "-o", "json", "--endpoints", leader.url)
 	if r.status != exitFailure || r.errOut != "" {
 		t.Fatalf("status %d, errors %q", r.status, r.errOut)
@@ -42,7 +43,7 @@ func TestStatusOfUnhealthyCluster(t *testing.T) {
 	want := []string{
 		"a4 unknown lag 0 not started yet, or still starting",
 		"a1 leader lag 0 ",
-		"a2 learner lag 5 NOSPACE",
+		"a2 learner lag 5 NOSPACE; a warning",
 		"a3 unknown lag 0 no member reachable at http://127.0.0.1:1 (connection refused)",
 		"a5 unknown lag 0 member a1 responds at this endpoint instead of member a5: check " +
 			"--advertise-client-urls",
@@ -55,7 +56,7 @@ func TestStatusOfUnhealthyCluster(t *testing.T) {
 	}
 	behind.status.Errors = []string{"memberID:162 alarm:NOSPACE "} // etcd's format
 	text := runLine(t, "", "status", "--endpoints", leader.url).out
-	if !strings.Contains(text, " alarm NOSPACE a2\n") {
+	if !strings.Contains(text, " alarm NOSPACE a2; a warning\n") {
 		t.Errorf("the alarm is not formatted as in kvorum alarm list:\n%s", text)
 	}
 	if lines := strings.Split(text, "\n"); len(lines) != 7 ||

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
@@ -44,6 +45,20 @@ func (s *Server) AuditStats() audit.Stats {
 		return audit.Stats{}
 	}
 	return s.audit.Stats()
+}
+
+// addAuditStatus reports a failing audit log: as an error if requests are rejected because of it,
+// and otherwise as a warning.
+func (s *Server) addAuditStatus(resp *pb.StatusResponse) {
+	if s.audit == nil {
+		return
+	}
+	if err := s.audit.Check(); err != nil {
+		resp.Errors = append(resp.Errors, err.Error())
+	} else if s.audit.Stats().Failing {
+		memberspb.SetWarning(resp,
+			"the audit log cannot be written, and events may be lost: check the disk of --audit-log")
+	}
 }
 
 // record completes an event with its caller and its outcome, and appends it to the audit log.

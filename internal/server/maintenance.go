@@ -82,6 +82,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if s.memory.Pressure() == budget.Rejecting {
 		resp.Errors = append(resp.Errors, budget.RejectingStatus)
 	}
+	s.addAuditStatus(resp)
 	for _, a := range s.ActiveAlarms() {
 		resp.Errors = append(resp.Errors, fmt.Sprintf("memberID:%d alarm:%s", a.MemberID, a.Alarm))
 	}

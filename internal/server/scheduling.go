@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,6 +30,18 @@ func (s *Server) uptime() time.Duration { return time.Since(s.since) }
 
 // SchedulerStats returns the counters of fair scheduling and rate limits.
 func (s *Server) SchedulerStats() fairness.Stats { return s.scheduler.Stats() }
+
+// warnOfUnknownLimitedUsers logs the names in --user-rate-limits that may be mistyped. They cannot
+// be rejected, because a name can also be a certificate's, or that of a user who is added later.
+func (s *Server) warnOfUnknownLimitedUsers() {
+	limits := s.cfg.Fairness.Limits
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		if name != auth.Root && s.authorizer.ExistingUser(name) == "" {
+			s.cfg.Logger.Warn("--user-rate-limits lists a user that does not exist; check the "+
+				"spelling, unless it is the common name of a client certificate", "user", name)
+		}
+	}
+}
 
 // runScheduler drives the scheduler and sends its reports to the other members.
 func (s *Server) runScheduler(ctx context.Context) {

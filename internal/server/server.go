@@ -396,6 +396,7 @@ func (s *Server) runPublish(ctx context.Context) {
 		s.decideFirstLevel(ctx)
 	}
 	s.witness.finishSetup(ctx)
+	s.warnOfUnknownLimitedUsers()
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
 		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/fairness"
@@ -86,6 +90,46 @@ func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
 			t.Errorf("a read that is not audited: %v, revision %d", err, s.Revision())
 		}
 	})
+}
+
+func TestStatusReportsFailingAuditLog(t *testing.T) {
+	for _, reject := range []bool{false, true} {
+		s, _ := newTestServer(t)
+		s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: reject}
+		synctest.Test(t, func(t *testing.T) {
+			if err := s.openAudit(); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			defer s.closeAudit()
+			resp, err := s.Status(t.Context(), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			asError := strings.Contains(fmt.Sprint(resp.Errors), "audit log")
+			asWarning := strings.Contains(memberspb.WarningOf(resp), "audit log")
+			if asError != reject || asWarning == reject {
+				t.Errorf("reject %t: errors %q, warning %q", reject, resp.Errors,
+					memberspb.WarningOf(resp))
+			}
+		})
+	}
+}
+
+func TestRateLimitOfUnknownUserIsLogged(t *testing.T) {
+	s, _ := newTestServer(t)
+	if _, err := s.UserAdd(t.Context(), &pb.AuthUserAddRequest{
+		Name: "batch", Options: &authpb.UserAddOptions{NoPassword: true},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	s.cfg.Fairness.Limits = map[string]float64{"batch": 5, "bacth": 5, auth.Root: 0}
+	s.warnOfUnknownLimitedUsers()
+	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "user=bacth") {
+		t.Errorf("got %q, want one warning about bacth", got)
+	}
 }
 
 func TestAuditOutcomes(t *testing.T) {

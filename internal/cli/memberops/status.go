@@ -103,6 +103,9 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 		row.Witness = &w
 	}
 	row.Errors = append(row.Errors, s.Errors...)
+	if warning := memberspb.WarningOf(s); warning != "" {
+		row.Errors = append(row.Errors, warning)
+	}
 	return row
 }
 

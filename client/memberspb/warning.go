@@ -1,0 +1,21 @@
+package memberspb
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// warningField is a string field that Kvorum adds to etcd's StatusResponse. It is separate from
+// etcd's errors field, because cluster operators treat a member that has errors as unhealthy.
+const warningField protowire.Number = 103
+
+// SetWarning attaches a problem that does not keep the member from serving requests.
+func SetWarning(s *pb.StatusResponse, text string) {
+	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), warningField, protowire.BytesType)
+	s.ProtoReflect().SetUnknown(protowire.AppendString(b, text))
+}
+
+// WarningOf returns the text attached by SetWarning, or "" if there is none.
+func WarningOf(s *pb.StatusResponse) string {
+	return string(unknownBytes(s.ProtoReflect(), warningField))
+}
