@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // scriptVariable passes shell commands to a copy of the test binary in a private network namespace.
@@ -25,7 +27,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	if commands := os.Getenv(scriptVariable); commands != "" {
-		err := errors.Join(raiseLoopback(), syscall.Exec("/bin/sh",
+		err := errors.Join(raiseLoopback(), procgroup.Exec("/bin/sh",
 			[]string{"sh", "-eu", "-c", commands}, os.Environ()))
 		println(err.Error())
 		os.Exit(1)

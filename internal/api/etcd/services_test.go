@@ -192,7 +192,7 @@ func open(t *testing.T, m Member) (*grpc.ClientConn, *grpcserver.Server, *Servic
 	go func() { served <- g.Serve(l) }()
 	t.Cleanup(func() {
 		g.Stop()
-		if err := <-served; err != nil {
+		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
 	})

@@ -56,7 +56,7 @@ func dialServer(t *testing.T, cfg Config, handler http.Handler) *rawClient {
 	t.Cleanup(func() {
 		_ = nc.Close()
 		s.Stop()
-		if err := <-ended; err != nil {
+		if err := <-ended; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
 	})

@@ -118,7 +118,7 @@ func serve(t *testing.T, cfg Config, opts ...grpc.DialOption) (*Server, *grpc.Cl
 	t.Cleanup(func() {
 		_ = conn.Close()
 		s.Stop()
-		if err := <-ended; err != nil {
+		if err := <-ended; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Errorf("Serve returned %v", err)
 		}
 	})

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"syscall"
+
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // execProgram replaces this process with another program. The program therefore receives signals
@@ -17,6 +18,6 @@ func execProgram(ctx context.Context, path string, args []string, _ Streams) err
 	if ctx.Err() != nil {
 		return nil
 	}
-	err := syscall.Exec(path, append([]string{path}, args...), os.Environ())
+	err := procgroup.Exec(path, append([]string{path}, args...), os.Environ())
 	return fmt.Errorf("failed to start %s: %w", path, err)
 }

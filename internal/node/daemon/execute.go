@@ -3,7 +3,8 @@ package daemon
 import (
 	"os"
 	"os/exec"
-	"syscall"
+
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // execute replaces this process with a new run of the program, with the original arguments. It
@@ -13,7 +14,7 @@ func execute(environment []string) error {
 	if err != nil {
 		return err
 	}
-	return syscall.Exec(program, arguments, environment) //nolint:gosec // this very program
+	return procgroup.Exec(program, arguments, environment)
 }
 
 // ownPath returns the path of this executable. It prefers the path by which the program was

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // timerSlack is the amount by which the kernel may delay a member's timers.
@@ -45,7 +47,7 @@ func RelaxTimers() {
 	}
 	var files unix.Rlimit // Go raises this limit at startup and lowers it again for exec
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files)
-	_ = unix.Exec(program, os.Args, append(os.Environ(), reexecVariable+"=1"))
+	_ = procgroup.Exec(program, os.Args, append(os.Environ(), reexecVariable+"=1"))
 	_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &files)
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(linuxTimerSlack), 0, 0, 0)
 }

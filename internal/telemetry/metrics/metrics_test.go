@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,6 +73,9 @@ func openMember(t *testing.T, m *Metrics) *server.Server {
 	})
 	m.Watch(s)
 	<-s.Ready()
+	for m.leaders.Load() == 0 { // counted asynchronously
+		runtime.Gosched()
+	}
 	return s
 }
 
