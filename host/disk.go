@@ -136,6 +136,8 @@ type onDisk struct {
 	broken   atomic.Pointer[error] // first background error or corruption
 	serving  atomic.Bool           // false while a database is being loaded
 	retiring sync.WaitGroup        // replaced databases that still have readers
+	// durableMu makes callers of DurableIndex wait for the one that updates durable.
+	durableMu sync.Mutex
 }
 
 func (d *Disk) maxVersion() uint64 { return d.MaxVersion }

@@ -230,6 +230,8 @@ func decodeDone(b []byte, at group.Index) (done uint64, running []byte) {
 
 // DurableIndex implements group.StateMachine.
 func (m *onDisk) DurableIndex() group.Index {
+	m.durableMu.Lock()
+	defer m.durableMu.Unlock()
 	if m.flushed.CompareAndSwap(true, false) {
 		index, err := m.lookUpDurable()
 		if err != nil {

@@ -90,6 +90,7 @@ func (g *hookedGroup) setHook(hook func(member, input string)) { g.hook.Store(&h
 
 // hang blocks the named member's state machine until release is called or the test ends.
 func (g *hookedGroup) hang(name string) (release func()) {
+	synctest.Wait() // see startAll
 	released, release := context.WithCancel(g.t.Context())
 	g.setHook(func(member, _ string) {
 		if member == name {
@@ -107,6 +108,8 @@ func (g *hookedGroup) startAll(cfg host.Config) (a, b, c *host.Member) {
 		g.check(g.start(name, cfg).WaitReady(within(g.t)))
 		cfg.Bootstrap, cfg.Join = false, []string{"a:1"}
 	}
+	// Let the flushes finish. One that waited for a hung Apply would stop the bubble's clock.
+	synctest.Wait()
 	return g.members["a"], g.members["b"], g.members["c"]
 }
 

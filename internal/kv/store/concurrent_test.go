@@ -235,3 +235,23 @@ func TestRevisionErrorsMatchMVCC(t *testing.T) {
 		t.Error("ErrCompacted and ErrFutureRev must be those of package mvcc")
 	}
 }
+
+// TestDurableIndexAfterFlush checks that no caller gets the index from before a completed flush,
+// even while another caller is reading the new one from the database.
+func TestDurableIndexAfterFlush(t *testing.T) {
+	s := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	for range 100 {
+		mustApply(t, s, put("k", "v"))
+		mustFlush(t, s)
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() {
+				if got, want := s.DurableIndex(), s.Position().Index; got != want {
+					t.Errorf("the durable index is %d after a flush at %d", got, want)
+				}
+			})
+		}
+		callers.Wait()
+	}
+}

@@ -206,6 +206,8 @@ type generation struct {
 	flushed atomic.Bool   // a flush has completed, so durable must be read again
 	retired atomic.Bool   // replaced by a snapshot; the files are deleted after the last release
 	once    sync.Once     // guards closeGeneration
+	// durableMu makes callers of DurableIndex wait for the one that reads durable again.
+	durableMu sync.Mutex
 }
 
 // generation returns the current open database, which the caller must release. After Close, its
@@ -266,6 +268,8 @@ func (s *Store) Position() group.Position { return *s.position.Load() }
 func (s *Store) DurableIndex() group.Index {
 	g := s.generation()
 	defer s.release(g)
+	g.durableMu.Lock()
+	defer g.durableMu.Unlock()
 	if !s.isClosed() && g.flushed.CompareAndSwap(true, false) {
 		if index, err := durableIndex(g.db); err != nil {
 			s.opts.Logger.Warn("failed to read the last durable index from the database", "error", err)
