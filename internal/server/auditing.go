@@ -56,8 +56,8 @@ func (s *Server) addAuditStatus(resp *pb.StatusResponse) {
 	if err := s.audit.Check(); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	} else if s.audit.Stats().Failing {
-		memberspb.SetWarning(resp,
-			"the audit log cannot be written, and events may be lost: check the disk of --audit-log")
+		memberspb.SetWarning(resp, "the audit log cannot be written, and events may be lost: "+
+			"check the disk of --audit-log")
 	}
 }
 
