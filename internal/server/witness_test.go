@@ -122,7 +122,11 @@ func TestWitnessCommands(t *testing.T) {
 	all := l.bootstrap(withWitness(first), withWitness(first))
 	a, b := all[0], all[1]
 	awaitWitness(t, witnessAtRest, a, b)
-	a.changeWitness(t, add, second, "already has a witness")
+	// Both members may have tried to add the witness. A change waits for the member's own attempt,
+	// which would otherwise still write to the directory while it is deleted below.
+	for _, m := range all {
+		m.changeWitness(t, add, second, "already has a witness")
+	}
 	a.changeWitness(t, replace, "relative", "relative path")
 	a.changeWitness(t, replace, "/"+strings.Repeat("x", 2048), "the maximum is 2048")
 	a.changeWitness(t, replace, "s3://key:secret@bucket/x", "must not contain")
