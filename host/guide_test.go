@@ -3,7 +3,6 @@ package host_test
 import (
 	"bytes"
 	"context"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -102,7 +101,10 @@ func TestGuide(t *testing.T) {
 	command(t, dir, "go", "build", "-o", "counter", ".")
 	command(t, dir, "go", "test", ".")
 
-	addresses := freeAddresses(t, 3)
+	addresses, err := procs.FreePorts(3)
+	if err != nil {
+		t.Fatal(err)
+	}
 	names := []string{"a", "b", "c"}
 	start := func(i int) *exec.Cmd {
 		args := []string{"--raft_id", names[i], "--address", addresses[i]}
@@ -151,21 +153,6 @@ func TestGuide(t *testing.T) {
 		members[i] = start(i)
 		awaitCaughtUp(t, addresses[i])
 	}
-}
-
-// freeAddresses returns n unused loopback addresses.
-func freeAddresses(t *testing.T, n int) []string {
-	t.Helper()
-	var out []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // keep it open so that the ports differ
-		out = append(out, l.Addr().String())
-	}
-	return out
 }
 
 // poll calls f with a client for the member until f returns true.
