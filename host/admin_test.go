@@ -43,8 +43,9 @@ func (g *group) grpcConn(target string, opts ...grpc.DialOption) *grpc.ClientCon
 
 // TestWalkOfRaftGRPCExample follows the README of raft-grpc-example with a RaftAdmin client: it
 // starts three members and adds the others through the first.
-func TestWalkOfRaftGRPCExample(t *testing.T) {
-	g := newGroup(t)
+func TestWalkOfRaftGRPCExample(t *testing.T) { withFakeClock(t, testWalkOfRaftGRPCExample) }
+
+func testWalkOfRaftGRPCExample(t *testing.T, g *group) {
 	a := g.start("nodeA", host.Config{Bootstrap: true, LeaderHealth: []string{"Example"}})
 	g.start("nodeB", host.Config{LeaderHealth: []string{"Example"}})
 	g.start("nodeC", host.Config{LeaderHealth: []string{"Example"}})

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kvorum/kvorum/host"
@@ -13,8 +14,11 @@ import (
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
-// TestRecall checks that every past state can be restored from the archive.
-func TestRecall(t *testing.T) {
+// TestRecall checks that every past state can be restored from the archive. The clock is fake,
+// because a slow disk can exceed the timeout of the flush in Close.
+func TestRecall(t *testing.T) { synctest.Test(t, testRecall) }
+
+func testRecall(t *testing.T) {
 	place, err := archive.OpenDirectory(t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)

@@ -25,8 +25,9 @@ func waitLeader(t *testing.T, m *host.Member, old string) string {
 
 // TestLeaderChanged waits for a leader on a member that has no group yet, and on all members after
 // a transfer.
-func TestLeaderChanged(t *testing.T) {
-	g := newGroup(t)
+func TestLeaderChanged(t *testing.T) { withFakeClock(t, testLeaderChanged) }
+
+func testLeaderChanged(t *testing.T, g *group) {
 	b := g.start("b", host.Config{})
 	first := make(chan string, 1)
 	go func() { first <- waitLeader(t, b, "") }()

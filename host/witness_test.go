@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kvorum/kvorum/host"
@@ -46,9 +47,19 @@ func (g *group) awaitWitness(name string, is func(host.WitnessStatus) bool) {
 	}
 }
 
+// witnessDir returns a temporary directory in a synctest bubble. Close does not wait for a
+// witness's file operations, so the directory is removed only once they have returned.
+func witnessDir(t *testing.T) string {
+	dir := t.TempDir()
+	t.Cleanup(synctest.Wait)
+	return dir
+}
+
 // TestWitness runs two members that mount the witness's directory at different paths.
-func TestWitness(t *testing.T) {
-	g, share, rootA, rootB := newGroup(t), t.TempDir(), t.TempDir(), t.TempDir()
+func TestWitness(t *testing.T) { withFakeClock(t, testWitness) }
+
+func testWitness(t *testing.T, g *group) {
+	share, rootA, rootB := witnessDir(t), witnessDir(t), witnessDir(t)
 	if err := errors.Join(os.Symlink(share, filepath.Join(rootA, "nas-a")),
 		os.Symlink(share, filepath.Join(rootB, "nas-b"))); err != nil || os.PathSeparator != '/' {
 		t.Skipf("SKIPPED: the test requires symbolic links and Unix paths: %v", err)
@@ -76,7 +87,7 @@ func TestWitness(t *testing.T) {
 		t.Errorf("the rejected change left %v", left)
 	}
 
-	// On a slow machine, the leader may have engaged the witness, and b could then not take over.
+	// If the leader has engaged the witness, b cannot take over without a transfer.
 	if err := a.TransferLeadership(within(t), "b"); err != nil {
 		t.Fatal(err)
 	}
@@ -96,10 +107,11 @@ func TestWitness(t *testing.T) {
 	g.awaitWitness("b", func(s host.WitnessStatus) bool { return s.State == "suspended" })
 }
 
-func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
-	g := newGroup(t)
+func TestWitnessIsFencedByForceNewCluster(t *testing.T) { withFakeClock(t, testWitnessIsFenced) }
+
+func testWitnessIsFenced(t *testing.T, g *group) {
 	config := host.Config{
-		TickInterval: 20 * time.Millisecond, Witness: t.TempDir(),
+		TickInterval: 20 * time.Millisecond, Witness: witnessDir(t),
 		WitnessProvider: witness.Provider{},
 	}
 	first, joining, forced := config, config, config
