@@ -12,6 +12,10 @@ import (
 	"github.com/kvorum/kvorum/host/hosttest"
 )
 
+// electionTicks keeps the leader in place through a stall of 5 s. Clients send each request to all
+// members, so a leader change can drop a request or execute it twice.
+const electionTicks = 500
+
 // Group is a test cluster.
 type Group struct {
 	t       *testing.T
@@ -33,6 +37,7 @@ func (g *Group) Start(name string, state host.State, serve func(*demo.Server, ne
 		ID: name, Port: "127.0.0.1:0", HJoin: "127.0.0.1:0", Raft: name + ":1",
 		Configure: func(c host.Config) host.Config {
 			c.Logger = slog.New(slog.DiscardHandler)
+			c.ElectionTicks = electionTicks
 			if c.Bootstrap = len(g.Servers) == 0; !c.Bootstrap {
 				c.Join = []string{hosttest.Address(g.Servers[0].Member.Name())}
 			}
