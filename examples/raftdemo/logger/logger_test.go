@@ -338,6 +338,10 @@ func takeJoins(t *testing.T, m *host.Member) (address string) {
 				return
 			}
 			line, _ := bufio.NewReader(conn).ReadString('\n')
+			if line == "" { // the logger stopped before it sent the request
+				_ = conn.Close()
+				continue
+			}
 			name := "log" + m.Name()
 			if want := name + "-" + name + ":1-false\n"; line != want {
 				t.Errorf("join request was %q, want %q", line, want)

@@ -321,7 +321,10 @@ func (o options) joinGroup(ctx context.Context, m *host.Member, g groupConfig) e
 	}
 	select {
 	case <-m.Started():
-		slog.Info("recording a group", "id", g.id)
+		// Commands before the first base snapshot are not recorded individually.
+		if m.Archive().Wait(ctx, 1) == nil {
+			slog.Info("recording a group", "id", g.id)
+		}
 	case <-ctx.Done():
 	}
 	return nil
