@@ -158,7 +158,16 @@ func TestExampleGoldenSession(t *testing.T) {
 	}
 	health := healthpb.NewHealthClient(conn)
 	for _, name := range []string{"", "quis.RaftLeader", "Example"} {
-		resp, err := health.Check(ctx, &healthpb.HealthCheckRequest{Service: name})
+		req := &healthpb.HealthCheckRequest{Service: name}
+		// Leadership is published asynchronously.
+		updates, err := health.Watch(ctx, req)
+		var resp *healthpb.HealthCheckResponse
+		for err == nil && resp.GetStatus() != healthpb.HealthCheckResponse_SERVING {
+			resp, err = updates.Recv()
+		}
+		if err == nil {
+			resp, err = health.Check(ctx, req)
+		}
 		if err != nil || resp.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 			t.Errorf("health of %q: %v, %v", name, resp, err)
 		}
