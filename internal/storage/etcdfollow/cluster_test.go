@@ -131,6 +131,7 @@ type testMember struct {
 	// configure, if set, adjusts the configuration at each start.
 	configure func(*Config)
 	join      *etcdmigrate.Join
+	stable    bool // see newStableCluster
 }
 
 func newTestMember(t *testing.T, id group.MemberID) *testMember {
@@ -163,6 +164,16 @@ func newCluster(t *testing.T, requests ...[]byte) (all []*testMember) {
 	return all
 }
 
+// newStableCluster is like newCluster, with an election timeout that is long enough for a stalled
+// goroutine not to cause a leader change. Member 1 campaigns without waiting for that timeout.
+func newStableCluster(t *testing.T) []*testMember {
+	all := newCluster(t)
+	for _, m := range all {
+		m.stable = true
+	}
+	return all
+}
+
 // start starts the member. By default, it holds the cutover.
 func (m *testMember) start() {
 	m.t.Helper()
@@ -173,6 +184,9 @@ func (m *testMember) start() {
 		WaitTicks: 6000, Hold: true, PeerURLs: []string{m.url},
 		Client: etcdpeer.NewClient(nil, net.Dialer{}),
 	}
+	if m.stable {
+		cfg.ElectionTicks = 500
+	}
 	if m.configure != nil {
 		m.configure(&cfg)
 	}
@@ -181,6 +195,9 @@ func (m *testMember) start() {
 	must(m.t, err)
 	m.serving.Store(m.Member)
 	m.t.Cleanup(m.stop)
+	if m.stable && m.id == 1 {
+		must(m.t, m.post(m.ctx, func(c *core) { c.election.quietUntil = 0 }))
+	}
 }
 
 func (m *testMember) stop() {

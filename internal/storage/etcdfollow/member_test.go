@@ -72,7 +72,7 @@ func TestCheckpointsAndSnapshots(t *testing.T) {
 }
 
 func TestMembershipChanges(t *testing.T) {
-	all := newCluster(t)
+	all := newStableCluster(t) // a new leader ignores changes until it has applied its log
 	startAll(all...)
 	joiner := newTestMember(t, 4)
 	promote := func(id string) *raftpb.ConfChange {
@@ -161,7 +161,7 @@ func TestUnsupportedEntryStopsTheMember(t *testing.T) {
 }
 
 func TestProposeAsLeader(t *testing.T) {
-	all := newCluster(t)
+	all := newStableCluster(t)
 	startAll(all...)
 	must(t, all[0].TransferLeadership(t.Context(), 1))
 	all[0].do(put("k", 1))
@@ -207,7 +207,7 @@ func TestRequestLimits(t *testing.T) {
 
 // TestCutoverUnderLoad checks that every write is either applied or reported as not applied.
 func TestCutoverUnderLoad(t *testing.T) {
-	all := newCluster(t)
+	all := newStableCluster(t) // so that the grace period cannot end before member 3 has started
 	all[0].configure = func(c *Config) { c.Hold = false }
 	all[1].configure = all[0].configure
 	startAll(all...)
