@@ -53,6 +53,11 @@ func callDouble(t *testing.T, from *GRPC, to group.MemberID) (uint64, error) {
 // TestCallsGoToRegisteredServices checks that RPCs fail over to a working URL, pass the admission
 // checks, and reconnect after the peer restarts.
 func TestCallsGoToRegisteredServices(t *testing.T) {
+	// The fake clock does not advance, so the message stream cannot find the working URL first.
+	synctest.Test(t, testCallsGoToRegisteredServices)
+}
+
+func testCallsGoToRegisteredServices(t *testing.T) {
 	w := newWires()
 	register := func(r grpc.ServiceRegistrar) { r.RegisterService(&double, nil) }
 	serve := func() *GRPC {
@@ -66,6 +71,7 @@ func TestCallsGoToRegisteredServices(t *testing.T) {
 	one := member(t, w, Config{Self: 1, Cluster: 9}, newRecorder())
 	one.SetPeer(2, []string{"http://nobody:1", "http://two:1"})
 	foreign := member(t, w, Config{Self: 3, Cluster: 8}, newRecorder())
+	defer foreign.Close()
 	foreign.SetPeer(2, []string{"http://two:1"})
 
 	if _, err := callDouble(t, one, 2); status.Code(err) != codes.Unavailable {
@@ -83,7 +89,7 @@ func TestCallsGoToRegisteredServices(t *testing.T) {
 	if err := two.Close(); err != nil {
 		t.Fatal(err)
 	}
-	serve()
+	defer serve().Close()
 	var n uint64
 	for n == 0 && t.Context().Err() == nil {
 		n, _ = callDouble(t, one, 2)

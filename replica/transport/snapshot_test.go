@@ -738,7 +738,9 @@ func TestSnapshotReusesBuffers(t *testing.T) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	if took := after.TotalAlloc - before.TotalAlloc; took > size/4 {
+	// A slow receiver lets the send window, gRPC's receive window and the connection buffers fill
+	// up, which takes about 17 MiB. Without reuse, either side alone allocates the whole size.
+	if took := after.TotalAlloc - before.TotalAlloc; took > size/2 {
 		t.Errorf("%d MiB were allocated for a snapshot of %d MiB", took>>20, size>>20)
 	}
 }
