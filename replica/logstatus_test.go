@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/kvorum/kvorum/replica/core"
 )
 
 func TestLogStatus(t *testing.T) {
@@ -69,9 +71,13 @@ func TestExplicitFlush(t *testing.T) {
 		add(t, leader, 1)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
+		// Block the loop, or the flush could complete before Flush checks the context.
+		resume := make(chan struct{})
+		leader.driver.Do(func(*core.Core) []core.Event { <-resume; return nil })
 		if err := leader.Flush(ended); !errors.Is(err, context.Canceled) {
 			t.Errorf("flush with a canceled context: %v", err)
 		}
+		close(resume)
 		if err := leader.Close(); err != nil {
 			t.Fatal(err)
 		}

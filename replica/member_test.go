@@ -345,6 +345,7 @@ func TestLaggingMemberReceivesSnapshot(t *testing.T) {
 		}
 		for range 500 {
 			add(t, leader, 1)
+			synctest.Wait() // the log is truncated only after a background flush
 		}
 		if first, _ := leader.log.FirstIndex(); first < 100 {
 			t.Fatalf("the log still begins at %d", first)
