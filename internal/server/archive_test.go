@@ -544,7 +544,9 @@ func TestRestoreIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.mustPut(t, "a", "1")
-	if err := s.Close(); err != nil {
+	// Close waits for the upload only for archiveFlushTimeout.
+	err = errors.Join(s.archiver.Wait(t.Context(), s.member.Status().Applied), s.Close())
+	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := importConfig(vfs.NewMem())

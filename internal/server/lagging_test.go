@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -170,9 +171,27 @@ func (c *trio) lag(t *testing.T, from int) int {
 	}
 	c.gate.set(true, 0)
 	value := strings.Repeat("x", 4<<10)
-	const puts = 300 // ten times the retained Raft log
-	for i := range puts {
-		c.put(t, fmt.Sprintf("k/%05d", from+i), value)
+	puts := 0
+	put := func() {
+		c.put(t, fmt.Sprintf("k/%05d", from+puts), value)
+		puts++
+	}
+	for range 300 { // ten times the retained Raft log
+		put()
+	}
+	// A member truncates its log at the first write after a flush, which runs in the background.
+	for _, s := range c.servers[:2] {
+		waitFor(t, "the Raft log is truncated", func() bool {
+			_, err := s.member.Committed(c.servers[2].member.LogStatus().Last+1, 1)
+			if errors.Is(err, raft.ErrCompacted) {
+				return true
+			}
+			if err := s.member.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			put()
+			return false
+		})
 	}
 	return puts
 }
@@ -300,6 +319,10 @@ func TestR17WatcherCompactedBySnapshot(t *testing.T) {
 	compacted := c.servers[0].store.Revision() - 10
 	if _, err := c.servers[0].Compact(t.Context(),
 		&pb.CompactionRequest{Revision: compacted}); err != nil {
+		t.Fatal(err)
+	}
+	// The second member may be the one that sends the snapshot.
+	if _, err := c.servers[1].Barrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.gate.set(false, 0)
