@@ -35,13 +35,31 @@ func (l *live) bootstrap(configure ...func(*Config)) (all []*liveMember) {
 	return all
 }
 
-// stopGracefully transfers leadership first. On a slow machine, a leader may have engaged the
-// witness at any time, and the other members could then not take over.
+// stopGracefully stops a member once another member is the leader. On a slow machine, a leader or
+// a candidate may have engaged the witness at any time, and the other members could then not take
+// over.
 func (m *liveMember) stopGracefully(t *testing.T) {
-	for m.HandOver(t.Context()) != nil {
-		retry.For(t.Context(), 10*time.Millisecond)
-	}
+	t.Helper()
+	waitFor(t, "another member is the leader", func() bool {
+		err := m.HandOver(t.Context())
+		leader := m.member.Leadership().Leader
+		return err == nil && leader != 0 && leader != m.ID()
+	})
 	_ = m.Close()
+}
+
+// witnessDir returns a temporary directory for a witness.
+func witnessDir(t *testing.T) string {
+	dir := t.TempDir()
+	t.Cleanup(func() { removeWitnessDir(t, dir) })
+	return dir
+}
+
+// removeWitnessDir deletes a directory to which a write may still be in progress. Close does not
+// wait for calls to the witness, and a leader engages the witness whenever a follower stalls.
+func removeWitnessDir(t *testing.T, dir string) {
+	t.Helper()
+	waitFor(t, "delete "+dir, func() bool { return os.RemoveAll(dir) == nil })
 }
 
 func (l *live) reopen(m *liveMember) *liveMember {
@@ -85,7 +103,7 @@ func (m *liveMember) changeWitness(
 // TestWitnessSurvivesEitherMember sets the flag on one member, which then fails.
 func TestWitnessSurvivesEitherMember(t *testing.T) {
 	l := &live{t: t}
-	all := l.bootstrap(withWitness(t.TempDir()), withWitness(""))
+	all := l.bootstrap(withWitness(witnessDir(t)), withWitness(""))
 	a, b := all[0], all[1]
 	awaitWitness(t, witnessAtRest, a, b)
 	list, err := b.MemberList(t.Context(), &pb.MemberListRequest{})
@@ -118,7 +136,7 @@ func TestWitnessCommands(t *testing.T) {
 		replace = memberspb.WitnessChangeRequest_REPLACE
 		remove  = memberspb.WitnessChangeRequest_REMOVE
 	)
-	l, first, second := &live{t: t}, t.TempDir(), t.TempDir()
+	l, first, second := &live{t: t}, witnessDir(t), witnessDir(t)
 	all := l.bootstrap(withWitness(first), withWitness(first))
 	a, b := all[0], all[1]
 	awaitWitness(t, witnessAtRest, a, b)
@@ -132,9 +150,7 @@ func TestWitnessCommands(t *testing.T) {
 	a.changeWitness(t, replace, "s3://key:secret@bucket/x", "must not contain")
 	a.changeWitness(t, 0, second, "unknown action")
 
-	if err := os.RemoveAll(first); err != nil {
-		t.Fatal(err)
-	}
+	removeWitnessDir(t, first)
 	awaitWitness(t, "State:missing", a, b)
 	a.mustPut(t, "k", "1")
 	b.changeWitness(t, replace, second, "")
@@ -155,7 +171,7 @@ func TestWitnessCommands(t *testing.T) {
 
 // TestWitnessFollowsTheNumberOfVoters grows a cluster to two members, and removes a dead one.
 func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
-	l, location := &live{t: t}, t.TempDir()
+	l, location := &live{t: t}, witnessDir(t)
 	a := l.bootstrap(withWitness(location))[0]
 	<-a.Ready()
 	for range 2 {
@@ -182,7 +198,7 @@ func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
 
 // TestWitnessPrecedesTheFirstWrite also forces a new cluster, which must not depend on the witness.
 func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
-	l, flag := &live{t: t}, withWitness(t.TempDir())
+	l, flag := &live{t: t}, withWitness(witnessDir(t))
 	all := l.bootstrap(flag, flag)
 	a := all[0]
 	for put := (&pb.PutRequest{Key: []byte("k")}); ; {
@@ -198,9 +214,7 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 	awaitWitness(t, witnessAtRest, all...)
 	_, _ = a.Close(), all[1].Close()
 	a.cfg.ForceNewCluster = true
-	if err := os.RemoveAll(a.cfg.Witness); err != nil {
-		t.Fatal(err)
-	}
+	removeWitnessDir(t, a.cfg.Witness)
 	a = l.reopen(a)
 	<-a.Ready()
 	a.mustPut(t, "k", "1")
@@ -210,7 +224,7 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 // TestWitnessIsFencedByForceNewCluster forces a new cluster without the member that has engaged
 // the witness, which could otherwise resume alone.
 func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
-	l, flag := &live{t: t}, withWitness(t.TempDir())
+	l, flag := &live{t: t}, withWitness(witnessDir(t))
 	all := l.bootstrap(flag, flag)
 	a, b := all[0], all[1]
 	awaitWitness(t, witnessAtRest, a, b)
@@ -226,7 +240,7 @@ func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
 }
 
 func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
-	flag := withWitness(t.TempDir())
+	flag := withWitness(witnessDir(t))
 	all := (&live{t: t}).bootstrap(flag, flag, flag, flag)
 	awaitWitness(t, witnessAtRest, all...)
 	all[0].stopGracefully(t)
@@ -236,7 +250,7 @@ func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
 }
 
 func TestWitnessThatCannotBeAdded(t *testing.T) {
-	l, file := &live{t: t}, filepath.Join(t.TempDir(), "file")
+	l, file := &live{t: t}, filepath.Join(witnessDir(t), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
