@@ -17,14 +17,26 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvorum/kvorum"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
+// listen opens a listener on a free port. An idle connection reserves the port until the end of the
+// test, so that the kernel does not assign it to another socket while the listener is closed.
 func listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	dialed, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
 	return l
 }
 
@@ -56,12 +68,13 @@ func TestOpenAndClose(t *testing.T) {
 	if testing.Short() {
 		cycles = 10
 	}
-	ctx, dir := bounded(t), t.TempDir()
+	dir := t.TempDir()
 	before := len(goroutines())
 	addr := listen(t)
 	address := addr.Addr().String()
 	_ = addr.Close()
 	for i := range cycles {
+		ctx := bounded(t) // on a slow disk, all cycles together can exceed one timeout
 		// Reuse the port, which the previous member must have released.
 		l, err := net.Listen("tcp", address)
 		if err != nil {
@@ -87,11 +100,10 @@ func TestOpenAndClose(t *testing.T) {
 	}
 	// Goroutines of other packages may need a moment to exit.
 	var left []string
-	for range 1000 {
+	for ctx := bounded(t); retry.For(ctx, time.Millisecond); {
 		if left = goroutines(); len(left) <= before {
 			return
 		}
-		runtime.Gosched()
 	}
 	t.Errorf("%d goroutines before, %d after:\n%s", before, len(left), strings.Join(left, "\n\n"))
 }

@@ -157,9 +157,20 @@ func (l *live) config(listener net.Listener) Config {
 	}
 }
 
+// listen opens a listener on a free port. An idle connection reserves the port until the end of the
+// test, so that the kernel does not assign it to another socket while the listener is closed.
 func (l *live) listen() (net.Listener, string) {
 	l.t.Helper()
 	listener := l.listenAt("127.0.0.1:0")
+	dialed, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	accepted, err := listener.Accept()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.t.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
 	return listener, "http://" + listener.Addr().String()
 }
 
