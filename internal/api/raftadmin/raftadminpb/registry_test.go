@@ -2,6 +2,7 @@ package raftadminpb
 
 import (
 	"errors"
+	"sync"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -9,20 +10,26 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// TestNoGlobalRegistryConflict registers the same file and messages globally, as happens in a
-// program that also links the original RaftAdmin package.
-func TestNoGlobalRegistryConflict(t *testing.T) {
+// registerOriginal registers the same file and messages globally. Like a package initializer, it
+// runs once per process, because a global registration cannot be undone.
+var registerOriginal = sync.OnceValue(func() error {
 	other, err := protodesc.NewFile(protodesc.ToFileDescriptorProto(File_raftadmin_proto),
 		protoregistry.GlobalFiles)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	err = protoregistry.GlobalFiles.RegisterFile(other)
 	for i := range other.Messages().Len() {
 		err = errors.Join(err, protoregistry.GlobalTypes.RegisterMessage(
 			dynamicpb.NewMessageType(other.Messages().Get(i))))
 	}
-	if err != nil {
+	return err
+})
+
+// TestNoGlobalRegistryConflict registers the same file and messages globally, as happens in a
+// program that also links the original RaftAdmin package.
+func TestNoGlobalRegistryConflict(t *testing.T) {
+	if err := registerOriginal(); err != nil {
 		t.Errorf("a program that links both packages would not start: %v", err)
 	}
 	if d, err := Files.FindDescriptorByName("RaftAdmin"); err != nil ||
