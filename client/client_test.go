@@ -71,7 +71,8 @@ func startFake(
 	return f
 }
 
-// deadEndpoint returns an address that refuses connections.
+// deadEndpoint returns an address that refuses connections. An accepted connection keeps the port
+// in use, so that the kernel does not assign it to another listener during the test.
 func deadEndpoint(t *testing.T) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -79,6 +80,16 @@ func deadEndpoint(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+	dialed, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { dialed.Close() })
+	accepted, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { accepted.Close() })
 	return listener.Addr().String()
 }
 
@@ -96,7 +107,15 @@ func silentEndpoint(t *testing.T) string {
 
 func open(t *testing.T, endpoints ...string) *Client {
 	t.Helper()
-	c, err := Open(Config{Endpoints: endpoints, ConnectTimeout: 100 * time.Millisecond})
+	return openWithTimeout(t, time.Minute, endpoints...)
+}
+
+// shortTimeout is a connect timeout for silent endpoints only. A live member can exceed it.
+const shortTimeout = 100 * time.Millisecond
+
+func openWithTimeout(t *testing.T, connectTimeout time.Duration, endpoints ...string) *Client {
+	t.Helper()
+	c, err := Open(Config{Endpoints: endpoints, ConnectTimeout: connectTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,6 +130,22 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
+// manualDeadline is a context whose deadline expires when the channel is closed.
+type manualDeadline chan struct{}
+
+func (manualDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (manualDeadline) Value(any) any               { return nil }
+func (d manualDeadline) Done() <-chan struct{}     { return d }
+
+func (d manualDeadline) Err() error {
+	select {
+	case <-d:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
 func put(ctx context.Context, c *Client) error {
 	_, err := c.Put(ctx, &pb.PutRequest{Key: []byte("k")})
 	return err
@@ -123,6 +158,9 @@ func TestNextMemberWhenNothingWasSent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			alive := startFake(t, nil)
 			c := open(t, unreachable(t), alive.endpoint)
+			// Only the unreachable member gets the short timeout.
+			short := openWithTimeout(t, shortTimeout, c.Endpoints()...)
+			c.members[0], short.members[0] = short.members[0], c.members[0]
 			if err := put(testContext(t), c); err != nil {
 				t.Fatalf("put: %v", err)
 			}
@@ -188,12 +226,14 @@ func TestReadFailsOverFromCorruptMember(t *testing.T) {
 
 // TestHungMemberIsSkipped checks that only one request times out on a hung member.
 func TestHungMemberIsSkipped(t *testing.T) {
+	short := make(manualDeadline)
 	var first *fakeMember
 	first = startFake(t, func(ctx context.Context) error {
 		if first.calls.Load() > 2 {
 			return status.Error(codes.Internal, "unexpected request")
 		}
 		if first.calls.Load() == 2 {
+			close(short)
 			<-ctx.Done()
 		}
 		return ctx.Err()
@@ -203,8 +243,6 @@ func TestHungMemberIsSkipped(t *testing.T) {
 	for n, want := range []codes.Code{codes.OK, codes.DeadlineExceeded, codes.OK} {
 		ctx := testContext(t)
 		if want != codes.OK {
-			short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-			defer cancel()
 			ctx = short
 		}
 		if _, err := c.Range(ctx, &pb.RangeRequest{}); status.Code(err) != want {
@@ -237,16 +275,16 @@ func TestFailoverAdvancesOnce(t *testing.T) {
 	first := startFake(t, func(context.Context) error {
 		return status.Error(codes.Unavailable, "etcdserver: no leader")
 	})
+	short := make(manualDeadline)
 	var second *fakeMember
 	second = startFake(t, func(ctx context.Context) error {
 		if second.calls.Load() == 1 {
+			close(short)
 			<-ctx.Done()
 		}
 		return ctx.Err()
 	})
 	c := open(t, first.endpoint, second.endpoint)
-	short, cancel := context.WithTimeout(testContext(t), 50*time.Millisecond)
-	defer cancel()
 	if _, err := c.Range(short, &pb.RangeRequest{}); err == nil {
 		t.Fatal("request to a hung member succeeded")
 	}
@@ -303,7 +341,8 @@ func TestUnreachable(t *testing.T) {
 	}
 	hung := silentEndpoint(t)
 	want = "no member reachable at " + hung + " (timed out)"
-	if err := put(testContext(t), open(t, hung)); err == nil || err.Error() != want {
+	c = openWithTimeout(t, shortTimeout, hung)
+	if err := put(testContext(t), c); err == nil || err.Error() != want {
 		t.Fatalf("got %v\nwant %s", err, want)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,7 +17,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 )
 
 // watchServer is a fake member that runs the next script for each watch.
@@ -42,6 +46,12 @@ func startWatchServer(t *testing.T, scripts ...func(
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveWatches(t, listener, scripts...)
+}
+
+func serveWatches(t *testing.T, listener net.Listener, scripts ...func(
+	*pb.WatchCreateRequest, pb.Watch_WatchServer,
+) error) *watchServer {
 	w := &watchServer{
 		endpoint: listener.Addr().String(), server: grpc.NewServer(),
 		scripts: make(chan func(*pb.WatchCreateRequest, pb.Watch_WatchServer) error, 10),
@@ -61,6 +71,37 @@ func startWatchServer(t *testing.T, scripts ...func(
 		<-done
 	})
 	return w
+}
+
+// dialer connects to a member without a network, for tests in a synctest bubble.
+type dialer func(context.Context, string) (net.Conn, error)
+
+// watchInMemory starts a watchServer without a network.
+func watchInMemory(
+	t *testing.T, script func(*pb.WatchCreateRequest, pb.Watch_WatchServer) error,
+) dialer {
+	listener := bufconn.Listen(64 << 10)
+	serveWatches(t, listener, script)
+	return func(ctx context.Context, _ string) (net.Conn, error) {
+		return listener.DialContext(ctx)
+	}
+}
+
+// openInMemory returns a client with one member for each dialer.
+func openInMemory(t *testing.T, dialers ...dialer) *Client {
+	t.Helper()
+	c := &Client{}
+	t.Cleanup(func() { c.Close() })
+	for i, d := range dialers {
+		endpoint := fmt.Sprint("member", i+1)
+		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithContextDialer(d),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.members = append(c.members, member{endpoint: endpoint, conn: conn})
+	}
+	return c
 }
 
 // watchScript returns a script that creates the watch at revision at, sends one event for each of
@@ -209,20 +250,24 @@ func TestWatchTriesEachMemberOnce(t *testing.T) {
 		return nil
 	}
 	leaderless := func(*pb.WatchCreateRequest, pb.Watch_WatchServer) error { return errGone }
-	a, b, c := deadEndpoint(t), startWatchServer(t, hang), startWatchServer(t, leaderless)
-	conn := open(t, a, b.endpoint, c.endpoint)
-	err := conn.Watch(testContext(t), Watch{
-		Request: &pb.WatchCreateRequest{Key: []byte("k")}, AnswerTimeout: 100 * time.Millisecond,
-	})
-	unreachable := &UnreachableError{}
-	if !errors.As(err, &unreachable) || len(unreachable.Causes) != 3 {
-		t.Fatal(err)
-	}
-	for i, want := range []string{"connection refused", "timed out", "no leader"} {
-		if got := unreachable.Causes[i].Err.Error(); !strings.Contains(got, want) {
-			t.Errorf("member %d: %s, want %s", i+1, got, want)
+	down := func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+	// On the fake clock, the timeout expires only for a member that never responds.
+	synctest.Test(t, func(t *testing.T) {
+		conn := openInMemory(t, down, watchInMemory(t, hang), watchInMemory(t, leaderless))
+		err := conn.Watch(testContext(t), Watch{
+			Request:       &pb.WatchCreateRequest{Key: []byte("k")},
+			AnswerTimeout: 100 * time.Millisecond,
+		})
+		unreachable := &UnreachableError{}
+		if !errors.As(err, &unreachable) || len(unreachable.Causes) != 3 {
+			t.Fatal(err)
 		}
-	}
+		for i, want := range []string{"connection refused", "timed out", "no leader"} {
+			if got := unreachable.Causes[i].Err.Error(); !strings.Contains(got, want) {
+				t.Errorf("member %d: %s, want %s", i+1, got, want)
+			}
+		}
+	})
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {
