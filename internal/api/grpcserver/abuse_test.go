@@ -40,16 +40,27 @@ func dialRaw(t *testing.T, cfg Config) *rawClient {
 // dialServer is like dialRaw, for a server with an HTTP handler.
 func dialServer(t *testing.T, cfg Config, handler http.Handler) *rawClient {
 	t.Helper()
-	s := NewServer(cfg)
-	s.RegisterService(&echoDesc, echoServer{})
-	s.HandleHTTP(handler)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return dialListener(t, cfg, handler, listener, func() (net.Conn, error) {
+		return net.Dial("tcp", listener.Addr().String())
+	})
+}
+
+// dialListener is like dialServer, for any listener and the function that connects to it.
+func dialListener(
+	t *testing.T, cfg Config, handler http.Handler, listener net.Listener,
+	dial func() (net.Conn, error),
+) *rawClient {
+	t.Helper()
+	s := NewServer(cfg)
+	s.RegisterService(&echoDesc, echoServer{})
+	s.HandleHTTP(handler)
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(listener) }()
-	nc, err := net.Dial("tcp", listener.Addr().String())
+	nc, err := dial()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +163,9 @@ func TestRapidReset(t *testing.T) {
 			for id := uint32(1); c.headers(id, "/test.Echo/Unary", false) == nil &&
 				reset(c.fr, id) == nil; id += 2 {
 				if id > 20*resetBurst {
-					t.Errorf("%s: the server never sent GOAWAY", name)
+					// The server may still be reading earlier frames. If it reaches EOF without
+					// sending a GOAWAY, goAway fails.
+					_ = c.nc.(*net.TCPConn).CloseWrite()
 					return
 				}
 			}

@@ -13,10 +13,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/test/bufconn"
 )
 
 // pages returns an HTTP handler that exercises the usual handler behaviors.
@@ -443,15 +445,22 @@ func TestEarlyResponse(t *testing.T) {
 
 // TestIncompleteHeaders checks that an incomplete header block closes the connection.
 func TestIncompleteHeaders(t *testing.T) {
-	c := dialHTTP(t, Config{HandshakeTimeout: 50 * time.Millisecond})
-	c.must(c.get(1, "/short"))
-	c.httpStatus(1)
-	c.must(c.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 3, BlockFragment: []byte{0x82}}))
-	for {
-		if _, err := c.fr.ReadFrame(); err != nil {
-			return
+	synctest.Test(t, func(t *testing.T) {
+		l := bufconn.Listen(64 << 10)
+		c := dialListener(t, Config{HandshakeTimeout: time.Second}, pages(), l, l.Dial)
+		c.must(c.get(1, "/short"))
+		c.httpStatus(1)
+		began := time.Now()
+		c.must(c.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 3, BlockFragment: []byte{0x82}}))
+		for {
+			if _, err := c.fr.ReadFrame(); err != nil {
+				break
+			}
 		}
-	}
+		if took := time.Since(began); took != time.Second {
+			t.Errorf("the connection was closed after %v", took)
+		}
+	})
 }
 
 // dialHTTP connects to a server that serves pages.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -348,38 +349,44 @@ func TestRejectedStreamStaysRejected(t *testing.T) {
 // TestInlineCallsAreAbandoned checks that a deadline, a cancellation and a closed connection each
 // end a call whose batch never completes.
 func TestInlineCallsAreAbandoned(t *testing.T) {
-	b, c := serveBatches(t)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		if _, err := call(context.Background(), c, "patient"); status.Code(err) != codes.Canceled {
-			t.Errorf("at the end of the connection: %v", err)
+	// On the fake clock, the deadline cannot expire before the call reaches the server.
+	synctest.Test(t, func(t *testing.T) {
+		b := newBatches()
+		cfg := Config{Inline: map[string]Inline{"/test.Echo/Unary": b.begin}}
+		c := dialInMemory(t, serveInMemory(t, cfg))
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			_, err := call(context.Background(), c, "patient")
+			if status.Code(err) != codes.Canceled {
+				t.Errorf("at the end of the connection: %v", err)
+			}
+		})
+		<-b.begun
+		late, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := call(late, c, "impatient"); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("after the deadline: %v", err)
 		}
-	})
-	<-b.begun
-	late, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := call(late, c, "impatient"); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("after the deadline: %v", err)
-	}
-	// The cause depends on whether the client's or the server's timer fires first.
-	if cause := <-b.gaveUp; cause != context.DeadlineExceeded && cause != context.Canceled {
-		t.Errorf("abandoned with %v", cause)
-	}
-	<-b.begun
-	leaving, leave := context.WithCancel(context.Background())
-	wg.Go(func() {
-		if _, err := call(leaving, c, "leaving"); status.Code(err) != codes.Canceled {
-			t.Errorf("after cancellation: %v", err)
+		// The cause depends on whether the client's or the server's timer fires first.
+		if cause := <-b.gaveUp; cause != context.DeadlineExceeded && cause != context.Canceled {
+			t.Errorf("abandoned with %v", cause)
 		}
+		<-b.begun
+		leaving, leave := context.WithCancel(context.Background())
+		wg.Go(func() {
+			if _, err := call(leaving, c, "leaving"); status.Code(err) != codes.Canceled {
+				t.Errorf("after cancellation: %v", err)
+			}
+		})
+		<-b.begun
+		leave()
+		if cause := <-b.gaveUp; cause != context.Canceled {
+			t.Errorf("abandoned with %v", cause)
+		}
+		_ = c.Close()
+		if cause := <-b.gaveUp; cause != context.Canceled {
+			t.Errorf("abandoned with %v", cause)
+		}
+		wg.Wait()
 	})
-	<-b.begun
-	leave()
-	if cause := <-b.gaveUp; cause != context.Canceled {
-		t.Errorf("abandoned with %v", cause)
-	}
-	_ = c.Close()
-	if cause := <-b.gaveUp; cause != context.Canceled {
-		t.Errorf("abandoned with %v", cause)
-	}
-	wg.Wait()
 }
