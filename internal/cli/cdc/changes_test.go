@@ -294,6 +294,21 @@ func TestURLResumesAtStoredPosition(t *testing.T) {
 	c, to := startCluster(t), startConsumer(t)
 	c.put("a", "b")
 	var got []string
+	var tokens []int
+	// A request of an interrupted run can still be in flight. It must neither use up a rejection
+	// nor record its token during the next run, so each run has its own server.
+	endRun := func(r *running) {
+		r.end()
+		to.Close() // waits for the handlers
+		for len(to.tokens) > 0 {
+			token, err := strconv.Atoi(<-to.tokens)
+			must(t, err)
+			tokens = append(tokens, token)
+		}
+		seen := to.seen
+		to = startConsumer(t)
+		to.seen = seen
+	}
 	for _, status := range []int32{http.StatusFound, http.StatusInternalServerError} {
 		to.refusal.Store(status)
 		to.refuse.Store(2)
@@ -301,22 +316,14 @@ func TestURLResumesAtStoredPosition(t *testing.T) {
 		r.until("retrying in 100ms")
 		r.until("retrying in 200ms")
 		got = append(got, to.nextNew(r), to.nextNew(r))
-		r.end()
+		endRun(r)
 		c.put("c", "d")
 	}
 	r := c.run(Flags{To: to.URL, Name: "n"}).through(to)
 	got = append(got, to.nextNew(r), to.nextNew(r))
-	r.end()
+	endRun(r)
 	if want := []string{"a", "b", "c", "d", "c", "d"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
-	}
-	var tokens []int
-	for len(to.tokens) > 0 {
-		token, err := strconv.Atoi(<-to.tokens)
-		if err != nil {
-			t.Fatal(err)
-		}
-		tokens = append(tokens, token)
 	}
 	if !slices.IsSorted(tokens) || len(slices.Compact(tokens)) != 3 {
 		t.Errorf("the fencing tokens of three runs were %v", tokens)
