@@ -17,13 +17,13 @@ import (
 )
 
 // underLock returns a kvorum lock process that runs a shell script while it holds the lock "jobs".
-func underLock(t *testing.T, s *served, text string) *exec.Cmd {
+func underLock(t *testing.T, s *served, ttl, text string) *exec.Cmd {
 	t.Helper()
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := exec.Command(program, "lock", "jobs", "--ttl=2", "--endpoints="+s.client, "--", "sh",
+	run := exec.Command(program, "lock", "jobs", "--ttl="+ttl, "--endpoints="+s.client, "--", "sh",
 		"-c", text)
 	run.Env = append(os.Environ(), beProgramEnv+"=1")
 	return run
@@ -41,7 +41,11 @@ func TestLockWaitsForTheWholeGroup(t *testing.T) {
 			if signal.Ignored(sig) {
 				t.Skip("the signal is ignored (nohup), and the command inherits that")
 			}
-			first := underLock(t, s, `sh -c 'echo $$; exec sleep 600'; true`)
+			ttl := "60"
+			if sig == syscall.SIGKILL {
+				ttl = "4" // the next client waits for the lease to expire
+			}
+			first := underLock(t, s, ttl, `sh -c 'echo $$; exec sleep 600'; true`)
 			out, err := first.StdoutPipe()
 			if err != nil {
 				t.Fatal(err)
@@ -56,7 +60,7 @@ func TestLockWaitsForTheWholeGroup(t *testing.T) {
 			if err := first.Process.Signal(sig); err != nil {
 				t.Fatal(err)
 			}
-			next := underLock(t, s,
+			next := underLock(t, s, "60",
 				fmt.Sprintf("kill -0 %d 2>/dev/null && ! grep -q '^State:.Z' /proc/%d/status && "+
 					"echo at work", worker, worker))
 			if got, _ := next.Output(); len(got) != 0 {
@@ -71,7 +75,8 @@ func TestLockWaitsForTheWholeGroup(t *testing.T) {
 // releases the lock. timeout(1) signals both the command and its process group.
 func TestLockSurvivesDuplicateSignal(t *testing.T) {
 	s := startServed(t, "http")
-	run := underLock(t, s, `trap 'echo told; read line; exit 0' TERM; echo works; sleep 600 & wait`)
+	run := underLock(t, s, "60",
+		`trap 'echo told; read line; exit 0' TERM; echo works; sleep 600 & wait`)
 	in, err := run.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -170,8 +175,7 @@ func TestKilledChildTerminatesItsGroup(t *testing.T) {
 func TestProgramUnderLockAtATerminal(t *testing.T) {
 	s := startServed(t, "http")
 	keys, terminal := openTerminal(t)
-	run := underLock(t, s, `read a; echo "got $a"; read b; echo "got $b"`)
-	run.Args[3] = "--ttl=60"
+	run := underLock(t, s, "60", `read a; echo "got $a"; read b; echo "got $b"`)
 	run.Stdin, run.Stdout, run.Stderr = terminal, terminal, terminal
 	run.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := run.Start(); err != nil {

@@ -20,6 +20,8 @@ type hintCase struct {
 	then []string
 	// stillFails is set if the message only helps with diagnosis, so the command keeps failing.
 	stillFails bool
+	// dialTimeout applies only to the first run of line, because the later commands must connect.
+	dialTimeout string
 }
 
 // hintWalk runs hint cases and records the error messages that they produce.
@@ -40,7 +42,9 @@ func (w *hintWalk) do(a hintCase) {
 		}
 		return runLine(w.t, "rootpw\n", append(words, w.more...)...)
 	}
+	w.t.Setenv("KVORUM_DIAL_TIMEOUT", a.dialTimeout)
 	failed := run(a.line)
+	w.t.Setenv("KVORUM_DIAL_TIMEOUT", "")
 	if failed.status == 0 {
 		w.t.Errorf("%s: unexpectedly succeeded: %v", a.line, failed)
 		return
@@ -94,10 +98,8 @@ func TestHintsWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	t.Setenv("KVORUM_DIAL_TIMEOUT", "200ms")
 	w.do(hintCase{line: "get k --prefix --endpoints=" + silent.Addr().String(),
-		again: "get k --prefix " + address})
-	t.Setenv("KVORUM_DIAL_TIMEOUT", "")
+		again: "get k --prefix " + address, dialTimeout: "200ms"})
 	ca, other := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "other")
 	server, client, foreign := ca.Issue("server", "server", "127.0.0.1"), ca.Issue("client",
 		"client"), other.Issue("foreign", "foreign")

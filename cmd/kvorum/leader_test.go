@@ -95,6 +95,11 @@ func TestLeaderTransfer(t *testing.T) {
 	if third := read(); third.Name == second.Name {
 		t.Errorf("%s is still the leader", third.Name)
 	}
+	// A transfer waits only for a majority. A linearizable read waits until the member that
+	// serves it follows the new leader.
+	for _, url := range strings.Split(u.summary.Endpoints, ",") {
+		mustRun(t, []string{"--endpoints=" + url}, "get k --prefix")
+	}
 	for _, url := range strings.Split(u.summary.Endpoints, ",") {
 		_, body := httpDo(t, "GET", url+"/console/v1/cluster", "")
 		var view server.ClusterView

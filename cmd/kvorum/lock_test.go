@@ -134,7 +134,8 @@ func TestProgramUnderLock(t *testing.T) {
 	if r := runLine(t, "", "lock", "jobs", connect, "--", "sh", "-c", "exit 0"); r.status != 0 {
 		t.Errorf("the lock was not released: %v", r)
 	}
-	lost := startLine(t, "lock", "jobs", "--ttl=1", connect, "--", "sh", "-c",
+	// A keep-alive detects the revocation after a third of the TTL, and must not be late.
+	lost := startLine(t, "lock", "jobs", "--ttl=4", connect, "--", "sh", "-c",
 		"echo $KVORUM_LOCK_LEASE; exec sleep 600")
 	if !lost.lines.Scan() {
 		t.Fatal(<-lost.result)
@@ -225,10 +226,10 @@ func TestBlockingKeyIsReported(t *testing.T) {
 	s := startServed(t, "http")
 	connect := "--endpoints=" + s.client
 	mustRun(t, []string{connect}, "put path/1 x")
-	r := runLine(t, "", "lock", "path", "--wait=1s", connect)
+	r, wait := runToTimeout(t, "--wait", "blocked by", "lock", "path", connect)
 	const want = "blocked by the key path/1, which has no lease"
 	if r.status != exitFailure || !strings.Contains(r.errOut, "kvorum: waiting: "+want) ||
-		!strings.Contains(r.errOut, "still held by another client after 1s: "+want) {
+		!strings.Contains(r.errOut, "still held by another client after "+wait.String()+": "+want) {
 		t.Errorf("%v", r)
 	}
 }
@@ -240,10 +241,10 @@ func TestNestedLockIsReported(t *testing.T) {
 	connect := "--endpoints=" + s.client
 	below := startLine(t, "lock", "path/a", "-o=json", connect)
 	below.next(t)
-	r := runLine(t, "", "lock", "path", "--wait=1s", connect)
+	r, wait := runToTimeout(t, "--wait", "blocked by", "lock", "path", connect)
 	const want = "blocked by the holder of path/a, which is nested under path/"
 	if r.status != exitFailure || !strings.Contains(r.errOut, "kvorum: waiting: "+want) ||
-		!strings.Contains(r.errOut, "still held by another client after 1s: "+want) {
+		!strings.Contains(r.errOut, "still held by another client after "+wait.String()+": "+want) {
 		t.Errorf("%v", r)
 	}
 	below.end(t, 0)

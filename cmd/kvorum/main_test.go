@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/spf13/cobra"
@@ -47,6 +48,19 @@ func runLine(t *testing.T, stdin string, args ...string) result {
 	var out, errOut bytes.Buffer
 	status := run(t.Context(), args, strings.NewReader(stdin), &out, &errOut)
 	return result{status, out.String(), errOut.String()}
+}
+
+// runToTimeout runs a command that fails when the time limit in flag expires, and returns the
+// result and the limit. The error contains found only if the command has made enough progress by
+// then, so the limit is doubled, up to about 13 seconds, while found is missing.
+func runToTimeout(t *testing.T, flag, found string, args ...string) (result, time.Duration) {
+	t.Helper()
+	for limit := 200 * time.Millisecond; ; limit *= 2 {
+		r := runLine(t, "", append(args, flag+"="+limit.String())...)
+		if r.status != exitFailure || strings.Contains(r.errOut, found) || limit > 10*time.Second {
+			return r, limit
+		}
+	}
 }
 
 // String formats r for the scenario files: standard output, then standard error with the prefix "!

@@ -367,8 +367,9 @@ func TestRaftadminOnRealMember(t *testing.T) {
 		t.Errorf("status %d after shutdown:\n%s", status, s.log)
 	}
 	start := time.Now()
-	if r := call("state", "--timeout=200ms"); r.status != exitFailure ||
-		!strings.Contains(r.errOut, "refused") || time.Since(start) > 20*time.Second {
+	r, _ := runToTimeout(t, "--timeout", "refused", "raftadmin", "--leader", s.client, "state")
+	if r.status != exitFailure || !strings.Contains(r.errOut, "refused") ||
+		time.Since(start) > 20*time.Second {
 		t.Errorf("a stopped member, after %v: %v", time.Since(start), r)
 	}
 }

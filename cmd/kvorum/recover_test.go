@@ -14,6 +14,10 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
+// stableLeader overrides the election timeout of newMember, so that a slow fsync or a short stall
+// does not change the leader.
+const stableLeader = "--election-timeout=1200"
+
 // startThree starts the members a, b and c. flags returns the extra flags of each.
 func startThree(t *testing.T, dir string, flags func(name string) []string) (a, b, c *served) {
 	a, _ = newMember(t, dir, "a", flags("a")...)
@@ -57,12 +61,15 @@ func (s *served) command(args ...string) []string {
 func TestRecover(t *testing.T) {
 	dir := t.TempDir()
 	place := filepath.Join(dir, "archive")
-	a, b, c := startThree(t, dir, func(string) []string { return []string{"--archive=" + place} })
+	a, b, c := startThree(t, dir, func(string) []string {
+		// The check for a quorum fails during an election.
+		return []string{"--archive=" + place, stableLeader}
+	})
 	expect(t, 0, c.command("put", "first", "1"))
 	expect(t, exitUsage, c.recoverWith("--yes"), "stop this member")
 	c.halt()
-	expect(t, 1, c.recoverWith("--yes", "--from=c"), "has a quorum")
 	expect(t, 0, b.command("put", "second", "2"))
+	expect(t, 1, c.recoverWith("--yes", "--from=c"), "has a quorum")
 	awaitArchived(t, place, 3)
 	a.halt()
 	expect(t, 1, c.recoverWith("--yes"), "2 of 3 voting members have their data")
@@ -132,9 +139,11 @@ func TestRecoverWithWitness(t *testing.T) {
 			}
 		}
 	}
-	a, _ := newMember(t, dir, "a", "--witness="+share, "--archive="+place)
+	// If the member that is stopped had become the leader and engaged the witness, the other member
+	// could not take over.
+	a, _ := newMember(t, dir, "a", "--witness="+share, "--archive="+place, stableLeader)
 	a.start(t)
-	b, _ := newMember(t, dir, "b", "--witness="+share, "--join="+a.client)
+	b, _ := newMember(t, dir, "b", "--witness="+share, "--join="+a.client, stableLeader)
 	b.start(t)
 	awaitVoters(t, a.client, 2)
 	await(b, 0, "healthy")
@@ -161,7 +170,7 @@ func TestRecoverWithWitness(t *testing.T) {
 	// With the flag still set, the member works alone, and gets a new witness with a new peer.
 	b.start(t)
 	expect(t, 0, b.command("put", "third", "3"))
-	c, _ := newMember(t, dir, "c", "--join="+b.client)
+	c, _ := newMember(t, dir, "c", "--join="+b.client, stableLeader)
 	c.start(t)
 	await(c, 0, "healthy")
 	c.halt()
@@ -207,7 +216,7 @@ func TestLeaderPriority(t *testing.T) {
 	})
 	awaitLeader := func(name string, client string) {
 		for !strings.Contains(runLine(t, "", a.command("leader", "-o=json")...).out, client) {
-			if t.Context().Err() != nil {
+			if !retry.For(t.Context(), 10*time.Millisecond) {
 				t.Fatalf("%s never became the leader", name)
 			}
 		}

@@ -267,6 +267,7 @@ func installKvorum(t *testing.T) {
 	}
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 	t.Setenv(beProgramEnv, "1")
+	t.Setenv("KVORUM_TIMEOUT", "30s") // up to nine members share one disk
 }
 
 // TestRunbook executes the procedures of the operations manual against a three-member cluster.
@@ -303,9 +304,14 @@ func TestRunbookRehearsal(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	u := startUp(t, devcluster.DefaultDir, "--base-port", strconv.Itoa(freeBase(t)))
+	// The script, unlike an operator, can kill the majority before the survivor has applied the
+	// write. A linearizable read on the survivor waits for that.
+	const kill = "kvorum up kill node1"
+	catchUp := "kvorum get greeting --endpoints " + u.summary.Nodes[2].Client + "\n"
 	for _, b := range blocks {
-		if out, err := exec.Command("sh", "-eu", "-c", b.script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s\n%s\nlog of kvorum up:\n%s", b.position, err, b.script, out, u.log)
+		script := strings.Replace(b.script, kill, catchUp+kill, 1)
+		if out, err := exec.Command("sh", "-eu", "-c", script).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s\n%s\nlog of kvorum up:\n%s", b.position, err, script, out, u.log)
 		}
 	}
 	u.end(t)

@@ -187,7 +187,7 @@ func (s *served) awaitUnlock() {
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	for range 1000 {
-		address := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(20_000))
+		address := fmt.Sprintf("127.0.0.1:%d", firstPort+rand.IntN(portCount))
 		if _, given := givenAddresses.LoadOrStore(address, true); given {
 			continue
 		}
@@ -200,8 +200,11 @@ func freeAddress(t *testing.T) string {
 	return ""
 }
 
-// givenAddresses records the addresses that freeAddress has returned. Their ports are below the
-// ephemeral range, so that an outgoing connection cannot take one before its server binds it.
+// The tests use ports below the ephemeral range and below the range of package procs, so that
+// neither an outgoing connection nor a test of another package takes a port that is not bound yet.
+const firstPort, portCount = 10_000, 11_000
+
+// givenAddresses records the addresses that freeAddress has returned.
 var givenAddresses sync.Map
 
 func httpDo(t *testing.T, method, url, body string) (int, string) {

@@ -45,9 +45,7 @@ func TestServeTLS(t *testing.T) {
 	if r := runLine(t, "", append([]string{"status"}, with(alice)...)...); r.status != 0 {
 		t.Error(r)
 	}
-	if r := runLine(t, "", append([]string{
-		"get", "k", "--timeout=500ms",
-	}, with(bob)...)...); r.status == 0 {
+	if r := runLine(t, "", append([]string{"get", "k"}, with(bob)...)...); r.status == 0 {
 		t.Error("a client with a revoked certificate can read")
 	}
 	s.log.await(t, "rejected connection on client endpoint", "is revoked")

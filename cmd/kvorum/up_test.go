@@ -71,7 +71,7 @@ func freeBase(t *testing.T) int {
 	t.Helper()
 	const ports = 40
 	for range 1000 {
-		base, given := 10_000+ports*rand.IntN(20_000/ports), false
+		base, given := firstPort+ports*rand.IntN(portCount/ports), false
 		for port := base; port < base+ports; port++ {
 			_, other := givenAddresses.LoadOrStore(fmt.Sprintf("127.0.0.1:%d", port), true)
 			given = given || other
