@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -34,13 +35,11 @@ func (s *Server) features() memberspb.Features {
 
 // decideFirstLevel raises the level of a new cluster before this member serves clients, so that the
 // first write already has every feature. It gives up after viewTimeout if a member is unreachable.
+// The write itself has the request timeout, because a slow disk can take longer.
 func (s *Server) decideFirstLevel(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
-	defer cancel()
-	for !s.raiseFeatureLevel(ctx) {
-		select {
-		case <-time.After(levelRetryInterval):
-		case <-ctx.Done():
+	giveUp := time.Now().Add(viewTimeout)
+	for !s.raiseFeatureLevel(ctx) && time.Now().Before(giveUp) {
+		if !retry.For(ctx, levelRetryInterval) {
 			return
 		}
 	}

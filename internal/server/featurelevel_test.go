@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -81,4 +83,35 @@ func TestFeatureLevelOfNewCluster(t *testing.T) {
 			cfg.ForceNewCluster, cfg.HoldUpgrade = true, true
 		}
 	}
+}
+
+// slowMember commits each proposal after twice the viewTimeout.
+type slowMember struct{ *fakeMember }
+
+func (m slowMember) Submit(command []byte) (replica.Proposal, error) {
+	p, end := replica.NewProposal()
+	time.AfterFunc(2*viewTimeout, func() {
+		committed, _ := m.fakeMember.Submit(command)
+		end(committed.Result())
+	})
+	return p, nil
+}
+
+// TestFirstFeatureLevelTimeout checks that a new cluster stops waiting for an unreachable member,
+// but not for a slow disk.
+func TestFirstFeatureLevelTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, m := newTestServer(t)
+		s.member, s.peers = slowMember{m}, peerWithFeatures(nil)
+		began := time.Now()
+		s.decideFirstLevel(t.Context())
+		if took := time.Since(began); took != viewTimeout || s.FeatureLevel() != 0 {
+			t.Errorf("unreachable member: level %d after %v", s.FeatureLevel(), took)
+		}
+		s.peers = peerWithFeatures(&memberspb.Features{Supported: store.MaxFeatureLevel})
+		s.decideFirstLevel(t.Context())
+		if got := s.FeatureLevel(); got != store.MaxFeatureLevel {
+			t.Errorf("slow disk: level %d", got)
+		}
+	})
 }
