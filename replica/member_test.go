@@ -127,9 +127,13 @@ func (g *group3) open(n *node, voters []MemberID) error {
 	if g.delay > 0 {
 		peers = &distant{Transport: peers, delay: g.delay}
 	}
+	limits := g.limits
+	if limits.SegmentBytes == 0 {
+		limits.SegmentBytes = 256 << 10 // every sync in memory copies the whole segment
+	}
 	n.Member, err = Open(Config{
 		ID: n.id, Cluster: 7, FS: logDisk{n.fs, n}, Dir: "log", Create: true, StateMachine: state,
-		Transport: measured{peers, &g.maxSend}, Limits: g.limits,
+		Transport: measured{peers, &g.maxSend}, Limits: limits,
 		Pipelining: func() bool { return g.pipelining }, Witness: g.witness,
 	})
 	return err
