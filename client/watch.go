@@ -68,6 +68,9 @@ func (e *CompactedError) Error() string {
 	return fmt.Sprintf("revisions before %d have been compacted", e.Revision)
 }
 
+// streamWatchID is the watch ID of a progress notification that applies to a whole stream.
+const streamWatchID = -1
+
 // errNoResponse indicates that a member did not respond to a watch request within AnswerTimeout.
 var errNoResponse = errors.New("timed out")
 
@@ -188,6 +191,11 @@ func (f *watcher) watchMember(ctx context.Context, conn *grpc.ClientConn) (creat
 		resp, err := stream.Recv()
 		if err != nil {
 			return created, classifyError(ctx, err)
+		}
+		// In etcd, a requested progress notification can overtake the create response and the
+		// events that wait for it. Resuming from its revision would skip those events.
+		if !created && resp.WatchId == streamWatchID && !resp.Created && !resp.Canceled {
+			continue
 		}
 		timeout.Stop()
 		if resp.Created && !resp.Canceled {

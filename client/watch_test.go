@@ -335,3 +335,24 @@ func TestWatchReportsCatchUp(t *testing.T) {
 		t.Errorf("got %v, want %v; %v", ways, want, err)
 	}
 }
+
+// TestWatchIgnoresProgressBeforeCreation loses the connection after a progress notification that
+// has overtaken the create response and the events.
+func TestWatchIgnoresProgressBeforeCreation(t *testing.T) {
+	early := func(_ *pb.WatchCreateRequest, stream pb.Watch_WatchServer) error {
+		header := &pb.ResponseHeader{Revision: 9}
+		_ = stream.Send(&pb.WatchResponse{Header: header, WatchId: -1})
+		_ = stream.Send(&pb.WatchResponse{Header: header, Created: true})
+		return errGone
+	}
+	ctx, cancel := context.WithCancel(testContext(t))
+	defer cancel()
+	var resumesAt int64
+	err := open(t, startWatchServer(t, early).endpoint).Watch(ctx, Watch{
+		Request: &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 5},
+		Lost:    func(_ error, next int64) { resumesAt = next; cancel() },
+	})
+	if !errors.Is(err, context.Canceled) || resumesAt != 5 {
+		t.Errorf("the watch resumes at revision %d, want 5: %v", resumesAt, err)
+	}
+}
