@@ -79,7 +79,8 @@ images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
 release: build ## record the API and data fixtures of release NAME
 	@test -n "$(NAME)" || { echo "usage: make release NAME=v1.2.3"; exit 1; }
 	@bin/kvorum version | grep -qF "kvorum $(NAME:v%=%) " || { echo "$$(bin/kvorum version): change Version in internal/node/config.go first"; exit 1; }
-	$(GO) test ./cmd/kvorum -run TestWriteRelease -count=1 -args -write-release=$(NAME) -release-binary=$(CURDIR)/bin/kvorum
+	$(GO) build -C interop/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
+	$(GO) test ./cmd/kvorum -run TestWriteRelease -count=1 -args -write-release=$(NAME) -release-binary=$(CURDIR)/bin/kvorum -release-etcd=$(CURDIR)/bin/etcd-3.7
 	$(GO) test ./host -run TestWriteRelease -count=1 -args -write-release=$(NAME)
 	cd tools && $(GO) run ./goapi -write ../testdata/releases/$(NAME)/api.txt
 

@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/metadata"
@@ -17,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/witness"
 )
 
 var releaseName = flag.String("write-release", "", "write the fixture of the release of this name")
@@ -134,12 +137,102 @@ func TestWriteRelease(t *testing.T) {
 		g.add("10")
 		g.want(17)
 	}
+	saveRelease(t, "host.zip", root)
+}
+
+// versionedCounter is a counter at application version 2.
+type versionedCounter struct{ counter }
+
+func (*versionedCounter) MaxVersion() uint64 { return 2 }
+
+// newVersionedPair returns a group at application version 2, and the configuration of its members,
+// which share a witness.
+func newVersionedPair(t *testing.T, root, kind string) (*releasedGroup, host.Config) {
+	g := newReleasedGroup(t, root, kind)
+	g.state = func(name string) host.State {
+		if kind == "memory" {
+			return host.InMemory(&versionedCounter{})
+		}
+		d := onDisk(name).(*host.Disk)
+		d.MaxVersion = 2
+		return d
+	}
+	return g, host.Config{
+		Witness: filepath.Join(g.dir, "witness"), WitnessProvider: witness.Provider{},
+		TickInterval: 50 * time.Millisecond,
+	}
+}
+
+// TestWriteReleasePair is part of "make release". It stores a pair with an application version
+// and an engaged witness. Member b has missed the last command.
+func TestWriteReleasePair(t *testing.T) {
+	if *releaseName == "" {
+		t.Skip("only with -write-release")
+	}
+	root := t.TempDir()
+	for kind := range stateKinds {
+		g, cfg := newVersionedPair(t, root, kind)
+		first, second := cfg, cfg
+		first.Bootstrap, second.Join = true, []string{"a:1"}
+		g.start("a", first)
+		g.add("2")
+		b := g.start("b", second)
+		g.awaitWitness("b", func(s host.WitnessStatus) bool {
+			return s.State == "healthy" && !s.Engaged
+		})
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
+		delete(g.members, "b")
+		g.awaitWitness("a", func(s host.WitnessStatus) bool { return s.SingleCopy })
+		g.add("10")
+	}
+	saveRelease(t, "host-pair.zip", root)
+}
+
+// TestReleasedPair starts member a, which has a quorum only with the record of its witness, and
+// then member b.
+func TestReleasedPair(t *testing.T) {
+	for _, release := range releasesExcept(t, "e8515da", "8451e20") {
+		for kind := range stateKinds {
+			t.Run(release+"/"+kind, func(t *testing.T) {
+				root := unzip(t, filepath.Join(releasesDir, release, "host-pair.zip"))
+				g, cfg := newVersionedPair(t, root, kind)
+				a := g.start("a", cfg)
+				if n := g.read("a"); n != 12 || a.Version() != 2 {
+					t.Fatalf("a has %d at version %d; want 12 at version 2", n, a.Version())
+				}
+				g.start("b", cfg)
+				g.add("1")
+				if n := g.read("b"); n != 13 {
+					t.Fatalf("b has %d; want 13", n)
+				}
+			})
+		}
+	}
+}
+
+// releasesExcept returns the names of all releases but the given ones.
+func releasesExcept(t *testing.T, except ...string) (names []string) {
+	releases, err := os.ReadDir(releasesDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, release := range releases {
+		if !slices.Contains(except, release.Name()) {
+			names = append(names, release.Name())
+		}
+	}
+	return names
+}
+
+// saveRelease packs root into a file of the release that is being recorded.
+func saveRelease(t *testing.T, name, root string) {
 	var packed bytes.Buffer
 	w := zip.NewWriter(&packed)
 	err := errors.Join(w.AddFS(os.DirFS(root)), w.Close())
 	if err == nil {
-		file := filepath.Join(releasesDir, *releaseName, "host.zip")
-		err = os.WriteFile(file, packed.Bytes(), 0o644)
+		err = os.WriteFile(filepath.Join(releasesDir, *releaseName, name), packed.Bytes(), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -148,17 +241,10 @@ func TestWriteRelease(t *testing.T) {
 
 // TestReleasedDirectories opens what each release stored, writes more, and opens it again.
 func TestReleasedDirectories(t *testing.T) {
-	releases, err := os.ReadDir(releasesDir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, release := range releases {
-		if release.Name() == "e8515da" { // it had no package host
-			continue
-		}
+	for _, release := range releasesExcept(t, "e8515da") { // it had no package host
 		for kind := range stateKinds {
-			t.Run(release.Name()+"/"+kind, func(t *testing.T) {
-				root := unzip(t, filepath.Join(releasesDir, release.Name(), "host.zip"))
+			t.Run(release+"/"+kind, func(t *testing.T) {
+				root := unzip(t, filepath.Join(releasesDir, release, "host.zip"))
 				for restart := range 2 {
 					g := newReleasedGroup(t, root, kind)
 					a, b := g.start("a", host.Config{}), g.start("b", host.Config{})

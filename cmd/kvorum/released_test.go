@@ -103,6 +103,50 @@ func TestReleasedArchive(t *testing.T) {
 	}
 }
 
+// eachSince020 unpacks a file that releases have had since 0.2.0, and runs test on each copy.
+func eachSince020(t *testing.T, file string, test func(t *testing.T, dir string)) {
+	for _, release := range releases(t) {
+		if name := filepath.Base(release); name != "e8515da" && name != "8451e20" {
+			t.Run(name, func(t *testing.T) {
+				dir := t.TempDir()
+				unpack(t, filepath.Join(release, file), dir)
+				test(t, dir)
+			})
+		}
+	}
+}
+
+// TestReleasedPair starts the surviving member of a pair, which has a quorum only with the record
+// of its witness. Its prefix quotas and the attribution of its changes must still apply.
+func TestReleasedPair(t *testing.T) {
+	eachSince020(t, "pair.tar.gz", func(t *testing.T, dir string) {
+		s, _ := newMember(t, dir, "a", "--autopilot", "--witness="+filepath.Join(dir, "witness"))
+		for range 2 {
+			s.start(t)
+			expect(t, 0, s.command("get", "/a/", "--prefix"), "flushed", "single-copy")
+			expectOutput(t, s, "quota list -o json", 0, `"prefix":"/a/","keys":2,"max_keys":2,`+
+				`.*"prefix":"/b/".*"max_bytes":1024`)
+			expect(t, exitFailure, s.command("put", "/a/3", "v"), "limits its keys to 2")
+			expect(t, 0, s.command("put", "/b/1", "v"))
+			for _, key := range []string{"/a/1", "/a/2"} {
+				expectOutput(t, s, "history "+key, 0, `20\S+Z +put +- +127\.0\.0\.1:\d+`)
+			}
+			s.halt()
+		}
+	})
+}
+
+// TestReleasedMigratedDirectory opens a directory that a release migrated from etcd, and deletes
+// etcd's files, which succeeds only if their fingerprint still matches.
+func TestReleasedMigratedDirectory(t *testing.T) {
+	eachSince020(t, "migrated.tar.gz", func(t *testing.T, dir string) {
+		data := filepath.Join(dir, "migrated")
+		expect(t, 0, []string{"inspect", data})
+		openReleased(t, data, readFile(t, filepath.Join(dir, "state.txt")), "--name=migrated")
+		expect(t, 0, []string{"forget-etcd", data})
+	})
+}
+
 // awaitRestorable polls until restore, which runs "kvorum restore", succeeds for a revision.
 func awaitRestorable(t *testing.T, revision int64, restore func(dir string, args ...string) bool) {
 	t.Helper()

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"flag"
 	"io/fs"
 	"os"
@@ -12,15 +13,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 var (
 	releaseName = flag.String("write-release", "",
 		"record the data formats and API surface of a release under this name")
 	releaseBinary = flag.String("release-binary", "", "path to the release's kvorum binary")
+	releaseEtcd   = flag.String("release-etcd", "", "path to an etcd binary to migrate from")
 )
 
 // TestWriteRelease is run by "make release". It stores every kind of data in a cluster of the
@@ -44,6 +49,9 @@ func TestWriteRelease(t *testing.T) {
 	storeKeys(t, c)
 	second.run(t, "--join=http://"+first.client)
 	awaitVoters(t, second.client, 2)
+	// The second member may continue the archive only once the archive has recorded its disk.
+	awaitOutput(t, "restored", "restore", "--from="+archive, "--data-dir="+filepath.Join(tmp, "try"),
+		"--at="+time.Now().Add(2*time.Second).UTC().Format(time.RFC3339))
 	mustRun(t, []string{"--endpoints=" + second.client}, "member remove first")
 	if err := firstRuns.Wait(); err != nil {
 		t.Fatalf("the removed member: %v", err)
@@ -66,14 +74,90 @@ func TestWriteRelease(t *testing.T) {
 		return exec.CommandContext(t.Context(), *releaseBinary, args...).Run() == nil
 	})
 	second.end(t, syscall.SIGKILL)
-	must(t)(nil, os.WriteFile(filepath.Join(out, "archive.tar.gz"),
-		gzipped(t, tarDir(t, archive)), 0o644))
+	saveRelease(t, "archive.tar.gz", tarDir(t, archive))
 	content, err := os.ReadFile(snapshot)
 	must(t)(nil, err)
 	must(t)(nil, os.WriteFile(filepath.Join(out, "state.txt"), []byte(state), 0o644))
-	must(t)(nil, os.WriteFile(filepath.Join(out, "snapshot.db.gz"), gzipped(t, content), 0o644))
-	data := gzipped(t, tarDir(t, filepath.Join(tmp, "second")))
-	must(t)(nil, os.WriteFile(filepath.Join(out, "data.tar.gz"), data, 0o644))
+	saveRelease(t, "snapshot.db.gz", content)
+	saveRelease(t, "data.tar.gz", tarDir(t, filepath.Join(tmp, "second")))
+}
+
+// TestWriteReleasePair is run by "make release". It saves the witness and the surviving member of
+// a pair with autopilot, prefix quotas and attributed changes; see TestReleasedPair.
+func TestWriteReleasePair(t *testing.T) {
+	if *releaseName == "" {
+		t.Skip("only with -write-release")
+	}
+	saved := t.TempDir()
+	a, b := releasedMember(t, saved, "a"), releasedMember(t, t.TempDir(), "b")
+	flags := []string{"--autopilot", "--witness=" + filepath.Join(saved, "witness")}
+	a.args, b.args = append(a.args, flags...), append(b.args, flags...)
+	a.run(t)
+	b.run(t, "--join=http://"+a.client)
+	awaitVoters(t, a.client, 2)
+	awaitOutput(t, "healthy", "witness", "status", "--endpoints="+b.client)
+	mustRun(t, []string{"--endpoints=" + a.client}, "quota set --prefix /a/ --max-keys 2",
+		"put /a/1 flushed")
+	a.end(t, syscall.SIGTERM) // flushes the earlier writes to the database
+	a.run(t)
+	awaitOutput(t, "healthy", "witness", "status", "--endpoints="+a.client)
+	b.end(t, syscall.SIGTERM)
+	mustRun(t, []string{"--endpoints=" + a.client, "--timeout=1m"},
+		"quota set --prefix /b/ --max-bytes 1KiB", "put /a/2 single-copy")
+	a.end(t, syscall.SIGKILL)
+	saveRelease(t, "pair.tar.gz", tarDir(t, saved))
+}
+
+// TestWriteReleaseMigrated is run by "make release". It saves a directory that the release has
+// migrated from etcd, with etcd's retained files; see TestReleasedMigratedDirectory.
+func TestWriteReleaseMigrated(t *testing.T) {
+	if *releaseName == "" {
+		t.Skip("only with -write-release")
+	}
+	tmp := t.TempDir()
+	m := releasedMember(t, tmp, "migrated")
+	m.args = append(m.args, "--advertise-client-urls=http://"+m.client,
+		"--initial-advertise-peer-urls=http://"+m.peer, "--initial-cluster=migrated=http://"+m.peer)
+	m.cmd = exec.CommandContext(t.Context(), *releaseEtcd, m.args[1:]...)
+	must(t)(nil, m.cmd.Start())
+	storeKeys(t, releasedClient(t, m.client, false))
+	must(t)(nil, m.cmd.Process.Signal(syscall.SIGTERM))
+	_ = m.cmd.Wait() // etcd exits by the signal
+	m.run(t)
+	awaitOutput(t, "feature level: 1", "status", "--endpoints="+m.client)
+	storeUsers(t, releasedClient(t, m.client, false))
+	c := releasedClient(t, m.client, true)
+	last, err := c.Put(t.Context(), "log/a", "1")
+	must(t)(last, err)
+	state, err := listing(t.Context(), c, last.Header.Revision)
+	must(t)(state, err)
+	m.end(t, syscall.SIGKILL)
+	must(t)(nil, os.WriteFile(filepath.Join(tmp, "state.txt"), []byte(state), 0o644))
+	saveRelease(t, "migrated.tar.gz", tarDir(t, tmp))
+}
+
+// awaitOutput repeats a command until it succeeds and prints text.
+func awaitOutput(t *testing.T, text string, args ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for {
+		r := runLine(t, "", args...)
+		if r.status == 0 && strings.Contains(r.out, text) {
+			return
+		}
+		if !retry.For(ctx, 50*time.Millisecond) {
+			t.Fatalf("%q: want %q, got\n%v", args, text, r)
+		}
+	}
+}
+
+// saveRelease compresses content into a file of the release that is being recorded.
+func saveRelease(t *testing.T, name string, content []byte) {
+	t.Helper()
+	dir := filepath.Join(releasesDir, *releaseName)
+	must(t)(nil, os.MkdirAll(dir, 0o755))
+	must(t)(nil, os.WriteFile(filepath.Join(dir, name), gzipped(t, content), 0o644))
 }
 
 // writeSurface records the API surface of the release; see TestReleasedSurface.
@@ -201,6 +285,11 @@ func tarDir(t *testing.T, dir string) []byte {
 		content, err := os.ReadFile(name)
 		if err != nil {
 			return err
+		}
+		if strings.HasSuffix(name, ".wal") || strings.HasSuffix(name, ".tmp") {
+			// etcd preallocates 64 MB. Keep enough zeros for the padding of the last record.
+			used := len(bytes.TrimRight(content, "\x00"))
+			content = content[:min(len(content), used+4096)]
 		}
 		relative, err := filepath.Rel(dir, name)
 		if err != nil {

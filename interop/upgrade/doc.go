@@ -2,7 +2,7 @@
 // while clients write. No acknowledged write may be lost, and no client may need more than one
 // retry.
 //
-// The releases are the directories in testdata/releases, each named after its commit or tag. They
-// are built from the repository's history. In a checkout without that history, the test is skipped
-// with a message.
+// The releases are the directories in testdata/releases. Each is named after its commit or tag, or
+// names its commit in the file "commit". They are built from the repository's history. In a
+// checkout without that history, the test is skipped with a message.
 package upgrade

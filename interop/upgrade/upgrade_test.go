@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,16 +12,21 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/interop/programs"
 )
 
 // acksBetween is the number of writes each client completes between two restarts.
 const acksBetween = 50
+
+// releasedLevels has the highest feature level of each release that has feature levels.
+var releasedLevels = map[string]int{"0.2.0": 1}
 
 // TestUpgrade upgrades from each release to the current source. It upgrades all members with
 // --hold-upgrade, rolls them back, and then upgrades them without that flag.
@@ -41,7 +47,7 @@ func TestUpgrade(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			upgrade(t, old, now)
+			upgrade(t, old, now, releasedLevels[filepath.Base(dir)])
 		})
 	}
 }
@@ -56,7 +62,12 @@ func buildRelease(t *testing.T, repo, name string) string {
 		}
 		return nil
 	}
-	if run("git", "-C", repo, "cat-file", "-e", name+"^{commit}") != nil {
+	commit := name
+	file := filepath.Join(repo, "testdata", "releases", name, "commit")
+	if text, err := os.ReadFile(file); err == nil {
+		commit = strings.TrimSpace(string(text))
+	}
+	if run("git", "-C", repo, "cat-file", "-e", commit+"^{commit}") != nil {
 		t.Skipf("SKIPPED: the upgrade from %s was not tested because this checkout does not "+
 			"contain it; run git fetch --unshallow --tags", name)
 	}
@@ -67,7 +78,7 @@ func buildRelease(t *testing.T, repo, name string) string {
 	}
 	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")
-	err := errors.Join(run("git", "-C", repo, "archive", "--output="+archive, name),
+	err := errors.Join(run("git", "-C", repo, "archive", "--output="+archive, commit),
 		run("tar", "-xf", archive, "-C", source))
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +98,7 @@ func isFile(path string) bool {
 
 // upgrade moves a cluster from the binary old to the binary now and back. Corruption checks compare
 // the members' states every second.
-func upgrade(t *testing.T, old, now string) {
+func upgrade(t *testing.T, old, now string, oldLevel int) {
 	system := procs.Kvorum(old)
 	system.Extra = []string{"--corrupt-check-time=1s", "--compact-hash-check-time=1s"}
 	c, err := procs.Start(t.Context(), procs.Config{System: system, Size: 3, Dir: t.TempDir()})
@@ -103,6 +114,7 @@ func upgrade(t *testing.T, old, now string) {
 		}
 	})
 	l := startLoad(t, c)
+	awaitFeatureLevel(t, c.Members[0], oldLevel)
 	hold := []string{"--hold-upgrade"}
 	for _, step := range []struct {
 		member  int
@@ -116,19 +128,21 @@ func upgrade(t *testing.T, old, now string) {
 		if err := l.await(t.Context(), acksBetween); err != nil {
 			t.Fatal(err)
 		}
-		if level := featureLevel(t, c.Members[0]); level != "" && level != "0" {
-			t.Fatalf("the feature level rose to %s before the last step", level)
+		if level := featureLevel(t, c.Members[0]); level > oldLevel {
+			t.Fatalf("the feature level rose to %d before the last step", level)
 		}
 		replace(t, c.Members[step.member], step.program, step.flags...)
 		l.compact(t)
 	}
 	newest := offers(t, c.Members[0])
 	awaitVersion(t, c.Members[0], newest)
-	awaitFeatureLevel(t, c.Members[0], "1")
+	awaitFeatureLevel(t, c.Members[0], store.MaxFeatureLevel)
 	if err := l.await(t.Context(), acksBetween); err != nil {
 		t.Fatal(err)
 	}
-	expectRejected(t, c.Members[0], old)
+	if oldLevel < store.MaxFeatureLevel {
+		expectRejected(t, c.Members[0], old)
+	}
 	replace(t, c.Members[0], now)
 	if err := l.await(t.Context(), acksBetween); err != nil {
 		t.Fatal(err)
@@ -223,9 +237,9 @@ func awaitVersion(t *testing.T, m *procs.Member, want string) {
 	}
 }
 
-// featureLevel returns the value of a member's kvorum_feature_level metric, or "" if its release
+// featureLevel returns the value of a member's kvorum_feature_level metric, or 0 if its release
 // has none.
-func featureLevel(t *testing.T, m *procs.Member) string {
+func featureLevel(t *testing.T, m *procs.Member) int {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
 		"http://"+m.Client+"/metrics", nil)
@@ -242,12 +256,16 @@ func featureLevel(t *testing.T, m *procs.Member) string {
 		t.Fatal(err)
 	}
 	_, rest, _ := strings.Cut(string(text), "\nkvorum_feature_level ")
-	level, _, _ := strings.Cut(rest, "\n")
+	value, _, _ := strings.Cut(rest, "\n")
+	level, err := strconv.Atoi(cmp.Or(value, "0"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	return level
 }
 
 // awaitFeatureLevel waits until the feature level is want.
-func awaitFeatureLevel(t *testing.T, m *procs.Member, want string) {
+func awaitFeatureLevel(t *testing.T, m *procs.Member, want int) {
 	t.Helper()
 	timeout := time.After(phaseMax)
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -256,7 +274,7 @@ func awaitFeatureLevel(t *testing.T, m *procs.Member, want string) {
 		select {
 		case <-tick.C:
 		case <-timeout:
-			t.Fatalf("the feature level is %q, want %s", featureLevel(t, m), want)
+			t.Fatalf("the feature level is %d, want %d", featureLevel(t, m), want)
 		}
 	}
 }
