@@ -243,6 +243,10 @@ fault-elector: ## stop the leader of kvorum elector in every way, CYCLES times
 fault-exactly-once: ## check that retried library commands apply once across power cuts
 	$(GO) test ./host -run TestKilledLeadersCountOnce -count=1 -timeout 60m -v -args -once-commands=100000 -once-kills=10
 
+fault-operator: ## run SEQUENCES (200) of operators' mistakes from SEED, PARALLEL (12) at a time
+	cd interop && $(GO) test -count=1 -timeout 240m -run TestSequences -v ./operator -args -seed=$(or $(SEED),1) \
+	  -sequences=$(or $(SEQUENCES),$(if $(STEPS),1,200)) -workers=$(or $(PARALLEL),12) -shrink=$(or $(SHRINK),12) -steps='$(STEPS)'
+
 faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 	cd interop && $(GO) test -count=1 -timeout 60m -run TestFaultLab -v ./fault -args -lab=$(or $(DURATION),1m) -seed=$(or $(SEED),1) -reports=$(CURDIR)/bin -bounds
 

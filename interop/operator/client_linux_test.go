@@ -1,0 +1,151 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// Timeouts end the requests to members without a quorum. No rule depends on a single request.
+const (
+	requestTimeout = 5 * time.Second
+	// recentTimeout is for reads from a member that need not serve, but did at the previous read.
+	// idleTimeout is for those that did not.
+	recentTimeout = 1500 * time.Millisecond
+	idleTimeout   = 400 * time.Millisecond
+)
+
+var web = &http.Client{Transport: &http.Transport{IdleConnTimeout: 5 * time.Second}}
+
+// token returns 40 bytes that identify a write in any file.
+func token(w WriteID) string {
+	sum := sha256.Sum256(fmt.Append(nil, w))
+	return base64.RawURLEncoding.EncodeToString(sum[:30])
+}
+
+// call sends a request as JSON, or a GET request if it is nil.
+func (s *site) call(ctx context.Context, m int, path string, request, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	method, body := http.MethodGet, []byte(nil)
+	if request != nil {
+		method = http.MethodPost
+		body, _ = json.Marshal(request) // maps of bytes and booleans
+	}
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.machines[m].Client+path,
+		bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	resp, err := web.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if body, err = io.ReadAll(resp.Body); err != nil {
+		return err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s: %.300s", path, resp.Status, body)
+	}
+	return json.Unmarshal(body, response)
+}
+
+func (s *site) put(ctx context.Context, m int, key string, value []byte) error {
+	return s.call(ctx, m, "/v3/kv/put", map[string]any{"key": []byte(key), "value": value},
+		new(struct{}))
+}
+
+// reading is a view with what only the runner needs.
+type reading struct {
+	View
+	voters, learners int
+	id               string
+	conflict         bool  // see Oracle.Observe
+	err              error // why the machine does not serve
+}
+
+// read returns which of the writes up to last a machine has. If the machine has no quorum, the read
+// is serializable.
+func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Duration) (r reading) {
+	linearizable, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var keys struct{ KVs []struct{ Key []byte } }
+	var list struct {
+		Members []struct {
+			ID        string
+			PeerURLs  []string
+			IsLearner bool
+		}
+	}
+	request := map[string]any{"key": []byte("w/"), "range_end": []byte("w0")}
+	if r.err = s.call(linearizable, m, "/v3/kv/range", request, &keys); r.err == nil {
+		r.err = s.call(linearizable, m, "/v3/cluster/member/list", struct{}{}, &list)
+	} else {
+		request["serializable"] = true
+		_ = s.call(ctx, m, "/v3/kv/range", request, &keys) // nothing is learned if it fails
+	}
+	r.Machine, r.Serves = m, r.err == nil
+	for w := WriteID(1); w <= last; w++ {
+		for _, kv := range keys.KVs {
+			if string(kv.Key) == "w/"+token(w) {
+				r.Writes = append(r.Writes, w)
+			}
+		}
+	}
+	for _, member := range list.Members {
+		if member.IsLearner {
+			r.learners++
+		} else {
+			r.voters++
+		}
+		for i, machine := range s.machines {
+			if slices.Contains(member.PeerURLs, "http://"+machine.Peer) {
+				r.Members |= only(i)
+				if i == m {
+					r.id = member.ID
+				}
+			}
+		}
+	}
+	return r
+}
+
+// witnessIdle returns an error unless the machines report a healthy witness that is not engaged.
+func (s *site) witnessIdle(ctx context.Context, machines Machines) error {
+	for _, m := range machines.list() {
+		var view struct {
+			Witness struct {
+				State   string
+				Engaged bool
+			}
+		}
+		if err := s.call(ctx, m, "/console/v1/cluster", nil, &view); err != nil {
+			return err
+		}
+		if view.Witness.Engaged || view.Witness.State != "healthy" {
+			return fmt.Errorf("%s reports the witness as %+v", only(m), view.Witness)
+		}
+	}
+	return nil
+}
+
+// status runs "kvorum status" against the first of the members. A program on package host has no
+// such command, so only its witness is checked.
+func (s *site) status(ctx context.Context, members Machines) error {
+	m := members.list()[0]
+	switch {
+	case !s.Host:
+		return s.kvorum(ctx, m, "status", "--endpoints="+s.machines[m].Client)
+	case s.hasWitness() && members.count() == 2:
+		return s.witnessIdle(ctx, members)
+	}
+	return nil
+}

@@ -1,0 +1,11 @@
+// Package operator generates sequences of operators' mistakes from a seed, runs them on real
+// processes of the store or of a program on package host, and checks the outcome with an oracle.
+//
+// The generator, the oracle and the shrinker are deterministic, and do no I/O. TestSequences
+// connects them to processes, on Linux only. A seed fixes the steps but not the timing, so a fault
+// that depends on a race may need several runs.
+//
+// The oracle never reports a violation because the machine is slow. Safety rules compare what
+// members have returned, and liveness rules wait for a long time. A short wait only limits how long
+// the product gets to misbehave before the next step.
+package operator

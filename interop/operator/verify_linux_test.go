@@ -1,0 +1,85 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// observe reads from machines concurrently, and checks the safety rules.
+func (r *runner) observe(machines Machines) []reading {
+	views := make([]reading, machines.count())
+	var wg sync.WaitGroup
+	for i, m := range machines.list() {
+		timeout := idleTimeout
+		if r.oracle.Quorum().has(m) {
+			timeout = requestTimeout
+		} else if r.served.has(m) {
+			timeout = recentTimeout
+		}
+		wg.Go(func() { views[i] = r.read(r.ctx, m, r.oracle.sent, timeout) })
+	}
+	wg.Wait()
+	for i, v := range views {
+		if r.served &^= only(v.Machine); v.Serves {
+			r.served |= only(v.Machine)
+			r.ids[v.Machine] = v.id
+		}
+		if text := fmt.Sprintf("%+v", v.View); text != r.noted[v.Machine] {
+			r.noted[v.Machine] = text
+			r.note(v.Machine, "%s", text)
+		}
+		var err error
+		views[i].conflict, err = r.oracle.Observe(v.View)
+		check(err)
+	}
+	return views
+}
+
+// verify checks the liveness rules.
+func (r *runner) verify() {
+	if quorum := r.oracle.Quorum(); quorum != 0 {
+		r.require(QuorumServes, quorum, func() error {
+			for _, v := range r.observe(quorum) {
+				if !v.Serves {
+					return fmt.Errorf("%s does not serve: %w", only(v.Machine), v.err)
+				}
+			}
+			return r.put(r.ctx, quorum.list()[0], "probe", nil)
+		})
+	}
+	if members := r.oracle.Healthy(); members != 0 {
+		r.require(StatusSucceeds, members, func() error { return r.status(r.ctx, members) })
+		return
+	}
+	if r.Host {
+		return
+	}
+	r.require(StatusFails, 0, func() error {
+		if r.oracle.WitnessUnusable(r.recordsDiffer()) && r.status(r.ctx, r.production()) == nil {
+			return errors.New("it succeeds, although the witness cannot break a tie")
+		}
+		for _, v := range r.observe(r.oracle.up) {
+			if v.conflict && r.status(r.ctx, only(v.Machine)) == nil {
+				return fmt.Errorf("it succeeds on %s, which serves only %v", only(v.Machine),
+					v.Writes)
+			}
+		}
+		return nil
+	})
+}
+
+// require waits until a rule holds. It gives up early if one of the needed machines has exited.
+func (r *runner) require(rule Rule, needed Machines, holds func() error) {
+	err := poll(r.ctx, *patience, func() error {
+		for _, m := range needed.list() {
+			if !r.machines[m].Running() {
+				check(violation(rule, "%s has exited: %s", only(m), r.machines[m].LastLine()))
+			}
+		}
+		return holds()
+	})
+	if check(r.ctx.Err()); err != nil {
+		check(violation(rule, "after %v: %v", *patience, err))
+	}
+}
