@@ -3,7 +3,9 @@ package operator
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
+	"time"
 )
 
 // observe reads from machines concurrently, and checks the safety rules.
@@ -71,15 +73,23 @@ func (r *runner) verify() {
 
 // require waits until a rule holds. It gives up early if one of the needed machines has exited.
 func (r *runner) require(rule Rule, needed Machines, holds func() error) {
-	err := poll(r.ctx, *patience, func() error {
+	// An overloaded machine slows the attempts down as much as the members, which extends the wait.
+	const minAttempts = 30
+	start, attempts := time.Now(), 0
+	var err error
+	check(poll(r.ctx, math.MaxInt64, func() error {
 		for _, m := range needed.list() {
 			if !r.machines[m].Running() {
 				check(violation(rule, "%s has exited: %s", only(m), r.machines[m].LastLine()))
 			}
 		}
-		return holds()
-	})
-	if check(r.ctx.Err()); err != nil {
-		check(violation(rule, "after %v: %v", *patience, err))
+		if err = holds(); attempts >= minAttempts && time.Since(start) > *patience {
+			return nil
+		}
+		attempts++
+		return err
+	}))
+	if err != nil {
+		check(violation(rule, "after %v: %v", time.Since(start).Round(time.Second), err))
 	}
 }
