@@ -9,15 +9,18 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/kv/subtree"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -66,9 +69,26 @@ func (c timedClient) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnRespon
 	return c.Client.Txn(ctx, req)
 }
 
-func (c timedClient) source(p *terminal.Progress) subtree.Source {
-	return subtree.Source{KV: c, MaxBytes: maxSubtreeBytes,
-		Progress: func(done, total int64) { p.Show("%d of %d keys read", done, total) }}
+func (c timedClient) QuotaList(
+	ctx context.Context, req *keyspb.QuotaListRequest,
+) (*keyspb.QuotaListResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return c.Client.QuotaList(ctx, req)
+}
+
+func (c timedClient) source(ctx context.Context, p *terminal.Progress) subtree.Source {
+	return subtree.Source{
+		KV: c, MaxBytes: maxSubtreeBytes,
+		Progress: func(done, total int64) { p.Show("%d of %d keys read", done, total) },
+		AuthEnabled: sync.OnceValue(func() bool {
+			ctx, cancel := context.WithTimeout(ctx, c.timeout)
+			defer cancel()
+			resp, err := client.AuthRequest(ctx, c.Client, pb.AuthClient.AuthStatus,
+				&pb.AuthStatusRequest{})
+			return err != nil || resp.Enabled // the request may require the root role
+		}),
+	}
 }
 
 // explainSubtreeError adds the remedy to an error from reading or planning.
@@ -78,6 +98,11 @@ func explainSubtreeError(err error) error {
 		return usageErrorf("%w", err)
 	case errors.Is(err, subtree.ErrExists):
 		return fmt.Errorf("%w; pass --overwrite, with --dry-run to see the differences", err)
+	case errors.Is(err, subtree.ErrLeased):
+		return fmt.Errorf("%w; pass --keep-leases if the lease holders may write the destination",
+			err)
+	case errors.Is(err, subtree.ErrQuota):
+		return fmt.Errorf("%w; delete keys, or raise the limit with kvorum quota set", err)
 	case errors.Is(err, subtree.ErrTooLarge):
 		return fmt.Errorf("%w; process longer prefixes one at a time", err)
 	}
@@ -136,7 +161,7 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer conn.Close()
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
-	exported, err := timedClient{conn, c.connect.Timeout}.source(progress).
+	exported, err := timedClient{conn, c.connect.Timeout}.source(cmd.Context(), progress).
 		Export(cmd.Context(), args[0], c.revision, c.includeLeased)
 	progress.End()
 	if err != nil {
@@ -149,7 +174,7 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	if c.file == "" || c.file == "-" {
 		_, err = text.WriteTo(cmd.OutOrStdout())
 	} else {
-		err = os.WriteFile(c.file, text.Bytes(), 0o600) // values may be secrets
+		err = durable.WriteOutput(c.file, text.Bytes(), 0o600) // values may be secrets
 	}
 	if err != nil {
 		return fmt.Errorf("failed to write the export: %w", err)
@@ -167,9 +192,9 @@ func newSubtreeImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Write the keys in a JSON or YAML file",
-		Long: `Write the keys in FILE, or in standard input if FILE is "-". The file is an export, or a plain
-mapping from keys to values, as JSON or YAML in UTF-8 or UTF-16. Keys that already have the same
-value are not written. An updated key keeps its lease.` + subtreeAtomicityHelp,
+		Long: `Write the keys in FILE, or in standard input if FILE is "-". The file is an export, the output
+of "etcdctl get -w json", or a plain mapping from keys to values, as JSON or YAML in UTF-8 or
+UTF-16. Keys that already have the same value are not written. An updated key keeps its lease.` + subtreeAtomicityHelp,
 		Example: `  kvorum subtree import app.yaml --dry-run
   kvorum subtree import app.yaml --prefix /app/staging/ --prune`,
 		Args: suggest.Exact("FILE"),
@@ -227,7 +252,10 @@ func newSubtreeCopyCommand(rename bool) *cobra.Command {
 		Use:   "copy FROM TO",
 		Short: "Copy the keys under a prefix to another prefix",
 		Long: `Copy the keys under the prefix FROM, as of one revision, to the prefix TO. A copy has the lease of
-its source, so both expire together.` + subtreeAtomicityHelp,
+its source, so both expire together.
+
+With authentication enabled, keys with a lease are omitted unless you pass --keep-leases, because a
+lease can be renewed only by a user who may write all of its keys.` + subtreeAtomicityHelp,
 		Example: `  kvorum subtree copy /app/staging/ /app/production/ --dry-run
   kvorum subtree copy /app/staging/ /app/production/ --overwrite --atomic`,
 		Args: suggest.Exact("FROM", "TO"),
@@ -236,14 +264,20 @@ its source, so both expire together.` + subtreeAtomicityHelp,
 		cmd.Use, cmd.Short = "rename FROM TO", "Move the keys under a prefix to another prefix"
 		cmd.Long = `Move the keys under the prefix FROM to the prefix TO. Each key is deleted and created in the same
 transaction, so it is never lost or duplicated. It keeps its lease, but its history and creation
-revision start again.` + subtreeAtomicityHelp
+revision start again.
+
+With authentication enabled, renaming a key with a lease requires --keep-leases, because a lease can
+be renewed only by a user who may write all of its keys.` + subtreeAtomicityHelp
 		cmd.Example = `  kvorum subtree rename /teams/ops/ /teams/platform/ --dry-run`
 	}
 	change := addSubtreeChangeFlags(cmd)
-	overwrite := cmd.Flags().Bool("overwrite", false,
+	o := subtree.CopyOptions{Rename: rename}
+	cmd.Flags().BoolVar(&o.Overwrite, "overwrite", false,
 		"replace keys under TO that have a different value")
+	cmd.Flags().BoolVar(&o.KeepLeases, "keep-leases", false,
+		"include keys with a lease although authentication is enabled")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		o := subtree.CopyOptions{From: args[0], To: args[1], Rename: rename, Overwrite: *overwrite}
+		o.From, o.To = args[0], args[1]
 		var vacated string
 		if rename {
 			vacated = o.From

@@ -22,3 +22,29 @@ func TestSubtree(t *testing.T) {
 		return runLine(t, stdin, strings.Fields(strings.ReplaceAll(line, "TMP/", dir))...).String()
 	})
 }
+
+func TestSubtreeWithAuthentication(t *testing.T) {
+	s := startServed(t, "http", "--bcrypt-cost=4")
+	at, url := "--endpoints="+s.client, "http://"+s.client
+	addUsers(t, []string{at}, "--new-user-password=alicepw")
+	const root, alice = "--user=root:rootpw", "--user=alice:alicepw"
+	// Alice may not read the quota, or the keys between her prefixes.
+	mustRun(t, []string{at, root}, "role grant-permission ra readwrite c/t/ --prefix",
+		"quota set --prefix c/ --max-keys 3")
+	const hold = `{"key":"YS9sb2Nr","lease":7}` // a/lock
+	wantStatus(t, 200, "root:rootpw", "POST", url+"/v3/lease/grant", `{"ID":7,"TTL":600}`)
+	wantStatus(t, 200, "alice:alicepw", "POST", url+"/v3/kv/put", hold)
+	for _, c := range []struct{ user, line, stdin, want string }{
+		{alice, "import -", `{"a/x": 1, "c/t/x": 1, "c/t/y": 1}`, "3 created"},
+		{alice, "import - --prefix c/t/ --prune --max-txn-ops 1", `{"v": 1, "w": 1}`, "2 deleted"},
+		{root, "copy a/ backup/", "", "Omitted 1 key with a lease; see --keep-leases"},
+		{root, "rename a/ moved/", "", "could make its lease expire"},
+	} {
+		r := runLine(t, c.stdin, append(strings.Fields("subtree "+c.line), at, c.user)...)
+		if !strings.Contains(r.String(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.line, r, c.want)
+		}
+	}
+	mustRun(t, []string{at, alice}, "lease keep-alive 7 --once")
+	mustRun(t, []string{at, root}, "subtree rename a/ moved/ --keep-leases")
+}

@@ -38,6 +38,7 @@ type subtreeResult struct {
 	Updated      int  `json:"updated"`
 	Deleted      int  `json:"deleted"`
 	Unchanged    int  `json:"unchanged"`
+	Leased       int  `json:"omitted_leased,omitempty"`
 	// Revision is that of the last write, or the revision that was read if nothing was written.
 	Revision int64              `json:"revision"`
 	Changes  []subtreeKeyChange `json:"changes"`
@@ -76,12 +77,25 @@ func (c *subtreeChange) run(
 	}
 	defer conn.Close()
 	kv, progress := timedClient{conn, c.connect.Timeout}, terminal.NewProgress(cmd.ErrOrStderr())
-	plan, err := makePlan(kv.source(progress))
+	source := kv.source(cmd.Context(), progress)
+	source.Limits = c.limits
+	plan, err := makePlan(source)
 	progress.End()
 	if err != nil {
 		return explainSubtreeError(err)
 	}
-	batches := plan.Batches(c.limits)
+	batches, err := source.Batches(cmd.Context(), plan)
+	if err != nil {
+		return explainSubtreeError(err)
+	}
+	if plan.Leased > 0 {
+		hint := ""
+		if cmd.Flags().Lookup("keep-leases") != nil {
+			hint = "; see --keep-leases"
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "Omitted %s with a lease%s.\n",
+			textutil.Pluralize(plan.Leased, "key"), hint)
+	}
 	if c.atomic && len(batches) > 1 {
 		return fmt.Errorf("the change needs %d transactions, so nothing was written; omit "+
 			"--atomic, or raise --max-txn-ops and --max-request-bytes on the members and here",
@@ -106,7 +120,7 @@ func (c *subtreeChange) run(
 		vacated == "" {
 		return err
 	}
-	switch left, err := kv.source(progress).Count(cmd.Context(), vacated); {
+	switch left, err := source.Count(cmd.Context(), vacated); {
 	case err != nil:
 		return fmt.Errorf("renamed the keys, but failed to check that %q is empty: %w", vacated,
 			err)
@@ -121,7 +135,8 @@ func (c *subtreeChange) print(out io.Writer, p *subtree.Plan, txns int, rename b
 	r := subtreeResult{
 		DryRun: c.dryRun, Atomic: txns <= 1, Transactions: txns, Revision: p.Revision,
 		Created: p.Count(subtree.Create), Updated: p.Count(subtree.Update),
-		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged, Changes: []subtreeKeyChange{},
+		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged, Leased: p.Leased,
+		Changes: []subtreeKeyChange{},
 	}
 	if rename {
 		r.Deleted += len(p.Changes)

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
@@ -34,7 +33,8 @@ const (
 
 // Subtrees provides what the console needs to export keys and to plan changes to them.
 type Subtrees interface {
-	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	subtree.KV
+	AuthEnabled() bool
 	MaxTxnOps() int
 	MaxRequestBytes() int
 }
@@ -65,7 +65,9 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 		case errors.Is(err, subtree.ErrTooLarge), errors.As(err, new(*http.MaxBytesError)):
 			fail(w, http.StatusRequestEntityTooLarge, "too_large",
 				"too much data for the console: use the kvorum subtree commands")
-		case errors.Is(err, subtree.ErrExists):
+		case errors.Is(err, subtree.ErrQuota):
+			fail(w, http.StatusInsufficientStorage, "quota_exceeded", err.Error())
+		case errors.Is(err, subtree.ErrExists), errors.Is(err, subtree.ErrLeased):
 			fail(w, http.StatusConflict, "conflict", err.Error())
 		case errors.Is(err, subtree.ErrInvalid), errors.Is(err, subtree.ErrEmpty),
 			errors.Is(err, errBadSubtreeRequest), errors.As(err, new(*subtree.SyntaxError)):
@@ -81,7 +83,12 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 }
 
 func (h *handler) subtrees() subtree.Source {
-	return subtree.Source{KV: h.member, MaxBytes: maxSubtreeBytes}
+	return subtree.Source{
+		KV: h.member, AuthEnabled: h.member.AuthEnabled, MaxBytes: maxSubtreeBytes,
+		Limits: subtree.Limits{
+			TxnOps: h.member.MaxTxnOps(), RequestBytes: h.member.MaxRequestBytes(),
+		},
+	}
 }
 
 // export is the response of exportPath.
@@ -116,6 +123,7 @@ type planRequest struct {
 	// To is the destination prefix. For an import, it defaults to the prefix in File.
 	From, To, File   []byte
 	Prune, Overwrite bool
+	KeepLeases       bool `json:"keep_leases"`
 }
 
 // plan is the response of planPath. Planning writes nothing: the page sends the transactions to the
@@ -125,6 +133,7 @@ type plan struct {
 	Updated      int               `json:"updated"`
 	Deleted      int               `json:"deleted"`
 	Unchanged    int               `json:"unchanged"`
+	Leased       int               `json:"omitted_leased"`
 	Changes      []plannedChange   `json:"changes"`
 	Transactions []planTransaction `json:"transactions"`
 }
@@ -156,17 +165,20 @@ func (h *handler) plan(r *http.Request) (any, error) {
 	}
 	out := plan{
 		Created: p.Count(subtree.Create), Updated: p.Count(subtree.Update),
-		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged,
+		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged, Leased: p.Leased,
 		Changes:      list(p.Changes[:min(len(p.Changes), maxPreviewChanges)], plannedChangeOf),
 		Transactions: []planTransaction{},
 	}
-	limits := subtree.Limits{TxnOps: h.member.MaxTxnOps(), RequestBytes: h.member.MaxRequestBytes()}
-	for _, b := range p.Batches(limits) {
+	batches, err := h.subtrees().Batches(r.Context(), p)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range batches {
 		request, err := protojson.Marshal(b.Txn)
 		if err != nil {
 			return nil, err
 		}
-		out.Transactions = append(out.Transactions, planTransaction{b.Changes, request})
+		out.Transactions = append(out.Transactions, planTransaction{len(b.Changes), request})
 	}
 	return out, nil
 }
@@ -175,7 +187,7 @@ func (h *handler) makePlan(ctx context.Context, req planRequest) (*subtree.Plan,
 	if req.Operation == "copy" || req.Operation == "rename" {
 		return h.subtrees().PlanCopy(ctx, subtree.CopyOptions{
 			From: string(req.From), To: string(req.To), Rename: req.Operation == "rename",
-			Overwrite: req.Overwrite,
+			Overwrite: req.Overwrite, KeepLeases: req.KeepLeases,
 		})
 	}
 	if req.Operation != "import" {

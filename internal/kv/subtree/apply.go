@@ -3,8 +3,16 @@ package subtree
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/client/keyspb"
 )
 
 // opOverheadBytes is an upper bound for the encoding of one operation and its precondition, without
@@ -14,56 +22,142 @@ const opOverheadBytes = 64
 // ErrConflict is returned by Apply if a key no longer has the planned revision.
 var ErrConflict = errors.New("another client changed one of the keys after it was read")
 
+// ErrQuota is returned, wrapped, if a plan does not fit in a prefix quota.
+var ErrQuota = errors.New("the change would exceed a quota, so nothing was written")
+
 // Limits are the cluster's limits for one transaction.
 type Limits struct {
 	TxnOps       int
 	RequestBytes int
 }
 
+// usableBytes leaves a margin for the request's header, which includes the user.
+func (l Limits) usableBytes() int { return l.RequestBytes - l.RequestBytes/16 }
+
 // Batch is one transaction of a plan.
 type Batch struct {
 	Txn *pb.TxnRequest
-	// Changes is the number of changes in Txn.
-	Changes int
+	// Changes holds the changes in Txn.
+	Changes []Change
 }
 
-// Batches splits the plan into transactions. A change that exceeds the limits on its own gets its
-// own transaction. Deletions come last, so that an interrupted import has removed nothing before it
-// has written every key.
-func (p *Plan) Batches(limits Limits) []Batch {
+// Batches splits a plan into transactions. It returns ErrQuota if a quota would stop the plan
+// between two of them.
+//
+// Deletions come last if possible, so that an interrupted import has removed nothing before it has
+// written every key. That order needs space for both the old and the new keys. If a quota lacks the
+// space, or may be hidden from the user, the changes that free space come first instead. The usage
+// then never exceeds the larger of its initial and its final value.
+func (s Source) Batches(ctx context.Context, p *Plan) ([]Batch, error) {
+	batches := s.Limits.split(p.Changes, func(c Change) bool { return c.Action != Delete })
+	if len(batches) <= 1 {
+		return batches, nil
+	}
+	resp, err := s.KV.QuotaList(ctx, &keyspb.QuotaListRequest{})
+	if status.Code(err) == codes.Unimplemented { // etcd has no quotas
+		return batches, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("list the quotas: %w", err)
+	}
+	frees := func(c Change) bool { _, sizeBytes := c.growth(""); return sizeBytes < 0 }
+	if checkQuotas(batches, resp.Quotas) != nil ||
+		slices.ContainsFunc(p.Changes, frees) && s.AuthEnabled() {
+		batches = s.Limits.split(p.Changes, frees)
+	}
+	return batches, checkQuotas(batches, resp.Quotas)
+}
+
+// split groups the changes into transactions, starting with those for which isFirst is true. A
+// change that exceeds the limits on its own gets its own transaction.
+func (l Limits) split(changes []Change, isFirst func(Change) bool) []Batch {
 	var out []Batch
 	var sizeBytes int
-	// The margin is for the request's header, which includes the user.
-	maxBytes := limits.RequestBytes - limits.RequestBytes/16
-	for _, deletions := range []bool{false, true} {
-		for _, c := range p.Changes {
-			if (c.Action == Delete) != deletions {
+	for _, first := range []bool{true, false} {
+		for _, c := range changes {
+			if isFirst(c) != first {
 				continue
 			}
 			ops, n := 1, 2*len(c.Key)+len(c.Value)+opOverheadBytes
 			if c.From != nil {
 				ops, n = 2, n+2*len(c.From.Key)+opOverheadBytes
 			}
-			if len(out) == 0 || len(out[len(out)-1].Txn.Success)+ops > limits.TxnOps ||
-				sizeBytes+n > maxBytes {
+			if len(out) == 0 || len(out[len(out)-1].Txn.Success)+ops > l.TxnOps ||
+				sizeBytes+n > l.usableBytes() {
 				out, sizeBytes = append(out, Batch{Txn: &pb.TxnRequest{}}), 0
 			}
 			last := &out[len(out)-1]
 			c.addTo(last.Txn)
-			last.Changes++
+			last.Changes = append(last.Changes, c)
 			sizeBytes += n
 		}
 	}
 	return out
 }
 
+// checkQuotas returns ErrQuota if a batch would raise the usage of a quota above its limit.
+func checkQuotas(batches []Batch, quotas []*keyspb.Quota) error {
+	for _, q := range quotas {
+		prefix, keys, sizeBytes := string(q.Prefix), q.Keys, q.Bytes
+		var peakKeys, peakBytes int64 // after a batch that increases the usage
+		for _, b := range batches {
+			keysBefore, bytesBefore := keys, sizeBytes
+			for _, c := range b.Changes {
+				k, n := c.growth(prefix)
+				keys, sizeBytes = keys+k, sizeBytes+n
+			}
+			if keys > keysBefore {
+				peakKeys = max(peakKeys, keys)
+			}
+			if sizeBytes > bytesBefore {
+				peakBytes = max(peakBytes, sizeBytes)
+			}
+		}
+		const format = "%w: prefix %q is limited to %d %s, and would have %d"
+		if q.MaxKeys > 0 && peakKeys > q.MaxKeys {
+			return fmt.Errorf(format, ErrQuota, prefix, q.MaxKeys, "keys", peakKeys)
+		}
+		if q.MaxBytes > 0 && peakBytes > q.MaxBytes {
+			return fmt.Errorf(format, ErrQuota, prefix, q.MaxBytes, "bytes", peakBytes)
+		}
+	}
+	return nil
+}
+
+// growth returns the effect of a change on the number and the size of the keys under a prefix.
+func (c Change) growth(prefix string) (keys, sizeBytes int64) {
+	if c.Action != Delete && strings.HasPrefix(c.Key, prefix) {
+		keys, sizeBytes = 1, int64(len(c.Key)+len(c.Value))
+	}
+	for _, old := range [...]*mvccpb.KeyValue{c.Old, c.From} {
+		if old != nil && strings.HasPrefix(string(old.Key), prefix) {
+			keys, sizeBytes = keys-1, sizeBytes-int64(len(old.Key)+len(old.Value))
+		}
+	}
+	return keys, sizeBytes
+}
+
+// Trial returns the transaction with a precondition that never holds. A member still checks its
+// permissions and its size, but writes nothing.
+func (b Batch) Trial() *pb.TxnRequest {
+	compares := slices.Clone(b.Txn.Compare)
+	compares[0] = modifiedAt(compares[0].Key, -1)
+	return &pb.TxnRequest{Compare: compares, Success: b.Txn.Success}
+}
+
 // Apply executes the batches in order and stops at the first failure. It returns the number of
 // changes that are known to be applied, and the revision of the last one. It calls progress with
-// that number after each batch.
+// that number after each batch. It first sends the Trial of all batches but the first, so that a
+// missing permission or a large value does not leave the change half done.
 func Apply(
 	ctx context.Context, execute func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error),
 	batches []Batch, progress func(applied int),
 ) (applied int, revision int64, err error) {
+	for _, b := range batches[min(1, len(batches)):] {
+		if _, err := execute(ctx, b.Trial()); err != nil {
+			return 0, 0, fmt.Errorf("check the transaction that starts with %q: %w",
+				b.Changes[0].Key, err)
+		}
+	}
 	for _, b := range batches {
 		resp, err := execute(ctx, b.Txn)
 		if err == nil && !resp.Succeeded {
@@ -72,7 +166,7 @@ func Apply(
 		if err != nil {
 			return applied, revision, err
 		}
-		applied, revision = applied+b.Changes, resp.Header.GetRevision()
+		applied, revision = applied+len(b.Changes), resp.Header.GetRevision()
 		progress(applied)
 	}
 	return applied, revision, nil

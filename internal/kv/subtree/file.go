@@ -19,6 +19,10 @@ import (
 type File struct {
 	Prefix  string
 	Entries []Entry
+	// Leased is the number of keys that were omitted because they have a lease.
+	Leased int
+	// absolute is set if the keys are complete, although the file names no prefix.
+	absolute bool
 }
 
 // Entry is a key, relative to the prefix, and its value.

@@ -3,10 +3,9 @@ package subtree
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -15,47 +14,45 @@ import (
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
-// maxJSONDepth is the deepest nesting that is parsed. An export needs three levels.
-const maxJSONDepth = 16
-
-const expectedForm = `expected an export ("prefix" and a list of "keys"), or a mapping from ` +
-	`keys to values`
+const (
+	expectedForm = `expected an export ("prefix" and a list of "keys"), the output of "etcdctl ` +
+		`get -w json", or a mapping from keys to values`
+	// asList is the remedy for a mapping that is ambiguous.
+	asList = `write the file like an export, with a list of "keys"`
+)
 
 // SyntaxError is returned by Parse. It names the line, if there is one.
 type SyntaxError struct{ error }
 
-// Parse reads an export, or a plain mapping from keys to values, as JSON or YAML in UTF-8 or
-// UTF-16. Numbers and booleans are taken as written: 007 and 1.10 keep their zeros.
+// Parse reads an export, the output of "etcdctl get -w json", or a plain mapping from keys to
+// values, as JSON or YAML in UTF-8 or UTF-16. Numbers and booleans are taken as written: 007 and
+// 1.10 keep their zeros.
+//
+// A syntax tree takes up to a hundred times the size of its text. The decoders therefore pass the
+// file to a fileBuilder piece by piece, which stops at the first piece that is wrong.
 func Parse(data []byte) (File, error) {
-	f, err := parseFile(data)
+	f, err := parseFile(data, yamlPieceBytes)
 	if err != nil {
 		return File{}, &SyntaxError{err}
 	}
 	return f, nil
 }
 
-func parseFile(data []byte) (File, error) {
+func parseFile(data []byte, pieceBytes int) (File, error) {
 	text, err := decodeText(data)
 	if err != nil {
 		return File{}, err
 	}
-	parse := parseYAML
+	var b fileBuilder
 	if start := bytes.TrimSpace(text); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
-		parse = parseJSON
+		err = decodeJSON(text, &b)
+	} else {
+		err = decodeYAML(text, pieceBytes, &b)
 	}
-	root, err := parse(text)
 	if err != nil {
 		return File{}, err
 	}
-	if root.Kind != yaml.MappingNode {
-		return File{}, errorAt(root, expectedForm)
-	}
-	for i := 0; i < len(root.Content); i += 2 {
-		if root.Content[i].Value == "keys" && root.Content[i+1].Kind == yaml.SequenceNode {
-			return readExport(root)
-		}
-	}
-	return readMapping(root)
+	return b.finish()
 }
 
 func decodeText(data []byte) ([]byte, error) {
@@ -75,160 +72,187 @@ func decodeText(data []byte) ([]byte, error) {
 	return text, nil
 }
 
-func parseYAML(text []byte) (*yaml.Node, error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	var root *yaml.Node
-	for {
-		var document yaml.Node
-		err := decoder.Decode(&document)
-		switch {
-		case err == io.EOF && root == nil:
-			return nil, errors.New("the file is empty")
-		case err == io.EOF:
-			return root, nil
-		case err != nil:
-			return nil, fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "),
-				likelyCause(text))
-		case len(document.Content) == 0 || document.Content[0].Tag == "!!null":
-			// A leading or trailing "---" produces an empty document.
-		case root != nil:
-			return nil, errorAt(&document, "a second YAML document; import one at a time")
-		default:
-			root = document.Content[0]
-		}
-	}
+// fileBuilder receives the top-level fields of a file, and the items of its list of keys.
+type fileBuilder struct {
+	// fields holds the top-level fields with scalar values. In a plain mapping, they are the keys.
+	fields, items entrySet
+	// hasList is set by the list of an export, and fromEtcd by the header of a RangeResponse.
+	hasList, fromEtcd bool
+	// leased counts the omitted items of a RangeResponse, and values those that have a value.
+	leased, values int
 }
 
-// likelyCause names a common reason for a YAML syntax error, which the parser's messages do not.
-func likelyCause(text []byte) string {
-	switch start := bytes.TrimSpace(text); {
-	case bytes.HasPrefix(start, []byte("```")):
-		return "; remove the Markdown code fence"
-	case bytes.HasPrefix(start, []byte("//")), bytes.HasPrefix(start, []byte("/*")):
-		return "; if the file is JSON, remove the comments"
-	case bytes.Contains(text, []byte("\n\t")):
-		return "; indent with spaces instead of tabs"
-	case bytes.ContainsRune(text, '\u00a0'):
-		return "; replace the non-breaking spaces"
+// field adds a top-level field. If value is the list of keys, its items may also follow later.
+func (b *fileBuilder) field(name, value *yaml.Node) error {
+	switch {
+	case name.Value == "header" && value.Kind == yaml.MappingNode && !b.hasList &&
+		slices.ContainsFunc(value.Content, func(n *yaml.Node) bool { return n.Value == "revision" }):
+		b.fromEtcd = true
+		return nil
+	case value.Kind == yaml.SequenceNode && name.Value == b.listName():
+		if b.hasList {
+			return errorAt(name, "field %q is set twice", name.Value)
+		}
+		b.hasList = true
+		return b.addItems(value.Content...)
+	case name.Value == "keys" && value.Tag == "!!null":
+		return errorAt(name, `"keys" has no entries; write "keys: []" for none`)
 	}
-	return ""
+	return b.fields.add(scalar{node: name}, scalar{node: value})
 }
 
-// parseJSON builds the same tree as parseYAML. The YAML parser rejects some valid JSON, such as
-// escaped surrogate pairs, and would read a // comment as part of a key.
-func parseJSON(text []byte) (*yaml.Node, error) {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber()
-	line, counted := 1, int64(0)
-	currentLine := func() int {
-		line += bytes.Count(text[counted:decoder.InputOffset()], []byte("\n"))
-		counted = decoder.InputOffset()
-		return line
+func (b *fileBuilder) listName() string {
+	if b.fromEtcd {
+		return "kvs"
 	}
-	var next func(depth int) (*yaml.Node, error)
-	next = func(depth int) (*yaml.Node, error) {
-		token, err := decoder.Token()
-		if err != nil {
-			return nil, err
-		}
-		node := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Line: currentLine()}
-		switch token {
-		case nil:
-			node.Tag = "!!null"
-			return node, nil
-		case json.Delim('{'):
-			node.Kind = yaml.MappingNode
-		case json.Delim('['):
-			node.Kind = yaml.SequenceNode
-		default:
-			node.Value = fmt.Sprint(token)
-			return node, nil
-		}
-		if depth == maxJSONDepth {
-			return nil, errors.New("nested too deeply")
-		}
-		for decoder.More() {
-			child, err := next(depth + 1)
-			if err != nil {
-				return nil, err
-			}
-			node.Content = append(node.Content, child)
-		}
-		_, err = decoder.Token()
-		return node, err
+	return "keys"
+}
+
+func (b *fileBuilder) addItems(items ...*yaml.Node) error {
+	add := b.addExported
+	if b.fromEtcd {
+		add = b.addKeyValue
 	}
-	root, err := next(0)
-	if err == nil && len(bytes.TrimSpace(text[decoder.InputOffset():])) > 0 {
-		err = errors.New("text follows the top-level value")
+	for _, item := range items {
+		if err := add(item); err != nil {
+			return err
+		}
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("the file is truncated")
-	}
+	return nil
+}
+
+// addExported adds an entry of an export.
+func (b *fileBuilder) addExported(item *yaml.Node) error {
+	fields, err := readFields(item)
 	if err != nil {
-		return nil, fmt.Errorf("line %d: invalid JSON: %w", currentLine(), err)
+		return err
 	}
-	return root, nil
+	if len(fields) != 2 {
+		return errorAt(item, `an entry requires both "key" and "value"`)
+	}
+	return b.items.add(fields["key"], fields["value"])
 }
 
-func readExport(root *yaml.Node) (File, error) {
-	top, err := readFields(root, "prefix", "keys")
+// addKeyValue adds an mvccpb.KeyValue, whose JSON form is in base64 and omits empty fields.
+func (b *fileBuilder) addKeyValue(item *yaml.Node) error {
+	fields, err := readFields(item, "create_revision", "mod_revision", "version", "lease")
 	if err != nil {
-		return File{}, err
+		return err
 	}
-	var b fileBuilder
-	if prefix, ok := top["prefix"]; ok {
-		if b.Prefix, err = prefix.text(); err != nil {
-			return File{}, err
-		}
+	key, value, lease := fields["key"].node, fields["value"].node, fields["lease"].node
+	if key == nil {
+		return errorAt(item, `an entry requires a "key"`)
 	}
-	for _, item := range top["keys"].node.Content {
-		fields, err := readFields(item, "key", "value")
-		if err != nil {
-			return File{}, err
-		}
-		if len(fields) != 2 {
-			return File{}, errorAt(item, `an entry requires both "key" and "value"`)
-		}
-		if err := b.add(fields["key"], fields["value"]); err != nil {
-			return File{}, err
-		}
+	if value == nil {
+		value = &yaml.Node{Kind: yaml.ScalarNode}
+	} else if value.Value != "" {
+		b.values++
 	}
-	return b.File, nil
+	if lease != nil && lease.Value != "0" {
+		b.leased++
+		return nil
+	}
+	return b.items.add(scalar{key, true}, scalar{value, true})
 }
 
-func readMapping(root *yaml.Node) (File, error) {
-	var b fileBuilder
-	for i := 0; i < len(root.Content); i += 2 {
-		key, value := root.Content[i], root.Content[i+1]
-		if key.Value == "keys" && value.Tag == "!!null" {
-			return File{}, errorAt(key, `"keys" has no entries; write "keys: []" for none`)
-		}
-		if err := b.add(scalar{node: key}, scalar{node: value}); err != nil {
-			return File{}, err
-		}
-	}
-	return b.File, nil
-}
-
-// readFields returns the fields of a mapping by name, without binarySuffix.
-func readFields(node *yaml.Node, first, second string) (map[string]scalar, error) {
-	if node.Kind != yaml.MappingNode {
-		return nil, errorAt(node, "expected the fields %q and %q", first, second)
+// readFields returns the key, the value and the optional fields of an item, by their names without
+// binarySuffix.
+func readFields(item *yaml.Node, optional ...string) (map[string]scalar, error) {
+	if item.Kind != yaml.MappingNode {
+		return nil, errorAt(item, `expected the fields "key" and "value"`)
 	}
 	fields := map[string]scalar{}
-	for i := 0; i < len(node.Content); i += 2 {
-		label := node.Content[i]
+	for pair := range slices.Chunk(item.Content, 2) {
+		label := pair[0]
 		name, isBase64 := strings.CutSuffix(label.Value, binarySuffix)
-		if name != first && name != second {
-			return nil, errorAt(label, "unknown field %q: expected %q or %q", label.Value, first,
-				second)
+		if name != "key" && name != "value" && !slices.Contains(optional, name) {
+			return nil, errorAt(label, `unknown field %.80q: expected "key" or "value"`, label.Value)
 		}
 		if _, ok := fields[name]; ok {
 			return nil, errorAt(label, "field %q is set twice", name)
 		}
-		fields[name] = scalar{node.Content[i+1], isBase64}
+		fields[name] = scalar{pair[1], isBase64}
 	}
 	return fields, nil
+}
+
+func (b *fileBuilder) finish() (File, error) {
+	switch {
+	case b.fromEtcd:
+		return b.finishRangeResponse()
+	case b.hasList:
+		return b.finishExport()
+	}
+	return File{Entries: b.fields.entries}, b.checkMapping()
+}
+
+func (b *fileBuilder) finishExport() (File, error) {
+	f := File{Entries: b.items.entries}
+	for i, e := range b.fields.entries {
+		name, isBase64 := strings.CutSuffix(e.Key, binarySuffix)
+		node := &yaml.Node{Kind: yaml.ScalarNode, Value: string(e.Value), Line: b.fields.lines[e.Key]}
+		if name != "prefix" {
+			return File{}, errorAt(node, `unknown field %.80q: expected "prefix" or "keys"`, e.Key)
+		}
+		if i > 0 {
+			return File{}, errorAt(node, "field %q is set twice", name)
+		}
+		var err error
+		if f.Prefix, err = (scalar{node, isBase64}).text(); err != nil {
+			return File{}, err
+		}
+	}
+	return f, nil
+}
+
+func (b *fileBuilder) finishRangeResponse() (File, error) {
+	const repeat = `; run "etcdctl get -w json" again without `
+	total := len(b.items.entries) + b.leased
+	for _, e := range b.fields.entries {
+		switch value := string(e.Value); {
+		case e.Key != "count" && e.Key != "more":
+			return File{}, fmt.Errorf("line %d: unknown field %.80q: %s", b.fields.lines[e.Key],
+				e.Key, expectedForm)
+		case e.Key == "count" && value != fmt.Sprint(total), e.Key == "more" && value != "false":
+			return File{}, errors.New("the response has only part of the keys" + repeat +
+				"--limit, --count-only or a revision filter")
+		}
+	}
+	switch {
+	case total == 0:
+		return File{}, errors.New("the response has no keys; check the command that saved it")
+	case b.values == 0:
+		return File{}, errors.New("the response has no values" + repeat + "--keys-only")
+	}
+	return File{Entries: b.items.entries, Leased: b.leased, absolute: true}, nil
+}
+
+// responseFields are the scalar fields in the responses of Kvorum's and etcd's APIs.
+var responseFields = strings.Fields(`key key_base64 value value_base64 create_revision mod_revision
+	version lease revision count more next deleted keys omitted_leased file error code message`)
+
+// checkMapping rejects a mapping whose fields describe keys instead of being keys.
+func (b *fileBuilder) checkMapping() error {
+	isResponse := len(b.fields.entries) > 1 || b.fields.lines["error"] > 0
+	for _, e := range b.fields.entries {
+		if strings.EqualFold(strings.TrimSuffix(e.Key, binarySuffix), "prefix") {
+			return fmt.Errorf("line %d: %q could be a key or the prefix of the other keys; remove "+
+				"the line and specify the prefix for the import, or %s", b.fields.lines[e.Key],
+				e.Key, asList)
+		}
+		isResponse = isResponse && slices.Contains(responseFields, e.Key)
+	}
+	has := func(name string) bool { return b.fields.lines[name] > 0 }
+	switch {
+	case has("file") && has("omitted_leased"):
+		return errors.New(`this is a response of the console API; extract the export from it ` +
+			`with "jq -r .file"`)
+	case isResponse && (has("error") || has("code") && has("message") || has("revision") ||
+		(has("key") || has("key_base64")) && (has("value") || has("value_base64"))):
+		return errors.New("this is an API response or a single entry; to import its fields as " +
+			"keys, " + asList)
+	}
+	return nil
 }
 
 // scalar is a node that should hold a prefix, a key or a value.
@@ -239,11 +263,8 @@ type scalar struct {
 
 func (s scalar) text() (string, error) {
 	switch {
-	case s.node.Kind == yaml.AliasNode:
-		return "", errorAt(s.node, "YAML aliases are not supported; repeat the value")
 	case s.node.Kind != yaml.ScalarNode:
-		return "", errorAt(s.node, "nested data: %s; quote a value that contains JSON or YAML",
-			expectedForm)
+		return "", errNested(s.node)
 	case s.node.Tag == "!!null":
 		return "", errorAt(s.node, `the value is missing or null; write "" for an empty value`)
 	case s.isBase64 || s.node.Tag == "!!binary":
@@ -252,20 +273,17 @@ func (s scalar) text() (string, error) {
 			return "", errorAt(s.node, "%v", err)
 		}
 		return string(b), nil
-	case !strings.HasPrefix(s.node.Tag, "!!"):
-		return "", errorAt(s.node, "unknown YAML tag %q; quote a value that starts with !",
-			s.node.Tag)
 	}
 	return s.node.Value, nil
 }
 
-// fileBuilder collects entries and rejects duplicate keys.
-type fileBuilder struct {
-	File
-	lines map[string]int
+// entrySet collects entries and rejects duplicate keys.
+type entrySet struct {
+	entries []Entry
+	lines   map[string]int
 }
 
-func (b *fileBuilder) add(key, value scalar) error {
+func (s *entrySet) add(key, value scalar) error {
 	k, err := key.text()
 	if err != nil {
 		return err
@@ -274,15 +292,19 @@ func (b *fileBuilder) add(key, value scalar) error {
 	if err != nil {
 		return err
 	}
-	if line, ok := b.lines[k]; ok {
-		return errorAt(key.node, "key %q is already set on line %d", k, line)
+	if line, ok := s.lines[k]; ok {
+		return errorAt(key.node, "key %.200q is already set on line %d", k, line)
 	}
-	if b.lines == nil {
-		b.lines = map[string]int{}
+	if s.lines == nil {
+		s.lines = map[string]int{}
 	}
-	b.lines[k] = key.node.Line
-	b.Entries = append(b.Entries, Entry{k, []byte(v)})
+	s.lines[k] = key.node.Line
+	s.entries = append(s.entries, Entry{k, []byte(v)})
 	return nil
+}
+
+func errNested(node *yaml.Node) error {
+	return errorAt(node, "nested data: %s; quote a value that contains JSON or YAML", expectedForm)
 }
 
 func errorAt(node *yaml.Node, format string, args ...any) error {

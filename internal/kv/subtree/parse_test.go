@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -79,39 +80,100 @@ keys:
 	}
 }
 
+const etcdHeader = `{"header":{"cluster_id":14841639068965178418,"revision":4},`
+
 var parseCases = map[string]string{
 	"a: 007\nb: 1.10\nc: Yes\nd: 2026-01-02\n": `"" "a"="007" "b"="1.10" "c"="Yes" "d"="2026-01-02"`,
 	`{"a": 1e3, "b": "\ud83d\udc4d\/"}`:        `"" "a"="1e3" "b"="👍/"`,
 	"---\nkeys: x\nb: !!binary /w==\n---\n":    `"" "keys"="x" "b"="\xff"`,
 	"prefix: /a/\nkeys: []\n":                  `"/a/"`,
 
-	"# nothing\n":                        "the file is empty",
-	"a: 1\nb: Gr\xfc\xdfe\n":             "line 2: not UTF-8",
-	"a: 1\nb: 2\na: 3\n":                 `line 3: key "a" is already set on line 1`,
-	"{\n\"a\": 1,\n\"a\": 2}":            `line 3: key "a" is already set on line 2`,
-	"a:\n":                               "line 1: the value is missing",
-	"a:\n  b: 1\n":                       "line 2: nested data",
-	"a: &x 1\nb: *x\n":                   "line 2: YAML aliases",
-	"a: !secret x\n":                     "line 1: unknown YAML tag",
-	"a: 1\n---\nb: 2\n":                  "line 2: a second YAML document",
-	"prefix: /a/\nkeys:\n":               `line 2: "keys" has no entries`,
-	"keys:\n- key: a\n":                  "line 2: an entry requires both",
-	"keys:\n- {key: a, valeu: b}\n":      `line 2: unknown field "valeu"`,
-	"keys:\n- {key: a, value_base64: ?}": "invalid YAML",
-	"keys:\n- key_base64: a\n  value: b": "line 2: illegal base64",
-	`[{"key": "a", "value": "YQ=="}]`:    "line 1: expected an export",
-	"{\n\"keys\": [\n":                   "line 2: invalid JSON: the file is truncated",
-	"{\"a\": 1, // x\n\"b\": 2}":         "line 1: invalid JSON",
-	`{"a": 1} {"b": 2}`:                  "line 1: invalid JSON: text follows",
-	strings.Repeat("[", 100):             "line 1: invalid JSON: nested too deeply",
+	"# nothing\n":                            "the file is empty",
+	"a: 1\nb: Gr\xfc\xdfe\n":                 "line 2: not UTF-8",
+	"a: 1\nb: 2\na: 3\n":                     `line 3: key "a" is already set on line 1`,
+	"{\n\"a\": 1,\n\"a\": 2}":                `line 3: key "a" is already set on line 2`,
+	"a:\n":                                   "line 1: the value is missing",
+	"a:\n  b: 1\n":                           "line 2: nested data",
+	"a: &x 1\nb: *x\n":                       "line 1: YAML aliases",
+	"a: !secret x\n":                         "line 1: unknown YAML tag",
+	"a: 1\n---\nb: 2\n":                      "line 2: a second YAML document",
+	"prefix: /a/\nkeys:\n":                   `line 2: "keys" has no entries`,
+	"keys:\n- key: a\n":                      "line 2: an entry requires both",
+	"keys:\n- {key: a, valeu: b}\n":          `line 2: unknown field "valeu"`,
+	"keys:\n- {key: a, value_base64: ?}":     "invalid YAML",
+	"keys:\n- key_base64: a\n  value: b":     "line 2: illegal base64",
+	`[{"key": "a", "value": "YQ=="}]`:        "line 1: expected an export",
+	"{\n\"keys\": [\n":                       "line 2: invalid JSON: the file is truncated",
+	"{\"a\": 1, // x\n\"b\": 2}":             "line 1: invalid JSON",
+	`{"a": 1} {"b": 2}`:                      "line 1: invalid JSON: text follows",
+	strings.Repeat("[", 100):                 "line 1: expected an export",
+	`{"a":` + strings.Repeat("{\"a\":", 100): "line 1: nested data",
+	`{"a": "\ud800"}`:                        "line 1: invalid JSON: a \\u escape",
+
+	"a: \"x\nb: y\"\nc: !!str 1\nd: x ! y\n":                                `"" "a"="x b: y" "c"="1" "d"="x ! y"`,
+	"keys:\n- key: a\n  value: |\n    - b\n- {key: c, value: d}\nprefix: p": `"p" "a"="- b\n" "c"="d"`,
+	"keys:\n- {key: a, value: b}\n- {key: a, value: c}":                     `line 3: key "a" is already set on line 2`,
+	"a: 1\nb: 2\nc: 'x\n":        "invalid YAML: line 3",
+	"a: 1\nb: !!Secret123\n":     "line 2: unknown YAML tag",
+	"a: !!Secret 123\n":          "line 1: unknown YAML tag",
+	"a: 1\nü: ! x\n":             "line 2: unknown YAML tag",
+	"a: &Tr0ub4dor horse\n":      "line 1: YAML aliases",
+	"a: >5\n":                    "line 1: empty YAML block",
+	"host: db1\nPrefix: /web/\n": `line 2: "Prefix" could be a key or the prefix`,
+	`{"revision":2,"keys":1,"omitted_leased":0,"file":"{}"}`: "this is a response of the console",
+	`{"error":"forbidden","message":"denied"}`:               "this is an API response",
+	`{"revision":2,"count":0,"more":false}`:                  "this is an API response",
+	"key: a\nvalue: b\n":                                     "this is an API response or a single entry",
+	"version: 1\nmessage: b\n":                               `"" "version"="1" "message"="b"`,
+	`{"revision":2,"kvs":[{"key":"abcd","value":"abcd"}]}`:   "line 1: nested data",
+
+	etcdHeader + `"kvs":[{"key":"YQ==","version":1,"value":"/w=="},{"key":"Yg=="},` +
+		`{"key":"Yw==","lease":7}],"count":3}`: `"" "a"="\xff" "b"=""`,
+	etcdHeader + `"kvs":[{"key":"YQ=="}],"count":1}`:                  "the response has no values",
+	etcdHeader + `"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true}`: "the response has only part",
+	etcdHeader + `"count":"2"}`:                                       "the response has only part",
+	`{"header":{"revision":4}}`:                                       "the response has no keys",
 }
 
 func TestParse(t *testing.T) {
 	for text, want := range parseCases {
-		f, err := Parse([]byte(text))
-		if err == nil && describe(f) != want ||
-			err != nil && !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("%q: got %s, %v; want %s", text, describe(f), err, want)
+		for _, pieceBytes := range []int{1, yamlPieceBytes} {
+			f, err := parseFile([]byte(text), pieceBytes)
+			if err == nil && describe(f) != want ||
+				err != nil && !strings.HasPrefix(err.Error(), want) {
+				t.Errorf("%q in pieces of %d: got %s, %v; want %s", text, pieceBytes, describe(f),
+					err, want)
+			}
+		}
+	}
+}
+
+func TestWrongFileIsRejectedBeforeItIsAllocated(t *testing.T) {
+	for _, shape := range [][2]string{
+		{"[", "1,"}, {`{"a":[`, "1,"}, {`{"keys":[[`, "1,"}, {`{"a":{`, `"a":1,`}, {"a: [", "1,"},
+		{"", "- 1\n"}, {"items:\n", "- a: 1\n"}, {"keys:\n", "- 1\n"}, {"", "a: 1\n"},
+	} {
+		data := []byte(shape[0] + strings.Repeat(shape[1], 4<<20/len(shape[1])))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := Parse(data)
+		runtime.ReadMemStats(&after)
+		if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 32<<20 {
+			t.Errorf("%q: %v after allocating %d MiB", shape, err, n>>20)
+		}
+	}
+}
+
+func TestSetPrefixDoesNotRepeatThePrefix(t *testing.T) {
+	response := etcdHeader + `"kvs":[{"key":"L2EveA==","value":"dg=="}]}`
+	for _, c := range [][3]string{
+		{response, "/a/", `"/a/" "x"="v"`}, {response, "/b/", "does not start with"},
+		{"/a/x: v", "/a/", `would become "/a//a/x"`}, {"/a/x: v", "/b", `"/b" "/a/x"="v"`},
+	} {
+		f, _ := Parse([]byte(c[0]))
+		err := f.SetPrefix(c[1])
+		if got := fmt.Sprint(describe(f), err); !strings.Contains(got, c[2]) {
+			t.Errorf("%q: got %s", c, got)
 		}
 	}
 }
@@ -138,8 +200,13 @@ func FuzzParse(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _ = Parse(data)
-		want := File{string(data), []Entry{{string(data), data}}}
+		// The pieces of a YAML file must give the same keys as the whole.
+		if whole, err := parseFile(data, len(data)); err == nil {
+			if got, err := parseFile(data, 1); err != nil || describe(got) != describe(whole) {
+				t.Fatalf("in pieces: %s, %v; as a whole: %s", describe(got), err, describe(whole))
+			}
+		}
+		want := File{Prefix: string(data), Entries: []Entry{{string(data), data}}}
 		for _, write := range []func(io.Writer) error{want.WriteJSON, want.WriteYAML} {
 			var text bytes.Buffer
 			if err := write(&text); err != nil {

@@ -24,6 +24,8 @@ var (
 	ErrEmpty = errors.New("no key has the prefix")
 	// ErrExists indicates that a copy or rename would overwrite keys.
 	ErrExists = errors.New("the destination is not empty")
+	// ErrLeased indicates that a rename could keep the holder of a lease from renewing it.
+	ErrLeased = errors.New("a lease can be renewed only by a user who may write all of its keys")
 )
 
 // Action is the effect of a change on its key.
@@ -57,6 +59,8 @@ type Plan struct {
 	Changes []Change
 	// Unchanged is the number of keys that already have the required value.
 	Unchanged int
+	// Leased is the number of keys that were omitted because they have a lease.
+	Leased int
 }
 
 // Count returns the number of changes with the given action.
@@ -77,31 +81,33 @@ func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, erro
 		return nil, fmt.Errorf("%w: deleting the keys that are not in the file requires a prefix",
 			ErrInvalid)
 	}
-	// Without pruning, only the file's own part of the prefix matters, which may be much smaller.
-	scope := f.Prefix
-	if !prune {
-		if len(f.Entries) == 0 {
-			return &Plan{}, nil
-		}
-		scope += commonPrefix(f.Entries)
-	}
-	kvs, revision, err := s.read(ctx, scope, 0)
-	if err != nil {
-		return nil, err
-	}
-	p, existing := &Plan{Revision: revision}, byKey(kvs)
-	for _, e := range f.Entries {
-		key := f.Prefix + e.Key
-		if key == "" {
+	keys := make([]string, len(f.Entries))
+	for i, e := range f.Entries {
+		if keys[i] = f.Prefix + e.Key; keys[i] == "" {
 			return nil, fmt.Errorf("%w: the file has an empty key, which requires a prefix",
 				ErrInvalid)
 		}
+	}
+	p := &Plan{Leased: f.Leased}
+	var kvs []*mvccpb.KeyValue
+	var err error
+	if prune {
+		kvs, p.Revision, err = s.read(ctx, f.Prefix, 0)
+	} else {
+		kvs, p.Revision, err = s.readKeys(ctx, keys, 0)
+	}
+	if err != nil {
+		return nil, err
+	}
+	existing := byKey(kvs)
+	for i, e := range f.Entries {
+		key := keys[i]
 		old := existing[key]
 		delete(existing, key)
 		p.put(Change{Key: key, Old: old, Value: e.Value, Lease: old.GetLease()})
 	}
 	for key, old := range existing {
-		if prune && old.Lease == 0 {
+		if old.Lease == 0 {
 			p.Changes = append(p.Changes, Change{Action: Delete, Key: key, Old: old})
 		}
 	}
@@ -117,9 +123,15 @@ type CopyOptions struct {
 	Rename bool
 	// Overwrite allows replacing destination keys that have another value or lease.
 	Overwrite bool
+	// KeepLeases attaches the new keys to their sources' leases even if authentication is enabled.
+	KeepLeases bool
 }
 
 // PlanCopy plans to copy or rename a subtree. The new keys have the leases of their sources.
+//
+// With authentication, renewing a lease requires write permission on all of its keys, so a key in
+// another place can make the lease expire. Unless o.KeepLeases is set, a copy then omits the keys
+// that have a lease, and a rename fails.
 func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -131,13 +143,28 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 	if len(sources) == 0 {
 		return nil, fmt.Errorf("%w %q", ErrEmpty, o.From)
 	}
-	targets, _, err := s.read(ctx, o.To, revision)
+	p := &Plan{Revision: revision}
+	isLeased := func(kv *mvccpb.KeyValue) bool { return kv.Lease != 0 }
+	if i := slices.IndexFunc(sources, isLeased); i >= 0 && !o.KeepLeases && s.AuthEnabled() {
+		if o.Rename {
+			return nil, fmt.Errorf("renaming %q could make its lease expire: %w", sources[i].Key,
+				ErrLeased)
+		}
+		total := len(sources)
+		sources = slices.DeleteFunc(sources, isLeased)
+		p.Leased = total - len(sources)
+	}
+	keys := make([]string, len(sources))
+	for i, kv := range sources {
+		keys[i] = o.To + string(kv.Key[len(o.From):])
+	}
+	targets, _, err := s.readKeys(ctx, keys, revision)
 	if err != nil {
 		return nil, err
 	}
-	p, existing := &Plan{Revision: revision}, byKey(targets)
-	for _, kv := range sources {
-		key := o.To + string(kv.Key[len(o.From):])
+	existing := byKey(targets)
+	for i, kv := range sources {
+		key := keys[i]
 		c := Change{Key: key, Old: existing[key], Value: kv.Value, Lease: kv.Lease}
 		if o.Rename {
 			c.From = kv
@@ -164,8 +191,27 @@ func (o CopyOptions) validate() error {
 	return nil
 }
 
-// SetPrefix replaces the prefix under which the file is imported.
+// SetPrefix replaces the prefix under which the file is imported. The output of etcdctl has
+// complete keys, so for it the prefix only selects the keys to prune.
 func (f *File) SetPrefix(prefix string) error {
+	outside := slices.IndexFunc(f.Entries,
+		func(e Entry) bool { return !strings.HasPrefix(e.Key, prefix) })
+	switch {
+	case f.absolute && outside >= 0:
+		return fmt.Errorf("%w: the file has complete keys, and %q does not start with %q; import "+
+			"it without a prefix, and then rename the keys", ErrInvalid, f.Entries[outside].Key,
+			prefix)
+	case f.absolute:
+		for i, e := range f.Entries {
+			f.Entries[i].Key = e.Key[len(prefix):]
+		}
+		f.Prefix, f.absolute = prefix, false
+		return nil
+	case f.Prefix == "" && outside < 0 && len(f.Entries) > 0 && len(prefix) > 1 &&
+		strings.Contains(prefix+f.Entries[0].Key, "//"+prefix[1:]):
+		return fmt.Errorf("%w: the key %q would become %q; omit the prefix, or remove it from the "+
+			"keys in the file", ErrInvalid, f.Entries[0].Key, prefix+f.Entries[0].Key)
+	}
 	if err := checkSlashes(f.Prefix, prefix); err != nil {
 		return err
 	}
@@ -219,23 +265,17 @@ func (c Change) matchesOld() bool {
 
 // addTo appends the change and its preconditions to txn.
 func (c Change) addTo(txn *pb.TxnRequest) {
-	require := func(key []byte, modRevision int64) {
-		txn.Compare = append(txn.Compare, &pb.Compare{
-			Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
-			TargetUnion: &pb.Compare_ModRevision{ModRevision: modRevision},
-		})
-	}
 	remove := func(key []byte) {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
 			RequestDeleteRange: &pb.DeleteRangeRequest{Key: key},
 		}})
 	}
 	if c.From != nil {
-		require(c.From.Key, c.From.ModRevision)
+		txn.Compare = append(txn.Compare, modifiedAt(c.From.Key, c.From.ModRevision))
 		remove(c.From.Key)
 	}
 	key := []byte(c.Key)
-	require(key, c.Old.GetModRevision())
+	txn.Compare = append(txn.Compare, modifiedAt(key, c.Old.GetModRevision()))
 	if c.Action == Delete {
 		remove(key)
 		return
@@ -245,20 +285,17 @@ func (c Change) addTo(txn *pb.TxnRequest) {
 	}})
 }
 
+func modifiedAt(key []byte, revision int64) *pb.Compare {
+	return &pb.Compare{
+		Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
+		TargetUnion: &pb.Compare_ModRevision{ModRevision: revision},
+	}
+}
+
 func byKey(kvs []*mvccpb.KeyValue) map[string]*mvccpb.KeyValue {
 	out := make(map[string]*mvccpb.KeyValue, len(kvs))
 	for _, kv := range kvs {
 		out[string(kv.Key)] = kv
 	}
 	return out
-}
-
-func commonPrefix(entries []Entry) string {
-	common := entries[0].Key
-	for _, e := range entries[1:] {
-		for !strings.HasPrefix(e.Key, common) {
-			common = common[:len(common)-1]
-		}
-	}
-	return common
 }

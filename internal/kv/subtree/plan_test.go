@@ -1,6 +1,7 @@
 package subtree_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/subtree"
 )
 
@@ -20,6 +22,8 @@ import (
 type fakeKV struct {
 	revisions  []map[string]*mvccpb.KeyValue
 	afterRange func()
+	// denied is a key that may not be written.
+	denied string
 }
 
 func newFakeKV(prefix string, n int) *fakeKV {
@@ -64,6 +68,22 @@ func (f *fakeKV) Range(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse
 }
 
 func (f *fakeKV) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if r.Success[0].GetRequestRange() != nil {
+		resp := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: int64(len(f.revisions))}}
+		for _, op := range r.Success {
+			get, found := op.GetRequestRange(), &pb.RangeResponse{}
+			keys := f.revisions[cmp.Or(get.Revision, resp.Header.Revision)-1]
+			if kv := keys[string(get.Key)]; kv != nil {
+				found.Kvs = append(found.Kvs, kv)
+			}
+			resp.Responses = append(resp.Responses,
+				&pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: found}})
+		}
+		return resp, nil
+	}
+	if slices.ContainsFunc(r.Compare, func(c *pb.Compare) bool { return string(c.Key) == f.denied }) {
+		return nil, errors.New("permission denied")
+	}
 	for _, c := range r.Compare {
 		if f.now()[string(c.Key)].GetModRevision() != c.GetModRevision() {
 			return &pb.TxnResponse{}, nil
@@ -79,10 +99,24 @@ func (f *fakeKV) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 	return &pb.TxnResponse{Succeeded: true}, nil
 }
 
-func (f *fakeKV) source() subtree.Source { return subtree.Source{KV: f, MaxBytes: 1 << 20} }
+func (f *fakeKV) QuotaList(
+	context.Context, *keyspb.QuotaListRequest,
+) (*keyspb.QuotaListResponse, error) {
+	return &keyspb.QuotaListResponse{}, nil
+}
+
+func (f *fakeKV) source() subtree.Source {
+	return subtree.Source{
+		KV: f, MaxBytes: 1 << 20, AuthEnabled: func() bool { return false },
+		Limits: subtree.Limits{TxnOps: 20, RequestBytes: 1 << 20},
+	}
+}
 
 func (f *fakeKV) apply(t *testing.T, p *subtree.Plan) (int, error) {
-	batches := p.Batches(subtree.Limits{TxnOps: 20, RequestBytes: 1 << 20})
+	batches, err := f.source().Batches(t.Context(), p)
+	if err != nil {
+		return 0, err
+	}
 	applied, _, err := subtree.Apply(t.Context(), f.Txn, batches, func(int) {})
 	return applied, err
 }
@@ -159,7 +193,10 @@ func TestBatchesRespectLimitsAndDeleteLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	var order string
-	for _, b := range p.Batches(subtree.Limits{TxnOps: 8, RequestBytes: 5000}) {
+	s := f.source()
+	s.Limits = subtree.Limits{TxnOps: 8, RequestBytes: 5000}
+	batches, _ := s.Batches(t.Context(), p)
+	for _, b := range batches {
 		if len(b.Txn.Success) > 8 || len(b.Txn.Compare) > 8 || proto.Size(b.Txn) > 5000 {
 			t.Errorf("%d operations in %d bytes", len(b.Txn.Success), proto.Size(b.Txn))
 		}
@@ -169,5 +206,14 @@ func TestBatchesRespectLimitsAndDeleteLast(t *testing.T) {
 	}
 	if order != strings.Repeat("p", 30)+strings.Repeat("d", 30) {
 		t.Errorf("order of puts and deletions: %s", order)
+	}
+}
+
+func TestDeniedKeyStopsCopyBeforeFirstWrite(t *testing.T) {
+	f := newFakeKV("/a/", 50)
+	f.denied = "/b/049"
+	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
+	if _, err := f.apply(t, p); err == nil || len(f.now()) != 50 {
+		t.Errorf("%v, and there are %d keys", err, len(f.now()))
 	}
 }

@@ -1,6 +1,7 @@
 package subtree
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -23,14 +27,19 @@ const (
 // ErrTooLarge is returned, wrapped, if a subtree exceeds Source.MaxBytes.
 var ErrTooLarge = errors.New("the subtree is too large")
 
-// Ranger reads keys. *client.Client and *server.Server implement it.
-type Ranger interface {
+// KV is a cluster. *client.Client and *server.Server implement it.
+type KV interface {
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
+	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
 }
 
 // Source reads the subtrees of a cluster.
 type Source struct {
-	KV Ranger
+	KV KV
+	// AuthEnabled reports whether the cluster may have authentication enabled. Plans require it.
+	AuthEnabled func() bool
+	Limits      Limits
 	// MaxBytes limits the size of a subtree, which is held in memory.
 	MaxBytes int64
 	// Progress, if set, is called after each page with the number of keys read and their total.
@@ -42,8 +51,6 @@ type Exported struct {
 	File
 	// Revision is the revision at which all keys were read.
 	Revision int64
-	// Leased is the number of keys that were omitted because they have a lease.
-	Leased int
 }
 
 // Export reads the keys under prefix at a revision, or at the current one if revision is 0. Keys
@@ -79,22 +86,18 @@ func (s Source) read(
 	ctx context.Context, prefix string, revision int64,
 ) ([]*mvccpb.KeyValue, int64, error) {
 	var kvs []*mvccpb.KeyValue
-	var sizeBytes, largest int64
+	pages := pager{limit: firstPageKeys}
 	from, end := bounds(prefix)
-	for limit := int64(firstPageKeys); ; {
+	for {
 		page, err := s.KV.Range(ctx,
-			&pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
+			&pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: pages.limit})
 		if err != nil {
 			return nil, 0, fmt.Errorf("read prefix %q: %w", prefix, err)
 		}
 		if revision == 0 {
 			revision = page.Header.GetRevision()
 		}
-		for _, kv := range page.Kvs {
-			n := int64(len(kv.Key) + len(kv.Value) + entryOverheadBytes)
-			sizeBytes, largest = sizeBytes+n, max(largest, n)
-		}
-		if sizeBytes > s.MaxBytes {
+		if pages.add(page.Kvs); pages.sizeBytes > s.MaxBytes {
 			return nil, 0, fmt.Errorf("%w: prefix %q exceeds the limit of %d MiB", ErrTooLarge,
 				prefix, s.MaxBytes>>20)
 		}
@@ -107,8 +110,57 @@ func (s Source) read(
 			return kvs, revision, nil
 		}
 		from = []byte(string(kvs[len(kvs)-1].Key) + "\x00")
-		limit = min(maxPageKeys, 4*limit, max(1, pageBytes/largest))
 	}
+}
+
+// readKeys is like read for a list of keys, and omits those that do not exist. It reads no other
+// keys, because they can be large, and the caller may lack the permission.
+func (s Source) readKeys(
+	ctx context.Context, keys []string, revision int64,
+) ([]*mvccpb.KeyValue, int64, error) {
+	var kvs []*mvccpb.KeyValue
+	pages := pager{limit: firstPageKeys}
+	for done := 0; done < len(keys); {
+		txn, sizeBytes := &pb.TxnRequest{}, 0
+		for _, key := range keys[done:min(len(keys), done+min(int(pages.limit), s.Limits.TxnOps))] {
+			sizeBytes += len(key) + opOverheadBytes
+			if len(txn.Success) > 0 && sizeBytes > s.Limits.usableBytes() {
+				break
+			}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{
+				RequestRange: &pb.RangeRequest{Key: []byte(key), Revision: revision},
+			}})
+		}
+		resp, err := s.KV.Txn(ctx, txn)
+		if err != nil {
+			return nil, 0, fmt.Errorf("read %s, starting with %q: %w",
+				textutil.Pluralize(len(txn.Success), "key"), keys[done], err)
+		}
+		revision = cmp.Or(revision, resp.Header.GetRevision())
+		before := len(kvs)
+		for _, op := range resp.Responses {
+			kvs = append(kvs, op.GetResponseRange().GetKvs()...)
+		}
+		if pages.add(kvs[before:]); pages.sizeBytes > s.MaxBytes {
+			return nil, 0, fmt.Errorf("%w: the keys to replace exceed the limit of %d MiB",
+				ErrTooLarge, s.MaxBytes>>20)
+		}
+		if done += len(txn.Success); s.Progress != nil {
+			s.Progress(int64(done), int64(len(keys)))
+		}
+	}
+	return kvs, revision, nil
+}
+
+// pager sums up the size of the pages of a read, and chooses the number of keys in the next page.
+type pager struct{ limit, sizeBytes, largest int64 }
+
+func (p *pager) add(page []*mvccpb.KeyValue) {
+	for _, kv := range page {
+		n := int64(len(kv.Key) + len(kv.Value) + entryOverheadBytes)
+		p.sizeBytes, p.largest = p.sizeBytes+n, max(p.largest, n)
+	}
+	p.limit = min(maxPageKeys, 4*p.limit, max(1, pageBytes/max(1, p.largest)))
 }
 
 // bounds returns the key range of a prefix, in the form of the etcd API.

@@ -15,8 +15,9 @@ import { failure } from './parts.js';
  * @property {number} updated
  * @property {number} deleted
  * @property {number} unchanged
+ * @property {number} [omitted_leased]
  * @property {Change[]} changes the first changes
- * @property {{changes: number, request: object}[]} transactions
+ * @property {{changes: number, request: {compare: object[]}}[]} transactions
  */
 
 /** The largest file that a member accepts. */
@@ -115,14 +116,16 @@ function copyKeys(prefix, operation) {
   return previewAndApply({
     title: `${action} ${show(prefix)}`,
     action,
-    values: { to: '', overwrite: false },
+    values: { to: '', overwrite: false, keep_leases: false },
     fields: (values) => [
       field(values, 'to', 'Destination prefix'),
       checkbox(values, 'overwrite', 'Overwrite destination keys that have a different value'),
+      connection.user &&
+        checkbox(values, 'keep_leases', 'Keep leases (their holders may write the destination)'),
     ],
-    async request({ to, overwrite }) {
+    async request({ to, overwrite, keep_leases }) {
       if (!to) throw new Error('Enter the destination prefix.');
-      return { operation, from: btoa(prefix), to: btoa(parse(to)), overwrite };
+      return { operation, from: btoa(prefix), to: btoa(parse(to)), overwrite, keep_leases };
     },
   });
 }
@@ -170,8 +173,16 @@ function previewAndApply({ title, action, values: initial, fields, request }) {
           'div',
           { key: 'preview', class: 'stack', 'aria-live': 'polite' },
           plan ? renderPlan(plan) : failure(error),
+          plan?.omitted_leased
+            ? h('p', { class: 'note' }, `Omitted ${keysOf(plan.omitted_leased)} with a lease.`)
+            : null,
         ),
       ];
+    },
+    // As when a prefix is deleted, the user must type the number of keys.
+    confirmation(values) {
+      const deleted = current(values)?.plan?.deleted ?? 0;
+      return deleted > 1 ? String(deleted) : '';
     },
     isBlocked: (values) => !current(values)?.plan?.transactions.length,
     run(values, progress, signal) {
@@ -229,6 +240,13 @@ function renderChange(change) {
 async function apply(plan, progress, signal) {
   let applied = 0;
   try {
+    // A precondition that never holds makes the member check only the permissions and the size.
+    for (const { request } of plan.transactions.slice(1)) {
+      signal.throwIfAborted();
+      const [first, ...rest] = request.compare;
+      const compare = [{ ...first, modRevision: '-1' }, ...rest];
+      await connection.write('/v3/kv/txn', { ...request, compare });
+    }
     for (const { changes, request } of plan.transactions) {
       signal.throwIfAborted();
       const { succeeded } = await connection.write('/v3/kv/txn', request);

@@ -2,13 +2,12 @@ package runner
 
 import (
 	"bytes"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/report"
 )
@@ -38,9 +37,6 @@ func (f *Flags) openReport() (reportFile, error) {
 	return reportFile(f.report), file.Close()
 }
 
-// partSuffix marks an incomplete report. A random string follows it.
-const partSuffix = ".part-"
-
 // write replaces the file with the report, atomically where possible.
 func (p reportFile) write(r *Result) error {
 	if p == "" {
@@ -50,24 +46,7 @@ func (p reportFile) write(r *Result) error {
 	if err := report.Write(&page, r); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
-	path, mode := string(p), os.FileMode(reportMode)
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		path = resolved
-	}
-	info, err := os.Stat(path)
-	if err == nil {
-		mode = info.Mode().Perm()
-	}
-	if err != nil || info.Mode().IsRegular() {
-		part := path + partSuffix + rand.Text()
-		if err := os.WriteFile(part, page.Bytes(), mode); err == nil {
-			if err = os.Rename(part, path); err == nil {
-				return nil
-			}
-		}
-		_ = os.Remove(part) // the directory or mount may not allow another file; write in place
-	}
-	if err := os.WriteFile(path, page.Bytes(), mode); err != nil {
+	if err := durable.WriteOutput(string(p), page.Bytes(), reportMode); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
 	return nil

@@ -1,0 +1,128 @@
+package subtree
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// maxJSONNodes limits the nodes of a top-level value, or of an item in the list of keys.
+const maxJSONNodes = 64
+
+// jsonDecoder builds the same nodes as the YAML parser. That parser rejects some valid JSON, such
+// as escaped surrogate pairs, and would read a // comment as part of a key.
+type jsonDecoder struct {
+	*json.Decoder
+	text []byte
+	// line is the number of the line at the offset counted.
+	line    int
+	counted int64
+}
+
+func decodeJSON(text []byte, b *fileBuilder) error {
+	d := jsonDecoder{Decoder: json.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
+	d.UseNumber()
+	root, err := d.next()
+	if err != nil {
+		return err
+	}
+	if root.Kind != yaml.MappingNode {
+		return errorAt(root, expectedForm)
+	}
+	if err := d.each(func(name *yaml.Node) error { return d.field(name, b) }); err != nil {
+		return err
+	}
+	if len(bytes.TrimSpace(text[d.InputOffset():])) > 0 {
+		return fmt.Errorf("line %d: invalid JSON: text follows the top-level value", d.line)
+	}
+	return nil
+}
+
+// field decodes the value of a top-level field.
+func (d *jsonDecoder) field(name *yaml.Node, b *fileBuilder) error {
+	value, err := d.next()
+	if err != nil {
+		return err
+	}
+	if value.Kind != yaml.SequenceNode {
+		if err := d.fill(value, new(maxJSONNodes)); err != nil {
+			return err
+		}
+		return b.field(name, value)
+	}
+	if err := b.field(name, value); err != nil {
+		return err
+	}
+	return d.each(func(item *yaml.Node) error {
+		if err := d.fill(item, new(maxJSONNodes)); err != nil {
+			return err
+		}
+		return b.addItems(item)
+	})
+}
+
+// fill decodes the content of a node, and subtracts the number of its nodes from budget.
+func (d *jsonDecoder) fill(node *yaml.Node, budget *int) error {
+	if node.Kind == yaml.ScalarNode {
+		return nil
+	}
+	return d.each(func(child *yaml.Node) error {
+		if *budget--; *budget < 0 {
+			return errNested(node)
+		}
+		node.Content = append(node.Content, child)
+		return d.fill(child, budget)
+	})
+}
+
+// each visits the remaining tokens of the current object or array, and consumes its end.
+func (d *jsonDecoder) each(visit func(*yaml.Node) error) error {
+	for d.More() {
+		node, err := d.next()
+		if err == nil {
+			err = visit(node)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err := d.next()
+	return err
+}
+
+// next returns the next token as a node without content.
+func (d *jsonDecoder) next() (*yaml.Node, error) {
+	token, err := d.Token()
+	source := d.text[d.counted:d.InputOffset()]
+	d.line, d.counted = d.line+bytes.Count(source, []byte("\n")), d.InputOffset()
+	node := &yaml.Node{Kind: yaml.ScalarNode, Line: d.line}
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, errorAt(node, "invalid JSON: the file is truncated")
+	case err != nil:
+		return nil, errorAt(node, "invalid JSON: %v", err)
+	case token == nil:
+		node.Tag = "!!null"
+	case token == json.Delim('{'):
+		node.Kind = yaml.MappingNode
+	case token == json.Delim('['):
+		node.Kind = yaml.SequenceNode
+	default:
+		node.Value = fmt.Sprint(token)
+	}
+	// The decoder silently replaces half of a surrogate pair with U+FFFD.
+	const replacement = string(utf8.RuneError)
+	if n := strings.Count(node.Value, replacement); n > 0 &&
+		n > bytes.Count(source, []byte(replacement))+
+			bytes.Count(bytes.ToLower(source), []byte(`\ufffd`)) {
+		return nil, errorAt(node, `invalid JSON: a \u escape is half of a surrogate pair; use `+
+			`"value_base64" for binary data`)
+	}
+	return node, nil
+}

@@ -1,0 +1,250 @@
+package subtree
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// The YAML library builds the tree of a whole document before it returns. To bound the memory, a
+// file is cut into pieces that are documents of their own. A piece ends before a top-level key or
+// an item in the list of keys. A line within a quoted string can look like either, but then the
+// piece does not parse, and is extended.
+const (
+	// yamlPieceBytes is the size above which a piece ends at the next opportunity.
+	yamlPieceBytes = 64 << 10
+	// maxPieceIndicators limits the characters of a piece that can start a node.
+	maxPieceIndicators = 1 << 19
+	// listHeading is put before a piece that starts within the list of keys.
+	listHeading = "keys:\n"
+)
+
+var (
+	listStart = regexp.MustCompile(`^["']?keys["']? *:\s*(#.*\s*)?$`)
+	lineBreak = regexp.MustCompile("\r\n|[\r\n\u0085\u2028\u2029]")
+	bareTag   = regexp.MustCompile(`\s!(\s|$)|^!\s`)
+	// scalarTags are the explicit tags that a value may have.
+	scalarTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!timestamp", "!!binary"}
+)
+
+// yamlCursor is the start of a line at which a file can be cut.
+type yamlCursor struct {
+	offset int
+	// itemStart is the start of the items' lines, such as "  - ", or nil outside the list of keys.
+	itemStart []byte
+}
+
+// advance returns the first cursor that is at least minBytes after c, or the end of the text.
+func (c yamlCursor) advance(text []byte, minBytes int) yamlCursor {
+	end, afterHeading := c.offset+minBytes, false
+	for line := range bytes.Lines(text[c.offset:]) {
+		content := bytes.TrimLeft(line, " ")
+		switch {
+		case c.itemStart != nil && bytes.HasPrefix(line, c.itemStart):
+			if c.offset >= end {
+				return c
+			}
+		case afterHeading && bytes.HasPrefix(content, []byte("- ")):
+			c.itemStart, afterHeading = line[:len(line)-len(content)+2], false
+		case !strings.ContainsRune(" \t\r\n#%-.:", rune(line[0])):
+			if c.itemStart = nil; c.offset >= end {
+				return c
+			}
+			afterHeading = listStart.Match(line)
+		case len(bytes.TrimSpace(content)) > 0 && content[0] != '#':
+			afterHeading = false
+		}
+		c.offset += len(line)
+	}
+	return c
+}
+
+// yamlDecoder passes the pieces of a file to a fileBuilder.
+type yamlDecoder struct {
+	builder *fileBuilder
+	// lines is the number of lines before the current piece.
+	lines int
+	// started is set once the document has content.
+	started bool
+	// secondLine is the line on which another document starts, or 0.
+	secondLine int
+}
+
+func decodeYAML(text []byte, pieceBytes int, b *fileBuilder) error {
+	d := yamlDecoder{builder: b}
+	for at := (yamlCursor{}); at.offset < len(text); {
+		next, err := d.decodePiece(text, at, pieceBytes)
+		if err != nil {
+			return err
+		}
+		d.lines += bytes.Count(text[at.offset:next.offset], []byte("\n"))
+		at = next
+	}
+	if !d.started {
+		return errors.New("the file is empty")
+	}
+	return nil
+}
+
+// decodePiece decodes the piece that starts at a cursor, and returns its end.
+func (d *yamlDecoder) decodePiece(text []byte, at yamlCursor, minBytes int) (yamlCursor, error) {
+	heading, lines := "", d.lines
+	if at.itemStart != nil {
+		heading, lines = listHeading, lines-1
+	}
+	var invalid []byte // the longest piece that did not parse
+	for {
+		end := at.advance(text, minBytes)
+		if countIndicators(text[at.offset:end.offset]) > maxPieceIndicators {
+			break
+		}
+		piece := append([]byte(heading), text[at.offset:end.offset]...)
+		if documents, err := parseYAML(piece); err == nil {
+			return end, d.add(documents, piece, lines, heading != "")
+		}
+		if invalid, minBytes = piece, 2*len(piece); end.offset == len(text) {
+			break
+		}
+	}
+	if invalid == nil {
+		return at, fmt.Errorf("line %d: too much nested data: %s; use JSON for very large values",
+			d.lines+1, expectedForm)
+	}
+	// Empty lines in place of the earlier pieces correct the line number in the message.
+	_, err := parseYAML(append(bytes.Repeat([]byte("\n"), lines), invalid...))
+	return at, fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(fmt.Sprint(err), "yaml: "),
+		likelyCause(text))
+}
+
+func countIndicators(text []byte) (n int) {
+	for i, c := range text {
+		switch c {
+		case ',', '[', '{':
+			n++
+		case '-', ':', '?':
+			if i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] > '~') {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// parseYAML returns the root of each document.
+func parseYAML(text []byte) (roots []*yaml.Node, err error) {
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		if err := decoder.Decode(&document); err == io.EOF {
+			return roots, nil
+		} else if err != nil {
+			return nil, err
+		}
+		for _, root := range document.Content {
+			root.Line, roots = document.Line, append(roots, root)
+		}
+	}
+}
+
+// add passes the documents of a piece to the builder. If continued is set, the first field
+// continues the list of keys.
+func (d *yamlDecoder) add(roots []*yaml.Node, piece []byte, linesBefore int, continued bool) error {
+	source := yamlSource{linesBefore: linesBefore}
+	if bareTag.Match(piece) {
+		source.lines = lineBreak.Split(string(piece), -1)
+	}
+	for i, root := range roots {
+		if d.started && i > 0 {
+			d.secondLine = linesBefore + root.Line
+		}
+		if root.Tag == "!!null" { // a leading or trailing "---" produces an empty document
+			continue
+		}
+		switch err := source.check(root); {
+		case d.secondLine > 0:
+			return fmt.Errorf("line %d: a second YAML document; import one at a time", d.secondLine)
+		case root.Kind != yaml.MappingNode:
+			return errorAt(root, expectedForm)
+		case err != nil:
+			return err
+		}
+		d.started = true
+		for pair := range slices.Chunk(root.Content, 2) {
+			var err error
+			if continued {
+				err, continued = d.builder.addItems(pair[1].Content...), false
+			} else {
+				err = d.builder.field(pair[0], pair[1])
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// yamlSource is the text from which nodes were parsed.
+type yamlSource struct {
+	linesBefore int
+	lines       []string // nil if the text cannot contain the tag "!"
+}
+
+// check rejects the YAML syntax that would silently remove the start of an unquoted value, such as
+// a password. It also makes the line numbers relative to the file.
+func (s yamlSource) check(node *yaml.Node) error {
+	isScalar, isTagged := node.Kind == yaml.ScalarNode, node.Style&yaml.TaggedStyle != 0
+	hasBareTag := !isTagged && isScalar && s.startsWithTag(node)
+	node.Line += s.linesBefore
+	switch {
+	case node.Kind == yaml.AliasNode, node.Anchor != "":
+		return errorAt(node, "YAML aliases and anchors are not supported; quote a value that "+
+			"starts with * or &")
+	case hasBareTag, isTagged && isScalar && !slices.Contains(scalarTags, node.Tag),
+		isTagged && isScalar && node.Value == "" && node.Style == yaml.TaggedStyle:
+		return errorAt(node, "unknown YAML tag; quote a value that starts with !")
+	case node.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 && node.Value == "":
+		return errorAt(node, `empty YAML block; quote a value that starts with | or >, or write `+
+			`"" for an empty value`)
+	}
+	for _, child := range node.Content {
+		if err := s.check(child); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startsWithTag detects the tag "!", which the parser drops without a trace.
+func (s yamlSource) startsWithTag(node *yaml.Node) bool {
+	if node.Line > len(s.lines) {
+		return false
+	}
+	column := 0
+	for _, r := range s.lines[node.Line-1] {
+		if column++; column == node.Column {
+			return r == '!'
+		}
+	}
+	return false
+}
+
+// likelyCause names a common reason for a YAML syntax error, which the parser's messages do not.
+func likelyCause(text []byte) string {
+	switch start := bytes.TrimSpace(text); {
+	case bytes.HasPrefix(start, []byte("```")):
+		return "; remove the Markdown code fence"
+	case bytes.HasPrefix(start, []byte("//")), bytes.HasPrefix(start, []byte("/*")):
+		return "; if the file is JSON, remove the comments"
+	case bytes.Contains(text, []byte("\n\t")):
+		return "; indent with spaces instead of tabs"
+	case bytes.ContainsRune(text, '\u00a0'):
+		return "; replace the non-breaking spaces"
+	}
+	return ""
+}
