@@ -101,6 +101,9 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 	for _, line := range memberops.WitnessLines(rows) {
 		fmt.Fprintln(out, line)
 	}
+	if line := memberops.AuditLine(rows); line != "" {
+		fmt.Fprintln(out, line)
+	}
 	if line := memberops.ArchiveLine(rows, time.Now()); line != "" {
 		fmt.Fprintln(out, line)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"time"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -197,6 +198,46 @@ func TestTenantFlagsAreChecked(t *testing.T) {
 			strings.Fields(flags)...)...)
 		if r.status == 0 || !strings.Contains(r.errOut, want) {
 			t.Errorf("%s: %v", flags, r)
+		}
+	}
+}
+
+func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	s := startServed(t, "http", "--bcrypt-cost=4", "--audit-log="+path)
+	for _, r := range [][2]string{
+		{"lease/grant", `{"ID":171,"TTL":600}`},
+		{"kv/txn", `{"success":[{"request_put":{"key":"YQ==","lease":171}}]}`},
+		{"lease/revoke", `{"ID":171}`},
+		{"lease/grant", `{"ID":205,"TTL":1}`},
+		{"auth/user/add", `{"name":"shop","password":"x"}`},
+		{"auth/user/changepw", `{"name":"shop:secret","password":"x"}`},
+		{"auth/user/delete", `{"name":"secret"}`},
+		{"auth/user/grant", `{"user":"shop","role":"secret"}`},
+		{"cluster/member/update", `{"ID":1,"peerURLs":["http://shop:secret@127.0.0.1:1"]}`},
+	} {
+		httpDo(t, "POST", "http://"+s.client+"/v3/"+r[0], r[1])
+	}
+	var log []byte
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(string(log), "LeaseExpire"); {
+		if log, _ = os.ReadFile(path); time.Now().After(deadline) {
+			t.Fatalf("no expiry in:\n%s", log)
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	if r := runLine(t, "", "status", "-o", "json", "--endpoints="+s.client); !strings.Contains(r.out,
+		`"audit_log":true`) {
+		t.Error(r)
+	}
+	s.stop()
+	<-s.result
+	log, _ = os.ReadFile(path)
+	for _, want := range []string{
+		`{"operation":"Put","key":"a","lease":"ab"}`, `{"user":"shop:***"}`, `{"lease":"cd"}`,
+		`[{"operation":"DeleteRange","key":"a","deleted":1}],"details":{"lease":"ab"}`,
+	} {
+		if !strings.Contains(string(log), want) || strings.Contains(string(log), "secret") {
+			t.Fatalf("want %s and no secret in:\n%s", want, log)
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"slices"
+	"regexp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,10 +23,19 @@ import (
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 )
 
 // This file decides what the audit log records. Events are built from named fields of a request,
 // never from the whole message, so that a value or a password cannot get into one.
+
+// hidden replaces a text that may be a secret.
+const hidden = "***"
+
+// urlUser matches the user name and the password in a URL.
+var urlUser = regexp.MustCompile(`://[^\s/]*@`)
+
+func hideURLUsers(text string) string { return urlUser.ReplaceAllString(text, "://"+hidden+"@") }
 
 func (s *Server) openAudit() (err error) {
 	if s.cfg.Audit != nil {
@@ -47,9 +58,10 @@ func (s *Server) AuditStats() audit.Stats {
 	return s.audit.Stats()
 }
 
-// addAuditStatus reports a failing audit log: as an error if requests are rejected because of it,
-// and otherwise as a warning.
+// addAuditStatus reports whether there is an audit log. It reports a failing one as an error if
+// requests are rejected because of it, and otherwise as a warning.
 func (s *Server) addAuditStatus(resp *pb.StatusResponse) {
+	memberspb.SetAudited(resp, s.audit != nil)
 	if s.audit == nil {
 		return
 	}
@@ -70,7 +82,12 @@ func (s *Server) record(e *audit.Event, who auth.Caller, err error) {
 	}
 	e.Outcome = outcomeOf(e.Type, err)
 	if err != nil {
-		e.Error = err.Error()
+		e.Error = hideURLUsers(err.Error())
+	}
+	for i, d := range e.Details {
+		if e.Type == audit.Admin && !slices.Contains([]string{"key", "range_end", "prefix"}, d.Name) {
+			e.Details[i].Value = hideURLUsers(d.Value)
+		}
 	}
 	if who.HasPassword && e.Type != audit.Login && access.IsLoginFailure(err) {
 		e.Type, e.User = audit.Login, s.authorizer.ExistingUser(who.User)
@@ -142,12 +159,21 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 	traffic.Walk(t.req, resp, func(req, resp any) {
 		if key, end, ok := traffic.KeysOf(req); ok {
 			deleted, _ := resp.(*pb.DeleteRangeResponse)
-			e.AddKey(audit.Key{
+			k := audit.Key{
 				Operation: operationOf(req.(proto.Message)), Key: key, End: end,
 				Deleted: deleted.GetDeleted(),
-			})
+			}
+			if put, _ := req.(*pb.PutRequest); put.GetLease() != 0 {
+				k.Lease = hexID(put.Lease)
+			}
+			e.AddKey(k)
 		}
 	})
+	if w, ok := t.op.(*pendingWrite); ok && w.revoked != nil {
+		for _, key := range *w.revoked {
+			e.AddKey(audit.Key{Operation: "DeleteRange", Key: []byte(key), Deleted: 1})
+		}
+	}
 	walkCompares(t.req, func(c *pb.Compare) {
 		e.AddKey(audit.Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
 	})
@@ -167,6 +193,16 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 		e.Type, e.Details = audit.Access, details("lease", hexID(r.ID))
 	}
 	s.record(e, *t.who, err)
+}
+
+// auditExpiry records that this member, as the leader, has revoked an expired lease.
+func (s *Server) auditExpiry(id lease.ID) {
+	if s.audit != nil {
+		s.audit.Record(&audit.Event{
+			Type: audit.Write, Operation: "LeaseExpire", Outcome: audit.OK, Client: "internal",
+			Details: details("lease", hexID(int64(id))),
+		})
+	}
 }
 
 // operationOf returns the name of a request's RPC, such as Put.
@@ -224,11 +260,41 @@ func (s *Server) beginAudit(
 		Type: audit.Admin, Operation: operation, User: s.authorizer.UserOf(who),
 		Details: details(arguments...),
 	}
-	end = func(err *error) { s.record(e, who, *err) }
+	accounts := s.store.Auth()
+	end = func(err *error) {
+		if *err != nil {
+			hideUnknownNames(e, accounts)
+		}
+		s.record(e, who, *err)
+	}
 	if err = s.audit.Check(); err != nil {
 		end(&err)
 	}
 	return end, err
+}
+
+// hideUnknownNames removes the user and role names that do not exist from a failed request, because
+// a mistyped name is often a password, or NAME:PASSWORD. A new name is kept up to its first colon.
+func hideUnknownNames(e *audit.Event, accounts *auth.State) {
+	for i, d := range e.Details {
+		exists := func(name string) bool {
+			_, err := accounts.RolesOf(name)
+			if d.Name == "role" {
+				_, err = accounts.PermissionsOf(name)
+			}
+			return err == nil
+		}
+		if d.Name != "user" && d.Name != "role" || exists(d.Value) {
+			continue
+		}
+		name, _, hasColon := strings.Cut(d.Value, ":")
+		switch {
+		case !exists(name) && e.Operation != "UserAdd" && e.Operation != "RoleAdd":
+			e.Details[i].Value = hidden
+		case hasColon:
+			e.Details[i].Value = name + ":" + hidden
+		}
+	}
 }
 
 // AuditShutdown records a client's request to stop this member. The caller has authorized it.

@@ -39,6 +39,7 @@ type pendingWrite struct {
 	etcd     proposal
 	err      error
 	attempts int // number of attempts
+	revoked *[]string // see store.Result
 }
 
 // beginWrite proposes a request if that is possible without blocking.
@@ -146,6 +147,7 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 	case result.Omitted:
 		return nil, ErrResponseOmitted
 	case result.Err == nil:
+		w.revoked = result.Revoked
 	case errors.Is(result.Err, auth.ErrOldRevision) && w.attempts < maxSignAttempts && cause == nil:
 		w.err = ErrSlow
 		return nil, w.err

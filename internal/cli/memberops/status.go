@@ -44,6 +44,8 @@ type Status struct {
 	Archive *memberspb.Archive `json:"archive,omitempty"`
 	// Witness is nil if the member reports no witness.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
+	// Audited is nil if the member does not report whether it writes an audit log.
+	Audited *bool `json:"audit_log,omitempty"`
 
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`
@@ -101,6 +103,9 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	}
 	if w, ok := memberspb.WitnessOf(s); ok {
 		row.Witness = &w
+	}
+	if audited, ok := memberspb.AuditedOf(s); ok {
+		row.Audited = &audited
 	}
 	row.Errors = append(row.Errors, s.Errors...)
 	if warning := memberspb.WarningOf(s); warning != "" {

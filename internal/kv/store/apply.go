@@ -29,6 +29,8 @@ type Result struct {
 	// Omitted is set if the command was applied, but its response would have exceeded
 	// Options.ResponseBytes. Response and Err are nil then.
 	Omitted bool
+	// Revoked holds the keys that a LeaseRevoke deleted, or is nil if there were none.
+	Revoked *[]string
 }
 
 // fatalError wraps a disk error or an invariant violation that occurred in the middle of a command.
@@ -69,6 +71,7 @@ type applier struct {
 	// compareFailed is set if the current command is a transaction that took its failure branch.
 	compareFailed bool
 	rejected      []Rejections
+	revoked []string // keys that the current command deleted by revoking their lease
 
 	// The following fields limit the memory used by responses; see response.go.
 	responseBytes int64 // 0 for no limit
@@ -496,7 +499,7 @@ func (a *applier) entry(e *group.Entry) error {
 		e.Results, results = make([]any, len(e.Commands)), make([]Result, len(e.Commands))
 	}
 	for i, c := range e.Commands {
-		a.compareFailed, a.omitted = false, false
+		a.compareFailed, a.omitted, a.revoked = false, false, nil
 		resp, err := a.command(c, e.Local)
 		if _, broken := errors.AsType[fatalError](err); broken {
 			return fmt.Errorf("failed to apply command %d of entry %d: %w", i, e.Index, err)
@@ -508,6 +511,9 @@ func (a *applier) entry(e *group.Entry) error {
 		}
 		if e.Local {
 			results[i] = Result{Response: resp, Err: err}
+			if a.revoked != nil {
+				results[i].Revoked = new(a.revoked)
+			}
 			if a.omitted {
 				results[i] = Result{Omitted: true}
 			}

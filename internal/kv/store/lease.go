@@ -73,15 +73,16 @@ func (a *applier) leaseRevoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse
 	if !a.leases.exists(lease.ID(r.ID)) {
 		return nil, ErrLeaseNotFound
 	}
-	if err := a.revoke(lease.ID(r.ID)); err != nil {
+	a.revoked = a.leases.table.Keys(lease.ID(r.ID))
+	if err := a.revoke(lease.ID(r.ID), a.revoked); err != nil {
 		return nil, err
 	}
 	return &pb.LeaseRevokeResponse{Header: revisionHeader(a.Revision())}, nil
 }
 
 // revoke deletes an existing lease and its keys, in key order and in the current transaction.
-func (a *applier) revoke(id lease.ID) error {
-	for _, key := range a.leases.table.Keys(id) {
+func (a *applier) revoke(id lease.ID, keys []string) error {
+	for _, key := range keys {
 		if _, _, err := a.DeleteRange([]byte(key), nil, false); err != nil {
 			return fatal(err)
 		}
@@ -97,7 +98,7 @@ func (a *applier) expire(ids []lease.ID) (*pb.LeaseRevokeResponse, error) {
 			continue
 		}
 		a.NextTxn()
-		if err := a.revoke(id); err != nil {
+		if err := a.revoke(id, a.leases.table.Keys(id)); err != nil {
 			return nil, err
 		}
 	}

@@ -65,6 +65,8 @@ type Key struct {
 	Key, End  []byte
 	// Deleted is the number of deleted keys.
 	Deleted int64
+	// Lease is the ID of the lease that a put attaches the key to, or "".
+	Lease string
 }
 
 // Detail is an argument of an administrative request.
@@ -105,6 +107,7 @@ func (e *Event) appendBody(b []byte) []byte {
 		}
 		b = appendString(append(b, `{"operation":`...), k.Operation)
 		b = appendText(appendText(b, "key", string(k.Key)), "range_end", string(k.End))
+		b = appendText(b, "lease", k.Lease)
 		b = append(appendNumber(b, "deleted", k.Deleted), "},"...)
 		if i == len(e.Keys)-1 {
 			b[len(b)-1] = ']'

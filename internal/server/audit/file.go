@@ -7,6 +7,13 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"log/slog"
+	"path/filepath"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // stream is an output without rotation, such as standard output.
@@ -23,10 +30,13 @@ type file struct {
 	path     string
 	maxBytes int64
 	maxFiles int
+	logger *slog.Logger
 
 	f    *os.File    // nil after a failure to open
 	info fs.FileInfo // of f
 	torn bool        // the file ends in an incomplete line
+	// fixedBytes is the size of the file when it last could not be rotated, or 0.
+	fixedBytes int64
 }
 
 func (f *file) open() (err error) {
@@ -63,10 +73,13 @@ func (f *file) writeSome(lines []byte) (int, error) {
 	if !f.info.Mode().IsRegular() { // such as a named pipe
 		return f.f.Write(lines)
 	}
-	if room := f.maxBytes - size; f.maxBytes > 0 && int64(len(lines)) > room {
+	if size < f.fixedBytes {
+		f.fixedBytes = 0
+	}
+	if room := f.maxBytes + f.fixedBytes - size; f.maxBytes > 0 && int64(len(lines)) > room {
 		end := bytes.LastIndexByte(lines[:max(room, 0)], '\n') + 1
-		if end == 0 && size > 0 {
-			return 0, f.rotate()
+		if end == 0 && size > f.fixedBytes {
+			return 0, f.rotateOrGrow(size)
 		}
 		lines = lines[:max(end, bytes.IndexByte(lines, '\n')+1)]
 	}
@@ -100,17 +113,34 @@ func (f *file) follow() (size int64, err error) {
 	return f.info.Size(), nil
 }
 
-// rotate renames the files, which overwrites the oldest. The next write creates a new file.
+// errDescriptor is the reason why a path such as /dev/stdout is not rotated.
+var errDescriptor = errors.New("the path names a file descriptor")
+
+// rotateOrGrow rotates the file. If its location rules that out, the file may grow by another
+// maxBytes, because a large file is better than lost records.
+func (f *file) rotateOrGrow(size int64) error {
+	err := f.rotate()
+	if !errors.Is(err, errDescriptor) && !errors.Is(err, fs.ErrPermission) &&
+		!errors.Is(err, syscall.EROFS) {
+		return err
+	}
+	f.fixedBytes = size
+	f.logger.Warn("failed to rotate the audit log; it grows beyond --audit-log-max-size",
+		"path", f.path, "error", err)
+	return nil
+}
+
+// rotate renames the files, which overwrites the oldest. The next write creates a new file. If the
+// path is a link, its target is rotated.
 func (f *file) rotate() error {
+	path, ok := durable.FollowLinks(f.path)
+	if !ok {
+		return errDescriptor
+	}
 	if err := errors.Join(f.sync(), f.close()); err != nil {
 		return err
 	}
-	name := func(n int) string {
-		if n == 0 {
-			return f.path
-		}
-		return fmt.Sprintf("%s.%d", f.path, n)
-	}
+	name := func(n int) string { return fmt.Sprintf("%s.%d", path, n) }
 	// Stop at the first free number, so that retries after a failure do not overwrite more files.
 	last := 1
 	for ; last < f.maxFiles; last++ {
@@ -118,12 +148,38 @@ func (f *file) rotate() error {
 			break
 		}
 	}
-	for n := last; n > 0; n-- {
+	for n := last; n > 1; n-- {
 		if err := os.Rename(name(n-1), name(n)); err != nil {
 			return err
 		}
 	}
-	return nil
+	err := os.Rename(path, name(1))
+	if errors.Is(err, syscall.EBUSY) { // the file is a mount point
+		return moveContent(path, name(1))
+	}
+	return err
+}
+
+// moveContent copies a file durably and then empties it.
+func moveContent(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	err = errors.Join(err, out.Sync(), out.Close(), durable.SyncDir(vfs.Default, filepath.Dir(to)))
+	if err == nil {
+		err = os.Truncate(from, 0)
+	}
+	if err != nil {
+		_ = os.Remove(to) // frees its number for the retry
+	}
+	return err
 }
 
 func (f *file) sync() error {

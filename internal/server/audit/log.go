@@ -92,7 +92,7 @@ func Open(cfg Config, member string, logger *slog.Logger) (*Log, error) {
 	if cfg.Stream != nil {
 		return open(cfg, member, logger, stream{cfg.Stream}), nil
 	}
-	f := &file{path: cfg.Path, maxBytes: cfg.MaxFileBytes, maxFiles: cfg.MaxFiles}
+	f := &file{path: cfg.Path, maxBytes: cfg.MaxFileBytes, maxFiles: cfg.MaxFiles, logger: logger}
 	if err := f.open(); err != nil {
 		return nil, fmt.Errorf("failed to open the audit log: %w: set --audit-log to a file in a "+
 			"writable directory", err)

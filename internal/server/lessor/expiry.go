@@ -90,6 +90,9 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 	for _, id := range b.Expired {
 		if _, ok := l.member.Store().LookUpLease(id); !ok {
 			l.expirer.Revoked(id)
+			if l.cfg.Expired != nil {
+				l.cfg.Expired(id)
+			}
 		}
 	}
 	l.expirer.Settle(time.Now(), b, OrderRetry)
