@@ -60,6 +60,12 @@ func shortCause(err error) string {
 		strings.HasSuffix(strings.TrimRight(text, `"`), net.ErrClosed.Error()) {
 		return "timed out"
 	}
+	// A certificate error consists of a problem and its details, which are both needed.
+	for _, start := range []string{"x509: ", "the client certificate "} {
+		if i := strings.Index(text, start); i >= 0 {
+			return strings.Trim(strings.TrimPrefix(text[i:], "x509: "), `"`)
+		}
+	}
 	if i := strings.LastIndex(text, ": "); i >= 0 {
 		text = text[i+2:]
 	}

@@ -362,7 +362,11 @@ type Quota struct {
 	Keys     int64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
 	Bytes    int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Identifies the quota in metrics.
-	Id            int64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	Id int64 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of writes that the quota has rejected since the responding member started.
+	Rejected int64 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// Set if the last write that would have increased the usage was rejected, and still does not fit.
+	Rejecting     bool `protobuf:"varint,8,opt,name=rejecting,proto3" json:"rejecting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +441,20 @@ func (x *Quota) GetId() int64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *Quota) GetRejected() int64 {
+	if x != nil {
+		return x.Rejected
+	}
+	return 0
+}
+
+func (x *Quota) GetRejecting() bool {
+	if x != nil {
+		return x.Rejecting
+	}
+	return false
 }
 
 type QuotaSetRequest struct {
@@ -768,14 +786,16 @@ const file_kvorum_keys_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1f\n" +
 	"\vvalue_bytes\x18\x06 \x01(\x03R\n" +
 	"valueBytes\x128\n" +
-	"\vattribution\x18\a \x01(\v2\x16.kvorum.v1.AttributionR\vattribution\"\x91\x01\n" +
+	"\vattribution\x18\a \x01(\v2\x16.kvorum.v1.AttributionR\vattribution\"\xcb\x01\n" +
 	"\x05Quota\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x19\n" +
 	"\bmax_keys\x18\x02 \x01(\x03R\amaxKeys\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\x03R\bmaxBytes\x12\x12\n" +
 	"\x04keys\x18\x04 \x01(\x03R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x0e\n" +
-	"\x02id\x18\x06 \x01(\x03R\x02id\"a\n" +
+	"\x02id\x18\x06 \x01(\x03R\x02id\x12\x1a\n" +
+	"\brejected\x18\a \x01(\x03R\brejected\x12\x1c\n" +
+	"\trejecting\x18\b \x01(\bR\trejecting\"a\n" +
 	"\x0fQuotaSetRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x19\n" +
 	"\bmax_keys\x18\x02 \x01(\x03R\amaxKeys\x12\x1b\n" +

@@ -3,6 +3,8 @@ package session
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -49,14 +51,22 @@ func (a retrier) retry(ctx context.Context, do func(context.Context) error) erro
 	}
 }
 
+// permanentLimits are parts of the ResourceExhausted errors that last until somebody intervenes: a
+// prefix quota or the NOSPACE alarm, and a message that exceeds gRPC's limit. The same code also
+// reports overload, which passes.
+var permanentLimits = []string{"database space exceeded", "larger than max"}
+
 // isRetryable reports whether a retry may succeed.
 func isRetryable(err error) bool {
 	if errors.Is(err, client.ErrUnknown) || errors.Is(err, client.ErrUnreachable) {
 		return true
 	}
 	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted:
+	case codes.Unavailable, codes.DeadlineExceeded:
 		return true
+	case codes.ResourceExhausted:
+		return !slices.ContainsFunc(permanentLimits,
+			func(text string) bool { return strings.Contains(err.Error(), text) })
 	}
 	return false
 }

@@ -34,7 +34,10 @@ always succeed. If quotas are nested, a write must fit into all of them.`,
 	cmd.AddCommand(newQuotaSetCommand(), newQuotaDeleteCommand(),
 		list.command("list", "List the quotas and their usage",
 			`List the quotas and their usage. With authentication enabled, the list contains only the quotas
-whose whole prefix the user may read. The ID identifies a quota in metrics.`,
+whose whole prefix the user may read. The ID identifies a quota in metrics.
+
+The status "rejecting" means that the quota has space left, but too little for the last write.
+REJECTED counts the rejected writes since the member started.`,
 			"  kvorum quota list\n  kvorum quota list -o json"))
 	return cmd
 }
@@ -138,7 +141,7 @@ func listQuotas(
 }
 
 func quotaTable(quotas ...*keyspb.Quota) (t terminal.Table) {
-	t.Add("PREFIX", "KEYS", "MAX KEYS", "SIZE", "MAX SIZE", "STATUS", "ID")
+	t.Add("PREFIX", "KEYS", "MAX KEYS", "SIZE", "MAX SIZE", "STATUS", "ID", "REJECTED")
 	for _, q := range quotas {
 		maxKeys, maxSize, status := "-", "-", "ok"
 		if q.MaxKeys > 0 {
@@ -152,9 +155,12 @@ func quotaTable(quotas ...*keyspb.Quota) (t terminal.Table) {
 			status = "exceeded"
 		case q.MaxKeys > 0 && q.Keys == q.MaxKeys, q.MaxBytes > 0 && q.Bytes == q.MaxBytes:
 			status = "full"
+		case q.Rejecting:
+			status = "rejecting"
 		}
 		t.Add(terminal.Quote(q.Prefix), strconv.FormatInt(q.Keys, 10), maxKeys,
-			terminal.Size(q.Bytes), maxSize, status, strconv.FormatInt(q.Id, 10))
+			terminal.Size(q.Bytes), maxSize, status, strconv.FormatInt(q.Id, 10),
+			strconv.FormatInt(q.Rejected, 10))
 	}
 	return t
 }
@@ -168,11 +174,14 @@ type jsonQuota struct {
 	MaxKeys      int64   `json:"max_keys"`
 	Bytes        int64   `json:"bytes"`
 	MaxBytes     int64   `json:"max_bytes"`
+	Rejected     int64   `json:"rejected,omitempty"`
+	Rejecting    bool    `json:"rejecting,omitempty"`
 }
 
 func quotaJSON(q *keyspb.Quota) jsonQuota {
 	out := jsonQuota{
 		ID: q.Id, Keys: q.Keys, MaxKeys: q.MaxKeys, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
+		Rejected: q.Rejected, Rejecting: q.Rejecting,
 	}
 	out.Prefix, out.PrefixBase64 = terminal.JSONBytes(q.Prefix)
 	return out

@@ -276,7 +276,7 @@ func (l lessorMember) Within(ctx context.Context) (context.Context, context.Canc
 func (s *Server) newLessor() *lessor.Lessor {
 	cfg := lessor.Config{
 		Expired: s.auditExpiry,
-		Member: lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
+		Member:  lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
 		BeginTerm: s.clearEtcdCheckpoints,
 	}
 	if s.cfg.Observer != nil {

@@ -102,7 +102,9 @@ func (s *Server) QuotaList(
 	}
 	resp := &keyspb.QuotaListResponse{Header: s.header(nil)}
 	for _, q := range quotas {
-		resp.Quotas = append(resp.Quotas, q.Message())
+		m := q.Message()
+		m.Rejected, m.Rejecting = int64(q.Rejected), q.Rejecting()
+		resp.Quotas = append(resp.Quotas, m)
 	}
 	return resp, nil
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 const (
@@ -78,6 +80,10 @@ type MemberView struct {
 	Archive *ArchiveView `json:"archive,omitempty"`
 	// Witness is this member's view of the witness, or nil if there is none.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
+	// Audited is nil for releases that do not report whether they write an audit log.
+	Audited *bool `json:"audit_log,omitempty"`
+	// Rejecting is the reason why this member rejects writes without an alarm, or "".
+	Rejecting string `json:"rejecting,omitempty"`
 }
 
 // ArchiveView is the status of continuous backup.
@@ -143,6 +149,8 @@ type ClusterView struct {
 	Witness *memberspb.Witness `json:"witness,omitempty"`
 	// Autopilot is nil if autopilot is off on this member and has never acted in the cluster.
 	Autopilot *AutopilotView `json:"autopilot,omitempty"`
+	// RejectingQuotas holds the prefixes of the quotas that are rejecting writes.
+	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
 }
 
 // AlarmView is an active alarm. Member is "0" for a cluster-wide alarm.
@@ -205,6 +213,11 @@ func (s *Server) View(ctx context.Context) ClusterView {
 		view.Leader = st.Leader.String()
 	}
 	view.Autopilot = s.autopilotView()
+	for _, q := range s.store.Quotas() {
+		if q.Rejecting() {
+			view.RejectingQuotas = append(view.RejectingQuotas, []byte(q.Prefix))
+		}
+	}
 	fillLag(view.Members)
 	view.Witness = view.leadersWitness()
 	return view
@@ -323,6 +336,12 @@ func (s *Server) memberView() MemberView {
 	if a := n.Archive; a != nil {
 		to := a.Latest()
 		v.Archive = &ArchiveView{a.Recording, to.Label, to.Time, a.Problem}
+	}
+	v.Audited = new(s.audit != nil)
+	if s.audit != nil && s.audit.Check() != nil {
+		v.Rejecting = audit.ErrUnavailable.Error()
+	} else if s.memory.Pressure() == budget.Rejecting {
+		v.Rejecting = budget.RejectingStatus
 	}
 	v.Load = LoadView{
 		Keys: n.Keys, Leases: n.Leases, Watchers: n.Watches.Watchers,

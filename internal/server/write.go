@@ -38,8 +38,8 @@ type pendingWrite struct {
 	// etcd replaces proposal before the cutover from etcd.
 	etcd     proposal
 	err      error
-	attempts int // number of attempts
-	revoked *[]string // see store.Result
+	attempts int       // number of attempts
+	revoked  *[]string // see store.Result
 }
 
 // beginWrite proposes a request if that is possible without blocking.

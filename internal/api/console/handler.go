@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -224,6 +225,10 @@ type clusterSummary struct {
 	Members  []memberAddress `json:"members"`
 	// Alarms lists the active alarms. Writes are rejected while there are any.
 	Alarms []server.AlarmView `json:"alarms"`
+	// Rejecting is the number of members that reject writes for a reason of their own.
+	Rejecting int `json:"rejecting_members,omitempty"`
+	// RejectingQuotas holds the readable prefixes of the quotas that are rejecting writes.
+	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
 }
 
 type memberAddress struct {
@@ -246,6 +251,25 @@ func (h *handler) summary(q *query) (any, error) {
 	}
 	for _, m := range view.Members {
 		out.Members = append(out.Members, memberAddress{m.ID, m.Name, m.ClientURLs})
+		if m.Rejecting != "" {
+			out.Rejecting++
+		}
+	}
+	if len(view.RejectingQuotas) == 0 {
+		return out, nil
+	}
+	readable, err := h.member.QuotaList(q.r.Context(), &keyspb.QuotaListRequest{Serializable: true})
+	if err != nil {
+		return nil, err
+	}
+	// The quota of all keys affects every user, and its prefix reveals nothing.
+	if len(view.RejectingQuotas[0]) == 0 {
+		out.RejectingQuotas = [][]byte{{}}
+	}
+	for _, quota := range readable.Quotas {
+		if quota.Rejecting && len(quota.Prefix) > 0 {
+			out.RejectingQuotas = append(out.RejectingQuotas, quota.Prefix)
+		}
 	}
 	return out, nil
 }

@@ -29,8 +29,9 @@ type quotaLimits struct {
 // quota is an element of the response of quotasPath.
 type quota struct {
 	quotaLimits
-	Keys  int64 `json:"keys"`
-	Bytes int64 `json:"bytes"`
+	Keys      int64 `json:"keys"`
+	Bytes     int64 `json:"bytes"`
+	Rejecting bool  `json:"rejecting,omitempty"`
 }
 
 // quotas lists the quotas of the prefixes that the caller may read.
@@ -39,7 +40,7 @@ func (h *handler) quotas(q *query) (any, error) {
 		&keyspb.QuotaListRequest{Serializable: q.stale()})
 	return map[string][]quota{"quotas": list(resp.GetQuotas(), func(q *keyspb.Quota) quota {
 		prefix := quotaPrefix{append([]byte{}, q.Prefix...)} // "" rather than null for all keys
-		return quota{quotaLimits{prefix, q.MaxKeys, q.MaxBytes}, q.Keys, q.Bytes}
+		return quota{quotaLimits{prefix, q.MaxKeys, q.MaxBytes}, q.Keys, q.Bytes, q.Rejecting}
 	})}, err
 }
 

@@ -71,7 +71,7 @@ type applier struct {
 	// compareFailed is set if the current command is a transaction that took its failure branch.
 	compareFailed bool
 	rejected      []Rejections
-	revoked []string // keys that the current command deleted by revoking their lease
+	revoked       []string // keys that the current command deleted by revoking their lease
 
 	// The following fields limit the memory used by responses; see response.go.
 	responseBytes int64 // 0 for no limit

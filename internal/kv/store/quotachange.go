@@ -48,6 +48,11 @@ func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
 			a.quotas.remove(c.Prefix, a.Writer, a.batch))
 	}
 	limits := Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}
+	if a.level.load() >= 2 && c.MaxBytes > 0 {
+		if used := a.quotas.usageOf(c.Prefix, a.Writer).Bytes; used > c.MaxBytes {
+			limits.initialBytes = used
+		}
+	}
 	q, err := a.quotas.set(limits, a.Writer)
 	return asMessage(&keyspb.QuotaSetResponse{Header: header, Quota: q.Message()}, err)
 }
@@ -69,10 +74,18 @@ func (t *quotaTable) set(q Quota, w *mvcc.Writer) (Quota, error) {
 		t.trackUsage(w)
 	}
 	row := t.rows[i]
-	row.MaxKeys, row.MaxBytes = q.MaxKeys, q.MaxBytes
+	row.MaxKeys, row.MaxBytes, row.initialBytes = q.MaxKeys, q.MaxBytes, q.initialBytes
 	t.markDirty(row)
 	w.Roll(row.key(), row.encode())
 	return row.Quota, nil
+}
+
+// usageOf returns the usage of a prefix. It counts the keys only if the prefix has no quota.
+func (t *quotaTable) usageOf(prefix string, w *mvcc.Writer) mvcc.Usage {
+	if i, found := t.search(prefix); found {
+		return t.rows[i].Usage
+	}
+	return w.Usage(mvcc.PrefixRange(prefix))
 }
 
 func (t *quotaTable) highestID() (id int64) {
@@ -111,6 +124,7 @@ func (s *Store) ImportQuotas(quotas []Quota) error {
 			err = ErrInvalidQuota
 		}
 		if err == nil {
+			q.initialBytes = 0 // the database may be below feature level 2
 			_, err = g.quotas.set(q, w)
 		}
 		if err != nil {

@@ -14,7 +14,8 @@ import (
 
 // A command is checked against the prefix quotas before its first write. It is rejected if, for any
 // quota, its net effect increases the number of keys or their size, and the result exceeds the
-// limit. Deletes and shrinking writes therefore succeed even if the usage is above the limit.
+// limit. Deletes and shrinking writes therefore succeed even if the usage is above the limit. From
+// feature level 2, so does a write that prepares the deletion of a Kubernetes object.
 
 // ErrQuotaExceeded is returned for a write that would exceed a prefix quota. Unlike ErrNoSpace, it
 // involves no alarm. It is wrapped in a QuotaError if the caller may read the whole prefix.
@@ -77,11 +78,16 @@ func (a *applier) addGrowth(r *pb.PutRequest) {
 		return
 	}
 	growth := mvcc.Usage{Keys: 1, Bytes: int64(len(r.Key) + len(r.Value))}.Sub(a.Usage(r.Key, nil))
+	var deletionBytes int64
+	if a.level.load() >= 2 && preparesDeletion(r.Value, growth) {
+		deletionBytes = growth.Bytes
+	}
 	for ; row != nil; row = row.parent {
 		if !row.checked {
-			row.checked, row.growth, t.checked = true, mvcc.Usage{}, append(t.checked, row)
+			row.checked, t.checked = true, append(t.checked, row)
+			row.growth, row.deletionBytes = mvcc.Usage{}, 0
 		}
-		row.growth = row.growth.Add(growth)
+		row.growth, row.deletionBytes = row.growth.Add(growth), row.deletionBytes+deletionBytes
 	}
 }
 
@@ -93,14 +99,22 @@ func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) (err error) {
 		if err != nil || row.exceededBy(row.growth) == nil {
 			continue
 		}
-		if e := row.exceededBy(row.growth.Sub(a.freedBy(deletes, row.Prefix))); e != nil {
+		growth := row.growth.Sub(a.freedBy(deletes, row.Prefix))
+		if e := row.exceededBy(growth); e != nil && !row.allowsDeletion(growth) {
 			row.Rejected++
+			row.rejectedGrowth = growth
 			t.markDirty(row)
 			err = e
 			if key, end := mvcc.PrefixRange(row.Prefix); a.auth.State().ReadKeys(a.caller, key,
 				end) != nil {
 				err = ErrQuotaExceeded
 			}
+		}
+	}
+	for _, row := range t.checked {
+		if err == nil && (row.growth.Keys > 0 || row.growth.Bytes > 0) &&
+			row.exceededBy(row.growth) == nil {
+			row.rejectedGrowth = mvcc.Usage{}
 		}
 	}
 	t.checked = t.checked[:0]

@@ -17,8 +17,9 @@ import (
 
 const (
 	// metaQuota is a key prefix, followed by the prefix of a quota. The value is five varints: the
-	// ID, the two limits, and the number and size of the keys. The usage is stored because a
-	// restore replays the log without a full key index; see Options.NeededKeys.
+	// ID, the two limits, and the number and size of the keys. A sixth holds Quota.initialBytes,
+	// unless that is 0. The usage is stored because a restore replays the log without a full key
+	// index; see Options.NeededKeys.
 	metaQuota    = "mquota/"
 	metaQuotaEnd = "mquota0"
 	// MaxQuotas limits the number of prefix quotas.
@@ -36,13 +37,26 @@ type Quota struct {
 	// Rejected counts the writes that this member has rejected because of the quota, since it
 	// started or installed a snapshot. It is not replicated.
 	Rejected uint64
+	// rejectedGrowth is the growth of the last write that the quota rejected, or zero if a write has
+	// increased the usage since. It is not replicated.
+	rejectedGrowth mvcc.Usage
+	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It is
+	// 0 before feature level 2.
+	initialBytes int64
 }
+
+// Rejecting reports whether the last write that would have increased the usage was rejected, and
+// still does not fit.
+func (q *Quota) Rejecting() bool { return q.exceededBy(q.rejectedGrowth) != nil }
 
 func (q *Quota) key() []byte { return []byte(metaQuota + q.Prefix) }
 
 func (q *Quota) encode() (b []byte) {
 	for _, n := range [...]int64{q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes} {
 		b = binary.AppendUvarint(b, uint64(n))
+	}
+	if q.initialBytes > 0 {
+		b = binary.AppendUvarint(b, uint64(q.initialBytes))
 	}
 	return b
 }
@@ -53,7 +67,10 @@ func decodeQuota(key, value []byte) (Quota, error) {
 		Prefix: string(key[len(metaQuota):]), ID: int64(d.Uint()), MaxKeys: int64(d.Uint()),
 		MaxBytes: int64(d.Uint()), Usage: mvcc.Usage{Keys: int64(d.Uint()), Bytes: int64(d.Uint())},
 	}
-	if !d.Done() || min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes) < 0 ||
+	if len(d.Rest) > 0 {
+		q.initialBytes = int64(d.Uint())
+	}
+	if !d.Done() || min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes, q.initialBytes) < 0 ||
 		len(q.Prefix) > command.MaxQuotaPrefixBytes {
 		return Quota{}, fmt.Errorf("%w: invalid record %.80q", ErrDamaged, key)
 	}
@@ -66,8 +83,10 @@ type quotaRow struct {
 	parent *quotaRow // the quota with the longest proper prefix of Prefix, or nil
 	dirty  bool      // the row is in quotaTable.dirty
 	// growth is the sum of the changes that the current command would make; see quotaCheck.
-	growth  mvcc.Usage
-	checked bool // the row is in quotaTable.checked
+	growth mvcc.Usage
+	// deletionBytes is the part of growth.Bytes that prepares deletions; see preparesDeletion.
+	deletionBytes int64
+	checked       bool // the row is in quotaTable.checked
 
 	published Quota // as of the last Apply; guarded by quotaTable.mu
 }

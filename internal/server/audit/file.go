@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"syscall"
 
@@ -30,7 +30,7 @@ type file struct {
 	path     string
 	maxBytes int64
 	maxFiles int
-	logger *slog.Logger
+	logger   *slog.Logger
 
 	f    *os.File    // nil after a failure to open
 	info fs.FileInfo // of f

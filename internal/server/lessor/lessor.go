@@ -39,7 +39,7 @@ type Member interface {
 type Config struct {
 	// Expired, if set, is called on the leader for each lease that has expired. It must not block.
 	Expired func(lease.ID)
-	Member Member
+	Member  Member
 	// Grace is the time that a new leader adds to each lease: one election timeout.
 	Grace time.Duration
 	// Granted, if set, is called with the TTL of each granted lease.

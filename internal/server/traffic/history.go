@@ -122,6 +122,10 @@ func (h *History) Count(now time.Time, r *Request) {
 			size.Add(OfResponse(resp))
 		}
 		_, read := req.(*pb.RangeRequest)
+		if len(h.prefixes.rows) == maxTableRows {
+			foldTable(&h.prefixes, maxTableRows/2)
+			h.prefixes.evict()
+		}
 		h.prefixes.at(string(prefixOf(key, end))).add(tallyOf(r, size, !read, weight))
 	})
 }
@@ -166,7 +170,7 @@ func (h *History) rotateLocked(now time.Time) {
 		if i := len(h.past) - 1 - recentIntervals; i >= 0 {
 			old := &h.past[i]
 			old.clients, old.users = shorten(old.clients), shorten(old.users)
-			old.prefixes = shorten(old.prefixes)
+			old.prefixes = foldRows(old.prefixes, oldRows)
 		}
 	}
 	h.past = slices.DeleteFunc(h.past, func(i interval) bool {
@@ -179,7 +183,7 @@ func (h *History) rotateLocked(now time.Time) {
 func (h *History) currentLocked() interval {
 	return interval{
 		start: h.start, total: h.total, clients: h.clients.top(MaxRows),
-		users: h.users.top(MaxRows), prefixes: h.prefixes.top(MaxRows),
+		users: h.users.top(MaxRows), prefixes: foldRows(h.prefixes.top(maxTableRows), MaxRows),
 	}
 }
 

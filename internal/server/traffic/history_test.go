@@ -125,3 +125,32 @@ func TestSamplingKeepsRates(t *testing.T) {
 		t.Errorf("%g writes a second, sampling one in %d", got, h.every.Load())
 	}
 }
+
+func TestPrefixesWithIDsAreFolded(t *testing.T) {
+	for format, want := range map[string]string{
+		"/shop/orders/%d/state": "/shop/orders/", "/shop/%d/a/b/c": "/shop/", "order:%d": "order:",
+	} {
+		// A burst fills the table, and a trickle has only a few rows in each interval.
+		for _, step := range []time.Duration{time.Millisecond, 20 * time.Millisecond, time.Second} {
+			var h History
+			now := epoch
+			for i := range 1200 {
+				h.every.Store(1)
+				h.Count(now, request(1, "", put(fmt.Sprintf(format, i)), nil))
+				if i%5 == 0 {
+					h.every.Store(1)
+					h.Count(now, request(1, "", put("/blog/post"), nil))
+				}
+				now = now.Add(step)
+			}
+			to := epoch.Add(30 * time.Minute)
+			r := h.Report(to, epoch, to)
+			r.Trim(10)
+			if p := r.Prefixes; string(p[0].Prefix) != want || p[0].Writes*1800 < 900 ||
+				string(p[1].Prefix) != "/blog/" {
+				t.Errorf("%s every %v: %q with %g writes/s, then %q", format, step, p[0].Prefix,
+					p[0].Writes, p[1].Prefix)
+			}
+		}
+	}
+}

@@ -51,8 +51,8 @@ type User struct {
 	Load
 }
 
-// Prefix is the traffic of the keys directly below a prefix; see prefixOf. Reads and writes count
-// the operations of transactions.
+// Prefix is the traffic of the keys directly below a prefix, and of the longer prefixes that were
+// added to it; see prefixOf and fold. Reads and writes count the operations of transactions.
 type Prefix struct {
 	Prefix []byte `json:"prefix"`
 	Load
@@ -185,6 +185,7 @@ func (r *Report) Trim(limit int) {
 func (r *Report) cut(limit int) {
 	r.Clients = r.Clients[:min(len(r.Clients), limit)]
 	r.Users = r.Users[:min(len(r.Users), limit)]
+	r.Prefixes = foldPrefixes(r.Prefixes, limit)
 	r.Prefixes = r.Prefixes[:min(len(r.Prefixes), limit)]
 }
 

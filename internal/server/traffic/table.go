@@ -49,15 +49,20 @@ func (t *table[K]) at(key K) *tally {
 		t.rows = make(map[K]*row[K])
 	}
 	if len(t.rows) == maxTableRows {
-		bound := func(r *row[K]) float32 { return r.cost + r.missed }
-		for _, r := range t.sorted(bound)[maxTableRows/2:] {
-			t.evicted = max(t.evicted, bound(r))
-			delete(t.rows, r.key)
-		}
+		t.evict()
 	}
 	r := &row[K]{key: key, missed: t.evicted}
 	t.rows[key] = r
 	return &r.tally
+}
+
+// evict keeps at most half of maxTableRows.
+func (t *table[K]) evict() {
+	bound := func(r *row[K]) float32 { return r.cost + r.missed }
+	for _, r := range t.sorted(bound)[min(len(t.rows), maxTableRows/2):] {
+		t.evicted = max(t.evicted, bound(r))
+		delete(t.rows, r.key)
+	}
 }
 
 // top returns copies of up to limit rows, highest cost first.

@@ -123,6 +123,9 @@ func (c *client) operation(what opKind) history.Operation {
 	if o.Kind == history.Put || o.Kind == history.CompareAndPut {
 		w.values++
 		o.Value = fmt.Sprint("v", w.values)
+		if w.profile.tenants && w.values%4 == 0 {
+			o.Value += deletionMark
+		}
 		if more := w.profile.valueBytes - len(o.Value); more > 0 {
 			o.Value += strings.Repeat(".", w.rng.IntN(more+1))
 		}

@@ -25,11 +25,16 @@ import (
 type tenantModel struct {
 	level  uint64
 	quotas map[string]command.QuotaChange
-	keys   map[string]modelKey
+	// bases holds the size of each quota that deletions in Kubernetes may double.
+	bases map[string]int64
+	keys  map[string]modelKey
 	// expected maps the value of each compare-and-put to the value that it replaces, or to "" if
 	// the key must not exist. Values are unique, so the model needs no revisions.
 	expected map[string]string
 }
+
+// deletionMark makes a value look like a Kubernetes object that is being deleted.
+const deletionMark = `"deletionTimestamp":"`
 
 // modelKey is the latest change of an existing key.
 type modelKey struct{ value, attribution string }
@@ -37,7 +42,7 @@ type modelKey struct{ value, attribution string }
 func newTenantModel() tenantModel {
 	return tenantModel{
 		quotas: map[string]command.QuotaChange{}, keys: map[string]modelKey{},
-		expected: map[string]string{},
+		expected: map[string]string{}, bases: map[string]int64{},
 	}
 }
 
@@ -68,11 +73,15 @@ func (t *tenantModel) evaluate(req *pb.InternalRaftRequest, config group.Index) 
 	}
 	switch {
 	case ext.Upgrade.Level != 0 && ext.Upgrade.ConfigIndex == config:
-		t.level = ext.Upgrade.Level
+		t.level = max(t.level, ext.Upgrade.Level)
 	case ext.Quota != nil && ext.Quota.Deletes():
 		delete(t.quotas, ext.Quota.Prefix)
 	case ext.Quota != nil && t.level > 0:
-		t.quotas[ext.Quota.Prefix] = *ext.Quota
+		t.quotas[ext.Quota.Prefix], t.bases[ext.Quota.Prefix] = *ext.Quota, ext.Quota.MaxBytes
+		if t.level >= 2 {
+			t.bases[ext.Quota.Prefix] = max(ext.Quota.MaxBytes,
+				usageOf(t.keys, ext.Quota.Prefix).Bytes)
+		}
 	case req.DeleteRange != nil:
 		delete(t.keys, string(req.DeleteRange.Key))
 	case put != nil && strings.HasPrefix(string(put.Key), lowestKey):
@@ -83,6 +92,10 @@ func (t *tenantModel) evaluate(req *pb.InternalRaftRequest, config group.Index) 
 		next[string(put.Key)] = modelKey{string(put.Value), string(ext.Attribution)}
 		for prefix, q := range t.quotas {
 			was, is := usageOf(t.keys, prefix), usageOf(next, prefix)
+			if t.level >= 2 && strings.Contains(string(put.Value), deletionMark) &&
+				is.Keys == was.Keys && is.Bytes <= min(was.Bytes, 2*t.bases[prefix])+4<<10 {
+				continue
+			}
 			if q.MaxKeys > 0 && is.Keys > max(was.Keys, q.MaxKeys) ||
 				q.MaxBytes > 0 && is.Bytes > max(was.Bytes, q.MaxBytes) {
 				return false
@@ -157,9 +170,11 @@ func (g tenantAdmin) draw(m *member) []byte {
 		return nil
 	case w.healing:
 		q.Prefix = slices.Sorted(maps.Keys(model.quotas))[0]
-	case n == 0 || n < 4 && model.level == 0:
+	case n == 0 || n < 4 && model.level == 0 || n == 1 && model.level == 1:
 		config := pick(w.rng, m.driver.Position().ConfigIndex, m.driver.Position().ConfigIndex, 0)
-		return command.EncodeUpgrade(command.Upgrade{Level: 1, ConfigIndex: config})
+		return command.EncodeUpgrade(command.Upgrade{
+			Level: min(model.level+1, store.MaxFeatureLevel), ConfigIndex: config,
+		})
 	case n < 6:
 		q.MaxKeys = w.rng.Int64N(int64(w.profile.keys) + 1)
 		q.MaxBytes = w.rng.Int64N(2) * w.rng.Int64N(int64(w.profile.keys*w.profile.valueBytes))

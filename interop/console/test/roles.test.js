@@ -60,14 +60,18 @@ test('all users see that writes are rejected, and why', async () => {
   const say = async (/** @type {string} */ text) => {
     for (const { page } of pages) await page.locator('.state', { hasText: text }).waitFor();
   };
-  await say('Reads and writes are available.');
+  const sayHealthy = async () => {
+    await pages[0].page.locator('.state', { hasText: 'Reads and writes are available.' }).waitFor();
+    await pages[1].page.locator('.state', { hasText: 'a quorum and no alarms' }).waitFor();
+  };
+  await sayHealthy();
   await alarm('ACTIVATE', 'NOSPACE');
   await say('Writes are rejected: the storage quota is exceeded.');
   await alarm('DEACTIVATE', 'NOSPACE');
   await alarm('ACTIVATE', 'CORRUPT');
   await say('Writes are rejected: the members have inconsistent data.');
   await alarm('DEACTIVATE', 'CORRUPT');
-  await say('Reads and writes are available.');
+  await sayHealthy();
   for (const { errors, close } of pages) {
     assert.deepEqual(errors, []);
     await close();
@@ -119,5 +123,17 @@ test('scans keys for locks, and reports an incomplete scan', async () => {
   await names.filter({ hasText: 'more' }).waitFor();
   assert.deepEqual(await names.allInnerTexts(), ['jobs/near', 'more']);
   assert.deepEqual(errors, []);
+  await close();
+});
+
+test('a tenant lands on the keys, and sees that its quota rejects writes', async () => {
+  const { page, close } = await viewer.open(cluster.urls[0], '');
+  await signIn(page);
+  await page.getByRole('button', { name: 'Export all keys…' }).waitFor();
+  await cluster.run('quota set --prefix jobs/ --max-bytes 1000 --user root:secret');
+  await assert.rejects(cluster.run(`put jobs/large ${'x'.repeat(1000)} --user root:secret`));
+  await page.locator('.state', { hasText: 'The quota of jobs/ is rejecting writes' }).waitFor();
+  await page.getByRole('link', { name: 'Quotas' }).click();
+  await page.getByRole('row', { name: /jobs.*rejecting writes/ }).waitFor();
   await close();
 });

@@ -74,3 +74,32 @@ test('a prefix is copied atomically and renamed in two transactions', async () =
   assert.deepEqual(await keysOf('c/'), await keysOf('b/'));
   await close();
 });
+
+test('an import that deletes several keys requires their number', async () => {
+  await Promise.all(['1', '2', '3'].map((name) => cluster.put(`old/${name}`, 'v')));
+  const { page, close } = await viewer.open(cluster.urls[0], 'keys/f/old/');
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('button', { name: 'Import…' }).click();
+  const file = { name: 'a.yaml', mimeType: '', buffer: Buffer.from('new: v') };
+  await dialog.getByLabel('JSON or YAML').setInputFiles(file);
+  await dialog.getByLabel('Delete keys').check();
+  await dialog.getByRole('button', { name: 'Preview changes' }).click();
+  await dialog.getByText('3 to delete').waitFor();
+  const confirm = dialog.getByRole('button', { name: 'Import', exact: true });
+  assert.ok(await confirm.isDisabled());
+  await dialog.getByLabel(/To confirm/).fill('3');
+  await confirm.click();
+  await dialog.getByText('Changed 4 keys.').waitFor();
+  await close();
+});
+
+test('the console is read-only until it has loaded its settings', async () => {
+  const { page, close } = await viewer.open(cluster.urls[0], 'keys/f/app/');
+  await page.route('**/settings.json', (route) => route.fulfill({ status: 502, body: '{}' }));
+  await page.reload();
+  await page.getByRole('button', { name: 'Export…' }).waitFor();
+  assert.equal(await page.getByRole('button', { name: 'Import…' }).count(), 0);
+  await page.unroute('**/settings.json');
+  await page.getByRole('button', { name: 'Import…' }).waitFor();
+  await close();
+});

@@ -261,7 +261,7 @@ test('with authentication enabled, each user sees what their roles allow', async
     await page.getByLabel('Password').waitFor();
     await page
       .getByRole('status')
-      .filter({ hasText: 'Reads and writes are available. Sign in' })
+      .filter({ hasText: 'The cluster has a quorum and no alarms. Sign in' })
       .waitFor();
     assert.equal(
       await page.locator('.members, .queue, .problem').count(),

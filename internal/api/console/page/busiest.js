@@ -28,9 +28,6 @@ const resolution = 10_000;
 /** The rows per table. */
 const shownRows = 8;
 
-/** @param {Row} row */
-const requestsOf = (row) => row.reads_per_second + row.writes_per_second;
-
 class Busiest extends Polled {
   /** The selected period, or null for the whole time range. @type {{from: number, to: number} | null} */
   period = null;
@@ -138,20 +135,26 @@ class Busiest extends Polled {
     );
   }
 
-  /** Names the client that was busiest in the busiest interval of the time range. */
+  /** Describes the highest point of the Requests chart, and names the busiest client at that time. */
   #renderPeak() {
-    const [peak] = (this.#whole?.timeline ?? []).toSorted(
-      (a, b) => b.cost_per_second - a.cost_per_second,
-    );
+    const { writes, reads } = metrics.requests(),
+      readsAt = new Map(reads.map(([at, n]) => [at, n ?? 0]));
+    const [top] = writes
+      .map(([at, n]) => ({ at, writes: n ?? 0, reads: readsAt.get(at) ?? 0 }))
+      .sort((a, b) => b.writes + b.reads - a.writes - a.reads);
+    if (!top || top.writes + top.reads === 0) return null;
+    // A sample covers the time before it.
+    const start = Math.floor((top.at - metrics.offset - every / 2) / resolution) * resolution;
+    const peak = this.#whole?.timeline.find((point) => Date.parse(point.time) === start);
     if (!peak) return null;
-    const from = Date.parse(peak.time) + metrics.offset;
+    const from = start + metrics.offset;
     return h(
       'div',
       { class: 'problem peak', key: 'peak' },
       h(
         'p',
         null,
-        `The load peaked at ${clock(from)} with ${number(requestsOf(peak))} requests/s. The busiest client was `,
+        `The load peaked at ${clock(top.at)} with ${number(top.writes)} writes/s and ${number(top.reads)} reads/s. The busiest client was `,
         h('bdi', null, peak.client),
         peak.user && [', as the user ', h('bdi', null, showName(peak.user))],
         '.',

@@ -38,6 +38,8 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {Contact[]} peers
  * @property {{recording: boolean, revision: number, time?: string, problem?: string}} [archive]
  * @property {import('./witness.js').Witness} [witness]
+ * @property {boolean} [audit_log] not reported by older releases
+ * @property {string} [rejecting] why the member rejects writes without an alarm
  */
 /**
  * @typedef {object} ClusterView
@@ -50,6 +52,7 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {{member: string, alarm: string}[]} alarms
  * @property {import('./witness.js').Witness} [witness] according to the leader, if there is one
  * @property {import('./autopilot.js').AutopilotView} [autopilot]
+ * @property {string[]} [rejecting_quotas] the prefixes, in base64
  */
 
 /**
@@ -60,6 +63,8 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {boolean} majority
  * @property {{id: string, name: string, client_urls: string[]}[]} members
  * @property {{alarm: string}[]} [alarms] not reported by older releases
+ * @property {number} [rejecting_members]
+ * @property {string[]} [rejecting_quotas] the prefixes, in base64
  */
 
 /** How long a status request may take before the member is probed, and the timeout of the probe. */
@@ -159,7 +164,9 @@ export class Connection extends EventTarget {
    * @type {string | null}
    */
   healthReason = null;
-  readOnly = false;
+  /** Whether the console may not modify data. It is true until the member has reported otherwise. */
+  readOnly = true;
+  hasSettings = false;
   user = sessionStorage.getItem('user') ?? '';
   #token = sessionStorage.getItem('token') ?? '';
   /**
@@ -202,13 +209,7 @@ export class Connection extends EventTarget {
 
   /** Follows the cluster status for as long as the page is open. */
   async follow() {
-    fetch('settings.json')
-      .then((response) => response.json())
-      .then((settings) => {
-        this.readOnly = settings.read_only;
-        this.#changed();
-      })
-      .catch(() => {});
+    void this.#loadSettings();
     document.addEventListener('visibilitychange', () => this.#restart());
     void this.#usePreload();
     for (let silent = 0; ;) {
@@ -245,6 +246,20 @@ export class Connection extends EventTarget {
           : 'No member is responding. The data shown is outdated.';
       this.#changed();
       if (!left) await pause(500);
+    }
+  }
+
+  /** Loads the console's settings, and retries until it has a valid response. */
+  async #loadSettings() {
+    for (;;) {
+      const settings = await fetch('settings.json', { signal: AbortSignal.timeout(requestTimeout) })
+        .then((response) => (response.ok ? response.json() : null))
+        .catch(() => null);
+      if (typeof settings?.read_only === 'boolean') {
+        [this.readOnly, this.hasSettings] = [settings.read_only, true];
+        return this.#changed();
+      }
+      await pause(healthInterval);
     }
   }
 

@@ -1,7 +1,7 @@
 /** The console's frame: the status line, the navigation and the sign-in form. */
 import './cluster.js';
 import { connection } from './connection.js';
-import { diagnose, verdict } from './diagnosis.js';
+import { describeQuotas, diagnose, verdict } from './diagnosis.js';
 import { h } from './element.js';
 import { View, command, failure, focus } from './parts.js';
 
@@ -30,6 +30,8 @@ async function loadViews() {
 class Console extends View {
   /** @type {any} */ #error = null;
   /** @type {Set<string>} */ #loaded = new Set(['cluster']);
+  /** Whether the current user's first view has been chosen. */
+  #hasLanded = false;
 
   connectedCallback() {
     addEventListener('hashchange', () => this.#open());
@@ -37,8 +39,16 @@ class Console extends View {
     if (theme) document.documentElement.dataset.theme = theme;
     super.connectedCallback();
     connection.addEventListener('change', () => setTimeout(loadViews, 100), { once: true });
+    connection.addEventListener('change', () => this.#land());
     this.#open();
     void connection.follow();
+  }
+
+  /** Takes a user without the root role to the keys, because the Cluster view requires that role. */
+  #land() {
+    const { view, summary } = connection;
+    if (summary && !this.#hasLanded && this.#name === 'cluster') location.replace('#/keys');
+    this.#hasLanded = Boolean(view ?? summary);
   }
 
   get #name() {
@@ -92,7 +102,7 @@ class Console extends View {
             ],
         ),
         h('span', { class: 'via' }, `via ${connection.nameOf(connection.base)}`),
-        connection.readOnly && h('span', { class: 'role' }, 'read-only'),
+        connection.readOnly && connection.hasSettings && h('span', { class: 'role' }, 'read-only'),
         h(
           'button',
           {
@@ -124,7 +134,7 @@ class Console extends View {
         h('h1', { class: 'unseen' }, views[this.#name][0]),
         locked && h('kv-sign-in', { key: 'sign in' }),
         failure(this.#error),
-        !locked && this.#loaded.has(this.#name) && h(`kv-${this.#name}`, { key: this.#name }),
+        !locked && this.#loaded.has(this.#name) && h(`kv-${this.#name}`, { key: `${this.#name} ${connection.readOnly}` }),
       ),
     ];
   }
@@ -147,6 +157,12 @@ function stateOf(problems) {
       'bad',
       `${rejectedBy(alarm)} Sign in as a user with the root role to see how to fix this.`,
     ];
+  if (summary.rejecting_members)
+    return [
+      'bad',
+      `${summary.rejecting_members} of ${summary.members.length} members reject writes. Sign in as a user with the root role to see why.`,
+    ];
+  if (summary.rejecting_quotas) return ['bad', describeQuotas(summary.rejecting_quotas)];
   return ['good', 'Reads and writes are available.'];
 }
 
@@ -163,7 +179,7 @@ const rejectedBy = (alarm) => `Writes are rejected: ${reasons[alarm] ?? alarm}.`
 /** Like stateOf, for a user who has not signed in. @param {string | null} healthReason */
 function publicStateOf(healthReason) {
   if (healthReason === null) return ['warn', 'Sign in to see the cluster.'];
-  if (healthReason === '') return ['good', 'Reads and writes are available. Sign in to see more.'];
+  if (healthReason === '') return ['good', 'The cluster has a quorum and no alarms. Sign in to see more.'];
   if (healthReason === 'silent') return ['bad', 'No member is responding.'];
   if (!healthReason.startsWith('ALARM')) return ['bad', noQuorum];
   return ['bad', `${rejectedBy(healthReason.replace('ALARM ', ''))} Sign in to see more.`];

@@ -3,6 +3,7 @@
  */
 import { isFull } from './connection.js';
 import { bytes, duration } from './format.js';
+import { show } from './keytext.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
 import { countVotes, votingWitness, witnessProblems } from './witness.js';
 
@@ -125,6 +126,19 @@ export function diagnose(view, views = [], compacted = 0) {
     } else bad(`${who} has raised the ${a.alarm} alarm.`, commandFor('kvorum alarm list'));
     out[out.length - 1].alarm = a;
   }
+  for (const m of members.filter((m) => m.rejecting))
+    bad(`${nameOf(m)} rejects writes: ${m.rejecting}.`, commandFor('kvorum status'));
+  if (view.rejecting_quotas)
+    (view.rejecting_quotas.includes('') ? bad : warn)(
+      describeQuotas(view.rejecting_quotas),
+      commandFor('kvorum quota list'),
+    );
+  if (members.some((m) => m.audit_log))
+    for (const m of members.filter((m) => m.audit_log === false))
+      warn(
+        `${nameOf(m)} has no audit log, so the requests that it receives are not recorded. Start it with --audit-log.`,
+        '',
+      );
   const since = (views.at(-1)?.at ?? 0) - minDuration;
   const recent = views.filter(({ at }) => at >= since).map((v) => v.view.members);
   // A page that was just opened cannot know yet which conditions persist.
@@ -143,6 +157,11 @@ export function diagnose(view, views = [], compacted = 0) {
   }
   return out.sort((a, b) => Number(a.level === 'warn') - Number(b.level === 'warn'));
 }
+
+/** @param {string[]} prefixes the prefixes of the quotas that reject writes, sorted and in base64 */
+export const describeQuotas = ([first, ...others]) =>
+  `The quota of ${first ? show(atob(first)) : 'all keys'} is rejecting writes` +
+  `${others.length > 0 ? `, as well as ${others.length} more` : ''}. Delete keys or raise the limit.`;
 
 /**
  * @param {MemberView} m
@@ -328,7 +347,7 @@ export function leaderOf({ members }) {
 }
 
 /**
- * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or has an alarm.
+ * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or rejects writes.
  * @param {ClusterView} view
  */
 export function faultTolerance(view) {
@@ -337,6 +356,7 @@ export function faultTolerance(view) {
     up = voters.filter(isReachable);
   const { spare } = countVotes(voters.length, up.length, votingWitness(view));
   if (alarms.length > 0 || spare < 0 || !up.some((m) => m.role === 'leader')) return '';
+  if (members.some((m) => m.rejecting) || view.rejecting_quotas?.includes('')) return '';
   if (voters.length === 1)
     return 'Reads and writes are available. A single member has no fault tolerance; a cluster of three tolerates one failure.';
   const rest =

@@ -19,9 +19,8 @@ const charts = () => [
     'Requests',
     '/s',
     [
-      // Every member applies each write, but only one serves a read.
-      { name: 'writes', points: metrics.highest('writes_per_second') },
-      { name: 'reads', points: metrics.sum('reads_per_second') },
+      { name: 'writes', points: metrics.requests().writes },
+      { name: 'reads', points: metrics.requests().reads },
       { name: 'slower than 128 ms', points: metrics.sum('slow_per_second') },
     ],
   ],

@@ -93,6 +93,11 @@ class Metrics extends Polled {
       .map((m) => ({ name: m.name, points: this.#points([m], field, Math.max) }));
   }
 
+  /** The cluster's request rates. Every member applies each write, but only one serves a read. */
+  requests() {
+    return { writes: this.highest('writes_per_second'), reads: this.sum('reads_per_second') };
+  }
+
   /**
    * Returns the sum of the members' values.
    * @param {string} field

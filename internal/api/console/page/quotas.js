@@ -17,6 +17,7 @@ import { Polled } from './polled.js';
  * @property {number} max_bytes
  * @property {number} keys
  * @property {number} bytes
+ * @property {boolean} [rejecting] whether the last write did not fit
  */
 /** @typedef {import('./dialog.js').Values} Values */
 
@@ -100,7 +101,7 @@ function rowOf(q) {
   return {
     key: q.prefix,
     cells: [
-      h('a', { href: `#/keys/f/${toQuery(q.prefix)}` }, h('bdi', { class: 'name' }, name)),
+      [h('a', { href: `#/keys/f/${toQuery(q.prefix)}` }, h('bdi', { class: 'name' }, name)), q.rejecting && h('span', { class: 'bad' }, ' rejecting writes')],
       renderUsage(q.keys, q.max_keys, (n) => n.toLocaleString('en-US')),
       renderUsage(q.bytes, q.max_bytes, bytes),
       mayAdminister() && [
