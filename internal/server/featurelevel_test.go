@@ -41,8 +41,9 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"older peer", &memberspb.Features{}, false, 0},
 		{"peer holds", &memberspb.Features{Supported: 1, Hold: true}, false, 0},
 		{"this member holds", &memberspb.Features{Supported: 1}, true, 0},
-		{"newer peer", &memberspb.Features{Supported: 7}, false, 1},
+		{"peer at level 1", &memberspb.Features{Supported: 1}, false, 1},
 		{"hold after the rise", &memberspb.Features{Supported: 1, Hold: true}, true, 1},
+		{"newer peer", &memberspb.Features{Supported: 7}, false, 2},
 	} {
 		s.peers, s.cfg.HoldUpgrade = peerWithFeatures(step.peer), step.hold
 		s.raiseFeatureLevel(t.Context())
@@ -54,7 +55,7 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 			t.Errorf("%s: handshake of an older release: %v", step.name, err)
 		}
 	}
-	if err := s.admit(transport.Greeting{From: 0xb, Level: 1}); err != nil {
+	if err := s.admit(transport.Greeting{From: 0xb, Level: 2}); err != nil {
 		t.Errorf("handshake of this release: %v", err)
 	}
 }
