@@ -134,7 +134,9 @@ class Console extends View {
         h('h1', { class: 'unseen' }, views[this.#name][0]),
         locked && h('kv-sign-in', { key: 'sign in' }),
         failure(this.#error),
-        !locked && this.#loaded.has(this.#name) && h(`kv-${this.#name}`, { key: `${this.#name} ${connection.readOnly}` }),
+        !locked &&
+          this.#loaded.has(this.#name) &&
+          h(`kv-${this.#name}`, { key: `${this.#name} ${connection.readOnly}` }),
       ),
     ];
   }
@@ -179,7 +181,8 @@ const rejectedBy = (alarm) => `Writes are rejected: ${reasons[alarm] ?? alarm}.`
 /** Like stateOf, for a user who has not signed in. @param {string | null} healthReason */
 function publicStateOf(healthReason) {
   if (healthReason === null) return ['warn', 'Sign in to see the cluster.'];
-  if (healthReason === '') return ['good', 'The cluster has a quorum and no alarms. Sign in to see more.'];
+  if (healthReason === '')
+    return ['good', 'The cluster has a quorum and no alarms. Sign in to see more.'];
   if (healthReason === 'silent') return ['bad', 'No member is responding.'];
   if (!healthReason.startsWith('ALARM')) return ['bad', noQuorum];
   return ['bad', `${rejectedBy(healthReason.replace('ALARM ', ''))} Sign in to see more.`];

@@ -101,7 +101,10 @@ function rowOf(q) {
   return {
     key: q.prefix,
     cells: [
-      [h('a', { href: `#/keys/f/${toQuery(q.prefix)}` }, h('bdi', { class: 'name' }, name)), q.rejecting && h('span', { class: 'bad' }, ' rejecting writes')],
+      [
+        h('a', { href: `#/keys/f/${toQuery(q.prefix)}` }, h('bdi', { class: 'name' }, name)),
+        q.rejecting && h('span', { class: 'bad' }, ' rejecting writes'),
+      ],
       renderUsage(q.keys, q.max_keys, (n) => n.toLocaleString('en-US')),
       renderUsage(q.bytes, q.max_bytes, bytes),
       mayAdminister() && [
