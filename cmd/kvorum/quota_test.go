@@ -8,7 +8,7 @@ import (
 
 func TestQuotaCommands(t *testing.T) {
 	s := startServed(t, "http", "--bcrypt-cost=4")
-	expectOutput(t, s, "quota set --prefix /a/ --max-keys 1", 0, `\n/a/ +0 +1 +0 B +- +ok +1\n$`)
+	expectOutput(t, s, "quota set --prefix /a/ --max-keys 1", 0, `\n/a/ +0 +1 +0 B +- +ok +1 +0\n$`)
 	expectOutput(t, s, "put /a/1 v", 0, `OK`)
 	expectOutput(t, s, "put /a/2 v", exitFailure,
 		`database space exceeded: the quota of prefix "/a/" limits its keys to 1`)
@@ -16,7 +16,7 @@ func TestQuotaCommands(t *testing.T) {
 	expectOutput(t, s, "quota set --prefix= --max-bytes 1KiB -o json", 0,
 		`^{"id":2,"prefix":"","keys":1,"max_keys":0,"bytes":5,"max_bytes":1024}`)
 	expectOutput(t, s, "quota list", 0,
-		`\n"" +1 +- +5 B +1.0 KiB +ok +2\n/a/ +1 +1 +5 B +- +full +1\n$`)
+		`\n"" +1 +- +5 B +1.0 KiB +ok +2 +0\n/a/ +1 +1 +5 B +- +full +1 +1\n$`)
 	expectOutput(t, s, "quota delete --prefix=", 0, `OK`)
 	expectOutput(t, s, "quota delete --prefix=", exitFailure, `has no quota`)
 	for _, flags := range []string{

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
@@ -33,7 +34,8 @@ const (
 
 // Subtrees provides what the console needs to export keys and to plan changes to them.
 type Subtrees interface {
-	subtree.KV
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
 	AuthEnabled() bool
 	MaxTxnOps() int
 	MaxRequestBytes() int
