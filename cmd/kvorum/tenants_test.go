@@ -219,14 +219,14 @@ func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
 		httpDo(t, "POST", "http://"+s.client+"/v3/"+r[0], r[1])
 	}
 	var log []byte
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(string(log), "LeaseExpire"); {
-		if log, _ = os.ReadFile(path); time.Now().After(deadline) {
+	poll, deadline := time.Tick(50*time.Millisecond), time.Now().Add(time.Minute)
+	for !strings.Contains(string(log), "LeaseExpire") {
+		if log, _ = os.ReadFile(path); (<-poll).After(deadline) {
 			t.Fatalf("no expiry in:\n%s", log)
 		}
-		time.Sleep(50 * time.Millisecond)
 	}
-	if r := runLine(t, "", "status", "-o", "json", "--endpoints="+s.client); !strings.Contains(r.out,
-		`"audit_log":true`) {
+	r := runLine(t, "", "status", "-o", "json", "--endpoints="+s.client)
+	if !strings.Contains(r.out, `"audit_log":true`) {
 		t.Error(r)
 	}
 	s.stop()

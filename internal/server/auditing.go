@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -85,7 +84,7 @@ func (s *Server) record(e *audit.Event, who auth.Caller, err error) {
 		e.Error = hideURLUsers(err.Error())
 	}
 	for i, d := range e.Details {
-		if e.Type == audit.Admin && !slices.Contains([]string{"key", "range_end", "prefix"}, d.Name) {
+		if d.Name != "key" && d.Name != "range_end" && d.Name != "prefix" {
 			e.Details[i].Value = hideURLUsers(d.Value)
 		}
 	}

@@ -35,7 +35,6 @@ const (
 // Subtrees provides what the console needs to export keys and to plan changes to them.
 type Subtrees interface {
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
-	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
 	AuthEnabled() bool
 	MaxTxnOps() int
 	MaxRequestBytes() int

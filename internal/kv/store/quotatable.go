@@ -37,11 +37,11 @@ type Quota struct {
 	// Rejected counts the writes that this member has rejected because of the quota, since it
 	// started or installed a snapshot. It is not replicated.
 	Rejected uint64
-	// rejectedGrowth is the growth of the last write that the quota rejected, or zero if a write has
-	// increased the usage since. It is not replicated.
+	// rejectedGrowth is the growth of the last write that the quota rejected, or zero if a write
+	// has increased the usage since. It is not replicated.
 	rejectedGrowth mvcc.Usage
-	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It is
-	// 0 before feature level 2.
+	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It
+	// is 0 before feature level 2.
 	initialBytes int64
 }
 

@@ -4,6 +4,6 @@
 // A change has two phases. Planning reads the keys at one revision and lists the differences,
 // which is also the dry run. Applying writes them in as few transactions as the limits allow. Each
 // transaction checks that its keys still have the planned revisions, so a concurrent write is never
-// overwritten. A plan is atomic only if it fits in one transaction. A larger plan is checked against
-// the quotas, the permissions and the request limits before its first write.
+// overwritten. A plan is atomic only if it fits in one transaction. A larger plan is checked
+// against the quotas, the permissions and the request limits before its first write.
 package subtree

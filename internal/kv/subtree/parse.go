@@ -86,7 +86,8 @@ type fileBuilder struct {
 func (b *fileBuilder) field(name, value *yaml.Node) error {
 	switch {
 	case name.Value == "header" && value.Kind == yaml.MappingNode && !b.hasList &&
-		slices.ContainsFunc(value.Content, func(n *yaml.Node) bool { return n.Value == "revision" }):
+		slices.ContainsFunc(value.Content,
+			func(n *yaml.Node) bool { return n.Value == "revision" }):
 		b.fromEtcd = true
 		return nil
 	case value.Kind == yaml.SequenceNode && name.Value == b.listName():
@@ -166,7 +167,8 @@ func readFields(item *yaml.Node, optional ...string) (map[string]scalar, error) 
 		label := pair[0]
 		name, isBase64 := strings.CutSuffix(label.Value, binarySuffix)
 		if name != "key" && name != "value" && !slices.Contains(optional, name) {
-			return nil, errorAt(label, `unknown field %.80q: expected "key" or "value"`, label.Value)
+			return nil, errorAt(label, `unknown field %.80q: expected "key" or "value"`,
+				label.Value)
 		}
 		if _, ok := fields[name]; ok {
 			return nil, errorAt(label, "field %q is set twice", name)
@@ -190,7 +192,8 @@ func (b *fileBuilder) finishExport() (File, error) {
 	f := File{Entries: b.items.entries}
 	for i, e := range b.fields.entries {
 		name, isBase64 := strings.CutSuffix(e.Key, binarySuffix)
-		node := &yaml.Node{Kind: yaml.ScalarNode, Value: string(e.Value), Line: b.fields.lines[e.Key]}
+		node := &yaml.Node{Kind: yaml.ScalarNode, Value: string(e.Value)}
+		node.Line = b.fields.lines[e.Key]
 		if name != "prefix" {
 			return File{}, errorAt(node, `unknown field %.80q: expected "prefix" or "keys"`, e.Key)
 		}

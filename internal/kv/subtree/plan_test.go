@@ -81,7 +81,8 @@ func (f *fakeKV) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 		}
 		return resp, nil
 	}
-	if slices.ContainsFunc(r.Compare, func(c *pb.Compare) bool { return string(c.Key) == f.denied }) {
+	if slices.ContainsFunc(r.Compare,
+		func(c *pb.Compare) bool { return string(c.Key) == f.denied }) {
 		return nil, errors.New("permission denied")
 	}
 	for _, c := range r.Compare {
