@@ -319,7 +319,7 @@ func (r *runner) serving() (machine int, ok bool) {
 func (r *runner) grow() {
 	m, ok := r.serving()
 	for i := 0; ok && i < 18; i++ {
-		ok = poll(r.ctx, r.settle, func() error {
+		ok = poll(r.ctx, *patience, func() error {
 			return r.put(r.ctx, m, fmt.Sprint("ballast/", i), make([]byte, 1<<20))
 		}) == nil
 	}
