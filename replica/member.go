@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/directio"
 	"github.com/kvorum/kvorum/replica/group"
@@ -25,7 +26,8 @@ type Member struct {
 	log    *raftlog.Log
 	driver *driver.Member
 
-	witness *witnessIO
+	witness     *witnessIO
+	historyFile backgroundFile
 
 	// held from the start of an incoming snapshot until it is installed or rejected
 	receiving sync.Mutex
@@ -97,6 +99,7 @@ func open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
+	m.historyFile.write(m.History())
 	m.running.Add(3)
 	go m.runLoop()
 	go m.runLogWriter()
@@ -156,6 +159,7 @@ func openDirect(path string) (raftlog.Writer, error) {
 func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 	m := &Member{cfg: cfg, log: log, stop: make(chan struct{}), done: make(chan struct{})}
 	m.witness = newWitnessIO(m)
+	m.historyFile.member, m.historyFile.name = m, history.File
 	var err error
 	m.driver, err = driver.New(driver.Config{
 		ID: cfg.ID, Log: log, StateMachine: cfg.StateMachine,
@@ -164,6 +168,7 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks,
 		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining,
 		Witness: m.witness, WitnessRecord: savedWitnessRecord(cfg),
+		SaveHistory: m.historyFile.save, SavedHistory: savedHistory(cfg),
 		Limits: driver.Limits(cfg.Limits), Logger: cfg.Logger, Now: time.Now,
 	})
 	return m, err
@@ -422,6 +427,7 @@ func (m *Member) runShutdown() {
 
 func (m *Member) release() error {
 	err := m.cfg.Transport.Close()
+	m.historyFile.write(m.History()) // tools read it instead of the log
 	if m.err == nil {
 		// Flushing only shortens the replay at the next start. It is not needed for durability.
 		err = errors.Join(err, m.cfg.StateMachine.Flush())

@@ -72,6 +72,10 @@ func (c *Core) tickCommitted() {
 		c.leaderlessTicks%max(1, c.electionTicks/announcesPerTimeout) == 0
 }
 
+// HasActiveLeader reports whether this member is the leader, or is in the configuration and has
+// heard from the leader within an election timeout.
+func (c *Core) HasActiveLeader() bool { return c.ticks > 0 && c.leaderlessTicks == 0 }
+
 // recordContact records responses from followers and messages from a leader.
 func (c *Core) recordContact(m *raftpb.Message) {
 	switch m.GetType() {
@@ -85,19 +89,25 @@ func (c *Core) recordContact(m *raftpb.Message) {
 // handleCommitted advances the commit index if this member has the announced entry. By the Log
 // Matching property, the same index and term imply the same entry and the same prefix.
 func (c *Core) handleCommitted(m *raftpb.Message) {
+	c.commitThrough(termIndex{group.Term(m.GetLogTerm()), group.Index(m.GetIndex())}, m.GetFrom(),
+		nil)
+}
+
+// commitThrough commits an entry if this member has it. from is the member that knows it to be
+// committed.
+func (c *Core) commitThrough(entry termIndex, from uint64, context []byte) {
 	status := c.node.BasicStatus()
-	term, err := c.storage.Term(m.GetIndex())
-	if err != nil || term != m.GetLogTerm() || m.GetIndex() <= status.GetCommit() {
+	term, err := c.storage.Term(uint64(entry.index))
+	if err != nil || group.Term(term) != entry.term || uint64(entry.index) <= status.GetCommit() {
 		return
 	}
-	from := status.Lead
-	if from == 0 {
-		from = m.GetFrom()
+	if status.Lead != 0 {
+		from = status.Lead
 	}
 	// Deliver the commit index to Raft as a heartbeat. A leader ignores it, and does not need it.
 	_ = c.node.Step(&raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(from), To: new(uint64(c.id)),
-		Term: new(status.GetTerm()), Commit: new(m.GetIndex()),
+		Term: new(status.GetTerm()), Commit: new(uint64(entry.index)), Context: context,
 	})
 	if status.Lead == 0 {
 		// The sender is not a leader. If Raft believed it were, this member would reject all vote

@@ -155,6 +155,9 @@ type Core struct {
 	// tickCommits holds the leader's commit index at the last two ticks, the older one first.
 	tickCommits [2]termIndex
 
+	// missing is a committed entry that a peer has and this member lacks, or zero.
+	missing termIndex
+
 	failover  failover
 	witnesses witnesses
 
@@ -276,7 +279,7 @@ func (c *Core) handle(e Event) error {
 		}
 	case Receive:
 		for _, m := range e.Messages {
-			if c.misdirected(m) || c.failover.intercept(c, m) {
+			if c.misdirected(m) || c.electsOutdated(m) || c.failover.intercept(c, m) {
 				continue
 			}
 			if drop, err := c.checkBlank(m); err != nil {
@@ -333,6 +336,8 @@ func (c *Core) handle(e Event) error {
 		}
 	case WitnessResult:
 		c.witnesses.result(c, e)
+	case KnownCommitted:
+		c.handleKnownCommitted(e)
 	case Campaign:
 		_ = c.node.Campaign()
 	case Reconfigure:

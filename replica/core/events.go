@@ -114,10 +114,18 @@ type Effects struct {
 // messages that must wait for it.
 type Append struct{ message *raftpb.Message }
 
+// SnapshotTerm returns the term of the snapshot that the append installs, or 0.
+func (a Append) SnapshotTerm() group.Term {
+	return group.Term(a.message.GetSnapshot().GetMetadata().GetTerm())
+}
+
 // Snapshot returns the index of the snapshot that the append installs, or 0.
 func (a Append) Snapshot() group.Index {
 	return group.Index(a.message.GetSnapshot().GetMetadata().GetIndex())
 }
+
+// Entries returns the entries to write, which must not be modified.
+func (a Append) Entries() []*raftpb.Entry { return a.message.GetEntries() }
 
 // EntryBytes returns the total size of the data in the append's entries.
 func (a Append) EntryBytes() int {

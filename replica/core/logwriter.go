@@ -18,6 +18,7 @@ type LogWriter struct {
 	applier *Applier
 
 	term, vote uint64          // last written
+	commit     uint64          // last written in this boot
 	batches    []raftlog.Batch // reused between calls
 }
 
@@ -64,6 +65,9 @@ func (w *LogWriter) Write(appends []Append) (LogWritten, []*raftpb.Message, erro
 			return LogWritten{}, nil, err
 		}
 		done.Installed = &pos
+		if err := w.SaveCommit(); err != nil {
+			return LogWritten{}, nil, err
+		}
 	}
 	var remote []*raftpb.Message
 	for _, a := range appends {
@@ -83,6 +87,22 @@ func (w *LogWriter) Write(appends []Append) (LogWritten, []*raftpb.Message, erro
 func (w *LogWriter) Idle() error {
 	if err := w.log.Mark(); err != nil {
 		return fmt.Errorf("%w: failed to write sync mark to the Raft log: %w", ErrBroken, err)
+	}
+	return nil
+}
+
+// SaveCommit writes the applied index as the commit index, without a sync. Call it when the log has
+// become idle, so that the next boot knows which entries it must not let a leader overwrite. An
+// error is fatal to the member.
+func (w *LogWriter) SaveCommit() error {
+	applied := uint64(w.applier.Position().Index)
+	if applied <= w.commit || w.term == 0 {
+		return nil
+	}
+	w.commit = applied
+	hard := &raftpb.HardState{Term: new(w.term), Vote: new(w.vote), Commit: new(applied)}
+	if err := w.log.Append(raftlog.Batch{HardState: hard}); err != nil {
+		return fmt.Errorf("%w: append to the Raft log: %w", ErrBroken, err)
 	}
 	return nil
 }
@@ -112,8 +132,15 @@ func (w *LogWriter) batchOf(m *raftpb.Message) (raftlog.Batch, bool) {
 		}
 	}
 	if m.Term != nil || m.Vote != nil || m.Commit != nil {
+		// The hard state is written first. If the write is torn, the commit index must not cover
+		// the entries that the rest of it would have replaced.
+		if b.Snapshot == nil && len(b.Entries) > 0 {
+			w.commit = min(m.GetCommit(), b.Entries[0].GetIndex()-1)
+		} else if b.Snapshot == nil {
+			w.commit = m.GetCommit()
+		}
 		b.HardState = &raftpb.HardState{
-			Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit()),
+			Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(w.commit),
 		}
 		w.term, w.vote = m.GetTerm(), m.GetVote()
 	}

@@ -63,11 +63,10 @@ func (s *storage) check() error {
 	return nil
 }
 
-// InitialState returns the hard state with a recomputed commit index (invariant R3). The stored
-// commit index is unsafe: it is written together with entries, and after a torn write it may cover
-// old, uncommitted entries that the write should have replaced. The leader supplies the commit
-// index again. Until then, it is the greater of the applied index and the result of
-// committedChanges.
+// InitialState returns the hard state with a recomputed commit index (invariant R3). The commit
+// index that an older release stored is unsafe: after a torn write, it may cover old, uncommitted
+// entries that the write should have replaced. The leader supplies the commit index again. Until
+// then, it is the greater of the applied index and the result of committedChanges.
 func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	hs := &raftpb.HardState{}
 	if saved := s.log.HardState(); saved != nil {

@@ -141,7 +141,7 @@ func (ws *witnesses) advance(c *Core) (stepped bool) {
 			}
 		case c.known.Role == Leader:
 			stepped = ws.advanceLeader(c, w)
-		case c.known.Role == Candidate:
+		case c.known.Role == Candidate && c.missing.index == 0:
 			stepped = ws.advanceCandidate(c, w)
 		}
 		if stepped {

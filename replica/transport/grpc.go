@@ -135,6 +135,8 @@ type GRPC struct {
 	cfg     Config
 	server  *grpc.Server
 	handler Handler
+	// histories is handler, if it implements HistoryHandler. RPCs can precede Start.
+	histories atomic.Pointer[HistoryHandler]
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelCauseFunc
@@ -209,6 +211,9 @@ func (t *GRPC) Start(h Handler) error {
 		return ErrClosed
 	}
 	t.handler, t.started = h, true
+	if histories, ok := h.(HistoryHandler); ok {
+		t.histories.Store(&histories)
+	}
 	t.server = grpc.NewServer(
 		grpc.ForceServerCodecV2(rawCodec{}), experimental.BufferPool(framePool),
 		grpc.WaitForHandlers(true), // the Handler must not be called after Close
@@ -375,6 +380,9 @@ func (t *GRPC) header(to group.MemberID) metadata.MD {
 	if t.cfg.Address != "" {
 		md.Set("kvorum-address-bin", t.cfg.Address)
 	}
+	if h := t.histories.Load(); h != nil {
+		md.Set(historyKey, string((*h).History()))
+	}
 	if t.cfg.NameOf != nil {
 		md.Set("kvorum-to-name-bin", t.cfg.NameOf(to))
 	}
@@ -427,6 +435,9 @@ func (t *GRPC) handshake(ctx context.Context) (group.MemberID, error) {
 	if from == t.cfg.Self {
 		return refuse("duplicate member ID %s: two running members have the same ID", from)
 	}
+	if err := t.checkHistory(from, get(historyKey), get("kvorum-lineage")); err != nil {
+		return 0, status.Error(codes.FailedPrecondition, err.Error()) // the Handler has logged it
+	}
 	if disk := get("kvorum-to-disk"); disk != "" && t.cfg.Sought != nil {
 		if err := t.cfg.Sought(from, disk); err != nil {
 			return refuse("%v", err)
@@ -450,6 +461,26 @@ func (t *GRPC) handshake(ctx context.Context) (group.MemberID, error) {
 		return 0, err
 	}
 	return from, nil
+}
+
+// historyKey is the metadata key of the sender's history.
+const historyKey = "kvorum-history-bin"
+
+// checkHistory rejects a peer with a conflicting history. It precedes the application's checks,
+// whose verdicts, such as ErrWiped, are meaningless to a member of another history. The exception
+// is a fork that an operator has forced, which Config.Admit reports as ErrLeftBehind.
+func (t *GRPC) checkHistory(from group.MemberID, history, lineage string) error {
+	h := t.histories.Load()
+	if h == nil || history == "" {
+		return nil
+	}
+	related, err := (*h).CheckHistory(from, []byte(history))
+	if err != nil && related && t.cfg.Knows != nil {
+		if _, own := t.cfg.Knows(); own != lineage {
+			return nil
+		}
+	}
+	return err
 }
 
 // admit calls Config.Admit and encodes its error as a gRPC status. decodeRejection is the inverse.
@@ -477,6 +508,11 @@ func (t *GRPC) serveMessages(s grpc.ServerStream) error {
 	from, err := t.handshake(s.Context())
 	if err != nil {
 		return err
+	}
+	if h := t.histories.Load(); h != nil {
+		for _, history := range metadata.ValueFromIncomingContext(s.Context(), historyKey) {
+			(*h).PeerAdmitted(from, []byte(history))
+		}
 	}
 	live := t.detector.track(from)
 	defer t.detector.release(live)

@@ -27,6 +27,18 @@ type Handler interface {
 	SnapshotSent(id group.MemberID, err error)
 }
 
+// HistoryHandler is an optional Handler interface with which the gRPC transport compares the
+// histories of two members in the handshake. A history is opaque to the transport.
+type HistoryHandler interface {
+	// History returns the history to send to a peer.
+	History() []byte
+	// CheckHistory returns an error if a peer's history conflicts with this member's. related
+	// reports whether the two have a common past.
+	CheckHistory(from group.MemberID, history []byte) (related bool, err error)
+	// PeerAdmitted is called once a peer's message stream has passed all checks.
+	PeerAdmitted(from group.MemberID, history []byte)
+}
+
 // Transport carries messages and snapshots to the other members of a group. Its methods are safe
 // for concurrent use.
 type Transport interface {

@@ -24,9 +24,12 @@ type Loop struct {
 	events       []core.Event
 	outgoing     outbox
 	notices      commitNotices
+	histories    historyState
 
 	tickedIndex group.Index // applied index at the previous tick
-	stuckTicks  int         // ticks for which the applier has had pending entries but applied none
+	// idleIndex is like tickedIndex for tickIdle, and savedIndex is the last one that it has saved.
+	idleIndex, savedIndex group.Index
+	stuckTicks            int // ticks for which the applier has had pending entries but applied none
 
 	batching     window
 	readBatching window
@@ -42,6 +45,7 @@ func (m *Member) NewLoop() *Loop {
 // Tick advances the logical clock and runs periodic work. The caller must call RunOnce next. An
 // error is fatal to the member.
 func (l *Loop) Tick() error {
+	l.tickHistory()
 	l.events = append(l.events, core.Tick{})
 	progress := l.core.Progress()
 	l.keepFrom.Store(lowestActive(progress))
@@ -56,6 +60,7 @@ func (l *Loop) Tick() error {
 	l.cfg.Log.Forget(upTo)
 	l.floor.tick()
 	l.tickDisk()
+	l.tickIdle()
 	l.tickApply()
 	leaderless := l.Leaderless()
 	l.proposals.tick(leaderless)
@@ -79,6 +84,18 @@ func (l *Loop) tickDisk() {
 			"to", to.String())
 		l.events = append(l.events, core.TransferLeadership{To: to})
 	}
+}
+
+// tickIdle has the commit index saved once nothing has been applied for a tick. Under load, it is
+// saved together with entries.
+func (l *Loop) tickIdle() {
+	applied := l.applier.Position().Index
+	if applied == l.idleIndex && applied != l.savedIndex {
+		l.savedIndex = applied
+		l.idle.Store(true)
+		l.Appends.poke()
+	}
+	l.idleIndex = applied
 }
 
 // tickApply is like tickDisk for a state machine that has applied nothing for StallTicks.
@@ -175,9 +192,7 @@ func (l *Loop) accept(item Item) error {
 	switch {
 	case item.messages != nil:
 		l.inboxBytes.Add(-item.bytes)
-		if now := l.withhold(item.messages); len(now) > 0 {
-			l.events = append(l.events, core.Receive{Messages: now})
-		}
+		return l.receive(item.from, item.messages)
 	case item.event != nil:
 		if item.written > 0 {
 			l.writing, l.stalledTicks = l.writing-item.written, 0
@@ -218,6 +233,9 @@ func (l *Loop) stepCore() (core.Effects, error) {
 func (l *Loop) dispatch(fx core.Effects) error {
 	if l.cfg.Observer != nil {
 		l.cfg.Observer.Stepped(l.core.Status(), &fx)
+	}
+	if err := l.trackLog(&fx); err != nil {
+		return err
 	}
 	// Send first, so that followers work in parallel with the local disk.
 	l.send(fx.Messages)

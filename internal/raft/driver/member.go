@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -58,6 +59,11 @@ type Config struct {
 	// that it has saved.
 	Witness       WitnessEnvironment
 	WitnessRecord group.WitnessRecord
+	// SaveHistory stores the member's history in the background. SavedHistory is the last one that
+	// was stored, or nil. The caller of New must store the history before it runs the loop, because
+	// the log then forgets the commit index of the previous boot.
+	SaveHistory  func([]byte)
+	SavedHistory *history.History
 	// Now is the clock for batching delays and LastContact. Correctness does not depend on it.
 	Now func() time.Time
 	// Observer, if set, is notified of steps and applies. The simulator uses it.
@@ -103,6 +109,7 @@ type Member struct {
 	core    *core.Core // owned by the loop
 	writer  *core.LogWriter
 	applier *core.Applier
+	history *history.Tracker
 
 	// Inbox feeds the loop, Appends the log writer, and Applies the applier.
 	Inbox   *Mailbox[Item]
@@ -117,6 +124,7 @@ type Member struct {
 	flushing   flushState
 	sends      snapshotSends
 	contact    contact
+	idle       atomic.Bool   // the log writer should save the commit index
 	keepFrom   atomic.Uint64 // lowest index needed by active followers, or 0
 	unarchived atomic.Uint64 // lowest index needed by the archive, or 0
 
@@ -157,8 +165,17 @@ func New(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	own, err := history.Recover(cfg.Log, applier.Position().Index, cfg.SavedHistory)
+	if err != nil {
+		return nil, err
+	}
+	tracker := history.NewTracker(history.Config{
+		Self: cfg.ID, History: own, Save: cfg.SaveHistory, Now: cfg.Now, Logger: cfg.Logger,
+	})
+	cfg.Env = stampingEnvironment{cfg.Env, tracker}
 	m := &Member{
 		cfg: cfg, core: protocol, writer: core.NewLogWriter(cfg.Log, applier), applier: applier,
+		history: tracker,
 		Inbox:   newMailbox[Item](),
 		Appends: newMailbox[core.Append](),
 		Applies: newMailbox[core.Apply](),
@@ -179,6 +196,7 @@ func New(cfg Config) (*Member, error) {
 
 // Item is an input to the loop: messages, an event, a call on the Core, or a staged snapshot.
 type Item struct {
+	from     group.MemberID // the sender of messages or received
 	messages []*raftpb.Message
 	bytes    int64 // size of messages
 	event    core.Event

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -121,6 +122,7 @@ func TestInboxLimit(t *testing.T) {
 	if waiting := m.inboxBytes.Load(); waiting > 10_000 || waiting < 5000 {
 		t.Errorf("inbox holds %d bytes", waiting)
 	}
+	m.history = history.NewTracker(history.Config{})
 	l := m.NewLoop()
 	for _, item := range m.Inbox.take(nil) {
 		if err := l.accept(item); err != nil {

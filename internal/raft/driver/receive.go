@@ -35,7 +35,7 @@ func (m *Member) Receive(from group.MemberID, msgs []*raftpb.Message) {
 		m.inboxBytes.Add(-size) // the sender will retry
 		return
 	}
-	m.Inbox.put(Item{messages: good, bytes: size})
+	m.Inbox.put(Item{from: from, messages: good, bytes: size})
 }
 
 // messagesBytes estimates the memory used by msgs.
@@ -69,7 +69,7 @@ func (m *Member) ReceiveSnapshot(
 	if have := m.applier.Position().Index; pos.Index <= have {
 		// The leader has missed this member's progress, perhaps because a response was lost in a
 		// crash. Let Raft respond, or the leader would resend the snapshot forever.
-		m.Inbox.put(Item{messages: []*raftpb.Message{msg}})
+		m.Inbox.put(Item{from: from, messages: []*raftpb.Message{msg}})
 		return nil, fmt.Errorf("snapshot at index %d is stale: this member has already applied "+
 			"index %d",
 			pos.Index, have)
@@ -85,7 +85,7 @@ func (m *Member) ReceiveSnapshot(
 	}
 	m.cfg.Logger.Info("received snapshot", "from", from.String(), "index", pos.Index)
 	done := make(chan struct{})
-	m.Inbox.put(Item{received: msg, settle: sync.OnceFunc(func() { close(done) })})
+	m.Inbox.put(Item{from: from, received: msg, settle: sync.OnceFunc(func() { close(done) })})
 	return done, nil
 }
 
@@ -93,6 +93,10 @@ func (m *Member) ReceiveSnapshot(
 func (l *Loop) stepSnapshot(item Item) error {
 	if err := l.step(); err != nil {
 		return err
+	}
+	if !l.screen(item.from, item.received) {
+		item.settle()
+		return nil
 	}
 	fx, err := l.core.Step(core.Receive{Messages: []*raftpb.Message{item.received}})
 	if err != nil {

@@ -35,6 +35,9 @@ func (l *Loop) tickRemoval() error {
 	if !told && !pos.Removed(l.cfg.ID) {
 		return nil
 	}
+	if !done && !pos.Removed(l.cfg.ID) && l.core.HasActiveLeader() {
+		l.removedTicks = 0 // one peer's word is not enough (invariant R63)
+	}
 	if l.removedTicks++; done || l.removedTicks > removedElectionTimeouts*l.cfg.ElectionTicks {
 		return fmt.Errorf("%w (configuration index %d)", ErrRemoved, pos.ConfigIndex)
 	}

@@ -27,6 +27,11 @@ func (m *Member) NewWriter() *Writer { return &Writer{Member: m} }
 // must call Written next. An error is fatal to the member.
 func (w *Writer) Write() (any bool, err error) {
 	w.appends = w.Appends.take(w.appends)
+	if w.idle.Load() && w.idle.Swap(false) {
+		if err := w.writer.SaveCommit(); err != nil {
+			return false, err
+		}
+	}
 	if len(w.appends) == 0 {
 		return false, nil
 	}

@@ -175,6 +175,7 @@ func (m *member) open() error {
 		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},
 		Env: environment{m}, Observer: observer{m},
 		Witness: witnessEnvironment{m}, WitnessRecord: m.witnessRecord,
+		SaveHistory: m.saveHistory, SavedHistory: readHistory(m.disk),
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		Limits: m.w.profile.limits(), Logger: m.w.log, Now: m.time, Pipelining: m.pipelining,
 	}
@@ -184,6 +185,7 @@ func (m *member) open() error {
 	if m.driver, err = driver.New(cfg); err != nil {
 		return err
 	}
+	m.saveHistory(m.driver.History().History().Encode())
 	if m.driver.Position().Index != before && !m.forceNew {
 		m.w.counts[SnapshotsInstalledAtStart]++
 	}

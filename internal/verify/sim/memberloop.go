@@ -26,6 +26,7 @@ func (m *member) tick() {
 		m.end(err)
 		return
 	}
+	m.checkNoConflict()
 	m.keeper.tick()
 	m.hello()
 	if m.runLoop(); !m.up {

@@ -1,0 +1,171 @@
+package history
+
+import (
+	"errors"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+// of returns a history whose epochs are given as term, first index, last index and ID.
+func of(committed group.Index, epochs ...[4]uint64) History {
+	h := History{Committed: committed}
+	for _, e := range epochs {
+		h.Epochs = append(h.Epochs,
+			Epoch{group.Term(e[0]), group.Index(e[1]), group.Index(e[2]), e[3]})
+	}
+	return h
+}
+
+type e = [4]uint64
+
+func TestR60Comparison(t *testing.T) {
+	for name, c := range map[string]struct {
+		a, b               History
+		conflict, contains bool // contains: a has b's committed entries
+		shared             group.Index
+	}{
+		"no data": {a: of(9, e{2, 2, 9, 7}), contains: true},
+		"lagging": {
+			a: of(20, e{2, 2, 9, 7}, e{3, 10, 20, 8}), b: of(5, e{2, 2, 5, 7}),
+			contains: true, shared: 5,
+		},
+		"ahead": {a: of(5, e{2, 2, 5, 7}), b: of(20, e{2, 2, 9, 7}, e{3, 10, 20, 8}), shared: 5},
+		"uncommitted entries of a deposed leader": {
+			a: of(20, e{2, 2, 9, 7}, e{4, 10, 20, 8}), b: of(9, e{2, 2, 12, 7}, e{3, 13, 30, 9}),
+			contains: true, shared: 9,
+		},
+		"elected without a committed entry": {
+			a: of(9, e{2, 2, 9, 7}, e{4, 10, 10, 8}), b: of(10, e{2, 2, 10, 7}),
+			conflict: true, shared: 9,
+		},
+		"two leaders in one term": {
+			a: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 8}), b: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 9}),
+			conflict: true, shared: 9,
+		},
+		"separate installations": {
+			a: of(9, e{2, 2, 9, 7}), b: of(9, e{2, 2, 9, 8}), conflict: true,
+		},
+		"separate installations with other first terms": {
+			a: of(900, e{2, 2, 900, 7}), b: of(3, e{3, 2, 3, 8}), conflict: true,
+		},
+		"older releases, same entries": {a: of(9, e{2, 2, 9, 0}), b: of(5, e{2, 2, 5, 0})},
+		"older releases, diverged": {
+			a: of(9, e{2, 2, 4, 0}, e{3, 5, 9, 0}), b: of(7, e{2, 2, 7, 0}), conflict: true,
+		},
+		"the entries in between are forgotten": {
+			a: of(900, e{2, 2, 9, 7}, e{40, 800, 900, 8}), b: of(50, e{2, 2, 9, 7}, e{5, 10, 50, 9}),
+			shared: 9,
+		},
+	} {
+		if c.a.Conflicts(c.b) != c.conflict || c.b.Conflicts(c.a) != c.conflict ||
+			c.a.Contains(c.b) != c.contains || c.a.Shared(c.b) != c.shared {
+			t.Errorf("%s: conflict %t and %t, contains %t, shared %d", name, c.a.Conflicts(c.b),
+				c.b.Conflicts(c.a), c.a.Contains(c.b), c.a.Shared(c.b))
+		}
+	}
+}
+
+func entries(term, first, last uint64) (out []*raftpb.Entry) {
+	for i := first; i <= last; i++ {
+		out = append(out, &raftpb.Entry{Term: new(term), Index: new(i)})
+	}
+	return out
+}
+
+func TestRecover(t *testing.T) {
+	log, err := raftlog.Create(raftlog.Options{FS: vfs.NewMem(), Dir: "log", SegmentSizeBytes: 4096},
+		raftlog.Snapshot{Index: 15, Term: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if err := log.Append(raftlog.Batch{
+		Entries:   append(entries(3, 16, 20), entries(5, 21, 30)...),
+		HardState: &raftpb.HardState{Term: new(uint64(5)), Commit: new(uint64(18))},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		saved *History
+		want  History
+	}{
+		"older release": {nil, of(16, e{3, 15, 20, 0}, e{5, 21, 30, 0})},
+		"saved earlier": {
+			new(of(11, e{2, 2, 9, 7}, e{3, 10, 25, 8})),
+			of(18, e{2, 2, 9, 7}, e{3, 10, 20, 8}, e{5, 21, 30, 0}),
+		},
+		"saved later": {
+			new(of(50, e{3, 10, 20, 8}, e{5, 21, 40, 9}, e{6, 41, 50, 4})),
+			of(30, e{3, 10, 20, 8}, e{5, 21, 30, 9}),
+		},
+		"uncommitted before a snapshot": {
+			new(of(4, e{2, 2, 90, 7})), of(18, e{2, 2, 4, 7}, e{3, 15, 20, 0}, e{5, 21, 30, 0}),
+		},
+		"of another log": {
+			new(of(90, e{2, 2, 90, 7})), of(16, e{3, 15, 20, 0}, e{5, 21, 30, 0}),
+		},
+	} {
+		if got, err := Recover(log, 16, c.saved); err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %v, %v; want %v", name, got.Epochs, err, c.want.Epochs)
+		}
+	}
+}
+
+// TestLengthIsLimited checks that an installation stays identified after any number of elections.
+func TestLengthIsLimited(t *testing.T) {
+	var saved []byte
+	tracker := NewTracker(Config{Save: func(b []byte) { saved = b }})
+	var early History
+	for term := uint64(2); term < 3*MaxEpochs; term++ {
+		first := uint64(tracker.History().Last().Index) + 1
+		tracker.Appended(entries(term, first, first+rand.Uint64N(3)), group.Term(term))
+		if tracker.Committed(group.Index(first)); term == 2 {
+			early = tracker.History()
+		}
+	}
+	h, err := Decode(saved)
+	if err != nil || len(h.Epochs) != MaxEpochs || !h.Contains(early) {
+		t.Errorf("%d epochs, %v; contains the first: %t", len(h.Epochs), err, h.Contains(early))
+	}
+	if early.Epochs[0].ID++; !h.Conflicts(early) {
+		t.Error("another installation is not recognized")
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add(of(20, e{2, 2, 9, 7}, e{3, 10, 20, 1 << 63}).Encode())
+	f.Add(History{}.Encode())
+	f.Add(of(21, e{2, 2, 20, 7}).Encode())
+	f.Add(of(2, e{3, 2, 9, 7}, e{2, 10, 20, 8}).Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if len(b) > 4 { // otherwise the checksum would reject nearly every input
+			b = appendChecksum(b[: len(b)-4 : len(b)-4])
+		}
+		h, err := Decode(b)
+		if err != nil {
+			if !errors.Is(err, group.ErrMalformed) {
+				t.Fatal(err)
+			}
+			return
+		}
+		if again, err := Decode(h.Encode()); err != nil || !reflect.DeepEqual(again, h) ||
+			h.Conflicts(h) || h.Committed > h.Last().Index {
+			t.Fatalf("%+v became %+v, %v", h, again, err)
+		}
+		if b[len(b)/2] ^= 1; !isMalformed(b) {
+			t.Fatal("a flipped bit was accepted")
+		}
+	})
+}
+
+func isMalformed(b []byte) bool {
+	_, err := Decode(b)
+	return errors.Is(err, group.ErrMalformed)
+}
