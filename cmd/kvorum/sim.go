@@ -60,6 +60,8 @@ includes a command that reproduces the run exactly. See docs/internals/simulator
 	f.BoolVar(&c.options.Witness, "witness", false,
 		"run only clusters with a witness (default: one seed in five); a replay requires the "+
 			"same value")
+	f.BoolVar(&c.options.Mistakes, "mistakes", false,
+		"copy, revert and unmount disks as an operator might, instead of injecting faults")
 	f.BoolVar(&c.options.VerifyReplay, "verify-replay", false,
 		"run each seed twice and check that both runs are identical")
 	f.BoolVar(&c.options.KeepGoing, "keep-going", false, "continue after the first failure")

@@ -29,6 +29,9 @@ type Options struct {
 	// Witness gives every run a witness, and 2 or 4 members unless Members is set. Otherwise, one
 	// seed in five has a witness. Replaying a seed requires the same value.
 	Witness bool
+	// Mistakes runs sequences of operators' mistakes, such as reverted and unmounted disks, instead
+	// of faults. Replaying a seed requires the same value.
+	Mistakes bool
 	// Mutant is the name of a deliberate bug to inject, or "" for none.
 	Mutant string
 	// VerifyReplay runs each seed twice and compares the traces.
@@ -68,6 +71,8 @@ func (o Options) Validate() error {
 		}
 		return fmt.Errorf("unknown mutant %q: expected one of %s", o.Mutant,
 			strings.Join(names, ", "))
+	case o.Mistakes && o.Mutant != "":
+		return errors.New("a mutant cannot be combined with mistakes")
 	case o.Workers < 0:
 		return fmt.Errorf("invalid number of workers %d: must not be negative", o.Workers)
 	}
@@ -168,6 +173,9 @@ func (o Options) ReplayCommand(seed uint64) string {
 	}
 	if o.Witness {
 		s += " --witness"
+	}
+	if o.Mistakes {
+		s += " --mistakes"
 	}
 	if o.Mutant != "" {
 		s += " --mutant " + o.Mutant

@@ -78,6 +78,9 @@ func TestSeeds(t *testing.T) {
 		TornTails, SnapshotsInstalledAtStart, LeaseOrdersRefused, AutopilotReplacements,
 	}
 	for _, c := range Counters() {
+		if c == Mistakes || c == Conflicts {
+			continue // see TestMistakes
+		}
 		if r.Counts[c] == 0 && *seedCount >= 300 &&
 			(!slices.Contains(rare, c) || *seedCount >= 2000) {
 			t.Errorf("never reached in %d seeds: %s", *seedCount, c)

@@ -19,9 +19,50 @@ type sourceMutant struct {
 	file, old, new  string
 	seeds           int  // number of seeds within which it must be caught
 	witness         bool // use only runs with a witness
+	mistakes        bool // use runs of mistakes
 }
 
 var sourceMutants = []sourceMutant{
+	{
+		name: "one-history", rule: "R60", seeds: 300, mistakes: true,
+		bug:  "histories are never found to conflict, as in release 0.2.0",
+		file: "../history/peers.go", old: "if !t.own.Conflicts(theirs) {",
+		new: "if BUG || !t.own.Conflicts(theirs) {",
+	},
+	{
+		name: "same-term", rule: "R60", seeds: 1000, mistakes: true,
+		bug:  "two leaders of the same term are taken for one",
+		file: "../history/history.go", old: "found && e.ID != 0 && o.ID != 0 && e.ID != o.ID {",
+		new: "!BUG && found && e.ID != 0 && o.ID != 0 && e.ID != o.ID {",
+	},
+	{
+		name: "handshake-only", rule: "R60", seeds: 1000, mistakes: true,
+		bug:  "histories are compared only when a peer connects",
+		file: "history.go", old: "\treturn accept\n", new: "\treturn accept || BUG\n",
+	},
+	{
+		name: "unsaved-commit", rule: "R60", seeds: 1000, mistakes: true,
+		bug:  "an idle member does not save its commit index",
+		file: "loop.go", old: "if applied == l.idleIndex &&", new: "if !BUG && applied == l.idleIndex &&",
+	},
+	{
+		name: "outdated-election", rule: "R61", seeds: 3000, mistakes: true,
+		bug:  "a reverted member helps to elect a member that lacks a peer's committed entries",
+		file: "../../../replica/core/knowncommitted.go", old: "if c.missing.index == 0 {",
+		new: "if BUG || c.missing.index == 0 {",
+	},
+	{
+		name: "reused-boot", rule: "R62", seeds: 3000, mistakes: true,
+		bug:  "a reverted member takes the batches of a lost boot for its own",
+		file: "history.go", old: "if err := l.checkBootUnused(a.Entries()); err != nil {",
+		new: "if err := l.checkBootUnused(a.Entries()); !BUG && err != nil {",
+	},
+	{
+		name: "unproven-replacement", rule: "R65", seeds: 300, mistakes: true,
+		bug:  "a history counts as contained as soon as it does not conflict",
+		file: "../history/history.go", old: "h.Shared(other) >= other.LastCommitted().Index",
+		new: "(BUG || h.Shared(other) >= other.LastCommitted().Index)",
+	},
 	{
 		name: "early-cut", rule: "R3", bug: "the log is truncated beyond the state machine's durable index",
 		file: "writer.go", old: "cut = min(cut, durable+1, uint64",
@@ -160,7 +201,7 @@ func TestSourceMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			t.Setenv(mutantVariable, m.name) // inherited by the workers
 			o := patched
-			o.Count, o.Witness = m.seeds, m.witness
+			o.Count, o.Witness, o.Mistakes = m.seeds, m.witness, m.mistakes
 			mustCatch(t, m.name, m.bug, o)
 		})
 	}

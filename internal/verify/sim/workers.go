@@ -27,6 +27,7 @@ type workerOptions struct {
 	Members      int    `json:"members,omitempty"`
 	Store        string `json:"store,omitempty"`
 	Witness      bool   `json:"witness,omitempty"`
+	Mistakes     bool   `json:"mistakes,omitempty"`
 	Mutant       string `json:"mutant,omitempty"`
 	VerifyReplay bool   `json:"verify_replay,omitempty"`
 }
@@ -40,7 +41,7 @@ func Worker(in io.Reader, out io.Writer) error {
 	}
 	o := Options{
 		Seed: wo.Seed, Count: wo.Count, Members: wo.Members, Store: wo.Store, Mutant: wo.Mutant,
-		VerifyReplay: wo.VerifyReplay, Witness: wo.Witness,
+		VerifyReplay: wo.VerifyReplay, Witness: wo.Witness, Mistakes: wo.Mistakes,
 	}
 	if err := o.Validate(); err != nil {
 		return err
@@ -66,7 +67,7 @@ func runWorkers(o Options, emit func(seedRun) bool) error {
 		wo := workerOptions{
 			Seed: o.Seed + uint64(i), Count: o.Count - i, Stride: n,
 			Members: o.Members, Store: o.Store, Mutant: o.Mutant, VerifyReplay: o.VerifyReplay,
-			Witness: o.Witness,
+			Witness: o.Witness, Mistakes: o.Mistakes,
 		}
 		running.Go(func() { errs <- runWorker(o.Worker, wo, results, stop) })
 	}

@@ -76,25 +76,28 @@ type RunResult struct {
 	Counts    Counts `json:"counts"`
 }
 
-// process guards the process-wide source of Raft's election timeouts, which each run replaces.
-var process sync.Mutex
+// seeding guards the process-wide source of Raft's election timeouts, which each run replaces.
+var seeding sync.Mutex
 
 // seedProcess makes Raft draw its election timeouts from the seed until restore is called. It
 // blocks until the previous caller has called restore.
 func seedProcess(seed uint64) (restore func()) {
-	process.Lock()
+	seeding.Lock()
 	before := cryptorand.Reader
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
 	cryptorand.Reader = rand.NewChaCha8(key)
 	return func() {
 		cryptorand.Reader = before
-		process.Unlock()
+		seeding.Unlock()
 	}
 }
 
 // runSeed runs one seed. Runs within a process are serialized.
 func runSeed(seed uint64, o Options) RunResult {
+	if o.Mistakes {
+		return runMistakes(seed, o)
+	}
 	defer seedProcess(seed)()
 	w := newWorld(seed, o)
 	w.run()
