@@ -33,6 +33,9 @@ const (
 // admitAndLearn admits a peer as admitSupported does, and notes its address.
 func (m *Member) admitAndLearn(g transport.Greeting) error {
 	err := m.admitSupported(g)
+	if err == nil {
+		err = m.checkNotDuplicate(g)
+	}
 	if err == nil && g.Address != "" {
 		m.addresses.learn(g.From, g.Address)
 	}

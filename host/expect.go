@@ -142,6 +142,9 @@ func (m *Member) proposeFounders(contacts []contact) (founders, error) {
 			return f, fmt.Errorf("%q expects %d members, but this member expects %d: use the same "+
 				"--bootstrap-expect on all members", h.GetName(), h.GetExpect(), expect)
 		}
+		if err := m.checkInitialData(c.probeResult); err != nil {
+			return f, err
+		}
 		f.Peers = append(f.Peers, Peer{Name: h.GetName(), ID: c.id(), Address: h.GetAddress()})
 		f.Level, f.Version = min(f.Level, h.GetLevel()), min(f.Version, h.GetVersion())
 	}

@@ -73,6 +73,8 @@ type Member struct {
 	// agreedFounders is identity.InitialState, readable without mu.
 	agreedFounders atomic.Pointer[string]
 	leftBehind     leftBehind
+	// initialData is the fingerprint of the data with which this member would found a group.
+	initialData string
 
 	ctx    context.Context // canceled by Close or when the replica stops
 	cancel context.CancelFunc
@@ -134,6 +136,9 @@ func (m *Member) open() error {
 	}
 	if err := m.prepareData(); err != nil {
 		return err
+	}
+	if m.expectedMembers() > 1 && !m.identity.Complete && !m.cfg.SkipDivergenceCheck {
+		m.initialData = initialDataFingerprint(m.cfg.State)
 	}
 	listener := m.cfg.Listener
 	if listener == nil {
@@ -255,6 +260,9 @@ func (m *Member) start(first *memberTable) error {
 	m.state = state
 	state.records().notifier = &m.changes
 	state.records().skipCheck.Store(m.cfg.SkipDivergenceCheck)
+	if err := m.checkNotCopy(); err != nil {
+		return errors.Join(err, state.Close())
+	}
 	if err := m.haltIfDiverged(); err != nil {
 		return errors.Join(err, state.Close())
 	}

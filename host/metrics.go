@@ -69,6 +69,8 @@ func newMetrics(m *Member) *metrics {
 				return m.replicaOrNil() != nil &&
 					errors.Is(m.state.records().checkServing(), ErrDiverged)
 			}),
+		gauge("kvorum_host_history_conflicts", "Number of peers whose data has another history.",
+			func() float64 { return float64(len(m.Conflicts())) }),
 		gauge("kvorum_host_version", "Application version of the group.",
 			func() float64 { return float64(m.Version()) }),
 		gauge("kvorum_host_feature_level", "Feature level of package host in the group.",

@@ -5,8 +5,11 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -24,7 +27,9 @@ type endpoint struct {
 type probeResult struct {
 	endpoint
 	hello *hostpb.HelloResponse
-	err   error
+	// initialData is the fingerprint of a founder's data, or "".
+	initialData string
+	err         error
 }
 
 func (r probeResult) id() MemberID { return MemberID(r.hello.GetId()) }
@@ -66,7 +71,9 @@ func (m *Member) hello(ctx context.Context, at endpoint) probeResult {
 	defer cancel()
 	r := probeResult{endpoint: at}
 	r.err = m.callEndpoint(ctx, at, func(c hostpb.HostClient) (err error) {
-		r.hello, err = c.Hello(ctx, &hostpb.HelloRequest{})
+		var header metadata.MD
+		r.hello, err = c.Hello(ctx, &hostpb.HelloRequest{}, grpc.Header(&header))
+		r.initialData = strings.Join(header.Get(initialDataKey), "")
 		return err
 	})
 	return r

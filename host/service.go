@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -27,11 +28,12 @@ type service struct {
 var unauthorizedMethods = []string{hostpb.Host_Hello_FullMethodName,
 	hostpb.Host_Invite_FullMethodName}
 
-func (s service) Hello(context.Context, *hostpb.HelloRequest) (*hostpb.HelloResponse, error) {
+func (s service) Hello(ctx context.Context, _ *hostpb.HelloRequest) (*hostpb.HelloResponse, error) {
 	resp := &hostpb.HelloResponse{Name: s.m.cfg.ID, Id: uint64(s.m.id), Address: s.m.cfg.Address}
 	if expect := s.m.expectedMembers(); expect > 0 {
 		first := s.m.firstVersions()
 		resp.Expect, resp.Level, resp.Version = uint32(expect), first.Level, first.Version
+		_ = grpc.SetHeader(ctx, metadata.Pairs(initialDataKey, s.m.initialData))
 	}
 	if s.m.replicaOrNil() != nil {
 		resp.Cluster = s.m.identity.Cluster

@@ -195,7 +195,7 @@ func (c *recoverCommand) recover(
 	if c.dryRun {
 		return result, nil
 	}
-	if err := c.confirm(cmd); err != nil {
+	if err := confirm(cmd, c.yes, "Make sure that the lost members stay down."); err != nil {
 		return result, err
 	}
 	done, err := recoverMember(cmd, cfg, result.Survey, source, func(w *store.WitnessSetting) {
@@ -220,15 +220,15 @@ func (c *recoverCommand) recover(
 	return result, nil
 }
 
-func (c *recoverCommand) confirm(cmd *cobra.Command) error {
+// confirm prompts for the confirmation of a step that gives up data, unless yes is set.
+func confirm(cmd *cobra.Command, yes bool, warning string) error {
 	in, isFile := cmd.InOrStdin().(*os.File)
 	switch {
-	case c.yes:
+	case yes:
 	case !isFile || !terminal.Is(in) || !terminal.Is(cmd.ErrOrStderr()):
 		return usageErrorf("nothing was changed, because there is no terminal for the " +
 			"confirmation: pass --yes")
-	case !terminal.Confirm(cmd.Context(), in, cmd.ErrOrStderr(),
-		"Make sure that the lost members stay down."):
+	case !terminal.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), warning):
 		return fmt.Errorf("canceled; nothing was changed")
 	}
 	return nil

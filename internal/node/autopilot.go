@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -93,7 +95,7 @@ func (e joiner) repair(ctx context.Context, l *listeners, id datadir.Identity, d
 	}
 	w := e.newWaiter(l, autopilot.Request{
 		Reason: withoutRemedy(damage), Cluster: id.Cluster, Member: id.Member,
-	})
+	}, e.holdings(id, damage))
 	defer w.close()
 	// Without a flag that names other members, this may be the only one. The same applies to a
 	// removed member, unless its directory is an old copy and the cluster polls its address.
@@ -102,6 +104,19 @@ func (e joiner) repair(ctx context.Context, l *listeners, id datadir.Identity, d
 			"address; its files are unchanged)", openError(s.DataDir, damage), ErrNotRepaired))
 	}
 	return w.await(ctx)
+}
+
+// holdings describes the data that a replacement would set aside.
+func (e joiner) holdings(id datadir.Identity, damage error) (h autopilot.Holdings) {
+	s := &e.Server
+	h.Intact = id.Complete && (errors.Is(damage, server.ErrWiped) ||
+		errors.Is(damage, server.ErrRemoved) || errors.Is(damage, server.ErrOutdated))
+	id.LogDir = cmp.Or(id.LogDir, s.LogDir) // the identity may be unreadable
+	if saved, err := history.Read(s.FS, id.LogPath(s.FS, s.DataDir)); err == nil {
+		h.History = &saved
+		h.Intact = h.Intact && (saved.HasEntries() || server.BeganWithKeys(id))
+	}
+	return h
 }
 
 // withoutRemedy returns the text of an error up to its advice for a manual repair.
@@ -134,7 +149,7 @@ func (e joiner) enterEmpty(ctx context.Context, l *listeners, id datadir.Identit
 	w := e.newWaiter(l, autopilot.Request{
 		Empty: true, Reason: fmt.Sprintf("the data directory %s is empty", s.DataDir),
 		Cluster: id.Cluster,
-	})
+	}, autopilot.Holdings{})
 	defer w.close()
 	usual, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -47,6 +47,7 @@ type waiter struct {
 	markPolled context.CancelFunc
 	// decisions receives the polls that respond to the request.
 	decisions chan autopilot.Poll
+	holdings  autopilot.Holdings
 
 	mu      sync.Mutex
 	request autopilot.Request // zero after close
@@ -55,11 +56,13 @@ type waiter struct {
 }
 
 // newWaiter completes the request and starts serving it.
-func (e joiner) newWaiter(l *listeners, r autopilot.Request) *waiter {
+func (e joiner) newWaiter(l *listeners, r autopilot.Request, h autopilot.Holdings) *waiter {
 	r.Instance, r.Name, r.Reason = rand.Text(), e.Server.Name, command.Shorten(r.Reason)
 	// The location is fixed here. If the disk is mounted later, its files must be verified first.
 	r.Location = autopilot.Locate(e.Server.DataDir, e.Server.LogDir)
-	w := &waiter{joiner: e, listeners: l, request: r, decisions: make(chan autopilot.Poll, 1)}
+	w := &waiter{
+		joiner: e, listeners: l, request: r, holdings: h, decisions: make(chan autopilot.Poll, 1),
+	}
 	w.polled, w.markPolled = context.WithCancel(context.Background())
 	l.peerStartupMux(e.Server.Logger).Handle("POST "+autopilot.Path, pollHandler(w.handle))
 	return w
@@ -89,10 +92,7 @@ func pollHandler(handle func(autopilot.Poll) autopilot.Request) http.Handler {
 
 // withAutopilot adds autopilot.Path to the peer handler of a running member.
 func withAutopilot(member *server.Server, next http.Handler) http.Handler {
-	polls := origin.Guard(pollHandler(func(poll autopilot.Poll) autopilot.Request {
-		member.HandleAutopilotPoll(poll)
-		return autopilot.Request{}
-	}))
+	polls := origin.Guard(pollHandler(member.HandleAutopilotPoll))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost && r.URL.Path == autopilot.Path {
 			polls.ServeHTTP(w, r)
@@ -115,11 +115,13 @@ func (w *waiter) handle(poll autopilot.Poll) autopilot.Request {
 	if poll.Started {
 		w.markPolled()
 	}
+	if err := w.holdings.Check(poll.History); err != nil && (poll.Cluster != 0 || poll.Grant != nil) {
+		// The request is withheld, so that not even an older release can grant it.
+		w.decide(autopilot.Poll{Refusal: err.Error()})
+		return autopilot.Request{Unproven: err.Error(), History: w.holdings.History}
+	}
 	if poll.Instance == r.Instance {
-		select {
-		case w.decisions <- poll:
-		default: // the next poll repeats the decision
-		}
+		w.decide(poll)
 	}
 	s := &w.Server
 	r.FreeBytes = -1
@@ -129,6 +131,13 @@ func (w *waiter) handle(poll autopilot.Poll) autopilot.Request {
 	kept, _ := datadir.ListKept(s.FS, s.DataDir, s.LogDir) // Keep reports an unreadable directory
 	r.Kept = len(kept)
 	return r
+}
+
+func (w *waiter) decide(poll autopilot.Poll) {
+	select {
+	case w.decisions <- poll:
+	default: // the next poll repeats the decision
+	}
 }
 
 // polledWithin reports whether a cluster has a started member at this address, waiting for a poll

@@ -33,7 +33,7 @@ func openError(dir string, err error) error {
 	for _, target := range []error{
 		datadir.ErrForeign, datadir.ErrNewer, store.ErrNewerFormat, server.ErrTooOld,
 		datadir.ErrInUse, server.ErrNoData, server.ErrHasQuorum, server.ErrRemoved,
-		datadir.ErrLogElsewhere, etcdmigrate.ErrEtcdRan, etcddir.ErrInUse,
+		datadir.ErrLogElsewhere, datadir.ErrCopy, etcdmigrate.ErrEtcdRan, etcddir.ErrInUse,
 		server.ErrSharedURL, etcddir.ErrUnsupported, etcdapply.ErrAmbiguous,
 	} {
 		if errors.Is(err, target) {

@@ -109,8 +109,8 @@ func wiped(id group.MemberID) error {
 		"start it with an empty --data-dir", transport.ErrWiped, id, id)
 }
 
-// checkOwnDisk receives the disk ID that a peer has registered for this member. A mismatch means
-// that this member has lost its data directory, so it stops immediately.
+// checkOwnDisk receives the disk ID that a peer has registered for this member. After a mismatch,
+// a member that has no entries of its own has lost its data directory, and stops immediately.
 func (s *Server) checkOwnDisk(by group.MemberID, disk string) error {
 	if disk == s.disk {
 		return nil
@@ -142,7 +142,9 @@ func (s *Server) handleRejection(by group.MemberID, err error) {
 			s.member.HandleRemoved(by)
 			return
 		}
-		s.fail(fmt.Errorf("%w (reported by member %s): %w", ErrWiped, by, err))
+		if !s.disputesDisk(by) {
+			s.fail(fmt.Errorf("%w (reported by member %s): %w", ErrWiped, by, err))
+		}
 	})
 }
 

@@ -27,6 +27,9 @@ import (
 // ErrNeedsRepair is the stop reason of a member that autopilot stopped in order to replace it.
 var ErrNeedsRepair = errors.New("the member's data is unusable")
 
+// ErrOutdated is like ErrNeedsRepair, and wraps it, for a data directory that is not corrupt.
+var ErrOutdated = fmt.Errorf("%w", ErrNeedsRepair)
+
 // quorumTimeout limits the check whether the cluster has a quorum.
 const quorumTimeout = 2 * time.Second
 
@@ -106,7 +109,7 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 	url := at[0].PeerURLs[p.round%len(at[0].PeerURLs)]
 	poll := autopilot.Poll{
 		Cluster: p.cluster, Lineage: table.Lineage, ConfigIndex: table.ConfigIndex,
-		Started: slices.ContainsFunc(at, autopilot.Started),
+		Started: slices.ContainsFunc(at, autopilot.Started), History: p.histories.own(),
 	}
 	for _, m := range at {
 		poll.Members = append(poll.Members, m.ID)
@@ -115,8 +118,14 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 	// A machine that is switched off must not delay the next poll of the other addresses for long.
 	prompt, cancel := context.WithTimeout(ctx, max(p.cfg.electionTimeout(), time.Second))
 	defer cancel()
-	if client.Post(prompt, url, autopilot.Path, poll, &request) != nil || request.Instance == "" {
-		return nil // the member is down or starting
+	if client.Post(prompt, url, autopilot.Path, poll, &request) != nil {
+		return nil // the member is down
+	}
+	if p.histories.compare(at[0].ID, request.History); request.Unproven != "" {
+		return errors.New(command.Shorten(request.Unproven))
+	}
+	if request.Instance == "" {
+		return nil // the member is starting or running
 	}
 	grant, err := p.decide(ctx, table, at, request)
 	switch {
@@ -163,14 +172,18 @@ func (p *repairPoller) decide(
 // HandleAutopilotPoll receives a poll that reached this running member. The poll reveals a data
 // directory that was restored from before an earlier replacement: the cluster has another ID at
 // this address. The peers may all have new IDs too, so no handshake would report that.
-func (s *Server) HandleAutopilotPoll(poll autopilot.Poll) {
-	table := s.store.MemberTable()
+func (s *Server) HandleAutopilotPoll(poll autopilot.Poll) autopilot.Request {
+	table, own := s.store.MemberTable(), s.histories.own()
+	if own != nil && poll.History != nil && own.Conflicts(*poll.History) {
+		return autopilot.Request{History: own}
+	}
 	if s.cfg.Autopilot && !s.isReady() && poll.Started && poll.Cluster == s.cluster &&
 		poll.Lineage == table.Lineage && table.ConfigIndex != 0 &&
 		poll.ConfigIndex > table.ConfigIndex && !slices.Contains(poll.Members, s.id) {
 		s.fail(fmt.Errorf("%w: %s is an old copy from member %s, which has since been replaced",
-			ErrNeedsRepair, s.cfg.DataDir, s.id))
+			ErrOutdated, s.cfg.DataDir, s.id))
 	}
+	return autopilot.Request{}
 }
 
 // ownFiles watches this member's data directory. It belongs to one goroutine.
@@ -220,7 +233,12 @@ func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.electionTimeout())
 	defer cancel()
 	_ = f.HandOver(ctx) // otherwise the others elect a leader
-	f.fail(fmt.Errorf("%w: %s", ErrNeedsRepair, reason))
+	cause := ErrNeedsRepair
+	if id, err := datadir.Verify(f.cfg.FS, f.cfg.DataDir, f.cfg.LogDir); err == nil &&
+		id.Disk != f.disk {
+		cause = ErrOutdated // for example, a volume was mounted over the directory
+	}
+	f.fail(fmt.Errorf("%w: %s", cause, reason))
 }
 
 // record publishes the location of this member's files, and completes the record of the replacement

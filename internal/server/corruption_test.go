@@ -137,7 +137,7 @@ func TestBackgroundWorkWithAuthentication(t *testing.T) {
 	if _, err := s.HashKV(t.Context(), &pb.HashKVRequest{}); err == nil {
 		t.Error("HashKV succeeded without credentials")
 	}
-	if err := (history{s}).Compact(t.Context(), 2); err != nil {
+	if err := (compactable{s}).Compact(t.Context(), 2); err != nil {
 		t.Errorf("auto-compaction: %v", err)
 	}
 	s.peers = fakePeers{answer: func(_ string, reply any) error {

@@ -48,6 +48,12 @@ func (b initialState) describe() string {
 	return fmt.Sprintf("with %s at revision %d", textutil.Pluralize(b.keys, "key"), b.revision)
 }
 
+// BeganWithKeys reports whether a member was bootstrapped with data, such as a restored backup.
+func BeganWithKeys(id datadir.Identity) bool {
+	b, _ := parseInitialState(id.InitialState)
+	return b.keys > 0
+}
+
 // compare decides which of two members must stop. It returns 0 if both may continue, a negative
 // number if b must stop, and a positive number if other must stop. A running cluster always wins.
 // Otherwise the member with less data stops, so that the one with the keys stays up to report the

@@ -91,13 +91,13 @@ func (s *Server) peerCheckpoints(context.Context, *emptypb.Empty) (*wrapperspb.B
 	return wrapperspb.Bytes(corruptcheck.EncodeCheckpoints(s.store.Checkpoints())), nil
 }
 
-// history adapts a Server to compactor.History.
-type history struct{ *Server }
+// compactable adapts a Server to compactor.History.
+type compactable struct{ *Server }
 
-func (h history) Newest() int64  { return h.store.Revision() }
-func (h history) IsLeader() bool { return h.member.Leadership().Role == replica.Leader }
+func (h compactable) Newest() int64  { return h.store.Revision() }
+func (h compactable) IsLeader() bool { return h.member.Leadership().Role == replica.Leader }
 
-func (h history) Compact(ctx context.Context, revision int64) error {
+func (h compactable) Compact(ctx context.Context, revision int64) error {
 	return h.propose(auth.Internal(ctx), &pb.InternalRaftRequest{
 		Compaction: &pb.CompactionRequest{Revision: revision},
 	})
@@ -108,5 +108,5 @@ func (h history) Compact(ctx context.Context, revision int64) error {
 func (s *Server) runCompactor(ctx context.Context, period time.Duration, revisions int64) {
 	defer s.running.Done()
 	c := &compactor.Compactor{Period: max(period, 0), Revisions: revisions}
-	c.Run(ctx, history{s}, s.cfg.Logger)
+	c.Run(ctx, compactable{s}, s.cfg.Logger)
 }

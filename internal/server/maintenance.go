@@ -66,6 +66,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	}
 	memberspb.SetFeatures(resp, s.features())
 	s.addArchiveStatus(resp)
+	s.addHistoryStatus(resp)
 	if m, ok := s.Migration(); ok {
 		memberspb.SetMigration(resp, m)
 	}

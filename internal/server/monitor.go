@@ -105,6 +105,8 @@ type Measurements struct {
 	// that autopilot cannot replace now.
 	AutopilotActions map[command.ActionKind]uint64
 	BlockedRepairs   int
+	// HistoryConflicts is the number of peers that have another history.
+	HistoryConflicts int
 	// Archive is nil if no archive is configured.
 	Archive *archiver.Status
 	// Witness is nil if the cluster neither has nor requests a witness.
@@ -159,6 +161,7 @@ func (s *Server) Measure() Measurements {
 	}
 	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
 	m.Witness = s.witnessStatus()
+	m.HistoryConflicts = len(s.histories.conflicts(s.store.MemberTable()))
 	m.AutopilotActions, m.BlockedRepairs = s.autopilotCounts()
 	return m
 }

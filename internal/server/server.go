@@ -97,6 +97,7 @@ type Server struct {
 	versionMu sync.Mutex
 	failed    atomic.Pointer[error]
 	behind    leftBehindState
+	histories histories
 	pilot     autopilotState
 	offers    preference.Tracker
 	once      sync.Once
@@ -249,6 +250,9 @@ func (s *Server) open() error {
 	if s.cfg.InitialClusterSet && started {
 		s.book.fallback = s.cfg.InitialCluster
 	}
+	if err := s.checkNotCopy(); err != nil {
+		return errors.Join(err, s.store.Close())
+	}
 	if s.newPeerURLs, err = s.compareFlags(&have); err != nil {
 		return errors.Join(err, s.store.Close())
 	}
@@ -328,6 +332,7 @@ func (s *Server) openReplica(
 	})
 	state.member.Store(m)
 	s.witness.replica.Store(m)
+	s.histories.replica.Store(m)
 	return m, t, err
 }
 

@@ -49,6 +49,8 @@ type Status struct {
 
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`
+
+	history *memberspb.History // nil if the member reports none
 }
 
 // Statuses queries all members concurrently.
@@ -106,6 +108,8 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	}
 	if audited, ok := memberspb.AuditedOf(s); ok {
 		row.Audited = &audited
+	if h, ok := memberspb.HistoryOf(s); ok {
+		row.history, row.Errors = &h, append(row.Errors, conflictErrors(h)...)
 	}
 	row.Errors = append(row.Errors, s.Errors...)
 	if warning := memberspb.WarningOf(s); warning != "" {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+
+	"github.com/kvorum/kvorum/internal/raft/history"
 )
 
 // PositionPath is the HTTP path on a peer address that serves the member's LogPosition as JSON.
@@ -21,6 +23,8 @@ type LogPosition struct {
 	Revision int64 `json:"revision"`
 	// Corrupt is set if a CORRUPT alarm names the member.
 	Corrupt bool `json:"corrupt,omitempty"`
+	// History is nil for releases up to 0.2.0.
+	History *history.History `json:"history,omitempty"`
 }
 
 // Position queries the member at an address. It takes at most ProbeTimeout.

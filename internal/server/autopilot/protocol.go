@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -26,6 +27,8 @@ type Poll struct {
 	// them has run before, so that an empty data directory there means lost data.
 	Members []group.MemberID `json:"members,omitempty"`
 	Started bool             `json:"started,omitempty"`
+	// History is the sender's history. It is nil for releases up to 0.2.0.
+	History *history.History `json:"history,omitempty"`
 
 	// Instance is that of the Request to which Grant or Refusal responds.
 	Instance string `json:"instance,omitempty"`
@@ -55,6 +58,11 @@ type Request struct {
 	FreeBytes int64 `json:"freeBytes,omitempty"`
 	// Kept is the number of earlier replacements whose files are still in the data directory.
 	Kept int `json:"kept,omitempty"`
+
+	// Unproven is set instead of all other fields if Holdings.Check rejects the Poll's history.
+	// History is then that of the process, if it is readable.
+	Unproven string           `json:"unproven,omitempty"`
+	History  *history.History `json:"history,omitempty"`
 }
 
 // KeptName returns the name of the directory that keeps the files which the member id replaced.

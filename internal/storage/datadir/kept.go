@@ -48,6 +48,9 @@ func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
 		}
 	}
 	for _, root := range d.keptRoots() {
+		chownLike(fs, path, fs.PathDir(root), keptDir) // an operator may have run this as root
+	}
+	for _, root := range d.keptRoots() {
 		if kept = fs.PathJoin(root, name); !absent(fs, kept) {
 			return kept, nil
 		}

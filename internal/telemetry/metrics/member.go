@@ -72,6 +72,8 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 	}
 	s.quotas(&n)
 	s.autopilot(&n)
+	s.gauge("kvorum_history_conflicts", "Number of peers whose data has another history.",
+		float64(n.HistoryConflicts))
 	s.gauge("kvorum_feature_level", "Feature level of the cluster.", float64(n.FeatureLevel))
 	if n.MigrationPhase != "" {
 		s.gauge("kvorum_migration_phase", "Phase of the migration from etcd, in the phase label. "+

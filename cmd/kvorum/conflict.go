@@ -1,0 +1,220 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/cli/clientflags"
+	"github.com/kvorum/kvorum/internal/cli/inspect"
+	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+)
+
+type conflictCommand struct {
+	connect       clientflags.Flags
+	output        terminal.OutputFlag
+	keep, dataDir string
+	yes           bool
+}
+
+func newConflictCommand() *cobra.Command {
+	c := &conflictCommand{}
+	cmd := &cobra.Command{
+		Use:   "conflict",
+		Short: "Show members with conflicting histories, and choose a side",
+		Long: `Show which data each side of a history conflict has, and the steps that keep either side.
+
+Members have conflicting histories if they belong to separate installations, or if one continued
+from a reverted or copied disk. They do not replicate to each other, and each keeps its data. A side
+that has a quorum keeps serving, but may lack acknowledged writes that the other side has.
+
+To choose a side that has a leader, stop each member of the other side, and run this command on its
+machine with --keep and --data-dir. That moves the member's files into a subdirectory, and deletes
+nothing. A side without a leader needs "kvorum recover" first.
+
+Without --keep, the exit status is 1 if there is a conflict or a member could not be checked. An
+application built on package host logs its conflicts: stop each member of the side that you give up,
+move its data directory away, remove it from the group, and let it join again.`,
+		Example: `  kvorum conflict --endpoints 10.0.0.1:2379
+  kvorum conflict --endpoints 10.0.0.1:2379 --keep node1 --data-dir /var/lib/kvorum/data`,
+		Args: suggest.Exact(),
+		RunE: c.run,
+	}
+	c.connect.Add(cmd)
+	c.output.Add(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.keep, "keep", "", "name of a member whose data the cluster keeps")
+	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the stopped member that gives way")
+	f.BoolVar(&c.yes, "yes", false, "skip the confirmation prompt; required without a terminal")
+	return cmd
+}
+
+// conflictResult is the output of conflict -o json.
+type conflictResult struct {
+	Sides []memberops.Side `json:"sides"`
+	// Unchecked lists the members whose history is unknown.
+	Unchecked []string `json:"unchecked"`
+	SetAside  string   `json:"previous_data,omitempty"`
+}
+
+func (c *conflictCommand) run(cmd *cobra.Command, _ []string) error {
+	if (c.keep == "") != (c.dataDir == "") {
+		return usageErrorf("conflict: --keep and --data-dir must be used together, on the " +
+			"machine of a stopped member whose data is given up")
+	}
+	conn, ctx, done, err := c.connect.Open(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer done()
+	list, err := conn.MemberList(ctx, false)
+	if err != nil {
+		return fmt.Errorf("conflict: %w", err)
+	}
+	rows := memberops.Open(c.connect.ClientOf).Statuses(ctx, list.Members)
+	result := conflictResult{Sides: append([]memberops.Side{}, memberops.Sides(rows)...)}
+	result.Unchecked = []string{}
+	for _, row := range rows {
+		if name := memberops.Name(row.Name); result.sideOf(name) == nil {
+			result.Unchecked = append(result.Unchecked, name)
+		}
+	}
+	out := cmd.OutOrStdout()
+	if c.output.JSON() {
+		out = io.Discard
+	}
+	switch {
+	case c.keep != "":
+		if err := c.setAside(cmd, out, &result, list.Members); err != nil {
+			return hintedError{error: fmt.Errorf("conflict: %w", err)}
+		}
+	case len(result.Sides) != 1 || len(result.Unchecked) > 0:
+		err = reportedError{}
+		fallthrough
+	default:
+		result.print(out)
+	}
+	if c.output.JSON() {
+		return cmp.Or(terminal.PrintJSON(cmd.OutOrStdout(), result), err)
+	}
+	return err
+}
+
+func (r *conflictResult) sideOf(name string) *memberops.Side {
+	for i := range r.Sides {
+		if slices.Contains(r.Sides[i].Members, name) {
+			return &r.Sides[i]
+		}
+	}
+	return nil
+}
+
+func (r *conflictResult) print(out io.Writer) {
+	var t terminal.Table
+	t.Add("MEMBERS", "LEADER", "KEYS", "REVISION", "LAST ENTRY", "TERM", "HISTORY")
+	for _, s := range r.Sides {
+		keys, revision := "unknown", "unknown"
+		if s.Endpoint != "" {
+			keys, revision = strconv.Itoa(s.Keys), strconv.FormatInt(s.Revision, 10)
+		}
+		t.Add(strings.Join(s.Members, ","), cmp.Or(s.Leader, "none"), keys, revision,
+			number(s.Index), number(s.Term), cmp.Or(s.ID, "-"))
+	}
+	t.Print(out)
+	if len(r.Unchecked) > 0 {
+		fmt.Fprintf(out, "\nNot checked, because they do not respond or run an older release: %s\n",
+			strings.Join(r.Unchecked, ", "))
+	}
+	if len(r.Sides) < 2 {
+		fmt.Fprintln(out, "\nNo conflict was found.")
+		return
+	}
+	conflict := history.Conflict{Local: r.Sides[0].History, Remote: r.Sides[1].History}
+	fmt.Fprintf(out, "\nThe histories conflict: %s. Nothing has been overwritten.\n",
+		conflict.Cause())
+	for i, s := range r.Sides {
+		var others []string
+		for _, other := range slices.Concat(r.Sides[:i], r.Sides[i+1:]) {
+			others = append(others, other.Members...)
+		}
+		name := cmp.Or(s.Leader, s.Members[0])
+		fmt.Fprintf(out, "\nTo keep the data of %s:\n", strings.Join(s.Members, ", "))
+		fmt.Fprintf(out, "  - Stop %s.\n", strings.Join(others, ", "))
+		if s.Leader == "" {
+			fmt.Fprintf(out, "  - Unless it gains a quorum when its other members start, stop %s "+
+				"too, run\n    \"kvorum recover --from %s\" with its flags, and start it.\n", name,
+				shellWord(name))
+		}
+		fmt.Fprintf(out, "  - On %s, run:\n    kvorum conflict --endpoints %s --keep %s "+
+			"--data-dir DIR\n", strings.Join(others, ", "), cmp.Or(s.Endpoint, "ENDPOINT"),
+			shellWord(name))
+	}
+}
+
+// setAside moves away the files of a stopped member, so that it can rejoin the side that is kept.
+func (c *conflictCommand) setAside(
+	cmd *cobra.Command, out io.Writer, r *conflictResult, members []*pb.Member,
+) error {
+	side := r.sideOf(c.keep)
+	switch {
+	case side == nil:
+		return usageErrorf("member %s did not respond, or is not in the cluster at --endpoints: "+
+			"start it, and pass its client URL", c.keep)
+	case side.Leader == "":
+		return fmt.Errorf("the side of member %s has no leader, so nothing can rejoin it: start "+
+			"its other members, or stop it and run \"kvorum recover --from %[1]s\" with its flags",
+			c.keep)
+	}
+	dir, err := inspect.OpenStopped(c.dataDir)
+	if err != nil {
+		return err
+	}
+	id, isHost := dir.Identity, dir.IsHost()
+	if err := dir.Close(); err != nil {
+		return err
+	}
+	own, err := history.Read(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
+	switch {
+	case isHost:
+		return usageErrorf("%s belongs to an application built on package host: see --help",
+			c.dataDir)
+	case err != nil && !errors.Is(err, os.ErrNotExist):
+		fmt.Fprintf(cmd.ErrOrStderr(), "The history of %s is unreadable: %v\n", c.dataDir, err)
+	case own.ID() != 0 && side.History.Contains(own):
+		return usageErrorf("%s is on the side of member %s, and has no conflict with it: check "+
+			"--data-dir and --keep", c.dataDir, c.keep)
+	}
+	if err := confirm(cmd, c.yes, fmt.Sprintf("Member %s gives up its data (%s) for that of "+
+		"member %s (%s).", id.Name, own, c.keep, side.History)); err != nil {
+		return err
+	}
+	name := "conflict-" + time.Now().UTC().Format("20060102T150405Z")
+	if r.SetAside, err = datadir.Keep(vfs.Default, c.dataDir, id.LogDir, name); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "Moved the data of member %s to %s. It is never deleted automatically.\n\n",
+		id.Name, r.SetAside)
+	i := slices.IndexFunc(members, func(m *pb.Member) bool { return m.Name == id.Name })
+	if i < 0 {
+		fmt.Fprintf(out, "Start the member with --join %s.\n", side.Endpoint)
+		return nil
+	}
+	fmt.Fprintf(out, "If the cluster runs with --autopilot, start the member as usual. Otherwise "+
+		"run this, which prints how to start it:\n  kvorum member replace --endpoints %s %s %s\n",
+		side.Endpoint, shellWord(id.Name), strings.Join(members[i].PeerURLs, ","))
+	return nil
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// awaitResult repeats a command until it has the exit status and its output contains the text.
+func awaitResult(t *testing.T, status int, args []string, text string) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; retry.For(t.Context(), 50*time.Millisecond) {
+		r := runLine(t, "", args...)
+		if r.status == status && strings.Contains(r.out+r.errOut, text) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%q: want status %d and %q, got\n%v", args, status, text, r)
+		}
+	}
+}
+
+// startFounders bootstraps members that have each other in --initial-cluster.
+func startFounders(t *testing.T, members ...*served) {
+	t.Helper()
+	for _, m := range members {
+		m.run(t)
+	}
+	awaitResult(t, 0, members[0].command("status"), "leader")
+}
+
+// TestR63MachineOfAnEarlierInstallation installs a cluster again with the same flags, and then
+// returns one of the old disks. Neither side stops or loses data until the operator chooses.
+func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
+	for _, autopilot := range []string{"--autopilot=false", "--autopilot=true"} {
+		t.Run(autopilot, func(t *testing.T) {
+			dir, shelf := t.TempDir(), t.TempDir()
+			var members []*served
+			var initial []string
+			for _, name := range []string{"a", "b", "c"} {
+				m, peer := newMember(t, dir, name, autopilot, stableLeader)
+				members, initial = append(members, m), append(initial, name+"="+peer)
+			}
+			for _, m := range members {
+				m.args = append(m.args, "--initial-cluster="+strings.Join(initial, ","))
+			}
+			move := func(from, to string) {
+				t.Helper()
+				if err := os.Rename(from, to); err != nil {
+					t.Fatal(err)
+				}
+			}
+			a, c, dirC := members[0], members[2], filepath.Join(dir, "c")
+			startFounders(t, members...)
+			for _, key := range []string{"old1", "old2", "old3"} {
+				expect(t, 0, c.command("put", key, "1"))
+			}
+			for i, name := range []string{"a", "b", "c"} {
+				members[i].halt()
+				move(filepath.Join(dir, name), filepath.Join(shelf, name))
+			}
+			startFounders(t, members...)
+			expect(t, 0, a.command("put", "new", "1"))
+			expect(t, 0, a.command("conflict"), "No conflict was found")
+			c.halt()
+			move(dirC, filepath.Join(shelf, "new-c"))
+			move(filepath.Join(shelf, "c"), dirC)
+			c.run(t)
+
+			awaitResult(t, 1, a.command("status"), "history conflict with member c")
+			awaitResult(t, 1, a.command("conflict"), "c        none    3 ")
+			expect(t, 1, a.command("conflict"), "no entry in common", "kvorum recover --from c")
+			expect(t, 0, a.command("put", "newer", "2"))
+			keep := a.command("conflict", "--keep=a", "--data-dir="+dirC)
+			expect(t, exitUsage, append(keep, "--yes"), "stop the member first")
+			c.halt()
+			expect(t, exitUsage, keep, "pass --yes")
+			expect(t, exitUsage, a.command("conflict", "--keep=a", "--yes",
+				"--data-dir="+filepath.Join(shelf, "new-c")), "has no conflict with it")
+			expect(t, 0, append(keep, "--yes"), "kvorum member replace")
+			kept, _ := filepath.Glob(filepath.Join(dirC, ".autopilot", "conflict-*"))
+			if len(kept) != 1 {
+				t.Fatalf("the kept files are %q", kept)
+			}
+			expect(t, 0, []string{"inspect", kept[0]}, "No corruption found")
+			if autopilot == "--autopilot=true" {
+				c.start(t)
+				awaitResult(t, 0, c.command("get", "newer"), "2")
+			}
+		})
+	}
+}
+
+func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
+	dir := t.TempDir()
+	a, b, _ := startThree(t, dir, func(string) []string { return []string{stableLeader} })
+	b.halt()
+	staging := t.TempDir()
+	if err := os.CopyFS(filepath.Join(staging, "b"), os.DirFS(filepath.Join(dir, "b"))); err != nil {
+		t.Fatal(err)
+	}
+	b.start(t)
+	copied, peer := newMember(t, staging, "b")
+	args := slices.Concat(copied.args, []string{"--initial-advertise-peer-urls=" + peer})
+	expect(t, exitUsage, args, "the same member is running at")
+	b.halt()
+	expect(t, exitUsage, args, "an earlier start found")
+	expect(t, 0, a.command("put", "key", "1"))
+}

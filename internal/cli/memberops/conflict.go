@@ -1,0 +1,119 @@
+package memberops
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/raft/history"
+)
+
+// Side is a set of members whose histories do not conflict. The other fields describe the member
+// with the newest data.
+type Side struct {
+	Members []string `json:"members"`
+	// Leader is "" if the side has no quorum.
+	Leader string `json:"leader"`
+	// Endpoint is "" if no member responded. Keys and Revision are then unknown.
+	Endpoint string `json:"endpoint"`
+	Keys     int    `json:"keys"`
+	Revision int64  `json:"revision"`
+	// Term and Index identify the last committed entry, and ID the history. They are zero if unknown.
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+	ID    string `json:"history"`
+
+	History history.History `json:"-"`
+	holders []holder
+}
+
+// holder is a process that has data.
+type holder struct {
+	id, name string
+	history  history.History
+	status   *Status // nil if the process is known only from the report of a peer
+}
+
+// conflicts reports whether the two histories conflict, or either process reports that they do
+// without evidence from a history.
+func (h holder) conflicts(other holder) bool {
+	reports := func(by, of holder) bool {
+		return by.status != nil && slices.ContainsFunc(by.status.history.Conflicts,
+			func(c memberspb.Conflict) bool { return c.ID == of.id && c.Encoded == nil })
+	}
+	return h.history.Conflicts(other.history) || reports(h, other) || reports(other, h)
+}
+
+// conflictErrors returns the entries of Status.Errors for the conflicts that a member reports.
+func conflictErrors(h memberspb.History) (texts []string) {
+	for _, c := range h.Conflicts {
+		texts = append(texts, fmt.Sprintf("history conflict with member %s: run \"kvorum "+
+			"conflict\"", Name(c.Name)))
+	}
+	return texts
+}
+
+// Sides groups the members by history. The side with a leader comes first. A member that has only
+// entries from before a fork is listed with the first side that has them.
+func Sides(rows []Status) (sides []Side) {
+	all := holders(rows)
+	slices.SortStableFunc(all, func(a, b holder) int {
+		switch x, y := a.history.LastCommitted(), b.history.LastCommitted(); {
+		case a.leads() != b.leads() && a.leads(), a.leads() == b.leads() && y.Before(x):
+			return -1
+		case a.leads() != b.leads(), x.Before(y):
+			return 1
+		}
+		return 0
+	})
+	for _, h := range all {
+		i := slices.IndexFunc(sides, func(s Side) bool {
+			return !slices.ContainsFunc(s.holders, h.conflicts)
+		})
+		if i < 0 {
+			i, sides = len(sides), append(sides, newSide(h))
+		}
+		s := &sides[i]
+		s.holders, s.Members = append(s.holders, h), append(s.Members, h.name)
+		slices.Sort(s.Members)
+	}
+	return sides
+}
+
+func (h holder) leads() bool { return h.status != nil && h.status.Role == "leader" }
+
+// holders returns the members that responded, and the other processes that they report.
+func holders(rows []Status) (all []holder) {
+	for i := range rows {
+		if row := &rows[i]; row.history != nil {
+			h, _ := history.Decode(row.history.Encoded)
+			all = append(all, holder{row.ID, Name(row.Name), h, row})
+		}
+	}
+	for _, reporter := range all {
+		for _, c := range reporter.status.history.Conflicts {
+			h, _ := history.Decode(c.Encoded)
+			if !slices.ContainsFunc(all, func(known holder) bool {
+				return known.id == c.ID && (known.status == nil || known.conflicts(reporter))
+			}) {
+				all = append(all, holder{id: c.ID, name: Name(c.Name), history: h})
+			}
+		}
+	}
+	return all
+}
+
+func newSide(h holder) Side {
+	at := h.history.LastCommitted()
+	s := Side{Term: uint64(at.Term), Index: uint64(at.Index), History: h.history}
+	if id := h.history.ID(); id != 0 {
+		s.ID = fmt.Sprintf("%016x", id)
+	}
+	if row := h.status; row != nil {
+		s.Endpoint, s.Keys, s.Revision = row.Endpoint, row.history.Keys, row.Revision
+	}
+	if h.leads() {
+		s.Leader = h.name
+	}
+	return s
+}
