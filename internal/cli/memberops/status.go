@@ -108,6 +108,7 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	}
 	if audited, ok := memberspb.AuditedOf(s); ok {
 		row.Audited = &audited
+	}
 	if h, ok := memberspb.HistoryOf(s); ok {
 		row.history, row.Errors = &h, append(row.Errors, conflictErrors(h)...)
 	}
