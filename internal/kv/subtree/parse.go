@@ -96,6 +96,9 @@ func (b *fileBuilder) field(name, value *yaml.Node) error {
 		}
 		b.hasList = true
 		return b.addItems(value.Content...)
+	case name.Value == "kvs" && value.Kind == yaml.SequenceNode:
+		return errorAt(name, `"kvs" must follow the "header" that etcdctl writes; to save keys `+
+			`with Kvorum, use "kvorum subtree export"`)
 	case name.Value == "keys" && value.Tag == "!!null":
 		return errorAt(name, `"keys" has no entries; write "keys: []" for none`)
 	}

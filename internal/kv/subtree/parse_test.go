@@ -125,7 +125,7 @@ var parseCases = map[string]string{
 	`{"revision":2,"count":0,"more":false}`:                  "this is an API response",
 	"key: a\nvalue: b\n":                                     "this is an API response or a single entry",
 	"version: 1\nmessage: b\n":                               `"" "version"="1" "message"="b"`,
-	`{"revision":2,"kvs":[{"key":"abcd","value":"abcd"}]}`:   "line 1: nested data",
+	`{"revision":2,"kvs":[{"key":"abcd","value":"abcd"}]}`:   `line 1: "kvs" must follow`,
 
 	etcdHeader + `"kvs":[{"key":"YQ==","version":1,"value":"/w=="},{"key":"Yg=="},` +
 		`{"key":"Yw==","lease":7}],"count":3}`: `"" "a"="\xff" "b"=""`,
