@@ -102,7 +102,7 @@ func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) (err error) {
 		growth := row.growth.Sub(a.freedBy(deletes, row.Prefix))
 		if e := row.exceededBy(growth); e != nil && !row.allowsDeletion(growth) {
 			row.Rejected++
-			row.rejectedGrowth = growth
+			row.RejectedGrowth = growth
 			t.markDirty(row)
 			err = e
 			if key, end := mvcc.PrefixRange(row.Prefix); a.auth.State().ReadKeys(a.caller, key,
@@ -114,7 +114,7 @@ func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) (err error) {
 	for _, row := range t.checked {
 		if err == nil && (row.growth.Keys > 0 || row.growth.Bytes > 0) &&
 			row.exceededBy(row.growth) == nil {
-			row.rejectedGrowth = mvcc.Usage{}
+			row.RejectedGrowth = mvcc.Usage{}
 		}
 	}
 	t.checked = t.checked[:0]

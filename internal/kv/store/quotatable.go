@@ -37,9 +37,9 @@ type Quota struct {
 	// Rejected counts the writes that this member has rejected because of the quota, since it
 	// started or installed a snapshot. It is not replicated.
 	Rejected uint64
-	// rejectedGrowth is the growth of the last write that the quota rejected, or zero if a write
+	// RejectedGrowth is the growth of the last write that the quota rejected, or zero if a write
 	// has increased the usage since. It is not replicated.
-	rejectedGrowth mvcc.Usage
+	RejectedGrowth mvcc.Usage
 	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It
 	// is 0 before feature level 2.
 	initialBytes int64
@@ -47,7 +47,7 @@ type Quota struct {
 
 // Rejecting reports whether the last write that would have increased the usage was rejected, and
 // still does not fit.
-func (q *Quota) Rejecting() bool { return q.exceededBy(q.rejectedGrowth) != nil }
+func (q *Quota) Rejecting() bool { return q.exceededBy(q.RejectedGrowth) != nil }
 
 func (q *Quota) key() []byte { return []byte(metaQuota + q.Prefix) }
 

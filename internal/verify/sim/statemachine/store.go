@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/verify/history"
@@ -144,7 +145,7 @@ func (m StoreMachine) Fingerprint() uint64 {
 	number(int64(m.Hash()))
 	_, _ = fmt.Fprint(h, m.Members(), m.Autopilot(), m.HistoryBytes())
 	for _, q := range m.Quotas() {
-		q.Rejected = 0 // not replicated
+		q.Rejected, q.RejectedGrowth = 0, mvcc.Usage{} // not replicated
 		_, _ = fmt.Fprint(h, q)
 	}
 	number(int64(m.FeatureLevel()))
