@@ -3,10 +3,18 @@ package witness
 import (
 	"context"
 	"errors"
+	"time"
 
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
 	"github.com/kvorum/kvorum/replica/group"
+)
+
+// The delays before a throttled write is repeated. The first two add up to more than a second.
+const (
+	minThrottleDelay = 350 * time.Millisecond
+	maxThrottleDelay = 1400 * time.Millisecond
 )
 
 // bucket is a backend in an S3-compatible object store. A version is an entity tag.
@@ -17,9 +25,19 @@ func (b bucket) get(ctx context.Context, name string) ([]byte, string, error) {
 	return data, etag, bucketError(ctx, err)
 }
 
+// swap repeats a write that was throttled, until ctx is done. Some stores allow only one write per
+// second to an object.
 func (b bucket) swap(ctx context.Context, name, version string, data []byte) (string, error) {
-	etag, err := b.objects.Swap(ctx, name, version, data)
-	return etag, bucketError(ctx, err)
+	backoff := retry.Backoff{Min: minThrottleDelay, Max: maxThrottleDelay}
+	for {
+		etag, err := b.objects.Swap(ctx, name, version, data)
+		if !errors.Is(err, place.ErrThrottled) {
+			return etag, bucketError(ctx, err)
+		}
+		if !backoff.Wait(ctx) {
+			return "", err
+		}
+	}
 }
 
 func (b bucket) remove(ctx context.Context, name string) error {

@@ -56,12 +56,15 @@ type fakeS3 struct {
 	// checked holds back the first write to a key, with the defect "races", until a second one has
 	// passed its check.
 	checked map[string]chan struct{}
+	// throttled is set if, with the defect "throttles", the last valid write to a key was rejected.
+	throttled map[string]bool
 }
 
 // newBucket starts a fake store and returns its location. The SDK sees only the test's variables.
 func newBucket(t *testing.T, defect string) (*fakeS3, string) {
 	fake := &fakeS3{
 		objects: map[string][]byte{}, defect: defect, checked: map[string]chan struct{}{},
+		throttled: map[string]bool{},
 	}
 	server := httptest.NewServer(fake)
 	t.Cleanup(server.Close)
@@ -102,7 +105,11 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case exists && match == "" && f.defect != "ignores If-None-Match",
 		exists && match != "" && match != etag(data) && f.defect != "ignores If-Match":
 		fail(http.StatusPreconditionFailed, "PreconditionFailed")
+	case f.defect == "throttles" && !f.throttled[r.URL.Path]:
+		f.throttled[r.URL.Path] = true
+		fail(http.StatusTooManyRequests, "TooManyRequests")
 	default:
+		f.throttled[r.URL.Path] = false
 		if second := f.checked[r.URL.Path]; second != nil {
 			close(second)
 		} else if f.defect == "races" {
@@ -205,6 +212,16 @@ func TestSetupRejectsDefectiveStores(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestThrottledWritesAreRepeated uses a store that rejects the first attempt of every write.
+func TestThrottledWritesAreRepeated(t *testing.T) {
+	_, location := newBucket(t, "throttles")
+	must(t, Provider{}.Create(t.Context(), testCluster, testID, location))
+	s := open(location)
+	_, version := load(t, s)
+	must(t, s.Swap(t.Context(), version, []byte("x")))
+	wantError(t, s.Swap(t.Context(), version, []byte("y")), group.ErrWitnessConflict)
 }
 
 // TestLostResponseIsUnknown fails if the SDK retries the write and reports a conflict with itself.

@@ -18,6 +18,10 @@ import (
 // ErrChanged is returned by Objects.Swap if the store rejected the write's precondition.
 var ErrChanged = errors.New("the object was changed concurrently")
 
+// ErrThrottled is returned, wrapped, by Objects.Swap if the store rejected the write because of a
+// rate limit.
+var ErrThrottled = errors.New("the object store is throttling writes")
+
 // Resolve validates a location without accessing it, and returns it in a form that other processes
 // can use and log: an absolute path, or an S3 URL that contains no credentials.
 func Resolve(text string) (location string, isBucket bool, err error) {
@@ -89,8 +93,8 @@ func (o *Objects) Get(
 }
 
 // Swap replaces an object if its entity tag is etag, or creates it if etag is empty. It returns the
-// new entity tag. After ErrChanged or archive.ErrNotExist nothing was written. After any other
-// error the write may have taken effect, or may still take effect.
+// new entity tag. After ErrChanged, ErrThrottled or archive.ErrNotExist nothing was written. After
+// any other error the write may have taken effect, or may still take effect.
 func (o *Objects) Swap(ctx context.Context, name, etag string, data []byte) (string, error) {
 	in := s3.PutObjectInput{IfMatch: &etag}
 	if etag == "" {
@@ -103,6 +107,8 @@ func (o *Objects) Swap(ctx context.Context, name, etag string, data []byte) (str
 		return "", ErrChanged
 	case codeOf(err) == "NoSuchKey":
 		return "", fmt.Errorf("%s: %w", name, archive.ErrNotExist)
+	case statusOf(err) == http.StatusTooManyRequests, codeOf(err) == "SlowDown":
+		return "", fmt.Errorf("%w (%s)", ErrThrottled, detailOf(err))
 	case err != nil:
 		return "", o.bucket.explain(err, permissionPut)
 	}
