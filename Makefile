@@ -114,7 +114,7 @@ sim: ## run SEEDS (2000) seeds of the deterministic simulator
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 	$(GO) test ./internal/storage/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
 
-model: ## check the witness protocol exhaustively with Spin (70 CPU-seconds)
+model: ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 	internal/verify/model/check.sh
 
 model-quick: ## check the smallest model, and that each trap has a counterexample

@@ -516,6 +516,9 @@ func (m *Member) Err() error {
 // Config.WhileLeader, so they must not call it.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
+		if r := m.replicaOrNil(); r != nil {
+			r.BeginShutdown()
+		}
 		m.resign()
 		m.health.Shutdown()
 		m.flushArchive()

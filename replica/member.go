@@ -391,6 +391,7 @@ func (m *Member) Err() error {
 // member had already stopped because of an error, Close returns that error. Close waits for a
 // running Apply, so the state machine must not call it.
 func (m *Member) Close() error {
+	m.releaseWitness()
 	m.fail(nil)
 	<-m.done
 	return m.err

@@ -9,9 +9,11 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -34,6 +36,7 @@ const (
 	WitnessUnreachable = core.WitnessUnreachable
 	WitnessMissing     = core.WitnessMissing
 	WitnessInvalid     = core.WitnessInvalid
+	WitnessUnwritable  = core.WitnessUnwritable
 )
 
 // NewWitnessID returns a random ID for a new witness.
@@ -57,6 +60,34 @@ func CreateWitness(ctx context.Context, store WitnessStore, id MemberID) error {
 
 // Witness returns the status of the group's witness, or false if there is none. It takes no locks.
 func (m *Member) Witness() (WitnessStatus, bool) { return m.driver.Witness() }
+
+// BeginShutdown announces that Close will follow. Call it before the leadership transfer of a
+// graceful shutdown. The member keeps serving, but no longer turns to the witness for a peer that
+// stops at the same time. That peer could otherwise not restart without this member.
+func (m *Member) BeginShutdown() { m.driver.BeginShutdown() }
+
+const (
+	// releaseTimeout limits how long Close waits for the release of a witness.
+	releaseTimeout = 500 * time.Millisecond
+	releasePoll    = 5 * time.Millisecond
+)
+
+// releaseWitness ends an engagement during which nothing was written, so that the other members can
+// start without this one. If it fails, the result is that of a power failure.
+func (m *Member) releaseWitness() {
+	if _, ok := m.Witness(); !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	var outstanding atomic.Bool
+	release := func(c *core.Core) []core.Event {
+		outstanding.Store(c.ReleaseWitness())
+		return nil
+	}
+	for m.do(ctx, release) == nil && outstanding.Load() && retry.For(ctx, releasePoll) {
+	}
+}
 
 // maxWitnessCalls limits the calls in progress for each witness, including abandoned ones that
 // ignore their context, as calls on a network file system can.

@@ -19,6 +19,7 @@ type memoryWitness struct {
 	mu      sync.Mutex
 	data    []byte
 	swaps   int
+	refuse  error         // if set, the result of every Swap
 	latency time.Duration // of each call, in fake time
 	hang    chan struct{} // if set, calls block until it is closed, regardless of their context
 	hanging int
@@ -54,6 +55,9 @@ func (w *memoryWitness) Swap(_ context.Context, version string, data []byte) err
 	w.wait()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.refuse != nil {
+		return w.refuse
+	}
 	if version != string(w.data) {
 		return group.ErrWitnessConflict
 	}
@@ -159,7 +163,7 @@ func TestWitnessIsUnusedWithoutFaults(t *testing.T) {
 		for i := range 200 {
 			wantWriteWithin(t, g.nodes[i%2], 0)
 		}
-		if now, _ := g.first.Witness(); now.Loads != before.Loads || now.Swaps != 0 {
+		if now, _ := g.first.Witness(); now.Loads != before.Loads || now.Swaps != before.Swaps {
 			t.Errorf("requests caused calls: %+v, then %+v", before, now)
 		}
 		if progress, _ := g.first.Progress(t.Context()); len(progress) != 2 {
@@ -167,7 +171,8 @@ func TestWitnessIsUnusedWithoutFaults(t *testing.T) {
 		}
 		hang := make(chan struct{})
 		defer close(hang)
-		g.store.with(func() { g.store.hang = hang })
+		var swaps int
+		g.store.with(func() { g.store.hang, swaps = hang, g.store.swaps })
 		time.Sleep(time.Minute)
 		g.wantWitness(g.first, "unreachable", hasHealth(WitnessUnreachable))
 		wantWriteWithin(t, g.second, 0)
@@ -176,7 +181,7 @@ func TestWitnessIsUnusedWithoutFaults(t *testing.T) {
 		}
 		wantWriteWithin(t, g.first, 0)
 		g.store.with(func() {
-			if g.store.hanging != 2*maxWitnessCalls || g.store.swaps != 1 {
+			if g.store.hanging != 2*maxWitnessCalls || g.store.swaps != swaps {
 				t.Errorf("%d calls hang, and there were %d swaps", g.store.hanging, g.store.swaps)
 			}
 		})
@@ -259,7 +264,10 @@ func TestWitnessIgnoresAWrongPeerDown(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		term := g.first.Leadership().Term
 		g.second.PeerDown(g.first.id)
-		g.wantWitness(g.second, "unused", func(s WitnessStatus) bool { return s.Swaps == 0 })
+		before, _ := g.second.Witness()
+		g.wantWitness(g.second, "unused", func(s WitnessStatus) bool {
+			return s.Swaps == before.Swaps
+		})
 		if now := g.leader().Leadership().Term; now != term {
 			t.Errorf("term %d, then %d", term, now)
 		}
@@ -287,6 +295,7 @@ func TestR50MissingRecordIsNeverRecreated(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		var record []byte
 		g.store.with(func() { record, g.store.data = g.store.data, nil })
+		before, _ := g.second.Witness()
 		g.stop(g.first)
 		g.wantWitness(g.second, "missing", hasHealth(WitnessMissing))
 		g.store.with(func() { g.store.data = record[:len(record)/2] })
@@ -295,7 +304,8 @@ func TestR50MissingRecordIsNeverRecreated(t *testing.T) {
 			g.store.data = group.WitnessRecord{Witness: NewWitnessID(), Sequence: 1}.Encode()
 		})
 		g.wantWitness(g.second, "foreign", hasHealth(WitnessInvalid))
-		if s, _ := g.second.Witness(); s.Swaps != 0 || g.second.Leadership().Leader != 0 {
+		if s, _ := g.second.Witness(); s.Swaps != before.Swaps ||
+			g.second.Leadership().Leader != 0 {
 			t.Fatalf("the member used a witness without a record: %+v", s)
 		}
 		g.store.with(func() { g.store.data = record })

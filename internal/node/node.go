@@ -198,6 +198,7 @@ func (n *Node) shutdown() error {
 	done := make(chan error, 1)
 	began := time.Now()
 	go func() {
+		n.member.BeginShutdown()
 		n.servers.notServing()
 		n.transferLeadership(context.Background())
 		n.servers.close(drainDeadline - time.Since(began))

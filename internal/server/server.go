@@ -471,6 +471,13 @@ func (s *Server) RequestTimeout() time.Duration {
 	return baseRequestTimeout + 2*s.cfg.electionTimeout()
 }
 
+// BeginShutdown is the first step of a graceful shutdown; see replica.Member.BeginShutdown.
+func (s *Server) BeginShutdown() {
+	if r := s.witness.Replica(); r != nil {
+		r.BeginShutdown()
+	}
+}
+
 // HandOver transfers leadership if this member is the leader, so that stopping it does not cost the
 // cluster an election timeout.
 func (s *Server) HandOver(ctx context.Context) error {
@@ -484,6 +491,7 @@ func (s *Server) HandOver(ctx context.Context) error {
 // replica.ErrStopped or with an unknown outcome.
 func (s *Server) Close() error {
 	s.once.Do(func() {
+		s.BeginShutdown()
 		s.flushArchive()
 		s.stop(replica.ErrStopped)
 		err := s.member.Close()

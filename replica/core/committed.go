@@ -20,7 +20,7 @@ import (
 //   - Member 1 has the longer log and rejects every vote request.
 //
 // The message reuses a type that Raft never sends between nodes. Index and LogTerm identify the
-// entry.
+// entry. With a Context instead, it announces a witness's record; see witnesses.announce.
 const msgCommitted = raftpb.MsgBeat
 
 // announcesPerTimeout is the number of msgCommitted broadcasts per election timeout.

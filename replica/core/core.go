@@ -289,6 +289,7 @@ func (c *Core) handle(e Event) error {
 			}
 			if m.GetType() == msgCommitted {
 				c.handleCommitted(m)
+				c.witnesses.receive(m)
 				continue
 			}
 			if m.GetType() == MsgDurable {
@@ -464,7 +465,7 @@ func (c *Core) collect(fx *Effects) {
 	c.changing = false // noteChanges has seen all appended entries
 	fx.Reads = c.read.release(fx.Reads, c.known.Committed)
 	fx.Messages = c.respondToReads(c.reportDurable(fx.Messages))
-	fx.Messages = append(fx.Messages, c.announceCommitted()...)
+	fx.Messages = c.witnesses.announce(c, append(fx.Messages, c.announceCommitted()...))
 	fx.WitnessCalls, c.witnesses.calls = append(fx.WitnessCalls, c.witnesses.calls...), nil
 }
 

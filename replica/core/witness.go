@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// witnesses stands in for the witnesses of the configuration (invariants R46 to R50). There is at
+// witnesses stands in for the witnesses of the configuration (invariants R46 to R53). There is at
 // most one, except in the joint configuration that replaces it.
 //
 // To Raft, a witness is a voter that is almost always down. No message is ever sent to it. When the
@@ -29,6 +29,10 @@ type witnesses struct {
 	// patience is the number of ticks for which a member waits for its peers before it uses a
 	// witness.
 	patience int
+	// hadLeader is set once this boot has known a leader.
+	hadLeader bool
+	// stopping is set by Core.BeginShutdown, and releasing by Core.ReleaseWitness.
+	stopping, releasing bool
 
 	campaign witnessCampaign
 	lead     witnessLead
@@ -52,6 +56,14 @@ type witness struct {
 	counted     termIndex // the last entry acknowledged in the witness's name
 	answered    bool      // the current vote or pre-vote request has been granted
 	denied      bool      // the record denies this member's current campaign
+
+	// peerRecord is a record that peer has announced. reloaded is set once a load has begun since.
+	peerRecord group.WitnessRecord
+	peer       group.MemberID
+	reloaded   bool
+	// announced is the sequence number that this member last announced, at the tick announcedAt.
+	announced   uint64
+	announcedAt int
 }
 
 // configure updates the list after a change of Core.config.
@@ -100,7 +112,9 @@ func (ws *witnesses) result(c *Core, result WitnessResult) {
 	if w == nil || w.call != result.Call.ID {
 		return
 	}
-	if written := w.complete(c, result); written && w.writing.Engaged {
+	if written := w.complete(c, result); w.checking {
+		w.checking = false
+	} else if written && w.writing.Engaged {
 		w.engagedIn = w.writing.Term
 	} else if written {
 		w.unreleased = false
@@ -128,11 +142,15 @@ func (ws *witnesses) intercept(c *Core, m *raftpb.Message) {
 // advance begins the calls and passes on the responses that are due. It reports whether it has
 // stepped Raft. Core.known must be current.
 func (ws *witnesses) advance(c *Core) (stepped bool) {
+	ws.hadLeader = ws.hadLeader || c.known.Leader != 0
 	if c.known.Leader != 0 && len(ws.list) > 0 {
 		ws.campaign = witnessCampaign{}
 	}
 	for _, w := range ws.list {
 		w.denied = w.denied && c.known.Leader == 0
+		if w.ready(c) {
+			w.compare(c)
+		}
 		switch {
 		case w.record.Invalid:
 			// Other members may not have seen the newer record, so make it unusable for them too.
@@ -146,6 +164,9 @@ func (ws *witnesses) advance(c *Core) (stepped bool) {
 		}
 		if stepped {
 			return true // the role or the term may have changed
+		}
+		if w.ready(c) {
+			ws.check(c, w)
 		}
 		if w.ready(c) && w.probeDue(c) {
 			w.load(c)
@@ -177,7 +198,7 @@ func (w *witness) respond(c *Core, kind raftpb.MessageType, term group.Term, m *
 type WitnessStatus struct {
 	ID     group.MemberID
 	Health WitnessHealth
-	// Err is the reason why the witness is not healthy, or nil.
+	// Err is the reason why the witness is not healthy. It is nil if Health is WitnessUnknown.
 	Err error
 	// Engaged reports whether a member may be committing entries with the witness in place of a
 	// peer. Members other than the leader derive it from the last record that they loaded.
@@ -204,10 +225,11 @@ func (c *Core) Witness() (WitnessStatus, bool) {
 	}
 	w := ws.list[0]
 	s := WitnessStatus{
-		ID: w.id, Health: w.health, Err: w.err, Blocked: w.denied, Record: w.record,
+		ID: w.id, Blocked: w.denied, Record: w.record,
 		Loads: w.loads, Swaps: w.swaps, Failures: w.failures, Responses: w.responses,
 		Engaged: w.showsEngaged(c) && !w.record.Invalid,
 	}
+	s.Health, s.Err = w.state()
 	relied := s.Engaged
 	if c.known.Role == Leader {
 		relied = w.counting(c) || w.counted.in(c.known.Term) > ws.lead.replicated
@@ -215,4 +237,19 @@ func (c *Core) Witness() (WitnessStatus, bool) {
 	}
 	s.SingleCopy = relied && len(c.config.Voters) <= 2
 	return s, true
+}
+
+// BeginShutdown keeps a member that is about to stop from engaging a witness, which would keep the
+// other members from continuing without it (invariant R53). An existing engagement continues.
+func (c *Core) BeginShutdown() { c.witnesses.stopping = true }
+
+// ReleaseWitness is like BeginShutdown, but also makes a leader release the witness in the next
+// steps if a quorum of members has every entry for which it was counted. It reports whether such a
+// release is outstanding.
+func (c *Core) ReleaseWitness() (outstanding bool) {
+	ws := &c.witnesses
+	ws.stopping, ws.releasing = true, true
+	return c.known.Role == Leader && slices.ContainsFunc(ws.list, func(w *witness) bool {
+		return !w.record.Invalid && w.needsRelease(c) && ws.mayRelease(c, w)
+	})
 }

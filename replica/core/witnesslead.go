@@ -100,7 +100,7 @@ func (ws *witnesses) advanceLeader(c *Core, w *witness) bool {
 		w.respond(c, raftpb.MsgAppResp, w.record.Term, &raftpb.Message{Reject: new(true)})
 		return true // this member is no longer the leader
 	}
-	recovered := l.term == term && l.quickRounds >= releaseRounds && c.known.CommittedInTerm
+	recovered := ws.mayRelease(c, w)
 	synced := c.early.synced.in(term)
 	if w.counting(c) && recovered {
 		w.engagedIn = 0 // before the release is written (invariant R49)
@@ -115,11 +115,8 @@ func (ws *witnesses) advanceLeader(c *Core, w *witness) bool {
 		w.respond(c, raftpb.MsgAppResp, term, &raftpb.Message{Index: new(uint64(synced))})
 		return true
 	}
-	engage := l.term == term && l.degraded && l.viable
-	// A write with an unknown outcome may still engage the witness, and so may the vote of a
-	// candidate that lost this term. Either would keep a follower from taking over.
-	release := recovered &&
-		(w.unreleased && w.attemptedIn == term || w.record.Engaged && w.record.Term == term)
+	engage := l.term == term && l.degraded && l.viable && !ws.stopping
+	release := recovered && w.needsRelease(c)
 	switch {
 	case !engage && !release || !w.ready(c):
 	case w.version == "":
@@ -137,6 +134,21 @@ func (ws *witnesses) advanceLeader(c *Core, w *witness) bool {
 	return false
 }
 
+// mayRelease reports whether this leader can do without the witness.
+func (ws *witnesses) mayRelease(c *Core, w *witness) bool {
+	l, term := &ws.lead, c.known.Term
+	return c.known.CommittedInTerm && (l.term == term && l.quickRounds >= releaseRounds ||
+		ws.releasing && w.counted.in(term) <= c.replicatedIndex())
+}
+
+// needsRelease reports whether the witness may be engaged for the current term. That includes a
+// write with an unknown outcome, and the vote of a candidate that lost this term. Either would keep
+// a follower from taking over.
+func (w *witness) needsRelease(c *Core) bool {
+	term := c.known.Term
+	return w.unreleased && w.attemptedIn == term || w.record.Engaged && w.record.Term == term
+}
+
 // answerHeartbeat responds to a heartbeat if the witness is engaged. While it is being engaged, a
 // response without the heartbeat's context keeps CheckQuorum from deposing the leader but confirms
 // no reads (invariant R47).
@@ -145,7 +157,7 @@ func (ws *witnesses) answerHeartbeat(c *Core, w *witness, m *raftpb.Message) {
 	if c.known.Role != Leader || group.Term(m.GetTerm()) != term {
 		return
 	}
-	engaging := l.term == term && l.degraded && l.viable && w.err == nil &&
+	engaging := l.term == term && l.degraded && l.viable && !w.failed && !w.record.Invalid &&
 		c.ticks-l.degradedAt <= WitnessCallTimeouts*c.electionTicks
 	if w.counting(c) {
 		w.respond(c, raftpb.MsgHeartbeatResp, term, &raftpb.Message{Context: m.GetContext()})
@@ -157,7 +169,7 @@ func (ws *witnesses) answerHeartbeat(c *Core, w *witness, m *raftpb.Message) {
 // available returns the witnesses that would vote for a follower without this leader's help.
 func (ws *witnesses) available(c *Core) (ids []group.MemberID) {
 	for _, w := range ws.list {
-		if w.health == WitnessHealthy && !w.showsEngaged(c) {
+		if w.health == WitnessHealthy && w.writeErr == nil && !w.showsEngaged(c) {
 			ids = append(ids, w.id)
 		}
 	}

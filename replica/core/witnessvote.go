@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -23,10 +24,22 @@ type witnessCampaign struct {
 
 	rival   *raftpb.Message // the latest pre-vote request that outranks this member's
 	rivalAt int             // Core.ticks on its arrival
+
+	// ahead is the last voter that has rejected a pre-vote because it has a longer log, or 0.
+	ahead   group.MemberID
+	aheadAt int // Core.ticks at that time
 }
 
-// peerVoteTicks is how long the members have to grant a pre-vote before a witness is consulted.
-const peerVoteTicks = 2
+const (
+	// peerVoteTicks is how long the members have to grant a pre-vote before a witness is consulted.
+	peerVoteTicks = 2
+	// WitnessStartTimeouts is the number of election timeouts for which a member that has just
+	// started waits for its peers, before it accepts the vote of a witness that is not engaged.
+	WitnessStartTimeouts = 5
+	// aheadTimeouts is the number of election timeouts for which a peer with a longer log counts as
+	// reachable. It campaigns within that time.
+	aheadTimeouts = 2
+)
 
 // begin records a request that Raft has addressed to a witness.
 func (v *witnessCampaign) begin(c *Core, m *raftpb.Message) {
@@ -49,6 +62,7 @@ func (v *witnessCampaign) observe(c *Core, m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgPreVoteResp:
 		grants = raftpb.MsgPreVote
+		v.notePreVote(c, m)
 	case raftpb.MsgVoteResp:
 		grants = raftpb.MsgVote
 	case raftpb.MsgPreVote:
@@ -66,13 +80,50 @@ func (v *witnessCampaign) observe(c *Core, m *raftpb.Message) {
 	}
 }
 
+// notePreVote records what a response to a pre-vote shows about the sender's log. A member whose
+// term is below the requested one rejects a pre-vote for no reason other than a longer log.
+func (v *witnessCampaign) notePreVote(c *Core, m *raftpb.Message) {
+	switch from := group.MemberID(m.GetFrom()); {
+	case v.request.GetType() != raftpb.MsgPreVote:
+	case m.GetReject() && m.GetTerm() < v.request.GetTerm():
+		v.ahead, v.aheadAt = from, c.ticks
+	case !m.GetReject() && from == v.ahead:
+		v.ahead = 0
+	}
+}
+
+// peerIsAhead reports whether a reachable voter has a longer log than this candidate. That voter
+// can win with this member's vote. The witness cannot tell whether the difference was acknowledged:
+// it was if this member's disk has been reverted (invariant R52).
+//
+// A rejection is sent only once the log is durable, so it never comes from a member whose disk has
+// stalled. A request can, and therefore counts only until this member has known a leader.
+func (ws *witnesses) peerIsAhead(c *Core) bool {
+	v, recently := &ws.campaign, c.ticks-aheadTimeouts*c.electionTicks
+	if v.ahead != 0 && v.aheadAt >= recently {
+		return true
+	}
+	return !ws.hadLeader && v.rival != nil && v.rivalAt >= recently &&
+		cmp.Or(cmp.Compare(v.rival.GetLogTerm(), v.request.GetLogTerm()),
+			cmp.Compare(v.rival.GetIndex(), v.request.GetIndex())) > 0
+}
+
+// awaitsPeers reports whether this member has started too recently to conclude that its peers are
+// down. There is no reason to wait if the record is engaged, and so names the member that has most.
+func (ws *witnesses) awaitsPeers(c *Core, w *witness) bool {
+	return !ws.hadLeader && c.ticks < WitnessStartTimeouts*c.electionTicks &&
+		!(w.record.Engaged && w.record.Term >= ws.campaign.lastEntry().term)
+}
+
 // repeatPreVote repeats a pre-vote once if too few members have granted it. A member ignores a
 // request that arrives just before its own timeout, and with half of the voters down, waiting for
-// the next one would double the failover time.
+// the next one would double the failover time. After a start, the pre-vote is repeated regularly,
+// so that a peer that starts later can reject it.
 func (ws *witnesses) repeatPreVote(c *Core) {
 	v := &ws.campaign
-	if v.request.GetType() == raftpb.MsgPreVote && c.ticks-v.requestedAt == ws.patience &&
-		!ws.completeQuorum(c, v.granted...) &&
+	waited := c.ticks - v.requestedAt
+	if v.request.GetType() == raftpb.MsgPreVote && waited%ws.patience == 0 &&
+		(!ws.hadLeader || waited == ws.patience && !ws.completeQuorum(c, v.granted...)) &&
 		c.node.BasicStatus().RaftState == raft.StatePreCandidate {
 		_ = c.node.Campaign()
 	}
@@ -100,7 +151,7 @@ func (ws *witnesses) advanceCandidate(c *Core, w *witness) bool {
 		w.load(c)
 		return false
 	}
-	if w.denied = !w.grants(c, v); w.denied {
+	if w.denied = !w.grants(c, v); w.denied || ws.peerIsAhead(c) || ws.awaitsPeers(c, w) {
 		return false
 	}
 	if isVote {
@@ -116,7 +167,7 @@ func (ws *witnesses) advanceCandidate(c *Core, w *witness) bool {
 // chance to decide it first.
 func (ws *witnesses) needsVote(c *Core, isVote bool) bool {
 	v := &ws.campaign
-	if !slices.Contains(v.granted, c.id) || !ws.completeQuorum(c, v.granted...) {
+	if ws.stopping || !slices.Contains(v.granted, c.id) || !ws.completeQuorum(c, v.granted...) {
 		return false
 	}
 	waited := c.ticks - v.requestedAt
@@ -157,7 +208,7 @@ func (w *witness) grants(c *Core, v *witnessCampaign) bool {
 // meanwhile, or a slow witness could never decide an election.
 func (ws *witnesses) awaitsVote(c *Core) bool {
 	return c.known.Role == Candidate && slices.ContainsFunc(ws.list, func(w *witness) bool {
-		return w.call != 0 && w.writing.Engaged && w.writing.Term == c.known.Term &&
+		return w.call != 0 && !w.checking && w.writing.Engaged && w.writing.Term == c.known.Term &&
 			c.ticks-ws.campaign.requestedAt <= WitnessCallTimeouts*c.electionTicks
 	})
 }

@@ -74,7 +74,7 @@ type WitnessRecord struct {
 	// Sequence is 1 in a new record and increases with every write.
 	Sequence uint64 `json:"sequence"`
 	// Term is the latest term in which the witness was used. Member is the candidate or leader that
-	// used it, and Boot is that member's boot number.
+	// used it, and Boot is that member's boot number, or 0; see MarksCommit and FencedBy.
 	Term   Term     `json:"term"`
 	Member MemberID `json:"member,string"`
 	Boot   uint64   `json:"boot"`
@@ -83,9 +83,30 @@ type WitnessRecord struct {
 	// LogTerm and LogIndex are the mark: the witness never votes for a log that ends before it.
 	LogTerm  Term  `json:"logTerm"`
 	LogIndex Index `json:"logIndex"`
-	// Invalid is set permanently once a member has found that the record was rolled back, or when
-	// a new cluster is forced.
+	// Invalid is set permanently once a member has found that the record was rolled back or
+	// copied, or when a new cluster is forced.
 	Invalid bool `json:"invalid"`
+}
+
+// MarksCommit reports whether the mark was set by a leader's health check, and is therefore a
+// committed entry. The mark of a vote or a release need not be one.
+func (r WitnessRecord) MarksCommit() bool { return r.Boot == 0 && !r.Engaged && r.LogIndex != 0 }
+
+// Invalidated returns an invalid successor of r. by is the member that fences the witness to force
+// a new cluster, or 0 if the reason is a rollback or a copy.
+func (r WitnessRecord) Invalidated(by MemberID) WitnessRecord {
+	r.Sequence++
+	r.Member, r.Boot, r.Engaged, r.Invalid = by, 0, true, true
+	return r
+}
+
+// FencedBy returns the member that was passed to Invalidated. known is false for any other record,
+// including one that release 0.2.0 has invalidated or fenced.
+func (r WitnessRecord) FencedBy() (by MemberID, known bool) {
+	if r.Invalid && r.Engaged && r.Boot == 0 {
+		return r.Member, true
+	}
+	return 0, false
 }
 
 // storedWitnessRecord is the encoded form of a WitnessRecord.

@@ -35,6 +35,14 @@ func (m *Member) Witness() (WitnessStatus, bool) {
 // WitnessResult reports the outcome of a WitnessEnvironment.Call.
 func (m *Member) WitnessResult(result core.WitnessResult) { m.Inbox.put(Item{event: result}) }
 
+// BeginShutdown calls core.Core.BeginShutdown on the loop. It does not wait.
+func (m *Member) BeginShutdown() {
+	m.Do(func(c *core.Core) []core.Event {
+		c.BeginShutdown()
+		return nil
+	})
+}
+
 // publishWitness makes changes of the witness's status visible to other goroutines, and logs them.
 func (m *Member) publishWitness() {
 	now, configured := m.core.Witness()
@@ -67,11 +75,13 @@ func (m *Member) publishWitness() {
 func (m *Member) logWitness(before, now core.WitnessStatus) {
 	log, id := m.cfg.Logger, now.ID.String()
 	switch {
-	case now.Health == before.Health:
+	case now.Health == before.Health, now.Health == core.WitnessUnknown:
 	case now.Health == core.WitnessHealthy:
 		log.Info("witness is healthy", "witness", id)
 	case now.Health == core.WitnessUnreachable:
 		log.Warn("witness is unreachable", "witness", id, "error", now.Err)
+	case now.Health == core.WitnessUnwritable:
+		log.Warn("failed to write the witness record", "witness", id, "error", now.Err)
 	default:
 		log.Error("witness is unusable", "witness", id, "error", now.Err)
 	}
@@ -86,6 +96,6 @@ func (m *Member) logWitness(before, now core.WitnessStatus) {
 	if now.Blocked && !before.Blocked {
 		log.Warn("witness denied its vote because this member may have missed acknowledged "+
 			"writes; waiting for the member that has them", "witness", id,
-			"waiting-for", now.Record.Member.String(), "term", now.Record.Term)
+			"last-used-by", now.Record.Member.String(), "term", now.Record.Term)
 	}
 }

@@ -22,6 +22,9 @@
  *   - A write to a witness stays in transit for any time, even after its sender has given up or
  *     crashed. It takes effect only if no other write has since the sender loaded the record, and
  *     the sender may or may not learn that it did.
+ *   - With -DCHECKS, any member may rewrite the record at any time, and a leader may advance its
+ *     mark. With -DREVERT_BESIDE_PEER or -DREVERT_ALONE, all members stop once, and one loses the
+ *     end of its log. It keeps its term and vote.
  *   - A configuration takes effect on a member when the member applies it, as in etcd's Raft.
  */
 
@@ -103,8 +106,19 @@
 #define COUNT_WHILE_RELEASING 9 /* the leader counts the witness until the release is written */
 #define ENGAGE_WITHOUT_WRITE 10 /* the leader trusts a record that shows its own engagement */
 #define LOW_MARK 11             /* a release omits entries for which the witness was counted */
+#define CHECK_ENGAGES 12        /* a member that rewrites an engaged record counts as engaged */
+#define CHECK_RELEASES 13       /* a leader's check replaces an engagement that it still counts */
+#define IGNORE_PEER 14          /* the witness votes although a reachable member has more */
+#define CHECK_KEEPS_MARK 15     /* a leader's check does not advance the mark */
 #ifndef TRAP
 #define TRAP 0
+#endif
+
+#ifdef REVERT_ALONE
+#define CHECKS
+#define KEEPS_MARK true
+#else
+#define KEEPS_MARK (TRAP == PEER_TAKES_OVER)
 #endif
 
 #define HAS(set, i) (((set) >> (i)) & 1)
@@ -163,9 +177,13 @@ Record previous;
 typedef Write {
 	Record value; /* value.term is 0 if there is no such write */
 	unsigned sender : 2;
-	bit awaited /* the sender is still waiting for the outcome */
+	bit awaited; /* the sender is still waiting for the outcome */
+	unsigned checked : 3 /* for a leader's check, its commit index */
 };
 Write transit[WITNESSES];
+
+byte checkedIndex; /* the commit index at the last check of a leader that took effect */
+bit reverted;      /* a member has been reverted */
 
 /* Scratch variables of one step. */
 hidden byte i, j, k, l, set, half, newest, changes;
@@ -209,7 +227,8 @@ inline follow(newTerm) {
 
 /*
  * send starts a write to witness a that is conditional on its current record, and that can take
- * effect only if b is set. An engaged record needs no mark for safety, so the model omits it.
+ * effect only if b is set. An engaged record needs a mark only against a reverted disk, so the
+ * model otherwise omits it.
  */
 inline send(isEngaged, logTerm, logIndex) {
 	give_up(a);
@@ -218,8 +237,8 @@ inline send(isEngaged, logTerm, logIndex) {
 		transit[a].sender = _pid; transit[a].awaited = 1;
 		transit[a].value.term = me.term; transit[a].value.engaged = isEngaged;
 		transit[a].value.holder = (isEngaged -> _pid : 0);
-		transit[a].value.markTerm = (isEngaged && TRAP != PEER_TAKES_OVER -> 0 : logTerm);
-		transit[a].value.markIndex = (isEngaged && TRAP != PEER_TAKES_OVER -> 0 : logIndex)
+		transit[a].value.markTerm = (isEngaged && !KEEPS_MARK -> 0 : logTerm);
+		transit[a].value.markIndex = (isEngaged && !KEEPS_MARK -> 0 : logIndex)
 	:: b && transit[a].value.term != 0 && TRAP == UNCONDITIONAL_WRITE && isEngaged ->
 		/* This write succeeds at once, and so will the one in transit. */
 		erase(record[a]);
@@ -242,16 +261,26 @@ inline land() {
 	:: b && !record[a].engaged -> member[l].engaged = member[l].engaged & ~(1 << a)
 	:: else
 	fi;
-	erase(transit[a].value); transit[a].sender = 0; transit[a].awaited = 0
+	checkedIndex = (transit[a].checked > checkedIndex -> transit[a].checked : checkedIndex);
+	erase(transit[a].value); transit[a].sender = 0; transit[a].awaited = 0; transit[a].checked = 0
 }
 
 /* The witness's voting rule: (*witness).grants in replica/core/witnessvote.go. */
 #define REACHES_MARK(r) AT_LEAST(me.lastTerm, me.lastIndex, r.markTerm, r.markIndex)
-#define IS_HOLDER(r) (r.holder == _pid && (!me.wiped || TRAP == WIPED_IS_EXEMPT))
+#define IS_HOLDER(r) (r.holder == _pid && (!me.wiped || reverted || TRAP == WIPED_IS_EXEMPT))
 #define GRANTS(r) (REACHES_MARK(r) && \
 	(me.term == r.term && IS_HOLDER(r) || me.term > r.term && \
 		(!r.engaged || me.lastTerm > r.term || IS_HOLDER(r) || \
 		r.holder != _pid && HAS(me.votes, r.holder) || TRAP == PEER_TAKES_OVER)))
+
+/* (*witnesses).peerIsAhead, for two members. Without a reverted disk, safety does not need it. */
+#define PEER member[1 - _pid % 2]
+#if defined(REVERT_BESIDE_PEER) && TRAP != IGNORE_PEER
+#define PEER_IS_AHEAD (reverted && \
+	!AT_LEAST(me.lastTerm, me.lastIndex, PEER.lastTerm, PEER.lastIndex))
+#else
+#define PEER_IS_AHEAD false
+#endif
 
 /* win makes candidate l the leader if it has a quorum. */
 inline win() {
@@ -346,9 +375,29 @@ inline settle() {
 	}
 }
 
+/* revert cuts this member's log, if all members have stopped. */
+inline revert() {
+	set = b;
+	if
+	:: !b ->
+		set = true; /* the peer must have every committed entry */
+		for (k : 1 .. TERMS) {
+			set = set && (committed[k] == 0 || committed[k] <= PEER.lastIndex &&
+				ENTRY(PEER.lastTerm, committed[k]) == ENTRY(k, committed[k]))
+		}
+	:: else
+	fi;
+	if
+	:: set && me.role == FOLLOWER && PEER.role == FOLLOWER ->
+		reverted = 1; me.wiped = b;
+		me.lastTerm = ENTRY(me.lastTerm, a) >> 1; me.lastIndex = a
+	:: else
+	fi
+}
+
 mtype = {
 	Campaign, Vote, Receive, Propose, Sync, Apply, Wipe,
-	RequestVote, Engage, Release, Land, Damage
+	RequestVote, Engage, Release, Land, Damage, Rewrite, Check, Stop, Revert
 };
 
 #ifdef SYMMETRIC /* the members are interchangeable, so let them take their first steps in order */
@@ -377,7 +426,7 @@ mtype = {
 #define WOULD_WIN MAJORITY(me.votes | W | X, INCOMING(me.config))
 #define OFFER_WITNESS(w) \
 	OFFER(MAY_CALL(w) && me.role == CANDIDATE && !HAS(me.engaged, w) && WOULD_WIN && \
-		GRANTS(record[w % WITNESSES]), RequestVote, w, MAY_LAND(w)) \
+		GRANTS(record[w % WITNESSES]) && !PEER_IS_AHEAD, RequestVote, w, MAY_LAND(w)) \
 	OFFER(MAY_LEAD(w) && !HAS(me.engaged, w), Engage, w, MAY_LAND(w)) \
 	OFFER(MAY_LEAD(w) && committed[me.term] != 0 && MAY_LAND(w) && \
 		record[w % WITNESSES].engaged && record[w % WITNESSES].term == me.term, Release, w, true) \
@@ -405,6 +454,24 @@ end:
 		OFFER(me.role != FOLLOWER && me.config < CHANGES, Apply, 0, 0)
 #ifdef WIPE
 		OFFER(record[0].engaged && record[0].holder == _pid && !me.wiped, Wipe, 0, 0)
+#endif
+#ifdef CHECKS
+		OFFER(IN_TRANSIT(0) || TRAP == CHECK_ENGAGES && record[0].engaged, Rewrite, 0, 0)
+		OFFER(MAY_LEAD(0) && !IN_TRANSIT(0) && committed[me.term] != 0 &&
+			(TRAP == CHECK_RELEASES || me.match[WITNESS(0)] <= committed[me.term] &&
+				!(record[0].engaged && record[0].term == me.term)), Check, 0, true)
+#endif
+#if defined(REVERT_BESIDE_PEER) || defined(REVERT_ALONE)
+		OFFER(!reverted && me.role != FOLLOWER, Stop, 0, 0)
+#endif
+#ifdef REVERT_BESIDE_PEER
+		OFFER(!reverted && me.lastIndex > 0, Revert, 0, 0)
+		OFFER(!reverted && me.lastIndex > 1, Revert, 1, 0)
+#endif
+#ifdef REVERT_ALONE /* to before the last check */
+		OFFER(!reverted && me.lastIndex > 0 && checkedIndex > 0, Revert, 0, true)
+		OFFER(!reverted && me.lastIndex > 1 && checkedIndex > 1, Revert, 1, true)
+		OFFER(!reverted && me.lastIndex > 2 && checkedIndex > 2, Revert, 2, true)
 #endif
 		OFFER_WITNESS(0) OFFER_WITNESS(1)
 		OFFER((TRAP == RECREATE || TRAP == ROLLBACK) && _pid == 0, Damage, 0, 0)
@@ -483,7 +550,25 @@ end:
 			:: action == Release ->
 				me.engaged = (TRAP == COUNT_WHILE_RELEASING -> me.engaged : me.engaged & ~(1 << a));
 				j = (TRAP == LOW_MARK -> 0 : me.match[WITNESS(a)]);
+#ifdef CHECKS
+				j = (committed[me.term] > j -> committed[me.term] : j);
+#endif
 				send(false, me.term, j)
+			:: action == Rewrite -> /* only the sequence number changes, so no earlier write lands */
+				erase(transit[0].value);
+				transit[0].sender = 0; transit[0].awaited = 0; transit[0].checked = 0;
+				me.engaged = me.engaged | (TRAP == CHECK_ENGAGES && me.role != FOLLOWER &&
+					record[0].engaged && record[0].term == me.term)
+			:: action == Check ->
+				if
+				:: TRAP == CHECK_KEEPS_MARK -> send(false, record[0].markTerm, record[0].markIndex)
+				:: else -> send(false, me.term, committed[me.term])
+				fi;
+				transit[0].checked = committed[me.term];
+				transit[0].awaited = 0 /* its outcome changes nothing */
+			:: action == Stop -> follow(me.term)
+			:: action == Revert -> /* to the first a entries; if b is set, the peer stays away */
+				revert()
 			:: action == Land -> land()
 			:: action == Damage ->
 #if TRAP == ROLLBACK

@@ -56,11 +56,14 @@ type witnessStore struct {
 	records map[group.MemberID]*storedRecord
 	// missing counts the faults that hide all records, as an unmounted directory does.
 	missing int
-	swaps   int
+	swaps   int // other than those of health checks
 	// held, unless it is nil, collects the releases, which fail but stay in transit.
 	held []core.WitnessCall
-	// rolledBack is set once a record has been rolled back on purpose.
+	// rolledBack is set once a record has been rolled back or copied on purpose.
 	rolledBack bool
+	// The member readOnly cannot write, and the member copyUser uses copied as its record.
+	readOnly, copyUser group.MemberID
+	copied             *storedRecord
 }
 
 type storedRecord struct {
@@ -172,7 +175,7 @@ func (m witnessEnvironment) Call(call core.WitnessCall) {
 			return
 		}
 		if !w.net.chance(p.failPercent) {
-			respond(w.witnesses.execute(call))
+			respond(w.witnesses.execute(m.id, call))
 			return
 		}
 		if call.Data != nil {
@@ -180,7 +183,7 @@ func (m witnessEnvironment) Call(call core.WitnessCall) {
 		}
 		if w.rng.IntN(3) > 0 {
 			w.after(pick(w.rng, 0, drawTime(w.rng, 0, 5*time.Second)), func() {
-				w.witnesses.execute(call)
+				w.witnesses.execute(m.id, call)
 			})
 		}
 		respond(core.WitnessResult{Call: call, Err: errStore})
@@ -202,16 +205,26 @@ func (s *witnessStore) holds(call core.WitnessCall) bool {
 	if s.held == nil || call.Data == nil {
 		return false
 	}
-	if record, _ := group.DecodeWitnessRecord(call.Data); record.Engaged {
+	if record, _ := group.DecodeWitnessRecord(call.Data); record.Engaged ||
+		s.records[call.Witness].isCheck(record) {
 		return false
 	}
 	s.held = append(s.held, call)
 	return true
 }
 
-// execute performs a call atomically.
-func (s *witnessStore) execute(call core.WitnessCall) core.WitnessResult {
+// isCheck reports whether next is the write of a health check.
+func (r *storedRecord) isCheck(next group.WitnessRecord) bool {
+	next.Sequence = r.Sequence
+	return next.MarksCommit() || next == r.WitnessRecord
+}
+
+// execute performs a member's call atomically.
+func (s *witnessStore) execute(by group.MemberID, call core.WitnessCall) core.WitnessResult {
 	w, r := s.w, s.records[call.Witness]
+	if by == s.copyUser && call.Witness == s.copied.Witness {
+		r = s.copied
+	}
 	result := core.WitnessResult{Call: call}
 	if mu := w.mutant; mu != nil && mu.recreate && s.missing > 0 {
 		r.WitnessRecord, s.missing = group.WitnessRecord{Witness: call.Witness, Sequence: 1}, 0
@@ -221,6 +234,8 @@ func (s *witnessStore) execute(call core.WitnessCall) core.WitnessResult {
 		result.Err = group.ErrWitnessMissing
 	case call.Data == nil:
 		result.Data, result.Version = r.Encode(), r.version()
+	case by == s.readOnly:
+		result.Err = errStore
 	case call.Version != r.version() && (w.mutant == nil || !w.mutant.unconditional):
 		w.counts[WitnessConflicts]++
 		result.Err = group.ErrWitnessConflict
@@ -239,10 +254,17 @@ func (s *witnessStore) write(r *storedRecord, data []byte) {
 	}
 	w.trace.note("witness", uint64(next.Member), uint64(next.Term), next.Sequence)
 	w.log.Debug("witness", "record", next)
-	s.swaps++
+	isCheck := r.isCheck(next)
+	if !isCheck {
+		s.swaps++
+	}
+	if next.MarksCommit() && uint64(next.LogIndex) > w.invariants.lastCommitted {
+		w.fail("the witness record %+v marks an entry that is not committed", next)
+	}
 	switch r.WitnessRecord = next; {
 	case next.Invalid:
 		return
+	case isCheck:
 	case !next.Engaged:
 		w.counts[WitnessReleases]++
 	case next.LogTerm < next.Term:

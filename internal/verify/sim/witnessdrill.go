@@ -30,7 +30,7 @@ const (
 	// slowWitnessLatency is the latency of the store in some drills, which then have healTime.
 	slowWitnessLatency = 1300 * time.Millisecond
 	// deniedTime is how long members that must not lead get to try.
-	deniedTime = 4 * time.Second
+	deniedTime = witnessStartTime + 2*time.Second
 )
 
 func (w *world) drillWitness() {
@@ -56,6 +56,7 @@ func (w *world) drillWitness() {
 	for _, step := range []func(){
 		d.recoverAll, d.checkUnused, d.loseHalf,
 		pick(w.rng, d.swapHalves, d.restoreOldDisk, d.rollBack, d.delayRelease), d.recoverAll,
+		d.makeMistake, d.recoverAll,
 	} {
 		if w.err == nil {
 			step()
@@ -83,7 +84,7 @@ func (d *witnessDrill) recoverAll() {
 	}
 }
 
-// checkUnused checks that ordinary requests neither write to the witness nor depend on it.
+// checkUnused checks that ordinary requests neither engage the witness nor depend on it.
 func (d *witnessDrill) checkUnused() {
 	d.runUntil(d.now + electionTicks*tickInterval + 2*d.profile.witness.latencyMax)
 	swaps, term := d.witnesses.swaps, d.leaderNow().driver.Leadership().Term
@@ -172,7 +173,7 @@ func (d *witnessDrill) delayRelease() {
 	d.crashAll(d.lost)
 	d.mustServe(d.survivors[0], healTime, "after a second loss during the release")
 	for _, call := range s.held {
-		s.execute(call)
+		s.execute(d.survivors[0].id, call)
 	}
 	s.held = nil
 }

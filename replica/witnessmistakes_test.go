@@ -1,0 +1,161 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// checkTime is the fake time within which every member has rewritten the record.
+const checkTime = 16 * time.Second
+
+func copyDisk(n *node) *vfs.MemFS { return n.fs.CrashClone(vfs.CrashCloneCfg{}) }
+
+func TestR51RefusedWritesAreReported(t *testing.T) {
+	for _, refusal := range []error{errors.New("read-only"), group.ErrWitnessConflict} {
+		withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+			g.store.with(func() { g.store.refuse = refusal })
+			time.Sleep(checkTime)
+			for _, n := range g.nodes {
+				g.wantWitness(n, "unwritable", hasHealth(WitnessUnwritable))
+			}
+			g.store.with(func() { g.store.refuse = nil })
+			for _, n := range g.nodes {
+				g.wantWitness(n, "healthy again", hasHealth(WitnessHealthy))
+			}
+		})
+	}
+}
+
+// The copy is exact, and no member fails while it is in use.
+func TestR51CopyOfTheRecordIsDetected(t *testing.T) {
+	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+		g.stop(g.second)
+		g.stop(g.first)
+		copied := &memoryWitness{}
+		g.store.with(func() { copied.data = g.store.data })
+		g.start(g.first)
+		g.witness = func(MemberID) (WitnessStore, error) { return copied, nil }
+		g.start(g.second)
+		time.Sleep(3 * time.Second)
+		a, _ := g.first.Witness()
+		b, _ := g.second.Witness()
+		if err := errors.Join(a.Err, b.Err); err == nil ||
+			!strings.Contains(err.Error(), "has a different version") {
+			t.Errorf("the members report %+v and %+v", a, b)
+		}
+		wantWriteWithin(t, g.first, 0)
+	})
+}
+
+// cachedWitness loads from a cache until the given time, but writes to the store.
+type cachedWitness struct {
+	*memoryWitness
+	cache memoryWitness
+	until time.Time
+}
+
+func (w *cachedWitness) Load(ctx context.Context) ([]byte, string, error) {
+	if time.Now().Before(w.until) {
+		return w.cache.Load(ctx)
+	}
+	return w.memoryWitness.Load(ctx)
+}
+
+// Swap is slow, so that the other member writes first.
+func (w *cachedWitness) Swap(ctx context.Context, version string, data []byte) error {
+	time.Sleep(500 * time.Millisecond)
+	return w.memoryWitness.Swap(ctx, version, data)
+}
+
+func TestR51StaleCacheIsNotTakenForACopy(t *testing.T) {
+	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+		g.stop(g.second)
+		g.stop(g.first)
+		// Only one member loads through the cache, which holds the newest record that it has seen.
+		behind := &cachedWitness{memoryWitness: g.store}
+		g.store.with(func() { behind.cache.data = g.store.data })
+		g.start(g.first)
+		g.witness = func(MemberID) (WitnessStore, error) { return behind, nil }
+		behind.until = time.Now().Add(5 * time.Second)
+		g.start(g.second)
+		for _, n := range g.nodes {
+			g.wantWitness(n, "healthy", hasHealth(WitnessHealthy))
+		}
+	})
+}
+
+func TestR52RevertedMemberDoesNotLead(t *testing.T) {
+	for name, c := range map[string]struct{ age, headStart time.Duration }{
+		"both start together":      {0, 0},
+		"it starts somewhat first": {0, 4200 * time.Millisecond},
+		"it starts long before":    {checkTime, time.Minute},
+	} {
+		for _, wasLeader := range []bool{false, true} {
+			t.Run(name, func(t *testing.T) {
+				withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+					reverted, intact := g.second, g.first
+					if wasLeader {
+						reverted, intact = intact, reverted
+					}
+					old := copyDisk(reverted)
+					add(t, intact, 5)
+					time.Sleep(c.age)
+					g.stop(g.second)
+					g.stop(g.first)
+					reverted.fs = old
+					g.start(reverted)
+					time.Sleep(c.headStart)
+					g.start(intact)
+					if sum := add(t, intact, 1); sum != 6 {
+						t.Errorf("the sum is %d, want 6", sum)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestR52WitnessShowsThatAllMembersWereReverted(t *testing.T) {
+	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+		first, second := copyDisk(g.first), copyDisk(g.second)
+		for range 5 {
+			add(t, g.first, 1)
+		}
+		time.Sleep(checkTime)
+		g.stop(g.second)
+		g.stop(g.first)
+		g.first.fs, g.second.fs = first, second
+		g.start(g.first)
+		g.start(g.second)
+		g.wantWitness(g.leader(), "invalid", func(s WitnessStatus) bool {
+			return s.Health == WitnessInvalid && strings.Contains(s.Err.Error(), "older copies")
+		})
+	})
+}
+
+func TestR53FollowerStartsAloneAfterAShutdown(t *testing.T) {
+	for name, announced := range map[string]bool{"together": true, "one after another": false} {
+		t.Run(name, func(t *testing.T) {
+			withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
+				add(t, g.first, 5)
+				if announced {
+					g.first.BeginShutdown()
+				}
+				g.stop(g.second)
+				g.wantWitness(g.first, "engaged only while it serves", func(s WitnessStatus) bool {
+					return s.Engaged != announced
+				})
+				g.stop(g.first)
+				g.start(g.second)
+				wantWriteWithin(t, g.second, 6*time.Second)
+			})
+		})
+	}
+}
