@@ -104,12 +104,19 @@ func (m *Member) forceState(state machine) (err error) {
 	if !state.Position().Config.Contains(m.id) {
 		return m.errNothingToForce()
 	}
+	witness := witnessctl.Config{
+		Cluster: old, Self: m.id, Provider: m.cfg.WitnessProvider, Location: m.cfg.Witness,
+		Logger: m.cfg.Logger,
+	}
 	err = applier.BeginAlone(log, func() error {
 		if resumed {
 			return nil
 		}
 		peers := state.records().members().Peers
 		if err := m.checkQuorumLost(state.Position().Config, peers); err != nil {
+			return err
+		}
+		if err := witness.FenceFirst(state.records().members().Witness); err != nil {
 			return err
 		}
 		m.cfg.Logger.Warn("UNSAFE: --force-new-cluster is removing all other members; writes "+
@@ -121,7 +128,6 @@ func (m *Member) forceState(state machine) (err error) {
 	if err != nil {
 		return err
 	}
-	witnessctl.FenceAndLog(m.cfg.WitnessProvider, old, state.records().members().Witness,
-		m.cfg.Witness, m.cfg.Logger)
+	witness.FenceAndLog(state.records().members().Witness)
 	return m.succeed(&restored{state: state, group: old}, true)
 }

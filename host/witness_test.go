@@ -122,6 +122,14 @@ func testWitnessIsFenced(t *testing.T, g *group) {
 	}
 	_, _ = a.Close(), b.Close()
 	g.start("b", forced)
+	_ = g.members["b"].Close()
+	forced.State, forced.Logger = g.state("a"), g.logger("a")
+	if second, err := host.Open(g.network.Config("a", forced)); err == nil {
+		_ = second.Close()
+		t.Error("both members forced a new group")
+	} else if !strings.Contains(err.Error(), "already been recovered") {
+		t.Error(err)
+	}
 	versions, _ := filepath.Glob(filepath.Join(config.Witness, "*", "*", "record"))
 	for _, path := range versions {
 		if record, _ := os.ReadFile(path); strings.Contains(string(record), `"invalid":true`) {

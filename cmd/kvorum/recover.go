@@ -18,7 +18,6 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -48,7 +47,8 @@ After your confirmation, the member becomes a single-member cluster with the new
 previous data is kept in a subdirectory. The revision increases by 1000000000, so revisions and
 fencing tokens never go back, and watching clients read their keys again. Start the member as
 usual, or with --start, and add the other members with --join. A witness is fenced, so that the
-former members cannot form a quorum with it.
+former members cannot form a quorum with it. If the witness shows that another member has already
+been recovered, the command fails: join that member's cluster instead.
 
 If no data directory survives, run the command with an empty one to restore the archive.`,
 		Example: `  kvorum recover --config-file /etc/kvorum/kvorum.yaml --dry-run
@@ -70,6 +70,8 @@ If no data directory survives, run the command with an empty one to restore the 
 	f.BoolVar(&c.start, "start", false, "run the member in the foreground after the recovery")
 	f.StringVar(&c.from, "from", "",
 		"use this source even if it is not the newest: a member name, a directory, or \"archive\"")
+	f.BoolVar(&c.ignoreFence, "ignore-fence", false,
+		"recover although the witness shows an earlier recovery, whose cluster must stay down")
 	f.StringArrayVar(&c.survivors, "survivor", nil,
 		"data directory of another stopped member to inspect; can be repeated")
 	for _, flag := range config.Flags() {
@@ -103,6 +105,7 @@ func (f *memberFlag) Set(value string) error {
 type recoverCommand struct {
 	output             terminal.OutputFlag
 	dryRun, yes, start bool
+	ignoreFence        bool
 	from               string
 	survivors, args    []string
 }
@@ -166,7 +169,7 @@ func (c *recoverCommand) recover(
 	cfg := member.Server
 	o := recovery.Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Survivors: c.survivors, Members: cfg.InitialCluster,
-		Witness: cfg.Witness,
+		Witness: cfg.Witness, IgnoreFence: c.ignoreFence,
 	}
 	if o.Peers, err = member.PeerClient(); err != nil {
 		return result, err
@@ -198,13 +201,11 @@ func (c *recoverCommand) recover(
 	if err := confirm(cmd, c.yes, "Make sure that the lost members stay down."); err != nil {
 		return result, err
 	}
-	done, err := recoverMember(cmd, cfg, result.Survey, source, func(w *store.WitnessSetting) {
-		fenced, errs := result.FenceWitness(cmd.Context(), w)
-		for _, err := range errs {
-			result.Warnings = append(result.Warnings, errhint.OneLine(err.Error()))
-		}
-		result.WitnessFenced = fenced
-	})
+	fence := func(w *store.WitnessSetting) (err error) {
+		result.WitnessFenced, result.Warnings, err = result.FenceWitness(cmd.Context(), w)
+		return err
+	}
+	done, err := recoverMember(cmd, cfg, result.Survey, source, fence)
 	if result.WitnessFenced {
 		fmt.Fprintln(out, "\nFenced the witness, so that the former members cannot use it.")
 	}
@@ -235,10 +236,10 @@ func confirm(cmd *cobra.Command, yes bool, warning string) error {
 }
 
 // recoverMember replaces the member's data with that of source. It calls fence once, with the
-// witness that the data names.
+// witness that the data names, and changes nothing if that fails.
 func recoverMember(
 	cmd *cobra.Command, cfg server.Config, survey *recovery.Survey, source *recovery.Source,
-	fence func(*store.WitnessSetting),
+	fence func(*store.WitnessSetting) error,
 ) (restore.Recovered, error) {
 	bar := terminal.NewProgress(cmd.ErrOrStderr())
 	defer bar.End()
@@ -255,7 +256,12 @@ func recoverMember(
 		cfg.Store.Fatal = fatal
 		cfg.InitialCluster = map[string][]string{cfg.Name: cfg.InitialCluster[cfg.Name]}
 		cfg.InitialClusterToken = rand.Text() // former members must not recognize the cluster
-		done, err := server.Restore(cmd.Context(), cfg, cfg.Archive.Store, archive.Point{}, false,
+		target, err := server.RestoreTarget(cfg, false)
+		if err != nil {
+			return restore.Recovered{}, err
+		}
+		target.Fence = fence
+		done, err := target.Restore(cmd.Context(), cfg.Archive.Store, archive.Point{},
 			byteProgress(bar, "restored"))
 		if err == nil {
 			err = datadir.MoveLog(vfs.Default, cfg.DataDir, cfg.LogDir)
@@ -263,7 +269,6 @@ func recoverMember(
 		if err != nil {
 			return restore.Recovered{}, err
 		}
-		fence(done.Witness)
 		return restore.Recovered{
 			Revision: done.Revision, NewRevision: done.NewRevision, Keys: done.Keys,
 			Witness: done.Witness,

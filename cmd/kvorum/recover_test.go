@@ -165,7 +165,14 @@ func TestRecoverWithWitness(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, 0, b.recoverWith("--yes"), "Fenced the witness")
-	expect(t, 0, a.recoverWith("--dry-run"), "fenced by an earlier recovery")
+
+	// The other site must not be recovered too, from its disk or from the archive.
+	expect(t, 1, a.recoverWith("--yes", "--from=a"), "earlier recovery of member b",
+		"--ignore-fence")
+	e, _ := newMember(t, dir, "e", "--archive="+place)
+	expect(t, 1, e.recoverWith("--yes"), "already been recovered")
+	expect(t, 0, e.recoverWith("--yes", "--ignore-fence"), "Recovered 2 keys", "WARNING")
+	expect(t, 0, a.recoverWith("--dry-run", "--ignore-fence"), "shows an earlier recovery")
 
 	// With the flag still set, the member works alone, and gets a new witness with a new peer.
 	b.start(t)

@@ -30,16 +30,25 @@ func Restore(
 	ctx context.Context, cfg Config, from archive.Store, p archive.Point, keepRevisions bool,
 	progress archive.Progress,
 ) (*restore.Result, error) {
+	member, err := RestoreTarget(cfg, keepRevisions)
+	if err != nil {
+		return nil, err
+	}
+	return member.Restore(ctx, from, p, progress)
+}
+
+// RestoreTarget returns the member that Restore creates.
+func RestoreTarget(cfg Config, keepRevisions bool) (restore.Member, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(true); err != nil {
-		return nil, err
+		return restore.Member{}, err
 	}
 	place, members := cfg.migrationTarget(), cfg.members()
 	return restore.Member{
 		FS: cfg.FS, DataDir: cfg.DataDir, Name: cfg.Name, Members: members,
 		Position: firstPosition(members), Store: place.Store, SegmentBytes: place.SegmentBytes,
 		KeepRevisions: keepRevisions, Logger: cfg.Logger,
-	}.Restore(ctx, from, p, progress)
+	}, nil
 }
 
 // startArchiver starts continuous backup, if an archive is configured.

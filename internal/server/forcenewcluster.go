@@ -57,6 +57,9 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 		if err := s.cfg.checkForceNewCluster(s.id, s.store.Members()); err != nil {
 			return nil, err
 		}
+		if err := s.witness.fenceFirst(); err != nil {
+			return nil, err
+		}
 	}
 	table := s.store.MemberTable()
 	var others []string

@@ -23,6 +23,7 @@ import (
 // witnessGroup adapts a Server to witnessctl.Group.
 type witnessGroup struct {
 	*witnessctl.Controller
+	config  witnessctl.Config
 	server  *Server
 	replica atomic.Pointer[replica.Member] // nil until the replica has been opened
 	// settingUp is set while a new cluster with --witness starts. Client writes and health checks
@@ -41,19 +42,24 @@ func (s *Server) newWitnessGroup() (*witnessGroup, error) {
 		}
 	}
 	g := &witnessGroup{server: s, setupDone: make(chan struct{})}
-	g.Controller = witnessctl.New(witnessctl.Config{
+	g.config = witnessctl.Config{
 		Cluster: s.cluster, Self: s.id, Group: g, Provider: witness.Provider{}, Location: location,
 		Logger: s.cfg.Logger,
-	})
+	}
+	g.Controller = witnessctl.New(g.config)
 	return g, nil
 }
 
 // fence invalidates the witness of the cluster that --force-new-cluster has replaced. It must be
 // called once the whole Raft log has been applied.
-func (g *witnessGroup) fence() {
-	s := g.server
-	witnessctl.FenceAndLog(witness.Provider{}, s.cluster, g.State().Setting, s.cfg.Witness,
-		s.cfg.Logger)
+func (g *witnessGroup) fence() { g.config.FenceAndLog(g.State().Setting) }
+
+// fenceFirst rejects --force-new-cluster if another member has already been recovered.
+func (g *witnessGroup) fenceFirst() error {
+	if err := g.config.FenceFirst(g.State().Setting); err != nil {
+		return usage.Errorf("cannot force a new cluster: %w", err)
+	}
+	return nil
 }
 
 // finishSetup returns once the witness has been added, or an attempt has failed.
@@ -182,9 +188,24 @@ func (s *Server) witnessView() *memberspb.Witness {
 		w.ID = st.ID.String()
 	}
 	if st.Blocked {
-		w.WaitsFor = s.witness.nameOf(st.Record.Member)
+		w.WaitsFor = s.witness.awaited(st.Record.Member)
 	}
 	return w
+}
+
+// awaited names the member that has the writes that this one lacks. If this member has used the
+// witness last, it has been restored from an older copy, and any other voter may have them.
+func (g *witnessGroup) awaited(lastUser group.MemberID) string {
+	if lastUser != g.server.id {
+		return g.nameOf(lastUser)
+	}
+	var names []string
+	for _, id := range g.State().Config.Voters {
+		if id != lastUser {
+			names = append(names, g.nameOf(id))
+		}
+	}
+	return strings.Join(names, " or ")
 }
 
 // leadersWitness returns the witness status of the leader, whose view is exact, or else that of the

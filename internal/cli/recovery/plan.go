@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -68,6 +69,8 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	}
 	chosen := s.Newest()
 	switch {
+	case s.Witness != nil && s.Witness.Fenced && !s.ignoreFence:
+		return nil, errSecondRecovery(errors.New(s.Witness.Problem))
 	case from != "":
 		i := slices.IndexFunc(s.Sources, func(c *Source) bool {
 			return c.Name == from || c.ID == from || c.Location == from

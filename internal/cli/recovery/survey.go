@@ -89,6 +89,8 @@ type Options struct {
 	Archive archive.Store
 	// Witness is the member's --witness, which is an alternative path to the witness's record.
 	Witness string
+	// IgnoreFence allows a recovery although the witness shows an earlier one.
+	IgnoreFence bool
 }
 
 // Survey is the result of Inspect.
@@ -109,12 +111,14 @@ type Survey struct {
 	locks   []*inspect.Directory
 
 	witnessFlag string
+	ignoreFence bool
 }
 
 // Inspect examines all sources without changing them. The surviving members' directories stay
 // locked until Close.
 func Inspect(ctx context.Context, o Options) (*Survey, error) {
-	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, witnessFlag: o.Witness}
+	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, witnessFlag: o.Witness,
+		ignoreFence: o.IgnoreFence}
 	if s.Empty {
 		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
 			Problem: "the data directory is empty or does not exist"}}

@@ -3,7 +3,9 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 
@@ -21,6 +23,8 @@ type Witness struct {
 	// State is released, engaged, invalid or unreachable.
 	State   string `json:"state"`
 	Problem string `json:"problem,omitempty"`
+	// Fenced is set if the record shows that another member has been recovered, or may have been.
+	Fenced bool `json:"fenced,omitempty"`
 	// EngagedBy is the member that may have acknowledged writes together with the witness.
 	EngagedBy string `json:"engaged_by,omitempty"`
 	// Term and Index identify a log entry that the cluster has reached. They are zero if the
@@ -54,18 +58,43 @@ func (s *Survey) addWitness(ctx context.Context) {
 		w.State, w.Problem = string(Unreachable), errhint.OneLine(err.Error())
 		return
 	case r.Invalid:
-		w.State, w.Problem = "invalid", "the record was rolled back, or fenced by an earlier "+
-			"recovery; if another member was recovered, join its cluster instead"
+		w.State = "invalid"
+		w.Problem, w.Fenced = s.whyInvalid(r)
 		return
 	case r.Engaged:
-		w.State, w.EngagedBy = "engaged", r.Member.String()
-		for _, m := range s.members {
-			if m.ID == r.Member.String() {
-				w.EngagedBy = cmp.Or(m.Name, m.ID)
-			}
-		}
+		w.State, w.EngagedBy = "engaged", s.nameOf(r.Member)
 	}
 	w.record, w.Term, w.Index = r, uint64(r.LogTerm), uint64(r.LogIndex)
+}
+
+// whyInvalid describes an invalid record, and reports whether it may show another recovery.
+func (s *Survey) whyInvalid(r group.WitnessRecord) (problem string, fenced bool) {
+	switch by, known := r.FencedBy(); {
+	case !known:
+		return "the witness's record was rolled back, or fenced by an earlier recovery", true
+	case by == 0:
+		return "the witness's record was rolled back or copied", false
+	case by.String() == s.Sources[0].ID:
+		return "the witness was fenced by an earlier recovery of this member", false
+	default:
+		return "the witness was fenced by an earlier recovery of member " + s.nameOf(by), true
+	}
+}
+
+func (s *Survey) nameOf(id group.MemberID) string {
+	for _, m := range s.members {
+		if m.ID == id.String() {
+			return cmp.Or(m.Name, m.ID)
+		}
+	}
+	return id.String()
+}
+
+// errSecondRecovery adds the remedy to the evidence of an earlier recovery.
+func errSecondRecovery(evidence error) error {
+	return fmt.Errorf("%w; a second cluster would issue the same revisions and fencing tokens: "+
+		"start this member with an empty data directory and --join or, if the recovered cluster "+
+		"is gone for good, pass --ignore-fence", evidence)
 }
 
 // reachedBy reports whether the log of source is at least as complete as the record's mark.
@@ -93,11 +122,15 @@ func (w *Witness) elects(voters []*Source) bool {
 func (s *Survey) witnessLoss(source *Source) string {
 	w := s.Witness
 	switch {
+	case w != nil && w.Fenced:
+		return "The witness shows an earlier recovery. All writes that its cluster has " +
+			"acknowledged will be lost, and its revisions may be issued again."
 	case w == nil || w.State == "invalid":
 		return ""
 	case !w.votes():
 		return "The witness could not be read. If you restore access to it, starting the " +
-			"surviving members may be enough, without data loss."
+			"surviving members may be enough, without data loss. Make sure that no other member " +
+			"has been recovered."
 	case !w.reachedBy(source) && w.record.Engaged:
 		return fmt.Sprintf("The witness shows that %s MISSED writes: %s continued without it, "+
 			"from log entry %d on. All writes acknowledged since then will be lost.", source.Name,
@@ -115,10 +148,15 @@ func (s *Survey) witnessLoss(source *Source) string {
 }
 
 // FenceWitness keeps the former members from forming a quorum with the witness. recovered is the
-// setting in the recovered data, or nil. The error includes the remedy.
+// setting in the recovered data, or nil. It returns an error if another member was faster, and
+// warnings for other failures. Both include the remedy.
 func (s *Survey) FenceWitness(
 	ctx context.Context, recovered *store.WitnessSetting,
-) (fenced bool, errs []error) {
+) (fenced bool, warnings []string, err error) {
+	by, err := strconv.ParseUint(s.Sources[0].ID, 16, 64)
+	if err != nil { // an empty data directory becomes a new member
+		by = rand.Uint64() | 1
+	}
 	settings := []*store.WitnessSetting{recovered}
 	for _, source := range s.Sources { // the recovered data need not be the newest
 		settings = append(settings, source.witness)
@@ -130,11 +168,14 @@ func (s *Survey) FenceWitness(
 		}
 		seen[*at] = true
 		err := witnessctl.Fence(ctx, witness.Provider{}, s.cluster(), witnessctl.Setting(*at),
-			s.witnessFlag)
-		if err != nil {
-			errs = append(errs, err)
+			s.witnessFlag, group.MemberID(by))
+		switch isSecond := errors.Is(err, witnessctl.ErrFenced); {
+		case isSecond && !s.ignoreFence:
+			return false, nil, errSecondRecovery(err)
+		case err != nil:
+			warnings = append(warnings, errhint.OneLine(err.Error()))
 		}
 		fenced = fenced || at.ID != 0
 	}
-	return fenced && len(errs) == 0, errs
+	return fenced && len(warnings) == 0, warnings, nil
 }

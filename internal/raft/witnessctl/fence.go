@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -13,6 +12,9 @@ import (
 
 // fenceAttempts limits the writes of Fence that lose against those of a member.
 const fenceAttempts = 8
+
+// ErrFenced is returned, wrapped, if the cluster has already been replaced by a forced one.
+var ErrFenced = errors.New("another member has already been recovered")
 
 // Load reads the record of a witness, and returns it with its version.
 func Load(
@@ -33,19 +35,26 @@ func Load(
 // stops counting it at its next health check. It would ignore a deleted record.
 //
 // The previous witness is included, because it still votes for a member that missed its removal.
-// alternative is as in Provider.Open. The error includes the remedy.
-func Fence(ctx context.Context, p Provider, cluster uint64, s Setting, alternative string) error {
+// alternative is as in Provider.Open. by is the member that continues. Of several members, only one
+// succeeds, and the others get ErrFenced. Any other error includes the remedy.
+func Fence(
+	ctx context.Context, p Provider, cluster uint64, s Setting, alternative string,
+	by group.MemberID,
+) error {
 	fenceAt := func(id group.MemberID, location string) error {
 		if id == 0 {
 			return nil
 		}
 		err := errNoProvider
 		if p != nil {
-			err = invalidate(ctx, p.Open(cluster, id, location, alternative), id)
+			err = invalidate(ctx, p.Open(cluster, id, location, alternative), id, by)
 		}
 		// The current record may be missing only because its directory is not mounted here.
 		if err == nil || id != s.ID && errors.Is(err, group.ErrWitnessMissing) {
 			return nil
+		}
+		if errors.Is(err, ErrFenced) {
+			return fmt.Errorf("%w witness %s at %s", err, id, location)
 		}
 		return fmt.Errorf("failed to fence witness %s (%w); a former member could form a second "+
 			"cluster with it: keep the former members down until you have deleted the record "+
@@ -59,29 +68,48 @@ func Fence(ctx context.Context, p Provider, cluster uint64, s Setting, alternati
 	return errors.Join(current, previous)
 }
 
-// FenceAndLog calls Fence for a member that starts with --force-new-cluster. A failure is only a
-// warning, because the witness may have been lost together with the other members.
-func FenceAndLog(p Provider, cluster uint64, s *Setting, alternative string, log *slog.Logger) {
-	if s == nil {
-		return
+// FenceFirst calls Fence for a member that starts with --force-new-cluster, before it changes its
+// data. It fails only if another member was first. FenceAndLog must follow, because the rest of the
+// Raft log may name a later witness.
+func (c Config) FenceFirst(s *Setting) error {
+	if err := c.fence(s); errors.Is(err, ErrFenced) {
+		return fmt.Errorf("%w; a second cluster would accept conflicting writes: join the "+
+			"recovered cluster with an empty data directory or, if it is gone for good, delete the "+
+			"witness's record and retry", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), quorumTimeout)
-	defer cancel()
-	if err := Fence(ctx, p, cluster, *s, alternative); err != nil {
-		log.Warn("UNSAFE: the witness of the former cluster may still vote", "error", err)
-	} else if s.ID != 0 {
-		log.Info("fenced the witness of the former cluster", "witness-id", s.ID.String())
+	return nil
+}
+
+// FenceAndLog calls Fence for a member that has applied its whole log for --force-new-cluster. A
+// failure is only a warning, because the witness may have been lost with the other members.
+func (c Config) FenceAndLog(s *Setting) {
+	if err := c.fence(s); err != nil {
+		c.Logger.Warn("UNSAFE: the witness of the former cluster may still vote", "error", err)
+	} else if s != nil && s.ID != 0 {
+		c.Logger.Info("fenced the witness of the former cluster", "witness-id", s.ID.String())
 	}
 }
 
-func invalidate(ctx context.Context, store group.WitnessStore, id group.MemberID) error {
+func (c Config) fence(s *Setting) error {
+	if s == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), quorumTimeout)
+	defer cancel()
+	return Fence(ctx, c.Provider, c.Cluster, *s, c.Location, c.Self)
+}
+
+func invalidate(ctx context.Context, store group.WitnessStore, id, by group.MemberID) error {
 	for attempt := 1; ; attempt++ {
 		record, version, err := Load(ctx, store, id)
-		if err != nil || record.Invalid {
+		first, _ := record.FencedBy()
+		switch {
+		case err != nil || first == by:
 			return err
+		case first != 0:
+			return fmt.Errorf("%w: member %s has fenced", ErrFenced, first)
 		}
-		record.Invalid, record.Sequence = true, record.Sequence+1
-		err = store.Swap(ctx, version, record.Encode())
+		err = store.Swap(ctx, version, record.Invalidated(by).Encode())
 		if !errors.Is(err, group.ErrWitnessConflict) || attempt == fenceAttempts ||
 			!retry.For(ctx, retryInterval) {
 			return err

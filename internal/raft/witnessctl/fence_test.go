@@ -47,7 +47,7 @@ func TestFence(t *testing.T) {
 			1: {record: group.WitnessRecord{Witness: 1}},
 			2: {record: group.WitnessRecord{Witness: 2}, conflicts: 2*fenceAttempts - 1},
 		}}
-		fence := func() error { return Fence(t.Context(), p, 0, s, "") }
+		fence := func() error { return Fence(t.Context(), p, 0, s, "", 7) }
 		if err := fence(); !errors.Is(err, group.ErrWitnessConflict) {
 			t.Errorf("with too many conflicts: %v", err)
 		}
@@ -58,6 +58,20 @@ func TestFence(t *testing.T) {
 			if !c.record.Invalid || c.record.Sequence != 1 {
 				t.Errorf("witness %s: %+v", id, c.record)
 			}
+		}
+		if err := fence(); err != nil {
+			t.Errorf("the same member could not repeat an interrupted recovery: %v", err)
+		}
+		if err := (Config{Provider: p, Self: 8}).FenceFirst(&s); !errors.Is(err, ErrFenced) {
+			t.Errorf("a second member fenced the witness: %v", err)
+		}
+		p.records[1].record = p.records[1].record.Invalidated(0)
+		p.records[2].record = p.records[2].record.Invalidated(0)
+		if err := (Config{Provider: p, Self: 8}).FenceFirst(&s); err != nil {
+			t.Errorf("a rollback was taken for a recovery: %v", err)
+		}
+		if err := fence(); !errors.Is(err, ErrFenced) {
+			t.Errorf("the recovery after a rollback left no fence: %v", err)
 		}
 		clear(p.records)
 		if err := fence(); err == nil || !strings.HasSuffix(err.Error(), "from new") {

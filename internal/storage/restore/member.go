@@ -44,6 +44,9 @@ type Member struct {
 	// KeepRevisions disables the revision bump, which preserves the history.
 	KeepRevisions bool
 	Logger        *slog.Logger
+	// Fence, if set, is called with Result.Witness before the directory appears. An error ends the
+	// restore.
+	Fence func(*store.WitnessSetting) error
 }
 
 // Result describes a completed restore.
@@ -91,6 +94,11 @@ func (m Member) Restore(
 		}
 		if err != nil {
 			return fmt.Errorf("failed to create the Raft log: %w", err)
+		}
+		if m.Fence != nil {
+			if err := m.Fence(result.Witness); err != nil {
+				return err
+			}
 		}
 		id.Complete = true
 		return dir.Write(id)

@@ -44,8 +44,8 @@ type Recovery struct {
 	// Fatal is called if the disk fails; see store.Options.
 	Fatal func(error)
 	// Fence is called with Recovered.Witness before the commit point, after which the data
-	// directory no longer names the witness.
-	Fence func(*store.WitnessSetting)
+	// directory no longer names the witness. An error ends the recovery.
+	Fence func(*store.WitnessSetting) error
 	// Step is called when a step begins, and Progress while the archive is read.
 	Step     func(description string)
 	Progress archive.Progress
@@ -115,7 +115,9 @@ func (r Recovery) Run(ctx context.Context) (done Recovered, err error) {
 	if err := ctx.Err(); err != nil {
 		return done, err
 	}
-	r.Fence(done.Witness)
+	if err := r.Fence(done.Witness); err != nil {
+		return done, errors.Join(err, r.FS.RemoveAll(done.Kept)) // the original is unchanged
+	}
 	r.Step("installing the recovered data")
 	return done, member.install(r.options(datadir.StatePath(r.FS, scratch)), pos)
 }
