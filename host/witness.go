@@ -20,10 +20,10 @@ import (
 // program without a witness links no S3 client.
 type WitnessProvider = witnessctl.Provider
 
-// WitnessStatus is a member's view of its group's witness. State is healthy, unreachable, missing,
-// invalid or unknown for a witness that votes, and otherwise pending, suspended or removed. Problem
-// is empty unless the witness cannot break a tie. The other fields are those of
-// replica.WitnessStatus.
+// WitnessStatus is a member's view of its group's witness. State is healthy, unreachable,
+// unwritable, missing, invalid or unknown for a witness that votes, and otherwise pending,
+// suspended or removed. Problem is empty only if it is healthy, suspended or removed. The other
+// fields are those of replica.WitnessStatus.
 type WitnessStatus = witnessctl.Status
 
 // ErrWitnessRejected is returned, wrapped, for a change of the witness that was not made.

@@ -17,8 +17,8 @@ type Witness struct {
 	ID string `json:"id,omitempty"`
 	// Location is the directory or URL that the member uses. It never contains credentials.
 	Location string `json:"location"`
-	// State is healthy, unreachable, missing, invalid or unknown for a witness that votes.
-	// Otherwise it is pending, suspended or removed.
+	// State is healthy, unreachable, unwritable, missing, invalid or unknown for a witness that
+	// votes. Otherwise it is pending, suspended or removed.
 	State string `json:"state"`
 	// Engaged is set while the leader commits writes with the witness's vote in place of a
 	// member's. SingleCopy is set while acknowledged writes are on one disk only. Both are exact on

@@ -37,9 +37,10 @@ func newStatusCommand() *cobra.Command {
 The line below the table shows the feature level, and which members keep it from rising.
 During a migration from etcd, it shows the phase and which members still run etcd.
 
-The exit status is 1 if a member is unreachable or reports an error, if the archive (continuous
-backup) or the witness has a problem, or if writes are on one disk only. The output shows the
-cause.`,
+The exit status is 0 only if the cluster would now survive the failures that its size allows for.
+It is 1 if a member is unreachable or reports an error, if a voter fails a linearizable read or is
+not connected to another voter, if the archive (continuous backup) has a problem, or if the witness
+is pending, engaged or unusable for any member. The output shows the cause.`,
 		Example: `  kvorum status
   kvorum status --endpoints 127.0.0.1:22379 -o json`,
 		Args: suggest.Exact(),
@@ -61,7 +62,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 		return fmt.Errorf("status: %w", err)
 	}
 	memberops.Sort(members.Members)
-	rows := memberops.Open(c.connect.ClientOf).Statuses(ctx, members.Members)
+	rows := memberops.Open(c.connect.ClientOf).Check(ctx, members.Members)
 	memberops.FillLag(rows)
 	if c.output.JSON() {
 		err = terminal.PrintJSON(cmd.OutOrStdout(), rows)

@@ -54,10 +54,10 @@ conditional writes and that the members can access it. It requires the root role
 			`Remove the witness. A majority of the members must be running. A member's --witness flag does not
 add it again. This requires the root role.`, "  kvorum witness remove"),
 		status.command("status", "Show each member's view of the witness",
-			`Show whether each member can access the witness, and whether writes are on one disk only.
+			`Show whether each member can use the witness, and whether writes are on one disk only.
 
-The exit status is 1 if the cluster has no witness, if a member cannot use it, or if writes are on
-one disk only.`,
+The exit status is 1 if the cluster has no witness, if a member is unreachable or cannot use the
+witness, or if the witness is engaged.`,
 			"  kvorum witness status\n  kvorum witness status -o json"))
 	return cmd
 }
@@ -132,7 +132,7 @@ func showWitness(
 		return nil, fmt.Errorf("witness status: %w", err)
 	}
 	memberops.Sort(members.Members)
-	rows := c.members().Statuses(ctx, members.Members)
+	rows := c.members().Check(ctx, members.Members)
 	out := jsonWitnessStatus{memberops.Witness(rows), map[string]*memberspb.Witness{}}
 	res := &commandResult{object: out, lines: memberops.WitnessLines(rows), failed: true}
 	if out.Witness == nil {
@@ -147,6 +147,7 @@ func showWitness(
 		out.Members[row.ID] = w
 		if w == nil {
 			res.table.Add(name, row.Role, "-", "-", "-", "-", "-")
+			res.failed = true // its access to the witness is unknown
 			continue
 		}
 		contact := "-"

@@ -52,6 +52,16 @@ groups:
         annotations:
           summary: "member {{ $labels.instance }} cannot reach peer {{ $labels.Remote }}"
           description: "The cluster tolerates fewer failures while a peer is unreachable. Check that the peer is running, then run 'kvorum check network ADDRESSES'."
+      - alert: KvorumMemberBehind
+        expr: >-
+          etcd_server_proposals_applied_total
+          < on (job) group_left () max by (job) (etcd_server_proposals_committed_total offset 2m)
+          and on (job, instance) kvorum_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} is more than two minutes behind its cluster"
+          description: "The member is running, but may not be able to take over from another. Run 'kvorum status', and check the member's disk."
       - alert: KvorumLogSyncsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25 and on (job, instance) kvorum_build_info
         for: 10m

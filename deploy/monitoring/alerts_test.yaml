@@ -69,3 +69,15 @@ tests:
         exp_samples:
           - {labels: '{job="bad",alertname="KvorumWitnessFailing"}', value: 1}
           - {labels: '{job="bad",alertname="KvorumWritesOnOneDisk"}', value: 1}
+  - name: a member that runs but has stopped applying is reported
+    interval: 1m
+    input_series:
+      - {series: 'kvorum_build_info{job="k",instance="a"}', values: "1x30"}
+      - {series: 'kvorum_build_info{job="k",instance="b"}', values: "1x30"}
+      - {series: 'etcd_server_proposals_committed_total{job="k",instance="a"}', values: "10+10x30"}
+      - {series: 'etcd_server_proposals_applied_total{job="k",instance="a"}', values: "5+10x30"}
+      - {series: 'etcd_server_proposals_applied_total{job="k",instance="b"}', values: "10x30"}
+    promql_expr_test:
+      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="b",alertname="KvorumMemberBehind"}', value: 1}]

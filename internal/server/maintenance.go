@@ -73,6 +73,13 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if w := s.witnessView(); w != nil {
 		memberspb.SetWitness(resp, *w)
 	}
+	var disconnected []uint64
+	for _, p := range s.PeerStatuses() {
+		if !p.Active() && !s.following() {
+			disconnected = append(disconnected, uint64(p.ID))
+		}
+	}
+	memberspb.SetDisconnected(resp, disconnected)
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, "etcdserver: no leader")
 	}

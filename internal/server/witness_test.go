@@ -116,6 +116,10 @@ func TestWitnessSurvivesEitherMember(t *testing.T) {
 	if view := b.View(t.Context()); !view.HasMajority() || !view.Witness.SingleCopy {
 		t.Errorf("with one member down: %+v", view)
 	}
+	waitFor(t, "the status shows the lost connection", func() bool {
+		status, err := b.Status(t.Context(), &pb.StatusRequest{})
+		return err == nil && len(memberspb.DisconnectedOf(status)) == 1
+	})
 	b.changeWitness(t, memberspb.WitnessChangeRequest_REMOVE, "", "would lose its quorum")
 
 	_ = b.Close()
@@ -236,7 +240,18 @@ func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
 	<-b.Ready()
 	b.mustPut(t, "k", "1")
 	_ = b.Close()
-	awaitWitness(t, "fenced by a forced new cluster", l.reopen(a))
+	a = l.reopen(a)
+	awaitWitness(t, "fenced by a forced new cluster", a)
+
+	_ = a.Close()
+	a.cfg.ForceNewCluster = true
+	a.cfg.PeerListeners = []net.Listener{l.listenAt(a.cfg.PeerListeners[0].Addr().String())}
+	if second, err := Open(a.cfg); !errors.Is(err, witnessctl.ErrFenced) {
+		t.Errorf("a second forced new cluster: %v", err)
+		if err == nil {
+			_ = second.Close()
+		}
+	}
 }
 
 func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {

@@ -2,7 +2,6 @@ package memberops
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
@@ -70,12 +69,6 @@ func ArchiveProblem(rows []Status) string {
 		}
 	}
 	return ""
-}
-
-// Healthy reports whether no member, archive or witness has a problem.
-func Healthy(rows []Status) bool {
-	return ArchiveProblem(rows) == "" && WitnessHealthy(rows) &&
-		!slices.ContainsFunc(rows, func(row Status) bool { return len(row.Errors) > 0 })
 }
 
 // ago returns the time elapsed since then, rounded for display.

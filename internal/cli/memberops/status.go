@@ -50,25 +50,34 @@ type Status struct {
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`
 
-	history *memberspb.History // nil if the member reports none
+	history      *memberspb.History // nil if the member reports none
+	disconnected []string           // IDs of the members to which this one has no connection
+	staysLearner bool               // a learner that is not promoted automatically
 }
 
 // Statuses queries all members concurrently.
 func (o Open) Statuses(ctx context.Context, members []*pb.Member) []Status {
+	return o.query(ctx, members, func(context.Context, *client.Client, *Status) {})
+}
+
+// memberTest runs further requests on a member that has reported its status.
+type memberTest func(context.Context, *client.Client, *Status)
+
+func (o Open) query(ctx context.Context, members []*pb.Member, test memberTest) []Status {
 	rows := make([]Status, len(members))
 	var wait sync.WaitGroup
 	for i, m := range members {
-		wait.Go(func() { rows[i] = o.status(ctx, m) })
+		wait.Go(func() { rows[i] = o.status(ctx, m, test) })
 	}
 	wait.Wait()
 	return rows
 }
 
-func (o Open) status(ctx context.Context, m *pb.Member) Status {
+func (o Open) status(ctx context.Context, m *pb.Member, test memberTest) Status {
 	row := Status{
 		Endpoint: strings.Join(m.ClientURLs, ","), ID: ID(m.ID), Name: m.Name,
 		Role:   "unknown",
-		Errors: []string{},
+		Errors: []string{}, staysLearner: m.IsLearner,
 	}
 	if len(m.ClientURLs) == 0 {
 		row.Errors = append(row.Errors, "not started yet, or still starting")
@@ -116,6 +125,10 @@ func (o Open) status(ctx context.Context, m *pb.Member) Status {
 	if warning := memberspb.WarningOf(s); warning != "" {
 		row.Errors = append(row.Errors, warning)
 	}
+	for _, id := range memberspb.DisconnectedOf(s) {
+		row.disconnected = append(row.disconnected, ID(id))
+	}
+	test(ctx, conn, &row)
 	return row
 }
 

@@ -9,10 +9,13 @@ import (
 
 func TestWitnessLines(t *testing.T) {
 	row := func(name, role string, w memberspb.Witness) Status {
-		w.ID, w.State, w.Location = "77", "healthy", "/w"
+		if w.Location = "/w"; w.State == "" {
+			w.ID, w.State = "77", "healthy"
+		}
 		return Status{Name: name, Role: role, Witness: &w}
 	}
 	engaged := memberspb.Witness{Engaged: true, SingleCopy: true}
+	suspended := row("a", "leader", memberspb.Witness{State: "suspended"})
 	for _, c := range []struct {
 		rows    []Status
 		want    string
@@ -31,6 +34,15 @@ func TestWitnessLines(t *testing.T) {
 		},
 		{[]Status{row("a", "follower", memberspb.Witness{Problem: "x"})}, "member a: x", false},
 		{[]Status{row("a", "follower", memberspb.Witness{Note: "y"})}, "member a: y", true},
+		{[]Status{row("a", "leader", memberspb.Witness{Engaged: true})}, "depends on", false},
+		{[]Status{row("a", "leader", memberspb.Witness{State: "pending"})}, "yet", false},
+		{[]Status{row("a", "leader", memberspb.Witness{State: "unknown"})}, "yet", false},
+		{
+			[]Status{row("a", "leader", memberspb.Witness{}), {Name: "b", Role: "follower"}},
+			"member b cannot use the witness yet", false,
+		},
+		{[]Status{suspended, {Role: "learner"}}, "once the new member has become a voter", false},
+		{[]Status{suspended, {Role: "learner", staysLearner: true}}, "suspended", true},
 	} {
 		got := strings.Join(WitnessLines(c.rows), "\n")
 		if !strings.Contains(got, c.want) || Healthy(c.rows) != c.healthy {

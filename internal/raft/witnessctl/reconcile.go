@@ -121,17 +121,19 @@ func (c *Controller) converge(ctx context.Context, s State) (err error) {
 // flush makes a change of the witness durable in the state machine. Otherwise a member that
 // restarts alone could start from a configuration without the witness, and find no quorum.
 func (c *Controller) flush(ctx context.Context, r *replica.Member, s State) {
-	c.mu.Lock()
-	flushed := c.flushed
-	c.mu.Unlock()
-	if s.Config.Witness == flushed || s.Config.IsJoint() {
-		return
-	}
-	if r.LogStatus().Durable >= s.ConfigIndex || r.Flush(ctx) == nil {
+	if !s.Config.IsJoint() && (c.isDurable(r, s) || r.Flush(ctx) == nil) {
 		c.mu.Lock()
 		c.flushed = s.Config.Witness
 		c.mu.Unlock()
 	}
+}
+
+// isDurable reports whether this member would restart with the witness of s.
+func (c *Controller) isDurable(r *replica.Member, s State) bool {
+	c.mu.Lock()
+	flushed := c.flushed
+	c.mu.Unlock()
+	return s.Config.Witness == flushed || r.LogStatus().Durable >= s.ConfigIndex
 }
 
 // setSetupErr records the result of an automatic change, and reports whether it is the first

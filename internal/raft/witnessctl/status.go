@@ -42,8 +42,13 @@ func (c *Controller) Status() (st Status, ok bool) {
 		st.Location = c.localLocation(*s.Setting)
 	}
 	if r := c.cfg.Group.Replica(); r != nil && s.Config.Witness != 0 {
-		st.WitnessStatus, _ = r.Witness()
+		if w, _ := r.Witness(); w.ID == s.Config.Witness { // the replica may be a change behind
+			st.WitnessStatus = w
+		}
 		st.ID, st.State = s.Config.Witness, st.Health.String()
+		if st.Health == replica.WitnessHealthy && !c.isDurable(r, s) {
+			st.Health, st.State = replica.WitnessUnknown, replica.WitnessUnknown.String()
+		}
 		st.Problem = problem(st.WitnessStatus)
 		return st, true
 	}
@@ -60,17 +65,25 @@ func (c *Controller) Status() (st Status, ok bool) {
 		st.Problem = errUnsupported.Error()
 	case setupErr != nil:
 		st.Problem = setupErr.Error()
+	default:
+		st.Problem = "the witness has not been added yet: wait before you stop a member"
 	}
 	return st, true
 }
 
-// problem returns the witness's error. Only that of an unreachable witness lacks a remedy.
+// problem returns why a witness that votes is not healthy, and the remedy.
 func problem(w replica.WitnessStatus) string {
-	switch {
-	case w.Err == nil:
+	switch w.Health {
+	case replica.WitnessHealthy:
 		return ""
-	case w.Health == replica.WitnessUnreachable:
+	case replica.WitnessUnknown:
+		return "this member has not tested the witness yet, which requires a leader: wait before " +
+			"you stop a member"
+	case replica.WitnessUnreachable:
 		return fmt.Sprintf("%v: restore access to the witness, or replace it", w.Err)
+	case replica.WitnessUnwritable:
+		return fmt.Sprintf("failed to write the record (%v): check the permissions and the free "+
+			"space of the location, or replace the witness", w.Err)
 	}
 	return w.Err.Error()
 }

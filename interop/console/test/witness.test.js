@@ -7,7 +7,7 @@ const source = readFileSync(
   new URL('../../../internal/api/console/page/witness.js', import.meta.url),
   'utf8',
 );
-const { countVotes, witnessProblems } = await import(
+const { countVotes, witnessForFailover, witnessProblems } = await import(
   `data:text/javascript,${encodeURIComponent(source)}`
 );
 
@@ -26,4 +26,15 @@ test('writes on one disk and a blocked member are reported', () => {
   assert.match(blocked.text, /a may have missed .* Start b/);
   assert.match(single.text, /one disk only/);
   assert.deepEqual(witnessProblems({ members: [{ name: 'a' }] }), []);
+});
+
+test('a witness that one member cannot use tolerates no failure', () => {
+  const witness = { id: '77', state: 'healthy' };
+  const spareWith = (seen) => {
+    const view = { witness, members: [{ witness }, { witness: seen }] };
+    return [countVotes(2, 2, witnessForFailover(view)).spare, witnessProblems(view).length];
+  };
+  assert.deepEqual(spareWith(witness), [1, 0]);
+  assert.deepEqual(spareWith({ state: 'unwritable', problem: 'read-only' }), [0, 1]);
+  assert.deepEqual(spareWith({ state: 'pending' }), [0, 1]);
 });

@@ -5,7 +5,7 @@ import { isFull } from './connection.js';
 import { bytes, duration } from './format.js';
 import { show } from './keytext.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
-import { countVotes, votingWitness, witnessProblems } from './witness.js';
+import { countVotes, votingWitness, witnessForFailover, witnessProblems } from './witness.js';
 
 /**
  * @typedef {import('./connection.js').ClusterView} ClusterView
@@ -347,16 +347,21 @@ export function leaderOf({ members }) {
 }
 
 /**
- * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or rejects writes.
+ * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or rejects
+ * writes, or if its tolerance is in doubt.
  * @param {ClusterView} view
  */
 export function faultTolerance(view) {
   const { members, alarms } = view;
   const voters = members.filter(votes),
     up = voters.filter(isReachable);
-  const { spare } = countVotes(voters.length, up.length, votingWitness(view));
+  const { spare } = countVotes(voters.length, up.length, witnessForFailover(view));
   if (alarms.length > 0 || spare < 0 || !up.some((m) => m.role === 'leader')) return '';
   if (members.some((m) => m.rejecting) || view.rejecting_quotas?.includes('')) return '';
+  // A voter that is cut off from another, or behind, may not be able to take over.
+  const isCutOff = (/** @type {MemberView} */ m) =>
+    m.peers.some((p) => !p.connected && up.some((o) => o.id === p.id));
+  if (up.some((m) => isCutOff(m) || m.lag > lagMax)) return '';
   if (voters.length === 1)
     return 'Reads and writes are available. A single member has no fault tolerance; a cluster of three tolerates one failure.';
   const rest =

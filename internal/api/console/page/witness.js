@@ -30,6 +30,25 @@ export function countVotes(voters, up, witness) {
 export const votingWitness = (view) => (view?.witness?.id ? view.witness : undefined);
 
 /**
+ * Why a member cannot use the witness, or ''. Release 0.2.0 reports no problem for two such states.
+ * @param {Witness} [seen]
+ */
+const problemOf = (seen) =>
+  seen?.problem ?? (['pending', 'unknown'].includes(seen?.state ?? '') ? 'it is not ready' : '');
+
+/**
+ * The witness as it counts toward the next failure. Any member may be the survivor, so a problem of
+ * one is a problem of the witness.
+ * @param {ClusterView} view
+ * @returns {Witness | undefined}
+ */
+export function witnessForFailover(view) {
+  const witness = votingWitness(view);
+  const problem = view.members.map((m) => problemOf(m.witness)).find(Boolean);
+  return witness && problem ? { ...witness, problem } : witness;
+}
+
+/**
  * Lists the problems of the witness.
  * @param {ClusterView} view
  * @returns {{level: 'bad' | 'warn', text: string}[]}
@@ -44,8 +63,9 @@ export function witnessProblems({ witness, members }) {
         level: 'bad',
         text: `${name || id} may have missed acknowledged writes and cannot lead. Start ${seen.waits_for}, which has them.`,
       });
-    if (seen?.problem)
-      out.push({ level: 'warn', text: `${name || id} cannot use the witness: ${seen.problem}` });
+    const problem = problemOf(seen);
+    if (problem)
+      out.push({ level: 'warn', text: `${name || id} cannot use the witness: ${problem}` });
     if (seen?.note) out.push({ level: 'warn', text: `${name || id}: ${seen.note}` });
   }
   if (witness?.single_copy)

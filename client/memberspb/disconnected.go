@@ -1,0 +1,33 @@
+package memberspb
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// disconnectedField is a packed repeated uint64 field that Kvorum adds to etcd's StatusResponse.
+const disconnectedField protowire.Number = 127
+
+// SetDisconnected attaches the IDs of the members to which the responding member has no connection.
+func SetDisconnected(s *pb.StatusResponse, ids []uint64) {
+	if len(ids) == 0 {
+		return
+	}
+	var packed []byte
+	for _, id := range ids {
+		packed = protowire.AppendVarint(packed, id)
+	}
+	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), disconnectedField, protowire.BytesType)
+	s.ProtoReflect().SetUnknown(protowire.AppendBytes(b, packed))
+}
+
+// DisconnectedOf returns the IDs attached by SetDisconnected.
+func DisconnectedOf(s *pb.StatusResponse) (ids []uint64) {
+	for packed := unknownBytes(s.ProtoReflect(), disconnectedField); ; {
+		id, n := protowire.ConsumeVarint(packed)
+		if n < 0 {
+			return ids
+		}
+		ids, packed = append(ids, id), packed[n:]
+	}
+}

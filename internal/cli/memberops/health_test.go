@@ -1,0 +1,82 @@
+package memberops
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/memberspb"
+)
+
+// quietMember reports no error in its status, whatever its fault.
+type quietMember struct {
+	pb.UnimplementedMaintenanceServer
+	pb.UnimplementedClusterServer
+	id           uint64
+	stalled      bool
+	disconnected []uint64
+}
+
+func (m *quietMember) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	s := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: m.id}, Leader: 1}
+	memberspb.SetDisconnected(s, m.disconnected)
+	return s, nil
+}
+
+func (m *quietMember) MemberList(
+	_ context.Context, req *pb.MemberListRequest,
+) (*pb.MemberListResponse, error) {
+	if m.stalled && req.Linearizable {
+		return nil, status.Error(codes.Internal, "stalled")
+	}
+	return &pb.MemberListResponse{Header: &pb.ResponseHeader{}}, nil
+}
+
+func (m *quietMember) serve(t *testing.T) *pb.Member {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	pb.RegisterMaintenanceServer(server, m)
+	pb.RegisterClusterServer(server, m)
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(server.Stop)
+	return &pb.Member{
+		ID: m.id, Name: "m" + ID(m.id), ClientURLs: []string{"http://" + listener.Addr().String()},
+	}
+}
+
+func TestCheck(t *testing.T) {
+	open := Open(func(endpoints []string) (*client.Client, error) {
+		return client.Open(client.Config{Endpoints: endpoints})
+	})
+	for name, c := range map[string]struct {
+		last    *quietMember
+		learner bool
+		want    string
+	}{
+		"no fault":        {&quietMember{}, false, ""},
+		"stalled voter":   {&quietMember{stalled: true}, false, "linearizable read failed"},
+		"cut-off voters":  {&quietMember{disconnected: []uint64{2}}, false, "to member m2"},
+		"cut-off learner": {&quietMember{stalled: true, disconnected: []uint64{2}}, true, ""},
+	} {
+		c.last.id = 3
+		members := []*pb.Member{
+			(&quietMember{id: 1}).serve(t), (&quietMember{id: 2}).serve(t), c.last.serve(t),
+		}
+		members[2].IsLearner = c.learner
+		rows := open.Check(t.Context(), members)
+		if got := strings.Join(rows[2].Errors, "; "); Healthy(rows) != (c.want == "") ||
+			!strings.Contains(got, c.want) {
+			t.Errorf("%s: got %+v, want %q", name, rows, c.want)
+		}
+	}
+}
