@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -32,14 +32,6 @@ var ErrNotRepaired = errors.New("autopilot cannot replace this member")
 // a member at its address.
 const pollWindow = 6 * autopilot.PollInterval
 
-// lostEntries identifies the cases of replica.ErrBroken in which the Raft log does not fit the
-// database or the leader's records. The first text is from a panic in go.etcd.io/raft. The other
-// cases are bugs or disk failures, which a replacement would hide.
-var lostEntries = []string{
-	"Was the raft log corrupted, truncated, or lost?", "entries are missing",
-	"the Raft log has lost entries", "the two do not belong to the same member",
-}
-
 // IsDamage reports whether an error from Open or Node.Err means that the member's data is lost,
 // corrupt or outdated. Failures of the environment, such as I/O errors, a full disk or wrong
 // permissions, are not damage, and neither are wrong flags or a newer format. Nor is a failed
@@ -51,17 +43,15 @@ func IsDamage(err error) bool {
 	}
 	for _, target := range []error{
 		datadir.ErrDamaged, raftlog.ErrDamaged, store.ErrDamaged, server.ErrWiped,
-		server.ErrNeedsRepair,
+		server.ErrNeedsRepair, core.ErrLogMismatch,
 	} {
 		if errors.Is(err, target) {
 			return true
 		}
 	}
-	if errors.Is(err, replica.ErrBroken) || errors.Is(err, raftlog.ErrBroken) {
-		return errors.Is(err, fs.ErrNotExist) || slices.ContainsFunc(lostEntries,
-			func(text string) bool { return strings.Contains(err.Error(), text) })
-	}
-	return false
+	// The other cases of ErrBroken are bugs or disk failures, which a replacement would hide.
+	return errors.Is(err, fs.ErrNotExist) &&
+		(errors.Is(err, replica.ErrBroken) || errors.Is(err, raftlog.ErrBroken))
 }
 
 // enter finds the cluster of a member that has no data or, with autopilot, no usable data.

@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -19,7 +20,7 @@ func TestIsDamage(t *testing.T) {
 	}
 	for _, err := range []error{
 		datadir.ErrDamaged, raftlog.ErrDamaged, store.ErrDamaged, server.ErrWiped,
-		failed(raftlog.ErrBroken, syscall.ENOENT),
+		failed(raftlog.ErrBroken, syscall.ENOENT), core.ErrLogMismatch,
 	} {
 		if !IsDamage(openError("data", err)) {
 			t.Errorf("%v is not damage", err)
@@ -32,6 +33,7 @@ func TestIsDamage(t *testing.T) {
 		failed(raftlog.ErrBroken, syscall.EIO), failed(store.ErrDamaged, syscall.EACCES),
 		failed(datadir.ErrUnusable, syscall.ENOENT),
 		fmt.Errorf("%w: %w", store.ErrDamaged, ErrNotRepaired),
+		fmt.Errorf("%w: apply entries 4-5: key \"entries are missing\"", replica.ErrBroken),
 	} {
 		if IsDamage(err) {
 			t.Errorf("%v is damage", err)

@@ -18,6 +18,10 @@ import (
 // must stop, and its disk should be inspected.
 var ErrBroken = errors.New("fatal storage or consistency error")
 
+// ErrLogMismatch is the case of ErrBroken in which the Raft log does not fit the state machine, or
+// lacks entries that the member has acknowledged. Its files are incomplete or outdated.
+var ErrLogMismatch = fmt.Errorf("%w", ErrBroken)
+
 // ErrWiped is returned, wrapped, when a member finds that its group remembers state that is not on
 // its disk. The member has lost its votes and acknowledged entries, so it must not participate
 // (invariant R24). It may rejoin under a new ID.
@@ -164,6 +168,8 @@ type Core struct {
 	readResponses []*raftpb.Message // unsent responses to followers' ReadIndex requests
 
 	err error // sticky; returned by every later Step
+	// inHeartbeat is set while Raft handles a heartbeat; see guarded.
+	inHeartbeat bool
 }
 
 // New returns a Core that resumes from cfg.Log and cfg.Position. The error wraps ErrBroken if the
@@ -256,6 +262,8 @@ func (c *Core) guarded(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil && c.blank {
 			err = fmt.Errorf("%w (%v)", ErrWiped, p)
+		} else if p != nil && c.inHeartbeat { // its commit index is beyond the end of the log
+			err = fmt.Errorf("%w: Raft panicked: %v", ErrLogMismatch, p)
 		} else if p != nil {
 			err = fmt.Errorf("%w: Raft panicked: %v", ErrBroken, p)
 		}
@@ -304,8 +312,9 @@ func (c *Core) handle(e Event) error {
 			c.storage.singleEntry = m.GetType() == raftpb.MsgHeartbeatResp
 			// An error means that the message is from an unknown peer or is stale. Both are
 			// expected.
+			c.inHeartbeat = m.GetType() == raftpb.MsgHeartbeat
 			_ = c.node.Step(m)
-			c.storage.singleEntry = false
+			c.storage.singleEntry, c.inHeartbeat = false, false
 		}
 	case Propose:
 		c.own.start(c, e.Commands)

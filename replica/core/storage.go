@@ -39,13 +39,13 @@ func (s *storage) check() error {
 	if applied+1 < first {
 		return fmt.Errorf("%w: entries are missing: the state machine is at index %d, but the "+
 			"Raft log starts at index %d; restore the state directory, or remove this member "+
-			"from the cluster and add it again", ErrBroken,
+			"from the cluster and add it again", ErrLogMismatch,
 			applied, first)
 	}
 	if applied > last {
 		return fmt.Errorf("%w: the Raft log has lost entries: the state machine is at index %d, "+
 			"but the log ends at index %d; restore the log directory, or remove this member from "+
-			"the cluster and add it again", ErrBroken, applied,
+			"the cluster and add it again", ErrLogMismatch, applied,
 			last)
 	}
 	if applied == 0 {
@@ -58,7 +58,7 @@ func (s *storage) check() error {
 	if group.Term(term) != s.position.Term {
 		return fmt.Errorf("%w: entry %d has term %d in the Raft log but term %d in the state "+
 			"machine: the two do not belong to the same member",
-			ErrBroken, applied, term, s.position.Term)
+			ErrLogMismatch, applied, term, s.position.Term)
 	}
 	return nil
 }

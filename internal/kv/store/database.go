@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/durable"
@@ -182,7 +184,11 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 	opts.Cache = o.blocks.Cache
 	db, err := pebble.Open(o.join(name), opts)
 	if err != nil {
-		if err = wrapOpenError(err); mustExist && isAboutContents(err) {
+		switch err = (oneLine{err}); {
+		case o.hasNewerFormat(name):
+			err = fmt.Errorf("%w: %w: run the newer Kvorum version that wrote it", ErrNewerFormat,
+				err)
+		case mustExist && o.isAboutContents(name, err):
 			err = fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name), err)
@@ -190,23 +196,29 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 	return db, nil
 }
 
-// wrapOpenError wraps an error from pebble.Open. Pebble has no sentinel error for an unknown format
-// version, so that case is recognized by its text.
-func wrapOpenError(err error) error {
-	if strings.Contains(err.Error(), "unknown format major version") {
-		return fmt.Errorf("%w: %w: run the newer Kvorum version that wrote it", ErrNewerFormat,
-			oneLine{err})
+// hasNewerFormat reports whether the named database has a format that this version of Pebble does
+// not support. Pebble has no sentinel error for that.
+func (o Options) hasNewerFormat(name string) bool {
+	text, err := atomicfs.ReadMarker(o.FS, o.join(name), "format-version")
+	if err != nil {
+		return false
 	}
-	return oneLine{err}
+	version, err := strconv.ParseUint(text, 10, 64)
+	return err == nil && version > uint64(pebble.FormatNewest)
 }
 
-// isAboutContents reports whether Pebble failed to open a database because of missing or invalid
-// files. Pebble marks only some of those errors as corruption.
-func isAboutContents(err error) bool {
+// isAboutContents reports whether Pebble failed to open the named database because of missing or
+// invalid files. Pebble marks only some of those errors as corruption, and has no sentinel error
+// for a database that this process has already opened.
+func (o Options) isAboutContents(name string, err error) bool {
 	if errors.As(err, new(interface{ Timeout() bool })) { // an error from a system call
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	return !errors.Is(err, ErrNewerFormat) && !strings.Contains(err.Error(), "lock held")
+	lock, err := o.FS.Lock(o.FS.PathJoin(o.join(name), "LOCK"))
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return lock.Close() == nil
 }
 
 // oneLine wraps a Pebble error and collapses its message to a single line.
