@@ -498,7 +498,7 @@ func (s *Server) Close() error {
 		s.running.Wait()
 		<-s.ended
 		s.closeAudit()
-		s.closed = errors.Join(err, s.dir.Close())
+		s.closed = errors.Join(err, s.store.AfterClose(s.dir.Close))
 	})
 	return s.closed
 }

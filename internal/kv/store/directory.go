@@ -250,6 +250,7 @@ func (s *Store) openGeneration(
 	}
 	g.durable.Store(uint64(pos.Index)) // everything was read from disk
 	g.upgradeFormat(s.opts)
+	s.open.add()
 	return g, pos, nil
 }
 

@@ -333,6 +333,7 @@ func (s *Store) Install(pos group.Position) error {
 	}
 	// Once CURRENT is replaced, a restart opens the new database.
 	if err := s.opts.writePointer(currentFile, pointer{name: p.name}); err != nil {
+		defer s.open.remove()
 		return errors.Join(err, next.db.Close())
 	}
 	s.mu.Lock()

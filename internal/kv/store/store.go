@@ -141,6 +141,7 @@ func (o Options) withDefaults() Options {
 // safe for concurrent use, including concurrently with Apply and Install.
 type Store struct {
 	opts Options
+	open openDatabases
 
 	mu       sync.RWMutex
 	closed   bool
@@ -249,8 +250,47 @@ func (s *Store) release(g *generation) {
 	}
 }
 
+// openDatabases counts the generations that have not been closed.
+type openDatabases struct {
+	mu    sync.Mutex
+	count int
+	last  func() // called when count drops to 0
+}
+
+func (o *openDatabases) add() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.count++
+}
+
+func (o *openDatabases) remove() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.count--; o.count == 0 && o.last != nil {
+		o.last()
+	}
+}
+
+// AfterClose calls release once the store no longer changes its directory. Close does not wait for
+// reads in progress, and their database stays open until they end. If there are none, release is
+// called at once and its error is returned. Call AfterClose at most once, after Close.
+func (s *Store) AfterClose(release func() error) error {
+	s.open.mu.Lock()
+	defer s.open.mu.Unlock()
+	if s.open.count == 0 {
+		return release()
+	}
+	s.open.last = func() {
+		if err := release(); err != nil {
+			s.opts.Logger.Warn("failed to release the data directory", "error", err)
+		}
+	}
+	return nil
+}
+
 // closeGeneration closes a generation that has no references left.
 func (s *Store) closeGeneration(g *generation) {
+	defer s.open.remove()
 	g.monitor.pacer.stop()
 	err := g.db.Close()
 	if g.retired.Load() {

@@ -87,6 +87,12 @@ func (r Recovery) Run(ctx context.Context) (done Recovered, err error) {
 	if err := datadir.Copy(r.FS, r.DataDir, done.Kept); err != nil {
 		return done, err
 	}
+	// The source may be DataDir, whose files change in the background once its database is open.
+	if r.Archive == nil {
+		if err := datadir.Copy(r.FS, r.SourceDir, scratch); err != nil {
+			return done, err
+		}
+	}
 	member, err := r.open(r.DataDir)
 	if err != nil {
 		return done, err
@@ -165,13 +171,10 @@ func (r Recovery) loadArchive(ctx context.Context, scratch string) (*store.Store
 	return state.store, nil
 }
 
-// loadDirectory applies the source's entire Raft log to a copy of its database. That includes
+// loadDirectory applies the source's entire Raft log to its copy in scratch. That includes
 // entries that are not known to be committed, because any of them may have been acknowledged.
 func (r Recovery) loadDirectory(ctx context.Context, scratch string) (*store.Store, error) {
 	r.Step("replaying the Raft log of " + r.SourceDir)
-	if err := datadir.Copy(r.FS, r.SourceDir, scratch); err != nil {
-		return nil, err
-	}
 	source, err := r.open(scratch)
 	if err != nil {
 		return nil, err
