@@ -24,6 +24,9 @@ import (
 // exception is the member's own peer URLs, because a machine's address can change: if they differ
 // from those of the previous start, the member announces the new URLs to the cluster.
 
+// restoreDefaultURL is the default of --initial-advertise-peer-urls in "etcdutl snapshot restore".
+const restoreDefaultURL = "http://localhost:2380"
+
 // compareFlags logs differences between the flags and the member table. It returns the peer URLs to
 // announce, or nil if there is nothing to announce.
 func (s *Server) compareFlags(have *datadir.Identity) ([]string, error) {
@@ -39,12 +42,19 @@ func (s *Server) compareFlags(have *datadir.Identity) ([]string, error) {
 	}
 	urls := slices.Sorted(slices.Values(flags[s.cfg.Name]))
 	text := strings.Join(urls, ",")
+	alone := len(table.Rows) == 1 || s.cfg.ForceNewCluster
 	switch {
 	case text == "" || text == have.PeerURLs && slices.Equal(own.PeerURLs, urls):
 		return nil, nil
+	// A restore without flags has left a URL at which no other member could ever join.
+	case alone && !s.cfg.PeerURLsInferred && text != restoreDefaultURL &&
+		slices.Equal(own.PeerURLs, []string{restoreDefaultURL}):
+		return urls, nil
 	case slices.Equal(own.PeerURLs, urls),
-		// etcd ignores these flags after its first start, so a migration keeps etcd's table.
-		have.PeerURLs == "" && have.Etcd != datadir.Etcd{}:
+		// etcd ignores these flags after its first start, so a migration keeps etcd's table. A
+		// forced new cluster is not a migration: its data may come from another machine.
+		have.PeerURLs == "" && have.Etcd != datadir.Etcd{} && !s.cfg.ForceNewCluster &&
+			have.ForceNew == "":
 		have.PeerURLs = text
 		return nil, s.dir.Write(*have)
 	// The table already matches the listen addresses, so the configured member list predates an

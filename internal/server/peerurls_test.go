@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -217,5 +218,48 @@ func TestStaleInitialCluster(t *testing.T) {
 	}
 	if a.newPeerURLs != nil {
 		t.Errorf("the member is at %q, but announces %q", here, a.newPeerURLs)
+	}
+}
+
+// TestForcedEtcdDirectoryAnnouncesItsURL forces a new cluster from etcd's files of another machine.
+// New members could not reach it at the old URL.
+func TestForcedEtcdDirectoryAnnouncesItsURL(t *testing.T) {
+	content, _ := etcdDir(t)
+	cfg, urls := migrationConfig(diskOf(t, content)), []string{"http://127.0.0.1:22003"}
+	cfg.ForceNewCluster, cfg.InitialClusterSet, cfg.InitialCluster["a"] = true, true, urls
+	s, err := Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	waitFor(t, "the new peer URL", func() bool {
+		own, _ := s.MemberTable().Lookup(s.ID())
+		return slices.Equal(own.PeerURLs, urls)
+	})
+}
+
+// TestPlainRestoreAnnouncesItsURL starts a sole member whose table has the default URL of a restore,
+// although an earlier start has already recorded the flags.
+func TestPlainRestoreAnnouncesItsURL(t *testing.T) {
+	cfg := migrationConfig(vfs.NewMem())
+	cfg.InitialClusterSet = true
+	urls := cfg.InitialCluster["a"]
+	for _, restored := range []bool{false, true} {
+		s, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-s.Ready()
+		waitFor(t, "the peer URL of the flags", func() bool {
+			own, _ := s.MemberTable().Lookup(s.ID())
+			return slices.Equal(own.PeerURLs, urls)
+		})
+		if !restored {
+			_, err = s.memberManager().UpdatePeerURLs(t.Context(), s.ID(),
+				[]string{restoreDefaultURL})
+		}
+		if err = errors.Join(err, s.Close()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
