@@ -219,6 +219,10 @@ func (m *Member) loadArchive() (*restored, error) {
 	if err != nil {
 		return nil, err
 	}
+	if done.Warning != "" {
+		m.cfg.Logger.Warn("the restored state may not be that of the requested time",
+			"reason", done.Warning)
+	}
 	for _, why := range done.Passed {
 		m.cfg.Logger.Warn("skipped a corrupt base snapshot and used an earlier one", "error", why)
 	}

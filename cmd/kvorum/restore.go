@@ -140,6 +140,9 @@ For a cluster of several members, run the command once per member, with the same
 				"so with --keep-revisions its clients can miss changes and fencing tokens go "+
 				"backward; omit the flag if this cluster replaces the old one\n", result.Highest)
 		}
+		if result.Warning != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", result.Warning)
+		}
 		for _, why := range result.Passed {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: restore: %s: used the previous base snapshot "+
 				"and replayed the log from there\n", why)

@@ -476,7 +476,7 @@ func CheckNewest(ctx context.Context, from Store) (err error) {
 
 // CheckNewest returns why Restore would reject a request for the newest state, or nil.
 func (c *Catalog) CheckNewest() error {
-	_, err := c.plan(Point{})
+	_, err := c.plan(Point{}, nil)
 	return err
 }
 

@@ -14,7 +14,7 @@ func (c *Catalog) Last() *History { return c.newest() }
 func (c *Catalog) Replay(
 	ctx context.Context, from Store, after, to Point, into State, progress Progress,
 ) (*Restored, error) {
-	p, err := c.planAfter(after, to)
+	p, err := c.planAfter(after, to, marksFrom(ctx, from))
 	if err != nil {
 		return nil, err
 	}
@@ -22,12 +22,12 @@ func (c *Catalog) Replay(
 }
 
 // planAfter determines the objects that Replay must read.
-func (c *Catalog) planAfter(after, to Point) (*plan, error) {
+func (c *Catalog) planAfter(after, to Point, read markReader) (*plan, error) {
 	h := c.newest()
 	if h == nil {
 		return nil, c.errNoBase()
 	}
-	out, err := h.plan(to)
+	out, err := h.plan(to, read)
 	if err == nil && to == (Point{}) {
 		err = c.checkNewest(h)
 	}
@@ -38,9 +38,13 @@ func (c *Catalog) planAfter(after, to Point) (*plan, error) {
 	if n := len(out.logs); n > 0 {
 		end = out.logs[n-1].To
 	}
+	start, err := h.locate(after, read)
+	if err != nil {
+		return nil, err
+	}
 	out.base = Base{}
 	for _, b := range h.Bases {
-		if after.before(b.Mark) || after.is(b.Mark) {
+		if start.follows(b) || start.is(b.Mark) {
 			out.base = b
 		}
 	}

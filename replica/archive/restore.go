@@ -67,6 +67,9 @@ type Restored struct {
 	HighestIndex group.Index
 	// Passed has the reason for each base snapshot that RestoreAround skipped.
 	Passed []string
+	// Warning is set if the point is a time, and the recorder's clock went backward in the history
+	// that was restored. The result is the best match, but callers should show the warning.
+	Warning string
 }
 
 // Progress is called periodically with the bytes processed and the total. It may be nil.
@@ -91,12 +94,13 @@ type plan struct {
 	history *History
 	base    Base
 	logs    []Log
-	point   Point
+	point   target
 	others  []Mark // for Restored.Others
 }
 
 // plan determines the objects that Restore must read, or fails if the archive lacks the state.
-func (c *Catalog) plan(p Point) (*plan, error) {
+// See History.locate for read.
+func (c *Catalog) plan(p Point, read markReader) (*plan, error) {
 	newest := c.newest()
 	if newest == nil {
 		return nil, c.errNoBase()
@@ -112,7 +116,7 @@ func (c *Catalog) plan(p Point) (*plan, error) {
 		if len(h.Bases) == 0 {
 			continue
 		}
-		found, err := h.plan(p)
+		found, err := h.plan(p, read)
 		switch {
 		case err == nil && out == nil:
 			out = found
@@ -120,6 +124,8 @@ func (c *Catalog) plan(p Point) (*plan, error) {
 			out.others = append(out.others, h.Until)
 		case out == nil && p == (Point{}):
 			return nil, err // never fall back to an older history for the newest state
+		case out == nil && (errors.Is(err, ErrAmbiguousTime) || !errors.Is(err, ErrNoSuchState)):
+			return nil, err
 		case first == nil:
 			first = err
 		}
@@ -138,7 +144,7 @@ func (c *Catalog) plan(p Point) (*plan, error) {
 // SizeOf returns the sizes in bytes of the base snapshot and of the log that Restore would read for
 // p.
 func (c *Catalog) SizeOf(p Point) (base, log int64, err error) {
-	found, err := c.plan(p)
+	found, err := c.plan(p, nil)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -161,17 +167,22 @@ func (p Point) before(m Mark) bool {
 	return true
 }
 
-func (h *History) plan(p Point) (*plan, error) {
+func (h *History) plan(point Point, read markReader) (*plan, error) {
 	missing := func(why string, args ...any) error {
-		return fmt.Errorf("%w: state %s: %s", ErrNoSuchState, p, fmt.Sprintf(why, args...))
+		return fmt.Errorf("%w: state %s: %s", ErrNoSuchState, point, fmt.Sprintf(why, args...))
 	}
-	if p.Time.Equal(h.Until.Time) {
+	if point.Time.Equal(h.Until.Time) {
 		// Treat this as the newest state. Entries after the last mark share its time, and earlier
 		// marks may have later times if the clock went backward.
-		p = Point{}
+		point = Point{}
+	}
+	p, err := h.locate(point, read)
+	if err != nil {
+		return nil, err
 	}
 	first := h.Bases[0]
-	if p.Index > h.Until.Index || p.Label > h.Until.Label || p.Time.After(h.Until.Time) {
+	if p.Index > h.Until.Index || p.Label > h.Until.Label ||
+		p.limit == 0 && p.Time.After(h.Until.Time) {
 		return nil, missing("the archive ends at %s, %s", formatTime(h.Until.Time), h.Until.state())
 	}
 	if !p.before(first.Mark) && !p.is(first.Mark) {
@@ -179,7 +190,7 @@ func (h *History) plan(p Point) (*plan, error) {
 	}
 	out := &plan{history: h, point: p}
 	for _, b := range h.Bases {
-		if p.before(b.Mark) {
+		if p.follows(b) {
 			out.base = b
 		}
 	}
@@ -191,7 +202,7 @@ func (h *History) plan(p Point) (*plan, error) {
 	if n := len(out.logs); n > 0 {
 		last = out.logs[n-1].Last
 	}
-	if out.base.Index != 0 && (p.is(last) || p != (Point{}) && !p.before(last)) {
+	if out.base.Index != 0 && (p.is(last) || point != (Point{}) && !p.before(last)) {
 		return out, nil // the target precedes the gap
 	}
 	for _, b := range h.Bases {
@@ -227,7 +238,7 @@ func Restore(
 	if err != nil {
 		return nil, err
 	}
-	found, err := c.plan(p)
+	found, err := c.plan(p, marksFrom(ctx, from))
 	if err != nil {
 		return nil, err
 	}
@@ -251,7 +262,7 @@ func (p *plan) restore(
 		r.allBytes += l.SizeBytes
 	}
 	r.done.Base, r.done.At, r.done.Group = p.base.Mark, p.base.Mark, p.history.Group
-	r.done.Others = p.others
+	r.done.Others, r.done.Warning = p.others, p.point.warning
 	if err := r.run(); err != nil {
 		err = fmt.Errorf("restore from %s: %w%s", from, err, r.alternatives(err))
 		if isLost(r.baseErr) && p.hasEarlierBase() {
@@ -259,7 +270,7 @@ func (p *plan) restore(
 		}
 		return nil, err
 	}
-	if p.point == (Point{}) {
+	if p.point.Point == (Point{}) {
 		r.done.At.Time = p.history.Until.Time // restoring to this time yields the same state
 	}
 	return &r.done, nil
@@ -449,7 +460,7 @@ func (r *restorer) applyLog(l Log, next group.Index) (end bool, err error) {
 			return end, err
 		}
 	}
-	if r.point == (Point{}) { // the next mark may be far away, and all entries are needed
+	if r.point.Point == (Point{}) { // the next mark may be far away, and all entries are needed
 		return false, r.applyTail()
 	}
 	if r.pendingBytes() < maxPendingBytes {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -76,8 +77,22 @@ func Prune(ctx context.Context, from Store, keep Retention, now time.Time, dry b
 		for i, b := range bases {
 			ages[i] = now.Sub(b.Time)
 		}
-		return ages
+		return inOrder(ages)
 	})
+}
+
+// inOrder lowers each age to that of any earlier base snapshot. Otherwise one snapshot from a clock
+// that was behind would expire everything before it. A negative age is from a clock that was ahead,
+// and says nothing about later snapshots.
+func inOrder(ages []time.Duration) []time.Duration {
+	limit := time.Duration(math.MaxInt64)
+	for i, age := range ages {
+		if age >= 0 {
+			limit = min(limit, age)
+			ages[i] = limit
+		}
+	}
+	return ages
 }
 
 // Truncate removes the objects that are needed only for states before upTo. It keeps the latest
@@ -100,17 +115,28 @@ const thinnedStep = 14 * 24 * time.Hour
 
 // recordedAges returns a function that computes the ages of base snapshots relative to the latest
 // one. A recorder's clock may be or have been far ahead, so each gap between snapshots counts for
-// at most step, the longest gap that occurs during normal recording.
+// at most step, the longest gap that occurs during normal recording. A gap that only makes up for
+// an earlier backward step does not count.
 func recordedAges(step time.Duration) func([]Base, pruned) []time.Duration {
 	return func(bases []Base, before pruned) []time.Duration {
 		ages := make([]time.Duration, len(bases))
-		for i := len(bases) - 2; i >= 0; i-- {
+		behind := time.Duration(0) // by how much the clock has gone backward
+		for i := 1; i < len(bases); i++ {
 			limit := step
-			if b := bases[i]; !before.keepsAllSince(b.Run, b.Index) {
+			if b := bases[i-1]; !before.keepsAllSince(b.Run, b.Index) {
 				limit = max(step, thinnedStep)
 			}
-			passed := bases[i+1].Time.Sub(bases[i].Time)
-			ages[i] = ages[i+1] + min(max(passed, 0), limit)
+			passed := bases[i].Time.Sub(bases[i-1].Time)
+			if behind > 0 && passed > behind/2 {
+				passed, behind = max(passed-behind, 0), 0
+			}
+			if passed < 0 {
+				passed, behind = 0, -passed
+			}
+			ages[i-1] = min(passed, limit)
+		}
+		for i := len(bases) - 2; i >= 0; i-- {
+			ages[i] += ages[i+1]
 		}
 		return ages
 	}

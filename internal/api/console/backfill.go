@@ -75,13 +75,18 @@ func (r *backfill) run(from archive.Store, to *diagnostics.Timeline, ended chan 
 }
 
 // momentsOf derives revision times from the names of the archive's log objects. While there are
-// writes, that gives at least one time per minute.
+// writes, that gives at least one time per minute. The times around a backward step of the clock
+// may be wrong, so the result begins once the clock has passed its earlier maximum.
 func momentsOf(h *archive.History) *diagnostics.Timeline {
-	var out diagnostics.Timeline
+	out, latest := new(diagnostics.Timeline), time.Time{}
 	for _, l := range h.Logs {
-		if l.Last.Label > 0 {
-			out.Record(l.Last.Time, int64(l.Last.Label))
+		switch at := l.Last.Time; {
+		case latest.Sub(at) > time.Second:
+			out = new(diagnostics.Timeline)
+		case l.Last.Label > 0 && !at.Before(latest):
+			out.Record(at, int64(l.Last.Label))
+			latest = at
 		}
 	}
-	return &out
+	return out
 }

@@ -162,7 +162,8 @@ func (g *Gateway) dial(ctx context.Context) (net.Conn, error) {
 	}
 	for i := range g.members {
 		m := g.members[(first+uint64(i))%uint64(len(g.members))]
-		if failed := m.failed.Load(); failed != 0 && time.Since(time.Unix(0, failed)) < g.retry {
+		if failed := m.failed.Load(); failed != 0 &&
+			time.Since(time.Unix(0, failed)).Abs() < g.retry {
 			late = append(late, m)
 		} else if conn := try(m); conn != nil {
 			return conn, nil

@@ -57,8 +57,8 @@ func (a *Archiver) RunRestoreTests(ctx context.Context) {
 // readRetryInterval is the delay between attempts to read the last test result.
 const readRetryInterval = 10 * time.Second
 
-// nextTestDelay returns the time until the next restore test. It is capped at the interval, because
-// the last result may have been recorded by a member with a different clock.
+// nextTestDelay returns the time until the next restore test. The distance from the last result
+// counts in both directions, so that a clock that was far ahead does not suspend the tests.
 func (a *Archiver) nextTestDelay(last archive.Tried) time.Duration {
 	from, step := last.On, a.cfg.TryInterval
 	switch {
@@ -68,7 +68,7 @@ func (a *Archiver) nextTestDelay(last archive.Tried) time.Duration {
 	default:
 		from, step = last.Begun, min(step, retryAfterUnfinished)
 	}
-	return min(time.Until(from.Add(step)), step)
+	return step - time.Since(from).Abs()
 }
 
 // WaitTried blocks until Status includes the result of the last restore test, or ctx is done.

@@ -201,7 +201,7 @@ func (c Cluster) wait(name string) time.Duration {
 
 // streak returns how often the named member has just been replaced in a row.
 func (c Cluster) streak(name string) int {
-	if last := c.State.Last; last.Name == name && c.Now.Sub(last.Time) < streakTimeout {
+	if last := c.State.Last; last.Name == name && c.Now.Sub(last.Time).Abs() < streakTimeout {
 		return last.Streak
 	}
 	return 0

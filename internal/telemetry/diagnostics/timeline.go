@@ -1,6 +1,7 @@
 package diagnostics
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,11 @@ type Timeline struct {
 	mu sync.Mutex
 	// list is sorted by time and revision.
 	list []sample
+	// recorded is the argument of the last call to Record, with its monotonic clock reading.
+	recorded time.Time
+	// stepMillis is the last step of the wall clock, unless it has been undone. The samples from
+	// stepAt on were taken after it.
+	stepMillis, stepAt int64
 }
 
 // sample is the compact form of a RevisionSample.
@@ -43,7 +49,11 @@ func (m *Timeline) Record(now time.Time, revision int64) {
 	at := now.UnixMilli()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for len(m.list) > 0 && m.list[len(m.list)-1].millis >= at { // the clock was set back
+	if last := m.recorded; !last.IsZero() {
+		m.clockStepped(at, (now.Round(0).Sub(last.Round(0)) - now.Sub(last)).Milliseconds())
+	}
+	m.recorded = now
+	for len(m.list) > 0 && m.list[len(m.list)-1].millis >= at {
 		m.list = m.list[:len(m.list)-1]
 	}
 	if len(m.list) > 0 && m.list[len(m.list)-1].revision >= revision {
@@ -53,6 +63,28 @@ func (m *Timeline) Record(now time.Time, revision int64) {
 		m.thin(at)
 	}
 	m.list = append(m.list, sample{at, revision})
+}
+
+// clockStepped converts the samples to a wall clock that has just stepped to the time at. A forward
+// step alone changes nothing, because a suspended machine causes one too.
+func (m *Timeline) clockStepped(at, stepMillis int64) {
+	const tolerance = int64(revisionSampleInterval / time.Millisecond)
+	if max(stepMillis, -stepMillis) <= tolerance {
+		return
+	}
+	sum := m.stepMillis + stepMillis
+	undoes, from := max(sum, -sum) <= tolerance, int64(math.MinInt64)
+	if undoes && stepMillis < 0 {
+		from = m.stepAt
+	}
+	for i := range m.list {
+		if (undoes || stepMillis < 0) && m.list[i].millis >= from {
+			m.list[i].millis += stepMillis
+		}
+	}
+	if m.stepMillis, m.stepAt = stepMillis, at; undoes {
+		m.stepMillis = 0
+	}
 }
 
 // thin drops samples that are too close to their successor. It keeps the oldest sample.

@@ -69,3 +69,23 @@ func TestTimelineIsBounded(t *testing.T) {
 			len(m.list), last)
 	}
 }
+
+// TestTimelineAfterClockStep records three revisions, the second with a wrong clock.
+func TestTimelineAfterClockStep(t *testing.T) {
+	start := time.UnixMilli(1e12)
+	for _, wrong := range []time.Duration{time.Hour, -time.Hour} {
+		var m Timeline
+		m.Record(start, 1)
+		second, third := start.Add(time.Minute+wrong), start.Add(2*time.Minute)
+		m.clockStepped(second.UnixMilli(), wrong.Milliseconds())
+		m.Record(second, 2)
+		m.clockStepped(third.UnixMilli(), -wrong.Milliseconds())
+		m.Record(third, 3)
+		for i := range int64(3) {
+			at := start.Add(time.Duration(i)*time.Minute + time.Second)
+			if got, _ := m.At(at); got.Revision != i+1 {
+				t.Errorf("clock wrong by %v: revision %d in minute %d", wrong, got.Revision, i)
+			}
+		}
+	}
+}
