@@ -126,11 +126,13 @@ type exampleCluster struct {
 	dir      string
 	basePort int
 	stdin    *os.File // of the members
+	// autopilot gives the members the environment of a new installation of the packages.
+	autopilot bool
 }
 
 var exampleHosts = []string{"a", "b", "c"}
 
-func startExampleCluster(t *testing.T) *exampleCluster {
+func startExampleCluster(t *testing.T, autopilot bool) *exampleCluster {
 	config, err := os.ReadFile(filepath.Join("..", "..", "deploy", "systemd", "kvorum.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -140,6 +142,7 @@ func startExampleCluster(t *testing.T) *exampleCluster {
 		t.Fatal(err)
 	}
 	c := &exampleCluster{t: t, dir: t.TempDir(), basePort: freeBase(t), stdin: reader}
+	c.autopilot = autopilot
 	t.Cleanup(func() {
 		for _, host := range exampleHosts {
 			c.run(host, "signal_member KILL")
@@ -202,6 +205,10 @@ func (c *exampleCluster) run(host, script string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-eu", "-c", fakeSystem+script)
 	cmd.Dir, cmd.ExtraFiles, cmd.WaitDelay = c.dir, []*os.File{c.stdin}, 5*time.Second
 	cmd.Env = append(os.Environ(), "HOST="+filepath.Join(c.dir, host), "no_proxy=*")
+	if c.autopilot {
+		cmd.Env = append(cmd.Env, "KVORUM_AUTOPILOT=true",
+			"KVORUM_AUTOPILOT_MARKER="+filepath.Join(c.dir, host, "had-data"))
+	}
 	return cmd.CombinedOutput()
 }
 
@@ -271,7 +278,11 @@ func installKvorum(t *testing.T) {
 }
 
 // TestRunbook executes the procedures of the operations manual against a three-member cluster.
-func TestRunbook(t *testing.T) {
+func TestRunbook(t *testing.T) { testRunbook(t, false) }
+
+func TestRunbookWithAutopilot(t *testing.T) { testRunbook(t, true) }
+
+func testRunbook(t *testing.T, autopilot bool) {
 	installKvorum(t)
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("requires curl")
@@ -281,7 +292,7 @@ func TestRunbook(t *testing.T) {
 	for _, pages := range runbookPages {
 		groups.Go(func() {
 			t.Run(pages[len(pages)-1], func(t *testing.T) {
-				c := startExampleCluster(t)
+				c := startExampleCluster(t, autopilot)
 				for _, page := range pages {
 					c.runPage(page)
 				}

@@ -14,8 +14,7 @@ replicas: 3
 groups: []
 
 # Whether members repair themselves and manage their quota: true, false or auto. With auto, it is on
-# in a new installation, and an upgrade keeps the current setting. Tools that run "helm template",
-# such as Argo CD, cannot tell the two apart: set true or false there.
+# in a new cluster, and an existing cluster keeps its setting, also under "helm template".
 autopilot: auto
 
 # Flags for kvorum serve. See docs/reference/configuration.md.

@@ -62,7 +62,7 @@ func enter(ctx context.Context, cfg *Config, l *listeners) error {
 			return fmt.Errorf("%w: %w while its directory holds etcd's data, or with "+
 				"--force-new-cluster", cfg.Damage, ErrNotRepaired)
 		}
-		return bootstrapOrJoin(ctx, cfg, l)
+		return bootstrapOrJoin(ctx, cfg, l, nil)
 	}
 	id, err := datadir.Verify(s.FS, s.DataDir, s.LogDir)
 	switch {
@@ -71,7 +71,7 @@ func enter(ctx context.Context, cfg *Config, l *listeners) error {
 	case errors.Is(err, datadir.ErrDamaged):
 		return e.repair(ctx, l, id, err)
 	case err != nil || id.Complete && !cfg.rejoins():
-		return bootstrapOrJoin(ctx, cfg, l)
+		return bootstrapOrJoin(ctx, cfg, l, nil)
 	}
 	return e.enterEmpty(ctx, l, id)
 }
@@ -133,18 +133,21 @@ func (e joiner) enterEmpty(ctx context.Context, l *listeners, id datadir.Identit
 	if err == nil {
 		err = dir.Close()
 	}
+	if err == nil { // a replacement that cannot start would block all others
+		err = datadir.CheckUsable(s.FS, s.DataDir, s.LogDir)
+	}
 	if err != nil {
 		return openError(s.DataDir, err)
 	}
 	w := e.newWaiter(l, autopilot.Request{
 		Empty: true, Reason: fmt.Sprintf("the data directory %s is empty", s.DataDir),
-		Cluster: id.Cluster,
+		Cluster: id.Cluster, Earlier: len(e.Entry.Join.At) == 0 && !e.Entry.Existing,
 	}, autopilot.Holdings{})
 	defer w.close()
 	usual, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.polled, cancel)()
-	err = bootstrapOrJoin(usual, e.Config, l)
+	err = bootstrapOrJoin(usual, e.Config, l, w)
 	window := time.Duration(0)
 	if err != nil || s.Join == nil && len(s.InitialCluster) == 1 {
 		// The flags may be outdated. The first member of a cluster that grew later has none that

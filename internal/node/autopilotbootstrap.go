@@ -72,6 +72,9 @@ func (e joiner) probeInitialMember(ctx context.Context, url string) evidence {
 	client, at := e.peerClient(), bootstrap.Address{URL: url}
 	var other autopilot.Request
 	if client.Post(ctx, url, autopilot.Path, autopilot.Poll{}, &other) == nil && other.Empty {
+		if other.Earlier {
+			return noEvidence
+		}
 		return memberIsNew
 	}
 	started := func(m bootstrap.Member) bool { return len(m.ClientURLs) > 0 }

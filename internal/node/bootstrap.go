@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,8 +26,9 @@ const srvTimeout = 30 * time.Second
 type joiner struct{ *Config }
 
 // bootstrapOrJoin migrates an etcd data directory if there is one, and finds the cluster of a
-// member that has no data. It may wait for other members until ctx is canceled.
-func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners) error {
+// member that has no data. It may wait for other members until ctx is canceled. w is nil
+// unless the member has autopilot and an empty directory.
+func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners, w *waiter) error {
 	e := joiner{cfg}
 	e.Server.HasQuorum = e.hasQuorum
 	if err := server.PrepareDataDir(e.Server); err != nil {
@@ -44,7 +46,13 @@ func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners) error {
 	case len(e.Entry.Join.At) > 0:
 		return e.joinByURL(ctx)
 	case e.Entry.Source != nil:
-		return e.bootstrapExpect(ctx, l)
+		if err := w.awaitNoEarlierCluster(ctx, 0); err != nil {
+			return err
+		}
+		if err := e.bootstrapExpect(ctx, l); err != nil || e.Server.Join != nil {
+			return err
+		}
+		return w.awaitNoEarlierCluster(ctx, e.initialClusterID())
 	case e.Entry.Discovery != nil:
 		if err := e.bootstrapByDiscovery(ctx); err != nil {
 			return err
@@ -57,12 +65,21 @@ func bootstrapOrJoin(ctx context.Context, cfg *Config, l *listeners) error {
 	if e.Entry.Existing {
 		return e.joinExisting(ctx)
 	}
+	if err := w.awaitNoEarlierCluster(ctx, e.initialClusterID()); err != nil {
+		return err
+	}
 	if e.Server.Autopilot {
 		if err := e.awaitInitialMembers(ctx, l); err != nil {
 			return err
 		}
 	}
 	return e.checkNotStarted(ctx)
+}
+
+// initialClusterID returns the ID of the cluster that this member would bootstrap.
+func (e joiner) initialClusterID() uint64 {
+	return cmp.Or(e.Server.ClusterID,
+		server.ClusterID(e.Server.InitialCluster, e.Server.InitialClusterToken))
 }
 
 // peerClient returns a client that queries other members with this member's peer TLS and dialer

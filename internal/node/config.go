@@ -56,6 +56,9 @@ type Config struct {
 	Damage error
 	// HasPeers is set if the flags refer to other members, even if Entry is ignored.
 	HasPeers bool
+	// Marker is a file outside the data volume, or empty. With Server.Autopilot, a member creates
+	// it once it has data, and never bootstraps a cluster while it exists.
+	Marker string
 
 	// Set is the Kubernetes StatefulSet whose pods are the members, or nil. A member whose pod is
 	// removed by a scale-down leaves the cluster, and rejoins as a new member when the pod returns.

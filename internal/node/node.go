@@ -74,6 +74,10 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		}
 		return nil, openError(cfg.Server.DataDir, err)
 	}
+	if err := cfg.writeMarker(member.ClusterID()); err != nil {
+		listeners.close()
+		return nil, errors.Join(err, member.Close())
+	}
 	n := &Node{
 		cfg: cfg, member: member, ready: make(chan struct{}), done: make(chan struct{}),
 	}

@@ -8,7 +8,9 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -36,6 +39,8 @@ const (
 type autopilotState struct {
 	// compacting is held while this member proposes a compaction.
 	compacting sync.Mutex
+	// adopted is set if the data directory has adoptedFile.
+	adopted atomic.Bool
 
 	mu sync.Mutex
 	// blocked holds, by member name, why this member cannot have that member replaced.
@@ -64,11 +69,11 @@ type BlockedRepair struct {
 // autopilotView returns nil if autopilot is off and has never acted.
 func (s *Server) autopilotView() *AutopilotView {
 	state := s.store.Autopilot()
-	if !s.cfg.Autopilot && len(state.Journal) == 0 {
+	if !s.autopilotEnabled() && len(state.Journal) == 0 {
 		return nil
 	}
 	v := &AutopilotView{
-		Enabled: s.cfg.Autopilot, Active: s.autopilotActive(), QuotaBytes: state.QuotaBytes,
+		Enabled: s.autopilotEnabled(), Active: s.autopilotActive(), QuotaBytes: state.QuotaBytes,
 		Actions: append([]store.JournalEntry{}, state.Journal...), Blocked: []BlockedRepair{},
 	}
 	s.pilot.mu.Lock()
@@ -104,7 +109,36 @@ func (s *Server) setBlocked(name string, why error) {
 
 // autopilotActive reports whether this member's autopilot may act. The feature level is 0 during a
 // rolling upgrade, and until a migration from etcd is complete.
-func (s *Server) autopilotActive() bool { return s.cfg.Autopilot && s.store.FeatureLevel() >= 1 }
+func (s *Server) autopilotActive() bool {
+	return s.autopilotEnabled() && s.store.FeatureLevel() >= 1
+}
+
+// autopilotEnabled reports whether this member runs with autopilot; see Config.AutopilotIfNew.
+func (s *Server) autopilotEnabled() bool {
+	return s.cfg.Autopilot && (!s.cfg.AutopilotIfNew || s.pilot.adopted.Load() ||
+		s.store.Autopilot().HasRun())
+}
+
+// adoptedFile marks a data directory whose cluster has autopilot. The replicated state shows that
+// only from feature level 1 on, and not after a recovery.
+const adoptedFile = ".autopilot-on"
+
+// adoptAutopilot reads adoptedFile, after creating it if create is set.
+func (s *Server) adoptAutopilot(create bool) error {
+	if !s.cfg.AutopilotIfNew || s.pilot.adopted.Load() {
+		return nil
+	}
+	path := s.cfg.FS.PathJoin(s.cfg.DataDir, adoptedFile)
+	exists, err := durable.Exists(s.cfg.FS, path)
+	if err == nil && !exists && create {
+		exists, err = true, durable.Replace(s.cfg.FS, path, strings.NewReader(""))
+	}
+	if err != nil {
+		return fmt.Errorf("failed to record that the cluster has autopilot: %w", err)
+	}
+	s.pilot.adopted.Store(exists)
+	return nil
+}
 
 // startAutopilot starts autopilot's goroutines. They are separate so that a slow peer does not
 // delay a compaction.
@@ -181,33 +215,34 @@ func (s *Server) ownAutopilotReport() autopilot.Report {
 	r := autopilot.Report{
 		Damage: s.damage(), BudgetBytes: s.memory.Limits.TotalBytes, QuotaBytes: s.Quota(),
 		MachineBytes: budget.MachineMemory(os.DirFS("/")),
-		AutoQuota:    s.cfg.Autopilot && s.cfg.Tuning.QuotaBytes == 0,
+		AutoQuota:    s.autopilotEnabled() && s.cfg.Tuning.QuotaBytes == 0,
 	}
 	if usage, err := s.cfg.FS.GetDiskUsage(s.cfg.DataDir); err == nil {
 		r.DiskBytes = int64(usage.AvailBytes) + s.store.PhysicalBytes()
 		// The quota leaves room for one set of kept files. Unreadable files count as used space.
-		if kept, _ := datadir.ListKept(s.cfg.FS, s.cfg.DataDir, s.cfg.LogDir); len(kept) > 0 {
-			r.DiskBytes += kept[len(kept)-1].SizeBytes
+		kept, _ := datadir.ListKept(s.cfg.FS, s.cfg.DataDir, s.cfg.LogDir)
+		largest := int64(0)
+		for _, k := range kept {
+			largest = max(largest, k.SizeBytes)
 		}
+		r.DiskBytes += largest
+	}
+	if r.Damage == "" && s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
+		r.Damage = errDiverged.Error()
 	}
 	return r
 }
 
-// autopilotReports returns the reports of the members that respond, and whether all that have ever
-// started did.
-func (s *Server) autopilotReports(
-	ctx context.Context,
-) (reports map[group.MemberID]autopilot.Report, all bool) {
-	reports, all = make(map[group.MemberID]autopilot.Report), true
+// autopilotReports returns the reports of the members that respond.
+func (s *Server) autopilotReports(ctx context.Context) map[group.MemberID]autopilot.Report {
+	reports := make(map[group.MemberID]autopilot.Report)
 	for _, r := range s.CollectReports(ctx, autopilotReport, nil) {
 		var report autopilot.Report
-		if r.Err != nil || json.Unmarshal(r.Data, &report) != nil {
-			all = false
-			continue
+		if r.Err == nil && json.Unmarshal(r.Data, &report) == nil {
+			reports[r.ID] = report
 		}
-		reports[r.ID] = report
 	}
-	return reports, all
+	return reports
 }
 
 // damage returns what is wrong with this running member's files, or "". Open files stay usable
@@ -222,10 +257,6 @@ func (s *Server) damage() string {
 	case err == nil && id.Disk != s.disk:
 		return fmt.Sprintf("the files in %s were deleted or replaced while the member was running",
 			s.cfg.DataDir)
-	case slices.ContainsFunc(s.store.Alarms(pb.AlarmType_CORRUPT), func(a *pb.AlarmMember) bool {
-		return a.MemberID == uint64(s.id)
-	}):
-		return "a CORRUPT alarm names this member"
 	}
 	return ""
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -29,6 +28,10 @@ var ErrNeedsRepair = errors.New("the member's data is unusable")
 
 // ErrOutdated is like ErrNeedsRepair, and wraps it, for a data directory that is not corrupt.
 var ErrOutdated = fmt.Errorf("%w", ErrNeedsRepair)
+
+// errDiverged is the reason why a member with readable but different data is not replaced.
+var errDiverged = errors.New("a CORRUPT alarm names this member, but the majority may be the one " +
+	"that is wrong: compare the copies as in \"Recover from data corruption\" in the manual")
 
 // quorumTimeout limits the check whether the cluster has a quorum.
 const quorumTimeout = 2 * time.Second
@@ -50,7 +53,7 @@ func (s *Server) assess(ctx context.Context, table store.MemberTable) autopilot.
 	if err != nil {
 		return c
 	}
-	reports, _ := s.autopilotReports(ctx)
+	reports := s.autopilotReports(ctx)
 	for _, p := range progress {
 		if !p.Active {
 			continue
@@ -189,9 +192,8 @@ func (s *Server) HandleAutopilotPoll(poll autopilot.Poll) autopilot.Request {
 // ownFiles watches this member's data directory. It belongs to one goroutine.
 type ownFiles struct {
 	*Server
-	// recorded is set once the cluster has this member's location, and tidied once the files of
-	// earlier replacements have been deleted.
-	recorded, tidied bool
+	// recorded is the feature level at which the cluster got this member's location, or 0.
+	recorded uint64
 }
 
 func (f *ownFiles) step(ctx context.Context) {
@@ -215,16 +217,18 @@ func (f *ownFiles) step(ctx context.Context) {
 		}
 		return
 	}
+	if f.store.AlarmActive(pb.AlarmType_CORRUPT, f.id) {
+		f.setBlocked(f.cfg.Name, errDiverged)
+		return
+	}
 	f.setBlocked(f.cfg.Name, nil)
 	if own.AutoPromote || table.Config.IsJoint() {
 		return
 	}
-	f.recorded = f.recorded || f.record(ctx) == nil
-	if f.recorded && !f.tidied {
-		f.tidied = true
-		if err := f.discardKept(ctx, table); err != nil {
-			f.cfg.Logger.Warn("autopilot failed to delete the files of earlier replacements",
-				"error", err)
+	if level := f.store.FeatureLevel(); level > f.recorded && f.record(ctx, level) == nil {
+		f.recorded = level
+		if err := f.adoptAutopilot(true); err != nil {
+			f.cfg.Logger.Warn("autopilot will be off after a recovery", "error", err)
 		}
 	}
 }
@@ -243,9 +247,11 @@ func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
 
 // record publishes the location of this member's files, and completes the record of the replacement
 // that added this member.
-func (f *ownFiles) record(ctx context.Context) error {
+func (f *ownFiles) record(ctx context.Context, level uint64) error {
 	location := autopilot.Locate(f.cfg.DataDir, f.cfg.LogDir)
-	location.Member = f.id
+	if location.Member = f.id; level < 2 { // release 0.2.0 would not store the sources
+		location.DataSource, location.LogSource = "", ""
+	}
 	state := f.store.Autopilot()
 	was, known := state.Location(f.id)
 	if was == location {
@@ -266,29 +272,4 @@ func (f *ownFiles) record(ctx context.Context) error {
 			"it has caught up with the leader; "+reason)
 	}
 	return f.act(ctx, &pb.InternalRaftRequest{}, change)
-}
-
-// discardKept deletes kept files except for the newest set. This member has caught up, so they are
-// not the last copy of the data.
-func (f *ownFiles) discardKept(ctx context.Context, table store.MemberTable) error {
-	all, err := datadir.ListKept(f.cfg.FS, f.cfg.DataDir, f.cfg.LogDir)
-	if err != nil || len(all) < 2 {
-		return err
-	}
-	for _, kept := range all[:len(all)-1] {
-		if !autopilot.Redundant(table, kept.Name) {
-			continue
-		}
-		if err := kept.Delete(f.cfg.FS); err != nil {
-			return err
-		}
-		action := command.NewAction(command.ActionDiscard, time.Now(),
-			fmt.Sprintf("deleted %s (%s) on member %s", strings.Join(kept.Paths, " and "),
-				budget.FormatSize(kept.SizeBytes), f.cfg.Name),
-			"the member has caught up, and keeps the files of a later replacement")
-		if f.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{Action: action}) != nil {
-			f.cfg.Logger.Info("autopilot: "+action.Summary, "reason", action.Reason)
-		}
-	}
-	return nil
 }

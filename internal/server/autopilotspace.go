@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -34,6 +35,8 @@ type spaceManager struct {
 	reviewed, indexChecked time.Time
 	// hadSpace is set if the last review found both a NOSPACE alarm and enough space.
 	hadSpace bool
+	// tooSmall lists the members that could not hold the quota at the last review.
+	tooSmall []group.MemberID
 }
 
 func (m *spaceManager) step(ctx context.Context) {
@@ -47,8 +50,8 @@ func (m *spaceManager) step(ctx context.Context) {
 	}
 	if time.Since(m.reviewed) >= quotaInterval {
 		m.reviewed = time.Now()
-		reports, all := m.autopilotReports(ctx)
-		m.adjustQuota(ctx, reports, all)
+		reports := m.autopilotReports(ctx)
+		m.adjustQuota(ctx, reports)
 		m.disarm(ctx, reports)
 	}
 	m.pilot.compacting.Lock()
@@ -132,22 +135,37 @@ func (m *spaceManager) relieveMemory(ctx context.Context) {
 // pruneUrgently reports whether compacted revisions should be removed from the index at the expense
 // of write latency.
 func (s *Server) pruneUrgently() bool {
-	return s.cfg.Autopilot && s.memory.Pressure() >= budget.Shrinking
+	return s.autopilotEnabled() && s.memory.Pressure() >= budget.Shrinking
 }
 
-// adjustQuota makes the automatic quota follow the smallest member.
+// adjustQuota makes the automatic quota follow the resources of a quorum.
 func (m *spaceManager) adjustQuota(
-	ctx context.Context, reports map[group.MemberID]autopilot.Report, all bool,
+	ctx context.Context, reports map[group.MemberID]autopilot.Report,
 ) {
-	var quota autopilot.Quota
-	follows := false
-	for _, row := range m.store.Members() {
+	table, current := m.store.MemberTable(), m.store.Autopilot().QuotaBytes
+	limits, follows := make(map[group.MemberID]autopilot.Quota), false
+	for _, row := range table.Rows {
 		if r, ok := reports[row.ID]; ok {
-			quota.Limit(row.Name, r)
+			limits[row.ID] = autopilot.QuotaFor(row.Name, r)
 			follows = follows || r.AutoQuota
 		}
 	}
-	if follows && quota.Replaces(m.store.Autopilot().QuotaBytes, all) {
+	if !follows {
+		return
+	}
+	quota, changed := autopilot.NextQuota(table.Config, limits, current)
+	var small []group.MemberID
+	for id, limit := range limits {
+		if !limit.Below(quota.Bytes) {
+			continue
+		}
+		if small = append(small, id); !slices.Contains(m.tooSmall, id) {
+			m.cfg.Logger.Warn("autopilot: a member is too small for the quota, and may stop as "+
+				"the database grows; free up or add resources", "reason", limit.Reason,
+				"quota-bytes", quota.Bytes)
+		}
+	}
+	if m.tooSmall = small; changed {
 		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
 			QuotaBytes: quota.Bytes,
 			Action: command.NewAction(command.ActionQuota, time.Now(),

@@ -19,7 +19,7 @@ func (s *Server) Quota() int64 {
 	if q := s.cfg.Tuning.QuotaBytes; q != 0 {
 		return q
 	}
-	if s.cfg.Autopilot {
+	if s.autopilotEnabled() {
 		return cmp.Or(s.store.Autopilot().QuotaBytes, DefaultQuotaBytes)
 	}
 	return DefaultQuotaBytes

@@ -226,6 +226,9 @@ func (s *Server) open() error {
 	if err != nil {
 		return err
 	}
+	if err := s.adoptAutopilot(fresh && s.cfg.Join == nil); err != nil {
+		return err
+	}
 	if fresh {
 		begin := func() error { return s.bootstrap(members) }
 		if s.cfg.Join != nil {

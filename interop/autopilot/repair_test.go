@@ -56,7 +56,6 @@ var faults = []fault{
 	{"delete the Raft log", true, stopped(func(m *member) { m.remove(m.logFiles()) })},
 	{"empty the directory while running", false, (*member).wipe},
 	{"delete the Raft log while running", true, func(m *member) { m.remove(m.logFiles()) }},
-	{"raise a CORRUPT alarm", true, (*member).raiseCorrupt},
 	{"restore a copy of an earlier member", true, (*member).restoreEarlierCopy},
 }
 
@@ -186,6 +185,7 @@ func TestRepairsUnderLoad(t *testing.T) {
 	faults := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
 		return !strings.Contains(f.name, *only)
 	})
+	var kept []string
 	for round := range *rounds {
 		load.awaitProgress()
 		m, f := c.members[random.IntN(len(c.members))], faults[random.IntN(len(faults))]
@@ -196,6 +196,9 @@ func TestRepairsUnderLoad(t *testing.T) {
 		old := c.awaitHealthy().idOf(m.name)
 		for _, each := range c.members {
 			each.markLog()
+		}
+		if strings.HasPrefix(f.name, "restore a copy") { // it replaces the whole directory
+			kept = nil
 		}
 		f.inject(m)
 		began := time.Now()
@@ -211,14 +214,18 @@ func TestRepairsUnderLoad(t *testing.T) {
 			each.awaitLog("(" + v.idOf(m.name) + ") has replaced member")
 		}
 		if f.keeps {
-			m.glob(".autopilot/" + v.idOf(m.name) + "/*")
+			kept = append(kept, m.glob(".autopilot/"+v.idOf(m.name)+"/*")...)
 		}
-		eventually(t, func() error {
-			if kept, _ := filepath.Glob(m.dir + "/.autopilot/*"); len(kept) > 1 {
-				return fmt.Errorf("more than the newest files are kept: %v", kept)
+		for _, path := range kept {
+			_, err := os.Stat(path) // no repair deletes them
+			must(t, err)
+		}
+		if round%4 == 3 { // delete them as an operator would, before they reach their limit
+			for _, each := range c.members {
+				each.remove([]string{each.dir + "/.autopilot"})
 			}
-			return nil
-		})
+			kept = nil
+		}
 	}
 	load.awaitProgress()
 	load.verify()
@@ -227,6 +234,25 @@ func TestRepairsUnderLoad(t *testing.T) {
 			t.Errorf("member %s counts %d replacements in %d rounds", m.name, n, *rounds)
 		}
 	}
+}
+
+// TestCorruptAlarmWaitsForOperator checks that a member with readable data stays until an operator
+// has moved its directory away.
+func TestCorruptAlarmWaitsForOperator(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, false)
+	c.start()
+	m := c.members[2]
+	old := c.awaitHealthy().idOf(m.name)
+	m.raiseCorrupt()
+	m.awaitLog("the majority may be the one that is wrong")
+	if n := c.members[0].actions("replace"); n != 0 {
+		t.Fatalf("%d replacements without an operator", n)
+	}
+	m.kill()
+	must(t, os.Rename(m.dir, m.dir+".failed"))
+	m.start()
+	m.awaitReplaced(old)
 }
 
 // TestTwoOfThreeWiped wipes two members while the third is down. They must neither bootstrap a

@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,21 +17,27 @@ func TestAutopilotOnlyInNewInstallations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	const ifNew = "KVORUM_AUTOPILOT_IF_NEW"
 	for _, c := range []struct {
-		liveArg string // an argument of the existing pods; "" in a new installation
-		value   any
-		want    bool
+		// live is an argument or a variable of the existing pods. It is "" in a new installation,
+		// and under helm template.
+		live  string
+		value any
+		want  string
 	}{
-		{"", "auto", true},
-		{"", false, false},
-		{"serve", "auto", false},
-		{"serve", true, true},
-		{"--autopilot", "auto", true},
-		{"--autopilot", false, false},
+		{"", "auto", ifNew},
+		{"", false, ""},
+		{"", true, "--autopilot"},
+		{"serve", "auto", ""},
+		{"serve", true, "--autopilot"},
+		{"--autopilot", "auto", "--autopilot"},
+		{"--autopilot", false, ""},
+		{ifNew, "auto", ifNew},
+		{ifNew, false, ""},
 	} {
 		var set map[string]any
-		if c.liveArg != "" {
-			pod := map[string]any{"containers": []any{map[string]any{"args": []any{c.liveArg}}}}
+		if c.live != "" {
+			pod := map[string]any{"containers": []any{map[string]any{"args": []any{c.live}}}}
 			set = map[string]any{"spec": map[string]any{"template": map[string]any{"spec": pod}}}
 		}
 		values, err := util.ToRenderValues(chart, map[string]any{"autopilot": c.value},
@@ -43,9 +50,10 @@ func TestAutopilotOnlyInNewInstallations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		on := strings.Contains(files["kvorum/templates/members.yaml"], "- --autopilot\n")
-		if on != c.want {
-			t.Errorf("%+v: autopilot is %t", c, on)
+		found := regexp.MustCompile("--autopilot|"+ifNew).FindAllString(
+			files["kvorum/templates/members.yaml"], -1)
+		if got := strings.Join(found, " "); got != c.want {
+			t.Errorf("%+v: the pods have %q", c, got)
 		}
 	}
 }

@@ -492,3 +492,9 @@ func (r *Recorder) checkAbandoned(ctx context.Context, c *Catalog) error {
 	}
 	return nil
 }
+
+// IsEmpty reports whether no group has begun to record in a store. It needs no key.
+func IsEmpty(ctx context.Context, s Store) (bool, error) {
+	newest, err := newestRun(ctx, s, 0)
+	return newest == 0 && err == nil, err
+}

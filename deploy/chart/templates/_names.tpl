@@ -8,12 +8,14 @@
 {{- $before := dig "metadata" "annotations" "helm-replicas" "" $set }}
 {{- if eq $before (int .Values.replicas | toString) }}{{ $set.spec.replicas }}{{ else }}{{ int .Values.replicas }}{{ end }}
 {{- end }}
-{{- /* "true" if the members run with --autopilot. An upgrade never turns it on by default. */ -}}
+{{- /* Whether the members run with autopilot: "true", "false" or "if-new". Without a live StatefulSet,
+as under helm template, only the members can tell whether their cluster is new. */ -}}
 {{- define "kvorum.autopilot" -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
+{{- $live := toJson (dig "spec" "template" "spec" "containers" (list) $set) }}
 {{- if kindIs "bool" .Values.autopilot }}{{ .Values.autopilot }}
-{{- else if $set }}{{ contains "\"--autopilot\"" (toJson (dig "spec" "template" "spec" "containers" (list) $set)) }}
-{{- else }}{{ not .Release.IsUpgrade }}
+{{- else if and $set (not (contains "KVORUM_AUTOPILOT_IF_NEW" $live)) }}{{ contains "\"--autopilot\"" $live }}
+{{- else }}if-new
 {{- end }}
 {{- end }}
 {{- /* The volume retention policy on scale-down. A cluster scaled to 0 is paused and keeps its volumes. */ -}}

@@ -68,6 +68,9 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- if eq (include "kvorum.autopilot" .) "if-new" }}
+            - {name: KVORUM_AUTOPILOT_IF_NEW, value: "true"}
+            {{- end }}
             {{- with .Values.joinUserSecret }}
             - {name: KVORUM_JOIN_USER, valueFrom: {secretKeyRef: {name: {{ . }}, key: user}}}
             {{- end }}

@@ -16,7 +16,7 @@ type ActionKind string
 const (
 	ActionReplace ActionKind = "replace" // added a learner that replaces a member
 	ActionRejoin  ActionKind = "rejoin"  // the replacement has caught up
-	ActionDiscard ActionKind = "discard" // deleted files that an earlier replacement had kept
+	ActionDiscard ActionKind = "discard" // deleted kept files; only release 0.2.0 does
 	ActionQuota   ActionKind = "quota"   // changed the automatic quota
 	ActionCompact ActionKind = "compact" // compacted the history
 	ActionDisarm  ActionKind = "disarm"  // cleared an alarm
@@ -71,6 +71,10 @@ type Location struct {
 	// DataMount and LogMount are the mount points of the two directories, or empty if unknown.
 	DataMount string `json:"dataMount,omitempty"`
 	LogMount  string `json:"logMount,omitempty"`
+	// DataSource and LogSource are the paths of the two directories within their file systems, or
+	// empty if unknown. They require feature level 2.
+	DataSource string `json:"dataSource,omitempty"`
+	LogSource  string `json:"logSource,omitempty"`
 }
 
 // Autopilot is a change to the replicated state of autopilot. It requires feature level 1. If the
@@ -97,8 +101,8 @@ func decodeAutopilot(b []byte) *Autopilot {
 		a.Action != nil && !a.Action.Valid() {
 		return nil
 	}
-	if l := a.Location; l != nil &&
-		max(len(l.DataDir), len(l.LogDir), len(l.DataMount), len(l.LogMount)) > maxPathBytes {
+	if l := a.Location; l != nil && max(len(l.DataDir), len(l.LogDir), len(l.DataMount),
+		len(l.LogMount), len(l.DataSource), len(l.LogSource)) > maxPathBytes {
 		return nil
 	}
 	return a

@@ -67,6 +67,9 @@ func (p Autopilot) Sequence() uint64 {
 	return p.Journal[len(p.Journal)-1].Sequence
 }
 
+// HasRun reports whether a member of the cluster has run with autopilot.
+func (p Autopilot) HasRun() bool { return len(p.Locations)+len(p.Journal) > 0 }
+
 // Location returns where a member last reported its files, and whether it has reported them.
 func (p Autopilot) Location(id group.MemberID) (command.Location, bool) {
 	for _, l := range p.Locations {

@@ -10,7 +10,7 @@ import (
 // maxReplaceInterval limits --autopilot-replace-interval.
 const maxReplaceInterval = 30 * 24 * time.Hour
 
-// addAutopilot reads --autopilot and --autopilot-replace-interval.
+// addAutopilot reads --autopilot and the flags that start with it.
 func (s *builder) addAutopilot() error {
 	f := s.flags
 	interval := f.Duration("autopilot-replace-interval")
@@ -19,6 +19,14 @@ func (s *builder) addAutopilot() error {
 			"most %v", interval, maxReplaceInterval)
 	}
 	s.Server.Autopilot, s.Server.Tuning.ReplaceInterval = f.Bool("autopilot"), interval
+	if f.Bool("autopilot-if-new") && !f.Given("autopilot") {
+		s.Server.Autopilot, s.Server.AutopilotIfNew = true, true
+	}
+	if s.Marker = f.Text("autopilot-marker"); s.Marker != "" && s.Server.Autopilot &&
+		isWithinOrTimeout(s.Marker, s.Server.DataDir) {
+		return usage.Errorf("--autopilot-marker %s is inside the data directory and would be "+
+			"lost with it: choose a path on another disk", s.Marker)
+	}
 	s.HasPeers = len(s.Server.InitialCluster) > 1 || f.Number("bootstrap-expect") > 1 ||
 		f.Text("join")+f.Text("discovery-srv")+f.Text("discovery-endpoints") != ""
 	for _, u := range s.Server.InitialCluster[s.Server.Name] {

@@ -100,6 +100,13 @@ var effects = map[string]struct {
 	"autopilot": {
 		"--autopilot", func(s *node.Config) any { return s.Server.Autopilot }, "false", "true",
 	},
+	"autopilot-if-new": {
+		"--autopilot-if-new", func(s *node.Config) any { return s.Server.AutopilotIfNew }, "false",
+		"true",
+	},
+	"autopilot-marker": {
+		"--autopilot-marker=/m", func(s *node.Config) any { return s.Marker }, "", "/m",
+	},
 	"autopilot-replace-interval": {
 		"--autopilot-replace-interval=1m",
 		func(s *node.Config) any { return s.Server.Tuning.ReplaceInterval }, "5s", "1m0s",

@@ -577,6 +577,12 @@ var table = []Flag{
 		Help: "Replace members that have lost their data, derive the quota from the members' " +
 			"disks and memory, compact the history near the quota, and clear the NOSPACE alarm; " +
 			"set it on all members"},
+	{Name: "autopilot-if-new", Kind: Bool, Group: Own, Default: "false",
+		Help: "Unless --autopilot is set, turn it on only in a new cluster or in one that has " +
+			"run with it"},
+	{Name: "autopilot-marker", Group: Own,
+		Help: "File outside the data volume that a member with --autopilot creates once it has " +
+			"data; while it exists, the member never bootstraps a new cluster"},
 	{Name: "autopilot-replace-interval", Kind: Duration, Group: Own, Default: "5s",
 		Help: "Minimum time between two replacements by --autopilot; it doubles for a member " +
 			"that is replaced more than three times in a row"},

@@ -75,6 +75,9 @@ func TestR44Plan(t *testing.T) {
 		"unmounted": {
 			func(_ *Cluster, r *Request) { r.Location.DataMount = "/" }, 0, ErrMismatch,
 		},
+		"mounts unreadable": {
+			func(_ *Cluster, r *Request) { r.Location.DataMount = "" }, 0, ErrMismatch,
+		},
 		"new disk": {
 			func(_ *Cluster, r *Request) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
 		},
@@ -144,23 +147,76 @@ func TestR44RateLimit(t *testing.T) {
 	}
 }
 
-func TestQuota(t *testing.T) {
-	var q Quota
-	q.Limit("a", Report{DiskBytes: 8 << 30, MachineBytes: 16 << 30})
+func TestQuotaFor(t *testing.T) {
+	q := QuotaFor("a", Report{DiskBytes: 8 << 30, MachineBytes: 16 << 30})
 	if q.Bytes != 2<<30 || !strings.Contains(q.Reason, "a has 8GiB of disk") {
 		t.Errorf("got %+v", q)
 	}
-	q.Limit("b", Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, MachineBytes: 1 << 20})
-	q.Limit("unknown", Report{})
+	q = QuotaFor("b", Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, MachineBytes: 1 << 20})
 	if q.Bytes != 1<<30 || !strings.Contains(q.Reason, "b has 512MiB of memory budget") {
 		t.Errorf("got %+v", q)
 	}
-	if q.Replaces(1000<<20, true) || q.Replaces(512<<20, false) || !q.Replaces(512<<20, true) ||
-		!q.Replaces(2<<30, false) {
-		t.Error("the quota must change only in large steps, and rise only with all reports")
+	if QuotaFor("c", Report{DiskBytes: 1}).Bytes != MinQuotaBytes ||
+		QuotaFor("unknown", Report{}).Bytes != 0 {
+		t.Error("a known quota must have the minimum, and an unknown one must be 0")
 	}
-	if q.Limit("c", Report{DiskBytes: 1}); q.Bytes != MinQuotaBytes {
-		t.Errorf("got %+v", q)
+}
+
+func TestMinorityDoesNotLimitTheQuota(t *testing.T) {
+	for name, c := range map[string]struct {
+		limits        []int64 // of the voters; 0 if one does not respond
+		witness       group.MemberID
+		current, want int64 // want is 0 if the quota stays
+	}{
+		"first":                   {[]int64{900, 1000, 10}, 0, 0, 900},
+		"first without a quorum":  {[]int64{900, 0, 0}, 0, 0, 0},
+		"one disk fills":          {[]int64{1000, 1000, 10}, 0, 1000, 0},
+		"one fills, one is down":  {[]int64{1000, 0, 10}, 0, 1000, 0},
+		"two disks fill":          {[]int64{1000, 20, 10}, 0, 1000, 20},
+		"the full one is stopped": {[]int64{1000, 1000, 0}, 0, 10, 1000},
+		"one large disk":          {[]int64{5000, 0, 1000}, 0, 1000, 0},
+		"small change":            {[]int64{1050, 1050, 950}, 0, 1000, 0},
+		"two of five":             {[]int64{10, 10, 1000, 1000, 1000}, 0, 1000, 0},
+		"pair":                    {[]int64{1000, 10}, 0, 1000, 10},
+		"pair with a witness":     {[]int64{1000, 10}, 99, 1000, 0},
+	} {
+		config := group.Configuration{Witness: c.witness, Learners: []group.MemberID{50}}
+		limits := map[group.MemberID]Quota{50: {Bytes: 1}}
+		for i, limit := range c.limits {
+			config.Voters = append(config.Voters, group.MemberID(i+1))
+			limits[group.MemberID(i+1)] = Quota{Bytes: limit}
+		}
+		got, changed := NextQuota(config, limits, c.current)
+		if changed != (c.want != 0) || changed && got.Bytes != c.want {
+			t.Errorf("%s: got %d, %t, want %d", name, got.Bytes, changed, c.want)
+		}
+	}
+}
+
+// TestContainerVolumes starts a member whose /data is a volume, with different mounts on the host.
+func TestContainerVolumes(t *testing.T) {
+	location := func(root string) command.Location {
+		l := command.Location{Member: 3, DataDir: "/data"}
+		l.DataMount, l.DataSource = mountPoint("1 0 0:50 / / rw - overlay overlay rw\n"+
+			"2 1 8:1 "+root+" /data rw - ext4 /dev/sdb rw\n", l.DataDir)
+		return l
+	}
+	for name, tc := range map[string]struct {
+		was, now string
+		err      error
+	}{
+		"emptied":               {"/kvorum", "/kvorum", nil},
+		"new block volume":      {"/", "/", nil},
+		"new local volume":      {"/opt/volumes/pvc-1", "/opt/volumes/pvc-2", nil},
+		"host disk unmounted":   {"/kvorum", "/mnt/disk/kvorum", ErrMismatch},
+		"whole disk unmounted":  {"/", "/data", ErrMismatch},
+		"driver failed to bind": {"/", "/var/lib/kubelet/pods/1/volumes/csi/mount", ErrMismatch},
+	} {
+		c, r := threeMembers()
+		c.State.Locations[0], r.Location = location(tc.was), location(tc.now)
+		if _, err := plan(c, r); !errors.Is(err, tc.err) {
+			t.Errorf("%s: got %v, want %v", name, err, tc.err)
+		}
 	}
 }
 
@@ -187,7 +243,7 @@ func TestMountPoint(t *testing.T) {
 	for path, want := range map[string]string{
 		"/mnt/my disk/data": "/mnt/my disk", "/mnt/my disk": "/mnt/my disk", "/mnt/my disk2": "/",
 	} {
-		if got := mountPoint(info, path); got != want {
+		if got, _ := mountPoint(info, path); got != want {
 			t.Errorf("%s is on %q, want %q", path, got, want)
 		}
 	}

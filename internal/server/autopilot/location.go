@@ -16,9 +16,9 @@ func Locate(dataDir, logDir string) command.Location {
 	if abs, err := filepath.Abs(dataDir); err == nil {
 		l.DataDir = abs
 	}
-	l.DataMount = mountPoint(string(mounts), resolve(l.DataDir))
+	l.DataMount, l.DataSource = mountPoint(string(mounts), resolve(l.DataDir))
 	if logDir != "" {
-		l.LogMount = mountPoint(string(mounts), resolve(logDir))
+		l.LogMount, l.LogSource = mountPoint(string(mounts), resolve(logDir))
 	}
 	return l
 }
@@ -35,18 +35,20 @@ func resolve(path string) string {
 // unescapeMount reverses the escaping of paths in proc_pid_mountinfo(5).
 var unescapeMount = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// mountPoint returns the innermost mount point in mountinfo that contains path, or "".
-func mountPoint(mountinfo, path string) (innermost string) {
+// mountPoint returns the innermost mount point in mountinfo that contains path, and the path
+// within the mounted file system. Of several mounts at one point, the last one is visible.
+func mountPoint(mountinfo, path string) (innermost, source string) {
 	for line := range strings.Lines(mountinfo) {
 		fields := strings.Split(line, " ")
 		if len(fields) < 5 {
 			continue
 		}
-		if at := unescapeMount.Replace(fields[4]); contains(at, path) && len(at) > len(innermost) {
+		if at := unescapeMount.Replace(fields[4]); contains(at, path) && len(at) >= len(innermost) {
 			innermost = at
+			source = filepath.Join(unescapeMount.Replace(fields[3]), strings.TrimPrefix(path, at))
 		}
 	}
-	return innermost
+	return innermost, source
 }
 
 // contains reports whether path is dir or is below it.

@@ -50,6 +50,9 @@ type Request struct {
 	// Empty is set if there are no files. Reason describes the damage or the empty directory.
 	Empty  bool   `json:"empty,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// Earlier is set with Empty while the process has, or has not ruled out, evidence of an earlier
+	// cluster. Its empty directory then does not show that the cluster is new.
+	Earlier bool `json:"earlier,omitempty"`
 	// Cluster and Member are from the directory's identity, or 0 if that is unreadable.
 	Cluster  uint64           `json:"cluster,omitempty"`
 	Member   group.MemberID   `json:"member,omitempty"`

@@ -23,8 +23,7 @@ const (
 	freeStreak    = 2
 	maxDoublings  = 7
 	streakTimeout = time.Hour
-	// MaxKept limits the sets of kept files in one data directory. They accumulate only while the
-	// replacements fail to catch up.
+	// MaxKept limits the sets of kept files in one data directory. Only an operator deletes them.
 	MaxKept = 8
 	// spareBytes is the free space that a new member needs in addition to the database.
 	spareBytes = 128 << 20
@@ -138,13 +137,29 @@ func (c Cluster) checkIdentity(old store.Member, r Request) error {
 		return mismatch("no disk is mounted at %q: mount it and restart the member", was.DataMount)
 	case unmounted(was.LogMount, now.LogMount):
 		return mismatch("no disk is mounted at %q: mount it and restart the member", was.LogMount)
+	case fellBack(was.DataSource, now.DataSource):
+		return mismatch(volumeMoved, now.DataDir, now.DataSource, was.DataSource)
+	case fellBack(was.LogSource, now.LogSource):
+		return mismatch(volumeMoved, now.LogDir, now.LogSource, was.LogSource)
 	}
 	return nil
 }
 
 // unmounted reports whether a directory that was on the mount point was has fallen back to another
 // file system. A new mount point further down is a new disk.
-func unmounted(was, now string) bool { return was != "" && now != "" && !contains(was, now) }
+// Mounts that were known and can no longer be read count as missing.
+func unmounted(was, now string) bool { return was != "" && !contains(was, now) }
+
+const volumeMoved = "%q is now the directory %q of its file system, instead of %q: mount the " +
+	"disk behind the volume, and restart the container"
+
+// fellBack is like unmounted for a container's volume, which is a mount point even if its disk is
+// not mounted on the host. The volume is then a directory of the host's own file system, and so
+// lies deeper in its file system than before. A new disk or a new volume of the same kind does not.
+func fellBack(was, now string) bool {
+	depth := func(path string) int { return strings.Count(strings.TrimSuffix(path, "/"), "/") }
+	return was != "" && depth(now) > depth(was)
+}
 
 // MayReplace returns an error unless the cluster can replace the member now: the others form a
 // healthy quorum, no other replacement is in progress, and the rate limit allows it.
@@ -241,12 +256,4 @@ func (c Cluster) change(old store.Member, r Request, newID group.MemberID) *memb
 	}
 	change.New = []store.Member{added}
 	return change
-}
-
-// Redundant reports whether the kept files with the given name may be deleted by a member that has
-// caught up with this table: they were replaced by a member of this very cluster (invariant R45).
-func Redundant(t store.MemberTable, name string) bool {
-	text, _, _ := strings.Cut(name, "-")
-	id, err := group.ParseMemberID(text)
-	return err == nil && t.Removed(id) && name == KeptName(id, t.Lineage)
 }

@@ -1,9 +1,12 @@
 package autopilot
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -46,12 +49,12 @@ type Quota struct {
 	Reason string
 }
 
-// Limit lowers the quota to what the named member can hold. The zero Quota has no limit yet.
-func (q *Quota) Limit(name string, r Report) {
+// QuotaFor returns the quota that the named member can hold, or zero if its resources are unknown.
+func QuotaFor(name string, r Report) (q Quota) {
 	lower := func(resource string, size, quota int64) {
 		if quota = max(quota&^(1<<20-1), MinQuotaBytes); size > 0 &&
 			(q.Bytes == 0 || quota < q.Bytes) {
-			*q = Quota{quota, fmt.Sprintf("member %s has %s of %s", name, budget.FormatSize(size),
+			q = Quota{quota, fmt.Sprintf("member %s has %s of %s", name, budget.FormatSize(size),
 				resource)}
 		}
 	}
@@ -61,14 +64,40 @@ func (q *Quota) Limit(name string, r Report) {
 	} else {
 		lower("memory", r.MachineBytes, r.MachineBytes/machineShare*memoryFactor)
 	}
+	return q
 }
 
-// Replaces reports whether q should replace the current quota, which is 0 if there is none. Unless
-// all members have reported, the quota only falls, because a missing member may be the smallest.
-func (q Quota) Replaces(currentBytes int64, allReported bool) bool {
+// NextQuota returns the highest quota that a quorum can hold, and whether it should replace the
+// current one, which is 0 if there is none. A minority that runs out of space therefore does not
+// stop the cluster's writes. A voter without an entry in limits is assumed to hold the current
+// quota, and a witness holds any.
+func NextQuota(
+	config group.Configuration, limits map[group.MemberID]Quota, currentBytes int64,
+) (next Quota, changed bool) {
+	voters := slices.Concat(config.Voters, config.VotersOutgoing)
+	limitOf := func(id group.MemberID) Quota {
+		return cmp.Or(limits[id], Quota{Bytes: currentBytes})
+	}
+	slices.SortStableFunc(voters, func(a, b group.MemberID) int {
+		return cmp.Compare(limitOf(b).Bytes, limitOf(a).Bytes)
+	})
+	holders := []group.MemberID{config.Witness, config.WitnessOutgoing}
+	for _, id := range voters {
+		if !slices.Contains(holders, id) {
+			holders = append(holders, id)
+		}
+		if config.IsQuorum(holders...) {
+			next = limitOf(id)
+			break
+		}
+	}
 	step := currentBytes / 100 * quotaStepPercent
-	return q.Bytes != 0 && (currentBytes == 0 || q.Bytes < currentBytes-step ||
-		allReported && q.Bytes > currentBytes+step)
+	return next, next.Below(currentBytes) || next.Bytes > currentBytes+step
+}
+
+// Below reports whether q is known, and lower than quotaBytes by more than the smallest change.
+func (q Quota) Below(quotaBytes int64) bool {
+	return q.Bytes != 0 && q.Bytes < quotaBytes-quotaBytes/100*quotaStepPercent
 }
 
 // Usage is the logical size of a database. HistoryBytes is the part that a compaction can discard.

@@ -7,11 +7,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // keptDir holds the files of members that autopilot replaced, one subdirectory for each
@@ -100,10 +97,9 @@ type Kept struct {
 	// Paths has one directory for each file system.
 	Paths     []string
 	SizeBytes int64
-	Time      time.Time
 }
 
-// ListKept returns the kept files of a data directory, oldest first.
+// ListKept returns the kept files of a data directory.
 func ListKept(fs vfs.FS, path, walDir string) (all []Kept, err error) {
 	d := locate(fs, path)
 	d.SetLogDir(walDir)
@@ -114,19 +110,14 @@ func ListKept(fs vfs.FS, path, walDir string) (all []Kept, err error) {
 		}
 		for _, name := range names {
 			dir := fs.PathJoin(root, name)
-			info, err := fs.Stat(dir)
-			if err != nil {
-				return nil, err
-			}
 			i := slices.IndexFunc(all, func(k Kept) bool { return k.Name == name })
 			if i < 0 {
-				i, all = len(all), append(all, Kept{Name: name, Time: info.ModTime()})
+				i, all = len(all), append(all, Kept{Name: name})
 			}
 			all[i].Paths = append(all[i].Paths, dir)
 			all[i].SizeBytes += treeBytes(fs, dir, emptyDepth+1)
 		}
 	}
-	slices.SortFunc(all, func(a, b Kept) int { return a.Time.Compare(b.Time) })
 	return all, nil
 }
 
@@ -144,12 +135,4 @@ func treeBytes(fs vfs.FS, path string, depth int) (total int64) {
 		total += treeBytes(fs, fs.PathJoin(path, name), depth-1)
 	}
 	return total
-}
-
-// Delete deletes the files.
-func (k Kept) Delete(fs vfs.FS) (err error) {
-	for _, path := range k.Paths {
-		err = errors.Join(err, fs.RemoveAll(path), durable.SyncDir(fs, fs.PathDir(path)))
-	}
-	return err
 }
