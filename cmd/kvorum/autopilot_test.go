@@ -24,7 +24,8 @@ func TestAutopilotBootstrapNeedsNoEvidence(t *testing.T) {
 			var members []*served
 			var initial []string
 			for _, name := range []string{"a", "b"}[:c.members] {
-				s, peer := newMember(t, volumes, name, "--autopilot", flag+"="+outside, stableLeader)
+				s, peer := newMember(t, volumes, name, "--autopilot", flag+"="+outside,
+					stableLeader)
 				members, initial = append(members, s), append(initial, name+"="+peer)
 			}
 			a := members[0]
@@ -53,7 +54,8 @@ func TestAutopilotBootstrapNeedsNoEvidence(t *testing.T) {
 			must(t)(nil, os.Rename(volumes, volumes+".unmounted"))
 			each(func(s *served) { s.run(t) })
 			each(func(s *served) { s.log.await(t, "autopilot does not bootstrap", c.reason) })
-			if status, _ := httpDo(t, http.MethodGet, "http://"+a.client+"/livez", ""); status != 200 {
+			status, _ := httpDo(t, http.MethodGet, "http://"+a.client+"/livez", "")
+			if status != http.StatusOK {
 				t.Errorf("/livez of a waiting member: %d", status)
 			}
 			each((*served).halt)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -26,6 +27,8 @@ const (
 	slowEvidence = 10 * time.Second
 )
 
+var errSlowEvidence = errors.New("the witness or the archive does not respond")
+
 // waitsForVolume is the probe response of a member that is held back by evidence.
 const waitsForVolume = "the data directory is empty, but there may be an earlier cluster; " +
 	"autopilot does not bootstrap a new one"
@@ -48,19 +51,19 @@ func (w *waiter) awaitNoEarlierCluster(ctx context.Context, cluster uint64) erro
 					"--autopilot=false")
 		}
 	}
+	var result chan error // of the search in progress; a file system may hang
 	for {
-		result := make(chan error, 1)
-		go func() { result <- w.findEvidence(ctx, cluster) }() // a file system may hang
-		var err error
-		for done := false; !done; {
-			select {
-			case err = <-result:
-				done = true
-			case <-time.After(slowEvidence):
-				report("the witness or the archive does not respond")
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+		if result == nil {
+			result = make(chan error, 1)
+			go func(to chan<- error) { to <- w.findEvidence(ctx, cluster) }(result)
+		}
+		err := errSlowEvidence
+		select {
+		case err = <-result:
+			result = nil
+		case <-time.After(slowEvidence):
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 		if err == nil {
 			w.mu.Lock()

@@ -76,8 +76,8 @@ type Config struct {
 	HoldUpgrade bool
 	// Autopilot replaces members that have lost their data and manages the quota; see autopilot.go.
 	Autopilot bool
-	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a member
-	// has run with autopilot. Config.Autopilot must be set too.
+	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
+	// member has run with autopilot. Autopilot must be set too.
 	AutopilotIfNew bool
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package preference.

@@ -238,8 +238,8 @@ func TestForcedEtcdDirectoryAnnouncesItsURL(t *testing.T) {
 	})
 }
 
-// TestPlainRestoreAnnouncesItsURL starts a sole member whose table has the default URL of a restore,
-// although an earlier start has already recorded the flags.
+// TestPlainRestoreAnnouncesItsURL starts a sole member whose table has the default URL of a
+// restore, although an earlier start has already recorded the flags.
 func TestPlainRestoreAnnouncesItsURL(t *testing.T) {
 	cfg := migrationConfig(vfs.NewMem())
 	cfg.InitialClusterSet = true

@@ -12,9 +12,9 @@ import (
 )
 
 // Copy creates a data directory at to, in the flat layout, with the data of the stopped member at
-// from. The caller must hold the lock of from, and must not have opened its database, because Pebble
-// deletes files in the background. Database tables never change, so they become hard links where
-// possible.
+// from. The caller must hold the lock of from, and must not have opened its database, because
+// Pebble deletes files in the background. Database tables never change, so they become hard links
+// where possible.
 func Copy(fs vfs.FS, from, to string) error {
 	id, err := ReadIdentity(fs, from)
 	if err != nil {
