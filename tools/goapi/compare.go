@@ -19,7 +19,7 @@ var errIncompatible = errors.New("the Go API is incompatible with a release: res
 
 // compare prints the incompatible API changes since each release.
 func compare(root string, releases []string) error {
-	now, err := load(root, nil)
+	now, err := load(root)
 	if err != nil {
 		return err
 	}
@@ -79,19 +79,17 @@ func loadReleased(
 		}
 	}
 	module := now[0].Module
+	var paths []string
 	for _, f := range a.Files {
+		paths = append(paths, f.Name)
 		dir := filepath.Join(module.Dir,
 			filepath.FromSlash(strings.TrimPrefix(f.Name, module.Path)))
 		overlay[filepath.Join(dir, "released_api.go")] = f.Data
 	}
-	pkgs, err := load(root, overlay)
+	pkgs, err := loadPaths(root, paths, overlay)
 	if err != nil {
 		return nil, err
 	}
-	// drop packages added since the release
-	pkgs = slices.DeleteFunc(pkgs, func(p *packages.Package) bool {
-		return !slices.ContainsFunc(a.Files, func(f txtar.File) bool { return f.Name == p.PkgPath })
-	})
 	if len(pkgs) != len(a.Files) {
 		return nil, fmt.Errorf("loaded only %d of %d packages", len(pkgs), len(a.Files))
 	}

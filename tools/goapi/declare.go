@@ -17,11 +17,33 @@ const loadMode = packages.NeedName | packages.NeedFiles | packages.NeedTypes |
 	packages.NeedImports | packages.NeedSyntax |
 	packages.NeedTypesInfo | packages.NeedExportFile | packages.NeedModule
 
-// load returns the public packages of the module in root.
-func load(root string, overlay map[string][]byte) ([]*packages.Package, error) {
+// importable returns the packages of the module in root that another module can import.
+func importable(root string) (paths []string, err error) {
 	pkgs, err := packages.Load(
-		&packages.Config{Mode: loadMode, Dir: root, Overlay: overlay},
-		publicPackages...)
+		&packages.Config{Mode: packages.NeedName | packages.NeedFiles, Dir: root}, "./...")
+	for _, p := range pkgs {
+		internal := slices.Contains(strings.Split(p.PkgPath, "/"), "internal")
+		if !internal && p.Name != "main" && len(p.GoFiles) > 0 {
+			paths = append(paths, p.PkgPath)
+		}
+	}
+	return paths, err
+}
+
+// load returns the importable packages of the module in root.
+func load(root string) ([]*packages.Package, error) {
+	paths, err := importable(root)
+	if err != nil {
+		return nil, err
+	}
+	return loadPaths(root, paths, nil)
+}
+
+func loadPaths(
+	root string, paths []string, overlay map[string][]byte,
+) ([]*packages.Package, error) {
+	pkgs, err := packages.Load(
+		&packages.Config{Mode: loadMode, Dir: root, Overlay: overlay}, paths...)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +60,7 @@ func load(root string, overlay map[string][]byte) ([]*packages.Package, error) {
 }
 
 func writeAPI(root, file string) error {
-	pkgs, err := load(root, nil)
+	pkgs, err := load(root)
 	if err != nil {
 		return err
 	}

@@ -11,9 +11,6 @@ import (
 	"os"
 )
 
-// publicPackages lists the packages that the compatibility guarantee covers.
-var publicPackages = []string{".", "./client/...", "./hammer", "./host/...", "./replica/..."}
-
 func main() {
 	write := flag.String("write", "", "write the API to this `file`")
 	root := flag.String("root", "..", "the module's `directory`")
