@@ -109,7 +109,11 @@ type Limits struct {
 	// if lost in the network. An empty inbox always accepts one delivery.
 	InboxBytes int64
 	// WaitTicks, if set, limits how long a proposal or read waits, regardless of its context.
-	// Unlike a context deadline, it needs no timer per request. By default there is no limit.
+	// Unlike a context deadline, it needs no timer per request.
+	//
+	// By default, a request waits until its deadline. A request without a deadline fails after
+	// DefaultWaitTicks in which the group has committed nothing, as it does without a quorum. A
+	// negative value removes that limit.
 	WaitTicks int
 	// LogKeepBytes is the amount of log retained for lagging followers even if the local state
 	// machine no longer needs it.
@@ -146,8 +150,8 @@ const (
 	DefaultSegmentBytes    = 16 << 20
 )
 
-// DefaultWaitTicks is a suggested value for Limits.WaitTicks: 10 s with the default tick interval.
-// It applies only if it is set explicitly.
+// DefaultWaitTicks is how long a request without a deadline waits for a quorum: 10 s with the
+// default tick interval. See Limits.WaitTicks.
 const DefaultWaitTicks = 100
 
 // MaxCommandBytes is the upper bound for Limits.CommandBytes, BatchBytes and Core.AppendBytes. It

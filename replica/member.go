@@ -160,6 +160,11 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 	m := &Member{cfg: cfg, log: log, stop: make(chan struct{}), done: make(chan struct{})}
 	m.witness = newWitnessIO(m)
 	m.historyFile.member, m.historyFile.name = m, history.File
+	limits, outageTicks := driver.Limits(cfg.Limits), 0
+	if limits.WaitTicks == 0 {
+		outageTicks = DefaultWaitTicks
+	}
+	limits.WaitTicks = max(limits.WaitTicks, 0)
 	var err error
 	m.driver, err = driver.New(driver.Config{
 		ID: cfg.ID, Log: log, StateMachine: cfg.StateMachine,
@@ -169,32 +174,55 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining,
 		Witness: m.witness, WitnessRecord: savedWitnessRecord(cfg),
 		SaveHistory: m.historyFile.save, SavedHistory: savedHistory(cfg),
-		Limits: driver.Limits(cfg.Limits), Logger: cfg.Logger, Now: time.Now,
+		Limits: limits, OutageTicks: outageTicks, Logger: cfg.Logger, Now: time.Now,
 	})
 	return m, err
 }
 
 // Propose replicates command and returns the state machine's result once it has been applied on
 // this member. It can be called on any member. The caller must not modify command until Propose
-// returns. It waits until ctx is done, even without a leader (but see Limits.WaitTicks). See the
-// package documentation for the errors.
+// returns. Without a quorum, it waits until the deadline of ctx, or as Limits.WaitTicks describes.
+// See the package documentation for the errors.
 func (m *Member) Propose(ctx context.Context, command []byte) (any, error) {
-	p, err := m.driver.Submit(command)
-	if err != nil {
-		return nil, err
+	for {
+		p, err := m.driver.Submit(command)
+		if err != nil {
+			return nil, err
+		}
+		if _, ok := ctx.Deadline(); !ok {
+			p.LimitOutage()
+		}
+		if result, err := await[any](ctx, p); !m.expiredEarly(ctx, err) {
+			return result, err
+		}
 	}
-	return await[any](ctx, p)
+}
+
+// expiredEarly reports whether a request with a deadline failed, without any effect, because of the
+// default limit for requests that have none. Both kinds can share a batch.
+func (m *Member) expiredEarly(ctx context.Context, err error) bool {
+	if err == nil || m.cfg.Limits.WaitTicks != 0 {
+		return false
+	}
+	_, hasDeadline := ctx.Deadline()
+	return hasDeadline && ctx.Err() == nil && !errors.Is(err, ErrUnknown) &&
+		!errors.Is(err, ErrStopped) &&
+		(errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNotSent) || errors.Is(err, ErrTimedOut))
 }
 
 // Read is a linearizable read barrier. It returns once this member's state includes every command
 // that any member acknowledged before the call. The returned index has been applied. A failed Read
 // has no effect and is safe to retry.
 func (m *Member) Read(ctx context.Context) (Index, error) {
-	var r driver.Reading
-	if err := m.driver.BeginRead(&r); err != nil {
-		return 0, err
+	for {
+		var r driver.Reading
+		if err := m.driver.BeginRead(&r); err != nil {
+			return 0, err
+		}
+		if index, err := await[Index](ctx, &r); !m.expiredEarly(ctx, err) {
+			return index, err
+		}
 	}
-	return await[Index](ctx, &r)
 }
 
 // Status returns the member's view of its group.

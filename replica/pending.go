@@ -27,13 +27,16 @@ func await[R any, P pending[R]](ctx context.Context, p P) (R, error) {
 }
 
 // Proposal is a command submitted with Submit. Proposals in the same batch share a Done channel.
-// Unless Limits.WaitTicks is set, it stays pending for as long as the group has no quorum.
+// It has no deadline; Limits.WaitTicks describes how long it waits for a quorum.
 type Proposal struct{ proposal driver.Proposal }
 
 // Submit is the asynchronous form of Propose. The caller must call Result or GiveUp once, and must
 // not modify command until then.
 func (m *Member) Submit(command []byte) (Proposal, error) {
 	p, err := m.driver.Submit(command)
+	if err == nil {
+		p.LimitOutage()
+	}
 	return Proposal{p}, err
 }
 

@@ -62,6 +62,44 @@ func TestWaitIsLimitedOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// TestRequestsWithoutADeadlineEndInAnOutage covers programs that wait for their requests before
+// they call Close. A request with a deadline in the same batch keeps waiting.
+func TestRequestsWithoutADeadlineEndInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, Limits{})
+		defer g.close()
+		n := g.leader()
+		g.net.Isolate(n.id, true)
+		var all sync.WaitGroup
+		takes := func(low, high time.Duration, request func() (any, error)) {
+			all.Go(func() {
+				began := time.Now()
+				_, err := request()
+				if took := time.Since(began); err == nil || took < low || took > high {
+					t.Errorf("returned %v after %v, want an error after %v", err, took, low)
+				}
+			})
+		}
+		ctx := t.Context()
+		for range 2 { // on the isolated leader, and after it has stepped down
+			low, high := 9*time.Second, 11*time.Second
+			takes(low, high, func() (any, error) { return n.Propose(ctx, []byte("1")) })
+			takes(low, high, func() (any, error) { return n.Read(ctx) })
+			takes(low, high, func() (any, error) {
+				p, _ := n.Submit([]byte("1"))
+				<-p.Done()
+				return p.Result()
+			})
+			time.Sleep(12 * time.Second)
+		}
+		patient, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		takes(time.Minute, time.Minute, func() (any, error) { return n.Propose(patient, nil) })
+		takes(0, 11*time.Second, func() (any, error) { return n.Propose(ctx, nil) })
+		all.Wait()
+	})
+}
+
 func TestLeaderWithStalledStateMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, Limits{})

@@ -31,6 +31,9 @@ type Loop struct {
 	idleIndex, savedIndex group.Index
 	stuckTicks            int // ticks for which the applier has had pending entries but applied none
 
+	outageIndex group.Index // commit index at the previous tick
+	outageTicks int         // ticks for which the applier has had no entries
+
 	batching     window
 	readBatching window
 	floor        latencyFloor
@@ -64,8 +67,22 @@ func (l *Loop) Tick() error {
 	l.tickApply()
 	leaderless := l.Leaderless()
 	l.proposals.tick(leaderless)
-	l.reads.tick(&l.queue, l.cfg.Limits.WaitTicks, leaderless)
+	l.reads.tick(&l.queue, l.tickOutage(leaderless), leaderless)
 	return l.tickRemoval()
+}
+
+// tickOutage enforces Config.OutageTicks on proposals, and returns the current limit for reads. A
+// leader on record does not rule out an outage, because a learner never forgets its leader.
+func (l *Loop) tickOutage(leaderless bool) (readTicks int) {
+	committed := l.Leadership().Committed
+	if l.outageTicks++; committed != l.outageIndex || l.applier.Position().Index < committed {
+		l.outageTicks, l.outageIndex = 0, committed
+	}
+	if l.cfg.OutageTicks <= 0 || l.outageTicks <= l.cfg.OutageTicks {
+		return l.cfg.Limits.WaitTicks
+	}
+	l.proposals.expireLimited(l.cfg.OutageTicks, leaderless)
+	return l.cfg.OutageTicks
 }
 
 // tickDisk transfers leadership if the leader's log writes have stalled for an election timeout.

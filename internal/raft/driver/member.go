@@ -51,8 +51,11 @@ type Config struct {
 	ElectionTicks, HeartbeatTicks int
 	// StallTicks, if positive, is how long a leader may apply nothing before it steps aside.
 	StallTicks int
-	Limits     Limits
-	Logger     *slog.Logger
+	// OutageTicks, if positive, replaces a Limits.WaitTicks of 0 while the member has had nothing
+	// to apply for that long. It covers all reads, and the proposals that call LimitOutage.
+	OutageTicks int
+	Limits      Limits
+	Logger      *slog.Logger
 	// Pipelining is replica.Config.Pipelining.
 	Pipelining func() bool
 	// Witness is required if the configuration can have a witness. WitnessRecord is the last record

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Proposal is a submitted command. Proposals in the same batch share a Done channel.
@@ -20,6 +21,9 @@ func (m *Member) Submit(command []byte) (Proposal, error) {
 	b, i, err := m.proposals.add(command)
 	return Proposal{m, b, i}, err
 }
+
+// LimitOutage subjects the proposal, and the others in its batch, to Config.OutageTicks.
+func (p Proposal) LimitOutage() { p.batch.limited.Store(true) }
 
 // Done returns a channel that is closed when the result is available.
 func (p Proposal) Done() <-chan struct{} { return p.batch.done }
@@ -78,6 +82,8 @@ type batch struct {
 	// slots[i] is the index of commands[i] among the proposed commands. slots is nil if none was
 	// withdrawn.
 	slots []int
+	// limited is set by LimitOutage, at any time.
+	limited atomic.Bool
 
 	done      chan struct{}
 	completed bool // done has been closed
@@ -295,25 +301,38 @@ func (p *proposals) tick(leaderless bool) {
 		p.discardWithdrawn()
 		return
 	}
+	p.expireLocked(p.limits.WaitTicks, leaderless, func(*batch) bool { return true })
+}
+
+// expireLimited is like tick, for the batches that were marked by LimitOutage.
+func (p *proposals) expireLimited(ticks int, leaderless bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expireLocked(ticks, leaderless, func(b *batch) bool { return b.limited.Load() })
+}
+
+// expireLocked fails the selected batches that are older than ticks.
+func (p *proposals) expireLocked(ticks int, leaderless bool, selected func(*batch) bool) {
 	for _, b := range p.inflight {
-		if !b.completed && p.now-b.createdAt > p.limits.WaitTicks {
-			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, p.limits.WaitTicks))
+		if !b.completed && p.now-b.createdAt > ticks && selected(b) {
+			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, ticks))
 		}
 	}
 	refusal := ErrNotSent
 	if leaderless {
 		refusal = ErrNoLeader
 	}
-	for len(p.queue) > 0 && p.now-p.queue[0].createdAt > p.limits.WaitTicks {
-		b := p.queue[0]
-		p.queue[0] = nil
-		p.queue = p.queue[1:]
+	p.queue = slices.DeleteFunc(p.queue, func(b *batch) bool {
+		if p.now-b.createdAt <= ticks || !selected(b) {
+			return false
+		}
 		p.commands -= len(b.commands)
 		for _, c := range b.live() {
 			p.bytes -= len(c)
 		}
-		b.fail(fmt.Errorf("%w: timed out after %d ticks", refusal, p.limits.WaitTicks))
-	}
+		b.fail(fmt.Errorf("%w: timed out after %d ticks", refusal, ticks))
+		return true
+	})
 }
 
 // discardWithdrawn frees the slots of batches whose commands have all been withdrawn.

@@ -135,6 +135,9 @@ func (r *reads) take() *readBatch {
 // tick fails the reads, in r or in q, that have waited longer than limit ticks. If limit is zero,
 // it only discards abandoned batches. It must be called on the loop.
 func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
+	r.mu.Lock()
+	r.now++
+	r.mu.Unlock()
 	if limit == 0 {
 		q.discardAbandoned()
 		return
@@ -145,7 +148,6 @@ func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
 	}
 	late = fmt.Errorf("%w: read not served after %d ticks", late, limit)
 	r.mu.Lock()
-	r.now++
 	now := r.now
 	if b := r.next; b != nil && now-b.createdAt > limit {
 		r.next = nil
