@@ -19,8 +19,8 @@ var errForm = errors.New("expected a directory or s3://BUCKET/PREFIX")
 // with the age keys in that file; the keys never reach the store. If make is true, a missing
 // directory is created on first use.
 //
-// A path that looks like a mistyped URL or contains an unexpanded variable is rejected. To
-// use such a name for a directory, start it with "./" or write it as a file:// URL.
+// A path that looks like a mistyped URL or contains an unexpanded variable is rejected,
+// unless it exists. To create such a directory, start its name with "./" or use a file:// URL.
 func Open(text, keyFile string, make bool) (archive.Store, error) {
 	store, err := open(text, make)
 	if err != nil || keyFile == "" {
@@ -110,11 +110,11 @@ func checkPath(path string) error {
 		if !mistake.pattern.MatchString(rest) {
 			continue
 		}
+		if _, err := os.Stat(path); err == nil { // possibly the archive of an earlier release
+			return nil
+		}
 		escape := "start it with ./"
 		if filepath.IsAbs(path) {
-			if _, err := os.Stat(path); err == nil {
-				return nil
-			}
 			escape = "create it first"
 		}
 		return fmt.Errorf("%q %s (to use a local directory with this name, %s)", redact(path),

@@ -1,6 +1,7 @@
 package place
 
 import (
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -93,4 +94,12 @@ func FuzzLocation(f *testing.F) {
 			t.Errorf("%q is parsed as %+v", text, b)
 		}
 	})
+}
+
+// Release 8451e20 created such a directory, and its member must still start.
+func TestExistingDirectoryWithAnOddName(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.MkdirAll("~/b", 0o700), checkPath("~/b")); err != nil {
+		t.Error(err)
+	}
 }
