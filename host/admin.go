@@ -47,12 +47,19 @@ func (a admin) LeaderChanged() (MemberID, <-chan struct{}) {
 	return r.LeaderChanged()
 }
 
-func (a admin) State(context.Context) (raftadmin.State, error) {
+func (a admin) State(ctx context.Context) (raftadmin.State, error) {
 	r := a.m.replicaOrNil()
 	if r == nil {
 		return raftadmin.State{}, nil
 	}
-	return raftadmin.State{Status: r.Status(), LogStatus: r.LogStatus()}, nil
+	extra := make(map[string]string)
+	if err := a.m.Divergence(); err != nil {
+		extra["divergence"] = err.Error()
+	}
+	for _, p := range a.m.Progress(ctx) {
+		extra["peer_"+p.Name] = p.summary()
+	}
+	return raftadmin.State{Status: r.Status(), LogStatus: r.LogStatus(), Extra: extra}, nil
 }
 
 func (a admin) VerifyLeader(ctx context.Context) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
+	"github.com/kvorum/kvorum/internal/util/tempfs"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -42,13 +42,16 @@ func (m *Member) flushArchive() {
 }
 
 // Recall restores a group's state at a point in time from its archive. into must not be in use by a
-// member. p selects an entry or a time; its zero value selects the latest state. If a base snapshot
-// is corrupt, Recall uses an earlier one and replays more of the log, and reports that in
-// Restored.Passed.
+// member, or be an Engine. p selects an entry or a time; its zero value selects the latest state.
+// If a base snapshot is corrupt, Recall uses an earlier one and replays more of the log, and
+// reports that in Restored.Passed.
 //
 // The restored data is available in the application's StateMachine, or through Disk.View. A Disk
-// keeps it in a directory below os.TempDir until Disk.Forget, or in memory if no such directory can
-// be created.
+// keeps it in unnamed files below os.TempDir until Disk.Forget or the end of the process, or in
+// memory if no such files can be created.
+//
+// If the replayed commands have different effects than they had in the group, Restored.Diverged is
+// set and a warning goes to the default logger; see ErrDiverged.
 //
 // To bootstrap a new group from the state, pass it to the first member at its first start
 // (Config.State and Config.Bootstrap). Config.RestoreArchive does the same without a temporary
@@ -64,8 +67,8 @@ func Recall(ctx context.Context, from archive.Store, p archive.Point, into State
 }
 
 // Retrace is like Recall, but replays the history between two points: it restores into to a state
-// no later than after, and then applies every command up to p. Unlike Recall, it accepts a state
-// machine whose results and writes differ from the group's (see ErrDiverged).
+// no later than after, and then applies every command up to p. Unlike Recall, it does not compare
+// the state machine's results and writes with the group's.
 func Retrace(ctx context.Context, from archive.Store, after, p archive.Point, into State) (
 	*archive.Restored, error,
 ) {
@@ -83,6 +86,10 @@ func Retrace(ctx context.Context, from archive.Store, after, p archive.Point, in
 func recall(
 	into State, compare bool, restore func(archive.State) (*archive.Restored, error),
 ) (*archive.Restored, error) {
+	if _, ok := into.(*engineState); ok {
+		return nil, errors.New("host: an Engine needs a data directory: restore it with " +
+			"Config.RestoreArchive")
+	}
 	if err := into.claim(); err != nil {
 		return nil, fmt.Errorf("host: %w", err)
 	}
@@ -94,9 +101,7 @@ func recall(
 	dir, log := "state", slog.New(slog.DiscardHandler)
 	_, isDisk := into.(*Disk)
 	if isDisk {
-		if temp, err := os.MkdirTemp("", "kvorum-recall-"); err == nil {
-			fs, dir = vfs.Default, temp
-		}
+		fs = tempfs.New()
 	}
 	cleanUp := func() error { return fs.RemoveAll(dir) }
 	state, err := into.open(fs, dir, nil, log)
@@ -105,7 +110,12 @@ func recall(
 	}
 	state.records().skipCheck.Store(!compare)
 	done, err := restore(replica.NewReplay(state))
-	err = state.records().recallError(err)
+	err = cmp.Or(state.records().haltError(), err)
+	if d := state.records().mismatch.Load(); d != nil && err == nil {
+		done.Diverged = d
+		slog.Warn("the restored state may differ from the group's: check that this is the "+
+			"program that the group ran", "error", d)
+	}
 	switch {
 	case err != nil:
 		err = errors.Join(err, state.Close())

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/storage/hostbackup"
@@ -44,8 +46,11 @@ func (m *Member) Backup(ctx context.Context, w io.Writer) (Index, error) {
 
 // kindOf returns the name of the function that created s.
 func kindOf(s State) string {
-	if _, ok := s.(*Disk); ok {
+	switch s.(type) {
+	case *Disk:
 		return "OnDisk"
+	case *engineState:
+		return "OnEngine"
 	}
 	return "InMemory"
 }
@@ -75,16 +80,41 @@ type backupService struct {
 func (s backupService) Save(
 	_ *hostpb.SaveRequest, stream grpc.ServerStreamingServer[hostpb.SaveResponse],
 ) error {
-	if authorize := s.m.cfg.Authorize; authorize != nil {
-		if err := authorize(stream.Context(), hostpb.Backup_Save_FullMethodName); err != nil {
-			return err
-		}
+	if err := s.m.cfg.authorizeBackup(stream.Context()); err != nil {
+		return err
 	}
 	w := bufio.NewWriterSize(chunkWriter{stream}, backupChunkBytes)
 	if _, err := s.m.Backup(stream.Context(), w); err != nil {
 		return asStatus(err)
 	}
 	return w.Flush()
+}
+
+// Methods that authorizeBackup passes to Config.Authorize to find out what its consent means.
+const (
+	addLearnerMethod = "/RaftAdmin/AddNonvoter"
+	unlistedMethod   = "/kvorum.host.v1.Unlisted/Method" // does not exist
+)
+
+// authorizeBackup implements Config.ServeBackups. Access control that was written before the stream
+// existed may pass it by accident: a unary interceptor never sees it, and Config.Authorize may
+// permit all methods that it does not list.
+func (c *Config) authorizeBackup(ctx context.Context) error {
+	permits := func(method string) bool {
+		return c.Authorize == nil || c.Authorize(ctx, method) == nil
+	}
+	if c.Authorize != nil {
+		if err := c.Authorize(ctx, hostpb.Backup_Save_FullMethodName); err != nil {
+			return err
+		}
+	}
+	if c.ServeBackups || !permits(unlistedMethod) ||
+		len(c.ServerOptions) == 0 && len(c.TLS.PeerCNs) == 0 && permits(addLearnerMethod) {
+		return nil
+	}
+	return status.Error(codes.PermissionDenied, "this application does not serve backups: set "+
+		"host.Config.ServeBackups, and restrict access with Config.Authorize or a stream "+
+		"interceptor")
 }
 
 // chunkWriter sends its input in messages of at most backupChunkBytes.

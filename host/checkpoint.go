@@ -6,18 +6,20 @@ import (
 	"hash/crc32"
 	"maps"
 	"math/bits"
+	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // ErrDiverged is returned, wrapped, if members applied the same commands with different effects.
 // Members compare a hash of each command's result, of whether it was rejected, and of the writes to
 // its Batch. Error messages are not compared. See also StateHasher and Config.SkipDivergenceCheck.
 //
-// A member that differs from a majority of the voters stops with this error, also after a restart.
-// While the voters differ and no majority agrees, all members keep replicating and accept
-// membership changes, but Propose, Read and Query return this error. Recall returns it if the
-// replayed commands have different effects than they had in the group.
+// By default, a mismatch is only reported; see Member.Divergence. With Config.StopOnDivergence, a
+// member that differs from a majority of the voters stops with this error, also after a restart.
+// While the voters differ and no majority agrees, such members keep replicating and accept
+// membership changes, but Propose, Read and Query return this error.
 var ErrDiverged = errors.New("state divergence detected")
 
 // StateHasher is an optional interface for a StateMachine. The host cannot see what Apply changes
@@ -56,7 +58,12 @@ func hashWrite(operation uint64, a, b []byte) uint64 {
 
 // recordEffects adds an application command to the running hash. writes is the sum of hashWrite
 // over its writes, so that their order does not matter.
-func (l *hostState) recordEffects(r reply, writes uint64) {
+func (l *hostState) recordEffects(command []byte, r reply, writes uint64) {
+	effects := ^uint64(0)
+	if r.err == nil {
+		effects = mix(hashBytes(r.result), writes)
+	}
+	l.trail.add(l.entry.index, command, effects)
 	if !l.unchecked.Load() { // a load is cheaper than a store
 		l.unchecked.Store(true)
 	}
@@ -127,6 +134,7 @@ func (l *hostState) applyCheckpoint() reply {
 	}
 	next.Checkpoint, l.running.hash = &checkpoint{Index: l.entry.index, Hash: hash}, firstHash
 	l.unchecked.Store(false)
+	l.trail.seal(l.entry.index)
 	l.setFeatures(next)
 	select {
 	case l.checkpointed <- struct{}{}:
@@ -175,18 +183,40 @@ func (l *hostState) applyReport(rest []byte) reply {
 	case l.hashAt(&c) == t.majority, l.hashAt(&c) == unknownHash, t.majority == unknownHash:
 		next.Checkpoint = nil
 	default:
-		return l.halt(&divergence{checkpoint: c.Index, detected: l.entry.index})
+		d := &divergence{checkpoint: &c, detected: l.entry.index, majority: t.majority}
+		if l.stopOnDivergence {
+			halted := l.halt(d)
+			if l.locate != nil { // after the stop, this member could no longer reach its peers
+				l.locate(d)
+			}
+			return halted
+		}
+		l.mismatch.CompareAndSwap(nil, d)
+		next.Checkpoint = nil
 	}
 	l.setFeatures(next)
 	return reply{}
 }
 
-// divergence is the error of a state that differs from that of the majority.
-type divergence struct{ checkpoint, detected Index }
+// divergence is the error of a state that differs from that of other voters.
+type divergence struct {
+	checkpoint *checkpoint
+	detected   Index
+	majority   uint64                 // unknownHash if no majority agrees
+	cause      atomic.Pointer[string] // the first command that differs, once it is known
+}
 
 func (d *divergence) Error() string {
-	return fmt.Sprintf("%v: the commands before index %d had different results or writes here "+
-		"than on a majority of the voters", ErrDiverged, d.checkpoint)
+	what := fmt.Sprintf("the commands before index %d", d.checkpoint.Index)
+	if cause := d.cause.Load(); cause != nil {
+		what = *cause
+	}
+	where := "a majority of the voters"
+	if d.majority == unknownHash {
+		where = "other voters, and no majority agrees"
+	}
+	return fmt.Sprintf("%v: %s had different results or writes here than on %s", ErrDiverged, what,
+		where)
 }
 
 func (d *divergence) Unwrap() error { return ErrDiverged }
@@ -196,8 +226,10 @@ func (l *hostState) checkServing() error {
 	if err := l.haltError(); err != nil {
 		return err
 	}
-	// A recalled state has no notifier. It stays readable, because no voter can end its conflict.
-	if c := l.features().Checkpoint; c != nil && c.Conflict && l.notifier != nil &&
+	if l.closed.Load() {
+		return replica.ErrStopped
+	}
+	if c := l.features().Checkpoint; c != nil && c.Conflict && l.stopOnDivergence &&
 		!l.skipCheck.Load() {
 		return fmt.Errorf("%w: the voters differ at index %d, and no majority agrees: start the "+
 			"voters that are down, or choose one member to keep and remove the others with "+

@@ -3,29 +3,20 @@ package host
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
-	"sync/atomic"
-	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
-
-	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/replica"
 )
 
 // Propose replicates command and returns the state machine's result. It can be called on any
-// member. The caller must not modify command until Propose returns. Propose waits until ctx is
-// done, even while the group has no leader, so ctx should have a deadline.
+// member. The caller must not modify command until Propose returns. Without a quorum, Propose
+// waits until the deadline of ctx, or for 10 s if there is none; see replica.Limits.WaitTicks.
 //
 // If ctx belongs to an RPC that carries a session number (see package hostclient), the command is
-// applied exactly once, no matter how often or on which member the RPC is retried.
+// applied exactly once, no matter how often or on which member the RPC is retried. See
+// ErrCommandMismatch for a handler whose commands differ between attempts, and WithIdempotencyKey
+// for other callers.
 //
 // The error is a *Rejected if the state machine rejected the command, and wraps ErrUnknown if the
 // command may have been applied. Any other error means that the command was not and will not be
@@ -45,25 +36,23 @@ func (m *Member) Propose(ctx context.Context, command []byte) ([]byte, error) {
 func (m *Member) ProposeIndexed(
 	ctx context.Context, command []byte,
 ) (result []byte, at Index, err error) {
-	c, _ := ctx.Value(callKey{}).(*call)
+	numbered := isNumbered(ctx)
 	if limit := m.cfg.commandBytes(); len(command) > limit {
 		return nil, 0, &outcome{fmt.Errorf("%w: %d bytes, the maximum is %d", ErrTooLarge,
-			len(command), limit), c != nil}
+			len(command), limit), numbered}
 	}
 	size := framingBytes + len(command)
-	if c == nil {
+	if !numbered {
 		size -= maxNumberBytes
 	}
 	framed, err := m.stamp(ctx, make([]byte, 0, size))
+	if err == nil {
+		framed, err = m.appendKind(ctx, framed, command)
+	}
 	if err != nil {
-		return nil, 0, &outcome{err, c != nil}
+		return nil, 0, &outcome{err, numbered}
 	}
-	if c == nil {
-		framed = append(framed, kindCommand)
-	} else {
-		framed = c.append(append(framed, kindNumbered))
-	}
-	result, at, err = m.propose(ctx, append(framed, command...), c != nil)
+	result, at, err = m.propose(ctx, append(framed, command...), numbered)
 	recordEffect(ctx, err)
 	return result, at, err
 }
@@ -72,13 +61,13 @@ func (m *Member) ProposeIndexed(
 // reach the Raft log in that term. The command was not and will not be applied.
 var ErrLeadershipLost = errors.New("leadership was lost before the command was replicated")
 
-// termKey is the context key of the replica.Term to which proposals are restricted.
-type termKey struct{}
+// termKey is the context key of the replica.Term to which proposals in a group are restricted.
+type termKey struct{ group uint64 }
 
-// withTerm returns a context whose proposals are applied only from Raft entries of the given term,
-// and otherwise fail with ErrLeadershipLost.
-func withTerm(ctx context.Context, term replica.Term) context.Context {
-	return context.WithValue(ctx, termKey{}, term)
+// withTerm returns a context whose proposals in this member's group are applied only from Raft
+// entries of the given term, and otherwise fail with ErrLeadershipLost.
+func (m *Member) withTerm(ctx context.Context, term replica.Term) context.Context {
+	return context.WithValue(ctx, termKey{m.identity.Cluster}, term)
 }
 
 // stamp appends the prefix of an application command to b, if the group's feature level has one.
@@ -97,10 +86,13 @@ func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
 	if err := l.checkServing(); err != nil {
 		return nil, err
 	}
-	term, _ := ctx.Value(termKey{}).(replica.Term)
+	term, _ := ctx.Value(termKey{m.identity.Cluster}).(replica.Term)
 	switch {
 	case l.features().Level > 0:
-		return appendStamp(b, time.Now(), uint64(term)), nil
+		if err := m.awaitClockCheck(ctx); err != nil {
+			return nil, err
+		}
+		return appendStamp(b, m.clock.now(), uint64(term)), nil
 	case term != 0:
 		return nil, ErrUpgradePending
 	}
@@ -131,7 +123,7 @@ func (m *Member) propose(
 		return answer.result, answer.at, nil
 	case errors.Is(answer.err, ErrSessionExpired), errors.Is(answer.err, ErrAnswered),
 		errors.Is(answer.err, ErrTooManyCalls), errors.Is(answer.err, errBadNumber),
-		errors.Is(answer.err, ErrLeadershipLost):
+		errors.Is(answer.err, ErrLeadershipLost), errors.Is(answer.err, ErrCommandMismatch):
 		return nil, 0, &outcome{answer.err, numbered}
 	}
 	return nil, answer.at, rejection(answer.err)
@@ -159,6 +151,7 @@ func (m *Member) Read(ctx context.Context, read func()) (err error) {
 
 // readBarrier waits until the local state includes every acknowledged write and may be served.
 func (m *Member) readBarrier(ctx context.Context) error {
+	recordRead(ctx)
 	r, err := m.await(ctx)
 	if err != nil {
 		return err
@@ -174,6 +167,7 @@ func (m *Member) ReadStale(read func()) Index {
 	if m.replicaOrNil() == nil {
 		return 0
 	}
+	untracedReads.Add(1)
 	var at Index
 	m.state.read(func() {
 		if m.state.records().checkServing() == nil {
@@ -199,50 +193,4 @@ func (m *Member) Status() replica.Status {
 		return r.Status()
 	}
 	return replica.Status{}
-}
-
-// callKey is the context key of a *call.
-type callKey struct{}
-
-// call is an RPC with a session number. Each command that it proposes gets the next part number.
-type call struct {
-	commandID
-	parts atomic.Uint64
-}
-
-// maxNumberBytes is the maximum encoded size of a commandID.
-const maxNumberBytes = 4 * binary.MaxVarintLen64
-
-func (c *call) append(b []byte) []byte {
-	n := c.commandID
-	n.part = c.parts.Add(1) - 1
-	return n.append(b)
-}
-
-// numberCalls is an interceptor that copies an RPC's session number into its context.
-func numberCalls(
-	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
-) (any, error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	texts := md.Get(hostpb.SessionKey)
-	if len(texts) == 0 {
-		return handle(ctx, req)
-	}
-	c := new(call)
-	fields := strings.Split(texts[0], "/")
-	bad := len(texts) != 1 || len(fields) != 3
-	for i, field := range []*uint64{&c.session, &c.call, &c.answered} {
-		if bad {
-			break
-		}
-		n, err := strconv.ParseUint(fields[i], 10, 64)
-		*field, bad = n, err != nil
-	}
-	if bad || c.answered > c.call {
-		return nil, status.Errorf(codes.InvalidArgument,
-			"metadata %s %.100q: expected session/call/answered, with answered <= call",
-			hostpb.SessionKey,
-			texts)
-	}
-	return handle(context.WithValue(ctx, callKey{}, c), req)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"strings"
 	"time"
 
@@ -64,16 +65,19 @@ type Config struct {
 	Witness         string
 	WitnessProvider WitnessProvider
 
-	// State is the replicated state machine: InMemory or OnDisk.
+	// State is the replicated state machine: InMemory, OnDisk or OnEngine.
 	State State
 	// HoldUpgrade keeps a rollback possible: while any member runs with it, the group's application
 	// version (see Versioned) and the feature level of this package do not rise. Restart the member
 	// without it to complete an upgrade. A group that is bootstrapped with it starts at version 0.
 	HoldUpgrade bool
-	// SkipDivergenceCheck exempts this member from the comparison described at ErrDiverged. Set it
-	// on a learner that deliberately runs a different state machine, or on all members if
-	// equivalent
-	// results or values can have different encodings.
+	// StopOnDivergence makes this member stop serving if the comparison described at ErrDiverged
+	// fails. By default it only reports the mismatch; see Member.Divergence. Set it if results and
+	// stored values have a deterministic encoding.
+	StopOnDivergence bool
+	// SkipDivergenceCheck exempts this member from that comparison. Set it on a learner that
+	// deliberately runs a different state machine, or on all members if equivalent results or
+	// values can have different encodings.
 	SkipDivergenceCheck bool
 	// Archive, if set, enables continuous backup of every command. All members of a group must use
 	// the same location, and no other group may use it. Only the Store field is required: use
@@ -103,6 +107,10 @@ type Config struct {
 	// m, which blocks until the member has a group. Any member can receive a call. A handler that
 	// panics fails its call with codes.Internal.
 	Services func(m *Member, r grpc.ServiceRegistrar)
+	// HTTPHandlers registers the application's HTTP/1.1 handlers on the member's port, next to
+	// /metrics. Authorize does not apply to them, and requests from web pages of other origins are
+	// rejected. See WithIdempotencyKey for exactly-once commands.
+	HTTPHandlers func(m *Member, mux *http.ServeMux)
 	// WhileLeader, if set, is called each time this member becomes the leader, once it has applied
 	// all commands of earlier terms. Use it for work that one member should do, such as expiring
 	// entries. ctx is canceled when leadership is lost or Close is called. The function must then
@@ -129,6 +137,12 @@ type Config struct {
 	// is a full method name such as /RaftAdmin/AddVoter. A non-nil error is returned to the client.
 	// Without Authorize, any client that can reach the port has full access.
 	Authorize func(ctx context.Context, method string) error
+	// ServeBackups opens the stream kvorum.host.v1.Backup/Save, which returns the whole state to
+	// "kvorum snapshot save". Authorize and stream interceptors apply to it; unary interceptors
+	// do not. Without ServeBackups, the stream serves only callers that Authorize permits by name,
+	// or that could obtain the state anyway by adding a learner: a program with ServerOptions or
+	// TLS.PeerCNs has no such callers.
+	ServeBackups bool
 	// ServerOptions are passed to the gRPC server. Add interceptors with grpc.ChainUnaryInterceptor
 	// and grpc.ChainStreamInterceptor.
 	ServerOptions []grpc.ServerOption
@@ -172,6 +186,10 @@ type TLS struct {
 	CRLFile string
 	// AllowedCNs restricts client certificates to these common names. If nil, any name is allowed.
 	AllowedCNs []string
+	// PeerCNs lists the common names of the members' certificates. Only these can replicate, join
+	// the group or be added to it. If it is empty, any client certificate can act as a member. It
+	// requires TrustedCAFile. If AllowedCNs is set, it must include these names.
+	PeerCNs []string
 }
 
 func (t TLS) options(log *slog.Logger) tlsconfig.Options {
@@ -182,8 +200,19 @@ func (t TLS) options(log *slog.Logger) tlsconfig.Options {
 }
 
 // AddFlags defines command-line flags that set the fields of c. The first four match those of
-// raft-grpc-example.
+// raft-grpc-example. A flag that fs already has is left to the application.
 func (c *Config) AddFlags(fs *flag.FlagSet) {
+	own := flag.NewFlagSet("", flag.PanicOnError)
+	c.addFlags(own)
+	own.VisitAll(func(f *flag.Flag) {
+		if fs.Lookup(f.Name) == nil {
+			fs.Var(f.Value, f.Name, f.Usage)
+		}
+	})
+}
+
+// addFlags must not get new flags: a program that defines the same name after AddFlags would panic.
+func (c *Config) addFlags(fs *flag.FlagSet) {
 	text := func(field *string, name, defaultValue, usage string) {
 		if *field == "" {
 			*field = defaultValue
@@ -304,7 +333,7 @@ func (c Config) validate() error {
 			"--raft_bootstrap to create a group, --join to join one, or --join with " +
 			"--bootstrap-expect on all members")
 	}
-	return cmp.Or(c.validateBudget(), c.validateExpect())
+	return cmp.Or(c.validateBudget(), c.validateExpect(), c.TLS.validatePeers())
 }
 
 // checkAddress requires a host:port that other members can dial.

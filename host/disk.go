@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -48,6 +46,11 @@ type Disk struct {
 // Called inside Member.Read, the snapshot is linearizable. View returns the error from read, joined
 // with any disk error.
 func (d *Disk) View(read func(*Reader) error) error {
+	untracedReads.Add(1)
+	return d.view(read)
+}
+
+func (d *Disk) view(read func(*Reader) error) error {
 	m := d.m.Load()
 	if m == nil {
 		return errors.New("the state machine is not open: its member has no group yet")
@@ -93,6 +96,7 @@ const (
 // Files in the state directory.
 const (
 	currentFile = "CURRENT" // names the active database
+	engineFile  = "ENGINE"  // like CURRENT, for an Engine
 	stagedFile  = "STAGED"  // names a received snapshot and its position
 	dbPrefix    = "db-"
 	firstDB     = dbPrefix + "1"
@@ -114,8 +118,7 @@ type generation struct {
 // command of a batch. The other commands record only how many have been applied since that
 // position, and that many are skipped when the log is replayed.
 type onDisk struct {
-	fs   vfs.FS
-	dir  string
+	stateDir
 	disk *Disk
 	host *hostState
 	log  *slog.Logger
@@ -152,10 +155,12 @@ func (d *Disk) claim() error {
 func (d *Disk) open(
 	fs vfs.FS, dir string, first *memberTable, log *slog.Logger,
 ) (machine, error) {
-	if other, err := durable.Exists(fs, fs.PathJoin(dir, memoryFile)); other || err != nil {
-		return nil, cmp.Or(err, otherKind(dir, "InMemory", "OnDisk"))
+	if err := checkKind(fs, dir, "OnDisk"); err != nil {
+		return nil, err
 	}
-	m := &onDisk{fs: fs, dir: dir, disk: d, log: log, applyWatchdog: applyWatchdog{log: log}}
+	m := &onDisk{
+		stateDir: stateDir{fs, dir}, disk: d, log: log, applyWatchdog: applyWatchdog{log: log},
+	}
 	m.host = newHostState(&memberTable{})
 	m.host.maxVersion = d.MaxVersion
 	if err := durable.MakeDir(fs, dir); err != nil {
@@ -203,6 +208,18 @@ func (m *onDisk) create(first *memberTable) error {
 	if err != nil {
 		return err
 	}
+	err = errors.Join(firstRecords(first, func(key, value []byte) error {
+		return db.Set(key, value, pebble.NoSync)
+	}), db.Flush(), db.Close())
+	if err != nil {
+		return err
+	}
+	return m.writePointer(currentFile, firstDB)
+}
+
+// firstRecords calls set with the position and the host's records of a new database. first is nil
+// for a member that waits for a snapshot.
+func firstRecords(first *memberTable, set func(key, value []byte) error) error {
 	var pos group.Position
 	if first != nil {
 		pos = group.Position{Index: 1, Term: 1, ConfigIndex: 1}
@@ -212,50 +229,15 @@ func (m *onDisk) create(first *memberTable) error {
 	} else {
 		first = &memberTable{}
 	}
-	err = errors.Join(db.Set(positionKey, pos.Encode(), pebble.NoSync),
-		newHostState(first).each(func(key, value []byte) error {
-			return db.Set(hostKey(key), value, pebble.NoSync)
-		}), db.Flush(), db.Close())
-	if err != nil {
+	if err := set(positionKey, pos.Encode()); err != nil {
 		return err
 	}
-	return m.writePointer(currentFile, firstDB)
+	return newHostState(first).each(func(key, value []byte) error {
+		return set(hostKey(key), value)
+	})
 }
 
 func hostKey(key []byte) []byte { return append([]byte{hostPrefix}, key...) }
-
-func (m *onDisk) join(name string) string { return m.fs.PathJoin(m.dir, name) }
-
-// nextDB returns the name of the database into which the next snapshot is received.
-func nextDB(current string) (string, error) {
-	digits, ok := strings.CutPrefix(current, dbPrefix)
-	number, err := strconv.Atoi(digits)
-	if !ok || err != nil {
-		return "", fmt.Errorf("invalid database name %q", current)
-	}
-	return dbPrefix + strconv.Itoa(number+1), nil
-}
-
-// removeOthers removes all databases except the current one and a completely staged snapshot.
-func (m *onDisk) removeOthers(current, next string) error {
-	staged, err := durable.Exists(m.fs, m.join(stagedFile))
-	if err != nil {
-		return err
-	}
-	names, err := m.fs.List(m.dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if !strings.HasPrefix(name, dbPrefix) || name == current || staged && name == next {
-			continue
-		}
-		if err := m.fs.RemoveAll(m.join(name)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // load opens a database and makes it the current one.
 func (m *onDisk) load(name string) error {
@@ -314,7 +296,7 @@ func (m *onDisk) query(q []byte) (answer []byte, err error) {
 	if m.disk.Query == nil {
 		return nil, errNoQueries
 	}
-	err = m.disk.View(func(r *Reader) (err error) {
+	err = m.disk.view(func(r *Reader) (err error) {
 		answer, err = m.disk.Query(r, q)
 		return err
 	})

@@ -173,11 +173,11 @@ func (m *onDisk) applyOne(at Index, command, end []byte) (reply, error) {
 	m.host.changed = &records
 	r := m.host.apply(command, func(c []byte) reply {
 		b.info = m.host.info()
-		r := m.applyWatchdog.run(at, func() ([]byte, error) { return m.disk.apply(b, c) })
+		r := m.host.runCommand(&m.applyWatchdog, c,
+			func() ([]byte, error) { return m.disk.apply(b, c) }, &b.writes)
 		if r.err != nil {
 			b.batch.Reset() // discard the writes of a rejected command
 		}
-		m.host.recordEffects(r, b.writes)
 		return r
 	})
 	r.at = at

@@ -1,17 +1,30 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
+	"strconv"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
-// CURRENT and STAGED are pointer files: each names a database in one line, which is padded with
-// spaces to pointerBytes and followed by a checksum line. Release 8451e20 wrote the line alone.
-// It reads only pointerBytes and trims them, so a member can still be rolled back to it.
+// stateDir is the directory of a state that consists of databases. Each installed snapshot is a new
+// database, in a subdirectory with the next number.
+type stateDir struct {
+	fs  vfs.FS
+	dir string
+}
+
+// CURRENT, ENGINE and STAGED are pointer files: each names a database in one line, which is padded
+// with spaces to pointerBytes and followed by a checksum line. Release 8451e20 wrote the line
+// alone. It reads only pointerBytes and trims them, so a member can still be rolled back to it.
 const pointerBytes = 1 << 10
 
 func encodePointer(line string) string {
@@ -20,7 +33,7 @@ func encodePointer(line string) string {
 }
 
 // readPointer returns the line of a pointer file, and whether the file has a checksum.
-func (m *onDisk) readPointer(name string) (line string, checked bool, err error) {
+func (m stateDir) readPointer(name string) (line string, checked bool, err error) {
 	f, err := m.fs.Open(m.join(name))
 	if err != nil {
 		return "", false, err
@@ -43,6 +56,87 @@ func (m *onDisk) readPointer(name string) (line string, checked bool, err error)
 }
 
 // writePointer replaces a pointer file, atomically and durably.
-func (m *onDisk) writePointer(name, line string) error {
+func (m stateDir) writePointer(name, line string) error {
 	return durable.Replace(m.fs, m.join(name), strings.NewReader(encodePointer(line)))
+}
+
+func (m stateDir) join(name string) string { return m.fs.PathJoin(m.dir, name) }
+
+// nextDB returns the name of the database into which the next snapshot is received.
+func nextDB(current string) (string, error) {
+	digits, ok := strings.CutPrefix(current, dbPrefix)
+	number, err := strconv.Atoi(digits)
+	if !ok || err != nil {
+		return "", fmt.Errorf("invalid database name %q", current)
+	}
+	return dbPrefix + strconv.Itoa(number+1), nil
+}
+
+// removeOthers removes all databases except the current one and a completely staged snapshot.
+func (m stateDir) removeOthers(current, next string) error {
+	staged, err := durable.Exists(m.fs, m.join(stagedFile))
+	if err != nil {
+		return err
+	}
+	names, err := m.fs.List(m.dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, dbPrefix) || name == current || staged && name == next {
+			continue
+		}
+		if err := m.fs.RemoveAll(m.join(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stage lets receive create the database that follows current, and records it as the snapshot at
+// pos.
+func (m stateDir) stage(current string, pos group.Position, receive func(name string) error) error {
+	name, err := nextDB(current)
+	if err != nil {
+		return err
+	}
+	staged, err := durable.Exists(m.fs, m.join(stagedFile))
+	if err != nil {
+		return err
+	}
+	if staged {
+		if err := errors.Join(m.fs.Remove(m.join(stagedFile)),
+			durable.SyncDir(m.fs, m.dir)); err != nil {
+			return err
+		}
+	}
+	if err := m.fs.RemoveAll(m.join(name)); err != nil {
+		return err
+	}
+	if err := receive(name); err != nil {
+		return errors.Join(fmt.Errorf("receive snapshot: %w", err), m.fs.RemoveAll(m.join(name)))
+	}
+	return m.writePointer(stagedFile, fmt.Sprintf("%s %d %d", name, pos.Index, pos.Term))
+}
+
+// activate makes a pointer file name the snapshot that was staged at pos, and returns that name. It
+// is current if the snapshot was already installed before a crash.
+func (m stateDir) activate(pointer, current string, pos group.Position) (name string, err error) {
+	text, _, err := m.readPointer(stagedFile)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return "", err
+	}
+	var index, term uint64
+	if _, err := fmt.Sscanf(text, "%s %d %d", &name, &index, &term); err != nil ||
+		group.Index(index) != pos.Index || group.Term(term) != pos.Term {
+		return "", fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
+	}
+	if name == current {
+		return name, nil
+	}
+	if next, err := nextDB(current); err != nil || name != next {
+		return "", fmt.Errorf("%w %d of term %d: %s is corrupt", group.ErrNotStaged, pos.Index,
+			pos.Term, m.join(stagedFile))
+	}
+	return name, m.writePointer(pointer, name)
 }

@@ -12,7 +12,7 @@ import (
 
 // TestCorruptPointerIsRejected flips each bit of a pointer file, and truncates it at each length.
 func TestCorruptPointerIsRejected(t *testing.T) {
-	m := &onDisk{fs: vfs.NewMem()}
+	m := stateDir{fs: vfs.NewMem()}
 	read := func(content []byte) (string, error) {
 		if err := durable.Replace(m.fs, currentFile, bytes.NewReader(content)); err != nil {
 			t.Fatal(err)

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -116,27 +114,7 @@ func (m *onDisk) Stage(pos group.Position, from io.Reader) error {
 	m.mu.Lock()
 	current := m.current.name
 	m.mu.Unlock()
-	name, err := nextDB(current)
-	if err != nil {
-		return err
-	}
-	staged, err := durable.Exists(m.fs, m.join(stagedFile))
-	if err != nil {
-		return err
-	}
-	if staged {
-		if err := errors.Join(m.fs.Remove(m.join(stagedFile)),
-			durable.SyncDir(m.fs, m.dir)); err != nil {
-			return err
-		}
-	}
-	if err := m.fs.RemoveAll(m.join(name)); err != nil {
-		return err
-	}
-	if err := m.receive(name, pos, from); err != nil {
-		return errors.Join(fmt.Errorf("receive snapshot: %w", err), m.fs.RemoveAll(m.join(name)))
-	}
-	return m.writePointer(stagedFile, fmt.Sprintf("%s %d %d", name, pos.Index, pos.Term))
+	return m.stage(current, pos, func(name string) error { return m.receive(name, pos, from) })
 }
 
 func (m *onDisk) receive(name string, pos group.Position, from io.Reader) error {
@@ -152,20 +130,8 @@ func (m *onDisk) receive(name string, pos group.Position, from io.Reader) error 
 }
 
 func fill(db *pebble.DB, pos group.Position, r *checksumReader) error {
-	magic := make([]byte, len(diskMagic))
-	if _, err := io.ReadFull(r, magic); err != nil || string(magic) != diskMagic {
-		return fmt.Errorf("%w: snapshot starts with %q, expected %q: check that all members use "+
-			"the same kind of state (InMemory or OnDisk), and whether the sender runs a newer "+
-			"version", group.ErrMalformed, magic, diskMagic)
-	}
-	head, err := readBytes(r)
-	if err != nil {
+	if err := r.readHeader(diskMagic, pos); err != nil {
 		return err
-	}
-	got, err := group.DecodePosition(head)
-	if err != nil || got.Index != pos.Index || got.Term != pos.Term {
-		return fmt.Errorf("%w: snapshot is at index %d, term %d, expected index %d, term %d (%v)",
-			group.ErrMalformed, got.Index, got.Term, pos.Index, pos.Term, err)
 	}
 	b := db.NewBatch()
 	defer func() { _ = b.Close() }()
@@ -190,9 +156,37 @@ func fill(db *pebble.DB, pos group.Position, r *checksumReader) error {
 			break
 		}
 	}
-	want := r.sum
+	return r.verify()
+}
+
+// readHeader checks the start of a snapshot.
+func (s *checksumReader) readHeader(want string, pos group.Position) error {
+	magic := make([]byte, len(want))
+	if _, err := io.ReadFull(s, magic); err != nil {
+		return fmt.Errorf("%w: truncated header: %w", group.ErrMalformed, err)
+	}
+	if string(magic) != want {
+		return fmt.Errorf("%w: snapshot starts with %q, expected %q: check that all members use "+
+			"the same kind of state (InMemory, OnDisk or OnEngine), and whether the sender "+
+			"runs a newer version", group.ErrMalformed, magic, want)
+	}
+	head, err := readBytes(s)
+	if err != nil {
+		return err
+	}
+	got, err := group.DecodePosition(head)
+	if err != nil || got.Index != pos.Index || got.Term != pos.Term {
+		return fmt.Errorf("%w: snapshot is at index %d, term %d, expected index %d, term %d (%v)",
+			group.ErrMalformed, got.Index, got.Term, pos.Index, pos.Term, err)
+	}
+	return nil
+}
+
+// verify checks the checksum at the end of a snapshot.
+func (s *checksumReader) verify() error {
+	want := s.sum
 	var trailer [4]byte
-	if _, err := io.ReadFull(r, trailer[:]); err != nil {
+	if _, err := io.ReadFull(s, trailer[:]); err != nil {
 		return fmt.Errorf("%w: truncated checksum: %w", group.ErrMalformed, err)
 	}
 	if sum := binary.BigEndian.Uint32(trailer[:]); sum != want {
@@ -203,28 +197,12 @@ func fill(db *pebble.DB, pos group.Position, r *checksumReader) error {
 
 // Install implements group.StateMachine.
 func (m *onDisk) Install(pos group.Position) error {
-	text, _, err := m.readPointer(stagedFile)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	var name string
-	var index, term uint64
-	if _, err := fmt.Sscanf(text, "%s %d %d", &name, &index, &term); err != nil ||
-		group.Index(index) != pos.Index || group.Term(term) != pos.Term {
-		return fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.swapMu.Lock()
 	defer m.swapMu.Unlock()
-	if m.current.name == name {
-		return nil // already installed before a crash
-	}
-	if next, err := nextDB(m.current.name); err != nil || name != next {
-		return fmt.Errorf("%w %d of term %d: %s is corrupt", group.ErrNotStaged, pos.Index,
-			pos.Term, m.join(stagedFile))
-	}
-	if err := m.writePointer(currentFile, name); err != nil {
+	name, err := m.activate(currentFile, m.current.name, pos)
+	if err != nil || name == m.current.name {
 		return err
 	}
 	old := m.current

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ func (m *Member) runCheckpoints() {
 		differing Index // the latest checkpoint at which the voters differed
 		since     time.Time
 		conflict  bool
+		logged    bool // the first mismatch
 	)
 	for {
 		select {
@@ -45,11 +47,13 @@ func (m *Member) runCheckpoints() {
 		}
 		c := l.features().Checkpoint
 		if now := c != nil && c.Conflict && !m.cfg.SkipDivergenceCheck; now != conflict {
-			if conflict = now; conflict {
-				m.cfg.Logger.Error("stopped serving reads and writes", "error", l.checkServing())
-			} else {
-				m.cfg.Logger.Info("state divergence resolved; serving reads and writes again")
-			}
+			conflict = now
+			m.reportConflict(c, conflict)
+		}
+		if d := l.mismatch.Load(); d != nil && !logged {
+			logged = true
+			m.locateDivergence(d)
+			m.logDivergence(d)
 		}
 		config := m.state.Position().Config
 		if c == nil || !config.IsVoter(m.id) {
@@ -66,6 +70,55 @@ func (m *Member) runCheckpoints() {
 			m.proposeOwn(reportCommand(c, m.id, l.hashAt(c), overdue))
 		}
 	}
+}
+
+// Divergence returns an error that wraps ErrDiverged if this member's results or writes have
+// differed from those of other voters since it started, and nil otherwise. Within about a second,
+// the error names the first command that differed, if a peer still has a record of it.
+func (m *Member) Divergence() error {
+	if m.replicaOrNil() == nil {
+		return nil
+	}
+	l := m.state.records()
+	if err := l.haltError(); errors.Is(err, ErrDiverged) {
+		return err
+	}
+	if d := cmp.Or(l.mismatch.Load(), m.conflict.Load()); d != nil {
+		return d
+	}
+	if m.markedDiverged {
+		return errDivergedBefore
+	}
+	return nil
+}
+
+// reportConflict records that the voters have begun, or ceased, to differ without a majority.
+func (m *Member) reportConflict(c *checkpoint, conflict bool) {
+	if !conflict {
+		m.conflict.Store(nil)
+		m.cfg.Logger.Info("state divergence resolved; a majority of the voters agrees")
+		return
+	}
+	d := &divergence{checkpoint: c}
+	m.conflict.Store(d)
+	m.locateDivergence(d)
+	if err := m.state.records().checkServing(); err != nil {
+		m.cfg.Logger.Error("stopped serving reads and writes", "error", err, "cause", d)
+	} else {
+		m.logDivergence(d)
+	}
+}
+
+func (m *Member) logDivergence(d error) {
+	m.cfg.Logger.Error("members may have different states; continuing to serve. If only the "+
+		"encodings differ, as with gob or protobuf maps, set Config.SkipDivergenceCheck; "+
+		"otherwise make Apply deterministic and replace this member", "error", d)
+}
+
+// configureChecks passes the options for divergence detection to a state that has just been opened.
+func (m *Member) configureChecks(state machine) {
+	state.records().skipCheck.Store(m.cfg.SkipDivergenceCheck)
+	state.records().stopOnDivergence = m.cfg.StopOnDivergence
 }
 
 func (m *Member) checkpointDue() bool {
@@ -106,12 +159,21 @@ func (m *Member) proposeOwn(command []byte) (at Index, ok bool) {
 
 func (m *Member) divergedPath() string { return m.cfg.FS.PathJoin(m.dir.Path(), divergedFile) }
 
-// haltIfDiverged prevents a member that has diverged from serving or applying commands again.
+var errDivergedBefore = fmt.Errorf("%w before this member's restart", ErrDiverged)
+
+// haltIfDiverged keeps a member that stopped with ErrDiverged from serving or applying commands
+// again, for as long as it has Config.StopOnDivergence.
 func (m *Member) haltIfDiverged() error {
 	marked, err := durable.Exists(m.cfg.FS, m.divergedPath())
-	if marked && !m.cfg.SkipDivergenceCheck {
-		m.state.records().halt(fmt.Errorf("%w before this member's restart", ErrDiverged))
+	switch {
+	case !marked || m.cfg.SkipDivergenceCheck:
+	case m.cfg.StopOnDivergence:
+		m.state.records().halt(errDivergedBefore)
 		m.cancel()
+	default:
+		m.markedDiverged = true
+		m.logDivergence(fmt.Errorf("%w: to clear this report, delete %s", errDivergedBefore,
+			m.divergedPath()))
 	}
 	return err
 }
@@ -139,18 +201,4 @@ func (m *Member) haltReason(err error) error {
 		}
 	}
 	return fmt.Errorf("%w: %s", halted, remedy)
-}
-
-// recallError returns the error of a Recall whose restore returned err.
-func (l *hostState) recallError(err error) error {
-	switch halted := l.haltError(); {
-	case halted == nil:
-		return err
-	case errors.Is(halted, ErrDiverged):
-		return fmt.Errorf("%w: restore with the program that the group ran, or use host.Retrace "+
-			"to "+
-			"accept the difference", halted)
-	default:
-		return halted
-	}
 }

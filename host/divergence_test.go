@@ -6,6 +6,7 @@ import (
 	"hash/crc64"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -147,6 +148,53 @@ func TestReturningVoterDecidesDivergence(t *testing.T) {
 	})
 }
 
+func (g *journals) wantReport(name, text string) {
+	g.t.Helper()
+	err := g.members[name].Divergence()
+	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
+		g.t.Fatalf("%s reports %v, want %q", name, err, text)
+	}
+}
+
+func TestDivergenceIsOnlyReportedByDefault(t *testing.T) {
+	for name, suffixes := range map[string][]string{
+		"minority": {"", "", "?"}, "no majority": {"a", "b", "?"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachJournalKind(t, func(t *testing.T, g *journals) {
+				g.reportOnly = true
+				for i, name := range []string{"a", "b", "c"} {
+					g.runAll(faulty(suffixes[i]), name)
+				}
+				for _, command := range []string{"before", "x", "after"} {
+					g.propose("a", command)
+				}
+				g.settle()
+				g.wantReport("c", `(1 bytes, starting with "x")`)
+				if suffixes[0] == "" {
+					g.wantReport("a", "")
+				}
+				g.propose("c", "more")
+				g.wantText("before;x?;after;more;", "c")
+			})
+		})
+	}
+}
+
+func TestMemberThatStoppedOnDivergenceCanReturn(t *testing.T) {
+	eachJournalKind(t, func(t *testing.T, g *journals) {
+		g.runAll(journal{}, "a", "b")
+		g.runAll(faulty("?"), "c")
+		g.propose("a", "x")
+		g.wantStopped("c", host.ErrDiverged, `starting with "x"`)
+		g.reportOnly = true
+		g.runAll(faulty("?"), "c")
+		g.propose("c", "y")
+		g.wantText("x?;y;", "c")
+		g.wantReport("c", "divergence detected")
+	})
+}
+
 func TestSkipDivergenceCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, skip := newJournals(t, journal.inMemory), host.Config{SkipDivergenceCheck: true}
@@ -198,8 +246,13 @@ func TestRecallChecksVersionAndResults(t *testing.T) {
 		recall := func(j journal, want error) {
 			t.Helper()
 			state := g.kind(j)
-			if _, err := host.Recall(within(t), place, archive.Point{}, state); !errors.Is(err,
-				want) {
+			done, err := host.Recall(within(t), place, archive.Point{}, state)
+			if want == host.ErrDiverged && err == nil {
+				err = done.Diverged
+			} else if want == host.ErrDiverged || err == nil && done.Diverged != nil {
+				t.Fatalf("Recall returned %+v, %v", done, err)
+			}
+			if !errors.Is(err, want) {
 				t.Fatalf("Recall returned %v, want %v", err, want)
 			}
 			forgetRecalled(t, state)

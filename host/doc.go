@@ -53,6 +53,7 @@
 //	runLearnerManager invites and promotes new members while this member is the leader
 //	runCheckpoints    compares this member's results and writes with those of the voters
 //	runUpgrades       raises the group's version while this member is the leader
+//	runClockChecks    compares the system clock with those of the voters
 //	witness.Run       adds and suspends the witness as the number of voters changes
 //	runWhileLeader    calls Config.WhileLeader in each term in which this member leads
 //	runAvailability   moves leadership and clients away from a member that cannot apply

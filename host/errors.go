@@ -57,6 +57,15 @@ func (e *flagError) Unwrap() error { return e.error }
 // Retrying is safe only with a session number.
 var ErrUnknown = replica.ErrUnknown
 
+// ErrLocalFailure marks an error of Apply as a failure of this member, such as a full disk, rather
+// than as a rejection of the command:
+//
+//	return nil, fmt.Errorf("%w: %w", host.ErrLocalFailure, err)
+//
+// The member stops with that error and stores nothing of the command, whose proposer receives
+// ErrUnknown. The other members apply the command, and so does this member after a restart.
+var ErrLocalFailure = errors.New("local failure")
+
 // ErrRemoved is the stop reason of a member that was removed from its group.
 var ErrRemoved = replica.ErrRemoved
 
@@ -109,7 +118,7 @@ func (o *outcome) GRPCStatus() *status.Status {
 // codeOf maps an error of the replica or the session table to a gRPC code.
 func codeOf(err error, numbered bool) codes.Code {
 	switch {
-	case errors.Is(err, ErrUnknown) && !numbered:
+	case errors.Is(err, ErrUnknown) && !numbered, errors.Is(err, ErrCommandMismatch):
 		return codes.Unknown
 	case errors.Is(err, ErrOverloaded), errors.Is(err, ErrTooManyCalls):
 		return codes.ResourceExhausted

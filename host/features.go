@@ -12,8 +12,9 @@ import (
 
 // featureLevel is the highest feature level that this release supports. At level 0, a group logs
 // and stores only what release 8451e20 can read. Level 1 adds application versions, timestamps,
-// term fencing, checkpoints and pipelining.
-const featureLevel = 1
+// term fencing, checkpoints and pipelining. Level 2 adds implicit sessions, and matches retried
+// commands by their content.
+const featureLevel = 2
 
 // ErrVersion is returned, wrapped, by Open, Member.Err and Recall if the program is older than the
 // group: the group's version exceeds the state machine's MaxVersion, or the group requires a newer
@@ -26,9 +27,12 @@ type CommandInfo struct {
 	// Index is the index of the command's Raft entry; see Indexed.
 	Index Index
 	// Time is the time in UTC at which the command was proposed, by the proposing member's clock,
-	// or the Time of the previous command if that is later. It never decreases, so a member whose
-	// clock is ahead advances it for the whole group. It is the zero Time while the group is
-	// compatible with release 8451e20 (see ErrUpgradePending), and never zero if Version is not.
+	// or the Time of the previous command if that is later. It never decreases. A clock that is
+	// more than a minute away from those of most voters is not used. If Time gets that far ahead
+	// anyway, it keeps its lead and continues to pass at the normal rate.
+	//
+	// It is the zero Time while the group is compatible with release 8451e20 (see
+	// ErrUpgradePending), and never zero if Version is not.
 	Time time.Time
 	// Version is the group's application version; see Versioned.
 	Version uint64

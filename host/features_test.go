@@ -162,7 +162,7 @@ func TestPeerOfRelease8451e20(t *testing.T) {
 	if b, err := m.stamp(t.Context(), nil); err != nil || len(b) > 0 {
 		t.Errorf("a command at level 0 has the prefix %x: %v", b, err)
 	}
-	if _, err := m.stamp(withTerm(t.Context(), 2), nil); !errors.Is(err, ErrUpgradePending) {
+	if _, err := m.stamp(m.withTerm(t.Context(), 2), nil); !errors.Is(err, ErrUpgradePending) {
 		t.Errorf("a term-fenced command at level 0: %v", err)
 	}
 	s.do(toLevelOne)

@@ -44,7 +44,7 @@ func (m *Member) forceNewCluster() error {
 		return m.errNothingToForce()
 	}
 	diverged, err := durable.Exists(m.cfg.FS, m.divergedPath())
-	if err != nil || diverged && !m.cfg.SkipDivergenceCheck {
+	if err != nil || diverged && m.cfg.StopOnDivergence && !m.cfg.SkipDivergenceCheck {
 		return cmp.Or(err, fmt.Errorf("%w on this member: force another member or restore a "+
 			"backup; to keep this member's state anyway, delete %s and set "+
 			"Config.SkipDivergenceCheck", ErrDiverged, m.divergedPath()))
@@ -56,7 +56,7 @@ func (m *Member) forceNewCluster() error {
 	if err != nil {
 		return err
 	}
-	state.records().skipCheck.Store(m.cfg.SkipDivergenceCheck)
+	m.configureChecks(state)
 	err = m.replayError(state, m.forceState(state))
 	pos := state.Position()
 	if err = errors.Join(err, state.Close()); err == nil {

@@ -137,19 +137,27 @@ func (b *memberTable) check() error {
 // on-disk state writes the modified ones with each command.
 type hostState struct {
 	sessions sessions
+	keyed    sessions // implicit sessions; see implicitSession
 	changed  recorder // receives modified records; may be nil
 	current  atomic.Pointer[features]
 	running  running
 
 	// The following fields are local to this member.
-	maxVersion   uint64
-	hasher       StateHasher // may be nil
-	skipCheck    atomic.Bool
-	notifier     *changeNotifier
-	checkpointed chan struct{} // signaled when a checkpoint begins
-	unchecked    atomic.Bool   // a checkpoint is due
-	halted       atomic.Pointer[error]
-	entry        entryInfo // of the command being applied
+	maxVersion uint64
+	hasher     StateHasher // may be nil
+	skipCheck  atomic.Bool
+	notifier   *changeNotifier
+	// stopOnDivergence is Config.StopOnDivergence. Without it, mismatch is the first divergence.
+	stopOnDivergence bool
+	mismatch         atomic.Pointer[divergence]
+	locate           func(*divergence) // finds the cause; nil without a running member
+	trail            trail
+	latestTime       atomic.Int64  // running.clock after the latest batch
+	checkpointed     chan struct{} // signaled when a checkpoint begins
+	unchecked        atomic.Bool   // a checkpoint is due
+	closed           atomic.Bool   // an Engine has been closed
+	halted           atomic.Pointer[error]
+	entry            entryInfo // of the command being applied
 	// mustFlush is set when the feature level rises. The state is then flushed before any later
 	// command is acknowledged, so that an older release rejects the directory even after a crash.
 	mustFlush bool
@@ -178,7 +186,10 @@ type recorder interface {
 var membersKey = []byte("m")
 
 func newHostState(first *memberTable) *hostState {
-	l := &hostState{table: first, sessions: newSessions(), checkpointed: make(chan struct{}, 1)}
+	l := &hostState{
+		table: first, sessions: newSessions(), keyed: newSessions(),
+		checkpointed: make(chan struct{}, 1),
+	}
 	l.sessions.last = first.lastSession
 	if first.versions.Level > 0 {
 		l.current.Store(&features{versions: first.versions})
@@ -190,7 +201,9 @@ func newHostState(first *memberTable) *hostState {
 // replace takes over the replicated records of a state that has been loaded.
 func (l *hostState) replace(from *hostState) {
 	from.sessions.finish()
-	l.sessions, l.running = from.sessions, from.running
+	from.keyed.finish()
+	l.sessions, l.keyed, l.running = from.sessions, from.keyed, from.running
+	l.latestTime.Store(l.running.clock)
 	l.current.Store(from.current.Load())
 	l.unchecked.Store(l.running.hash != firstHash || l.hasher != nil)
 	l.setMembers(from.table)
@@ -209,8 +222,23 @@ func (l *hostState) haltError() error {
 	return nil
 }
 
+// runCommand applies an application command through the watchdog, and records its effects. writes
+// is where apply leaves the sum of hashWrite over its writes.
+func (l *hostState) runCommand(
+	w *applyWatchdog, command []byte, apply func() ([]byte, error), writes *uint64,
+) reply {
+	r := w.run(l.entry.index, apply)
+	if errors.Is(r.err, ErrLocalFailure) {
+		return l.halt(fmt.Errorf("failed to apply the command at index %d: %w: fix the cause and "+
+			"restart this member, which then applies the command again", l.entry.index, r.err))
+	}
+	l.recordEffects(command, r, *writes)
+	return r
+}
+
 // endBatch is called after a batch of entries has become visible to readers.
 func (l *hostState) endBatch(flush func() error) error {
+	l.latestTime.Store(l.running.clock)
 	l.notifier.notify()
 	if !l.mustFlush {
 		return nil
@@ -287,7 +315,12 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 		if err != nil {
 			return reply{err: err}
 		}
-		return l.sessions.once(n, l.features().Level, l.changed, func() reply { return run(rest) })
+		table, level := &l.sessions, l.features().Level
+		if level >= 2 && n.session&implicitBit != 0 {
+			table = &l.keyed
+			table.ensure(n.session, l.changed)
+		}
+		return table.once(n, level, l.changed, func() reply { return run(rest) })
 	case kindOpen:
 		return reply{result: binary.AppendUvarint(nil, l.sessions.open(l.changed))}
 	case kindStarted:
@@ -334,7 +367,13 @@ func (l *hostState) each(f func(key, value []byte) error) error {
 			return err
 		}
 	}
-	return l.sessions.each(f)
+	if err := f(lastKey, binary.AppendUvarint(nil, l.sessions.last)); err != nil {
+		return err
+	}
+	if err := l.sessions.each(f); err != nil {
+		return err
+	}
+	return l.keyed.each(f)
 }
 
 // load restores a record produced by each. Pass the state to replace after the last one.
@@ -344,6 +383,9 @@ func (l *hostState) load(key, value []byte) error {
 		return l.loadFeatures(value)
 	case string(runningKey):
 		return l.loadRunning(value)
+	}
+	if len(key) >= 9 && binary.BigEndian.Uint64(key[1:])&implicitBit != 0 {
+		return l.keyed.load(key, value)
 	}
 	if string(key) != string(membersKey) {
 		return l.sessions.load(key, value)

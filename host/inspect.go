@@ -59,6 +59,10 @@ func Inspect(dir string, visit func(key, value []byte) error) (*Inspection, erro
 		filepath.Join(dir, divergedFile)); err != nil {
 		return nil, err
 	}
+	if _, err := os.Stat(filepath.Join(states, engineFile)); err == nil {
+		return nil, fmt.Errorf("%s belongs to the application's own storage engine: use that "+
+			"engine's tools", states)
+	}
 	switch _, err = os.Stat(filepath.Join(states, memoryFile)); {
 	case err == nil:
 		err = in.readMemory(states)
@@ -105,7 +109,7 @@ func (s sizeOnly) Restore(r io.Reader) (err error) {
 }
 
 func (in *Inspection) readDisk(dir string, visit func(key, value []byte) error) (err error) {
-	m := &onDisk{fs: vfs.Default, dir: dir, host: newHostState(&memberTable{})}
+	m := &onDisk{stateDir: stateDir{vfs.Default, dir}, host: newHostState(&memberTable{})}
 	m.host.maxVersion = math.MaxUint64
 	name, _, err := m.readPointer(currentFile)
 	if err != nil {

@@ -51,6 +51,9 @@ type Member struct {
 	caughtUp       atomic.Bool // has applied every write acknowledged before Open
 	changes        changeNotifier
 	announced      announcements
+	contacts       contacts
+	clock          groupClock
+	conflict       atomic.Pointer[divergence] // set while no majority of the voters agrees
 
 	// mu serializes the start of the replica and guards identity.
 	mu       sync.Mutex
@@ -65,6 +68,8 @@ type Member struct {
 	witness   *witnessctl.Controller
 	recorder  *archive.Recorder // nil without an archive
 	replayEnd Index             // last entry of the Raft log at the start
+	// markedDiverged is set if the data directory has divergedFile.
+	markedDiverged bool
 
 	// bootstrapped is set if this process created the Raft group. secondGroup is set if that was a
 	// mistake: an existing group already lists a member at this address, so this member stops.
@@ -187,6 +192,8 @@ func (m *Member) loadTLS() (*tls.Config, error) {
 	if m.clientTLS, err = o.Client(); err != nil {
 		return nil, err
 	}
+	m.clientTLS = m.cfg.TLS.requirePeer(m.clientTLS)
+	o.PreferHTTP1 = m.cfg.HTTPHandlers != nil // gRPC clients offer only HTTP/2
 	return o.Server()
 }
 
@@ -259,7 +266,8 @@ func (m *Member) start(first *memberTable) error {
 	}
 	m.state = state
 	state.records().notifier = &m.changes
-	state.records().skipCheck.Store(m.cfg.SkipDivergenceCheck)
+	state.records().locate = m.locateDivergence
+	m.configureChecks(state)
 	if err := m.checkNotCopy(); err != nil {
 		return errors.Join(err, state.Close())
 	}
@@ -269,11 +277,11 @@ func (m *Member) start(first *memberTable) error {
 	m.addresses, m.witness = newAddressBook(m), m.newWitnessController()
 	memory := m.cfg.memoryLimits()
 	m.transport = transport.NewGRPC(transport.Config{
-		Self: m.id, Cluster: m.identity.Cluster, Listeners: []net.Listener{m.port.Marked()},
+		Self: m.id, Cluster: m.identity.Cluster, Listeners: []net.Listener{m.peerListener()},
 		ClientTLS: m.clientTLS, Admit: m.admitAndLearn, Refused: m.handleRejection,
 		Began:   m.ownSupport().encode,
 		Strayed: m.handleForeignPeer, Name: m.cfg.ID, NameOf: m.nameOf,
-		Address: m.cfg.Address, Register: m.registerAddressService,
+		Address: m.cfg.Address, Register: m.registerPeerServices,
 		QueueBytes: int(min(memory.queueBytes, transport.DefaultQueueBytes)),
 		StateSends: memory.snapshotSends,
 		Logger:     m.cfg.Logger, Dial: m.dialPeer, Advice: transport.Advice{
@@ -316,6 +324,7 @@ func (m *Member) start(first *memberTable) error {
 	go m.runLearnerManager()
 	m.running.Go(m.runCheckpoints)
 	m.running.Go(m.runUpgrades)
+	m.running.Go(m.runClockChecks)
 	if m.cfg.WitnessProvider != nil {
 		m.running.Go(func() { m.witness.Run(m.ctx) })
 	}

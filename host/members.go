@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -274,6 +275,7 @@ func (m *Member) awaitVoter(ctx context.Context, id MemberID) error {
 // responding yet, and promotes those marked for promotion once they have caught up.
 func (m *Member) runLearnerManager() {
 	defer m.running.Done()
+	var busy sync.Map // learners for which manageLearner is running; a dead one takes seconds
 	for retry.For(m.ctx, pollInterval) {
 		if m.replica.Leadership().Role != replica.Leader {
 			continue
@@ -287,8 +289,14 @@ func (m *Member) runLearnerManager() {
 			continue
 		}
 		for _, p := range all {
-			if p.Learner {
-				m.manageLearner(p, all, progress)
+			if !p.Learner {
+				continue
+			}
+			if _, running := busy.LoadOrStore(p.ID, true); !running {
+				m.running.Go(func() {
+					defer busy.Delete(p.ID)
+					m.manageLearner(p, all, progress)
+				})
 			}
 		}
 	}

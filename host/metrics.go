@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -55,7 +54,7 @@ func newMetrics(m *Member) *metrics {
 		})
 	}
 	out.registry.MustRegister(out.calls, out.took, out.panics, archiveCollector{m},
-		witnessCollector{m},
+		witnessCollector{m}, progressCollector{m},
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		flag("kvorum_host_is_leader", "1 if this member is the leader, 0 otherwise.", m.IsLeader),
@@ -64,13 +63,11 @@ func newMetrics(m *Member) *metrics {
 		flag("kvorum_host_apply_stalled",
 			"1 if this member has stopped applying committed entries, 0 otherwise.",
 			m.availability.stalled.Load),
-		flag("kvorum_host_diverged", "1 if state divergence keeps this member from serving.",
-			func() bool {
-				return m.replicaOrNil() != nil &&
-					errors.Is(m.state.records().checkServing(), ErrDiverged)
-			}),
 		gauge("kvorum_host_history_conflicts", "Number of peers whose data has another history.",
 			func() float64 { return float64(len(m.Conflicts())) }),
+		flag("kvorum_host_diverged",
+			"1 if this member's results or writes have differed from those of other voters.",
+			func() bool { return m.Divergence() != nil }),
 		gauge("kvorum_host_version", "Application version of the group.",
 			func() float64 { return float64(m.Version()) }),
 		gauge("kvorum_host_feature_level", "Feature level of package host in the group.",

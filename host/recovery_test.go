@@ -22,7 +22,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host"
@@ -342,21 +341,42 @@ func TestRandomDisasters(t *testing.T) {
 }
 
 func TestBackupIsAuthorized(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := disaster{newGroup(t)}
-		d.start("a", host.Config{Bootstrap: true, Authorize: func(context.Context, string) error {
+	authorize := func(permit func(method string) bool) func(context.Context, string) error {
+		return func(_ context.Context, method string) error {
+			if permit(method) {
+				return nil
+			}
 			return status.Error(codes.PermissionDenied, "no")
-		}})
-		conn, err := grpc.NewClient("passthrough:///a:1", grpc.WithContextDialer(d.network.Dial("x")),
-			grpc.WithTransportCredentials(insecure.NewCredentials()))
-		d.must(err)
-		defer conn.Close()
-		stream, err := hostpb.NewBackupClient(conn).Save(within(t), &hostpb.SaveRequest{})
-		d.must(err)
-		if _, err := stream.Recv(); status.Code(err) != codes.PermissionDenied {
-			t.Error(err)
 		}
-	})
+	}
+	nothing := authorize(func(string) bool { return false })
+	allButAdmin := authorize(func(m string) bool { return !strings.HasPrefix(m, "/RaftAdmin/") })
+	onlyBackups := authorize(func(m string) bool { return m == hostpb.Backup_Save_FullMethodName })
+	options := []grpc.ServerOption{grpc.EmptyServerOption{}}
+	for name, c := range map[string]struct {
+		cfg  host.Config
+		open bool
+	}{
+		"no access control": {host.Config{}, true},
+		"server options":    {host.Config{ServerOptions: options}, false},
+		"deny list":         {host.Config{Authorize: allButAdmin}, false},
+		"allow list":        {host.Config{Authorize: onlyBackups, ServerOptions: options}, true},
+		"opened":            {host.Config{ServeBackups: true, ServerOptions: options}, true},
+		"opened but denied": {host.Config{ServeBackups: true, Authorize: nothing}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := disaster{newGroup(t)}
+			c.cfg.Bootstrap = true
+			d.start("a", c.cfg)
+			stream, err := hostpb.NewBackupClient(d.grpcConn("passthrough:///a:1")).Save(within(t),
+				&hostpb.SaveRequest{})
+			d.must(err)
+			_, err = stream.Recv()
+			if c.open && err != nil || !c.open && status.Code(err) != codes.PermissionDenied {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
 }
 
 func TestArchiveFlagsAndMetrics(t *testing.T) {
@@ -436,8 +456,18 @@ func TestRecallOfADiskNeedsLittleMemory(t *testing.T) {
 	if grown := heap() - before; grown > size/2 {
 		t.Errorf("a state of %d MiB holds %d MiB of heap", size>>20, grown>>20)
 	}
-	d.must(state.Forget())
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
-		t.Errorf("Forget left %v (%v)", left, err)
+		t.Errorf("without Forget, Recall would leave %v (%v)", left, err)
 	}
+	d.must(state.View(func(r *host.Reader) error {
+		read := 0
+		for _, value := range r.Scan(nil, nil) {
+			read += len(value)
+		}
+		if read != size {
+			t.Errorf("the recalled state has %d bytes, want %d", read, size)
+		}
+		return nil
+	}))
+	d.must(state.Forget())
 }

@@ -159,7 +159,7 @@ func (m *Member) fillState(fill func(*replica.Replay) error) (machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	state.records().skipCheck.Store(m.cfg.SkipDivergenceCheck)
+	m.configureChecks(state)
 	if err := m.replayError(state, fill(replica.NewReplay(state))); err != nil {
 		return nil, errors.Join(err, state.Close())
 	}
@@ -168,6 +168,9 @@ func (m *Member) fillState(fill func(*replica.Replay) error) (machine, error) {
 
 // replayError returns the error of an offline replay into state that returned err.
 func (m *Member) replayError(state machine, err error) error {
+	if d := state.records().mismatch.Load(); d != nil {
+		m.logDivergence(d)
+	}
 	halted := state.records().haltError()
 	if errors.Is(halted, ErrDiverged) {
 		return fmt.Errorf("%w: use the program that the group ran, or set "+

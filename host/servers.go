@@ -44,6 +44,8 @@ type servers struct {
 	admin *raftadmin.Service
 	wait  sync.WaitGroup
 	calls gate
+	// hasHandlers is set if the HTTP server has handlers of the application.
+	hasHandlers bool
 }
 
 // serve starts the servers.
@@ -57,7 +59,7 @@ func (m *Member) serve() error {
 			MinTime: 5 * time.Second, PermitWithoutStream: true,
 		}),
 		grpc.ChainUnaryInterceptor(meter.unary, reportOutcome, m.servers.admitCall, m.authorizeCall,
-			m.checkGroupOfCall, m.redirectCall, numberCalls, m.containCall),
+			m.checkGroupOfCall, m.redirectCall, m.numberCalls, m.containCall),
 		grpc.ChainStreamInterceptor(m.checkGroupOfStream, m.redirectStream, m.containStream),
 	}, m.cfg.ServerOptions...)
 	m.servers.grpc = grpc.NewServer(opts...)
@@ -75,6 +77,9 @@ func (m *Member) serve() error {
 	raftadminpb.RegisterReflection(m.servers.grpc)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", meter.handler())
+	if m.servers.hasHandlers = m.cfg.HTTPHandlers != nil; m.servers.hasHandlers {
+		m.cfg.HTTPHandlers(m, mux)
+	}
 	m.servers.http = &http.Server{Handler: origin.Guard(mux), ReadHeaderTimeout: readHeaderTimeout}
 	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
 	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
@@ -87,15 +92,20 @@ func (m *Member) logServeError(err error) {
 	}
 }
 
-// drain rejects new unary calls and waits for those in flight. It does not wait for streams,
-// because a health watch never ends.
+// drain rejects new unary calls and HTTP requests, and waits for those in flight. It does not
+// wait for streams, because a health watch never ends.
 func (d *servers) drain() {
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	if d.hasHandlers {
+		requests.Go(func() { _ = d.http.Shutdown(ctx) }) // close ends the remaining requests
+	}
 	if ended := d.calls.close(); ended != nil {
-		timer := time.NewTimer(drainTimeout)
-		defer timer.Stop()
 		select {
 		case <-ended:
-		case <-timer.C:
+		case <-ctx.Done():
 		}
 	}
 	late := time.AfterFunc(flushTimeout, d.grpc.Stop)

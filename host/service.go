@@ -141,6 +141,9 @@ func isOwn(method string) bool {
 func (m *Member) authorizeCall(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
+	if err := m.cfg.TLS.checkCaller(ctx, info.FullMethod); err != nil {
+		return nil, err
+	}
 	if err := m.authorize(ctx, info.FullMethod); err != nil {
 		return nil, err
 	}

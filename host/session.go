@@ -18,7 +18,7 @@ import (
 // deterministically by the state machine and never by a timer.
 const (
 	// MaxSessions is the number of sessions kept. Opening another evicts the least recently used
-	// one.
+	// one. As many idempotency keys are kept in addition, with their own MaxKeptBytes.
 	MaxSessions = 1 << 16
 	// MaxKeptBytes limits the total size of the results that are cached for retries. Above it, the
 	// least recently used sessions are evicted.
@@ -47,7 +47,7 @@ type commandID struct {
 	step
 }
 
-// step identifies one command of a call. Most calls have only one.
+// step identifies one command of a call. Most calls have only one. See calls.go for part.
 type step struct{ call, part uint64 }
 
 func (n commandID) append(b []byte) []byte {
@@ -83,9 +83,9 @@ type sessions struct {
 	byUse *list.List
 	last  uint64 // last session ID issued
 	clock uint64 // logical clock, incremented on each use
-	// bytes is the total size of the cached results, indexed by the group's feature level (see
-	// featureLevel), because each level calculates the size of a result differently.
-	bytes [featureLevel + 1]int
+	// bytes is the total size of the cached results at feature level 0 and at later levels, which
+	// calculate the size of a result differently.
+	bytes [2]int
 }
 
 type session struct {
@@ -113,14 +113,23 @@ func (s *sessions) open(changed recorder) uint64 {
 	if changed != nil {
 		changed.set(lastKey, binary.AppendUvarint(nil, s.last))
 	}
-	n := &session{id: s.last, kept: make(map[uint64][]part)}
+	s.ensure(s.last, changed)
+	return s.last
+}
+
+// ensure creates the session with the given ID unless it exists, evicting another if there are too
+// many.
+func (s *sessions) ensure(id uint64, changed recorder) {
+	if s.byID[id] != nil {
+		return
+	}
+	n := &session{id: id, kept: make(map[uint64][]part)}
 	n.element = s.byUse.PushBack(n)
 	s.byID[n.id] = n
 	s.use(n, changed)
 	for len(s.byID) > MaxSessions {
 		s.evict(s.byUse.Front().Value.(*session), changed)
 	}
-	return n.id
 }
 
 func (s *sessions) use(n *session, changed recorder) {
@@ -186,10 +195,8 @@ func (s *sessions) once(at commandID, level uint64, changed recorder, run func()
 	}
 	s.acknowledge(n, at.answered, changed)
 	s.use(n, changed)
-	for _, p := range n.kept[at.call] {
-		if p.number == at.part {
-			return p.clone()
-		}
+	if r, found := findResult(n.kept[at.call], at.part, level); found {
+		return r
 	}
 	switch {
 	case at.call < n.answered:
@@ -202,7 +209,7 @@ func (s *sessions) once(at commandID, level uint64, changed recorder, run func()
 	if changed != nil {
 		changed.set(resultKey(n.id, at.step), r.encode())
 	}
-	for s.bytes[level] > MaxKeptBytes && len(s.byID) > 1 {
+	for s.bytes[min(level, 1)] > MaxKeptBytes && len(s.byID) > 1 {
 		s.evict(s.byUse.Front().Value.(*session), changed)
 	}
 	return r
@@ -275,9 +282,6 @@ func decodeReply(b []byte) (reply, error) {
 }
 
 func (s *sessions) each(f func(key, value []byte) error) error {
-	if err := f(lastKey, binary.AppendUvarint(nil, s.last)); err != nil {
-		return err
-	}
 	for e := s.byUse.Front(); e != nil; e = e.Next() {
 		n := e.Value.(*session)
 		if err := f(sessionKey(n.id), n.head()); err != nil {

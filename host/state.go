@@ -28,11 +28,11 @@ type StateMachine interface {
 	// It must handle every possible command without panicking or exiting.
 	//
 	// The result must be identical on all members, byte for byte; see ErrDiverged. For the time,
-	// see
-	// Informed. To change the behavior of Apply in a new release, see Versioned.
+	// see Informed. To change the behavior of Apply in a new release, see Versioned.
 	//
 	// Returning an error rejects the command. The proposer receives the message and, if the error
 	// is a gRPC status, its code (see Rejected). A rejected command must leave the state unchanged.
+	// For a failure of this member alone, such as a full disk, see ErrLocalFailure.
 	//
 	// Apply must not modify command, and must copy any part that it retains. It must not block. In
 	// particular, calling Propose, Read or ReadStale would deadlock. The result is copied, so Apply
@@ -68,7 +68,7 @@ type Querier interface {
 	Query(query []byte) (answer []byte, err error)
 }
 
-// State is the replicated state of a group, created by InMemory or OnDisk.
+// State is the replicated state of a group, created by InMemory, OnDisk or OnEngine.
 //
 // Each member needs its own State, even if several run in one process. A State can be reused after
 // its member is closed.
@@ -131,8 +131,8 @@ func (m *inMemory) claim() error {
 func (m *inMemory) open(
 	fs vfs.FS, dir string, first *memberTable, log *slog.Logger,
 ) (machine, error) {
-	if other, err := durable.Exists(fs, fs.PathJoin(dir, currentFile)); other || err != nil {
-		return nil, cmp.Or(err, otherKind(dir, "OnDisk", "InMemory"))
+	if err := checkKind(fs, dir, "InMemory"); err != nil {
+		return nil, err
 	}
 	var voters []MemberID
 	if first == nil {
@@ -167,17 +167,26 @@ func (t *inUse) take() error {
 
 func (t *inUse) free() { t.is.Store(false) }
 
-// otherKind returns the error for a directory that holds the other kind of state.
-func otherKind(dir, there, now string) error {
-	return fmt.Errorf("%s was created with host.%s, but Config.State uses host.%s: switch back "+
-		"to host.%s, or bootstrap a new group in a different --raft_data_dir", dir, there, now,
-		there)
+// checkKind rejects a directory that holds another kind of state.
+func checkKind(fs vfs.FS, dir, kind string) error {
+	for file, stored := range map[string]string{
+		memoryFile: "InMemory", currentFile: "OnDisk", engineFile: "OnEngine",
+	} {
+		if there, err := durable.Exists(fs, fs.PathJoin(dir, file)); err != nil {
+			return err
+		} else if there && stored != kind {
+			return fmt.Errorf("%s was created with host.%s, but Config.State uses host.%s: "+
+				"switch back to host.%[2]s, or bootstrap a new group in a different "+
+				"--raft_data_dir", dir, stored, kind)
+		}
+	}
+	return nil
 }
 
-// checkPresent requires a state of either kind in the directory of a member that has run before.
+// checkPresent requires a state of any kind in the directory of a member that has run before.
 // Otherwise a new, empty state would overwrite whatever is left of the old one.
 func checkPresent(fs vfs.FS, dir string) error {
-	for _, name := range []string{currentFile, memoryFile} {
+	for _, name := range []string{currentFile, memoryFile, engineFile} {
 		if there, err := durable.Exists(fs, fs.PathJoin(dir, name)); there || err != nil {
 			return err
 		}
@@ -294,9 +303,8 @@ func (m *combined) Apply(command []byte) any {
 		if s, ok := m.app.(Informed); ok {
 			s.SetCommandInfo(m.host.info())
 		}
-		r := m.applyWatchdog.run(at, func() ([]byte, error) { return m.app.Apply(c) })
-		m.host.recordEffects(r, 0)
-		return r
+		return m.host.runCommand(&m.applyWatchdog, c,
+			func() ([]byte, error) { return m.app.Apply(c) }, new(uint64))
 	})
 	r.at = at
 	return r

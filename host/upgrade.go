@@ -12,10 +12,11 @@ import (
 	"github.com/kvorum/kvorum/replica/transport"
 )
 
-// ErrUpgradePending is returned for a proposal that is restricted to one leader's term while the
-// group is still compatible with release 8451e20, whose members cannot apply such a proposal. The
-// command was not applied.
-var ErrUpgradePending = errors.New("the group does not support term-fenced proposals yet: " +
+// ErrUpgradePending is returned for a proposal that members of an earlier release could not apply,
+// while the group is still compatible with that release: a proposal that is restricted to one
+// leader's term (8451e20), or that has an idempotency key or belongs to another group's RPC
+// (0.2.0). The command was not applied.
+var ErrUpgradePending = errors.New("the group does not support this kind of proposal yet: " +
 	"upgrade and start all members, and run them without --hold-upgrade")
 
 // support is what a member announces in the handshake of each Raft connection. Announcements are
@@ -57,6 +58,7 @@ func (m *Member) admitSupported(g transport.Greeting) error {
 	if err := m.admit(g); err != nil {
 		return err
 	}
+	m.contacts.record(g.From)
 	if !g.Again {
 		m.announced.byMember.Store(g.From, decodeSupport(g.Began))
 	}
@@ -123,7 +125,7 @@ func (m *Member) tryUpgrade() {
 		ok = time.Now().Before(deadline) && retry.For(m.ctx, pollInterval/10)
 	}
 	if again, _ := m.commonSupport(members); ok && again == to {
-		m.proposeOwn(upgradeCommand(to, pos.ConfigIndex, time.Now()))
+		m.proposeOwn(upgradeCommand(to, pos.ConfigIndex, m.clock.now()))
 	}
 }
 

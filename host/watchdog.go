@@ -3,6 +3,7 @@ package host
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -38,6 +39,9 @@ func (a *applyWatchdog) run(at Index, apply func() ([]byte, error)) reply {
 	}()
 	result, err := apply()
 	returned = true
+	if errors.Is(err, ErrLocalFailure) {
+		return reply{err: err}
+	}
 	// The reply outlives this call, and Apply may reuse what it returned.
 	if err != nil {
 		rejected := *rejection(err)

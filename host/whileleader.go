@@ -24,7 +24,7 @@ func (m *Member) runWhileLeader(ctx context.Context) {
 	}
 	leadertask.Run(ctx, r, func(ctx context.Context, term replica.Term) {
 		for {
-			err := m.lead(withTerm(ctx, term), term)
+			err := m.lead(m.withTerm(ctx, term), term)
 			if err == nil || ctx.Err() != nil {
 				return
 			}

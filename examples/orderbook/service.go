@@ -37,7 +37,8 @@ func propose[M proto.Message](
 func (s *service) Limit(
 	ctx context.Context, o *orderbookpb.Order,
 ) (*orderbookpb.Match, error) {
-	o.UnixNano = time.Now().UnixNano() // set here because Apply must be deterministic
+	o.UnixNano = time.Now().UnixNano()       // set here because Apply must be deterministic
+	ctx = host.WithCommandName(ctx, "limit") // a retry has another time, but is the same command
 	return propose(ctx, s, &orderbookpb.Command{
 		Kind: &orderbookpb.Command_Limit{Limit: o},
 	}, &orderbookpb.Match{})

@@ -47,9 +47,9 @@ type Client struct {
 	host   hostpb.HostClient // uses conn directly, without session numbers
 	closed atomic.Bool
 
-	mu      sync.Mutex // guards session and opening
-	session *session   // nil until the first call
-	opening chan struct{}
+	mu       sync.Mutex // guards sessions and opening
+	sessions []*session // a call uses the first one that is not full
+	opening  chan struct{}
 }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
@@ -117,7 +117,22 @@ func (c *Client) Query(ctx context.Context, query []byte) ([]byte, error) {
 	return resp.GetResult(), withoutUnknown(err)
 }
 
+// withoutForwardedKeys removes the session and group of another call, which a handler that forwards
+// its incoming metadata passes on.
+func withoutForwardedKeys(ctx context.Context) context.Context {
+	md, ok := metadata.FromOutgoingContext(ctx) // a copy
+	if !ok {
+		return ctx
+	}
+	for _, key := range []string{hostpb.SessionKey, hostpb.GroupKey, hostpb.FallbackKey} {
+		md.Delete(key)
+	}
+	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// bounded returns the context of a unary call.
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx = withoutForwardedKeys(ctx)
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
@@ -132,11 +147,10 @@ func (c *Client) Invoke(
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	for {
-		s, err := c.open(ctx)
+		s, call, err := c.begin(ctx)
 		if err != nil {
 			return err
 		}
-		call := s.begin()
 		err = c.send(ctx, func(ctx context.Context, more ...grpc.CallOption) error {
 			ctx = metadata.AppendToOutgoingContext(ctx, hostpb.SessionKey, s.text(call))
 			return c.conn.Invoke(ctx, method, args, reply, append(more, opts...)...)
@@ -157,6 +171,7 @@ func (c *Client) Invoke(
 func (c *Client) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
+	ctx = withoutForwardedKeys(ctx)
 	if err := c.pin(ctx); err != nil {
 		return nil, err
 	}

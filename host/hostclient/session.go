@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 
@@ -25,13 +26,28 @@ type session struct {
 	open map[uint64]bool // calls in flight
 }
 
-func (s *session) begin() uint64 {
+// A session caches the result of every call after its oldest call in flight, so a long poll would
+// fill it up. A session therefore takes no new calls while it has too many such results, and the
+// client uses another one in the meantime.
+const (
+	// maxPinnedCalls is that limit. Each call in flight adds two, because concurrent calls complete
+	// out of order.
+	maxPinnedCalls = 16
+	// maxWindowCalls limits the calls of both kinds together, well below host.MaxOpenCalls.
+	maxWindowCalls = 1024
+)
+
+// begin assigns a number to a call, unless the session is full.
+func (s *session) begin() (call uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	call := s.next
+	if s.next-s.low >= uint64(min(maxPinnedCalls+3*len(s.open), maxWindowCalls)) {
+		return 0, false
+	}
+	call = s.next
 	s.next++
 	s.open[call] = true
-	return call
+	return call, true
 }
 
 func (s *session) end(call uint64) {
@@ -49,31 +65,37 @@ func (s *session) text(call uint64) string {
 	return fmt.Sprintf("%d/%d/%d", s.id, call, s.low)
 }
 
-// open returns the client's session, opening one if necessary. Concurrent callers share one
-// attempt.
-func (c *Client) open(ctx context.Context) (*session, error) {
+// begin assigns a session and a number to a call, opening a session if necessary. Concurrent
+// callers share one attempt.
+func (c *Client) begin(ctx context.Context) (*session, uint64, error) {
 	for {
 		c.mu.Lock()
-		s, opening := c.session, c.opening
-		if s == nil && opening == nil {
+		for _, s := range c.sessions {
+			if call, ok := s.begin(); ok {
+				c.mu.Unlock()
+				return s, call, nil
+			}
+		}
+		opening := c.opening
+		if opening == nil {
 			c.opening = make(chan struct{})
 		}
 		c.mu.Unlock()
-		switch {
-		case s != nil:
-			return s, nil
-		case opening == nil:
-			return c.openOne(ctx)
+		if opening == nil {
+			if err := c.openSession(ctx); err != nil {
+				return nil, 0, err
+			}
+			continue
 		}
 		select {
 		case <-opening:
 		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
+			return nil, 0, status.FromContextError(ctx.Err()).Err()
 		}
 	}
 }
 
-func (c *Client) openOne(ctx context.Context) (*session, error) {
+func (c *Client) openSession(ctx context.Context) error {
 	var resp *hostpb.OpenSessionResponse
 	err := c.send(ctx, func(ctx context.Context, opts ...grpc.CallOption) (err error) {
 		resp, err = c.host.OpenSession(ctx, &hostpb.OpenSessionRequest{}, opts...)
@@ -84,28 +106,26 @@ func (c *Client) openOne(ctx context.Context) (*session, error) {
 	close(c.opening)
 	c.opening = nil
 	if _, wrongGroup := err.(groupError); wrongGroup {
-		return nil, err
+		return err
 	}
 	if err = withoutUnknown(err); err != nil {
 		// Even if a session was opened, the caller's own call had no effect.
-		return nil, status.Error(status.Code(err), "open session: "+status.Convert(err).Message())
+		return status.Error(status.Code(err), "open session: "+status.Convert(err).Message())
 	}
 	// A group that was rolled back to a copy of its data directories issues a session ID a second
 	// time. A random first call number keeps the two holders from receiving each other's results.
 	first := rand.Uint64N(1 << 62)
-	c.session = &session{
+	c.sessions = append(c.sessions, &session{
 		id: resp.GetSession(), next: first, low: first, open: make(map[uint64]bool),
-	}
-	return c.session, nil
+	})
+	return nil
 }
 
 // forget drops a session that has expired.
 func (c *Client) forget(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.session == s {
-		c.session = nil
-	}
+	c.sessions = slices.DeleteFunc(c.sessions, func(other *session) bool { return other == s })
 }
 
 // isSessionLost reports whether a member rejected a call because the session has expired, or

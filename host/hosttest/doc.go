@@ -8,6 +8,8 @@
 //	...
 //	network.Cut("a", "b")
 //
-// Members are identified by their host.Config.ID and have the address ID:1. The package starts no
+// Check tests an application's state machine without a group.
+//
+// Members are identified by their host.Config.ID and have the address ID:1. A Network starts no
 // goroutines.
 package hosttest

@@ -70,6 +70,8 @@ type Restored struct {
 	// Warning is set if the point is a time, and the recorder's clock went backward in the history
 	// that was restored. The result is the best match, but callers should show the warning.
 	Warning string
+	// Diverged is set by host.Recall if the replayed commands had other effects than in the group.
+	Diverged error
 }
 
 // Progress is called periodically with the bytes processed and the total. It may be nil.

@@ -51,6 +51,8 @@ var (
 type State struct {
 	replica.Status
 	replica.LogStatus
+	// Extra has entries for Stats beyond those of hashicorp/raft.
+	Extra map[string]string
 }
 
 // Row describes one member of the Raft group.

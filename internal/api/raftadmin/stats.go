@@ -2,6 +2,7 @@ package raftadmin
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +44,7 @@ func stats(
 	} {
 		out[name] = protocolVersion
 	}
+	maps.Copy(out, state.Extra)
 	return out
 }
 

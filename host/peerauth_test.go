@@ -1,0 +1,80 @@
+package host_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/host/hostclient"
+	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
+)
+
+func TestPeerCNs(t *testing.T) {
+	g, ca := newGroup(t), certtest.NewAuthority(t, t.TempDir(), "ca")
+	files := func(file, commonName, hostname string, peers ...string) host.TLS {
+		pair := ca.Issue(file, commonName, hostname)
+		return host.TLS{
+			CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File, PeerCNs: peers,
+		}
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Without PeerCNs, a client certificate is enough to replicate.
+	a := g.start("a", host.Config{Bootstrap: true, TLS: files("a", "member", "a")})
+	client := files("x", "client", "x")
+	x := g.start("x", host.Config{Join: []string{"a:1"}, Learner: true, TLS: client})
+	must(x.WaitReady(within(t)))
+
+	must(a.Close())
+	logged := make(chan string, 1)
+	cfg := g.network.Config("a", host.Config{
+		State: g.state("a"), TLS: files("a", "member", "a", "member"),
+		Logger: slog.New(slog.NewTextHandler(lineFilter{"rejected Raft connection", logged}, nil)),
+	})
+	a, err := host.Open(cfg)
+	must(err)
+	defer a.Close()
+	b := g.start("b", host.Config{Join: []string{"a:1"}, TLS: files("b", "member", "b", "member")})
+	must(b.WaitReady(within(t)))
+	option, err := hostclient.TLS(client.TrustedCAFile, client.CertFile, client.KeyFile)
+	must(err)
+	c := g.dialWith([]grpc.DialOption{option}, "a")
+	_, err = c.Propose(within(t), []byte("5"))
+	must(err)
+	select {
+	case <-logged:
+	case <-within(t).Done():
+		t.Error("the Raft connection with a client certificate was not rejected")
+	}
+	if _, at, err := a.ProposeIndexed(within(t), []byte("1")); err != nil || x.Applied() >= at-1 {
+		t.Errorf("x is at index %d of %d, %v", x.Applied(), at, err)
+	}
+	_, err = hostpb.NewHostClient(c).Join(within(t), &hostpb.JoinRequest{Name: "x", Address: "x:1"})
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("Join with a client certificate: %v", err)
+	}
+	for ctx := within(t); ctx.Err() == nil; { // until an attempt gets as far as the handshake
+		try, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		err = a.AddLearner(try, "x", "x:1")
+		cancel()
+		if err == nil || strings.Contains(err.Error(), "does not belong to a member") {
+			break
+		}
+	}
+	if !errors.Is(err, host.ErrBadChange) || !strings.Contains(err.Error(), "PeerCNs") {
+		t.Errorf("add a server with a client certificate: %v", err)
+	}
+}

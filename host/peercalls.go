@@ -1,0 +1,76 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+// The service kvorum.host.v1.Peer is served only on Raft connections. Its requests are a
+// UInt64Value, and its responses a BytesValue with big-endian 64-bit integers. Release 0.2.0 does
+// not have it, and callers must do without a response.
+const (
+	peerService = "kvorum.host.v1.Peer"
+	// clockMethod returns the member's system time in Unix nanoseconds.
+	clockMethod = "Clock"
+	// trailMethod returns an index and a hash for each command before the requested checkpoint.
+	trailMethod = "Trail"
+	// peerQueryTimeout is short, because a proposal or the apply goroutine may be waiting.
+	peerQueryTimeout = time.Second
+)
+
+func (m *Member) registerPeerServices(r grpc.ServiceRegistrar) {
+	m.registerAddressService(r)
+	r.RegisterService(&grpc.ServiceDesc{ServiceName: peerService, Methods: []grpc.MethodDesc{
+		peerMethod(clockMethod, func(uint64) []uint64 {
+			return []uint64{uint64(m.clock.system().UnixNano())}
+		}),
+		peerMethod(trailMethod, func(checkpoint uint64) (out []uint64) {
+			for _, c := range m.state.records().trail.before(Index(checkpoint)) {
+				out = append(out, uint64(c.index), c.effects)
+			}
+			return out
+		}),
+	}}, nil)
+}
+
+func peerMethod(name string, respond func(uint64) []uint64) grpc.MethodDesc {
+	handle := func(_ context.Context, req any) (any, error) {
+		resp := new(wrapperspb.BytesValue)
+		for _, n := range respond(req.(*wrapperspb.UInt64Value).GetValue()) {
+			resp.Value = binary.BigEndian.AppendUint64(resp.Value, n)
+		}
+		return resp, nil
+	}
+	info := &grpc.UnaryServerInfo{FullMethod: "/" + peerService + "/" + name}
+	return grpc.MethodDesc{MethodName: name, Handler: func(
+		_ any, ctx context.Context, decode func(any) error, admit grpc.UnaryServerInterceptor,
+	) (any, error) {
+		req := new(wrapperspb.UInt64Value)
+		if err := decode(req); err != nil {
+			return nil, err
+		}
+		return admit(ctx, req, info, handle)
+	}}
+}
+
+// queryPeer calls a method of the peer service. It returns nil if the call fails.
+func (m *Member) queryPeer(id MemberID, method string, argument uint64) (out []uint64) {
+	conn, err := m.transport.Conn(id)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, peerQueryTimeout)
+	defer cancel()
+	resp := new(wrapperspb.BytesValue)
+	if conn.Invoke(ctx, "/"+peerService+"/"+method, wrapperspb.UInt64(argument), resp) != nil {
+		return nil
+	}
+	for b := resp.GetValue(); len(b) >= 8; b = b[8:] {
+		out = append(out, binary.BigEndian.Uint64(b))
+	}
+	return out
+}

@@ -1,0 +1,105 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// Limits of a trail, which takes at most 5 MiB.
+const (
+	maxTrailCommands    = 1 << 14 // after each checkpoint
+	maxTrailCheckpoints = 4
+	trailPrefixBytes    = 32
+)
+
+// trail records the effects of recent commands. A checkpoint shows only that members differ; their
+// trails show at which command. It is local to a member and is not stored.
+type trail struct {
+	open []tracedCommand // since the last checkpoint; owned by the apply goroutine
+
+	mu     sync.Mutex
+	sealed []sealedTrail // oldest first
+}
+
+type sealedTrail struct {
+	checkpoint Index
+	commands   []tracedCommand
+}
+
+type tracedCommand struct {
+	index   Index
+	effects uint64 // hash of the result and the writes
+	size    int
+	prefix  [trailPrefixBytes]byte
+}
+
+func (t *trail) add(index Index, command []byte, effects uint64) {
+	if len(t.open) < maxTrailCommands {
+		t.open = append(t.open, tracedCommand{index: index, effects: effects, size: len(command)})
+		copy(t.open[len(t.open)-1].prefix[:], command)
+	}
+}
+
+// seal assigns the commands so far to a checkpoint.
+func (t *trail) seal(checkpoint Index) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.sealed) == maxTrailCheckpoints {
+		t.sealed = slices.Delete(t.sealed, 0, 1)
+	}
+	t.sealed = append(t.sealed, sealedTrail{checkpoint, t.open})
+	t.open = make([]tracedCommand, 0, len(t.open))
+}
+
+// before returns the recorded commands that a checkpoint covers.
+func (t *trail) before(checkpoint Index) []tracedCommand {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.sealed {
+		if s.checkpoint == checkpoint {
+			return s.commands
+		}
+	}
+	return nil
+}
+
+// locateDivergence sets the cause of d, if a voter with another hash has the command in its trail.
+func (m *Member) locateDivergence(d *divergence) {
+	c := d.checkpoint
+	own := m.state.records().trail.before(c.Index)
+	for id, hash := range c.Reports {
+		if len(own) == 0 || hash == c.Hash || hash == unknownHash ||
+			d.majority != unknownHash && hash != d.majority {
+			continue
+		}
+		if cause := firstDifference(own, m.queryPeer(id, trailMethod, uint64(c.Index))); cause != "" {
+			d.cause.Store(&cause)
+			return
+		}
+	}
+}
+
+// firstDifference describes the first command whose effects differ from those in a response of
+// trailMethod. Either trail can lack commands at its ends, so they are aligned by entry.
+func firstDifference(own []tracedCommand, response []uint64) string {
+	theirs := make(map[Index][]uint64)
+	for ; len(response) >= 2; response = response[2:] {
+		theirs[Index(response[0])] = append(theirs[Index(response[0])], response[1])
+	}
+	for len(own) > 0 {
+		n := 1
+		for n < len(own) && own[n].index == own[0].index {
+			n++
+		}
+		effects := theirs[own[0].index]
+		for i, c := range own[:n] {
+			if len(effects) == n && c.effects != effects[i] {
+				return fmt.Sprintf("command %d at index %d (%d bytes, starting with %q)", i+1,
+					c.index, c.size, c.prefix[:min(c.size, trailPrefixBytes)])
+			}
+		}
+		own = own[n:]
+	}
+	return ""
+}
