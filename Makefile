@@ -17,7 +17,7 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/elector \
 	./internal/raft/leadertask
-LINT_MODULES = . interop bench bench/hashicorp kubernetes
+LINT_MODULES = . interop bench bench/hashicorp kubernetes examples/sqlite
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
