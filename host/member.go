@@ -207,6 +207,7 @@ func (m *Member) openDirectory() error {
 	if err != nil {
 		return &flagError{err}
 	}
+	m.cfg.FS = m.dir.Pin()
 	m.identity, err = m.dir.Read()
 	if errors.Is(err, os.ErrNotExist) {
 		m.identity = datadir.Identity{Name: m.cfg.ID, Member: MemberID(randomID())}

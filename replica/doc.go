@@ -39,7 +39,7 @@
 //   - runLogWriter appends to the log and syncs it.
 //   - runApplier applies committed entries.
 //   - runFlush, started on demand, flushes the state machine.
-//   - runSave, started on demand, saves a copy of the witness's record.
+//   - runSave, started on demand, saves the history or a copy of the witness's record.
 //   - runShutdown waits for the others to exit and releases the member's resources.
 //
 // Each call on a witness's store has a goroutine that Close cancels but does not wait for.

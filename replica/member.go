@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/directio"
 	"github.com/kvorum/kvorum/replica/group"
@@ -122,7 +122,7 @@ func openLog(cfg Config) (*raftlog.Log, error) {
 		OnSync:           cfg.ObserveSync,
 		OnWrite:          cfg.ObserveWrite,
 	}
-	if cfg.FS == vfs.Default {
+	if durable.IsPlain(cfg.FS) {
 		opts.OpenWriter = openDirect
 	}
 	exists, err := raftlog.Exists(cfg.FS, cfg.Dir)

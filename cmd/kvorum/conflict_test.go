@@ -1,7 +1,12 @@
 package main
 
 import (
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -111,4 +116,51 @@ func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
 	b.halt()
 	expect(t, exitUsage, args, "an earlier start found")
 	expect(t, 0, a.command("put", "key", "1"))
+}
+
+// TestLateMountIsNotWritten replaces the directory of a running member with another member's, as a
+// late mount does. The member must not leave its own files there when it stops.
+func TestLateMountIsNotWritten(t *testing.T) {
+	dir := t.TempDir()
+	data, volume := filepath.Join(dir, "a"), filepath.Join(dir, "volume")
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	expect(t, 0, a.command("put", "real", "1"))
+	a.halt()
+	if err := os.Rename(data, volume); err != nil {
+		t.Fatal(err)
+	}
+	want := fileSums(t, volume)
+
+	empty := exec.CommandContext(t.Context(), os.Args[0], a.args...)
+	empty.Env = append(os.Environ(), beProgramEnv+"=1")
+	if err := empty.Start(); err != nil {
+		t.Fatal(err)
+	}
+	awaitResult(t, 0, a.command("put", "accidental", "1"), "")
+	err := errors.Join(os.Rename(data, filepath.Join(dir, "root")), os.Rename(volume, data),
+		empty.Process.Signal(os.Interrupt))
+	if _ = empty.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if got := fileSums(t, data); !maps.Equal(got, want) {
+		t.Errorf("the volume had the files\n%v\nand now has\n%v", want, got)
+	}
+}
+
+// fileSums returns a checksum of each file below dir.
+func fileSums(t *testing.T, dir string) map[string]uint32 {
+	t.Helper()
+	sums, files := make(map[string]uint32), os.DirFS(dir)
+	if err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(files, name)
+		sums[name] = crc32.ChecksumIEEE(data)
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return sums
 }

@@ -216,7 +216,7 @@ func (s *Server) open() error {
 	if err != nil {
 		return err
 	}
-	s.cluster, s.id = have.Cluster, have.Member
+	s.cluster, s.id, s.cfg.FS = have.Cluster, have.Member, s.dir.Pin()
 	if s.witness, err = s.newWitnessGroup(); err != nil {
 		return err
 	}

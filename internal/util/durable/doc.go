@@ -1,6 +1,6 @@
 // Package durable replaces small files atomically and syncs directories, so that the changes
 // survive a power loss (invariant R4). ForPebble gives the same guarantee for a Pebble database's
-// directory.
+// directory. Pin keeps a process from changing a volume that is mounted over its directory.
 //
 // The package starts no goroutines. Its functions are as safe for concurrent use as the underlying
 // file system.

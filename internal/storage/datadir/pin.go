@@ -1,0 +1,19 @@
+package datadir
+
+import (
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// Pin returns the file system that a running member must use for this directory. Through it, and
+// through d, the member cannot change a volume that is later mounted in the directory's place; see
+// durable.Pin.
+func (d *Dir) Pin() vfs.FS {
+	paths := []string{d.path}
+	if d.log != "" {
+		paths = append(paths, d.fs.PathDir(d.log))
+	}
+	d.fs = durable.Pin(d.fs, paths...)
+	return d.fs
+}
