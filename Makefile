@@ -111,6 +111,9 @@ ci: ## run everything that CI runs
 sim: ## run SEEDS (2000) seeds of the deterministic simulator
 	$(GO) run ./cmd/kvorum sim --seed 1 --count $(SEEDS)
 
+sim-mistakes: ## run SEEDS (2000) simulated sequences of operators' mistakes
+	$(GO) run ./cmd/kvorum sim --mistakes --seed 1 --count $(SEEDS)
+
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 	$(GO) test ./internal/storage/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
 

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -105,13 +103,12 @@ type witnessIO struct {
 	ctx    context.Context // canceled when the member stops
 	cancel context.CancelFunc
 	calls  map[MemberID]*atomic.Int32 // calls in progress; the map is owned by the loop
-
-	unsaved atomic.Pointer[group.WitnessRecord]
-	saving  atomic.Bool // runSave is running
+	file   backgroundFile
 }
 
 func newWitnessIO(m *Member) *witnessIO {
 	w := &witnessIO{member: m, calls: map[MemberID]*atomic.Int32{}}
+	w.file.member, w.file.name = m, witnessFile
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
@@ -163,27 +160,7 @@ func (w *witnessIO) execute(call core.WitnessCall) core.WitnessResult {
 const witnessFile = "witness.json"
 
 // Save implements driver.WitnessEnvironment.
-func (w *witnessIO) Save(record group.WitnessRecord) {
-	w.unsaved.Store(&record)
-	if w.saving.CompareAndSwap(false, true) {
-		w.member.running.Go(w.runSave)
-	}
-}
-
-// runSave writes the newest record until none is left to write.
-func (w *witnessIO) runSave() {
-	cfg := &w.member.cfg
-	for again := true; again; {
-		if record := w.unsaved.Swap(nil); record != nil {
-			path := cfg.FS.PathJoin(cfg.Dir, witnessFile)
-			if err := durable.Replace(cfg.FS, path, bytes.NewReader(record.Encode())); err != nil {
-				cfg.Logger.Warn("failed to save a copy of the witness record", "error", err)
-			}
-		}
-		w.saving.Store(false)
-		again = w.unsaved.Load() != nil && w.saving.CompareAndSwap(false, true)
-	}
-}
+func (w *witnessIO) Save(record group.WitnessRecord) { w.file.save(record.Encode()) }
 
 // savedWitnessRecord returns the record in witnessFile, or zero if there is none. An unreadable
 // file does not keep the member from starting, because the next record that is loaded replaces it.

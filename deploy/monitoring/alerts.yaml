@@ -129,6 +129,12 @@ groups:
         annotations:
           summary: "cluster {{ $labels.job }} acknowledges writes that are on one disk only"
           description: "One of two members is down or behind, and the loss of the other's disk would lose acknowledged writes. Run 'kvorum status', then start or replace the member."
+      - alert: KvorumHistoryConflict
+        expr: kvorum_history_conflicts > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.instance }} has a peer with a conflicting history"
+          description: "The cluster may be serving the wrong data. Both sides keep their files. Run 'kvorum conflict' to compare them and choose one."
       - alert: KvorumAuditLogFailing
         expr: kvorum_audit_log_failing == 1
         for: 1m

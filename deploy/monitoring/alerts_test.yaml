@@ -81,3 +81,12 @@ tests:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="b",alertname="KvorumMemberBehind"}', value: 1}]
+  - name: a history conflict is reported at once
+    interval: 1m
+    input_series:
+      - {series: 'kvorum_history_conflicts{job="k",instance="a"}', values: "0 1"}
+      - {series: 'kvorum_history_conflicts{job="k",instance="b"}', values: "0 0"}
+    promql_expr_test:
+      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="a",alertname="KvorumHistoryConflict"}', value: 1}]

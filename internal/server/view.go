@@ -84,6 +84,8 @@ type MemberView struct {
 	Audited *bool `json:"audit_log,omitempty"`
 	// Rejecting is the reason why this member rejects writes without an alarm, or "".
 	Rejecting string `json:"rejecting,omitempty"`
+	// Conflicts lists the names of the peers that have another history.
+	Conflicts []string `json:"conflicts,omitempty"`
 }
 
 // ArchiveView is the status of continuous backup.
@@ -342,6 +344,9 @@ func (s *Server) memberView() MemberView {
 		v.Rejecting = audit.ErrUnavailable.Error()
 	} else if s.memory.Pressure() == budget.Rejecting {
 		v.Rejecting = budget.RejectingStatus
+	}
+	for _, c := range s.histories.conflicts(s.store.MemberTable()) {
+		v.Conflicts = append(v.Conflicts, c.Name)
 	}
 	v.Load = LoadView{
 		Keys: n.Keys, Leases: n.Leases, Watchers: n.Watches.Watchers,

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/interop/programs"
 )
@@ -49,6 +50,19 @@ func TestUpgrade(t *testing.T) {
 			}
 			upgrade(t, old, now, releasedLevels[filepath.Base(dir)])
 		})
+	}
+}
+
+// expectOneHistory checks that the upgraded members have identified their common history, which
+// protects them from members of any other.
+func expectOneHistory(t *testing.T, program string, m *procs.Member) {
+	t.Helper()
+	text, err := exec.CommandContext(t.Context(), program, "conflict", "-o=json", "--timeout=1m",
+		"--endpoints="+m.Client).Output()
+	var result struct{ Sides []memberops.Side }
+	if err = errors.Join(err, json.Unmarshal(text, &result)); err != nil ||
+		len(result.Sides) != 1 || result.Sides[0].ID == "" {
+		t.Errorf("kvorum conflict: %v\n%s", err, text)
 	}
 }
 
@@ -148,6 +162,7 @@ func upgrade(t *testing.T, old, now string, oldLevel int) {
 		t.Fatal(err)
 	}
 	l.finish(t)
+	expectOneHistory(t, now, c.Members[0])
 }
 
 // replace restarts a member with another binary, as described in docs/operations/upgrades.md.

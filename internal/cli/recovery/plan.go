@@ -81,6 +81,10 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		if chosen = s.Sources[i]; !chosen.usable() && chosen.Problem != errCorruptAlarm.Error() {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
+	case chosen != nil && len(s.conflicting(chosen)) > 0:
+		return nil, fmt.Errorf("%s and %s have conflicting histories, so neither is the newer one: "+
+			"compare them with \"kvorum conflict\", and select a source with --from", chosen.Name,
+			strings.Join(s.conflicting(chosen), ", "))
 	case 2*len(alive) > voters && voters > 0 && chosen.State != Restorable:
 		// If the archive is newer than a quorum, those members have lost committed entries.
 		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum: start "+
@@ -99,6 +103,17 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
 	}
 	return chosen, s.checkFeasible(chosen)
+}
+
+// conflicting returns the names of the usable sources whose history conflicts with that of source.
+func (s *Survey) conflicting(source *Source) (names []string) {
+	for _, other := range s.Sources {
+		if other.usable() && source.history != nil && other.history != nil &&
+			source.history.Conflicts(*other.history) {
+			names = append(names, other.Name)
+		}
+	}
+	return names
 }
 
 // checkFeasible returns an error if the member to recover cannot take its data from source.
@@ -133,6 +148,9 @@ func (s *Survey) Losses(source *Source) []string {
 		case other.State == Unknown, other.voter && !other.usable():
 			missing = append(missing, other.Name)
 		}
+	}
+	for _, name := range s.conflicting(source) {
+		out = append(out, name+" has a conflicting history. Its own writes will be lost.")
 	}
 	if len(missing) > 0 {
 		after := fmt.Sprintf("log entry %d", source.Index)

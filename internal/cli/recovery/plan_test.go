@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -30,6 +31,21 @@ func TestNewest(t *testing.T) {
 				t.Errorf("%s: the newest is %+v", name, got)
 			}
 		}
+	}
+}
+
+func TestConflictingSourcesNeedAChoice(t *testing.T) {
+	member := func(name string, term group.Term) *Source {
+		return &Source{Name: name, State: Stopped, Term: uint64(term), history: &history.History{
+			Epochs: []history.Epoch{{Term: term, First: 2, Last: 9, ID: 7}}, Committed: 9,
+		}}
+	}
+	s := &Survey{Sources: []*Source{member("real", 2), member("empty", 3)}}
+	if _, err := s.Choose(""); err == nil || !strings.Contains(err.Error(), "conflicting") {
+		t.Errorf("without --from: %v", err)
+	}
+	if chosen, err := s.Choose("real"); err != nil || chosen != s.Sources[0] {
+		t.Errorf("with --from: %v, %v", chosen, err)
 	}
 }
 

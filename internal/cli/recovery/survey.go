@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
@@ -62,6 +63,7 @@ type Source struct {
 	Time time.Time `json:"time,omitzero"`
 
 	voter, remote, hasQuorum bool
+	history                  *history.History // nil if unknown
 	// These are known only for a data directory.
 	starts       uint64
 	witness      *store.WitnessSetting
@@ -207,6 +209,9 @@ func (s *Survey) addDirectory(path, name string) error {
 	case slices.Contains(r.State.Alarms, "CORRUPT of member "+r.Member):
 		source.fail(Unknown, errCorruptAlarm)
 	}
+	if h, err := history.Read(vfs.Default, dir.Identity.LogPath(vfs.Default, path)); err == nil {
+		source.history = &h
+	}
 	if r.State != nil && r.Log != nil {
 		source.Term, source.Index, source.Revision = r.Log.LastTerm, r.Log.Last, r.State.Revision
 		source.starts, source.witness = r.Log.Starts, r.State.Witness
@@ -280,7 +285,7 @@ func (s *Source) query(
 		switch {
 		case err == nil:
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
-			s.Term, s.Index, s.Revision = p.Term, p.Index, p.Revision
+			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
 			if p.Corrupt {
 				s.fail(Unknown, errCorruptAlarm)
 			} else if p.Index == 0 {
@@ -331,13 +336,13 @@ func (s *Survey) addArchive(ctx context.Context, from archive.Store) {
 		source.fail(Unknown, err)
 		return
 	}
-	history := catalog.Last()
+	last := catalog.Last()
 	newest, _ := catalog.Newest()
 	source.Revision, source.Time = int64(newest.Label), newest.Time
-	index, term, err := history.LastEntry(ctx, from)
+	index, term, err := last.LastEntry(ctx, from)
 	if err != nil {
 		source.fail(Unknown, err)
-	} else if s.sameCluster(history.Group, source) {
+	} else if s.sameCluster(last.Group, source) {
 		source.Index, source.Term = cmp.Or(uint64(index), uint64(newest.Index)), uint64(term)
 	}
 }

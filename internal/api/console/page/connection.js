@@ -39,6 +39,7 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {{recording: boolean, revision: number, time?: string, problem?: string}} [archive]
  * @property {import('./witness.js').Witness} [witness]
  * @property {boolean} [audit_log] not reported by older releases
+ * @property {string[]} [conflicts] the names of the peers that have another history
  * @property {string} [rejecting] why the member rejects writes without an alarm
  */
 /**

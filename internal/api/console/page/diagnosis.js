@@ -70,6 +70,11 @@ export function diagnose(view, views = [], compacted = 0) {
   const warn = (/** @type {string} */ text, /** @type {string} */ command) =>
     out.push({ level: 'warn', text, command });
 
+  for (const name of new Set(members.flatMap((m) => m.conflicts ?? [])))
+    bad(
+      `${name} has a conflicting history, and may have writes that this cluster lacks.`,
+      commandFor('kvorum conflict'),
+    );
   const voters = members.filter(votes),
     up = voters.filter(isReachable);
   const witness = votingWitness(view);
