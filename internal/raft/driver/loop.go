@@ -29,7 +29,7 @@ type Loop struct {
 	tickedIndex group.Index // applied index at the previous tick
 	// idleIndex is like tickedIndex for tickIdle, and savedIndex is the last one that it has saved.
 	idleIndex, savedIndex group.Index
-	stuckTicks            int // ticks for which the applier has had pending entries but applied none
+	stuckTicks            int // ticks in which the applier had entries but applied none
 
 	outageIndex group.Index // commit index at the previous tick
 	outageTicks int         // ticks for which the applier has had no entries
