@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,7 +16,11 @@ import (
 // checkTime is the fake time within which every member has rewritten the record.
 const checkTime = 16 * time.Second
 
-func copyDisk(n *node) *vfs.MemFS { return n.fs.CrashClone(vfs.CrashCloneCfg{}) }
+// copyDisk copies the disk of a member once it is idle.
+func copyDisk(n *node) *vfs.MemFS {
+	synctest.Wait()
+	return n.fs.CrashClone(vfs.CrashCloneCfg{})
+}
 
 func TestR51RefusedWritesAreReported(t *testing.T) {
 	for _, refusal := range []error{errors.New("read-only"), group.ErrWitnessConflict} {

@@ -34,14 +34,16 @@ func (ws *witnesses) check(c *Core, w *witness) {
 	switch {
 	case c.known.Role != Leader || r.Term > term:
 	case r.MarksCommit() && ws.lacks(c, termIndex{r.LogTerm, r.LogIndex}):
-		w.invalidate(c, fmt.Sprintf("the leader's log lacks entry %d of term %d, which the witness "+
-			"records as committed, so the members were restored from older copies, or a copy of "+
-			"the cluster uses the same witness", r.LogIndex, r.LogTerm))
+		w.invalidate(c, fmt.Sprintf("the leader's log lacks entry %d of term %d, which the "+
+			"witness records as committed, so the members were restored from older copies, or a "+
+			"copy of the cluster uses the same witness", r.LogIndex, r.LogTerm))
 		return
 	case r.Engaged && r.Term == term || w.counted.in(term) > c.known.Committed:
 	default:
 		// From now on, the witness denies its vote to any older copy of a member's disk (R52).
-		r = group.WitnessRecord{Term: term, Member: c.id, LogTerm: term, LogIndex: c.known.Committed}
+		r = group.WitnessRecord{
+			Term: term, Member: c.id, LogTerm: term, LogIndex: c.known.Committed,
+		}
 	}
 	w.swap(c, r)
 	w.checking = true

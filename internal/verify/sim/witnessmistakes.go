@@ -27,7 +27,16 @@ func (d *witnessDrill) makeMistake() {
 	}
 	d.profile.witness.latencyMax = 20 * time.Millisecond
 	d.runUntil(d.now + slowWitnessLatency)
-	pick(d.rng, d.refuseWrites, d.copyRecord, d.revertBesidePeer, d.revertAlone, d.stopTogether)()
+	pick(d.rng, d.refuseWrites, d.copyRecord, d.revertBesidePeer, d.revertAlone, d.stopTogether,
+		d.leaveHalfDown)()
+}
+
+// leaveHalfDown checks that an engagement outlasts the leader's health check.
+func (d *witnessDrill) leaveHalfDown() {
+	d.crashAll(d.lost)
+	d.mustServe(d.survivors[0], healTime, "after the loss of half of the voters")
+	d.runUntil(d.now + witnessCheckTime)
+	d.mustServe(d.survivors[0], healTime, "after a health check of the engaged witness")
 }
 
 // mustReport checks that one of the members reports the given health after the next checks.
