@@ -128,6 +128,8 @@ var recordedSeeds = map[string]uint64{
 	"unasked-apply":          10,
 	"leader-commit-read":     23,
 	"witness-unengaged-read": 590,
+	"witness-stale-mark":     87,
+	"witness-early-start":    35,
 }
 
 // mustCatch returns a run among o's seeds that catches a mutant. It tries the recorded seed first.
