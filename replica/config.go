@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -75,6 +76,10 @@ type Config struct {
 	ObserveSync func(time.Duration)
 	// ObserveWrite is like ObserveSync for one in every raftlog.WritesMeasured writes.
 	ObserveWrite func(time.Duration)
+	// ObserveAppend, if set, receives the entries that this member appends as the leader, before
+	// any member can commit them. It is called on the event loop, must return quickly, and must not
+	// modify the entries.
+	ObserveAppend func([]*raftpb.Entry)
 }
 
 // Alone holds the options for forcing a new single-member group, like etcd's --force-new-cluster.

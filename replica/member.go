@@ -171,7 +171,7 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 		Env:           environment{cfg.Transport, m},
 		Alone:         (*driver.Alone)(cfg.Alone),
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks,
-		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining,
+		StallTicks: cfg.StallTicks, Pipelining: cfg.Pipelining, ObserveAppend: cfg.ObserveAppend,
 		Witness: m.witness, WitnessRecord: savedWitnessRecord(cfg),
 		SaveHistory: m.historyFile.save, SavedHistory: savedHistory(cfg),
 		Limits: limits, OutageTicks: outageTicks, Logger: cfg.Logger, Now: time.Now,

@@ -71,6 +71,17 @@ func (m *Member) BeginRead() (*Reading, error) {
 	return r, nil
 }
 
+// BeginReadIndex is like BeginRead, but waits only until a quorum has confirmed the leader, which
+// depends on no member's disk. The index that Result returns covers every command that was
+// acknowledged before the call, but the state machine may not have reached it.
+func (m *Member) BeginReadIndex() (*Reading, error) {
+	r := new(Reading)
+	if err := m.driver.BeginReadIndex(&r.reading); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
 // NewReading is like NewProposal for a Reading.
 func NewReading() (r *Reading, end func(reached Index, err error)) {
 	r = new(Reading)

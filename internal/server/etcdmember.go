@@ -200,6 +200,14 @@ func (m *migratingMember) Submit(command []byte) (replica.Proposal, error) {
 // BeginRead implements member. The caller must fall back to Read after etcdfollow.ErrCutOver.
 func (m *migratingMember) BeginRead() (*replica.Reading, error) { return m.current().BeginRead() }
 
+// BeginReadIndex implements member. Before the cutover, it also waits for the index to be applied.
+func (m *migratingMember) BeginReadIndex() (*replica.Reading, error) {
+	if n := m.native.Load(); n != nil {
+		return n.BeginReadIndex()
+	}
+	return m.follower.BeginRead()
+}
+
 // do calls f with the current member, and again with the replica if the cutover interrupted f.
 func (m *migratingMember) do(ctx context.Context, f func(commonMember) error) error {
 	return m.retryAfterCutover(ctx, f(m.current()), func() error { return f(m.current()) })

@@ -76,6 +76,8 @@ func (m *fakeMember) Read(context.Context) (group.Index, error) {
 	return m.store.Position().Index, m.refuse
 }
 
+func (m *fakeMember) BeginReadIndex() (*replica.Reading, error) { return m.BeginRead() }
+
 func (m *fakeMember) BeginRead() (*replica.Reading, error) {
 	m.reads++
 	r, end := replica.NewReading()

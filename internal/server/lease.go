@@ -249,11 +249,14 @@ func (k *pendingKeepAlive) Resume(ctx context.Context) {
 // lessorMember adapts a Server to lessor.Member.
 type lessorMember struct{ *Server }
 
-func (l lessorMember) Store() *store.Store                  { return l.store }
-func (l lessorMember) Leadership() core.Status              { return l.member.Leadership() }
-func (l lessorMember) Done() <-chan struct{}                { return l.member.Done() }
-func (l lessorMember) BeginRead() (*replica.Reading, error) { return l.member.BeginRead() }
-func (l lessorMember) CatchUp(ctx context.Context) error    { return l.barrier(ctx, false) }
+func (l lessorMember) Store() *store.Store               { return l.store }
+func (l lessorMember) Leadership() core.Status           { return l.member.Leadership() }
+func (l lessorMember) Done() <-chan struct{}             { return l.member.Done() }
+func (l lessorMember) CatchUp(ctx context.Context) error { return l.barrier(ctx, false) }
+
+func (l lessorMember) BeginReadIndex() (*replica.Reading, error) {
+	return l.member.BeginReadIndex()
+}
 
 func (l lessorMember) Order(ctx context.Context, req *pb.InternalRaftRequest) error {
 	if l.following() {

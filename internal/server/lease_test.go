@@ -91,6 +91,8 @@ func (m *leaseMember) BeginRead() (*replica.Reading, error) {
 	return r, nil
 }
 
+func (m *leaseMember) BeginReadIndex() (*replica.Reading, error) { return m.BeginRead() }
+
 func (m *leaseMember) Submit(command []byte) (replica.Proposal, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

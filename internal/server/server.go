@@ -107,6 +107,7 @@ type Server struct {
 // member is the subset of replica.Member that a Server uses.
 type member interface {
 	commonMember
+	BeginReadIndex() (*replica.Reading, error)
 	Submit(command []byte) (replica.Proposal, error)
 	Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error)
 	HandleRemoved(by group.MemberID)
@@ -326,7 +327,7 @@ func (s *Server) openReplica(
 		ID: s.id, Cluster: s.cluster, FS: s.cfg.FS, Dir: s.dir.LogPath(), Create: create,
 		Alone:        alone,
 		StateMachine: state, Transport: t, ObserveSync: s.observeSync(),
-		ObserveWrite: s.observeWrite(),
+		ObserveWrite: s.observeWrite(), ObserveAppend: s.lessor.Appended,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
 		Limits: limits, Logger: s.cfg.Logger,
 		Pipelining: func() bool { return s.store.FeatureLevel() >= 1 },

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -154,6 +155,7 @@ type Core struct {
 
 	own    ownBatches
 	read   ownReads
+	index  ownReads // RequestIndex events
 	change ownChange
 	early  earlyCommit
 	// tickCommits holds the leader's commit index at the last two ticks, the older one first.
@@ -189,7 +191,7 @@ func New(cfg Config) (*Core, error) {
 		config: cfg.Position.Config, blank: cfg.Position.Index == 0,
 		lastResponse: make(map[uint64]int), pipelining: cfg.Pipelining,
 		own:  ownBatches{limits: limits},
-		read: ownReads{limit: 1}}
+		read: ownReads{limit: 1}, index: ownReads{tag: "i"}}
 	if c.pipelining == nil {
 		c.pipelining = func() bool { return false }
 	}
@@ -320,6 +322,8 @@ func (c *Core) handle(e Event) error {
 		c.own.start(c, e.Commands)
 	case Read:
 		c.read.start(e.ID)
+	case RequestIndex:
+		c.index.start(e.ID)
 	case LogWritten:
 		c.stepAll(e.Messages)
 		c.noteSynced(e.Messages)
@@ -467,12 +471,14 @@ func (c *Core) collect(fx *Effects) {
 		}
 		for _, rs := range rd.ReadStates {
 			c.read.confirm(c, rs)
+			c.index.confirm(c, rs)
 		}
 		// A new leader, or the first commit in its term, may unblock pending requests.
 		c.retryOwn()
 	}
 	c.changing = false // noteChanges has seen all appended entries
 	fx.Reads = c.read.release(fx.Reads, c.known.Committed)
+	fx.Indexes = c.index.release(fx.Indexes, math.MaxUint64)
 	fx.Messages = c.respondToReads(c.reportDurable(fx.Messages))
 	fx.Messages = c.witnesses.announce(c, append(fx.Messages, c.announceCommitted()...))
 	fx.WitnessCalls, c.witnesses.calls = append(fx.WitnessCalls, c.witnesses.calls...), nil
@@ -514,6 +520,7 @@ func (c *Core) retryOwn() {
 	if now.Leader != c.known.Leader || now.Term != c.known.Term {
 		c.own.resend()
 		c.read.restart()
+		c.index.restart()
 		c.change.sent, c.early.proposers = false, nil
 		// A leader applies all entries of earlier terms before it accepts a change.
 		c.newestChange, c.changing = 0, false
@@ -525,6 +532,7 @@ func (c *Core) retryOwn() {
 	c.own.announceStart(c)
 	c.own.send(c, now)
 	c.read.send(c, now)
+	c.index.send(c, now)
 	c.change.send(c, now)
 }
 

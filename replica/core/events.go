@@ -27,6 +27,10 @@ type (
 	// CanRead is true. The resulting ReadIndex has the same ID.
 	Read struct{ ID uint64 }
 
+	// RequestIndex is like Read, but its result does not wait for the index to be committed, and so
+	// depends on no member's disk. It is allowed only if CanRequestIndex is true.
+	RequestIndex struct{ ID uint64 }
+
 	// LogWritten reports that appends are durable. It is produced by LogWriter.Write.
 	LogWritten struct {
 		Messages []*raftpb.Message
@@ -83,6 +87,7 @@ func (Tick) event()               {}
 func (Receive) event()            {}
 func (Propose) event()            {}
 func (Read) event()               {}
+func (RequestIndex) event()       {}
 func (LogWritten) event()         {}
 func (Applied) event()            {}
 func (Unreachable) event()        {}
@@ -106,6 +111,8 @@ type Effects struct {
 	Applies []Apply
 	// Reads lists the reads whose index has been confirmed.
 	Reads []ReadIndex
+	// Indexes lists the results of RequestIndex events.
+	Indexes []ReadIndex
 	// WitnessCalls must be executed in the background. They may overlap, fail or never complete.
 	WitnessCalls []WitnessCall
 }

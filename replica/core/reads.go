@@ -18,6 +18,7 @@ const MaxInflightReads = 64
 // its own. The response to an attempt confirms every read that began before the attempt was sent,
 // so a later request makes up for a lost one.
 type ownReads struct {
+	tag      string // distinguishes the attempts from those of another ownReads
 	limit    int
 	inflight []ownRead // oldest first
 	attempt  uint64    // the latest attempt in this boot
@@ -39,6 +40,15 @@ func (c *Core) CanRead() bool { return len(c.read.inflight) < c.read.limit }
 
 // InflightReads returns the number of local reads in flight. They are the most recent ones.
 func (c *Core) InflightReads() int { return len(c.read.inflight) }
+
+// maxIndexRequests limits the RequestIndex events in flight. Each costs a round of heartbeats.
+const maxIndexRequests = 8
+
+// CanRequestIndex reports whether a RequestIndex event is allowed.
+func (c *Core) CanRequestIndex() bool { return len(c.index.inflight) < maxIndexRequests }
+
+// InflightIndexRequests is like InflightReads for RequestIndex events.
+func (c *Core) InflightIndexRequests() int { return len(c.index.inflight) }
 
 func (r *ownReads) start(id uint64) { r.inflight = append(r.inflight, ownRead{id: id}) }
 
@@ -65,19 +75,19 @@ func (r *ownReads) send(c *Core, now Status) {
 	for i := len(r.inflight) - 1; i >= 0 && r.inflight[i].first == 0; i-- {
 		r.inflight[i].first, r.inflight[i].index = r.attempt, c.readIndex(now.Term, 0)
 	}
-	c.node.ReadIndex(binary.BigEndian.AppendUint64(c.readContextPrefix(), r.attempt))
+	c.node.ReadIndex(binary.BigEndian.AppendUint64(r.contextPrefix(c), r.attempt))
 }
 
-// readContextPrefix returns the member ID and the boot number. Followed by an attempt's number,
-// they form the attempt's unique ID.
-func (c *Core) readContextPrefix() []byte {
+// contextPrefix returns the member ID, the boot number and the tag. Followed by an attempt's
+// number, they form the attempt's unique ID.
+func (r *ownReads) contextPrefix(c *Core) []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(c.id))
-	return binary.BigEndian.AppendUint64(b, c.boot)
+	return append(binary.BigEndian.AppendUint64(b, c.boot), r.tag...)
 }
 
 // confirm handles the response to an attempt.
 func (r *ownReads) confirm(c *Core, rs raft.ReadState) {
-	number, ok := bytes.CutPrefix(rs.RequestCtx, c.readContextPrefix())
+	number, ok := bytes.CutPrefix(rs.RequestCtx, r.contextPrefix(c))
 	if !ok || len(number) != 8 {
 		return
 	}

@@ -18,8 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 )
 
-// AsyncMember is a Member that can start a request without waiting for its result. *server.Server
-// implements it.
+// AsyncMember is the part of Member that starts a request without waiting for its result.
 type AsyncMember interface {
 	Begin(who auth.Caller, req proto.Message, sent []byte) server.PendingRequest
 	Wait(ctx context.Context, b server.PendingRequest) (proto.Message, error)
@@ -36,22 +35,21 @@ type Observer interface {
 // inline returns the methods that the transport starts without a goroutine. It returns nil if
 // tracing or debug logging must see every request.
 func (o Options) inline(m Member) map[string]grpcserver.Inline {
-	b, ok := m.(AsyncMember)
-	if !ok || o.Stats != nil || o.Observer == nil || o.Log != nil && o.Log.all {
+	if o.Stats != nil || o.Observer == nil || o.Log != nil && o.Log.all {
 		return nil
 	}
 	return map[string]grpcserver.Inline{
-		pb.KV_Put_FullMethodName: o.begin(m, b, pb.KV_Put_FullMethodName, 0,
+		pb.KV_Put_FullMethodName: o.begin(m, pb.KV_Put_FullMethodName, 0,
 			func() proto.Message { return new(pb.PutRequest) }),
-		pb.KV_DeleteRange_FullMethodName: o.begin(m, b, pb.KV_DeleteRange_FullMethodName, 0,
+		pb.KV_DeleteRange_FullMethodName: o.begin(m, pb.KV_DeleteRange_FullMethodName, 0,
 			func() proto.Message { return new(pb.DeleteRangeRequest) }),
-		pb.KV_Txn_FullMethodName: o.begin(m, b, pb.KV_Txn_FullMethodName, 0,
+		pb.KV_Txn_FullMethodName: o.begin(m, pb.KV_Txn_FullMethodName, 0,
 			func() proto.Message { return new(pb.TxnRequest) }),
-		pb.KV_Range_FullMethodName: o.begin(m, b, pb.KV_Range_FullMethodName, 1,
+		pb.KV_Range_FullMethodName: o.begin(m, pb.KV_Range_FullMethodName, 1,
 			func() proto.Message { return new(pb.RangeRequest) }),
-		pb.Lease_LeaseGrant_FullMethodName: o.begin(m, b, pb.Lease_LeaseGrant_FullMethodName, 0,
+		pb.Lease_LeaseGrant_FullMethodName: o.begin(m, pb.Lease_LeaseGrant_FullMethodName, 0,
 			func() proto.Message { return new(pb.LeaseGrantRequest) }),
-		pb.Lease_LeaseKeepAlive_FullMethodName: o.begin(m, b,
+		pb.Lease_LeaseKeepAlive_FullMethodName: o.begin(m,
 			pb.Lease_LeaseKeepAlive_FullMethodName, 2,
 			func() proto.Message { return new(pb.LeaseKeepAliveRequest) }),
 	}
@@ -60,7 +58,7 @@ func (o Options) inline(m Member) map[string]grpcserver.Inline {
 // begin returns the inline handler of one method. Writes, reads and keep-alives use separate queues
 // (lanes), and the calls in each lane complete in order.
 func (o Options) begin(
-	m Member, b AsyncMember, method string, lane int, empty func() proto.Message,
+	m Member, method string, lane int, empty func() proto.Message,
 ) grpcserver.Inline {
 	return func(ctx context.Context, md metadata.MD, message []byte) grpcserver.Call {
 		if len(md.Get(rpctypes.MetadataRequireLeaderKey)) > 0 &&
@@ -73,12 +71,12 @@ func (o Options) begin(
 			return nil
 		}
 		req := empty()
-		begun := b.Begin(callerWith(ctx, md.Get), req, message)
+		begun := m.Begin(callerWith(ctx, md.Get), req, message)
 		if begun == nil {
 			return nil
 		}
 		return &inlineCall{
-			PendingRequest: begun, member: b, options: &o, ctx: ctx, md: md, method: method,
+			PendingRequest: begun, member: m, options: &o, ctx: ctx, md: md, method: method,
 			lane:  lane,
 			req:   req,
 			began: time.Now(), observed: o.Observer.CallBegun(method, md),

@@ -2,17 +2,18 @@ package etcd
 
 import (
 	"context"
-	"errors"
-	"io"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 )
 
 // leaseServer implements the etcdserverpb.Lease service.
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	member Member
+	// pipelined counts the keep-alives in flight on all streams, and slow those that have a
+	// goroutine.
+	pipelined, slow atomic.Int64
 }
 
 func (s *leaseServer) LeaseGrant(
@@ -37,54 +38,4 @@ func (s *leaseServer) LeaseLeases(
 	ctx context.Context, req *pb.LeaseLeasesRequest,
 ) (*pb.LeaseLeasesResponse, error) {
 	return respond(s.member.LeaseLeases(ctx, req))
-}
-
-// LeaseKeepAlive serves the requests of a stream in order. The first request that fails closes the
-// stream, and the client opens a new one.
-func (s *leaseServer) LeaseKeepAlive(
-	stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse],
-) error {
-	ctx := stream.Context()
-	requests, failed := make(chan *pb.LeaseKeepAliveRequest), make(chan error, 1)
-	go runReceiveKeepAlives(ctx, stream, requests, failed)
-	for {
-		var req *pb.LeaseKeepAliveRequest
-		select {
-		case req = <-requests:
-		case err := <-failed:
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			return err
-		case <-ctx.Done(): // also when a require-leader stream loses the leader
-			return ctx.Err()
-		}
-		resp, err := s.member.LeaseKeepAlive(ctx, req)
-		if err != nil {
-			return toStatus(err)
-		}
-		if err := stream.Send(resp); err != nil {
-			return err
-		}
-	}
-}
-
-// runReceiveKeepAlives forwards the requests of a stream to the channel until the stream closes.
-func runReceiveKeepAlives(
-	ctx context.Context,
-	stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse],
-	requests chan<- *pb.LeaseKeepAliveRequest, failed chan<- error,
-) {
-	for {
-		req, err := stream.Recv()
-		if err != nil {
-			failed <- err
-			return
-		}
-		select {
-		case requests <- req:
-		case <-ctx.Done():
-			return
-		}
-	}
 }

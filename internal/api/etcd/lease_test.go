@@ -9,8 +9,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
 )
 
 // fakeLeases is a member with one lease, which has ID 7 and a TTL of 5 seconds.
@@ -37,16 +40,51 @@ func (fakeLeases) LeaseRevoke(
 	return &pb.LeaseRevokeResponse{}, nil
 }
 
-func (fakeLeases) LeaseKeepAlive(
-	_ context.Context, r *pb.LeaseKeepAliveRequest,
-) (*pb.LeaseKeepAliveResponse, error) {
-	switch r.ID {
-	case 7:
-		return &pb.LeaseKeepAliveResponse{ID: r.ID, TTL: 5}, nil
-	case 8:
+// Begin starts only keep-alives, so that other requests go to their regular handlers.
+func (fakeLeases) Begin(_ auth.Caller, req proto.Message, sent []byte) server.PendingRequest {
+	r, ok := req.(*pb.LeaseKeepAliveRequest)
+	if !ok || sent != nil && proto.Unmarshal(sent, r) != nil {
+		return nil
+	}
+	k := &fakeKeepAlive{id: r.ID, done: make(chan struct{})}
+	close(k.done)
+	return k
+}
+
+func (fakeLeases) Wait(ctx context.Context, r server.PendingRequest) (proto.Message, error) {
+	r.Resume(ctx)
+	return r.Finish(ctx.Err())
+}
+
+// fakeKeepAlive is a keep-alive at fakeLeases. If slow is not nil, it takes the slow path and waits
+// there until slow is closed.
+type fakeKeepAlive struct {
+	id         int64
+	done, slow chan struct{}
+}
+
+func (k *fakeKeepAlive) Done() <-chan struct{} { return k.done }
+
+func (k *fakeKeepAlive) Resume(ctx context.Context) {
+	select {
+	case <-k.slow:
+		k.slow = nil
+	case <-ctx.Done():
+	}
+}
+
+func (k *fakeKeepAlive) Finish(cause error) (proto.Message, error) {
+	switch {
+	case cause != nil:
+		return nil, cause
+	case k.slow != nil:
+		return nil, server.ErrSlow
+	case k.id == 7:
+		return &pb.LeaseKeepAliveResponse{ID: k.id, TTL: 5}, nil
+	case k.id == 8:
 		return nil, store.ErrLeaderChanged
 	}
-	return &pb.LeaseKeepAliveResponse{ID: r.ID}, nil
+	return &pb.LeaseKeepAliveResponse{ID: k.id}, nil
 }
 
 func (fakeLeases) LeaseTimeToLive(
@@ -126,6 +164,10 @@ func TestKeepAliveStreamEndsWithoutLeader(t *testing.T) {
 		rpctypes.MetadataHasLeader)
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 	if err != nil {
+		t.Fatal(err)
+	}
+	_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: 7}) // Recv returns the error
+	if _, err := stream.Recv(); err != nil {
 		t.Fatal(err)
 	}
 	close(m.leaderless)

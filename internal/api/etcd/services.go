@@ -26,6 +26,7 @@ import (
 
 // Member is the part of a running member that the services use. *server.Server implements it.
 type Member interface {
+	AsyncMember
 	Authenticator
 	Keys
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
@@ -50,7 +51,6 @@ type Member interface {
 	Snapshot(context.Context, func(*pb.SnapshotResponse) error) error
 	LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error)
 	LeaseRevoke(context.Context, *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
-	LeaseKeepAlive(context.Context, *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error)
 	LeaseTimeToLive(
 		context.Context, *pb.LeaseTimeToLiveRequest,
 	) (*pb.LeaseTimeToLiveResponse, error)

@@ -14,6 +14,7 @@ const (
 	deleteField  protowire.Number = 5
 	txnField     protowire.Number = 6
 	compactField protowire.Number = 7
+	revokeField  protowire.Number = 9
 	headerField  protowire.Number = 100
 )
 

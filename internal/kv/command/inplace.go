@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/attribution"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 )
 
 // Most commands are puts and transactions. The protobuf library takes longer to decode one than the
@@ -248,6 +249,19 @@ func partsOf(command []byte) (p parts, ok bool) {
 func MayCompact(command []byte) bool {
 	p, ok := partsOf(command)
 	return !ok || p.field == compactField
+}
+
+// RevokedLease returns the lease that a command asks to revoke, if it is a LeaseRevoke request.
+func RevokedLease(command []byte) (id lease.ID, ok bool) {
+	f := fields{rest: command}
+	if !f.has(revokeField) {
+		return 0, false
+	}
+	req := &pb.InternalRaftRequest{}
+	if proto.Unmarshal(command, req) != nil || req.LeaseRevoke == nil {
+		return 0, false
+	}
+	return lease.ID(req.LeaseRevoke.ID), true
 }
 
 // MayBeLong reports whether a command may access many keys, without decoding it fully. It returns

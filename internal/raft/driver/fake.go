@@ -22,6 +22,7 @@ func NewProposal() (p Proposal, end func(result any, err error)) {
 func NewReading(r *Reading) (end func(reached group.Index, err error)) {
 	r.batch = &readBatch{done: make(chan struct{})}
 	r.member = new(Member)
+	r.reads = &r.member.reads
 	// Set a leader, so that GiveUp does not return ErrNoLeader.
 	r.member.status.Store(&statusChange{Status: core.Status{Leader: 1}})
 	return func(reached group.Index, err error) {

@@ -14,12 +14,13 @@ import (
 type Loop struct {
 	*Member
 	queue        readQueue
-	writing      int    // appends queued for the log writer and not yet completed
-	stalledTicks int    // ticks for which the log writer has had pending appends but completed none
-	applying     int    // applies queued for the applier and not yet completed
-	removedTicks int    // ticks since this member learned of its removal
-	settle       func() // called when the incoming snapshot is installed; may be nil
-	isReady      bool   // ready has been closed
+	indexQueue   readQueue // for Member.indexReads
+	writing      int       // appends queued for the log writer and not yet completed
+	stalledTicks int       // ticks for which the log writer has had pending appends but completed none
+	applying     int       // applies queued for the applier and not yet completed
+	removedTicks int       // ticks since this member learned of its removal
+	settle       func()    // called when the incoming snapshot is installed; may be nil
+	isReady      bool      // ready has been closed
 	items        []Item
 	events       []core.Event
 	outgoing     outbox
@@ -34,10 +35,11 @@ type Loop struct {
 	outageIndex group.Index // commit index at the previous tick
 	outageTicks int         // ticks for which the applier has had no entries
 
-	batching     window
-	readBatching window
-	floor        latencyFloor
-	forwarded    []*raftpb.Message // proposals from followers, withheld with the local batch
+	batching      window
+	readBatching  window
+	indexBatching window
+	floor         latencyFloor
+	forwarded     []*raftpb.Message // proposals from followers, withheld with the local batch
 }
 
 // NewLoop returns the Loop for m. Call it only once.
@@ -67,7 +69,9 @@ func (l *Loop) Tick() error {
 	l.tickApply()
 	leaderless := l.Leaderless()
 	l.proposals.tick(leaderless)
-	l.reads.tick(&l.queue, l.tickOutage(leaderless), leaderless)
+	waitTicks := l.tickOutage(leaderless)
+	l.reads.tick(&l.queue, waitTicks, leaderless)
+	l.indexReads.tick(&l.indexQueue, waitTicks, leaderless)
 	return l.tickRemoval()
 }
 
@@ -166,8 +170,9 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	l.observeLatency()
 	l.queue.release(l.applier.Position().Index)
 	l.publish()
+	l.indexQueue.release(math.MaxUint64) // after publish: callers check who the leader is
 	l.publishWitness()
-	return earliest(l.notices.due, l.batching.due, l.readBatching.due), nil
+	return earliest(l.notices.due, l.batching.due, l.readBatching.due, l.indexBatching.due), nil
 }
 
 // startBatches passes the next proposal and read batches to the Core, if any are due.
@@ -177,6 +182,7 @@ func (l *Loop) startBatches() (fx core.Effects, stepped bool, err error) {
 	l.observeLatency()
 	l.startProposal()
 	l.startRead()
+	l.startIndexRead()
 	if len(l.events) == 0 {
 		return fx, false, nil
 	}
@@ -199,6 +205,7 @@ func earliest(times ...time.Time) (first time.Time) {
 func (l *Loop) Shutdown(cause error) {
 	l.publishStopped()
 	l.queue.stop(cause)
+	l.indexQueue.stop(cause)
 	l.settled()
 	l.Inbox.close()
 	l.Appends.close()
@@ -254,6 +261,7 @@ func (l *Loop) dispatch(fx core.Effects) error {
 	if err := l.trackLog(&fx); err != nil {
 		return err
 	}
+	l.observeAppends(fx.Appends)
 	// Send first, so that followers work in parallel with the local disk.
 	l.send(fx.Messages)
 	l.releaseNoticesFor(fx.Applies)
@@ -305,10 +313,23 @@ func (l *Loop) dispatch(fx core.Effects) error {
 	for _, r := range fx.Reads {
 		l.queue.confirm(r.ID, r.Index)
 	}
+	for _, r := range fx.Indexes {
+		l.indexQueue.confirm(r.ID, r.Index)
+	}
 	if len(l.events) > 0 {
 		return l.step()
 	}
 	return nil
+}
+
+// observeAppends calls Config.ObserveAppend if this member is the leader.
+func (l *Loop) observeAppends(appends []core.Append) {
+	if l.cfg.ObserveAppend == nil || len(appends) == 0 || l.core.Status().Role != core.Leader {
+		return
+	}
+	for _, a := range appends {
+		l.cfg.ObserveAppend(a.Entries())
+	}
 }
 
 // send passes messages to the transport, grouped by recipient.

@@ -38,8 +38,8 @@ type Environment interface {
 	Yield()
 }
 
-// Config configures a Member. All fields but Alone, StallTicks, Pipelining, Observer and those for
-// a witness are required.
+// Config configures a Member. All fields but Alone, StallTicks, Pipelining, the observers and those
+// for a witness are required.
 type Config struct {
 	ID           group.MemberID
 	Log          Log
@@ -69,6 +69,8 @@ type Config struct {
 	SavedHistory *history.History
 	// Now is the clock for batching delays and LastContact. Correctness does not depend on it.
 	Now func() time.Time
+	// ObserveAppend is replica.Config.ObserveAppend.
+	ObserveAppend func([]*raftpb.Entry)
 	// Observer, if set, is notified of steps and applies. The simulator uses it.
 	Observer Observer
 }
@@ -122,6 +124,7 @@ type Member struct {
 	inboxBytes atomic.Int64 // size of the messages in Inbox
 	proposals  proposals
 	reads      reads
+	indexReads reads // see BeginReadIndex
 	changes    changes
 	removal    removal
 	flushing   flushState
@@ -187,6 +190,7 @@ func New(cfg Config) (*Member, error) {
 	}
 	m.proposals = proposals{limits: cfg.Limits, wake: m.Inbox.poke}
 	m.reads = reads{limit: cfg.Limits.WaitingReads, wake: m.Inbox.poke}
+	m.indexReads = reads{limit: cfg.Limits.WaitingReads, wake: m.Inbox.poke}
 	m.status.Store(&statusChange{Status: protocol.Status(), next: make(chan struct{})})
 	m.publishWitness()
 	c := applier.Position().Config
@@ -235,4 +239,5 @@ func (m *Member) KeepLog(first group.Index) { m.unarchived.Store(uint64(first)) 
 func (m *Member) Stop(cause error) {
 	m.proposals.stop(cause)
 	m.reads.stop(cause)
+	m.indexReads.stop(cause)
 }

@@ -13,18 +13,25 @@ import (
 // Reading is a pending linearizable read. Reads that share a read index share a Done channel.
 type Reading struct {
 	member *Member
+	reads  *reads
 	batch  *readBatch
 	left   atomic.Bool
 }
 
 // BeginRead starts a read that waits for a read index and for the state machine to reach it. The
 // caller must eventually call Result or GiveUp.
-func (m *Member) BeginRead(r *Reading) error {
-	b, err := m.reads.join()
+func (m *Member) BeginRead(r *Reading) error { return r.begin(m, &m.reads) }
+
+// BeginReadIndex is like BeginRead, but waits only for the read index. The state machine may not
+// have reached the index that Result returns.
+func (m *Member) BeginReadIndex(r *Reading) error { return r.begin(m, &m.indexReads) }
+
+func (r *Reading) begin(m *Member, all *reads) error {
+	b, err := all.join()
 	if err != nil {
 		return err
 	}
-	r.member, r.batch = m, b
+	r.member, r.reads, r.batch = m, all, b
 	return nil
 }
 
@@ -51,7 +58,7 @@ func (r *Reading) GiveUp(cause error) (group.Index, error) {
 func (r *Reading) leave() {
 	if r.left.CompareAndSwap(false, true) {
 		r.batch.released.Add(1)
-		r.member.reads.leave()
+		r.reads.leave()
 	}
 }
 

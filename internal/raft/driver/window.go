@@ -144,11 +144,15 @@ func (l *Loop) observeLatency() {
 	if s := l.Leadership(); s.Leader == 0 || s.Term != l.floor.term {
 		// The latency of a batch that waits for an election says nothing about the load.
 		l.batching.timedAt, l.readBatching.timedAt, l.floor.term = time.Time{}, time.Time{}, s.Term
+		l.indexBatching.timedAt = time.Time{}
 	}
 	latest, _ := l.core.OwnBatch()
 	l.batching.completed(latest.Seq-uint64(l.core.InflightBatches()), l.cfg.Now)
 	if l.readBatching.completed(l.queue.id-uint64(l.core.InflightReads()), l.cfg.Now) {
 		l.floor.network.add(l.readBatching.latencies[0])
+	}
+	if l.indexBatching.completed(l.indexQueue.id-uint64(l.core.InflightIndexRequests()), l.cfg.Now) {
+		l.floor.network.add(l.indexBatching.latencies[0])
 	}
 }
 
@@ -202,4 +206,20 @@ func (l *Loop) startRead() {
 	l.events = append(l.events, core.Read{ID: id})
 	l.readBatching.started(id, now)
 	l.floor.probed = true
+}
+
+// startIndexRead is like startRead for the reads that wait only for their index.
+func (l *Loop) startIndexRead() {
+	d := l.indexReads.demand()
+	if d.queued == 0 || !l.core.CanRequestIndex() {
+		l.indexBatching.reset()
+		return
+	}
+	now := l.cfg.Now()
+	if !l.indexBatching.mayStart(now, l.floor.network.value, d, l.core.InflightIndexRequests()) {
+		return
+	}
+	id := l.indexQueue.request(l.indexReads.take())
+	l.events = append(l.events, core.RequestIndex{ID: id})
+	l.indexBatching.started(id, now)
 }

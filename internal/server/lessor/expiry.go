@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
@@ -18,7 +19,7 @@ const OrderRetry = 500 * time.Millisecond
 
 // Granted implements lease.Observer.
 func (l *Lessor) Granted(granted lease.Lease) {
-	l.expirer.Granted(time.Now(), granted)
+	l.tracker.Granted(granted)
 	l.granted.Add(1)
 	if l.cfg.Granted != nil {
 		l.cfg.Granted(time.Duration(granted.TTL) * time.Second)
@@ -27,9 +28,12 @@ func (l *Lessor) Granted(granted lease.Lease) {
 
 // Revoked implements lease.Observer.
 func (l *Lessor) Revoked(id lease.ID) {
-	l.expirer.Revoked(id)
+	l.tracker.Revoked(id)
 	l.revoked.Add(1)
 }
+
+// Appended must receive the entries that this member appends as the leader.
+func (l *Lessor) Appended(entries []*raftpb.Entry) { l.tracker.Appended(entries) }
 
 // RunExpiry expires and checkpoints leases during a term in which this member is the leader.
 func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
@@ -41,24 +45,25 @@ func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 		}
 		return l.cfg.BeginTerm(ctx, term)
 	}
-	if !l.retryInTerm(ctx, begin) || !l.leads(uint64(term)) {
+	if !l.retryInTerm(ctx, begin) || !l.tracker.leads(uint64(term)) {
 		return
 	}
-	l.expirer.Start(time.Now(), uint64(term), l.cfg.Grace, l.member.Store().Leases)
-	defer l.expirer.Stop()
+	l.tracker.Expirer.Start(time.Now(), uint64(term), l.cfg.Grace, l.member.Store().Leases)
+	defer l.tracker.Expirer.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.expirer.Wake():
+		case <-l.tracker.Expirer.Wake():
 		case <-timer.C:
-			if b := l.expirer.Take(time.Now()); !b.Empty() && !l.commitBatch(ctx, b) {
+			b := l.tracker.Expirer.Take(time.Now())
+			if !b.Empty() && !l.commitBatch(ctx, b) {
 				return
 			}
 		}
-		if wait, ok := l.expirer.Next(time.Now()); ok {
+		if wait, ok := l.tracker.Expirer.Next(time.Now()); ok {
 			timer.Reset(wait)
 		}
 	}
@@ -89,13 +94,13 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 	l.expired.Add(uint64(len(b.Expired)))
 	for _, id := range b.Expired {
 		if _, ok := l.member.Store().LookUpLease(id); !ok {
-			l.expirer.Revoked(id)
+			l.tracker.Revoked(id)
 			if l.cfg.Expired != nil {
 				l.cfg.Expired(id)
 			}
 		}
 	}
-	l.expirer.Settle(time.Now(), b, OrderRetry)
+	l.tracker.Expirer.Settle(time.Now(), b, OrderRetry)
 	return true
 }
 
@@ -138,5 +143,5 @@ func checkpoints(list []lease.Lease) *pb.InternalRaftRequest {
 
 // Remaining returns the remaining TTL of a lease and the term in which it is being tracked.
 func (l *Lessor) Remaining(id lease.ID) (left time.Duration, term uint64, err error) {
-	return l.expirer.Left(time.Now(), id)
+	return l.tracker.Expirer.Left(time.Now(), id)
 }

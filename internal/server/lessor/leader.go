@@ -25,8 +25,8 @@ func (l *Lessor) KeepAlive(
 	ctx context.Context, req *pb.LeaseKeepAliveRequest,
 ) (*pb.LeaseKeepAliveResponse, error) {
 	id := lease.ID(req.ID)
-	for {
-		r := l.beginRenewal(id)
+	for first := true; ; first = false {
+		r := l.tracker.BeginRenewal(id)
 		switch {
 		case r.err != nil:
 			return nil, r.err
@@ -43,13 +43,14 @@ func (l *Lessor) KeepAlive(
 			}
 			r.checkpoint = false
 		}
-		if err := l.member.CatchUp(ctx); err != nil {
+		index, err := l.readIndex(ctx, !first || r.gone)
+		if err != nil {
 			return nil, err
 		}
-		if ttl, ok := l.endRenewal(r); ok {
+		if ttl, ok := l.endRenewal(r, index); ok {
 			return &pb.LeaseKeepAliveResponse{ID: req.ID, TTL: ttl}, nil
 		}
-		if !r.gone && !l.leads(r.term) {
+		if !r.gone && !l.tracker.leads(r.term) {
 			return nil, lease.ErrNotLeader
 		}
 	}
@@ -71,16 +72,17 @@ func (l *Lessor) resetCheckpoint(ctx context.Context, id lease.ID, term uint64) 
 func (l *Lessor) KeepAllAlive(
 	ctx context.Context, req *pb.LeaseCheckpointRequest,
 ) (*pb.LeaseCheckpointRequest, error) {
-	begun := make([]renewal, len(req.Checkpoints))
+	begun := make([]Renewal, len(req.Checkpoints))
 	for i, c := range req.Checkpoints {
-		begun[i] = l.beginRenewal(lease.ID(c.ID))
+		begun[i] = l.tracker.BeginRenewal(lease.ID(c.ID))
 	}
-	if err := l.member.CatchUp(ctx); err != nil {
+	index, err := l.readIndex(ctx, false)
+	if err != nil {
 		return nil, err
 	}
 	resp := &pb.LeaseCheckpointRequest{Checkpoints: make([]*pb.LeaseCheckpoint, len(begun))}
 	for i, r := range begun {
-		ttl, ok := l.endRenewal(r)
+		ttl, ok := l.endRenewal(r, index)
 		if !ok {
 			ttl = renewIndividually
 		}
@@ -113,7 +115,7 @@ func (l *Lessor) TimeToLive(
 	if err != nil {
 		return nil, err
 	}
-	if !l.leads(term) {
+	if !l.tracker.leads(term) {
 		return nil, lease.ErrNotLeader
 	}
 	resp.TTL, resp.GrantedTTL = int64(left/time.Second), found.TTL

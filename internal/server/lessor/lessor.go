@@ -24,7 +24,7 @@ type Member interface {
 	Leadership() core.Status
 	LeaderChanged() (group.MemberID, <-chan struct{})
 	Done() <-chan struct{}
-	BeginRead() (*replica.Reading, error)
+	BeginReadIndex() (*replica.Reading, error)
 	// CatchUp waits until this member has applied every write acknowledged before the call.
 	CatchUp(ctx context.Context) error
 	// Order proposes an internal command and waits until it is applied.
@@ -51,10 +51,9 @@ type Config struct {
 
 // Lessor renews and expires leases. It implements lease.Observer and is safe for concurrent use.
 type Lessor struct {
-	cfg    Config
-	member Member
-	// expirer tracks the deadlines while the member is the leader.
-	expirer  *lease.Expirer
+	cfg      Config
+	member   Member
+	tracker  *Tracker
 	renewals *renewals
 
 	granted, revoked, renewed, expired atomic.Uint64
@@ -66,9 +65,9 @@ type Counts struct{ Granted, Revoked, Renewed, Expired uint64 }
 
 // New returns a Lessor. Leases expire only while RunExpiry is running.
 func New(cfg Config) *Lessor {
-	keys := func(id lease.ID) int { return cfg.Member.Store().LeaseKeyCount(id) }
 	return &Lessor{
-		cfg: cfg, member: cfg.Member, expirer: lease.NewExpirer(keys), renewals: newRenewals(),
+		cfg: cfg, member: cfg.Member, tracker: NewTracker(memberState{cfg.Member}),
+		renewals: newRenewals(),
 	}
 }
 
@@ -96,7 +95,7 @@ func atLeader[Q, R any](
 	defer pause.Stop()
 	for {
 		leader, changed := l.member.LeaderChanged()
-		started := l.expirer.Changed()
+		started := l.tracker.Expirer.Changed()
 		var resp R
 		var err error
 		switch leader {
@@ -130,8 +129,10 @@ func atLeader[Q, R any](
 	}
 }
 
-// leads reports whether this member considers itself the leader of term.
-func (l *Lessor) leads(term uint64) bool {
-	now := l.member.Leadership()
-	return now.Role == replica.Leader && uint64(now.Term) == term
-}
+// memberState implements State.
+type memberState struct{ Member }
+
+func (m memberState) LookUpLease(id lease.ID) (lease.Lease, bool) { return m.Store().LookUpLease(id) }
+func (m memberState) LeaseKeyCount(id lease.ID) int               { return m.Store().LeaseKeyCount(id) }
+func (m memberState) Applied() group.Index                        { return m.Store().Position().Index }
+func (memberState) Now() time.Time                                { return time.Now() }

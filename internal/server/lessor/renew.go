@@ -3,65 +3,42 @@ package lessor
 import (
 	"context"
 	"errors"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// renewal is a lease whose deadline has been reset. It must not be acknowledged until a quorum has
-// confirmed that this member was still the leader. Any new leader then starts its timer later, and
-// cannot expire the lease early (invariant R20).
-type renewal struct {
-	id   lease.ID
-	term uint64 // term in which the deadline was reset; 0 on failure
-	gone bool   // the lease did not exist
-	// deciding, if not nil, is closed when a pending revocation of the lease has been decided.
-	// checkpoint is set if a new leader would grant less than the full TTL.
-	deciding   <-chan struct{}
-	checkpoint bool
-	err        error
+// endRenewal calls Tracker.EndRenewal and counts the renewal.
+func (l *Lessor) endRenewal(r Renewal, readIndex group.Index) (ttl int64, ok bool) {
+	if ttl, ok = l.tracker.EndRenewal(r, readIndex); ttl > 0 {
+		l.renewed.Add(1)
+	}
+	return ttl, ok
 }
 
-// waits reports whether the renewal failed or must wait for a revocation or checkpoint.
-func (r renewal) waits() bool { return r.err != nil || r.deciding != nil || r.checkpoint }
-
-// beginRenewal resets a lease's deadline. It runs before a quorum confirms this member's
-// leadership.
-func (l *Lessor) beginRenewal(id lease.ID) renewal {
-	r := renewal{id: id}
-	found, ok := l.member.Store().LookUpLease(id)
-	if !ok {
-		r.gone = true
-		return r
+// readIndex waits for a read index. If applied is set, it also waits until this member has applied
+// that index, and returns 0.
+func (l *Lessor) readIndex(ctx context.Context, applied bool) (group.Index, error) {
+	if applied {
+		return 0, l.member.CatchUp(ctx)
 	}
-	r.term, r.deciding, r.err = l.expirer.Renew(time.Now(), found)
-	if errors.Is(r.err, lease.ErrNotFound) { // revoked since the lookup
-		r.gone, r.err = true, nil
+	r, err := l.member.BeginReadIndex()
+	if err != nil {
+		return l.readIndex(ctx, true)
 	}
-	r.checkpoint = found.Remaining != 0
-	return r
-}
-
-// endRenewal returns the renewed TTL after a quorum has confirmed this member's leadership. If ok
-// is false, the renewal must be retried.
-func (l *Lessor) endRenewal(r renewal) (ttl int64, ok bool) {
-	found, there := l.member.Store().LookUpLease(r.id)
-	switch {
-	case r.gone || !there:
-		return 0, !there
-	case r.waits() || !l.leads(r.term), found.Remaining != 0: // checkpointed concurrently
-		return 0, false
+	select {
+	case <-r.Done():
+		if index, err := r.Result(); !errors.Is(err, etcdfollow.ErrCutOver) {
+			return index, err
+		}
+		return l.readIndex(ctx, true)
+	case <-ctx.Done():
+		return 0, r.Abandon(context.Cause(ctx))
 	}
-	if left, _, err := l.Remaining(r.id); err != nil || left == 0 {
-		// Confirming leadership took longer than the TTL, so the lease may be expiring.
-		return 0, false
-	}
-	l.renewed.Add(1)
-	return found.TTL, true
 }
 
 // PendingRenewal is a keep-alive in flight. On the leader, it waits for the leadership check in the
@@ -69,7 +46,7 @@ func (l *Lessor) endRenewal(r renewal) (ttl int64, ok bool) {
 // field is set, the caller must fall back to Lessor.Renew. It is not safe for concurrent use.
 type PendingRenewal struct {
 	lessor  *Lessor
-	local   renewal
+	local   Renewal
 	reading *replica.Reading
 	batch   *renewalBatch
 	index   int
@@ -82,8 +59,8 @@ func (l *Lessor) Begin(id lease.ID) PendingRenewal {
 	switch l.member.Leadership().Leader {
 	case 0:
 	case l.member.ID():
-		if r.local = l.beginRenewal(id); !r.local.waits() {
-			r.reading, _ = l.member.BeginRead() // nil on error
+		if r.local = l.tracker.BeginRenewal(id); !r.local.Blocked() {
+			r.reading, _ = l.member.BeginReadIndex() // nil on error
 		}
 	default:
 		r.batch, r.index = l.renewals.enqueue(int64(id))
@@ -111,10 +88,11 @@ func (r *PendingRenewal) End(cause error) (ttl int64, ok bool) {
 		r.reading.GiveUp()
 		return 0, false
 	case r.reading != nil:
-		if _, err := r.reading.Result(); err != nil {
+		index, err := r.reading.Result()
+		if err != nil {
 			return 0, false
 		}
-		return r.lessor.endRenewal(r.local)
+		return r.lessor.endRenewal(r.local, index)
 	case r.batch == nil || cause != nil:
 		return 0, false
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/raft/driver"
+	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
@@ -30,43 +32,59 @@ type leaseRecord struct {
 	// since is when the grant or the last successful keep-alive was sent. It is 0 until the grant
 	// is acknowledged.
 	since time.Duration
-	gone  bool
+	gone  bool // a member has applied its expiry or revocation
+	// revoking is set once its holder has requested a revocation.
+	revoking bool
 }
 
-// leaseKeeper expires leases while its member is the leader, as the server's lessor does in
-// production.
+// leaseKeeper runs the production lessor.Tracker in place of the lessor's goroutines.
 type leaseKeeper struct {
 	m       *member
-	expirer *lease.Expirer
-	term    group.Term // the expirer's term, or 0 while it is stopped
-	busy    bool       // an expiry command is in flight
+	tracker *lessor.Tracker
+	expirer *lease.Expirer // part of tracker
+	// confirming holds the keep-alives that wait for a read index.
+	confirming []*confirmation
+	term       group.Term // the expirer's term, or 0 while it is stopped
+	busy       bool       // an expiry command is in flight
 }
 
 // openKeeper resets the lease keeper when the member starts.
 func (m *member) openKeeper() lease.Observer {
 	m.keeper = leaseKeeper{m: m}
-	m.keeper.expirer = lease.NewExpirer(func(id lease.ID) int { return m.leases.LeaseKeyCount(id) })
+	m.keeper.tracker = lessor.NewTracker(&m.keeper)
+	m.keeper.expirer = m.keeper.tracker.Expirer
 	return &m.keeper
 }
 
-// now returns the time on the member's clock, which may run fast or slow.
-func (k *leaseKeeper) now() time.Time {
+// LookUpLease, LeaseKeyCount, Applied, Leadership and Now implement lessor.State.
+
+func (k *leaseKeeper) LookUpLease(id lease.ID) (lease.Lease, bool) {
+	return k.m.leases.LookUpLease(id)
+}
+
+func (k *leaseKeeper) LeaseKeyCount(id lease.ID) int { return k.m.leases.LeaseKeyCount(id) }
+func (k *leaseKeeper) Applied() group.Index          { return k.m.state.Position().Index }
+func (k *leaseKeeper) Leadership() core.Status       { return k.m.driver.Leadership() }
+
+// Now returns the time on the member's clock, which may run fast or slow.
+func (k *leaseKeeper) Now() time.Time {
 	return time.Unix(0, 0).Add(k.m.w.now * time.Duration(k.m.clockPercent) / 100)
 }
 
 // Granted implements lease.Observer.
-func (k *leaseKeeper) Granted(l lease.Lease) { k.expirer.Granted(k.now(), l) }
+func (k *leaseKeeper) Granted(l lease.Lease) { k.tracker.Granted(l) }
 
-// Revoked implements lease.Observer. In the simulator, only expiry revokes a lease, and it must not
-// happen before the TTL has elapsed (R20).
+// Revoked implements lease.Observer. A lease must not expire before its TTL has elapsed (R20).
 func (k *leaseKeeper) Revoked(id lease.ID) {
-	k.expirer.Revoked(id)
+	k.tracker.Revoked(id)
 	w := k.m.w
 	l := w.leases[id]
 	if l == nil || l.gone || k.m.captured != nil {
 		return
 	}
-	l.gone = true
+	if l.gone = true; l.revoking {
+		return
+	}
 	w.counts[LeasesExpired]++
 	if at := l.since + l.ttl*100/fastestClock; l.since != 0 && w.now < at {
 		w.fail("lease %d with TTL %v was expired by member %s only %v after its last keep-alive",
@@ -93,7 +111,7 @@ func (k *leaseKeeper) tick() {
 	}
 	if k.term == 0 {
 		k.term = s.Term
-		k.expirer.Start(k.now(), uint64(s.Term), electionTicks*tickInterval, func() []lease.Lease {
+		k.expirer.Start(k.Now(), uint64(s.Term), electionTicks*tickInterval, func() []lease.Lease {
 			list := m.leases.Leases()
 			if mu := m.w.mutant; mu != nil && mu.eagerExpiry {
 				for i := range list {
@@ -106,7 +124,7 @@ func (k *leaseKeeper) tick() {
 	if k.busy {
 		return
 	}
-	if b := k.expirer.Take(k.now()); !b.Empty() {
+	if b := k.expirer.Take(k.Now()); !b.Empty() {
 		k.busy = true
 		k.proposeExpiry(b)
 	}
@@ -145,46 +163,72 @@ func (k *leaseKeeper) proposeExpiry(b lease.Batch) {
 			return
 		}
 		k.busy = false
-		k.expirer.Settle(k.now(), b, expiryRetry)
+		k.expirer.Settle(k.Now(), b, expiryRetry)
 	}
 	m.requests.add(m, r, writeTimeout)
 }
 
-// keepAlive renews a lease at the leader. It reports the lease as kept only after a quorum has
-// confirmed the leadership (R20).
-func (k *leaseKeeper) keepAlive(id lease.ID, done func(kept, gone bool)) {
-	m := k.m
-	l, ok := m.leases.LookUpLease(id)
-	if !ok || k.term == 0 {
+// confirmation is a keep-alive that waits for its read index.
+type confirmation struct {
+	reading driver.Reading
+	end     func()
+}
+
+// keepAlive renews a lease at the leader, as lessor.Lessor.KeepAlive does: first with only a read
+// index, and then with one that has been applied. It calls done exactly once.
+func (k *leaseKeeper) keepAlive(id lease.ID, applied bool, done func(kept, gone bool)) {
+	m, mu := k.m, k.m.w.mutant
+	if l, ok := k.LookUpLease(id); ok && mu != nil && mu.unrenewed {
+		done(l.TTL > 0, false)
+		return
+	}
+	renewal, c := k.tracker.BeginRenewal(id), &confirmation{}
+	begin := m.driver.BeginReadIndex
+	if applied {
+		begin = m.driver.BeginRead
+	}
+	if renewal.Blocked() || begin(&c.reading) != nil {
 		done(false, false)
 		return
 	}
-	mu := m.w.mutant
-	if mu == nil || !mu.unrenewed {
-		if _, deciding, err := k.expirer.Renew(k.now(), l); err != nil || deciding != nil {
+	c.end = func() {
+		c.end = nil
+		index, err := c.reading.Result()
+		if mu != nil && mu.ignoreUnapplied {
+			index = 0
+		}
+		if err != nil {
 			done(false, false)
-			return
+		} else if ttl, ok := k.tracker.EndRenewal(renewal, index); ok || applied {
+			done(ok && ttl > 0, ok && ttl == 0)
+		} else {
+			k.keepAlive(id, true, done)
 		}
 	}
-	term := k.term
-	r := &request{
-		op: history.Operation{
-			Kind: statemachine.KindLease, Node: m.id.String(), Key: leaseKey, End: leaseKey + "\x00",
-		},
-	}
-	r.done = func(o history.Operation) {
-		if o.Outcome != history.Done || !m.up || k.term != term {
+	m.w.after(readTimeout, func() {
+		if c.end != nil {
+			c.end = nil
+			_, _ = c.reading.GiveUp(errTimeout)
 			done(false, false)
-			return
 		}
-		if left, _, err := k.expirer.Left(k.now(), id); err == nil && left == 0 {
-			done(false, false) // the confirmation took longer than the TTL
-			return
+	})
+	k.confirming = append(k.confirming, c)
+	m.poll()
+}
+
+// collect ends the keep-alives that have their read index.
+func (k *leaseKeeper) collect() {
+	waiting := k.confirming
+	k.confirming = nil
+	for _, c := range waiting {
+		switch {
+		case c.end == nil:
+		case isClosed(c.reading.Done()):
+			c.end()
+		default:
+			k.confirming = append(k.confirming, c)
 		}
-		_, there := m.leases.LookUpLease(id)
-		done(there, !there)
 	}
-	m.reads.add(m, r, readTimeout)
 }
 
 // holder is a client that repeatedly grants a lease, attaches a key, renews the lease a few times
@@ -216,9 +260,11 @@ func (h *holder) begin() {
 				return
 			}
 			l.since = asked
-			key := fmt.Appendf(nil, "%s%d", leaseKey, h.lease)
-			h.command(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: key, Lease: int64(h.lease)}},
-				func(bool) { h.keep() })
+			h.keepAlive(func(bool) { // the leader may not have applied the grant yet
+				key := fmt.Appendf(nil, "%s%d", leaseKey, h.lease)
+				put := &pb.PutRequest{Key: key, Lease: int64(h.lease)}
+				h.command(&pb.InternalRaftRequest{Put: put}, func(bool) { h.keep() })
+			})
 		})
 	})
 }
@@ -246,43 +292,58 @@ func (h *holder) command(req *pb.InternalRaftRequest, done func(ok bool)) {
 	m.requests.add(m, r, writeTimeout)
 }
 
-// keep sends the remaining keep-alives, each to a random member in the leader role.
+// keep sends the remaining keep-alives. It then revokes the lease or lets it expire.
 func (h *holder) keep() {
 	w := h.w
 	l := w.leases[h.lease]
 	w.after(drawMean(w.rng, l.ttl/3), func() {
-		if h.left--; h.left < 0 || w.healing {
+		switch h.left--; {
+		case w.healing || h.left < 0 && w.rng.IntN(2) == 0:
 			h.begin()
-			return
-		}
-		var leaders []*member
-		for _, m := range w.active {
-			if m.up && !m.paused && m.role == core.Leader {
-				leaders = append(leaders, m)
-			}
-		}
-		if len(leaders) == 0 {
-			h.keep()
-			return
-		}
-		asked := w.now
-		leaders[w.rng.IntN(len(leaders))].keeper.keepAlive(h.lease, func(kept, gone bool) {
-			if kept {
-				w.counts[LeasesKept]++
-				if l.gone {
-					w.fail("a keep-alive for lease %d succeeded after the lease had expired",
-						h.lease)
-				}
-				l.since = max(l.since, asked)
-			}
-			w.after(drawTime(w.rng, 0, time.Millisecond), func() {
+		case h.left < 0:
+			l.revoking = true
+			revoke := &pb.LeaseRevokeRequest{ID: int64(h.lease)}
+			h.command(&pb.InternalRaftRequest{LeaseRevoke: revoke}, func(bool) {
+				h.keepAlive(func(bool) { h.begin() })
+			})
+		default:
+			h.keepAlive(func(gone bool) {
 				if gone {
 					h.begin()
 				} else {
 					h.keep()
 				}
 			})
-		})
+		}
+	})
+}
+
+// keepAlive sends a keep-alive to a random member in the leader role, and checks the response.
+func (h *holder) keepAlive(done func(gone bool)) {
+	w, id := h.w, h.lease
+	var leaders []*member
+	for _, m := range w.active {
+		if m.up && !m.paused && m.role == core.Leader {
+			leaders = append(leaders, m)
+		}
+	}
+	if len(leaders) == 0 {
+		done(false)
+		return
+	}
+	l := w.leases[id]
+	asked, wasGone := w.now, l.gone
+	pick(w.rng, leaders...).keeper.keepAlive(id, false, func(kept, gone bool) {
+		switch {
+		case kept && (wasGone || l.gone && !l.revoking):
+			w.fail("a keep-alive for lease %d succeeded after the lease had ended", id)
+		case kept:
+			w.counts[LeasesKept]++
+			l.since = max(l.since, asked)
+		case gone && !l.gone && w.profile.lossAt == 0: // a forced new cluster can lose a grant
+			w.fail("a keep-alive did not find lease %d, whose grant was acknowledged", id)
+		}
+		w.after(drawTime(w.rng, 0, time.Millisecond), func() { done(gone) })
 	})
 }
 

@@ -173,7 +173,7 @@ func (m *member) open() error {
 	before := m.state.Position().Index
 	cfg := driver.Config{
 		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},
-		Env: environment{m}, Observer: observer{m},
+		Env: environment{m}, Observer: observer{m}, ObserveAppend: m.keeper.tracker.Appended,
 		Witness: witnessEnvironment{m}, WitnessRecord: m.witnessRecord,
 		SaveHistory: m.saveHistory, SavedHistory: readHistory(m.disk),
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,

@@ -96,6 +96,7 @@ func (m *member) poll() {
 func (m *member) collect() {
 	m.requests.collect(m)
 	m.reads.collect(m)
+	m.keeper.collect()
 	m.changes.collect(m)
 	if m.settled != nil && isClosed(m.settled) {
 		m.endReceiving(true)

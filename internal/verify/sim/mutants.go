@@ -61,6 +61,7 @@ type mutant struct {
 	unconditional bool // the witness's store ignores the condition of a write
 	recreate      bool // a missing witness record is created again
 
+	ignoreUnapplied   bool // keep-alives ignore the entries that the leader has not applied
 	forgetReplacement bool // autopilot ignores the last replacement
 }
 
@@ -236,6 +237,10 @@ var mutants = []*mutant{
 	{
 		name: "unrenewed-lease", rule: "R20", bug: "keep-alives are acknowledged but do not renew the lease",
 		seeds: 1000, unrenewed: true,
+	},
+	{
+		name: "unapplied-lease", rule: "R20", seeds: 100, tune: tuneForLeases, ignoreUnapplied: true,
+		bug: "a keep-alive misses a grant or revocation that only a follower has applied",
 	},
 	{
 		name: "eager-expiry", rule: "R19",

@@ -1,0 +1,193 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server"
+)
+
+const (
+	// maxPipelined limits the keep-alives in flight on all streams. A stream may have as many as
+	// remain free, and at least minPipelined, so that one that is not read cannot stop the others.
+	maxPipelined = 1 << 15
+	minPipelined = 64
+	// maxSlowKeepAlives limits the goroutines of all streams for keep-alives that must wait, for
+	// example for an election. A stream can always start one.
+	maxSlowKeepAlives = 2048
+	// overtakeAfter is how long such a keep-alive may delay the responses to later ones.
+	overtakeAfter = 250 * time.Millisecond
+)
+
+type keepAliveStream = grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]
+
+// LeaseKeepAlive starts each request of a stream as soon as it arrives, because a client renews all
+// its leases on one stream. Responses are in request order, except as overtakeAfter allows. The
+// first request that fails closes the stream, and the client opens a new one.
+func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
+	ctx, cancel := context.WithCancel(stream.Context())
+	p := &keepAlivePipeline{leaseServer: s, ctx: ctx, stream: stream, ended: make(chan *keepAlive)}
+	defer p.close(cancel)
+	requests, failed := make(chan *pb.LeaseKeepAliveRequest), make(chan error, 1)
+	go runReceiveKeepAlives(ctx, stream, requests, failed)
+	who := auth.CallerFrom(ctx)
+	for failed != nil || p.inflight > 0 {
+		next := requests
+		if p.inflight >= max(minPipelined, maxPipelined-s.pipelined.Load()) {
+			next = nil
+		}
+		select {
+		case req := <-next:
+			p.begin(who, req)
+		case <-p.oldestDone():
+			p.finishOldest()
+		case k := <-p.ended:
+			p.endSlow(k)
+		case <-p.overtake:
+			p.overtake = nil
+		case err := <-failed:
+			if !errors.Is(err, io.EOF) {
+				return err
+			}
+			failed = nil
+		case <-ctx.Done(): // also when a require-leader stream loses the leader
+			return ctx.Err()
+		}
+		if err := p.respond(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runReceiveKeepAlives forwards the requests of a stream to the channel until the stream closes.
+func runReceiveKeepAlives(
+	ctx context.Context, stream keepAliveStream,
+	requests chan<- *pb.LeaseKeepAliveRequest, failed chan<- error,
+) {
+	for {
+		req, err := stream.Recv()
+		if err != nil {
+			failed <- err
+			return
+		}
+		select {
+		case requests <- req:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// keepAlive is one request of a stream.
+type keepAlive struct {
+	pending server.PendingRequest
+	// slowSince is the time at which a goroutine took over, or zero if none has or it has ended.
+	slowSince time.Time
+	overtaken bool
+	resp      proto.Message
+	err       error
+}
+
+// keepAlivePipeline holds the requests in flight on one stream. It belongs to the handler.
+type keepAlivePipeline struct {
+	*leaseServer
+	ctx    context.Context
+	stream keepAliveStream
+
+	inflight int64
+	begun    []*keepAlive // waiting for their PendingRequest, oldest first
+	finished []*keepAlive // waiting for their turn to be sent, or for their goroutine
+	// overtake fires when finished[0] may be overtaken. It is nil if no timer is running.
+	overtake <-chan time.Time
+
+	slowHere int
+	ended    chan *keepAlive // receives the results of the goroutines
+	running  sync.WaitGroup
+}
+
+func (p *keepAlivePipeline) begin(who auth.Caller, req *pb.LeaseKeepAliveRequest) {
+	p.inflight++
+	p.pipelined.Add(1)
+	p.begun = append(p.begun, &keepAlive{pending: p.member.Begin(who, req, nil)})
+}
+
+// oldestDone returns the channel after which finishOldest may be called, or nil.
+func (p *keepAlivePipeline) oldestDone() <-chan struct{} {
+	if len(p.begun) == 0 || p.slowHere > 0 && p.slow.Load() >= maxSlowKeepAlives {
+		return nil
+	}
+	return p.begun[0].pending.Done()
+}
+
+func (p *keepAlivePipeline) finishOldest() {
+	k := p.begun[0]
+	p.begun[0], p.begun = nil, p.begun[1:]
+	p.finished = append(p.finished, k)
+	if k.resp, k.err = k.pending.Finish(nil); !errors.Is(k.err, server.ErrSlow) {
+		return
+	}
+	k.slowSince = time.Now()
+	p.slowHere++
+	p.slow.Add(1)
+	p.running.Go(func() {
+		k.resp, k.err = p.member.Wait(p.ctx, k.pending)
+		p.slow.Add(-1)
+		select {
+		case p.ended <- k:
+		case <-p.ctx.Done():
+		}
+	})
+}
+
+func (p *keepAlivePipeline) endSlow(k *keepAlive) {
+	p.slowHere--
+	if k.slowSince = (time.Time{}); k.overtaken {
+		p.finished = slices.Insert(p.finished, 0, k)
+	}
+}
+
+// respond sends the responses that are due.
+func (p *keepAlivePipeline) respond() error {
+	for ; len(p.finished) > 0; p.finished[0], p.finished = nil, p.finished[1:] {
+		k := p.finished[0]
+		if !k.slowSince.IsZero() {
+			wait := overtakeAfter - time.Since(k.slowSince)
+			if k.overtaken = wait <= 0; k.overtaken {
+				continue
+			}
+			if p.overtake == nil {
+				p.overtake = time.After(wait)
+			}
+			return nil
+		}
+		if k.err != nil {
+			return toStatus(k.err)
+		}
+		if err := p.stream.Send(k.resp.(*pb.LeaseKeepAliveResponse)); err != nil {
+			return err
+		}
+		p.inflight--
+		p.pipelined.Add(-1)
+	}
+	return nil
+}
+
+// close abandons the requests in flight.
+func (p *keepAlivePipeline) close(cancel context.CancelFunc) {
+	cancel()
+	for _, k := range p.begun {
+		_, _ = k.pending.Finish(context.Canceled)
+	}
+	p.running.Wait()
+	p.pipelined.Add(-p.inflight)
+}
