@@ -25,6 +25,11 @@ type ownBatches struct {
 	bytes    int          // total size of inflight
 	limits   Limits
 	sent     int // length of the prefix of inflight that the current leader was sent
+	logged   int // length of the prefix of inflight that has come back in that leader's entries
+	// quietSince is Core.ticks at the last probe or when logged last grew. probed is set if it was
+	// a probe. backoff is the number of times that the timeout for a large probe has doubled.
+	quietSince, backoff int
+	probed              bool
 	// resentThrough is the latest batch at the time of the last retransmission, or 0 if a batch has
 	// been applied since. Earlier copies of the batches up to it may still be skipped, which is no
 	// reason to send them once more.
@@ -32,7 +37,10 @@ type ownBatches struct {
 }
 
 type ownBatch struct {
-	data   []byte
+	data []byte
+	// size is the original length of data. It counts after a withdrawal too, because the original
+	// may still be on its way.
+	size   int
 	sentAt int // Core.ticks when the batch was last sent
 }
 
@@ -72,7 +80,7 @@ func (b *ownBatches) start(c *Core, commands [][]byte) {
 	}
 	b.origin = group.Origin{Member: c.id, Boot: c.boot, Seq: b.origin.Seq + 1}
 	data := group.Batch{Origin: b.origin, Commands: commands, Pipelined: pipelined}.Encode()
-	b.inflight = append(b.inflight, ownBatch{data: data})
+	b.inflight = append(b.inflight, ownBatch{data: data, size: len(data)})
 	b.bytes += len(data)
 }
 
@@ -88,8 +96,8 @@ func (b *ownBatches) announceStart(c *Core) {
 // send passes the batches that the current leader does not have to Raft, in order.
 func (b *ownBatches) send(c *Core, now Status) {
 	// A batch in the leader's own log cannot be lost, but a forwarded one can.
-	if b.sent > 0 && now.Role != Leader && c.ticks-b.inflight[0].sentAt > c.electionTicks {
-		b.resend()
+	if now.Role != Leader {
+		b.probe(c)
 	}
 	for b.sent < len(b.inflight) {
 		// Batches that share a message cannot overtake each other.
@@ -108,8 +116,89 @@ func (b *ownBatches) send(c *Core, now Status) {
 	}
 }
 
-// resend makes the next send start over with the oldest batch.
-func (b *ownBatches) resend() { b.sent, b.resentThrough = 0, b.origin.Seq }
+const (
+	// smallProbeBytes is the size up to which a probe is sent without backoff.
+	smallProbeBytes = 1 << 10
+	// maxProbeBackoff limits the timeout for a probe to 8 election timeouts.
+	maxProbeBackoff = 3
+)
+
+// probe makes the next send repeat the last batch, if none has reached the leader's log for a
+// timeout. A timeout cannot distinguish loss from a slow link or disk, and sending all batches
+// again would make those slower still. If an earlier batch was in fact lost, the probe is skipped,
+// and that causes the retransmission. TCP calls this a tail loss probe (RFC 8985).
+func (b *ownBatches) probe(c *Core) {
+	if b.logged >= b.sent || b.sent < len(b.inflight) {
+		return
+	}
+	timeout := c.electionTicks
+	if len(b.inflight[b.sent-1].data) > smallProbeBytes {
+		timeout <<= b.backoff
+	}
+	if b.quietTicks(c) > timeout {
+		b.sent, b.resentThrough = b.sent-1, 0
+		b.quietSince, b.probed, b.backoff = c.ticks, true, min(b.backoff+1, maxProbeBackoff)
+	}
+}
+
+// quietTicks returns how long the first batch that is not logged has waited without progress.
+func (b *ownBatches) quietTicks(c *Core) int {
+	return c.ticks - max(b.quietSince, b.inflight[b.logged].sentAt)
+}
+
+// noteLogged looks for the batches in flight among the entries that this member is appending. An
+// entry of the current term is in the leader's log, and cannot be lost before the term ends.
+func (b *ownBatches) noteLogged(c *Core, entries []*raftpb.Entry) {
+	if b.logged == len(b.inflight) {
+		return
+	}
+	before, prompt := b.logged, !b.probed && b.quietTicks(c) <= c.electionTicks
+	for _, e := range entries {
+		next := b.origin
+		next.Seq -= uint64(len(b.inflight) - b.logged - 1)
+		if h, ok := batchHeader(e); ok && h.Origin == next && b.logged < len(b.inflight) &&
+			group.Term(e.GetTerm()) == c.known.Term {
+			b.logged++
+		}
+	}
+	if b.logged > before {
+		b.sent, b.quietSince, b.probed = max(b.sent, b.logged), c.ticks, false
+		if prompt {
+			b.backoff = 0
+		}
+	}
+}
+
+// withdraw implements the Withdraw event. The batch keeps its sequence number, even if it becomes
+// empty, so at most one version of it is applied.
+func (b *ownBatches) withdraw(seq uint64, positions []int) {
+	behind := b.origin.Seq - seq
+	if behind >= uint64(len(b.inflight)) {
+		return // already applied
+	}
+	own := &b.inflight[len(b.inflight)-1-int(behind)]
+	batch, err := group.DecodeBatch(own.data)
+	if err != nil {
+		panic(fmt.Sprintf("local batch %d: %v", seq, err))
+	}
+	kept := batch.Commands[:0]
+	for i, command := range batch.Commands {
+		if _, withdrawn := slices.BinarySearch(positions, i); !withdrawn {
+			kept = append(kept, command)
+		}
+	}
+	batch.Commands = kept
+	own.data = batch.Encode()
+}
+
+// restart makes the next send start over with the oldest batch, for the leader of a new term.
+func (b *ownBatches) restart() {
+	b.logged, b.backoff = 0, 0
+	b.resend()
+}
+
+// resend makes the next send start over with the oldest batch that the leader may lack.
+func (b *ownBatches) resend() { b.sent, b.resentThrough = b.logged, b.origin.Seq }
 
 // skipped handles the report that batch seq was committed ahead of its predecessor, which was
 // therefore lost or delayed. Zero means that no batch was.
@@ -125,10 +214,10 @@ func (b *ownBatches) appliedTo(p group.Position) {
 	oldest.Seq -= uint64(len(b.inflight)) - 1
 	n := 0
 	for ; n < len(b.inflight) && p.Seen(oldest); n++ {
-		b.bytes -= len(b.inflight[n].data)
+		b.bytes -= b.inflight[n].size
 		oldest.Seq++
 		b.resentThrough = 0
 	}
 	b.inflight = slices.Delete(b.inflight, 0, n)
-	b.sent = max(0, b.sent-n)
+	b.sent, b.logged = max(0, b.sent-n), max(0, b.logged-n)
 }

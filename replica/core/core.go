@@ -153,11 +153,12 @@ type Core struct {
 	// newestChange.
 	changing bool
 
-	own    ownBatches
-	read   ownReads
-	index  ownReads // RequestIndex events
-	change ownChange
-	early  earlyCommit
+	own        ownBatches
+	forwarding forwarding
+	read       ownReads
+	index      ownReads // RequestIndex events
+	change     ownChange
+	early      earlyCommit
 	// tickCommits holds the leader's commit index at the last two ticks, the older one first.
 	tickCommits [2]termIndex
 
@@ -307,6 +308,11 @@ func (c *Core) handle(e Event) error {
 				continue
 			}
 			c.recordContact(m)
+			if m.GetType() == raftpb.MsgProp {
+				c.acceptForwarded(m)
+				continue
+			}
+			c.forwarding.noteStamp(m)
 			c.witnesses.campaign.observe(c, m)
 			if m.GetType() == raftpb.MsgReadIndex && c.answerRead(m) {
 				continue
@@ -320,6 +326,8 @@ func (c *Core) handle(e Event) error {
 		}
 	case Propose:
 		c.own.start(c, e.Commands)
+	case Withdraw:
+		c.own.withdraw(e.Seq, e.Positions)
 	case Read:
 		c.read.start(e.ID)
 	case RequestIndex:
@@ -373,7 +381,7 @@ func (c *Core) misdirected(m *raftpb.Message) bool {
 		t == raftpb.MsgTransferLeader) && c.node.BasicStatus().RaftState != raft.StateLeader {
 		return true
 	}
-	return c.mustDrop(m)
+	return t == raftpb.MsgProp && c.isExpired(m) || c.mustDrop(m)
 }
 
 func (c *Core) stepAll(messages []*raftpb.Message) {
@@ -450,6 +458,7 @@ func (c *Core) collect(fx *Effects) {
 			case raft.LocalAppendThread:
 				c.noteChanges(m.GetEntries())
 				c.noteProposers(m.GetEntries())
+				c.own.noteLogged(c, m.GetEntries())
 				if ents := m.GetEntries(); len(ents) > 0 {
 					c.witnesses.appended = group.Index(ents[len(ents)-1].GetIndex())
 				}
@@ -464,6 +473,7 @@ func (c *Core) collect(fx *Effects) {
 				if m.GetType() == raftpb.MsgReadIndexResp {
 					m.Index = new(uint64(c.readIndex(group.Term(m.GetTerm()), m.GetIndex())))
 				}
+				c.stamp(m)
 				if !isEarlyCommitResponse(m) {
 					fx.Messages = append(fx.Messages, m)
 				}
@@ -517,8 +527,11 @@ func afterOwnVote(ready []*raftpb.Message) []*raftpb.Message {
 // that has not received them.
 func (c *Core) retryOwn() {
 	now := c.Status()
+	if now.Term != c.known.Term {
+		c.own.restart()
+		c.forwarding.appended = nil
+	}
 	if now.Leader != c.known.Leader || now.Term != c.known.Term {
-		c.own.resend()
 		c.read.restart()
 		c.index.restart()
 		c.change.sent, c.early.proposers = false, nil

@@ -19,7 +19,10 @@
 //
 // A member has one batch of commands in flight, or several if Config.Pipelining allows it (see
 // [Core.CanPropose]). A batch that a follower forwards can be lost, so the Core proposes the same
-// bytes again when the leader changes, a later batch overtakes it, or an election timeout passes.
+// batch again when the term changes or a later batch overtakes it. After an election timeout
+// without progress, it repeats only the last batch. A copy omits withdrawn commands, and the leader
+// drops a copy that arrives too late; see [Withdraw] and [ForwardTimeouts].
+//
 // The Applier skips any batch for which group.Position.Seen is true, and a pipelined batch whose
 // predecessor is missing. Retries therefore never apply a command twice, and each member's batches
 // are applied in order (R31). A follower may commit its batches ahead of the leader; see
@@ -28,7 +31,7 @@
 //	Propose ── leader known ──> appended or forwarded ── applied ──> done
 //	        ^                             │
 //	        └─────────────────────────────┘
-//	        leader or term changed, or an election timeout passed
+//	        term changed, or the batch may have been lost
 //
 // # Linearizable reads
 //

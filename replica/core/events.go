@@ -23,6 +23,14 @@ type (
 		Commands [][]byte
 	}
 
+	// Withdraw removes commands from the local batch Seq, because their callers no longer wait for
+	// them. A copy that has been sent may still be applied, but later copies omit them. Positions
+	// are ascending indexes into the commands that remain after earlier Withdraw events.
+	Withdraw struct {
+		Seq       uint64
+		Positions []int
+	}
+
 	// Read requests an index that covers all writes acknowledged so far. It is allowed only if
 	// CanRead is true. The resulting ReadIndex has the same ID.
 	Read struct{ ID uint64 }
@@ -86,6 +94,7 @@ type (
 func (Tick) event()               {}
 func (Receive) event()            {}
 func (Propose) event()            {}
+func (Withdraw) event()           {}
 func (Read) event()               {}
 func (RequestIndex) event()       {}
 func (LogWritten) event()         {}

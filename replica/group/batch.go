@@ -87,6 +87,17 @@ func DecodeBatch(data []byte) (Batch, error) {
 	return b, nil
 }
 
+// BatchHeader decodes a batch up to its commands, and reports whether it succeeded.
+func BatchHeader(data []byte) (b Batch, ok bool) {
+	if versionOf(data) == 0 {
+		return b, false
+	}
+	b.Pipelined = versionOf(data) == pipelinedBatchVersion
+	d := varint.Decoder{Rest: data[1:]}
+	b.Origin = Origin{Member: MemberID(d.Uint()), Boot: d.Uint(), Seq: d.Uint()}
+	return b, len(d.Rest) > 0 // the number of commands follows
+}
+
 // Proposer returns the member that proposed an encoded batch, without decoding the rest. It returns
 // zero if data is not a batch.
 func Proposer(data []byte) MemberID {

@@ -2,9 +2,13 @@ package driver
 
 import (
 	"errors"
+	"reflect"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
+
+	"github.com/kvorum/kvorum/replica/core"
 )
 
 // A caller may reuse its command once it has a result, so neither GiveUp nor Stop may deliver one
@@ -51,6 +55,37 @@ func TestAbandonedReadsAreDiscarded(t *testing.T) {
 		all[i].leave()
 		if m.reads.tick(&q, 0, false); len(q.waiting) != want {
 			t.Errorf("%d batches wait after %d of 2 reads gave up", len(q.waiting), i+1)
+		}
+	}
+}
+
+// A caller that still waits gets its own result, whichever version of its batch is applied.
+func TestResultsAfterWithdrawals(t *testing.T) {
+	for _, applied := range [][]any{{"b", "c", "d", "e"}, {"b", "d", "e"}, {"d"}} {
+		p := &proposals{limits: testLimits, wake: func() {}}
+		var b *batch
+		for _, command := range []string{"a", "b", "c", "d", "e"} {
+			b, _, _ = p.add([]byte(command))
+		}
+		giveUp := func(indexes ...int) []core.Event {
+			for _, i := range indexes {
+				_, _ = p.giveUp(b, i, func() bool { return false }, errTest)
+			}
+			return p.appendWithdrawals(nil)
+		}
+		giveUp(0)
+		p.take()
+		p.proposed(b, 1)
+		got := slices.Concat(giveUp(2), giveUp(4, 1, 4))
+		want := []core.Event{
+			core.Withdraw{Seq: 1, Positions: []int{1}}, core.Withdraw{Seq: 1, Positions: []int{0, 2}},
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		p.applied(1, applied)
+		if result, err := b.result(3); result != "d" || err != nil {
+			t.Errorf("after %v was applied: got %v, %v", applied, result, err)
 		}
 	}
 }

@@ -152,6 +152,7 @@ func (l *Loop) Alarm() {
 // the time at which to call Alarm, or zero if none is needed. An error is fatal to the member.
 func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	l.items = l.Inbox.take(l.items)
+	l.events = l.proposals.appendWithdrawals(l.events) // before any item causes a retransmission
 	for _, item := range l.items {
 		if err := l.accept(item); err != nil {
 			return alarm, err

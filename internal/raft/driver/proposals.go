@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/kvorum/kvorum/replica/core"
 )
 
 // Proposal is a submitted command. Proposals in the same batch share a Done channel.
@@ -32,8 +34,8 @@ func (p Proposal) Done() <-chan struct{} { return p.batch.done }
 func (p Proposal) Result() (any, error) { return p.batch.result(p.index) }
 
 // GiveUp stops waiting for the proposal. It returns the result if one is available. Otherwise it
-// withdraws the command if possible, and returns an error that wraps cause and states whether the
-// command may still be applied.
+// withdraws the command, and returns an error that wraps cause and states whether the command may
+// still be applied, because a copy has been sent.
 func (p Proposal) GiveUp(cause error) (any, error) {
 	all := &p.member.proposals
 	result, err := all.giveUp(p.batch, p.index, p.member.Leaderless, cause)
@@ -67,6 +69,7 @@ type proposals struct {
 	bytes            int      // size of the commands in queue
 	inflight         []*batch // proposed but not applied, oldest first
 	inflightCommands int      // commands in inflight
+	withdrawing      []*batch // batches whose withdrawals the Core has not received
 	now              int      // ticks since startup
 	stopped          error
 }
@@ -84,6 +87,10 @@ type batch struct {
 	slots []int
 	// limited is set by LimitOutage, at any time.
 	limited atomic.Bool
+	// size is the number of proposed commands. abandoned lists the slots that were withdrawn after
+	// that, in the order of withdrawal. The Core has received the first reported of them.
+	size, reported int
+	abandoned      []int
 
 	done      chan struct{}
 	completed bool // done has been closed
@@ -150,6 +157,10 @@ func (p *proposals) giveUp(b *batch, i int, leaderless func() bool, cause error)
 	default:
 	}
 	if b.taken {
+		if b.slots != nil {
+			i = b.slots[i]
+		}
+		p.abandonLocked(b, i)
 		return nil, fmt.Errorf("%w: %w", ErrUnknown, cause)
 	}
 	p.bytes -= len(b.commands[i]) // its slot stays counted until the batch is taken
@@ -159,6 +170,63 @@ func (p *proposals) giveUp(b *batch, i int, leaderless func() bool, cause error)
 		return nil, fmt.Errorf("%w: %w", ErrNoLeader, cause)
 	}
 	return nil, fmt.Errorf("%w: %w", ErrNotSent, cause)
+}
+
+// abandonLocked withdraws a proposed command from all future copies of its batch (invariant R31).
+func (p *proposals) abandonLocked(b *batch, slot int) {
+	if len(b.abandoned) == b.reported {
+		p.withdrawing = append(p.withdrawing, b)
+	}
+	b.abandoned = append(b.abandoned, slot)
+}
+
+// slotsWithout returns the proposed slots, except for the first n that were abandoned.
+func (b *batch) slotsWithout(n int) []int {
+	gone := make([]bool, b.size)
+	for _, slot := range b.abandoned[:n] {
+		gone[slot] = true
+	}
+	var slots []int
+	for slot := range gone {
+		if !gone[slot] {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
+
+// appendWithdrawals appends the events for the commands that were abandoned since the last call.
+func (p *proposals) appendWithdrawals(events []core.Event) []core.Event {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.withdrawing {
+		recent := slices.Sorted(slices.Values(b.abandoned[b.reported:])) // may have duplicates
+		b.abandoned = b.abandoned[:b.reported]
+		w := core.Withdraw{Seq: b.seq}
+		for position, slot := range b.slotsWithout(b.reported) {
+			if _, found := slices.BinarySearch(recent, slot); found {
+				w.Positions, b.abandoned = append(w.Positions, position), append(b.abandoned, slot)
+			}
+		}
+		events = append(events, w)
+		b.reported = len(b.abandoned)
+	}
+	p.withdrawing = nil
+	return events
+}
+
+// bySlot returns the results of the version of the batch that was applied, indexed by slot. Each
+// version is shorter than the one before, so the number of results identifies it.
+func (b *batch) bySlot(results []any) []any {
+	omitted := b.size - len(results)
+	if omitted <= 0 || omitted > b.reported {
+		return results
+	}
+	all := make([]any, b.size)
+	for i, slot := range b.slotsWithout(omitted) {
+		all[slot] = results[i]
+	}
+	return all
 }
 
 func (b *batch) result(i int) (any, error) {
@@ -194,6 +262,7 @@ func (p *proposals) take() (b *batch, commands [][]byte) {
 		p.queue = p.queue[1:]
 		b.taken = true
 		commands := b.live()
+		b.size = len(commands)
 		for _, c := range commands {
 			p.bytes -= len(c)
 		}
@@ -251,7 +320,7 @@ func (p *proposals) applied(seq uint64, results []any) {
 	}
 	if b := p.popLocked(); !b.completed {
 		p.expected = p.commands + p.inflightCommands + len(results)
-		b.results, b.commands = results, nil
+		b.results, b.commands = b.bySlot(results), nil
 		b.complete()
 	}
 }
@@ -291,8 +360,8 @@ func (b *batch) fail(err error) {
 	}
 }
 
-// tick fails the requests that have waited longer than WaitTicks. A proposed batch remains in
-// flight and may still be applied. Without a limit, it only discards abandoned batches.
+// tick fails the requests that have waited longer than WaitTicks. A copy of a proposed batch
+// may still be applied. Without a limit, it only discards abandoned batches.
 func (p *proposals) tick(leaderless bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -316,6 +385,9 @@ func (p *proposals) expireLocked(ticks int, leaderless bool, selected func(*batc
 	for _, b := range p.inflight {
 		if !b.completed && p.now-b.createdAt > ticks && selected(b) {
 			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, ticks))
+			for slot := range b.size {
+				p.abandonLocked(b, slot)
+			}
 		}
 	}
 	refusal := ErrNotSent

@@ -30,6 +30,8 @@ const (
 	numFaults
 	// faultWipe is enabled separately, by drawMembership.
 	faultWipe
+	// faultLostAppends is enabled separately, by drawCongestion.
+	faultLostAppends
 )
 
 // repairMean is the mean duration of a transient fault.
@@ -51,7 +53,8 @@ func (w *world) scheduleFault() {
 
 func (w *world) injectFault(f fault) {
 	m := pick(w.rng, w.active...)
-	if f == faultCrashLeader || f == faultIsolateLeader || f == faultTransfer {
+	if f == faultCrashLeader || f == faultIsolateLeader || f == faultTransfer ||
+		f == faultLostAppends {
 		if l := w.leaderNow(); l != nil {
 			m = l
 		}
@@ -110,6 +113,8 @@ func (m *member) injectFault(f fault) {
 		m.whenRunning(func() { m.step(core.TransferLeadership{To: to}) })
 	case faultCampaign:
 		m.whenRunning(func() { m.step(core.Campaign{}) })
+	case faultLostAppends:
+		m.loseAppends()
 	case faultSyncError:
 		m.failSync()
 	case faultDiskFull:

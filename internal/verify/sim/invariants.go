@@ -38,6 +38,7 @@ type invariants struct {
 	lastChange   int64 // the latest revision that changed a watched key
 
 	pipelineInvariants
+	retryInvariants
 }
 
 // changed is a change of one key.
@@ -71,6 +72,10 @@ func newInvariants(initial []group.MemberID) invariants {
 		configs: newConfigs(initial),
 		pipelineInvariants: pipelineInvariants{
 			holders: map[entryID][]group.MemberID{}, batches: map[bootID]appliedBatch{},
+			reports: map[memberTerm]group.Index{},
+		},
+		retryInvariants: retryInvariants{
+			abandoned: map[string][]int{}, forwarded: map[memberTerm]*forwardedBytes{},
 		},
 	}
 }
@@ -81,6 +86,7 @@ func (l *invariants) stepped(m *member, s core.Status) {
 	if witness && s.Role == core.Leader && m.role == core.Leader && s.Committed > m.committed {
 		m.w.witnesses.checkCommit(m, s)
 	}
+	l.checkCommitIndex(m, s)
 	m.committed = s.Committed
 	if s.Role == m.role {
 		return

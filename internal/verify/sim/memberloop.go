@@ -135,6 +135,11 @@ func (m observer) Stepped(now core.Status, fx *core.Effects) {
 	w := m.w
 	w.counts[Steps]++
 	w.invariants.stepped(m.member, now)
+	for _, a := range fx.Appends {
+		if now.Role == core.Leader {
+			w.invariants.checkAppended(m.member, now.Term, a.Entries())
+		}
+	}
 	for _, a := range fx.Applies {
 		w.invariants.committed(m.member, a.Entries())
 	}
@@ -167,6 +172,9 @@ func (m environment) Send(to group.MemberID, messages []*raftpb.Message) {
 			m.w.fail("member %s sent member %s a message that is addressed to %x", m.id, to,
 				msg.GetTo())
 			return
+		}
+		if msg.GetType() == raftpb.MsgProp {
+			m.w.invariants.checkForwarded(m.member, msg)
 		}
 		if msg.GetType() == core.MsgDurable {
 			m.w.invariants.reportsDurable(m.member, msg)

@@ -53,6 +53,9 @@ func (m *member) rest() {
 func (m *member) syncTime() time.Duration {
 	p := &m.w.profile
 	d := drawTime(m.w.rng, p.syncMin, p.syncMax)
+	if m.id == p.congestion.member {
+		d += p.congestion.syncTime
+	}
 	if !m.w.healing && m.w.net.chance(p.stallPercent) {
 		m.w.counts[Stalls]++
 		d += drawTime(m.w.rng, 0, 3*time.Second)

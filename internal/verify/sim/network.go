@@ -19,6 +19,10 @@ type network struct {
 	w *world
 	// cuts counts the active faults that cut each link.
 	cuts map[link]int
+	// queues holds the state of each link in a congested run.
+	queues map[link]linkQueue
+	// losingAppends is the member whose entries are being lost, or 0; see loseAppends.
+	losingAppends group.MemberID
 	// losses counts how often all messages in flight were dropped.
 	losses int
 	// tap, if set, is called with every message that is sent. Tests use it.
@@ -36,6 +40,7 @@ func (n *network) heal() {
 	p := &n.w.profile
 	p.dropPercent, p.repeatPercent, p.holdPercent, p.streamBreakPercent = 0, 0, 0, 0
 	p.farDelays = nil
+	p.congestion = congestion{}
 }
 
 // cut cuts links for the given duration. A link stays cut until all overlapping faults have ended.
@@ -89,7 +94,9 @@ func (n *network) send(from group.MemberID, m *raftpb.Message) {
 	if n.tap != nil {
 		n.tap(from, m)
 	}
-	if n.isCut(from, to) || n.chance(w.profile.dropPercent) {
+	w.invariants.noteReport(m)
+	if n.isCut(from, to) || n.chance(w.profile.dropPercent) ||
+		from == n.losingAppends && len(m.GetEntries()) > 0 {
 		w.counts[MessagesLost]++
 		if m.GetType() == raftpb.MsgProp {
 			w.counts[ForwardsLost]++
@@ -107,13 +114,29 @@ func (n *network) send(from group.MemberID, m *raftpb.Message) {
 		w.counts[MessagesRepeated]++
 		copies = 2
 	}
-	for range copies {
+	late := from == n.losingAppends && m.GetType() == core.MsgDurable
+	if late {
+		copies += 3
+	}
+	for i := range copies {
 		arrived := &raftpb.Message{}
 		if err := proto.Unmarshal(b, arrived); err != nil {
 			w.fail("failed to decode message %s: %w", m.GetType(), err)
 			return
 		}
-		n.after(n.delay(from, to), func() { n.deliver(from, to, arrived) })
+		delay := n.delay(from, to)
+		if w.profile.congestion.member != 0 {
+			n.after(n.transmit(link{from, to}, len(b), delay), func() {
+				if !w.healing { // healing replaces the links, with their queues
+					n.deliver(from, to, arrived)
+				}
+			})
+			continue
+		}
+		if late && i > 0 {
+			delay += drawTime(w.rng, 0, 3*electionTicks*tickInterval)
+		}
+		n.after(delay, func() { n.deliver(from, to, arrived) })
 	}
 }
 

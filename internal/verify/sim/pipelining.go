@@ -41,6 +41,10 @@ type pipelineInvariants struct {
 	holders map[entryID][]group.MemberID
 	// batches holds the last batch that was applied for each boot of a member.
 	batches map[bootID]appliedBatch
+	// reports holds the highest index that was sent to each member in a core.MsgDurable.
+	reports map[memberTerm]group.Index
+	// commitIndex is the highest commit index of any member.
+	commitIndex group.Index
 }
 
 type bootID struct {
@@ -111,6 +115,42 @@ func (l *invariants) reportsDurable(m *member, msg *raftpb.Message) {
 				"configuration change at entry %d", m.id, msg.GetIndex(), e.GetIndex())
 		}
 	}
+}
+
+// noteReport records a core.MsgDurable.
+func (l *invariants) noteReport(msg *raftpb.Message) {
+	if msg.GetType() == core.MsgDurable {
+		key := memberTerm{group.MemberID(msg.GetTo()), group.Term(msg.GetTerm())}
+		l.reports[key] = max(l.reports[key], group.Index(msg.GetIndex()))
+	}
+}
+
+// checkCommitIndex checks that a follower is the first to commit an entry only if the leader of its
+// current term has reported that entry as durable (R32).
+func (l *invariants) checkCommitIndex(m *member, s core.Status) {
+	if s.Committed <= l.commitIndex {
+		return
+	}
+	// A bootstrap and a forced new cluster commit entries on disk, before the first step.
+	restored := s.Committed <= max(group.Index(m.log.HardState().GetCommit()), s.Applied)
+	if s.Role != core.Leader && m.role != core.Leader && !restored &&
+		s.Committed > l.reports[memberTerm{m.id, s.Term}] {
+		m.w.fail("member %s commits entry %d, which the leader of term %d has neither committed "+
+			"nor reported as durable", m.id, s.Committed, s.Term)
+	}
+	l.commitIndex = s.Committed
+}
+
+// loseAppends makes a leader report entries as durable that never reach its followers, and then
+// crashes it. Copies of the reports arrive in the next term, in which the indexes are used again.
+func (m *member) loseAppends() {
+	w := m.w
+	w.net.losingAppends = m.id
+	w.after(drawTime(w.rng, 0, 500*time.Millisecond), func() {
+		if w.net.losingAppends = 0; m.up && !w.healing {
+			m.injectFault(faultCrash)
+		}
+	})
 }
 
 // checkOrder checks that the batches of each boot of a member are applied in order, without gaps

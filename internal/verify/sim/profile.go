@@ -76,7 +76,8 @@ type profile struct {
 	jointPercent  int           // share of joint configurations that get an extra fault
 	lossAt        time.Duration // when all machines but one are lost; 0 = never
 
-	witness witnessProfile
+	witness    witnessProfile
+	congestion congestion
 
 	faultEvery time.Duration
 	faults     []fault // enabled faults, all equally likely

@@ -44,6 +44,8 @@ func (r *request) respond(w *world, result any, err error) {
 	case errors.Is(err, driver.ErrUnknown):
 		if errors.Is(err, driver.ErrResultLost) {
 			w.counts[BatchesLost]++
+		} else {
+			w.invariants.abandon(w, r)
 		}
 		r.finish(w, history.Unknown)
 	case err != nil:

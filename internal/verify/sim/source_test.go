@@ -99,6 +99,42 @@ var sourceMutants = []sourceMutant{
 		old:  "c.acceptsChange() && ", new: "(BUG || c.acceptsChange()) && ",
 	},
 	{
+		name: "old-term-report", rule: "R32", seeds: 300,
+		bug:  "a follower keeps using the durable index of an earlier leader",
+		file: "../../../replica/core/earlycommit.go",
+		old:  "\tif index <= now.Committed ||",
+		new: "if BUG { index = min(c.early.synced.in(now.Term), c.early.received.index) }\n" +
+			"if index <= now.Committed ||",
+	},
+	{
+		name: "late-report", rule: "R32", seeds: 300,
+		bug:  "a follower accepts a durable index that was sent in an earlier term",
+		file: "../../../replica/core/core.go",
+		old:  "c.early.received.advance(",
+		new: "if BUG { m.Term = new(max(m.GetTerm(), uint64(c.known.Term))) }\n" +
+			"c.early.received.advance(",
+	},
+	{
+		name: "abandoned-retry", rule: "R31", seeds: 300,
+		bug:  "a command is proposed again after its caller has timed out",
+		file: "../../../replica/core/batches.go",
+		old:  "own.data = batch.Encode()", new: "if !BUG { own.data = batch.Encode() }",
+	},
+	{
+		name: "expired-forward", rule: "R31", seeds: 300,
+		bug:  "the leader accepts a forwarded batch of any age",
+		file: "../../../replica/core/forwarding.go",
+		old:  "return stamp != 0 &&", new: "return !BUG && stamp != 0 &&",
+	},
+	{
+		name: "amplified-retry", rule: "R31", seeds: 300,
+		bug:  "a follower sends all its batches again after each election timeout",
+		file: "../../../replica/core/batches.go",
+		old:  "\t\tb.probe(c)\n",
+		new: "if !BUG { b.probe(c) } else if b.sent > 0 && " +
+			"c.ticks-b.inflight[0].sentAt > c.electionTicks { b.sent = 0 }\n",
+	},
+	{
 		name: "witness-unsynced", rule: "R46", seeds: 300, witness: true,
 		bug:  "the witness is counted for entries that the leader has not synced",
 		file: "../../../replica/core/witnesslead.go",

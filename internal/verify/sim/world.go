@@ -132,6 +132,9 @@ func newWorld(seed uint64, o Options) *world {
 		w.profile.autopilot = true
 		w.profile.faults = append(w.profile.faults, faultWipe)
 	}
+	if w.mutant == nil {
+		drawCongestion(rand.New(rand.NewPCG(seed, 0x636f6e67657374)), &w.profile)
+	}
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
 	}
@@ -149,7 +152,7 @@ func newWorld(seed uint64, o Options) *world {
 			Level: slog.LevelDebug, ReplaceAttr: w.replaceTime,
 		}))
 	}
-	w.net = network{w: w, cuts: map[link]int{}}
+	w.net = network{w: w, cuts: map[link]int{}, queues: map[link]linkQueue{}}
 	for i := range w.profile.members {
 		m := w.addMachine(w.profile.clockPercent[i])
 		w.initial = append(w.initial, m.id)

@@ -1,0 +1,86 @@
+package core
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// ForwardTimeouts is the lifetime of a forwarded proposal, in election timeouts on the leader's
+// clock. The leader drops an older one, whose callers may have timed out long ago (invariant R31).
+//
+// Members have no common clock. The leader therefore stamps its heartbeats and appends with its
+// tick count, and a follower returns the latest stamp with each proposal. The proposal cannot be
+// older than that stamp. Stamps travel in RejectHint, which Raft does not use in these messages, so
+// a release without stamps ignores them. Its own proposals have none, and never expire.
+const ForwardTimeouts = 7
+
+// forwarding is the state with which a leader filters forwarded proposals.
+type forwarding struct {
+	stamp termIndex // follower: the latest tick count that a leader has sent
+	// appended holds, for each follower, the batch up to which the leader's log has all its batches
+	// in order. It is reset in each term.
+	appended map[group.MemberID]group.Origin
+}
+
+// stamp stamps an outgoing message. A proposal's stamp has the term in its upper half.
+func (c *Core) stamp(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat:
+		m.RejectHint = new(uint64(c.ticks))
+	case raftpb.MsgProp:
+		ticks := uint32(c.forwarding.stamp.in(c.known.Term))
+		m.RejectHint = new(uint64(c.known.Term)<<32 | uint64(ticks))
+	}
+}
+
+func (f *forwarding) noteStamp(m *raftpb.Message) {
+	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
+		f.stamp.advance(group.Term(m.GetTerm()), group.Index(m.GetRejectHint()))
+	}
+}
+
+// isExpired reports whether a forwarded proposal is too old, or was sent in another term.
+func (c *Core) isExpired(m *raftpb.Message) bool {
+	stamp := m.GetRejectHint()
+	age := uint64(uint32(c.ticks) - uint32(stamp))
+	return stamp != 0 && (uint32(stamp>>32) != uint32(c.node.BasicStatus().GetTerm()) ||
+		age > ForwardTimeouts*uint64(c.electionTicks))
+}
+
+// acceptForwarded passes a follower's proposal to Raft, without the batches that this leader has
+// appended already. Every member would otherwise receive and store each retransmission.
+func (c *Core) acceptForwarded(m *raftpb.Message) {
+	from := group.MemberID(m.GetFrom())
+	last := c.forwarding.appended[from]
+	entries := slices.DeleteFunc(slices.Clone(m.GetEntries()), func(e *raftpb.Entry) bool {
+		b, ok := batchHeader(e)
+		switch {
+		case !ok || b.Origin.Member != from:
+		case b.Origin.Boot == last.Boot && b.Origin.Seq <= last.Seq:
+			return true
+		case b.Origin.Boot == last.Boot && b.Origin.Seq == last.Seq+1, !b.Pipelined,
+			c.storage.current().IsNext(b.Origin):
+			last = b.Origin
+		}
+		return false
+	})
+	if len(entries) == 0 ||
+		c.node.Step(&raftpb.Message{Type: m.Type, From: m.From, To: m.To, Entries: entries}) != nil {
+		return // the sender retries what Raft has dropped
+	}
+	if c.forwarding.appended == nil {
+		c.forwarding.appended = make(map[group.MemberID]group.Origin)
+	}
+	c.forwarding.appended[from] = last
+}
+
+// batchHeader returns the batch in e without its commands, if e holds a batch.
+func batchHeader(e *raftpb.Entry) (group.Batch, bool) {
+	if e.GetType() != raftpb.EntryNormal {
+		return group.Batch{}, false
+	}
+	return group.BatchHeader(e.GetData())
+}

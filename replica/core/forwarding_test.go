@@ -1,0 +1,127 @@
+package core
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// tickHolding advances all clocks. It returns the proposals that were forwarded to the leader in
+// the meantime, instead of delivering them.
+func (w *world) tickHolding(leader *member, ticks int) (held []*raftpb.Message) {
+	hold := func() {
+		leader.inbox = slices.DeleteFunc(leader.inbox, func(m *raftpb.Message) bool {
+			if m.GetType() == raftpb.MsgProp {
+				held = append(held, m)
+			}
+			return m.GetType() == raftpb.MsgProp
+		})
+	}
+	for hold(); ticks > 0; ticks-- {
+		for _, m := range w.members {
+			w.step(m, Tick{})
+		}
+		hold()
+		w.settle()
+	}
+	return held
+}
+
+func entryCount(messages []*raftpb.Message) (n int) {
+	for _, m := range messages {
+		n += len(m.GetEntries())
+	}
+	return n
+}
+
+// TestR31RetryOmitsWithdrawnCommands checks the batches of a leader that was partitioned.
+func TestR31RetryOmitsWithdrawnCommands(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	old := w.members[0]
+	w.cut[old.id] = true
+	w.step(old, Propose{Commands: [][]byte{[]byte("a"), []byte("b"), []byte("c")}})
+	w.propose(old, "d", "e")
+	w.step(old, Withdraw{Seq: 1, Positions: []int{0}}, Withdraw{Seq: 1, Positions: []int{1}},
+		Withdraw{Seq: 2, Positions: []int{0}})
+	w.step(w.members[1], PeerDown{Member: old.id})
+	w.step(w.members[2], PeerDown{Member: old.id})
+	w.settle()
+	w.cut[old.id] = false
+	w.step(w.members[1], Tick{})
+	w.step(w.members[2], Tick{})
+	w.settle()
+	w.wantState("b e", w.members...)
+}
+
+func TestR31LateForwardIsDropped(t *testing.T) {
+	for ticks, want := range map[int]string{ForwardTimeouts * 10: "a", ForwardTimeouts*10 + 1: ""} {
+		w := newPipelinedWorld(t, 3)
+		leader, follower := w.members[0], w.members[1]
+		w.propose(follower, "a")
+		w.step(follower, Withdraw{Seq: 1, Positions: []int{0}})
+		leader.inbox = w.tickHolding(leader, ticks)
+		w.settle()
+		w.wantState(want, w.members...)
+		w.propose(follower, "b")
+		w.settle()
+		w.wantState(strings.TrimSpace(want+" b"), w.members...)
+	}
+}
+
+// TestR31RetriesDoNotAmplify delays a window of large batches for six election timeouts.
+func TestR31RetriesDoNotAmplify(t *testing.T) {
+	const batches = 20
+	w := newPipelinedWorld(t, 3)
+	leader, follower := w.members[0], w.members[1]
+	before := leader.state.pos.Index
+	w.propose(follower, slices.Repeat([]string{strings.Repeat("x", 2000)}, batches)...)
+	leader.inbox = w.tickHolding(leader, 60)
+	if sent := entryCount(leader.inbox); sent != batches+2 {
+		t.Errorf("sent %d copies of %d batches, want two probes", sent, batches)
+	}
+	w.settle()
+	if appended := leader.state.pos.Index - before; appended != batches {
+		t.Errorf("the leader appended %d entries for %d batches", appended, batches)
+	}
+}
+
+// TestStalledDiskCausesNoRetry checks a follower that has received its batch back from the leader.
+func TestStalledDiskCausesNoRetry(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	leader, follower := w.members[0], w.members[1]
+	w.propose(follower, "a")
+	w.deliver(leader)
+	w.deliver(follower)
+	follower.appends = nil
+	if held := w.tickHolding(leader, 50); len(held) > 0 {
+		t.Errorf("sent %d more copies", entryCount(held))
+	}
+}
+
+func TestProbeRecoversALostWindow(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	leader := w.members[0]
+	w.propose(w.members[1], "a", "b", "c")
+	leader.inbox = nil
+	leader.inbox = w.tickHolding(leader, 11)
+	w.settle()
+	w.wantState("a b c", w.members...)
+}
+
+// TestIndexRequestNeedsNoDisk checks a request whose index no follower has synced.
+func TestIndexRequestNeedsNoDisk(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	leader, follower := w.members[0], w.members[1]
+	w.propose(follower, "a")
+	w.deliver(leader)
+	w.writeLog(leader)
+	w.step(leader, RequestIndex{ID: 1})
+	w.deliver(follower)
+	fx, err := leader.core.Step(Receive{Messages: leader.inbox})
+	w.must(err)
+	if want := []ReadIndex{{1, leader.core.Status().Committed + 1}}; !slices.Equal(fx.Indexes, want) {
+		t.Errorf("got %v, want %v", fx.Indexes, want)
+	}
+}
