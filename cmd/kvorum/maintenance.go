@@ -129,10 +129,10 @@ func newDefragCommand() *cobra.Command {
 			return res, nil
 		},
 	}
-	return c.command("defrag", "Defragment all members (for compatibility with etcd)",
-		`Send a defragmentation request to every member. Kvorum members respond immediately, because they
-reclaim disk space automatically. The command exists for etcd clusters and for scripts written for
-etcd.`,
+	return c.command("defrag", "Reclaim the space of compacted revisions on all members",
+		`Wait until every member has removed the compacted revisions from its database files. Kvorum members
+also do this automatically after a compaction, and keep serving requests meanwhile. A large database
+may need a longer --timeout.`,
 		"  kvorum defrag")
 }
 

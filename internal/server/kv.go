@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // Errors for requests that exceed a limit of this member. Such requests are never proposed.
@@ -183,12 +184,20 @@ func (s *Server) DeleteRange(
 	return call[*pb.DeleteRangeResponse](ctx, s, req)
 }
 
-// Compact discards the history before req.Revision. Disk space is reclaimed in the background even
-// if req.Physical is set: reported sizes are logical, so there is nothing to wait for.
+// Compact discards the history before req.Revision. The revisions are removed in the background. If
+// req.Physical is set, it waits until this member has removed them, as etcd does.
 func (s *Server) Compact(
 	ctx context.Context, req *pb.CompactionRequest,
 ) (*pb.CompactionResponse, error) {
-	return call[*pb.CompactionResponse](ctx, s, req)
+	resp, err := call[*pb.CompactionResponse](ctx, s, req)
+	if err != nil || !req.Physical {
+		return resp, err
+	}
+	if err := s.store.AwaitPruning(ctx); err != nil {
+		return nil, fmt.Errorf("%w: the history is compacted, but its removal is still in "+
+			"progress: %w", replica.ErrUnknown, err)
+	}
+	return resp, nil
 }
 
 // Txn executes a transaction. A read-only transaction is not proposed to Raft.

@@ -97,7 +97,8 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	return resp, nil
 }
 
-// Defragment is a no-op: compacted data is removed in the background, and sizes are logical.
+// Defragment waits until this member's database files no longer hold compacted revisions. Unlike in
+// etcd, it does not block other requests.
 func (s *Server) Defragment(
 	ctx context.Context, _ *pb.DefragmentRequest,
 ) (_ *pb.DefragmentResponse, err error) {
@@ -106,8 +107,12 @@ func (s *Server) Defragment(
 		return nil, err
 	}
 	defer end(&err)
-	s.cfg.Logger.Info("defragmentation requested; skipped because space is reclaimed automatically")
-	s.observer().Took(DefragmentNoop, 0)
+	began := time.Now()
+	if err := s.store.Reclaim(ctx); err != nil {
+		return nil, err
+	}
+	s.cfg.Logger.Info("finished defragmentation", "took", time.Since(began))
+	s.observer().Took(Defragmentation, time.Since(began))
 	return &pb.DefragmentResponse{}, nil
 }
 

@@ -331,3 +331,15 @@ func TestHashes(t *testing.T) {
 		t.Errorf("hashKV after a compaction: %v, %v, want %v", after, err, newest)
 	}
 }
+
+func TestPhysicalCompactionWaitsForTheRemoval(t *testing.T) {
+	s, _ := newTestServer(t)
+	for range 2000 {
+		s.mustPut(t, "password", "secret")
+	}
+	revision := s.mustPut(t, "password", "").Header.Revision
+	req := &pb.CompactionRequest{Revision: revision, Physical: true}
+	if _, err := s.Compact(t.Context(), req); err != nil || s.store.Pruning() {
+		t.Errorf("returned %v; still removing revisions: %v", err, s.store.Pruning())
+	}
+}

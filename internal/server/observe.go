@@ -47,9 +47,9 @@ const (
 	ReceiveState
 	// InstallState replaces the database with a staged snapshot.
 	InstallState
-	// HashAll is the Hash RPC, and DefragmentNoop the Defragment RPC.
+	// HashAll is the Hash RPC, and Defragmentation the Defragment RPC.
 	HashAll
-	DefragmentNoop
+	Defragmentation
 	// WorkKinds is the number of Work values.
 	WorkKinds
 )

@@ -44,7 +44,7 @@ const (
 	valueBytes = 64 << 10
 	loaders    = 16
 	// logEntries is roughly the number of log entries that the members are configured to retain.
-	logEntries = 32768 // 256 bytes each
+	logEntries = 4096 // 256 bytes each
 	voters     = 3
 	away       = voters     // index of the learner that falls behind and receives the snapshot
 	companion  = voters + 1 // index of the learner that runs while the receiver is paused

@@ -63,6 +63,11 @@ func TableEndAround(key []byte, compacted int64) []byte {
 	return end
 }
 
+// RecordsUpTo returns the range of Pebble keys that holds all revisions up to the given one.
+func RecordsUpTo(revision int64) (from, to []byte) {
+	return []byte{recordPrefix}, appendRecordKey(nil, Revision{Main: revision + 1})
+}
+
 const recordKeyBytes = 13
 
 func appendRecordKey(b []byte, r Revision) []byte {

@@ -31,6 +31,7 @@ type pacer struct {
 	lastFlush time.Time
 	busy      bool // the write rate between the last two flushes exceeded maxPacedRate
 	queued    int  // flushes since the last compaction ended
+	waiters   int  // callers that wait for a compaction
 	stopped   bool
 }
 
@@ -48,6 +49,12 @@ func (p *pacer) compactionEnded() {
 	p.queued = 0
 }
 
+func (p *pacer) addWaiters(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waiters += n
+}
+
 // stop ends pacing, so that closing the database does not wait longer than necessary.
 func (p *pacer) stop() {
 	p.mu.Lock()
@@ -59,7 +66,7 @@ func (p *pacer) stop() {
 func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.stopped || p.busy || p.queued >= maxPacedFlushes {
+	if p.stopped || p.waiters > 0 || p.busy || p.queued >= maxPacedFlushes {
 		return 0
 	}
 	return min(pacePauseFactor*worked, maxPacePause)

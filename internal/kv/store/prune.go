@@ -1,6 +1,12 @@
 package store
 
-import "time"
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
 
 const (
 	// pruneStepSize limits one step of pruning, the background removal of compacted revisions. A
@@ -16,6 +22,14 @@ const (
 	// prunePauseHalfLife is the interval at which the pauses between pruning steps are halved while
 	// pruning keeps running.
 	prunePauseHalfLife = time.Minute
+	// pruneCheckInterval is the interval at which AwaitPruning checks for completion.
+	pruneCheckInterval = 5 * time.Millisecond
+	// reclaimDelay is how long after pruning the store checks that the disk space has been freed.
+	// Writes normally cause the flushes and merges that free it, but a quiet member has none.
+	reclaimDelay = 10 * time.Second
+	// The check merges the tables only if they exceed the logical size by a quarter and by
+	// minWasteBytes.
+	minWasteBytes = 1 << 20
 )
 
 // PruneStep describes one step of the background removal of compacted revisions.
@@ -49,14 +63,19 @@ func (s *Store) triggerPrune(g *generation) {
 // applied before this goroutine runs.
 func (s *Store) runPrune(reported int64) {
 	defer s.running.Done()
+	var reclaim <-chan time.Time
 	for {
 		select {
+		case <-reclaim:
+			reclaim = nil
+			s.running.Go(s.reclaimWaste)
+			continue
 		case <-s.prune:
 		case <-s.stop:
 			return
 		}
 		start := time.Now()
-		for more := true; more; {
+		for more, removed := true, false; more; {
 			g := s.generation()
 			began, pruned := time.Now(), g.state.Counts().Pruned
 			g.monitor.pruning.Store(max(g.state.CompactRevision(), 0))
@@ -70,6 +89,9 @@ func (s *Store) runPrune(reported int64) {
 				s.opts.Fatal(err)
 				return
 			}
+			if removed = removed || step.Revisions > 0; removed && !more {
+				reclaim = time.After(reclaimDelay)
+			}
 			if !more && compacted != reported {
 				reported = compacted
 				s.opts.Logger.Info("finished scheduled compaction", "compact-revision", compacted)
@@ -81,6 +103,9 @@ func (s *Store) runPrune(reported int64) {
 			pause := pauseAfterStep(took, time.Since(start))
 			if s.opts.PruneUrgently != nil && s.opts.PruneUrgently() {
 				pause = minPrunePause
+			}
+			if s.pruneWaiters.Load() > 0 {
+				pause = min(pause, took)
 			}
 			select {
 			case <-time.After(pause):
@@ -107,4 +132,80 @@ func (s *Store) Pruning() bool {
 	defer s.release(g)
 	_, done := g.state.Pruned()
 	return !done
+}
+
+// AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
+// contains them. Meanwhile, pruning runs without its long pauses.
+func (s *Store) AwaitPruning(ctx context.Context) error {
+	s.pruneWaiters.Add(1)
+	defer s.pruneWaiters.Add(-1)
+	check := time.NewTicker(pruneCheckInterval)
+	defer check.Stop()
+	for s.Pruning() {
+		select {
+		case <-check.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-s.stop:
+			return ErrClosed
+		}
+	}
+	return nil
+}
+
+// Reclaim is like AwaitPruning, and then rewrites the tables that still hold removed revisions. It
+// blocks neither reads nor writes.
+func (s *Store) Reclaim(ctx context.Context) error {
+	if err := s.AwaitPruning(ctx); err != nil {
+		return err
+	}
+	g, err := s.acquireOpen()
+	if err != nil {
+		return err
+	}
+	defer s.release(g)
+	g.monitor.pacer.addWaiters(1)
+	defer g.monitor.pacer.addWaiters(-1)
+	return g.mergeCompacted(ctx)
+}
+
+// mergeCompacted merges the deletions of compacted revisions with the tables that hold them.
+func (g *generation) mergeCompacted(ctx context.Context) error {
+	revision := g.state.CompactRevision()
+	if revision <= 0 {
+		return nil
+	}
+	from, to := mvcc.RecordsUpTo(revision)
+	if err := g.db.Compact(ctx, from, to, false); err != nil {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return fmt.Errorf("failed to reclaim the space of compacted revisions: %w", err)
+	}
+	return nil
+}
+
+// reclaimWaste frees the space of pruned revisions if writes have not done so.
+func (s *Store) reclaimWaste() {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return // closed
+	}
+	defer s.release(g)
+	size := g.state.LogicalBytes()
+	if g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s.running.Go(func() {
+		select {
+		case <-s.stop:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	if err := g.mergeCompacted(ctx); err != nil && ctx.Err() == nil {
+		s.opts.Logger.Warn("failed to reclaim disk space", "error", err)
+	}
 }

@@ -160,8 +160,10 @@ type Store struct {
 
 	hashing chan struct{} // semaphore for HashAt
 	prune   chan struct{} // wakes the pruning goroutine
-	stop    chan struct{}
-	running sync.WaitGroup
+	// pruneWaiters counts the calls of AwaitPruning.
+	pruneWaiters atomic.Int32
+	stop         chan struct{}
+	running      sync.WaitGroup
 }
 
 var _ group.StateMachine = (*Store)(nil)

@@ -24,6 +24,7 @@ import (
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica"
 )
 
 const (
@@ -246,21 +247,20 @@ func (s *builder) addURLs() error {
 
 // addLogLimits converts the flags that count Raft log entries to limits in bytes.
 func (s *builder) addLogLimits() {
-	for flag, etcdDefault := range map[string]int64{
-		"snapshot-count":           DefaultSnapshotCount,
-		"snapshot-catchup-entries": DefaultCatchUpEntries,
-	} {
-		n := s.flags.Number(flag)
-		if n == etcdDefault {
-			continue // etcd's default selects Kvorum's default
-		}
-		n = min(n, math.MaxInt64/entryBytes) * entryBytes
-		if flag == "snapshot-count" {
-			s.Server.Limits.LogFlushBytes = n
-		} else {
-			s.Server.Limits.LogKeepBytes = n
-		}
+	s.Server.Limits.LogFlushBytes = logBytes(s.flags.Number("snapshot-count"),
+		DefaultSnapshotCount, replica.DefaultLogFlushBytes)
+	s.Server.Limits.LogKeepBytes = logBytes(s.flags.Number("snapshot-catchup-entries"),
+		DefaultCatchUpEntries, replica.DefaultLogKeepBytes)
+}
+
+// logBytes converts a number of entries to bytes, or to 0 for the default. etcd's default selects
+// Kvorum's, which is much larger, and a higher number never selects less.
+func logBytes(entries, defaultEntries, defaultBytes int64) int64 {
+	sizeBytes := min(entries, math.MaxInt64/2/entryBytes) * entryBytes
+	if entries >= defaultEntries && sizeBytes <= defaultBytes {
+		return 0
 	}
+	return sizeBytes
 }
 
 // minSnapshotSendRate is the lowest allowed --snapshot-send-rate. At a lower rate, the receiver

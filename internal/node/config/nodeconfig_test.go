@@ -183,3 +183,14 @@ func TestSetMemberLocalAddr(t *testing.T) {
 		}
 	}
 }
+
+func TestRaisingALogLimitNeverLowersIt(t *testing.T) {
+	const defaultEntries, defaultBytes = 5000, 64 << 20
+	for entries, want := range map[int64]int64{
+		100: 100 * entryBytes, 5000: 0, 5001: 0, 100_000: 0, 1 << 20: 256 << 20,
+	} {
+		if got := logBytes(entries, defaultEntries, defaultBytes); got != want {
+			t.Errorf("%d entries: got %d bytes, want %d", entries, got, want)
+		}
+	}
+}

@@ -31,7 +31,8 @@ var table = []Flag{
 		"on a dedicated disk"},
 	{Name: "snapshot-count", Kind: Uint, Group: Member, Default: "10000",
 		Help: "Number of entries after which the database is flushed to disk and the Raft log " +
-			"can be truncated. Converted to bytes at 256 per entry; the default means 256 MiB"},
+			"can be truncated. Converted to bytes at 256 per entry; the default and " +
+			"higher values mean at least 256 MiB"},
 	{
 		Name: "heartbeat-interval", Kind: Uint, Group: Member, Default: "100", Common: true,
 		Help: "Interval between leader heartbeats, in milliseconds",
@@ -472,7 +473,7 @@ var table = []Flag{
 	},
 	{Name: "snapshot-catchup-entries", Kind: Uint, Group: Features, Default: "5000",
 		Help: "Number of Raft log entries to keep for lagging members. Converted to bytes at 256 " +
-			"per entry; the default means 64 MiB"},
+			"per entry; the default and higher values mean at least 64 MiB"},
 
 	{Name: "force-new-cluster", Kind: Bool, Group: Unsafe, Default: "false",
 		Help: "Restart this member on its existing data as a single-member cluster, after a " +

@@ -91,7 +91,7 @@ func newWork() *work {
 	}
 	w.rare[server.ReceiveState] = newHistogram(time.Second, 0.1, 10)
 	w.rare[server.HashAll] = newHistogram(time.Second, 0.01, 15)
-	w.rare[server.DefragmentNoop] = newHistogram(time.Second, 0.1, 13)
+	w.rare[server.Defragmentation] = newHistogram(time.Second, 0.1, 13)
 	return w
 }
 
@@ -161,7 +161,7 @@ func (w *work) collect(s sender) {
 	s.histogram("etcd_mvcc_hash_duration_seconds", "Latency of the Hash RPC.",
 		w.rare[server.HashAll])
 	s.histogram("etcd_disk_backend_defrag_duration_seconds",
-		"Latency of the Defragment RPC, which is a no-op.", w.rare[server.DefragmentNoop])
+		"Latency of the Defragment RPC.", w.rare[server.Defragmentation])
 
 	s.histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
 		"Time taken to remove all data discarded by a compaction.", w.compaction)
@@ -183,7 +183,7 @@ func (w *work) collect(s sender) {
 		s.histogram(name, help, emptyHistogram)
 	}
 	for name, help := range map[string]string{
-		"etcd_disk_defrag_inflight":                 "Always 0: Kvorum does not need defragmentation.",
+		"etcd_disk_defrag_inflight":                 "Always 0: defragmentation blocks no requests.",
 		"etcd_debugging_store_watchers":             "Always 0: Kvorum has no etcd v2 store.",
 		"etcd_grpc_proxy_cache_hits_total":          "Always 0: Kvorum has no gRPC proxy.",
 		"etcd_grpc_proxy_cache_keys_total":          "Always 0: Kvorum has no gRPC proxy.",
