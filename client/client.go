@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 
 const (
@@ -140,7 +141,7 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+t.address, append(options,
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, t.network, address)
+			return dnscache.Dial(ctx, new(net.Dialer), t.network, address)
 		}),
 		grpc.WithStatsHandler(sentHandler{}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{

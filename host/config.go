@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -282,11 +283,11 @@ func (c Config) withDefaults() Config {
 		c.FS = vfs.Default
 	}
 	if c.Dial == nil && c.LookupHost == nil {
-		c.LookupHost = net.DefaultResolver.LookupHost
+		c.LookupHost = dnscache.Default.LookupHost
 	}
 	if c.Dial == nil {
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
+			return dnscache.Dial(ctx, new(net.Dialer), "tcp", address)
 		}
 	}
 	return c

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/directio"
 	"github.com/kvorum/kvorum/replica/group"
@@ -66,6 +67,7 @@ func Open(cfg Config) (*Member, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, errors.Join(err, cfg.release())
 	}
+	cfg.Logger = logqueue.Wrap(cfg.Logger) // the event loop must never wait for the log output
 	m, err := open(cfg)
 	if err != nil {
 		return nil, errors.Join(err, cfg.Transport.Close(), cfg.StateMachine.Close())
@@ -451,6 +453,7 @@ func (m *Member) runShutdown() {
 	if err := m.release(); err != nil && m.err == nil {
 		m.cfg.Logger.Warn("failed to close Raft member", "error", err)
 	}
+	logqueue.Flush(m.cfg.Logger)
 	close(m.done)
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -315,7 +316,7 @@ func (s *Server) openReplica(
 		StateSent: s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
 		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return s.cfg.PeerDialer.DialContext(ctx, "tcp", address)
+			return dnscache.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
 		},
 	})
 	s.book.start(t, s.store.MemberTable())

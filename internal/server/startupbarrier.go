@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -108,7 +109,7 @@ func (s *Server) anyListens(ctx context.Context, members []store.Member) bool {
 			if err != nil || u.Port() == "" {
 				continue // Unix socket
 			}
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", u.Host)
+			conn, err := dnscache.Dial(ctx, new(net.Dialer), "tcp", u.Host)
 			if err == nil {
 				_ = conn.Close()
 				return true

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -309,7 +310,7 @@ func (p *peer) dial(try int, outcome *attempt) (*grpc.ClientConn, error) {
 			if dial := p.t.cfg.Dial; dial != nil && network == "tcp" {
 				return dial(ctx, address)
 			}
-			return new(net.Dialer).DialContext(ctx, network, address)
+			return dnscache.Dial(ctx, new(net.Dialer), network, address)
 		}))
 	return grpc.NewClient("passthrough:///"+address, opts...)
 }

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 
 const (
@@ -151,7 +153,7 @@ func (g *Gateway) dial(ctx context.Context) (net.Conn, error) {
 	var errs []error
 	var late []*member
 	try := func(m *member) net.Conn {
-		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", m.address)
+		conn, err := dnscache.Dial(ctx, &net.Dialer{Timeout: dialTimeout}, "tcp", m.address)
 		if err != nil {
 			m.failed.Store(time.Now().UnixNano())
 			errs = append(errs, err)

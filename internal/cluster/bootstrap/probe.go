@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 
 // Limits on peer probes.
@@ -71,7 +73,10 @@ func (a PeerClient) Probe(ctx context.Context, at Address) (ProbeResult, error) 
 
 // client returns an HTTP client for one address.
 func (a PeerClient) client(at Address) *http.Client {
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: a.Dialer.DialContext}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return dnscache.Dial(ctx, &a.Dialer, network, address)
+	}
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: dial}
 	if a.TLS != nil {
 		transport.TLSClientConfig = a.TLS()
 		if at.ServerName != "" {

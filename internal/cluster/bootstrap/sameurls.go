@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// resolveTimeout limits the DNS lookups of one comparison.
-const resolveTimeout = 5 * time.Second
+// resolveTimeout limits the DNS lookups of one comparison. Each takes 5 s for every name server that
+// is down.
+const resolveTimeout = 30 * time.Second
 
 // SameURLs reports whether two lists of peer URLs identify the same endpoints. As in etcd,
 // a host name matches the addresses to which it resolves. Equal lists need no DNS lookup.

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 
 // Errors that a peer returns. Their texts are etcd's.
@@ -282,7 +283,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if path, ok := socketPath(host); ok {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}
-	return c.dialer.DialContext(ctx, network, addr)
+	return dnscache.Dial(ctx, &c.dialer, network, addr)
 }
 
 func (c *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
 // damageVariable passes the reason for a repair to the program that restartForRepair executes.
@@ -70,6 +71,7 @@ func restartForRepair(cause error, log *slog.Logger) {
 	restarting.Lock()
 	log.Error("autopilot: the database is corrupt; restarting to have this member replaced",
 		"error", cause)
+	logqueue.Flush(log)
 	err := execute(append(os.Environ(), damageVariable+"="+command.Shorten(cause.Error())))
 	log.Error("autopilot failed to restart the member", "error", err)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
 // shutdownTimeout limits the graceful shutdown of a member.
@@ -38,6 +39,8 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		return err
 	}
 	defer closeLogs()
+	logger = logqueue.Wrap(logger)
+	defer logqueue.Flush(logger)
 	for _, n := range flags.Notices {
 		level := slog.LevelInfo
 		if n.Warn {
@@ -71,6 +74,8 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		}
 		logger.Error("disk failure; exiting (check the disk, then restart or replace this member)",
 			"error", err)
+		logqueue.Flush(logger)
+		time.AfterFunc(time.Second, func() { os.Exit(1) }) // standard error may be blocked
 		fmt.Fprintf(std.ErrOut, "kvorum: %v\n", err)
 		os.Exit(1)
 	}

@@ -6,8 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 
 // Options holds the TLS files and rules for the client listeners, the peer connections or a
@@ -142,7 +143,7 @@ func (o Options) logger() *slog.Logger {
 
 func (o Options) resolver() Resolver {
 	if o.Resolver == nil {
-		return net.DefaultResolver
+		return dnscache.Default
 	}
 	return o.Resolver
 }
