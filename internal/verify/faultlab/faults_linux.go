@@ -24,6 +24,7 @@ var networkFaults = map[string][2]lan.Faults{
 	"loss":      both(lan.Faults{Loss: 0.1}),
 	"duplicate": both(lan.Faults{Duplicate: 0.3}),
 	"reorder":   both(lan.Faults{Reorder: 0.3}),
+	"narrow":    both(lan.Faults{BytesPerSecond: 1e6}),
 	"mute":      {totalLoss, {}},
 	"deaf":      {{}, totalLoss},
 	"cut":       both(totalLoss),

@@ -19,6 +19,8 @@ const (
 	// linkPackets limits the packets queued from one host to another. As in a router, further
 	// packets are dropped.
 	linkPackets = 4096
+	// maxQueueDelay limits the queue of a link with limited bandwidth.
+	maxQueueDelay = 100 * time.Millisecond
 	// reorderDelay is the extra delay of a reordered packet.
 	reorderDelay = 10 * time.Millisecond
 )
@@ -45,6 +47,7 @@ type direction struct{ from, to int }
 type link struct {
 	packets chan packet
 	faults  Faults
+	free    time.Time // when a link with limited bandwidth has transmitted its queue
 	last    time.Time // arrival time of the last packet that is not reordered
 }
 
@@ -61,6 +64,8 @@ type Faults struct {
 	// Loss, Duplicate and Reorder are per-packet probabilities. A reordered packet arrives slightly
 	// after packets that were sent later.
 	Loss, Duplicate, Reorder float64
+	// BytesPerSecond, if positive, limits the bandwidth.
+	BytesPerSecond int
 }
 
 // String lists the active faults.
@@ -76,6 +81,9 @@ func (f Faults) String() string {
 		if p.part > 0 {
 			parts = append(parts, fmt.Sprintf("%s %.1f %%", p.name, 100*p.part))
 		}
+	}
+	if f.BytesPerSecond > 0 {
+		parts = append(parts, fmt.Sprintf("%d bytes per second", f.BytesPerSecond))
 	}
 	if parts == nil {
 		return "no faults"
@@ -192,13 +200,32 @@ func (s *Switch) runReader(from int) {
 		if l == nil {
 			continue // no host has this address
 		}
-		for _, due := range s.draw(l, time.Now()) {
+		sent, ok := s.transmit(l, n, time.Now())
+		if !ok {
+			continue
+		}
+		for _, due := range s.draw(l, sent) {
 			select {
 			case l.packets <- packet{append([]byte(nil), buf[:n]...), due}:
 			default:
 			}
 		}
 	}
+}
+
+// transmit returns the time at which a link has sent a packet, or false if its queue is full.
+func (s *Switch) transmit(l *link, sizeBytes int, now time.Time) (sent time.Time, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rate := l.faults.BytesPerSecond
+	if rate <= 0 {
+		return now, true
+	}
+	if l.free.Sub(now) > maxQueueDelay {
+		return now, false
+	}
+	l.free = latest(now, l.free).Add(time.Duration(sizeBytes) * time.Second / time.Duration(rate))
+	return l.free, true
 }
 
 // draw returns the arrival times of the zero, one or two copies of a packet.

@@ -64,6 +64,7 @@ func Check(h *History) *Verdict {
 	found(h.origin(versions))
 	found(h.snapshots(versions))
 	found(h.realTime(versions))
+	found(h.lateWrites(versions))
 	found(h.watched(versions))
 	found(h.leases())
 	found(h.locks())

@@ -23,6 +23,8 @@
 //     received, does not have a lower revision. A write has a higher one.
 //   - watch: events arrive in revision order, exactly once and without gaps. The events of one
 //     revision arrive together, and none arrives after a progress notification that covers it.
+//   - late writes: a write for which a member returned a timeout is not applied after one that was
+//     sent more than ten seconds later.
 //   - leases: a key exists for its full TTL after the last renewal was sent, and not much longer.
 //   - locks: no two clients hold a lock at once, and fencing tokens increase.
 //   - linearizable: Porcupine finds a linearization for a sample of keys.

@@ -60,8 +60,8 @@ type Operation struct {
 	// Expect is the mod revision that a Change requires of its first key, or 0 if the key must not
 	// exist.
 	Expect int64
-	// Call and Return are the start and end times, relative to the start of the run. Return is
-	// undefined if the outcome is Unknown.
+	// Call and Return are the start and end times, relative to the start of the run. If the outcome
+	// is Unknown, Return is when the member responded with a timeout, or 0 if it did not respond.
 	Call, Return time.Duration
 	// Revision is the revision in the response header. For a write, it is the write's revision.
 	Revision int64

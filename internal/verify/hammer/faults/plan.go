@@ -37,6 +37,7 @@ var kinds = []struct {
 	{name: "loss", group: network, undo: "mend", text: "had 10% packet loss"},
 	{name: "duplicate", group: network, undo: "mend", text: "received duplicate packets"},
 	{name: "reorder", group: network, undo: "mend", text: "received reordered packets"},
+	{name: "narrow", group: network, undo: "mend", text: "had links of 1 MB/s to its peers"},
 	{name: "mute", group: network, undo: "mend", text: "could not send to its peers"},
 	{name: "deaf", group: network, undo: "mend", text: "could not receive from its peers"},
 	{name: "cut", group: network, undo: "mend", text: "was partitioned from its peers"},

@@ -123,7 +123,7 @@ func TestUnsupportedFaultsAreSkipped(t *testing.T) {
 	}
 	c := &fakeCluster{supported: []string{"kill", "cut"}}
 	fit, notes, err := plan.For(c)
-	want := []string{"delay, jitter, loss, duplicate, reorder, mute, deaf: no root"}
+	want := []string{"delay, jitter, loss, duplicate, reorder, narrow, mute, deaf: no root"}
 	if err != nil || !slices.Equal(notes, want) || !fit.Uses("kill") || !fit.Uses("cut") ||
 		fit.Uses("delay") {
 		t.Errorf("%+v, %q, %v", fit, notes, err)

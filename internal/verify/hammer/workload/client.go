@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -155,8 +156,19 @@ func (c *Client) finish(o *checker.Operation, header *pb.ResponseHeader, err err
 		}
 	case o.Kind == checker.Read || !mayHaveApplied(err):
 		o.Outcome, o.Return = checker.Refused, c.store.now()
+	case isMemberTimeout(err):
+		o.Return = c.store.now()
 	}
 	c.recorded[o.Number] = *o
+}
+
+// isMemberTimeout reports whether a member has responded that it stopped waiting for a write.
+func isMemberTimeout(err error) bool {
+	s, ok := errors.AsType[interface {
+		error
+		GRPCStatus() *status.Status
+	}](err)
+	return ok && strings.HasPrefix(s.GRPCStatus().Message(), rpctypes.ErrTimeout.Error())
 }
 
 // mayHaveApplied reports whether a write that failed with err may have been applied. etcd returns
