@@ -43,6 +43,7 @@ func limitStore(opts *store.Options, l budget.Limits) {
 	opts.BlockCacheBytes = cmp.Or(opts.BlockCacheBytes, minCacheBytes)
 	opts.MaxBlockCacheBytes = cmp.Or(opts.MaxBlockCacheBytes, l.BlockCacheBytes)
 	opts.ResponseBytes = cmp.Or(opts.ResponseBytes, l.ResponseBytes)
+	opts.IndexBuildBytes = cmp.Or(opts.IndexBuildBytes, l.UsableBytes/2)
 }
 
 // watchOptions returns the limits of the watch hub.

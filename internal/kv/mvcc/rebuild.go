@@ -409,8 +409,9 @@ func (m *merger) join(newest loadedRecord) {
 
 // table describes an SSTable of revisions.
 type table struct {
-	first   []byte // its lowest key
-	records int    // including those that a tombstone in another table deletes
+	first     []byte // its lowest key
+	records   int    // including those that a tombstone in another table deletes
+	sizeBytes int64  // of the uncompressed records
 }
 
 // revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
@@ -422,8 +423,9 @@ func revisionTables(db *pebble.DB) (tables []table, err error) {
 	}
 	for _, t := range slices.Concat(levels...) {
 		first := max(string(t.Smallest.UserKey), string(recordPrefix))
+		p := t.Properties
 		tables = append(tables,
-			table{[]byte(first), int(t.Properties.NumEntries - t.Properties.NumDeletions)})
+			table{[]byte(first), int(p.NumEntries - p.NumDeletions), int64(p.RawValueSize)})
 	}
 	slices.SortFunc(tables, func(a, b table) int { return bytes.Compare(a.first, b.first) })
 	return tables, nil
@@ -434,4 +436,15 @@ func recordsIn(tables []table) (records int) {
 		records += t.records
 	}
 	return records
+}
+
+// maxAverageKeyBytes is the longest average key that keyBytesIn allows for.
+const maxAverageKeyBytes = 2 << 10
+
+// keyBytesIn returns an upper estimate of the total size of the records' keys.
+func keyBytesIn(tables []table) (sizeBytes int64) {
+	for _, t := range tables {
+		sizeBytes += min(t.sizeBytes, int64(t.records)*maxAverageKeyBytes)
+	}
+	return sizeBytes
 }

@@ -95,6 +95,19 @@ func TestBuildInParts(t *testing.T) {
 			t.Errorf("%s: %d keys, want %d", how, len(got), len(want))
 		}
 	}
+	var leased []string
+	small := openState(t, db, Options{
+		BuildBytes: 1,
+		Leased:     func(key string, lease int64) { leased = append(leased, fmt.Sprint(key, lease)) },
+		OnIndexBuild: func(int) func() {
+			t.Error("the index is built by the fast method, without the memory for it")
+			return func() {}
+		},
+	})
+	small.superseded, small.tombstones = sorted(small.superseded), sorted(small.tombstones)
+	if !slices.Equal(dump(small), want) || !slices.Equal(leased, wantLeased) {
+		t.Error("the index that was built in place differs")
+	}
 	tables, err := revisionTables(db)
 	if err != nil {
 		t.Fatal(err)
@@ -119,8 +132,8 @@ func TestPartsAreBalanced(t *testing.T) {
 		write(t, s, func(w *Writer) { w.Put([]byte("key"), nil, 0) })
 	}
 	parts, err := s.readParts([]table{
-		{appendRecordKey(nil, Revision{Main: 902}), 50},
-		{appendRecordKey(nil, Revision{Main: 952}), 50},
+		{appendRecordKey(nil, Revision{Main: 902}), 50, 0},
+		{appendRecordKey(nil, Revision{Main: 952}), 50, 0},
 	}, 1, &loadProgress{})
 	if err != nil || len(parts[0].list) != 50 || len(parts[1].list) != 50 {
 		t.Errorf("got %d parts (%v), want two of 50 records", len(parts), err)

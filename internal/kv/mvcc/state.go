@@ -33,6 +33,9 @@ type Options struct {
 	// OnIndexBuild, if set, is called before Open reads the database, with an estimate of the
 	// memory that building the index takes. The returned function is called when Open finishes.
 	OnIndexBuild func(bytes int) (done func())
+	// BuildBytes, if positive, is the memory that building the index may take. If the fast method
+	// might need more, Open uses a slower one that needs only the memory of the index itself.
+	BuildBytes int64
 }
 
 // DefaultValueCacheBytes is the default of Options.ValueCacheBytes.
@@ -106,29 +109,37 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 	if err := s.meta.read(db); err != nil {
 		return nil, err
 	}
-	var parts []part
 	if opts.Collector != nil {
-		parts = opts.Collector.parts(minRebuildPart)
-	} else {
-		tables, err := revisionTables(s.db)
-		if err != nil {
-			return nil, err
-		}
-		records := recordsIn(tables)
-		if opts.OnIndexBuild != nil {
-			defer opts.OnIndexBuild(records * rebuildBytes)()
-		}
-		progress := &loadProgress{total: records, report: opts.OnLoadProgress}
-		if parts, err = s.readParts(tables, minRebuildPart, progress); err != nil {
-			return nil, fmt.Errorf("failed to build the key index: %w", err)
-		}
+		s.build(opts.Collector.parts(minRebuildPart), opts.Leased)
+	} else if err := s.readIndex(opts); err != nil {
+		return nil, fmt.Errorf("failed to build the key index: %w", err)
 	}
-	s.build(parts, opts.Leased)
 	if g := opts.Collector; g != nil && g.NeededKeys != nil {
 		s.unindexed = new(g.unindexed(s.live))
 	}
 	s.bytes.Store(s.meta.bytes)
 	return s, nil
+}
+
+// readIndex builds the index from the database.
+func (s *State) readIndex(opts Options) error {
+	tables, err := revisionTables(s.db)
+	if err != nil {
+		return err
+	}
+	records := recordsIn(tables)
+	progress := &loadProgress{total: records, report: opts.OnLoadProgress}
+	if opts.BuildBytes > 0 && int64(records)*rebuildBytes+keyBytesIn(tables) > opts.BuildBytes {
+		return s.buildInPlace(progress, opts.Leased)
+	}
+	if opts.OnIndexBuild != nil {
+		defer opts.OnIndexBuild(records * rebuildBytes)()
+	}
+	parts, err := s.readParts(tables, minRebuildPart, progress)
+	if err == nil {
+		s.build(parts, opts.Leased)
+	}
+	return err
 }
 
 func (m meta) write(b *pebble.Batch) error {

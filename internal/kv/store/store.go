@@ -71,6 +71,8 @@ type Options struct {
 	// OnIndexBuild, if set, is called with a memory estimate before all keys are read; see
 	// mvcc.Options.
 	OnIndexBuild func(bytes int) (done func())
+	// IndexBuildBytes is mvcc.Options.BuildBytes.
+	IndexBuildBytes int64
 	// Now, if set, is the clock that times each Apply call. The duration is used only for
 	// monitoring: a call that exceeds SlowApply is logged, and Applied receives the number of
 	// entries and the duration of every call. Applied must not block.
