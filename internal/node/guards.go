@@ -12,16 +12,15 @@ import (
 // guards are the checks that all client APIs of a member share: its memory budgets, and
 // whether it has joined its cluster.
 type guards struct {
-	requests   *budget.Budget
-	maxStreams int64
-	http       etcdhttp.Memory
-	join       *etcdhttp.JoinGate
+	requests *budget.Budget
+	http     etcdhttp.Memory
+	join     *etcdhttp.JoinGate
 }
 
 func newGuards(member *server.Server) guards {
 	memory := member.Memory()
 	return guards{
-		requests: memory.Requests, maxStreams: memory.Limits.Streams,
+		requests: memory.Requests,
 		http: etcdhttp.Memory{
 			Bodies: memory.Bodies, Responses: memory.Responses,
 			MaxRequestBytes: member.MaxRequestBytes(),

@@ -149,7 +149,7 @@ func (d *servers) newGRPCServer(
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger:   d.log,
 		Requests: d.guards.requests, Responses: d.guards.http.Responses,
-		MaxHandlers: d.guards.maxStreams, Joined: member.Ready(),
+		Handlers: member.Memory().Streams, Joined: member.Ready(),
 	})
 }
 

@@ -90,6 +90,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if s.memory.Pressure() == budget.Rejecting {
 		resp.Errors = append(resp.Errors, budget.RejectingStatus)
 	}
+	if used, limit, _ := s.memory.Streams.Usage(); used >= limit {
+		resp.Errors = append(resp.Errors, "all stream slots are in use: new streams are rejected")
+	}
 	s.addAuditStatus(resp)
 	for _, a := range s.ActiveAlarms() {
 		resp.Errors = append(resp.Errors, fmt.Sprintf("memberID:%d alarm:%s", a.MemberID, a.Alarm))

@@ -106,3 +106,23 @@ func (s *Server) admitStream(
 	}
 	return done, err
 }
+
+// loginCost is the cost of checking a password with bcrypt's default cost, which takes about as
+// much CPU as that many small puts.
+const loginCost = 1000
+
+// reportLogin passes a login or logout to the traffic history and the audit log.
+func (s *Server) reportLogin(ctx context.Context, operation, user string, err error) {
+	r := &traffic.Request{
+		Client: auth.CallerFrom(ctx).Client, Size: traffic.Size{Cost: 1}, Write: true,
+		Failed: err != nil, Throttled: errors.Is(err, auth.ErrBusy),
+	}
+	if err == nil { // anyone can claim a name
+		r.User = user
+	}
+	if operation == "Authenticate" && user != "" && (err == nil || errors.Is(err, auth.ErrFailed)) {
+		r.Size.Cost = loginCost
+	}
+	s.traffic.Count(time.Now(), r)
+	s.auditLogin(ctx, operation, user, err)
+}

@@ -60,8 +60,9 @@ type Server struct {
 	traffic   traffic.History
 	audit     *audit.Log
 
-	snapshots atomic.Int32 // number of snapshots being streamed to clients
-	counts    requestCounts
+	snapshots     snapshotSlots
+	historyShares historyShares
+	counts        requestCounts
 	// Statistics for View.
 	rates      rates
 	roundTrips roundTrips

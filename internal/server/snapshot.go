@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,15 +11,11 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/replica"
 )
-
-// maxSnapshots limits concurrent snapshot streams, because each one pins database files on disk.
-const maxSnapshots = 4
 
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
 // by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
-// concurrent calls are rejected with replica.ErrOverloaded.
+// concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
 func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
 	end, err := s.beginAudit(ctx, "Snapshot")
 	if err != nil {
@@ -31,12 +26,11 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	if err := access.Allow((*auth.State).RequireAdmin); err != nil {
 		return err
 	}
-	if s.snapshots.Add(1) > maxSnapshots {
-		s.snapshots.Add(-1)
-		return fmt.Errorf("%w: %d snapshots are already being sent", replica.ErrOverloaded,
-			maxSnapshots)
+	slot, err := s.takeSnapshotSlot(ctx)
+	if err != nil {
+		return err
 	}
-	defer s.snapshots.Add(-1)
+	defer s.snapshots.release(slot)
 	view, err := s.store.Export()
 	if err != nil {
 		return err
@@ -45,6 +39,8 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {
 			return err
 		}
+		s.snapshots.setSending(slot, time.Now())
+		defer s.snapshots.setSending(slot, time.Time{})
 		return send(piece)
 	})
 	return errors.Join(err, view.Close())

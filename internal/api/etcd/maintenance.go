@@ -5,6 +5,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/internal/api/grpcserver"
+	"github.com/kvorum/kvorum/internal/server"
 )
 
 // maintenance implements the etcdserverpb.Maintenance service.
@@ -55,5 +58,7 @@ func (s *maintenance) Downgrade(
 func (s *maintenance) Snapshot(
 	_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse],
 ) error {
-	return toStatus(s.member.Snapshot(stream.Context(), stream.Send))
+	ctx := stream.Context()
+	abort := func() { grpcserver.Abort(ctx) }
+	return toStatus(s.member.Snapshot(server.WithAbort(ctx, abort), stream.Send))
 }

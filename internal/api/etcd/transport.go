@@ -31,10 +31,10 @@ type Options struct {
 	// PingIdle disables them.
 	PingIdle    time.Duration
 	PingTimeout time.Duration
-	// Requests, Responses and MaxHandlers limit the memory of all connections together; see
+	// Requests, Responses and Handlers limit the memory of all connections together; see
 	// grpcserver.Config.
 	Requests, Responses *budget.Budget
-	MaxHandlers         int64
+	Handlers            *budget.Pool
 	// Joined is closed once the member has joined its cluster. Until then, clients that have other
 	// endpoints are redirected to them. If Joined is nil, all clients are served from the start.
 	Joined <-chan struct{}
@@ -105,7 +105,7 @@ func NewServer(m Member, o Options) *grpcserver.Server {
 		Shared:      func(conn net.Conn) bool { return conn.RemoteAddr().Network() == inProcess },
 		Unary:       o.Unary, Stream: o.Stream, Inline: o.inline(m), Stats: o.Stats, Count: o.Count,
 		Logger:   o.Logger,
-		Requests: o.Requests, Responses: o.Responses, MaxHandlers: o.MaxHandlers,
+		Requests: o.Requests, Responses: o.Responses, Handlers: o.Handlers,
 		ResponseFactor: responseFactor,
 		ErrBusy:        rpctypes.ErrGRPCRequestTooManyRequests,
 		ErrTooComplex:  rpctypes.ErrGRPCTooManyOps,

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 const (
@@ -81,7 +83,8 @@ type conn struct {
 	// and of the headers of all calls.
 	unread int
 
-	shared          bool // the connection carries many clients; see Config.Shared
+	client          budget.Client // the zero value if shared is set
+	shared          bool          // the connection carries many clients; see Config.Shared
 	resets          int
 	resetsDecayedAt time.Time // time up to which resets has decayed
 	freePings       bool      // the ping rate is not limited
@@ -113,7 +116,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.freePings = secure && s.handler != nil
 	c.shared = s.cfg.Shared != nil && s.cfg.Shared(nc)
 	if !c.shared {
-		c.gate = s.cfg.Gate
+		c.gate, c.client = s.cfg.Gate, budget.NewClient(nc.RemoteAddr())
 	}
 	c.ctx, c.cancel = context.WithCancelCause(peer.NewContext(s.ctx, p))
 	c.fr = http2.NewFramer(&c.writer, bufferedReader{c})

@@ -55,7 +55,7 @@ func (c *conn) onHTTPRequest(st *stream) {
 				"another connection\n")
 		return
 	}
-	if !c.admits(st) || !c.s.addHandler() {
+	if !c.admits(st) || !c.addHandler() {
 		c.respondHTTP(st, "429", "too many requests are in flight: retry later\n")
 		return
 	}
@@ -69,7 +69,7 @@ func (c *conn) onHTTPRequest(st *stream) {
 // runExchange runs the HTTP handler and completes the response.
 func (c *conn) runExchange(x *exchange) {
 	defer c.s.running.Done()
-	defer c.s.handlers.Add(-1)
+	defer c.s.cfg.Handlers.Release(c.client)
 	var err error
 	x.request, err = x.newRequest()
 	x.response = newResponse(x)

@@ -1,9 +1,11 @@
 package grpcserver
 
 import (
+	"context"
 	"time"
 
 	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -108,7 +110,7 @@ func (c *conn) retain(st *stream, n int) {
 func (c *conn) addRetained(st *stream, n int) {
 	c.retained += n
 	c.chargeBacklog()
-	if n > 0 && c.backlogCharged > 0 && !c.s.backlog.Admits(int64(n)) {
+	if n > 0 && c.backlogCharged > 0 && !c.admitsBacklog(st, n) {
 		c.reset(st.id, http2.ErrCodeInternal) // clients resume their watches after this code
 		c.flushSoon()
 	}
@@ -152,12 +154,51 @@ func (s *Server) reclaim() {
 	}()
 }
 
-// addHandler counts a new handler of a stream or HTTP request. It returns false if MaxHandlers are
-// already running.
-func (s *Server) addHandler() bool {
-	if s.handlers.Add(1) > s.cfg.MaxHandlers {
-		s.handlers.Add(-1)
-		return false
+// addHandler counts a new handler of a stream or HTTP request, if Config.Handlers allows one.
+func (c *conn) addHandler() bool { return c.s.cfg.Handlers.Acquire(c.client, c.s.cfg.Logger) }
+
+// admitsBacklog reports whether st may keep n bytes that wait for its client. Clients that have
+// stopped reading must bear the shortage that they cause. Their streams are therefore reset before
+// the budget is full, and a stream that has recently caught up may exceed it by a quarter. mu is
+// held.
+func (c *conn) admitsBacklog(st *stream, n int) bool {
+	b := c.s.backlog
+	if b.Used() > b.Limit()/4*3 && c.s.evicting.CompareAndSwap(false, true) {
+		go c.s.evictStalled()
 	}
-	return true
+	return b.Admits(int64(n)) ||
+		time.Since(st.resumedAt) < c.s.cfg.StallTimeout && b.Used() <= b.Limit()/4*5
+}
+
+// evictStalled resets streams whose clients have not read for a fifth of StallTimeout, until the
+// unsent responses fill at most half of their budget.
+func (s *Server) evictStalled() {
+	defer s.evicting.Store(false)
+	for _, c := range s.connections() {
+		c.mu.Lock()
+		for _, st := range c.streams {
+			if st.method != nil && st.method.stream != nil && len(st.waiting) > 0 &&
+				time.Since(st.progressAt) > s.cfg.StallTimeout/5 &&
+				s.backlog.Used() > s.backlog.Limit()/2 {
+				c.reset(st.id, http2.ErrCodeInternal)
+				c.flushSoon()
+			}
+		}
+		c.mu.Unlock()
+	}
+}
+
+// Abort resets the call of ctx, which ends a SendMsg that waits for the client. It does nothing
+// unless ctx belongs to a call of a Server.
+func Abort(ctx context.Context) {
+	st, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream)
+	if !ok {
+		return
+	}
+	st.c.mu.Lock()
+	defer st.c.mu.Unlock()
+	if !st.closed {
+		st.c.reset(st.id, http2.ErrCodeInternal)
+		st.c.flushSoon()
+	}
 }

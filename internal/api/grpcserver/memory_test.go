@@ -158,7 +158,7 @@ func TestExpansionIsChargedBeforeDecoding(t *testing.T) {
 
 func TestHandlersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := dialInMemory(t, serveInMemory(t, Config{MaxHandlers: 1}))
+		c := dialInMemory(t, serveInMemory(t, Config{Handlers: budget.NewPool("streams", 1)}))
 		echo := func(ctx context.Context) error {
 			st, err := c.NewStream(ctx, &echoDesc.Streams[0], "/test.Echo/Stream")
 			if err != nil {

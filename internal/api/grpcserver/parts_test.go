@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -81,6 +82,43 @@ func TestBlockedSendsAreCharged(t *testing.T) {
 		}
 		if running == 0 || int64(running)*blockedCopies*messageBytes > responses.Limit() {
 			t.Errorf("%d of %d blocked streams are open", running, streams)
+		}
+	})
+}
+
+// TestFrozenStreamsDoNotResetAReader checks a stream that starts while clients that stopped reading
+// a second ago hold the budget.
+func TestFrozenStreamsDoNotResetAReader(t *testing.T) {
+	const messageBytes = 256 << 10
+	synctest.Test(t, func(t *testing.T) {
+		sendForever := func(
+			_ any, s grpc.ServerStream, _ *grpc.StreamServerInfo, _ grpc.StreamHandler,
+		) (err error) {
+			for err == nil {
+				err = s.SendMsg(wrapperspb.Bytes(make([]byte, messageBytes)))
+			}
+			return err
+		}
+		c := dialInMemory(t, serveInMemory(t, Config{
+			Responses: budget.New(8 << 20), Stream: []grpc.StreamServerInterceptor{sendForever},
+		}))
+		open := func() grpc.ClientStream {
+			st, err := c.NewStream(t.Context(), &echoDesc.Streams[0], "/test.Echo/Stream")
+			if synctest.Wait(); err != nil {
+				t.Fatal(err)
+			}
+			return st
+		}
+		for range 16 {
+			open()
+		}
+		time.Sleep(DefaultStallTimeout / 4)
+		reader := open()
+		for i := range 20 {
+			if err := reader.RecvMsg(new(wrapperspb.BytesValue)); err != nil {
+				t.Fatalf("message %d: %v", i, err)
+			}
+			synctest.Wait()
 		}
 	})
 }

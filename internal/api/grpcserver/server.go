@@ -54,8 +54,8 @@ type Config struct {
 	// ResponseFactor returns, given a call's metadata, the factor by which the call's charges to
 	// Responses are multiplied. If ResponseFactor is nil, the factor is 1.
 	ResponseFactor func(metadata.MD) int64
-	// MaxHandlers limits the running handlers of streams and HTTP requests on all connections.
-	MaxHandlers int64
+	// Handlers limits the running handlers of streams and HTTP requests on all connections.
+	Handlers *budget.Pool
 	// ErrBusy is the status returned when a memory budget is exhausted, and ErrTooComplex the
 	// status for a request with more than MaxElements.
 	ErrBusy, ErrTooComplex error
@@ -143,7 +143,7 @@ func (c Config) withDefaults() Config {
 	limits := budget.LimitsFor(0, c.MaxRequestBytes)
 	set(&c.Requests, budget.New(limits.RequestBytes))
 	set(&c.Responses, budget.New(limits.ResponseBytes))
-	set(&c.MaxHandlers, limits.Streams)
+	set(&c.Handlers, budget.NewPool("streams", limits.Streams))
 	set(&c.ErrBusy, status.Error(codes.ResourceExhausted, budget.ErrExhausted.Error()))
 	set(&c.ErrTooComplex, status.Error(codes.InvalidArgument,
 		"the request has too many elements or is nested too deeply: split it"))
@@ -185,7 +185,7 @@ type Server struct {
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // connections and handlers
 	handler  http.Handler   // serves non-gRPC requests; may be nil
-	handlers atomic.Int64   // see Config.MaxHandlers
+	evicting atomic.Bool    // evictStalled is running
 	// backlog counts only the unsent responses in Config.Responses. Memory for the response to a
 	// write cannot be reserved in advance, so responses are dropped when the unsent ones alone fill
 	// that budget.

@@ -47,6 +47,7 @@ type stream struct {
 	// Memory accounting; see memory.go.
 	working    int
 	retained   int
+	resumedAt  time.Time           // when the client last read everything that had been waiting
 	progressAt time.Time           // when data last arrived or was sent
 	response   *budget.Reservation // nil until openContext is called
 
@@ -226,7 +227,7 @@ func (st *stream) isIdle() bool { return !st.started && !st.closed && st.trailer
 
 // startStream starts the handler of a stream. mu is held.
 func (c *conn) startStream(st *stream) {
-	if !c.s.addHandler() {
+	if !c.addHandler() {
 		if st.started { // set by an inline call that returned ErrSlow
 			defer func() { c.active-- }()
 		}
@@ -551,7 +552,7 @@ func (c *conn) finishUnary(st *stream, resp any, err error) {
 // runStream runs the handler of a stream.
 func (c *conn) runStream(st *stream) {
 	defer c.s.running.Done()
-	defer c.s.handlers.Add(-1)
+	defer c.s.cfg.Handlers.Release(c.client)
 	var err error
 	if d, handler := st.method.stream, st.method.stream.Handler; c.s.cfg.stream != nil {
 		info := &grpc.StreamServerInfo{

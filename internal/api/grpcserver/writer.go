@@ -212,7 +212,7 @@ func (c *conn) queue(st *stream, b []byte, mayKeep bool) {
 		st.progressAt = time.Now()
 	}
 	c.retain(st, max(st.retained, len(st.waiting)+len(b)))
-	if c.backlogCharged > 0 && !c.s.backlog.Admits(int64(st.retained)) {
+	if c.backlogCharged > 0 && !c.admitsBacklog(st, st.retained) {
 		c.reset(st.id, http2.ErrCodeInternal) // signals an unknown outcome; see resetStalled
 		return
 	}
@@ -331,6 +331,7 @@ func (c *conn) pump(st *stream) {
 			c.drained, c.drainedAt = 0, time.Now()
 		}
 		if st.waiting = st.waiting[n:]; len(st.waiting) == 0 {
+			st.resumedAt = st.progressAt
 			st.releaseWaiting()
 		}
 		c.writable.Broadcast()

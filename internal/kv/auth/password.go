@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/crypto/bcrypt"
 )
@@ -18,8 +17,7 @@ import (
 const (
 	// DefaultBcryptCost is the same as etcd's default.
 	DefaultBcryptCost = bcrypt.DefaultCost
-	// maxWaitingPasswords limits the number of queued hash and compare operations. Further ones
-	// fail with ErrBusy.
+	// maxWaitingPasswords limits the number of queued hash and compare operations.
 	maxWaitingPasswords = 256
 	// maxKnownPasswords limits the number of cached verified passwords for HTTP Basic
 	// authentication.
@@ -29,10 +27,8 @@ const (
 // Passwords hashes and compares passwords. Because bcrypt is deliberately slow, it uses at most
 // half of the CPUs. It is safe for concurrent use.
 type Passwords struct {
-	cost       int
-	slots      chan struct{} // semaphore for bcrypt calls
-	waiting    atomic.Int64
-	maxWaiting int64
+	cost  int
+	queue passwordQueue
 
 	mu     sync.Mutex
 	secret [32]byte
@@ -48,46 +44,29 @@ func NewPasswords(cost int) *Passwords {
 		cost = DefaultBcryptCost
 	}
 	p := &Passwords{
-		cost: cost, slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		maxWaiting: maxWaitingPasswords,
-		known:      make(map[[sha256.Size]byte][]byte),
+		cost:  cost,
+		queue: passwordQueue{free: max(1, runtime.GOMAXPROCS(0)/2), maxWaiting: maxWaitingPasswords},
+		known: make(map[[sha256.Size]byte][]byte),
 	}
 	_, _ = rand.Read(p.secret[:]) // never fails
 	return p
 }
 
-// acquire waits until another bcrypt call may run. It returns ErrBusy if too many are waiting.
-func (p *Passwords) acquire(ctx context.Context) error {
-	if p.waiting.Add(1) > p.maxWaiting {
-		p.waiting.Add(-1)
-		return ErrBusy
-	}
-	defer p.waiting.Add(-1)
-	select {
-	case p.slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (p *Passwords) release() { <-p.slots }
-
 // Hash returns the bcrypt hash of a password. It rejects passwords longer than 72 bytes.
 func (p *Passwords) Hash(ctx context.Context, password string) ([]byte, error) {
-	if err := p.acquire(ctx); err != nil {
+	if err := p.queue.acquire(ctx, nil); err != nil {
 		return nil, err
 	}
-	defer p.release()
+	defer p.queue.release()
 	return bcrypt.GenerateFromPassword([]byte(password), p.cost)
 }
 
 // Compare returns ErrFailed if the password does not match the hash.
 func (p *Passwords) Compare(ctx context.Context, hash []byte, password string) error {
-	if err := p.acquire(ctx); err != nil {
+	if err := p.queue.acquire(ctx, hash); err != nil {
 		return err
 	}
-	defer p.release()
+	defer p.queue.release()
 	if err := bcrypt.CompareHashAndPassword(hash, []byte(password)); err != nil {
 		if errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
 			return ErrFailed

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -306,32 +305,6 @@ func TestPasswords(t *testing.T) {
 	}
 	if err := p.Compare(ctx, nil, ""); !errors.Is(err, ErrFailed) {
 		t.Errorf("no hash: %v", err)
-	}
-}
-
-// TestPasswordsLimit fills all bcrypt slots and then the queue.
-func TestPasswordsLimit(t *testing.T) {
-	p := NewPasswords(4)
-	p.maxWaiting = 1
-	for range cap(p.slots) {
-		p.slots <- struct{}{}
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	waits := make(chan error, 1)
-	go func() { _, err := p.Hash(ctx, "x"); waits <- err }()
-	for p.waiting.Load() == 0 {
-		select {
-		case err := <-waits:
-			t.Fatal(err)
-		default:
-		}
-	}
-	if err := p.Compare(t.Context(), nil, "x"); !errors.Is(err, ErrBusy) {
-		t.Errorf("full queue: got %v, want ErrBusy", err)
-	}
-	cancel()
-	if err := <-waits; !errors.Is(err, context.Canceled) {
-		t.Errorf("canceled caller: %v", err)
 	}
 }
 

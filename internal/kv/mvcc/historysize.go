@@ -1,6 +1,9 @@
 package mvcc
 
-import "sort"
+import (
+	"math/rand/v2"
+	"sort"
+)
 
 // HistoryBytes returns the logical size of the superseded revisions and the tombstones. It is safe
 // for concurrent use.
@@ -24,6 +27,28 @@ func (s *State) RevisionKeeping(keepBytes int64) int64 {
 		return 0
 	}
 	return revision
+}
+
+// SampleHistory returns the keys of n superseded revisions, drawn in proportion to their sizes, and
+// the number of bytes of history that each stands for. It is safe for concurrent use.
+func (s *State) SampleHistory(n int) (keys []string, bytesEach int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	g := &s.superseded
+	first := g.upTo(s.meta.compacted)
+	if first == g.total {
+		return nil, 0
+	}
+	random := rand.New(rand.NewPCG(uint64(first), uint64(g.total)))
+	for range n {
+		offset := first + random.Int64N(g.total-first)
+		block := g.blocks[sort.Search(len(g.blocks), func(i int) bool {
+			return g.blocks[i][len(g.blocks[i])-1].total > offset
+		})]
+		i := sort.Search(len(block), func(i int) bool { return block[i].total > offset })
+		keys = append(keys, block[i].key)
+	}
+	return keys, (g.total - first) / int64(n)
 }
 
 // historyAfterLocked returns the size of the history that a compaction at the revision leaves.

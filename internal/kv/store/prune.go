@@ -209,3 +209,10 @@ func (s *Store) reclaimWaste() {
 		s.opts.Logger.Warn("failed to reclaim disk space", "error", err)
 	}
 }
+
+// SampleHistory samples the revisions that a compaction could discard; see mvcc.State.
+func (s *Store) SampleHistory(n int) (keys []string, bytesEach int64) {
+	g := s.generation()
+	defer s.release(g)
+	return g.state.SampleHistory(n)
+}

@@ -104,3 +104,15 @@ func TestDeliveredHistoryIsReleased(t *testing.T) {
 		t.Errorf("after %s, the stream holds %d events", show(r), len(s.chunk.events))
 	}
 }
+
+func TestOneStreamLeavesWatchersForOthers(t *testing.T) {
+	w := newWorld(Options{Watchers: 18})
+	leaking, other := w.hub.NewStream(), w.hub.NewStream()
+	for range 18 {
+		leaking.Create(Spec{Key: []byte("a")})
+	}
+	other.Create(Spec{Key: []byte("a")})
+	if r := other.Next(); r.Reason != nil {
+		t.Errorf("another stream: %s", show(r))
+	}
+}

@@ -85,7 +85,7 @@ var (
 	ErrCompacted = mvcc.ErrCompacted
 	// ErrTooMany is returned if the stream already has Options.StreamWatchers watchers.
 	ErrTooMany = errors.New("too many watchers on one stream: open another watch stream")
-	// ErrMemberFull is returned if the hub already has Options.Watchers watchers.
+	// ErrMemberFull is returned if the hub has Options.Watchers watchers, or the stream its share.
 	ErrMemberFull = errors.New("too many watchers for this member's memory budget: cancel " +
 		"watchers, use another member, or raise --memory-budget")
 )

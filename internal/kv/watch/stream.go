@@ -4,6 +4,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // maxControl is the number of queued control responses and progress notifications at which Full
@@ -243,7 +245,7 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	if len(s.watchers) >= s.hub.opts.StreamWatchers {
 		return nil, ErrTooMany
 	}
-	if s.hub.watchers >= s.hub.opts.Watchers {
+	if budget.ExceedsShare(int64(len(s.watchers)), int64(s.hub.opts.Watchers-s.hub.watchers)) {
 		return nil, ErrMemberFull
 	}
 	if w.id == 0 {

@@ -253,7 +253,7 @@ func (s *Scheduler) measureLocked(now time.Duration) (l load) {
 		if f.requests > 0 || f.inFlight > 0 || f.queued() > 0 {
 			f.active = now
 		} else if idle := now - f.active; idle >= flowTTL &&
-			(f.tokens >= 0 || idle >= maxDebt+limitBurst) {
+			(f.tokens >= 0 || idle >= maxDebt+limitBurst && f.hasRepaid(now)) {
 			delete(s.flows, key)
 			f.rate = 0 // it may still be the protected flow
 			continue

@@ -41,8 +41,8 @@ const (
 	// maxWait limits the time that a request spends in a queue.
 	maxWait = 4 * time.Second
 	// limitBurst and shareBurst are the sizes of a token bucket under a rate limit and under the
-	// share, and maxDebt limits the wait after an expensive request. All are times at the flow's
-	// rate.
+	// share, and maxDebt limits the wait after an expensive request under the share. All are times
+	// at the flow's rate.
 	limitBurst = time.Second
 	shareBurst = 3 * TickInterval
 	maxDebt    = 3 * time.Second
@@ -137,6 +137,11 @@ type flow struct {
 }
 
 func (f *flow) queued() int { return f.queues[0].Len() + f.queues[1].Len() }
+
+// hasRepaid reports whether the flow's rate limit, if any, has paid for its past requests.
+func (f *flow) hasRepaid(now time.Duration) bool {
+	return f.limit == 0 || f.tokens+f.limit*(now-f.refilled).Seconds() >= 0
+}
 
 // Stats holds a Scheduler's counters and gauges.
 type Stats struct {
@@ -394,8 +399,12 @@ func (s *Scheduler) startLocked(now time.Duration, t *Ticket) {
 // chargeLocked adds to the cost of a flow. A negative cost refunds an estimate that was too high.
 func (s *Scheduler) chargeLocked(f *flow, cost float64) {
 	f.cost += max(cost, 0) // a refund must not hide the load of the current period
-	if rate := s.rateLocked(f); rate > 0 {
-		f.tokens = max(f.tokens-cost, -rate*maxDebt.Seconds())
+	switch rate := s.rateLocked(f); {
+	case rate == 0:
+	case rate == f.limit: // forgiving any debt would let large requests exceed the limit
+		f.tokens -= cost
+	default:
+		f.tokens = max(f.tokens-cost, min(f.tokens, -rate*maxDebt.Seconds()))
 	}
 }
 

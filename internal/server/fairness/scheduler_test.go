@@ -306,7 +306,7 @@ func TestQueueLimits(t *testing.T) {
 	for _, ticket := range tickets {
 		s.Done(maxWait, ticket, Outcome{})
 	}
-	s.Tick(time.Minute, 0)
+	s.Tick(2*time.Minute, 0) // the first request of each user has been paid for
 	if s.Stats().Queued != 0 || s.queuedBytes != 0 || len(s.flows)+len(s.backlogged) != 0 {
 		t.Errorf("left over: %+v, %d bytes, %d flows", s.Stats(), s.queuedBytes, len(s.flows))
 	}
@@ -361,5 +361,24 @@ func BenchmarkAdmit(b *testing.B) {
 	for b.Loop() {
 		_ = s.Admit(0, key, Request{Cost: 1}, &ticket) // never rejected without a limit
 		s.Done(time.Millisecond, &ticket, Outcome{Served: true, Cost: 1})
+	}
+}
+
+func TestRateLimitHoldsForLargeRequests(t *testing.T) {
+	const limit, cost, seconds = 10, 240, 100
+	s := New(Config{Disabled: true, DefaultLimit: limit})
+	served := 0
+	for now := time.Duration(0); now < seconds*time.Second; now += period {
+		if s.Tick(now, 0); now%(10*time.Second) >= period {
+			continue // the client is idle for longer than flowTTL
+		}
+		var ticket Ticket
+		if s.Admit(now, user("u"), Request{Cost: cost}, &ticket) == nil && !ticket.Queued() {
+			served++
+		}
+		s.Done(now, &ticket, Outcome{})
+	}
+	if served < 3 || served > limit*seconds/cost+1 {
+		t.Errorf("served %d requests of cost %d in %d s", served, cost, seconds)
 	}
 }

@@ -25,4 +25,19 @@ func (c *memberCollector) collectMemory(s sender) {
 		"Number of writes delayed by memory pressure.", delayed)
 	s.counter("kvorum_memory_rejected_writes_total",
 		"Number of writes rejected because the memory budget was exceeded.", rejected)
+	streams, limit, refused := governor.Streams.Usage()
+	s.gauge("kvorum_streams_open", "Number of streams and HTTP/2 requests being served.",
+		float64(streams))
+	s.gauge("kvorum_streams_limit", "Limit of kvorum_streams_open.", float64(limit))
+	for _, pool := range []struct {
+		name      string
+		shortages uint64
+	}{
+		{"streams", refused}, {"responses", governor.Responses.Shortages()},
+		{"requests", governor.Requests.Shortages() + governor.Bodies.Shortages()},
+	} {
+		s.counter("kvorum_pool_shortages_total",
+			"Number of times that a request waited or was refused for lack of a shared resource.",
+			pool.shortages, "pool", pool.name)
+	}
 }

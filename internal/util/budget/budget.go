@@ -29,9 +29,13 @@ const (
 
 // Budget is a number of bytes that requests share. It is safe for concurrent use.
 type Budget struct {
-	limit   int64
+	limit   atomic.Int64
 	used    atomic.Int64
 	waiters atomic.Int32
+	// spare, if not nil, is memory that the member does not need at present. A reservation that is
+	// larger than the budget takes half of the budget, and the rest from spare.
+	spare     *Budget
+	shortages atomic.Uint64
 
 	mu        sync.Mutex
 	released  chan struct{} // closed when bytes are released; nil if nothing waits
@@ -40,10 +44,25 @@ type Budget struct {
 }
 
 // New returns a budget of limitBytes.
-func New(limitBytes int64) *Budget { return &Budget{limit: limitBytes} }
+func New(limitBytes int64) *Budget {
+	b := new(Budget)
+	b.limit.Store(limitBytes)
+	return b
+}
 
 // Limit returns the size of the budget in bytes.
-func (b *Budget) Limit() int64 { return b.limit }
+func (b *Budget) Limit() int64 { return b.limit.Load() }
+
+// Shortages returns how often a request has had to wait or was refused.
+func (b *Budget) Shortages() uint64 { return b.shortages.Load() }
+
+// largest returns the size of the largest reservation.
+func (b *Budget) largest() int64 {
+	if b.spare == nil {
+		return b.Limit()
+	}
+	return max(b.Limit(), b.Limit()/2+b.spare.Limit())
+}
 
 // Used returns the bytes that are in use.
 func (b *Budget) Used() int64 { return b.used.Load() }
@@ -82,9 +101,9 @@ func (b *Budget) Admits(heldBytes int64) bool {
 
 func (b *Budget) limitFor(heldBytes int64) int64 {
 	if heldBytes <= SmallBytes {
-		return b.limit + b.limit/4
+		return b.Limit() + b.Limit()/4
 	}
-	return b.limit
+	return b.Limit()
 }
 
 // tryAcquire takes n bytes for a request that holds totalBytes afterward.
@@ -138,6 +157,7 @@ func (b *Budget) nextRelease() <-chan struct{} {
 }
 
 func (b *Budget) reportShortage() {
+	b.shortages.Add(1)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.reclaim != nil && time.Since(b.reclaimed) >= reclaimInterval {

@@ -4,46 +4,27 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"sync"
 	"sync/atomic"
-	"time"
 )
-
-// refusalInterval is the minimum time between two warnings about refused connections.
-const refusalInterval = time.Minute
 
 // Connections limits the open connections of several listeners together.
 type Connections struct {
-	limit int64
-	log   *slog.Logger
-	open  atomic.Int64
-
-	mu       sync.Mutex
-	reported time.Time
+	pool *Pool
+	log  *slog.Logger
 }
 
 // NewConnections returns a limit of that many connections, or none if limit is 0.
 func NewConnections(limit int64, log *slog.Logger) *Connections {
-	return &Connections{limit: limit, log: log}
+	return &Connections{NewPool("connections", limit), log}
 }
 
-// Listen returns a listener that closes new connections while the limit is reached. It returns l if
-// c is nil or has no limit.
+// Listen returns a listener that closes new connections beyond the limit or their host's share. It
+// returns l if c is nil or has no limit.
 func (c *Connections) Listen(l net.Listener) net.Listener {
-	if c == nil || c.limit == 0 {
+	if c == nil || c.pool.limit == 0 {
 		return l
 	}
 	return &listener{Listener: l, all: c}
-}
-
-func (c *Connections) reportRefusal() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.reported) >= refusalInterval {
-		c.reported = time.Now()
-		c.log.Warn("refused new connections: too many for the memory budget", "limit", c.limit,
-			"advice", "close idle client connections, or raise --memory-budget")
-	}
 }
 
 type listener struct {
@@ -58,11 +39,9 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.all.open.Add(1) <= l.all.limit {
-			return &countedConn{Conn: conn, all: l.all}, nil
+		if client := NewClient(conn.RemoteAddr()); l.all.pool.Acquire(client, l.all.log) {
+			return &countedConn{Conn: conn, all: l.all, client: client}, nil
 		}
-		l.all.open.Add(-1)
-		l.all.reportRefusal()
 		_ = conn.Close()
 	}
 }
@@ -71,13 +50,14 @@ func (l *listener) Accept() (net.Conn, error) {
 type countedConn struct {
 	net.Conn
 	all    *Connections
+	client Client
 	closed atomic.Bool
 }
 
 // Close implements net.Conn.
 func (c *countedConn) Close() error {
 	if !c.closed.Swap(true) {
-		c.all.open.Add(-1)
+		c.all.pool.Release(c.client)
 	}
 	return c.Conn.Close()
 }

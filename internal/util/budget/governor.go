@@ -57,6 +57,8 @@ type Governor struct {
 	Limits Limits
 	// Requests, Bodies and Responses have the sizes of the corresponding Limits.
 	Requests, Bodies, Responses *Budget
+	// Streams has Limits.Streams slots.
+	Streams *Pool
 
 	pressure          atomic.Int32
 	used, writeDelay  atomic.Int64
@@ -65,10 +67,12 @@ type Governor struct {
 
 // NewGovernor returns a governor at the Normal stage.
 func NewGovernor(l Limits) *Governor {
-	return &Governor{
+	g := &Governor{
 		Limits: l, Requests: New(l.RequestBytes), Bodies: New(l.BodyBytes),
-		Responses: New(l.ResponseBytes),
+		Responses: New(l.ResponseBytes), Streams: NewPool("streams", l.Streams),
 	}
+	g.Responses.spare = New(0)
+	return g
 }
 
 // Pressure returns the current stage. It is always Normal without a budget.
@@ -94,6 +98,10 @@ func (g *Governor) Update(usedBytes int64) Pressure {
 	from := l.Threshold(Throttling) - l.UsableBytes/100*hysteresis
 	share := float64(usedBytes-from) / float64(l.Threshold(Rejecting)-from)
 	g.writeDelay.Store(int64(min(max(share, 0), 1) * float64(maxWriteDelay)))
+	if spare := g.Responses.spare; spare.Used() == 0 { // otherwise usedBytes includes a part of it
+		free := l.Threshold(Throttling) - usedBytes - l.ResponseBytes/2
+		spare.limit.Store(min(max(free, 0), l.UsableBytes/2))
+	}
 	g.used.Store(usedBytes)
 	g.pressure.Store(int32(p))
 	return p

@@ -15,9 +15,10 @@ type Reservation struct {
 	budget *Budget
 	factor int64
 
-	mu   sync.Mutex
-	held int64 // taken from the budget
-	used int64 // invariant: used <= held
+	mu       sync.Mutex
+	held     int64 // taken from the budget
+	borrowed int64 // taken from its spare memory
+	used     int64 // invariant: used <= held+borrowed
 }
 
 // NewReservation returns an empty reservation in which each byte counts factor times,
@@ -31,7 +32,7 @@ func (r *Reservation) Max() int64 {
 	if r == nil {
 		return math.MaxInt64
 	}
-	return r.budget.limit / r.factor
+	return r.budget.largest() / r.factor
 }
 
 // Reserve sets aside n bytes for later calls of Use. On failure, it changes nothing and returns
@@ -60,24 +61,43 @@ func (r *Reservation) Use(ctx context.Context, n int64) error {
 }
 
 func (r *Reservation) reserveLocked(ctx context.Context, n int64) error {
-	if n > (r.budget.limit-r.used)/r.factor {
+	if n > (max(r.budget.largest(), r.held+r.borrowed)-r.used)/r.factor {
 		return ErrTooLarge
 	}
 	if ctx.Err() != nil { // the request has ended, and nothing would release the bytes
 		return context.Cause(ctx)
 	}
 	total := r.used + n*r.factor
-	switch {
-	case total <= r.held:
+	if total <= r.held+r.borrowed {
 		return nil
-	case r.held <= SmallBytes:
-		if err := r.budget.acquire(ctx, total-r.held, total); err != nil {
-			return err
+	}
+	held := total - r.borrowed
+	if total > r.budget.Limit() && r.budget.spare != nil {
+		held = max(r.held, r.budget.Limit()/2)
+	}
+	mayWait := r.held <= SmallBytes
+	if err := take(ctx, r.budget.spare, total-held-r.borrowed, total, mayWait); err != nil {
+		return err
+	}
+	if err := take(ctx, r.budget, held-r.held, total, mayWait); err != nil {
+		if more := total - held - r.borrowed; more > 0 {
+			r.budget.spare.Add(-more)
 		}
-	case !r.budget.tryAcquire(total-r.held, total):
+		return err
+	}
+	r.held, r.borrowed = held, total-held
+	return nil
+}
+
+// take takes n bytes from b, if n is not 0, for a request that holds totalBytes afterward.
+func take(ctx context.Context, b *Budget, n, totalBytes int64, mayWait bool) error {
+	switch {
+	case n == 0:
+	case mayWait:
+		return b.acquire(ctx, n, totalBytes)
+	case !b.tryAcquire(n, totalBytes):
 		return ErrExhausted
 	}
-	r.held = total
 	return nil
 }
 
@@ -104,7 +124,10 @@ func (r *Reservation) Release() {
 	if r.held > 0 {
 		r.budget.Add(-r.held)
 	}
-	r.held, r.used = 0, 0
+	if r.borrowed > 0 {
+		r.budget.spare.Add(-r.borrowed)
+	}
+	r.held, r.borrowed, r.used = 0, 0, 0
 }
 
 type contextKey struct{}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/traffic"
+)
+
+// A prefix quota limits only the current keys. The history of a tenant that rewrites its keys could
+// still fill the database, which stops the writes of all tenants. The last tenth of the storage
+// quota is therefore closed to prefixes that have more than their share of history. Like the
+// storage quota, this is checked before a write is proposed.
+
+const (
+	// historySamples is the number of revisions from which the history of a prefix is estimated,
+	// and historyInterval how long the estimate is used.
+	historySamples  = 4096
+	historyInterval = 100 * time.Millisecond
+)
+
+var errHistoryShare = fmt.Errorf("%w: the database is nearly full, largely with old revisions of "+
+	"keys under that prefix: compact the history, and write less often", store.ErrQuotaExceeded)
+
+// historyShares caches the prefixes that exceed their share.
+type historyShares struct {
+	mu                sync.Mutex
+	exceeded          []string
+	estimated, warned time.Time
+}
+
+// needsHistoryCheck reports whether a write must pass checkHistoryShare, which may block. Autopilot
+// compacts the history instead.
+func (s *Server) needsHistoryCheck(req proto.Message) bool {
+	quota := s.Quota()
+	return quota > 0 && s.store.SizeBytes() >= quota/10*9 && command.Cost(req) > 0 &&
+		!s.autopilotActive() && len(s.store.Quotas()) > 0
+}
+
+// checkHistoryShare rejects a write that puts a key under a prefix that exceeds its share.
+func (s *Server) checkHistoryShare(req proto.Message) (err error) {
+	exceeded := s.prefixesOverShare()
+	traffic.Walk(req, nil, func(op, _ any) {
+		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
+			return strings.HasPrefix(string(put.Key), p)
+		}) {
+			err = errHistoryShare
+		}
+	})
+	return err
+}
+
+// prefixesOverShare returns the prefixes whose history exceeds both their own limit and an equal
+// share of the storage quota. The keys without a quota count as one more tenant. The history under
+// nested quotas belongs to the innermost one.
+func (s *Server) prefixesOverShare() []string {
+	h := &s.historyShares
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.estimated) < historyInterval {
+		return h.exceeded
+	}
+	quotas := s.store.Quotas()
+	h.exceeded, h.estimated = nil, time.Now()
+	keys, bytesEach := s.store.SampleHistory(historySamples)
+	slices.Sort(keys)
+	for _, q := range slices.Backward(quotas) { // a nested prefix sorts after its parent
+		from, _ := slices.BinarySearch(keys, q.Prefix)
+		to := from
+		for to < len(keys) && strings.HasPrefix(keys[to], q.Prefix) {
+			to++
+		}
+		keys = slices.Delete(keys, from, to)
+		if int64(to-from)*bytesEach > max(q.MaxBytes, s.Quota()/int64(len(quotas)+1)) {
+			h.exceeded = append(h.exceeded, q.Prefix)
+		}
+	}
+	if len(h.exceeded) > 0 && time.Since(h.warned) >= time.Minute {
+		h.warned = time.Now()
+		s.cfg.Logger.Warn("database is nearly full; rejecting writes under the prefixes with the "+
+			"most history", "prefixes", h.exceeded, "advice", "compact the history")
+	}
+	return h.exceeded
+}
