@@ -130,9 +130,9 @@ func newDefragCommand() *cobra.Command {
 		},
 	}
 	return c.command("defrag", "Reclaim the space of compacted revisions on all members",
-		`Wait until every member has removed the compacted revisions from its database files. Kvorum members
-also do this automatically after a compaction, and keep serving requests meanwhile. A large database
-may need a longer --timeout.`,
+		`Wait until every member has removed the compacted revisions from its database files.
+Kvorum members also do this automatically after a compaction, and keep serving requests meanwhile.
+A large database may need a longer --timeout.`,
 		"  kvorum defrag")
 }
 

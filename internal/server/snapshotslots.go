@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxSnapshots limits concurrent snapshot streams, because each one pins database files on disk.
+	// maxSnapshots limits concurrent snapshot streams, because each pins database files on disk.
 	maxSnapshots = 4
 	// snapshotStall is how long a client may stop reading before another one can take its slot.
 	snapshotStall = 5 * time.Second

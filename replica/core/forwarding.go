@@ -67,8 +67,8 @@ func (c *Core) acceptForwarded(m *raftpb.Message) {
 		}
 		return false
 	})
-	if len(entries) == 0 ||
-		c.node.Step(&raftpb.Message{Type: m.Type, From: m.From, To: m.To, Entries: entries}) != nil {
+	m = &raftpb.Message{Type: m.Type, From: m.From, To: m.To, Entries: entries}
+	if len(entries) == 0 || c.node.Step(m) != nil {
 		return // the sender retries what Raft has dropped
 	}
 	if c.forwarding.appended == nil {

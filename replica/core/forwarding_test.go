@@ -121,7 +121,8 @@ func TestIndexRequestNeedsNoDisk(t *testing.T) {
 	w.deliver(follower)
 	fx, err := leader.core.Step(Receive{Messages: leader.inbox})
 	w.must(err)
-	if want := []ReadIndex{{1, leader.core.Status().Committed + 1}}; !slices.Equal(fx.Indexes, want) {
+	want := []ReadIndex{{1, leader.core.Status().Committed + 1}}
+	if !slices.Equal(fx.Indexes, want) {
 		t.Errorf("got %v, want %v", fx.Indexes, want)
 	}
 }

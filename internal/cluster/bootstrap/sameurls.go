@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// resolveTimeout limits the DNS lookups of one comparison. Each takes 5 s for every name server that
-// is down.
+// resolveTimeout limits the DNS lookups of one comparison. Each takes 5 s for every name server
+// that is down.
 const resolveTimeout = 30 * time.Second
 
 // SameURLs reports whether two lists of peer URLs identify the same endpoints. As in etcd,

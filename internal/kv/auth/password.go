@@ -44,8 +44,10 @@ func NewPasswords(cost int) *Passwords {
 		cost = DefaultBcryptCost
 	}
 	p := &Passwords{
-		cost:  cost,
-		queue: passwordQueue{free: max(1, runtime.GOMAXPROCS(0)/2), maxWaiting: maxWaitingPasswords},
+		cost: cost,
+		queue: passwordQueue{
+			free: max(1, runtime.GOMAXPROCS(0)/2), maxWaiting: maxWaitingPasswords,
+		},
 		known: make(map[[sha256.Size]byte][]byte),
 	}
 	_, _ = rand.Read(p.secret[:]) // never fails

@@ -98,7 +98,7 @@ func TestBuildInParts(t *testing.T) {
 	var leased []string
 	small := openState(t, db, Options{
 		BuildBytes: 1,
-		Leased:     func(key string, lease int64) { leased = append(leased, fmt.Sprint(key, lease)) },
+		Leased:     func(key string, id int64) { leased = append(leased, fmt.Sprint(key, id)) },
 		OnIndexBuild: func(int) func() {
 			t.Error("the index is built by the fast method, without the memory for it")
 			return func() {}

@@ -78,7 +78,8 @@ func TestResultsAfterWithdrawals(t *testing.T) {
 		p.proposed(b, 1)
 		got := slices.Concat(giveUp(2), giveUp(4, 1, 4))
 		want := []core.Event{
-			core.Withdraw{Seq: 1, Positions: []int{1}}, core.Withdraw{Seq: 1, Positions: []int{0, 2}},
+			core.Withdraw{Seq: 1, Positions: []int{1}},
+			core.Withdraw{Seq: 1, Positions: []int{0, 2}},
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)

@@ -16,7 +16,7 @@ type Loop struct {
 	queue        readQueue
 	indexQueue   readQueue // for Member.indexReads
 	writing      int       // appends queued for the log writer and not yet completed
-	stalledTicks int       // ticks for which the log writer has had pending appends but completed none
+	stalledTicks int       // ticks for which the log writer has completed no pending append
 	applying     int       // applies queued for the applier and not yet completed
 	removedTicks int       // ticks since this member learned of its removal
 	settle       func()    // called when the incoming snapshot is installed; may be nil

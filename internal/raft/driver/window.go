@@ -151,7 +151,8 @@ func (l *Loop) observeLatency() {
 	if l.readBatching.completed(l.queue.id-uint64(l.core.InflightReads()), l.cfg.Now) {
 		l.floor.network.add(l.readBatching.latencies[0])
 	}
-	if l.indexBatching.completed(l.indexQueue.id-uint64(l.core.InflightIndexRequests()), l.cfg.Now) {
+	confirmed := l.indexQueue.id - uint64(l.core.InflightIndexRequests())
+	if l.indexBatching.completed(confirmed, l.cfg.Now) {
 		l.floor.network.add(l.indexBatching.latencies[0])
 	}
 }

@@ -132,7 +132,10 @@ func atLeader[Q, R any](
 // memberState implements State.
 type memberState struct{ Member }
 
-func (m memberState) LookUpLease(id lease.ID) (lease.Lease, bool) { return m.Store().LookUpLease(id) }
-func (m memberState) LeaseKeyCount(id lease.ID) int               { return m.Store().LeaseKeyCount(id) }
-func (m memberState) Applied() group.Index                        { return m.Store().Position().Index }
-func (memberState) Now() time.Time                                { return time.Now() }
+func (m memberState) LookUpLease(id lease.ID) (lease.Lease, bool) {
+	return m.Store().LookUpLease(id)
+}
+
+func (m memberState) LeaseKeyCount(id lease.ID) int { return m.Store().LeaseKeyCount(id) }
+func (m memberState) Applied() group.Index          { return m.Store().Position().Index }
+func (memberState) Now() time.Time                  { return time.Now() }

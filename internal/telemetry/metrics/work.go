@@ -183,7 +183,7 @@ func (w *work) collect(s sender) {
 		s.histogram(name, help, emptyHistogram)
 	}
 	for name, help := range map[string]string{
-		"etcd_disk_defrag_inflight":                 "Always 0: defragmentation blocks no requests.",
+		"etcd_disk_defrag_inflight":                 "Always 0: defragmentation does not block.",
 		"etcd_debugging_store_watchers":             "Always 0: Kvorum has no etcd v2 store.",
 		"etcd_grpc_proxy_cache_hits_total":          "Always 0: Kvorum has no gRPC proxy.",
 		"etcd_grpc_proxy_cache_keys_total":          "Always 0: Kvorum has no gRPC proxy.",

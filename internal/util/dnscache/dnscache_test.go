@@ -40,7 +40,8 @@ func TestRetriesOutlastASlowLookup(t *testing.T) {
 				cancel()
 			}
 			if len(got) != 1 || got[0] != address || time.Since(began) != after {
-				t.Fatalf("got %v after %v, want %s after %v", got, time.Since(began), address, after)
+				t.Fatalf("got %v after %v, want %s after %v", got, time.Since(began),
+					address, after)
 			}
 		}
 		want("192.0.2.1", server.delay)

@@ -35,7 +35,8 @@ var actions = map[string]need{
 	"kill": ofProcess, "stop": ofProcess, "pause": ofProcess, "resume": ofProcess,
 	"start": ofProcess, "mend": ofProcess,
 	"delay": ofNetwork, "jitter": ofNetwork, "loss": ofNetwork, "duplicate": ofNetwork,
-	"reorder": ofNetwork, "narrow": ofNetwork, "mute": ofNetwork, "deaf": ofNetwork, "cut": ofNetwork,
+	"reorder": ofNetwork, "narrow": ofNetwork, "mute": ofNetwork, "deaf": ofNetwork,
+	"cut":       ofNetwork,
 	"slow-disk": ofDisk, "stalled-disk": ofDisk, "full-disk": ofDisk, "sync-error": ofDisk,
 	"power": ofPower, "freeze": ofFreezer, "thaw": ofFreezer,
 }

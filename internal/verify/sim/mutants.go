@@ -239,8 +239,9 @@ var mutants = []*mutant{
 		seeds: 1000, unrenewed: true,
 	},
 	{
-		name: "unapplied-lease", rule: "R20", seeds: 100, tune: tuneForLeases, ignoreUnapplied: true,
-		bug: "a keep-alive misses a grant or revocation that only a follower has applied",
+		name: "unapplied-lease", rule: "R20", seeds: 100, tune: tuneForLeases,
+		ignoreUnapplied: true,
+		bug:             "a keep-alive misses a grant or revocation that only a follower has applied",
 	},
 	{
 		name: "eager-expiry", rule: "R19",
