@@ -60,5 +60,6 @@ func (m *Member) checkInitialData(other probeResult) error {
 	}
 	return fmt.Errorf("%q begins with different data than this member (%s, and %s): start all "+
 		"founders with the same data, or bootstrap one with --raft_bootstrap and let the others "+
-		"join it", other.hello.GetName(), other.initialData, m.initialData)
+		"join it (if only the snapshots differ, set Config.SkipDivergenceCheck)",
+		other.hello.GetName(), other.initialData, m.initialData)
 }

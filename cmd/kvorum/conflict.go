@@ -187,7 +187,7 @@ func (c *conflictCommand) setAside(
 	if err := dir.Close(); err != nil {
 		return err
 	}
-	own, err := history.Read(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
+	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
 	switch {
 	case isHost:
 		return usageErrorf("%s belongs to an application built on package host: see --help",

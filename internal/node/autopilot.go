@@ -102,7 +102,7 @@ func (e joiner) holdings(id datadir.Identity, damage error) (h autopilot.Holding
 	h.Intact = id.Complete && (errors.Is(damage, server.ErrWiped) ||
 		errors.Is(damage, server.ErrRemoved) || errors.Is(damage, server.ErrOutdated))
 	id.LogDir = cmp.Or(id.LogDir, s.LogDir) // the identity may be unreadable
-	if saved, err := history.Read(s.FS, id.LogPath(s.FS, s.DataDir)); err == nil {
+	if saved, err := history.ReadStopped(s.FS, id.LogPath(s.FS, s.DataDir)); err == nil {
 		h.History = &saved
 		h.Intact = h.Intact && (saved.HasEntries() || server.BeganWithKeys(id))
 	}

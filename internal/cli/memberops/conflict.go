@@ -18,7 +18,7 @@ type Side struct {
 	Endpoint string `json:"endpoint"`
 	Keys     int    `json:"keys"`
 	Revision int64  `json:"revision"`
-	// Term and Index identify the last committed entry, and ID the history. They are zero if unknown.
+	// Term and Index identify the last committed entry, and ID the history. They may be zero.
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 	ID    string `json:"history"`
@@ -34,12 +34,16 @@ type holder struct {
 	status   *Status // nil if the process is known only from the report of a peer
 }
 
-// conflicts reports whether the two histories conflict, or either process reports that they do
-// without evidence from a history.
+// conflicts reports whether the two histories conflict, or either process reports that they do. A
+// report can be about another process with the same member ID.
 func (h holder) conflicts(other holder) bool {
 	reports := func(by, of holder) bool {
 		return by.status != nil && slices.ContainsFunc(by.status.history.Conflicts,
-			func(c memberspb.Conflict) bool { return c.ID == of.id && c.Encoded == nil })
+			func(c memberspb.Conflict) bool {
+				reported, _ := history.Decode(c.Encoded)
+				return c.ID == of.id && (c.Encoded == nil || of.history.Shared(reported) >=
+					reported.Last().Index)
+			})
 	}
 	return h.history.Conflicts(other.history) || reports(h, other) || reports(other, h)
 }

@@ -209,7 +209,8 @@ func (s *Survey) addDirectory(path, name string) error {
 	case slices.Contains(r.State.Alarms, "CORRUPT of member "+r.Member):
 		source.fail(Unknown, errCorruptAlarm)
 	}
-	if h, err := history.Read(vfs.Default, dir.Identity.LogPath(vfs.Default, path)); err == nil {
+	logDir := dir.Identity.LogPath(vfs.Default, path)
+	if h, err := history.ReadStopped(vfs.Default, logDir); err == nil {
 		source.history = &h
 	}
 	if r.State != nil && r.Log != nil {

@@ -67,7 +67,11 @@ func (l *Loop) receive(from group.MemberID, messages []*raftpb.Message) error {
 
 // screen reports whether m may be passed to the Core.
 func (l *Loop) screen(from group.MemberID, m *raftpb.Message) bool {
-	accept, reply := l.history.Screen(from, m)
+	var term group.Term
+	if history.HasHistory(m) {
+		term = l.core.Status().Term
+	}
+	accept, reply := l.history.Screen(from, m, term)
 	if reply != nil {
 		l.cfg.Env.Send(from, []*raftpb.Message{reply})
 	}

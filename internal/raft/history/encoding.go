@@ -29,9 +29,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // term and the first index of an epoch are relative to the term and the last index of its
 // predecessor.
 //
-//	version=1 | committed | n | (term | first | last - first | ID) * n | CRC-32C (4, big-endian)
+//	version=1 | boot | committed | n | (term | first | last - first | ID) * n | CRC-32C (4, big-endian)
 func (h History) Encode() []byte {
-	b := binary.AppendUvarint([]byte{version}, uint64(h.Committed))
+	b := binary.AppendUvarint([]byte{version}, h.Boot)
+	b = binary.AppendUvarint(b, uint64(h.Committed))
 	b = binary.AppendUvarint(b, uint64(len(h.Epochs)))
 	var before Epoch
 	for _, e := range h.Epochs {
@@ -56,7 +57,7 @@ func Decode(b []byte) (h History, err error) {
 		return h, fmt.Errorf("%w history: unknown version or wrong checksum", group.ErrMalformed)
 	}
 	d := varint.Decoder{Rest: b[1:n]}
-	h.Committed = group.Index(d.Uint())
+	h.Boot, h.Committed = d.Uint(), group.Index(d.Uint())
 	var e Epoch
 	for range d.Count(MaxEpochs) {
 		e.Term += group.Term(d.Uint())

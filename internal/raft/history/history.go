@@ -36,6 +36,8 @@ type History struct {
 	Epochs []Epoch
 	// Committed is the highest index known to be committed.
 	Committed group.Index
+	// Boot is the boot number of the log when the History was taken.
+	Boot uint64
 }
 
 const (
@@ -77,19 +79,18 @@ func (h History) Conflicts(other History) bool {
 			return true // two leaders in one term
 		}
 	}
-	return h.lacksCommitted(other) || other.lacksCommitted(h)
+	return h.committed().contradicts(other.committed())
 }
 
-// lacksCommitted reports whether h lacks an entry that other has committed, although h has entries
-// of that term or a later one. Every leader has all entries committed in earlier terms.
-func (h History) lacksCommitted(other History) bool {
-	lastTerm := h.Last().Term
-	for _, c := range other.committed().Epochs {
-		if c.Term > lastTerm {
-			break // h is merely behind, and Raft replaces its uncommitted entries
-		}
+// contradicts reports whether h and other differ at some index. Terms never decrease within a log,
+// so that can be evident even if their known ranges do not overlap.
+//
+// An uncommitted entry may contradict a committed one, even of an earlier term (figure 8 of the Raft
+// paper). Only the log of the current leader never does.
+func (h History) contradicts(other History) bool {
+	for _, o := range other.Epochs {
 		for _, e := range h.Epochs {
-			if e.Term > c.Term && e.First <= c.Last || e.Term < c.Term && e.Last >= c.First {
+			if e.Term > o.Term && e.First <= o.Last || e.Term < o.Term && e.Last >= o.First {
 				return true
 			}
 		}
@@ -100,7 +101,7 @@ func (h History) lacksCommitted(other History) bool {
 // Contains reports whether h provably has every entry that other has committed. It is false if that
 // is unknown.
 func (h History) Contains(other History) bool {
-	return !h.Conflicts(other) && h.Shared(other) >= other.LastCommitted().Index
+	return !h.Conflicts(other) && h.committed().Shared(other) >= other.Committed
 }
 
 // Shared returns the index up to which both logs provably have the same entries. It is 0 for
@@ -144,7 +145,7 @@ func (h History) committed() History { return h.through(h.Committed) }
 
 // through returns a copy of h without the entries above index.
 func (h History) through(index group.Index) History {
-	out := History{Committed: min(h.Committed, index)}
+	out := History{Committed: min(h.Committed, index), Boot: h.Boot}
 	for _, e := range h.Epochs {
 		if e.First <= index {
 			e.Last = min(e.Last, index)
@@ -154,12 +155,26 @@ func (h History) through(index group.Index) History {
 	return out
 }
 
+// add records an entry, which replaces those at and above its index. It reports whether the entry
+// begins an epoch.
+func (h *History) add(entry Point) (begins bool) {
+	if entry.Index <= h.Last().Index {
+		*h = h.through(entry.Index - 1)
+	}
+	if n := len(h.Epochs); n > 0 && h.Epochs[n-1].Term == entry.Term {
+		h.Epochs[n-1].Last = entry.Index
+		return false
+	}
+	h.Epochs = append(h.Epochs, Epoch{Term: entry.Term, First: entry.Index, Last: entry.Index})
+	return true
+}
+
 // completedFrom returns h with the epochs and IDs that only other knows. The caller guarantees that
 // other describes the same entries up to the start of h's last epoch, and has no other leader for
 // that term. If the result would contradict itself, nothing is added.
 func (h History) completedFrom(other History) History {
 	last := h.lastEpoch()
-	out := History{Epochs: slices.Clone(h.Epochs), Committed: h.Committed}
+	out := History{Epochs: slices.Clone(h.Epochs), Committed: h.Committed, Boot: h.Boot}
 	for _, o := range other.Epochs {
 		i := slices.IndexFunc(out.Epochs, func(e Epoch) bool { return e.Term >= o.Term })
 		switch {

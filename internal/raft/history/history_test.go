@@ -1,14 +1,18 @@
 package history
 
 import (
+	"bytes"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -42,8 +46,16 @@ func TestR60Comparison(t *testing.T) {
 			contains: true, shared: 9,
 		},
 		"elected without a committed entry": {
-			a: of(9, e{2, 2, 9, 7}, e{4, 10, 10, 8}), b: of(10, e{2, 2, 10, 7}),
+			a: of(10, e{2, 2, 9, 7}, e{4, 10, 10, 8}), b: of(10, e{2, 2, 10, 7}),
 			conflict: true, shared: 9,
+		},
+		"an entry that was committed in a later term than its own": {
+			a: of(11, e{2, 2, 10, 7}, e{4, 11, 11, 8}), b: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 9}),
+			contains: true, shared: 9,
+		},
+		"the same, with more uncommitted entries of an earlier term": {
+			a: of(11, e{2, 2, 9, 7}, e{3, 10, 10, 8}, e{6, 11, 11, 4}),
+			b: of(9, e{2, 2, 12, 7}, e{5, 13, 13, 9}), contains: true, shared: 9,
 		},
 		"two leaders in one term": {
 			a: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 8}), b: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 9}),
@@ -60,7 +72,8 @@ func TestR60Comparison(t *testing.T) {
 			a: of(9, e{2, 2, 4, 0}, e{3, 5, 9, 0}), b: of(7, e{2, 2, 7, 0}), conflict: true,
 		},
 		"the entries in between are forgotten": {
-			a: of(900, e{2, 2, 9, 7}, e{40, 800, 900, 8}), b: of(50, e{2, 2, 9, 7}, e{5, 10, 50, 9}),
+			a:      of(900, e{2, 2, 9, 7}, e{40, 800, 900, 8}),
+			b:      of(50, e{2, 2, 9, 7}, e{5, 10, 50, 9}),
 			shared: 9,
 		},
 	} {
@@ -79,8 +92,25 @@ func entries(term, first, last uint64) (out []*raftpb.Entry) {
 	return out
 }
 
+// TestLeaderMustHaveCommittedEntries screens a leader that has not committed its own entry yet.
+func TestLeaderMustHaveCommittedEntries(t *testing.T) {
+	for term, accept := range map[group.Term]bool{2: false, 3: false, 4: true} {
+		tracker := NewTracker(Config{
+			History: of(10, e{2, 2, 10, 7}), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		})
+		m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), Term: new(uint64(3))}
+		NewTracker(Config{History: of(9, e{2, 2, 9, 7}, e{3, 10, 10, 8})}).Stamp(1, m)
+		// In term 4, the sender is a deposed leader, which Raft rejects by itself.
+		if got, _ := tracker.Screen(2, m, term); got != accept ||
+			(len(tracker.Conflicts()) == 0) != accept {
+			t.Errorf("in term %d: accepted %t, conflicts %v", term, got, tracker.Conflicts())
+		}
+	}
+}
+
 func TestRecover(t *testing.T) {
-	log, err := raftlog.Create(raftlog.Options{FS: vfs.NewMem(), Dir: "log", SegmentSizeBytes: 4096},
+	fs := vfs.NewMem()
+	log, err := raftlog.Create(raftlog.Options{FS: fs, Dir: "log", SegmentSizeBytes: 4096},
 		raftlog.Snapshot{Index: 15, Term: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -108,13 +138,26 @@ func TestRecover(t *testing.T) {
 		"uncommitted before a snapshot": {
 			new(of(4, e{2, 2, 90, 7})), of(18, e{2, 2, 4, 7}, e{3, 15, 20, 0}, e{5, 21, 30, 0}),
 		},
+		"an older release has run since": {
+			&History{Epochs: []Epoch{{3, 10, 25, 8}}, Committed: 11, Boot: 7},
+			of(16, e{3, 10, 20, 8}, e{5, 21, 30, 0}),
+		},
 		"of another log": {
 			new(of(90, e{2, 2, 90, 7})), of(16, e{3, 15, 20, 0}, e{5, 21, 30, 0}),
 		},
 	} {
+		c.want.Boot = log.Boot()
 		if got, err := Recover(log, 16, c.saved); err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: got %v, %v; want %v", name, got.Epochs, err, c.want.Epochs)
 		}
+	}
+	stale := of(11, e{2, 2, 9, 7}, e{3, 10, 11, 8}) // as a killed member leaves it
+	if err := durable.Replace(fs, "log/"+File, bytes.NewReader(stale.Encode())); err != nil {
+		t.Fatal(err)
+	}
+	want := of(18, e{2, 2, 9, 7}, e{3, 10, 20, 8}, e{5, 21, 30, 0})
+	if got, err := ReadStopped(fs, "log"); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("a stopped member has %v up to %d, %v", got.Epochs, got.Committed, err)
 	}
 }
 

@@ -102,10 +102,10 @@ func needsHistory(t raftpb.MessageType) bool {
 // before such a message is screened, or they could be attributed to its sender.
 func HasHistory(m *raftpb.Message) bool { return len(m.GetResponses()) > 0 }
 
-// Screen reports whether a message may be passed to Raft (invariant R60). If the sender lacks this
-// member's History, it also returns a message to send back.
+// Screen reports whether a message may be passed to Raft (invariant R60). term is this member's
+// current term. If the sender lacks this member's History, it also returns a message to send back.
 func (t *Tracker) Screen(
-	from group.MemberID, m *raftpb.Message,
+	from group.MemberID, m *raftpb.Message, term group.Term,
 ) (accept bool, reply *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -113,7 +113,7 @@ func (t *Tracker) Screen(
 	p.stamp, p.older = m.GetVote(), m.GetVote() == 0
 	switch {
 	case HasHistory(m):
-		accept = t.screenHistoryLocked(from, m)
+		accept = t.screenHistoryLocked(from, m, term)
 	case p.older:
 		accept = true
 	default:
@@ -129,18 +129,21 @@ func (t *Tracker) Screen(
 	}
 }
 
-func (t *Tracker) screenHistoryLocked(from group.MemberID, m *raftpb.Message) (accept bool) {
+func (t *Tracker) screenHistoryLocked(
+	from group.MemberID, m *raftpb.Message, term group.Term,
+) (accept bool) {
 	theirs, err := Decode(m.GetResponses()[0].GetContext())
 	if err != nil {
 		t.cfg.Logger.Warn("dropped an invalid Raft message", "from", from.String(), "error", err)
 		return false
 	}
-	if t.compareLocked(from, theirs) != nil {
+	kind := m.GetType()
+	leads := group.Term(m.GetTerm()) >= term &&
+		(kind == raftpb.MsgApp || kind == raftpb.MsgHeartbeat || kind == raftpb.MsgSnap)
+	if t.compareLocked(from, theirs, leads) != nil {
 		return false
 	}
-	t.peers[from].committed = theirs.LastCommitted()
-	switch m.GetType() {
-	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+	if t.peers[from].committed = theirs.LastCommitted(); leads {
 		if t.leader = theirs; t.learnLocked() {
 			t.saveLocked()
 		}
@@ -153,12 +156,15 @@ func (t *Tracker) screenHistoryLocked(from group.MemberID, m *raftpb.Message) (a
 func (t *Tracker) Compare(from group.MemberID, theirs History) *Conflict {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.compareLocked(from, theirs)
+	return t.compareLocked(from, theirs, false)
 }
 
-func (t *Tracker) compareLocked(from group.MemberID, theirs History) *Conflict {
+// compareLocked implements Compare. leads is set if Raft would follow the peer as its leader. Even
+// the peer's uncommitted entries must then agree with those that this member has committed.
+func (t *Tracker) compareLocked(from group.MemberID, theirs History, leads bool) *Conflict {
 	p := t.peerLocked(from)
-	if !t.own.Conflicts(theirs) {
+	overwrites := leads && theirs.contradicts(t.own.committed())
+	if !overwrites && !t.own.Conflicts(theirs) {
 		return nil // an earlier conflict times out, since two processes may use this ID
 	}
 	c := &Conflict{Peer: from, Local: t.own.through(t.own.Last().Index), Remote: theirs}

@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Log is the part of a Raft log from which its History is recovered.
 type Log interface {
+	Boot() uint64
 	HardState() *raftpb.HardState
 	Term(index uint64) (uint64, error)
 	FirstIndex() (uint64, error)
@@ -28,14 +31,57 @@ func Recover(log Log, applied group.Index, saved *History) (History, error) {
 	if err != nil {
 		return h, fmt.Errorf("failed to read the terms of the Raft log: %w", err)
 	}
-	h.Committed = min(applied, h.Last().Index)
-	if saved == nil || len(h.Epochs) == 0 || h.lacksCommitted(*saved) {
-		h.trim()
-		return h, nil
+	h.Committed, h.Boot = min(applied, h.Last().Index), log.Boot()
+	return h.merge(saved, log.Boot()-1, group.Index(log.HardState().GetCommit())), nil
+}
+
+// ReadStopped is like Read, but adds what the log has received since, as far as it is readable. The
+// member must not be running.
+func ReadStopped(fs vfs.FS, logDir string) (History, error) {
+	saved, err := Read(fs, logDir)
+	if err != nil {
+		return saved, err
 	}
-	// The stored commit index is used only with a saved History, because that of an older release
-	// can cover the remains of a torn write.
-	h.Committed = max(h.Committed, min(group.Index(log.HardState().GetCommit()), h.Last().Index))
+	var h History
+	var stored group.Index
+	// Corruption only ends the scan. The caller has other means to report it.
+	_ = raftlog.Inspect(fs, logDir, func(r raftlog.Record) error {
+		at := Point{group.Term(r.Term), group.Index(r.Index)}
+		switch r.Type {
+		case "entry":
+			h.add(at)
+		case "snapshot":
+			if e, found := h.find(at.Term); !found || e.Last < at.Index {
+				h.Epochs = nil
+				h.add(at)
+			}
+		case "checkpoint":
+			if stored = group.Index(r.Commit); len(h.Epochs) == 0 && at.Index != 0 {
+				h.add(Point{group.Term(r.LastTerm), at.Index})
+			}
+		case "hardstate":
+			stored = group.Index(r.Commit)
+		}
+		return nil
+	})
+	// Overestimating the commit index is harmless here: it only makes a proof fail.
+	if h = h.merge(&saved, saved.Boot, stored); h.Committed < saved.Committed {
+		return saved, nil
+	}
+	return h, nil
+}
+
+// merge completes the epochs of a log. stored is the log's commit index, and boot the last boot that
+// may have written it. It counts only if that boot has saved a History, because the commit index of
+// an older release can cover the remains of a torn write.
+func (h History) merge(saved *History, boot uint64, stored group.Index) History {
+	if saved == nil || len(h.Epochs) == 0 || h.committed().contradicts(saved.committed()) {
+		h.trim()
+		return h
+	}
+	if saved.Boot == boot {
+		h.Committed = max(h.Committed, min(stored, h.Last().Index))
+	}
 	known := saved.committed()
 	for i := range h.Epochs {
 		e := &h.Epochs[i]
@@ -49,7 +95,7 @@ func Recover(log Log, applied group.Index, saved *History) (History, error) {
 	known.Epochs = slices.DeleteFunc(known.Epochs, func(e Epoch) bool {
 		return e.Term > h.Epochs[0].Term
 	})
-	return h.completedFrom(known), nil
+	return h.completedFrom(known)
 }
 
 // scan returns the epochs that a log shows, beginning with the entry before its first one.

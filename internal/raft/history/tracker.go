@@ -74,20 +74,11 @@ func (t *Tracker) Appended(entries []*raftpb.Entry, leading group.Term) {
 	defer t.mu.Unlock()
 	t.attachment = nil
 	before := t.own.lastEpoch()
-	if first := group.Index(entries[0].GetIndex()); first <= before.Last {
-		t.own = t.own.through(first - 1)
-	}
-	for _, entry := range entries {
-		term, index := group.Term(entry.GetTerm()), group.Index(entry.GetIndex())
-		if n := len(t.own.Epochs); n > 0 && t.own.Epochs[n-1].Term == term {
-			t.own.Epochs[n-1].Last = index
-			continue
+	for _, e := range entries {
+		entry := Point{group.Term(e.GetTerm()), group.Index(e.GetIndex())}
+		if t.own.add(entry) && entry.Term == leading {
+			t.own.Epochs[len(t.own.Epochs)-1].ID = newID()
 		}
-		e := Epoch{Term: term, First: index, Last: index}
-		if term == leading {
-			e.ID = newID()
-		}
-		t.own.Epochs = append(t.own.Epochs, e)
 	}
 	if t.own.lastEpoch().Term != before.Term {
 		t.own.trim()
@@ -103,6 +94,7 @@ func (t *Tracker) Installed(at Point) {
 	committed := t.own.committed()
 	t.own = History{
 		Epochs: []Epoch{{Term: at.Term, First: at.Index, Last: at.Index}}, Committed: at.Index,
+		Boot: committed.Boot,
 	}.completedFrom(committed)
 	t.learnLocked()
 	t.saveLocked()

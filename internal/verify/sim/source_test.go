@@ -26,8 +26,8 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "one-history", rule: "R60", seeds: 300, mistakes: true,
 		bug:  "histories are never found to conflict, as in release 0.2.0",
-		file: "../history/peers.go", old: "if !t.own.Conflicts(theirs) {",
-		new: "if BUG || !t.own.Conflicts(theirs) {",
+		file: "../history/peers.go", old: "if !overwrites && !t.own",
+		new: "if BUG || !overwrites && !t.own",
 	},
 	{
 		name: "same-term", rule: "R60", seeds: 1000, mistakes: true,
@@ -60,8 +60,8 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "unproven-replacement", rule: "R65", seeds: 300, mistakes: true,
 		bug:  "a history counts as contained as soon as it does not conflict",
-		file: "../history/history.go", old: "h.Shared(other) >= other.LastCommitted().Index",
-		new: "(BUG || h.Shared(other) >= other.LastCommitted().Index)",
+		file: "../history/history.go", old: "h.committed().Shared(other) >= other.Committed",
+		new: "(BUG || h.committed().Shared(other) >= other.Committed)",
 	},
 	{
 		name: "early-cut", rule: "R3", bug: "the log is truncated beyond the state machine's durable index",
