@@ -32,7 +32,8 @@ func TestR60EarlierInstallationKeepsItsData(t *testing.T) {
 			t.Errorf("the new group has the sum %d", sum)
 		}
 		if old.Err() != nil || old.state.Sum != 20 || old.Leadership().Leader != 0 {
-			t.Errorf("the old member has the sum %d, %+v, %v", old.state.Sum, old.Status(), old.Err())
+			t.Errorf("the old member has the sum %d, %+v, %v", old.state.Sum, old.Status(),
+				old.Err())
 		}
 		for _, n := range g.nodes[:2] {
 			if c := n.Conflicts(); len(c) != 1 || c[0].Peer != old.id || c[0].Shared != 0 {

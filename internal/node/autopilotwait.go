@@ -115,7 +115,8 @@ func (w *waiter) handle(poll autopilot.Poll) autopilot.Request {
 	if poll.Started {
 		w.markPolled()
 	}
-	if err := w.holdings.Check(poll.History); err != nil && (poll.Cluster != 0 || poll.Grant != nil) {
+	fromCluster := poll.Cluster != 0 || poll.Grant != nil
+	if err := w.holdings.Check(poll.History); err != nil && fromCluster {
 		// The request is withheld, so that not even an older release can grant it.
 		w.decide(autopilot.Poll{Refusal: err.Error()})
 		return autopilot.Request{Unproven: err.Error(), History: w.holdings.History}

@@ -82,7 +82,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
 	case chosen != nil && len(s.conflicting(chosen)) > 0:
-		return nil, fmt.Errorf("%s and %s have conflicting histories, so neither is the newer one: "+
+		return nil, fmt.Errorf("%s and %s have conflicting histories, so neither is newer: "+
 			"compare them with \"kvorum conflict\", and select a source with --from", chosen.Name,
 			strings.Join(s.conflicting(chosen), ", "))
 	case 2*len(alive) > voters && voters > 0 && chosen.State != Restorable:

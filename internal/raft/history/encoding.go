@@ -29,7 +29,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // term and the first index of an epoch are relative to the term and the last index of its
 // predecessor.
 //
-//	version=1 | boot | committed | n | (term | first | last - first | ID) * n | CRC-32C (4, big-endian)
+//	version=1 | boot | committed | n | (term | first | last - first | ID) * n | CRC-32C
 func (h History) Encode() []byte {
 	b := binary.AppendUvarint([]byte{version}, h.Boot)
 	b = binary.AppendUvarint(b, uint64(h.Committed))

@@ -85,8 +85,8 @@ func (h History) Conflicts(other History) bool {
 // contradicts reports whether h and other differ at some index. Terms never decrease within a log,
 // so that can be evident even if their known ranges do not overlap.
 //
-// An uncommitted entry may contradict a committed one, even of an earlier term (figure 8 of the Raft
-// paper). Only the log of the current leader never does.
+// An uncommitted entry may contradict a committed one, even of an earlier term (figure 8 of the
+// Raft paper). Only the log of the current leader never does.
 func (h History) contradicts(other History) bool {
 	for _, o := range other.Epochs {
 		for _, e := range h.Epochs {

@@ -71,9 +71,9 @@ func ReadStopped(fs vfs.FS, logDir string) (History, error) {
 	return h, nil
 }
 
-// merge completes the epochs of a log. stored is the log's commit index, and boot the last boot that
-// may have written it. It counts only if that boot has saved a History, because the commit index of
-// an older release can cover the remains of a torn write.
+// merge completes the epochs of a log. stored is the log's commit index, and boot the last boot
+// that may have written it. It counts only if that boot has saved a History, because the commit
+// index of an older release can cover the remains of a torn write.
 func (h History) merge(saved *History, boot uint64, stored group.Index) History {
 	if saved == nil || len(h.Epochs) == 0 || h.committed().contradicts(saved.committed()) {
 		h.trim()

@@ -219,7 +219,8 @@ func (s *site) run(steps []mistake) {
 	for _, m := range slices.Concat(
 		[]mistake{{kind: mistakeStart, machines: all, then: 3 * time.Second}}, steps,
 		[]mistake{
-			{kind: mistakeHeal, machines: all}, {kind: mistakeStart, machines: all, then: settleTime},
+			{kind: mistakeHeal, machines: all},
+			{kind: mistakeStart, machines: all, then: settleTime},
 		},
 	) {
 		s.log.Debug("step", "at", s.now, "step", m.String())

@@ -3,7 +3,9 @@ package sim
 import "testing"
 
 func TestMistakes(t *testing.T) {
-	r := mustRun(t, Options{Seed: 1, Count: 100, Mistakes: true, VerifyReplay: true, KeepGoing: true})
+	r := mustRun(t, Options{
+		Seed: 1, Count: 100, Mistakes: true, VerifyReplay: true, KeepGoing: true,
+	})
 	for _, v := range r.Violations {
 		t.Errorf("seed %d: %s", v.Seed, v.Violation)
 	}

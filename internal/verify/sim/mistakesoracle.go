@@ -83,7 +83,9 @@ func (o *oracle) keys(p *process) (keys []string) {
 	if err != nil {
 		o.s.fail("failed to read the state of member %s: %w", p.id, err)
 	}
-	slices.SortFunc(kvs, func(a, b history.KV) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
+	slices.SortFunc(kvs, func(a, b history.KV) int {
+		return cmp.Compare(a.ModRevision, b.ModRevision)
+	})
 	for _, kv := range kvs {
 		keys = append(keys, kv.Key)
 	}
