@@ -81,8 +81,8 @@ func TestRecoveryCopiesOnlyClosedDatabases(t *testing.T) {
 	}
 	_, err := restore.Recovery{
 		FS: &copyWatcher{FS: fs}, DataDir: "d", SourceDir: "d", Lineage: "l", Stamp: "s",
-		Fatal: func(err error) { t.Error(err) }, Fence: func(*store.WitnessSetting) {},
-		Step: func(string) {},
+		Fatal: func(err error) { t.Error(err) }, Step: func(string) {},
+		Fence: func(*store.WitnessSetting) error { return nil },
 	}.Run(t.Context())
 	if err != nil {
 		t.Error(err)
