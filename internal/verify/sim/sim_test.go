@@ -121,15 +121,14 @@ func TestReplay(t *testing.T) {
 // recordedSeeds holds a seed that catches each mutant whose search is slow. A change to the
 // simulator or to the code under test can outdate a seed, which costs time but fails no test.
 var recordedSeeds = map[string]uint64{
-	"late-own-vote":          59,
-	"forgotten-vote":         30,
-	"early-promotion":        175,
-	"eager-expiry":           15,
-	"unasked-apply":          10,
-	"leader-commit-read":     23,
-	"witness-unengaged-read": 590,
-	"witness-stale-mark":     87,
-	"witness-early-start":    35,
+	"late-own-vote":       59,
+	"forgotten-vote":      30,
+	"early-promotion":     175,
+	"eager-expiry":        15,
+	"unasked-apply":       10,
+	"leader-commit-read":  23,
+	"witness-stale-mark":  87,
+	"witness-early-start": 35,
 }
 
 // mustCatch returns a run among o's seeds that catches a mutant. It tries the recorded seed first.
