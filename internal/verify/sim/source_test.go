@@ -52,7 +52,7 @@ var sourceMutants = []sourceMutant{
 		new: "if BUG || c.missing.index == 0 {",
 	},
 	{
-		name: "reused-boot", rule: "R62", seeds: 3000, mistakes: true,
+		name: "lost-boot", rule: "R62", seeds: 3000, mistakes: true,
 		bug:  "a reverted member takes the batches of a lost boot for its own",
 		file: "history.go", old: "if err := l.checkBootUnused(a.Entries()); err != nil {",
 		new: "if err := l.checkBootUnused(a.Entries()); !BUG && err != nil {",
