@@ -8,7 +8,7 @@ import (
 )
 
 // historyField is a field that Kvorum adds to etcd's StatusResponse. It holds History as JSON.
-const historyField protowire.Number = 140
+const historyField protowire.Number = 141
 
 // History identifies the data of the responding member, and lists the peers with other data.
 type History struct {

@@ -92,8 +92,8 @@ var groups = []struct{ title, commands string }{
 	{"Cluster Administration Commands:",
 		"status top member witness leader move-leader raftadmin alarm quota user role auth"},
 	{"Maintenance, Backup and Migration Commands:",
-		"compact defrag hashkv snapshot import archive restore recover inspect forget-etcd " +
-			"rollback-to-etcd migrate"},
+		"compact defrag hashkv snapshot import archive restore recover conflict inspect " +
+			"forget-etcd rollback-to-etcd migrate"},
 	{"Testing Commands:", "check hammer sim"},
 }
 

@@ -189,7 +189,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	}
 	t.Cleanup(func() { _ = st.Close() })
 	m := &fakeMember{store: st, leader: testMember, role: replica.Leader, done: make(chan struct{})}
-	s.store, s.member = st, m
+	s.store, s.member, s.transport = st, m, connections{}
 	if s.witness, err = s.newWitnessGroup(); err != nil {
 		t.Fatal(err)
 	}

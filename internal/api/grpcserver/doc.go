@@ -19,7 +19,7 @@
 //	runStream    one per stream, unless Config.Inline serves it; exits when the handler returns
 //	runExchange  one per non-gRPC request; exits when the handler returns
 //	reclaim      at most one per second and budget; exits after visiting all connections
-//	evictStalled at most one; exits after visiting all connections
+//	evictStalled at most one; exits after visiting all connections once or twice
 //
 // Invariant: conn.mu guards all state of a connection except the reading half of its Framer. It is
 // never held while writing to the network or running a handler. Only the functions in

@@ -171,14 +171,26 @@ func (c *conn) admitsBacklog(st *stream, n int) bool {
 }
 
 // evictStalled resets streams whose clients have not read for a fifth of StallTimeout, until the
-// unsent responses fill at most half of their budget.
+// unsent responses fill at most half of their budget. Streams that have only just stalled get that
+// time too, and are then reset without waiting for another client to need the memory.
 func (s *Server) evictStalled() {
 	defer s.evicting.Store(false)
+	if s.resetStalledStreams(); s.backlog.Used() <= s.backlog.Limit()/4*3 {
+		return
+	}
+	select {
+	case <-time.After(s.cfg.StallTimeout / 5):
+		s.resetStalledStreams()
+	case <-s.ctx.Done():
+	}
+}
+
+func (s *Server) resetStalledStreams() {
 	for _, c := range s.connections() {
 		c.mu.Lock()
 		for _, st := range c.streams {
 			if st.method != nil && st.method.stream != nil && len(st.waiting) > 0 &&
-				time.Since(st.progressAt) > s.cfg.StallTimeout/5 &&
+				time.Since(st.progressAt) >= s.cfg.StallTimeout/5 &&
 				s.backlog.Used() > s.backlog.Limit()/2 {
 				c.reset(st.id, http2.ErrCodeInternal)
 				c.flushSoon()

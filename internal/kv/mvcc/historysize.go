@@ -1,7 +1,7 @@
 package mvcc
 
 import (
-	"math/rand/v2"
+	"math/bits"
 	"sort"
 )
 
@@ -39,9 +39,10 @@ func (s *State) SampleHistory(n int) (keys []string, bytesEach int64) {
 	if first == g.total {
 		return nil, 0
 	}
-	random := rand.New(rand.NewPCG(uint64(first), uint64(g.total)))
-	for range n {
-		offset := first + random.Int64N(g.total-first)
+	for k := range uint64(n) {
+		// Multiples of the golden ratio spread evenly, and follow no period of the workload.
+		share, _ := bits.Mul64((k+1)*0x9e3779b97f4a7c15, uint64(g.total-first))
+		offset := first + int64(share)
 		block := g.blocks[sort.Search(len(g.blocks), func(i int) bool {
 			return g.blocks[i][len(g.blocks[i])-1].total > offset
 		})]

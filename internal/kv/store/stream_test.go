@@ -125,7 +125,7 @@ func TestStageRejectsWhatInstallCouldNotOpen(t *testing.T) {
 		want       error
 		pos        group.Position
 	}{
-		"a newer format":       {metaFormat, "\x03", ErrNewerFormat, pos},
+		"a newer format":       {metaFormat, newerFormat, ErrNewerFormat, pos},
 		"no format":            {metaFormat, "", ErrNewerFormat, pos},
 		"a malformed position": {metaPosition, "\x09", ErrDamaged, pos},
 		"a position of another entry": {metaPosition, string(otherPos.Encode()), ErrDamaged,
@@ -399,7 +399,7 @@ func TestOpenErrors(t *testing.T) {
 		want     error
 		wantText string
 	}{
-		"newer format": {set(metaFormat, "\x03"), ErrNewerFormat, "run the newer Kvorum version"},
+		"newer format": {set(metaFormat, newerFormat), ErrNewerFormat, "run the newer Kvorum"},
 		"no format":    {set(metaFormat, ""), ErrDamaged, testDir},
 		"no position":  {set(metaPosition, ""), ErrDamaged, testDir},
 		"position":     {set(metaPosition, "\x01\x02"), ErrDamaged, testDir},
@@ -464,3 +464,6 @@ func TestDecodePointer(t *testing.T) {
 func signed(line string) []byte {
 	return fmt.Appendf(nil, "%s\ncrc32c=%x\n", line, sum([]byte(line+"\n")))
 }
+
+// newerFormat is the format record of the next feature level.
+var newerFormat = string(formatRecord(MaxFeatureLevel + 1))

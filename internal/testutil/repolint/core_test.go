@@ -40,9 +40,10 @@ var coreAllowed = map[string]string{
 		"only readers request",
 	"internal/kv/store/prune.go select": "wakes and stops the pruner, which a " +
 		"deterministic store does not run",
-	"internal/kv/store/prune.go time.Now":   "paces the pruner",
-	"internal/kv/store/prune.go time.Since": "paces the pruner",
-	"internal/kv/store/prune.go time.After": "paces the pruner",
+	"internal/kv/store/prune.go time.Now":       "paces the pruner",
+	"internal/kv/store/prune.go time.Since":     "paces the pruner",
+	"internal/kv/store/prune.go time.NewTicker": "waits for the pruner",
+	"internal/kv/store/prune.go time.After":     "paces the pruner",
 }
 
 // violation is one use of a forbidden construct.

@@ -241,7 +241,7 @@ var mutants = []*mutant{
 	{
 		name: "unapplied-lease", rule: "R20", seeds: 100, tune: tuneForLeases,
 		ignoreUnapplied: true,
-		bug:             "a keep-alive misses a grant or revocation that only a follower has applied",
+		bug:             "a keep-alive misses a lease change that only a follower has applied",
 	},
 	{
 		name: "eager-expiry", rule: "R19",
