@@ -141,7 +141,7 @@ func (c *checker) run(disturb func(applied int) error) (err error) {
 func timestamp(n int) time.Time { return time.Date(2030, 1, 1, 0, 0, n, 0, time.UTC) }
 
 func (c *checker) errorAt(n int, err error) error {
-	return fmt.Errorf("method Commands[%d] (%.100q): %w", n, c.Commands[n], err)
+	return fmt.Errorf("at Commands[%d] (%.100q): %w", n, c.Commands[n], err)
 }
 
 // compare checks the effects of command n, and the state after it, against the first run.
