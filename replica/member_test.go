@@ -281,14 +281,14 @@ func TestWithoutQuorum(t *testing.T) {
 		if got := add(t, g.leader(old.id), 1); got != 1 {
 			t.Errorf("sum at the majority is %d", got)
 		}
-		// The request with an unknown outcome is applied after the member reconnects. The rejected
-		// one never is.
+		// The member does not retry the request with an unknown outcome, whose caller is gone. The
+		// rejected one was never proposed.
 		g.net.Isolate(old.id, false)
 		for old.Leadership().Leader == 0 {
 			time.Sleep(time.Second)
 		}
-		if got := add(t, old, 1); got != 1002 {
-			t.Errorf("sum is %d, want 1 + 1 and the unknown 1000", got)
+		if got := add(t, old, 1); got != 2 {
+			t.Errorf("sum is %d, want 1 + 1", got)
 		}
 	})
 }

@@ -179,6 +179,11 @@ func (c *conflictCommand) setAside(
 			"its other members, or stop it and run \"kvorum recover --from %[1]s\" with its flags",
 			c.keep)
 	}
+	if kept, _ := datadir.ListKept(vfs.Default, c.dataDir, ""); len(kept) > 0 &&
+		!datadir.Started(vfs.Default, c.dataDir) {
+		return usageErrorf("the data in %s has already been moved to %s: let the member rejoin",
+			c.dataDir, kept[len(kept)-1].Paths[0])
+	}
 	dir, err := inspect.OpenStopped(c.dataDir)
 	if err != nil {
 		return err

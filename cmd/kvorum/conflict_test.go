@@ -88,6 +88,7 @@ func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
 			expect(t, exitUsage, a.command("conflict", "--keep=a", "--yes",
 				"--data-dir="+filepath.Join(shelf, "new-c")), "has no conflict with it")
 			expect(t, 0, append(keep, "--yes"), "kvorum member replace")
+			expect(t, exitUsage, append(keep, "--yes"), "has already been moved")
 			kept, _ := filepath.Glob(filepath.Join(dirC, ".autopilot", "conflict-*"))
 			if len(kept) != 1 {
 				t.Fatalf("the kept files are %q", kept)
@@ -138,8 +139,12 @@ func TestLateMountIsNotWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitResult(t, 0, a.command("put", "accidental", "1"), "")
-	err := errors.Join(os.Rename(data, filepath.Join(dir, "root")), os.Rename(volume, data),
-		empty.Process.Signal(os.Interrupt))
+	err := errors.Join(os.Rename(data, filepath.Join(dir, "root")), os.Rename(volume, data))
+	// The member exits by itself if it needs a new file first.
+	if r := runLine(t, "", "status", "--endpoints="+a.client); r.status == 0 {
+		t.Errorf("the status after the mount is %v", r)
+	}
+	_ = empty.Process.Signal(os.Interrupt)
 	if _ = empty.Wait(); err != nil {
 		t.Fatal(err)
 	}

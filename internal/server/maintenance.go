@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -92,6 +93,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	}
 	if used, limit, _ := s.memory.Streams.Usage(); used >= limit {
 		resp.Errors = append(resp.Errors, "all stream slots are in use: new streams are rejected")
+	}
+	if err := durable.CheckPinned(s.cfg.FS); err != nil {
+		resp.Errors = append(resp.Errors, err.Error())
 	}
 	s.addAuditStatus(resp)
 	for _, a := range s.ActiveAlarms() {

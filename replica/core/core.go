@@ -266,7 +266,9 @@ func (c *Core) guarded(f func() error) (err error) {
 		if p := recover(); p != nil && c.blank {
 			err = fmt.Errorf("%w (%v)", ErrWiped, p)
 		} else if p != nil && c.inHeartbeat { // its commit index is beyond the end of the log
-			err = fmt.Errorf("%w: Raft panicked: %v", ErrLogMismatch, p)
+			err = fmt.Errorf("%w: this member lacks entries that it has acknowledged, so its disk "+
+				"is an old copy: replace the member, for example with \"kvorum member replace\" "+
+				"(Raft reports: %v)", ErrLogMismatch, p)
 		} else if p != nil {
 			err = fmt.Errorf("%w: Raft panicked: %v", ErrBroken, p)
 		}

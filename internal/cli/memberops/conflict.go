@@ -48,6 +48,11 @@ func (h holder) conflicts(other holder) bool {
 	return h.history.Conflicts(other.history) || reports(h, other) || reports(other, h)
 }
 
+func (s Status) conflictsWith(id string) bool {
+	return s.history != nil && slices.ContainsFunc(s.history.Conflicts,
+		func(c memberspb.Conflict) bool { return c.ID == id })
+}
+
 // conflictErrors returns the entries of Status.Errors for the conflicts that a member reports.
 func conflictErrors(h memberspb.History) (texts []string) {
 	for _, c := range h.Conflicts {

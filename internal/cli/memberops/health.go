@@ -66,7 +66,8 @@ func (s Status) votes() bool { return s.Role != "unknown" && s.Role != "learner"
 // followers do not need one until the leader fails.
 func unreachablePeers(row Status, rows []Status) (names []string) {
 	for _, peer := range rows {
-		if row.votes() && peer.votes() && slices.Contains(row.disconnected, peer.ID) {
+		if row.votes() && peer.votes() && slices.Contains(row.disconnected, peer.ID) &&
+			!row.conflictsWith(peer.ID) {
 			names = append(names, Name(peer.Name))
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // keptDir holds the files of members that autopilot replaced, one subdirectory for each
@@ -38,11 +40,13 @@ func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
 		{d.StatePath(), stateDir, all},
 		{d.LogPath(), logDir, all},
 		{d.home, "", func(n string) bool { return strings.HasPrefix(n, bootstrapFile) }},
-		{d.home, "", func(n string) bool { return n == identityFile }},
 	} {
 		if err := d.keepFiles(step.from, name, step.to, step.selects); err != nil {
 			return "", fmt.Errorf("failed to move the files in %s to %s: %w", step.from, kept, err)
 		}
+	}
+	if err := d.keepIdentity(kept, name); err != nil {
+		return "", fmt.Errorf("failed to move the identity in %s to %s: %w", d.home, kept, err)
 	}
 	for _, root := range d.keptRoots() {
 		chownLike(fs, path, fs.PathDir(root), keptDir) // an operator may have run this as root
@@ -53,6 +57,25 @@ func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
 		}
 	}
 	return "", nil
+}
+
+// keepIdentity moves the identity file. The kept one names the kept Raft log instead of the
+// --wal-dir, which the next member uses.
+func (d *Dir) keepIdentity(kept, name string) error {
+	id, err := d.Read()
+	if err != nil || id.LogDir == "" {
+		return d.keepFiles(d.home, name, "", func(n string) bool { return n == identityFile })
+	}
+	if id.LogDir = d.fs.PathJoin(d.LogPath(), keptDir, name); absent(d.fs, id.LogDir) {
+		id.LogDir = ""
+	}
+	if err := durable.MakeDir(d.fs, kept); err != nil {
+		return err
+	}
+	if err := flat(d.fs, kept).Write(id); err != nil {
+		return err
+	}
+	return errors.Join(d.fs.Remove(d.join(identityFile)), durable.SyncDir(d.fs, d.home))
 }
 
 // keepFiles moves the selected entries of from, which may itself be a mount point.
@@ -72,7 +95,11 @@ func (d *Dir) keepFiles(from, name, to string, selects func(string) bool) error 
 		file := d.fs.PathJoin(from, n)
 		err := Move(d.fs, file, d.fs.PathJoin(d.path, keptDir, name, to, n))
 		if errors.Is(err, syscall.EXDEV) {
-			err = Move(d.fs, file, d.fs.PathJoin(from, keptDir, name, n))
+			local := d.fs.PathJoin(from, keptDir, name)
+			if from == d.log { // the layout of a --wal-dir; see keepIdentity
+				local = d.fs.PathJoin(local, logDir)
+			}
+			err = Move(d.fs, file, d.fs.PathJoin(local, n))
 		}
 		if err != nil {
 			return err

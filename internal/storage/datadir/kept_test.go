@@ -65,6 +65,9 @@ func TestR45KeepSurvivesInterruptions(t *testing.T) {
 		for renames, done := 1, false; !done; renames++ {
 			fs := &renameFS{FS: memberFiles(t, walDir), budget: renames, mount: walDir}
 			size := treeBytes(fs, "data", 9) + treeBytes(fs, "wal", 9)
+			if walDir != "" {
+				size += int64(len("/log/.autopilot/new")) // in the identity
+			}
 			_, err := Keep(fs, "data", walDir, "new")
 			if done = err == nil; !done {
 				if _, err := Verify(fs, "data", walDir); !errors.Is(err, ErrDamaged) {
@@ -132,6 +135,22 @@ func TestKeepAfterRecovery(t *testing.T) {
 	for name, want := range remains {
 		if got := !absent(fs, "data/"+name); got != want {
 			t.Errorf("%s exists: %v, want %v", name, got, want)
+		}
+	}
+}
+
+// TestKeptIdentityNamesTheKeptLog checks that kept files can be inspected and recovered after the
+// --wal-dir has been reused.
+func TestKeptIdentityNamesTheKeptLog(t *testing.T) {
+	for _, mount := range []string{"", "wal"} {
+		fs := &renameFS{FS: memberFiles(t, "wal"), budget: 100, mount: mount}
+		kept, err := Keep(fs, "data", "wal", "old")
+		if err != nil {
+			t.Fatal(err)
+		}
+		id, err := ReadIdentity(fs, kept)
+		if exists, _ := raftlog.Exists(fs, id.LogPath(fs, kept)); err != nil || !exists {
+			t.Errorf("mount %q: no log in %s (%v)", mount, id.LogPath(fs, kept), err)
 		}
 	}
 }

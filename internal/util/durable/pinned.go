@@ -35,6 +35,15 @@ func IsPlain(fs vfs.FS) bool {
 	return pinned || fs == vfs.Default
 }
 
+// CheckPinned returns an error that wraps ErrReplaced if a directory of a result of Pin has been
+// replaced.
+func CheckPinned(fs vfs.FS) error {
+	if pinned, ok := fs.(*pinnedFS); ok {
+		return pinned.check()
+	}
+	return nil
+}
+
 type pinnedFS struct {
 	vfs.FS
 	dirs map[string]os.FileInfo
@@ -45,8 +54,8 @@ type pinnedFS struct {
 func (p *pinnedFS) check() error {
 	for path, was := range p.dirs {
 		if now, err := os.Stat(path); err == nil && !os.SameFile(was, now) {
-			return fmt.Errorf("%s: %w, for example by a late mount: restart the member", path,
-				ErrReplaced)
+			return fmt.Errorf("%s: %w, for example by a late mount, which hides the member's "+
+				"files: restart the member", path, ErrReplaced)
 		}
 	}
 	return nil
