@@ -47,8 +47,9 @@ type Client struct {
 	host   hostpb.HostClient // uses conn directly, without session numbers
 	closed atomic.Bool
 
-	mu       sync.Mutex // guards sessions and opening
-	sessions []*session // a call uses the first one that is not full
+	mu sync.Mutex // guards sessions and opening
+	// A call uses the first session that is not full. The pointer keeps Client comparable.
+	sessions *[]*session
 	opening  chan struct{}
 }
 
@@ -86,7 +87,7 @@ func Dial(target string, opts ...grpc.DialOption) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{conn: conn, finder: f, host: hostpb.NewHostClient(conn)}, nil
+	return &Client{sessions: new([]*session), conn: conn, finder: f, host: hostpb.NewHostClient(conn)}, nil
 }
 
 // Close closes the connections and fails the calls in flight. Repeated calls do nothing.

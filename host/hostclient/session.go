@@ -70,7 +70,7 @@ func (s *session) text(call uint64) string {
 func (c *Client) begin(ctx context.Context) (*session, uint64, error) {
 	for {
 		c.mu.Lock()
-		for _, s := range c.sessions {
+		for _, s := range *c.sessions {
 			if call, ok := s.begin(); ok {
 				c.mu.Unlock()
 				return s, call, nil
@@ -115,7 +115,7 @@ func (c *Client) openSession(ctx context.Context) error {
 	// A group that was rolled back to a copy of its data directories issues a session ID a second
 	// time. A random first call number keeps the two holders from receiving each other's results.
 	first := rand.Uint64N(1 << 62)
-	c.sessions = append(c.sessions, &session{
+	*c.sessions = append(*c.sessions, &session{
 		id: resp.GetSession(), next: first, low: first, open: make(map[uint64]bool),
 	})
 	return nil
@@ -125,7 +125,7 @@ func (c *Client) openSession(ctx context.Context) error {
 func (c *Client) forget(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sessions = slices.DeleteFunc(c.sessions, func(other *session) bool { return other == s })
+	*c.sessions = slices.DeleteFunc(*c.sessions, func(other *session) bool { return other == s })
 }
 
 // isSessionLost reports whether a member rejected a call because the session has expired, or
