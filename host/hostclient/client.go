@@ -87,7 +87,9 @@ func Dial(target string, opts ...grpc.DialOption) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{sessions: new([]*session), conn: conn, finder: f, host: hostpb.NewHostClient(conn)}, nil
+	return &Client{
+		conn: conn, finder: f, host: hostpb.NewHostClient(conn), sessions: new([]*session),
+	}, nil
 }
 
 // Close closes the connections and fails the calls in flight. Repeated calls do nothing.

@@ -30,7 +30,7 @@ test('writes on one disk and a blocked member are reported', () => {
 
 test('a witness that one member cannot use tolerates no failure', () => {
   const witness = { id: '77', state: 'healthy' };
-  const spareWith = (seen) => {
+  const spareWith = (/** @type {any} */ seen) => {
     const view = { witness, members: [{ witness }, { witness: seen }] };
     return [countVotes(2, 2, witnessForFailover(view)).spare, witnessProblems(view).length];
   };
