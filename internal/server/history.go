@@ -101,8 +101,11 @@ func (s *Server) addHistoryStatus(resp *pb.StatusResponse) {
 // disputesDisk handles a peer's claim that this member has lost its data directory. A member whose
 // log has entries got them from a cluster that accepted its disk. The peer then belongs to another
 // cluster, and must not stop this member (invariant R63). disputesDisk reports whether that is so.
+//
+// The entries of a sole member prove nothing: the first member of a cluster that has grown elects
+// itself as soon as it starts with an empty directory.
 func (s *Server) disputesDisk(by group.MemberID) bool {
-	if own := s.histories.own(); own == nil || !own.HasEntries() {
+	if own := s.histories.own(); own == nil || !own.HasEntries() || len(s.store.Members()) < 2 {
 		return false
 	}
 	if s.histories.dispute(by) {

@@ -435,13 +435,14 @@ func (t *GRPC) handshake(ctx context.Context) (group.MemberID, error) {
 	if from == t.cfg.Self {
 		return refuse("duplicate member ID %s: two running members have the same ID", from)
 	}
-	if err := t.checkHistory(from, get(historyKey), get("kvorum-lineage")); err != nil {
-		return 0, status.Error(codes.FailedPrecondition, err.Error()) // the Handler has logged it
-	}
+	conflict := t.checkHistory(from, get(historyKey), get("kvorum-lineage"))
 	if disk := get("kvorum-to-disk"); disk != "" && t.cfg.Sought != nil {
-		if err := t.cfg.Sought(from, disk); err != nil {
+		if err := t.cfg.Sought(from, disk); err != nil && conflict == nil {
 			return refuse("%v", err)
 		}
+	}
+	if conflict != nil { // the Handler has logged it
+		return 0, status.Error(codes.FailedPrecondition, conflict.Error())
 	}
 	knows, _ := strconv.ParseUint(get("kvorum-knows"), 10, 64)
 	supported, _ := strconv.ParseUint(get("kvorum-level"), 10, 64)
@@ -466,9 +467,9 @@ func (t *GRPC) handshake(ctx context.Context) (group.MemberID, error) {
 // historyKey is the metadata key of the sender's history.
 const historyKey = "kvorum-history-bin"
 
-// checkHistory rejects a peer with a conflicting history. It precedes the application's checks,
-// whose verdicts, such as ErrWiped, are meaningless to a member of another history. The exception
-// is a fork that an operator has forced, which Config.Admit reports as ErrLeftBehind.
+// checkHistory rejects a peer with a conflicting history. It precedes Config.Admit, whose verdicts,
+// such as ErrWiped, are meaningless to a member of another history. The exception is a fork that an
+// operator has forced, which Config.Admit reports as ErrLeftBehind.
 func (t *GRPC) checkHistory(from group.MemberID, history, lineage string) error {
 	h := t.histories.Load()
 	if h == nil || history == "" {
