@@ -10,17 +10,21 @@ import (
 	"time"
 )
 
-// smallArchive returns an archive with three runs, the second of which has its own base snapshot.
+// smallArchive returns an archive with three runs and several base snapshots.
 func smallArchive(t *testing.T) (*memory, *member) {
 	store, m := newMemory(), &member{first: 1}
 	synctest.Test(t, func(t *testing.T) {
 		for range 3 {
+			propose := func() { m.propose("some data"); m.propose("more of it") }
+			propose()
 			_, end := recorded(t, Config{Store: store, Source: m, Group: "g", BaseLogBytes: 30})
-			for range 4 {
-				m.propose("some data")
-				m.propose("more of it")
+			for range 3 {
 				time.Sleep(4 * time.Second)
+				synctest.Wait() // the recorder's tickers fire at the same instant
+				propose()
 			}
+			time.Sleep(4 * time.Second)
+			synctest.Wait()
 			end()
 		}
 	})

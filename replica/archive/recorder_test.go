@@ -23,6 +23,7 @@ func recorded(t *testing.T, cfg Config) (r *Recorder, end func()) {
 	var running sync.WaitGroup
 	running.Go(func() { r.Follow(ctx) })
 	running.Go(func() { r.Record(ctx) })
+	synctest.Wait() // otherwise the recorder's start races with the caller's next proposal
 	return r, func() {
 		stop()
 		running.Wait()
@@ -456,5 +457,25 @@ func TestHighWriteRate(t *testing.T) {
 			}
 		}
 		end()
+	})
+}
+
+// TestNoBaseOfAnEmptyLog checks that a recorder waits for the first entry. The end object cannot
+// list a base snapshot at index 0, so its loss would go unnoticed.
+func TestNoBaseOfAnEmptyLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m := newMemory(), &member{first: 1}
+		_, end := recorded(t, Config{Store: store, Source: m, Group: "g"})
+		time.Sleep(time.Minute)
+		m.propose("a")
+		time.Sleep(time.Minute)
+		end()
+		c, err := Load(t.Context(), store)
+		if err != nil || len(c.Histories) != 1 {
+			t.Fatalf("%+v, %v", c, err)
+		}
+		if bases := c.Histories[0].Bases; len(bases) != 1 || bases[0].Index != 1 {
+			t.Errorf("base snapshots: %+v", bases)
+		}
 	})
 }

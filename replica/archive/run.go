@@ -488,6 +488,9 @@ func (w *recording) sendBase(ctx context.Context, now Mark) {
 
 // due reports whether a base snapshot is due.
 func (w *recording) due(now Mark) bool {
+	if now.Index == 0 {
+		return false // there is no state yet, and index 0 stands for "no base snapshot"
+	}
 	if time.Since(w.triedAt) < min(maxRetryDelay<<min(w.failed, 10), maxBaseRetryDelay) {
 		return false
 	}
