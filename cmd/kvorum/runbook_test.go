@@ -35,6 +35,7 @@ var runbookPages = [][]string{
 //	lost=a,b    first kill the members on these hosts
 //	background  continue with the next block, and wait for this one after that
 //	wait        retry until the block succeeds, as an operator would
+//	autopilot   run only if the cluster has autopilot
 //	local       run against "kvorum up" instead of the example cluster
 //	manual      do not run
 type shellBlock struct {
@@ -67,7 +68,8 @@ func readShellBlocks(t *testing.T, page string) []shellBlock {
 			}
 			for _, word := range words[1:] {
 				name, value, _ := strings.Cut(word, "=")
-				if !slices.Contains(strings.Fields("on lost background wait local manual"), name) {
+				known := strings.Fields("on lost background wait autopilot local manual")
+				if !slices.Contains(known, name) {
 					t.Fatalf("%s: unknown option %q", block.position, word)
 				}
 				block.options[name] = value
@@ -240,7 +242,7 @@ func (c *exampleCluster) runPage(page string) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	for _, b := range readShellBlocks(c.t, page) {
-		if b.has("manual") || b.has("local") || c.t.Failed() {
+		if b.has("manual") || b.has("local") || b.has("autopilot") && !c.autopilot || c.t.Failed() {
 			continue
 		}
 		if b.has("lost") {
