@@ -93,7 +93,7 @@ func (a accounts) request(steps int64) (method string, req, resp proto.Message) 
 		return "KV/DeleteRange", a.del(), &pb.DeleteRangeResponse{}
 	case n < 50:
 		txn := a.txn(steps, 1)
-		// Kvorum rejects an empty anonymous transaction; see docs/operations/authentication.md.
+		// Kvorum rejects an empty anonymous transaction; see docs/reference/authentication.md.
 		txn.Compare = append(txn.Compare, a.compare(steps))
 		return "KV/Txn", txn, &pb.TxnResponse{}
 	case n < 62:
