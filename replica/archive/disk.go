@@ -25,10 +25,11 @@ type osDisk struct {
 }
 
 func (d osDisk) mkdir(path string) error {
+	s := sharingOf(d.root) // before the new directory can count as a private run
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return err
 	}
-	shareDir(path, sharingOf(d.root))
+	shareDir(path, s)
 	return nil
 }
 

@@ -292,3 +292,29 @@ func TestSharedDirectoryWithoutLinks(t *testing.T) {
 		}
 	}
 }
+
+// TestPrivateArchiveStaysPrivate continues an archive in a world-writable directory.
+func TestPrivateArchiveStaysPrivate(t *testing.T) {
+	for firstRun, want := range map[fs.FileMode]fs.FileMode{0o700: 0o600, 0o770: 0o666} {
+		dir := t.TempDir()
+		d, err := OpenDirectory(dir, true)
+		if err := errors.Join(err, os.Chmod(dir, 0o777)); err != nil {
+			t.Fatal(err)
+		}
+		check := func(run uint32, want fs.FileMode) {
+			claim := runName(run) + claimName
+			if err := d.Create(t.Context(), claim, nil); err != nil {
+				t.Fatal(err)
+			}
+			info, err := os.Stat(d.at(claim))
+			if err != nil || d.sharing().hasOwner && info.Mode() != want {
+				t.Errorf("%s, with a first run of mode %v: %+v, %v", claim, firstRun, info, err)
+			}
+		}
+		check(1, 0o666)
+		if err := os.Chmod(d.at(runName(1)), firstRun); err != nil {
+			t.Fatal(err)
+		}
+		check(2, want)
+	}
+}

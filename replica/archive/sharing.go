@@ -33,7 +33,27 @@ func sharingOf(dir string) (s sharing) {
 	case info.Mode()&0o020 != 0:
 		s.mode = 0o070 | info.Mode()&fs.ModeSetgid
 	}
+	if s.mode != 0 && hasOnlyPrivateRuns(dir) {
+		s.mode = 0
+	}
 	return s
+}
+
+// hasOnlyPrivateRuns reports whether dir holds an archive that only its owner can read, such as one
+// of release 8451e20. No other user can be part of its cluster, so it stays private.
+func hasOnlyPrivateRuns(dir string) (found bool) {
+	entries, _ := os.ReadDir(dir) // the caller's write reports an unusable directory
+	for _, e := range entries {
+		if !e.IsDir() || !isArchiveDir(e.Name()) {
+			continue
+		}
+		if info, err := e.Info(); err == nil {
+			if found = info.Mode()&0o077 == 0; !found {
+				break
+			}
+		}
+	}
+	return found
 }
 
 func (s sharing) world() bool { return s.mode&0o007 != 0 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"filippo.io/age"
@@ -18,8 +20,11 @@ import (
 var errKey = fmt.Errorf("%w: the object was encrypted with a key that is not in the key file",
 	archive.ErrKey)
 
-// plainPrefix starts every unencrypted object: see docs/internals/formats/archive.md.
-const plainPrefix = "kvorarc"
+// The first bytes of unencrypted and encrypted objects: see docs/internals/formats/archive.md.
+const (
+	plainPrefix = "kvorarc"
+	agePrefix   = "age-encryption.org/"
+)
 
 // encryptedStore is a store that encrypts objects, but not their names, with age. It also reads the
 // unencrypted objects that were written before encryption was turned on.
@@ -30,16 +35,17 @@ type encryptedStore struct {
 	current    []age.Identity  // the secret keys of recipients
 	// unencrypted counts the unencrypted snapshot parts and logs that were read.
 	unencrypted atomic.Int64
+	// plainRuns has the directories of runs that were written before encryption was turned on.
+	plainRuns sync.Map
 }
 
-// UnencryptedReads returns how many unencrypted objects with data were read. Anyone with write
-// access to the store can forge such an object.
+// UnencryptedReads returns how many unencrypted objects with data were read. Anyone who can replace
+// the store's objects can forge them.
 func (s *encryptedStore) UnencryptedReads() int64 { return s.unencrypted.Load() }
 
 // withEncryption wraps a store with the keys in a file from age-keygen. All keys are used for
-// reading,
-// and new objects are encrypted for all of them. If some keys are post-quantum, new objects
-// are encrypted only for those: age refuses a mix, which would be as weak as a classic key.
+// reading, and new objects are encrypted for all of them. If some keys are post-quantum, new
+// objects are encrypted only for those: age refuses a mix, which would be as weak as a classic key.
 func withEncryption(store archive.Store, keyFile string) (archive.Store, error) {
 	text, err := os.ReadFile(keyFile)
 	if err != nil {
@@ -132,6 +138,9 @@ func (s *encryptedStore) Read(ctx context.Context, name string) ([]byte, error) 
 		return nil, err
 	}
 	if bytes.HasPrefix(data, []byte(plainPrefix)) {
+		if err := s.checkPlain(ctx, name); err != nil {
+			return nil, err
+		}
 		if strings.Contains(name, "/part-") || strings.Contains(name, "/log-") {
 			s.unencrypted.Add(1)
 		}
@@ -145,6 +154,52 @@ func (s *encryptedStore) Read(ctx context.Context, name string) ([]byte, error) 
 		return nil, fmt.Errorf("%s: %w", name, errKey)
 	}
 	return nil, fmt.Errorf("%s: %w: %w", name, archive.ErrDamaged, err)
+}
+
+// runPattern matches the directory of a run at the start of a name, and captures the common prefix
+// of all runs of that archive.
+var runPattern = regexp.MustCompile(`^((?:.*/)?run-)\d+/`)
+
+// checkPlain rejects an unencrypted object if its run or an earlier one is encrypted. No member
+// writes such an object, because encryption cannot be turned off in an archive.
+func (s *encryptedStore) checkPlain(ctx context.Context, name string) error {
+	match := runPattern.FindStringSubmatch(name)
+	if match == nil {
+		return nil
+	}
+	run, runs := match[0], match[1]
+	if _, known := s.plainRuns.Load(run); known {
+		return nil
+	}
+	var plain []string
+	stop := errors.New("stop")
+	err := s.List(ctx, runs, "", func(o archive.Object) error {
+		// A run without an end object never started, and may be followed by an unencrypted one.
+		dir, isEnd := strings.CutSuffix(o.Name, "end")
+		if _, known := s.plainRuns.Load(dir); known || !isEnd || runPattern.FindString(dir) != dir {
+			return nil
+		}
+		data, err := s.Store.Read(ctx, o.Name)
+		switch encrypted := bytes.HasPrefix(data, []byte(agePrefix)); {
+		case err != nil && !errors.Is(err, archive.ErrNotExist) &&
+			!errors.Is(err, archive.ErrUnavailable):
+			return err
+		case encrypted && dir <= run:
+			return fmt.Errorf("%s: %w: it is not encrypted, although encryption was on from %s: "+
+				"check who can write to the archive", name, archive.ErrDamaged, dir)
+		case encrypted:
+			return stop
+		}
+		plain = append(plain, dir)
+		return nil
+	})
+	if err != nil && !errors.Is(err, stop) {
+		return err
+	}
+	for _, dir := range append(plain, run) {
+		s.plainRuns.Store(dir, true)
+	}
+	return nil
 }
 
 func (s *encryptedStore) decrypt(data []byte) ([]byte, error) {

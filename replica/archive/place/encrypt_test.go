@@ -107,11 +107,17 @@ func TestKeyRotation(t *testing.T) {
 		must(t, s.Put(t.Context(), fmt.Sprintf("run-%d/end", i), []byte(content)))
 	}
 	for i, writer := range []archive.Store{all, open()} {
-		name := fmt.Sprintf("run-9/log-%d", i)
+		name := fmt.Sprintf("run-0/log-%d", i)
 		must(t, writer.Put(t.Context(), name, []byte(content)))
 		_, err := all.Read(t.Context(), name)
 		if got := all.(*encryptedStore).UnencryptedReads(); err != nil || got != int64(i) {
 			t.Errorf("%d unencrypted reads, want %d: %v", got, i, err)
+		}
+	}
+	for _, name := range []string{"run-1/log-0", "run-9/claim"} {
+		must(t, open().Put(t.Context(), name, []byte(content)))
+		if _, err := all.Read(t.Context(), name); !errors.Is(err, archive.ErrDamaged) {
+			t.Errorf("%s is unencrypted, but was written after encryption began: %v", name, err)
 		}
 	}
 	for current, s := range map[rune]archive.Store{'2': open(first, second), '3': all} {

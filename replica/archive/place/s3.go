@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,12 +73,22 @@ func (b *bucket) String() string {
 
 func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
 
-// do runs a request. If the credentials are rejected, it retries once with reloaded ones.
+// pathStyleCodes are the errors of providers that require the bucket in the host name: Alibaba
+// Cloud OSS, Tencent Cloud COS and Huawei Cloud OBS.
+var pathStyleCodes = []string{
+	"SecondLevelDomainForbidden", "PathStyleDomainForbidden", "VirtualHostDomainRequired",
+}
+
+// do runs a request. If the default addressing style or the credentials are rejected, it retries
+// once with the other style or with reloaded credentials.
 func (b *bucket) do(ctx context.Context, request func(context.Context, *s3.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	client := b.clients.get(ctx)
 	err := request(ctx, client)
+	if b.clients.url.pathStyle == nil && slices.Contains(pathStyleCodes, codeOf(err)) {
+		return request(ctx, b.clients.useVirtualHosts(ctx))
+	}
 	if isRejection(err) {
 		if client = b.clients.replace(ctx, client); client != nil {
 			return request(ctx, client)

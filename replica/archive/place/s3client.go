@@ -53,6 +53,8 @@ type clientCache struct {
 	client   *s3.Client
 	files    []os.FileInfo // the SDK's files before they were last read; nil if missing
 	rejected time.Time     // when a rejected request last caused a reload
+	// virtualHosted is set once the provider has rejected a path-style request.
+	virtualHosted bool
 }
 
 func newClientCache(ctx context.Context, u bucketURL) (*clientCache, error) {
@@ -102,11 +104,24 @@ func (c *clientCache) replace(ctx context.Context, rejected *s3.Client) *s3.Clie
 	return c.client
 }
 
+// useVirtualHosts puts the bucket in the host name from now on, and returns the new client.
+func (c *clientCache) useVirtualHosts(ctx context.Context) *s3.Client {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.virtualHosted = true
+	c.reloadLocked(ctx)
+	return c.client
+}
+
 // reloadLocked keeps the current client if the files are invalid: they may be half-written.
 func (c *clientCache) reloadLocked(ctx context.Context) {
 	c.files = statSDKFiles()
-	if cfg, err := loadConfig(ctx, c.url); err == nil {
-		c.client = newClient(cfg, c.url)
+	u := c.url
+	if c.virtualHosted {
+		u.pathStyle = new(false)
+	}
+	if cfg, err := loadConfig(ctx, u); err == nil {
+		c.client = newClient(cfg, u)
 	}
 }
 

@@ -8,10 +8,14 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -193,6 +197,59 @@ func TestTokenEndpoint(t *testing.T) {
 		})
 		wantError(t, list(t, mustOpen(t, "s3://backups")), "the token service rejected AssumeRole")
 	}
+}
+
+// TestTokenEndpointOfAmazonS3 sends no requests.
+func TestTokenEndpointOfAmazonS3(t *testing.T) {
+	for endpoint, issuesTokens := range map[string]bool{
+		"https://s3.amazonaws.com":                                 false,
+		"https://s3-fips.us-east-1.amazonaws.com:443/":             false,
+		"https://s3.dualstack.cn-north-1.amazonaws.com.cn":         false,
+		"https://bucket.vpce-1a2b.s3.eu-west-1.vpce.amazonaws.com": false,
+		"https://minio-1.eu-west-1.elb.amazonaws.com":              true,
+		"https://s3.amazonaws.com.example.com":                     true,
+		"https://s3.example.com":                                   true,
+	} {
+		var o sts.Options
+		if (&tokenEndpoint{&endpoint}).apply(&o); (o.BaseEndpoint != nil) != issuesTokens {
+			t.Errorf("%s: used for tokens: %v", endpoint, !issuesTokens)
+		}
+	}
+}
+
+func TestProviderThatRejectsPathStyle(t *testing.T) {
+	fake, _ := newBucket(t)
+	// With an IP address, the SDK would always use path-style requests.
+	endpoint := strings.Replace(fake.url, "127.0.0.1", "localhost", 1)
+	unsetenv(t, "AWS_ENDPOINT_URL")
+	t.Setenv("AWS_ENDPOINT_URL_S3", endpoint)
+	client := newHTTPClient // restored by newBucket
+	newHTTPClient = func() *awshttp.BuildableClient {
+		return client().WithTransportOptions(func(transport *http.Transport) {
+			transport.Proxy = func(*http.Request) (*url.URL, error) { return url.Parse(fake.url) }
+		})
+	}
+	rejected := 0
+	fake.handle(func(w http.ResponseWriter, r *http.Request) bool {
+		if strings.HasPrefix(r.Host, "backups.") {
+			fmt.Fprint(w, "<ListBucketResult><Name>backups</Name></ListBucketResult>")
+			return true
+		}
+		rejected++
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, "<Error><Code>PathStyleDomainForbidden</Code></Error>")
+		return true
+	})
+	s := mustOpen(t, "s3://backups")
+	must(t, list(t, s))
+	replaceFile(t, os.Getenv("AWS_CONFIG_FILE"), "") // causes a reload
+	must(t, list(t, s))
+	wantError(t, list(t, mustOpen(t, "s3://backups?path-style=true")), "PathStyleDomainForbidden")
+	fake.change(func() {
+		if rejected != 2 {
+			t.Errorf("%d path-style requests, want 2", rejected)
+		}
+	})
 }
 
 func TestPrivateCA(t *testing.T) {

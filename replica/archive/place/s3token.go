@@ -3,6 +3,7 @@ package place
 import (
 	"cmp"
 	"context"
+	"regexp"
 
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
@@ -31,7 +32,16 @@ func (e *tokenEndpoint) install(o *config.LoadOptions) error {
 	return nil
 }
 
-func (e *tokenEndpoint) apply(o *sts.Options) { o.BaseEndpoint = cmp.Or(o.BaseEndpoint, e.url) }
+// amazonS3 matches the URLs of Amazon S3, including its VPC, FIPS and dual-stack endpoints.
+var amazonS3 = regexp.MustCompile(
+	`(?i)^https?://([^/]*\.)?s3([.-][^/]*)?\.amazonaws\.com(\.cn)?(:\d+)?(/|$)`)
+
+// apply leaves AWS's token service in place for an endpoint of Amazon S3, which issues no tokens.
+func (e *tokenEndpoint) apply(o *sts.Options) {
+	if e.url != nil && !amazonS3.MatchString(*e.url) {
+		o.BaseEndpoint = cmp.Or(o.BaseEndpoint, e.url)
+	}
+}
 
 // tokenClient is an STS client that applies a tokenEndpoint to each request.
 type tokenClient struct {
