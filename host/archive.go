@@ -42,9 +42,9 @@ func (m *Member) flushArchive() {
 }
 
 // Recall restores a group's state at a point in time from its archive. into must not be in use by a
-// member, or be an Engine. p selects an entry or a time; its zero value selects the latest state.
-// If a base snapshot is corrupt, Recall uses an earlier one and replays more of the log, and
-// reports that in Restored.Passed.
+// member. p selects an entry or a time; its zero value selects the latest state. If a base snapshot
+// is corrupt, Recall uses an earlier one and replays more of the log, and reports that in
+// Restored.Passed. For an Engine, use RecallEngine.
 //
 // The restored data is available in the application's StateMachine, or through Disk.View. A Disk
 // keeps it in unnamed files below os.TempDir until Disk.Forget or the end of the process, or in
@@ -87,8 +87,7 @@ func recall(
 	into State, compare bool, restore func(archive.State) (*archive.Restored, error),
 ) (*archive.Restored, error) {
 	if _, ok := into.(*engineState); ok {
-		return nil, errors.New("host: an Engine needs a data directory: restore it with " +
-			"Config.RestoreArchive")
+		return nil, errors.New("host: an Engine needs a directory: use RecallEngine")
 	}
 	if err := into.claim(); err != nil {
 		return nil, fmt.Errorf("host: %w", err)
@@ -109,13 +108,7 @@ func recall(
 		return nil, errors.Join(err, cleanUp())
 	}
 	state.records().skipCheck.Store(!compare)
-	done, err := restore(replica.NewReplay(state))
-	err = cmp.Or(state.records().haltError(), err)
-	if d := state.records().mismatch.Load(); d != nil && err == nil {
-		done.Diverged = d
-		slog.Warn("the restored state may differ from the group's: check that this is the "+
-			"program that the group ran", "error", d)
-	}
+	done, err := replayArchive(state, restore)
 	switch {
 	case err != nil:
 		err = errors.Join(err, state.Close())
@@ -131,6 +124,20 @@ func recall(
 	}
 	*into.origin() = ancestry{recalled: restoredFromArchive(state, done), cleanUp: cleanUp}
 	return done, nil
+}
+
+// replayArchive lets restore fill an empty state, and reports a divergence from the group.
+func replayArchive(
+	state machine, restore func(archive.State) (*archive.Restored, error),
+) (*archive.Restored, error) {
+	done, err := restore(replica.NewReplay(state))
+	err = cmp.Or(state.records().haltError(), err)
+	if d := state.records().mismatch.Load(); d != nil && err == nil {
+		done.Diverged = d
+		slog.Warn("the restored state may differ from the group's: check that this is the "+
+			"program that the group ran", "error", d)
+	}
+	return done, err
 }
 
 func restoredFromArchive(state machine, done *archive.Restored) *restored {

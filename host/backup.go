@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/storage/hostbackup"
@@ -88,33 +86,6 @@ func (s backupService) Save(
 		return asStatus(err)
 	}
 	return w.Flush()
-}
-
-// Methods that authorizeBackup passes to Config.Authorize to find out what its consent means.
-const (
-	addLearnerMethod = "/RaftAdmin/AddNonvoter"
-	unlistedMethod   = "/kvorum.host.v1.Unlisted/Method" // does not exist
-)
-
-// authorizeBackup implements Config.ServeBackups. Access control that was written before the stream
-// existed may pass it by accident: a unary interceptor never sees it, and Config.Authorize may
-// permit all methods that it does not list.
-func (c *Config) authorizeBackup(ctx context.Context) error {
-	permits := func(method string) bool {
-		return c.Authorize == nil || c.Authorize(ctx, method) == nil
-	}
-	if c.Authorize != nil {
-		if err := c.Authorize(ctx, hostpb.Backup_Save_FullMethodName); err != nil {
-			return err
-		}
-	}
-	if c.ServeBackups || !permits(unlistedMethod) ||
-		len(c.ServerOptions) == 0 && len(c.TLS.PeerCNs) == 0 && permits(addLearnerMethod) {
-		return nil
-	}
-	return status.Error(codes.PermissionDenied, "this application does not serve backups: set "+
-		"host.Config.ServeBackups, and restrict access with Config.Authorize or a stream "+
-		"interceptor")
 }
 
 // chunkWriter sends its input in messages of at most backupChunkBytes.

@@ -141,8 +141,8 @@ type Config struct {
 	// ServeBackups opens the stream kvorum.host.v1.Backup/Save, which returns the whole state to
 	// "kvorum snapshot save". Authorize and stream interceptors apply to it; unary interceptors
 	// do not. Without ServeBackups, the stream serves only callers that Authorize permits by name,
-	// or that could obtain the state anyway by adding a learner: a program with ServerOptions or
-	// TLS.PeerCNs has no such callers.
+	// or that could obtain the state anyway by adding a learner. To find that out, Authorize and
+	// the unary interceptors receive a call of /RaftAdmin/AddNonvoter that is not executed.
 	ServeBackups bool
 	// ServerOptions are passed to the gRPC server. Add interceptors with grpc.ChainUnaryInterceptor
 	// and grpc.ChainStreamInterceptor.
@@ -312,7 +312,7 @@ func (c *Config) replicaLimits() replica.Limits {
 
 func (c Config) validate() error {
 	if c.State == nil {
-		return errors.New("host: Config.State is nil: set it to InMemory or OnDisk")
+		return errors.New("host: Config.State is nil: set it to InMemory, OnDisk or OnEngine")
 	}
 	if c.ID == "" {
 		return errors.New("flag --raft_id is required: give this member a unique name, such as " +

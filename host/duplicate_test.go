@@ -3,8 +3,10 @@ package host_test
 import (
 	"encoding/gob"
 	"errors"
+	"fmt"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -64,6 +66,31 @@ func TestFoundersCompareTheirData(t *testing.T) {
 		g.wantNoGroup("a", "b", "c")
 		g.closeMembers("c")
 		start("c", 4)
+		g.wantVoters("a=a b=b c=c")
+	})
+}
+
+// dated is a state machine whose snapshots hold the time at which they were taken.
+type dated struct{ seeded }
+
+func (*dated) Snapshot(w io.Writer) error {
+	_, err := fmt.Fprint(w, time.Now().Unix())
+	return err
+}
+
+func TestFoundersWithTimestampsInTheirSnapshots(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		for _, name := range []string{"a", "b", "c"} {
+			cfg := expectThree
+			cfg.State = host.InMemory(&dated{})
+			m, err := host.Open(g.network.Config(name, cfg))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = m.Close() })
+			g.members[name] = m
+			advanceClock(time.Second)
+		}
 		g.wantVoters("a=a b=b c=c")
 	})
 }

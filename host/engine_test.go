@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // counterEngine stores a counter in a file. It keeps unsynced transactions in memory, so Close is
@@ -175,6 +176,55 @@ func TestEngine(t *testing.T) {
 	_, err = g.open("a", &counterEngine{}, host.Config{})
 	if !strings.Contains(fmt.Sprint(err), "no valid position") {
 		t.Errorf("without its database: %v", err)
+	}
+}
+
+func TestRecallAndInspectAnEngine(t *testing.T) {
+	g := engines{newGroup(t), t.TempDir()}
+	store, err := archive.OpenDirectory(t.TempDir(), true)
+	g.must(err)
+	a := g.run("a", &counterEngine{}, host.Config{
+		Bootstrap: true, Archive: &archive.Config{Store: store},
+	})
+	g.must(a.Archive().Wait(within(t), a.Applied())) // the base snapshot precedes the commands
+	points := map[int]archive.Point{}
+	for sum := range 3 {
+		_, at, err := a.ProposeIndexed(within(t), []byte("1"))
+		g.must(errors.Join(err, a.Archive().Wait(within(t), at)))
+		points[sum+1] = archive.Point{Index: at}
+	}
+	g.must(a.Close())
+
+	parent, e := t.TempDir(), &counterEngine{}
+	for sum, p := range points {
+		dir := filepath.Join(parent, fmt.Sprint(sum))
+		done, err := host.RecallEngine(within(t), store, p, e, dir)
+		g.must(err)
+		if _, err := e.Open(dir); err != nil || e.committed.N != sum || done.Diverged != nil {
+			t.Errorf("recalled %d, want %d: %v, %v", e.committed.N, sum, err, done.Diverged)
+		}
+		if _, err = host.RecallEngine(within(t), store, p, e, dir); !errors.Is(err, os.ErrExist) {
+			t.Errorf("into an existing directory: %v", err)
+		}
+	}
+	_, err = host.RecallEngine(within(t), store, archive.Point{Index: 1 << 40}, e,
+		filepath.Join(parent, "future"))
+	if left, _ := os.ReadDir(parent); !errors.Is(err, archive.ErrNoSuchState) || len(left) != 3 {
+		t.Errorf("a recall that failed with %v left %v", err, left)
+	}
+
+	dir := filepath.Join(g.dir, "a")
+	in, err := host.InspectEngine(dir, e)
+	if g.must(err); in.Index < points[3].Index || len(in.Members) != 1 || in.Kind != "OnEngine" {
+		t.Errorf("with the engine: %+v", in)
+	}
+	in, err = host.Inspect(dir, nil)
+	if g.must(err); in.Database != filepath.Dir(e.path) || in.Bytes == 0 {
+		t.Errorf("without the engine: %+v", in)
+	}
+	g.must(os.Remove(e.path))
+	if _, err := host.Inspect(dir, nil); !strings.Contains(fmt.Sprint(err), "missing") {
+		t.Errorf("without the database: %v", err)
 	}
 }
 

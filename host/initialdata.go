@@ -55,11 +55,18 @@ func initialDataFingerprint(s State) string {
 
 // checkInitialData returns an error if another founder begins with different data.
 func (m *Member) checkInitialData(other probeResult) error {
-	if m.initialData == "" || other.initialData == "" || m.initialData == other.initialData {
+	own := *m.initialData.Load()
+	if own == "" || other.initialData == "" || own == other.initialData {
+		return nil
+	}
+	m.mu.Lock() // keeps the state from being opened
+	defer m.mu.Unlock()
+	if m.identity.Cluster == 0 && initialDataFingerprint(m.cfg.State) != own {
+		m.initialData.Store(new("")) // the snapshots change with time, for example every second
 		return nil
 	}
 	return fmt.Errorf("%q begins with different data than this member (%s, and %s): start all "+
 		"founders with the same data, or bootstrap one with --raft_bootstrap and let the others "+
-		"join it (if only the snapshots differ, set Config.SkipDivergenceCheck)",
-		other.hello.GetName(), other.initialData, m.initialData)
+		"join it (if the difference is intended, set Config.SkipDivergenceCheck)",
+		other.hello.GetName(), other.initialData, own)
 }

@@ -20,7 +20,7 @@ import (
 // Inspection describes the state that a stopped member has flushed to disk. Its Raft log may hold
 // later commands.
 type Inspection struct {
-	// Kind is "InMemory" or "OnDisk".
+	// Kind is "InMemory", "OnDisk" or "OnEngine".
 	Kind string
 	// Index and Term identify the last applied entry.
 	Index Index
@@ -33,8 +33,11 @@ type Inspection struct {
 	Version uint64
 	// Sessions is the number of client sessions.
 	Sessions int
-	// Keys and Bytes measure the application's data. An in-memory state has no keys.
+	// Keys and Bytes measure the application's data. Only an on-disk state has keys. For an Engine,
+	// Bytes is the size of its files.
 	Keys, Bytes int64
+	// Database is the directory of an Engine's current database.
+	Database string
 	// Diverged is set if the member stopped with ErrDiverged.
 	Diverged bool
 }
@@ -42,7 +45,23 @@ type Inspection struct {
 // Inspect reads and verifies the whole state of a stopped member without changing it, as
 // "kvorum inspect" does. dir is the member's directory, DataDir/ID. If visit is not nil, it is
 // called with each key and value of an on-disk state, in ascending order.
+//
+// Only an Engine can read its own files, so for that kind of state, Inspect sets just Kind, Bytes,
+// Database and Diverged. InspectEngine sets the other fields too.
 func Inspect(dir string, visit func(key, value []byte) error) (*Inspection, error) {
+	return inspect(dir, nil, visit)
+}
+
+// InspectEngine is Inspect for a member whose state is stored in e. It opens the database, which
+// the engine may then recover as it does at a restart, reads the metadata, and closes it.
+func InspectEngine(dir string, e Engine) (*Inspection, error) {
+	if e == nil {
+		return nil, errors.New("host: InspectEngine requires an Engine")
+	}
+	return inspect(dir, e, nil)
+}
+
+func inspect(dir string, e Engine, visit func(key, value []byte) error) (*Inspection, error) {
 	if _, err := datadir.ReadIdentity(vfs.Default, dir); err != nil {
 		return nil, err
 	}
@@ -59,11 +78,15 @@ func Inspect(dir string, visit func(key, value []byte) error) (*Inspection, erro
 		filepath.Join(dir, divergedFile)); err != nil {
 		return nil, err
 	}
-	if _, err := os.Stat(filepath.Join(states, engineFile)); err == nil {
-		return nil, fmt.Errorf("%s belongs to the application's own storage engine: use that "+
-			"engine's tools", states)
+	isEngine, err := durable.Exists(vfs.Default, filepath.Join(states, engineFile))
+	if err != nil {
+		return nil, err
 	}
 	switch _, err = os.Stat(filepath.Join(states, memoryFile)); {
+	case isEngine:
+		err = in.readEngine(states, e)
+	case e != nil:
+		err = fmt.Errorf("%s was not created with host.OnEngine: use host.Inspect", dir)
 	case err == nil:
 		err = in.readMemory(states)
 	case errors.Is(err, os.ErrNotExist):
@@ -140,6 +163,40 @@ func (in *Inspection) readDisk(dir string, visit func(key, value []byte) error) 
 		}
 	}
 	return r.err
+}
+
+// readEngine measures the files of an Engine, and reads their metadata unless e is nil.
+func (in *Inspection) readEngine(dir string, e Engine) error {
+	m := &onEngine{stateDir: stateDir{vfs.Default, dir}, host: newHostState(&memberTable{})}
+	m.host.maxVersion = math.MaxUint64
+	name, _, err := m.readPointer(engineFile)
+	if err != nil {
+		return err
+	}
+	in.Kind, in.Database = "OnEngine", m.join(name)
+	err = filepath.Walk(in.Database, func(_ string, info os.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			in.Bytes += info.Size()
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case in.Bytes == 0: // Open would create a database
+		return fmt.Errorf("the database in %s is missing", in.Database)
+	case e == nil:
+		return nil
+	}
+	metadata, err := e.Open(in.Database)
+	if err != nil {
+		return fmt.Errorf("open the database in %s: %w", in.Database, err)
+	}
+	if err := errors.Join(m.loadMetadata(metadata), e.Close()); err != nil {
+		return fmt.Errorf("%s: %w", in.Database, err)
+	}
+	in.describe(in.Kind, m)
+	return nil
 }
 
 // unlockedFS keeps Pebble from writing its lock file. Inspect holds the directory's lock instead.

@@ -79,7 +79,7 @@ type Member struct {
 	agreedFounders atomic.Pointer[string]
 	leftBehind     leftBehind
 	// initialData is the fingerprint of the data with which this member would found a group.
-	initialData string
+	initialData atomic.Pointer[string]
 
 	ctx    context.Context // canceled by Close or when the replica stops
 	cancel context.CancelFunc
@@ -142,8 +142,9 @@ func (m *Member) open() error {
 	if err := m.prepareData(); err != nil {
 		return err
 	}
+	m.initialData.Store(new(""))
 	if m.expectedMembers() > 1 && !m.identity.Complete && !m.cfg.SkipDivergenceCheck {
-		m.initialData = initialDataFingerprint(m.cfg.State)
+		m.initialData.Store(new(initialDataFingerprint(m.cfg.State)))
 	}
 	listener := m.cfg.Listener
 	if listener == nil {

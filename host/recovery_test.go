@@ -352,13 +352,27 @@ func TestBackupIsAuthorized(t *testing.T) {
 	nothing := authorize(func(string) bool { return false })
 	allButAdmin := authorize(func(m string) bool { return !strings.HasPrefix(m, "/RaftAdmin/") })
 	onlyBackups := authorize(func(m string) bool { return m == hostpb.Backup_Save_FullMethodName })
-	options := []grpc.ServerOption{grpc.EmptyServerOption{}}
+	intercept := func(check func(context.Context, string) error) []grpc.ServerOption {
+		return []grpc.ServerOption{grpc.UnaryInterceptor(func(
+			ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
+		) (any, error) {
+			method, _ := grpc.Method(ctx)
+			if err := check(ctx, method); err != nil {
+				return nil, err
+			}
+			return next(ctx, req)
+		})}
+	}
+	options := intercept(nothing)
+	harmless := []grpc.ServerOption{grpc.MaxRecvMsgSize(1 << 20), grpc.NumStreamWorkers(2)}
 	for name, c := range map[string]struct {
 		cfg  host.Config
 		open bool
 	}{
 		"no access control": {host.Config{}, true},
-		"server options":    {host.Config{ServerOptions: options}, false},
+		"other options":     {host.Config{ServerOptions: harmless}, true},
+		"interceptor":       {host.Config{ServerOptions: options}, false},
+		"admin interceptor": {host.Config{ServerOptions: intercept(allButAdmin)}, false},
 		"deny list":         {host.Config{Authorize: allButAdmin}, false},
 		"allow list":        {host.Config{Authorize: onlyBackups, ServerOptions: options}, true},
 		"opened":            {host.Config{ServeBackups: true, ServerOptions: options}, true},

@@ -33,7 +33,7 @@ func (s service) Hello(ctx context.Context, _ *hostpb.HelloRequest) (*hostpb.Hel
 	if expect := s.m.expectedMembers(); expect > 0 {
 		first := s.m.firstVersions()
 		resp.Expect, resp.Level, resp.Version = uint32(expect), first.Level, first.Version
-		_ = grpc.SetHeader(ctx, metadata.Pairs(initialDataKey, s.m.initialData))
+		_ = grpc.SetHeader(ctx, metadata.Pairs(initialDataKey, *s.m.initialData.Load()))
 	}
 	if s.m.replicaOrNil() != nil {
 		resp.Cluster = s.m.identity.Cluster

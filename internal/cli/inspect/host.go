@@ -26,8 +26,10 @@ func (d *Directory) detectHost() bool {
 		return false
 	}
 	dir := datadir.StatePath(d.fs, d.Path)
-	if _, err := os.Stat(filepath.Join(dir, "state")); err == nil {
-		return true
+	for _, name := range []string{"state", "ENGINE"} {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			return true
+		}
 	}
 	pointer, _ := os.ReadFile(filepath.Join(dir, "CURRENT")) // Check reports an unreadable file
 	return hostPointer.Match(pointer)
@@ -44,6 +46,9 @@ type HostReport struct {
 	Bytes        int64        `json:"size_bytes"`
 	RestoredFrom []string     `json:"restored_from,omitempty"`
 	Members      []HostMember `json:"members"`
+	// Database is set for the application's own storage engine. Only that engine can read it, so
+	// the fields other than Kind and Bytes are then unknown.
+	Database string `json:"database,omitempty"`
 }
 
 // HostMember is a member of a group of package host.
@@ -62,7 +67,7 @@ func (r *Report) readHost(dir *Directory) uint64 {
 	}
 	r.Host = &HostReport{
 		Kind: in.Kind, Index: uint64(in.Index), Term: in.Term, Version: in.Version,
-		Sessions: in.Sessions, Keys: in.Keys, Bytes: in.Bytes,
+		Sessions: in.Sessions, Keys: in.Keys, Bytes: in.Bytes, Database: in.Database,
 	}
 	for _, id := range in.RestoredFrom {
 		r.Host.RestoredFrom = append(r.Host.RestoredFrom, fmt.Sprintf("%x", id))
@@ -79,6 +84,11 @@ func (r *Report) readHost(dir *Directory) uint64 {
 
 func (h *HostReport) add(t *terminal.Table) {
 	size := terminal.Size(h.Bytes)
+	if h.Database != "" {
+		t.Add("state", fmt.Sprintf("host.%s, %s in %s", h.Kind, size, h.Database))
+		t.Add("", "not verified: use the storage engine's own tools")
+		return
+	}
 	if h.Kind == "OnDisk" {
 		size = textutil.Pluralize(int(h.Keys), "key") + ", " + size
 	}
@@ -133,9 +143,14 @@ func (d *Directory) PrintHostKeys(out io.Writer, prefix string, json bool) error
 		_, err := fmt.Fprintf(out, "%9d  %s\n", len(value), terminal.Quote(key))
 		return err
 	})
-	if err == nil && in.Kind == "InMemory" {
+	switch {
+	case err != nil:
+	case in.Kind == "InMemory":
 		return fmt.Errorf("%s holds an in-memory state, which only its application can decode: "+
 			"run \"kvorum inspect\" or \"kvorum inspect log\" instead", d.Path)
+	case in.Database != "":
+		return fmt.Errorf("the state belongs to the application's own storage engine: open %s "+
+			"with that engine's tools", in.Database)
 	}
 	return err
 }

@@ -140,7 +140,8 @@ func (r *Report) Print(out io.Writer) {
 		r.Host.add(&t)
 	}
 	t.Print(out)
-	if r.Host != nil {
+	unverified := r.Host != nil && r.Host.Database != ""
+	if r.Host != nil && !unverified {
 		fmt.Fprintln(out)
 		r.Host.printMembers(out)
 	}
@@ -151,6 +152,10 @@ func (r *Report) Print(out io.Writer) {
 	fmt.Fprintln(out)
 	for _, d := range r.Damage {
 		fmt.Fprintln(out, "CORRUPT: "+d)
+	}
+	if len(r.Damage) == 0 && unverified {
+		fmt.Fprintln(out, "No corruption found in the Raft log.")
+		return
 	}
 	if len(r.Damage) == 0 {
 		fmt.Fprintln(out, "No corruption found.")

@@ -1,9 +1,15 @@
 package releasedprograms
 
 import (
+	"context"
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -18,6 +24,44 @@ func Test93d1feadBackupWithoutAccessControl(t *testing.T) {
 		must(t, err)
 		_, err = stream.Recv()
 		must(t, err)
+	})
+}
+
+func Test93d1feadBackupWithAToken(t *testing.T) {
+	check := func(ctx context.Context) error {
+		if !slices.Contains(metadata.ValueFromIncomingContext(ctx, "token"), "right") {
+			return errors.New("no token")
+		}
+		return nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		n := hosttest.NewNetwork()
+		start(t, n, "a", host.Config{State: records(""), ServerOptions: []grpc.ServerOption{
+			grpc.ChainUnaryInterceptor(func(
+				ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
+			) (any, error) {
+				if err := check(ctx); err != nil {
+					return nil, err
+				}
+				return next(ctx, req)
+			}),
+			grpc.ChainStreamInterceptor(func(
+				srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
+			) error {
+				if err := check(s.Context()); err != nil {
+					return err
+				}
+				return next(srv, s)
+			}),
+		}})
+		for _, token := range []string{"right", "wrong"} {
+			ctx := metadata.AppendToOutgoingContext(within(t), "token", token)
+			stream, err := hostpb.NewBackupClient(dial(t, n)).Save(ctx, &hostpb.SaveRequest{})
+			must(t, err)
+			if _, err = stream.Recv(); (err == nil) != (token == "right") {
+				t.Errorf("with the %s token: %v", token, err)
+			}
+		}
 	})
 }
 
