@@ -70,7 +70,7 @@ func (a accounts) enableAuth() {
 }
 
 // spans are the permission ranges. Their start keys are distinct; see
-// docs/operations/authentication.md.
+// docs/reference/authentication.md.
 var spans = [][2]string{
 	{"a", "c"}, {"b", ""}, {"b\x00", "\x00"}, {"c", "d"}, {"d", ""}, {"\x00", "b"},
 }
