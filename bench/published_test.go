@@ -14,14 +14,16 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // results.
 func TestPublishedResults(t *testing.T) {
 	r, err := readStored(storedPath("RESULTS.md"))
-	if err != nil || len(r.Rows) == 0 {
-		t.Fatalf("no stored results: %v", err)
-	}
-	var full strings.Builder
-	if err := r.writeMarkdown(&full); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
-	checkSection(t, "RESULTS.md", tableMarks, full.String())
+	var extended strings.Builder // empty unless extended benchmarks are published
+	if len(r.Origins) > 0 {
+		if err := r.writeMarkdown(&extended); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkSection(t, "RESULTS.md", tableMarks, extended.String())
 	production, err := readResults("..")
 	if err != nil {
 		t.Fatal(err)
