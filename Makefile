@@ -2,6 +2,7 @@
 #   make sim SEEDS=100
 
 GO ?= go
+MKDOCS ?= mkdocs
 SEEDS ?= 2000
 CYCLES ?= 200
 KILLS ?= 100
@@ -57,6 +58,11 @@ clean: ## remove bin/ and dist/
 docs: ## regenerate the CLI and configuration references
 	$(GO) test ./cmd/kvorum -run TestCommandsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/node/config -run TestFlagsAreDocumented -count=1 -args -write-docs
+
+docs-site: ## build the manual with search in dist/site; needs tools/site/requirements.txt
+	@command -v $(MKDOCS) >/dev/null || \
+	  { echo 'MkDocs is missing: run "pip install -r tools/site/requirements.txt"' >&2; exit 1; }
+	PYTHONDONTWRITEBYTECODE=1 $(MKDOCS) build --config-file tools/site/mkdocs.yml
 
 manifest: ## regenerate deploy/kubernetes/kvorum.yaml from the Helm chart
 	cd kubernetes/chart && $(GO) test -count=1 -run TestManifest . -args -write
