@@ -45,8 +45,8 @@ func (c *Config) authorizeBackup(ctx context.Context) error {
 		"with Config.Authorize or a stream interceptor")
 }
 
-// interceptorsPermitLearner reports whether the unary interceptors in opts let the caller of ctx add
-// a learner. They receive an empty request, which is not executed.
+// interceptorsPermitLearner reports whether the unary interceptors in opts let the caller of ctx
+// add a learner. They receive an empty request, which is not executed.
 func interceptorsPermitLearner(ctx context.Context, opts []grpc.ServerOption) (permitted bool) {
 	if len(opts) == 0 {
 		return true
