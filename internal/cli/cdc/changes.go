@@ -328,12 +328,16 @@ func (d *delivery) run(ctx context.Context) error {
 // before exit.
 const checkInterval = time.Second
 
+// saveNoteInterval limits the reports of a failure to save the position, such as a full quota.
+const saveNoteInterval = time.Minute
+
 // deliver passes the backlog to the target, and saves the position when it is due.
 func (d *delivery) deliver(ctx context.Context) error {
 	save := time.NewTimer(0)
 	defer save.Stop()
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
+	var noted time.Time // when a failure to save was last reported
 	for sizeBytes := int64(0); ; {
 		p, ok := d.source.out.take(d.Batch)
 		if ok {
@@ -346,8 +350,14 @@ func (d *delivery) deliver(ctx context.Context) error {
 		if due := d.checkpoint.due(); !due.IsZero() {
 			save.Reset(time.Until(due))
 			if !time.Now().Before(due) {
-				if err := d.checkpoint.save(ctx); err != nil && !isRetryable(err) {
+				err := d.checkpoint.save(ctx)
+				if err != nil && !isRetryable(err) {
 					return err
+				}
+				if err != nil && ctx.Err() == nil && time.Since(noted) >= saveNoteInterval {
+					noted = time.Now()
+					d.note("%v; retrying (a restart would repeat the changes after revision %d)",
+						err, d.checkpoint.saved)
 				}
 			}
 		}

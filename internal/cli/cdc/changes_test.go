@@ -24,6 +24,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/keyspb"
 )
 
 // requestMax is effectively unlimited; go test -timeout catches hangs.
@@ -328,6 +329,22 @@ func TestURLResumesAtStoredPosition(t *testing.T) {
 	if !slices.IsSorted(tokens) || len(slices.Compact(tokens)) != 3 {
 		t.Errorf("the fencing tokens of three runs were %v", tokens)
 	}
+}
+
+func TestRejectedPositionIsReported(t *testing.T) {
+	c := startCluster(t)
+	c.put("a")
+	r := c.run(Flags{To: Stdout, From: 2, Name: "n"})
+	r.next()
+	_, err := c.client.QuotaSet(t.Context(),
+		&keyspb.QuotaSetRequest{Prefix: []byte(keyPrefix), MaxBytes: 1})
+	must(t, err)
+	c.txn(deleteOp(keyOf("n", "position"))) // so that the next save needs space
+	c.put("b")
+	r.until("failed to save the position: etcdserver: mvcc: database space exceeded")
+	_, err = c.client.QuotaDelete(t.Context(), &keyspb.QuotaDeleteRequest{Prefix: []byte(keyPrefix)})
+	must(t, err)
+	r.end()
 }
 
 // TestOneAtATime checks that a second feed with the same name waits for the first, and resumes
