@@ -209,7 +209,7 @@ func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
 		{"lease/grant", `{"ID":171,"TTL":600}`},
 		{"kv/txn", `{"success":[{"request_put":{"key":"YQ==","lease":171}}]}`},
 		{"lease/revoke", `{"ID":171}`},
-		{"lease/grant", `{"ID":205,"TTL":1}`},
+		{"cluster/member/add", `{"peerURLs":["http://shop:secret/x@127.0.0.1:1"]}`},
 		{"auth/user/add", `{"name":"shop","password":"x"}`},
 		{"auth/user/changepw", `{"name":"shop:secret","password":"x"}`},
 		{"auth/user/delete", `{"name":"secret"}`},
@@ -220,7 +220,14 @@ func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
 	}
 	var log []byte
 	poll, deadline := time.Tick(50*time.Millisecond), time.Now().Add(time.Minute)
-	for !strings.Contains(string(log), "LeaseExpire") {
+	const expiry = `[{"operation":"DeleteRange","key":"b","deleted":1}],"details":{"lease":"cd"}`
+	for expiries := -1; !strings.Contains(string(log), expiry); {
+		// On a slow machine, the lease can expire before it has a key.
+		if n := strings.Count(string(log), "LeaseExpire"); n > expiries {
+			expiries = n
+			httpDo(t, "POST", "http://"+s.client+"/v3/lease/grant", `{"ID":205,"TTL":1}`)
+			httpDo(t, "POST", "http://"+s.client+"/v3/kv/put", `{"key":"Yg==","lease":205}`)
+		}
 		if log, _ = os.ReadFile(path); (<-poll).After(deadline) {
 			t.Fatalf("no expiry in:\n%s", log)
 		}
@@ -233,7 +240,7 @@ func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
 	<-s.result
 	log, _ = os.ReadFile(path)
 	for _, want := range []string{
-		`{"operation":"Put","key":"a","lease":"ab"}`, `{"user":"shop:***"}`, `{"lease":"cd"}`,
+		`{"operation":"Put","key":"a","lease":"ab"}`, `{"user":"shop:***"}`,
 		`[{"operation":"DeleteRange","key":"a","deleted":1}],"details":{"lease":"ab"}`,
 	} {
 		if !strings.Contains(string(log), want) || strings.Contains(string(log), "secret") {

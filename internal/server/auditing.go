@@ -31,10 +31,18 @@ import (
 // hidden replaces a text that may be a secret.
 const hidden = "***"
 
-// urlUser matches the user name and the password in a URL.
-var urlUser = regexp.MustCompile(`://[^\s/]*@`)
+var (
+	// urlUser matches the user name and the password in a URL. A password that is not escaped can
+	// contain slashes.
+	urlUser = regexp.MustCompile(`://\S*@`)
+	// invalidURL matches an error of url.Parse, whose reason quotes parts of the URL.
+	invalidURL = regexp.MustCompile(`parse ".*@.*`)
+)
 
-func hideURLUsers(text string) string { return urlUser.ReplaceAllString(text, "://"+hidden+"@") }
+func hideURLUsers(text string) string {
+	text = invalidURL.ReplaceAllString(text, "a URL with credentials cannot be parsed")
+	return urlUser.ReplaceAllString(text, "://"+hidden+"@")
+}
 
 func (s *Server) openAudit() (err error) {
 	if s.cfg.Audit != nil {
@@ -169,9 +177,7 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 		}
 	})
 	if w, ok := t.op.(*pendingWrite); ok && w.revoked != nil {
-		for _, key := range *w.revoked {
-			e.AddKey(audit.Key{Operation: "DeleteRange", Key: []byte(key), Deleted: 1})
-		}
+		addDeletedKeys(e, *w.revoked)
 	}
 	walkCompares(t.req, func(c *pb.Compare) {
 		e.AddKey(audit.Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
@@ -195,12 +201,18 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 }
 
 // auditExpiry records that this member, as the leader, has revoked an expired lease.
-func (s *Server) auditExpiry(id lease.ID) {
-	if s.audit != nil {
-		s.audit.Record(&audit.Event{
-			Type: audit.Write, Operation: "LeaseExpire", Outcome: audit.OK, Client: "internal",
-			Details: details("lease", hexID(int64(id))),
-		})
+func (s *Server) auditExpiry(id lease.ID, keys []string) {
+	e := &audit.Event{
+		Type: audit.Write, Operation: "LeaseExpire", Outcome: audit.OK, Client: "internal",
+		Details: details("lease", hexID(int64(id))),
+	}
+	addDeletedKeys(e, keys)
+	s.audit.Record(e)
+}
+
+func addDeletedKeys(e *audit.Event, keys []string) {
+	for _, key := range keys {
+		e.AddKey(audit.Key{Operation: "DeleteRange", Key: []byte(key), Deleted: 1})
 	}
 }
 

@@ -278,9 +278,11 @@ func (l lessorMember) Within(ctx context.Context) (context.Context, context.Canc
 // newLessor creates the lessor. It is called before the Server is open.
 func (s *Server) newLessor() *lessor.Lessor {
 	cfg := lessor.Config{
-		Expired: s.auditExpiry,
-		Member:  lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
+		Member: lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
 		BeginTerm: s.clearEtcdCheckpoints,
+	}
+	if s.cfg.Audit != nil {
+		cfg.Expired = s.auditExpiry
 	}
 	if s.cfg.Observer != nil {
 		cfg.Granted = s.cfg.Observer.LeaseGranted

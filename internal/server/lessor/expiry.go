@@ -73,6 +73,12 @@ func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 // ended.
 func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 	term := group.Term(b.Term)
+	keys := make([][]string, len(b.Expired))
+	if l.cfg.Expired != nil {
+		for i, id := range b.Expired {
+			_, keys[i], _ = l.member.Store().Lease(id)
+		}
+	}
 	if len(b.Expired) > 0 {
 		decided := l.retryInTerm(ctx, func() error {
 			return l.order(ctx, &pb.InternalRaftRequest{}, command.Extension{
@@ -92,11 +98,11 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 		}
 	}
 	l.expired.Add(uint64(len(b.Expired)))
-	for _, id := range b.Expired {
+	for i, id := range b.Expired {
 		if _, ok := l.member.Store().LookUpLease(id); !ok {
 			l.tracker.Revoked(id)
 			if l.cfg.Expired != nil {
-				l.cfg.Expired(id)
+				l.cfg.Expired(id, keys[i])
 			}
 		}
 	}

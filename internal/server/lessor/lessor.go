@@ -37,8 +37,9 @@ type Member interface {
 
 // Config configures a Lessor.
 type Config struct {
-	// Expired, if set, is called on the leader for each lease that has expired. It must not block.
-	Expired func(lease.ID)
+	// Expired, if set, is called on the leader for each lease that has expired, with the keys that
+	// it had just before. It must not block.
+	Expired func(id lease.ID, keys []string)
 	Member  Member
 	// Grace is the time that a new leader adds to each lease: one election timeout.
 	Grace time.Duration
