@@ -192,6 +192,10 @@ test-kube-migration: build $(KUBE) ## migrate from etcd under a real API server
 	cd kubernetes && $(GO) test ./cluster -run TestRollingMigration -count=1 -v -args \
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin -etcd=$(CURDIR)/bin/etcd-3.6
 
+test-kube-quota: build $(KUBE) ## fill the quota of a custom resource, and delete with kubectl
+	cd kubernetes && $(GO) test ./cluster -run TestFullQuota -count=1 -v -args \
+	  -programs=$(KUBE) -bin=$(CURDIR)/bin
+
 bin/helm: kubernetes/chart/go.mod
 	cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/$@ helm.sh/helm/v4/cmd/helm
 
