@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
@@ -77,15 +78,47 @@ func (c timedClient) QuotaList(
 	return c.Client.QuotaList(ctx, req)
 }
 
+func (c timedClient) KeyHistory(
+	ctx context.Context, req *keyspb.HistoryRequest,
+) (*keyspb.HistoryResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return c.History(ctx, req)
+}
+
+func (c timedClient) UserList(
+	ctx context.Context, req *pb.AuthUserListRequest,
+) (*pb.AuthUserListResponse, error) {
+	return timedAuthRequest(ctx, c, pb.AuthClient.UserList, req)
+}
+
+func (c timedClient) UserGet(
+	ctx context.Context, req *pb.AuthUserGetRequest,
+) (*pb.AuthUserGetResponse, error) {
+	return timedAuthRequest(ctx, c, pb.AuthClient.UserGet, req)
+}
+
+func (c timedClient) RoleGet(
+	ctx context.Context, req *pb.AuthRoleGetRequest,
+) (*pb.AuthRoleGetResponse, error) {
+	return timedAuthRequest(ctx, c, pb.AuthClient.RoleGet, req)
+}
+
+func timedAuthRequest[Req, Resp any](
+	ctx context.Context, c timedClient,
+	call func(pb.AuthClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+) (Resp, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return client.AuthRequest(ctx, c.Client, call, req)
+}
+
 func (c timedClient) source(ctx context.Context, p *terminal.Progress) subtree.Source {
 	return subtree.Source{
-		KV: c, MaxBytes: maxSubtreeBytes,
+		KV: c, Accounts: c, MaxBytes: maxSubtreeBytes,
 		Progress: func(done, total int64) { p.Show("%d of %d keys read", done, total) },
 		AuthEnabled: sync.OnceValue(func() bool {
-			ctx, cancel := context.WithTimeout(ctx, c.timeout)
-			defer cancel()
-			resp, err := client.AuthRequest(ctx, c.Client, pb.AuthClient.AuthStatus,
-				&pb.AuthStatusRequest{})
+			resp, err := timedAuthRequest(ctx, c, pb.AuthClient.AuthStatus, &pb.AuthStatusRequest{})
 			return err != nil || resp.Enabled // the request may require the root role
 		}),
 	}
@@ -222,6 +255,7 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 }
 
 func readSubtreeFile(in io.Reader, name string) (subtree.File, error) {
+	var sizeBytes int64
 	if name == "-" {
 		name = "standard input"
 	} else {
@@ -230,17 +264,25 @@ func readSubtreeFile(in io.Reader, name string) (subtree.File, error) {
 			return subtree.File{}, err
 		}
 		defer f.Close()
-		in = f
+		info, err := f.Stat()
+		if err != nil {
+			return subtree.File{}, err
+		}
+		in, sizeBytes = f, info.Size()
 	}
-	data, err := io.ReadAll(io.LimitReader(in, maxSubtreeFileBytes+1))
-	if err != nil {
-		return subtree.File{}, err
+	var data bytes.Buffer
+	if sizeBytes <= maxSubtreeFileBytes {
+		data.Grow(int(sizeBytes) + bytes.MinRead)
+		var err error
+		if sizeBytes, err = data.ReadFrom(io.LimitReader(in, maxSubtreeFileBytes+1)); err != nil {
+			return subtree.File{}, err
+		}
 	}
-	if len(data) > maxSubtreeFileBytes {
+	if sizeBytes > maxSubtreeFileBytes {
 		return subtree.File{}, fmt.Errorf("%s is larger than %s; split it into several files", name,
 			terminal.Size(maxSubtreeFileBytes))
 	}
-	file, err := subtree.Parse(data)
+	file, err := subtree.Parse(data.Bytes())
 	if err != nil {
 		return subtree.File{}, fmt.Errorf("%s: %w", name, err)
 	}
@@ -254,8 +296,9 @@ func newSubtreeCopyCommand(rename bool) *cobra.Command {
 		Long: `Copy the keys under the prefix FROM, as of one revision, to the prefix TO. A copy has the lease of
 its source, so both expire together.
 
-With authentication enabled, keys with a lease are omitted unless you pass --keep-leases, because a
-lease can be renewed only by a user who may write all of its keys.` + subtreeAtomicityHelp,
+With authentication enabled, only a user who may write all keys of a lease can renew it. If the
+holder of a lease might not be allowed to write TO, the keys of that lease are omitted unless you
+pass --keep-leases.` + subtreeAtomicityHelp,
 		Example: `  kvorum subtree copy /app/staging/ /app/production/ --dry-run
   kvorum subtree copy /app/staging/ /app/production/ --overwrite --atomic`,
 		Args: suggest.Exact("FROM", "TO"),
@@ -266,8 +309,8 @@ lease can be renewed only by a user who may write all of its keys.` + subtreeAto
 transaction, so it is never lost or duplicated. It keeps its lease, but its history and creation
 revision start again.
 
-With authentication enabled, renaming a key with a lease requires --keep-leases, because a lease can
-be renewed only by a user who may write all of its keys.` + subtreeAtomicityHelp
+With authentication enabled, only a user who may write all keys of a lease can renew it. If the
+holder of a lease might not be allowed to write TO, the rename requires --keep-leases.` + subtreeAtomicityHelp
 		cmd.Example = `  kvorum subtree rename /teams/ops/ /teams/platform/ --dry-run`
 	}
 	change := addSubtreeChangeFlags(cmd)
@@ -275,7 +318,7 @@ be renewed only by a user who may write all of its keys.` + subtreeAtomicityHelp
 	cmd.Flags().BoolVar(&o.Overwrite, "overwrite", false,
 		"replace keys under TO that have a different value")
 	cmd.Flags().BoolVar(&o.KeepLeases, "keep-leases", false,
-		"include keys with a lease although authentication is enabled")
+		"include keys with a lease even if its holder might not be allowed to write TO")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.From, o.To = args[0], args[1]
 		var vacated string

@@ -27,10 +27,12 @@ func TestSubtreeWithAuthentication(t *testing.T) {
 	s := startServed(t, "http", "--bcrypt-cost=4")
 	at, url := "--endpoints="+s.client, "http://"+s.client
 	addUsers(t, []string{at}, "--new-user-password=alicepw")
-	const root, alice = "--user=root:rootpw", "--user=alice:alicepw"
+	const root, alice, bob = "--user=root:rootpw", "--user=alice:alicepw", "--user=bob:bobpw"
 	// Alice may not read the quota, or the keys between her prefixes.
 	mustRun(t, []string{at, root}, "role grant-permission ra readwrite c/t/ --prefix",
-		"quota set --prefix c/ --max-keys 3")
+		"quota set --prefix c/ --max-keys 3", "role grant-permission ra readwrite d/ --prefix",
+		"role add rb", "role grant-permission rb readwrite a --from-key", "user add bob:bobpw",
+		"user grant-role bob rb")
 	const hold = `{"key":"YS9sb2Nr","lease":7}` // a/lock
 	wantStatus(t, 200, "root:rootpw", "POST", url+"/v3/lease/grant", `{"ID":7,"TTL":600}`)
 	wantStatus(t, 200, "alice:alicepw", "POST", url+"/v3/kv/put", hold)
@@ -39,6 +41,15 @@ func TestSubtreeWithAuthentication(t *testing.T) {
 		{alice, "import - --prefix c/t/ --prune --max-txn-ops 1", `{"v": 1, "w": 1}`, "2 deleted"},
 		{root, "copy a/ backup/", "", "Omitted 1 key with a lease; see --keep-leases"},
 		{root, "rename a/ moved/", "", "could make its lease expire"},
+		{bob, "copy a/ backup2/", "", "Omitted 1 key with a lease"},
+		// Alice, who holds the lease, may write these destinations.
+		{root, "copy a/ d/1/", "", "3 created"},
+		{alice, "copy a/ d/2/", "", "3 created"},
+		{alice, "rename d/2/ d/3/", "", "3 deleted"},
+
+		{root, "import - --prefix /svc/", "prefix: /api\nport: 80", "2 created"},
+		{root, "import - --prefix /api/", "prefix: /api\nport: 80", "could be a key or the prefix"},
+		{root, "import -", "prefix: /api\nport: 80", "could be a key or the prefix"},
 	} {
 		r := runLine(t, c.stdin, append(strings.Fields("subtree "+c.line), at, c.user)...)
 		if !strings.Contains(r.String(), c.want) {

@@ -34,6 +34,7 @@ const (
 
 // Subtrees provides what the console needs to export keys and to plan changes to them.
 type Subtrees interface {
+	subtree.Accounts
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	AuthEnabled() bool
 	MaxTxnOps() int
@@ -85,7 +86,8 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 
 func (h *handler) subtrees() subtree.Source {
 	return subtree.Source{
-		KV: h.member, AuthEnabled: h.member.AuthEnabled, MaxBytes: maxSubtreeBytes,
+		KV: h.member, Accounts: h.member, AuthEnabled: h.member.AuthEnabled,
+		MaxBytes: maxSubtreeBytes,
 		Limits: subtree.Limits{
 			TxnOps: h.member.MaxTxnOps(), RequestBytes: h.member.MaxRequestBytes(),
 		},

@@ -23,6 +23,9 @@ type File struct {
 	Leased int
 	// absolute is set if the keys are complete, although the file names no prefix.
 	absolute bool
+	// needsPrefix is set for a plain mapping whose field "prefix" is a key only if the import has
+	// another prefix. It is the error to return otherwise.
+	needsPrefix error
 }
 
 // Entry is a key, relative to the prefix, and its value.

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -21,7 +22,7 @@ const (
 	asList = `write the file like an export, with a list of "keys"`
 )
 
-// SyntaxError is returned by Parse. It names the line, if there is one.
+// SyntaxError is returned for a file that is invalid or ambiguous. It names the line, if there is one.
 type SyntaxError struct{ error }
 
 // Parse reads an export, the output of "etcdctl get -w json", or a plain mapping from keys to
@@ -188,7 +189,7 @@ func (b *fileBuilder) finish() (File, error) {
 	case b.hasList:
 		return b.finishExport()
 	}
-	return File{Entries: b.fields.entries}, b.checkMapping()
+	return b.finishMapping()
 }
 
 func (b *fileBuilder) finishExport() (File, error) {
@@ -233,32 +234,69 @@ func (b *fileBuilder) finishRangeResponse() (File, error) {
 	return File{Entries: b.items.entries, Leased: b.leased, absolute: true}, nil
 }
 
-// responseFields are the scalar fields in the responses of Kvorum's and etcd's APIs.
-var responseFields = strings.Fields(`key key_base64 value value_base64 create_revision mod_revision
-	version lease revision count more next deleted keys omitted_leased file error code message`)
-
-// checkMapping rejects a mapping whose fields describe keys instead of being keys.
-func (b *fileBuilder) checkMapping() error {
-	isResponse := len(b.fields.entries) > 1 || b.fields.lines["error"] > 0
-	for _, e := range b.fields.entries {
-		if strings.EqualFold(strings.TrimSuffix(e.Key, binarySuffix), "prefix") {
-			return fmt.Errorf("line %d: %q could be a key or the prefix of the other keys; remove "+
-				"the line and specify the prefix for the import, or %s", b.fields.lines[e.Key],
-				e.Key, asList)
+// finishMapping rejects a mapping whose fields describe keys instead of being keys. Any name is a
+// valid key, so it must match a known shape in its values too.
+func (b *fileBuilder) finishMapping() (File, error) {
+	f := File{Entries: b.fields.entries}
+	for _, e := range f.Entries {
+		if !isPrefixField(e.Key) {
+			continue
 		}
-		isResponse = isResponse && slices.Contains(responseFields, e.Key)
+		err := fmt.Errorf("line %d: %q could be a key or the prefix of the other keys; remove the "+
+			"line and specify the prefix for the import, or %s", b.fields.lines[e.Key], e.Key,
+			asList)
+		switch value := string(e.Value); {
+		case value == "", strings.HasSuffix(value, "/"), strings.HasSuffix(e.Key, binarySuffix),
+			len(f.Entries) == 1 && keyPrefix.MatchString(value): // a truncated export
+			return File{}, err
+		case keyPrefix.MatchString(value):
+			f.needsPrefix = err
+		}
 	}
 	has := func(name string) bool { return b.fields.lines[name] > 0 }
 	switch {
 	case has("file") && has("omitted_leased"):
-		return errors.New(`this is a response of the console API; extract the export from it ` +
-			`with "jq -r .file"`)
-	case isResponse && (has("error") || has("code") && has("message") || has("revision") ||
-		(has("key") || has("key_base64")) && (has("value") || has("value_base64"))):
-		return errors.New("this is an API response or a single entry; to import its fields as " +
-			"keys, " + asList)
+		return File{}, errors.New(`this is a response of the console API; extract the export ` +
+			`from it with "jq -r .file"`)
+	case has("ClusterID") && has("MemberID") && has("RaftTerm") && has("Count"):
+		return File{}, errors.New(`this is the output of "etcdctl -w fields"; use "-w json"`)
+	case b.isResponse():
+		return File{}, errors.New("this is an API response or a single entry; to import its " +
+			"fields as keys, " + asList)
 	}
-	return nil
+	return f, nil
+}
+
+// keyPrefix matches the values that look like a key prefix, such as /app or app:.
+var keyPrefix = regexp.MustCompile(`/.*\w|\w.*[:._-]$`)
+
+func isPrefixField(name string) bool {
+	return strings.EqualFold(strings.TrimSuffix(name, binarySuffix), "prefix")
+}
+
+// The scalar fields in the responses of Kvorum's and etcd's APIs.
+var (
+	textFields   = strings.Fields(`key key_base64 value value_base64 more next error message`)
+	numberFields = strings.Fields(`create_revision mod_revision version lease revision count deleted
+		code`)
+	number = regexp.MustCompile(`^-?\d+$`)
+)
+
+// isResponse reports whether the fields are those of an error, of a response without keys, or of a
+// single entry.
+func (b *fileBuilder) isResponse() bool {
+	for _, e := range b.fields.entries {
+		if !slices.Contains(textFields, e.Key) &&
+			(!slices.Contains(numberFields, e.Key) || !number.Match(e.Value)) {
+			return false
+		}
+	}
+	has := func(names ...string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return b.fields.lines[name] > 0 })
+	}
+	return has("error", "code") && has("message") || has("error") && len(b.fields.entries) == 1 ||
+		has("revision") && has("count", "deleted") ||
+		has("key", "key_base64") && has("value", "value_base64", "mod_revision")
 }
 
 // scalar is a node that should hold a prefix, a key or a value.

@@ -125,6 +125,13 @@ var parseCases = map[string]string{
 	`{"revision":2,"count":0,"more":false}`:                  "this is an API response",
 	"key: a\nvalue: b\n":                                     "this is an API response or a single entry",
 	"version: 1\nmessage: b\n":                               `"" "version"="1" "message"="b"`,
+	"version: 3\nrevision: 17\n":                             `"" "version"="3" "revision"="17"`,
+	"code: DE\nmessage: Hallo\n":                             `"" "code"="DE" "message"="Hallo"`,
+	"prefix: '!'\nname: bot\n":                               `"" "prefix"="!" "name"="bot"`,
+	"prefix: /app\n":                                         `line 1: "prefix" could be a key`,
+	`{"code":3,"message":"no key"}`:                          "this is an API response",
+	`{"key":"YQ==","mod_revision":2}`:                        "this is an API response or a single entry",
+	"ClusterID: 1\nMemberID: 2\nRaftTerm: 2\nCount: 0\n":     `this is the output of "etcdctl -w fields`,
 	`{"revision":2,"kvs":[{"key":"abcd","value":"abcd"}]}`:   `line 1: "kvs" must follow`,
 
 	etcdHeader + `"kvs":[{"key":"YQ==","version":1,"value":"/w=="},{"key":"Yg=="},` +
@@ -160,6 +167,18 @@ func TestWrongFileIsRejectedBeforeItIsAllocated(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 32<<20 {
 			t.Errorf("%q: %v after allocating %d MiB", shape, err, n>>20)
+		}
+	}
+}
+
+func TestExportWithManyCommasIsImported(t *testing.T) {
+	commas := strings.Repeat(",", maxPieceIndicators+1)
+	for _, value := range []string{commas, "a\n" + commas} {
+		var text bytes.Buffer
+		err := File{Entries: []Entry{{"k", []byte(value)}}}.WriteYAML(&text)
+		f, parseErr := Parse(text.Bytes())
+		if err != nil || parseErr != nil || string(f.Entries[0].Value) != value {
+			t.Errorf("%.10q: %v, %v", value, err, parseErr)
 		}
 	}
 }

@@ -81,6 +81,9 @@ func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, erro
 		return nil, fmt.Errorf("%w: deleting the keys that are not in the file requires a prefix",
 			ErrInvalid)
 	}
+	if f.Prefix == "" && f.needsPrefix != nil {
+		return nil, &SyntaxError{f.needsPrefix}
+	}
 	keys := make([]string, len(f.Entries))
 	for i, e := range f.Entries {
 		if keys[i] = f.Prefix + e.Key; keys[i] == "" {
@@ -123,15 +126,14 @@ type CopyOptions struct {
 	Rename bool
 	// Overwrite allows replacing destination keys that have another value or lease.
 	Overwrite bool
-	// KeepLeases attaches the new keys to their sources' leases even if authentication is enabled.
+	// KeepLeases attaches the new keys to their sources' leases without checking the holders.
 	KeepLeases bool
 }
 
 // PlanCopy plans to copy or rename a subtree. The new keys have the leases of their sources.
 //
-// With authentication, renewing a lease requires write permission on all of its keys, so a key in
-// another place can make the lease expire. Unless o.KeepLeases is set, a copy then omits the keys
-// that have a lease, and a rename fails.
+// If that could make a lease expire, a copy omits the keys of that lease, and a rename fails; see
+// endangeredLeases.
 func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -143,20 +145,24 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 	if len(sources) == 0 {
 		return nil, fmt.Errorf("%w %q", ErrEmpty, o.From)
 	}
+	endangered, err := s.endangeredLeases(ctx, sources, o)
+	if err != nil {
+		return nil, err
+	}
 	p := &Plan{Revision: revision}
-	isLeased := func(kv *mvccpb.KeyValue) bool { return kv.Lease != 0 }
-	if i := slices.IndexFunc(sources, isLeased); i >= 0 && !o.KeepLeases && s.AuthEnabled() {
+	isEndangered := func(kv *mvccpb.KeyValue) bool { return endangered[kv.Lease] }
+	if i := slices.IndexFunc(sources, isEndangered); i >= 0 {
 		if o.Rename {
 			return nil, fmt.Errorf("renaming %q could make its lease expire: %w", sources[i].Key,
 				ErrLeased)
 		}
 		total := len(sources)
-		sources = slices.DeleteFunc(sources, isLeased)
+		sources = slices.DeleteFunc(sources, isEndangered)
 		p.Leased = total - len(sources)
 	}
 	keys := make([]string, len(sources))
 	for i, kv := range sources {
-		keys[i] = o.To + string(kv.Key[len(o.From):])
+		keys[i] = o.destination(kv)
 	}
 	targets, _, err := s.readKeys(ctx, keys, revision)
 	if err != nil {
@@ -178,6 +184,10 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 			textutil.Pluralize(len(conflicts), "key"), conflicts[0].Key)
 	}
 	return p, nil
+}
+
+func (o CopyOptions) destination(source *mvccpb.KeyValue) string {
+	return o.To + string(source.Key[len(o.From):])
 }
 
 func (o CopyOptions) validate() error {
@@ -207,6 +217,10 @@ func (f *File) SetPrefix(prefix string) error {
 		}
 		f.Prefix, f.absolute = prefix, false
 		return nil
+	case f.needsPrefix != nil && slices.ContainsFunc(f.Entries, func(e Entry) bool {
+		return isPrefixField(e.Key) && string(e.Value) == strings.TrimSuffix(prefix, "/")
+	}):
+		return &SyntaxError{f.needsPrefix}
 	case f.Prefix == "" && outside < 0 && len(f.Entries) > 0 && len(prefix) > 1 &&
 		strings.Contains(prefix+f.Entries[0].Key, "//"+prefix[1:]):
 		return fmt.Errorf("%w: the key %q would become %q; omit the prefix, or remove it from the "+

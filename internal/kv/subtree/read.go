@@ -37,8 +37,10 @@ type KV interface {
 // Source reads the subtrees of a cluster.
 type Source struct {
 	KV KV
-	// AuthEnabled reports whether the cluster may have authentication enabled. Plans require it.
+	// AuthEnabled reports whether the cluster may have authentication enabled. Plans require it,
+	// and if it is true, they require Accounts.
 	AuthEnabled func() bool
+	Accounts    Accounts
 	Limits      Limits
 	// MaxBytes limits the size of a subtree, which is held in memory.
 	MaxBytes int64

@@ -7,6 +7,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -122,18 +123,44 @@ func (d *yamlDecoder) decodePiece(text []byte, at yamlCursor, minBytes int) (yam
 		likelyCause(text))
 }
 
+// countIndicators estimates the number of nodes in a piece. It skips the values of an export, which
+// are quoted or literal blocks, because they can contain any text.
 func countIndicators(text []byte) (n int) {
-	for i, c := range text {
-		switch c {
-		case ',', '[', '{':
+	var blockIndent []byte // nil outside a literal block
+	for line := range bytes.Lines(text) {
+		content := bytes.TrimSpace(line)
+		if blockIndent != nil && (len(content) == 0 || bytes.HasPrefix(line, blockIndent)) {
+			continue
+		}
+		blockIndent = nil
+		switch value, ok := bytes.CutPrefix(content, []byte("value: ")); {
+		case ok && (string(value) == "|" || string(value) == "|-"):
+			blockIndent = bytes.Repeat([]byte(" "), bytes.Index(line, content)+1)
+		case ok && isQuoted(value):
 			n++
-		case '-', ':', '?':
-			if i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] > '~') {
+			continue
+		}
+		for i, c := range line {
+			switch c {
+			case ',', '[', '{':
 				n++
+			case '-', ':', '?':
+				if i+1 < len(line) && (line[i+1] <= ' ' || line[i+1] > '~') {
+					n++
+				}
 			}
 		}
 	}
 	return n
+}
+
+// isQuoted reports whether text is one string in double quotes.
+func isQuoted(text []byte) bool {
+	if !bytes.HasPrefix(text, []byte(`"`)) {
+		return false
+	}
+	quoted, err := strconv.QuotedPrefix(string(text))
+	return err == nil && len(quoted) == len(text)
 }
 
 // parseYAML returns the root of each document.

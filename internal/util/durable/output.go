@@ -59,7 +59,7 @@ func WriteOutput(path string, data []byte, mode fs.FileMode) error {
 	}
 	err = replaceOutput(target, data, mode, old)
 	if old != nil && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EBUSY) ||
-		errors.Is(err, syscall.EROFS)) {
+		errors.Is(err, syscall.EROFS) || errors.Is(err, errors.ErrUnsupported)) {
 		return overwrite(path, data) // the file is writable, but cannot be replaced
 	}
 	if named, ok := errors.AsType[*fs.PathError](err); ok {
