@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strconv"
@@ -67,16 +68,24 @@ func newQuotaSetCommand() *cobra.Command {
 	var prefix prefixFlag
 	var maxBytes string
 	req := new(keyspb.QuotaSetRequest)
+	var cmd *cobra.Command
 	c := &simpleCommand{do: func(
 		_ *simpleCommand, ctx context.Context, conn *client.Client, _ []string,
 	) (*commandResult, error) {
+		before, err := conn.QuotaList(ctx, &keyspb.QuotaListRequest{})
+		if err != nil {
+			return nil, fmt.Errorf("quota set: %w", err)
+		}
 		resp, err := conn.QuotaSet(ctx, req)
 		if err != nil {
 			return nil, fmt.Errorf("quota set: %w", err)
 		}
+		for _, warning := range quotaWarnings(before.Quotas, resp.Quota) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", warning)
+		}
 		return &commandResult{object: quotaJSON(resp.Quota), table: quotaTable(resp.Quota)}, nil
 	}}
-	cmd := c.command("set", "Create or replace the quota of a prefix",
+	cmd = c.command("set", "Create or replace the quota of a prefix",
 		`Create the quota of a prefix, or replace both of its limits: a limit that you omit is removed.
 This requires the root role.
 
@@ -102,6 +111,24 @@ not count. A limit may be below the current usage; no keys are deleted, but the 
 		return nil
 	}
 	return cmd
+}
+
+// quotaWarnings describes the effects of setting a quota that are often unintended.
+func quotaWarnings(before []*keyspb.Quota, q *keyspb.Quota) (warnings []string) {
+	if prefix, ok := bytes.CutSuffix(q.Prefix, []byte("*")); ok && q.Keys == 0 {
+		warnings = append(warnings, fmt.Sprintf("* is not a wildcard, so this quota covers no "+
+			"key; did you mean --prefix %q?", prefix))
+	}
+	for _, old := range before {
+		switch {
+		case !bytes.Equal(old.Prefix, q.Prefix):
+		case old.MaxKeys > 0 && q.MaxKeys == 0:
+			warnings = append(warnings, fmt.Sprint("removed the limit --max-keys ", old.MaxKeys))
+		case old.MaxBytes > 0 && q.MaxBytes == 0:
+			warnings = append(warnings, fmt.Sprint("removed the limit --max-bytes ", old.MaxBytes))
+		}
+	}
+	return warnings
 }
 
 func newQuotaDeleteCommand() *cobra.Command {

@@ -2,8 +2,10 @@ package main
 
 import (
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestQuotaCommands(t *testing.T) {
@@ -13,6 +15,13 @@ func TestQuotaCommands(t *testing.T) {
 	expectOutput(t, s, "put /a/2 v", exitFailure,
 		`database space exceeded: the quota of prefix "/a/" limits its keys to 1`)
 	expectOutput(t, s, "alarm list", 0, `^$`)
+	poll, deadline := time.Tick(10*time.Millisecond), time.Now().Add(time.Minute)
+	warning := regexp.MustCompile(`a prefix quota rejected a write.*/a/`)
+	for !warning.MatchString(s.log.String()) {
+		if (<-poll).After(deadline) {
+			t.Fatalf("no warning in:\n%s", s.log)
+		}
+	}
 	expectOutput(t, s, "quota set --prefix= --max-bytes 1KiB -o json", 0,
 		`^{"id":2,"prefix":"","keys":1,"max_keys":0,"bytes":5,"max_bytes":1024}`)
 	expectOutput(t, s, "quota list", 0,

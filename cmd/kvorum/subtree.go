@@ -2,22 +2,15 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/kv/subtree"
@@ -50,78 +43,6 @@ An export has only keys and values. For a backup, use "kvorum snapshot save".`,
   kvorum subtree copy /app/staging/ /app/production/`,
 		newSubtreeExportCommand(), newSubtreeImportCommand(), newSubtreeCopyCommand(false),
 		newSubtreeCopyCommand(true))
-}
-
-// timedClient applies --timeout to each request instead of the whole command.
-type timedClient struct {
-	*client.Client
-	timeout time.Duration
-}
-
-func (c timedClient) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return c.Client.Range(ctx, req)
-}
-
-func (c timedClient) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return c.Client.Txn(ctx, req)
-}
-
-func (c timedClient) QuotaList(
-	ctx context.Context, req *keyspb.QuotaListRequest,
-) (*keyspb.QuotaListResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return c.Client.QuotaList(ctx, req)
-}
-
-func (c timedClient) KeyHistory(
-	ctx context.Context, req *keyspb.HistoryRequest,
-) (*keyspb.HistoryResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return c.History(ctx, req)
-}
-
-func (c timedClient) UserList(
-	ctx context.Context, req *pb.AuthUserListRequest,
-) (*pb.AuthUserListResponse, error) {
-	return timedAuthRequest(ctx, c, pb.AuthClient.UserList, req)
-}
-
-func (c timedClient) UserGet(
-	ctx context.Context, req *pb.AuthUserGetRequest,
-) (*pb.AuthUserGetResponse, error) {
-	return timedAuthRequest(ctx, c, pb.AuthClient.UserGet, req)
-}
-
-func (c timedClient) RoleGet(
-	ctx context.Context, req *pb.AuthRoleGetRequest,
-) (*pb.AuthRoleGetResponse, error) {
-	return timedAuthRequest(ctx, c, pb.AuthClient.RoleGet, req)
-}
-
-func timedAuthRequest[Req, Resp any](
-	ctx context.Context, c timedClient,
-	call func(pb.AuthClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
-) (Resp, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	return client.AuthRequest(ctx, c.Client, call, req)
-}
-
-func (c timedClient) source(ctx context.Context, p *terminal.Progress) subtree.Source {
-	return subtree.Source{
-		KV: c, Accounts: c, MaxBytes: maxSubtreeBytes,
-		Progress: func(done, total int64) { p.Show("%d of %d keys read", done, total) },
-		AuthEnabled: sync.OnceValue(func() bool {
-			resp, err := timedAuthRequest(ctx, c, pb.AuthClient.AuthStatus, &pb.AuthStatusRequest{})
-			return err != nil || resp.Enabled // the request may require the root role
-		}),
-	}
 }
 
 // explainSubtreeError adds the remedy to an error from reading or planning.
@@ -193,10 +114,10 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer conn.Close()
-	progress := terminal.NewProgress(cmd.ErrOrStderr())
-	exported, err := timedClient{conn, c.connect.Timeout}.source(cmd.Context(), progress).
+	kv := newSubtreeClient(conn, c.connect.Timeout, cmd.ErrOrStderr())
+	exported, err := kv.source(cmd.Context()).
 		Export(cmd.Context(), args[0], c.revision, c.includeLeased)
-	progress.End()
+	kv.progress.End()
 	if err != nil {
 		return explainSubtreeError(err)
 	}
@@ -217,6 +138,8 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	if exported.Leased > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Omitted %s with a lease; see --include-leased.\n",
 			textutil.Pluralize(exported.Leased, "key"))
+	} else if len(exported.Entries) == 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: no key has the prefix %q\n", args[0])
 	}
 	return nil
 }
@@ -227,7 +150,8 @@ func newSubtreeImportCommand() *cobra.Command {
 		Short: "Write the keys in a JSON or YAML file",
 		Long: `Write the keys in FILE, or in standard input if FILE is "-". The file is an export, the output
 of "etcdctl get -w json", or a plain mapping from keys to values, as JSON or YAML in UTF-8 or
-UTF-16. Keys that already have the same value are not written. An updated key keeps its lease.` + subtreeAtomicityHelp,
+UTF-16. Keys that already have the same value are not written. An updated key keeps its lease.` +
+			subtreeAtomicityHelp,
 		Example: `  kvorum subtree import app.yaml --dry-run
   kvorum subtree import app.yaml --prefix /app/staging/ --prune`,
 		Args: suggest.Exact("FILE"),
@@ -237,6 +161,8 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 		"import under this `prefix` instead of the one in the file")
 	prune := cmd.Flags().Bool("prune", false,
 		"delete keys under the prefix that are not in the file and have no lease")
+	cmd.Flags().BoolVar(&change.yes, "yes", false,
+		"skip the confirmation prompt that follows a warning about --prune on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readSubtreeFile(cmd.InOrStdin(), args[0])
 		if err != nil {

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 )
@@ -58,4 +62,18 @@ func TestSubtreeWithAuthentication(t *testing.T) {
 	}
 	mustRun(t, []string{at, alice}, "lease keep-alive 7 --once")
 	mustRun(t, []string{at, root}, "subtree rename a/ moved/ --keep-leases")
+}
+
+func TestSubtreeRetriesThrottledRequests(t *testing.T) {
+	var errOut strings.Builder
+	results := []error{
+		rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests,
+		rpctypes.ErrGRPCNoSpace,
+	}
+	attempts := 0
+	_, err := sendSubtreeRequest(t.Context(), newSubtreeClient(nil, time.Hour, &errOut),
+		func(context.Context, int) (int, error) { attempts++; return 0, results[attempts-1] }, 0)
+	if !errors.Is(err, rpctypes.ErrGRPCNoSpace) || strings.Count(errOut.String(), "retrying") != 1 {
+		t.Errorf("%v after %d attempts, and the message %q", err, attempts, &errOut)
+	}
 }

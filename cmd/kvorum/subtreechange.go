@@ -23,10 +23,10 @@ const maxShownValueBytes = 200
 
 // subtreeChange previews or applies the plan of an import, a copy or a rename.
 type subtreeChange struct {
-	connect        clientflags.Flags
-	output         terminal.OutputFlag
-	limits         subtree.Limits
-	dryRun, atomic bool
+	connect             clientflags.Flags
+	output              terminal.OutputFlag
+	limits              subtree.Limits
+	dryRun, atomic, yes bool
 }
 
 // subtreeResult is the output with -o json.
@@ -76,8 +76,8 @@ func (c *subtreeChange) run(
 		return err
 	}
 	defer conn.Close()
-	kv, progress := timedClient{conn, c.connect.Timeout}, terminal.NewProgress(cmd.ErrOrStderr())
-	source := kv.source(cmd.Context(), progress)
+	kv := newSubtreeClient(conn, c.connect.Timeout, cmd.ErrOrStderr())
+	source, progress := kv.source(cmd.Context()), kv.progress
 	source.Limits = c.limits
 	plan, err := makePlan(source)
 	progress.End()
@@ -85,6 +85,9 @@ func (c *subtreeChange) run(
 		return explainSubtreeError(err)
 	}
 	batches, err := source.Batches(cmd.Context(), plan)
+	if err == nil && c.dryRun && len(batches) == 1 {
+		err = source.CheckQuotas(cmd.Context(), batches)
+	}
 	if err != nil {
 		return explainSubtreeError(err)
 	}
@@ -101,10 +104,18 @@ func (c *subtreeChange) run(
 			"--atomic, or raise --max-txn-ops and --max-request-bytes on the members and here",
 			len(batches))
 	}
+	if plan.Warning != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", plan.Warning)
+	}
 	if c.dryRun {
 		return c.print(cmd.OutOrStdout(), plan, len(batches), vacated != "")
 	}
-	applied, revision, err := subtree.Apply(cmd.Context(), kv.Txn, batches,
+	if n := plan.Count(subtree.Delete); n > 0 && plan.Warning != "" && !c.yes &&
+		!terminal.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(),
+			"This deletes "+textutil.Pluralize(n, "key")+".") {
+		return errors.New("canceled; nothing was written")
+	}
+	applied, revision, err := subtree.Apply(cmd.Context(), kv.write, batches,
 		func(n int) { progress.Show("%d of %d changes applied", n, len(plan.Changes)) })
 	progress.End()
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -70,6 +71,23 @@ func (s *Server) requireFeatureLevel(ctx context.Context, level uint64) error {
 		return err
 	}
 	return ErrFeatureLevel
+}
+
+// warnOfFullQuotas logs the quotas that are rejecting writes, at most once a minute. The client
+// gets the same error as for the NOSPACE alarm, which has another remedy.
+func (s *Server) warnOfFullQuotas() {
+	now, last := time.Now().Unix(), s.quotaWarned.Load()
+	if now/60 == last/60 || !s.quotaWarned.CompareAndSwap(last, now) {
+		return
+	}
+	var prefixes []string
+	for _, q := range s.store.Quotas() {
+		if q.Rejecting() {
+			prefixes = append(prefixes, q.Prefix)
+		}
+	}
+	s.cfg.Logger.Warn("a prefix quota rejected a write with \"database space exceeded\"",
+		"prefixes", prefixes, "advice", "run kvorum quota list")
 }
 
 // QuotaList returns the quotas whose whole prefix the caller may read, sorted by prefix.

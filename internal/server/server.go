@@ -62,7 +62,9 @@ type Server struct {
 
 	snapshots     snapshotSlots
 	historyShares historyShares
-	counts        requestCounts
+	// quotaWarned is the Unix time of the last warning that a prefix quota rejects writes.
+	quotaWarned atomic.Int64
+	counts      requestCounts
 	// Statistics for View.
 	rates      rates
 	roundTrips roundTrips

@@ -152,6 +152,9 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 		w.err = ErrSlow
 		return nil, w.err
 	default:
+		if errors.Is(result.Err, store.ErrQuotaExceeded) {
+			s.warnOfFullQuotas()
+		}
 		return nil, result.Err
 	}
 	if r, ok := result.Response.(withHeader); ok && r.GetHeader() != nil {

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/client/keyspb"
 )
@@ -53,11 +54,9 @@ func (s Source) Batches(ctx context.Context, p *Plan) ([]Batch, error) {
 	if len(batches) <= 1 {
 		return batches, nil
 	}
-	resp, err := s.KV.QuotaList(ctx, &keyspb.QuotaListRequest{})
-	if status.Code(err) == codes.Unimplemented { // etcd has no quotas
-		return batches, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("list the quotas: %w", err)
+	resp, err := s.listQuotas(ctx)
+	if resp == nil {
+		return batches, err
 	}
 	frees := func(c Change) bool { _, sizeBytes := c.growth(""); return sizeBytes < 0 }
 	if checkQuotas(batches, resp.Quotas) != nil ||
@@ -65,6 +64,26 @@ func (s Source) Batches(ctx context.Context, p *Plan) ([]Batch, error) {
 		batches = s.Limits.split(p.Changes, frees)
 	}
 	return batches, checkQuotas(batches, resp.Quotas)
+}
+
+// CheckQuotas returns ErrQuota if a quota that the caller may read would reject a batch.
+func (s Source) CheckQuotas(ctx context.Context, batches []Batch) error {
+	resp, err := s.listQuotas(ctx)
+	if err != nil {
+		return err
+	}
+	return checkQuotas(batches, resp.GetQuotas())
+}
+
+// listQuotas returns nil without an error for etcd, which has no quotas.
+func (s Source) listQuotas(ctx context.Context) (*keyspb.QuotaListResponse, error) {
+	resp, err := s.KV.QuotaList(ctx, &keyspb.QuotaListRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("list the quotas: %w", err)
+	}
+	return resp, nil
 }
 
 // split groups the changes into transactions, starting with those for which isFirst is true. A
@@ -136,26 +155,38 @@ func (c Change) growth(prefix string) (keys, sizeBytes int64) {
 	return keys, sizeBytes
 }
 
-// Trial returns the transaction with a precondition that never holds. A member still checks its
-// permissions and its size, but writes nothing.
-func (b Batch) Trial() *pb.TxnRequest {
-	compares := slices.Clone(b.Txn.Compare)
-	compares[0] = modifiedAt(compares[0].Key, -1)
-	return &pb.TxnRequest{Compare: compares, Success: b.Txn.Success}
+// trial returns the transaction with a precondition that never holds. A member still checks its
+// permissions and its size, but writes nothing. The values matter only for the size.
+func (b Batch) trial(withValues bool) *pb.TxnRequest {
+	txn := &pb.TxnRequest{}
+	for _, c := range b.Changes {
+		if !withValues {
+			c.Value = nil
+		}
+		c.addTo(txn)
+	}
+	txn.Compare[0] = modifiedAt(txn.Compare[0].Key, -1)
+	return txn
 }
 
 // Apply executes the batches in order and stops at the first failure. It returns the number of
 // changes that are known to be applied, and the revision of the last one. It calls progress with
-// that number after each batch. It first sends the Trial of all batches but the first, so that a
+// that number after each batch. It first sends a trial of all batches but the first, so that a
 // missing permission or a large value does not leave the change half done.
 func Apply(
 	ctx context.Context, execute func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error),
 	batches []Batch, progress func(applied int),
 ) (applied int, revision int64, err error) {
-	for _, b := range batches[min(1, len(batches)):] {
-		if _, err := execute(ctx, b.Trial()); err != nil {
-			return 0, 0, fmt.Errorf("check the transaction that starts with %q: %w",
-				b.Changes[0].Key, err)
+	largest, largestBytes := 0, 0
+	for i, b := range batches {
+		if n := proto.Size(b.Txn); n > largestBytes {
+			largest, largestBytes = i, n
+		}
+	}
+	for i := 1; i < len(batches); i++ {
+		if _, err := execute(ctx, batches[i].trial(i == largest)); err != nil {
+			return 0, 0, fmt.Errorf("the trial of the transaction that starts with %q failed: %w",
+				batches[i].Changes[0].Key, err)
 		}
 	}
 	for _, b := range batches {

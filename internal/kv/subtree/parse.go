@@ -57,6 +57,11 @@ func parseFile(data []byte, pieceBytes int) (File, error) {
 }
 
 func decodeText(data []byte) ([]byte, error) {
+	for _, magic := range []string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "PK\x03\x04"} {
+		if bytes.HasPrefix(data, []byte(magic)) {
+			return nil, errors.New("the file is compressed; decompress it first")
+		}
+	}
 	// Both formats start with ASCII, which identifies UTF-16 without a byte-order mark.
 	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
 		data = append([]byte("\xff\xfe"), data...)
@@ -260,6 +265,9 @@ func (b *fileBuilder) finishMapping() (File, error) {
 			`from it with "jq -r .file"`)
 	case has("ClusterID") && has("MemberID") && has("RaftTerm") && has("Count"):
 		return File{}, errors.New(`this is the output of "etcdctl -w fields"; use "-w json"`)
+	case len(f.Entries) == 1 && (has("Error") || has("kvorum")):
+		return File{}, errors.New("this is the error message of a command; to import it as a " +
+			"key, " + asList)
 	case b.isResponse():
 		return File{}, errors.New("this is an API response or a single entry; to import its " +
 			"fields as keys, " + asList)

@@ -128,6 +128,7 @@ var parseCases = map[string]string{
 	"version: 3\nrevision: 17\n":                             `"" "version"="3" "revision"="17"`,
 	"code: DE\nmessage: Hallo\n":                             `"" "code"="DE" "message"="Hallo"`,
 	"prefix: '!'\nname: bot\n":                               `"" "prefix"="!" "name"="bot"`,
+	"\x1f\x8b\x08":                                           "the file is compressed",
 	"prefix: /app\n":                                         `line 1: "prefix" could be a key`,
 	`{"code":3,"message":"no key"}`:                          "this is an API response",
 	`{"key":"YQ==","mod_revision":2}`:                        "this is an API response or a single entry",

@@ -61,6 +61,8 @@ type Plan struct {
 	Unchanged int
 	// Leased is the number of keys that were omitted because they have a lease.
 	Leased int
+	// Warning describes a likely mistake in a plan that is valid, or is empty.
+	Warning string
 }
 
 // Count returns the number of changes with the given action.
@@ -115,7 +117,40 @@ func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, erro
 		}
 	}
 	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	p.Warning = importWarning(f, p)
 	return p, nil
+}
+
+func importWarning(f File, p *Plan) string {
+	deleted := p.Count(Delete)
+	isOutside := func(e Entry) bool { return !strings.HasPrefix(e.Key, f.Prefix) }
+	switch {
+	case len(f.Entries) == 0 && deleted > 0:
+		return fmt.Sprintf("the file has no keys, so the import only deletes %s under %q",
+			textutil.Pluralize(deleted, "key"), f.Prefix)
+	case len(f.Prefix) > 1 && p.Count(Create) > 0 && !slices.ContainsFunc(f.Entries, isOutside):
+		return fmt.Sprintf("the keys in the file already start with the prefix, so %q becomes %q",
+			f.Entries[0].Key, f.Prefix+f.Entries[0].Key)
+	}
+	hasSlash := slices.ContainsFunc(f.Entries, func(e Entry) bool { return isBelow(e.Key) })
+	hasOther := slices.ContainsFunc(f.Entries, func(e Entry) bool { return isSibling(e.Key) })
+	for _, c := range p.Changes {
+		if c.Action == Delete && hasSlash && !hasOther && endsInWord(f.Prefix) &&
+			isSibling(c.Key[len(f.Prefix):]) {
+			return siblingWarning(f.Prefix, c.Key)
+		}
+	}
+	return ""
+}
+
+// isBelow and isSibling classify the rest of a key after a prefix without a final slash. For the
+// prefix /app, the key /app/x is below it, and /apple is a sibling.
+func isBelow(rest string) bool   { return strings.HasPrefix(rest, "/") }
+func isSibling(rest string) bool { return rest != "" && !isBelow(rest) }
+
+func siblingWarning(prefix, key string) string {
+	return fmt.Sprintf("the prefix %q also selects %q; to exclude such keys, use %q", prefix, key,
+		prefix+"/")
 }
 
 // CopyOptions describes a copy or a rename.
@@ -150,6 +185,13 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 		return nil, err
 	}
 	p := &Plan{Revision: revision}
+	find := func(is func(string) bool) int {
+		return slices.IndexFunc(sources,
+			func(kv *mvccpb.KeyValue) bool { return is(string(kv.Key[len(o.From):])) })
+	}
+	if i := find(isSibling); endsInWord(o.From) && i >= 0 && find(isBelow) >= 0 {
+		p.Warning = siblingWarning(o.From, string(sources[i].Key))
+	}
 	isEndangered := func(kv *mvccpb.KeyValue) bool { return endangered[kv.Lease] }
 	if i := slices.IndexFunc(sources, isEndangered); i >= 0 {
 		if o.Rename {
@@ -246,7 +288,7 @@ func (f *File) SetPrefix(prefix string) error {
 func checkSlashes(from, to string) error {
 	if strings.HasSuffix(from, "/") && endsInWord(to) ||
 		strings.HasSuffix(to, "/") && endsInWord(from) {
-		return fmt.Errorf("%w: only one of %q and %q ends with a slash; use it in both or neither",
+		return fmt.Errorf("%w: only one of %q and %q ends with a slash; end both with a slash",
 			ErrInvalid, from, to)
 	}
 	return nil

@@ -210,6 +210,22 @@ func TestBatchesRespectLimitsAndDeleteLast(t *testing.T) {
 	}
 }
 
+func TestOnlyTheLargestTrialHasValues(t *testing.T) {
+	f := newFakeKV("/a/", 70)
+	f.put("/a/045", strings.Repeat("x", 1000), 0)
+	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
+	batches, _ := f.source().Batches(t.Context(), p)
+	var hasValues []bool
+	_, _, err := subtree.Apply(t.Context(),
+		func(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
+			hasValues = append(hasValues, len(txn.Success[0].GetRequestPut().Value) > 0)
+			return f.Txn(ctx, txn)
+		}, batches, func(int) {})
+	if got := fmt.Sprint(hasValues); err != nil || got != "[false true false true true true true]" {
+		t.Errorf("three trials and four transactions: %s, %v", got, err)
+	}
+}
+
 func TestDeniedKeyStopsCopyBeforeFirstWrite(t *testing.T) {
 	f := newFakeKV("/a/", 50)
 	f.denied = "/b/049"

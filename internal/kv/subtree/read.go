@@ -30,6 +30,7 @@ var ErrTooLarge = errors.New("the subtree is too large")
 // KV is a cluster. *client.Client and *server.Server implement it.
 type KV interface {
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	// Txn is called only with ranges.
 	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
 	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
 }

@@ -36,7 +36,7 @@ var effects = map[string]struct {
 	},
 	"audit-log": {"--audit-log=a", auditConfig, "<nil>", "&{a 104857600 10 <nil> [] false}"},
 	"audit-log-reads": {
-		"--audit-log=a --audit-log-reads=x/,*", auditConfig, "<nil>",
+		"--audit-log=a --audit-log-reads=x/*,*", auditConfig, "<nil>",
 		"&{a 104857600 10 <nil> [x/ ] false}",
 	},
 	"audit-log-max-size": {

@@ -18,7 +18,7 @@ const (
 	maxAuditFiles     = 1000
 )
 
-// everyone stands for all users in --user-rate-limits, and for all keys in --audit-log-reads.
+// everyone stands for all users in --user-rate-limits.
 const everyone = "*"
 
 // addFairness converts --fair-scheduling and --user-rate-limits.
@@ -63,6 +63,9 @@ func (s *builder) addAudit() error {
 		return usage.Errorf("--audit-log stderr is not supported, because the server log uses " +
 			"standard error: specify stdout or a file")
 	}
+	if path := f.Text("audit-log"); strings.HasPrefix(path, "--") {
+		return usage.Errorf("--audit-log is followed by the flag %s: specify a file", path)
+	}
 	size, err := budget.ParseSize(f.Text("audit-log-max-size"))
 	if err != nil || size != 0 && size < minAuditFileBytes {
 		return usage.Errorf("invalid --audit-log-max-size %q: expected a size of at least 4KiB, "+
@@ -78,13 +81,11 @@ func (s *builder) addAudit() error {
 		Reject: f.Text("audit-log-on-failure") == "reject",
 	}
 	for _, prefix := range f.List("audit-log-reads") {
-		if prefix == everyone {
-			prefix = ""
-		} else if prefix == "" {
+		if prefix == "" {
 			return usage.Errorf("--audit-log-reads has an empty prefix: remove the extra comma, " +
 				"or specify * for all keys")
 		}
-		c.ReadPrefixes = append(c.ReadPrefixes, prefix)
+		c.ReadPrefixes = append(c.ReadPrefixes, strings.TrimSuffix(prefix, "*"))
 	}
 	s.Server.Audit = c
 	return nil

@@ -130,8 +130,8 @@ var transportHints = []struct {
 	},
 	{
 		true, "failed to verify certificate",
-		"pass the CA certificate with --cacert FILE (--insecure-skip-tls-verify disables " +
-			"verification)",
+		"pass the CA certificate with --cacert FILE; it must be the CA that signed the member's " +
+			"certificate (--insecure-skip-tls-verify disables verification)",
 	},
 	{true, closedLocally, unresponsiveHint},
 	{true, "handshake failed: context deadline exceeded", unresponsiveHint},

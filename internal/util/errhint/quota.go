@@ -6,7 +6,7 @@ import (
 )
 
 const quotaHint = "delete keys under the prefix, or raise its limit with kvorum quota set " +
-	"(kvorum quota list shows the usage)"
+	"(kvorum quota list shows the quotas whose prefix you may read)"
 
 // forQuota returns the description of the prefix quota that rejected a write, and the remedy. It
 // returns "" for any other status.
