@@ -342,7 +342,8 @@ func TestRejectedPositionIsReported(t *testing.T) {
 	c.txn(deleteOp(keyOf("n", "position"))) // so that the next save needs space
 	c.put("b")
 	r.until("failed to save the position: etcdserver: mvcc: database space exceeded")
-	_, err = c.client.QuotaDelete(t.Context(), &keyspb.QuotaDeleteRequest{Prefix: []byte(keyPrefix)})
+	_, err = c.client.QuotaDelete(t.Context(),
+		&keyspb.QuotaDeleteRequest{Prefix: []byte(keyPrefix)})
 	must(t, err)
 	r.end()
 }

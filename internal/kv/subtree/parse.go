@@ -22,7 +22,7 @@ const (
 	asList = `write the file like an export, with a list of "keys"`
 )
 
-// SyntaxError is returned for a file that is invalid or ambiguous. It names the line, if there is one.
+// SyntaxError is returned for an invalid or ambiguous file. It names the line, if there is one.
 type SyntaxError struct{ error }
 
 // Parse reads an export, the output of "etcdctl get -w json", or a plain mapping from keys to
@@ -300,7 +300,7 @@ func (b *fileBuilder) isResponse() bool {
 		}
 	}
 	has := func(names ...string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return b.fields.lines[name] > 0 })
+		return slices.ContainsFunc(names, func(n string) bool { return b.fields.lines[n] > 0 })
 	}
 	return has("error", "code") && has("message") || has("error") && len(b.fields.entries) == 1 ||
 		has("revision") && has("count", "deleted") ||
