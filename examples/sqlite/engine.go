@@ -88,7 +88,7 @@ func (e *engine) Apply(info host.CommandInfo, command []byte) ([]byte, error) {
 		return nil, localFailure(err)
 	}
 	e.guard = guard{active: true, now: info.Time}
-	result, rejection := runStatements(context.Background(), e.writer, command)
+	result, rejection := runStatements(context.Background(), e.writer, command, true)
 	e.guard.active = false
 	end := "RELEASE command"
 	if rejection != nil {
@@ -142,5 +142,5 @@ func (e *engine) Query(query []byte) ([]byte, error) {
 	(&guard{active: true}).install(conn)
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	return runStatements(ctx, conn, query)
+	return runStatements(ctx, conn, query, false)
 }

@@ -71,7 +71,7 @@ func TestRejectedRequestsChangeNothing(t *testing.T) {
 	}
 	defer e.Close()
 	apply := func(request []byte) ([]byte, error) { return e.Apply(host.CommandInfo{}, request) }
-	_, err := apply(sql("CREATE TABLE t (n UNIQUE, r DEFAULT (random()))",
+	_, err := apply(sql("CREATE TABLE t (n DATE UNIQUE, r DEFAULT (random()))",
 		"CREATE INDEX i ON t (r)", "INSERT INTO t VALUES (1, 1);"))
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,9 @@ func TestRejectedRequestsChangeNothing(t *testing.T) {
 		"RELEASE command", "INSERT INTO t (n) VALUES (3)", "SELECT datetime('now')", "VACUUM",
 		"DELETE FROM " + metadataTable, "DROP TABLE RAFT_METADATA", "PRAGMA user_version = 1",
 		"CREATE TEMP TABLE u (n)", "CREATE TABLE temp.u (n)", "ATTACH ':memory:' AS other",
-		"SELECT 1; SELECT 2", "SELECT ?", "SELECT 1e999", "SELECT zeroblob(2000000)",
+		"SELECT 1; SELECT 2", "SELECT ?", "SELECT 1e999", "SELECT zeroblob(20000)",
+		"SELECT count(*) FROM RAFT_METADATA", `SELECT rootpage FROM "SQLite_Master"`,
+		"CREATE VIEW v AS SELECT * FROM sqlite_schema", "SELECT * FROM pragma_page_count",
 	} {
 		result, err := apply(sql("INSERT INTO t VALUES (2, 2)", bad))
 		if err == nil || !isDeterministic(err) || strings.Contains(err.Error(), "local failure") {
@@ -93,6 +95,9 @@ func TestRejectedRequestsChangeNothing(t *testing.T) {
 	}
 	if got, err := e.Query(sql("SELECT n FROM t")); string(got) != "[[[1]]]" {
 		t.Errorf("the table has %s, %v", got, err)
+	}
+	if _, err := e.Query(sql("SELECT * FROM sqlite_master")); err != nil {
+		t.Error(err)
 	}
 	if _, err := e.Query(sql("DELETE FROM t")); err == nil {
 		t.Error("a query was allowed to write")

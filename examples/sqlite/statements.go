@@ -15,7 +15,11 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-const maxResultBytes = 1 << 20
+// Limits on results. Those of commands are kept for retries, in 64 MiB altogether.
+const (
+	maxQueryResultBytes   = 1 << 20
+	maxCommandResultBytes = 16 << 10
+)
 
 // statement is an element of a request.
 type statement struct {
@@ -27,8 +31,18 @@ type statement struct {
 // other commands of the transaction, and an exhausted AUTOINCREMENT looks like a full disk.
 var unsupported = regexp.MustCompile(`(?i)\b(rollback|autoincrement)\b`)
 
+// schemaTable matches the table that has page numbers, which differ between members. The authorizer
+// cannot deny it, because SQLite uses it for each change of the schema.
+var schemaTable = regexp.MustCompile(`(?i)\bsqlite_(master|schema)\b`)
+
 // runStatements executes a JSON array of statements, and returns the rows of each as JSON.
-func runStatements(ctx context.Context, conn *sqlite3.SQLiteConn, request []byte) ([]byte, error) {
+func runStatements(
+	ctx context.Context, conn *sqlite3.SQLiteConn, request []byte, isCommand bool,
+) ([]byte, error) {
+	maxResultBytes := maxQueryResultBytes
+	if isCommand {
+		maxResultBytes = maxCommandResultBytes
+	}
 	var all []statement
 	d := json.NewDecoder(bytes.NewReader(request))
 	d.UseNumber()
@@ -39,7 +53,7 @@ func runStatements(ctx context.Context, conn *sqlite3.SQLiteConn, request []byte
 	results, size := make([][]json.RawMessage, len(all)), 0
 	for i, s := range all {
 		results[i] = []json.RawMessage{}
-		args, err := s.check()
+		args, err := s.check(isCommand)
 		if err == nil {
 			err = eachRow(ctx, conn, s.SQL, args, func(row []driver.Value) error {
 				encoded, err := json.Marshal(row)
@@ -58,11 +72,13 @@ func runStatements(ctx context.Context, conn *sqlite3.SQLiteConn, request []byte
 }
 
 // check validates a statement and converts its arguments.
-func (s statement) check() (args []driver.NamedValue, err error) {
+func (s statement) check(isCommand bool) (args []driver.NamedValue, err error) {
 	sql := strings.TrimRight(s.SQL, "; \t\r\n")
 	switch word := unsupported.FindString(sql); {
 	case word != "":
 		return nil, fmt.Errorf("%s is not supported; pass text with that word in args", word)
+	case isCommand && schemaTable.MatchString(sql):
+		return nil, errors.New("the schema table differs between members: read it with /query")
 	case sql == "" || strings.ContainsAny(sql, ";\x00"):
 		return nil, errors.New("expected exactly one statement; pass text with a semicolon in args")
 	}
@@ -92,6 +108,8 @@ func eachRow(
 		return err
 	}
 	defer rows.Close()
+	// The driver converts values by these types, and would turn 20261227 in a DATE column into 1970.
+	clear(rows.(*sqlite3.SQLiteRows).DeclTypes())
 	for row := make([]driver.Value, len(rows.Columns())); ; {
 		if err := rows.Next(row); err == io.EOF {
 			return nil
@@ -123,8 +141,8 @@ type guard struct {
 
 func (g *guard) install(conn *sqlite3.SQLiteConn) {
 	conn.RegisterAuthorizer(func(action int, first, second, database string) int {
-		if !g.active || isAllowed(action, database) && first != metadataTable &&
-			second != metadataTable {
+		if !g.active || isAllowed(action, database) &&
+			!strings.EqualFold(first, metadataTable) && !strings.EqualFold(second, metadataTable) {
 			return sqlite3.SQLITE_OK
 		}
 		return sqlite3.SQLITE_DENY
