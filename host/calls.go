@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,14 +32,16 @@ var ErrCommandMismatch = fmt.Errorf("%w: an earlier attempt of this request appl
 //
 // Use names in a handler whose commands can differ between attempts: conditional ones, or ones with
 // the time or a random value. Outside an RPC from hostclient or an idempotency key, the name has no
-// effect.
+// effect. All attempts of a call must use the same names, also if they reach different versions of
+// the program: a named command never matches an unnamed one.
 func WithCommandName(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, commandNameKey{}, name)
 }
 
 // WithIdempotencyKey returns a context whose command is applied once, however often and on
 // whichever member it is proposed with the same key. It replaces the session number of an RPC. An
-// empty key returns ctx.
+// empty key returns ctx. Only Member.Propose and ProposeIndexed use the key; package hostclient
+// does not send it.
 //
 // A key covers one command, or one for each WithCommandName. All clients share the keys, so prefix
 // a key with the caller's identity if clients do not trust each other. The group remembers the
@@ -70,9 +71,20 @@ type request struct {
 	hasRead       atomic.Bool
 	untracedReads uint64 // when the attempt began
 
-	mu sync.Mutex
-	// proposed has the content hashes of the RPC's unnamed commands so far, by group.
-	proposed map[uint64][]uint64
+	mu    sync.Mutex
+	parts map[uint64]*partsOfAttempt // by group
+}
+
+func (r *request) partsIn(group uint64) *partsOfAttempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.parts == nil {
+		r.parts = make(map[uint64]*partsOfAttempt)
+	}
+	if r.parts[group] == nil {
+		r.parts[group] = new(partsOfAttempt)
+	}
+	return r.parts[group]
 }
 
 // maxNumberBytes is the maximum encoded size of a commandID.
@@ -89,61 +101,6 @@ func implicitSession(name string) (id, more uint64) {
 	return binary.BigEndian.Uint64(sum[:]) | implicitBit, binary.BigEndian.Uint64(sum[8:])
 }
 
-// The part number of a command identifies it among the commands of its call. It has three forms:
-//
-//	0 | 0 | position                                      below feature level 2
-//	1 | 0 | content, 32 bits | site, 16 bits | position   the position has 14 bits
-//	0 | 1 | hash of the name, 62 bits
-//
-// The position counts the unnamed commands of an attempt. The content is a hash of the command, and
-// of how often the attempt has proposed it before.
-//
-// Different content at the same position is either another command, because the handler took
-// another path, or the same command with a new timestamp or random ID. It counts as the latter if
-// the handler has not read the state, and proposes from the same call stack. The site is a hash of
-// that stack, or 0 if the handler may have read the state.
-const (
-	fingerprintBit = 1 << 63
-	namedBit       = 1 << 62
-	contentMask    = (1<<32 - 1) << 30
-	siteMask       = (1<<16 - 1) << 14
-	positionMask   = 1<<14 - 1
-)
-
-// findResult returns the result for a part that an earlier attempt has already applied, or
-// ErrCommandMismatch if that attempt applied a different command at the same position.
-func findResult(kept []part, number, level uint64) (r reply, found bool) {
-	for _, p := range kept {
-		hasFingerprints := p.number&number&fingerprintBit != 0
-		switch differing := p.number ^ number; {
-		case differing == 0:
-			return p.clone(), true
-		case level < 2 || (p.number|number)&namedBit != 0:
-		case hasFingerprints && differing&contentMask == 0:
-			return p.clone(), true
-		case differing&positionMask != 0:
-		case !hasFingerprints: // one attempt preceded the upgrade to level 2
-			return p.clone(), true
-		case number&siteMask != 0 && differing&siteMask == 0:
-			r, found = p.clone(), true // unless the content of a later part matches
-		default:
-			r, found = reply{err: ErrCommandMismatch}, true
-		}
-	}
-	return r, found
-}
-
-// callSite returns a hash of the call stack, in the position of siteMask and never 0. It is the
-// same in all processes of one executable, wherever they have loaded it.
-func callSite() uint64 {
-	var stack [16]uintptr
-	hash := uint64(firstHash)
-	for _, pc := range stack[:runtime.Callers(1, stack[:])] {
-		hash = mix(hash, uint64(pc-stack[0]))
-	}
-	return max(mix(hash, 0)&siteMask, positionMask+1)
-}
-
 // recordRead notes that the RPC of ctx, if any, has read a replicated state.
 func recordRead(ctx context.Context) {
 	if r, ok := ctx.Value(callKey{}).(*request); ok {
@@ -157,17 +114,17 @@ var untracedReads atomic.Uint64
 
 func isNumbered(ctx context.Context) bool { return ctx.Value(callKey{}) != nil }
 
-// appendKind appends the kind of an application command to b, and its commandID if it has one. The
-// member must have a group.
-func (m *Member) appendKind(ctx context.Context, b, command []byte) ([]byte, error) {
+// proposeCommand proposes an application command, with its commandID if it has one. stamp is its
+// prefix. The member must have a group.
+func (m *Member) proposeCommand(ctx context.Context, stamp, command []byte) (reply, error) {
 	r, _ := ctx.Value(callKey{}).(*request)
 	if r == nil {
-		return append(b, kindCommand), nil
+		return m.replicate(ctx, append(append(stamp, kindCommand), command...))
 	}
 	id := r.id
 	if r.origin != nil && r.origin != m {
 		if _, err := r.origin.await(ctx); err != nil {
-			return nil, err
+			return reply{}, err
 		}
 		if r.origin.identity.Cluster != m.identity.Cluster {
 			name := fmt.Sprint("session ", r.origin.firstGroup(), id.session)
@@ -176,15 +133,26 @@ func (m *Member) appendKind(ctx context.Context, b, command []byte) ([]byte, err
 	}
 	level := m.state.records().features().Level
 	if id.session&implicitBit != 0 && level < 2 {
-		return nil, ErrUpgradePending
+		return reply{}, ErrUpgradePending
+	}
+	send := func(part uint64) (reply, error) {
+		id.part = part
+		return m.replicate(ctx, append(id.append(append(stamp, kindNumbered)), command...))
 	}
 	if name, named := ctx.Value(commandNameKey{}).(string); named {
-		hash, _ := implicitSession(name)
-		id.part = hash&^fingerprintBit | namedBit
-	} else {
-		id.part = r.nextPart(m.identity.Cluster, hashBytes(command), level)
+		return send(namedPart(name))
 	}
-	return id.append(append(b, kindNumbered)), nil
+	if r.origin == nil { // the context of an idempotency key can be reused for retries
+		return send(contentPart(hashBytes(command), 0))
+	}
+	parts := r.partsIn(m.identity.Cluster)
+	at, part, err := parts.begin(hashBytes(command), callSite(), level,
+		r.hasRead.Load() || r.untracedReads != untracedReads.Load())
+	if err != nil {
+		return reply{}, err
+	}
+	answer, err := send(part)
+	return answer, parts.end(at, answer, err)
 }
 
 // firstGroup returns an ID of this member's group that a recovery does not change.
@@ -193,32 +161,6 @@ func (m *Member) firstGroup() uint64 {
 		return earlier[0]
 	}
 	return m.identity.Cluster
-}
-
-// nextPart returns the part number of the request's next unnamed command in a group.
-func (r *request) nextPart(group, hash, level uint64) uint64 {
-	var position, repeats uint64
-	if r.origin != nil { // the context of an idempotency key can be reused for retries
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		for _, earlier := range r.proposed[group] {
-			if position++; earlier == hash {
-				repeats++
-			}
-		}
-		if r.proposed == nil {
-			r.proposed = make(map[uint64][]uint64)
-		}
-		r.proposed[group] = append(r.proposed[group], hash)
-	}
-	if level < 2 {
-		return position
-	}
-	number := fingerprintBit | mix(mix(hash, 0), repeats)&contentMask | position&positionMask
-	if r.origin != nil && !r.hasRead.Load() && r.untracedReads == untracedReads.Load() {
-		number |= callSite()
-	}
-	return number
 }
 
 // numberCalls is an interceptor that copies an RPC's session number into its context.

@@ -39,9 +39,9 @@ func (h handler) config() host.Config {
 }
 
 // proposeEach proposes the words of the request. A word NAME=COMMAND has a name, a word +COMMAND
-// has another call site, and the words "read" and "stale" read the state.
+// has another call site, a word -COMMAND is not sent, and "read" and "stale" read the state.
 func proposeEach(ctx context.Context, m *host.Member, request string) (result []byte, err error) {
-	for word := range strings.FieldsSeq(request) {
+	for _, word := range strings.Fields(request) {
 		ctx := ctx
 		if name, command, named := strings.Cut(word, "="); named {
 			ctx, word = host.WithCommandName(ctx, name), command
@@ -51,6 +51,10 @@ func proposeEach(ctx context.Context, m *host.Member, request string) (result []
 			err = m.Read(ctx, func() {})
 		case word == "stale":
 			m.ReadStale(func() {})
+		case word[0] == '-':
+			canceled, cancel := context.WithCancel(ctx)
+			cancel()
+			_, _ = m.Propose(canceled, []byte(word[1:]))
 		case word[0] == '+':
 			result, err = m.Propose(ctx, []byte(word[1:]))
 		default:
@@ -86,9 +90,14 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 		{"1 10", "1 10", "11", 11},
 		{"1", "1 10", "11", 11},
 		{"1 1", "1 1 1", "3", 3},
-		{"1 10", "10", "11", 11},           // the conditional first command is skipped
-		{"1 10", "10 1", "1", 11},          // reordered
-		{"1", "10", "1", 1},                // the same command with a new timestamp
+		{"1 10", "10", "11", 11},   // the conditional first command is skipped
+		{"1 10", "10 1", "1", 11},  // reordered
+		{"1", "10", "1", 1},        // the same command with a new timestamp
+		{"1", "10 1", mismatch, 1}, // a loop over a map
+		{"1", "10 +1", mismatch, 1},
+		{"1 10", "100 1000", mismatch, 11}, // the same with timestamps
+		{"-1 1", "1", "1", 1},              // the handler repeats a command that was not sent
+		{"-10 1", "1", "1", 1},
 		{"1", "+10", mismatch, 1},          // another branch
 		{"read 1", "read 10", mismatch, 1}, // possibly the next element of a loop
 		{"stale 1", "stale 10", mismatch, 1},
@@ -112,6 +121,15 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 				t.Errorf("%+v: got %q, %v and a total of %d", c, got, err, g.read("a"))
 			}
 		})
+	}
+}
+
+// TestCallSiteIsTheSameInEachBuild fails if the site depends on addresses or on other functions.
+func TestCallSiteIsTheSameInEachBuild(t *testing.T) {
+	site := make(chan uint64)
+	go func() { site <- host.CallSite() }()
+	if got := <-site; got != 0x3d238000 {
+		t.Errorf("the site is %#x", got)
 	}
 }
 
@@ -213,6 +231,36 @@ func TestWritesContinueBesideALongPoll(t *testing.T) {
 		const each = 64
 		for i := range host.MaxOpenCalls/each + 1 {
 			if _, err := c.Propose(within(t), []byte(strings.Repeat("1 ", each))); err != nil {
+				t.Fatalf("call %d: %v", i, err)
+			}
+		}
+	})
+}
+
+func TestStaleReadsContinueBesideALongPollWithoutAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, waiting := newGroup(t), make(chan struct{})
+		cfg := handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
+			if r == "poll" {
+				close(waiting)
+				<-ctx.Done()
+			}
+			return nil, ctx.Err()
+		}).config()
+		g.start("a", cfg)
+		cfg.Bootstrap, cfg.Join = false, []string{"a:1"}
+		b := g.start("b", cfg)
+		if err := b.WaitReady(within(t)); err != nil {
+			t.Fatal(err)
+		}
+		c := g.dial("a")
+		go c.Propose(within(t), []byte("poll"))
+		<-waiting
+		g.network.Cut("a", "b")
+		for i := range 100 {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			_, err := c.Propose(ctx, []byte("stale"))
+			if cancel(); err != nil {
 				t.Fatalf("call %d: %v", i, err)
 			}
 		}

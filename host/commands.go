@@ -45,14 +45,12 @@ func (m *Member) ProposeIndexed(
 	if !numbered {
 		size -= maxNumberBytes
 	}
-	framed, err := m.stamp(ctx, make([]byte, 0, size))
-	if err == nil {
-		framed, err = m.appendKind(ctx, framed, command)
-	}
+	stamp, err := m.stamp(ctx, make([]byte, 0, size))
 	if err != nil {
 		return nil, 0, &outcome{err, numbered}
 	}
-	result, at, err = m.propose(ctx, append(framed, command...), numbered)
+	answer, err := m.proposeCommand(ctx, stamp, command)
+	result, at, err = resultOf(answer, err, numbered)
 	recordEffect(ctx, err)
 	return result, at, err
 }
@@ -102,31 +100,44 @@ func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
 func (m *Member) propose(
 	ctx context.Context, framed []byte, numbered bool,
 ) ([]byte, Index, error) {
+	answer, err := m.replicate(ctx, framed)
+	return resultOf(answer, err, numbered)
+}
+
+// replicate returns the state machine's reply to a command, or the reason why there is none.
+func (m *Member) replicate(ctx context.Context, framed []byte) (reply, error) {
 	r, err := m.await(ctx)
 	if err != nil {
-		return nil, 0, &outcome{err, numbered}
+		return reply{}, err
 	}
 	if ctx.Err() != nil {
-		return nil, 0, &outcome{fmt.Errorf("%w: %w", replica.ErrNotSent, context.Cause(ctx)),
-			numbered}
+		return reply{}, fmt.Errorf("%w: %w", replica.ErrNotSent, context.Cause(ctx))
 	}
 	result, err := r.Propose(ctx, framed)
 	if err != nil {
-		return nil, 0, &outcome{err, numbered}
+		return reply{}, err
 	}
 	answer, ok := result.(reply)
 	switch {
 	case !ok:
-		return nil, 0, &outcome{fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result),
-			numbered}
-	case answer.err == nil:
-		return answer.result, answer.at, nil
+		return reply{}, fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result)
 	case errors.Is(answer.err, ErrSessionExpired), errors.Is(answer.err, ErrAnswered),
 		errors.Is(answer.err, ErrTooManyCalls), errors.Is(answer.err, errBadNumber),
 		errors.Is(answer.err, ErrLeadershipLost), errors.Is(answer.err, ErrCommandMismatch):
-		return nil, 0, &outcome{answer.err, numbered}
+		return reply{}, answer.err
 	}
-	return nil, answer.at, rejection(answer.err)
+	return answer, nil
+}
+
+// resultOf converts the results of replicate to those of ProposeIndexed.
+func resultOf(answer reply, err error, numbered bool) ([]byte, Index, error) {
+	switch {
+	case err != nil:
+		return nil, 0, &outcome{err, numbered}
+	case answer.err != nil:
+		return nil, answer.at, rejection(answer.err)
+	}
+	return answer.result, answer.at, nil
 }
 
 // Read performs a linearizable read: it calls read once the local state includes every write that

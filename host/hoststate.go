@@ -279,6 +279,8 @@ type reply struct {
 	// at is the index of the command's entry. It is not stored in the session, so a retry gets its
 	// own index.
 	at Index
+	// assumed is the part whose result this is, if findResult matched it only by its call site.
+	assumed uint64
 }
 
 // apply executes one replicated command. run executes an application command.

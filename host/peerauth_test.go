@@ -3,7 +3,10 @@ package host_test
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
+	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
 func TestPeerCNs(t *testing.T) {
@@ -76,5 +80,38 @@ func TestPeerCNs(t *testing.T) {
 	}
 	if !errors.Is(err, host.ErrBadChange) || !strings.Contains(err.Error(), "PeerCNs") {
 		t.Errorf("add a server with a client certificate: %v", err)
+	}
+}
+
+func TestHTTPHandlerSeesTheClientCertificate(t *testing.T) {
+	g, ca := newGroup(t), certtest.NewAuthority(t, t.TempDir(), "ca")
+	member, client := ca.Issue("a", "member", "a"), ca.Issue("x", "ann", "x")
+	g.start("a", host.Config{
+		Bootstrap: true,
+		TLS:       host.TLS{CertFile: member.Cert, KeyFile: member.Key, TrustedCAFile: ca.File},
+		HTTPHandlers: func(_ *host.Member, mux *http.ServeMux) {
+			mux.HandleFunc("GET /name", func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.WriteString(w, r.TLS.PeerCertificates[0].Subject.CommonName)
+			})
+		},
+	})
+	config, err := tlsconfig.Options{
+		CertFile: client.Cert, KeyFile: client.Key, TrustedCAFile: ca.File,
+	}.Client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := (&http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: config(),
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return g.network.Dial("x")(ctx, address)
+		},
+	}}).Get("https://a:1/name")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if name, err := io.ReadAll(resp.Body); string(name) != "ann" {
+		t.Errorf("the handler saw %q, %v", name, err)
 	}
 }

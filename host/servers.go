@@ -3,7 +3,9 @@ package host
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -80,10 +82,25 @@ func (m *Member) serve() error {
 	if m.servers.hasHandlers = m.cfg.HTTPHandlers != nil; m.servers.hasHandlers {
 		m.cfg.HTTPHandlers(m, mux)
 	}
-	m.servers.http = &http.Server{Handler: origin.Guard(mux), ReadHeaderTimeout: readHeaderTimeout}
+	m.servers.http = newHTTPServer(origin.Guard(mux))
 	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
 	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
 	return nil
+}
+
+// newHTTPServer returns a server that sets Request.TLS, although the port has done the handshake.
+func newHTTPServer(h http.Handler) *http.Server {
+	type stateKey struct{}
+	return &http.Server{
+		ReadHeaderTimeout: readHeaderTimeout,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return context.WithValue(ctx, stateKey{}, portmux.State(conn))
+		},
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.TLS = r.Context().Value(stateKey{}).(*tls.ConnectionState)
+			h.ServeHTTP(w, r)
+		}),
+	}
 }
 
 func (m *Member) logServeError(err error) {

@@ -50,7 +50,7 @@ type Client struct {
 	mu sync.Mutex // guards sessions and opening
 	// A call uses the first session that is not full. The pointer keeps Client comparable.
 	sessions *[]*session
-	opening  chan struct{}
+	opening  *opening
 }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)

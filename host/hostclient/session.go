@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -35,13 +36,18 @@ const (
 	maxPinnedCalls = 16
 	// maxWindowCalls limits the calls of both kinds together, well below host.MaxOpenCalls.
 	maxWindowCalls = 1024
+	// maxOpeningWait is how long calls wait for another session before they use a full one. Opening
+	// a session requires a quorum, and a call such as a stale read does not.
+	maxOpeningWait = 500 * time.Millisecond
 )
 
-// begin assigns a number to a call, unless the session is full.
-func (s *session) begin() (call uint64, ok bool) {
+// begin assigns a number to a call, unless the session is full. With force, only the calls in
+// flight count.
+func (s *session) begin(force bool) (call uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.next-s.low >= uint64(min(maxPinnedCalls+3*len(s.open), maxWindowCalls)) {
+	full := s.next-s.low >= uint64(min(maxPinnedCalls+3*len(s.open), maxWindowCalls))
+	if full && (!force || len(s.open) >= maxWindowCalls) {
 		return 0, false
 	}
 	call = s.next
@@ -65,30 +71,51 @@ func (s *session) text(call uint64) string {
 	return fmt.Sprintf("%d/%d/%d", s.id, call, s.low)
 }
 
-// begin assigns a session and a number to a call, opening a session if necessary. Concurrent
-// callers share one attempt.
+// opening is an attempt to open a session, which concurrent calls share.
+type opening struct {
+	began time.Time
+	done  chan struct{}
+	err   error // set before done is closed
+}
+
+// begin assigns a session and a number to a call, opening a session if necessary. ctx must have a
+// deadline.
 func (c *Client) begin(ctx context.Context) (*session, uint64, error) {
-	for {
+	for force := false; ; {
 		c.mu.Lock()
-		for _, s := range *c.sessions {
-			if call, ok := s.begin(); ok {
+		for i, s := range *c.sessions {
+			if call, ok := s.begin(force && i == len(*c.sessions)-1); ok {
 				c.mu.Unlock()
 				return s, call, nil
 			}
 		}
-		opening := c.opening
-		if opening == nil {
-			c.opening = make(chan struct{})
+		opens, canForce := c.opening == nil, !force && len(*c.sessions) > 0
+		if opens {
+			c.opening = &opening{began: time.Now(), done: make(chan struct{})}
 		}
+		o := c.opening
 		c.mu.Unlock()
-		if opening == nil {
+		switch {
+		case opens && canForce:
+			go func() { // ends when the client is closed, at the latest
+				ctx, cancel := bounded(context.WithoutCancel(ctx))
+				defer cancel()
+				_ = c.openSession(ctx) // reported in o.err
+			}()
+		case opens:
 			if err := c.openSession(ctx); err != nil {
 				return nil, 0, err
 			}
-			continue
+		}
+		var overdue <-chan time.Time
+		if deadline, _ := ctx.Deadline(); canForce {
+			overdue = time.After(min(maxOpeningWait-time.Since(o.began), time.Until(deadline)/2))
 		}
 		select {
-		case <-opening:
+		case <-o.done:
+			force = o.err != nil
+		case <-overdue:
+			force = true
 		case <-ctx.Done():
 			return nil, 0, status.FromContextError(ctx.Err()).Err()
 		}
@@ -103,7 +130,8 @@ func (c *Client) openSession(ctx context.Context) error {
 	}, always)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	close(c.opening)
+	c.opening.err = err
+	close(c.opening.done)
 	c.opening = nil
 	if _, wrongGroup := err.(groupError); wrongGroup {
 		return err

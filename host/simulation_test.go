@@ -1,0 +1,246 @@
+package host
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+var simulatedSeeds = flag.Uint64("seeds", 8, "number of seeds in TestSimulatedCalls")
+
+// simulation runs retried calls against the state of a member, which rises from feature level 1 to
+// 2, loses its unflushed data, and is replaced through snapshots. The Raft log is a slice; the
+// store's simulator covers how members agree on it. One seed always gives the same run.
+type simulation struct {
+	*stateKind
+	seed   uint64
+	random *rand.Rand
+
+	log     []run
+	delayed [][]byte // proposals that timed out, and can still reach the log
+	// reference applies the log without faults. applied has the commands that it has executed.
+	reference machine
+	applied   appendLog
+	member    machine
+	fs        *vfs.MemFS
+}
+
+// simulatedCall describes a handler. Its operations are numbered from 0.
+type simulatedCall struct {
+	id         commandID
+	operations int
+	// conditional skips operation 0 if it has been applied, reordered shuffles the operations, and
+	// timestamped changes their encoding in each proposal. inLoop gives them one call site.
+	conditional, reordered, timestamped, inLoop, named bool
+}
+
+func TestSimulatedCalls(t *testing.T) {
+	eachStateKind(t, func(t *testing.T, k *stateKind) {
+		for seed := range *simulatedSeeds {
+			s := &simulation{stateKind: k, seed: seed, random: rand.New(rand.NewPCG(seed, 0))}
+			s.simulate()
+		}
+	})
+}
+
+func (s *simulation) simulate() {
+	var err error
+	s.reference, err = (&stateKind{state: func() State { return InMemory(&s.applied) }}).open(
+		vfs.NewMem())
+	s.must(err)
+	s.fs = vfs.NewCrashableMem()
+	s.member = s.mustOpen(s.fs)
+	defer func() { s.must(errors.Join(s.member.Close(), s.reference.Close())) }()
+	s.commit(s.upgradeTo(1))
+	s.commit([]byte{kindOpen})
+	s.delayed = append(s.delayed, s.upgradeTo(2))
+	var calls []simulatedCall
+	for n := range uint64(40) {
+		c := simulatedCall{
+			id:         commandID{session: 1, answered: n, step: step{call: n}},
+			operations: 1 + s.random.IntN(3), timestamped: s.chance(2), inLoop: s.chance(2),
+			named: s.chance(4),
+		}
+		if s.level() >= 2 { // level 1 matches by position
+			c.conditional, c.reordered = s.chance(3), c.inLoop && s.chance(2)
+			if s.chance(4) {
+				c.id.session, c.id.call = implicitSession(fmt.Sprint("key ", n))
+				c.id.answered, c.named = 0, true
+			}
+		}
+		s.call(c)
+		calls = append(calls, c)
+	}
+	for _, command := range s.delayed {
+		s.commit(command)
+	}
+	for _, c := range calls {
+		for operation := range c.operations {
+			if times := s.times(c, operation); times > 1 {
+				s.t.Fatalf("seed %d: %+v: operation %d was applied %d times", s.seed, c, operation,
+					times)
+			}
+		}
+	}
+	undisturbed := s.mustOpen(vfs.NewMem())
+	defer undisturbed.Close()
+	if replay(s.t, undisturbed, s.log); !bytes.Equal(streamOf(s.t, undisturbed),
+		streamOf(s.t, s.member)) {
+		s.t.Fatalf("seed %d: the faults have changed the state", s.seed)
+	}
+}
+
+func (s *simulation) chance(oneIn int) bool { return s.random.IntN(oneIn) == 0 }
+
+func (s *simulation) level() uint64 { return s.member.records().features().Level }
+
+func (s *simulation) upgradeTo(level uint64) []byte {
+	return upgradeCommand(versions{Level: level}, 1, time.Unix(1, 0))
+}
+
+func (c simulatedCall) key(operation int) string {
+	return fmt.Sprintf("[%d.%d]=", c.id.call, operation)
+}
+
+func (s *simulation) times(c simulatedCall, operation int) int {
+	return bytes.Count(s.applied.text, []byte(c.key(operation)))
+}
+
+// call retries a call until it has an outcome, and checks it.
+func (s *simulation) call(c simulatedCall) {
+	err := ErrUnknown
+	for err != nil && !errors.Is(err, ErrCommandMismatch) {
+		err = s.attempt(c)
+	}
+	if err != nil && (c.named || !c.conditional && !c.reordered && !c.timestamped) {
+		s.t.Fatalf("seed %d: %+v is not ambiguous, but failed: %v", s.seed, c, err)
+	}
+	for operation := range c.operations {
+		if err == nil && s.times(c, operation) == 0 {
+			s.t.Fatalf("seed %d: %+v: operation %d was acknowledged but not applied", s.seed, c,
+				operation)
+		}
+	}
+}
+
+// attempt runs the handler once. The handler itself retries some proposals that fail.
+func (s *simulation) attempt(c simulatedCall) error {
+	operations := s.random.Perm(c.operations)
+	if !c.reordered {
+		slices.Sort(operations)
+	}
+	if c.conditional && s.times(c, 0) > 0 {
+		operations = slices.DeleteFunc(operations, func(operation int) bool { return operation == 0 })
+	}
+	var parts partsOfAttempt
+	for _, operation := range operations {
+		err := s.propose(c, &parts, operation)
+		// A new timestamp makes a new command, unless the first one certainly had no effect.
+		isSame := c.named || !c.timestamped || errors.Is(err, ErrOverloaded) && s.level() >= 2
+		if err != nil && isSame && s.chance(2) {
+			err = s.propose(c, &parts, operation)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if s.chance(2) {
+		return ErrUnknown // the response is lost
+	}
+	return nil
+}
+
+func (s *simulation) propose(c simulatedCall, parts *partsOfAttempt, operation int) error {
+	command := []byte(c.key(operation) + "v")
+	if c.timestamped {
+		command = fmt.Append(command, s.random.Uint64())
+	}
+	if c.named {
+		c.id.part = namedPart(c.key(operation))
+		_, err := s.send(c.id, command)
+		return err
+	}
+	site := uint64(positionMask + 1)
+	if !c.inLoop {
+		site <<= operation
+	}
+	at, part, err := parts.begin(hashBytes(command), site, s.level(), c.conditional)
+	if err != nil {
+		return err
+	}
+	c.id.part = part
+	r, err := s.send(c.id, command)
+	return parts.end(at, r, err)
+}
+
+// send is Member.replicate on an unreliable network.
+func (s *simulation) send(id commandID, command []byte) (reply, error) {
+	if len(s.delayed) > 0 && s.chance(4) {
+		i := s.random.IntN(len(s.delayed))
+		s.commit(s.delayed[i])
+		s.delayed = slices.Delete(s.delayed, i, i+1)
+	}
+	framed := append(id.append([]byte{kindNumbered}), command...)
+	switch s.random.IntN(10) {
+	case 0:
+		return reply{}, ErrOverloaded
+	case 1:
+		s.delayed = append(s.delayed, framed)
+		return reply{}, ErrUnknown
+	case 2:
+		s.commit(framed)
+		return reply{}, ErrUnknown
+	}
+	r := s.commit(framed)
+	return r, r.err
+}
+
+// commit appends a command to the log, and returns the reply of the member after a possible fault.
+func (s *simulation) commit(command []byte) reply {
+	s.disturb()
+	pos := s.reference.Position()
+	pos.Index++
+	entry := group.Entry{Index: pos.Index, Term: pos.Term, Commands: [][]byte{command}}
+	s.log = append(s.log, run{[]group.Entry{entry}, pos})
+	var replies [2]reply
+	for i, m := range []machine{s.reference, s.member} {
+		entries := []group.Entry{entry}
+		entries[0].Local = true
+		s.must(m.Apply(entries, pos))
+		replies[i] = entries[0].Results[0].(reply)
+	}
+	if want, got := replies[0], replies[1]; got.assumed != want.assumed ||
+		!errors.Is(got.err, want.err) {
+		s.t.Fatalf("seed %d, index %d: the reply is %+v, want %+v", s.seed, pos.Index, got, want)
+	}
+	return replies[1]
+}
+
+func (s *simulation) disturb() {
+	old := s.member
+	switch s.random.IntN(100) {
+	case 0, 1:
+		s.must(old.Flush())
+	case 2: // power loss
+		s.fs = s.fs.CrashClone(vfs.CrashCloneCfg{})
+		s.member = s.mustOpen(s.fs)
+		replay(s.t, s.member, s.log)
+	case 3: // a new member receives a snapshot
+		s.fs = vfs.NewCrashableMem()
+		s.member = s.mustOpen(s.fs)
+		s.must(s.member.Stage(old.Position(), bytes.NewReader(streamOf(s.t, old))))
+		s.must(s.member.Install(old.Position()))
+	}
+	if old != s.member {
+		s.must(old.Close())
+	}
+}
