@@ -160,6 +160,9 @@ test-rolling: ## replace etcd one member at a time, and roll back, in every setu
 test-upgrade: ## upgrade from each release, and roll back, under load
 	cd interop && $(GO) test -count=1 -v ./upgrade
 
+test-upgrade-host: ## run the released programs on their releases, and upgrade host groups from each
+	cd interop && $(GO) test -count=1 -timeout 30m -v ./upgrade -run TestHost -args -host
+
 test-installers: ## replay installers on the images; KUBEADM=DIR also runs DIR/kubeadm
 	cd interop && $(GO) test -count=1 -v ./installers -args -kubeadm=$(abspath $(KUBEADM))
 

@@ -69,40 +69,49 @@ func expectOneHistory(t *testing.T, program string, m *procs.Member) {
 // buildRelease builds a release from the repository's history and returns the binary's path.
 func buildRelease(t *testing.T, repo, name string) string {
 	t.Helper()
-	run := func(args ...string) error {
-		text, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("%v: %w\n%s", args, err, text)
-		}
-		return nil
-	}
-	commit := name
-	file := filepath.Join(repo, "testdata", "releases", name, "commit")
-	if text, err := os.ReadFile(file); err == nil {
-		commit = strings.TrimSpace(string(text))
-	}
-	if run("git", "-C", repo, "cat-file", "-e", commit+"^{commit}") != nil {
-		t.Skipf("SKIPPED: the upgrade from %s was not tested because this checkout does not "+
-			"contain it; run git fetch --unshallow --tags", name)
-	}
 	out := filepath.Join(repo, "interop", ".build")
 	program := "kvorum-" + name
 	if path := filepath.Join(out, program); isFile(path) {
 		return path // releases never change
 	}
-	source := t.TempDir()
-	archive := filepath.Join(source, "source.tar")
-	err := errors.Join(run("git", "-C", repo, "archive", "--output="+archive, commit),
-		run("tar", "-xf", archive, "-C", source))
-	if err != nil {
-		t.Fatal(err)
-	}
-	builder := programs.Builder{Repo: source, Out: out}
+	builder := programs.Builder{Repo: extractRelease(t, repo, name), Out: out}
 	path, err := builder.Build(t.Context(), ".", program, "./cmd/kvorum")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// extractRelease returns a temporary directory with the source of a release.
+func extractRelease(t *testing.T, repo, name string) string {
+	t.Helper()
+	commit := name
+	file := filepath.Join(repo, "testdata", "releases", name, "commit")
+	if text, err := os.ReadFile(file); err == nil {
+		commit = strings.TrimSpace(string(text))
+	}
+	exists := exec.CommandContext(t.Context(), "git", "-C", repo, "cat-file", "-e",
+		commit+"^{commit}")
+	if exists.Run() != nil {
+		t.Skipf("SKIPPED: the upgrade from %s was not tested because this checkout does not "+
+			"contain it; run git fetch --unshallow --tags", name)
+	}
+	source := t.TempDir()
+	runIn(t, repo, "git", "archive", "--output="+filepath.Join(source, "source.tar"), commit)
+	runIn(t, source, "tar", "-xf", "source.tar")
+	return source
+}
+
+// runIn runs a command in a directory and returns its output.
+func runIn(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+	cmd.Dir = dir
+	text, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, text)
+	}
+	return string(text)
 }
 
 func isFile(path string) bool {
