@@ -109,8 +109,9 @@ type Config struct {
 	// panics fails its call with codes.Internal.
 	Services func(m *Member, r grpc.ServiceRegistrar)
 	// HTTPHandlers registers the application's HTTP/1.1 handlers on the member's port, next to
-	// /metrics. Authorize does not apply to them; Request.TLS has the client's certificate. Requests
-	// from web pages of other origins are rejected. See WithIdempotencyKey for exactly-once commands.
+	// /metrics. Authorize does not apply to them; Request.TLS has the client's certificate.
+	// Requests from web pages of other origins are rejected. See WithIdempotencyKey for
+	// exactly-once commands.
 	HTTPHandlers func(m *Member, mux *http.ServeMux)
 	// WhileLeader, if set, is called each time this member becomes the leader, once it has applied
 	// all commands of earlier terms. Use it for work that one member should do, such as expiring

@@ -139,7 +139,7 @@ func (s *simulation) attempt(c simulatedCall) error {
 		slices.Sort(operations)
 	}
 	if c.conditional && s.times(c, 0) > 0 {
-		operations = slices.DeleteFunc(operations, func(operation int) bool { return operation == 0 })
+		operations = slices.DeleteFunc(operations, func(n int) bool { return n == 0 })
 	}
 	var parts partsOfAttempt
 	for _, operation := range operations {

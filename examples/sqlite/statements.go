@@ -108,7 +108,7 @@ func eachRow(
 		return err
 	}
 	defer rows.Close()
-	// The driver converts values by these types, and would turn 20261227 in a DATE column into 1970.
+	// The driver converts values by these types: 20261227 in a DATE column would become 1970.
 	clear(rows.(*sqlite3.SQLiteRows).DeclTypes())
 	for row := make([]driver.Value, len(rows.Columns())); ; {
 		if err := rows.Next(row); err == io.EOF {

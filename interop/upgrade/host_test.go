@@ -112,7 +112,8 @@ func (g *hostGroup) start(i int, program string) {
 
 func (g *hostGroup) stop(members ...int) {
 	for _, i := range members {
-		must(g.t, errors.Join(g.processes[i].Process.Signal(syscall.SIGTERM), g.processes[i].Wait()))
+		cmd := g.processes[i]
+		must(g.t, errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()))
 	}
 }
 
