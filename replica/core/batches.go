@@ -119,7 +119,9 @@ func (b *ownBatches) send(c *Core, now Status) {
 const (
 	// smallProbeBytes is the size up to which a probe is sent without backoff.
 	smallProbeBytes = 1 << 10
-	// maxProbeBackoff limits the timeout for a probe to 8 election timeouts.
+	// probeBytesPerTimeout is the size for which a probe waits one more election timeout.
+	probeBytesPerTimeout = 1 << 20
+	// maxProbeBackoff limits the timeout for a probe to 8 times the first one.
 	maxProbeBackoff = 3
 )
 
@@ -131,8 +133,9 @@ func (b *ownBatches) probe(c *Core) {
 	if b.logged >= b.sent || b.sent < len(b.inflight) {
 		return
 	}
-	timeout := c.electionTicks
-	if len(b.inflight[b.sent-1].data) > smallProbeBytes {
+	size := len(b.inflight[b.sent-1].data)
+	timeout := c.electionTicks * (1 + size/probeBytesPerTimeout)
+	if size > smallProbeBytes {
 		timeout <<= b.backoff
 	}
 	if b.quietTicks(c) > timeout {

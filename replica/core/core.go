@@ -60,6 +60,9 @@ type Config struct {
 	ElectionTicks int
 	// HeartbeatTicks is the heartbeat interval in ticks. It must be less than ElectionTicks.
 	HeartbeatTicks int
+	// WaitTicks, if positive, is the longest time for which a caller waits for a proposal. A large
+	// forwarded proposal lives longer than ForwardTimeouts only within this time.
+	WaitTicks int
 
 	// Pipelining, if set, reports whether every member of the group understands pipelined batches
 	// and MsgDurable; see replica.Config.Pipelining. Once it has returned true, it must keep doing
@@ -193,6 +196,7 @@ func New(cfg Config) (*Core, error) {
 		lastResponse: make(map[uint64]int), pipelining: cfg.Pipelining,
 		own:  ownBatches{limits: limits},
 		read: ownReads{limit: 1}, index: ownReads{tag: "i"}}
+	c.forwarding = forwarding{waitTicks: cfg.WaitTicks, log: cfg.Logger}
 	if c.pipelining == nil {
 		c.pipelining = func() bool { return false }
 	}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"log/slog"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -17,8 +18,20 @@ import (
 // a release without stamps ignores them. Its own proposals have none, and never expire.
 const ForwardTimeouts = 7
 
+// forwardBytesPerTimeout is the size for which a proposal lives one more election timeout, up to
+// Config.WaitTicks. A large command could otherwise never cross a narrow link.
+const forwardBytesPerTimeout = 64 << 10
+
+// lateWarningTimeouts is the minimum number of election timeouts between two warnings.
+const lateWarningTimeouts = 60
+
 // forwarding is the state with which a leader filters forwarded proposals.
 type forwarding struct {
+	waitTicks int // Config.WaitTicks
+	log       *slog.Logger
+	// nextWarning is the earliest tick at which another late proposal is logged.
+	nextWarning int
+
 	stamp termIndex // follower: the latest tick count that a leader has sent
 	// appended holds, for each follower, the batch up to which the leader's log has all its batches
 	// in order. It is reset in each term.
@@ -45,9 +58,31 @@ func (f *forwarding) noteStamp(m *raftpb.Message) {
 // isExpired reports whether a forwarded proposal is too old, or was sent in another term.
 func (c *Core) isExpired(m *raftpb.Message) bool {
 	stamp := m.GetRejectHint()
+	if stamp == 0 {
+		return false
+	}
+	if uint32(stamp>>32) != uint32(c.node.BasicStatus().GetTerm()) {
+		return true
+	}
+	f, size := &c.forwarding, 0
+	for _, e := range m.GetEntries() {
+		size += len(e.GetData())
+	}
+	least := ForwardTimeouts * c.electionTicks
+	lifetime := least + size/forwardBytesPerTimeout*c.electionTicks
+	if f.waitTicks > 0 {
+		lifetime = min(lifetime, max(f.waitTicks, least))
+	}
 	age := uint64(uint32(c.ticks) - uint32(stamp))
-	return stamp != 0 && (uint32(stamp>>32) != uint32(c.node.BasicStatus().GetTerm()) ||
-		age > ForwardTimeouts*uint64(c.electionTicks))
+	if age <= uint64(lifetime) {
+		return false
+	}
+	if c.ticks >= f.nextWarning {
+		f.nextWarning = c.ticks + lateWarningTimeouts*c.electionTicks
+		f.log.Warn("dropped a forwarded proposal that arrived too late; check the link from that "+
+			"member", "from", group.MemberID(m.GetFrom()).String(), "bytes", size, "age-ticks", age)
+	}
+	return true
 }
 
 // acceptForwarded passes a follower's proposal to Raft, without the batches that this leader has

@@ -70,6 +70,23 @@ func TestR31LateForwardIsDropped(t *testing.T) {
 	}
 }
 
+// TestLargeForwardCrossesANarrowLink delays 4 MiB for nine election timeouts.
+func TestLargeForwardCrossesANarrowLink(t *testing.T) {
+	for waitTicks, want := range map[int]bool{0: true, 1000: true, ForwardTimeouts * 10: false} {
+		w := newPipelinedWorld(t, 3)
+		leader := w.members[0]
+		leader.core.forwarding.waitTicks = waitTicks
+		before := leader.state.pos.Index
+		w.propose(w.members[1], strings.Repeat("x", 4<<20))
+		held := w.tickHolding(leader, 90)
+		leader.inbox = held[:1]
+		w.settle()
+		if applied := leader.state.pos.Index > before; applied != want || len(held) > 2 {
+			t.Errorf("callers wait for %d ticks: %d copies; applied: %v", waitTicks, len(held), applied)
+		}
+	}
+}
+
 // TestR31RetriesDoNotAmplify delays a window of large batches for six election timeouts.
 func TestR31RetriesDoNotAmplify(t *testing.T) {
 	const batches = 20

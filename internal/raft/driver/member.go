@@ -162,6 +162,7 @@ func New(cfg Config) (*Member, error) {
 		CurrentPosition: applier.Position,
 		ElectionTicks:   cfg.ElectionTicks,
 		HeartbeatTicks:  cfg.HeartbeatTicks,
+		WaitTicks:       cfg.Limits.WaitTicks,
 		Pipelining:      cfg.Pipelining,
 		ConcurrentReads: true,
 		WitnessRecord:   cfg.WitnessRecord,

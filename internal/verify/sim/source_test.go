@@ -124,7 +124,7 @@ var sourceMutants = []sourceMutant{
 		name: "expired-forward", rule: "R31", seeds: 300,
 		bug:  "the leader accepts a forwarded batch of any age",
 		file: "../../../replica/core/forwarding.go",
-		old:  "return stamp != 0 &&", new: "return !BUG && stamp != 0 &&",
+		old:  "if stamp == 0 {", new: "if BUG || stamp == 0 {",
 	},
 	{
 		name: "amplified-retry", rule: "R31", seeds: 300,
