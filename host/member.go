@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -100,6 +101,7 @@ func Open(cfg Config) (_ *Member, err error) {
 		}
 	}()
 	cfg = cfg.withDefaults()
+	defer logqueue.Flush(cfg.Logger)
 	if err := cmp.Or(cfg.validate(), cfg.resolveWitness()); err != nil {
 		return nil, err
 	}
@@ -548,6 +550,7 @@ func (m *Member) Close() error {
 // runShutdown waits for the replica to stop or for Close, and then releases all resources.
 func (m *Member) runShutdown() {
 	defer close(m.ended)
+	defer logqueue.Flush(m.cfg.Logger)
 	if r, err := m.await(m.ctx); err == nil {
 		// keep watching Apply during shutdown
 		watching, stop := context.WithCancel(context.Background())

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
 // errForcedExit is returned by Run after a second signal.
@@ -23,7 +25,9 @@ func Run(cfg Config) error {
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(signals)
 	open := func() (*Member, error) { return Open(cfg) }
-	return runUntilSignal(cfg.withDefaults().Logger, signals, open)
+	cfg.Logger = cfg.withDefaults().Logger
+	defer logqueue.Flush(cfg.Logger)
+	return runUntilSignal(cfg.Logger, signals, open)
 }
 
 func runUntilSignal(

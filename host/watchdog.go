@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
 // watchdogInterval is the polling interval of the watchdog. A stuck Apply is logged after one to
@@ -35,6 +37,7 @@ func (a *applyWatchdog) run(at Index, apply func() ([]byte, error)) reply {
 				"so it panics on every member and after every restart. Change Apply to return an "+
 				"error for this command",
 				"index", at)
+			logqueue.Flush(a.log)
 		}
 	}()
 	result, err := apply()

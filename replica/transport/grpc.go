@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -161,6 +162,7 @@ func NewGRPC(cfg Config) *GRPC {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	cfg.Logger = logqueue.Wrap(cfg.Logger) // a blocked log output must not stop reconnections
 	if cfg.QueueMessages == 0 {
 		cfg.QueueMessages = DefaultQueueMessages
 	}
@@ -252,6 +254,7 @@ func (t *GRPC) Start(h Handler) error {
 
 // Close implements Transport.
 func (t *GRPC) Close() error {
+	defer logqueue.Flush(t.cfg.Logger)
 	t.mu.Lock()
 	if t.closed {
 		t.mu.Unlock()
