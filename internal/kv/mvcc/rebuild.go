@@ -80,6 +80,11 @@ type Collector struct {
 	// left out of the index. The resulting State supports only the needed keys, Keys, HashAt, and a
 	// compaction at the latest revision; see Writer.Recount.
 	NeededKeys KeySet
+	// MaxBytes, if positive, limits the memory for building the index. Beyond it, the records are
+	// only counted, and Open reads them again. It must be 0 if NeededKeys is set.
+	MaxBytes int64
+
+	records, keyBytes int64
 
 	list []loadedRecord
 	all  tally // used only with NeededKeys
@@ -99,11 +104,22 @@ func (g *Collector) Add(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	if g.NeededKeys == nil || g.shouldIndex(rev, r) {
+	g.records++
+	g.keyBytes += int64(len(r.key))
+	if g.overflowed() {
+		g.list = nil
+	} else if g.NeededKeys == nil || g.shouldIndex(rev, r) {
 		g.list = appendLoaded(g.list, rev, r)
 	}
 	return nil
 }
+
+func (g *Collector) overflowed() bool {
+	return g.MaxBytes > 0 && g.records*rebuildBytes+g.keyBytes > g.MaxBytes
+}
+
+// IndexBytes estimates the memory of the finished index.
+func (g *Collector) IndexBytes() int64 { return g.records*indexKeyBytes + g.keyBytes }
 
 // shouldIndex reports whether a record belongs in the index. Once it returns true for a key, it
 // does so for all later records of that key.

@@ -109,7 +109,7 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 	if err := s.meta.read(db); err != nil {
 		return nil, err
 	}
-	if opts.Collector != nil {
+	if opts.Collector != nil && !opts.Collector.overflowed() {
 		s.build(opts.Collector.parts(minRebuildPart), opts.Leased)
 	} else if err := s.readIndex(opts); err != nil {
 		return nil, fmt.Errorf("failed to build the key index: %w", err)
@@ -129,7 +129,8 @@ func (s *State) readIndex(opts Options) error {
 	}
 	records := recordsIn(tables)
 	progress := &loadProgress{total: records, report: opts.OnLoadProgress}
-	if opts.BuildBytes > 0 && int64(records)*rebuildBytes+keyBytesIn(tables) > opts.BuildBytes {
+	if opts.Collector != nil || // it has overflowed
+		opts.BuildBytes > 0 && int64(records)*rebuildBytes+keyBytesIn(tables) > opts.BuildBytes {
 		return s.buildInPlace(progress, opts.Leased)
 	}
 	if opts.OnIndexBuild != nil {
@@ -184,6 +185,17 @@ func (m *meta) read(db pebble.Reader) error {
 // DropValueCache empties the value cache. Later reads fetch values from the database and cache them
 // again. It is safe for concurrent use.
 func (s *State) DropValueCache() { s.cache.evictAll() }
+
+// DropIndex frees the index of a State that is about to be discarded. Afterward, its keys must not
+// be read or written. It is safe for concurrent use.
+func (s *State) DropIndex() {
+	s.pruning.Lock()
+	defer s.pruning.Unlock()
+	s.DropValueCache()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.live, s.dead, s.superseded, s.tombstones = newTree(), newTree(), garbage{}, garbage{}
+}
 
 // Revision returns the latest revision. It is safe for concurrent use.
 func (s *State) Revision() int64 {

@@ -43,7 +43,7 @@ func (c *blockCache) resize(sizeBytes int64) {
 // ResizeCaches sets the sizes of the value cache and the block cache. Installing a snapshot resets
 // them to the sizes in Options. It does nothing after Close.
 func (s *Store) ResizeCaches(valueBytes, blockBytes int64) {
-	g, err := s.acquireOpen()
+	g, err := s.acquireDatabase()
 	if err != nil {
 		return
 	}
@@ -66,7 +66,7 @@ type MemoryUse struct{ Index, ValueCache, BlockCache, MemTables int64 }
 
 // MemoryUse returns the current memory use, which is zero after Close.
 func (s *Store) MemoryUse() MemoryUse {
-	g, err := s.acquireOpen()
+	g, err := s.acquireDatabase()
 	if err != nil {
 		return MemoryUse{}
 	}

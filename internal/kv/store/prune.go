@@ -113,6 +113,9 @@ func (s *Store) runPrune(reported int64) {
 				return
 			}
 		}
+		if s.reclaimAbandoned.Load() {
+			reclaim = time.After(0)
+		}
 	}
 }
 
@@ -154,8 +157,14 @@ func (s *Store) AwaitPruning(ctx context.Context) error {
 }
 
 // Reclaim is like AwaitPruning, and then rewrites the tables that still hold removed revisions. It
-// blocks neither reads nor writes.
-func (s *Store) Reclaim(ctx context.Context) error {
+// blocks neither reads nor writes. If ctx ends first, the work continues in the background.
+func (s *Store) Reclaim(ctx context.Context) (err error) {
+	defer func() {
+		if err != nil && ctx.Err() != nil && !s.opts.Deterministic {
+			s.reclaimAbandoned.Store(true)
+			s.triggerPrune(nil)
+		}
+	}()
 	if err := s.AwaitPruning(ctx); err != nil {
 		return err
 	}
@@ -193,7 +202,8 @@ func (s *Store) reclaimWaste() {
 	}
 	defer s.release(g)
 	size := g.state.LogicalBytes()
-	if g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
+	if !s.reclaimAbandoned.Swap(false) &&
+		g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -65,3 +65,6 @@ func fieldOf(message []byte, field protowire.Number) []byte {
 	}
 	return nil
 }
+
+// MayPrepareDeletion reports whether value may be a Kubernetes object that is being deleted.
+func MayPrepareDeletion(value []byte) bool { return preparesDeletion(value, mvcc.Usage{Bytes: 1}) }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"strings"
@@ -55,6 +56,20 @@ func TestQuietStoreFreesItsDisk(t *testing.T) {
 		s := newCompacted(t)
 		defer mustClose(t, s)
 		time.Sleep(2 * reclaimDelay)
+		wantReclaimed(t, s)
+	})
+}
+
+func TestReclaimOutlivesItsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCompacted(t)
+		defer mustClose(t, s)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := s.Reclaim(ctx); err == nil {
+			t.Fatal("reported success before the work was done")
+		}
+		time.Sleep(reclaimDelay / 2)
 		wantReclaimed(t, s)
 	})
 }

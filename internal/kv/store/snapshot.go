@@ -327,21 +327,16 @@ func (s *Store) Install(pos group.Position) error {
 	if last := s.staged.Swap(nil); last != nil && last.name == p.name {
 		keys = last.keys
 	}
-	next, nextPos, err := s.openGeneration(p.name, keys)
+	replaced := s.unloadIndex(keys)
+	old, next, err := s.switchTo(p.name, keys)
+	if replaced != nil {
+		if close(replaced); err != nil {
+			s.opts.Fatal(err) // without its index, the old database cannot apply entries
+		}
+	}
 	if err != nil {
 		return err
 	}
-	// Once CURRENT is replaced, a restart opens the new database.
-	if err := s.opts.writePointer(currentFile, pointer{name: p.name}); err != nil {
-		defer s.open.remove()
-		return errors.Join(err, next.db.Close())
-	}
-	s.mu.Lock()
-	old := s.current
-	s.current = next
-	s.level.Store(next.level.load())
-	s.position.Store(&nextPos)
-	s.mu.Unlock()
 	if s.tokens != nil {
 		s.tokens.DropAll()
 	}
@@ -358,4 +353,23 @@ func (s *Store) Install(pos group.Position) error {
 		return err
 	}
 	return s.opts.syncDir()
+}
+
+// switchTo opens the named database and makes it the current one.
+func (s *Store) switchTo(name string, keys *mvcc.Collector) (old, next *generation, err error) {
+	next, pos, err := s.openGeneration(name, keys)
+	if err != nil {
+		return nil, nil, err
+	}
+	// Once CURRENT is replaced, a restart opens the new database.
+	if err := s.opts.writePointer(currentFile, pointer{name: name}); err != nil {
+		defer s.open.remove()
+		return nil, nil, errors.Join(err, next.db.Close())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, s.current = s.current, next
+	s.level.Store(next.level.load())
+	s.position.Store(&pos)
+	return old, next, nil
 }

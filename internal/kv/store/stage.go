@@ -126,7 +126,7 @@ func (s *Store) receive(name string, pos group.Position, from io.Reader) (*mvcc.
 		return nil, err
 	}
 	w := newTableWriter(s.opts, s.opts.join(name), db.TableFormat())
-	keys := &mvcc.Collector{NeededKeys: s.opts.NeededKeys}
+	keys := s.newCollector()
 	err = receiveInto(w, r, keys)
 	if err == nil {
 		err = db.Ingest(context.Background(), w.paths)

@@ -164,8 +164,10 @@ type Store struct {
 	prune   chan struct{} // wakes the pruning goroutine
 	// pruneWaiters counts the calls of AwaitPruning.
 	pruneWaiters atomic.Int32
-	stop         chan struct{}
-	running      sync.WaitGroup
+	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
+	reclaimAbandoned atomic.Bool
+	stop             chan struct{}
+	running          sync.WaitGroup
 }
 
 var _ group.StateMachine = (*Store)(nil)
@@ -211,12 +213,14 @@ type generation struct {
 	flushed atomic.Bool   // a flush has completed, so durable must be read again
 	retired atomic.Bool   // replaced by a snapshot; the files are deleted after the last release
 	once    sync.Once     // guards closeGeneration
+	// unloaded is set while Install frees the key index. The channel is closed when Install ends.
+	unloaded atomic.Pointer[chan struct{}]
 	// durableMu makes callers of DurableIndex wait for the one that reads durable again.
 	durableMu sync.Mutex
 }
 
 // generation returns the current open database, which the caller must release. After Close, its
-// Pebble database must not be used.
+// Pebble database must not be used. Its key index may be empty; reads of keys use acquireOpen.
 func (s *Store) generation() *generation {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -224,8 +228,8 @@ func (s *Store) generation() *generation {
 	return s.current
 }
 
-// acquireOpen is like generation, but returns ErrClosed after Close.
-func (s *Store) acquireOpen() (*generation, error) {
+// acquireDatabase is like generation, but returns ErrClosed after Close.
+func (s *Store) acquireDatabase() (*generation, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
@@ -348,7 +352,7 @@ func durableIndex(db *pebble.DB) (group.Index, error) {
 
 // Flush implements group.StateMachine.
 func (s *Store) Flush() error {
-	g, err := s.acquireOpen()
+	g, err := s.acquireDatabase()
 	if err != nil {
 		return err
 	}
@@ -362,7 +366,7 @@ func (s *Store) Flush() error {
 
 // DropValueCache empties the value cache; see mvcc.State. It does nothing after Close.
 func (s *Store) DropValueCache() {
-	g, err := s.acquireOpen()
+	g, err := s.acquireDatabase()
 	if err != nil {
 		return
 	}
@@ -410,11 +414,14 @@ func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeRespo
 // RangeInMemory is a fast path of Range for reading one key at the latest revision without disk
 // access. It returns nil if the request does not qualify.
 func (s *Store) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
-	g, err := s.acquireOpen()
+	g, err := s.acquireDatabase()
 	if err != nil {
 		return nil
 	}
 	defer s.release(g)
+	if g.unloaded.Load() != nil {
+		return nil
+	}
 	if res := g.state.RangeInMemory(req); res != nil {
 		return rangeResponse(res)
 	}

@@ -1,0 +1,81 @@
+package store
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
+
+// Install normally builds the new key index while the old one serves reads. If both do not fit into
+// the memory budget, it frees the old one first, and reads of keys wait for the new one.
+
+const (
+	// minUnloadShare is the fraction of Options.IndexBuildBytes below which an index is not worth
+	// freeing.
+	minUnloadShare = 8
+	// unloadTimeout limits the wait for reads in progress, which unloadPause polls.
+	unloadTimeout = 5 * time.Second
+	unloadPause   = time.Millisecond
+)
+
+// acquireOpen is like acquireDatabase, but waits while the key index is unloaded.
+func (s *Store) acquireOpen() (*generation, error) {
+	var awaited *chan struct{}
+	for {
+		g, err := s.acquireDatabase()
+		if err != nil {
+			return nil, err
+		}
+		replaced := g.unloaded.Load()
+		if replaced == nil {
+			return g, nil
+		}
+		s.release(g)
+		if replaced == awaited {
+			return nil, fmt.Errorf("%w: failed to install a snapshot", ErrClosed)
+		}
+		<-*replaced
+		awaited = replaced
+	}
+}
+
+// newCollector returns a collector for a snapshot, which is limited to the memory that the current
+// index leaves.
+func (s *Store) newCollector() *mvcc.Collector {
+	keys := &mvcc.Collector{NeededKeys: s.opts.NeededKeys}
+	if s.opts.IndexBuildBytes > 0 && keys.NeededKeys == nil {
+		g := s.generation()
+		defer s.release(g)
+		keys.MaxBytes = max(s.opts.IndexBuildBytes-g.state.IndexBytes(), 1)
+	}
+	return keys
+}
+
+// unloadIndex frees the current index, unless it fits into memory together with that of next, which
+// is nil if its size is unknown. If it returns a channel, the caller must close it after replacing
+// the database, or stop the member. Invariant: s.staging is held.
+func (s *Store) unloadIndex(next *mvcc.Collector) (replaced chan struct{}) {
+	g := s.generation()
+	defer s.release(g)
+	limit, size := s.opts.IndexBuildBytes, g.state.IndexBytes()
+	if limit == 0 || size <= limit/minUnloadShare || next != nil && size+next.IndexBytes() <= limit {
+		return nil
+	}
+	gate := make(chan struct{})
+	g.unloaded.Store(&gate)
+	for waited := time.Duration(0); s.Readers() > 1; waited += unloadPause {
+		if waited >= unloadTimeout {
+			g.unloaded.Store(nil)
+			close(gate)
+			s.opts.Logger.Warn("a long read or snapshot download keeps the old key index in " +
+				"memory while a snapshot is installed; the member may exceed its memory budget")
+			return nil
+		}
+		time.Sleep(unloadPause)
+	}
+	s.opts.Logger.Info("freed the key index to install a snapshot within the memory budget; " +
+		"reads wait until it is installed")
+	g.state.DropIndex()
+	return gate
+}
