@@ -49,14 +49,17 @@ type renewer struct {
 	// deadline is the earliest possible expiry minus notice. It is zero while the expiry is
 	// unknown.
 	deadline time.Time
+	// roundTrip is the duration of the last request that succeeded.
+	roundTrip time.Duration
 }
 
 // renew sends one keep-alive request. If the deadline is known, it waits for only about half of the
-// remaining time, which leaves time to try another member if this one hangs.
+// remaining time, which leaves time to try another member if this one hangs. On a slow link, it
+// waits for at least one and a half round trips.
 func (k renewer) renew(ctx context.Context) (ttl time.Duration, err error) {
 	until := k.deadline
 	if left := time.Until(until); !until.IsZero() && left > retryDelay {
-		until = until.Add(-min(left/2, left-retryDelay))
+		until = until.Add(-max(min(left/2, left-retryDelay, left-k.roundTrip*3/2), 0))
 	}
 	if at := time.Now().Add(k.timeout); k.timeout > 0 && (until.IsZero() || at.Before(until)) {
 		until = at
@@ -93,7 +96,7 @@ func (k renewer) run(
 			if err := kept(ttl, sentAt.Add(ttl)); err != nil {
 				return err
 			}
-			k.deadline = sentAt.Add(ttl - k.notice)
+			k.deadline, k.roundTrip = sentAt.Add(ttl-k.notice), time.Since(sentAt)
 			pause = time.Until(sentAt.Add(ttl / 3)) // no pause after a slow response
 			lastErr = nil
 		case errors.Is(err, ErrNoLease), ctx.Err() != nil, k.deadline.IsZero():

@@ -111,13 +111,22 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
 		ttl: time.Duration(resp.TTL) * time.Second, stopped: make(chan struct{}),
 	}
+	k := renewer{
+		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,
+		roundTrip: time.Since(began),
+	}
+	// The grant may include the connection setup. On a slow link, too little of the TTL is then left
+	// for the first keep-alive, so start the session with one.
+	if sentAt := time.Now(); k.roundTrip > (s.ttl-cfg.Notice)/3 {
+		if _, err := k.renew(ctx); err == nil { // otherwise runKeepAlive retries or ends the session
+			began, k.roundTrip = sentAt, time.Since(sentAt)
+		}
+	}
 	until := began.Add(s.ttl)
+	k.deadline = until.Add(-cfg.Notice)
 	s.until.Store(&until)
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-	go s.runKeepAlive(renewer{
-		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,
-		deadline: until.Add(-cfg.Notice),
-	})
+	go s.runKeepAlive(k)
 	return s, nil
 }
 

@@ -392,3 +392,41 @@ func TestConfigIsChecked(t *testing.T) {
 		}
 	}
 }
+
+// distantStore takes a round trip for a keep-alive, and three for a grant, which has to connect.
+type distantStore struct {
+	*store
+	roundTrip time.Duration
+}
+
+func (d distantStore) LeaseGrant(
+	ctx context.Context, r *pb.LeaseGrantRequest,
+) (*pb.LeaseGrantResponse, error) {
+	time.Sleep(3 * d.roundTrip)
+	return d.store.LeaseGrant(ctx, r)
+}
+
+func (d distantStore) LeaseKeepAlive(
+	ctx context.Context, id int64,
+) (*pb.LeaseKeepAliveResponse, error) {
+	select {
+	case <-time.After(d.roundTrip):
+		return d.store.LeaseKeepAlive(ctx, id)
+	case <-ctx.Done():
+		return nil, errSilent
+	}
+}
+
+func TestSessionSurvivesASlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := open(t.Context(), distantStore{newStore(), 2400 * time.Millisecond},
+			Config{Notice: DefaultTTL / 4, RequestTimeout: DefaultTTL})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		if time.Sleep(time.Minute); s.Err() != nil {
+			t.Error(s.Err())
+		}
+	})
+}

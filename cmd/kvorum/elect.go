@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -99,11 +101,12 @@ func (c *electCommand) campaign(
 			Key: t.Key, Value: []byte(proposal), Token: t.Token, Lease: s.Lease(),
 		}
 		if err = c.print(cmd.OutOrStdout(), elected); err == nil {
-			holdUntilLost(ctx, s)
+			err = holdUntilLost(ctx, s, t)
 		}
 	}
-	if s.Err() != nil {
-		return fmt.Errorf("elect %s: leadership lost: %w", terminal.Quote([]byte(name)), s.Err())
+	if s.Err() != nil || errors.Is(err, session.ErrDeleted) {
+		return fmt.Errorf("elect %s: leadership lost: %w", terminal.Quote([]byte(name)),
+			cmp.Or(s.Err(), err))
 	}
 	return err
 }

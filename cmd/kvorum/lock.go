@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"os/exec"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,7 +90,10 @@ the exit status is 1. In that case, COMMAND and its child processes receive SIGT
 of the TTL remains, and are killed before the lease expires and another client can acquire the
 lock. On an interrupt, they receive SIGTERM and are killed if they are still running after 10 s;
 only then is the lock released. Ctrl-Z also suspends COMMAND, which resumes only if the lock is
-still held.
+still held. If only this process is suspended, for example by SIGSTOP, COMMAND outlives the lock.
+
+To break a lock, run "kvorum lease revoke" on the holder's lease, which terminates its COMMAND.
+Deleting the lock key also lets the next client in, but a COMMAND continues, with a warning.
 
 This supervision covers COMMAND's process group. A process that leaves the group (setsid, a daemon,
 a job of an interactive shell) is neither terminated nor waited for. The same applies to background
@@ -161,11 +166,12 @@ func (c *lockCommand) hold(
 		err = runChild(cmd, s, t, args)
 	default:
 		if err = c.print(cmd.OutOrStdout(), s, t); err == nil {
-			holdUntilLost(ctx, s)
+			err = holdUntilLost(ctx, s, t)
 		}
 	}
-	if s.Err() != nil {
-		return fmt.Errorf("lock %s: lock lost: %w", terminal.Quote([]byte(name)), s.Err())
+	if s.Err() != nil || errors.Is(err, session.ErrDeleted) {
+		return fmt.Errorf("lock %s: lock lost: %w", terminal.Quote([]byte(name)),
+			cmp.Or(s.Err(), err))
 	}
 	return errors.Join(err, c.release(ctx, t))
 }
@@ -186,6 +192,18 @@ func runChild(cmd *cobra.Command, s *session.Session, t *session.Turn, args []st
 	run := exec.Command(args[0], args[1:]...) //nolint:gosec // the user supplies the command
 	run.Stdin = cmd.InOrStdin()
 	run.Stdout, run.Stderr = terminal.Raw(cmd.OutOrStdout()), terminal.Raw(cmd.ErrOrStderr())
+	// The watch notices a revoked lease at once. A deleted key does not stop the program, which may
+	// have deleted the key itself to release the lock early.
+	watching, stop := context.WithCancel(cmd.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	watcher.Go(func() {
+		if holdUntilLost(watching, s, t) != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: the key %s was deleted; %s continues "+
+				"without the lock\n", terminal.Quote(t.Key), args[0])
+		}
+	})
 	return runUnderLock(cmd.Context(), s, t, run)
 }
 

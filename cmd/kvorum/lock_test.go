@@ -98,6 +98,18 @@ func TestLockHandoff(t *testing.T) {
 	}
 }
 
+func TestDeletedKeyEndsTheHolder(t *testing.T) {
+	connect := "--endpoints=" + startServed(t, "http").client
+	for _, args := range [][]string{{"lock", "jobs"}, {"elect", "jobs", "me"}} {
+		holder := startLine(t, append(args, "-o=json", "--ttl=1h", connect)...)
+		mustRun(t, []string{connect}, "del "+*holder.next(t).Key)
+		if r := <-holder.result; r.status != exitFailure ||
+			!strings.Contains(r.errOut, "lost: the lock or election key was deleted") {
+			t.Errorf("%v", r)
+		}
+	}
+}
+
 // awaitKeys waits until exactly n keys have the prefix.
 func awaitKeys(t *testing.T, s *served, prefix string, n int) {
 	t.Helper()
@@ -134,8 +146,8 @@ func TestProgramUnderLock(t *testing.T) {
 	if r := runLine(t, "", "lock", "jobs", connect, "--", "sh", "-c", "exit 0"); r.status != 0 {
 		t.Errorf("the lock was not released: %v", r)
 	}
-	// A keep-alive detects the revocation after a third of the TTL, and must not be late.
-	lost := startLine(t, "lock", "jobs", "--ttl=4", connect, "--", "sh", "-c",
+	// The revocation is detected long before the next keep-alive.
+	lost := startLine(t, "lock", "jobs", "--ttl=1h", connect, "--", "sh", "-c",
 		"echo $KVORUM_LOCK_LEASE; exec sleep 600")
 	if !lost.lines.Scan() {
 		t.Fatal(<-lost.result)

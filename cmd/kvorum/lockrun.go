@@ -20,12 +20,17 @@ const (
 	killMargin = 200 * time.Millisecond
 )
 
-// holdUntilLost blocks until ctx is canceled or the lease is lost.
-func holdUntilLost(ctx context.Context, s *session.Session) {
-	select {
+// holdUntilLost blocks until ctx is canceled, the lease is lost or the key of t is deleted. It
+// returns session.ErrDeleted in the last case, and otherwise nil.
+func holdUntilLost(ctx context.Context, s *session.Session, t *session.Turn) error {
+	if err := t.Hold(ctx); errors.Is(err, session.ErrDeleted) {
+		return err
+	}
+	select { // Hold also returns if the key cannot be watched, which does not end the lease
 	case <-ctx.Done():
 	case <-s.Done():
 	}
+	return nil
 }
 
 // runUnderLock runs a child process while t is held. When it returns, the child's process group has
