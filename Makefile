@@ -234,6 +234,10 @@ fault-leader: ## kill the leader KILLS (100) times and compare failover with etc
 fault-network: ## partition members for CUTS (0s,3s,4s,12s); needs root
 	cd interop && $(GO) test -count=1 -timeout 60m -run 'TestPartition|TestBadNetwork' -v ./fault -args -cuts=$(CUTS) -bounds
 
+fault-congestion: ## hold 20,000 leases and count retried bytes on slow links and disks; needs root
+	cd interop && $(GO) test -count=1 -timeout 30m -run 'TestManyLeases|TestRetries' -v ./fault -args -heavy
+fault-memory: ## fill the memory budget in several ways, kill the members and restart them
+	cd interop && $(GO) test -count=1 -timeout 30m -run TestMemoryBudget -v ./fault -args -heavy
 fault-members: ## add, remove, wipe and replace members under load
 	cd interop && $(GO) test -count=1 -timeout 30m -run TestGrowAndShrink -v ./fault -args -bounds
 

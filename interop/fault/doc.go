@@ -21,6 +21,8 @@
 //   - TestPartition partitions members that run in separate network namespaces, and TestBadNetwork
 //     delays and drops their packets. See docs/internals/testing.md for the requirements and time
 //     limits.
+//   - TestManyLeases and TestRetriesDoNotAmplify slow down links and disks. TestMemoryBudget kills
+//     members that fill their memory budget. They run only with -heavy.
 //   - TestWitness injects faults into two members and their witness.
 //   - TestGrowAndShrink changes the membership while clients write.
 //

@@ -11,8 +11,9 @@ import (
 
 // Faults describes the faults of a Disk. The zero value is a healthy disk.
 type Faults struct {
-	// Slow is the extra latency of each read, write and sync.
-	Slow time.Duration
+	// Slow is the extra latency of each read, write and sync. SlowSync is added to that for
+	// a sync.
+	Slow, SlowSync time.Duration
 	// Stalled blocks all reads, writes and syncs.
 	Stalled bool
 	// Full fails all writes with ENOSPC, and Unsynced fails all syncs with EIO.

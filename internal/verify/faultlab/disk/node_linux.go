@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -136,7 +137,8 @@ func (n *node) OpendirHandle(
 
 // Fsync syncs a file or a directory.
 func (n *node) Fsync(ctx context.Context, h fs.FileHandle, flags uint32) syscall.Errno {
-	if n.disk.wait().Unsynced {
+	faults := n.disk.wait()
+	if time.Sleep(faults.SlowSync); faults.Unsynced {
 		return syscall.EIO
 	}
 	if open, ok := h.(handle); ok {

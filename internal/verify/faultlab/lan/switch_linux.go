@@ -45,10 +45,11 @@ type Switch struct {
 type direction struct{ from, to int }
 
 type link struct {
-	packets chan packet
-	faults  Faults
-	free    time.Time // when a link with limited bandwidth has transmitted its queue
-	last    time.Time // arrival time of the last packet that is not reordered
+	packets   chan packet
+	faults    Faults
+	sentBytes int64
+	free      time.Time // when a link with limited bandwidth has transmitted its queue
+	last      time.Time // arrival time of the last packet that is not reordered
 }
 
 // packet is an IP packet and its arrival time.
@@ -185,6 +186,17 @@ func (s *Switch) SetLink(from, to int, f Faults) {
 	}
 }
 
+// SentBytes returns the size of all packets that one host has sent to another, including those that
+// were dropped.
+func (s *Switch) SentBytes(from, to int) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.links[direction{from, to}]; l != nil {
+		return l.sentBytes
+	}
+	return 0
+}
+
 // runReader forwards a host's outgoing packets until its device is closed.
 func (s *Switch) runReader(from int) {
 	buf := make([]byte, packetMax)
@@ -217,6 +229,7 @@ func (s *Switch) runReader(from int) {
 func (s *Switch) transmit(l *link, sizeBytes int, now time.Time) (sent time.Time, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	l.sentBytes += int64(sizeBytes)
 	rate := l.faults.BytesPerSecond
 	if rate <= 0 {
 		return now, true

@@ -1,0 +1,198 @@
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+)
+
+const budgetMiB = 128
+
+var budgetFlag = fmt.Sprintf("--memory-budget=%dMiB", budgetMiB)
+
+// memoryLoad sends up to count requests on as many workers. If it fills the member, it ends when a
+// write is rejected for lack of memory.
+type memoryLoad struct {
+	name           string
+	workers, count int
+	fills          bool
+	send           func(ctx context.Context, conn *grpc.ClientConn, i int) error
+}
+
+var (
+	manyKeys    = memoryLoad{"keys", 8, 20_000, true, putKeys(32, 1<<30)}
+	largeValues = memoryLoad{"1 MiB values", 64, 600, false, putLargeValue}
+	memoryLoads = []memoryLoad{
+		manyKeys,
+		{"history", 8, 20_000, true, putKeys(32, 1000)},
+		{"long keys", 8, 20_000, true, putKeys(4000, 1<<30)},
+		{"leases", 512, 2_000_000, true, grantLease},
+		largeValues,
+		{"stalled watchers", 8, 400, false, stallWatcher},
+	}
+)
+
+func grantLease(ctx context.Context, conn *grpc.ClientConn, _ int) error {
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3600})
+	return err
+}
+
+// stallWatcher opens a watch that is never read, and puts a large value.
+func stallWatcher(ctx context.Context, conn *grpc.ClientConn, i int) error {
+	watch, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	_ = watch.Send(&pb.WatchRequest{ // the member may have reset the stream
+		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create},
+	})
+	return putLargeValue(ctx, conn, i)
+}
+
+// putKeys returns a function that puts 100 of that many keys in one transaction.
+func putKeys(keyBytes, keys int) func(context.Context, *grpc.ClientConn, int) error {
+	return func(ctx context.Context, conn *grpc.ClientConn, i int) error {
+		txn := &pb.TxnRequest{}
+		for k := range 100 {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "%0*d", keyBytes, (100*i+k)%keys)}
+			txn.Success = append(txn.Success,
+				&pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		_, err := pb.NewKVClient(conn).Txn(ctx, txn)
+		return err
+	}
+}
+
+var largeValue = sync.OnceValue(func() []byte { return randomBytes(1 << 20) })
+
+func putLargeValue(ctx context.Context, conn *grpc.ClientConn, i int) error {
+	_, err := pb.NewKVClient(conn).Put(ctx,
+		&pb.PutRequest{Key: fmt.Append(nil, "k", i%100), Value: largeValue()})
+	return err
+}
+
+// run spreads the load over several connections to each member.
+func (l memoryLoad) run(t *testing.T, b *harness) {
+	var conns []*grpc.ClientConn
+	for i := range 8 * b.size() {
+		conn, err := dial(b.cluster.Members[i%b.size()].Client, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		conns = append(conns, conn)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
+	defer cancel()
+	errFull := errors.New("memory budget exceeded")
+	var served, rejected, failed atomic.Int64
+	err := concurrently(l.workers, l.count, func(i int) error {
+		switch err := l.send(ctx, conns[i%len(conns)], i); {
+		case err == nil:
+			served.Add(1)
+			return nil
+		case !strings.Contains(err.Error(), errFull.Error()):
+			failed.Add(1)
+		case l.fills:
+			return errFull
+		default:
+			rejected.Add(1)
+		}
+		return pause(ctx, 10*pollPause)
+	})
+	t.Logf("%d requests served, %d rejected for memory, %d failed otherwise", served.Load(),
+		rejected.Load(), failed.Load())
+	if served.Load() == 0 || l.fills && !errors.Is(err, errFull) || !l.fills && err != nil {
+		b.fail(t, fmt.Errorf("the load did not end as expected: %v", err))
+	}
+}
+
+// checkMemory samples the anonymous memory of the members, which the kernel cannot evict, while f
+// runs. The test fails if a member exceeds its budget.
+func checkMemory(t *testing.T, b *harness, phase string, f func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	result := make(chan int, 1)
+	go func() {
+		peakKiB := 0
+		for pause(ctx, 5*time.Millisecond) == nil {
+			for _, m := range b.cluster.Members {
+				status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID())) // may be down
+				_, text, _ := strings.Cut(string(status), "RssAnon:")
+				var kib int
+				if _, err := fmt.Sscan(text, &kib); err == nil {
+					peakKiB = max(peakKiB, kib)
+				}
+			}
+		}
+		result <- peakKiB >> 10
+	}()
+	f()
+	cancel()
+	peak := <-result
+	if t.Logf("%s: %d of %d MiB", phase, peak, budgetMiB); peak == 0 || peak > budgetMiB {
+		t.Fail()
+	}
+}
+
+func (b *harness) mustRestart(t *testing.T, victims []int) {
+	if err := errors.Join(b.start(victims), b.serving(t.Context())); err != nil {
+		b.fail(t, err)
+	}
+}
+
+// TestMemoryBudget loads members as far as their budget admits, kills them and restarts them.
+func TestMemoryBudget(t *testing.T) {
+	requireHeavy(t)
+	test := func(l memoryLoad, size int) {
+		t.Run(fmt.Sprintf("%s on %d", l.name, size), func(t *testing.T) {
+			b := startHarness(t, harnessConfig{size: size, flags: []string{budgetFlag}})
+			checkMemory(t, b, "load", func() { l.run(t, b) })
+			if err := b.kill(seq(size)); err != nil {
+				b.fail(t, err)
+			}
+			checkMemory(t, b, "restart", func() { b.mustRestart(t, seq(size)) })
+		})
+	}
+	for _, l := range memoryLoads {
+		test(l, 1)
+	}
+	test(largeValues, members)
+}
+
+// TestMemoryBudgetDuringSnapshot sends a snapshot to a member whose index fills its budget.
+func TestMemoryBudgetDuringSnapshot(t *testing.T) {
+	requireHeavy(t)
+	b := startHarness(t, harnessConfig{flags: append([]string{budgetFlag}, lagFlags...)})
+	checkMemory(t, b, "load", func() { manyKeys.run(t, b) })
+	victim := []int{members - 1}
+	if err := b.kill(victim); err != nil {
+		b.fail(t, err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
+	defer cancel()
+	for deleted := 0; deleted < 100; { // a full member accepts deletes, which fill its Raft log
+		_, err := b.kv(0).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: largeValue()})
+		if err == nil {
+			deleted++
+		} else if pause(ctx, pollPause) != nil {
+			b.fail(t, err)
+		}
+	}
+	checkMemory(t, b, "snapshot", func() { b.mustRestart(t, victim) })
+	log, err := os.ReadFile(b.cluster.Members[victim[0]].Log)
+	if err != nil || !strings.Contains(string(log), "applied snapshot") {
+		b.fail(t, fmt.Errorf("the member did not install a snapshot: %v", err))
+	}
+}
