@@ -158,13 +158,14 @@ func (c *Config) webConfig(
 	member *server.Server, meter *metrics.Metrics, diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
+	page.Logger = c.Server.Logger
 	if c.Server.Archive != nil {
 		page.Archive = c.Server.Archive.Store
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
 		Member: member, MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
-		Other:   rest.New(member),
+		Other:   rest.New(member, c.Server.Logger),
 		Console: console.New(member, page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,
 		Migration: member.Migration, Embedded: c.HTTP.Embedded, Logger: c.Server.Logger,

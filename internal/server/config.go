@@ -136,6 +136,8 @@ type Config struct {
 	// Tuning holds the settings of individual subsystems.
 	Tuning Tuning
 
+	// MaxLeases, if positive, limits the leases in the cluster; see leaseShares.
+	MaxLeases int
 	// Fairness configures fair scheduling and rate limits. Audit, if set, enables the audit log.
 	Fairness fairness.Config
 	Audit    *audit.Config

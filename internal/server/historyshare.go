@@ -45,13 +45,15 @@ func (s *Server) needsHistoryCheck(req proto.Message) bool {
 		!s.autopilotActive() && len(s.store.Quotas()) > 0
 }
 
-// checkHistoryShare rejects a write that puts a key under a prefix that exceeds its share.
+// checkHistoryShare rejects a write that puts a key under a prefix that exceeds its share. The
+// steps of a deletion in Kubernetes, which any client can forge, may use half of the last tenth.
 func (s *Server) checkHistoryShare(req proto.Message) (err error) {
 	exceeded := s.prefixesOverShare()
+	allowsDeletion := s.store.SizeBytes() < s.Quota()/20*19
 	traffic.Walk(req, nil, func(op, _ any) {
 		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
 			return strings.HasPrefix(string(put.Key), p)
-		}) {
+		}) && !(allowsDeletion && store.MayPrepareDeletion(put.Value)) {
 			err = errHistoryShare
 		}
 	})

@@ -279,7 +279,7 @@ func (l lessorMember) Within(ctx context.Context) (context.Context, context.Canc
 func (s *Server) newLessor() *lessor.Lessor {
 	cfg := lessor.Config{
 		Member: lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
-		BeginTerm: s.clearEtcdCheckpoints,
+		BeginTerm: s.clearEtcdCheckpoints, Revoked: s.leaseShares.release,
 	}
 	if s.cfg.Audit != nil {
 		cfg.Expired = s.auditExpiry

@@ -94,6 +94,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if used, limit, _ := s.memory.Streams.Usage(); used >= limit {
 		resp.Errors = append(resp.Errors, "all stream slots are in use: new streams are rejected")
 	}
+	if limit := s.cfg.MaxLeases; limit > 0 && s.store.LeaseCount() >= limit {
+		resp.Errors = append(resp.Errors, "--max-leases is reached: new leases are rejected")
+	}
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	}
@@ -115,6 +118,10 @@ func (s *Server) Defragment(
 	}
 	defer end(&err)
 	began := time.Now()
+	// Another member may have acknowledged the compaction. As in etcd, no quorum is required.
+	if err := s.barrier(ctx, !s.HasLeader()); err != nil && s.HasLeader() {
+		return nil, err
+	}
 	if err := s.store.Reclaim(ctx); err != nil {
 		return nil, err
 	}

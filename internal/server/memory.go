@@ -24,7 +24,7 @@ const (
 	blockCacheShare = 64
 	// historyReadCopies estimates the memory needed to read and encode a revision for a watcher,
 	// as a multiple of the default maximum request size.
-	historyReadCopies = 4
+	historyReadCopies = 8
 )
 
 // MemoryLimits returns the limits that follow from the memory budget.
@@ -53,7 +53,7 @@ func (s *Server) watchOptions() watch.Options {
 		FragmentBytes: s.cfg.MaxRequestBytes + fragmentOverheadBytes, RingBytes: minCacheBytes,
 		ResponseBytes: int(min(l.ResponseBytes/256, watch.DefaultResponseBytes)),
 		// The events of a response are held as read and as encoded.
-		RevisionBytes: int(l.ResponseBytes / 2), Watchers: int(l.Watchers),
+		RevisionBytes: int(l.ResponseBytes / 2), Watchers: s.memory.Watchers, Logger: s.cfg.Logger,
 		HistoryReads: int(max(l.ResponseBytes/(historyReadCopies*DefaultMaxRequestBytes), 2)),
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
@@ -70,9 +71,55 @@ func TestTenantsHistoryCannotFillTheDatabase(t *testing.T) {
 	if !errors.Is(err, store.ErrQuotaExceeded) || len(s.ActiveAlarms()) > 0 {
 		t.Fatalf("got %v, with alarms %v", err, s.ActiveAlarms())
 	}
+	s.mustPut(t, "/a/k", `{"metadata":{"deletionTimestamp":"2030-01-01T00:00:00Z"}}`)
 	revision := s.mustPut(t, "/b/k", "v").Header.Revision
 	if _, err := s.Compact(t.Context(), &pb.CompactionRequest{Revision: revision}); err != nil {
 		t.Fatal(err)
 	}
 	s.mustPut(t, "/a/k", "v")
+}
+
+func TestOneHostCannotHoldAllSnapshotSlots(t *testing.T) {
+	var all snapshotSlots
+	admitted := ""
+	for _, host := range "aaaaabbc" {
+		if _, holders := all.take(&snapshotSlot{host: string(host)}); holders == nil {
+			admitted += string(host)
+		}
+	}
+	if admitted != "aaaab" {
+		t.Errorf("admitted the downloads of %s", admitted)
+	}
+}
+
+func TestLeakedLeasesLeaveAShare(t *testing.T) {
+	s, _ := newTestServer(t)
+	s.leaseShares.limit, s.leaseShares.log = 90, s.cfg.Logger
+	// grant requests the leases from first to first+99, and returns how many were granted.
+	grant := func(host string, first int64) (granted int) {
+		who := auth.Caller{Client: auth.NewClient(auth.GRPC, host+":1", "")}
+		for id := first; id < first+100; id++ {
+			_, err := s.Wait(t.Context(), s.Begin(who, &pb.LeaseGrantRequest{ID: id, TTL: 3600}, nil))
+			if err == nil {
+				granted++
+			} else if !errors.Is(err, ErrTooManyLeases) && !errors.Is(err, store.ErrLeaseExists) {
+				t.Fatal(err)
+			}
+		}
+		return granted
+	}
+	if n := grant("10.0.0.1", 1); n != 80 || s.RefusedLeases() != 20 {
+		t.Errorf("one client got %d of 90 leases, and %d were refused", n, s.RefusedLeases())
+	}
+	if n := grant("10.0.0.2", 1); n != 9 { // its requests for existing leases do not count
+		t.Errorf("another client got %d of 10 leases", n)
+	}
+	for id := range int64(89) {
+		if _, err := s.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: id + 1}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := grant("10.0.0.1", 1); n != 80 || len(s.leaseShares.clients) != 1 {
+		t.Errorf("after the revocations, got %d leases; clients: %v", n, s.leaseShares.clients)
+	}
 }

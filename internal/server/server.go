@@ -62,6 +62,7 @@ type Server struct {
 
 	snapshots     snapshotSlots
 	historyShares historyShares
+	leaseShares   leaseShares
 	// quotaWarned is the Unix time of the last warning that a prefix quota rejects writes.
 	quotaWarned atomic.Int64
 	counts      requestCounts
@@ -129,6 +130,7 @@ func Open(cfg Config) (*Server, error) {
 		ended: make(chan struct{}), since: time.Now(),
 		memory: budget.NewGovernor(cfg.MemoryLimits()),
 	}
+	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
 	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
 	s.ServeReport(topReport, s.reportTop)
 	if err := s.open(); err != nil {
@@ -253,7 +255,7 @@ func (s *Server) open() error {
 		return errors.Join(err, s.store.Close())
 	}
 	s.hub = watch.NewHub(s.store, s.watchOptions())
-	s.store.Observe(s.hub)
+	s.store.Observe(storeObserver{s.hub, &s.leaseShares})
 	s.store.ObserveTokens(s.authorizer.Tokens())
 	if s.cfg.InitialClusterSet && started {
 		s.book.fallback = s.cfg.InitialCluster

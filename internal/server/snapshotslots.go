@@ -13,6 +13,7 @@ import (
 
 const (
 	// maxSnapshots limits concurrent snapshot streams, because each pins database files on disk.
+	// If one host holds all of them, another host may start one more.
 	maxSnapshots = 4
 	// snapshotStall is how long a client may stop reading before another one can take its slot.
 	snapshotStall = 5 * time.Second
@@ -33,14 +34,15 @@ type snapshotSlots struct {
 
 // snapshotSlot is guarded by snapshotSlots.mu.
 type snapshotSlot struct {
-	client  string
-	abort   func()    // nil if the API has its own write timeout
-	sending time.Time // when the current call of send began, or zero
+	client, host string
+	abort        func()    // nil if the API has its own write timeout
+	sending      time.Time // when the current call of send began, or zero
 }
 
 // takeSnapshotSlot takes a free slot, or else that of a stalled download, which it aborts.
 func (s *Server) takeSnapshotSlot(ctx context.Context) (*snapshotSlot, error) {
-	slot := &snapshotSlot{client: auth.CallerFrom(ctx).Client.Address()}
+	client := auth.CallerFrom(ctx).Client
+	slot := &snapshotSlot{client: client.Address(), host: client.Host()}
 	slot.abort, _ = ctx.Value(abortKey{}).(func())
 	stalled, clients := s.snapshots.take(slot)
 	switch {
@@ -62,7 +64,7 @@ func (s *Server) takeSnapshotSlot(ctx context.Context) (*snapshotSlot, error) {
 func (all *snapshotSlots) take(slot *snapshotSlot) (stalled *snapshotSlot, clients []string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if len(all.held) < maxSnapshots {
+	if len(all.held) < maxSnapshots || all.heldByOneLocked() && all.held[0].host != slot.host {
 		all.held = append(all.held, slot)
 		return nil, nil
 	}
@@ -74,6 +76,11 @@ func (all *snapshotSlots) take(slot *snapshotSlot) (stalled *snapshotSlot, clien
 		clients = append(clients, h.client)
 	}
 	return nil, clients
+}
+
+func (all *snapshotSlots) heldByOneLocked() bool {
+	return !slices.ContainsFunc(all.held,
+		func(h *snapshotSlot) bool { return h.host != all.held[0].host })
 }
 
 func (all *snapshotSlots) setSending(slot *snapshotSlot, since time.Time) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -32,6 +33,7 @@ type tracked struct {
 	user   string // "" if the caller has not been authenticated
 	size   traffic.Size
 	ticket fairness.Ticket
+	claim  *leaseClaim // nil unless the request is a lease grant
 	// err is ErrSlow while the request is queued, or the reason why it was rejected. It is nil once
 	// the operation has started.
 	err             error
@@ -85,8 +87,12 @@ func (t *tracked) begin(
 	if s.audit != nil && s.isAudited(req, t.write) {
 		t.err = s.audit.Check()
 	}
+	flow := flowOf(t.user, who.Client)
+	if grant, ok := req.(*pb.LeaseGrantRequest); ok && t.err == nil {
+		t.claim, t.err = s.leaseShares.acquire(flow, lease.ID(grant.ID), s.store.LeaseCount())
+	}
 	if t.err == nil {
-		t.err = s.scheduler.Admit(s.uptime(), flowOf(t.user, who.Client), r, &t.ticket)
+		t.err = s.scheduler.Admit(s.uptime(), flow, r, &t.ticket)
 	}
 	switch {
 	case t.err != nil:
@@ -144,6 +150,9 @@ func QueuedFor(r PendingRequest) time.Duration {
 
 func (t *tracked) report(resp proto.Message, err error) {
 	s, now := t.server, time.Now()
+	if t.claim != nil {
+		s.leaseShares.finish(t.claim, err == nil)
+	}
 	if t.user == "" && (t.who.HasToken || t.who.HasPassword) {
 		t.user = s.authorizer.UserOf(*t.who) // the slow path may have verified the credentials
 	}

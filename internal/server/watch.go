@@ -6,8 +6,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // fragmentOverheadBytes plus the maximum request size is the size above which a watch response is
@@ -30,9 +32,11 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 			return access.Allow(mayRead(key, spec.End))
 		})
 	}
-	return s.hub.NewRecheckedStream(permit, func(key, end []byte) error {
+	stream := s.hub.NewRecheckedStream(permit, func(key, end []byte) error {
 		return access.Recheck(mayRead(key, end))
 	})
+	stream.Client = budget.ClientAt(auth.CallerFrom(ctx).Client.Address())
+	return stream
 }
 
 // Header returns a response header for the given revision.

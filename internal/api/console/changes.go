@@ -73,7 +73,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		rest.Fail(w, err)
 		return
 	}
-	serveStream(w, r, &h.changes, func(out *sender) {
+	h.serveStream(w, r, h.changes, func(out *sender) {
 		s := &changeStream{sender: out, member: h.member, spec: spec}
 		defer func() { s.watch.Close() }() // begin may have replaced s.watch
 		if err := s.begin(ctx); err != nil {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"log/slog"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/client/keyspb"
@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -27,7 +28,7 @@ const (
 	clusterPath = dataPath + "cluster"
 	eventsPath  = dataPath + "events"
 	membersPath = dataPath + "members"
-	// maxStreams limits a member's open cluster event streams and, separately, its change streams.
+	// maxStreams limits a host's open cluster event streams and, separately, its change streams.
 	maxStreams = 64
 )
 
@@ -86,6 +87,8 @@ type Config struct {
 	// need its key.
 	ArchiveURL    string
 	ArchiveSealed bool
+	// Logger receives warnings about refused streams. It may be nil.
+	Logger *slog.Logger
 }
 
 type handler struct {
@@ -97,7 +100,7 @@ type handler struct {
 	tickets      tickets
 	// streams counts the open cluster status streams (see serveEvents), and changes counts the open
 	// streams of key changes.
-	streams, changes atomic.Int64
+	streams, changes *budget.Pool
 	// subtreeSlot is held while a subtree request runs.
 	subtreeSlot chan struct{}
 }
@@ -106,6 +109,8 @@ type handler struct {
 // enabled, each API endpoint checks the caller's permissions.
 func New(m Member, cfg Config) http.Handler {
 	h := &handler{member: m, cfg: cfg, views: newViewCache(m.View)}
+	h.streams = budget.NewFixedPool("console event streams", maxStreams)
+	h.changes = budget.NewFixedPool("console change streams", maxStreams)
 	h.subtreeSlot = make(chan struct{}, 1)
 	if cfg.History != nil {
 		m.ServeReport(metricsReport, h.reportMetrics)
@@ -206,7 +211,7 @@ func (h *handler) serveCluster(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
-	serveStream(w, r, &h.streams, func(out *sender) {
+	h.serveStream(w, r, h.streams, func(out *sender) {
 		s := &stream{
 			sender: out, views: h.views, allow: h.member.RequireAdmin, done: h.member.Done(),
 		}

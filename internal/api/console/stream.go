@@ -6,10 +6,10 @@ import (
 	"io"
 	"net/http"
 	"reflect"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 const (
@@ -29,22 +29,22 @@ type sender struct {
 }
 
 // serveStream runs an event stream, unless maxStreams of its kind are already open.
-func serveStream(
-	w http.ResponseWriter, r *http.Request, streams *atomic.Int64, run func(*sender),
+func (h *handler) serveStream(
+	w http.ResponseWriter, r *http.Request, streams *budget.Pool, run func(*sender),
 ) {
 	if r.Method == http.MethodHead {
 		w.Header().Set("Content-Type", "text/event-stream")
 		return
 	}
-	if streams.Add(1) > maxStreams {
-		streams.Add(-1)
+	client := budget.ClientAt(r.RemoteAddr)
+	if !streams.Acquire(client, h.cfg.Logger) {
 		w.Header().Set("Retry-After", "1")
 		fail(w, http.StatusTooManyRequests, "overloaded",
 			fmt.Sprintf("this member has reached its limit of %d streams: close some, use "+
 				"another member, or poll %s", maxStreams, clusterPath))
 		return
 	}
-	defer streams.Add(-1)
+	defer streams.Release(client)
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no")
 	run(&sender{w: w, control: http.NewResponseController(w)})

@@ -164,6 +164,10 @@ var table = []struct {
 		budget.ErrDeleteTooLarge,
 		status.Error(codes.ResourceExhausted, budget.ErrDeleteTooLarge.Error()),
 	},
+	{
+		server.ErrTooManyLeases,
+		status.Error(codes.ResourceExhausted, server.ErrTooManyLeases.Error()),
+	},
 	{budget.ErrTooLarge, status.Error(codes.ResourceExhausted, budget.ErrTooLarge.Error())},
 
 	// The request was applied, but its response was omitted. The gRPC code Unknown is safe here,

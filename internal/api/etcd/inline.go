@@ -110,9 +110,12 @@ func (c *inlineCall) Finish(cause error) (proto.Message, error) {
 		return c.end(resp, err)
 	}
 	c.consensusTime = time.Since(c.began)
-	if c.method == pb.Lease_LeaseKeepAlive_FullMethodName && c.observed {
-		// The regular stream handler takes over the request and reports it to the observer again,
-		// so end the inline call here.
+	if c.method != pb.Lease_LeaseKeepAlive_FullMethodName {
+		return nil, grpcserver.ErrSlow
+	}
+	// The regular stream handler begins the request again, so end the inline call here.
+	_, _ = c.PendingRequest.Finish(context.Canceled)
+	if c.observed {
 		c.options.Observer.CallEnded(c.method, c.began, status.Error(codes.Canceled, err.Error()))
 	}
 	return nil, grpcserver.ErrSlow

@@ -22,17 +22,16 @@ const (
 	maxPipelined = 1 << 15
 	minPipelined = 64
 	// maxSlowKeepAlives limits the goroutines of all streams for keep-alives that must wait, for
-	// example for an election. A stream can always start one.
+	// example for an election. A stream may have as many as remain free, and at least one.
 	maxSlowKeepAlives = 2048
-	// overtakeAfter is how long such a keep-alive may delay the responses to later ones.
-	overtakeAfter = 250 * time.Millisecond
 )
 
 type keepAliveStream = grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]
 
 // LeaseKeepAlive starts each request of a stream as soon as it arrives, because a client renews all
-// its leases on one stream. Responses are in request order, except as overtakeAfter allows. The
-// first request that fails closes the stream, and the client opens a new one.
+// its leases on one stream. Responses are in request order, unless one has been held back for half
+// of its lease's TTL: the client would soon give up that lease. The first request that fails closes
+// the stream, and the client opens a new one.
 func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	p := &keepAlivePipeline{leaseServer: s, ctx: ctx, stream: stream, ended: make(chan *keepAlive)}
@@ -53,7 +52,7 @@ func (s *leaseServer) LeaseKeepAlive(stream keepAliveStream) error {
 		case k := <-p.ended:
 			p.endSlow(k)
 		case <-p.overtake:
-			p.overtake = nil
+			p.overtakeSlow()
 		case err := <-failed:
 			if !errors.Is(err, io.EOF) {
 				return err
@@ -91,11 +90,12 @@ func runReceiveKeepAlives(
 // keepAlive is one request of a stream.
 type keepAlive struct {
 	pending server.PendingRequest
-	// slowSince is the time at which a goroutine took over, or zero if none has or it has ended.
-	slowSince time.Time
-	overtaken bool
-	resp      proto.Message
-	err       error
+	// slow is set while a goroutine owns resp and err.
+	slow, overtaken bool
+	// due is the time until which the response may be held back, or zero if there is no such limit.
+	due  time.Time
+	resp proto.Message
+	err  error
 }
 
 // keepAlivePipeline holds the requests in flight on one stream. It belongs to the handler.
@@ -107,10 +107,11 @@ type keepAlivePipeline struct {
 	inflight int64
 	begun    []*keepAlive // waiting for their PendingRequest, oldest first
 	finished []*keepAlive // waiting for their turn to be sent, or for their goroutine
-	// overtake fires when finished[0] may be overtaken. It is nil if no timer is running.
-	overtake <-chan time.Time
+	// overtake fires at overtakeAt, no later than any held response is due. It may be nil.
+	overtake   <-chan time.Time
+	overtakeAt time.Time
 
-	slowHere int
+	slowHere int64
 	ended    chan *keepAlive // receives the results of the goroutines
 	running  sync.WaitGroup
 }
@@ -123,7 +124,7 @@ func (p *keepAlivePipeline) begin(who auth.Caller, req *pb.LeaseKeepAliveRequest
 
 // oldestDone returns the channel after which finishOldest may be called, or nil.
 func (p *keepAlivePipeline) oldestDone() <-chan struct{} {
-	if len(p.begun) == 0 || p.slowHere > 0 && p.slow.Load() >= maxSlowKeepAlives {
+	if len(p.begun) == 0 || p.slowHere >= max(1, maxSlowKeepAlives-p.slow.Load()) {
 		return nil
 	}
 	return p.begun[0].pending.Done()
@@ -134,9 +135,10 @@ func (p *keepAlivePipeline) finishOldest() {
 	p.begun[0], p.begun = nil, p.begun[1:]
 	p.finished = append(p.finished, k)
 	if k.resp, k.err = k.pending.Finish(nil); !errors.Is(k.err, server.ErrSlow) {
+		p.hold(k)
 		return
 	}
-	k.slowSince = time.Now()
+	k.slow = true
 	p.slowHere++
 	p.slow.Add(1)
 	p.running.Go(func() {
@@ -151,23 +153,50 @@ func (p *keepAlivePipeline) finishOldest() {
 
 func (p *keepAlivePipeline) endSlow(k *keepAlive) {
 	p.slowHere--
-	if k.slowSince = (time.Time{}); k.overtaken {
+	if k.slow = false; k.overtaken {
 		p.finished = slices.Insert(p.finished, 0, k)
+	}
+	p.hold(k)
+}
+
+// hold limits the time for which the response of k waits for earlier ones.
+func (p *keepAlivePipeline) hold(k *keepAlive) {
+	if resp, _ := k.resp.(*pb.LeaseKeepAliveResponse); p.slowHere > 0 && resp.GetTTL() > 0 {
+		k.due = time.Now().Add(time.Duration(resp.TTL) * time.Second / 2)
+		p.overtakeBy(k.due)
 	}
 }
 
-// respond sends the responses that are due.
+func (p *keepAlivePipeline) overtakeBy(due time.Time) {
+	if p.overtake == nil || due.Before(p.overtakeAt) {
+		p.overtake, p.overtakeAt = time.After(time.Until(due)), due
+	}
+}
+
+// overtakeSlow lets the responses that are due pass the slow keep-alives before them.
+func (p *keepAlivePipeline) overtakeSlow() {
+	p.overtake = nil
+	now, passing := time.Now(), false
+	for _, k := range slices.Backward(p.finished) {
+		switch {
+		case k.slow:
+			k.overtaken = passing
+		case k.due.After(now):
+			p.overtakeBy(k.due)
+		case !k.due.IsZero():
+			passing = true
+		}
+	}
+}
+
+// respond sends the responses that no slow keep-alive holds back.
 func (p *keepAlivePipeline) respond() error {
 	for ; len(p.finished) > 0; p.finished[0], p.finished = nil, p.finished[1:] {
 		k := p.finished[0]
-		if !k.slowSince.IsZero() {
-			wait := overtakeAfter - time.Since(k.slowSince)
-			if k.overtaken = wait <= 0; k.overtaken {
-				continue
-			}
-			if p.overtake == nil {
-				p.overtake = time.After(wait)
-			}
+		if k.slow && k.overtaken {
+			continue
+		}
+		if k.slow {
 			return nil
 		}
 		if k.err != nil {

@@ -85,9 +85,10 @@ func TestKeepAlivesArePipelined(t *testing.T) {
 	})
 }
 
+// TestSlowKeepAliveIsOvertaken checks that responses are reordered only to save a lease.
 func TestSlowKeepAliveIsOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &distantLeases{slow: map[int64]time.Duration{100: overtakeAfter / 2, 102: time.Minute}}
+		m := &distantLeases{slow: map[int64]time.Duration{100: time.Second, 102: time.Hour}}
 		c := &renewingClient{ctx: t.Context(), count: 5}
 		c.renew(t, &leaseServer{member: m})
 		if want := []int64{100, 101, 103, 104, 102}; !slices.Equal(c.renewed, want) {
@@ -127,6 +128,22 @@ func TestUnreadKeepAliveStreamLeavesAShare(t *testing.T) {
 		synctest.Wait()
 		if held := s.pipelined.Load(); held != 0 {
 			t.Errorf("closed streams hold %d keep-alives", held)
+		}
+	})
+}
+
+func TestSlowKeepAlivesLeaveAShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &distantLeases{slow: map[int64]time.Duration{}}
+		s, c := &leaseServer{member: m}, &renewingClient{ctx: t.Context(), count: maxSlowKeepAlives}
+		for id := range c.count {
+			m.slow[100+id] = time.Minute
+		}
+		held := make(chan int64, 1)
+		time.AfterFunc(time.Second, func() { held <- s.slow.Load() })
+		c.renew(t, s)
+		if n := <-held; n != maxSlowKeepAlives/2 {
+			t.Errorf("one stream held %d of %d goroutines", n, maxSlowKeepAlives)
 		}
 	})
 }

@@ -79,7 +79,7 @@ func (k *fakeKeepAlive) Finish(cause error) (proto.Message, error) {
 		return nil, cause
 	case k.slow != nil:
 		return nil, server.ErrSlow
-	case k.id == 7:
+	case k.id == 7, k.id >= 100:
 		return &pb.LeaseKeepAliveResponse{ID: k.id, TTL: 5}, nil
 	case k.id == 8:
 		return nil, store.ErrLeaderChanged

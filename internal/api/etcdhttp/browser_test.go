@@ -101,7 +101,8 @@ func authenticatedPort(t *testing.T) http.Handler {
 	check(s.UserGrantRole(t.Context(), &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
 	check(s.AuthEnable(t.Context(), &pb.AuthEnableRequest{}))
 	return handlerOf(t, Config{
-		Member: s, Other: rest.New(s), Console: console.New(s, console.Config{}), Pprof: true,
+		Member: s, Other: rest.New(s, nil), Console: console.New(s, console.Config{}),
+		Pprof:   true,
 		Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 	})
 }

@@ -75,6 +75,10 @@ var table = []struct {
 		apiError{http.StatusServiceUnavailable, "audit_log", audit.ErrUnavailable.Error()},
 	},
 	{
+		server.ErrTooManyLeases,
+		apiError{http.StatusTooManyRequests, "overloaded", server.ErrTooManyLeases.Error()},
+	},
+	{
 		budget.ErrExhausted,
 		apiError{http.StatusTooManyRequests, "overloaded", budget.ErrExhausted.Error()},
 	},

@@ -1,13 +1,16 @@
 package rest
 
 import (
+	"log/slog"
 	"net/http"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // New returns the handler for /kv/ on the client port. It responds to all other paths with 404.
-func New(m Member) http.Handler {
-	kv := &kvHandler{member: m}
+func New(m Member, log *slog.Logger) http.Handler {
+	kv := &kvHandler{member: m, watches: budget.NewFixedPool("REST watches", maxWatches), log: log}
 	return WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.EscapedPath(), kvPath) {
 			kv.ServeHTTP(w, r)

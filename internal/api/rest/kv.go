@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -59,9 +59,9 @@ const (
 
 // kvHandler serves /kv/.
 type kvHandler struct {
-	member Member
-	// watches is the number of open watches.
-	watches atomic.Int64
+	member  Member
+	watches *budget.Pool
+	log     *slog.Logger
 }
 
 // call is one parsed request.
@@ -105,7 +105,7 @@ func (h *kvHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add("Vary", "Accept")
 		switch {
 		case c.follow && r.Method == http.MethodGet:
-			err = c.watch(&h.watches)
+			err = c.watch(h)
 		case c.follow:
 			err = badRequest("watch requires the GET method")
 		case c.prefix:

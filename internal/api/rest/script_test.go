@@ -49,7 +49,7 @@ func TestScripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			switch d.Cmd {
 			case "http":
-				handler := New(m)
+				handler := New(m, nil)
 				if d.HasArg("raftexample") {
 					handler = NewRaftexample(m)
 				}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,11 +13,12 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // Watch limits.
 const (
-	// maxWatches limits the open REST watches on a member.
+	// maxWatches limits the REST watches that one host can open on a member.
 	maxWatches = 4096
 	// heartbeatInterval is the time between heartbeats. A heartbeat is an empty comment, which lets
 	// either side detect a dead connection, followed by the revision up to which the client has
@@ -48,12 +48,12 @@ type watcher struct {
 
 // watch streams the changes to a key or prefix until the client disconnects or the watch is
 // canceled. It starts at rev, or after the revision in Last-Event-ID.
-func (c *call) watch(watches *atomic.Int64) error {
+func (c *call) watch(h *kvHandler) error {
 	if c.limit != 0 || c.stale || c.ifMatch.given || c.ifNone.given {
 		return badRequest("watch does not accept limit, stale, If-Match or If-None-Match")
 	}
-	if watches.Add(1) > maxWatches {
-		watches.Add(-1)
+	client := budget.ClientAt(c.request.RemoteAddr)
+	if !h.watches.Acquire(client, h.log) {
 		return &apiError{
 			http.StatusTooManyRequests, "overloaded",
 			fmt.Sprintf("this member has reached its limit of %d watches: close some, or use "+
@@ -61,7 +61,7 @@ func (c *call) watch(watches *atomic.Int64) error {
 				maxWatches),
 		}
 	}
-	defer watches.Add(-1)
+	defer h.watches.Release(client)
 	spec := watch.Spec{Key: c.key, Start: c.rev}
 	if c.prefix {
 		spec.Key, spec.End = prefixRange(c.key)

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // follow opens a watch. It returns a function that reads the next event as one line, and the
@@ -50,7 +51,7 @@ func follow(t *testing.T, url, last string) (next func() string, resp *http.Resp
 
 func TestWatch(t *testing.T) {
 	m := newFakeMember(t)
-	s := httptest.NewServer(New(m))
+	s := httptest.NewServer(New(m, nil))
 	t.Cleanup(s.Close) // runs after the watches have been closed
 	write := func(req *pb.InternalRaftRequest) {
 		t.Helper()
@@ -127,7 +128,7 @@ func TestWatchWhileTheMemberStops(t *testing.T) {
 	if err := m.store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if w := send(t, New(m), http.MethodGet, "/kv/a?watch&rev=2", nil); w.Code !=
+	if w := send(t, New(m, nil), http.MethodGet, "/kv/a?watch&rev=2", nil); w.Code !=
 		http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `"stopped"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -145,25 +146,25 @@ func TestWatchWhileTheMemberStops(t *testing.T) {
 func TestWatchIsAuthorized(t *testing.T) {
 	m := newFakeMember(t)
 	m.denied = auth.ErrPermissionDenied
-	if w := send(t, New(m), http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusForbidden ||
+	if w := send(t, New(m, nil), http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusForbidden ||
 		w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
 
-// TestWatchLimit checks that maxWatches is enforced and that a closed watch frees its slot.
+// TestWatchLimit checks that the limit is enforced and that a closed watch frees its slot.
 func TestWatchLimit(t *testing.T) {
-	h := &kvHandler{member: newFakeMember(t)}
-	h.watches.Store(maxWatches)
+	h := &kvHandler{member: newFakeMember(t), watches: budget.NewFixedPool("watches", 1)}
+	h.watches.Acquire(budget.Client{}, nil)
 	if w := send(t, h, http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusTooManyRequests {
 		t.Errorf("a watch above the limit: %d %s", w.Code, w.Body)
 	}
-	h.watches.Store(maxWatches - 1)
+	h.watches.Release(budget.Client{})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
-	if n := h.watches.Load(); w.Code != http.StatusOK || n != maxWatches-1 {
+	if n, _, _ := h.watches.Usage(); w.Code != http.StatusOK || n != 0 {
 		t.Errorf("the last allowed watch: status %d, and %d watches afterward", w.Code, n)
 	}
 }
@@ -175,7 +176,7 @@ func TestWatchHeartbeats(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*heartbeatInterval+time.Second)
 		defer cancel()
 		w := httptest.NewRecorder()
-		New(m).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
+		New(m, nil).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
 		if got := w.Body.String(); got != "id: 1\n\n:\n\nid: 1\n\n:\n\nid: 1\n\n" || !w.Flushed {
 			t.Errorf("got %q, flushed %v", got, w.Flushed)
 		}

@@ -6,12 +6,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 func TestStreamsShareTheWatcherLimit(t *testing.T) {
-	w := newWorld(Options{Watchers: 1})
+	w := newWorld(Options{Watchers: budget.NewPool("watchers", 1)})
 	first, second := w.hub.NewStream(), w.hub.NewStream()
 	first.Create(Spec{Key: []byte("a")})
 	second.Create(Spec{Key: []byte("a")})
@@ -93,6 +95,27 @@ func TestHistoryReadsAreLimited(t *testing.T) {
 	})
 }
 
+func TestLargeResponsesTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(Options{HistoryReads: 1})
+		streams := []*Stream{w.hub.NewStream(), w.hub.NewStream(), w.hub.NewStream()}
+		for _, s := range streams {
+			s.Create(Spec{Key: []byte("a")})
+			drain(s)
+		}
+		w.write("a=" + strings.Repeat("x", 1<<20))
+		began := time.Now()
+		drain(streams[0])
+		streams[1].Next() // its client does not read
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("waited %v for a stream that has sent its response", waited)
+		}
+		if n := len(drain(streams[2])); n != 1 || time.Since(began) != slotTimeout {
+			t.Errorf("got %d responses after %v", n, time.Since(began))
+		}
+	})
+}
+
 func TestDeliveredHistoryIsReleased(t *testing.T) {
 	source := newFakeSource()
 	source.write("a=1")
@@ -105,12 +128,14 @@ func TestDeliveredHistoryIsReleased(t *testing.T) {
 	}
 }
 
-func TestOneStreamLeavesWatchersForOthers(t *testing.T) {
-	w := newWorld(Options{Watchers: 18})
-	leaking, other := w.hub.NewStream(), w.hub.NewStream()
+func TestOneClientLeavesWatchersForOthers(t *testing.T) {
+	w := newWorld(Options{Watchers: budget.NewPool("watchers", 18)})
 	for range 18 {
+		leaking := w.hub.NewStream()
+		leaking.Client = budget.ClientAt("10.0.0.1:1")
 		leaking.Create(Spec{Key: []byte("a")})
 	}
+	other := w.hub.NewStream()
 	other.Create(Spec{Key: []byte("a")})
 	if r := other.Next(); r.Reason != nil {
 		t.Errorf("another stream: %s", show(r))

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // Source provides the data that a hub does not have in memory. Its methods must be safe for
@@ -38,15 +40,15 @@ type Options struct {
 	FragmentBytes int
 	// StreamWatchers limits the number of watchers on one stream.
 	StreamWatchers int
-	// Watchers limits the number of watchers on all streams together. The default is no limit.
-	Watchers int
+	// Watchers, if set, limits the watchers of all streams. Logger receives its warnings.
+	Watchers *budget.Pool
+	Logger   *slog.Logger
 	// RevisionBytes limits the events of one revision that a watcher receives, including previous
 	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
 	// limit.
 	RevisionBytes int
-	// HistoryReads limits the streams that read events from the store at the same time. Each read
-	// allocates at least a whole revision, which nothing accounts for until it is sent. The default
-	// is no limit.
+	// HistoryReads limits the streams that read events from the store or encode a large response, at
+	// the same time; see slot. The default is no limit.
 	HistoryReads int
 }
 
@@ -65,7 +67,7 @@ func (o Options) withDefaults() Options {
 	}{
 		{&o.RingBytes, DefaultRingBytes}, {&o.ResponseBytes, DefaultResponseBytes},
 		{&o.FragmentBytes, DefaultFragmentBytes}, {&o.StreamWatchers, DefaultStreamWatchers},
-		{&o.Watchers, math.MaxInt}, {&o.RevisionBytes, math.MaxInt},
+		{&o.RevisionBytes, math.MaxInt},
 		{&o.HistoryReads, math.MaxInt32},
 	} {
 		if *d.field == 0 {
@@ -85,7 +87,7 @@ var (
 	ErrCompacted = mvcc.ErrCompacted
 	// ErrTooMany is returned if the stream already has Options.StreamWatchers watchers.
 	ErrTooMany = errors.New("too many watchers on one stream: open another watch stream")
-	// ErrMemberFull is returned if the hub has Options.Watchers watchers, or the stream its share.
+	// ErrMemberFull is returned if Options.Watchers has no slot for the client.
 	ErrMemberFull = errors.New("too many watchers for this member's memory budget: cancel " +
 		"watchers, use another member, or raise --memory-budget")
 )
@@ -222,6 +224,9 @@ func (h *Hub) index(w *watcher) {
 
 func (h *Hub) forget(w *watcher) {
 	h.watchers--
+	if pool := h.opts.Watchers; pool != nil {
+		pool.Release(w.stream.Client)
+	}
 	if !w.singleKey {
 		h.ranges.remove(w)
 		return

@@ -18,6 +18,9 @@ const closeBatch = 1024
 // Stream holds the watchers of one client. Only one goroutine may call Next. The other methods are
 // safe for concurrent use.
 type Stream struct {
+	// Client is charged for the watchers. Set it before the first Create.
+	Client budget.Client
+
 	hub *Hub
 	// permit, if not nil, returns an error for a watcher that must not be created. It is called
 	// without locks.
@@ -48,6 +51,7 @@ type Stream struct {
 	taken       []*watcher  // watchers served in the current round
 	ends        []int64     // for each taken watcher, the first revision not yet delivered
 	chunk       chunk
+	slot        slot
 	readHistory bool // the last round read history from the store
 }
 
@@ -90,6 +94,7 @@ func (h *Hub) NewGuardedStream(permit func(Spec) error) *Stream {
 // Close removes all watchers and detaches the stream from the hub.
 func (s *Stream) Close() {
 	h := s.hub
+	s.slot.free(h)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.closed {
@@ -245,9 +250,6 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	if len(s.watchers) >= s.hub.opts.StreamWatchers {
 		return nil, ErrTooMany
 	}
-	if budget.ExceedsShare(int64(len(s.watchers)), int64(s.hub.opts.Watchers-s.hub.watchers)) {
-		return nil, ErrMemberFull
-	}
 	if w.id == 0 {
 		for s.watchers[s.nextID] != nil {
 			s.nextID++
@@ -256,6 +258,9 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 		s.nextID++
 	} else if s.watchers[w.id] != nil {
 		return nil, ErrDuplicateID
+	}
+	if o := &s.hub.opts; o.Watchers != nil && !o.Watchers.Acquire(s.Client, o.Logger) {
+		return nil, ErrMemberFull
 	}
 	if w.next = spec.Start; w.next == 0 {
 		w.next = s.hub.revision + 1
@@ -332,13 +337,18 @@ const roundWatchers = 64
 // Next returns the next response to send, or nil if there is none at the moment.
 func (s *Stream) Next() *Response {
 	for len(s.ready) == 0 {
-		if !s.round() {
+		if s.slot.release(s.hub); !s.round() {
 			return nil
 		}
 	}
 	r := s.ready[0]
 	s.ready[0] = nil
 	s.ready = s.ready[1:]
+	if r.size > minSlotBytes {
+		s.slot.keep(s.hub)
+	} else {
+		s.slot.release(s.hub)
+	}
 	if !r.splittable {
 		return r
 	}
@@ -390,8 +400,7 @@ func (s *Stream) round() bool {
 	}
 	h.mu.Unlock()
 	if !inMemory {
-		h.reading <- struct{}{}
-		defer func() { <-h.reading }()
+		s.slot.acquire(h)
 	}
 	next := newest + 1
 	var err error

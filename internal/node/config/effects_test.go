@@ -90,6 +90,9 @@ var effects = map[string]struct {
 		"--quota-backend-bytes=53248", func(s *node.Config) any { return s.Server.Tuning.QuotaBytes },
 		"0", "53248",
 	},
+	"max-leases": {
+		"--max-leases=5", func(s *node.Config) any { return s.Server.MaxLeases }, "0", "5",
+	},
 	"max-txn-ops": {
 		"--max-txn-ops=5", func(s *node.Config) any { return s.Server.MaxTxnOps }, "128", "5",
 	},

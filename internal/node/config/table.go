@@ -557,6 +557,9 @@ var table = []Flag{
 		Help: "Maximum request cost per second on this member, by user, such as " +
 			"batch=500,*=5000; a small request costs 1, and * applies to each other user except " +
 			"root, and to each unauthenticated host"},
+	{Name: "max-leases", Kind: Uint, Group: Own, Default: "0",
+		Help: "Maximum number of leases in the cluster, of which one client gets at most eight " +
+			"ninths; 0 means no limit"},
 	{Name: "audit-log", Kind: Text, Group: Own, Common: true,
 		Help: "File to which writes, administration, logins and denied requests are appended as " +
 			"JSON lines, or stdout"},

@@ -46,6 +46,9 @@ const (
 	limitBurst = time.Second
 	shareBurst = 3 * TickInterval
 	maxDebt    = 3 * time.Second
+	// maxLimitDebt replaces maxDebt under a rate limit, except for requests that are never queued.
+	// The cost that is known in advance is always paid in full.
+	maxLimitDebt = time.Minute
 )
 
 // Config configures a Scheduler.
@@ -88,6 +91,8 @@ type Request struct {
 	// Exempt is set for a request that is charged to its flow but never queued.
 	Exempt bool
 }
+
+func (r Request) isNeverQueued() bool { return r.Exempt || r.Class == Renewal }
 
 // Ticket represents a request from Admit until Done. It must not be copied after Admit.
 type Ticket struct {
@@ -184,7 +189,7 @@ func (s *Scheduler) Admit(now time.Duration, key Key, r Request, t *Ticket) erro
 	switch {
 	case f == nil:
 		return nil
-	case r.Exempt || r.Class == Renewal,
+	case r.isNeverQueued(),
 		f.queues[queueOf(r)].Len() == 0 && s.mayStartLocked(now, f, r):
 		s.startLocked(now, t)
 		return nil
@@ -248,7 +253,7 @@ func (s *Scheduler) Done(now time.Duration, t *Ticket, o Outcome) {
 	if !measured {
 		o.Cost = t.charged
 	}
-	s.chargeLocked(f, o.Cost-t.charged)
+	s.chargeLocked(f, t.request, o.Cost-t.charged)
 	s.observe(&f.usage, t.request.Class, now-t.started, o)
 	if t.request.Scan {
 		f.scansInFlight -= t.charged
@@ -393,19 +398,21 @@ func (s *Scheduler) startLocked(now time.Duration, t *Ticket) {
 	}
 	f.inFlight++
 	f.requests++
-	s.chargeLocked(f, t.charged)
+	s.chargeLocked(f, t.request, t.charged)
 }
 
 // chargeLocked adds to the cost of a flow. A negative cost refunds an estimate that was too high.
-func (s *Scheduler) chargeLocked(f *flow, cost float64) {
+func (s *Scheduler) chargeLocked(f *flow, r Request, cost float64) {
 	f.cost += max(cost, 0) // a refund must not hide the load of the current period
-	switch rate := s.rateLocked(f); {
-	case rate == 0:
-	case rate == f.limit: // forgiving any debt would let large requests exceed the limit
-		f.tokens -= cost
-	default:
-		f.tokens = max(f.tokens-cost, min(f.tokens, -rate*maxDebt.Seconds()))
+	rate := s.rateLocked(f)
+	if rate == 0 {
+		return
 	}
+	debt := rate * maxDebt.Seconds()
+	if rate == f.limit && !r.isNeverQueued() {
+		debt = max(rate*maxLimitDebt.Seconds(), r.Cost)
+	}
+	f.tokens = max(f.tokens-cost, min(f.tokens, -debt))
 }
 
 // dispatchLocked starts the queued requests of f that fit, and rejects those that waited too long.

@@ -382,3 +382,29 @@ func TestRateLimitHoldsForLargeRequests(t *testing.T) {
 		t.Errorf("served %d requests of cost %d in %d s", served, cost, seconds)
 	}
 }
+
+func TestRateLimitDebtIsBounded(t *testing.T) {
+	for name, c := range map[string]struct {
+		request Request
+		count   int
+		cost    float64
+		wait    time.Duration
+	}{
+		"keep-alives":   {Request{Class: Renewal, Cost: 1}, 10_000, 1, maxDebt},
+		"health checks": {Request{Class: Read, Cost: 1, Exempt: true}, 10_000, 1, maxDebt},
+		"large list":    {Request{Class: Read, Cost: 1, Scan: true}, 1, 1e6, maxLimitDebt},
+		"large write":   {Request{Cost: 1010}, 1, 1010, 100 * time.Second},
+	} {
+		s := New(Config{Disabled: true, DefaultLimit: 10})
+		for range c.count {
+			var ticket Ticket
+			if err := s.Admit(0, user("u"), c.request, &ticket); err != nil || ticket.Queued() {
+				t.Fatalf("%s: not admitted: %v", name, err)
+			}
+			s.Done(0, &ticket, Outcome{Cost: c.cost})
+		}
+		if f := s.flows[user("u")]; f.hasRepaid(c.wait-time.Second) || !f.hasRepaid(c.wait) {
+			t.Errorf("%s: a debt of %v at 10 per second, want %v", name, -f.tokens, c.wait)
+		}
+	}
+}

@@ -30,6 +30,9 @@ func (l *Lessor) Granted(granted lease.Lease) {
 func (l *Lessor) Revoked(id lease.ID) {
 	l.tracker.Revoked(id)
 	l.revoked.Add(1)
+	if l.cfg.Revoked != nil {
+		l.cfg.Revoked(id)
+	}
 }
 
 // Appended must receive the entries that this member appends as the leader.

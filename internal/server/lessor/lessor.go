@@ -45,6 +45,8 @@ type Config struct {
 	Grace time.Duration
 	// Granted, if set, is called with the TTL of each granted lease.
 	Granted func(ttl time.Duration)
+	// Revoked, if set, is called on every member for each lease that has ended. It must not block.
+	Revoked func(lease.ID)
 	// BeginTerm, if set, must succeed before the leader of term renews or expires a lease.
 	BeginTerm func(ctx context.Context, term group.Term) error
 	Logger    *slog.Logger

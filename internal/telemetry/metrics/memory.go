@@ -29,11 +29,16 @@ func (c *memberCollector) collectMemory(s sender) {
 	s.gauge("kvorum_streams_open", "Number of streams and HTTP/2 requests being served.",
 		float64(streams))
 	s.gauge("kvorum_streams_limit", "Limit of kvorum_streams_open.", float64(limit))
+	var refusedWatchers uint64
+	if governor.Watchers != nil {
+		_, _, refusedWatchers = governor.Watchers.Usage()
+	}
 	for _, pool := range []struct {
 		name      string
 		shortages uint64
 	}{
 		{"streams", refused}, {"responses", governor.Responses.Shortages()},
+		{"leases", c.member.RefusedLeases()}, {"watchers", refusedWatchers},
 		{"requests", governor.Requests.Shortages() + governor.Bodies.Shortages()},
 	} {
 		s.counter("kvorum_pool_shortages_total",

@@ -57,8 +57,9 @@ type Governor struct {
 	Limits Limits
 	// Requests, Bodies and Responses have the sizes of the corresponding Limits.
 	Requests, Bodies, Responses *Budget
-	// Streams has Limits.Streams slots.
-	Streams *Pool
+	// Streams and Watchers have the sizes of the corresponding Limits. Watchers is nil if they are
+	// not limited.
+	Streams, Watchers *Pool
 
 	pressure          atomic.Int32
 	used, writeDelay  atomic.Int64
@@ -72,6 +73,9 @@ func NewGovernor(l Limits) *Governor {
 		Responses: New(l.ResponseBytes), Streams: NewPool("streams", l.Streams),
 	}
 	g.Responses.spare = New(0)
+	if l.Watchers > 0 {
+		g.Watchers = NewPool("watchers", l.Watchers)
+	}
 	return g
 }
 

@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -24,15 +25,27 @@ func ExceedsShare(held, free int64) bool { return held/connectionShare >= free }
 
 // Client identifies the holder of a slot. The zero value carries many clients, and has no share.
 type Client struct {
-	host netip.Addr // the zero value for a Unix socket
-	conn *string    // the remote address; the pointer identifies the connection
+	host   netip.Addr // the zero value for a Unix socket
+	remote string
+	id     *byte // distinguishes connections that have the same remote address
 }
 
 // NewClient returns the client of a new connection from remote.
 func NewClient(remote net.Addr) Client {
-	text := remote.String()
-	addr, _ := netip.ParseAddrPort(text)
-	return Client{addr.Addr().Unmap(), &text}
+	c := ClientAt(remote.String())
+	c.id = new(byte) // Unix sockets have equal addresses
+	return c
+}
+
+// ClientAt returns the client of a request from a remote address. A request that has no IP address
+// counts as a connection of its own.
+func ClientAt(remote string) Client {
+	addr, err := netip.ParseAddrPort(remote)
+	c := Client{host: addr.Addr().Unmap(), remote: remote}
+	if err != nil {
+		c.id = new(byte)
+	}
+	return c
 }
 
 // Pool is a number of slots that clients share, so that the client that causes a shortage is the
@@ -40,10 +53,12 @@ func NewClient(remote net.Addr) Client {
 type Pool struct {
 	name  string
 	limit int64
+	// fixed is set if the limit does not follow from the memory budget. Only hosts then have a share.
+	fixed bool
 
 	mu      sync.Mutex
 	used    int64
-	conns   map[*string]int64
+	conns   map[Client]int64
 	hosts   map[netip.Addr]int64
 	refused uint64
 	warned  time.Time
@@ -52,15 +67,23 @@ type Pool struct {
 // NewPool returns a pool of limit slots. name is the plural of what they hold.
 func NewPool(name string, limit int64) *Pool {
 	return &Pool{
-		name: name, limit: limit, conns: map[*string]int64{}, hosts: map[netip.Addr]int64{},
+		name: name, limit: limit, conns: map[Client]int64{}, hosts: map[netip.Addr]int64{},
 	}
 }
 
-// Acquire takes a slot if the pool and the client's share allow it. It logs refusals to log.
+// NewFixedPool returns a pool in which a lone host gets perHost slots, with a few more for others.
+func NewFixedPool(name string, perHost int64) *Pool {
+	p := NewPool(name, perHost+perHost/hostShare)
+	p.fixed = true
+	return p
+}
+
+// Acquire takes a slot if the pool and the client's share allow it. It logs refusals to log, which
+// may be nil.
 func (p *Pool) Acquire(c Client, log *slog.Logger) bool {
 	p.mu.Lock()
-	free, byConn, byHost := p.limit-p.used, p.conns[c.conn], p.hosts[c.host]
-	if !ExceedsShare(byConn, free) && byHost/hostShare < free {
+	free, byConn, byHost := p.limit-p.used, p.conns[c], p.hosts[c.host]
+	if (p.fixed || !ExceedsShare(byConn, free)) && byHost/hostShare < free {
 		p.addLocked(c, 1)
 		p.mu.Unlock()
 		return true
@@ -71,14 +94,14 @@ func (p *Pool) Acquire(c Client, log *slog.Logger) bool {
 		p.warned = time.Now()
 	}
 	p.mu.Unlock()
-	if warn {
-		client := "gateway"
-		if c.conn != nil {
-			client = *c.conn
+	if warn && log != nil {
+		cause, advice := "too many for the memory budget", "raise --memory-budget"
+		if p.fixed {
+			cause, advice = "too many are open", "spread them over more members"
 		}
-		log.Warn("refused new "+p.name+": too many for the memory budget", "client", client,
+		log.Warn("refused new "+p.name+": "+cause, "client", cmp.Or(c.remote, "gateway"),
 			"held-by-connection", byConn, "held-by-host", byHost, "free", free, "limit", p.limit,
-			"advice", "check the client for a leak, or raise --memory-budget")
+			"advice", "check the client for a leak, or "+advice)
 	}
 	return false
 }
@@ -92,7 +115,7 @@ func (p *Pool) Release(c Client) {
 
 func (p *Pool) addLocked(c Client, n int64) {
 	p.used += n
-	addHeld(p.conns, c.conn, n)
+	addHeld(p.conns, c, n)
 	addHeld(p.hosts, c.host, n)
 }
 

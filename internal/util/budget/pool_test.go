@@ -29,7 +29,7 @@ func TestLeakingClientLeavesSlots(t *testing.T) {
 	for range n {
 		p.Release(leaking)
 	}
-	if used, _, refused := p.Usage(); used > 100 || refused == 0 || p.conns[leaking.conn] != 0 {
+	if used, _, refused := p.Usage(); used > 100 || refused == 0 || p.conns[leaking] != 0 {
 		t.Errorf("%d slots in use, %d refusals", used, refused)
 	}
 }
@@ -52,5 +52,21 @@ func TestLargeResponseBorrowsFreeMemory(t *testing.T) {
 	g.Update(150 << 20)
 	if err := large.Use(t.Context(), size); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("with little free memory: %v", err)
+	}
+}
+
+func TestFixedPoolLeavesSlotsForAnotherHost(t *testing.T) {
+	p := NewFixedPool("watches", 64)
+	for _, c := range []struct {
+		remote string
+		want   int
+	}{{"10.0.0.1:1", 64}, {"10.0.0.1:2", 0}, {"10.0.0.2:1", 2}} {
+		n := 0
+		for p.Acquire(ClientAt(c.remote), nil) {
+			n++
+		}
+		if n != c.want {
+			t.Errorf("%s got %d slots, want %d", c.remote, n, c.want)
+		}
 	}
 }

@@ -1,0 +1,60 @@
+package watch
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// minSlotBytes is the size above which a response keeps its stream's slot. Only a large
+	// revision makes a response that large.
+	minSlotBytes = 2 * DefaultResponseBytes
+	// slotTimeout is how long a response keeps the slot if the client does not read.
+	slotTimeout = 100 * time.Millisecond
+)
+
+// slot is a stream's place among the Options.HistoryReads that may hold memory which no budget has
+// counted yet. The transport counts a response only after it has been read and encoded, so hundreds
+// of streams could otherwise copy the same large value at once.
+//
+// A large response keeps the slot until the next call of Stream.Next. If the client does not read,
+// that call does not come, but the transport has counted the response long before slotTimeout.
+//
+// Except for free, the methods belong to the goroutine that calls Next.
+type slot struct {
+	held  atomic.Bool
+	timer *time.Timer // nil unless a response keeps the slot
+}
+
+func (s *slot) acquire(h *Hub) {
+	if !s.held.Load() {
+		h.reading <- struct{}{}
+		s.held.Store(true)
+	}
+}
+
+// keep holds the slot until release is called, or for slotTimeout.
+func (s *slot) keep(h *Hub) {
+	s.stopTimer()
+	s.acquire(h)
+	s.timer = time.AfterFunc(slotTimeout, func() { s.free(h) })
+}
+
+func (s *slot) release(h *Hub) {
+	s.stopTimer()
+	s.free(h)
+}
+
+func (s *slot) stopTimer() {
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timer = nil
+	}
+}
+
+// free is safe for concurrent use.
+func (s *slot) free(h *Hub) {
+	if s.held.Load() && s.held.Swap(false) {
+		<-h.reading
+	}
+}
