@@ -99,7 +99,8 @@ func TestLeakedLeasesLeaveAShare(t *testing.T) {
 	grant := func(host string, first int64) (granted int) {
 		who := auth.Caller{Client: auth.NewClient(auth.GRPC, host+":1", "")}
 		for id := first; id < first+100; id++ {
-			_, err := s.Wait(t.Context(), s.Begin(who, &pb.LeaseGrantRequest{ID: id, TTL: 3600}, nil))
+			req := &pb.LeaseGrantRequest{ID: id, TTL: 3600}
+			_, err := s.Wait(t.Context(), s.Begin(who, req, nil))
 			if err == nil {
 				granted++
 			} else if !errors.Is(err, ErrTooManyLeases) && !errors.Is(err, store.ErrLeaseExists) {

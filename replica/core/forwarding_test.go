@@ -82,7 +82,8 @@ func TestLargeForwardCrossesANarrowLink(t *testing.T) {
 		leader.inbox = held[:1]
 		w.settle()
 		if applied := leader.state.pos.Index > before; applied != want || len(held) > 2 {
-			t.Errorf("callers wait for %d ticks: %d copies; applied: %v", waitTicks, len(held), applied)
+			t.Errorf("callers wait for %d ticks: %d copies; applied: %v", waitTicks, len(held),
+				applied)
 		}
 	}
 }

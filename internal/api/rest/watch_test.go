@@ -146,7 +146,8 @@ func TestWatchWhileTheMemberStops(t *testing.T) {
 func TestWatchIsAuthorized(t *testing.T) {
 	m := newFakeMember(t)
 	m.denied = auth.ErrPermissionDenied
-	if w := send(t, New(m, nil), http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusForbidden ||
+	h := New(m, nil)
+	if w := send(t, h, http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusForbidden ||
 		w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -176,7 +177,8 @@ func TestWatchHeartbeats(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*heartbeatInterval+time.Second)
 		defer cancel()
 		w := httptest.NewRecorder()
-		New(m, nil).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
+		New(m, nil).ServeHTTP(w,
+			httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
 		if got := w.Body.String(); got != "id: 1\n\n:\n\nid: 1\n\n:\n\nid: 1\n\n" || !w.Flushed {
 			t.Errorf("got %q, flushed %v", got, w.Flushed)
 		}

@@ -53,7 +53,7 @@ func ClientAt(remote string) Client {
 type Pool struct {
 	name  string
 	limit int64
-	// fixed is set if the limit does not follow from the memory budget. Only hosts then have a share.
+	// fixed is set if the limit is independent of the memory budget. Only hosts have a share.
 	fixed bool
 
 	mu      sync.Mutex
