@@ -115,10 +115,10 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,
 		roundTrip: time.Since(began),
 	}
-	// The grant may include the connection setup. On a slow link, too little of the TTL is then left
-	// for the first keep-alive, so start the session with one.
+	// The grant may include the connection setup. On a slow link, too little of the TTL is then
+	// left for the first keep-alive, so start the session with one.
 	if sentAt := time.Now(); k.roundTrip > (s.ttl-cfg.Notice)/3 {
-		if _, err := k.renew(ctx); err == nil { // otherwise runKeepAlive retries or ends the session
+		if _, err := k.renew(ctx); err == nil { // runKeepAlive handles a failure
 			began, k.roundTrip = sentAt, time.Since(sentAt)
 		}
 	}

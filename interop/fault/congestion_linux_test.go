@@ -83,8 +83,8 @@ func concurrently(workers, n int, f func(i int) error) error {
 	var running sync.WaitGroup
 	for range workers {
 		running.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil; i = int(next.Add(1)) - 1 {
-				if err := f(i); err != nil {
+			for i := next.Add(1) - 1; i < int64(n) && failure.Load() == nil; i = next.Add(1) - 1 {
+				if err := f(int(i)); err != nil {
 					failure.CompareAndSwap(nil, &err)
 				}
 			}
@@ -171,8 +171,8 @@ func TestRetriesDoNotAmplify(t *testing.T) {
 			var running sync.WaitGroup
 			for i := range values {
 				running.Go(func() { // a put that times out is not repeated
-					_, _ = c.kv(c.follower).Put(ctx,
-						&pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: randomBytes(valueBytes)})
+					key, value := fmt.Append(nil, "k", i), randomBytes(valueBytes)
+					_, _ = c.kv(c.follower).Put(ctx, &pb.PutRequest{Key: key, Value: value})
 				})
 				time.Sleep(10 * time.Millisecond) // separate batches
 			}

@@ -80,7 +80,7 @@ type Options struct {
 	SlowApply time.Duration
 	Applied   func(entries int, took time.Duration)
 	// Sleep, if set together with Now, paces Pebble's compactions; see pacer. Both are then also
-	// called from Pebble's goroutines.
+	// called from Pebble's goroutines. Install uses Sleep to wait for reads; see unloadIndex.
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)

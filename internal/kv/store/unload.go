@@ -59,20 +59,21 @@ func (s *Store) unloadIndex(next *mvcc.Collector) (replaced chan struct{}) {
 	g := s.generation()
 	defer s.release(g)
 	limit, size := s.opts.IndexBuildBytes, g.state.IndexBytes()
-	if limit == 0 || size <= limit/minUnloadShare || next != nil && size+next.IndexBytes() <= limit {
+	bothFit := next != nil && size+next.IndexBytes() <= limit
+	if limit == 0 || size <= limit/minUnloadShare || bothFit {
 		return nil
 	}
 	gate := make(chan struct{})
 	g.unloaded.Store(&gate)
 	for waited := time.Duration(0); s.Readers() > 1; waited += unloadPause {
-		if waited >= unloadTimeout {
+		if waited >= unloadTimeout || s.opts.Sleep == nil {
 			g.unloaded.Store(nil)
 			close(gate)
 			s.opts.Logger.Warn("a long read or snapshot download keeps the old key index in " +
 				"memory while a snapshot is installed; the member may exceed its memory budget")
 			return nil
 		}
-		time.Sleep(unloadPause)
+		s.opts.Sleep(unloadPause)
 	}
 	s.opts.Logger.Info("freed the key index to install a snapshot within the memory budget; " +
 		"reads wait until it is installed")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -22,7 +23,7 @@ func TestInstallWithinTheBudget(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				opts := testOptions(vfs.NewMem())
-				opts.IndexBuildBytes = c.buildBytes
+				opts.IndexBuildBytes, opts.Sleep = c.buildBytes, time.Sleep
 				source, s := mustCreate(t, testOptions(vfs.NewMem())), mustCreate(t, opts)
 				defer mustClose(t, source)
 				defer mustClose(t, s)

@@ -47,8 +47,8 @@ type Options struct {
 	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
 	// limit.
 	RevisionBytes int
-	// HistoryReads limits the streams that read events from the store or encode a large response, at
-	// the same time; see slot. The default is no limit.
+	// HistoryReads limits the streams that read events from the store or encode a large response,
+	// at the same time; see slot. The default is no limit.
 	HistoryReads int
 }
 
