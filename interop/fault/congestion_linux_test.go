@@ -161,7 +161,9 @@ func TestRetriesDoNotAmplify(t *testing.T) {
 			c.network.SetLink(c.follower, c.leader, lan.Faults{BytesPerSecond: 2e6})
 			c.network.SetLink(c.leader, c.follower, lan.Faults{BytesPerSecond: 2e6})
 		},
-		"stalled disk": func(c *slowCluster) { c.disks[c.follower].Set(disk.Faults{Stalled: true}) },
+		"stalled disk": func(c *slowCluster) {
+			c.disks[c.follower].Set(disk.Faults{Stalled: true})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := startSlowCluster(t)
