@@ -35,6 +35,8 @@ type Migration struct {
 	Phase string `json:"phase"`
 	// Held is set if the member runs with --hold-upgrade, which delays the cutover.
 	Held bool `json:"held"`
+	// Blockers describes the problems that keep the member from cutting over, with their remedies.
+	Blockers []string `json:"blockers,omitempty"`
 	// Members lists all members, sorted by ID. It is set only in PhaseFollowing.
 	Members []MigrationMember `json:"members,omitempty"`
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
@@ -90,8 +91,14 @@ func (e joiner) peerClient() bootstrap.PeerClient {
 
 // hasQuorum reports whether a member at one of the peer URLs has a quorum.
 func (e joiner) hasQuorum(ctx context.Context, peerURLs []string) bool {
+	etcd := etcdpeer.NewClient(e.Server.PeerTLS, e.Server.PeerDialer)
+	defer etcd.Close()
 	return slices.ContainsFunc(peerURLs, func(u string) bool {
-		return e.peerClient().HasQuorum(ctx, bootstrap.Address{URL: u})
+		if e.peerClient().HasQuorum(ctx, bootstrap.Address{URL: u}) {
+			return true
+		}
+		_, err := etcd.DowngradeEnabled(ctx, u) // etcd has no other test on its peer port
+		return err == nil
 	})
 }
 

@@ -35,6 +35,7 @@ func openError(dir string, err error) error {
 		datadir.ErrInUse, server.ErrNoData, server.ErrHasQuorum, server.ErrRemoved,
 		datadir.ErrLogElsewhere, datadir.ErrCopy, etcdmigrate.ErrEtcdRan, etcddir.ErrInUse,
 		server.ErrSharedURL, etcddir.ErrUnsupported, etcdapply.ErrAmbiguous,
+		etcdmigrate.ErrHeld, server.ErrMigrationBlocked,
 	} {
 		if errors.Is(err, target) {
 			return &usage.Error{Err: err}

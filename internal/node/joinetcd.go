@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // queryTimeout limits the retries of a query to the members of a running cluster, as in etcd.
@@ -31,7 +32,7 @@ func (e joiner) retryQuery(ctx context.Context, query func() (again bool, err er
 
 // usesEtcdProtocol reports whether a cluster consists of etcd members and of Kvorum members that
 // follow them. It fails if no member responds, because the two cases need different data
-// directories.
+// directories, and if the state of an etcd cluster blocks a migration.
 func (e joiner) usesEtcdProtocol(
 	ctx context.Context, cluster *bootstrap.Cluster,
 ) (etcd bool, err error) {
@@ -51,7 +52,21 @@ func (e joiner) usesEtcdProtocol(
 		return false, fmt.Errorf("no member of cluster %x responds at its peer URL: %w: check the "+
 			"network and the peer TLS flags, and retry", cluster.ID, err)
 	}
-	return etcd, nil
+	if !etcd {
+		return false, nil
+	}
+	var members []etcdpeer.Member
+	for _, m := range cluster.Members {
+		if !m.IsAt(e.ownURLs()) {
+			members = append(members, etcdpeer.Member{
+				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
+			})
+		}
+	}
+	if err := e.Server.CheckEtcdCluster(ctx, members); err != nil {
+		return false, &usage.Error{Err: err}
+	}
+	return true, nil
 }
 
 // probeProtocol is one attempt of usesEtcdProtocol. One member in Kvorum's own protocol proves that

@@ -24,6 +24,7 @@ func (s *Server) openAuthorizer() (err error) {
 		Store:       func() *store.Store { return s.store },
 		CatchUp:     func(ctx context.Context) error { return s.barrier(ctx, false) },
 		Logger:      s.cfg.Logger,
+		Unguarded:   s.isUnguardedWrite,
 		Denied:      s.auditDenied, LoggedIn: s.reportLogin,
 		Changed: func() {
 			if s.hub != nil {

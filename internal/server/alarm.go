@@ -17,7 +17,7 @@ func (s *Server) Alarm(ctx context.Context, req *pb.AlarmRequest) (*pb.AlarmResp
 	if err := s.barrier(ctx, false); err != nil {
 		return nil, err
 	}
-	if err := s.authorizer.RequireUser(ctx); err != nil {
+	if err := s.requireUserUnless(ctx, s.unguarded().Basic); err != nil {
 		return nil, err
 	}
 	return &pb.AlarmResponse{Header: s.header(nil), Alarms: s.store.Alarms(req.Alarm)}, nil

@@ -17,7 +17,8 @@ import (
 // The cluster version is the highest minor version that every member supports. The leader polls the
 // members and proposes the lowest of their versions, and the state machine accepts only increases.
 // The version therefore rises automatically at the end of a rolling upgrade and never falls. A
-// member that does not support the cluster version refuses to start.
+// member that does not support the cluster version refuses to start. A cluster
+// that was migrated from an older etcd is an exception; see etcdrelease.go.
 
 const (
 	// versionInterval is how often the leader polls the members' versions, as in etcd.
@@ -37,7 +38,7 @@ var ErrTooOld = errors.New("this binary is older than the cluster version")
 // leader has set it.
 func (s *Server) ClusterVersion() string {
 	if v, ok := s.store.ClusterVersion(); ok {
-		return v.String()
+		return v.MajorMinor().String()
 	}
 	return undecidedVersion
 }
@@ -104,7 +105,7 @@ func (s *Server) raiseClusterVersion(ctx context.Context) {
 	s.versionMu.Lock()
 	defer s.versionMu.Unlock()
 	have, decided := s.store.ClusterVersion()
-	if !decided {
+	if !decided || s.store.AwaitsHashReset() {
 		// A leader that has just started may not have applied its whole log yet, which may set the
 		// version or enable authentication.
 		if _, err := s.member.Read(ctx); err != nil {
@@ -112,9 +113,14 @@ func (s *Server) raiseClusterVersion(ctx context.Context) {
 		}
 		have, decided = s.store.ClusterVersion()
 	}
+	if isPinned(have) && (!s.cfg.RaiseClusterVersion || s.cfg.HoldUpgrade) {
+		return
+	}
 	offered, all := s.lowestSupportedVersion(ctx)
 	want := have
-	switch {
+	switch pin := s.versionToPin(); {
+	case pin != store.Version{}:
+		want = pin
 	case all:
 		want = offered.MajorMinor()
 	case !decided:

@@ -72,8 +72,11 @@ type Config struct {
 	// forcenewcluster.go.
 	ForceNewCluster bool
 	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
-	// rollback to the previous release remains possible.
+	// rollback to the previous release remains possible. It also prevents the cutover from etcd.
 	HoldUpgrade bool
+	// StrictAuth and RaiseClusterVersion end the compatibility with the older etcd from which the
+	// cluster was migrated; see etcdrelease.go.
+	StrictAuth, RaiseClusterVersion bool
 	// Autopilot replaces members that have lost their data and manages the quota; see autopilot.go.
 	Autopilot bool
 	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/replica"
@@ -41,8 +43,8 @@ func (f followerAdapter) propose(req *pb.InternalRaftRequest, term group.Term) (
 // startFollower starts the member in etcd's protocol. Like openReplica, it takes ownership of the
 // store.
 //
-// Nothing accepts from the peer listeners until the cutover. A member that cuts over first
-// therefore waits in its handshake, and is connected as soon as this member follows.
+// The peer listeners serve only etcdpeer.NativeProbe until the cutover begins. A member that cuts
+// over first then waits in its handshake, and is connected as soon as this member follows.
 func (s *Server) startFollower() error {
 	client := etcdpeer.NewClient(s.cfg.PeerTLS, s.cfg.PeerDialer)
 	self, _ := s.lookUp(s.id)
@@ -52,6 +54,7 @@ func (s *Server) startFollower() error {
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks,
 		WaitTicks: int(s.RequestTimeout() / s.cfg.TickInterval), Hold: s.cfg.HoldUpgrade,
 		Client: client, PeerURLs: self.PeerURLs, MaxRequestBytes: s.cfg.MaxRequestBytes,
+		QuotaBytes: cmp.Or(s.cfg.Tuning.QuotaBytes, DefaultQuotaBytes),
 	}
 	if cfg.PeerURLs == nil { // a joining member has no member table yet
 		cfg.PeerURLs = s.cfg.InitialCluster[s.cfg.Name]
@@ -59,8 +62,17 @@ func (s *Server) startFollower() error {
 	if s.cfg.Join != nil {
 		cfg.Seeds = s.cfg.Join.rows()
 	}
+	cfg.Native, s.cfg.PeerListeners = etcdpeer.NewNativeProbe(client, uint64(s.id),
+		s.cfg.PeerListeners)
+	closeListeners := func() {
+		for _, l := range s.cfg.PeerListeners {
+			_ = l.Close()
+		}
+	}
 	f, err := etcdfollow.Open(cfg)
 	if err != nil {
+		cfg.Native.Close()
+		closeListeners()
 		return errors.Join(err, s.store.Close())
 	}
 	peers := etcdPeers{server: s, client: client, transport: f.Transport()}
@@ -74,9 +86,7 @@ func (s *Server) startFollower() error {
 		},
 		release: func() error {
 			client.Close()
-			for _, l := range s.cfg.PeerListeners {
-				_ = l.Close()
-			}
+			closeListeners()
 			return s.store.Close()
 		},
 	})
@@ -110,6 +120,33 @@ func (s *Server) awaitCutover(ctx context.Context) bool {
 	}
 }
 
+// awaitSafeToPublish waits until no member can panic on the entry that publishes this one. etcd 3.4
+// would, so its data is served only after the cutover. It returns false if ctx is done first.
+func (s *Server) awaitSafeToPublish(ctx context.Context) bool {
+	if !s.following() {
+		return true
+	}
+	if _, decided := s.store.ClusterVersion(); !decided {
+		select {
+		case <-s.member.Ready():
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return !etcdapply.PredatesFollowing(s.ClusterVersion()) || s.awaitCutover(ctx)
+}
+
+// defragmentForEtcd passes a defragmentation on to the database that a rollback would use.
+func (s *Server) defragmentForEtcd(ctx context.Context) error {
+	if !s.following() {
+		return nil
+	}
+	if err := s.etcd.core.Defragment(ctx); err != nil && !errors.Is(err, etcdfollow.ErrCutOver) {
+		return fmt.Errorf("failed to defragment etcd's database, which a rollback uses: %w", err)
+	}
+	return nil
+}
+
 // submit proposes an encoded command in etcd's format.
 func (e *etcdFollower) submit(command []byte) (proposal, error) {
 	req, err := etcdRequest(command)
@@ -138,19 +175,6 @@ func (s *Server) promote(ctx context.Context, id group.MemberID) (store.MemberTa
 	}
 	err := s.etcd.peers.promote(ctx, id)
 	return s.store.MemberTable(), err
-}
-
-// snapshotVersions returns the cluster version and the storage version of a snapshot. Before the
-// cutover, they are those of the etcd cluster, whose release must be able to restore the snapshot.
-func (s *Server) snapshotVersions() (cluster, storage string) {
-	v, decided := s.store.ClusterVersion()
-	switch {
-	case !s.following() || !decided:
-		return s.supportedVersion().MajorMinor().String(), storageVersion
-	case v.Compare(store.Version{Major: 3, Minor: 6}) < 0:
-		return v.String(), "" // etcd 3.5 has no storage version
-	}
-	return v.String(), v.String()
 }
 
 // hashAsEtcd returns the response of an etcd member to HashKV, so that tools that compare the

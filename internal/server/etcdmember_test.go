@@ -159,6 +159,11 @@ func TestEtcdGetsOnlyRequestsThatItCanApply(t *testing.T) {
 			t.Errorf("%v: got %v, want %v", c.req, err, c.want)
 		}
 	}
+	// The lease of this put has the wrong wire type.
+	req, err := etcdRequest([]byte("\x22\x06\x0a\x01k\x1a\x01x"))
+	if err != nil || !proto.Equal(req.Put, &pb.PutRequest{Key: []byte("k")}) {
+		t.Errorf("got %v, %v, want only the key", req, err)
+	}
 }
 
 func TestEtcdGetsOnlyMembershipChangesThatItCanApply(t *testing.T) {

@@ -26,6 +26,9 @@ import (
 // operation had no effect.
 var ErrAfterCutover = errors.New("available only after the cutover from etcd")
 
+// maxEtcdNameBytes is bbolt's limit on keys. etcd exits if it cannot store a user or a role.
+const maxEtcdNameBytes = 32 << 10
+
 // afterCutover returns the error that rejects a feature while the member follows an etcd leader.
 func afterCutover(feature string) error {
 	return fmt.Errorf(`%s is %w: complete the migration first; see "kvorum migrate status"`,
@@ -38,9 +41,17 @@ func etcdRequest(command []byte) (*pb.InternalRaftRequest, error) {
 	if err := proto.Unmarshal(command, req); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalidRequest, err)
 	}
-	switch {
-	case len(req.ProtoReflect().GetUnknown()) > 0:
+	if len(req.ProtoReflect().GetUnknown()) > 0 {
 		return nil, afterCutover("a request that is specific to Kvorum")
+	}
+	// A client's field with the wrong wire type counts as unknown here, but makes etcd panic.
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(command, req); err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrInvalidRequest, err)
+	}
+	switch {
+	case len(req.AuthUserAdd.GetName()) > maxEtcdNameBytes,
+		len(req.AuthRoleAdd.GetName()) > maxEtcdNameBytes:
+		return nil, afterCutover("a name of more than 32 KiB")
 	case req.Alarm != nil:
 		return req, checkEtcdAlarm(req.Alarm)
 	case req.AuthRoleGrantPermission != nil && req.AuthRoleGrantPermission.Perm == nil:

@@ -66,17 +66,18 @@ func (s *Server) LeaseLeases(
 	if err := s.barrier(ctx, false); err != nil {
 		return nil, err
 	}
-	access, err := s.authorizer.Allow(ctx, func(table *auth.State, who auth.Identity) error {
-		return s.authorizer.MayReadLeases(table, who)
-	})
-	if err != nil {
-		return nil, err
+	var allowed access.Access
+	if !s.unguarded().Basic {
+		var err error
+		if allowed, err = s.authorizer.Allow(ctx, s.authorizer.MayReadLeases); err != nil {
+			return nil, err
+		}
 	}
 	resp := &pb.LeaseLeasesResponse{Header: s.header(nil)}
 	for _, l := range s.store.Leases() {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: int64(l.ID)})
 	}
-	return resp, access.Validate()
+	return resp, allowed.Validate()
 }
 
 // maxLockKeys is the most keys that a lease may have to be considered a lock lease. Larger leases
@@ -170,12 +171,16 @@ func (s *Server) LeaseKeepAlive(
 func (s *Server) LeaseTimeToLive(
 	ctx context.Context, req *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := s.authorizer.RequireUser(ctx); err != nil {
+	unguarded := s.unguarded().Basic && !req.Keys
+	if err := s.requireUserUnless(ctx, unguarded); err != nil {
 		return nil, err
 	}
 	resp, err := s.lessor.ForwardTimeToLive(ctx, req)
 	if err != nil {
 		return nil, err
+	}
+	if resp.Header = s.header(nil); unguarded {
+		return resp, nil
 	}
 	// The leader does not see the caller's credentials, so check the returned keys here.
 	if _, err := s.authorizer.Allow(ctx, func(table *auth.State, who auth.Identity) error {
@@ -183,7 +188,6 @@ func (s *Server) LeaseTimeToLive(
 	}); err != nil {
 		return nil, err
 	}
-	resp.Header = s.header(nil)
 	return resp, nil
 }
 
@@ -203,7 +207,11 @@ type pendingKeepAlive struct {
 func (k *pendingKeepAlive) start() {
 	s, id := k.server, k.resp.ID
 	k.resp.Header = s.header(nil)
-	if _, k.err = s.authorizer.AllowNow(k.who, s.authorizer.MayRenew(id)); k.err == nil {
+	_, k.err = s.authorizer.AllowNow(k.who, s.authorizer.MayRenew(id))
+	if k.err != nil && s.unguarded().Basic {
+		k.err = nil
+	}
+	if k.err == nil {
 		if k.renewing = s.lessor.Begin(lease.ID(id)); k.renewing.Done() == nil {
 			k.err = ErrSlow
 		}
@@ -240,7 +248,9 @@ func (k *pendingKeepAlive) Finish(cause error) (proto.Message, error) {
 func (k *pendingKeepAlive) Resume(ctx context.Context) {
 	k.ended = true
 	a := k.server.authorizer
-	_, k.err = a.AllowCaller(ctx, k.who, a.MayRenew(k.resp.ID))
+	if k.err = nil; !k.server.unguarded().Basic {
+		_, k.err = a.AllowCaller(ctx, k.who, a.MayRenew(k.resp.ID))
+	}
 	if k.err == nil {
 		k.resp.TTL, k.err = k.server.lessor.Renew(ctx, lease.ID(k.resp.ID))
 	}

@@ -42,7 +42,7 @@ var (
 // Status describes this member. The standard version fields hold the etcd API version; Kvorum's
 // release is in an extension field. Sizes are logical, as counted by the quota.
 func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if err := s.authorizer.RequireUser(ctx); err != nil {
+	if err := s.requireUserUnless(ctx, s.unguarded().Maintenance); err != nil {
 		return nil, err
 	}
 	st := s.member.Status()
@@ -125,6 +125,9 @@ func (s *Server) Defragment(
 	if err := s.store.Reclaim(ctx); err != nil {
 		return nil, err
 	}
+	if err := s.defragmentForEtcd(ctx); err != nil {
+		return nil, err
+	}
 	s.cfg.Logger.Info("finished defragmentation", "took", time.Since(began))
 	s.observer().Took(Defragmentation, time.Since(began))
 	return &pb.DefragmentResponse{}, nil
@@ -189,7 +192,11 @@ func (s *Server) hashAt(
 func (s *Server) MoveLeader(
 	ctx context.Context, req *pb.MoveLeaderRequest,
 ) (_ *pb.MoveLeaderResponse, err error) {
-	end, err := s.beginAdmin(ctx, "MoveLeader", "member", group.MemberID(req.TargetID))
+	begin := s.beginAdmin
+	if s.unguarded().Maintenance {
+		begin = s.beginAudit
+	}
+	end, err := begin(ctx, "MoveLeader", "member", group.MemberID(req.TargetID))
 	if err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func (s *Server) MemberList(
 	if err := s.barrier(ctx, !req.Linearizable); err != nil {
 		return nil, err
 	}
-	if err := s.authorizer.RequireUser(ctx); err != nil {
+	if err := s.requireUserUnless(ctx, s.unguarded().Basic); err != nil {
 		return nil, err
 	}
 	return &pb.MemberListResponse{

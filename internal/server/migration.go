@@ -60,6 +60,7 @@ func (c Config) migrationTarget() etcdmigrate.Target {
 	p := etcdmigrate.Target{
 		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Name: c.Name, Store: c.Store,
 		AsEtcd: c.AsEtcd, SegmentBytes: c.Limits.SegmentBytes, Logger: c.Logger,
+		Hold: c.HoldUpgrade, CheckCluster: c.checkFirstStart,
 		Rules: etcdmigrate.Rules{
 			MinLeaseTTL: c.minLeaseTTL(), MaxLearners: c.MaxLearners, Version: c.EtcdVersion,
 		},
@@ -71,7 +72,7 @@ func (c Config) migrationTarget() etcdmigrate.Target {
 // settleMigration proposes the entry that completes a migration from etcd. From that entry on, the
 // members' state hashes are comparable. It runs on the leader.
 func (s *Server) settleMigration(ctx context.Context) {
-	if !s.store.AwaitsHashReset() {
+	if !s.store.AwaitsHashReset() || s.versionToPin() != (store.Version{}) {
 		return
 	}
 	change := store.EncodeMemberChange(store.MemberChange{ResetHash: true})

@@ -20,7 +20,7 @@ import (
 func (s *Server) Migration() (m memberspb.Migration, ok bool) {
 	m.Phase = s.migrationPhase()
 	if m.Phase == memberspb.PhaseFollowing {
-		m.Held = s.cfg.HoldUpgrade
+		m.Held, m.Blockers = s.cfg.HoldUpgrade, s.etcd.core.Blockers()
 		for _, row := range s.store.Members() {
 			m.Members = append(m.Members, s.migrationMember(row))
 		}
@@ -76,6 +76,9 @@ func (s *Server) etcdView(_ context.Context, row store.Member) (MemberView, erro
 	return v, nil
 }
 
+// blockerLogInterval is the time between two warnings about a blocked cutover.
+const blockerLogInterval = time.Minute
+
 // logUntilCutover logs which members run etcd and which run Kvorum, whenever that changes. It
 // returns true after the cutover, or false if ctx is done first.
 func (s *Server) logUntilCutover(ctx context.Context) bool {
@@ -87,6 +90,7 @@ func (s *Server) logUntilCutover(ctx context.Context) bool {
 	tick := time.NewTicker(s.cfg.electionTimeout())
 	defer tick.Stop()
 	var logged map[string][]string
+	var warnedAt time.Time
 	for {
 		select {
 		case <-tick.C:
@@ -99,6 +103,11 @@ func (s *Server) logUntilCutover(ctx context.Context) bool {
 		}
 		now := make(map[string][]string)
 		status, _ := s.Migration()
+		if len(status.Blockers) > 0 && time.Since(warnedAt) >= blockerLogInterval {
+			warnedAt = time.Now()
+			log.Warn("the cutover from etcd is blocked",
+				"reason", strings.Join(status.Blockers, "; "))
+		}
 		for _, m := range status.Members {
 			now[m.Runs] = append(now[m.Runs], cmp.Or(m.Name, m.ID))
 		}

@@ -154,7 +154,7 @@ func (s *Server) Measure() Measurements {
 	m.AuthRevision, m.FeatureLevel = s.AuthRevision(), s.store.FeatureLevel()
 	m.AuthEnabled, m.Quotas = s.AuthEnabled(), s.store.Quotas()
 	if v, decided := s.store.ClusterVersion(); decided {
-		m.ClusterVersion = v.String()
+		m.ClusterVersion = v.MajorMinor().String()
 	}
 	for _, a := range s.ActiveAlarms() {
 		m.Alarms = append(m.Alarms, Alarm{group.MemberID(a.MemberID), a.Alarm.String()})

@@ -92,6 +92,8 @@ type Server struct {
 	etcd *etcdFollower
 	// migrated is set if the directory was migrated from etcd.
 	migrated bool
+	// etcdVersion is the release of etcd that the directory recorded before this start, or "".
+	etcdVersion string
 	// migrating is set until the data directory records that the migration is complete. migrationMu
 	// guards it.
 	migrating   bool
@@ -227,7 +229,7 @@ func (s *Server) open() error {
 	if s.witness, err = s.newWitnessGroup(); err != nil {
 		return err
 	}
-	s.migrated = have.Etcd != (datadir.Etcd{})
+	s.migrated, s.etcdVersion = have.Etcd != (datadir.Etcd{}), have.Etcd.Version
 	s.migrating = s.migrated && !have.Etcd.Settled
 	fresh, err := s.claimDisk(&have)
 	if err != nil {
@@ -384,7 +386,7 @@ func (s *Server) publish(ctx context.Context) bool {
 // runPublish publishes this member and then closes s.ready.
 func (s *Server) runPublish(ctx context.Context) {
 	defer s.running.Done()
-	if !s.publish(ctx) {
+	if !s.awaitSafeToPublish(ctx) || !s.publish(ctx) {
 		return
 	}
 	select {
@@ -412,6 +414,7 @@ func (s *Server) runPublish(ctx context.Context) {
 	}
 	s.witness.finishSetup(ctx)
 	s.warnOfUnknownLimitedUsers()
+	s.logAuthRules()
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
 		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued

@@ -13,14 +13,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-)
-
-// The minor versions of etcd 3 that can be migrated, and the first 3.5 release whose rules for
-// applying entries are known.
-const (
-	oldestMinor, newestMinor = 5, 7
-	oldestPatch35            = 8
 )
 
 // CheckReport is the result of "kvorum migrate check".
@@ -50,6 +44,7 @@ func Check(
 		s.checkVersions(&f)
 		s.checkAlarms(&f)
 		s.checkDowngrade(ctx, &f)
+		s.checkAuth(ctx, &f)
 	}
 	progress("reading etcd's flags and files")
 	checkMember(&f, s, source, noSource)
@@ -95,7 +90,8 @@ func (s *survey) checkHealth(ctx context.Context, f *Findings) {
 	case len(*f) > before:
 	case voters < 3:
 		f.add(check, Warning, "healthy, but with %s the cluster is unavailable while a member "+
-			"restarts; a single member cuts over at once", textutil.Pluralize(voters, "voter"))
+			"restarts; a single member cuts over at once, unless it has --hold-upgrade",
+			textutil.Pluralize(voters, "voter"))
 	default:
 		f.add(check, OK, "%s respond and have a leader", textutil.Pluralize(len(s.members), "member"))
 	}
@@ -123,17 +119,13 @@ func (s *survey) checkVersions(f *Findings) {
 	var versions []string
 	minors := make(map[int]bool)
 	for _, m := range s.members {
-		minor, patch, ok := parseVersion(m.Version)
-		switch {
+		minor, _, _ := parseVersion(m.Version)
+		switch err := etcdapply.CheckRelease(m.Version); {
 		case m.Runs == runsUnknown:
 			f.add(check, Unchecked, "member %s did not report its version", m.Name)
 		case m.Runs == runsKvorum:
-		case !ok || minor > newestMinor:
-			f.add(check, Failed, "member %s runs etcd %s, and the newest supported version is "+
-				"3.%d: upgrade Kvorum", m.Name, m.Version, newestMinor)
-		case minor < oldestMinor || minor == oldestMinor && patch < oldestPatch35:
-			f.add(check, Failed, "member %s runs etcd %s: upgrade it to 3.%d.%d or later first",
-				m.Name, m.Version, oldestMinor, oldestPatch35)
+		case err != nil:
+			f.add(check, Failed, "member %s runs %v", m.Name, err)
 		default:
 			versions, minors[minor] = append(versions, m.Version), true
 		}
@@ -218,6 +210,33 @@ func (s *survey) downgrading(ctx context.Context, m *Member) (bool, error) {
 		return true, nil
 	}
 	return false, err
+}
+
+// checkAuth adds a finding only if the cluster has authentication and an older etcd's rules.
+func (s *survey) checkAuth(ctx context.Context, f *Findings) {
+	const check = "auth"
+	m := s.etcdVoter()
+	if m == nil || !etcdapply.UnguardedIn(m.Version).Basic {
+		return
+	}
+	conn, err := client.Dial(m.Endpoint, s.Config)
+	if err != nil {
+		f.add(check, Unchecked, "member %s: %v", m.Name, err)
+		return
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	switch resp, err := pb.NewAuthClient(conn).AuthStatus(ctx, &pb.AuthStatusRequest{}); {
+	case err != nil && !isDenied(err): // these releases require the root role
+		f.add(check, Unchecked, "member %s: %v", m.Name, err)
+	case err != nil || resp.Enabled:
+		f.add(check, Warning, "etcd %s serves lease renewals and some other requests without "+
+			"credentials, and so does Kvorum until you set --strict-auth; for a single member "+
+			"or a stopped cluster, that requires KVORUM_ETCD_VERSION=%[1]s. Kvorum always checks "+
+			"the permissions for nested transactions, and for the lease and prev_kv of a put in "+
+			"a transaction", m.Version)
+	}
 }
 
 // has reports whether the cluster has the given ID and member.

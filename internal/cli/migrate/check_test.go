@@ -93,7 +93,7 @@ func TestDiskAndMemory(t *testing.T) {
 	write(t, filepath.Join(dir, "member", "snap", "db"), strings.Repeat("x", 1000))
 	var f Findings
 	for _, free := range []uint64{2200, 2400, 3700} {
-		checkDisk(&f, freeSpace{vfs.Default, diskReserveBytes + free}, dir)
+		checkDisk(&f, freeSpace{vfs.Default, 128<<20 + free}, dir)
 	}
 	checkDisk(&f, vfs.Default, t.TempDir())
 	for _, m := range [][2]int64{{0, 0}, {64 << 20, 0}, {1 << 30, 2 << 30}, {1 << 30, -1}} {

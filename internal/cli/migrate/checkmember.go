@@ -14,18 +14,15 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
-	// Until the cutover, a member keeps etcd's database next to Kvorum's, which is up to 1.3 times
-	// as large, and temporarily a second copy of etcd's while it writes a checkpoint.
-	minDiskFactor = 2.3
-	// A snapshot from the leader temporarily needs one more of Kvorum's.
-	safeDiskFactor = 3.6
-	// diskReserveBytes covers two segments of the write-ahead log.
-	diskReserveBytes = 128 << 20
+	// snapshotDiskFactor is the size of Kvorum's database relative to etcd's. A snapshot from the
+	// leader temporarily needs a second one.
+	snapshotDiskFactor = 1.3
 	// budgetPercent is the share of a memory limit that --memory-budget=auto uses.
 	budgetPercent = 90
 )
@@ -133,8 +130,8 @@ func checkDisk(f *Findings, fs vfs.FS, dir string) {
 		return
 	}
 	free := int64(usage.AvailBytes)
-	need := int64(minDiskFactor*float64(info.Size())) + diskReserveBytes
-	safe := int64(safeDiskFactor*float64(info.Size())) + diskReserveBytes
+	need := etcdmigrate.FollowerDiskBytes(info.Size())
+	safe := need + int64(snapshotDiskFactor*float64(info.Size()))
 	have := fmt.Sprintf("%s is free for a database of %s", terminal.Size(free),
 		terminal.Size(info.Size()))
 	switch {

@@ -48,6 +48,7 @@ type Member struct {
 	Error     string `json:"error,omitempty"`
 
 	held        bool               // --hold-upgrade prevents the cutover
+	blockers    []string           // other reasons why the member does not cut over
 	cuttingOver bool               // no Kvorum leader has completed the cutover yet
 	status      *pb.StatusResponse // nil if the member did not respond
 	conn        *client.Client     // a client of this member only; nil if status is nil
@@ -158,6 +159,7 @@ func (s *survey) describe(m *pb.Member, probes []probe) *Member {
 		row.Runs, row.Version = runsKvorum, version
 		migration, _ := memberspb.MigrationOf(p.status)
 		row.Following, row.held = migration.Phase == memberspb.PhaseFollowing, migration.Held
+		row.blockers = migration.Blockers
 		row.cuttingOver = migration.Phase == memberspb.PhaseCuttingOver
 	}
 	return row

@@ -53,6 +53,11 @@ func Status(
 	for _, m := range s.where(func(m *Member) bool { return m.status == nil }) {
 		r.Findings.add(m.Name, Unchecked, "%s", m.Error)
 	}
+	for _, m := range s.members {
+		for _, blocker := range m.blockers {
+			r.Findings.add(m.Name+" cutover", Warning, "%s", blocker)
+		}
+	}
 	allKvorum := len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) == 0
 	for _, m := range s.members {
 		if compare && m.Following && r.Phase != Cutover && !allKvorum {
@@ -98,8 +103,10 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 		return fmt.Sprintf("Start Kvorum on member %s, or repair it; etcd cannot rejoin the "+
 			"cluster.", silent[0].Name)
 	case len(silent) > 0:
-		return fmt.Sprintf("Start or repair member %s before you replace another one.",
-			silent[0].Name)
+		return fmt.Sprintf("Start or repair member %s before you continue, or remove it if it is "+
+			"lost; the cutover requires all members.", silent[0].Name)
+	case len(s.where(func(m *Member) bool { return len(m.blockers) > 0 })) > 0:
+		return "Fix the problems that block the cutover, or roll back."
 	case phase == Complete:
 		return "None. To delete etcd's files, run \"kvorum forget-etcd DIRECTORY\" for each member."
 	case phase == Cutover && len(etcd) > 0:
@@ -120,17 +127,7 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 			"member has --hold-upgrade, that starts the cutover, which cannot be undone.",
 			etcd[0].Name)
 	}
-	next := nextToReplace(etcd)
-	voters := s.where(func(m *Member) bool { return !m.Learner })
-	replaced := s.where(func(m *Member) bool {
-		return !m.Learner && (m.Runs == runsKvorum || m == next)
-	})
-	if 2*len(replaced) > len(voters) && len(held) == 0 {
-		return fmt.Sprintf("Replace etcd with Kvorum on member %s. Unless a member has "+
-			"--hold-upgrade, an outage of the remaining etcd voters then starts the cutover.",
-			next.Name)
-	}
-	return fmt.Sprintf("Replace etcd with Kvorum on member %s.", next.Name)
+	return fmt.Sprintf("Replace etcd with Kvorum on member %s.", nextToReplace(etcd).Name)
 }
 
 // nextToReplace selects learners first, because they cannot lead, and the leader last.

@@ -176,7 +176,7 @@ func TestPhases(t *testing.T) {
 		want    string
 	}{
 		{[]string{"", "", ""}, nil, "ok not-started possible: .* on member m2, or add"},
-		{[]string{"", following, ""}, nil, "ok following possible: Replace .* m3.*an outage"},
+		{[]string{"", following, ""}, nil, "ok following possible: Replace .* m3.$"},
 		{[]string{"", following, "", "", ""}, nil, `ok following possible: Replace .* m3\.$`},
 		{[]string{"", following, following}, nil, "ok following possible: .*m1.*cannot be undone"},
 		{[]string{"", following, ""}, notStarted, "unchecked following possible: Start .* m3"},

@@ -33,6 +33,9 @@ var (
 		"sync with leader")
 )
 
+var errNoTLS = errors.New("the peer URL requires TLS, but this member has no peer TLS " +
+	"configuration")
+
 const (
 	// maxResponseBytes limits a response, except for the keys of a lease.
 	maxResponseBytes = 1 << 20
@@ -288,8 +291,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 
 func (c *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	if c.tls == nil {
-		return nil, errors.New("the peer URL requires TLS, but this member has no peer TLS " +
-			"configuration")
+		return nil, errNoTLS
 	}
 	config := c.tls().Clone()
 	config.NextProtos = []string{"http/1.1"} // HTTP/2 on Kvorum's peer port is for gRPC

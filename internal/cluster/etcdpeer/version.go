@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
 )
 
 const (
@@ -39,11 +40,13 @@ type Marker struct {
 	CutOver bool `json:"cutOver,omitempty"`
 	// Hold is true if the member is configured to postpone the cutover.
 	Hold bool `json:"hold,omitempty"`
+	// Etcd is the release that the cluster's etcd members run or ran, if the member has seen one.
+	Etcd string `json:"etcd,omitempty"`
 }
 
 // SetMarker adds a marker to the headers of a response to /version.
 func SetMarker(h http.Header, m Marker) {
-	b, _ := json.Marshal(m) // numbers and booleans always encode
+	b, _ := json.Marshal(m) // cannot fail for these types
 	h.Set(markerHeader, string(b))
 }
 
@@ -67,6 +70,33 @@ func WriteVersion(w http.ResponseWriter, clusterVersion string, m Marker) {
 func WriteDowngradeEnabled(w http.ResponseWriter, enabled bool) {
 	w.Header().Set("Content-Type", "text/plain")
 	_, _ = w.Write(strconv.AppendBool(nil, enabled))
+}
+
+// DowngradeEnabled reports whether a downgrade is in progress. The peer responds only after a
+// linearizable read, so a result also proves that it has a quorum.
+func (c *Client) DowngradeEnabled(ctx context.Context, peerURL string) (bool, error) {
+	r, err := c.get(ctx, peerURL, "/downgrade/enabled")
+	if err != nil {
+		return false, err
+	}
+	enabled, err := strconv.ParseBool(string(r.body))
+	if err != nil || r.status != http.StatusOK {
+		return false, r.unexpected()
+	}
+	return enabled, nil
+}
+
+// HasAlarm reports whether the health endpoint at a client URL reports an alarm.
+func (c *Client) HasAlarm(ctx context.Context, clientURL string) (bool, error) {
+	r, err := c.get(ctx, clientURL, "/health")
+	if err != nil {
+		return false, err
+	}
+	var result struct{ Health, Reason string }
+	if json.Unmarshal(r.body, &result) != nil || result.Health == "" {
+		return false, r.unexpected()
+	}
+	return strings.HasPrefix(result.Reason, "ALARM"), nil
 }
 
 // Version returns the versions of a peer, and determines whether it is etcd or Kvorum.

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // The auth state is stored in these records:
@@ -28,8 +30,6 @@ const (
 
 	headerBytes = 9
 )
-
-var encoding = proto.MarshalOptions{Deterministic: true}
 
 // Records calls set for each changed record and remove for each deleted one, in a deterministic
 // order.
@@ -65,7 +65,7 @@ func record[M any, P interface {
 	if m == nil {
 		return remove([]byte(key))
 	}
-	b, err := encoding.Marshal(m)
+	b, err := laxproto.Marshal(m) // a role name from etcd may not be valid UTF-8
 	if err != nil {
 		return fmt.Errorf("failed to encode %q: %w", key, err)
 	}
@@ -93,7 +93,7 @@ func (s *State) load(key string, value []byte) error {
 	}
 	if name, ok := strings.CutPrefix(key, rolePrefix); ok {
 		r := &authpb.Role{}
-		if err := proto.Unmarshal(value, r); err != nil || string(r.Name) != name {
+		if err := laxproto.Unmarshal(value, r); err != nil || string(r.Name) != name {
 			return fmt.Errorf("%w: role %q", ErrMalformed, name)
 		}
 		s.roles[name] = r
@@ -101,7 +101,7 @@ func (s *State) load(key string, value []byte) error {
 	}
 	if name, ok := strings.CutPrefix(key, userPrefix); ok {
 		u := &authpb.User{}
-		if err := proto.Unmarshal(value, u); err != nil || string(u.Name) != name ||
+		if err := laxproto.Unmarshal(value, u); err != nil || string(u.Name) != name ||
 			!slices.IsSorted(u.Roles) {
 			return fmt.Errorf("%w: user %q", ErrMalformed, name)
 		}

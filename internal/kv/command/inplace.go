@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // Most commands are puts and transactions. The protobuf library takes longer to decode one than the
@@ -335,10 +336,14 @@ func (r *Reader) Read(command []byte) (*pb.InternalRaftRequest, Extension, error
 		return req, Extension{Attribution: source}, Validate(req)
 	}
 	req := new(pb.InternalRaftRequest)
-	if err := proto.Unmarshal(command, req); err != nil {
+	wellFormed := proto.Unmarshal(command, req) == nil
+	if !wellFormed && laxproto.Unmarshal(command, req) != nil {
 		return nil, Extension{}, ErrInvalidRequest
 	}
 	ext, extErr := ExtensionOf(req)
+	if !wellFormed && !ext.Replayed { // only etcd's log may contain such a request
+		return nil, Extension{}, ErrInvalidRequest
+	}
 	if err := validate(req, ext.Replayed); err != nil {
 		return nil, Extension{}, err
 	}

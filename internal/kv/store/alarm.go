@@ -80,11 +80,6 @@ func decodeAlarms(text []byte) ([]Alarm, error) {
 	if err := json.Unmarshal(text, &rows); err != nil {
 		return nil, fmt.Errorf("%w: alarm table: %w", ErrDamaged, err)
 	}
-	if len(rows) > maxAlarms {
-		return nil, fmt.Errorf("%w: alarm table has %d entries; the maximum is %d", ErrDamaged,
-			len(rows),
-			maxAlarms)
-	}
 	for i := 1; i < len(rows); i++ {
 		if rows[i-1].compare(rows[i]) >= 0 {
 			return nil, fmt.Errorf("%w: alarm table entry %d is out of order", ErrDamaged, i)
@@ -95,7 +90,7 @@ func decodeAlarms(text []byte) ([]Alarm, error) {
 
 // alarm executes an alarm request. As in etcd, the response contains the alarms that were listed,
 // activated or deactivated.
-func (a *applier) alarm(r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+func (a *applier) alarm(r *pb.AlarmRequest, replayed bool) (*pb.AlarmResponse, error) {
 	resp := &pb.AlarmResponse{Header: revisionHeader(a.Revision())}
 	row := Alarm{Member: group.MemberID(r.MemberID), Type: r.Alarm}
 	rows := a.alarms.load()
@@ -109,7 +104,7 @@ func (a *applier) alarm(r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 			return resp, nil
 		}
 		if !found {
-			if len(rows) >= maxAlarms {
+			if len(rows) >= maxAlarms && !replayed { // etcd has no limit
 				return nil, ErrTooManyAlarms
 			}
 			a.alarms.set(slices.Insert(slices.Clone(rows), i, row))

@@ -136,7 +136,7 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 		a.compacted = true
 		return &pb.CompactionResponse{Header: revisionHeader(a.Revision())}, nil
 	case req.Alarm != nil:
-		return asMessage(a.alarm(req.Alarm))
+		return asMessage(a.alarm(req.Alarm, ext.Replayed))
 	case req.DowngradeInfoSet != nil:
 		return nil, a.downgrade.change(req.DowngradeInfoSet)
 	case req.ClusterVersionSet != nil:

@@ -136,7 +136,7 @@ func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopi
 		}
 		a.compacted = true
 	case req.Alarm != nil:
-		if resp, err := a.alarm(req.Alarm); err != nil || len(resp.Alarms) == 0 {
+		if resp, err := a.alarm(req.Alarm, false); err != nil || len(resp.Alarms) == 0 {
 			return err
 		}
 	}

@@ -117,6 +117,13 @@ var effects = map[string]struct {
 	"hold-upgrade": {
 		"--hold-upgrade", func(s *node.Config) any { return s.Server.HoldUpgrade }, "false", "true",
 	},
+	"strict-auth": {
+		"--strict-auth", func(s *node.Config) any { return s.Server.StrictAuth }, "false", "true",
+	},
+	"raise-cluster-version": {
+		"--raise-cluster-version",
+		func(s *node.Config) any { return s.Server.RaiseClusterVersion }, "false", "true",
+	},
 	"leader-priority": {
 		"--leader-priority=5", func(s *node.Config) any { return s.Server.LeaderPriority }, "0", "5",
 	},

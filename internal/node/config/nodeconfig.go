@@ -75,6 +75,8 @@ func NodeConfig(f *Config) (*node.Config, error) {
 		WatchProgressInterval: f.Duration("watch-progress-notify-interval"),
 		ForceNewCluster:       f.Bool("force-new-cluster"),
 		HoldUpgrade:           f.Bool("hold-upgrade"),
+		StrictAuth:            f.Bool("strict-auth"),
+		RaiseClusterVersion:   f.Bool("raise-cluster-version"),
 		EtcdVersion:           f.Text("etcd-version"),
 	}
 	if s.Server.DataDir == "" {

@@ -534,11 +534,18 @@ var table = []Flag{
 		Help: "Interval between restore tests, which restore the archive to a temporary " +
 			"directory and compare the result with the cluster's data (0s: disabled)"},
 	{Name: "etcd-version", Group: Own,
-		Help: "Exact version of the etcd being replaced, such as 3.5.21; required only if the " +
-			"migration reports that it cannot replay etcd's log without it"},
+		Help: "Exact version of the etcd being replaced, such as 3.5.21, if no etcd member " +
+			"is running; selects the rules for authentication and for replaying etcd's log"},
+	{Name: "strict-auth", Kind: Bool, Group: Own, Default: "false",
+		Help: "Require credentials for all requests, even if the cluster was migrated from an " +
+			"etcd before 3.5.28 or 3.6.9, which serves some without them"},
+	{Name: "raise-cluster-version", Kind: Bool, Group: Own, Default: "false",
+		Help: "After a migration from etcd 3.5 or 3.6, permanently raise the cluster version to " +
+			"3.7; implies --strict-auth, and the older etcd cannot restore later snapshots"},
 	{Name: "hold-upgrade", Kind: Bool, Group: Own, Default: "false",
-		Help: "Keep the cluster's feature level from rising, so that a rollback to the previous " +
-			"release remains possible; features that need the new level stay off"},
+		Help: "Keep a rollback possible: prevent the cutover from etcd, even while this member " +
+			"is down, and keep the cluster's feature level from rising; features that need " +
+			"either stay off"},
 	{Name: "leader-priority", Kind: Uint, Group: Own, Default: "0", Common: true,
 		Help: "Preference for this member as the leader, from 0 to 1000; leadership moves to the " +
 			"healthy, caught-up member with the highest priority"},

@@ -7,6 +7,8 @@ import (
 	"os"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 )
@@ -30,6 +32,9 @@ type Config struct {
 	Store func() *store.Store
 	// CatchUp waits until this member has applied every write acknowledged before the call.
 	CatchUp func(ctx context.Context) error
+	// Unguarded, if not nil, reports whether a write requires no permission. It is called only for
+	// a write that would be denied, after CatchUp.
+	Unguarded func(req proto.Message) bool
 	// Changed, if not nil, is called when a caller may have lost a permission, before later changes
 	// of keys are reported to watches. It must not block.
 	Changed func()
@@ -53,6 +58,7 @@ type Authorizer struct {
 	commonNames bool
 	store       func() *store.Store
 	catchUp     func(ctx context.Context) error
+	unguarded   func(req proto.Message) bool
 	logger      *slog.Logger
 	denied      func(context.Context, error)
 	loggedIn    func(ctx context.Context, operation, user string, err error)
@@ -69,7 +75,7 @@ func New(c Config) (*Authorizer, error) {
 		passwords:   auth.NewPasswords(c.BcryptCost),
 		simple:      auth.NewSimpleTokens(c.TokenTTL, time.Now),
 		commonNames: c.CommonNames, store: c.Store, catchUp: c.CatchUp, logger: c.Logger,
-		denied: c.Denied, loggedIn: c.LoggedIn,
+		denied: c.Denied, loggedIn: c.LoggedIn, unguarded: c.Unguarded,
 	}
 	a.observer = &observer{authorizer: a, changed: c.Changed}
 	if opts.JWT {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // ErrAmbiguous describes a request whose outcome depends on etcd's patch release, which etcd
@@ -159,6 +160,8 @@ func (r *Resolver) encode(req *pb.InternalRaftRequest, withReads bool) ([]byte, 
 		req.LeaseGrant.TTL = max(req.LeaseGrant.TTL, r.opts.MinLeaseTTL, 1)
 	case req.Txn != nil:
 		r.reduceReads(req.Txn, withReads)
+	case req.AuthUserAdd.GetOptions().GetNoPassword():
+		req.AuthUserAdd.Password = "" // etcd logs it, and ignores it
 	case req.AuthUserAdd != nil:
 		err = hashPassword(&req.AuthUserAdd.Password, &req.AuthUserAdd.HashedPassword)
 	case req.AuthUserChangePassword != nil:
@@ -173,7 +176,7 @@ func (r *Resolver) encode(req *pb.InternalRaftRequest, withReads bool) ([]byte, 
 	// A peer that predates Extension.Replayed checks permissions, and this identity passes them.
 	req.ID, req.Header = 0, &pb.RequestHeader{Username: auth.Root, AuthRevision: math.MaxUint64}
 	command.SetExtension(req, command.Extension{Replayed: true})
-	return command.Encode(req)
+	return laxproto.Marshal(req)
 }
 
 // reduceReads keeps only the part of each read that can make a transaction fail: its revision.

@@ -89,7 +89,7 @@ func (w *Writer) InstallSnapshot(snapshot *raftpb.Snapshot, hard *raftpb.HardSta
 
 // WriteCheckpoint replaces the database with the given state, so that Purge can delete the entries
 // up to its index. That entry must be committed and in the WAL. The storage version is derived from
-// the cluster version. The call does nothing if the state is not newer than LastSnapshot.
+// the cluster version. The call does nothing if the state is older than LastSnapshot.
 //
 // Other calls are blocked only while the finished file is moved into place. A failure before that
 // point, such as a full disk, leaves the Writer usable.
@@ -97,7 +97,7 @@ func (w *Writer) WriteCheckpoint(state etcdsnap.State) error {
 	w.checkpointMu.Lock()
 	defer w.checkpointMu.Unlock()
 	index := state.ConsistentIndex
-	if index <= w.LastSnapshot().Index {
+	if index == 0 || index < w.LastSnapshot().Index {
 		return nil
 	}
 	temp := w.file(tempPrefix + "checkpoint")
@@ -105,8 +105,11 @@ func (w *Writer) WriteCheckpoint(state etcdsnap.State) error {
 		return fmt.Errorf("failed to write a checkpoint at entry %d: %w", index, err)
 	}
 	return w.update(func() error {
-		if index <= w.wal.snapshot.Index { // a snapshot was installed in the meantime
+		if index < w.wal.snapshot.Index { // a snapshot was installed in the meantime
 			return w.fs.Remove(temp)
+		}
+		if index == w.wal.snapshot.Index { // the same state, possibly in a smaller file
+			return w.replaceDatabase(temp)
 		}
 		if term, err := w.wal.term(index); err != nil || term != state.Term {
 			return fmt.Errorf("the checkpoint is at entry %d of term %d, which is not in the WAL",

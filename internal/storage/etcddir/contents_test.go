@@ -171,7 +171,7 @@ func FuzzV2(f *testing.F) {
 		file := append(numbers(uint64(crc32.Checksum(data, castagnoli))), text(2, string(data))...)
 		if s, err := decodeV2Snapshot(file); err == nil {
 			_, _ = s.membership()
-			v2Keys{}.add("", s.root)
+			V2Data{}.add("", s.root)
 		}
 	})
 }

@@ -5,15 +5,14 @@ import (
 	"fmt"
 	"path"
 	"strconv"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // Fields of InternalRaftRequest.
@@ -34,7 +33,7 @@ func isClusterRequest(data []byte) (is bool) {
 
 // DecodeRequest decodes a normal WAL entry. The v2 requests by which etcd 3.5 publishes member
 // attributes and the cluster version become their v3 equivalents. The result is nil for an empty
-// entry and for a request to the v2 key space, which CheckContents accounts for.
+// entry and for a request to the v2 key space, which V2Data accounts for.
 func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
 	if len(e.GetData()) == 0 {
 		return nil, nil
@@ -52,21 +51,10 @@ func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
 	}
 	// Unknown fields inside a request come from a newer client, and etcd ignores them too.
 	req := new(pb.InternalRaftRequest)
-	if proto.Unmarshal(e.GetData(), req) != nil || len(req.ProtoReflect().GetUnknown()) > 0 {
+	if laxproto.Unmarshal(e.GetData(), req) != nil || len(req.ProtoReflect().GetUnknown()) > 0 {
 		return nil, unknownEntry(e)
 	}
 	return req, nil
-}
-
-// WritesV2 reports whether an entry creates or changes a key, user or role of etcd's v2 API, which
-// Kvorum does not store.
-func WritesV2(e *raftpb.Entry) bool {
-	if e.GetType() != raftpb.EntryNormal {
-		return false
-	}
-	r, err := decodeV2Request(e.GetData())
-	return err == nil && r != nil && (r.method == "PUT" || r.method == "POST") &&
-		!strings.HasPrefix(r.path, "/0/")
 }
 
 func unknownEntry(e *raftpb.Entry) error {

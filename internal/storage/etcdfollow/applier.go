@@ -30,6 +30,8 @@ type applier struct {
 	// rules returns the current rules. If wait is set, it first waits for a while to learn etcd's
 	// exact version.
 	rules func(wait bool) etcdmigrate.Rules
+	// v2 is maintained by Member.execute.
+	v2 etcddir.V2Data
 
 	resolver *etcdapply.Resolver
 	options  etcdapply.Options // of resolver
@@ -79,7 +81,7 @@ func (a *applier) apply(j job) (jobResult, error) {
 
 // request adds a normal entry to the batch.
 func (a *applier) request(e *raftpb.Entry) error {
-	req, err := etcdmigrate.DecodeRequest(e)
+	req, err := etcddir.DecodeRequest(e)
 	if err != nil {
 		return err
 	}

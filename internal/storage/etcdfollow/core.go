@@ -40,7 +40,7 @@ type coreConfig struct {
 	applied group.Position
 	// electionTicks is the election timeout, and waitTicks is the timeout of a request.
 	electionTicks, waitTicks int
-	// hold prevents the cluster from starting the cutover.
+	// hold prevents the cutover of this member, and keeps the cluster from starting one.
 	hold bool
 	// firstReadID is the first of the consecutive IDs for ReadIndex requests.
 	firstReadID uint64
@@ -261,8 +261,8 @@ func (c *core) route(out *output, m *raftpb.Message) {
 	if c.hold {
 		marks |= markHold
 	}
-	if c.cutover.prepared {
-		marks |= markPrepared
+	if c.cutover.isReady(c) {
+		marks |= markReady
 	}
 	m.Vote = &marks
 	c.election.sending(c, m)

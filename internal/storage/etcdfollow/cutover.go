@@ -6,12 +6,17 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	replicacore "github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// graceTimeouts is the number of election timeouts for which a caretaker waits for an etcd voter
-// to return before it starts the cutover.
+// graceTimeouts is the number of election timeouts without a leader after which a member follows
+// any peer that has cut over.
 const graceTimeouts = 10
+
+// maxSealDoublings limits how often the time for sealing a term doubles, from half an election
+// timeout, so that a slow cluster can cut over too. The result is below the request timeout.
+const maxSealDoublings = 3
 
 // cutover decides when a member leaves etcd's protocol.
 //
@@ -20,21 +25,23 @@ const graceTimeouts = 10
 // safe at any time (invariant R42). The rules here decide only about availability, and about when
 // the rollback to etcd ends (invariant R43).
 //
-// Normally the caretaker starts the cutover. It seals its term: it stops appending, waits until it
-// has applied its whole log and the other Kvorum members have stored it, and sends them a notice
-// with the last index. Each member then knows the outcome of all its proposals, and has no
-// uncommitted entries to convert.
+// The caretaker starts the cutover once every member runs Kvorum and is ready. A member that is
+// down may be etcd or may hold the cutover, so there is no timeout for it.
 //
-// A member that misses the notice cuts over when it finds that a peer has.
+// The caretaker seals its term: it stops appending, waits until it has applied its whole log and
+// the other members have stored it, and sends them a notice with the last index. Each member then
+// knows the outcome of all its proposals, and has no uncommitted entries to convert.
+//
+// A member that misses the notice cuts over when it finds that a peer has, unless it holds.
 type cutover struct {
-	// etcdSeenAt is the last tick at which an etcd voter was running.
-	etcdSeenAt int
 	// prepared is set by the caller once it can convert the log quickly; see isNear.
 	prepared bool
+	// blocked is set by the caller while the cutover would lose data.
+	blocked bool
 	// sealing is set while the caretaker appends nothing, until the tick sealBy at the latest.
-	// retryAt is the earliest tick for the next attempt.
-	sealing         bool
-	sealBy, retryAt int
+	// retryAt is the earliest tick for the next attempt, and timeouts counts the failed ones.
+	sealing                   bool
+	sealBy, retryAt, timeouts int
 	// begun is set once the member has left Raft. It then only applies its committed entries.
 	begun bool
 	// sealed is the term whose last entry is known to be committed, or 0.
@@ -45,8 +52,16 @@ type cutover struct {
 
 // isNear reports whether the caller should prepare for the cutover.
 func (o *cutover) isNear(c *core) bool {
-	withoutEtcd := c.peers[c.leader()].kind == Kvorum && c.ticks-o.etcdSeenAt > 2*c.electionTicks
-	return !c.hold && (withoutEtcd || c.applied.Config.IsQuorum(c.kvorumVoters()...))
+	return !c.hold && c.applied.Config.IsQuorum(c.kvorumVoters()...)
+}
+
+// isReady reports whether this member agrees to the cutover, has prepared for it, and can reach all
+// other members with Kvorum's protocol.
+func (o *cutover) isReady(c *core) bool {
+	unreachable := func(id group.MemberID) bool { return id != c.id && !c.peers[id].reachesNative }
+	return !c.hold && o.prepared && !o.blocked &&
+		!slices.ContainsFunc(c.applied.Config.Voters, unreachable) &&
+		!slices.ContainsFunc(c.applied.Config.Learners, unreachable)
 }
 
 // kvorumVoters returns the voters that are running Kvorum, in either protocol.
@@ -73,15 +88,14 @@ func (o *cutover) step(c *core) {
 		o.begun = true
 		return
 	}
-	members, ok := o.participants(c)
 	switch {
-	case !ok:
+	case !o.mayStart(c):
 		o.sealing = false
 		return
 	case !o.sealing && c.ticks < o.retryAt:
 		return
 	case !o.sealing:
-		o.sealing, o.sealBy = true, c.ticks+c.fraction(2)
+		o.sealing, o.sealBy = true, c.ticks+c.fraction(2)<<min(o.timeouts, maxSealDoublings)
 	}
 	last, err := c.log.LastIndex()
 	if err != nil {
@@ -89,56 +103,45 @@ func (o *cutover) step(c *core) {
 	}
 	// Entries that Raft has not handed out yet are missing from c.log.
 	drained := !c.node.HasReady() && uint64(c.applied.Index) == last && c.applied.Term == c.term()
-	var complete []group.MemberID
-	for _, p := range c.progress() {
-		if slices.Contains(members, p.Member) && uint64(p.Match) == last {
-			complete = append(complete, p.Member)
-		}
-	}
-	late := c.ticks >= o.sealBy
-	switch {
-	case drained && (len(complete) == len(members) ||
-		late && o.graceEnded(c) && c.applied.Config.IsQuorum(complete...)):
-		o.begun, o.first, o.sealed = true, true, c.term()
-		for _, id := range slices.DeleteFunc(complete, func(id group.MemberID) bool {
-			return id == c.id
-		}) {
-			c.send(id, &raftpb.Message{
-				Type: raftpb.MsgHeartbeat.Enum(), Commit: new(last), Vote: new(markCutover),
-			})
-		}
-	case late:
-		o.sealing, o.retryAt = false, c.ticks+2*c.electionTicks
-	}
-}
-
-// participants returns the Kvorum members that are prepared and have caught up, and whether this
-// member is a caretaker that may cut over with them.
-func (o *cutover) participants(c *core) (members []group.MemberID, ok bool) {
-	if c.hold || !o.prepared || c.node.BasicStatus().LeadTransferee != raft.None {
-		return nil, false
-	}
 	all := c.progress()
-	for _, p := range all {
-		switch peer := c.peers[p.Member]; {
-		case peer.kind == Kvorum && peer.hold:
-			return nil, false
-		case p.Member == c.id, peer.kind == Kvorum && peer.prepared && p.Recent:
-			members = append(members, p.Member)
+	behind := slices.ContainsFunc(all, func(p replicacore.Progress) bool {
+		return uint64(p.Match) != last
+	})
+	switch {
+	case drained && !behind:
+		o.begun, o.first, o.sealed = true, true, c.term()
+		for _, p := range all {
+			if p.Member != c.id {
+				c.send(p.Member, &raftpb.Message{
+					Type: raftpb.MsgHeartbeat.Enum(), Commit: new(last), Vote: new(markCutover),
+				})
+			}
 		}
+	case c.ticks >= o.sealBy:
+		o.sealing, o.retryAt = false, c.ticks+2*c.electionTicks
+		o.timeouts++
 	}
-	return members, c.applied.Config.IsQuorum(members...) &&
-		(len(members) == len(all) || o.graceEnded(c))
 }
 
-func (o *cutover) graceEnded(c *core) bool {
-	return c.ticks-o.etcdSeenAt >= graceTimeouts*c.electionTicks
+// mayStart reports whether this member is the caretaker, and all members are ready and have caught
+// up.
+func (o *cutover) mayStart(c *core) bool {
+	if c.leader() != c.id || !o.isReady(c) || c.node.BasicStatus().LeadTransferee != raft.None {
+		return false
+	}
+	for _, p := range c.progress() {
+		peer := c.peers[p.Member]
+		if p.Member != c.id && (peer.kind != Kvorum || peer.hold || !peer.ready || !p.Recent) {
+			return false
+		}
+	}
+	return true
 }
 
 // receiveNotice handles the caretaker's notice. It is a heartbeat that commits the last entry of
 // its term, and is sent only to members that have acknowledged that entry.
 func (o *cutover) receiveNotice(c *core, m *raftpb.Message) {
-	if group.Term(m.GetTerm()) != c.term() {
+	if c.hold || group.Term(m.GetTerm()) != c.term() {
 		c.probed(group.MemberID(m.GetFrom()), Native, false)
 		return
 	}
@@ -152,10 +155,13 @@ func (o *cutover) mustFollow(c *core) bool {
 	for _, p := range c.peers {
 		found = found || p.kind == Native
 	}
-	if !found {
+	if !found || c.hold {
 		return false
 	}
 	kvorum := c.kvorumVoters()
+	if slices.ContainsFunc(kvorum, func(id group.MemberID) bool { return c.peers[id].hold }) {
+		kvorum = nil // stay with that member for as long as this side can have a quorum
+	}
 	remaining := slices.DeleteFunc(slices.Clone(c.applied.Config.Voters),
 		func(id group.MemberID) bool { return c.peers[id].kind == Native })
 	// The last condition covers a member whose configuration is outdated.

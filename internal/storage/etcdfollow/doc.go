@@ -13,7 +13,7 @@
 //	runApplier      applies entries and installs snapshots in the store
 //	runCheckpoints  rewrites etcd's database from the store, and deletes old WAL files
 //	prepare         creates the files for the cutover in advance
-//	probe           one per peer at a time: finds out what software the peer runs
+//	probe           one per peer at a time: finds out what the peer runs, and tests gRPC
 //	sendSnapshot    one at a time, on a caretaker
 //
 // run starts the other goroutines and waits for them. The design is described in

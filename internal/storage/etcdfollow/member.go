@@ -42,8 +42,13 @@ type Config struct {
 	// is the timeout of a request.
 	TickInterval             time.Duration
 	ElectionTicks, WaitTicks int
-	// Hold prevents the cutover, unless another member has already cut over.
+	// Hold prevents the cutover.
 	Hold bool
+	// Native tests Kvorum's protocol. The member closes it when it leaves etcd's protocol. If it is
+	// nil, the test is skipped.
+	Native NativeProbe
+	// QuotaBytes is the space quota that etcd would enforce after a rollback, or 0 for none.
+	QuotaBytes int64
 	// CheckpointBytes is the growth of the WAL after which etcd's database is rewritten. 0 selects
 	// the size of the data, but at least DefaultCheckpointBytes.
 	CheckpointBytes int64
@@ -52,6 +57,12 @@ type Config struct {
 	Client          *etcdpeer.Client
 	PeerURLs        []string
 	MaxRequestBytes int
+}
+
+// NativeProbe is implemented by etcdpeer.NativeProbe.
+type NativeProbe interface {
+	Check(ctx context.Context, peerURL string, member uint64) error
+	Close()
 }
 
 // Member is a running member of an etcd cluster. Its methods are safe for concurrent use.
@@ -77,6 +88,9 @@ type Member struct {
 	leaving atomic.Bool // the cutover has begun
 	status  atomic.Pointer[statusChange]
 	contact atomic.Int64 // last contact with a leader, in Unix nanoseconds
+
+	// hasV2Data is set while the applied entries have left data in etcd's v2 store.
+	hasV2Data atomic.Bool
 
 	// applying is held during a job, so that the store can be read at one position.
 	applying sync.Mutex
@@ -112,7 +126,7 @@ func Open(cfg Config) (*Member, error) {
 	}
 	m.requests.init(cfg.ID)
 	m.probes.init(id.Etcd.Version)
-	m.checkpoints.due = make(chan struct{}, 1)
+	m.checkpoints.due, m.checkpoints.requests = make(chan struct{}, 1), make(chan chan<- error)
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
 	if m.wal, err = etcddir.OpenWriter(cfg.Target.WriterOptions()); err != nil {
 		return nil, err
@@ -121,6 +135,12 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(err, m.wal.Close())
 	}
+	v2, err := m.readV2Data()
+	if err != nil {
+		return nil, errors.Join(err, m.wal.Close())
+	}
+	c.cutover.blocked = v2.Check() != nil
+	m.hasV2Data.Store(c.cutover.blocked)
 	m.status.Store(&statusChange{c.status(), make(chan struct{})})
 	m.transport = etcdpeer.New(etcdpeer.Config{
 		Self: uint64(cfg.ID), Cluster: cfg.Cluster, PeerURLs: cfg.PeerURLs, Client: cfg.Client,
@@ -130,7 +150,7 @@ func Open(cfg Config) (*Member, error) {
 	cfg.Target.Logger.Info("following the etcd cluster; until the cutover, etcd can be started on "+
 		"this data directory again", "member-id", cfg.ID.String(), "term", uint64(c.term()),
 		"applied-index", uint64(c.applied.Index), "hold", cfg.Hold)
-	go m.run(c)
+	go m.run(c, v2)
 	return m, nil
 }
 
@@ -157,7 +177,7 @@ func (m *Member) Transport() *etcdpeer.Transport { return m.transport }
 func (m *Member) Marker() etcdpeer.Marker {
 	return etcdpeer.Marker{
 		Cluster: m.cfg.Cluster, Member: uint64(m.cfg.ID), CutOver: m.leaving.Load(),
-		Hold: m.cfg.Hold,
+		Hold: m.cfg.Hold, Etcd: m.EtcdVersion(),
 	}
 }
 

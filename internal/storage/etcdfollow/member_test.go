@@ -8,14 +8,17 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -121,14 +124,136 @@ func TestMembershipChanges(t *testing.T) {
 	change(changeOf(learner, 4, joiner.url), store.ErrMemberRemoved)
 }
 
-func TestUnsupportedEntryStopsTheMember(t *testing.T) {
-	text := func(b []byte, field protowire.Number, value string) []byte {
-		return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), value)
+func text(b []byte, field protowire.Number, value string) []byte {
+	return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), value)
+}
+
+func (m *testMember) submitRaw(data []byte) {
+	m.t.Helper()
+	m.do(put("before", 1))
+	_, err := m.submit(1, raftpb.EntryNormal, data, 0)
+	must(m.t, err)
+	m.do(put("after", 1))
+}
+
+// singleMember starts the only member of a cluster, which holds the cutover.
+func singleMember(t *testing.T, configure func(*Config), requests ...[]byte) *testMember {
+	m := newTestMember(t, 1)
+	m.fs, m.configure = etcdDirectory(t, 1, []string{m.url}, requests...), configure
+	held := targetOn(m.fs)
+	held.Hold = true
+	if following, err := held.PrepareFollower(nil); err != nil || !following {
+		t.Fatalf("a single member that holds the cutover does not follow: %v", err)
 	}
-	for name, data := range map[string][]byte{
-		"v2 key space": text(text(text(nil, 2, "PUT"), 3, "/1/key"), 4, "value"),
-		"unknown type": text(nil, 1999, "x"),
+	m.start()
+	return m
+}
+
+func TestHoldOfASingleMember(t *testing.T) {
+	m := singleMember(t, nil)
+	must(t, m.do(put("k", 1)).Err)
+	m.stop()
+	force := targetOn(m.fs)
+	force.Hold = true
+	if err := force.Prepare(); !errors.Is(err, etcdmigrate.ErrHeld) || !etcddir.Exists(m.fs, "d") {
+		t.Fatalf("a forced cutover ended with %v", err)
+	}
+	m.configure = func(c *Config) { c.Hold = false }
+	m.start()
+	if <-m.Done(); !errors.Is(m.Err(), ErrCutOver) || m.cfg.Store.Revision() != 2 {
+		t.Errorf("without the hold: %v at revision %d", m.Err(), m.cfg.Store.Revision())
+	}
+}
+
+// TestV2DataBlocksOnlyTheCutover also checks that no checkpoint drops the data from etcd's files.
+func TestV2DataBlocksOnlyTheCutover(t *testing.T) {
+	m := singleMember(t, nil, encode(&pb.InternalRaftRequest{
+		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.0"},
+	}))
+	m.submitRaw(text(text(text(nil, 2, "PUT"), 3, "/1/key"), 4, "value"))
+	m.configure = func(c *Config) { c.Hold = false }
+	for _, rebuild := range []uint64{0, 1} {
+		m.stop()
+		changeIdentity(t, m.fs, func(id *datadir.Identity) { id.Etcd.Database += rebuild })
+		m.start()
+		must(t, m.do(put("k", 1)).Err)
+		eventually(t, "the preparation of the cutover", func() (prepared bool) {
+			must(t, m.call(t.Context(), func(c *core) { prepared = c.cutover.prepared }))
+			return prepared
+		})
+		must(t, m.do(put("k", 1)).Err)
+		if err := m.Defragment(t.Context()); !errors.Is(err, errV2Data) || len(m.Blockers()) != 1 {
+			t.Fatalf("got %v and the blockers %q", err, m.Blockers())
+		}
+	}
+	_, err := m.submit(1, raftpb.EntryNormal, text(text(nil, 2, "DELETE"), 3, "/1/key"), 0)
+	must(t, err)
+	if <-m.Done(); !errors.Is(m.Err(), ErrCutOver) {
+		t.Errorf("after the key was deleted: %v", m.Err())
+	}
+}
+
+// TestNamesThatAreNotUTF8 follows such names through the store, a checkpoint and a rebuild.
+func TestNamesThatAreNotUTF8(t *testing.T) {
+	const name = "jos\xe9"
+	m := singleMember(t, nil)
+	for _, req := range []*pb.InternalRaftRequest{
+		{AuthUserGet: &pb.AuthUserGetRequest{Name: name}},
+		{AuthUserAdd: &pb.AuthUserAddRequest{
+			Name: name, Password: strings.Repeat("x", 100),
+			Options: &authpb.UserAddOptions{NoPassword: true},
+		}},
+		{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: name}},
+		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: name, Role: name}},
 	} {
+		data, err := laxproto.Marshal(req)
+		must(t, err)
+		m.submitRaw(data)
+	}
+	must(t, m.Defragment(t.Context()))
+	for _, rebuild := range []uint64{0, 1} {
+		m.stop()
+		changeIdentity(t, m.fs, func(id *datadir.Identity) { id.Etcd.Database += rebuild })
+		m.start()
+		if roles, err := m.cfg.Store.Auth().RolesOf(name); !slices.Equal(roles, []string{name}) {
+			t.Fatalf("got the roles %q, %v", roles, err)
+		}
+	}
+}
+
+// TestMaintenanceShrinksEtcdsDatabase checks the file that counts toward etcd's quota after a
+// rollback.
+func TestMaintenanceShrinksEtcdsDatabase(t *testing.T) {
+	const valueBytes = 256 << 10
+	for name, c := range map[string]struct {
+		quotaBytes int64
+		finish     func(*testMember)
+	}{
+		"defragmentation":           {0, func(m *testMember) { must(t, m.Defragment(t.Context())) }},
+		"compaction near the quota": {valueBytes, func(*testMember) {}},
+		"disarmed alarm": {0, func(m *testMember) {
+			m.do(alarm(pb.AlarmRequest_DEACTIVATE, pb.AlarmType_NOSPACE))
+		}},
+	} {
+		m := singleMember(t, func(cfg *Config) { cfg.QuotaBytes = c.quotaBytes })
+		isLarge := func() bool {
+			info, err := m.fs.Stat(datadir.DatabasePath(m.fs, "d"))
+			must(t, err)
+			return info.Size() > valueBytes
+		}
+		m.do(put("k", valueBytes))
+		if must(t, m.Defragment(t.Context()), m.Defragment(t.Context())); !isLarge() {
+			t.Fatalf("%s: the database lacks the value", name)
+		}
+		m.do(put("k", 1))
+		must(t, m.do(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: 3}}).Err)
+		c.finish(m)
+		eventually(t, "a smaller database after a "+name, func() bool { return !isLarge() })
+	}
+}
+
+func TestUnsupportedEntryStopsTheMember(t *testing.T) {
+	for name, data := range map[string][]byte{"unknown type": text(nil, 1999, "x")} {
 		all := newCluster(t)
 		startAll(all...)
 		all[0].do(put("k", 1))
@@ -207,7 +332,7 @@ func TestRequestLimits(t *testing.T) {
 
 // TestCutoverUnderLoad checks that every write is either applied or reported as not applied.
 func TestCutoverUnderLoad(t *testing.T) {
-	all := newStableCluster(t) // so that the grace period cannot end before member 3 has started
+	all := newStableCluster(t)
 	all[0].configure = func(c *Config) { c.Hold = false }
 	all[1].configure = all[0].configure
 	startAll(all...)

@@ -24,8 +24,8 @@ const (
 	markKvorum uint64 = 1 << iota
 	// markHold means that the sender holds back the cutover.
 	markHold
-	// markPrepared means that the sender has prepared for the cutover.
-	markPrepared
+	// markReady means that the sender is ready for the cutover; see cutover.isReady.
+	markReady
 	// markCutover turns a heartbeat into the cutover notice; see cutover.
 	markCutover
 )
@@ -34,8 +34,10 @@ func isMarked(marks, mark uint64) bool { return marks&markKvorum != 0 && marks&m
 
 // peer is the latest information about another member.
 type peer struct {
-	kind           Kind
-	hold, prepared bool
+	kind        Kind
+	hold, ready bool
+	// reachesNative is set if the last test of Kvorum's protocol reached the peer.
+	reachesNative bool
 	// seenAt is the tick of the last message or successful probe. Both it and messageAt are valid
 	// only if the corresponding flag is set. A closed connection clears the flags.
 	seenAt, messageAt int
@@ -53,7 +55,7 @@ func (t peerTable) heard(c *core, id group.MemberID, marks uint64) {
 	}
 	c.probed(id, kind, isMarked(marks, markHold))
 	if p, ok := t[id]; ok {
-		p.messageAt, p.talking, p.prepared = c.ticks, true, isMarked(marks, markPrepared)
+		p.messageAt, p.talking, p.ready = c.ticks, true, isMarked(marks, markReady)
 		t[id] = p
 	}
 }
@@ -68,11 +70,18 @@ func (c *core) probed(id group.MemberID, kind Kind, hold bool) {
 			}
 		}
 	}
-	p.talking = p.talking && p.kind == kind
+	if p.kind != kind {
+		p.talking, p.reachesNative = false, false
+	}
 	p.kind, p.hold, p.seenAt, p.up = kind, hold, c.ticks, true
 	c.peers[id] = p
-	if kind == Etcd && c.applied.Config.IsVoter(id) {
-		c.cutover.etcdSeenAt = c.ticks
+}
+
+// testedNative records whether a test of Kvorum's protocol reached a peer.
+func (c *core) testedNative(id group.MemberID, reached bool) {
+	if p, ok := c.peers[id]; ok {
+		p.reachesNative = reached
+		c.peers[id] = p
 	}
 }
 

@@ -3,6 +3,7 @@ package etcdfollow
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
+	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -17,6 +20,10 @@ import (
 // versionWaitTimeouts is the number of election timeouts for which an entry waits for etcd's exact
 // version, if its result depends on it.
 const versionWaitTimeouts = 10
+
+// nativeTestTimeouts is the number of election timeouts that a test of Kvorum's protocol may take,
+// and after which a successful one is repeated.
+const nativeTestTimeouts = 5
 
 // Peer describes another member as of the last probe.
 type Peer struct {
@@ -26,8 +33,12 @@ type Peer struct {
 	Reachable bool
 	// Hold is set if the peer prevents the cutover.
 	Hold bool
-	// Version is the exact version of an etcd member, and otherwise empty.
+	// Version is the exact version of an etcd member, or the one that a Kvorum member has seen.
 	Version string
+	// NativeErr is the reason why a Kvorum member is not reachable with Kvorum's protocol.
+	// testedAt is the time of that test.
+	NativeErr error
+	testedAt  time.Time
 }
 
 // probes holds what the peers have reported at /version.
@@ -97,9 +108,9 @@ func (m *Member) probeAll() {
 	m.probes.mu.Lock()
 	defer m.probes.mu.Unlock()
 	for id, p := range m.probes.peers {
-		if urls := p.urls; !p.probing {
+		if urls, before := p.urls, p.Peer; !p.probing {
 			p.probing = true
-			m.running.Go(func() { m.recordProbe(p, m.probe(id, urls)) })
+			m.running.Go(func() { m.recordProbe(p, m.testNative(m.probe(id, urls), before, urls)) })
 		}
 	}
 }
@@ -118,21 +129,56 @@ func (m *Member) probe(id group.MemberID, urls []string) Peer {
 		case marker.CutOver:
 			return Peer{ID: id, Kind: Native, Reachable: true}
 		default:
-			return Peer{ID: id, Kind: Kvorum, Reachable: true, Hold: marker.Hold}
+			return Peer{
+				ID: id, Kind: Kvorum, Reachable: true, Hold: marker.Hold, Version: marker.Etcd,
+			}
 		}
 	}
 	return Peer{ID: id}
 }
 
+// testNative adds to the result of a probe whether Kvorum's protocol reaches the peer.
+func (m *Member) testNative(found, before Peer, urls []string) Peer {
+	if found.Kind != Kvorum || m.cfg.Native == nil {
+		return found
+	}
+	if before.Kind == Kvorum && before.NativeErr == nil &&
+		time.Since(before.testedAt) < nativeTestTimeouts*m.electionTimeout() {
+		found.testedAt = before.testedAt
+		return found
+	}
+	for _, url := range urls {
+		ctx, cancel := context.WithTimeout(m.ctx, nativeTestTimeouts*m.electionTimeout())
+		found.NativeErr = m.cfg.Native.Check(ctx, url, uint64(found.ID))
+		if cancel(); found.NativeErr == nil {
+			break
+		}
+	}
+	found.testedAt = time.Now()
+	return found
+}
+
 func (m *Member) recordProbe(p *probedPeer, found Peer) {
+	if found.Kind == Etcd && etcdapply.PredatesFollowing(found.Version) {
+		m.cancel(fmt.Errorf("%w: member %s runs %w", etcddir.ErrUnsupported, found.ID,
+			etcdapply.CheckRelease(found.Version)))
+		return
+	}
+	// The version must be recorded before the cutover, which this event may allow.
 	if found.Reachable {
-		_ = m.post(m.ctx, func(c *core) { c.probed(found.ID, found.Kind, found.Hold) })
+		defer func() {
+			_ = m.post(m.ctx, func(c *core) {
+				c.probed(found.ID, found.Kind, found.Hold)
+				c.testedNative(found.ID, found.Kind == Kvorum && found.NativeErr == nil)
+			})
+		}()
 	}
 	// If the etcd members differ, the leader's version decides.
 	_, err := store.ParseVersion(found.Version) // a pre-release does not identify the rules
+	leads := found.Kind == Etcd && m.Leadership().Leader == found.ID
 	m.probes.mu.Lock()
 	learned := err == nil && found.Version != m.probes.version &&
-		(m.probes.version == "" || m.Leadership().Leader == found.ID)
+		(m.probes.version == "" || leads)
 	if learned {
 		m.probes.setVersionLocked(found.Version)
 	}
@@ -166,8 +212,14 @@ func (m *Member) rules(wait bool) etcdmigrate.Rules {
 		case <-m.ctx.Done():
 		}
 	}
+	rules.Version = m.EtcdVersion()
+	return rules
+}
+
+// EtcdVersion returns the release that the cluster's etcd members run or ran, or "" if it is
+// unknown. A version in the configuration takes precedence.
+func (m *Member) EtcdVersion() string {
 	m.probes.mu.Lock()
 	defer m.probes.mu.Unlock()
-	rules.Version = m.probes.version
-	return rules
+	return cmp.Or(m.cfg.Target.Rules.Version, m.probes.version)
 }

@@ -32,14 +32,17 @@ type loop struct {
 }
 
 // run drives the core until the member stops, and then releases everything.
-func (m *Member) run(c *core) {
+func (m *Member) run(c *core, v2 etcddir.V2Data) {
 	l := &loop{Member: m, core: c, apply: make(chan queuedJob), results: make(chan jobResult)}
-	m.running.Go(func() { m.runApplier(l.apply, l.results) })
+	m.running.Go(func() { m.runApplier(v2, l.apply, l.results) })
 	next, applied := m.wal.LastSnapshot().Index+1, uint64(c.applied.Index)
 	m.running.Go(func() { m.runCheckpoints(next, applied) })
 	err := l.serve()
 	m.cancel(err)
 	m.leaving.Store(errors.Is(err, ErrCutOver))
+	if m.cfg.Native != nil { // so that a peer that cuts over first waits for this member
+		m.cfg.Native.Close()
+	}
 	stopped := c.status()
 	stopped.Leader, stopped.Role, stopped.FailingOver = 0, replicacore.Follower, m.leaving.Load()
 	m.publish(stopped)
@@ -162,6 +165,7 @@ func (l *loop) drain() error {
 }
 
 func (l *loop) jobDone(r jobResult) error {
+	l.core.cutover.blocked = l.hasV2Data.Load()
 	if len(r.changes) == 0 && r.job.snapshot == 0 {
 		return l.core.jobDone(r)
 	}
@@ -207,8 +211,8 @@ func (m *Member) isReady() bool {
 }
 
 // runApplier executes jobs until the member stops.
-func (m *Member) runApplier(jobs <-chan queuedJob, results chan<- jobResult) {
-	a := &applier{store: m.cfg.Store, self: m.cfg.ID, rules: m.rules}
+func (m *Member) runApplier(v2 etcddir.V2Data, jobs <-chan queuedJob, results chan<- jobResult) {
+	a := &applier{store: m.cfg.Store, self: m.cfg.ID, rules: m.rules, v2: v2}
 	for {
 		var j queuedJob
 		select {
@@ -230,14 +234,22 @@ func (m *Member) runApplier(jobs <-chan queuedJob, results chan<- jobResult) {
 	}
 }
 
-func (m *Member) execute(a *applier, j queuedJob) (jobResult, error) {
+func (m *Member) execute(a *applier, j queuedJob) (r jobResult, err error) {
 	m.applying.Lock()
 	defer m.applying.Unlock()
 	if j.from != nil {
 		a.resolver = nil // it has cached the alarms
-		if err := m.loadSnapshot(j.from); err != nil {
-			return jobResult{}, err
+		a.v2, err = j.from.V2Data(j.from.Index)
+		if err := errors.Join(err, m.loadSnapshot(j.from)); err != nil {
+			return r, err
 		}
+	}
+	changesV2 := j.from != nil
+	for _, e := range j.entries {
+		changesV2 = a.v2.Apply(e) || changesV2
+	}
+	if changesV2 {
+		m.hasV2Data.Store(a.v2.Check() != nil)
 	}
 	return a.apply(j.job)
 }

@@ -147,7 +147,7 @@ var (
 )
 
 // TestR41LeaderLoss checks that writes through Kvorum members survive the loss of an etcd leader,
-// and that the cluster cuts over only if it has lost its last etcd voter.
+// and that the cluster does not cut over.
 func TestR41LeaderLoss(t *testing.T) {
 	for _, powerCut := range []bool{false, true} {
 		t.Run(fmt.Sprint("power cut ", powerCut), func(t *testing.T) {
@@ -156,9 +156,7 @@ func TestR41LeaderLoss(t *testing.T) {
 				w.run((graceTimeouts + 3) * timeoutMillis)
 				w.checkNoUnknown()
 				switch last := w.count(Etcd) == 1; {
-				case last && w.count(Kvorum) > 0:
-					w.failf("%d members have not cut over", w.count(Kvorum))
-				case !last && (w.count(Native) > 0 || w.leader().kind != Etcd):
+				case w.count(Native) > 0 || !last && w.leader().kind != Etcd:
 					w.failf("etcd does not lead, or %d members have cut over", w.count(Native))
 				case last && !powerCut && w.pause > timeoutMillis*3/4:
 					w.failf("paused for %d ms despite the closed connection", w.pause)
@@ -193,21 +191,20 @@ func TestR41WriteInFlightAtTheCutover(t *testing.T) {
 	})
 }
 
-// TestR43BriefLossOfTheLastEtcd checks that the last etcd member can restart or be partitioned, and
-// that all members can then be rolled back.
-func TestR43BriefLossOfTheLastEtcd(t *testing.T) {
+// TestR43LossOfTheLastEtcd checks that the last etcd member can be down or partitioned for long,
+// and that all members can then be rolled back.
+func TestR43LossOfTheLastEtcd(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		n := w.leader()
 		if w.seed%2 == 0 {
 			w.shutDown(n)
 		}
 		n.side = 1
-		w.run((graceTimeouts - 2) * timeoutMillis)
+		w.run(2 * graceTimeouts * timeoutMillis)
 		if w.heal(); !n.up {
 			w.start(n, Etcd)
 		}
 		w.awaitEtcdLeader()
-		w.run(graceTimeouts * timeoutMillis)
 		w.checkNoUnknown()
 		pause := w.pause
 		for _, n := range w.nodes {
@@ -265,6 +262,46 @@ func TestR43HoldByOneMember(t *testing.T) {
 			w.failf("%d members have cut over", w.count(Native))
 		}
 		w.replace(held, Kvorum)
+		w.await("the cutover", 3*timeoutMillis, w.allNative)
+	})
+}
+
+// TestR43HoldOfAMemberThatIsDown checks that a member holds the cutover although no other member
+// has seen its flag, and that it does not follow a peer that has cut over.
+func TestR43HoldOfAMemberThatIsDown(t *testing.T) {
+	mixes(t, lastEtcd, func(w *world) {
+		held := w.nodes[len(w.nodes)-1]
+		w.stop(held, false)
+		w.replace(w.leader(), Kvorum)
+		w.run((graceTimeouts + 3) * timeoutMillis)
+		w.start(held, Kvorum)
+		held.core.hold = true
+		w.run(3 * timeoutMillis)
+		if w.count(Native) > 0 {
+			w.failf("%d members have cut over", w.count(Native))
+		}
+		pause := w.pause
+		for _, n := range w.nodes[:len(w.nodes)-1] {
+			w.stop(n, false)
+			w.start(n, Native)
+		}
+		w.run((graceTimeouts + 3) * timeoutMillis) // cutOver fails the test if held follows
+		w.pause = pause
+	})
+}
+
+// TestR43NativeProtocolIsTested checks that the cutover waits until Kvorum's protocol reaches every
+// member.
+func TestR43NativeProtocolIsTested(t *testing.T) {
+	mixes(t, lastEtcd, func(w *world) {
+		n := w.nodes[w.rng.IntN(len(w.nodes))]
+		n.proxied = true
+		w.replace(w.leader(), Kvorum)
+		w.run(5 * timeoutMillis)
+		if w.count(Native) > 0 {
+			w.failf("%d members have cut over", w.count(Native))
+		}
+		n.proxied = false
 		w.await("the cutover", 3*timeoutMillis, w.allNative)
 	})
 }

@@ -1,12 +1,15 @@
 package etcdfollow
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -27,6 +30,9 @@ const (
 	recordBytes = 80
 	// overdueBytes exceeds every checkpoint interval.
 	overdueBytes = 1 << 42
+	// maxMaintenanceBytes is the size above which an entry is not checked for a compaction or an
+	// alarm. It allows for a long user name.
+	maxMaintenanceBytes = 512
 	// catchUpEntries is the number of entries that are kept before a checkpoint, as in etcd.
 	catchUpEntries = 5000
 )
@@ -36,6 +42,8 @@ type checkpoints struct {
 	// walBytes is the size of the applied entries since the last checkpoint or snapshot.
 	walBytes atomic.Int64
 	due      chan struct{}
+	// requests carries a channel for the result of a checkpoint that is required at once.
+	requests chan chan<- error
 }
 
 // noteApplied counts applied entries, and requests a checkpoint if one is due. A checkpoint writes
@@ -44,12 +52,59 @@ func (m *Member) noteApplied(entries []*raftpb.Entry) {
 	var size int64
 	for _, e := range entries {
 		size += int64(len(e.GetData())) + recordBytes
-		if m.addsSelf(e) { // --force-new-cluster requires a database that lists this member
-			size += overdueBytes
-		}
+	}
+	// --force-new-cluster requires a database that lists this member.
+	if slices.ContainsFunc(entries, m.addsSelf) || m.freesNeededSpace(entries, size) {
+		size += overdueBytes
 	}
 	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() {
 		signal(m.checkpoints.due)
+	}
+}
+
+// freesNeededSpace reports whether the entries, of the given size, include maintenance without
+// which etcd could exceed its quota after a rollback. etcd counts the size of its database file,
+// which replaying the WAL can only increase.
+func (m *Member) freesNeededSpace(entries []*raftpb.Entry, sizeBytes int64) bool {
+	for _, e := range entries {
+		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) > maxMaintenanceBytes {
+			continue
+		}
+		req, _ := etcddir.DecodeRequest(e) // the applier reports the error
+		if a := req.GetAlarm(); a.GetAction() == pb.AlarmRequest_DEACTIVATE &&
+			a.GetAlarm() == pb.AlarmType_NOSPACE {
+			return true
+		}
+		if req.GetCompaction() == nil || m.cfg.QuotaBytes <= 0 {
+			continue
+		}
+		fs := m.cfg.Target.FS
+		file, err := fs.Stat(datadir.DatabasePath(fs, m.cfg.Target.DataDir))
+		growth := 2 * (m.checkpoints.walBytes.Load() + sizeBytes) // pages can be half empty
+		if err != nil || file.Size()+growth >= m.cfg.QuotaBytes/4*3 {
+			return true
+		}
+	}
+	return false
+}
+
+// Defragment rewrites etcd's database, so that it holds no compacted revisions and no free pages.
+// It returns ErrCutOver if the member no longer has that database.
+func (m *Member) Defragment(ctx context.Context) error {
+	result := make(chan error, 1)
+	for requests := m.checkpoints.requests; ; {
+		select {
+		case requests <- result:
+			requests = nil
+		case err := <-result:
+			if err == nil || m.ctx.Err() == nil {
+				return err
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-m.done:
+			return m.stopCause()
+		}
 	}
 }
 
@@ -83,17 +138,23 @@ func (m *Member) runCheckpoints(next, applied uint64) {
 		next += uint64(len(entries))
 	}
 	for {
+		var result chan<- error
 		select {
 		case <-m.checkpoints.due:
+		case result = <-m.checkpoints.requests:
 		case <-m.ctx.Done():
 			return
 		}
 		limit := m.checkpointBytes()
-		if m.checkpoints.walBytes.Load() < limit {
+		if result == nil && m.checkpoints.walBytes.Load() < limit {
 			continue
 		}
 		m.checkpoints.walBytes.Store(0)
-		if err := m.checkpoint(); err != nil && m.ctx.Err() == nil {
+		err := m.checkpoint()
+		if result != nil {
+			result <- err
+		}
+		if err != nil && m.ctx.Err() == nil {
 			m.checkpoints.walBytes.Store(limit - limit/8)
 			m.cfg.Target.Logger.Error("failed to update etcd's database; its WAL keeps growing "+
 				"until a retry succeeds", "error", err)
@@ -104,6 +165,9 @@ func (m *Member) runCheckpoints(next, applied uint64) {
 // checkpoint replaces etcd's database with the state of the store, and deletes old WAL files.
 func (m *Member) checkpoint() error {
 	began := time.Now()
+	if err := m.cfg.Store.AwaitPruning(m.ctx); err != nil { // to omit compacted revisions
+		return err
+	}
 	return m.withState(func(state etcdsnap.State) error {
 		// A store that is behind the remaining WAL after a crash would have to be rebuilt.
 		if err := m.Flush(m.ctx); err != nil {
@@ -127,6 +191,10 @@ func (m *Member) checkpoint() error {
 func (m *Member) withState(use func(etcdsnap.State) error) error {
 	s := m.cfg.Store
 	m.applying.Lock()
+	if m.hasV2Data.Load() {
+		m.applying.Unlock()
+		return errV2Data
+	}
 	view, err := s.Export()
 	version, decided := s.ClusterVersion()
 	removed, downgrade := s.MemberTable().RemovedIDs(), s.Downgrade()
@@ -243,7 +311,7 @@ func (m *Member) installSnapshot(out *output) (*etcddir.Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := from.CheckContents(); err != nil {
+	if err := from.CheckV3Contents(); err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot from the leader: %w", err), from.Close())
 	}
 	return from, nil

@@ -89,6 +89,8 @@ type node struct {
 	up   bool
 	boot int // increases whenever the process or its protocol changes
 	side int // of a partition
+	// proxied is set if the test of Kvorum's protocol does not reach the member.
+	proxied bool
 	// live includes unsynced writes, and durable does not.
 	live, durable disk
 	applied       group.Index
@@ -334,7 +336,10 @@ func (w *world) probe(n *node) {
 	for _, peer := range w.nodes {
 		if kind := peer.kind; peer != n && peer.up && peer.side == n.side {
 			hold := kind == Kvorum && peer.core.hold
-			w.after(n, w.delay(), func() { n.core.probed(peer.id, kind, hold) })
+			w.after(n, w.delay(), func() {
+				n.core.probed(peer.id, kind, hold)
+				n.core.testedNative(peer.id, kind == Kvorum && !peer.proxied)
+			})
 		}
 	}
 }
@@ -485,7 +490,7 @@ func (w *world) driveCore(n *node) {
 func (w *world) cutOver(n *node) {
 	c := n.core
 	switch {
-	case w.hold:
+	case c.hold:
 		w.failf("member %d cut over despite the hold", n.id)
 	case c.cutover.first:
 		w.counts["cutover by the caretaker"]++

@@ -147,14 +147,6 @@ func (p Target) convertTail(s *store.Store, tail []*raftpb.Entry) (err error) {
 	if len(tail) == 0 {
 		return nil
 	}
-	for _, e := range tail {
-		if e.GetType() != raftpb.EntryNormal {
-			continue
-		}
-		if _, err := DecodeRequest(e); err != nil {
-			return err
-		}
-	}
 	rules := p.Rules.ForFollower(s)
 	c := converter{members: Membership(s), maxLearners: p.Rules.LearnerLimit(rules.ClusterVersion)}
 	if c.state, err = s.DryRun(); err != nil {

@@ -37,6 +37,12 @@ type Target struct {
 	// CheckMembers, if not nil, is called with the members in etcd's database before a migration
 	// in place. If it fails, the member can still follow an etcd leader at its next start.
 	CheckMembers func(self group.MemberID, members []store.Member) error
+	// CheckCluster, if not nil, is called before a member with peers first follows etcd. If it
+	// fails, nothing has been written.
+	CheckCluster func(*etcddir.Directory) error
+	// Hold prevents a migration in place, after which etcd could not start. Even a single member
+	// then follows.
+	Hold bool
 
 	follow bool // set by PrepareFollower
 }
@@ -148,6 +154,10 @@ func (p Target) migrate() (err error) {
 	if err := from.CheckContents(); err != nil { // before anything is written
 		return fmt.Errorf("data directory %s: %w", p.DataDir, err)
 	}
+	follow, err := p.shouldFollow(from)
+	if err != nil {
+		return fmt.Errorf("data directory %s: %w", p.DataDir, err)
+	}
 	id, err := datadir.ReadIdentity(p.FS, p.DataDir)
 	isNew := errors.Is(err, datadir.ErrForeign)
 	if isNew {
@@ -174,7 +184,7 @@ func (p Target) migrate() (err error) {
 	if err := dir.PrepareLog(p.LogDir); err != nil {
 		return err
 	}
-	if p.follow && hasPeers(from) {
+	if follow {
 		return p.followInto(dir, from)
 	}
 	p.Rules.Version = cmp.Or(p.Rules.Version, id.Etcd.Version)

@@ -6,11 +6,9 @@ import (
 	"os"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdapply"
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -23,7 +21,8 @@ type Join struct {
 // PrepareFollower is like Prepare, for a rolling migration. It reports whether the member is to
 // follow an etcd cluster; see package etcdfollow. In that case, etcd's files remain the member's
 // data, and PrepareFollower creates Kvorum's database from them unless it is up to date. join, if
-// not nil, initializes a directory that has no data. A single etcd member is migrated in place.
+// not nil, initializes a directory that has no data. A single etcd member is migrated in place,
+// unless Hold is set.
 func (p Target) PrepareFollower(join *Join) (following bool, err error) {
 	p.follow = true
 	p.AsEtcd = p.AsEtcd || join != nil
@@ -39,6 +38,33 @@ func (p Target) PrepareFollower(join *Join) (following bool, err error) {
 	id, err := datadir.ReadIdentity(p.FS, p.DataDir)
 	return err == nil && id.Etcd.Following, nil
 }
+
+// ErrHeld is returned, wrapped, if a member can start only by cutting over, but Target.Hold is set.
+var ErrHeld = errors.New("--hold-upgrade prevents the cutover from etcd")
+
+var errHeldForce = fmt.Errorf("%w, which --force-new-cluster requires: remove one of the flags, "+
+	"or run etcd with --force-new-cluster first", ErrHeld)
+
+// shouldFollow decides whether a member starts in etcd's protocol or is migrated in place.
+func (p Target) shouldFollow(from *etcddir.Directory) (bool, error) {
+	switch {
+	case p.Hold && !p.follow:
+		return false, errHeldForce
+	case p.Hold && etcdapply.PredatesFollowing(from.Version):
+		return false, fmt.Errorf("%w, and Kvorum serves the data of etcd %s only after the "+
+			"cutover: upgrade etcd to 3.5 first, or remove the flag", ErrHeld, from.Version)
+	case !p.follow || !hasPeers(from):
+		return p.Hold, nil
+	case p.CheckCluster != nil:
+		return true, p.CheckCluster(from)
+	}
+	return true, nil
+}
+
+// FollowerDiskBytes returns the free disk space that a member needs to follow etcd. It keeps
+// Kvorum's database, which is up to 1.3 times as large as etcd's, temporarily a second copy of
+// etcd's while it writes a checkpoint, and two segments of the WAL.
+func FollowerDiskBytes(databaseBytes int64) int64 { return databaseBytes*23/10 + 128<<20 }
 
 // hasPeers reports whether the cluster has, or may be about to get, a second member.
 func hasPeers(from *etcddir.Directory) bool {
@@ -116,6 +142,9 @@ func (p Target) reconcileFollower(
 			return false, err
 		}
 	}
+	if !p.follow && p.Hold {
+		return false, fmt.Errorf("data directory %s: %w", p.DataDir, errHeldForce)
+	}
 	if !p.follow {
 		id.Complete, id.Etcd.Following = false, false
 		return true, dir.Write(id)
@@ -144,7 +173,7 @@ func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error
 		return err
 	}
 	defer from.Close()
-	if err := from.CheckContents(); err != nil {
+	if err := from.CheckV3Contents(); err != nil { // v2 data only delays the cutover
 		return fmt.Errorf("data directory %s: %w", p.DataDir, err)
 	}
 	if id.Etcd.Database != 0 {
@@ -212,19 +241,8 @@ func (p Target) derive(dir *datadir.Dir, id datadir.Identity, from *etcddir.Dire
 }
 
 // Reload replaces the database of an open store with the database in etcd's files, which must
-// have passed CheckContents.
+// have passed CheckV3Contents.
 func (p Target) Reload(s *store.Store, from *etcddir.Directory) error {
 	t := &migrator{from: from, following: true, live: s, opts: Options{Progress: p.progress()}}
 	return t.createDatabase()
-}
-
-// DecodeRequest is like etcddir.DecodeRequest, but rejects a write to the v2 key space.
-func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
-	req, err := etcddir.DecodeRequest(e)
-	if err == nil && req == nil && etcddir.WritesV2(e) {
-		err = fmt.Errorf("%w: entry %d writes to the v2 key space, and Kvorum has no v2 API: "+
-			"start etcd on this directory, move the applications to the v3 API, delete the v2 "+
-			"keys, and retry", etcddir.ErrUnsupported, e.GetIndex())
-	}
-	return req, err
 }

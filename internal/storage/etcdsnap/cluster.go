@@ -6,7 +6,8 @@ import (
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // This file reads the cluster metadata in a member's database. Only an in-place migration uses it,
@@ -78,7 +79,7 @@ func (r *Reader) RemovedMembers() (ids []uint64, err error) {
 func (r *Reader) Alarms() (all []*pb.AlarmMember, err error) {
 	err = r.each(bucketAlarm, func(key, _ []byte) error {
 		a := &pb.AlarmMember{}
-		if err := proto.Unmarshal(key, a); err != nil {
+		if err := laxproto.Unmarshal(key, a); err != nil {
 			return fmt.Errorf("%w: alarm %x: %w", errMalformed, key, err)
 		}
 		all = append(all, a)

@@ -6,7 +6,8 @@ import (
 	"hash/crc32"
 
 	"go.etcd.io/etcd/api/v3/authpb"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // Head holds the fields of the "meta" bucket that an import needs.
@@ -103,7 +104,7 @@ func (r *Reader) Auth() (*Auth, error) {
 	}
 	err = r.each(bucketAuthUsers, func(key, value []byte) error {
 		u := &authpb.User{}
-		if err := proto.Unmarshal(value, u); err != nil || string(u.Name) != string(key) {
+		if err := laxproto.Unmarshal(value, u); err != nil || string(u.Name) != string(key) {
 			return fmt.Errorf("%w: user %q", errMalformed, key)
 		}
 		a.Users, used = append(a.Users, u), true
@@ -114,7 +115,7 @@ func (r *Reader) Auth() (*Auth, error) {
 	}
 	err = r.each(bucketAuthRoles, func(key, value []byte) error {
 		role := &authpb.Role{}
-		if err := proto.Unmarshal(value, role); err != nil || string(role.Name) != string(key) {
+		if err := laxproto.Unmarshal(value, role); err != nil || string(role.Name) != string(key) {
 			return fmt.Errorf("%w: role %q", errMalformed, key)
 		}
 		a.Roles, used = append(a.Roles, role), true

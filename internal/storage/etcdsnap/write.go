@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/laxproto"
 )
 
 // ErrChanged is returned if the data differs between Prepare and Stream.
@@ -222,11 +224,9 @@ func mustJSON(v any) []byte {
 
 // message encodes a protobuf message deterministically.
 func message(m proto.Message) []byte {
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	b, err := laxproto.Marshal(m)
 	if err != nil {
-		// Only a string that is not valid UTF-8 can cause this, and such a string would have been
-		// rejected when it was received.
-		panic(err)
+		panic(err) // cannot happen: the messages have no required fields
 	}
 	return b
 }

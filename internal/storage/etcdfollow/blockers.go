@@ -1,0 +1,48 @@
+package etcdfollow
+
+import (
+	"fmt"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcddir"
+)
+
+// Blockers describes the problems that keep this member from cutting over, with their remedies.
+func (m *Member) Blockers() (all []string) {
+	if m.hasV2Data.Load() {
+		all = append(all, errV2Data.Error())
+	}
+	for _, p := range m.Peers() {
+		switch {
+		case !p.Reachable:
+		case p.Kind == Kvorum && p.NativeErr != nil:
+			all = append(all, fmt.Sprintf("member %s is not reachable with Kvorum's protocol "+
+				"(%v): let gRPC over HTTP/2 pass through any proxy in front of its peer URL, and "+
+				"run the same release of Kvorum on all members", p.ID, p.NativeErr))
+		case p.Kind == Native && m.cfg.Hold:
+			all = append(all, fmt.Sprintf("member %s has cut over, but this member runs with "+
+				"--hold-upgrade: restart it without the flag to follow", p.ID))
+		}
+	}
+	return all
+}
+
+// errV2Data is the reason why a member neither cuts over nor rewrites etcd's database. Only etcd's
+// WAL and snapshot files hold v2 data, so either step would lose it.
+var errV2Data = fmt.Errorf("%w: the cluster holds keys, users or roles of the v2 API, which "+
+	"Kvorum does not store: move the applications to the v3 API, and delete the v2 data through "+
+	"an etcd member that runs with --enable-v2", etcddir.ErrUnsupported)
+
+// readV2Data returns the v2 data as of the store's position.
+func (m *Member) readV2Data() (etcddir.V2Data, error) {
+	v, _ := m.cfg.Store.ClusterVersion()
+	if v.Compare(store.Version{Major: 3, Minor: 6}) >= 0 { // the v2 API has been removed
+		return etcddir.V2Data{}, nil
+	}
+	from, err := m.wal.Directory()
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	return from.V2Data(uint64(m.cfg.Store.Position().Index))
+}
