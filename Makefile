@@ -157,6 +157,9 @@ test-migrations: ## compare MIGRATIONS (500) migrations with what etcd recovers
 test-rolling: ## replace etcd one member at a time, and roll back, in every setup
 	cd interop && $(GO) test -count=1 -timeout 120m -parallel $(or $(PARALLEL),3) -v ./rolling -skip TestMigrations -args -all -bounds
 
+test-patroni: ## migrate from etcd and roll back under Debian's Patroni and PostgreSQL
+	cd interop && $(GO) test -count=1 -timeout 30m -v ./rolling -run TestPatroni -args -patroni
+
 test-upgrade: ## upgrade from each release, and roll back, under load
 	cd interop && $(GO) test -count=1 -v ./upgrade
 

@@ -5,6 +5,7 @@
 // alive. Without flags, the tests run a sample of their cases. To run all of them:
 //
 //	make test-rolling    # every version, size and method; rollbacks; loss of a member; snapshots
+//	make test-patroni    # a migration and a rollback under Patroni and PostgreSQL
 //	make fault-rolling   # 20 seeded migrations, half of them with a kill or a partition
 //
 // The sample mostly waits, so run it with -parallel 8.

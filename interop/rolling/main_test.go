@@ -32,7 +32,7 @@ var versions = []string{"3.5", "3.6", "3.7"}
 // built maps the name of a program to a function that builds it once.
 var built sync.Map
 
-// program returns the executable of "kvorum" or of an etcd version.
+// program returns the executable of "kvorum", "etcdutl" or an etcd version.
 func program(t *testing.T, name string) string {
 	t.Helper()
 	build, _ := built.LoadOrStore(name, sync.OnceValues(func() (string, error) {
@@ -43,6 +43,7 @@ func program(t *testing.T, name string) string {
 		b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
 		return map[string]func(context.Context) (string, error){
 			"kvorum": b.Kvorum, "3.5": b.Etcd35, "3.6": b.Etcd36, "3.7": b.Etcd,
+			"etcdutl": b.Etcdutl,
 		}[name](context.Background())
 	}))
 	path, err := build.(func() (string, error))()

@@ -249,3 +249,29 @@ func TestRollbackAfterCutover(t *testing.T) {
 		}
 	})
 }
+
+// TestSnapshotAfterCutover restores a snapshot of a migrated member, and starts the original etcd.
+func TestSnapshotAfterCutover(t *testing.T) {
+	forVersions(t, "", func(t *testing.T, version string) {
+		c := startCluster(t, setup{version: version, size: 1})
+		m, file := c.members[0], filepath.Join(c.dir, "backup.db")
+		c.restart(m, "kvorum")
+		c.expectStatus("complete", "impossible")
+		ok(c.clientOf(m).Put(c.ctx, "after", ""))(t)
+		run := func(name string, args ...string) {
+			if out, err := exec.Command(program(t, name), args...).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}
+		run("kvorum", append([]string{"snapshot", "save", file}, c.clientFlags()...)...)
+		c.stop(m)
+		must(t, os.RemoveAll(m.Dir))
+		run("etcdutl", "snapshot", "restore", file, "--name="+m.Name, "--data-dir="+m.Dir,
+			initialCluster(c.members), "--initial-advertise-peer-urls="+m.peerURL)
+		c.start(m, version)
+		c.waitHealthy(m)
+		if ok(c.clientOf(m).Get(c.ctx, "after"))(t).Count != 1 {
+			t.Error("the write after the cutover is missing")
+		}
+	})
+}
