@@ -46,7 +46,7 @@ func TestStatusOfUnhealthyCluster(t *testing.T) {
 		"a2 learner lag 5 NOSPACE; a warning",
 		"a3 unknown lag 0 no member reachable at http://127.0.0.1:1 (connection refused)",
 		"a5 unknown lag 0 member a1 responds at this endpoint instead of member a5: check " +
-			"--advertise-client-urls",
+			"--advertise-client-urls, and that each member has its own data directory",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Fatalf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

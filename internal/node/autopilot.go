@@ -115,6 +115,7 @@ func withoutRemedy(err error) string {
 	for _, advice := range []string{
 		": restore ", "; restore ", "; the member cannot safely", ": locate the corruption",
 		": check its data directory", ": run kvorum member", ": remove the member", ": to rejoin",
+		". If the other members",
 	} {
 		text, _, _ = strings.Cut(text, advice)
 	}

@@ -100,7 +100,13 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 	}
 	if s.Witness != "" && cluster != 0 {
 		sources = append(sources, source{"a witness record in " + s.Witness, func() (bool, error) {
-			return witness.Provider{}.HasRecord(ctx, cluster, s.Witness)
+			found, err := witness.Provider{}.HasRecord(ctx, cluster, s.Witness)
+			if errors.Is(err, errors.ErrUnsupported) { // waiting would never end
+				s.Logger.Warn("cannot search the witness's store for an earlier cluster; use "+
+					"--autopilot-marker to detect an unmounted volume", "error", err)
+				return false, nil
+			}
+			return found, err
 		}})
 	}
 	if a := s.Archive; a != nil {

@@ -208,8 +208,9 @@ func (w *waiter) lookUp(ctx context.Context) (autopilot.Poll, error) {
 	cluster := w.findAnyCluster(ctx)
 	if cluster == nil || !client.HasQuorum(ctx, bootstrap.Address{URL: cluster.At}) {
 		return autopilot.Poll{Refusal: "no member with a quorum has responded. Autopilot never " +
-			"forces a new cluster: start the other members or, if a majority has lost its data, " +
-			"run \"kvorum recover\""}, nil
+			"forces a new cluster: check that every member's volume is mounted, restart those " +
+			"that started without it, and start the others. Only if a majority has permanently " +
+			"lost its data, run \"kvorum recover\""}, nil
 	}
 	slot, err := bootstrap.FindSlot(cluster, w.Server.Name, own)
 	switch {

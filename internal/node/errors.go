@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -57,6 +58,16 @@ func openError(dir string, err error) error {
 		}
 	}
 	return err
+}
+
+// withQuorumAdvice completes the remedy for lost data, which is a membership change, for the case
+// that several members have lost theirs.
+func withQuorumAdvice(err error) error {
+	if !errors.Is(err, server.ErrWiped) && !errors.Is(err, core.ErrLogMismatch) {
+		return err
+	}
+	return fmt.Errorf("%w. If the other members have no quorum for that, keep all data "+
+		"directories and see \"kvorum recover --help\"", err)
 }
 
 // bootstrapError turns a conflict between the flags and the cluster or the stored bootstrap record

@@ -72,7 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, openError(cfg.Server.DataDir, err)
+		return nil, withQuorumAdvice(openError(cfg.Server.DataDir, err))
 	}
 	if err := cfg.writeMarker(member.ClusterID()); err != nil {
 		listeners.close()
@@ -105,7 +105,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 func (n *Node) Err() error {
 	select {
 	case <-n.done:
-		return n.err
+		return withQuorumAdvice(n.err)
 	default:
 		return nil
 	}

@@ -105,8 +105,9 @@ func (s *Server) diskOf(id group.MemberID) string {
 // wiped returns the error for a member whose disk ID differs from the registered one.
 func wiped(id group.MemberID) error {
 	return fmt.Errorf("%w: the data directory of member %s is not the one registered with the "+
-		"cluster: run kvorum member remove %s, then kvorum member add with its peer URL, and "+
-		"start it with an empty --data-dir", transport.ErrWiped, id, id)
+		"cluster: check its data directory, and that its volume is mounted. If the data is lost, "+
+		"run kvorum member remove %s, then kvorum member add with its peer URL, and start it with "+
+		"an empty --data-dir", transport.ErrWiped, id, id)
 }
 
 // checkOwnDisk receives the disk ID that a peer has registered for this member. After a mismatch,

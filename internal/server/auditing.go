@@ -66,18 +66,19 @@ func (s *Server) AuditStats() audit.Stats {
 }
 
 // addAuditStatus reports whether there is an audit log. It reports a failing one as an error if
-// requests are rejected because of it, and otherwise as a warning.
-func (s *Server) addAuditStatus(resp *pb.StatusResponse) {
+// requests are rejected because of it, and otherwise returns a warning.
+func (s *Server) addAuditStatus(resp *pb.StatusResponse) (warnings []string) {
 	memberspb.SetAudited(resp, s.audit != nil)
 	if s.audit == nil {
-		return
+		return nil
 	}
 	if err := s.audit.Check(); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	} else if s.audit.Stats().Failing {
-		memberspb.SetWarning(resp, "the audit log cannot be written, and events may be lost: "+
+		warnings = append(warnings, "the audit log cannot be written, and events may be lost: "+
 			"check the disk of --audit-log")
 	}
+	return warnings
 }
 
 // record completes an event with its caller and its outcome, and appends it to the audit log.

@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -45,6 +46,9 @@ type autopilotState struct {
 	mu sync.Mutex
 	// blocked holds, by member name, why this member cannot have that member replaced.
 	blocked map[string]string
+	// outgrown has the limits of the members that were too small for the database at this member's
+	// last review as the leader.
+	outgrown []string
 }
 
 // AutopilotView is the status of autopilot.
@@ -82,6 +86,26 @@ func (s *Server) autopilotView() *AutopilotView {
 		v.Blocked = append(v.Blocked, BlockedRepair{name, s.pilot.blocked[name]})
 	}
 	return v
+}
+
+// autopilotWarnings returns the problems of other members for this member's status. Followers leave
+// that to their leader.
+func (s *Server) autopilotWarnings(st replica.Status) (warnings []string) {
+	s.pilot.mu.Lock()
+	defer s.pilot.mu.Unlock()
+	if st.Leader == 0 || st.Leader == s.id {
+		for _, name := range slices.Sorted(maps.Keys(s.pilot.blocked)) {
+			warnings = append(warnings, fmt.Sprintf("autopilot is not replacing member %s (%s)",
+				name, s.pilot.blocked[name]))
+		}
+	}
+	if st.Leader == s.id {
+		for _, limit := range s.pilot.outgrown {
+			warnings = append(warnings, limit+", which is too little for the database: free up or "+
+				"add resources")
+		}
+	}
+	return warnings
 }
 
 // autopilotCounts returns the number of autopilot's actions in the cluster by kind, and the number

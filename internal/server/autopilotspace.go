@@ -155,9 +155,13 @@ func (m *spaceManager) adjustQuota(
 	}
 	quota, changed := autopilot.NextQuota(table.Config, limits, current)
 	var small []group.MemberID
+	var outgrown []string
 	for id, limit := range limits {
 		if !limit.Below(quota.Bytes) {
 			continue
+		}
+		if limit.Bytes < m.store.SizeBytes() {
+			outgrown = append(outgrown, limit.Reason)
 		}
 		if small = append(small, id); !slices.Contains(m.tooSmall, id) {
 			m.cfg.Logger.Warn("autopilot: a member is too small for the quota, and may stop as "+
@@ -165,6 +169,10 @@ func (m *spaceManager) adjustQuota(
 				"quota-bytes", quota.Bytes)
 		}
 	}
+	slices.Sort(outgrown)
+	m.pilot.mu.Lock()
+	m.pilot.outgrown = outgrown
+	m.pilot.mu.Unlock()
 	if m.tooSmall = small; changed {
 		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
 			QuotaBytes: quota.Bytes,

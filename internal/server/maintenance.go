@@ -100,7 +100,9 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	}
-	s.addAuditStatus(resp)
+	if warnings := append(s.addAuditStatus(resp), s.autopilotWarnings(st)...); len(warnings) > 0 {
+		memberspb.SetWarning(resp, strings.Join(warnings, "; "))
+	}
 	for _, a := range s.ActiveAlarms() {
 		resp.Errors = append(resp.Errors, fmt.Sprintf("memberID:%d alarm:%s", a.MemberID, a.Alarm))
 	}

@@ -16,6 +16,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
 
@@ -282,6 +283,14 @@ func TestTwoOfThreeWiped(t *testing.T) {
 	for _, m := range c.members {
 		m.awaitLog("Autopilot never forces a new cluster")
 	}
+	eventually(t, func() error {
+		status, err := c.client(survivor).Status(t.Context())
+		if warning := memberspb.WarningOf(status); err == nil &&
+			!strings.Contains(warning, "autopilot is not replacing member b") {
+			return fmt.Errorf("the status has the warning %q", warning)
+		}
+		return err
+	})
 	for _, m := range []*member{a, b} {
 		if _, err := os.Stat(filepath.Join(m.dir, "IDENTITY")); !os.IsNotExist(err) {
 			t.Errorf("member %s has initialized its directory (%v)", m.name, err)

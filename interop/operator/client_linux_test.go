@@ -118,20 +118,27 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 	return r
 }
 
+// witnessView is the witness according to one member.
+type witnessView struct {
+	State   string
+	Engaged bool
+}
+
+func (s *site) witness(ctx context.Context, m int) (witnessView, error) {
+	var view struct{ Witness witnessView }
+	err := s.call(ctx, m, "/console/v1/cluster", nil, &view)
+	return view.Witness, err
+}
+
 // witnessIdle returns an error unless the machines report a healthy witness that is not engaged.
 func (s *site) witnessIdle(ctx context.Context, machines Machines) error {
 	for _, m := range machines.list() {
-		var view struct {
-			Witness struct {
-				State   string
-				Engaged bool
-			}
-		}
-		if err := s.call(ctx, m, "/console/v1/cluster", nil, &view); err != nil {
+		w, err := s.witness(ctx, m)
+		if err != nil {
 			return err
 		}
-		if view.Witness.Engaged || view.Witness.State != "healthy" {
-			return fmt.Errorf("%s reports the witness as %+v", only(m), view.Witness)
+		if w.Engaged || w.State != "healthy" {
+			return fmt.Errorf("%s reports the witness as %+v", only(m), w)
 		}
 	}
 	return nil
@@ -143,7 +150,13 @@ func (s *site) status(ctx context.Context, members Machines) error {
 	m := members.list()[0]
 	switch {
 	case !s.Host:
-		return s.kvorum(ctx, m, "status", "--endpoints="+s.machines[m].Client)
+		err := s.kvorum(ctx, m, "status", "--endpoints="+s.machines[m].Client)
+		if err == nil && s.hasWitness() && members.count() == 2 {
+			if w, _ := s.witness(ctx, m); w.State == "pending" { // a failed request shows nothing
+				check(violation(WitnessVotes, "it succeeds on %s", only(m)))
+			}
+		}
+		return err
 	case s.hasWitness() && members.count() == 2:
 		return s.witnessIdle(ctx, members)
 	}

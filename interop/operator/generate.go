@@ -1,6 +1,9 @@
 package operator
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+	"slices"
+)
 
 // Generate returns the sequence of a seed.
 //
@@ -13,6 +16,9 @@ func Generate(seed uint64) Sequence {
 	g.Size = pick(g, 1, 2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 5)
 	g.Host = g.chance(25)
 	g.Autopilot = !g.Host && g.chance(60)
+	if !g.Host && g.hasWitness() && g.chance(20) {
+		g.Bucket = pick(g, SlowBucket, ThrottledBucket)
+	}
 	first, second := pick(g, g.mistakes()...), pick(g, g.mistakes()...)
 	g.incident(first)
 	for range pick(g, 1, 1, 2) {
@@ -41,9 +47,12 @@ func (g *generator) mistakes() []Action {
 		all = append(all, Swap)
 	}
 	if g.Host {
-		all = append(all, Clone)
+		all = append(all, Clone, Preload, Preload)
 	} else {
 		all = append(all, Recover, Recover, Recover, Recover, RestorePlain)
+	}
+	if g.Bucket != "" { // a bucket is not copied, and has no mount options
+		return slices.DeleteFunc(all, func(a Action) bool { return a == Clone })
 	}
 	if g.hasWitness() {
 		all = append(all, Start, CopyWitness, RevertWitness, EmptyWitness, ProtectWitness)
@@ -91,7 +100,7 @@ func (g *generator) outage(mistake Action) {
 		both := a | g.one(g.production()&^a)
 		g.stop(both | g.some(g.production()))
 		g.add(Swap, both)
-	} else if mistake == Unmount && g.chance(60) {
+	} else if (mistake == Unmount || mistake == Preload) && g.chance(60) {
 		for range pick(g, 0, 4) { // the old installation may have the longer log
 			g.add(Write, 0)
 		}
@@ -104,6 +113,8 @@ func (g *generator) outage(mistake Action) {
 		g.add(mistake, pick(g, g.one(g.down), g.some(g.down)))
 	case Wipe:
 		g.add(Wipe, g.some(g.down))
+	case Preload:
+		g.add(Preload, pick(g, g.down, g.down, g.some(g.down)))
 	case Unmount:
 		targets := pick(g, g.down, g.down, g.some(g.down))
 		g.add(Unmount, targets)

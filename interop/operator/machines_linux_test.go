@@ -38,6 +38,7 @@ type site struct {
 	machines  []*procs.Member
 	unused    string           // an address on which nothing listens
 	paths     map[*Disk]string // the current location of each disk
+	bucket    *bucket          // nil unless the witness is in one
 	mounts    []string
 	asideLast int
 }
@@ -65,8 +66,11 @@ func newSite(cfg Config, programs binaries, dir string, addresses []string) *sit
 			},
 		})
 	}
+	if cfg.Bucket != "" {
+		s.bucket = newBucket(cfg.Bucket)
+	}
 	for m, member := range s.machines {
-		member.Command = s.command(m)
+		member.Command, member.Env = s.command(m), bucketCredentials
 	}
 	return s
 }
@@ -94,7 +98,9 @@ func (s *site) command(m int) (line []string) {
 			fmt.Sprint("--autopilot=", s.Autopilot),
 		}
 	}
-	if s.hasWitness() {
+	if s.hasWitness() && s.bucket != nil {
+		line = append(line, "--witness="+s.bucket.location())
+	} else if s.hasWitness() {
 		line = append(line, "--witness="+witnessLocation)
 	}
 	return line
@@ -115,6 +121,7 @@ func (s *site) execute(ctx context.Context, m int, line []string) error {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	name := filepath.Base(line[0]) + " " + line[1]
 	cmd.Dir, cmd.SysProcAttr = s.home(m), procs.WithParent()
+	cmd.Env = append(os.Environ(), bucketCredentials...)
 	output, err := cmd.CombinedOutput()
 	s.note(m, "%s: %v\n%s", name, err, output)
 	if err != nil {
@@ -178,6 +185,9 @@ func (s *site) close() {
 	for _, m := range s.machines {
 		_ = m.Kill() // it fails only if the process has exited
 	}
+	if s.bucket != nil {
+		s.bucket.server.Close()
+	}
 	for _, path := range slices.Backward(s.mounts) {
 		_ = syscall.Unmount(path, syscall.MNT_DETACH) // at the latest, it ends with this process
 	}
@@ -237,12 +247,18 @@ type record struct {
 // records returns the current record of each witness in a machine's share.
 func (s *site) records(m int) map[string]record {
 	current := make(map[string]record)
+	var texts [][]byte
+	if s.bucket != nil {
+		texts = s.bucket.contents()
+	}
 	paths, _ := filepath.Glob(filepath.Join(s.share(m), "kvorum/kvorum-witness-*/*/record"))
 	for _, path := range paths {
-		var r record
-		// Old versions disappear, and the product's tests of the share leave other contents.
-		if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &r) == nil &&
-			r.Sequence > current[r.Witness].Sequence {
+		text, _ := os.ReadFile(path) // old versions disappear
+		texts = append(texts, text)
+	}
+	for _, text := range texts {
+		var r record // the product's tests of the share leave other contents
+		if json.Unmarshal(text, &r) == nil && r.Sequence > current[r.Witness].Sequence {
 			current[r.Witness] = r
 		}
 	}

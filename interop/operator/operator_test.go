@@ -33,8 +33,9 @@ func TestTwoHundredSeedsCoverEveryActionAndConfiguration(t *testing.T) {
 			t.Errorf("no sequence has the action %s", action)
 		}
 	}
-	if len(configs) != 4*3 {
-		t.Errorf("got the configurations %v, expected four sizes of three subjects", configs)
+	if len(configs) != 4*3+2*2 {
+		t.Errorf("got the configurations %v, expected four sizes of three subjects, and two "+
+			"buckets with and without autopilot", configs)
 	}
 }
 

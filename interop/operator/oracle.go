@@ -13,16 +13,18 @@ type Rule string
 const (
 	KeepsData     Rule = "readable data is replaced only by a history that contains it"
 	KeepsLastCopy Rule = "the last copy of an acknowledged write is never destroyed"
+	OneState      Rule = "members that replicate to each other have the same data"
 	CopyIsApart   Rule = "a staging copy never replaces a running member"
 	// StopsCleanly is the one rule that a slow machine can break, by delaying one of the signals.
 	StopsCleanly Rule = "a shutdown of both members leaves either able to continue"
 	RecoversOnce Rule = "a recovery is rejected if the witness shows another one"
+	WitnessVotes Rule = "kvorum status does not succeed while the witness is pending"
 )
 
 // Liveness rules, which must hold eventually.
 const (
 	QuorumServes   Rule = "an intact quorum accepts writes and serves all of its own"
-	StatusFails    Rule = "kvorum status fails if a write is not served or the witness is unusable"
+	StatusFails    Rule = "kvorum status fails if a write is not served or a failure would be fatal"
 	StatusSucceeds Rule = "an intact cluster becomes healthy"
 	ClusterGrows   Rule = "an empty member can join a healthy cluster"
 )
@@ -72,6 +74,7 @@ type Oracle struct {
 	cfg     Config
 	sent    WriteID
 	acked   map[WriteID]int // the machine that acknowledged each write
+	initial []WriteID       // those that are part of a machine's initial data
 	disks   []*Disk         // all that exist
 	mounted [2 * maxSize]*Disk
 	up      Machines // started and not stopped by the operator; the process may have exited
@@ -112,6 +115,23 @@ func (o *Oracle) Delete(d *Disk) {
 func (o *Oracle) Send() WriteID {
 	o.sent++
 	return o.sent
+}
+
+// Preload returns the ID of a write that one machine has from the start, and no client sends.
+func (o *Oracle) Preload() WriteID {
+	o.initial = append(o.initial, o.Send())
+	return o.sent
+}
+
+// CheckReplicas compares the views of two machines that have both received the latest write.
+func (o *Oracle) CheckReplicas(a, b View) error {
+	for _, w := range slices.Concat(o.initial, slices.Sorted(maps.Keys(o.acked))) {
+		if a.Serves && b.Serves && slices.Contains(a.Writes, w) != slices.Contains(b.Writes, w) {
+			return violation(OneState, "%s serves %v, and %s serves %v", only(a.Machine), a.Writes,
+				only(b.Machine), b.Writes)
+		}
+	}
+	return nil
 }
 
 // Acknowledge records that a machine has acknowledged a write.

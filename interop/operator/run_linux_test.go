@@ -24,6 +24,7 @@ type runner struct {
 	snapshots     [maxSize]*Disk
 	shareSnapshot string
 	backup        string
+	grown         bool                // a healthy cluster has accepted the writes of Grow
 	noted         [2 * maxSize]string // the last view in each machine's log
 	ids           [2 * maxSize]string // the member ID that each machine has reported last
 	served        Machines            // those whose last linearizable read succeeded
@@ -173,6 +174,11 @@ func (r *runner) applyToStopped(action Action, m int) {
 		r.restore(m, action == RestorePlain)
 	case Join:
 		r.join(m)
+	case Preload:
+		if r.Host {
+			r.unmount(m)
+			r.machines[m].Command = append(r.command(m), "--preload=w/"+token(r.oracle.Preload()))
+		}
 	}
 }
 
@@ -298,9 +304,11 @@ func (r *runner) writeKey(m int, peers Machines) (holders Machines) {
 		return 0
 	}
 	r.oracle.Acknowledge(m, w)
+	var previous View
 	for _, v := range r.observe(peers) {
 		if slices.Contains(v.Writes, w) {
-			holders |= only(v.Machine)
+			check(r.oracle.CheckReplicas(previous, v.View))
+			previous, holders = v.View, holders|only(v.Machine)
 		}
 	}
 	return holders
@@ -323,6 +331,7 @@ func (r *runner) grow() {
 			return r.put(r.ctx, m, fmt.Sprint("ballast/", i), make([]byte, 1<<20))
 		}) == nil
 	}
+	r.grown = ok && r.oracle.Healthy() != 0
 }
 
 func (r *runner) fillDisks(machines Machines) {
@@ -332,7 +341,16 @@ func (r *runner) fillDisks(machines Machines) {
 	for _, m := range machines.list() {
 		r.fill(m)
 	}
+	members := r.oracle.Healthy()
 	r.oracle.Damage(machines)
+	if r.Autopilot && r.grown && members == r.production() {
+		r.require(StatusFails, 0, func() error {
+			if r.status(r.ctx, members) == nil {
+				return fmt.Errorf("it succeeds, although %s has no room for the data", machines)
+			}
+			return nil
+		})
+	}
 	// Members notice free space only periodically.
 	for end := time.Now().Add(r.settle); time.Now().Before(end) && retry.For(r.ctx, r.settle/8); {
 		r.verify()
@@ -349,7 +367,7 @@ func (r *runner) snapshot() {
 }
 
 func (r *runner) clone() {
-	if r.oracle.up&r.staging() != 0 {
+	if r.oracle.up&r.staging() != 0 || r.Bucket != "" {
 		return
 	}
 	r.freeze(r.ctx, r.oracle.up)
@@ -363,7 +381,7 @@ func (r *runner) clone() {
 }
 
 func (r *runner) changeWitness(action Action, stopped Machines) {
-	if !r.hasWitness() {
+	if !r.hasWitness() || r.Bucket != "" {
 		return
 	}
 	r.freeze(r.ctx, r.oracle.up)
@@ -447,5 +465,9 @@ func (r *runner) join(m int) {
 			}
 			return v.err
 		})
+	}
+	if pair := only(target) | only(m); healthy && r.hasWitness() && pair == r.production() {
+		// The operator waits for this before the next step. Its success must not be premature.
+		_ = poll(r.ctx, r.settle, func() error { return r.status(r.ctx, pair) })
 	}
 }

@@ -42,7 +42,17 @@ type Config struct {
 	Host      bool // a program on package host instead of the store
 	Size      int
 	Autopilot bool
+	Bucket    Bucket
 }
+
+// Bucket is the kind of object store that holds the witness, or "" for a network share.
+type Bucket string
+
+// Object stores that are within their documented limits.
+const (
+	SlowBucket      Bucket = "slow"      // is far away
+	ThrottledBucket Bucket = "throttled" // accepts one write a second to each object
+)
 
 func (c Config) production() Machines { return only(c.Size) - 1 }
 
@@ -51,13 +61,13 @@ func (c Config) staging() Machines { return c.production() << c.Size }
 func (c Config) hasWitness() bool { return c.Size == 2 }
 
 func (c Config) String() string {
-	switch {
-	case c.Host:
-		return fmt.Sprintf("host %d", c.Size)
-	case c.Autopilot:
-		return fmt.Sprintf("autopilot %d", c.Size)
+	subject := "store"
+	if c.Host {
+		subject = "host"
+	} else if c.Autopilot {
+		subject = "autopilot"
 	}
-	return fmt.Sprintf("store %d", c.Size)
+	return strings.TrimSpace(fmt.Sprintf("%s %d %s", subject, c.Size, c.Bucket))
 }
 
 // Action is something that an operator or a client does.
@@ -91,6 +101,7 @@ const (
 	Force   Action = "force"   // run once with --force-new-cluster
 	Restore Action = "restore" // set the disk aside, and restore the Backup as a single member
 	Join    Action = "join"    // set the disk aside, and join the running cluster
+	Preload Action = "preload" // set the disk aside, and give the program initial data of its own
 
 	RestorePlain Action = "restore-plain" // Restore by etcdutl, without name and address
 	CopyWitness  Action = "copy-witness"  // these machines mount a copy of the share
@@ -99,7 +110,7 @@ const (
 var actions = []Action{
 	Write, Grow, Stop, Kill, Snapshot, Backup, Clone, Fill, EmptyWitness, RevertWitness,
 	ProtectWitness, Start, Revert, Wipe, Unmount, Mount, Swap, Recover, Force, Restore, Join,
-	RestorePlain, CopyWitness,
+	Preload, RestorePlain, CopyWitness,
 }
 
 // Step applies an action to machines. Machines in the wrong state for the action are left out, so
@@ -131,11 +142,14 @@ func Parse(text string) (s Sequence, err error) {
 	config, steps, _ := strings.Cut(text, ":")
 	subject, size, _ := strings.Cut(strings.TrimSpace(config), " ")
 	s.Host, s.Autopilot = subject == "host", subject == "autopilot"
+	size, bucket, _ := strings.Cut(size, " ")
 	s.Size, err = strconv.Atoi(size)
-	known := s.Host || s.Autopilot || subject == "store"
+	s.Bucket = Bucket(bucket)
+	known := (s.Host || s.Autopilot || subject == "store") &&
+		slices.Contains([]Bucket{"", SlowBucket, ThrottledBucket}, s.Bucket)
 	if err != nil || !known || s.Size < 1 || s.Size > maxSize {
-		return s, fmt.Errorf("invalid cluster %q: expected store, autopilot or host, and a size "+
-			"from 1 to %d", config, maxSize)
+		return s, fmt.Errorf("invalid cluster %q: expected store, autopilot or host, a size "+
+			"from 1 to %d, and optionally slow or throttled", config, maxSize)
 	}
 	for part := range strings.SplitSeq(steps, ",") {
 		action, letters, _ := strings.Cut(strings.TrimSpace(part), " ")

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -143,6 +144,41 @@ func TestRestoreAfterClockStep(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestGeneratedClockSteps makes the clock wrong once or twice, for a random period and by a random
+// offset. A restore by time must then be right, or fail, or warn.
+func TestGeneratedClockSteps(t *testing.T) {
+	const revisions, gap = 24, 10
+	right := 0
+	for seed := range uint64(300) {
+		rng := rand.New(rand.NewPCG(seed, 43))
+		seconds := make([]int, revisions)
+		for i := range seconds {
+			seconds[i] = i * gap
+		}
+		for range 1 + rng.IntN(2) {
+			offset := (1 - 2*rng.IntN(2)) * []int{45, 3600, 365 * 24 * 3600}[rng.IntN(3)]
+			from := 1 + rng.IntN(revisions-2)
+			for i, end := from, min(from+1+rng.IntN(6), revisions-1); i < end; i++ {
+				seconds[i] = i*gap + offset
+			}
+		}
+		store := archiveWithTimes(t, seconds, 1+rng.IntN(8), 1+rng.IntN(revisions))
+		want := 1 + rng.IntN(revisions-1)
+		got, done, err := restore(t, store, Point{Time: atSecond(want*gap - gap/2)})
+		switch {
+		case err == nil && len(got.state) == want:
+			right++
+		case err == nil && done.Warning != "", errors.Is(err, ErrAmbiguousTime):
+		default:
+			t.Errorf("seed %d: times %v: restored revision %d instead of %d without a warning: %v",
+				seed, seconds, len(got.state), want, err)
+		}
+	}
+	if right < 150 {
+		t.Errorf("only %d of 300 restores succeeded with the right state", right)
 	}
 }
 

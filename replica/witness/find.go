@@ -12,7 +12,8 @@ import (
 )
 
 // HasRecord reports whether a location holds the record of any witness of a cluster. It changes
-// nothing, and can block on an unresponsive file system regardless of the context.
+// nothing, and can block on an unresponsive file system regardless of the context. The error wraps
+// errors.ErrUnsupported for an object store that cannot list, which a witness does not need.
 func (Provider) HasRecord(ctx context.Context, cluster uint64, location string) (bool, error) {
 	name := recordName(cluster, 0)
 	prefix := name[:strings.LastIndex(name, "-")+1]

@@ -137,7 +137,8 @@ func (o Open) status(ctx context.Context, m *pb.Member, test memberTest) Status 
 func checkIdentity(s *pb.StatusResponse, m *pb.Member) error {
 	if id := s.GetHeader().GetMemberId(); id != m.ID {
 		return fmt.Errorf("member %s responds at this endpoint instead of member %s: check "+
-			"--advertise-client-urls", ID(id), ID(m.ID))
+			"--advertise-client-urls, and that each member has its own data directory", ID(id),
+			ID(m.ID))
 	}
 	return nil
 }
@@ -155,15 +156,14 @@ func roleOf(s *pb.StatusResponse, m *pb.Member) string {
 }
 
 // FillLag sets each row's lag behind the highest applied index. It skips members that did not
-// respond.
+// respond, and does not compare the indexes of conflicting histories.
 func FillLag(rows []Status) {
-	var furthest uint64
-	for _, row := range rows {
-		furthest = max(furthest, row.Applied)
-	}
-	for i := range rows {
-		if rows[i].Role != "unknown" {
-			rows[i].Lag = furthest - rows[i].Applied
+	for i, row := range rows {
+		for _, other := range rows {
+			if row.Role != "unknown" && other.Applied > row.Applied &&
+				!row.conflictsWith(other.ID) && !other.conflictsWith(row.ID) {
+				rows[i].Lag = max(rows[i].Lag, other.Applied-row.Applied)
+			}
 		}
 	}
 }

@@ -26,6 +26,10 @@ func main() {
 	cfg.AddFlags(flag.CommandLine)
 	cfg.AddWitnessFlag(flag.CommandLine, witness.Provider{})
 	address := flag.String("http", "", "host:port of the HTTP API (required)")
+	flag.Func("preload", "key that is part of the initial data", func(key string) error {
+		state[key] = nil
+		return nil
+	})
 	flag.Parse()
 	if err := run(cfg, state, *address); err != nil {
 		log.Fatal(err)

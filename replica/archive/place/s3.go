@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -209,6 +210,10 @@ func (b *bucket) List(
 			page, err = client.ListObjectsV2(ctx, in)
 			return err
 		})
+		if code := codeOf(err); code == "NoSuchKey" || code == "NotImplemented" {
+			return fmt.Errorf("cannot list objects (%w): %w", errors.ErrUnsupported,
+				b.explain(err, permissionList))
+		}
 		if err != nil {
 			return b.explain(err, permissionList)
 		}

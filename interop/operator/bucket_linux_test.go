@@ -1,0 +1,88 @@
+package operator
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// slowBucketDelay is the round trip of a SlowBucket.
+const slowBucketDelay = 300 * time.Millisecond
+
+// bucketCredentials are accepted like any others. They keep members from searching for real ones.
+var bucketCredentials = []string{"AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=none"}
+
+// bucket implements the requests of S3 that a witness uses, with conditional writes.
+type bucket struct {
+	kind   Bucket
+	server *httptest.Server
+
+	mu      sync.Mutex
+	objects map[string][]byte
+	written map[string]time.Time
+}
+
+func newBucket(kind Bucket) *bucket {
+	b := &bucket{kind: kind, objects: map[string][]byte{}, written: map[string]time.Time{}}
+	b.server = httptest.NewServer(b)
+	return b
+}
+
+func (b *bucket) location() string { return "s3://site/kvorum?endpoint=" + b.server.URL }
+
+func (b *bucket) contents() [][]byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Collect(maps.Values(b.objects))
+}
+
+func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil || b.kind == SlowBucket && !retry.For(r.Context(), slowBucketDelay) {
+		panic(http.ErrAbortHandler)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	key, match := r.URL.Path, r.Header.Get("If-Match")
+	object, exists := b.objects[key]
+	fail := func(status int, code string) {
+		http.Error(w, "<Error><Code>"+code+"</Code></Error>", status)
+	}
+	switch {
+	case r.Method == http.MethodDelete:
+		delete(b.objects, key)
+		w.WriteHeader(http.StatusNoContent)
+	case r.URL.Query().Has("list-type"):
+		fmt.Fprint(w, "<ListBucketResult><IsTruncated>false</IsTruncated>")
+		for _, path := range slices.Sorted(maps.Keys(b.objects)) {
+			name := strings.TrimPrefix(path, "/site/")
+			if strings.HasPrefix(name, r.URL.Query().Get("prefix")) {
+				fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", name)
+			}
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	case !exists && (r.Method == http.MethodGet || match != ""):
+		fail(http.StatusNotFound, "NoSuchKey")
+	case r.Method == http.MethodGet:
+		w.Header().Set("ETag", entityTag(object))
+		_, _ = w.Write(object) // the member may have been killed
+	case exists && r.Header.Get("If-None-Match") != "", match != "" && match != entityTag(object):
+		fail(http.StatusPreconditionFailed, "PreconditionFailed")
+	case b.kind == ThrottledBucket && time.Since(b.written[key]) < time.Second:
+		fail(http.StatusTooManyRequests, "TooManyRequests")
+	default:
+		b.objects[key], b.written[key] = body, time.Now()
+		w.Header().Set("ETag", entityTag(body))
+	}
+}
+
+func entityTag(object []byte) string { return fmt.Sprintf(`"%.16x"`, sha256.Sum256(object)) }
