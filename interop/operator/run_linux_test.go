@@ -466,7 +466,7 @@ func (r *runner) join(m int) {
 			return v.err
 		})
 	}
-	if pair := only(target) | only(m); healthy && r.hasWitness() && pair == r.production() {
+	if pair := only(target) | only(m); r.hasWitness() && pair == r.production() {
 		// The operator waits for this before the next step. Its success must not be premature.
 		_ = poll(r.ctx, r.settle, func() error { return r.status(r.ctx, pair) })
 	}
