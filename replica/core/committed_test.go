@@ -301,3 +301,20 @@ func TestSnapshotOvertakesAChange(t *testing.T) {
 			err)
 	}
 }
+
+// TestCommitIsSavedWithTheNextEntry sends one command at a time, so that Raft never reports a new
+// commit index together with entries. After a crash, only a saved commit index keeps a reverted
+// leader from overwriting the earlier commands.
+func TestCommitIsSavedWithTheNextEntry(t *testing.T) {
+	w := membersOf(t, "3")
+	for range 3 {
+		committed := w.members[0].core.Status().Committed
+		w.step(w.members[0], Propose{Commands: [][]byte{[]byte("x")}})
+		w.settle()
+		for _, m := range w.members {
+			if saved := group.Index(m.log.HardState().GetCommit()); saved < committed {
+				t.Errorf("member %s has saved the commit index %d, want %d", m.id, saved, committed)
+			}
+		}
+	}
+}

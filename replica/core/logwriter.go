@@ -19,6 +19,7 @@ type LogWriter struct {
 
 	term, vote uint64          // last written
 	commit     uint64          // last written in this boot
+	newest     uint64          // the commit index of the last append that had one, written or not
 	batches    []raftlog.Batch // reused between calls
 }
 
@@ -121,6 +122,10 @@ func (w *LogWriter) Prepare() error {
 // entries, and writing it separately would double the disk writes for a single client's put.
 func (w *LogWriter) batchOf(m *raftpb.Message) (raftlog.Batch, bool) {
 	b := raftlog.Batch{Entries: m.GetEntries()}
+	hasState := m.Term != nil || m.Vote != nil || m.Commit != nil
+	if hasState {
+		w.newest = m.GetCommit()
+	}
 	if w.WritesNothing(Append{m}) {
 		return b, false
 	}
@@ -131,18 +136,21 @@ func (w *LogWriter) batchOf(m *raftpb.Message) (raftlog.Batch, bool) {
 			Term:  group.Term(s.GetMetadata().GetTerm()),
 		}
 	}
-	if m.Term != nil || m.Vote != nil || m.Commit != nil {
-		// The hard state is written first. If the write is torn, the commit index must not cover
-		// the entries that the rest of it would have replaced.
-		if b.Snapshot == nil && len(b.Entries) > 0 {
-			w.commit = min(m.GetCommit(), b.Entries[0].GetIndex()-1)
-		} else if b.Snapshot == nil {
-			w.commit = m.GetCommit()
-		}
-		b.HardState = &raftpb.HardState{
-			Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(w.commit),
-		}
+	// The hard state is written first. If the write is torn, the commit index must not cover the
+	// entries that the rest of it would have replaced.
+	commit := w.newest
+	if b.Snapshot != nil {
+		commit = w.commit
+	} else if len(b.Entries) > 0 {
+		commit = min(commit, b.Entries[0].GetIndex()-1)
+	}
+	if hasState {
 		w.term, w.vote = m.GetTerm(), m.GetVote()
+	}
+	// Raft reports a commit index only once, and that append may not have been written.
+	if hasState || commit > w.commit {
+		w.commit = commit
+		b.HardState = &raftpb.HardState{Term: new(w.term), Vote: new(w.vote), Commit: new(commit)}
 	}
 	return b, true
 }
