@@ -59,9 +59,9 @@ func hashWrite(operation uint64, a, b []byte) uint64 {
 // recordEffects adds an application command to the running hash. writes is the sum of hashWrite
 // over its writes, so that their order does not matter.
 func (l *hostState) recordEffects(command []byte, r reply, writes uint64) {
-	effects := ^uint64(0)
+	result, effects := hashBytes(r.result), ^uint64(0)
 	if r.err == nil {
-		effects = mix(hashBytes(r.result), writes)
+		effects = mix(result, writes)
 	}
 	l.trail.add(l.entry.index, command, effects)
 	if !l.unchecked.Load() { // a load is cheaper than a store
@@ -73,7 +73,7 @@ func (l *hostState) recordEffects(command []byte, r reply, writes uint64) {
 	case r.err != nil:
 		l.running.hash = mix(hash, ^uint64(0))
 	default:
-		l.running.hash = mix(mix(hash, hashBytes(r.result)), writes)
+		l.running.hash = mix(mix(hash, result), writes)
 	}
 }
 

@@ -45,11 +45,13 @@ func (t *trail) add(index Index, command []byte, effects uint64) {
 func (t *trail) seal(checkpoint Index) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	var next []tracedCommand
 	if len(t.sealed) == maxTrailCheckpoints {
+		next = t.sealed[0].commands[:0] // new buffers would be a quarter of a member's allocations
 		t.sealed = slices.Delete(t.sealed, 0, 1)
 	}
 	t.sealed = append(t.sealed, sealedTrail{checkpoint, t.open})
-	t.open = make([]tracedCommand, 0, len(t.open))
+	t.open = next
 }
 
 // before returns the recorded commands that a checkpoint covers.
@@ -58,7 +60,7 @@ func (t *trail) before(checkpoint Index) []tracedCommand {
 	defer t.mu.Unlock()
 	for _, s := range t.sealed {
 		if s.checkpoint == checkpoint {
-			return s.commands
+			return slices.Clone(s.commands)
 		}
 	}
 	return nil
