@@ -157,7 +157,11 @@ func (s *Server) HashKV(ctx context.Context, req *pb.HashKVRequest) (*pb.HashKVR
 		return nil, err
 	}
 	if s.following() {
-		return s.hashAsEtcd(ctx, req.Revision)
+		// The cutover may move etcd's database away while it is being read.
+		resp, err := s.hashAsEtcd(ctx, req.Revision)
+		if err == nil || !s.etcd.core.Marker().CutOver || !s.awaitCutover(ctx) {
+			return resp, err
+		}
 	}
 	resp, err := s.hashAt(ctx, req.Revision, mvcc.HashRetained)
 	if err == nil {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // expected is the state that the migrated cluster must have.
@@ -39,15 +41,20 @@ func (e *expected) check(t *testing.T, c *procs.Cluster) {
 	}
 	e.checkEvents(ctx, t, clients[2], put.Header.Revision)
 	e.checkRest(ctx, t, clients[0])
-	hashes := make(map[uint32]bool)
-	for i, client := range clients {
-		h, err := client.HashKV(ctx, c.Members[i].Client, put.Header.Revision)
-		must(t, err)
-		hashes[h.Hash] = true
-	}
-	if len(hashes) != 1 {
-		t.Errorf("the members have different keys at revision %d: hashes %v", put.Header.Revision,
-			hashes)
+	for { // the hash function changes at the cutover, which may still be in progress
+		hashes := make(map[uint32]bool)
+		for i, client := range clients {
+			h, err := client.HashKV(t.Context(), c.Members[i].Client, put.Header.Revision)
+			must(t, err)
+			hashes[h.Hash] = true
+		}
+		if len(hashes) == 1 {
+			return
+		}
+		if !retry.For(ctx, 50*time.Millisecond) {
+			t.Fatalf("the members have different keys at revision %d: hashes %v",
+				put.Header.Revision, hashes)
+		}
 	}
 }
 
