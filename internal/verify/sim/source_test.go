@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// sourceMutant is a deliberate bug that is patched into the source of package driver or core, where
+// sourceMutant is a deliberate bug that is patched into the source of a production package, where
 // there is no boundary at which a mutant could be injected. file is relative to package driver.
 // All source mutants share one binary: in new, BUG stands for a condition that is true only while
 // this mutant is selected, and new must otherwise behave like old.
@@ -113,6 +113,12 @@ var sourceMutants = []sourceMutant{
 		old:  "c.early.received.advance(",
 		new: "if BUG { m.Term = new(max(m.GetTerm(), uint64(c.known.Term))) }\n" +
 			"c.early.received.advance(",
+	},
+	{
+		name: "unseen-grant", rule: "R20", seeds: 300,
+		bug:  "the leader reports a lease as not found before it has applied the grant",
+		file: "../../server/lessor/tracker.go",
+		old:  "return 0, applied >= readIndex", new: "return 0, BUG || applied >= readIndex",
 	},
 	{
 		name: "abandoned-retry", rule: "R31", seeds: 300,
