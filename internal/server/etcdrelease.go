@@ -24,11 +24,20 @@ func isPinned(v store.Version) bool { return v.Patch != 0 }
 // isOlderEtcd reports whether v is the cluster version of an etcd before 3.7.
 func isOlderEtcd(v store.Version) bool { return v.Major == 3 && v.Minor >= 4 && v.Minor < 7 }
 
-// etcdRelease returns the release of the older etcd that the cluster runs or comes from. It returns
-// the zero Version if there is none, or if it is unknown.
-func (s *Server) etcdRelease() store.Version {
+// keptVersion returns the cluster version, and whether the cluster keeps that older etcd's rules.
+// Release 93d1fead completed migrations without a pin. Such a cluster has the current rules, even
+// if an unreachable member has kept its version from rising.
+func (s *Server) keptVersion() (_ store.Version, kept bool) {
+	migrating := s.following() || s.store.AwaitsHashReset() // first: the pin precedes the reset
 	cluster, _ := s.store.ClusterVersion()
-	if !isOlderEtcd(cluster) {
+	return cluster, isOlderEtcd(cluster) && (migrating || isPinned(cluster))
+}
+
+// etcdRelease returns the release of the older etcd whose rules the cluster keeps. It returns the
+// zero Version if there is none, or if it is unknown.
+func (s *Server) etcdRelease() store.Version {
+	cluster, kept := s.keptVersion()
+	if !kept {
 		return store.Version{}
 	}
 	known := strings.TrimPrefix(s.cfg.EtcdVersion, "v")
@@ -95,24 +104,25 @@ func (s *Server) requireUserUnless(ctx context.Context, unguarded bool) error {
 	return s.authorizer.RequireUser(ctx)
 }
 
-// isUnguardedWrite implements access.Config.Unguarded.
+// isUnguardedWrite implements access.Config.Unguarded. A revoke is unguarded only until the
+// cutover, because only etcd's rules can check at apply time that the lease still has no keys.
 func (s *Server) isUnguardedWrite(req proto.Message) bool {
 	r := command.Of(req)
 	return s.unguarded().Basic && (r.Compaction != nil || r.Alarm != nil || r.LeaseGrant != nil ||
-		r.LeaseRevoke != nil && len(s.store.AttachedKeys(r.LeaseRevoke.ID)) == 0)
+		r.LeaseRevoke != nil && s.following() && len(s.store.AttachedKeys(r.LeaseRevoke.ID)) == 0)
 }
 
 // logAuthRules warns if the rules for authentication differ from etcd 3.7's, or may differ from
 // those of the etcd that was replaced.
 func (s *Server) logAuthRules() {
-	cluster, _ := s.store.ClusterVersion()
+	_, kept := s.keptVersion()
 	switch release := s.etcdRelease(); {
 	case !s.AuthEnabled() || s.cfg.StrictAuth || s.cfg.RaiseClusterVersion:
 	case s.unguarded().Basic:
 		s.cfg.Logger.Warn("serving lease, member list, alarm and compaction requests without "+
 			"credentials, as the replaced etcd does; set --strict-auth once all clients "+
 			"authenticate them", "etcd-version", release.String())
-	case s.migrated && isOlderEtcd(cluster) && s.cfg.EtcdVersion == "" && s.etcdVersion == "" &&
+	case s.migrated && kept && s.cfg.EtcdVersion == "" && s.etcdVersion == "" &&
 		(s.etcd == nil || s.etcd.core.EtcdVersion() == ""):
 		s.cfg.Logger.Warn("etcd's patch release is unknown, so all requests require credentials; " +
 			"if clients depend on the rules of an etcd before 3.5.28 or 3.6.9, set --etcd-version")

@@ -100,7 +100,6 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 	check(basic, errorOf(s.LeaseKeepAlive(stale, &pb.LeaseKeepAliveRequest{ID: 900})), ttl(false),
 		errorOf(s.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
 		errorOf(s.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
-		errorOf(s.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),
 		errorOf(s.MemberList(stale, &pb.MemberListRequest{})),
 		errorOf(s.Alarm(ctx, &pb.AlarmRequest{})),
 		errorOf(s.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
@@ -108,9 +107,28 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 	check(maintenance, errorOf(s.Status(ctx, &pb.StatusRequest{})),
 		errorOf(s.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.id)})))
 	check(false, ttl(true), errorOf(s.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
+		errorOf(s.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),
 		errorOf(s.LeaseGrant(stale, &pb.LeaseGrantRequest{TTL: 600})),
 		errorOf(s.Put(ctx, &pb.PutRequest{Key: []byte("k")})),
 		errorOf(s.Range(ctx, &pb.RangeRequest{Key: []byte("leader")})))
+}
+
+// TestMigrationWithoutAPinStaysStrict covers a cluster that release 93d1fead has migrated, and
+// whose version has not risen.
+func TestMigrationWithoutAPinStaysStrict(t *testing.T) {
+	s, _ := newTestServer(t)
+	err := s.propose(t.Context(), &pb.InternalRaftRequest{
+		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.0"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.etcdVersion = "3.5.21"
+	for _, s.cfg.EtcdVersion = range []string{"", "3.5.21"} {
+		if got := s.unguarded(); got.Basic || got.Maintenance {
+			t.Errorf("--etcd-version=%q: got %+v", s.cfg.EtcdVersion, got)
+		}
+	}
 }
 
 func TestOperatorEndsThePinnedRelease(t *testing.T) {

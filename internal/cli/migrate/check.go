@@ -216,7 +216,9 @@ func (s *survey) downgrading(ctx context.Context, m *Member) (bool, error) {
 func (s *survey) checkAuth(ctx context.Context, f *Findings) {
 	const check = "auth"
 	m := s.etcdVoter()
-	if m == nil || !etcdapply.UnguardedIn(m.Version).Basic {
+	// etcd 3.4 has no AuthStatus.
+	if m == nil || etcdapply.PredatesFollowing(m.Version) ||
+		!etcdapply.UnguardedIn(m.Version).Basic {
 		return
 	}
 	conn, err := client.Dial(m.Endpoint, s.Config)

@@ -24,8 +24,7 @@ func (a *Authorizer) Sign(
 		if err == nil {
 			by, err = a.signAs(c, who, table, req)
 			if err != nil && caughtUp && a.unguarded != nil && a.unguarded(req) {
-				// The state machine has only the current rules.
-				return &pb.RequestHeader{Username: auth.Root, AuthRevision: table.Revision()}, nil
+				return signUnguarded(who, table, req), nil
 			}
 		}
 		if caughtUp || !MayBeStale(err) {
@@ -35,6 +34,16 @@ func (a *Authorizer) Sign(
 			return nil, err
 		}
 	}
+}
+
+// signUnguarded returns the header for a write that requires no permission. It names root, because
+// the state machine has only the current rules. A revoke keeps the caller's identity: the lease may
+// have keys by the time the request is applied.
+func signUnguarded(who auth.Identity, table *auth.State, req proto.Message) *pb.RequestHeader {
+	if command.Of(req).LeaseRevoke != nil {
+		return &pb.RequestHeader{Username: who.User, AuthRevision: who.Revision}
+	}
+	return &pb.RequestHeader{Username: auth.Root, AuthRevision: table.Revision()}
 }
 
 // SignNow is like Sign, but does not block. If it returns ErrSlow or an error for which MayBeStale

@@ -8,6 +8,9 @@ import (
 // guardsRequests is the fix that made etcd require credentials for all requests (CVE-2026-33413).
 var guardsRequests = fix{28, 9, 0}
 
+// guardsRequestsIn34 is the first patch release of etcd 3.4 with that fix.
+const guardsRequestsIn34 = 42
+
 // parseRelease parses a version such as "3.5.21" or "v3.6.0-rc.1".
 func parseRelease(version string) (r release, ok bool) {
 	_, err := fmt.Sscanf(strings.TrimPrefix(version, "v"), "3.%d.%d", &r.minor, &r.patch)
@@ -48,14 +51,17 @@ type Unguarded struct {
 // UnguardedIn returns the unguarded requests of a release. There are none if it is unknown.
 func UnguardedIn(version string) Unguarded {
 	r, ok := parseRelease(version)
-	if !ok || r.minor < oldestMinor || r.minor >= oldestMinor+len(fix{}) || r.has(guardsRequests) {
+	if !ok || r.patch >= FirstGuardedPatch(r.minor) {
 		return Unguarded{}
 	}
-	return Unguarded{Basic: true, Maintenance: r.minor == oldestMinor}
+	return Unguarded{Basic: true, Maintenance: r.minor <= oldestMinor}
 }
 
 // FirstGuardedPatch returns the first patch release of etcd 3.minor without unguarded requests.
 func FirstGuardedPatch(minor int) int {
+	if minor == 4 {
+		return guardsRequestsIn34
+	}
 	if i := minor - oldestMinor; i >= 0 && i < len(fix{}) {
 		return guardsRequests[i]
 	}
