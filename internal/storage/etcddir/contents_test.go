@@ -149,6 +149,45 @@ func TestUnsupportedContents(t *testing.T) {
 	}
 }
 
+func TestConditionalV2Requests(t *testing.T) {
+	number := func(field protowire.Number, value uint64) string {
+		tag := protowire.AppendTag(nil, field, protowire.VarintType)
+		return string(protowire.AppendVarint(tag, value))
+	}
+	request := func(method, path string) string {
+		return string(text(2, method)) + string(text(3, path))
+	}
+	put := func(value string) string { return request("PUT", "/1/k") + string(text(4, value)) }
+	ifValue := func(value string) string { return string(text(6, value)) }
+	del, post := request("DELETE", "/1/k"), request("POST", "/1/k")
+	ifIndex, ifAbsent := number(7, 9), number(8, 0)
+	recursive, refresh := number(12, 1), number(17, 1)
+	for name, c := range map[string]struct {
+		log     []string
+		remains bool
+	}{
+		"same value":     {[]string{put("a") + ifAbsent, del + ifValue("a")}, false},
+		"other value":    {[]string{put("a"), del + ifValue("b")}, true},
+		"index":          {[]string{put("a"), del + ifValue("a") + ifIndex}, true},
+		"swap":           {[]string{put("a"), put("b") + ifValue("a"), del + ifValue("b")}, false},
+		"failed swap":    {[]string{put("a"), put("b") + ifValue("c"), del + ifValue("b")}, true},
+		"swap by index":  {[]string{put("a"), put("b") + ifIndex, del + ifValue("a")}, true},
+		"failed create":  {[]string{put("a"), put("b") + ifAbsent, del + ifValue("b")}, true},
+		"refresh":        {[]string{put("a"), put("") + refresh, del + ifValue("a")}, false},
+		"queue":          {[]string{post, request("DELETE", "/1/k/7")}, true},
+		"queue's parent": {[]string{post, del + recursive}, false},
+	} {
+		keys := V2Data{}
+		for _, data := range c.log {
+			keys.Apply(&raftpb.Entry{Data: []byte(data)})
+		}
+		if err := keys.Check(); (err != nil) != c.remains ||
+			c.remains && !strings.HasSuffix(err.Error(), `rm --recursive "/k"`) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
 // TestCorruptSnapshotFile checks that an unreadable snapshot file is an error, because it may hold
 // v2 keys.
 func TestCorruptSnapshotFile(t *testing.T) {

@@ -68,6 +68,10 @@ type v2Request struct {
 	dir, recursive      bool
 	// mustExist and mustNotExist are the request's preconditions on the key.
 	mustExist, mustNotExist bool
+	// prevValue and prevIndex, unless zero, must match the key. refresh keeps the key's value.
+	prevValue string
+	prevIndex uint64
+	refresh   bool
 	// expires is when the key expires (0 for never), and now is the time of a SYNC. Both are
 	// in Unix nanoseconds.
 	expires, now int64
@@ -99,8 +103,10 @@ func decodeV2Request(data []byte) (*v2Request, error) {
 			r.value = string(b)
 		case 5:
 			r.dir = value != 0
-		case 6, 7: // the previous value and index
-			r.mustExist = r.mustExist || len(b) > 0 || value != 0
+		case 6:
+			r.prevValue, r.mustExist = string(b), r.mustExist || len(b) > 0
+		case 7:
+			r.prevIndex, r.mustExist = value, r.mustExist || value != 0
 		case 8:
 			r.mustExist, r.mustNotExist = value != 0, value == 0
 		case 9:
@@ -109,6 +115,8 @@ func decodeV2Request(data []byte) (*v2Request, error) {
 			r.recursive = value != 0
 		case 15:
 			r.now = int64(value)
+		case 17:
+			r.refresh = value != 0
 		}
 	})
 	if err == nil && !isV2Method(r.method) {

@@ -10,10 +10,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// V2Data tracks the keys, users and roles of etcd's v2 API, which Kvorum does not store. It maps
-// their paths to their expiry times in Unix nanoseconds. It does not track values, so it keeps a
-// key if a conditional request may have left the key in place.
-type V2Data map[string]int64
+// V2Data tracks the keys, users and roles of etcd's v2 API, which Kvorum does not store. It does
+// not track the v2 store's indexes, so it keeps a key if a request may have left the key in place.
+type V2Data map[string]v2Key
+
+// v2Key describes a key that may exist.
+type v2Key struct {
+	expires int64  // the latest possible expiry time, in Unix nanoseconds
+	value   string // "" if it is empty or unknown; no request can compare with ""
+}
 
 const never = math.MaxInt64
 
@@ -57,10 +62,12 @@ func (k V2Data) Check() error {
 	var users []string
 	for _, key := range slices.Sorted(maps.Keys(k)) {
 		if name, ok := strings.CutPrefix(key, "/1/"); ok {
+			// The keys that POST creates are tracked only as a whole.
 			return fmt.Errorf("%w: it holds v2 keys, such as %.200q, and Kvorum has no v2 API: "+
 				"start etcd with --enable-v2, move the applications and their keys to the v3 "+
-				"API, delete the v2 keys with \"ETCDCTL_API=2 etcdctl rm --recursive KEY\", "+
-				"and retry", ErrUnsupported, "/"+name)
+				"API, and delete each v2 key, even if it appears to be deleted already: "+
+				"ETCDCTL_API=2 etcdctl rm --recursive %.200q", ErrUnsupported, "/"+name,
+				"/"+strings.TrimSuffix(name, "/*"))
 		}
 		// etcd creates the guest role and the "enabled" key itself, and that key cannot be deleted.
 		if !strings.HasPrefix(key, "/0/") && key != "/2/enabled" && key != "/2/roles/guest" {
@@ -82,10 +89,11 @@ func (k V2Data) add(path string, n *v2Node) {
 		return
 	}
 	if n.Children == nil && path != "" {
-		k[path] = never
+		key := v2Key{never, n.Value}
 		if n.ExpireTime.Unix() > 0 {
-			k[path] = n.ExpireTime.UnixNano()
+			key.expires = n.ExpireTime.UnixNano()
 		}
+		k[path] = key
 	}
 	for name, child := range n.Children {
 		k.add(path+"/"+name, child)
@@ -101,21 +109,40 @@ func (k V2Data) apply(r *v2Request, committed bool) {
 	old, exists := k[r.path]
 	switch {
 	case r.method == "SYNC" && committed:
-		maps.DeleteFunc(k, func(_ string, at int64) bool { return at <= r.now })
+		maps.DeleteFunc(k, func(_ string, key v2Key) bool { return key.expires <= r.now })
 	case r.method == "DELETE" && committed && !r.mustExist:
 		delete(k, r.path)
 		if r.recursive && strings.Count(r.path, "/") > 1 { // etcd protects the root
-			maps.DeleteFunc(k, func(key string, _ int64) bool {
+			maps.DeleteFunc(k, func(key string, _ v2Key) bool {
 				return strings.HasPrefix(key, r.path+"/")
 			})
 		}
+	case r.method == "DELETE" && committed && r.comparesOnlyValue() && r.prevValue == old.value:
+		delete(k, r.path)
 	case r.method == "POST" && !r.dir: // etcd appends a sequence number to the path
 		key := r.path + "/*"
-		k[key] = max(k[key], expires)
+		k[key] = v2Key{expires: max(k[key].expires, expires)}
 	case r.method != "PUT" || r.dir || r.mustExist && !exists:
+	case !exists:
+		k[r.path] = v2Key{expires, r.value}
 	case r.mustExist || r.mustNotExist || !committed:
-		k[r.path] = max(old, expires)
+		k[r.path] = v2Key{max(old.expires, expires), r.valueAfter(old.value, committed)}
 	default:
-		k[r.path] = expires
+		k[r.path] = v2Key{expires, r.valueAfter(old.value, committed)}
 	}
+}
+
+func (r *v2Request) comparesOnlyValue() bool { return r.prevValue != "" && r.prevIndex == 0 }
+
+// valueAfter returns v2Key.value after a PUT to a key that may exist.
+func (r *v2Request) valueAfter(old string, committed bool) string {
+	switch {
+	case r.refresh && !r.mustNotExist, r.value == old:
+		return old
+	case !committed || r.mustNotExist || r.prevIndex != 0:
+		return ""
+	case r.prevValue == "" || r.prevValue == old:
+		return r.value
+	}
+	return old // the comparison fails, or the value remains unknown
 }

@@ -1,6 +1,7 @@
 package etcdfollow
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -9,8 +10,8 @@ import (
 
 // Blockers describes the problems that keep this member from cutting over, with their remedies.
 func (m *Member) Blockers() (all []string) {
-	if m.hasV2Data.Load() {
-		all = append(all, errV2Data.Error())
+	if err := m.v2Err.Load(); err != nil {
+		all = append(all, (*err).Error())
 	}
 	for _, p := range m.Peers() {
 		switch {
@@ -29,9 +30,16 @@ func (m *Member) Blockers() (all []string) {
 
 // errV2Data is the reason why a member neither cuts over nor rewrites etcd's database. Only etcd's
 // WAL and snapshot files hold v2 data, so either step would lose it.
-var errV2Data = fmt.Errorf("%w: the cluster holds keys, users or roles of the v2 API, which "+
-	"Kvorum does not store: move the applications to the v3 API, and delete the v2 data through "+
-	"an etcd member that runs with --enable-v2", etcddir.ErrUnsupported)
+var errV2Data = errors.New("the cluster holds data of the v2 API")
+
+// recordV2Data updates v2Err.
+func (m *Member) recordV2Data(v2 etcddir.V2Data) {
+	if err := v2.Check(); err != nil {
+		m.v2Err.Store(new(fmt.Errorf("%w: %w", errV2Data, err)))
+	} else {
+		m.v2Err.Store(nil)
+	}
+}
 
 // readV2Data returns the v2 data as of the store's position.
 func (m *Member) readV2Data() (etcddir.V2Data, error) {

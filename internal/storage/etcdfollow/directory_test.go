@@ -1,6 +1,7 @@
 package etcdfollow
 
 import (
+	"errors"
 	"math"
 	"math/rand/v2"
 	"sync"
@@ -142,6 +143,30 @@ func TestDatabaseIsRebuiltAfterEtcd(t *testing.T) {
 	if got := revision(); got != 1 {
 		t.Errorf("got revision %d after etcd has run, want that of its database", got)
 	}
+}
+
+// TestStartAfterARollback checks that a member checks the cluster again and discards the recorded
+// version of etcd, but only if etcd has run.
+func TestStartAfterARollback(t *testing.T) {
+	target := targetOn(etcdDirectory(t, 1, twoURLs))
+	start := func(check, wantErr error, wantVersion string) {
+		t.Helper()
+		target.CheckCluster = func(*etcddir.Directory) error { return check }
+		_, err := target.PrepareFollower(nil)
+		id, readErr := datadir.ReadIdentity(target.FS, "d")
+		if must(t, readErr); !errors.Is(err, wantErr) || id.Etcd.Version != wantVersion {
+			t.Fatalf("got %v and version %q, want %v and %q", err, id.Etcd.Version, wantErr,
+				wantVersion)
+		}
+	}
+	blocked := errors.New("blocked")
+	start(nil, nil, "")
+	changeIdentity(t, target.FS, func(id *datadir.Identity) { id.Etcd.Version = "3.6.5" })
+	start(blocked, nil, "3.6.5")
+	changeIdentity(t, target.FS, func(id *datadir.Identity) { id.Etcd.Database++ })
+	start(blocked, blocked, "3.6.5")
+	start(blocked, blocked, "3.6.5")
+	start(nil, nil, "")
 }
 
 // TestDatabaseAheadOfTheWAL starts a member after etcd has applied an entry that it had not synced.

@@ -89,8 +89,8 @@ type Member struct {
 	status  atomic.Pointer[statusChange]
 	contact atomic.Int64 // last contact with a leader, in Unix nanoseconds
 
-	// hasV2Data is set while the applied entries have left data in etcd's v2 store.
-	hasV2Data atomic.Bool
+	// v2Err wraps errV2Data while the applied entries have left data in etcd's v2 store.
+	v2Err atomic.Pointer[error]
 
 	// applying is held during a job, so that the store can be read at one position.
 	applying sync.Mutex
@@ -139,8 +139,8 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(err, m.wal.Close())
 	}
-	c.cutover.blocked = v2.Check() != nil
-	m.hasV2Data.Store(c.cutover.blocked)
+	m.recordV2Data(v2)
+	c.cutover.blocked = m.v2Err.Load() != nil
 	m.status.Store(&statusChange{c.status(), make(chan struct{})})
 	m.transport = etcdpeer.New(etcdpeer.Config{
 		Self: uint64(cfg.ID), Cluster: cfg.Cluster, PeerURLs: cfg.PeerURLs, Client: cfg.Client,

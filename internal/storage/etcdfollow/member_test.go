@@ -182,7 +182,8 @@ func TestV2DataBlocksOnlyTheCutover(t *testing.T) {
 			return prepared
 		})
 		must(t, m.do(put("k", 1)).Err)
-		if err := m.Defragment(t.Context()); !errors.Is(err, errV2Data) || len(m.Blockers()) != 1 {
+		if err := m.Defragment(t.Context()); !errors.Is(err, errV2Data) || len(m.Blockers()) != 1 ||
+			!strings.Contains(m.Blockers()[0], `rm --recursive "/key"`) {
 			t.Fatalf("got %v and the blockers %q", err, m.Blockers())
 		}
 	}

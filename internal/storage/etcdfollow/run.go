@@ -165,7 +165,7 @@ func (l *loop) drain() error {
 }
 
 func (l *loop) jobDone(r jobResult) error {
-	l.core.cutover.blocked = l.hasV2Data.Load()
+	l.core.cutover.blocked = l.v2Err.Load() != nil
 	if len(r.changes) == 0 && r.job.snapshot == 0 {
 		return l.core.jobDone(r)
 	}
@@ -249,7 +249,7 @@ func (m *Member) execute(a *applier, j queuedJob) (r jobResult, err error) {
 		changesV2 = a.v2.Apply(e) || changesV2
 	}
 	if changesV2 {
-		m.hasV2Data.Store(a.v2.Check() != nil)
+		m.recordV2Data(a.v2)
 	}
 	return a.apply(j.job)
 }

@@ -191,9 +191,9 @@ func (m *Member) checkpoint() error {
 func (m *Member) withState(use func(etcdsnap.State) error) error {
 	s := m.cfg.Store
 	m.applying.Lock()
-	if m.hasV2Data.Load() {
+	if err := m.v2Err.Load(); err != nil {
 		m.applying.Unlock()
-		return errV2Data
+		return *err
 	}
 	view, err := s.Export()
 	version, decided := s.ClusterVersion()

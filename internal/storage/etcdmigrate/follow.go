@@ -99,7 +99,7 @@ func (p Target) join(join Join) (err error) {
 	if err := dir.Write(id); err != nil { // not Complete, so a restart creates etcd's files
 		return err
 	}
-	return p.resumeFollower(dir, id)
+	return p.resumeFollower(dir, id, false)
 }
 
 // followInto starts the rolling migration of an etcd member.
@@ -145,15 +145,27 @@ func (p Target) reconcileFollower(
 	if !p.follow && p.Hold {
 		return false, fmt.Errorf("data directory %s: %w", p.DataDir, errHeldForce)
 	}
+	rolledBack := p.etcdHasRun(id)
+	if rolledBack {
+		id.Etcd.Version = "" // etcd may have been upgraded
+	}
 	if !p.follow {
 		id.Complete, id.Etcd.Following = false, false
 		return true, dir.Write(id)
 	}
-	return false, p.resumeFollower(dir, id)
+	return false, p.resumeFollower(dir, id, rolledBack)
 }
 
-// resumeFollower makes Kvorum's database consistent with etcd's files.
-func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error) {
+// etcdHasRun reports whether etcd's database has changed since a follower last recorded it. An
+// unreadable database is reported when it is opened.
+func (p Target) etcdHasRun(id datadir.Identity) bool {
+	txID, err := etcddir.LastTxID(p.FS, p.DataDir)
+	return err == nil && id.Etcd.Database != 0 && txID != id.Etcd.Database
+}
+
+// resumeFollower makes Kvorum's database consistent with etcd's files. After a rollback, it repeats
+// the checks of the first start.
+func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity, rolledBack bool) (err error) {
 	if !id.Complete {
 		err := etcddir.Create(p.FS, p.DataDir, p.LogDir, id.Cluster, uint64(id.Member))
 		if err != nil && !errors.Is(err, os.ErrExist) {
@@ -175,6 +187,11 @@ func (p Target) resumeFollower(dir *datadir.Dir, id datadir.Identity) (err error
 	defer from.Close()
 	if err := from.CheckV3Contents(); err != nil { // v2 data only delays the cutover
 		return fmt.Errorf("data directory %s: %w", p.DataDir, err)
+	}
+	if rolledBack {
+		if _, err := p.shouldFollow(from); err != nil {
+			return fmt.Errorf("data directory %s: %w", p.DataDir, err)
+		}
 	}
 	if id.Etcd.Database != 0 {
 		p.Logger.Info("etcd's files have changed since Kvorum last ran; rebuilding the database")

@@ -86,7 +86,7 @@ func (p Target) reconcileInPlace(
 	p.Logger.Info("etcd's data changed after an earlier migration that received no writes; " +
 		"migrating again")
 	if continued { // etcd's files contain all that the earlier migration produced
-		id.Complete = false
+		id.Complete, id.Etcd.Version = false, "" // etcd may have been upgraded
 		return true, dir.Write(id)
 	}
 	paths, err := dir.SetAside()
