@@ -139,6 +139,7 @@ type Core struct {
 	appliedTerm     group.Term          // term of the entry at appliedPosition
 	config          group.Configuration // the configuration in effect in Raft
 	hasSession      bool                // the group has applied a batch from this member
+	session         group.Session       // the last such batch
 	// snapshotIndex is the index of the latest snapshot that Raft has accepted. Until it is
 	// installed, earlier configuration changes may still be applied.
 	snapshotIndex group.Index
@@ -231,7 +232,7 @@ func New(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to start Raft: %w", err)
 	}
-	_, c.hasSession = cfg.Position.Sessions[c.id]
+	c.session, c.hasSession = cfg.Position.Sessions[c.id]
 	c.known = c.Status()
 	return c, nil
 }
@@ -331,6 +332,9 @@ func (c *Core) handle(e Event) error {
 			c.storage.singleEntry, c.inHeartbeat = false, false
 		}
 	case Propose:
+		if err := c.checkSessionUnused(); err != nil {
+			return err
+		}
 		c.own.start(c, e.Commands)
 	case Withdraw:
 		c.own.withdraw(e.Seq, e.Positions)
@@ -442,7 +446,7 @@ func (c *Core) installed(p group.Position) error {
 }
 
 func (c *Core) appliedTo(p group.Position) {
-	_, c.hasSession = p.Sessions[c.id]
+	c.session, c.hasSession = p.Sessions[c.id]
 	if p.Index >= c.appliedPosition {
 		c.appliedPosition, c.appliedTerm = p.Index, p.Term
 	}

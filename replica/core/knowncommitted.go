@@ -22,9 +22,9 @@ func (c *Core) handleKnownCommitted(e KnownCommitted) {
 		c.missing = termIndex{e.Term, e.Index}
 		return
 	}
-	// The heartbeat that carries the commit index needs some other sender. The context has the
-	// response discarded.
-	c.commitThrough(termIndex{e.Term, e.Index}, ^uint64(c.id), []byte(earlyCommitContext))
+	// The heartbeat that carries the commit index needs some other sender, but not one of the
+	// highest IDs, which Raft reserves. The context has the response discarded.
+	c.commitThrough(termIndex{e.Term, e.Index}, 1+uint64(c.id)%2, []byte(earlyCommitContext))
 }
 
 // electsOutdated reports whether m would help to elect a member that lacks a committed entry

@@ -55,3 +55,14 @@ func checkLearner(id group.MemberID, boot uint64, pos group.Position) error {
 		ErrWiped,
 		pos.Index)
 }
+
+// checkSessionUnused rejects a proposal that would count as applied already (invariant R62). That
+// happens when a reverted member has received the batches of a lost boot, and restarts until it
+// reaches that boot's number.
+func (c *Core) checkSessionUnused() error {
+	if s := c.session; s.Boot > c.boot || s.Boot == c.boot && s.Seq > c.own.origin.Seq {
+		return fmt.Errorf("%w: the cluster has applied batch %d of this member's boot %d, which "+
+			"its disk does not remember: %w", ErrBroken, s.Seq, s.Boot, ErrWiped)
+	}
+	return nil
+}

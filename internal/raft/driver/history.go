@@ -18,6 +18,7 @@ type historyState struct {
 	missingTicks int                 // ticks without a leader while reported.Missing is set
 	// beforeOwn is the end of the leader's log at a time when this boot had proposed nothing.
 	beforeOwn history.Point
+	atStart   history.Point // the end of the local log when this boot began
 }
 
 // History returns the tracker of the member's history.
@@ -117,6 +118,11 @@ func (l *Loop) tickHistory() {
 
 // trackLog updates the history with the effects of a step. The error wraps core.ErrWiped.
 func (l *Loop) trackLog(fx *core.Effects) error {
+	for _, a := range fx.Applies {
+		if err := l.checkBootUnused(a.Entries(), l.histories.atStart); err != nil {
+			return err
+		}
+	}
 	if len(fx.Appends) == 0 {
 		return nil // a new commit index is an append too
 	}
@@ -129,7 +135,7 @@ func (l *Loop) trackLog(fx *core.Effects) error {
 		if index := a.Snapshot(); index != 0 {
 			l.history.Installed(history.Point{Term: a.SnapshotTerm(), Index: index})
 		}
-		if err := l.checkBootUnused(a.Entries()); err != nil {
+		if err := l.checkBootUnused(a.Entries(), l.histories.beforeOwn); err != nil {
 			return err
 		}
 		l.history.Appended(a.Entries(), leading)
@@ -142,9 +148,9 @@ func (l *Loop) trackLog(fx *core.Effects) error {
 }
 
 // checkBootUnused detects a reverted disk that starts under the boot number of a lost boot. The
-// member would take the results of that boot's batches for those of its own (invariant R62).
-func (l *Loop) checkBootUnused(entries []*raftpb.Entry) error {
-	before := l.histories.beforeOwn
+// member would take the results of that boot's batches for those of its own (invariant R62). This
+// boot has proposed none of the entries up to before.
+func (l *Loop) checkBootUnused(entries []*raftpb.Entry, before history.Point) error {
 	for _, e := range entries {
 		if group.Index(e.GetIndex()) > before.Index || group.Term(e.GetTerm()) > before.Term {
 			break
@@ -152,8 +158,7 @@ func (l *Loop) checkBootUnused(entries []*raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal || group.Proposer(e.GetData()) != l.cfg.ID {
 			continue
 		}
-		if b, err := group.DecodeBatch(e.GetData()); err == nil &&
-			b.Origin.Boot == l.cfg.Log.Boot() {
+		if b, ok := group.BatchHeader(e.GetData()); ok && b.Origin.Boot == l.cfg.Log.Boot() {
 			return fmt.Errorf("%w: entry %d was proposed under this member's boot number %d "+
 				"before it started: %w", core.ErrBroken, e.GetIndex(), b.Origin.Boot, core.ErrWiped)
 		}

@@ -44,7 +44,7 @@ type Loop struct {
 
 // NewLoop returns the Loop for m. Call it only once.
 func (m *Member) NewLoop() *Loop {
-	return &Loop{Member: m}
+	return &Loop{Member: m, histories: historyState{atStart: m.history.History().Last()}}
 }
 
 // Tick advances the logical clock and runs periodic work. The caller must call RunOnce next. An

@@ -20,3 +20,13 @@ func TestMistakes(t *testing.T) {
 		}
 	}
 }
+
+// TestRareMistakes replays sequences that occur about once in 3,000 seeds: a reverted member
+// restarts until it has the number of a lost boot, and member 1 commits entries during a conflict.
+func TestRareMistakes(t *testing.T) {
+	for _, seed := range []uint64{3521, 5403, 14447, 15979, 16631, 16712} {
+		for _, v := range mustRun(t, Options{Seed: seed, Count: 1, Mistakes: true}).Violations {
+			t.Errorf("seed %d: %s", v.Seed, v.Violation)
+		}
+	}
+}

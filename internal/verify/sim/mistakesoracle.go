@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server/autopilot"
@@ -16,7 +17,8 @@ import (
 //
 //  1. Nothing overwrites an entry that a disk is known to have committed.
 //  2. No state mixes the writes of two histories, and an acknowledged write is in the state.
-//  3. No member is elected that lacks what a reachable member has committed.
+//  3. No member is elected that lacks what a reachable member has committed, unless its log has
+//     forked from that member's in an earlier election. Rules 1 and 5 then cover the conflict.
 //  4. Autopilot would replace only data that the leader has.
 //  5. In the end, either a conflict is reported, or a quorum serves every member's keys.
 //
@@ -154,13 +156,20 @@ func (o *oracle) elected(leader *process) {
 	if o.s.now-o.changedAt < connectTime || o.forced || o.anyConflict() {
 		return
 	}
-	last, _ := leader.log.LastIndex()
+	last, term := leader.lastEntry()
 	for _, p := range o.running() {
-		if !p.isolated && p.observed.atChange > group.Index(last) {
+		_, own := p.lastEntry()
+		if !p.isolated && p.observed.atChange > group.Index(last) && term <= own {
 			o.s.fail("member %s was elected with %d entries, although it could reach member %s, "+
 				"which has committed %d", leader.id, last, p.id, p.observed.atChange)
 		}
 	}
+}
+
+func (p *process) lastEntry() (index, term uint64) {
+	index, _ = p.log.LastIndex()
+	term, _ = p.log.Term(index)
+	return index, term
 }
 
 func (o *oracle) acknowledged(p *process, key string) {
@@ -174,7 +183,8 @@ func (o *oracle) acknowledged(p *process, key string) {
 // stopped checks that a process has a reason to stop: its disk is behind what its leader remembers.
 func (o *oracle) stopped(p *process, err error) {
 	o.s.counts[WipedRefused]++
-	if !o.diskChanged || !errors.Is(err, core.ErrBroken) {
+	crashed := strings.Contains(err.Error(), "runtime error") // a recovered panic
+	if !o.diskChanged || !errors.Is(err, core.ErrBroken) || crashed {
 		o.s.fail("member %s stopped unexpectedly: %w", p.id, err)
 	}
 }

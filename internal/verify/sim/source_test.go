@@ -54,8 +54,8 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "lost-boot", rule: "R62", seeds: 3000, mistakes: true,
 		bug:  "a reverted member takes the batches of a lost boot for its own",
-		file: "history.go", old: "if err := l.checkBootUnused(a.Entries()); err != nil {",
-		new: "if err := l.checkBootUnused(a.Entries()); !BUG && err != nil {",
+		file: "history.go", old: "ok && b.Origin.Boot == l.cfg.Log.Boot() {",
+		new: "!BUG && ok && b.Origin.Boot == l.cfg.Log.Boot() {",
 	},
 	{
 		name: "unproven-replacement", rule: "R65", seeds: 300, mistakes: true,
