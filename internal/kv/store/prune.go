@@ -113,7 +113,7 @@ func (s *Store) runPrune(reported int64) {
 				return
 			}
 		}
-		if s.reclaimAbandoned.Load() {
+		if s.reclaimAbandoned.Load() && !s.Pruning() { // a compaction may have begun in the pause
 			reclaim = time.After(0)
 		}
 	}
