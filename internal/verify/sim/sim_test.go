@@ -121,6 +121,8 @@ func TestReplay(t *testing.T) {
 // recordedSeeds holds a seed that catches each mutant whose search is slow. A change to the
 // simulator or to the code under test can outdate a seed, which costs time but fails no test.
 var recordedSeeds = map[string]uint64{
+	"late-report":         770,
+	"handshake-only":      2320,
 	"late-own-vote":       59,
 	"forgotten-vote":      30,
 	"early-promotion":     175,

@@ -36,7 +36,7 @@ var sourceMutants = []sourceMutant{
 		new: "!BUG && found && e.ID != 0 && o.ID != 0 && e.ID != o.ID {",
 	},
 	{
-		name: "handshake-only", rule: "R60", seeds: 1000, mistakes: true,
+		name: "handshake-only", rule: "R60", seeds: 6000, mistakes: true,
 		bug:  "histories are compared only when a peer connects",
 		file: "history.go", old: "\treturn accept\n", new: "\treturn accept || BUG\n",
 	},
@@ -107,7 +107,7 @@ var sourceMutants = []sourceMutant{
 			"if index <= now.Committed ||",
 	},
 	{
-		name: "late-report", rule: "R32", seeds: 300,
+		name: "late-report", rule: "R32", seeds: 2000,
 		bug:  "a follower accepts a durable index that was sent in an earlier term",
 		file: "../../../replica/core/core.go",
 		old:  "c.early.received.advance(",
