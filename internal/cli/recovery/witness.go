@@ -94,7 +94,7 @@ func (s *Survey) nameOf(id group.MemberID) string {
 func errSecondRecovery(evidence error) error {
 	return fmt.Errorf("%w; a second cluster would issue the same revisions and fencing tokens: "+
 		"start this member with an empty data directory and --join or, if the recovered cluster "+
-		"is gone for good, pass --ignore-fence", evidence)
+		"is permanently lost, pass --ignore-fence", evidence)
 }
 
 // reachedBy reports whether the log of source is at least as complete as the record's mark.

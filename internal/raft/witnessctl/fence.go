@@ -74,8 +74,8 @@ func Fence(
 func (c Config) FenceFirst(s *Setting) error {
 	if err := c.fence(s); errors.Is(err, ErrFenced) {
 		return fmt.Errorf("%w; a second cluster would accept conflicting writes: join the "+
-			"recovered cluster with an empty data directory or, if it is gone for good, delete "+
-			"the witness's record and retry", err)
+			"recovered cluster with an empty data directory or, if it is permanently lost, "+
+			"delete the witness's record and retry", err)
 	}
 	return nil
 }
