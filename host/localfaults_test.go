@@ -57,8 +57,11 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 				g.commandTime("a")
 				check := func(when string) {
 					for _, name := range names {
-						if off := time.Since(g.commandTime(name)).Abs(); off > time.Second {
-							t.Errorf("%v %v, %s: %s is off by %v", names, skew, when, name, off)
+						began := time.Now() // the proposal may have to wait for an election
+						at := g.commandTime(name)
+						if began.Sub(at) > time.Second || time.Until(at) > time.Second {
+							t.Errorf("%v %v, %s: %s is off by %v", names, skew, when, name,
+								at.Sub(began))
 						}
 					}
 				}

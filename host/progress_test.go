@@ -22,6 +22,7 @@ func TestLeaderReportsADeadFollower(t *testing.T) {
 		g.network.Crash("c")
 		g.propose("a", "x")
 		g.settle()
+		synctest.Wait() // the members' timers fire at the same instant
 		a, all := g.members["a"], g.members["a"].Progress(within(t))
 		if len(all) != 2 || g.members["b"].Progress(within(t)) != nil {
 			t.Fatalf("the leader reports %+v", all)

@@ -36,7 +36,7 @@ func TestAutopilotBootstrapNeedsNoEvidence(t *testing.T) {
 			}
 			start := func() {
 				each(func(s *served) { s.run(t) })
-				each(func(s *served) { s.log.await(t, "ready to serve client requests") })
+				each(func(s *served) { s.log.await(t, "serving client traffic") })
 			}
 			each(func(s *served) {
 				s.args = append(s.args, "--initial-cluster="+strings.Join(initial, ","))

@@ -120,7 +120,8 @@ func eachSince020(t *testing.T, file string, test func(t *testing.T, dir string)
 // of its witness. Its prefix quotas and the attribution of its changes must still apply.
 func TestReleasedPair(t *testing.T) {
 	eachSince020(t, "pair.tar.gz", func(t *testing.T, dir string) {
-		s, _ := newMember(t, dir, "a", "--autopilot", "--witness="+filepath.Join(dir, "witness"))
+		s, _ := newMember(t, dir, "a", "--autopilot", "--witness="+filepath.Join(dir, "witness"),
+			stableLeader) // a call to the witness is limited to three election timeouts
 		for range 2 {
 			s.start(t)
 			expect(t, 0, s.command("get", "/a/", "--prefix"), "flushed", "single-copy")

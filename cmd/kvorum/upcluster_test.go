@@ -89,7 +89,7 @@ func TestUp(t *testing.T) {
 	}
 	must("", "up", "start", "node3", "--dir", dir)
 	must("still here", "get", "greeting", "--endpoints", urls[2])
-	must("", "status", "--endpoints", urls[2])
+	awaitOutput(t, "leader", "status", "--endpoints", urls[2]) // until all have reconnected
 
 	must("", "up", "pause", "node1", "--dir", dir)
 	must("OK\n", "put", "greeting", "awake", "--endpoints", urls[1]+","+urls[2], "--timeout", "30s")

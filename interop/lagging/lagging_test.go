@@ -80,7 +80,8 @@ func TestPutsDuringSnapshotTransfer(t *testing.T) {
 	must(t, b.measure(ctx, t))
 	b.load.stop()
 	b.load.report(t)
-	for _, id := range ids { // learners do not serve HashKV
+	for i, id := range ids { // learners do not serve HashKV
+		must(t, b.caughtUp(ctx, away+i)) // the companion has just been resumed
 		_, err := pb.NewClusterClient(b.conns[0]).MemberPromote(ctx,
 			&pb.MemberPromoteRequest{ID: id})
 		must(t, err)
@@ -377,7 +378,7 @@ func (b *harness) compareHashes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for index := voters; index < len(b.conns); index++ {
+	for index := range b.conns {
 		if err := b.caughtUp(ctx, index); err != nil {
 			return err
 		}
