@@ -103,6 +103,12 @@ lint: ## run gofmt, go vet and staticcheck
 	cd tools && $(GO) build -o ../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	for m in $(LINT_MODULES); do (cd $$m && $(GO) vet ./... && $(CURDIR)/bin/staticcheck ./...) || exit 1; done
 
+lint-scripts: ## run ShellCheck on every *.sh file and every file with a shell shebang
+	@command -v shellcheck >/dev/null || \
+	  { echo 'ShellCheck is missing: run "apt install shellcheck"' >&2; exit 1; }
+	shellcheck $$({ git ls-files '*.sh'; \
+	  git grep -InE '^#!.*[/ ](ba|da)?sh( |$$)' | sed -n 's/^\([^:]*\):1:.*/\1/p'; } | sort -u)
+
 race: ## run the concurrent packages under the race detector
 	$(GO) test -race -short -timeout 20m $(RACE_PACKAGES)
 
