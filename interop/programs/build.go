@@ -111,6 +111,8 @@ func (b Builder) Build(ctx context.Context, module, name, pkg string) (string, e
 	defer building.Unlock()
 	// Other processes may be running the executable, so replace it atomically.
 	fresh := fmt.Sprintf("%s.%d", out, os.Getpid())
+	_ = os.Link(out, fresh) // go build does not link an executable that is up to date
+	defer os.Remove(fresh)  // a rename keeps both names of one file
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", fresh, pkg)
 	cmd.Dir = filepath.Join(b.Repo, module)
 	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0") // as in release builds

@@ -69,10 +69,14 @@ func expectOneHistory(t *testing.T, program string, m *procs.Member) {
 // buildRelease builds a release from the repository's history and returns the binary's path.
 func buildRelease(t *testing.T, repo, name string) string {
 	t.Helper()
-	out := filepath.Join(repo, "interop", ".build")
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := filepath.Join(cache, "kvorum", "releases")
 	program := "kvorum-" + name
 	if path := filepath.Join(out, program); isFile(path) {
-		return path // releases never change
+		return path // releases never change, so all checkouts share their binaries
 	}
 	builder := programs.Builder{Repo: extractRelease(t, repo, name), Out: out}
 	path, err := builder.Build(t.Context(), ".", program, "./cmd/kvorum")
