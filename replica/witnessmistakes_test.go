@@ -48,7 +48,8 @@ func TestR51CopyOfTheRecordIsDetected(t *testing.T) {
 		g.start(g.first)
 		g.witness = func(MemberID) (WitnessStore, error) { return copied, nil }
 		g.start(g.second)
-		time.Sleep(3 * time.Second)
+		g.leader() // two members can split the vote any number of times
+		time.Sleep(2 * time.Second)
 		a, _ := g.first.Witness()
 		b, _ := g.second.Witness()
 		if err := errors.Join(a.Err, b.Err); err == nil ||
