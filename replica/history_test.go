@@ -20,6 +20,7 @@ func TestR60EarlierInstallationKeepsItsData(t *testing.T) {
 		g := newGroup(t, Limits{})
 		defer g.close()
 		add(t, g.nodes[0], 100)
+		time.Sleep(time.Second) // a member that has received nothing would join either history
 		old := g.nodes[2]
 		if err := old.Close(); err != nil {
 			t.Fatal(err)

@@ -175,6 +175,9 @@ func (g *group3) leader(but ...MemberID) *node {
 		}
 		time.Sleep(100 * time.Millisecond) // fake time
 	}
+	for _, n := range g.nodes {
+		g.t.Logf("member %s: %+v, conflicts %+v", n.id, n.Leadership(), n.Conflicts())
+	}
 	g.t.Fatal("no leader")
 	return nil
 }

@@ -2,14 +2,18 @@ package replica
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -38,17 +42,38 @@ func TestR51RefusedWritesAreReported(t *testing.T) {
 	}
 }
 
-// The copy is exact, and no member fails while it is in use.
+// collidingReader gives all members the same election timeout while collide is set.
+type collidingReader struct {
+	io.Reader
+	collide atomic.Bool
+}
+
+func (r *collidingReader) Read(p []byte) (int, error) {
+	if len(p) == 1 && r.collide.Load() {
+		p[0] = 0
+		return 1, nil
+	}
+	return r.Reader.Read(p)
+}
+
+// The copy is exact, and no member fails while it is in use. The members keep splitting the vote
+// until they have stopped waiting for each other.
 func TestR51CopyOfTheRecordIsDetected(t *testing.T) {
+	random := &collidingReader{Reader: rand.Reader}
+	rand.Reader = random
+	defer func() { rand.Reader = random.Reader }()
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		g.stop(g.second)
 		g.stop(g.first)
+		random.collide.Store(true)
 		copied := &memoryWitness{}
 		g.store.with(func() { copied.data = g.store.data })
 		g.start(g.first)
 		g.witness = func(MemberID) (WitnessStore, error) { return copied, nil }
 		g.start(g.second)
-		g.leader() // two members can split the vote any number of times
+		time.Sleep(2 * core.WitnessStartTimeouts * time.Second)
+		random.collide.Store(false)
+		g.leader()
 		time.Sleep(2 * time.Second)
 		a, _ := g.first.Witness()
 		b, _ := g.second.Witness()

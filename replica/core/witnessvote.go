@@ -21,6 +21,7 @@ type witnessCampaign struct {
 	requestedAt int              // Core.ticks of the first request of that type and term
 	granted     []group.MemberID // the members that have granted it, including this one
 	preVoted    bool             // a witness has granted the pre-vote that led to the request
+	contested   bool             // a member has rejected the request, which is for a vote
 
 	rival   *raftpb.Message // the latest pre-vote request that outranks this member's
 	rivalAt int             // Core.ticks on its arrival
@@ -44,7 +45,7 @@ const (
 // begin records a request that Raft has addressed to a witness.
 func (v *witnessCampaign) begin(c *Core, m *raftpb.Message) {
 	if v.request.GetType() != m.GetType() || v.request.GetTerm() != m.GetTerm() {
-		v.requestedAt, v.granted = c.ticks, nil
+		v.requestedAt, v.granted, v.contested = c.ticks, nil, false
 		v.preVoted = v.preVoted && m.GetType() == raftpb.MsgVote
 	}
 	v.request = m
@@ -65,6 +66,8 @@ func (v *witnessCampaign) observe(c *Core, m *raftpb.Message) {
 		v.notePreVote(c, m)
 	case raftpb.MsgVoteResp:
 		grants = raftpb.MsgVote
+		v.contested = v.contested ||
+			m.GetReject() && v.request.GetType() == grants && v.request.GetTerm() == m.GetTerm()
 	case raftpb.MsgPreVote:
 		if v.request == nil || outranks(m, v.request) {
 			v.rival, v.rivalAt = m, c.ticks
@@ -110,9 +113,13 @@ func (ws *witnesses) peerIsAhead(c *Core) bool {
 
 // awaitsPeers reports whether this member has started too recently to conclude that its peers are
 // down. There is no reason to wait if the record is engaged, and so names the member that has most.
+//
+// The first election also ignores the witness in a split vote. No write check has shown yet that
+// the rivals share one record, and with a copy each, both would win (invariant R51).
 func (ws *witnesses) awaitsPeers(c *Core, w *witness) bool {
-	return !ws.hadLeader && c.ticks < WitnessStartTimeouts*c.electionTicks &&
+	early := c.ticks < WitnessStartTimeouts*c.electionTicks &&
 		!(w.record.Engaged && w.record.Term >= ws.campaign.lastEntry().term)
+	return !ws.hadLeader && (early || ws.campaign.contested)
 }
 
 // repeatPreVote repeats a pre-vote once if too few members have granted it. A member ignores a
