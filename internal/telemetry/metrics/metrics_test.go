@@ -111,9 +111,9 @@ func section(t *testing.T, heading string) []string {
 	return names
 }
 
-// TestNamesMatchEtcd compares the served metrics with etcd's, and both with
-// docs/reference/metrics.md.
-func TestNamesMatchEtcd(t *testing.T) {
+// exercised returns the metrics of a single member that has seen every kind of event.
+func exercised(t *testing.T) *Metrics {
+	t.Helper()
 	m := New(Config{
 		Version: "1", Extensive: true,
 		Features: []Feature{{Name: "CompactHashCheck", Stage: "ALPHA"}},
@@ -138,8 +138,14 @@ func TestNamesMatchEtcd(t *testing.T) {
 	_, _ = m.rpcs.unary(t.Context(), &pb.PutRequest{},
 		&grpc.UnaryServerInfo{FullMethod: "/etcdserverpb.KV/Put"},
 		func(context.Context, any) (any, error) { return nil, nil })
-	served := kinds(scrape(m))
-	ours, left := section(t, "Served"), section(t, "Left out")
+	return m
+}
+
+// TestNamesMatchEtcd compares the served metrics with etcd's, except those that
+// docs/reference/metrics.md lists as left out.
+func TestNamesMatchEtcd(t *testing.T) {
+	served := kinds(scrape(exercised(t)))
+	left := section(t, "Left out")
 	list, err := os.ReadFile("testdata/etcd")
 	if err != nil {
 		t.Fatal(err)
@@ -163,18 +169,6 @@ func TestNamesMatchEtcd(t *testing.T) {
 	}
 	if len(etcds) < 90 {
 		t.Fatalf("only %d names are in the list", len(etcds))
-	}
-	for name := range served {
-		if !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") &&
-			!slices.Contains(ours, name) {
-			t.Errorf("%s is served, but missing from docs/reference/metrics.md", name)
-		}
-	}
-	for _, name := range ours {
-		if served[name] == "" && !slices.Contains(clustered, name) &&
-			!slices.Contains(archived, name) && !strings.HasPrefix(name, "kvorum_witness_") {
-			t.Errorf("docs/reference/metrics.md has %s, which is not served", name)
-		}
 	}
 }
 

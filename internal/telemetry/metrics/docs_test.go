@@ -1,0 +1,100 @@
+package metrics
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+var writeDocs = flag.Bool("write-docs", false,
+	"write the tables of docs/reference/metrics.md instead of comparing them")
+
+// referenceRows returns the row of docs/reference/metrics.md for each metric.
+func referenceRows(t *testing.T) map[string]string {
+	t.Helper()
+	m := exercised(t)
+	m.Handler() // registers the handler's own metrics
+
+	// A single member has no peers, alarms, migration, archive or witness.
+	optional := prometheus.NewRegistry()
+	optional.MustRegister(collector(func(out chan<- prometheus.Metric) {
+		s, c := sender{out: out}, m.member.Load()
+		n := server.Measurements{
+			ClusterVersion: "3.7.0", MigrationPhase: "complete",
+			Alarms: []server.Alarm{{}}, Peers: []server.PeerMeasurement{{}},
+		}
+		c.collectServer(s, n)
+		c.collectPeers(s, n)
+		now := archive.Mark{Index: 1, Time: time.Now()}
+		collectArchive(s, &archiver.Status{
+			Status: archive.Status{Archived: now, Base: now}, Untried: now.Time,
+		})
+		collectWitness(s, &witnessctl.Status{})
+	}))
+
+	rows := make(map[string]string)
+	for _, g := range []prometheus.Gatherer{m.gatherer(nil), optional} {
+		families, err := g.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range families {
+			var labels []string
+			for _, label := range f.GetMetric()[0].GetLabel() {
+				labels = append(labels, "`"+label.GetName()+"`")
+			}
+			kind := strings.ToLower(f.GetType().String())
+			if len(labels) > 0 {
+				kind += " by " + strings.Join(labels, ", ")
+			}
+			rows[f.GetName()] = fmt.Sprintf("| `%s` | %s | %s |", f.GetName(), kind, f.GetHelp())
+		}
+	}
+	return rows
+}
+
+// TestMetricsAreDocumented generates the type, the labels and the description of each metric in
+// docs/reference/metrics.md. The page determines only the order and the sections, so to document a
+// metric, add a row with its name and run make docs.
+func TestMetricsAreDocumented(t *testing.T) {
+	const path, leftOut = "../../../docs/reference/metrics.md", "\n## Left out\n"
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, rest, _ := strings.Cut(strings.ReplaceAll(string(data), "\r\n", "\n"), leftOut)
+	rows := referenceRows(t)
+	want := regexp.MustCompile(tableRow.String()+".*").ReplaceAllStringFunc(page,
+		func(row string) string {
+			name := tableRow.FindStringSubmatch(row)[1]
+			generated, ok := rows[name]
+			if !ok {
+				t.Fatalf("docs/reference/metrics.md has %s, which is not served", name)
+			}
+			delete(rows, name)
+			return generated
+		})
+	for name := range rows {
+		if !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
+			t.Errorf("docs/reference/metrics.md lacks %s: add a row, and run make docs", name)
+		}
+	}
+	if *writeDocs {
+		if err := os.WriteFile(path, []byte(want+leftOut+rest), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if page != want {
+		t.Error("docs/reference/metrics.md is out of date: run make docs")
+	}
+}
