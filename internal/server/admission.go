@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -131,12 +132,7 @@ func (s *Server) handleRejection(by group.MemberID, err error) {
 	if !wiped && !removed {
 		return
 	}
-	s.running.Go(func() { // asynchronous: fail closes the transport, which is our caller
-		select {
-		case <-s.opened:
-		case <-s.ended:
-			return
-		}
+	s.tasks.GoWhenStarted(func() {
 		if removed {
 			// The replica counts these removal reports, and stops once its vote is no longer
 			// needed.
@@ -158,7 +154,7 @@ func newDiskID() string {
 
 // runStopWatcher waits for the replica to stop. If the member was removed, it records that in the
 // data directory.
-func (s *Server) runStopWatcher() {
+func (s *Server) runStopWatcher(context.Context) {
 	defer close(s.ended)
 	<-s.member.Done()
 	if err := s.Err(); !errors.Is(err, ErrRemoved) {

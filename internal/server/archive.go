@@ -9,10 +9,10 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -52,7 +52,7 @@ func RestoreTarget(cfg Config, keepRevisions bool) (restore.Member, error) {
 }
 
 // startArchiver starts continuous backup, if an archive is configured.
-func (s *Server) startArchiver(ctx context.Context) {
+func (s *Server) startArchiver(tasks *supervisor.Supervisor) {
 	scratch := s.cfg.FS.PathJoin(datadir.Home(s.cfg.FS, s.cfg.DataDir), datadir.ArchiveScratch)
 	if err := s.cfg.FS.RemoveAll(scratch); err != nil { // left over after a crash
 		s.cfg.Logger.Warn("failed to remove the temporary directory of a restore test", "error", err)
@@ -77,15 +77,10 @@ func (s *Server) startArchiver(ctx context.Context) {
 	if s.following() {
 		s.cfg.Logger.Warn(archivePaused)
 	}
-	s.running.Go(func() {
-		if s.awaitCutover(ctx) {
-			s.archiver.Follow(ctx)
-		}
-	})
-	for _, f := range []func(context.Context){s.archiver.Record, s.archiver.RunRestoreTests} {
-		s.running.Add(1)
-		go s.runLeaderTask(ctx, func(ctx context.Context, _ group.Term) { f(ctx) })
-	}
+	tasks.GoAfterCutover(s.archiver.Follow)
+	tasks.GoWhileLeader(s.archiver.Record)
+	tasks.GoWhileLeader(s.archiver.RunRestoreTests)
+	tasks.BeforeStop(s.flushArchive)
 }
 
 // disks returns the members' disk IDs, this member's first. A re-created cluster can have the same
@@ -129,7 +124,7 @@ func (s *Server) flushArchive() {
 // Open has not finished, since peers can call it earlier.
 func (s *Server) archiveStatus() *archiver.Status {
 	select {
-	case <-s.opened:
+	case <-s.tasks.Started():
 	default:
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
@@ -166,7 +167,7 @@ func (s *Server) adoptAutopilot(create bool) error {
 
 // startAutopilot starts autopilot's goroutines. They are separate so that a slow peer does not
 // delay a compaction.
-func (s *Server) startAutopilot(ctx context.Context) {
+func (s *Server) startAutopilot(tasks *supervisor.Supervisor) {
 	s.ServeReport(autopilotReport, func([]byte) (any, error) { return s.ownAutopilotReport(), nil })
 	if !s.cfg.Autopilot {
 		return
@@ -175,20 +176,9 @@ func (s *Server) startAutopilot(ctx context.Context) {
 	s.pilot.blocked = make(map[string]string)
 	s.pilot.mu.Unlock()
 	repeat := func(interval time.Duration, step func(context.Context)) {
-		s.running.Go(func() {
-			tick := time.NewTicker(interval)
-			defer tick.Stop()
-			for {
-				select {
-				case <-tick.C:
-				case <-ctx.Done():
-					return
-				case <-s.ended:
-					return
-				}
-				if s.autopilotActive() {
-					step(ctx)
-				}
+		tasks.GoEvery(interval, func(ctx context.Context) {
+			if s.autopilotActive() {
+				step(ctx)
 			}
 		})
 	}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // peerWithVersion returns a peer that reports version, or does not respond if version is empty.
@@ -66,11 +64,9 @@ func TestClusterVersion(t *testing.T) {
 // so immediately.
 func TestOnlyLeaderSetsVersion(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		ctx, cancel := context.WithCancel(t.Context())
 		s.peers = peerWithVersion("3.6.0")
 		m.lead(0xb, 4)
-		s.running.Add(1)
-		go s.runLeaderTask(ctx, func(ctx context.Context, _ group.Term) { s.monitorVersions(ctx) })
+		s.tasks.GoWhileLeader(s.monitorVersions)
 		synctest.Wait()
 		if got := s.ClusterVersion(); got != undecidedVersion {
 			t.Errorf("a follower has set %s", got)
@@ -80,7 +76,6 @@ func TestOnlyLeaderSetsVersion(t *testing.T) {
 		if got := s.ClusterVersion(); got != "3.6.0" {
 			t.Errorf("the leader has set %s", got)
 		}
-		cancel()
 	})
 }
 

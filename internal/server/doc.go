@@ -18,17 +18,6 @@
 //
 // # Goroutines
 //
-// Close stops all of these. Those marked with * also exit when their work is done.
-//
-//	runLeaderTask          runs one leader-only task while this member leads (leadertasks.go)
-//	runCompactor           runs auto-compaction, if configured
-//	runPings               measures peer round-trip times, if there is an Observer
-//	runScheduler           adjusts fair scheduling and starts queued requests (scheduling.go)
-//	runRates               samples the request counters once a second
-//	runStopWatcher       * waits for the replica to stop, and records a removal
-//	migratingMember.run    swaps the follower of an etcd leader for the replica
-//	runMigration         * waits for a migration from etcd to complete
-//	runStartupBarrier    * times out the wait for the other members of a new cluster
-//	runAnnouncePeerURLs  * announces changed peer URLs
-//	runPublish           * publishes the member's name and client URLs, then closes Ready
+// One supervisor.Supervisor runs all goroutines of this package and of its components, and Close
+// stops them. components.go lists them.
 package server

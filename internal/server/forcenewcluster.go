@@ -185,12 +185,7 @@ func (s *Server) leftBehind(by group.MemberID, err error) {
 		served = time.Since(s.readyAt)
 	default:
 	}
-	s.running.Go(func() { // asynchronous: fail closes the transport, which is our caller
-		select {
-		case <-s.opened:
-		case <-s.ended:
-			return
-		}
+	s.tasks.GoWhenStarted(func() {
 		stop, first := s.behind.report(served, s.HasLeader(), time.Now(), s.cfg.electionTimeout())
 		if stop {
 			s.fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))

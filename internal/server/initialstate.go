@@ -161,8 +161,8 @@ func (s *Server) checkInitialState(from group.MemberID, encoded string) error {
 		name = m.Name
 	}
 	if verdict < 0 {
-		s.failLater(fmt.Errorf("%w: %s", ErrInitialStateMismatch,
-			s.mismatchRemedy(name, mine, theirs)))
+		err := fmt.Errorf("%w: %s", ErrInitialStateMismatch, s.mismatchRemedy(name, mine, theirs))
+		s.tasks.GoWhenStarted(func() { s.fail(err) })
 	}
 	return fmt.Errorf("%w: %s started %s, and %s started %s: see the log of the member that "+
 		"stopped for the remedy",

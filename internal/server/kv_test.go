@@ -16,8 +16,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/fairness"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -161,11 +159,8 @@ func (m *fakeMember) Close() error           { return nil }
 // newTestServer returns a Server with a fakeMember and two members in its table.
 func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	t.Helper()
-	s := &Server{
-		cfg: Config{}.withDefaults(), id: testMember, cluster: testCluster,
-		opened: make(chan struct{}), memory: budget.NewGovernor(Config{}.MemoryLimits()),
-	}
-	s.lessor, s.scheduler = s.newLessor(), fairness.New(fairness.Config{})
+	s := newServer(Config{})
+	s.id, s.cluster = testMember, testCluster
 	if err := s.openAuthorizer(); err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +188,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	if s.witness, err = s.newWitnessGroup(); err != nil {
 		t.Fatal(err)
 	}
-	close(s.opened)
+	s.tasks.Start()
 	return s, m
 }
 

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -11,35 +10,11 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/compactor"
 	"github.com/kvorum/kvorum/internal/server/corruptcheck"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-// leaderTasks returns the tasks that run only while this member is the leader, each in its own
-// goroutine. They do not run before the cutover from etcd.
-func (s *Server) leaderTasks() []func(ctx context.Context, term group.Term) {
-	all := []func(context.Context, group.Term){
-		func(ctx context.Context, _ group.Term) { s.monitorVersions(ctx) },
-		func(ctx context.Context, _ group.Term) { s.memberManager().Reconcile(ctx) },
-		func(ctx context.Context, _ group.Term) { s.corruptionChecker().Run(ctx) },
-	}
-	if s.cfg.Gone != nil {
-		all = append(all, func(ctx context.Context, _ group.Term) {
-			s.memberManager().RemoveDecommissioned(ctx, s.cfg.Gone)
-		})
-	}
-	return all
-}
-
-func (s *Server) runLeaderTask(ctx context.Context, f func(context.Context, group.Term)) {
-	defer s.running.Done()
-	if s.awaitCutover(ctx) {
-		leadertask.Run(ctx, s.member, f)
-	}
-}
 
 // corruptionChecker returns the checker that compares the members' states.
 func (s *Server) corruptionChecker() corruptcheck.Checker {
@@ -105,8 +80,8 @@ func (h compactable) Compact(ctx context.Context, revision int64) error {
 
 // runCompactor runs auto-compaction. It is not a leader-only task, because followers must also
 // sample revisions.
-func (s *Server) runCompactor(ctx context.Context, period time.Duration, revisions int64) {
-	defer s.running.Done()
-	c := &compactor.Compactor{Period: max(period, 0), Revisions: revisions}
+func (s *Server) runCompactor(ctx context.Context) {
+	t := s.cfg.Tuning
+	c := &compactor.Compactor{Period: max(t.CompactionPeriod, 0), Revisions: t.CompactionRevisions}
 	c.Run(ctx, compactable{s}, s.cfg.Logger)
 }

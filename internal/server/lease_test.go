@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -115,14 +116,11 @@ func inLeases(t *testing.T, test func(t *testing.T, s *Server, m *leaseMember)) 
 		m := &leaseMember{fakeMember: fake, changed: make(chan struct{})}
 		m.lead(testMember, testTerm)
 		s.member = m
-		ctx, stop := context.WithCancel(t.Context())
-		s.running.Add(1)
-		go s.runLeaderTask(ctx, s.lessor.RunExpiry)
-		s.running.Go(func() { s.lessor.Run(ctx) })
+		s.tasks.Go(func(ctx context.Context) { leadertask.Run(ctx, m, s.lessor.RunExpiry) })
+		s.tasks.Go(s.lessor.Run)
 		synctest.Wait()
 		test(t, s, m)
-		stop()
-		s.running.Wait()
+		_ = s.tasks.Stop(m.Close)
 	})
 }
 
@@ -475,10 +473,8 @@ func TestFollowerForwardsToLeader(t *testing.T) {
 			}
 			return way, nil
 		})
-		ctx, stop := context.WithCancel(t.Context())
-		follower.running.Go(func() { follower.lessor.Run(ctx) })
-		defer follower.running.Wait()
-		defer stop()
+		follower.tasks.Go(follower.lessor.Run)
+		defer func() { _ = follower.tasks.Stop(fm.Close) }()
 		time.Sleep(5 * time.Second)
 		if ttl, err := follower.keepAlive(t, 1); ttl != 10 || err != nil || len(way.calls) != 3 {
 			t.Errorf("keep-alive at a follower: %d, %v after %q", ttl, err, way.calls)

@@ -86,7 +86,6 @@ func (s *Server) settleMigration(ctx context.Context) {
 
 // runMigration waits until the migration from etcd is complete across the cluster.
 func (s *Server) runMigration(ctx context.Context) {
-	defer s.running.Done()
 	if s.etcd != nil {
 		if !s.logUntilCutover(ctx) {
 			return

@@ -50,7 +50,7 @@ func peerMethod[Q, R any](call func(*Server, context.Context, *Q) (*R, error)) g
 		return intercept(ctx, req, &grpc.UnaryServerInfo{Server: srv},
 			func(ctx context.Context, _ any) (any, error) {
 				select {
-				case <-s.opened:
+				case <-s.tasks.Started():
 				case <-ctx.Done():
 					return nil, ctx.Err()
 				}

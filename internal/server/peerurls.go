@@ -98,11 +98,8 @@ func sameURLs(list map[string][]string, rows []store.Member) bool {
 
 // runAnnouncePeerURLs announces this member's new peer URLs to the cluster, retrying until it
 // succeeds.
-func (s *Server) runAnnouncePeerURLs(ctx context.Context, urls []string) {
-	defer s.running.Done()
-	if !s.awaitCutover(ctx) { // an etcd member would not announce them
-		return
-	}
+func (s *Server) runAnnouncePeerURLs(ctx context.Context) {
+	urls := s.newPeerURLs
 	req := &pb.MemberUpdateRequest{ID: uint64(s.id), PeerURLs: urls}
 	log := s.cfg.Logger.With("peer-urls", urls)
 	log.Info("peer URLs changed since the last start; announcing them to the cluster")

@@ -74,7 +74,6 @@ func (r *rates) now() RateView {
 
 // runRates samples the counters once a second until ctx is done.
 func (s *Server) runRates(ctx context.Context) {
-	defer s.running.Done()
 	tick := time.NewTicker(rateInterval)
 	defer tick.Stop()
 	for {

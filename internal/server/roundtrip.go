@@ -29,34 +29,23 @@ func handlePing(
 	return req, decode(req)
 }
 
-// runPings measures the round-trip time to each peer in turn until ctx is done.
-func (s *Server) runPings(ctx context.Context) {
-	defer s.running.Done()
-	tick := time.NewTicker(pingInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
+// pingPeers measures the round-trip time to each peer in turn.
+func (s *Server) pingPeers(ctx context.Context) {
+	for _, m := range s.store.Members() {
+		if m.ID == s.id {
+			continue
 		}
-		for _, m := range s.store.Members() {
-			if m.ID == s.id {
-				continue
-			}
-			conn, err := s.peers.Conn(m.ID)
-			if err != nil {
-				continue
-			}
-			began := time.Now()
-			call, cancel := context.WithTimeout(ctx, pingInterval)
-			if err := conn.Invoke(call, "/"+pingService+
-				"/Ping", &emptypb.Empty{}, &emptypb.Empty{}); err == nil {
-				took := time.Since(began)
-				s.cfg.Observer.RoundTrip(m.ID, took)
-				s.roundTrips.set(m.ID, took)
-			}
-			cancel()
+		conn, err := s.peers.Conn(m.ID)
+		if err != nil {
+			continue
 		}
+		began := time.Now()
+		call, cancel := context.WithTimeout(ctx, pingInterval)
+		if conn.Invoke(call, "/"+pingService+"/Ping", &emptypb.Empty{}, &emptypb.Empty{}) == nil {
+			took := time.Since(began)
+			s.cfg.Observer.RoundTrip(m.ID, took)
+			s.roundTrips.set(m.ID, took)
+		}
+		cancel()
 	}
 }

@@ -62,7 +62,7 @@ func (s *Server) runScheduler(ctx context.Context) {
 			if m.ID == s.id || m.Pending() {
 				continue
 			}
-			s.running.Go(func() {
+			s.tasks.Go(func(ctx context.Context) {
 				ctx, cancel := context.WithTimeout(ctx, fairnessTimeout)
 				defer cancel()
 				// A lost report does no harm, because the next one follows soon.

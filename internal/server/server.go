@@ -17,13 +17,13 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/preference"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -48,6 +48,7 @@ type Server struct {
 	member     member
 	lessor     *lessor.Lessor
 	peers      peers
+	tasks      *supervisor.Supervisor
 	witness    *witnessGroup
 	// archiver is nil if no archive is configured.
 	archiver *archiver.Archiver
@@ -73,18 +74,15 @@ type Server struct {
 	syncs      recentMax // Raft log sync times
 	// transport provides the status of peer connections.
 	transport peerStatuses
-	opened    chan struct{} // closed when Open has finished
-	since     time.Time     // start time
+	since     time.Time // start time
 
 	book        addressBook
 	disk        string        // ID of this member's data directory
 	initial     *initialState // nil if unknown or irrelevant
 	newCluster  bool          // this member had no Raft entries at startup, and did not join
 	startup     startupBarrier
-	newPeerURLs []string                // new peer URLs to announce, or nil
-	ended       chan struct{}           // closed once the member has stopped and recorded a removal
-	stop        context.CancelCauseFunc // stops this package's goroutines
-	running     sync.WaitGroup
+	newPeerURLs []string      // new peer URLs to announce, or nil
+	ended       chan struct{} // closed once the member has stopped and recorded a removal
 	ready       chan struct{}
 	readyAt     time.Time  // written before ready is closed
 	noSpaceMu   sync.Mutex // held while the NOSPACE alarm is being raised
@@ -126,15 +124,7 @@ type member interface {
 // in an empty directory. It returns as soon as the member accepts requests; they block until a
 // leader is known. The server takes ownership of the listeners in cfg even if Open fails.
 func Open(cfg Config) (*Server, error) {
-	cfg = cfg.withDefaults()
-	s := &Server{
-		cfg: cfg, ready: make(chan struct{}), opened: make(chan struct{}),
-		ended: make(chan struct{}), since: time.Now(),
-		memory: budget.NewGovernor(cfg.MemoryLimits()),
-	}
-	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
-	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
-	s.ServeReport(topReport, s.reportTop)
+	s := newServer(cfg)
 	if err := s.open(); err != nil {
 		s.closeAudit()
 		for _, l := range cfg.PeerListeners {
@@ -146,53 +136,22 @@ func Open(cfg Config) (*Server, error) {
 		close(s.ended)
 		return nil, err
 	}
-	ctx, stop := context.WithCancelCause(context.Background())
-	s.stop = stop
-	s.running.Add(2)
-	go s.runPublish(ctx)
-	go s.runRates(ctx)
-	s.running.Go(func() { s.lessor.Run(ctx) })
-	s.running.Go(func() { s.runScheduler(ctx) })
-	s.running.Go(func() { s.runMemory(ctx) })
-	s.running.Go(func() { s.witness.Run(ctx) })
-	if s.migrating {
-		s.running.Add(1)
-		go s.runMigration(ctx)
-	}
-	// Leases must expire under any leader, even one that still uses etcd's protocol.
-	s.running.Go(func() { leadertask.Run(ctx, s.member, s.lessor.RunExpiry) })
-	for _, f := range s.leaderTasks() {
-		s.running.Add(1)
-		go s.runLeaderTask(ctx, f)
-	}
-	s.startArchiver(ctx)
-	s.startAutopilot(ctx)
-	if cfg.LeaderPriority > 0 {
-		s.running.Go(func() {
-			if s.awaitCutover(ctx) {
-				s.runLeadershipOffers(ctx)
-			}
-		})
-	}
-	if t := cfg.Tuning; t.CompactionPeriod > 0 || t.CompactionRevisions > 0 {
-		s.running.Add(1)
-		go s.runCompactor(ctx, t.CompactionPeriod, t.CompactionRevisions)
-	}
-	go s.runStopWatcher()
-	if len(s.startup.awaited()) > 0 {
-		s.running.Add(1)
-		go s.runStartupBarrier(ctx)
-	}
-	if s.newPeerURLs != nil {
-		s.running.Add(1)
-		go s.runAnnouncePeerURLs(ctx, s.newPeerURLs)
-	}
-	if cfg.Observer != nil {
-		s.running.Add(1)
-		go s.runPings(ctx)
-	}
-	close(s.opened)
+	s.start()
 	return s, nil
+}
+
+// newServer returns a Server with the parts that need no data directory.
+func newServer(cfg Config) *Server {
+	cfg = cfg.withDefaults()
+	s := &Server{
+		cfg: cfg, ready: make(chan struct{}), ended: make(chan struct{}), since: time.Now(),
+		memory: budget.NewGovernor(cfg.MemoryLimits()),
+	}
+	s.tasks = supervisor.New(internals{s})
+	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
+	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
+	s.ServeReport(topReport, s.reportTop)
+	return s
 }
 
 func (s *Server) open() error {
@@ -385,7 +344,6 @@ func (s *Server) publish(ctx context.Context) bool {
 
 // runPublish publishes this member and then closes s.ready.
 func (s *Server) runPublish(ctx context.Context) {
-	defer s.running.Done()
 	if !s.awaitSafeToPublish(ctx) || !s.publish(ctx) {
 		return
 	}
@@ -452,18 +410,6 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// failLater calls fail asynchronously. Use it from goroutines that shutdown waits for, or that can
-// run before Open has finished.
-func (s *Server) failLater(err error) {
-	s.running.Go(func() {
-		select {
-		case <-s.opened:
-			s.fail(err)
-		case <-s.ended:
-		}
-	})
-}
-
 // ID returns the member ID.
 func (s *Server) ID() group.MemberID { return s.id }
 
@@ -505,11 +451,7 @@ func (s *Server) HandOver(ctx context.Context) error {
 func (s *Server) Close() error {
 	s.once.Do(func() {
 		s.BeginShutdown()
-		s.flushArchive()
-		s.stop(replica.ErrStopped)
-		err := s.member.Close()
-		s.running.Wait()
-		<-s.ended
+		err := s.tasks.Stop(s.member.Close)
 		s.closeAudit()
 		s.closed = errors.Join(err, s.store.AfterClose(s.dir.Close))
 	})

@@ -75,7 +75,6 @@ func (m *startupBarrier) open() {
 // runStartupBarrier lets a new cluster hold its first election without the missing members, once
 // they appear to be down.
 func (s *Server) runStartupBarrier(ctx context.Context) {
-	defer s.running.Done()
 	tick := time.NewTicker(s.cfg.electionTimeout())
 	defer tick.Stop()
 	for n := 1; ; n++ {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -161,9 +160,7 @@ func TestRates(t *testing.T) {
 func TestRatesAreSampled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m := newTestServer(t)
-		ctx, cancel := context.WithCancel(t.Context())
-		s.running.Add(1)
-		go s.runRates(ctx)
+		s.tasks.Go(s.runRates)
 		synctest.Wait()
 		for range 10 {
 			s.mustPut(t, "key", "value")
@@ -173,7 +170,6 @@ func TestRatesAreSampled(t *testing.T) {
 		if got := s.rates.now(); got.Puts != 5 || got.Applied != 5 || m.role != replica.Leader {
 			t.Errorf("10 puts in two seconds: %+v", got)
 		}
-		cancel()
-		s.running.Wait()
+		_ = s.tasks.Stop(m.Close)
 	})
 }
