@@ -79,7 +79,7 @@ func startServers(
 	d.services = etcd.Register(d.grpc, member)
 	d.admin = raftadmin.Register(d.grpc, raftadmin.Config{
 		Member: newAdminMember(member), Health: d.services.Health(), Stop: stop,
-		OnShutdown: member.AuditShutdown,
+		OnShutdown: member.Audit().RecordShutdown,
 	})
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)

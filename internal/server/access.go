@@ -25,7 +25,8 @@ func (s *Server) openAuthorizer() (err error) {
 		CatchUp:     func(ctx context.Context) error { return s.barrier(ctx, false) },
 		Logger:      s.cfg.Logger,
 		Unguarded:   s.isUnguardedWrite,
-		Denied:      s.auditDenied, LoggedIn: s.reportLogin,
+		Denied:      func(ctx context.Context, err error) { s.audit.RecordDenial(ctx, err) },
+		LoggedIn:    s.reportLogin,
 		Changed: func() {
 			if s.hub != nil {
 				s.hub.PermissionsChanged()
@@ -64,3 +65,20 @@ func mayRead(key, end []byte) func(*auth.State, auth.Identity) error {
 
 // AuthEnabled reports whether callers must authenticate.
 func (s *Server) AuthEnabled() bool { return s.store.Auth().Enabled() }
+
+// beginAdmin starts an administrative operation, which requires the root role. Unless it returns an
+// error, the caller must defer end with the address of its own error. arguments are pairs of a name
+// and a value for the audit log.
+func (s *Server) beginAdmin(
+	ctx context.Context, operation string, arguments ...any,
+) (end func(*error), err error) {
+	end, err = s.audit.Begin(ctx, operation, arguments...)
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), (*auth.State).RequireAdmin)
+	if err != nil {
+		end(&err)
+	}
+	return end, err
+}

@@ -2,9 +2,14 @@ package server
 
 import (
 	"context"
+	"errors"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
+	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 )
 
@@ -14,6 +19,7 @@ func (s *Server) start() {
 		s.startOwnTasks,
 		s.startArchiver,
 		s.startAutopilot,
+		s.audit.Start,
 	)
 }
 
@@ -56,6 +62,20 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	}
 }
 
+// Audit returns the member's auditor, which is nil if there is no audit log.
+func (s *Server) Audit() *audit.Auditor { return s.audit }
+
+func (s *Server) openAudit() error {
+	if s.cfg.Audit == nil {
+		return nil
+	}
+	log, err := audit.Open(*s.cfg.Audit, s.cfg.Name, s.cfg.Logger)
+	if err == nil {
+		s.audit = audit.NewAuditor(log, internals{s})
+	}
+	return err
+}
+
 // internals is the member as its components see it. Each component declares an interface with the
 // methods that it uses. Unlike the methods that APIs call, these perform no authorization.
 type internals struct{ *Server }
@@ -63,3 +83,23 @@ type internals struct{ *Server }
 func (m internals) Leadership() core.Status { return m.member.Leadership() }
 
 func (m internals) AwaitCutover(ctx context.Context) bool { return m.awaitCutover(ctx) }
+
+func (m internals) Store() *store.Store { return m.store }
+
+func (m internals) ExistingUser(name string) string { return m.authorizer.ExistingUser(name) }
+
+func (internals) Outcome(kind audit.Type, err error) audit.Outcome {
+	switch {
+	case err == nil, errors.Is(err, ErrResponseOmitted):
+		return audit.OK
+	case access.IsDenial(err):
+		return audit.Denied
+	case errors.Is(err, replica.ErrUnknown), errors.Is(err, replica.ErrBroken),
+		errors.Is(err, ErrTransferTimeout):
+		return audit.Unknown
+	case kind == audit.Admin && (errors.Is(err, context.Canceled) || errors.Is(err, ErrTimeout) ||
+		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, replica.ErrStopped)):
+		return audit.Unknown // it may consist of several steps
+	}
+	return audit.Failed
+}

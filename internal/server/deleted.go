@@ -19,7 +19,7 @@ func (s *Server) Deleted(
 	}
 	key, end := []byte(cmp.Or(q.From, "\x00")), []byte(cmp.Or(q.End, "\x00"))
 	var allowed access.Access
-	err := s.allowRead(ctx, "Browse", key, end, func() (err error) {
+	err := s.audit.AllowRead(ctx, "Browse", key, end, func() (err error) {
 		allowed, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), mayRead(key, end))
 		return err
 	})

@@ -76,7 +76,7 @@ func (s *Server) RangeStream(
 		return err
 	}
 	access, check := s.authorizer.NewStreamAccess(ctx), s.authorizer.MayExecute(req)
-	if err := s.allowRead(ctx, "RangeStream", req.Key, req.RangeEnd, func() error {
+	if err := s.audit.AllowRead(ctx, "RangeStream", req.Key, req.RangeEnd, func() error {
 		return access.Allow(check)
 	}); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (s *Server) browse(
 		req.Key, req.RangeEnd = mvcc.PrefixRange(key)
 	}
 	var allowed access.Access
-	err := s.allowRead(ctx, "Browse", req.Key, req.RangeEnd, func() (err error) {
+	err := s.audit.AllowRead(ctx, "Browse", req.Key, req.RangeEnd, func() (err error) {
 		allowed, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx),
 			s.authorizer.MayExecute(req))
 		return err

@@ -292,7 +292,7 @@ func (s *Server) newLessor() *lessor.Lessor {
 		BeginTerm: s.clearEtcdCheckpoints, Revoked: s.leaseShares.release,
 	}
 	if s.cfg.Audit != nil {
-		cfg.Expired = s.auditExpiry
+		cfg.Expired = func(id lease.ID, keys []string) { s.audit.RecordExpiry(id, keys) }
 	}
 	if s.cfg.Observer != nil {
 		cfg.Granted = s.cfg.Observer.LeaseGranted

@@ -100,7 +100,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	}
-	if warnings := append(s.addAuditStatus(resp), s.autopilotWarnings(st)...); len(warnings) > 0 {
+	if warnings := append(s.audit.AddStatus(resp), s.autopilotWarnings(st)...); len(warnings) > 0 {
 		memberspb.SetWarning(resp, strings.Join(warnings, "; "))
 	}
 	for _, a := range s.ActiveAlarms() {
@@ -200,7 +200,7 @@ func (s *Server) MoveLeader(
 ) (_ *pb.MoveLeaderResponse, err error) {
 	begin := s.beginAdmin
 	if s.unguarded().Maintenance {
-		begin = s.beginAudit
+		begin = s.audit.Begin
 	}
 	end, err := begin(ctx, "MoveLeader", "member", group.MemberID(req.TargetID))
 	if err != nil {

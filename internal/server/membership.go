@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -241,4 +242,21 @@ func memberMessages(t store.MemberTable) (out []*pb.Member) {
 		out = append(out, memberMessage(m))
 	}
 	return out
+}
+
+// describeChange lists the steps of a membership change for the audit log.
+func describeChange(c membership.Change) (steps []string) {
+	for _, m := range c.New {
+		steps = append(steps, "add "+m.Name+" at "+strings.Join(m.PeerURLs, " "))
+	}
+	for _, m := range c.Set {
+		steps = append(steps, "update "+m.ID.String()+" at "+strings.Join(m.PeerURLs, " "))
+	}
+	for _, id := range c.Learn {
+		steps = append(steps, "demote "+id.String())
+	}
+	for _, id := range c.Remove {
+		steps = append(steps, "remove "+id.String())
+	}
+	return steps
 }

@@ -108,6 +108,18 @@ func responseAs[R proto.Message](response proto.Message, err error) (R, error) {
 	return resp, nil
 }
 
+// command proposes a Raft command that this package built, for the caller in ctx.
+func (s *Server) command(
+	ctx context.Context, req *pb.InternalRaftRequest,
+) (_ proto.Message, err error) {
+	end, err := s.audit.BeginCommand(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	defer end(&err)
+	return s.Wait(ctx, s.beginWrite(auth.CallerFrom(ctx), req, nil))
+}
+
 // propose is like write, but discards the response and is not audited.
 func (s *Server) propose(ctx context.Context, req *pb.InternalRaftRequest) error {
 	_, err := s.Wait(ctx, s.beginWrite(auth.CallerFrom(ctx), req, nil))

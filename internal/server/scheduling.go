@@ -124,5 +124,5 @@ func (s *Server) reportLogin(ctx context.Context, operation, user string, err er
 		r.Size.Cost = loginCost
 	}
 	s.traffic.Count(time.Now(), r)
-	s.auditLogin(ctx, operation, user, err)
+	s.audit.RecordLogin(ctx, operation, user, err)
 }

@@ -59,7 +59,7 @@ type Server struct {
 	// is no audit log.
 	scheduler *fairness.Scheduler
 	traffic   traffic.History
-	audit     *audit.Log
+	audit     *audit.Auditor
 
 	snapshots     snapshotSlots
 	historyShares historyShares
@@ -126,7 +126,7 @@ type member interface {
 func Open(cfg Config) (*Server, error) {
 	s := newServer(cfg)
 	if err := s.open(); err != nil {
-		s.closeAudit()
+		s.audit.Close()
 		for _, l := range cfg.PeerListeners {
 			_ = l.Close()
 		}
@@ -452,7 +452,6 @@ func (s *Server) Close() error {
 	s.once.Do(func() {
 		s.BeginShutdown()
 		err := s.tasks.Stop(s.member.Close)
-		s.closeAudit()
 		s.closed = errors.Join(err, s.store.AfterClose(s.dir.Close))
 	})
 	return s.closed

@@ -17,7 +17,7 @@ import (
 // by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
 // concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
 func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
-	end, err := s.beginAudit(ctx, "Snapshot")
+	end, err := s.audit.Begin(ctx, "Snapshot")
 	if err != nil {
 		return err
 	}

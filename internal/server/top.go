@@ -43,7 +43,7 @@ func (s *Server) Top(ctx context.Context, from, to time.Time, limit int) (Top, e
 		return Top{}, err
 	}
 	if err := table.RequireUser(caller); err != nil {
-		s.auditDenied(ctx, err)
+		s.audit.RecordDenial(ctx, err)
 		return Top{}, err
 	}
 	top := Top{Members: []string{}, Missing: []MissingMember{}}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -84,9 +85,7 @@ func (t *tracked) begin(
 	r := fairness.Request{Class: class, Exempt: isExempt(req)}
 	t.size, r.Scan = traffic.OfRequest(req)
 	r.Cost, r.Bytes = t.size.Cost, t.size.Bytes
-	if s.audit != nil && s.isAudited(req, t.write) {
-		t.err = s.audit.Check()
-	}
+	t.err = s.audit.Admit(req, t.write)
 	flow := flowOf(t.user, who.Client)
 	if grant, ok := req.(*pb.LeaseGrantRequest); ok && t.err == nil {
 		t.claim, t.err = s.leaseShares.acquire(flow, lease.ID(grant.ID), s.store.LeaseCount())
@@ -182,7 +181,11 @@ func (t *tracked) report(resp proto.Message, err error) {
 		s.traffic.Count(now, &r)
 	}
 	if s.audit != nil {
-		s.auditRequest(t, resp, err)
+		call := audit.Request{Caller: *t.who, User: t.user, Message: t.req, Write: t.write}
+		if w, ok := t.op.(*pendingWrite); ok && w.revoked != nil {
+			call.Revoked = *w.revoked
+		}
+		s.audit.RecordRequest(call, resp, err)
 	}
 }
 

@@ -75,7 +75,7 @@ func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		defer s.closeAudit()
+		defer s.audit.Close()
 		_, put := s.Put(ctx, &pb.PutRequest{Key: []byte("k")})
 		_, read := s.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 		_, role := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})
@@ -101,7 +101,7 @@ func TestStatusReportsFailingAuditLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			defer s.closeAudit()
+			defer s.audit.Close()
 			resp, err := s.Status(t.Context(), nil)
 			if err != nil {
 				t.Fatal(err)
@@ -140,7 +140,7 @@ func TestAuditOutcomes(t *testing.T) {
 		fmt.Errorf("%w: %w", replica.ErrNotSent, context.Canceled): audit.Failed,
 		fmt.Errorf("%w: %w", replica.ErrUnknown, context.Canceled): audit.Unknown,
 	} {
-		if got := outcomeOf(audit.Write, err); got != want {
+		if got := (internals{}).Outcome(audit.Write, err); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)
 		}
 	}

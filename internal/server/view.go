@@ -15,7 +15,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -340,8 +339,8 @@ func (s *Server) memberView() MemberView {
 		v.Archive = &ArchiveView{a.Recording, to.Label, to.Time, a.Problem}
 	}
 	v.Audited = new(s.audit != nil)
-	if s.audit != nil && s.audit.Check() != nil {
-		v.Rejecting = audit.ErrUnavailable.Error()
+	if err := s.audit.Check(); err != nil {
+		v.Rejecting = err.Error()
 	} else if s.memory.Pressure() == budget.Rejecting {
 		v.Rejecting = budget.RejectingStatus
 	}

@@ -28,7 +28,7 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 		if len(key) == 0 {
 			key = []byte{0} // an empty key watches "\x00"
 		}
-		return s.allowRead(ctx, "Watch", key, spec.End, func() error {
+		return s.audit.AllowRead(ctx, "Watch", key, spec.End, func() error {
 			return access.Allow(mayRead(key, spec.End))
 		})
 	}

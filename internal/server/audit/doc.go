@@ -6,5 +6,5 @@
 // replaced by a gap record. A start record without a preceding stop record marks a crash, in which
 // the end of the buffer may have been lost.
 //
-// The package does not decide what to record, and an Event has no field for a value or a secret.
+// An Auditor decides what to record. An Event has no field for a value or a secret.
 package audit

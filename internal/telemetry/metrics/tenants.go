@@ -12,7 +12,7 @@ func (c *memberCollector) collectTenants(s sender) {
 	s.gauge("kvorum_fair_share_cost_per_second",
 		"Cost per second to which heavy clients are limited, or 0 if there is no overload.",
 		n.Share)
-	log := c.member.AuditStats()
+	log := c.member.Audit().Stats()
 	s.counter("kvorum_audit_log_written_total", "Number of records written to the audit log.",
 		log.Written)
 	s.counter("kvorum_audit_log_dropped_total",

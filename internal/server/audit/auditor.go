@@ -1,8 +1,7 @@
-package server
+package audit
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"regexp"
@@ -14,14 +13,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
-	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
-	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -44,37 +42,61 @@ func hideURLUsers(text string) string {
 	return urlUser.ReplaceAllString(text, "://"+hidden+"@")
 }
 
-func (s *Server) openAudit() (err error) {
-	if s.cfg.Audit != nil {
-		s.audit, err = audit.Open(*s.cfg.Audit, s.cfg.Name, s.cfg.Logger)
-	}
-	return err
+// Member is the member whose requests an Auditor records.
+type Member interface {
+	// UserOf returns the caller's user name, or "" if it is not known.
+	UserOf(auth.Caller) string
+	// ExistingUser returns name if that user exists, and otherwise "".
+	ExistingUser(name string) string
+	Store() *store.Store
+	// Outcome classifies the result of a request.
+	Outcome(Type, error) Outcome
 }
 
-func (s *Server) closeAudit() {
-	if s.audit != nil {
-		s.audit.Close()
+// Auditor records a member's requests in a Log. Its methods are safe for concurrent use. A nil
+// Auditor records nothing and rejects nothing.
+type Auditor struct {
+	log    *Log
+	member Member
+}
+
+// NewAuditor returns an Auditor that takes ownership of log.
+func NewAuditor(log *Log, member Member) *Auditor { return &Auditor{log, member} }
+
+// Start is the Auditor's supervisor.Component. The log is closed last, so that it records the
+// requests that fail because of the shutdown.
+func (a *Auditor) Start(tasks *supervisor.Supervisor) { tasks.AfterStop(a.Close) }
+
+// Close closes the log. Call it only if the Auditor is not started.
+func (a *Auditor) Close() {
+	if a != nil {
+		a.log.Close()
 	}
 }
 
-// AuditStats returns the counters of the audit log, which are zero if there is none.
-func (s *Server) AuditStats() audit.Stats {
-	if s.audit == nil {
-		return audit.Stats{}
+// Stats returns the counters of the log.
+func (a *Auditor) Stats() Stats {
+	if a == nil {
+		return Stats{}
 	}
-	return s.audit.Stats()
+	return a.log.Stats()
 }
 
-// addAuditStatus reports whether there is an audit log. It reports a failing one as an error if
-// requests are rejected because of it, and otherwise returns a warning.
-func (s *Server) addAuditStatus(resp *pb.StatusResponse) (warnings []string) {
-	memberspb.SetAudited(resp, s.audit != nil)
-	if s.audit == nil {
+// Check returns ErrUnavailable while audited requests are rejected.
+func (a *Auditor) Check() error {
+	if a == nil {
 		return nil
 	}
-	if err := s.audit.Check(); err != nil {
+	return a.log.Check()
+}
+
+// AddStatus reports whether there is an audit log. It reports a failing one as an error if requests
+// are rejected because of it, and otherwise returns a warning.
+func (a *Auditor) AddStatus(resp *pb.StatusResponse) (warnings []string) {
+	memberspb.SetAudited(resp, a != nil)
+	if err := a.Check(); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
-	} else if s.audit.Stats().Failing {
+	} else if a.Stats().Failing {
 		warnings = append(warnings, "the audit log cannot be written, and events may be lost: "+
 			"check the disk of --audit-log")
 	}
@@ -82,13 +104,13 @@ func (s *Server) addAuditStatus(resp *pb.StatusResponse) (warnings []string) {
 }
 
 // record completes an event with its caller and its outcome, and appends it to the audit log.
-func (s *Server) record(e *audit.Event, who auth.Caller, err error) {
+func (a *Auditor) record(e *Event, who auth.Caller, err error) {
 	e.Certificate, e.Client, e.API = who.Client.Certificate, who.Client.Address(),
 		who.Client.API.String()
-	if e.User == "" && e.Type != audit.Login {
-		e.User = s.authorizer.UserOf(who)
+	if e.User == "" && e.Type != Login {
+		e.User = a.member.UserOf(who)
 	}
-	e.Outcome = outcomeOf(e.Type, err)
+	e.Outcome = a.member.Outcome(e.Type, err)
 	if err != nil {
 		e.Error = hideURLUsers(err.Error())
 	}
@@ -97,40 +119,43 @@ func (s *Server) record(e *audit.Event, who auth.Caller, err error) {
 			e.Details[i].Value = hideURLUsers(d.Value)
 		}
 	}
-	if who.HasPassword && e.Type != audit.Login && access.IsLoginFailure(err) {
-		e.Type, e.User = audit.Login, s.authorizer.ExistingUser(who.User)
+	if who.HasPassword && e.Type != Login && access.IsLoginFailure(err) {
+		e.Type, e.User = Login, a.member.ExistingUser(who.User)
 	}
-	s.audit.Record(e)
+	a.log.Record(e)
 }
 
-func outcomeOf(kind audit.Type, err error) audit.Outcome {
-	switch {
-	case err == nil, errors.Is(err, ErrResponseOmitted):
-		return audit.OK
-	case access.IsDenial(err):
-		return audit.Denied
-	case errors.Is(err, replica.ErrUnknown), errors.Is(err, replica.ErrBroken),
-		errors.Is(err, ErrTransferTimeout):
-		return audit.Unknown
-	case kind == audit.Admin && (errors.Is(err, context.Canceled) || errors.Is(err, ErrTimeout) ||
-		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, replica.ErrStopped)):
-		return audit.Unknown // it may consist of several steps
-	}
-	return audit.Failed
+// Request is a key-value or lease request of a client.
+type Request struct {
+	Caller auth.Caller
+	// User is "" if the caller has not been authenticated.
+	User    string
+	Message proto.Message
+	Write   bool
+	// Revoked lists the keys that a lease revocation has deleted.
+	Revoked []string
 }
 
-// isAudited reports whether a request of Begin is recorded even if it is not denied.
-func (s *Server) isAudited(req proto.Message, write bool) bool {
+// Admit returns ErrUnavailable if a request must be rejected because it cannot be recorded.
+func (a *Auditor) Admit(req proto.Message, write bool) error {
+	if a == nil || !a.isAudited(req, write) {
+		return nil
+	}
+	return a.log.Check()
+}
+
+// isAudited reports whether a Request is recorded even if it is not denied.
+func (a *Auditor) isAudited(req proto.Message, write bool) bool {
 	if write {
 		return true
 	}
 	found := false
 	walkCompares(req, func(c *pb.Compare) {
-		found = found || s.audit.RecordsRead(c.GetKey(), c.GetRangeEnd())
+		found = found || a.log.RecordsRead(c.GetKey(), c.GetRangeEnd())
 	})
 	traffic.Walk(req, nil, func(req, _ any) {
 		key, end, ok := traffic.KeysOf(req)
-		found = found || ok && s.audit.RecordsRead(key, end)
+		found = found || ok && a.log.RecordsRead(key, end)
 	})
 	return found
 }
@@ -150,24 +175,24 @@ func walkCompares(req proto.Message, visit func(*pb.Compare)) {
 	}
 }
 
-// auditRequest records a request of Begin.
-func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
-	if !s.isAudited(t.req, t.write) && !access.IsDenial(err) {
+// RecordRequest records a finished request, if it is audited or was denied.
+func (a *Auditor) RecordRequest(call Request, resp proto.Message, err error) {
+	if a == nil || !a.isAudited(call.Message, call.Write) && !access.IsDenial(err) {
 		return
 	}
-	e := &audit.Event{Type: audit.Read, Operation: operationOf(t.req), User: t.user}
-	if t.write {
-		e.Type = audit.Write
+	e := &Event{Type: Read, Operation: operationOf(call.Message), User: call.User}
+	if call.Write {
+		e.Type = Write
 	}
 	if err != nil {
 		resp = nil
-	} else if r, ok := resp.(withHeader); ok {
+	} else if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		e.Revision = r.GetHeader().GetRevision()
 	}
-	traffic.Walk(t.req, resp, func(req, resp any) {
+	traffic.Walk(call.Message, resp, func(req, resp any) {
 		if key, end, ok := traffic.KeysOf(req); ok {
 			deleted, _ := resp.(*pb.DeleteRangeResponse)
-			k := audit.Key{
+			k := Key{
 				Operation: operationOf(req.(proto.Message)), Key: key, End: end,
 				Deleted: deleted.GetDeleted(),
 			}
@@ -177,15 +202,13 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 			e.AddKey(k)
 		}
 	})
-	if w, ok := t.op.(*pendingWrite); ok && w.revoked != nil {
-		addDeletedKeys(e, *w.revoked)
-	}
-	walkCompares(t.req, func(c *pb.Compare) {
-		e.AddKey(audit.Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
+	addDeletedKeys(e, call.Revoked)
+	walkCompares(call.Message, func(c *pb.Compare) {
+		e.AddKey(Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
 	})
-	switch r := t.req.(type) {
+	switch r := call.Message.(type) {
 	case *pb.CompactionRequest:
-		e.Type, e.Operation = audit.Admin, "Compact"
+		e.Type, e.Operation = Admin, "Compact"
 		e.Details = details("revision", r.Revision)
 	case *pb.PutRequest:
 		if r.Lease != 0 {
@@ -196,24 +219,27 @@ func (s *Server) auditRequest(t *tracked, resp proto.Message, err error) {
 	case *pb.LeaseRevokeRequest:
 		e.Details = details("lease", hexID(r.ID))
 	case *pb.LeaseKeepAliveRequest:
-		e.Type, e.Details = audit.Access, details("lease", hexID(r.ID))
+		e.Type, e.Details = Access, details("lease", hexID(r.ID))
 	}
-	s.record(e, *t.who, err)
+	a.record(e, call.Caller, err)
 }
 
-// auditExpiry records that this member, as the leader, has revoked an expired lease.
-func (s *Server) auditExpiry(id lease.ID, keys []string) {
-	e := &audit.Event{
-		Type: audit.Write, Operation: "LeaseExpire", Outcome: audit.OK, Client: "internal",
+// RecordExpiry records that this member, as the leader, has revoked an expired lease.
+func (a *Auditor) RecordExpiry(id lease.ID, keys []string) {
+	if a == nil {
+		return
+	}
+	e := &Event{
+		Type: Write, Operation: "LeaseExpire", Outcome: OK, Client: "internal",
 		Details: details("lease", hexID(int64(id))),
 	}
 	addDeletedKeys(e, keys)
-	s.audit.Record(e)
+	a.log.Record(e)
 }
 
-func addDeletedKeys(e *audit.Event, keys []string) {
+func addDeletedKeys(e *Event, keys []string) {
 	for _, key := range keys {
-		e.AddKey(audit.Key{Operation: "DeleteRange", Key: []byte(key), Deleted: 1})
+		e.AddKey(Key{Operation: "DeleteRange", Key: []byte(key), Deleted: 1})
 	}
 }
 
@@ -223,63 +249,47 @@ func operationOf(req proto.Message) string {
 	return strings.TrimSuffix(name, "Request")
 }
 
-// allowRead runs the permission check of a read that does not pass through Begin, and records the
-// read if it is denied or its keys are audited.
-func (s *Server) allowRead(
+// AllowRead runs the permission check of a read that is not a Request, and records the read if
+// it is denied or its keys are audited.
+func (a *Auditor) AllowRead(
 	ctx context.Context, operation string, key, end []byte, check func() error,
 ) error {
 	err := check()
-	if s.audit == nil || !s.audit.RecordsRead(key, end) && !access.IsDenial(err) {
+	if a == nil || !a.log.RecordsRead(key, end) && !access.IsDenial(err) {
 		return err
 	}
 	if err == nil {
-		err = s.audit.Check()
+		err = a.log.Check()
 	}
-	s.record(&audit.Event{
-		Type: audit.Read, Operation: operation,
-		Keys: []audit.Key{{Operation: "Range", Key: key, End: end}},
+	a.record(&Event{
+		Type: Read, Operation: operation,
+		Keys: []Key{{Operation: "Range", Key: key, End: end}},
 	}, auth.CallerFrom(ctx), err)
 	return err
 }
 
-// beginAdmin starts an administrative operation, which requires the root role. Unless it returns an
-// error, the caller must defer end with the address of its own error. arguments are pairs of a name
-// and a value for the audit log.
-func (s *Server) beginAdmin(
-	ctx context.Context, operation string, arguments ...any,
-) (end func(*error), err error) {
-	end, err = s.beginAudit(ctx, operation, arguments...)
-	if err != nil {
-		return nil, err
-	}
-	_, err = s.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), (*auth.State).RequireAdmin)
-	if err != nil {
-		end(&err)
-	}
-	return end, err
-}
-
-// beginAudit is like beginAdmin, for an operation that authorizes its caller itself.
-func (s *Server) beginAudit(
+// Begin starts the record of an administrative operation. Unless it returns an error, the caller
+// must defer end with the address of its own error. arguments are pairs of a name and a value.
+func (a *Auditor) Begin(
 	ctx context.Context, operation string, arguments ...any,
 ) (end func(*error), err error) {
 	who := auth.CallerFrom(ctx)
-	if s.audit == nil || who.IsInternal() {
+	if a == nil || who.IsInternal() {
 		return func(*error) {}, nil
 	}
 	// Identify the user first, because the operation may invalidate the credentials.
-	e := &audit.Event{
-		Type: audit.Admin, Operation: operation, User: s.authorizer.UserOf(who),
+	e := &Event{
+		Type: Admin, Operation: operation, User: a.member.UserOf(who),
 		Details: details(arguments...),
 	}
-	accounts := s.store.Auth()
+	accounts := a.member.Store().Auth()
 	end = func(err *error) {
 		if *err != nil {
 			hideUnknownNames(e, accounts)
 		}
-		s.record(e, who, *err)
+		a.record(e, who, *err)
 	}
-	if err = s.audit.Check(); err != nil {
+	if err = a.log.Check(); err != nil {
 		end(&err)
 	}
 	return end, err
@@ -287,7 +297,7 @@ func (s *Server) beginAudit(
 
 // hideUnknownNames removes the user and role names that do not exist from a failed request, because
 // a mistyped name is often a password, or NAME:PASSWORD. A new name is kept up to its first colon.
-func hideUnknownNames(e *audit.Event, accounts *auth.State) {
+func hideUnknownNames(e *Event, accounts *auth.State) {
 	for i, d := range e.Details {
 		exists := func(name string) bool {
 			_, err := accounts.RolesOf(name)
@@ -309,27 +319,22 @@ func hideUnknownNames(e *audit.Event, accounts *auth.State) {
 	}
 }
 
-// AuditShutdown records a client's request to stop this member. The caller has authorized it.
-func (s *Server) AuditShutdown(ctx context.Context) {
-	if s.audit != nil {
-		s.record(&audit.Event{Type: audit.Admin, Operation: "Shutdown"}, auth.CallerFrom(ctx), nil)
+// RecordShutdown records a client's request to stop this member. The caller has authorized it.
+func (a *Auditor) RecordShutdown(ctx context.Context) {
+	if a != nil {
+		a.record(&Event{Type: Admin, Operation: "Shutdown"}, auth.CallerFrom(ctx), nil)
 	}
 }
 
-// command proposes a Raft command that this package built, for the caller in ctx.
-func (s *Server) command(
+// BeginCommand is like Begin, for an administrative Raft command.
+func (a *Auditor) BeginCommand(
 	ctx context.Context, req *pb.InternalRaftRequest,
-) (_ proto.Message, err error) {
-	who := auth.CallerFrom(ctx)
-	if s.audit != nil && !who.IsInternal() {
-		operation, arguments := describeCommand(req)
-		end, rejected := s.beginAudit(ctx, operation, arguments...)
-		if rejected != nil {
-			return nil, rejected
-		}
-		defer end(&err)
+) (end func(*error), err error) {
+	if a == nil || auth.CallerFrom(ctx).IsInternal() {
+		return func(*error) {}, nil
 	}
-	return s.Wait(ctx, s.beginWrite(who, req, nil))
+	operation, arguments := describeCommand(req)
+	return a.Begin(ctx, operation, arguments...)
 }
 
 // describeCommand returns the name and the arguments of an administrative command.
@@ -368,7 +373,7 @@ func describeCommand(req *pb.InternalRaftRequest) (operation string, arguments [
 		return "RoleRevokePermission",
 			[]any{"role", p.Role, "key", string(p.Key), "range_end", string(p.RangeEnd)}
 	}
-	ext, _ := command.ExtensionOf(req) // this package has just encoded it
+	ext, _ := command.ExtensionOf(req) // the server has just encoded it
 	switch q := ext.Quota; {
 	case q == nil:
 		return "Command", nil
@@ -379,51 +384,34 @@ func describeCommand(req *pb.InternalRaftRequest) (operation string, arguments [
 	}
 }
 
-// describeChange lists the steps of a membership change.
-func describeChange(c membership.Change) (steps []string) {
-	for _, m := range c.New {
-		steps = append(steps, "add "+m.Name+" at "+strings.Join(m.PeerURLs, " "))
-	}
-	for _, m := range c.Set {
-		steps = append(steps, "update "+m.ID.String()+" at "+strings.Join(m.PeerURLs, " "))
-	}
-	for _, id := range c.Learn {
-		steps = append(steps, "demote "+id.String())
-	}
-	for _, id := range c.Remove {
-		steps = append(steps, "remove "+id.String())
-	}
-	return steps
-}
-
-// auditLogin records the result of a login or a logout.
-func (s *Server) auditLogin(ctx context.Context, operation, user string, err error) {
-	if s.audit != nil {
-		s.record(&audit.Event{Type: audit.Login, Operation: operation, User: user},
+// RecordLogin records the result of a login or a logout.
+func (a *Auditor) RecordLogin(ctx context.Context, operation, user string, err error) {
+	if a != nil {
+		a.record(&Event{Type: Login, Operation: operation, User: user},
 			auth.CallerFrom(ctx), err)
 	}
 }
 
-// auditDenied records a denied request that has no record of its own.
-func (s *Server) auditDenied(ctx context.Context, err error) {
-	if s.audit == nil {
+// RecordDenial records a denied request that has no record of its own.
+func (a *Auditor) RecordDenial(ctx context.Context, err error) {
+	if a == nil {
 		return
 	}
 	operation := auth.RouteFrom(ctx)
 	if method, ok := grpc.Method(ctx); ok && operation == "" {
 		operation = path.Base(method)
 	}
-	s.record(&audit.Event{Type: audit.Access, Operation: operation}, auth.CallerFrom(ctx), err)
+	a.record(&Event{Type: Access, Operation: operation}, auth.CallerFrom(ctx), err)
 }
 
 // details converts pairs of a name and a value.
-func details(pairs ...any) (out []audit.Detail) {
+func details(pairs ...any) (out []Detail) {
 	for i := 0; i < len(pairs); i += 2 {
 		value := fmt.Sprint(pairs[i+1])
 		if list, ok := pairs[i+1].([]string); ok {
 			value = strings.Join(list, ",")
 		}
-		out = append(out, audit.Detail{Name: pairs[i].(string), Value: value})
+		out = append(out, Detail{Name: pairs[i].(string), Value: value})
 	}
 	return out
 }
