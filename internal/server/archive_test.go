@@ -225,7 +225,7 @@ func TestCompactionDuringRestoreTest(t *testing.T) {
 	if err := s.archiver.WaitTried(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.archiveStatus(); got.Problem != "" || got.Tried.On.IsZero() {
+	if got := s.archiver.Status(); got.Problem != "" || got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -261,11 +261,11 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 	for {
 		tried, err := archive.ReadTried(ctx, to)
 		if err == nil && !tried.On.IsZero() && tried.Problem == "" &&
-			s.archiveStatus().Problem == "" {
+			s.archiver.Status().Problem == "" {
 			return
 		}
 		if <-poll.C; ctx.Err() != nil {
-			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, s.archiveStatus())
+			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, s.archiver.Status())
 		}
 	}
 }
@@ -379,8 +379,8 @@ func TestScratchThatFails(t *testing.T) {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
 	failed := make(map[string]bool)
-	for s.archiveStatus().Tried.On.IsZero() {
-		if problem := s.archiveStatus().Problem; problem != "" && !failed[problem] {
+	for s.archiver.Status().Tried.On.IsZero() {
+		if problem := s.archiver.Status().Problem; problem != "" && !failed[problem] {
 			failed[problem] = true
 			if !strings.Contains(problem, "no space left") {
 				t.Errorf("archive problem is %q", problem)
@@ -407,7 +407,7 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 		if err := s.archiver.WaitTried(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.archiveStatus(); !strings.Contains(got.Problem, "not enough disk space") ||
+		if got := s.archiver.Status(); !strings.Contains(got.Problem, "not enough disk space") ||
 			!got.Tried.On.IsZero() || got.Untried.IsZero() {
 			t.Errorf("%+v", got)
 		}
@@ -430,7 +430,7 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 	if err := s.archiver.WaitTried(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.archiveStatus(); !got.Tried.On.IsZero() {
+	if got := s.archiver.Status(); !got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -446,7 +446,7 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	s.mustPut(t, "a", "1")
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
-	for s.archiveStatus().Latest().Label < 2 { // wait for a restorable state
+	for s.archiver.Status().Latest().Label < 2 { // wait for a restorable state
 		<-poll.C
 	}
 	if err := s.Close(); err != nil {
@@ -454,11 +454,11 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	}
 	s = openArchived(t, vfs.NewMem(), to)
 	defer s.Close()
-	for s.archiveStatus().Problem == "" {
+	for s.archiver.Status().Problem == "" {
 		<-poll.C
 	}
 	s.mustPut(t, "b", "2")
-	if got := s.archiveStatus(); !strings.Contains(got.Problem, "kvorum restore --from "+
+	if got := s.archiver.Status(); !strings.Contains(got.Problem, "kvorum restore --from "+
 		to.String()) ||
 		!got.Latest().Time.IsZero() {
 		t.Errorf("%+v", got)

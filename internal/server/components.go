@@ -7,17 +7,20 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 )
 
 // start starts the components of a member that has been opened.
 func (s *Server) start() {
+	s.archiver = s.newArchiver()
 	s.tasks.Start(
 		s.startOwnTasks,
-		s.startArchiver,
+		s.archiver.Start,
 		s.startAutopilot,
 		s.audit.Start,
 	)
@@ -74,6 +77,26 @@ func (s *Server) openAudit() error {
 		s.audit = audit.NewAuditor(log, internals{s})
 	}
 	return err
+}
+
+// newArchiver returns nil if no archive is configured.
+func (s *Server) newArchiver() *archiver.Archiver {
+	fs, log := s.cfg.FS, s.cfg.Logger
+	scratch := fs.PathJoin(datadir.Home(fs, s.cfg.DataDir), datadir.ArchiveScratch)
+	if err := fs.RemoveAll(scratch); err != nil { // left over after a crash
+		log.Warn("failed to remove the temporary directory of a restore test", "error", err)
+	}
+	if s.cfg.Archive == nil {
+		return nil
+	}
+	to := *s.cfg.Archive
+	to.Succeeds = s.mayContinueArchive
+	return archiver.New(archiver.Config{
+		Archive: to, Member: s.member, State: s.store, Following: s.following, Logger: log,
+		Cluster: s.cluster, Name: s.cfg.Name, Disk: s.disk,
+		TryInterval: s.cfg.Tuning.ArchiveTryInterval,
+		Scratch:     store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
+	})
 }
 
 // internals is the member as its components see it. Each component declares an interface with the

@@ -66,7 +66,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		memberspb.SetVersion(resp, s.cfg.Version)
 	}
 	memberspb.SetFeatures(resp, s.features())
-	s.addArchiveStatus(resp)
+	s.archiver.AddStatus(resp)
 	s.addHistoryStatus(resp)
 	if m, ok := s.Migration(); ok {
 		memberspb.SetMigration(resp, m)

@@ -146,7 +146,7 @@ func (s *Server) Measure() Measurements {
 		Readers: s.store.Readers(), Installing: s.counts.installing.Load(),
 		ReceivingFrom: group.MemberID(s.counts.receiving.Load()),
 	}
-	m.Watches, m.Archive = s.hub.Counts(), s.archiveStatus()
+	m.Watches, m.Archive = s.hub.Counts(), s.archiver.Status()
 	leases := s.lessor.Counts()
 	m.LeasesGranted, m.LeasesRevoked = leases.Granted, leases.Revoked
 	m.LeasesRenewed, m.LeasesExpired = leases.Renewed, leases.Expired

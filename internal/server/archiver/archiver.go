@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +9,23 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	scratchCacheBytes = 4 << 20
+	// flushTimeout limits how long shutdown waits for the archive to be flushed.
+	flushTimeout = 300 * time.Millisecond
+	// paused is the status of the archive before the cutover from etcd.
+	paused = "continuous backup starts after the cutover from etcd; until then, back up " +
+		`with "kvorum snapshot save"`
 )
 
 // Member is the source of the archived entries. *replica.Member implements it.
@@ -24,17 +37,21 @@ type Member interface {
 
 // Config configures an Archiver.
 type Config struct {
-	// Archive holds the backup location and any non-default options. New sets its Source, Group and
-	// Writer.
+	// Archive holds the backup location and any non-default options. New sets its Source, Group,
+	// Writer and Signs.
 	Archive archive.Config
 	Member  Member
 	State   *store.Store
-	// Cluster is the cluster ID, and Name is the member name.
-	Cluster uint64
-	Name    string
+	// Cluster is the cluster ID. Name and Disk are the member's name and disk ID.
+	Cluster    uint64
+	Name, Disk string
+	// Following reports whether the member still follows an etcd leader.
+	Following func() bool
+	// Logger is the member's logger, and the default of Archive.Logger.
+	Logger *slog.Logger
 	// TryInterval is the interval of restore tests. 0 means DefaultTryInterval; a negative value
 	// disables them. Scratch configures the temporary store, whose directory is used only by
-	// restore tests.
+	// restore tests. New sets its logger and its cache sizes.
 	TryInterval time.Duration
 	Scratch     store.Options
 }
@@ -58,7 +75,7 @@ func (s Status) Latest() archive.Mark {
 	return s.Archived
 }
 
-// Archiver runs continuous backup on one member.
+// Archiver runs continuous backup on one member. A nil Archiver has no tasks and no status.
 type Archiver struct {
 	*archive.Recorder
 	cfg Config
@@ -70,33 +87,82 @@ type Archiver struct {
 	known   chan struct{} // closed once the result of the last restore test is known
 }
 
-// New returns an Archiver. Its Follow method must run for the lifetime of the member.
+// New returns an Archiver. It performs no I/O.
 func New(cfg Config) *Archiver {
 	a := cfg.Archive
-	a.Source = source{cfg.Member, cfg.State}
+	a.Source, a.Signs = source{cfg.Member, cfg.State}, cfg.disks
 	a.Group, a.Writer = fmt.Sprintf("%x", cfg.Cluster), cfg.Name
-	if cfg.TryInterval == 0 {
-		cfg.TryInterval = DefaultTryInterval
-	}
-	log := a.Logger
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	a.Logger = cmp.Or(a.Logger, cfg.Logger)
+	cfg.TryInterval = cmp.Or(cfg.TryInterval, DefaultTryInterval)
+	cfg.Scratch.Logger, cfg.Scratch.ValueCacheBytes = cfg.Logger, 1
+	cfg.Scratch.BlockCacheBytes, cfg.Scratch.MemTableBytes = scratchCacheBytes, scratchCacheBytes
 	return &Archiver{
-		Recorder: archive.New(a), cfg: cfg, log: log, known: make(chan struct{}),
+		Recorder: archive.New(a), cfg: cfg, log: a.Logger, known: make(chan struct{}),
+	}
+}
+
+// Start is the Archiver's supervisor.Component.
+func (a *Archiver) Start(tasks *supervisor.Supervisor) {
+	if a == nil {
+		return
+	}
+	if a.cfg.Following() {
+		a.cfg.Logger.Warn(paused)
+	}
+	tasks.GoAfterCutover(a.Follow)
+	tasks.GoWhileLeader(a.Record)
+	tasks.GoWhileLeader(a.runRestoreTests)
+	tasks.BeforeStop(a.flushBriefly)
+}
+
+// flushBriefly makes a brief attempt to upload pending entries. The rest is uploaded after the next
+// start.
+func (a *Archiver) flushBriefly() {
+	if !a.cfg.Following() {
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+		defer cancel()
+		a.Flush(ctx)
 	}
 }
 
 // Status returns the status of the archive as known to this member.
-func (a *Archiver) Status() Status {
-	s := Status{Status: a.Recorder.Status()}
+func (a *Archiver) Status() *Status {
+	if a == nil {
+		return nil
+	}
+	s := &Status{Status: a.Recorder.Status()}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.Tried, s.Untried = a.tried, a.untried
-	if s.Problem == "" && a.tried.Problem != "" {
+	switch {
+	case a.cfg.Following():
+		s.Problem = paused
+	case s.Problem == "" && a.tried.Problem != "":
 		s.Problem = "restore test failed: " + a.tried.Problem
 	}
 	return s
+}
+
+// AddStatus adds the status of the archive to resp.
+func (a *Archiver) AddStatus(resp *pb.StatusResponse) {
+	if s := a.Status(); s != nil {
+		memberspb.SetArchive(resp, memberspb.Archive{
+			Writes: s.Recording, To: s.Latest().Time, LagSeconds: s.Lag.Seconds(),
+			Tried: s.Tried.On, Problem: s.Problem,
+		})
+	}
+}
+
+// disks returns the members' disk IDs, this member's first. A re-created cluster can have the same
+// cluster ID and member names as its predecessor, but not the same disk IDs.
+func (c Config) disks() []string {
+	out := []string{c.Disk}
+	for _, m := range c.State.Members() {
+		if m.Disk != "" && m.Disk != c.Disk {
+			out = append(out, m.Disk)
+		}
+	}
+	return out
 }
 
 // source adapts a member to archive.Source, using the revision as the label.

@@ -28,9 +28,9 @@ const (
 // errMismatch is the error of a restore test whose result differs from the live data.
 var errMismatch = errors.New("the restored data differs from the cluster's data")
 
-// RunRestoreTests restores the latest state to a temporary directory every TryInterval and compares
+// runRestoreTests restores the latest state to a temporary directory every TryInterval and compares
 // it with the live data, until ctx is done. It runs while this member writes the archive.
-func (a *Archiver) RunRestoreTests(ctx context.Context) {
+func (a *Archiver) runRestoreTests(ctx context.Context) {
 	if a.cfg.TryInterval < 0 || a.Wait(ctx, 1) != nil {
 		return
 	}
