@@ -3,25 +3,31 @@ package server
 import (
 	"context"
 	"errors"
+	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // start starts the components of a member that has been opened.
 func (s *Server) start() {
-	s.archiver = s.newArchiver()
+	s.archiver, s.preference = s.newArchiver(), s.newPreference()
 	s.tasks.Start(
 		s.startOwnTasks,
 		s.archiver.Start,
 		s.startAutopilot,
+		s.preference.Start,
 		s.audit.Start,
 	)
 }
@@ -46,9 +52,6 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 		tasks.GoWhileLeader(func(ctx context.Context) {
 			s.memberManager().RemoveDecommissioned(ctx, gone)
 		})
-	}
-	if s.cfg.LeaderPriority > 0 {
-		tasks.GoAfterCutover(s.runLeadershipOffers)
 	}
 	if t := s.cfg.Tuning; t.CompactionPeriod > 0 || t.CompactionRevisions > 0 {
 		tasks.Go(s.runCompactor)
@@ -99,6 +102,14 @@ func (s *Server) newArchiver() *archiver.Archiver {
 	})
 }
 
+func (s *Server) newPreference() *preference.Agent {
+	return &preference.Agent{
+		Member: internals{s}, Replica: s.member, Service: memberService,
+		Priority: s.cfg.LeaderPriority, ElectionTimeout: s.cfg.electionTimeout(),
+		Logger: s.cfg.Logger,
+	}
+}
+
 // internals is the member as its components see it. Each component declares an interface with the
 // methods that it uses. Unlike the methods that APIs call, these perform no authorization.
 type internals struct{ *Server }
@@ -108,6 +119,14 @@ func (m internals) Leadership() core.Status { return m.member.Leadership() }
 func (m internals) AwaitCutover(ctx context.Context) bool { return m.awaitCutover(ctx) }
 
 func (m internals) Store() *store.Store { return m.store }
+
+func (m internals) SyncTime() time.Duration { return m.syncs.record(0) }
+
+func (m internals) Connected(id group.MemberID) bool { return m.transport.PeerStatus(id).Active() }
+
+func (m internals) Conn(id group.MemberID) (grpc.ClientConnInterface, error) {
+	return m.peers.Conn(id)
+}
 
 func (m internals) ExistingUser(name string) string { return m.authorizer.ExistingUser(name) }
 

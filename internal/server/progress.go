@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -24,7 +25,11 @@ func (s *Server) memberPeerService() *grpc.ServiceDesc {
 		ServiceName: memberService, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{
 			{MethodName: "Progress", Handler: peerMethod((*Server).peerProgress)},
-			{MethodName: "OfferLeadership", Handler: peerMethod((*Server).peerOfferLeadership)},
+			{MethodName: preference.Method, Handler: peerMethod(func(
+				s *Server, ctx context.Context, offer *wrapperspb.BytesValue,
+			) (*emptypb.Empty, error) {
+				return s.preference.HandleOffer(ctx, offer)
+			})},
 		},
 	}
 }

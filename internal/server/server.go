@@ -99,14 +99,14 @@ type Server struct {
 	// compare requests a one-time comparison of the members' keys.
 	compare atomic.Bool
 	// versionMu serializes updates of the cluster version.
-	versionMu sync.Mutex
-	failed    atomic.Pointer[error]
-	behind    leftBehindState
-	histories histories
-	pilot     autopilotState
-	offers    preference.Tracker
-	once      sync.Once
-	closed    error
+	versionMu  sync.Mutex
+	failed     atomic.Pointer[error]
+	behind     leftBehindState
+	histories  histories
+	pilot      autopilotState
+	preference *preference.Agent
+	once       sync.Once
+	closed     error
 }
 
 // member is the subset of replica.Member that a Server uses.

@@ -6,5 +6,5 @@
 // hold-down time. The time doubles with each transfer to the same member, so a member that keeps
 // failing gets leadership less and less often. A cluster without priorities sends no offers.
 //
-// The package has no goroutines and no clock.
+// An Agent sends and receives the offers. Its Tracker decides, and has no clock.
 package preference

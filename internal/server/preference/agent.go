@@ -1,0 +1,164 @@
+package preference
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Method is the method of the peer RPC service that Agent.HandleOffer serves.
+const Method = "OfferLeadership"
+
+// offerRequest is the JSON request of Method.
+type offerRequest struct {
+	From     group.MemberID `json:"from"`
+	Priority uint32         `json:"priority"`
+}
+
+// Member is the member on which an Agent runs. Its methods must be safe for concurrent use.
+type Member interface {
+	ID() group.MemberID
+	Ready() <-chan struct{}
+	Store() *store.Store
+	Memory() *budget.Governor
+	// SyncTime returns the duration of the longest recent sync of the Raft log.
+	SyncTime() time.Duration
+	// Connected reports whether a peer is reachable.
+	Connected(id group.MemberID) bool
+	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
+}
+
+// Replica is the part of replica.Member that an Agent uses.
+type Replica interface {
+	Status() replica.Status
+	Leadership() core.Status
+	Progress(ctx context.Context) ([]core.Progress, error)
+	TransferLeadership(ctx context.Context, to group.MemberID) error
+}
+
+// Agent sends a member's offers, and handles those of the others while the member is the leader.
+// Its exported fields must be set before Start. Its methods are safe for concurrent use.
+type Agent struct {
+	Member  Member
+	Replica Replica
+	// Service is the name of the peer RPC service that has Method.
+	Service string
+	// Priority is the member's --leader-priority. A member with priority 0 sends no offers.
+	Priority        uint32
+	ElectionTimeout time.Duration
+	Logger          *slog.Logger
+
+	offers Tracker
+}
+
+// Start is the Agent's supervisor.Component.
+func (a *Agent) Start(tasks *supervisor.Supervisor) {
+	if a.Priority > 0 {
+		tasks.GoAfterCutover(a.runOffers)
+	}
+}
+
+// runOffers sends the leader an offer once per election timeout while this member is a healthy
+// follower.
+func (a *Agent) runOffers(ctx context.Context) {
+	select {
+	case <-a.Member.Ready():
+	case <-ctx.Done():
+		return
+	}
+	self := a.Member.ID()
+	offer, _ := json.Marshal(offerRequest{self, a.Priority}) // never fails
+	tick := time.NewTicker(a.ElectionTimeout)
+	defer tick.Stop()
+	var committed group.Index // at the previous tick
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		status := a.Replica.Status()
+		applying := status.Applied >= committed
+		committed = status.Committed
+		if status.Leader == 0 || status.Leader == self || !applying || !a.fitToLead() {
+			continue
+		}
+		conn, err := a.Member.Conn(status.Leader)
+		if err == nil {
+			call, cancel := context.WithTimeout(ctx, a.ElectionTimeout)
+			err = conn.Invoke(call, "/"+a.Service+"/"+Method, wrapperspb.Bytes(offer),
+				new(emptypb.Empty))
+			cancel()
+		}
+		if err != nil {
+			a.Logger.Debug("failed to offer to take over leadership; retrying", "error", err)
+		}
+	}
+}
+
+// fitToLead reports whether this member has no local problem, and is connected to a majority of the
+// voting members.
+func (a *Agent) fitToLead() bool {
+	self, state := a.Member.ID(), a.Member.Store()
+	if a.Member.Memory().Pressure() >= budget.Throttling ||
+		state.AlarmActive(pb.AlarmType_CORRUPT, self) ||
+		a.Member.SyncTime() > a.ElectionTimeout/2 {
+		return false
+	}
+	voters, connected := 0, 0
+	for _, m := range state.Members() {
+		if m.IsLearner {
+			continue
+		}
+		if voters++; m.ID == self || a.Member.Connected(m.ID) {
+			connected++
+		}
+	}
+	return 2*connected > voters
+}
+
+// HandleOffer handles an offer on the leader.
+func (a *Agent) HandleOffer(
+	ctx context.Context, req *wrapperspb.BytesValue,
+) (*emptypb.Empty, error) {
+	var offer offerRequest
+	if err := json.Unmarshal(req.Value, &offer); err != nil {
+		return nil, err
+	}
+	all, err := a.Replica.Progress(ctx)
+	status := a.Replica.Leadership()
+	if err != nil || status.Role != replica.Leader {
+		return nil, cmp.Or(err, lease.ErrNotLeader)
+	}
+	table := a.Member.Store().MemberTable()
+	from, known := table.Lookup(offer.From)
+	if !known || from.IsLearner || !a.offers.Accept(Offer{
+		From: from.ID, Priority: offer.Priority, Term: status.Term,
+		CaughtUp: core.CaughtUp(all, a.Member.ID(), from.ID) && !table.Config.IsJoint(),
+	}, a.Priority, time.Now(), a.ElectionTimeout) {
+		return new(emptypb.Empty), nil
+	}
+	log := a.Logger.With("transferee-member-id", from.ID.String(), "transferee", from.Name)
+	log.Info("transferring leadership to a member with a higher --leader-priority",
+		"transferee-priority", offer.Priority, "local-priority", a.Priority)
+	if err := a.Replica.TransferLeadership(ctx, from.ID); err != nil {
+		log.Warn("failed to transfer leadership to the preferred member; retrying later",
+			"error", err)
+	}
+	return new(emptypb.Empty), nil
+}
