@@ -63,7 +63,7 @@ func (s *Server) assess(ctx context.Context, table store.MemberTable) autopilot.
 			c.Healthy = append(c.Healthy, p.Member)
 		}
 	}
-	if w := s.witnessStatus(); w != nil && w.Engaged &&
+	if w := s.witness.Status(); w != nil && w.Engaged &&
 		s.member.Leadership().Role == replica.Leader {
 		c.EngagedBy = s.id
 	}

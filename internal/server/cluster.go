@@ -53,7 +53,7 @@ func (s *Server) Healthy(ctx context.Context, serializable bool) error {
 	if !serializable {
 		within, cancel := s.bounded(ctx)
 		defer cancel()
-		if err := s.witness.awaitSetup(within, auth.Caller{}); err != nil {
+		if err := s.setup.await(within, auth.Caller{}); err != nil {
 			return err
 		}
 	}

@@ -25,6 +25,7 @@ func (s *Server) start() {
 	s.archiver, s.preference = s.newArchiver(), s.newPreference()
 	s.tasks.Start(
 		s.startOwnTasks,
+		s.witness.Start,
 		s.archiver.Start,
 		s.startAutopilot,
 		s.preference.Start,
@@ -39,7 +40,6 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	tasks.Go(s.lessor.Run)
 	tasks.Go(s.runScheduler)
 	tasks.Go(s.runMemory)
-	tasks.Go(s.witness.Run)
 	if s.migrating {
 		tasks.Go(s.runMigration)
 	}
@@ -119,6 +119,8 @@ func (m internals) Leadership() core.Status { return m.member.Leadership() }
 func (m internals) AwaitCutover(ctx context.Context) bool { return m.awaitCutover(ctx) }
 
 func (m internals) Store() *store.Store { return m.store }
+
+func (m internals) Replica() *replica.Member { return m.replica.Load() }
 
 func (m internals) SyncTime() time.Duration { return m.syncs.record(0) }
 

@@ -57,7 +57,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 		if err := s.cfg.checkForceNewCluster(s.id, s.store.Members()); err != nil {
 			return nil, err
 		}
-		if err := s.witness.fenceFirst(); err != nil {
+		if err := s.witness.FenceFirst(); err != nil {
 			return nil, err
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // histories reports the member's history, and the peers that have another one. Package replica
 // detects those. It is safe for concurrent use.
 type histories struct {
-	replica atomic.Pointer[replica.Member] // nil while the member follows etcd
+	replica *atomic.Pointer[replica.Member] // Server.replica
 
 	mu sync.Mutex
 	// disputes holds the time at which each peer last claimed that this member has another disk.
@@ -90,7 +90,7 @@ func (h *histories) conflicts(table store.MemberTable) (all []memberspb.Conflict
 // addHistoryStatus attaches the history to a status response. A conflict is not among etcd's
 // errors, because installers would take a member that serves for unhealthy.
 func (s *Server) addHistoryStatus(resp *pb.StatusResponse) {
-	if m := s.histories.replica.Load(); m != nil {
+	if m := s.replica.Load(); m != nil {
 		memberspb.SetHistory(resp, memberspb.History{
 			Encoded: m.History(), Keys: s.store.Keys(),
 			Conflicts: s.histories.conflicts(s.store.MemberTable()),

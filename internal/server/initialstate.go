@@ -108,7 +108,9 @@ func (s *Server) loadInitialState(have *datadir.Identity) error {
 	s.initial = &began
 	if !began.running {
 		s.newCluster = true
-		s.witness.settingUp.Store(s.cfg.Witness != "")
+		if s.cfg.Witness != "" {
+			s.setup.close()
+		}
 		s.startup.begin(s.id, s.store.Members())
 	}
 	return nil

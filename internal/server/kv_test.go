@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/witness"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -185,7 +186,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	t.Cleanup(func() { _ = st.Close() })
 	m := &fakeMember{store: st, leader: testMember, role: replica.Leader, done: make(chan struct{})}
 	s.store, s.member, s.transport = st, m, connections{}
-	if s.witness, err = s.newWitnessGroup(); err != nil {
+	if s.witness, err = witness.New(internals{s}, "", s.cfg.Logger); err != nil {
 		t.Fatal(err)
 	}
 	s.tasks.Start()

@@ -71,7 +71,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if m, ok := s.Migration(); ok {
 		memberspb.SetMigration(resp, m)
 	}
-	if w := s.witnessView(); w != nil {
+	if w := s.witness.View(); w != nil {
 		memberspb.SetWitness(resp, *w)
 	}
 	var disconnected []uint64

@@ -160,7 +160,7 @@ func (s *Server) Measure() Measurements {
 		m.Alarms = append(m.Alarms, Alarm{group.MemberID(a.MemberID), a.Alarm.String()})
 	}
 	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
-	m.Witness = s.witnessStatus()
+	m.Witness = s.witness.Status()
 	m.HistoryConflicts = len(s.histories.conflicts(s.store.MemberTable()))
 	m.AutopilotActions, m.BlockedRepairs = s.autopilotCounts()
 	return m

@@ -25,6 +25,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/server/witness"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
@@ -46,10 +47,11 @@ type Server struct {
 	hub        *watch.Hub
 	memory     *budget.Governor
 	member     member
+	replica    atomic.Pointer[replica.Member] // nil until it is open, and before the cutover
 	lessor     *lessor.Lessor
 	peers      peers
 	tasks      *supervisor.Supervisor
-	witness    *witnessGroup
+	witness    *witness.Manager
 	// archiver is nil if no archive is configured.
 	archiver *archiver.Archiver
 	// authorizer authenticates and authorizes callers.
@@ -81,6 +83,7 @@ type Server struct {
 	initial     *initialState // nil if unknown or irrelevant
 	newCluster  bool          // this member had no Raft entries at startup, and did not join
 	startup     startupBarrier
+	setup       setupGate
 	newPeerURLs []string      // new peer URLs to announce, or nil
 	ended       chan struct{} // closed once the member has stopped and recorded a removal
 	ready       chan struct{}
@@ -147,7 +150,7 @@ func newServer(cfg Config) *Server {
 		cfg: cfg, ready: make(chan struct{}), ended: make(chan struct{}), since: time.Now(),
 		memory: budget.NewGovernor(cfg.MemoryLimits()),
 	}
-	s.tasks = supervisor.New(internals{s})
+	s.tasks, s.histories.replica = supervisor.New(internals{s}), &s.replica
 	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
 	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
 	s.ServeReport(topReport, s.reportTop)
@@ -185,7 +188,7 @@ func (s *Server) open() error {
 		return err
 	}
 	s.cluster, s.id, s.cfg.FS = have.Cluster, have.Member, s.dir.Pin()
-	if s.witness, err = s.newWitnessGroup(); err != nil {
+	if s.witness, err = witness.New(internals{s}, s.cfg.Witness, s.cfg.Logger); err != nil {
 		return err
 	}
 	s.migrated, s.etcdVersion = have.Etcd != (datadir.Etcd{}), have.Etcd.Version
@@ -242,7 +245,7 @@ func (s *Server) open() error {
 	if !have.Complete || alone != nil {
 		have.Complete = true
 		if alone != nil {
-			s.witness.fence()
+			s.witness.Fence()
 			have.ForceNew = datadir.ForceNewDone
 		}
 		if err := s.dir.Write(have); err != nil {
@@ -302,8 +305,7 @@ func (s *Server) openReplica(
 		StallTicks: -1, // a long request is equally slow on all members
 	})
 	state.member.Store(m)
-	s.witness.replica.Store(m)
-	s.histories.replica.Store(m)
+	s.replica.Store(m)
 	return m, t, err
 }
 
@@ -370,7 +372,8 @@ func (s *Server) runPublish(ctx context.Context) {
 	if s.newCluster {
 		s.decideFirstLevel(ctx)
 	}
-	s.witness.finishSetup(ctx)
+	s.witness.Settle(ctx)
+	s.setup.open()
 	s.warnOfUnknownLimitedUsers()
 	s.logAuthRules()
 	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
@@ -432,7 +435,7 @@ func (s *Server) RequestTimeout() time.Duration {
 
 // BeginShutdown is the first step of a graceful shutdown; see replica.Member.BeginShutdown.
 func (s *Server) BeginShutdown() {
-	if r := s.witness.Replica(); r != nil {
+	if r := s.replica.Load(); r != nil {
 		r.BeginShutdown()
 	}
 }

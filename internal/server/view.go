@@ -333,7 +333,7 @@ func (s *Server) memberView() MemberView {
 	v.Committed, v.Applied, v.Revision = n.Committed, n.Applied, n.Revision
 	v.Disk = s.diskView(n)
 	v.DataDir, _ = filepath.Abs(s.cfg.DataDir) // "" if the working directory no longer exists
-	v.Rates, v.Witness = s.rates.now(), s.witnessView()
+	v.Rates, v.Witness = s.rates.now(), s.witness.View()
 	if a := n.Archive; a != nil {
 		to := a.Latest()
 		v.Archive = &ArchiveView{a.Recording, to.Label, to.Time, a.Problem}

@@ -78,9 +78,9 @@ func awaitWitness(t *testing.T, want string, members ...*liveMember) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, m := range members {
-		for !strings.Contains(fmt.Sprintf("%+v", m.witnessView()), want) {
+		for !strings.Contains(fmt.Sprintf("%+v", m.witness.View()), want) {
 			if !retry.For(ctx, 10*time.Millisecond) {
-				t.Fatalf("%s reports %+v, want %q", m.cfg.Name, m.witnessView(), want)
+				t.Fatalf("%s reports %+v, want %q", m.cfg.Name, m.witness.View(), want)
 			}
 		}
 	}
@@ -210,10 +210,8 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 			break
 		}
 	}
-	select {
-	case <-a.witness.setupDone:
-	default:
-		t.Errorf("a write succeeded during the setup: %+v", a.witnessView())
+	if a.setup.closed.Load() {
+		t.Errorf("a write succeeded during the setup: %+v", a.witness.View())
 	}
 	awaitWitness(t, witnessAtRest, all...)
 	_, _ = a.Close(), all[1].Close()

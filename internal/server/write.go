@@ -59,7 +59,7 @@ func (w *pendingWrite) start() {
 		w.err = ErrSlow // Resume reserves memory for the response, or runs the check
 		return
 	}
-	if s.witness.delays(w.who) {
+	if s.setup.delays(w.who) {
 		w.err = ErrSlow
 		return
 	}
@@ -165,7 +165,7 @@ func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
 
 // Resume implements PendingRequest.
 func (w *pendingWrite) Resume(ctx context.Context) {
-	if w.err = w.server.witness.awaitSetup(ctx, w.who); w.err != nil {
+	if w.err = w.server.setup.await(ctx, w.who); w.err != nil {
 		return
 	}
 	by, err := w.server.authorizer.Sign(ctx, w.who, w.req)
