@@ -43,7 +43,7 @@ func IsDamage(err error) bool {
 	}
 	for _, target := range []error{
 		datadir.ErrDamaged, raftlog.ErrDamaged, store.ErrDamaged, server.ErrWiped,
-		server.ErrNeedsRepair, core.ErrLogMismatch,
+		autopilot.ErrNeedsRepair, core.ErrLogMismatch,
 	} {
 		if errors.Is(err, target) {
 			return true
@@ -100,7 +100,7 @@ func (e joiner) repair(ctx context.Context, l *listeners, id datadir.Identity, d
 func (e joiner) holdings(id datadir.Identity, damage error) (h autopilot.Holdings) {
 	s := &e.Server
 	h.Intact = id.Complete && (errors.Is(damage, server.ErrWiped) ||
-		errors.Is(damage, server.ErrRemoved) || errors.Is(damage, server.ErrOutdated))
+		errors.Is(damage, server.ErrRemoved) || errors.Is(damage, autopilot.ErrOutdated))
 	id.LogDir = cmp.Or(id.LogDir, s.LogDir) // the identity may be unreadable
 	if saved, err := history.ReadStopped(s.FS, id.LogPath(s.FS, s.DataDir)); err == nil {
 		h.History = &saved

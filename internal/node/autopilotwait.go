@@ -15,7 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/origin"
@@ -91,8 +90,8 @@ func pollHandler(handle func(autopilot.Poll) autopilot.Request) http.Handler {
 }
 
 // withAutopilot adds autopilot.Path to the peer handler of a running member.
-func withAutopilot(member *server.Server, next http.Handler) http.Handler {
-	polls := origin.Guard(pollHandler(member.HandleAutopilotPoll))
+func withAutopilot(pilot *autopilot.Pilot, next http.Handler) http.Handler {
+	polls := origin.Guard(pollHandler(pilot.HandlePoll))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost && r.URL.Path == autopilot.Path {
 			polls.ServeHTTP(w, r)

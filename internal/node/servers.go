@@ -105,7 +105,8 @@ func startServers(
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
 			log),
-		etcdhttp.NewServer(member.PeerHandler(withAutopilot(member, etcdhttp.NewPeer(pages))), log)
+		etcdhttp.NewServer(member.PeerHandler(
+			withAutopilot(member.Autopilot(), etcdhttp.NewPeer(pages))), log)
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
 		log)
 	d.https = []*http.Server{client, monitoring, peer, plain}

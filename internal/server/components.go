@@ -5,13 +5,19 @@ import (
 	"errors"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -27,7 +33,7 @@ func (s *Server) start() {
 		s.startOwnTasks,
 		s.witness.Start,
 		s.archiver.Start,
-		s.startAutopilot,
+		s.autopilot.Start,
 		s.preference.Start,
 		s.audit.Start,
 	)
@@ -102,6 +108,21 @@ func (s *Server) newArchiver() *archiver.Archiver {
 	})
 }
 
+// Autopilot returns the member's autopilot, which exists even if it is disabled.
+func (s *Server) Autopilot() *autopilot.Pilot { return s.autopilot }
+
+// newAutopilot must be called once the data directory has been claimed.
+func (s *Server) newAutopilot() *autopilot.Pilot {
+	c := s.cfg
+	return autopilot.New(autopilot.Config{
+		Enabled: c.Autopilot, IfNew: c.AutopilotIfNew, FixedQuota: c.Tuning.QuotaBytes != 0,
+		ReplaceInterval: c.Tuning.ReplaceInterval, ElectionTimeout: c.electionTimeout(),
+		Cluster: s.cluster, ID: s.id, Name: c.Name, Disk: s.disk, Since: s.since,
+		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Histories: &s.histories, Logger: c.Logger,
+		Client: bootstrap.PeerClient{TLS: c.PeerTLS, Dialer: c.PeerDialer},
+	}, internals{s})
+}
+
 func (s *Server) newPreference() *preference.Agent {
 	return &preference.Agent{
 		Member: internals{s}, Replica: s.member, Service: memberService,
@@ -131,6 +152,50 @@ func (m internals) Conn(id group.MemberID) (grpc.ClientConnInterface, error) {
 }
 
 func (m internals) ExistingUser(name string) string { return m.authorizer.ExistingUser(name) }
+
+func (m internals) OverQuota(req proto.Message) bool { return m.overQuota(req) }
+
+func (m internals) Fail(reason error) { m.fail(reason) }
+
+func (m internals) Propose(ctx context.Context, req *pb.InternalRaftRequest) error {
+	return m.propose(auth.Internal(ctx), req)
+}
+
+func (m internals) Change(ctx context.Context, c membership.Change) (store.MemberTable, error) {
+	return m.memberManager().Change(ctx, c)
+}
+
+func (m internals) QuorumProgress(ctx context.Context) ([]core.Progress, error) {
+	if !m.HasLeader() {
+		return nil, replica.ErrNoLeader
+	}
+	if err := m.barrier(ctx, false); err != nil {
+		return nil, err
+	}
+	_, all, err := m.Progress(ctx)
+	return all, err
+}
+
+func (m internals) UsesWitness() bool {
+	w := m.witness.Status()
+	return w != nil && w.Engaged && m.Leadership().Role == replica.Leader
+}
+
+func (m internals) Reports(ctx context.Context, kind string) map[group.MemberID][]byte {
+	all := make(map[group.MemberID][]byte)
+	for _, r := range m.CollectReports(ctx, kind, nil) {
+		if r.Err == nil {
+			all[r.ID] = r.Data
+		}
+	}
+	return all
+}
+
+func (m internals) VerifyFiles() (datadir.Identity, error) {
+	m.identityMu.Lock()
+	defer m.identityMu.Unlock()
+	return datadir.Verify(m.cfg.FS, m.cfg.DataDir, m.cfg.LogDir)
+}
 
 func (internals) Outcome(kind audit.Type, err error) audit.Outcome {
 	switch {

@@ -77,7 +77,7 @@ type Config struct {
 	// StrictAuth and RaiseClusterVersion end the compatibility with the older etcd from which the
 	// cluster was migrated; see etcdrelease.go.
 	StrictAuth, RaiseClusterVersion bool
-	// Autopilot replaces members that have lost their data and manages the quota; see autopilot.go.
+	// Autopilot replaces members that have lost their data and manages the quota.
 	Autopilot bool
 	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
 	// member has run with autopilot. Autopilot must be set too.

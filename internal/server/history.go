@@ -30,8 +30,8 @@ type histories struct {
 	disputes map[group.MemberID]time.Time
 }
 
-// own returns the member's history, or nil if it has none yet.
-func (h *histories) own() *history.History {
+// Own returns the member's history, or nil if it has none yet.
+func (h *histories) Own() *history.History {
 	m := h.replica.Load()
 	if m == nil {
 		return nil
@@ -43,8 +43,8 @@ func (h *histories) own() *history.History {
 	return &own
 }
 
-// compare records a conflict if a process at a member's address has another history.
-func (h *histories) compare(id group.MemberID, theirs *history.History) {
+// Compare records a conflict if a process at a member's address has another history.
+func (h *histories) Compare(id group.MemberID, theirs *history.History) {
 	if m := h.replica.Load(); m != nil && theirs != nil {
 		_, _ = m.CheckHistory(id, theirs.Encode())
 	}
@@ -105,7 +105,7 @@ func (s *Server) addHistoryStatus(resp *pb.StatusResponse) {
 // The entries of a sole member prove nothing: the first member of a cluster that has grown elects
 // itself as soon as it starts with an empty directory.
 func (s *Server) disputesDisk(by group.MemberID) bool {
-	if own := s.histories.own(); own == nil || !own.HasEntries() || len(s.store.Members()) < 2 {
+	if own := s.histories.Own(); own == nil || !own.HasEntries() || len(s.store.Members()) < 2 {
 		return false
 	}
 	if s.histories.dispute(by) {

@@ -37,12 +37,12 @@ type historyShares struct {
 	estimated, warned time.Time
 }
 
-// needsHistoryCheck reports whether a write must pass checkHistoryShare, which may block. Autopilot
-// compacts the history instead.
+// needsHistoryCheck reports whether a write must pass checkHistoryShare, which may block. An active
+// spaceManager compacts the history instead.
 func (s *Server) needsHistoryCheck(req proto.Message) bool {
 	quota := s.Quota()
 	return quota > 0 && s.store.SizeBytes() >= quota/10*9 && command.Cost(req) > 0 &&
-		!s.autopilotActive() && len(s.store.Quotas()) > 0
+		!s.space.Active() && len(s.store.Quotas()) > 0
 }
 
 // checkHistoryShare rejects a write that puts a key under a prefix that exceeds its share. The

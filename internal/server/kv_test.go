@@ -189,6 +189,7 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	if s.witness, err = witness.New(internals{s}, "", s.cfg.Logger); err != nil {
 		t.Fatal(err)
 	}
+	s.autopilot = s.newAutopilot()
 	s.tasks.Start()
 	return s, m
 }

@@ -8,6 +8,6 @@ func (s *Server) LogPosition() bootstrap.LogPosition {
 	return bootstrap.LogPosition{
 		Cluster: s.cluster, Member: uint64(s.id), Index: uint64(log.Last),
 		Term: uint64(log.LastTerm), Revision: s.store.Revision(),
-		Corrupt: checkerCluster{s}.IsCorrupt(s.id), History: s.histories.own(),
+		Corrupt: checkerCluster{s}.IsCorrupt(s.id), History: s.histories.Own(),
 	}
 }

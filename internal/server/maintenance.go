@@ -100,7 +100,8 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		resp.Errors = append(resp.Errors, err.Error())
 	}
-	if warnings := append(s.audit.AddStatus(resp), s.autopilotWarnings(st)...); len(warnings) > 0 {
+	warnings := append(s.audit.AddStatus(resp), s.autopilot.Warnings(st.Leader)...)
+	if len(warnings) > 0 {
 		memberspb.SetWarning(resp, strings.Join(warnings, "; "))
 	}
 	for _, a := range s.ActiveAlarms() {

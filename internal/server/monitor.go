@@ -162,7 +162,7 @@ func (s *Server) Measure() Measurements {
 	m.Peers, m.MigrationPhase = s.PeerStatuses(), s.migrationPhase()
 	m.Witness = s.witness.Status()
 	m.HistoryConflicts = len(s.histories.conflicts(s.store.MemberTable()))
-	m.AutopilotActions, m.BlockedRepairs = s.autopilotCounts()
+	m.AutopilotActions, m.BlockedRepairs = s.autopilot.Counts()
 	return m
 }
 

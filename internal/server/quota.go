@@ -8,10 +8,35 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
 // DefaultQuotaBytes is the default of Tuning.QuotaBytes.
 const DefaultQuotaBytes = 2 << 30
+
+// spaceManager keeps the database within its quota, so that writes need not be rejected. Its
+// methods are safe for concurrent use. *autopilot.Pilot implements it.
+type spaceManager interface {
+	// Active reports whether the history is compacted as the database nears its quota.
+	Active() bool
+	// AutomaticQuota returns the quota that replaces DefaultQuotaBytes, or 0.
+	AutomaticQuota() int64
+	// MakeRoom returns nil if a write that exceeded the quota should be proposed again.
+	MakeRoom(ctx context.Context, req proto.Message) error
+	// WouldDisarm reports whether a NOSPACE alarm would be cleared again at once.
+	WouldDisarm() bool
+	// PruneUrgently implements store.Options.PruneUrgently.
+	PruneUrgently() bool
+}
+
+// manualSpace is the spaceManager that leaves everything to the operator.
+type manualSpace struct{}
+
+func (manualSpace) Active() bool                                  { return false }
+func (manualSpace) AutomaticQuota() int64                         { return 0 }
+func (manualSpace) MakeRoom(context.Context, proto.Message) error { return store.ErrNoSpace }
+func (manualSpace) WouldDisarm() bool                             { return false }
+func (manualSpace) PruneUrgently() bool                           { return false }
 
 // Quota returns the limit on the logical database size as Status reports it. It is negative if the
 // quota is disabled.
@@ -19,10 +44,7 @@ func (s *Server) Quota() int64 {
 	if q := s.cfg.Tuning.QuotaBytes; q != 0 {
 		return q
 	}
-	if s.autopilotEnabled() {
-		return cmp.Or(s.store.Autopilot().QuotaBytes, DefaultQuotaBytes)
-	}
-	return DefaultQuotaBytes
+	return cmp.Or(s.space.AutomaticQuota(), DefaultQuotaBytes)
 }
 
 // overQuota reports whether a request could take the store over the quota. It is checked before
@@ -38,11 +60,11 @@ func (s *Server) overQuota(req proto.Message) bool {
 }
 
 // raiseNoSpace raises the NOSPACE alarm for this member. All members then reject requests that need
-// space until an operator or autopilot disarms the alarm. It does nothing if the alarm is active or
-// being raised, or if only one request was too large and autopilot would disarm the alarm at once.
+// space until the alarm is disarmed. It does nothing if the alarm is active or being raised, or if
+// only one request was too large and the alarm would be disarmed at once.
 func (s *Server) raiseNoSpace(ctx context.Context) {
-	if s.store.AlarmActive(pb.AlarmType_NOSPACE, s.id) ||
-		s.autopilotActive() && s.usage(0).HasSpace() || !s.noSpaceMu.TryLock() {
+	if s.store.AlarmActive(pb.AlarmType_NOSPACE, s.id) || s.space.WouldDisarm() ||
+		!s.noSpaceMu.TryLock() {
 		return
 	}
 	defer s.noSpaceMu.Unlock()

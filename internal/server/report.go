@@ -29,7 +29,7 @@ var errNoReport = errors.New("the member does not record this data: upgrade the 
 
 // Reporter returns diagnostics that a member keeps in memory, as a value that can be encoded as
 // JSON. It must be safe for concurrent use.
-type Reporter func(query []byte) (any, error)
+type Reporter = func(query []byte) (any, error)
 
 // Report is one member's result of CollectReports.
 type Report struct {

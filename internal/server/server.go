@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/preference"
@@ -106,7 +107,8 @@ type Server struct {
 	failed     atomic.Pointer[error]
 	behind     leftBehindState
 	histories  histories
-	pilot      autopilotState
+	autopilot  *autopilot.Pilot
+	space      spaceManager
 	preference *preference.Agent
 	once       sync.Once
 	closed     error
@@ -148,7 +150,7 @@ func newServer(cfg Config) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		cfg: cfg, ready: make(chan struct{}), ended: make(chan struct{}), since: time.Now(),
-		memory: budget.NewGovernor(cfg.MemoryLimits()),
+		memory: budget.NewGovernor(cfg.MemoryLimits()), space: manualSpace{},
 	}
 	s.tasks, s.histories.replica = supervisor.New(internals{s}), &s.replica
 	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
@@ -197,7 +199,10 @@ func (s *Server) open() error {
 	if err != nil {
 		return err
 	}
-	if err := s.adoptAutopilot(fresh && s.cfg.Join == nil); err != nil {
+	if s.autopilot = s.newAutopilot(); s.cfg.Autopilot {
+		s.space = s.autopilot
+	}
+	if err := s.autopilot.Adopt(fresh && s.cfg.Join == nil); err != nil {
 		return err
 	}
 	if fresh {
@@ -262,7 +267,7 @@ func (s *Server) storeOptions() store.Options {
 	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied
-	opts.PruneUrgently = s.pruneUrgently
+	opts.PruneUrgently = s.space.PruneUrgently
 	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
 	if opts.SlowApply == 0 {
 		opts.SlowApply = DefaultWarnApply

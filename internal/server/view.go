@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -149,7 +150,7 @@ type ClusterView struct {
 	// Witness is the leader's view of the witness if it is known, or nil if there is no witness.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
 	// Autopilot is nil if autopilot is off on this member and has never acted in the cluster.
-	Autopilot *AutopilotView `json:"autopilot,omitempty"`
+	Autopilot *autopilot.View `json:"autopilot,omitempty"`
 	// RejectingQuotas holds the prefixes of the quotas that are rejecting writes.
 	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
 }
@@ -213,7 +214,7 @@ func (s *Server) View(ctx context.Context) ClusterView {
 	if st.Leader != 0 {
 		view.Leader = st.Leader.String()
 	}
-	view.Autopilot = s.autopilotView()
+	view.Autopilot = s.autopilot.View()
 	for _, q := range s.store.Quotas() {
 		if q.Rejecting() {
 			view.RejectingQuotas = append(view.RejectingQuotas, []byte(q.Prefix))

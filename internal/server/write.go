@@ -185,7 +185,7 @@ func (w *pendingWrite) Resume(ctx context.Context) {
 		err = etcd.retryAfterCutover(ctx, err, func() error { return w.propose(by) })
 	}
 	for errors.Is(err, store.ErrNoSpace) {
-		if err = w.server.makeRoom(ctx, w.req); err != nil {
+		if err = w.server.space.MakeRoom(ctx, w.req); err != nil {
 			break
 		}
 		err = w.propose(by)

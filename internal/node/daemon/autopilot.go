@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
@@ -22,7 +23,7 @@ const damageVariable = "KVORUM_FOUND_DAMAGE"
 // is opened again, and then waits to be replaced. Each open member is sent on opened.
 func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) error {
 	if reason := os.Getenv(damageVariable); reason != "" && cfg.Server.Autopilot {
-		cfg.Damage = fmt.Errorf("%w: %s", server.ErrNeedsRepair, reason)
+		cfg.Damage = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
 	}
 	for removed := false; ; {

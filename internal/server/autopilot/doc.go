@@ -1,6 +1,7 @@
-// Package autopilot holds the decisions of --autopilot: when a member that has lost its data may be
-// replaced, how large the quota is, and when history is compacted. Packages server and node carry
-// them out. docs/internals/decisions/0023-autopilot.md explains the design.
+// Package autopilot implements --autopilot: it replaces members that have lost their data, sets the
+// quota, and compacts the history. A Pilot runs on each member. Package node has the side of a
+// process that waits without usable data, and therefore has no member.
+// docs/internals/decisions/0023-autopilot.md explains the design.
 //
 // A member without usable data cannot authenticate as a member, so it never sends a request to the
 // cluster. It waits on its peer address, and the other members poll that address:
@@ -14,6 +15,6 @@
 // Only the process at a member's registered peer URL is ever polled. A second process with the same
 // name, or a member that was removed, therefore cannot cause a replacement.
 //
-// The package has no state and starts no goroutines. Except for Locate, its functions do no I/O and
-// do not read the clock, so the simulator runs them unchanged.
+// The decisions are in replace.go, space.go and proof.go. They have no state, do no I/O and do not
+// read the clock, so the simulator runs them unchanged.
 package autopilot

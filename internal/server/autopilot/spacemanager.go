@@ -1,4 +1,4 @@
-package server
+package autopilot
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -31,7 +30,7 @@ const (
 
 // spaceManager keeps the database within its quota. It belongs to one goroutine.
 type spaceManager struct {
-	*Server
+	*Pilot
 	reviewed, indexChecked time.Time
 	// hadSpace is set if the last review found both a NOSPACE alarm and enough space.
 	hadSpace bool
@@ -50,41 +49,53 @@ func (m *spaceManager) step(ctx context.Context) {
 	}
 	if time.Since(m.reviewed) >= quotaInterval {
 		m.reviewed = time.Now()
-		reports := m.autopilotReports(ctx)
+		reports := m.reports(ctx)
 		m.adjustQuota(ctx, reports)
 		m.disarm(ctx, reports)
 	}
-	m.pilot.compacting.Lock()
-	defer m.pilot.compacting.Unlock()
+	m.compacting.Lock()
+	defer m.compacting.Unlock()
 	_, _ = m.compactNearQuota(ctx, 0) // act has logged the error, and the next step retries
 }
 
 // usage returns the size of the database after a write that costs costBytes.
-func (s *Server) usage(costBytes int64) autopilot.Usage {
-	return autopilot.Usage{
-		QuotaBytes: s.Quota(), SizeBytes: s.store.SizeBytes() + costBytes,
-		HistoryBytes: s.store.HistoryBytes(),
+func (p *Pilot) usage(costBytes int64) Usage {
+	return Usage{
+		QuotaBytes: p.member.Quota(), SizeBytes: p.store().SizeBytes() + costBytes,
+		HistoryBytes: p.store().HistoryBytes(),
 	}
 }
 
+// AutomaticQuota returns the quota that the leader has set, or 0 if there is none or this member
+// runs without autopilot.
+func (p *Pilot) AutomaticQuota() int64 {
+	if !p.enabled() {
+		return 0
+	}
+	return p.store().Autopilot().QuotaBytes
+}
+
+// WouldDisarm reports whether a NOSPACE alarm would be cleared again at once.
+func (p *Pilot) WouldDisarm() bool { return p.Active() && p.usage(0).HasSpace() }
+
 // compactNearQuota compacts the history if that is due, and reports whether the database shrank.
-// The caller holds s.pilot.compacting.
-func (s *Server) compactNearQuota(ctx context.Context, costBytes int64) (bool, error) {
-	usage := s.usage(costBytes)
+// The caller holds p.compacting.
+func (p *Pilot) compactNearQuota(ctx context.Context, costBytes int64) (bool, error) {
+	usage := p.usage(costBytes)
 	keepBytes, due := usage.Compaction()
 	if !due {
 		return false, nil
 	}
-	return s.compactKeeping(ctx, keepBytes, usage.String())
+	return p.compactKeeping(ctx, keepBytes, usage.String())
 }
 
-func (s *Server) compactKeeping(ctx context.Context, keepBytes int64, reason string) (bool, error) {
-	revision := s.store.RevisionKeeping(keepBytes)
+func (p *Pilot) compactKeeping(ctx context.Context, keepBytes int64, reason string) (bool, error) {
+	revision := p.store().RevisionKeeping(keepBytes)
 	if revision == 0 {
 		return false, nil
 	}
 	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
-	err := s.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
+	err := p.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
 		time.Now(), fmt.Sprintf("compacted the history before revision %d", revision), reason)})
 	if errors.Is(err, store.ErrCompacted) {
 		err = nil // another member was faster
@@ -92,22 +103,22 @@ func (s *Server) compactKeeping(ctx context.Context, keepBytes int64, reason str
 	return err == nil, err
 }
 
-// makeRoom handles a write that exceeds the quota. It returns nil if the write should be proposed
+// MakeRoom handles a write that exceeds the quota. It returns nil if the write should be proposed
 // again. A client can fill the quota between two periodic checks, so the write itself waits for a
 // compaction.
-func (s *Server) makeRoom(ctx context.Context, req proto.Message) error {
-	if !s.autopilotActive() {
+func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
+	if !p.Active() {
 		return store.ErrNoSpace
 	}
-	s.pilot.compacting.Lock()
-	defer s.pilot.compacting.Unlock()
-	for s.overQuota(req) {
-		shrank, err := s.compactNearQuota(ctx, command.Cost(req))
+	p.compacting.Lock()
+	defer p.compacting.Unlock()
+	for p.member.OverQuota(req) {
+		shrank, err := p.compactNearQuota(ctx, command.Cost(req))
 		switch {
 		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
 			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
 				err.Error())
-		case !shrank && s.overQuota(req):
+		case !shrank && p.member.OverQuota(req):
 			return store.ErrNoSpace
 		}
 	}
@@ -117,13 +128,13 @@ func (s *Server) makeRoom(ctx context.Context, req proto.Message) error {
 // relieveMemory compacts the history if the key index, which holds every revision, outgrows this
 // member's memory budget. Small values fill the memory long before they fill the quota.
 func (m *spaceManager) relieveMemory(ctx context.Context) {
-	limits := m.memory.Limits
+	limits := m.member.Memory().Limits
 	if limits.TotalBytes == 0 || time.Since(m.indexChecked) < indexInterval {
 		return
 	}
 	m.indexChecked = time.Now()
-	usage, indexBytes := m.usage(0), m.store.MemoryUse().Index
-	if indexBytes < limits.UsableBytes/indexShare || m.store.Pruning() ||
+	usage, indexBytes := m.usage(0), m.store().MemoryUse().Index
+	if indexBytes < limits.UsableBytes/indexShare || m.store().Pruning() ||
 		usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) {
 		return
 	}
@@ -132,35 +143,35 @@ func (m *spaceManager) relieveMemory(ctx context.Context) {
 		budget.FormatSize(limits.TotalBytes))) // act has logged the error
 }
 
-// pruneUrgently reports whether compacted revisions should be removed from the index at the expense
-// of write latency.
-func (s *Server) pruneUrgently() bool {
-	return s.autopilotEnabled() && s.memory.Pressure() >= budget.Shrinking
+// PruneUrgently reports whether compacted revisions should be removed from the index at the expense
+// of write latency. It may be called while the store opens, when there is no memory pressure yet.
+func (p *Pilot) PruneUrgently() bool {
+	return p.member.Memory().Pressure() >= budget.Shrinking && p.enabled()
 }
 
 // adjustQuota makes the automatic quota follow the resources of a quorum.
 func (m *spaceManager) adjustQuota(
-	ctx context.Context, reports map[group.MemberID]autopilot.Report,
+	ctx context.Context, reports map[group.MemberID]Report,
 ) {
-	table, current := m.store.MemberTable(), m.store.Autopilot().QuotaBytes
-	limits, follows := make(map[group.MemberID]autopilot.Quota), false
+	table, current := m.store().MemberTable(), m.store().Autopilot().QuotaBytes
+	limits, follows := make(map[group.MemberID]Quota), false
 	for _, row := range table.Rows {
 		if r, ok := reports[row.ID]; ok {
-			limits[row.ID] = autopilot.QuotaFor(row.Name, r)
+			limits[row.ID] = QuotaFor(row.Name, r)
 			follows = follows || r.AutoQuota
 		}
 	}
 	if !follows {
 		return
 	}
-	quota, changed := autopilot.NextQuota(table.Config, limits, current)
+	quota, changed := NextQuota(table.Config, limits, current)
 	var small []group.MemberID
 	var outgrown []string
 	for id, limit := range limits {
 		if !limit.Below(quota.Bytes) {
 			continue
 		}
-		if limit.Bytes < m.store.SizeBytes() {
+		if limit.Bytes < m.store().SizeBytes() {
 			outgrown = append(outgrown, limit.Reason)
 		}
 		if small = append(small, id); !slices.Contains(m.tooSmall, id) {
@@ -170,9 +181,9 @@ func (m *spaceManager) adjustQuota(
 		}
 	}
 	slices.Sort(outgrown)
-	m.pilot.mu.Lock()
-	m.pilot.outgrown = outgrown
-	m.pilot.mu.Unlock()
+	m.mu.Lock()
+	m.outgrown = outgrown
+	m.mu.Unlock()
 	if m.tooSmall = small; changed {
 		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
 			QuotaBytes: quota.Bytes,
@@ -184,25 +195,25 @@ func (m *spaceManager) adjustQuota(
 
 // disarm clears the NOSPACE alarms once every member has space, and the CORRUPT alarms of members
 // that have left the cluster.
-func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]autopilot.Report) {
+func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]Report) {
 	usage := m.usage(0)
 	for _, r := range reports {
 		if r.QuotaBytes > 0 && (usage.QuotaBytes < 0 || r.QuotaBytes < usage.QuotaBytes) {
 			usage.QuotaBytes = r.QuotaBytes
 		}
 	}
-	full := len(m.store.Alarms(pb.AlarmType_NOSPACE)) > 0
+	full := len(m.store().Alarms(pb.AlarmType_NOSPACE)) > 0
 	if keepBytes, due := usage.Compaction(); full && due { // another member has a lower quota
 		_, _ = m.compactKeeping(ctx, keepBytes, usage.String()) // the next review retries
 	}
 	settled := m.hadSpace && usage.HasSpace()
 	m.hadSpace = full && usage.HasSpace()
-	for _, a := range m.ActiveAlarms() {
+	for _, a := range m.store().Alarms(pb.AlarmType_NONE) {
 		id, reason := group.MemberID(a.MemberID), ""
 		switch {
 		case a.Alarm == pb.AlarmType_NOSPACE && settled:
 			reason = usage.String()
-		case a.Alarm == pb.AlarmType_CORRUPT && m.store.MemberTable().Removed(id):
+		case a.Alarm == pb.AlarmType_CORRUPT && m.store().MemberTable().Removed(id):
 			reason = "the member is no longer in the cluster"
 		default:
 			continue
