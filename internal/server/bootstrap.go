@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/rand"
+	"encoding/hex"
 	"fmt"
 	"slices"
 
@@ -99,4 +101,26 @@ func firstPosition(members []store.Member) group.Position {
 		pos.Config.Voters = append(pos.Config.Voters, m.ID)
 	}
 	return pos
+}
+
+// newDiskID returns a random ID for a data directory.
+func newDiskID() string {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return hex.EncodeToString(b[:])
+}
+
+// updateIdentity modifies the data directory's identity file while the member is running.
+func (s *Server) updateIdentity(change func(*datadir.Identity)) error {
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
+	have, err := s.dir.Read()
+	if err != nil {
+		return err
+	}
+	next := have
+	if change(&next); next == have {
+		return nil
+	}
+	return s.dir.Write(next)
 }

@@ -88,8 +88,8 @@ func (s *Server) raiseFeatureLevel(ctx context.Context) (settled bool) {
 }
 
 // checkPeerLevel rejects a peer whose release does not support the cluster's feature level.
-func (s *Server) checkPeerLevel(g transport.Greeting) error {
-	if level := s.store.FeatureLevel(); g.Level < level {
+func (h *handshaker) checkPeerLevel(g transport.Greeting) error {
+	if level := h.store.FeatureLevel(); g.Level < level {
 		return fmt.Errorf("the cluster is at feature level %d, but the Kvorum release of member "+
 			"%s supports only level %d: run the release that the other members run", level, g.From,
 			g.Level)

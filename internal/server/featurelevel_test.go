@@ -51,11 +51,11 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.proposed,
 				step.want)
 		}
-		if err := s.admit(old); (err != nil) != (step.want > 0) {
+		if err := s.newHandshaker().admit(old); (err != nil) != (step.want > 0) {
 			t.Errorf("%s: handshake of an older release: %v", step.name, err)
 		}
 	}
-	if err := s.admit(transport.Greeting{From: 0xb, Level: 2}); err != nil {
+	if err := s.newHandshaker().admit(transport.Greeting{From: 0xb, Level: 2}); err != nil {
 		t.Errorf("handshake of this release: %v", err)
 	}
 }

@@ -113,15 +113,15 @@ func (c Config) checkForceNewCluster(self group.MemberID, members []store.Member
 
 // configAndLineage returns the configuration index and lineage ID that this member sends in the
 // peer handshake.
-func (s *Server) configAndLineage() (group.Index, string) {
-	table := s.store.MemberTable()
+func (h *handshaker) configAndLineage() (group.Index, string) {
+	table := h.store.MemberTable()
 	return table.ConfigIndex, table.Lineage
 }
 
 // checkLineage rejects a peer that --force-new-cluster has split from this member, which shows in a
 // different lineage ID. The two Raft logs have diverged, and either could overwrite the other. A
 // member without data matches any lineage ID.
-func (s *Server) checkLineage(t store.MemberTable, g transport.Greeting) error {
+func (h *handshaker) checkLineage(t store.MemberTable, g transport.Greeting) error {
 	switch {
 	case g.Lineage == t.Lineage || g.Knows == 0 || t.ConfigIndex == 0:
 		return nil
@@ -130,8 +130,8 @@ func (s *Server) checkLineage(t store.MemberTable, g transport.Greeting) error {
 			"member is not part of it", g.From)
 	}
 	at := "ANY-MEMBER"
-	if len(s.cfg.AdvertiseClientURLs) > 0 {
-		at = s.cfg.AdvertiseClientURLs[0]
+	if len(h.cfg.AdvertiseClientURLs) > 0 {
+		at = h.cfg.AdvertiseClientURLs[0]
 	}
 	return fmt.Errorf("%w: the data of member %s predates \"kvorum recover\" or "+
 		"--force-new-cluster: to rejoin, move its --data-dir away and start it with --join %s",
@@ -178,19 +178,15 @@ func (b *leftBehindState) report(
 }
 
 // leftBehind handles a peer's report that it re-created the cluster without this member.
-func (s *Server) leftBehind(by group.MemberID, err error) {
-	var served time.Duration
-	select {
-	case <-s.ready:
-		served = time.Since(s.readyAt)
-	default:
-	}
-	s.tasks.GoWhenStarted(func() {
-		stop, first := s.behind.report(served, s.HasLeader(), time.Now(), s.cfg.electionTimeout())
+func (h *handshaker) leftBehind(by group.MemberID, err error) {
+	served := h.member.ServedFor()
+	h.tasks.GoWhenStarted(func() {
+		stop, first := h.behind.report(served, h.member.HasLeader(), time.Now(),
+			h.cfg.electionTimeout())
 		if stop {
-			s.fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))
+			h.member.Fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))
 		} else if first {
-			s.cfg.Logger.Warn("another member started a separate cluster with "+
+			h.cfg.Logger.Warn("another member started a separate cluster with "+
 				"--force-new-cluster; this member keeps running while it has a leader. Decide "+
 				"which cluster to keep and stop the other; to keep this one, remove that member "+
 				"with kvorum member remove", "member-id", by.String())

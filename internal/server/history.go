@@ -104,12 +104,12 @@ func (s *Server) addHistoryStatus(resp *pb.StatusResponse) {
 //
 // The entries of a sole member prove nothing: the first member of a cluster that has grown elects
 // itself as soon as it starts with an empty directory.
-func (s *Server) disputesDisk(by group.MemberID) bool {
-	if own := s.histories.Own(); own == nil || !own.HasEntries() || len(s.store.Members()) < 2 {
+func (h *handshaker) disputesDisk(by group.MemberID) bool {
+	if own := h.histories.Own(); own == nil || !own.HasEntries() || len(h.store.Members()) < 2 {
 		return false
 	}
-	if s.histories.dispute(by) {
-		s.cfg.Logger.Error("a peer belongs to another installation with the same flags; not "+
+	if h.histories.dispute(by) {
+		h.cfg.Logger.Error("a peer belongs to another installation with the same flags; not "+
 			"replicating to or from it. Both members keep their data: decide which to use with "+
 			"\"kvorum conflict\"", "peer", by.String())
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
@@ -75,20 +77,20 @@ func (b initialState) compare(other initialState) int {
 
 // loadInitialState determines this member's initial state, if that is still possible. The store
 // equals the initial state until it is flushed with later entries.
-func (s *Server) loadInitialState(have *datadir.Identity) error {
+func (h *handshaker) loadInitialState(dir *datadir.Dir, have *datadir.Identity) error {
 	if have.Etcd != (datadir.Etcd{}) {
 		// Members migrated from etcd may differ until they have replayed their logs. A newly
 		// bootstrapped member must not join them.
-		s.initial = &initialState{revision: s.store.Revision(), keys: int64(s.store.Keys()),
+		h.initial = &initialState{revision: h.store.Revision(), keys: int64(h.store.Keys()),
 			running: true}
 		return nil
 	}
-	position := s.store.Position().Index
+	position := h.store.Position().Index
 	if have.InitialState == "" && !have.Joined && position == firstIndex {
 		have.InitialState = initialState{
-			revision: s.store.Revision(), keys: int64(s.store.Keys()), hash: s.store.Hash(),
+			revision: h.store.Revision(), keys: int64(h.store.Keys()), hash: h.store.Hash(),
 		}.String()
-		if err := s.dir.Write(*have); err != nil {
+		if err := dir.Write(*have); err != nil {
 			return err
 		}
 	}
@@ -96,30 +98,29 @@ func (s *Server) loadInitialState(have *datadir.Identity) error {
 	if !ok {
 		return nil // the member joined later, or its directory predates this check
 	}
-	if !began.running && (position > firstIndex || s.logHasEntries()) {
+	if !began.running && (position > firstIndex || logHasEntries(h.cfg.FS, dir)) {
 		began.running = true
 		// Saving the running flag spares the next start a scan of the Raft log. A failure, such as
 		// a full disk, is harmless.
 		next := *have
-		if next.InitialState = began.String(); s.dir.Write(next) == nil {
+		if next.InitialState = began.String(); dir.Write(next) == nil {
 			*have = next
 		}
 	}
-	s.initial = &began
+	h.initial = &began
 	if !began.running {
-		s.newCluster = true
-		if s.cfg.Witness != "" {
-			s.setup.close()
-		}
-		s.startup.begin(s.id, s.store.Members())
+		h.startup.begin(h.id, h.store.Members())
 	}
 	return nil
 }
 
+// isNewCluster reports whether the member had no Raft entries at startup, and did not join.
+func (h *handshaker) isNewCluster() bool { return h.initial != nil && !h.initial.running }
+
 // logHasEntries reports whether the Raft log has entries after the initial state.
-func (s *Server) logHasEntries() bool {
+func logHasEntries(fs vfs.FS, dir *datadir.Dir) bool {
 	found := errors.New("found")
-	err := raftlog.Inspect(s.cfg.FS, s.dir.LogPath(), func(r raftlog.Record) error {
+	err := raftlog.Inspect(fs, dir.LogPath(), func(r raftlog.Record) error {
 		if r.Type == "entry" && r.Index > uint64(firstIndex) {
 			return found
 		}
@@ -129,18 +130,18 @@ func (s *Server) logHasEntries() bool {
 }
 
 // currentInitialState returns this member's initial state with an up-to-date running flag.
-func (s *Server) currentInitialState() (b initialState, known bool) {
-	if s.initial == nil {
+func (h *handshaker) currentInitialState() (b initialState, known bool) {
+	if h.initial == nil {
 		return b, false
 	}
-	b = *s.initial
-	b.running = b.running || s.store.Position().Index > firstIndex
+	b = *h.initial
+	b.running = b.running || h.store.Position().Index > firstIndex
 	return b, true
 }
 
 // encodeInitialState returns the initial state for the peer handshake, or "" if it is unknown.
-func (s *Server) encodeInitialState() string {
-	if b, known := s.currentInitialState(); known {
+func (h *handshaker) encodeInitialState() string {
+	if b, known := h.currentInitialState(); known {
 		return b.String()
 	}
 	return ""
@@ -148,8 +149,8 @@ func (s *Server) encodeInitialState() string {
 
 // checkInitialState rejects a peer that was bootstrapped with different data. It also stops this
 // member if initialState.compare selects it as the one to stop.
-func (s *Server) checkInitialState(from group.MemberID, encoded string) error {
-	mine, known1 := s.currentInitialState()
+func (h *handshaker) checkInitialState(from group.MemberID, encoded string) error {
+	mine, known1 := h.currentInitialState()
 	theirs, known2 := parseInitialState(encoded)
 	if !known1 || !known2 {
 		return nil
@@ -159,23 +160,23 @@ func (s *Server) checkInitialState(from group.MemberID, encoded string) error {
 		return nil
 	}
 	name := from.String()
-	if m, _ := s.store.MemberTable().Lookup(from); m.Name != "" {
+	if m, _ := h.store.MemberTable().Lookup(from); m.Name != "" {
 		name = m.Name
 	}
 	if verdict < 0 {
-		err := fmt.Errorf("%w: %s", ErrInitialStateMismatch, s.mismatchRemedy(name, mine, theirs))
-		s.tasks.GoWhenStarted(func() { s.fail(err) })
+		err := fmt.Errorf("%w: %s", ErrInitialStateMismatch, h.mismatchRemedy(name, mine, theirs))
+		h.tasks.GoWhenStarted(func() { h.member.Fail(err) })
 	}
 	return fmt.Errorf("%w: %s started %s, and %s started %s: see the log of the member that "+
 		"stopped for the remedy",
-		ErrInitialStateMismatch, s.cfg.Name, mine.describe(), name, theirs.describe())
+		ErrInitialStateMismatch, h.cfg.Name, mine.describe(), name, theirs.describe())
 }
 
 // mismatchRemedy returns the explanation and remedy for the member that must stop.
-func (s *Server) mismatchRemedy(other string, mine, theirs initialState) string {
+func (h *handshaker) mismatchRemedy(other string, mine, theirs initialState) string {
 	differ := fmt.Sprintf("this member (%s) started %s, member %s started %s",
-		s.cfg.Name, mine.describe(), other, theirs.describe())
-	dir := s.cfg.DataDir
+		h.cfg.Name, mine.describe(), other, theirs.describe())
+	dir := h.cfg.DataDir
 	switch {
 	case !theirs.running:
 		return fmt.Sprintf("%s. Nothing has been written yet. Restore the same backup on this "+
@@ -191,5 +192,5 @@ func (s *Server) mismatchRemedy(other string, mine, theirs initialState) string 
 	return fmt.Sprintf("%s, and that cluster is already running. If it was restored from a "+
 		"backup, restore the same backup on this member. Otherwise, run kvorum member remove %s "+
 		"against that cluster, and start this member with --join and a new --data-dir", differ,
-		s.id)
+		h.id)
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -169,7 +169,7 @@ func TestStartWithAFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !m.initial.running {
+		if !m.handshaker.initial.running {
 			t.Error("the cluster is not marked as running")
 		}
 		if err := m.Close(); err != nil {
@@ -210,15 +210,14 @@ func TestStartupBarrier(t *testing.T) {
 func TestAnyListens(t *testing.T) {
 	l := &live{t: t}
 	listener, url := l.listen()
-	s, _ := newTestServer(t)
 	awaited := []store.Member{{ID: 2, PeerURLs: []string{"unix:///gone", url}}}
-	if !s.anyListens(t.Context(), awaited) {
+	if !anyListens(t.Context(), awaited, time.Minute) {
 		t.Error("an open port was not detected")
 	}
 	if err := listener.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if s.anyListens(t.Context(), awaited) {
+	if anyListens(t.Context(), awaited, time.Minute) {
 		t.Error("a closed port was reported as open")
 	}
 }

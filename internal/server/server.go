@@ -41,55 +41,55 @@ type Server struct {
 	cfg     Config
 	id      group.MemberID
 	cluster uint64
+	disk    string    // ID of this member's data directory
+	since   time.Time // start time
 
-	dir        *datadir.Dir
-	identityMu sync.Mutex // serializes changes to dir while the member runs
-	store      *store.Store
-	hub        *watch.Hub
-	memory     *budget.Governor
-	member     member
-	replica    atomic.Pointer[replica.Member] // nil until it is open, and before the cutover
-	lessor     *lessor.Lessor
-	peers      peers
-	tasks      *supervisor.Supervisor
-	witness    *witness.Manager
-	// archiver is nil if no archive is configured.
-	archiver *archiver.Archiver
-	// authorizer authenticates and authorizes callers.
-	authorizer *access.Authorizer
+	// Storage and replication.
+	dir         *datadir.Dir
+	identityMu  sync.Mutex // serializes changes to dir while the member runs
+	store       *store.Store
+	member      member
+	replica     atomic.Pointer[replica.Member] // nil until it is open, and before the cutover
+	peers       peers
+	transport   peerStatuses
+	book        addressBook
+	histories   histories
+	newPeerURLs []string   // new peer URLs to announce, or nil
+	versionMu   sync.Mutex // serializes updates of the cluster version
+
+	// The request path. scheduler and traffic see every client request; see tracked.go.
 	*access.Accounts
-	// scheduler, traffic and audit see every client request; see tracked.go. audit is nil if there
-	// is no audit log.
-	scheduler *fairness.Scheduler
-	traffic   traffic.History
-	audit     *audit.Auditor
-
+	authorizer    *access.Authorizer
+	scheduler     *fairness.Scheduler
+	traffic       traffic.History
+	memory        *budget.Governor
+	hub           *watch.Hub
+	lessor        *lessor.Lessor
+	setup         setupGate
+	space         spaceManager
 	snapshots     snapshotSlots
 	historyShares historyShares
 	leaseShares   leaseShares
+	noSpaceMu     sync.Mutex // held while the NOSPACE alarm is being raised
 	// quotaWarned is the Unix time of the last warning that a prefix quota rejects writes.
 	quotaWarned atomic.Int64
-	counts      requestCounts
-	// Statistics for View.
+
+	// Statistics for Measure and View.
+	counts     requestCounts
 	rates      rates
 	roundTrips roundTrips
-	reporters  sync.Map  // of Reporter, by kind; see ServeReport
 	syncs      recentMax // Raft log sync times
-	// transport provides the status of peer connections.
-	transport peerStatuses
-	since     time.Time // start time
+	reporters  sync.Map  // of Reporter, by kind; see ServeReport
 
-	book        addressBook
-	disk        string        // ID of this member's data directory
-	initial     *initialState // nil if unknown or irrelevant
-	newCluster  bool          // this member had no Raft entries at startup, and did not join
-	startup     startupBarrier
-	setup       setupGate
-	newPeerURLs []string      // new peer URLs to announce, or nil
-	ended       chan struct{} // closed once the member has stopped and recorded a removal
-	ready       chan struct{}
-	readyAt     time.Time  // written before ready is closed
-	noSpaceMu   sync.Mutex // held while the NOSPACE alarm is being raised
+	// The components, whose goroutines belong to tasks; see components.go.
+	tasks      *supervisor.Supervisor
+	handshaker *handshaker
+	witness    *witness.Manager
+	archiver   *archiver.Archiver // nil if no archive is configured
+	autopilot  *autopilot.Pilot
+	preference *preference.Agent
+	audit      *audit.Auditor // nil if there is no audit log
+
 	// etcd is nil unless the member started as a follower of an etcd leader.
 	etcd *etcdFollower
 	// migrated is set if the directory was migrated from etcd.
@@ -102,16 +102,13 @@ type Server struct {
 	migrationMu sync.Mutex
 	// compare requests a one-time comparison of the members' keys.
 	compare atomic.Bool
-	// versionMu serializes updates of the cluster version.
-	versionMu  sync.Mutex
-	failed     atomic.Pointer[error]
-	behind     leftBehindState
-	histories  histories
-	autopilot  *autopilot.Pilot
-	space      spaceManager
-	preference *preference.Agent
-	once       sync.Once
-	closed     error
+
+	ready   chan struct{}
+	readyAt time.Time     // written before ready is closed
+	ended   chan struct{} // closed once the member has stopped and recorded a removal
+	failed  atomic.Pointer[error]
+	once    sync.Once
+	closed  error
 }
 
 // member is the subset of replica.Member that a Server uses.
@@ -220,8 +217,13 @@ func (s *Server) open() error {
 	if s.store, err = store.Open(s.storeOptions()); err != nil {
 		return err
 	}
-	if err := errors.Join(s.checkClusterVersion(), s.loadInitialState(&have)); err != nil {
+	s.handshaker = s.newHandshaker()
+	err = errors.Join(s.checkClusterVersion(), s.handshaker.loadInitialState(s.dir, &have))
+	if err != nil {
 		return errors.Join(err, s.store.Close())
+	}
+	if s.handshaker.isNewCluster() && s.cfg.Witness != "" {
+		s.setup.close()
 	}
 	s.hub = watch.NewHub(s.store, s.watchOptions())
 	s.store.Observe(storeObserver{s.hub, &s.leaseShares})
@@ -280,12 +282,13 @@ func (s *Server) storeOptions() store.Options {
 func (s *Server) openReplica(
 	create bool, alone *replica.Alone,
 ) (*replica.Member, *transport.GRPC, error) {
+	h := s.handshaker
 	t := transport.NewGRPC(transport.Config{
 		Self: s.id, Cluster: s.cluster, Listeners: s.cfg.PeerListeners, ClientTLS: s.cfg.PeerTLS,
 		Logger: s.cfg.Logger,
-		Disk:   s.disk, Knows: s.configAndLineage, Began: s.encodeInitialState, Admit: s.admit,
-		DiskOf: s.diskOf, Level: store.MaxFeatureLevel,
-		Sought: s.checkOwnDisk, Refused: s.handleRejection,
+		Disk:   s.disk, Knows: h.configAndLineage, Began: h.encodeInitialState, Admit: h.admit,
+		DiskOf: h.diskOf, Level: store.MaxFeatureLevel,
+		Sought: h.checkOwnDisk, Refused: h.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
 		StateSent: s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
 		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
@@ -374,7 +377,7 @@ func (s *Server) runPublish(ctx context.Context) {
 	if !following {
 		s.decideFirstVersion(ctx)
 	}
-	if s.newCluster {
+	if s.handshaker.isNewCluster() {
 		s.decideFirstLevel(ctx)
 	}
 	s.witness.Settle(ctx)
@@ -416,6 +419,22 @@ func (s *Server) fail(err error) {
 	if err := s.member.Close(); err != nil {
 		s.cfg.Logger.Warn("failed to stop the member", "error", err)
 	}
+}
+
+// runStopWatcher waits for the replica to stop. If the member was removed, it records that in the
+// data directory.
+func (s *Server) runStopWatcher(context.Context) {
+	defer close(s.ended)
+	<-s.member.Done()
+	if err := s.Err(); !errors.Is(err, ErrRemoved) {
+		return
+	}
+	err := s.updateIdentity(func(id *datadir.Identity) { id.Removed = true })
+	if err != nil {
+		s.cfg.Logger.Warn("failed to record this member's removal in the data directory", "error", err)
+	}
+	s.cfg.Logger.Info("this member was removed from the cluster; stopping",
+		"member-id", s.id.String())
 }
 
 // ID returns the member ID.

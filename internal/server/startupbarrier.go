@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"sync"
@@ -72,10 +73,10 @@ func (m *startupBarrier) open() {
 	m.missing = nil
 }
 
-// runStartupBarrier lets a new cluster hold its first election without the missing members, once
-// they appear to be down.
-func (s *Server) runStartupBarrier(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.electionTimeout())
+// run lets a new cluster hold its first election without the missing members, once they appear to
+// be down.
+func (m *startupBarrier) run(ctx context.Context, electionTimeout time.Duration, log *slog.Logger) {
+	tick := time.NewTicker(electionTimeout)
 	defer tick.Stop()
 	for n := 1; ; n++ {
 		select {
@@ -83,24 +84,24 @@ func (s *Server) runStartupBarrier(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		awaited := s.startup.awaited()
+		awaited := m.awaited()
 		if len(awaited) == 0 {
 			return
 		}
-		if n < barrierTimeouts || n < maxBarrierTimeouts && s.anyListens(ctx, awaited) {
+		if n < barrierTimeouts ||
+			n < maxBarrierTimeouts && anyListens(ctx, awaited, electionTimeout) {
 			continue
 		}
-		s.startup.open()
-		s.cfg.Logger.Info("starting the new cluster without some members because they are "+
-			"unreachable",
+		m.open()
+		log.Info("starting the new cluster without some members because they are unreachable",
 			"missing", len(awaited), "first", awaited[0].ID.String())
 		return
 	}
 }
 
 // anyListens reports whether any of the members accepts connections on a peer port.
-func (s *Server) anyListens(ctx context.Context, members []store.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.electionTimeout())
+func anyListens(ctx context.Context, members []store.Member, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, m := range members {
 		for _, text := range m.PeerURLs {
