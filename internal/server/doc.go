@@ -16,8 +16,9 @@
 // proposes only what etcd can apply (etcdrequest.go), and uses etcd's peer protocol for leases
 // (etcdpeers.go, etcdhandler.go). Tasks that an etcd member would not run wait in awaitCutover.
 //
-// # Goroutines
+// # Components and goroutines
 //
-// One supervisor.Supervisor runs all goroutines of this package and of its components, and Close
-// stops them. components.go lists them.
+// Optional features are components in the packages below this one. components.go creates them, and
+// lists them together with the Server's own tasks. They see the member through internals. One
+// supervisor.Supervisor runs all tasks, and Close stops them.
 package server
