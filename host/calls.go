@@ -112,19 +112,15 @@ func recordRead(ctx context.Context) {
 // so any handler that is running may have made them.
 var untracedReads atomic.Uint64
 
-func isNumbered(ctx context.Context) bool { return ctx.Value(callKey{}) != nil }
-
-// proposeCommand proposes an application command, with its commandID if it has one. stamp is its
-// prefix. The member must have a group.
-func (m *Member) proposeCommand(ctx context.Context, stamp, command []byte) (reply, error) {
-	r, _ := ctx.Value(callKey{}).(*request)
-	if r == nil {
-		return m.replicate(ctx, append(append(stamp, kindCommand), command...))
-	}
+// proposeNumbered proposes an application command of r, with its commandID. stamp is its prefix.
+// The member must have a group.
+func (m *Member) proposeNumbered(
+	ctx context.Context, r *request, stamp, command []byte,
+) (*reply, error) {
 	id := r.id
 	if r.origin != nil && r.origin != m {
 		if _, err := r.origin.await(ctx); err != nil {
-			return reply{}, err
+			return nil, err
 		}
 		if r.origin.identity.Cluster != m.identity.Cluster {
 			name := fmt.Sprint("session ", r.origin.firstGroup(), id.session)
@@ -133,9 +129,9 @@ func (m *Member) proposeCommand(ctx context.Context, stamp, command []byte) (rep
 	}
 	level := m.state.records().features().Level
 	if id.session&implicitBit != 0 && level < 2 {
-		return reply{}, ErrUpgradePending
+		return nil, ErrUpgradePending
 	}
-	send := func(part uint64) (reply, error) {
+	send := func(part uint64) (*reply, error) {
 		id.part = part
 		return m.replicate(ctx, append(id.append(append(stamp, kindNumbered)), command...))
 	}
@@ -149,7 +145,7 @@ func (m *Member) proposeCommand(ctx context.Context, stamp, command []byte) (rep
 	at, part, err := parts.begin(hashBytes(command), callSite(), level,
 		r.hasRead.Load() || r.untracedReads != untracedReads.Load())
 	if err != nil {
-		return reply{}, err
+		return nil, err
 	}
 	answer, err := send(part)
 	return answer, parts.end(at, answer, err)

@@ -49,15 +49,18 @@ func (c *groupClock) system() time.Time {
 	return time.Now().Round(0).Add(time.Duration(c.skew.Load()))
 }
 
-// now returns the timestamp for a command.
+// now returns the timestamp for a command. Every proposal calls it, so it reads the clock once and
+// computes in nanoseconds.
 func (c *groupClock) now() time.Time {
-	system := c.system()
+	at := time.Now()
+	stamp := at.UnixNano() + c.skew.Load()
 	if r := c.reference.Load(); r != nil {
-		if expected := r.extrapolate(time.Now()); !clocksAgree(expected, system) {
-			return expected
+		expected := r.value.UnixNano() + int64(at.Sub(r.at))
+		if time.Duration(expected-stamp).Abs() > maxClockSkew {
+			stamp = expected
 		}
 	}
-	return system
+	return time.Unix(0, stamp)
 }
 
 func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= maxClockSkew }

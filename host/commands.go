@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/kvorum/kvorum/replica"
 )
@@ -36,7 +37,7 @@ func (m *Member) Propose(ctx context.Context, command []byte) ([]byte, error) {
 func (m *Member) ProposeIndexed(
 	ctx context.Context, command []byte,
 ) (result []byte, at Index, err error) {
-	numbered := isNumbered(ctx)
+	call, numbered := ctx.Value(callKey{}).(*request)
 	if limit := m.cfg.commandBytes(); len(command) > limit {
 		return nil, 0, &outcome{fmt.Errorf("%w: %d bytes, the maximum is %d", ErrTooLarge,
 			len(command), limit), numbered}
@@ -49,7 +50,12 @@ func (m *Member) ProposeIndexed(
 	if err != nil {
 		return nil, 0, &outcome{err, numbered}
 	}
-	answer, err := m.proposeCommand(ctx, stamp, command)
+	var answer *reply
+	if numbered {
+		answer, err = m.proposeNumbered(ctx, call, stamp, command)
+	} else {
+		answer, err = m.replicate(ctx, append(append(stamp, kindCommand), command...))
+	}
 	result, at, err = resultOf(answer, err, numbered)
 	recordEffect(ctx, err)
 	return result, at, err
@@ -59,13 +65,20 @@ func (m *Member) ProposeIndexed(
 // reach the Raft log in that term. The command was not and will not be applied.
 var ErrLeadershipLost = errors.New("leadership was lost before the command was replicated")
 
-// termKey is the context key of the replica.Term to which proposals in a group are restricted.
-type termKey struct{ group uint64 }
+// termsKey is the context key of a groupTerms. It has no fields, so a lookup does not allocate.
+type termsKey struct{}
+
+// groupTerms holds the term to which proposals are restricted, by group. It is immutable.
+type groupTerms map[uint64]replica.Term
 
 // withTerm returns a context whose proposals in this member's group are applied only from Raft
 // entries of the given term, and otherwise fail with ErrLeadershipLost.
 func (m *Member) withTerm(ctx context.Context, term replica.Term) context.Context {
-	return context.WithValue(ctx, termKey{m.identity.Cluster}, term)
+	outer, _ := ctx.Value(termsKey{}).(groupTerms)
+	terms := make(groupTerms)
+	maps.Copy(terms, outer)
+	terms[m.identity.Cluster] = term
+	return context.WithValue(ctx, termsKey{}, terms)
 }
 
 // stamp appends the prefix of an application command to b, if the group's feature level has one.
@@ -84,7 +97,8 @@ func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
 	if err := l.checkServing(); err != nil {
 		return nil, err
 	}
-	term, _ := ctx.Value(termKey{m.identity.Cluster}).(replica.Term)
+	terms, _ := ctx.Value(termsKey{}).(groupTerms)
+	term := terms[m.identity.Cluster]
 	switch {
 	case l.features().Level > 0:
 		if err := m.awaitClockCheck(ctx); err != nil {
@@ -105,32 +119,33 @@ func (m *Member) propose(
 }
 
 // replicate returns the state machine's reply to a command, or the reason why there is none.
-func (m *Member) replicate(ctx context.Context, framed []byte) (reply, error) {
+func (m *Member) replicate(ctx context.Context, framed []byte) (*reply, error) {
 	r, err := m.await(ctx)
 	if err != nil {
-		return reply{}, err
+		return nil, err
 	}
 	if ctx.Err() != nil {
-		return reply{}, fmt.Errorf("%w: %w", replica.ErrNotSent, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: %w", replica.ErrNotSent, context.Cause(ctx))
 	}
 	result, err := r.Propose(ctx, framed)
 	if err != nil {
-		return reply{}, err
+		return nil, err
 	}
-	answer, ok := result.(reply)
+	answer, ok := result.(*reply)
 	switch {
 	case !ok:
-		return reply{}, fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result)
+		return nil, fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result)
+	case answer.err == nil:
 	case errors.Is(answer.err, ErrSessionExpired), errors.Is(answer.err, ErrAnswered),
 		errors.Is(answer.err, ErrTooManyCalls), errors.Is(answer.err, errBadNumber),
 		errors.Is(answer.err, ErrLeadershipLost), errors.Is(answer.err, ErrCommandMismatch):
-		return reply{}, answer.err
+		return nil, answer.err
 	}
 	return answer, nil
 }
 
 // resultOf converts the results of replicate to those of ProposeIndexed.
-func resultOf(answer reply, err error, numbered bool) ([]byte, Index, error) {
+func resultOf(answer *reply, err error, numbered bool) ([]byte, Index, error) {
 	switch {
 	case err != nil:
 		return nil, 0, &outcome{err, numbered}

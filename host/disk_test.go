@@ -258,7 +258,7 @@ func TestScans(t *testing.T) {
 	if err := m.Apply(entries, group.Position{Index: 2, Term: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if got := string(entries[0].Results[0].(reply).result); got != "b c e f" {
+	if got := string(entries[0].Results[0].(*reply).result); got != "b c e f" {
 		t.Errorf("a command sees %q", got)
 	}
 	err := d.View(func(r *Reader) error {

@@ -136,7 +136,7 @@ func (m *onDisk) applyLocked(entries []group.Entry, pos group.Position) error {
 				}
 			}
 			if e.Local {
-				e.Results = append(e.Results, r)
+				e.Results = append(e.Results, new(r))
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (m *onDisk) skipApplied(entries []group.Entry, commands uint64, pos group.P
 	for i := range entries {
 		for range entries[i].Commands {
 			if entries[i].Local {
-				entries[i].Results = append(entries[i].Results, reply{err: ErrUnknown})
+				entries[i].Results = append(entries[i].Results, &reply{err: ErrUnknown})
 			}
 		}
 	}

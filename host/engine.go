@@ -252,7 +252,7 @@ func (m *onEngine) commit(entries []group.Entry, pos group.Position) error {
 			}
 			r := m.host.apply(c, run)
 			if r.at = e.Index; e.Local {
-				e.Results = append(e.Results, r)
+				e.Results = append(e.Results, new(r))
 			}
 		}
 	}

@@ -47,7 +47,7 @@ func (s soleState) try(command []byte) (reply, error) {
 	if err := s.Apply(entries, pos); err != nil {
 		return reply{}, err
 	}
-	return entries[0].Results[0].(reply), nil
+	return *entries[0].Results[0].(*reply), nil
 }
 
 func (s soleState) do(command []byte) reply {

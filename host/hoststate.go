@@ -272,7 +272,7 @@ func (l *hostState) watchMembers(f func(*memberTable)) {
 	f(b)
 }
 
-// reply is the result of a command.
+// reply is the result of a command. The Results of an entry are of type *reply.
 type reply struct {
 	result []byte
 	err    error

@@ -59,7 +59,7 @@ func (s offlineState) Execute(command []byte, at time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r := results[0].(reply)
+	r := results[0].(*reply)
 	switch _, isDisk := s.state.(*Disk); {
 	case r.err != nil: // members do not compare messages
 		return "a rejection", nil

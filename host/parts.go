@@ -115,10 +115,10 @@ func (a *partsOfAttempt) begin(hash, site, level uint64, hasRead bool) (int, uin
 
 // end records the outcome of the proposal at a position, and returns its error. err is nil if the
 // state machine has replied.
-func (a *partsOfAttempt) end(at int, r reply, err error) error {
+func (a *partsOfAttempt) end(at int, r *reply, err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if r.assumed != 0 {
+	if r != nil && r.assumed != 0 {
 		if a.assumed = append(a.assumed, r.assumed); a.isRefutedLocked(r.assumed) {
 			err = ErrCommandMismatch
 		}

@@ -35,16 +35,17 @@ func newCombined() *combined {
 }
 
 // apply applies a command in its own entry.
-func apply(m *combined, command []byte) any {
-	m.cursor = commandCursor{entries: []group.Entry{{Index: 1, Commands: [][]byte{command}}}}
+func apply(m *combined, command []byte) reply {
+	entry := group.Entry{Index: 1, Local: true, Commands: [][]byte{command}}
+	m.cursor = commandCursor{entries: []group.Entry{entry}}
 	m.host.entry.position = new(group.Position)
-	return m.Apply(command)
+	return *m.Apply(command).(*reply)
 }
 
 // send applies a numbered command.
 func send(m *combined, session, answered, call uint64, command string) reply {
 	n := commandID{session: session, answered: answered, step: step{call: call}}
-	return apply(m, append(n.append([]byte{kindNumbered}), command...)).(reply)
+	return apply(m, append(n.append([]byte{kindNumbered}), command...))
 }
 
 func TestSessionsAreEvictedByCount(t *testing.T) {
@@ -152,7 +153,7 @@ func TestSnapshotHasTheSessions(t *testing.T) {
 		if r := send(m, 2, 0, 0, "other"); string(r.result) != "x" {
 			t.Errorf("retry: %q", r.result)
 		}
-		if r := apply(m, []byte{kindOpen}).(reply); !bytes.Equal(r.result, []byte{4}) {
+		if r := apply(m, []byte{kindOpen}); !bytes.Equal(r.result, []byte{4}) {
 			t.Errorf("the next session is %x", r.result)
 		}
 	}
@@ -208,7 +209,7 @@ func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, command []byte) {
 		m := newCombined()
 		apply(m, []byte{kindOpen})
-		first, again := apply(m, command).(reply), apply(m, command).(reply)
+		first, again := apply(m, command), apply(m, command)
 		if len(command) > 0 && command[0] == kindNumbered &&
 			!bytes.Equal(first.result, again.result) {
 			t.Errorf("%x, and again %x", first.result, again.result)

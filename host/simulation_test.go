@@ -179,7 +179,7 @@ func (s *simulation) propose(c simulatedCall, parts *partsOfAttempt, operation i
 	}
 	c.id.part = part
 	r, err := s.send(c.id, command)
-	return parts.end(at, r, err)
+	return parts.end(at, &r, err)
 }
 
 // send is Member.replicate on an unreliable network.
@@ -216,7 +216,7 @@ func (s *simulation) commit(command []byte) reply {
 		entries := []group.Entry{entry}
 		entries[0].Local = true
 		s.must(m.Apply(entries, pos))
-		replies[i] = entries[0].Results[0].(reply)
+		replies[i] = *entries[0].Results[0].(*reply)
 	}
 	if want, got := replies[0], replies[1]; got.assumed != want.assumed ||
 		!errors.Is(got.err, want.err) {

@@ -258,7 +258,8 @@ func (m *inMemory) applyLocked(entries []group.Entry, pos *group.Position) error
 // commandCursor tracks the entry of each command as replica.InMemory applies them one at a time.
 type commandCursor struct {
 	entries []group.Entry
-	begun   int // commands of entries[0] consumed so far
+	begun   int     // commands of entries[0] consumed so far
+	replies []reply // for the commands of entries[0], if it is local
 }
 
 // next returns the entry of the next command.
@@ -268,6 +269,20 @@ func (p *commandCursor) next() *group.Entry {
 	}
 	p.begun++
 	return &p.entries[0]
+}
+
+// result returns r as the result of the current command, or nil if no caller waits for it. The
+// replies of an entry share one allocation.
+func (p *commandCursor) result(r reply) any {
+	e := &p.entries[0]
+	if !e.Local {
+		return nil
+	}
+	if p.begun == 1 {
+		p.replies = make([]reply, len(e.Commands))
+	}
+	p.replies[p.begun-1] = r
+	return &p.replies[p.begun-1]
 }
 
 func (m *inMemory) CheckConfig(c *group.ConfigChange) error { return m.host.checkMembers(c) }
@@ -292,7 +307,7 @@ type combined inMemory
 func (m *combined) Apply(command []byte) any {
 	e := m.cursor.next()
 	if err := m.host.haltError(); err != nil {
-		return reply{err: err}
+		return m.cursor.result(reply{err: err})
 	}
 	at := e.Index
 	m.host.entry.index, m.host.entry.term = at, e.Term
@@ -307,7 +322,7 @@ func (m *combined) Apply(command []byte) any {
 			func() ([]byte, error) { return m.app.Apply(c) }, new(uint64))
 	})
 	r.at = at
-	return r
+	return m.cursor.result(r)
 }
 
 func (m *combined) Snapshot(w io.Writer) error {

@@ -27,7 +27,9 @@ type applyWatchdog struct {
 
 // run calls apply for a command of the entry at index at.
 func (a *applyWatchdog) run(at Index, apply func() ([]byte, error)) reply {
-	a.at.Store(uint64(at))
+	if a.at.Load() != uint64(at) { // a load is cheaper than a store
+		a.at.Store(uint64(at))
+	}
 	a.steps.Add(1)
 	returned := false
 	defer func() {

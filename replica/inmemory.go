@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -152,6 +153,9 @@ func (m *inMemory) Apply(entries []group.Entry, pos group.Position) error {
 	defer m.mu.Unlock()
 	for i := range entries {
 		e := &entries[i]
+		if e.Local {
+			e.Results = slices.Grow(e.Results, len(e.Commands))
+		}
 		for _, c := range e.Commands {
 			result := m.state.Apply(c)
 			if e.Local {

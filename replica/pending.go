@@ -18,10 +18,15 @@ type pending[R any] interface {
 
 // await waits until p completes or ctx is done.
 func await[R any, P pending[R]](ctx context.Context, p P) (R, error) {
+	canceled := ctx.Done()
+	if canceled == nil { // a receive is much cheaper than a select
+		<-p.Done()
+		return p.Result()
+	}
 	select {
 	case <-p.Done():
 		return p.Result()
-	case <-ctx.Done():
+	case <-canceled:
 		return p.GiveUp(context.Cause(ctx))
 	}
 }

@@ -25,7 +25,11 @@ func (m *Member) Submit(command []byte) (Proposal, error) {
 }
 
 // LimitOutage subjects the proposal, and the others in its batch, to Config.OutageTicks.
-func (p Proposal) LimitOutage() { p.batch.limited.Store(true) }
+func (p Proposal) LimitOutage() {
+	if !p.batch.limited.Load() { // a store would invalidate the batch in other CPUs' caches
+		p.batch.limited.Store(true)
+	}
+}
 
 // Done returns a channel that is closed when the result is available.
 func (p Proposal) Done() <-chan struct{} { return p.batch.done }
@@ -66,6 +70,7 @@ type proposals struct {
 	queue            []*batch // oldest first; new commands join the last batch
 	commands         int      // commands in queue, including withdrawn ones
 	expected         int      // requests in flight or queued when the last batch completed
+	lastSize         int      // commands in the last batch that was taken
 	bytes            int      // size of the commands in queue
 	inflight         []*batch // proposed but not applied, oldest first
 	inflightCommands int      // commands in inflight
@@ -132,6 +137,9 @@ func (p *proposals) add(command []byte) (*batch, int, error) {
 	if b == nil || len(b.commands) >= p.limits.BatchCommands ||
 		b.bytes+len(command) > p.limits.BatchBytes {
 		b = &batch{done: make(chan struct{}), createdAt: p.now}
+		if len(p.queue) == 0 {
+			b.commands = make([][]byte, 0, p.lastSize) // consecutive batches have similar sizes
+		}
 		p.queue = append(p.queue, b)
 	}
 	i := len(b.commands)
@@ -262,7 +270,7 @@ func (p *proposals) take() (b *batch, commands [][]byte) {
 		p.queue = p.queue[1:]
 		b.taken = true
 		commands := b.live()
-		b.size = len(commands)
+		b.size, p.lastSize = len(commands), len(commands)
 		for _, c := range commands {
 			p.bytes -= len(c)
 		}
