@@ -222,7 +222,7 @@ $(KUBE): # the API server does not start without a version
 test-console: build ## run eslint, tsc and all browser tests
 	cd interop/console && npm ci --no-audit --no-fund && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm test
 
-test-console-quick: ## run the subset that CI runs (after npm ci)
+test-console-quick: ## run the linters and all but the slowest browser tests (after npm ci)
 	$(GO) build -o bin/kvorum ./cmd/kvorum
 	cd interop/console && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm run quick
 

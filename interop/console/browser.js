@@ -5,9 +5,12 @@ import { delimiter, extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { chromium } from 'playwright-core';
 
-/** Finds the installed browser: $CHROMIUM, or chromium or google-chrome on the PATH. */
+/**
+ * Finds the installed browser: $CHROMIUM, or a build of Chromium on the PATH. The headless shell is
+ * preferred, because it opens a page with less than half the CPU time of the full browser.
+ */
 export function findBrowser() {
-  const names = ['chromium', 'chromium-browser', 'google-chrome'];
+  const names = ['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome'];
   const places = (process.env.PATH ?? '').split(delimiter);
   const all = names.flatMap((name) => places.map((place) => join(place, name)));
   for (const file of [process.env.CHROMIUM, ...all]) {
@@ -19,7 +22,9 @@ export function findBrowser() {
       // Try the next candidate.
     }
   }
-  throw new Error('no browser found: install chromium, or set $CHROMIUM to its path');
+  throw new Error(
+    'no browser found: install chromium-headless-shell, or set $CHROMIUM to a browser',
+  );
 }
 
 // When run as a script, print the browser that the tests use, or fail if there is none.
@@ -81,7 +86,7 @@ export function serve(folder, pages) {
     }
   });
   return new Promise((resolve) => {
-    server.listen(Number(process.env.PAGES_PORT ?? 0), '127.0.0.1', () => {
+    server.listen(0, '127.0.0.1', () => {
       const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
       resolve({ url: `http://127.0.0.1:${port}`, close: () => server.close() });
     });

@@ -1,7 +1,7 @@
 /**
- * A real three-member cluster for tests, started with `kvorum up` from $KVORUM_BIN in a temporary
- * directory. With PAGE_FILES=live, the console's files are served from the repository instead of
- * the binary, which is useful while editing them.
+ * A real cluster for tests, started with `kvorum up` from $KVORUM_BIN in a temporary directory.
+ * With PAGE_FILES=live, the console's files are served from the repository instead of the binary,
+ * which is useful while editing them.
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,37 +11,60 @@ import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { until } from './wait.js';
 
 const here = (/** @type {string} */ path) => fileURLToPath(new URL(path, import.meta.url));
 const binary = resolve(process.env.KVORUM_BIN ?? here('../../bin/kvorum'));
 const folders = [here('../../internal/api/console/page'), here('../../internal/util/webui')];
 
-/** The distance between the base ports of successive clusters when $KVORUM_PORT is set. */
-const apart = 10;
+/**
+ * Each cluster has a block of ports to itself, so that test files can run concurrently. The blocks
+ * lie below the ports of the Go tests and below the ephemeral ports, which an outgoing connection
+ * could take while a member is down. The first half of a block is for `kvorum up`.
+ */
+const firstPort = 14_000;
+const blockSize = 20;
+const blocks = 300;
+
+/** Reserves a block of ports by listening on its first port, until the listener is closed. */
+async function reservePorts() {
+  for (let i = 0; i < blocks; i++) {
+    const port = firstPort + blockSize * ((process.pid + i) % blocks);
+    const lock = createServer().listen(port, '127.0.0.1').unref();
+    if (await once(lock, 'listening').catch(() => null)) return { port, lock };
+  }
+  throw new Error(`no block of ports is free, starting at ${firstPort}`);
+}
 
 export class Cluster {
-  static #started = 0;
   folder = mkdtempSync(join(tmpdir(), 'console-'));
   /** @type {string[]} */ urls = [];
   /** @type {import('node:child_process').ChildProcess | undefined} */ #process;
   /** The members that a test has added. @type {import('node:child_process').ChildProcess[]} */
   #added = [];
+  /** @type {import('node:net').Server | undefined} */ #portLock;
+  #sparePort = 0;
   #end = () => [this.#process, ...this.#added].forEach((child) => child?.kill('SIGINT'));
 
   /**
    * Starts a cluster and resolves when all members are serving.
-   * @param {Record<string, string>} [settings] environment variables for the members
-   * @param {boolean} [autopilot] off by default, because it would clear the alarms that tests raise
+   * @param {object} [options]
+   * @param {number} [options.nodes] a single member is faster, and never loses leadership
+   * @param {boolean} [options.autopilot] off by default, because it would clear the tests' alarms
+   * @param {Record<string, string>} [options.env] environment variables for the members
    */
-  static async start(settings = {}, autopilot = false) {
+  static async start({ nodes = 3, autopilot = false, env = {} } = {}) {
     const cluster = new Cluster();
-    const port = Number(process.env.KVORUM_PORT ?? 0);
-    const base = port && port + apart * Cluster.#started++;
-    const args = ['up', '--dir', 'data', '--base-port', String(base), `--autopilot=${autopilot}`];
+    const { port, lock } = await reservePorts();
+    cluster.#portLock = lock;
+    cluster.#sparePort = port + blockSize / 2;
+    // Screenshots show three members on the default ports.
+    const layout = process.env.PICTURES ? [] : [`--nodes=${nodes}`, `--base-port=${port + 2}`];
+    const args = ['up', '--dir', 'data', ...layout, `--autopilot=${autopilot}`];
     const up = spawn(binary, args, {
       cwd: cluster.folder,
       stdio: ['ignore', 'pipe', 'inherit'],
-      env: { ...process.env, ...settings },
+      env: { ...process.env, KVORUM_BCRYPT_COST: '4', ...env },
     });
     cluster.#process = up;
     process.once('exit', cluster.#end); // also if a test is interrupted
@@ -72,6 +95,24 @@ export class Cluster {
   }
 
   /**
+   * Resumes paused members, and resolves when every member has a leader and a quorum again.
+   * @param {string[]} names
+   */
+  async resume(...names) {
+    await this.run(`kvorum up resume ${names.join(' ')}`);
+    for (const url of this.urls)
+      await until(`${url} is healthy`, async () => {
+        const { health } = await (await fetch(`${url}/health`)).json();
+        return health === 'true';
+      });
+  }
+
+  /** Returns an unused port for a member that a test adds. */
+  sparePort() {
+    return this.#sparePort++;
+  }
+
+  /**
    * Runs a command shown by the console through a shell, in the cluster's directory.
    * @param {string} text
    */
@@ -86,7 +127,7 @@ export class Cluster {
    * @param {string} line
    */
   async join(line) {
-    const args = line.replace('HOST:2379', `127.0.0.1:${await freePort()}`).split(' ');
+    const args = line.replace('HOST:2379', `127.0.0.1:${this.sparePort()}`).split(' ');
     const cwd = mkdtempSync(join(this.folder, 'added-'));
     const member = spawn(binary, args.slice(1), { cwd, stdio: 'ignore' });
     this.#added.push(member);
@@ -120,8 +161,8 @@ export class Cluster {
   async generateLoad(seconds) {
     if (!process.env.PICTURES) return;
     const names = ['orders', 'sessions', 'config'],
-      until = Date.now() + seconds * 1000;
-    for (let i = 0; Date.now() < until; i++) {
+      end = Date.now() + seconds * 1000;
+    for (let i = 0; Date.now() < end; i++) {
       const name = `${names[Math.floor(Math.random() ** 2 * 3)]}/${i % 500}`;
       await Promise.all([
         this.put(name, `{"number":${i}}`),
@@ -142,18 +183,10 @@ export class Cluster {
       up.kill('SIGINT');
       await ended;
     }
+    this.#portLock?.close();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
-
-/** Returns an unused local port. @returns {Promise<number>} */
-export const freePort = () =>
-  new Promise((done) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-      server.close(() => done(port));
-    });
-  });
 
 /**
  * Serves the console's files from the repository if PAGE_FILES=live.

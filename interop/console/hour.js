@@ -191,7 +191,7 @@ async function compare(cluster, viewer, close) {
 }
 
 const viewer = await Viewer.start(); // first, so that no cluster is started without a browser
-const cluster = await Cluster.start({ KVORUM_ENABLE_PPROF: 'true' }); // for heap profiles
+const cluster = await Cluster.start({ env: { KVORUM_ENABLE_PPROF: 'true' } }); // for heap profiles
 const writing = new AbortController();
 try {
   for (const name of ['build-7', 'build-8']) {

@@ -1,10 +1,11 @@
 /** Opens views of the console for tests. */
-import axe from 'axe-core';
+import { readFileSync } from 'node:fs';
 import { collectErrors, launch } from './browser.js';
 import { useLiveFiles } from './cluster.js';
+import { timeout } from './wait.js';
 
-/** How long a test waits for the page, in milliseconds. It is generous for slow machines. */
-export const timeout = 90_000;
+/** The options of a test that `npm run quick` skips, because it costs much and catches little. */
+export const slow = { skip: Boolean(process.env.QUICK) };
 
 export class Viewer {
   /** @type {import('playwright-core').Browser} */ #browser;
@@ -58,17 +59,20 @@ export async function shownIn(part, text) {
 /**
  * Returns the page's violations of the axe accessibility rules.
  * @param {import('playwright-core').Page} page
+ * @param {string[]} [rules] the rules to check, instead of the default ones
  * @returns {Promise<{rule: string, where: string[]}[]>}
  */
-export async function violationsOf(page) {
-  await page.evaluate(axe.source);
-  return page.evaluate(async () => {
-    const found = await /** @type {any} */ (window).axe.run();
+export async function violationsOf(page, rules) {
+  if (!(await page.evaluate(() => 'axe' in window)))
+    await page.evaluate(readFileSync(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8'));
+  return page.evaluate(async (rules) => {
+    const options = { resultTypes: ['violations'], runOnly: rules };
+    const found = await /** @type {any} */ (window).axe.run(options);
     return found.violations.map((/** @type {any} */ v) => ({
       rule: v.help,
       where: v.nodes.map((/** @type {any} */ n) => `${n.html} ${n.failureSummary}`),
     }));
-  });
+  }, rules);
 }
 
 /** The maximum screenshot height in pixels, and the time to wait for the expected cluster state. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot, violationsOf } from '../view.js';
+import { Viewer, screenshot, slow, violationsOf } from '../view.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -39,15 +39,22 @@ const views = {
 
 const phone = { width: 375, height: 760 };
 for (const colorScheme of /** @type {('light' | 'dark')[]} */ (['light', 'dark'])) {
-  test(`all views fit a phone, and pass the axe checks, in ${colorScheme} mode`, async () => {
+  // Dark mode differs only in its colors.
+  const rules = colorScheme === 'dark' ? ['color-contrast', 'link-in-text-block'] : undefined;
+  const name = `all views fit a phone, and pass the axe checks, in ${colorScheme} mode`;
+  test(name, colorScheme === 'dark' ? slow : {}, async () => {
     const all = [];
+    const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster', {
+      viewport: phone,
+      colorScheme,
+    });
     for (const [view, complete] of Object.entries(views)) {
       if (view === 'load') await cluster.put('services/with-a-name-that-is-long/1', 'x');
-      const { page, errors, close } = await viewer.open(cluster.urls[0], view, {
-        viewport: phone,
-        colorScheme,
-      });
-      await page.locator(complete).first().waitFor();
+      await page.goto(`${cluster.urls[0]}/console/#/${view}`);
+      await page
+        .locator(`kv-${view.split('/')[0]} ${complete}`)
+        .first()
+        .waitFor();
       await screenshot(page, `phone-${view.replaceAll('/', '-')}-${colorScheme}`);
       const width = await page.evaluate(() => document.documentElement.scrollWidth);
       if (width > phone.width) all.push({ view, width });
@@ -70,12 +77,11 @@ for (const colorScheme of /** @type {('light' | 'dark')[]} */ (['light', 'dark']
         return out;
       });
       if (broken.length > 0) all.push({ view, broken });
-      const violations = await violationsOf(page);
+      const violations = await violationsOf(page, rules);
       if (violations.length > 0) all.push({ view, violations });
-      assert.deepEqual(errors, []);
-      await close();
     }
-    assert.deepEqual(all, []);
+    await close();
+    assert.deepEqual([all, errors], [[], []]);
   });
 }
 
@@ -119,7 +125,7 @@ test('a key is found, edited and deleted by keyboard', async () => {
 });
 
 test('a read-only console offers no modifications', async () => {
-  const shown = await Cluster.start({ KVORUM_CONSOLE_READ_ONLY: 'true' });
+  const shown = await Cluster.start({ nodes: 1, env: { KVORUM_CONSOLE_READ_ONLY: 'true' } });
   try {
     await shown.put('config/limits', 'one');
     await shown.put('config/limits', 'two');

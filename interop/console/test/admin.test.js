@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
-import { Cluster, freePort } from '../cluster.js';
-import { Viewer, screenshot, shownIn, timeout, violationsOf } from '../view.js';
+import { Cluster } from '../cluster.js';
+import { Viewer, screenshot, shownIn, violationsOf } from '../view.js';
+import { timeout } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -21,9 +22,6 @@ after(async () => {
   await viewer?.close();
   await cluster?.stop();
 });
-
-/** The options of a test that the quick subset omits. */
-const slow = { skip: Boolean(process.env.QUICK) };
 
 const dialog = () => page.getByRole('dialog');
 
@@ -132,7 +130,7 @@ test('a snapshot is downloaded, and its link works only once', async () => {
   assert.equal((await fetch(download.url())).status, 401);
 });
 
-test('alarms are cleared', slow, async () => {
+test('alarms are cleared', async () => {
   for (const alarm of ['NOSPACE', 'CORRUPT']) {
     await cluster.post('/v3/maintenance/alarm', { action: 'ACTIVATE', alarm });
     await assert.rejects(cluster.put('alarmed', 'x'));
@@ -143,9 +141,9 @@ test('alarms are cleared', slow, async () => {
   }
 });
 
-test('a member is added, promoted, replaced and removed', slow, async () => {
-  const url = async () => `http://127.0.0.1:${await freePort()}`;
-  await begin('Add member', { 'Name of the new member': 'node4', 'Peer URLs': await url() });
+test('a member is added, promoted, replaced and removed', async () => {
+  const url = () => `http://127.0.0.1:${cluster.sparePort()}`;
+  await begin('Add member', { 'Name of the new member': 'node4', 'Peer URLs': url() });
   await dialog().getByText('the quorum is 3 of 4 voting members').waitFor();
   await dialog().getByLabel('Promote it to a voter').uncheck();
   await confirmChange('A learner does not vote');
@@ -157,7 +155,7 @@ test('a member is added, promoted, replaced and removed', slow, async () => {
 
   await begin('Replace: node4', {
     'Name of the new member': 'node5',
-    'Peer URLs': await url(),
+    'Peer URLs': url(),
     'To confirm': 'node4',
   });
   await confirmChange('After the replacement, the quorum is 3 of 4');
@@ -172,7 +170,7 @@ test('a member is added, promoted, replaced and removed', slow, async () => {
   assert.deepEqual((await members()).map((m) => m.name).sort(), ['node1', 'node2', 'node3']);
 });
 
-test('a removal that would cause a loss of quorum cannot be confirmed', slow, async () => {
+test('a removal that would cause a loss of quorum cannot be confirmed', async () => {
   await begin('Remove: node2', { 'To confirm': 'node2' });
   await dialog().getByText('With 2 reachable, the cluster cannot tolerate any failure.').waitFor();
   assert.deepEqual(await violationsOf(page), []);
@@ -224,7 +222,7 @@ test('a quota is added, edited and deleted', async () => {
   await cluster.put('tenant/4', 'x'.repeat(2000));
 });
 
-test('users and roles are managed, and authentication is enabled and disabled', slow, async () => {
+test('users and roles are managed, and authentication is enabled and disabled', async () => {
   const password = (/** @type {string} */ text) => ({
     'New password': text,
     'Repeat the password': text,

@@ -9,7 +9,7 @@ import { Viewer } from '../view.js';
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
 before(async () => {
-  [cluster, viewer] = await Promise.all([Cluster.start({}, true), Viewer.start()]);
+  [cluster, viewer] = await Promise.all([Cluster.start({ autopilot: true }), Viewer.start()]);
 });
 after(async () => {
   await viewer?.close();

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Cluster, freePort } from '../cluster.js';
-import { Viewer, timeout, screenshot } from '../view.js';
+import { Cluster } from '../cluster.js';
+import { Viewer, screenshot } from '../view.js';
+import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -30,7 +31,8 @@ test('shows all members, also in dark mode and on a phone', async () => {
   await page.goto(cluster.urls[0]); // redirects to the console
   await waitForLeader(page);
   assert.equal(await page.locator('.members tbody tr').count(), 3);
-  assert.equal(await page.locator('.map .role.leader').count(), 1);
+  const leaders = page.locator('.map .role.leader');
+  await until('the map shows one leader', async () => (await leaders.count()) === 1);
   await page
     .locator('.trips td', { hasText: /\d [µm]?s/ })
     .first()
@@ -103,16 +105,24 @@ test('fails over when its member is killed, and shows a command that restarts it
     for (const node of ['node1', 'node3'])
       await story.filter({ hasText: `${node} was down for` }).waitFor();
     await story.filter({ hasText: /elected in term \d+, after [\d.]+ m?i?n? ?s/ }).waitFor();
-    const all = (await story.allInnerTexts()).filter((text) => text.includes('elected'));
-    return all.map((text) => text.slice(text.indexOf('node')));
+    // The durations are estimates that vary between page loads, so they are not compared.
+    return (await story.allInnerTexts()).flatMap(
+      (t) => t.match(/node\d was elected in term \d+/) ?? [],
+    );
   };
   const reported = await read();
   await page.reload();
-  assert.deepEqual(await read(), reported);
+  await until(`the timeline has ${reported} again`, async () => {
+    const again = await read();
+    return reported.every((election) => again.includes(election));
+  });
   const terms = reported.map((t) => t.match(/term (\d+)/)?.[1]);
   assert.equal(new Set(terms).size, terms.length, `an election is reported twice: ${reported}`);
   const older = panel.getByRole('button', { name: /^Show \d+ older$/ });
-  while ((await older.count()) === 0) await cluster.run('kvorum leader transfer --any');
+  await until('the timeline hides older events', async () => {
+    await cluster.run('kvorum leader transfer --any');
+    return older.count();
+  });
   const shown = await story.count();
   await older.click();
   await story.nth(shown).waitFor();
@@ -121,12 +131,11 @@ test('fails over when its member is killed, and shows a command that restarts it
 });
 
 test('a learner that is down does not affect the quorum', async () => {
-  const peerURLs = [`http://127.0.0.1:${await freePort()}`];
-  const add = () => cluster.post('/v3/cluster/member/add', { peerURLs, isLearner: true });
-  let added = await add().catch(() => null);
-  // Retry while a restarted member does not count as healthy yet, but not forever.
-  for (const end = Date.now() + timeout; !added;)
-    added = await add().catch((e) => (Date.now() < end ? null : Promise.reject(e)));
+  const peerURLs = [`http://127.0.0.1:${cluster.sparePort()}`];
+  // The change is rejected while a restarted member does not count as healthy yet.
+  const added = await until('the learner is added', () =>
+    cluster.post('/v3/cluster/member/add', { peerURLs, isLearner: true }),
+  );
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster');
   await page.locator('.problem.warn', { hasText: 'It is a learner' }).waitFor();
   await cluster.run('kvorum up kill node3');
@@ -134,11 +143,10 @@ test('a learner that is down does not affect the quorum', async () => {
     .locator('.problem.bad', { hasText: 'node3 is unreachable. The cluster is available' })
     .waitFor();
   // Import the page's own module instance, which the views use for reads.
-  const stale = await page.evaluate(
-    async (path) => (await import(path)).connection.stale,
-    '/console/connection.js',
+  // If node3 was the leader, reads are stale until the election ends.
+  await until('reads are not stale', () =>
+    page.evaluate(async (path) => !(await import(path)).connection.stale, '/console/connection.js'),
   );
-  assert.equal(stale, false, 'reads are stale although there is a quorum');
   await cluster.run('kvorum up restart node3');
   await cluster.post('/v3/cluster/member/remove', { ID: added.member.ID });
   await page.locator('.members tbody tr').nth(3).waitFor({ state: 'detached' });
@@ -148,11 +156,17 @@ test('a learner that is down does not affect the quorum', async () => {
 
 test('suggests kubectl commands for members in Kubernetes pods', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster');
-  await waitForLeader(page);
-  const commands = await page.evaluate(async (folder) => {
-    const { connection } = await import(`${folder}connection.js`);
+  // The cases below modify a status in which nothing else is wrong.
+  const healthy = await until('all members are connected', async () => {
+    /** @type {import('../../../internal/api/console/page/connection.js').ClusterView} */
+    const view = await (await fetch(`${cluster.urls[0]}/console/v1/cluster`)).json();
+    const contacts = view.members.flatMap((m) => m.peers).filter((p) => p.connected);
+    const isHealthy = view.members.length === 3 && contacts.length === 6;
+    return isHealthy && view.members.some((m) => m.role === 'leader') ? view : null;
+  });
+  const input = { folder: '/console/', view: healthy };
+  const commands = await page.evaluate(async ({ folder, view }) => {
     const { diagnose } = await import(`${folder}diagnosis.js`);
-    const view = structuredClone(connection.view);
     for (const [i, end] of ['svc', 'svc.cluster.local', 'svc'].entries())
       view.members[i].client_urls = [`http://kv-${i}.kv-members.shop.${end}:2379`];
     const roles = ['leader', 'unknown', 'follower'];
@@ -160,31 +174,27 @@ test('suggests kubectl commands for members in Kubernetes pods', async () => {
     view.members[2].disk.size_bytes = view.members[2].disk.quota_bytes = 1e9;
     view.members[2].revision = 7;
     return diagnose(view).map((/** @type {any} */ p) => p.command);
-  }, '/console/');
+  }, input);
   assert.equal(commands[0], 'kubectl delete pod --namespace shop kv-1');
   // A brief latency spike, such as during a sign-in, is not reported as a slow network.
-  const first = await page.evaluate(async (folder) => {
-    const { connection } = await import(`${folder}connection.js`);
+  const first = await page.evaluate(async ({ folder, view }) => {
     const { diagnose } = await import(`${folder}diagnosis.js`);
-    const view = structuredClone(connection.view);
     for (const m of view.members) for (const p of m.peers) p.round_trip_ms = 300;
     const tell = (/** @type {number} */ ago) =>
       diagnose(view, [{ at: Date.now() - ago, view }]).filter((/** @type {any} */ p) =>
         p.text.includes('round-trip time'),
       ).length;
     return [tell(0), tell(60e3)];
-  }, '/console/');
+  }, input);
   assert.deepEqual(first, [0, 6]);
   // For an alarm, compaction is suggested only if there is history to compact.
-  const full = await page.evaluate(async (folder) => {
-    const { connection } = await import(`${folder}connection.js`);
+  const full = await page.evaluate(async ({ folder, view }) => {
     const { diagnose, faultTolerance } = await import(`${folder}diagnosis.js`);
-    const view = structuredClone(connection.view);
     for (const m of view.members) m.revision = 7;
     view.alarms = [{ member: view.members[0].id, alarm: 'NOSPACE' }];
     const tell = (/** @type {number} */ compacted) => diagnose(view, [], compacted)[0];
     return { some: tell(6), none: tell(7), works: faultTolerance(view) };
-  }, '/console/');
+  }, input);
   assert.match(full.some.text, /Delete keys or raise --quota-backend-bytes, then compact/);
   assert.match(full.some.command, /^kvorum compact 7.* && kvorum alarm disarm/);
   assert.match(full.none.command, /^kvorum alarm disarm/);
@@ -196,7 +206,7 @@ test('suggests kubectl commands for members in Kubernetes pods', async () => {
 });
 
 test('the suggested commands free space after the quota is exceeded', async () => {
-  const full = await Cluster.start({ KVORUM_QUOTA_BACKEND_BYTES: '60000' });
+  const full = await Cluster.start({ env: { KVORUM_QUOTA_BACKEND_BYTES: '60000' } });
   try {
     const fill = (/** @type {string} */ key) => full.put(key, 'x'.repeat(15_000));
     const fillAll = async () => {

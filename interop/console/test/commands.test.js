@@ -7,7 +7,7 @@ import { Viewer, shownIn } from '../view.js';
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
 before(async () => {
-  [cluster, viewer] = await Promise.all([Cluster.start(), Viewer.start()]);
+  [cluster, viewer] = await Promise.all([Cluster.start({ nodes: 1 }), Viewer.start()]);
 });
 after(async () => {
   await viewer?.close();
@@ -65,7 +65,8 @@ test('commands for unusual keys have the same effect as the buttons', async () =
 });
 
 test('the restore command does not overwrite a concurrent change', async () => {
-  const { ID } = await cluster.post('/v3/lease/grant', { TTL: 600 });
+  const { ID } = await cluster.post('/v3/lease/grant', { TTL: 6000 });
+  const { page, errors, close } = await viewer.open(cluster.urls[0], 'users');
   for (const [name, old, lease] of [
     ['short', 'one'],
     ['-li nes', 'one\ntwo\n'],
@@ -79,18 +80,23 @@ test('the restore command does not overwrite a concurrent change', async () => {
     const { header } = await put(old);
     await put('new');
     const path = key.toString('hex').replace(/../g, '%$&');
-    const at = `${cluster.urls[0]}/console/#/time/k/${path}?rev=${header.revision}`;
-    const { page, errors, close } = await viewer.open(cluster.urls[0], at.split('#/')[1]);
+    // Entering the History view loads the key's versions again.
+    const open = async () => {
+      await page.goto(`${cluster.urls[0]}/console/#/users`);
+      await page.getByRole('heading', { name: 'Roles' }).waitFor();
+      await page.goto(`${cluster.urls[0]}/console/#/time/k/${path}?rev=${header.revision}`);
+    };
+    await open();
     const bar = page.locator('.bar', { hasText: 'Restore this value' });
     const back = await shownIn(bar, /\bput /);
     await put('newer');
     await cluster.paste(back).catch((error) => assert.match(error.stderr, /not written/));
     assert.equal((await read(key)).value, 'newer', back);
-    await page.reload();
+    await open();
     await cluster.paste(await shownIn(bar, /\bput /));
     const now = await read(key);
     assert.deepEqual([now.value, now.lease ?? '0'], [old, lease ?? '0'], back);
-    assert.deepEqual(errors, []);
-    await close();
   }
+  assert.deepEqual(errors, []);
+  await close();
 });

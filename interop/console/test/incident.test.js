@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot, timeout } from '../view.js';
+import { Viewer, screenshot, slow } from '../view.js';
+import { timeout, until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -69,7 +70,7 @@ test('values are highlighted, and stay text', async () => {
   await close();
 });
 
-test('leases are sorted and filtered, also beyond the first hundred', async () => {
+test('leases are sorted and filtered, also beyond the first hundred', slow, async () => {
   /** @param {number} ID @param {number} TTL @param {string[]} keys */
   const grant = async (ID, TTL, ...keys) => {
     await cluster.post('/v3/lease/grant', { ID, TTL });
@@ -146,7 +147,8 @@ test('the console works below the path of a proxy that reaches only one member',
   }
 });
 
-test('ten windows share the HTTP/1.1 connections without reporting an outage', async () => {
+// Ten pages cost much CPU time, and a page that is starved of it fails over.
+test('ten windows share the HTTP/1.1 connections without reporting an outage', slow, async () => {
   await cluster.put('shared', 'one');
   const { page: first, close } = await viewer.open(cluster.urls[0], 'log', {
     viewport: { width: 500, height: 400 },
@@ -167,13 +169,19 @@ test('ten windows share the HTTP/1.1 connections without reporting an outage', a
     page.setDefaultTimeout(timeout);
     await page.goto(`${cluster.urls[0]}/console/#/${view}`);
     await page.locator('.via', { hasText: 'node1' }).waitFor();
+    if (view.startsWith('keys')) await page.locator('.facts').waitFor();
     pages.push(page);
   }
   await cluster.put('shared', 'two');
   for (const page of pages) {
     assert.equal(await page.evaluate(() => document.visibilityState), 'visible');
     if (page.url().includes('keys')) await page.getByText('Changed by another client').waitFor();
-    if (page.url().includes('log')) await page.locator('.changes', { hasText: 'shared' }).waitFor();
+    // The Log view does not show changes that precede its first poll.
+    if (page.url().includes('log'))
+      await until('the Log view shows the key', async () => {
+        await cluster.put('shared', 'two');
+        return page.locator('.changes', { hasText: 'shared' }).count();
+      });
   }
   // After a false outage, a window would have failed over to another member.
   for (const page of pages) {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
 import { Viewer, screenshot, shownIn } from '../view.js';
+import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -51,6 +52,7 @@ test('a key is found in the tree, read as JSON, and edited', async () => {
   await value.filter({ hasText: 'bytes: 12345678901234567890' }).waitFor();
 
   await page.getByRole('treeitem', { name: 'motd' }).click();
+  await value.filter({ hasText: 'welcome' }).waitFor();
   await page.getByRole('button', { name: 'Edit' }).click();
   await page.getByRole('textbox', { name: 'Value' }).fill('welcome\nall of us\n');
   await cluster.put('motd', 'hello\nall of you\n');
@@ -152,8 +154,7 @@ test('the tree shows a key deep in a folder, and keeps its position when the key
     return Math.round((box?.y ?? 0) - (await top()));
   };
   await row(13_001).waitFor();
-  let before = 0;
-  while (before <= 0) before = await place(12_999); // until the row is visible
+  const before = await until('the row is visible', async () => Math.max(0, await place(12_999)));
   await page.getByRole('button', { name: 'Edit' }).click();
   await page.getByRole('textbox', { name: 'Value' }).fill('changed');
   await page.getByRole('button', { name: 'Save' }).click();
@@ -176,12 +177,12 @@ test('the tree shows a key deep in a folder, and keeps its position when the key
         ]),
       ),
     );
-  let seen = await places();
-  while (!seen.has(11_997) || !seen.has(12_003)) {
+  const seen = await until('the tree has scrolled to the row 12001', async () => {
+    const now = await places();
+    if (now.has(11_997) && now.has(12_003)) return now;
     // Rows load some time after the key press, so a slow machine may overshoot.
-    await rows.press(Math.min(...seen.keys()) > 11_997 ? 'PageUp' : 'PageDown');
-    seen = await places();
-  }
+    await rows.press(Math.min(...now.keys()) > 11_997 ? 'PageUp' : 'PageDown');
+  });
   for (const i of [11_999, 12_001, 12_003])
     assert.equal(Number(seen.get(i)) - Number(seen.get(i - 2)), 26, `the rows before ${i}`);
   await rows.press('Home');
@@ -207,11 +208,10 @@ test('a prefix is restored to a point in time', async () => {
   const leased = { key: btoa('shelf/leased'), value: btoa('for a while'), lease: ID };
   const { header } = await cluster.post('/v3/kv/put', leased);
   // The members record the current revision once per second.
-  let time = '';
-  while (!time) {
+  const time = await until('the revision has a time', async () => {
     const response = await fetch(`${cluster.urls[0]}/console/v1/moments?rev=${header.revision}`);
-    time = (await response.json()).moments[0]?.time ?? '';
-  }
+    return (await response.json()).moments[0]?.time;
+  });
   await cluster.put('shelf/1007', 'changed');
   await cluster.put('shelf/1008', 'changed, and back');
   await cluster.put('shelf/1008', 'shelf/1008');
@@ -385,7 +385,7 @@ test('a draft survives a failed save, and commands use a reachable member', asyn
     .getByText('Not saved: the cluster has no quorum. Your edits are still in the editor.')
     .waitFor();
   assert.equal(await field.inputValue(), 'two');
-  await cluster.run(`kvorum up resume node1 ${other}`);
+  await cluster.resume('node1', other);
   await status.filter({ hasText: 'No quorum' }).waitFor({ state: 'detached' });
   await page.getByRole('button', { name: 'Save' }).click();
   await page.getByText('Saved.').waitFor();
@@ -450,6 +450,7 @@ test('a search finds keys and values; a folder is deleted when its count is type
   await confirmButton.click();
   await page.getByText('Nothing was deleted: the keys changed after they were counted').waitFor();
   await page.getByRole('button', { name: 'Delete all' }).click();
+  await count.waitFor(); // the keys have been counted
   await cluster.put('sessions/1007', 'and again');
   assert.match(await runShown(page), /FAILURE/);
   await page.getByRole('button', { name: 'Cancel' }).click();

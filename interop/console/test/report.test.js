@@ -1,9 +1,10 @@
 /** Tests the page of kvorum hammer --report with synthetic results. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { collectErrors, launch, serve } from '../browser.js';
+import { timeout } from '../wait.js';
 
 const folder = fileURLToPath(new URL('../../../internal/util/webui', import.meta.url));
 const started = Date.parse('2026-03-01T12:00:00Z');
@@ -51,12 +52,24 @@ const verdict = (...broken) => ({
 
 /** @type {import('playwright-core').Browser} */
 let browser;
+/** @type {import('playwright-core').Page} */ let page;
+/** @type {string[]} */ let errors;
+/** @type {Record<string, string>} */ const pages = {};
+/** @type {{url: string, close: () => void}} */ let server;
 before(async () => {
-  browser = await launch();
+  [browser, server] = await Promise.all([launch(), serve(folder, pages)]);
+  page = await browser.newPage();
+  page.setDefaultTimeout(timeout);
+  errors = collectErrors(page);
 });
-after(() => browser.close());
+afterEach(() => assert.deepEqual(errors.splice(0), []));
+after(async () => {
+  await browser?.close();
+  server?.close();
+});
 
 /**
+ * Loads a report into the page that all tests share.
  * @param {number} width
  * @param {any[]} runs
  * @param {Record<string, any>} [more]
@@ -70,24 +83,19 @@ async function open(width, runs, more) {
   const member = { endpoint: 'm1:2379', name: 'm1', id: '1', cluster: '2', version: '3.7.0' };
   const result = { members: [member], runs, ...more };
   const script = `import { h, draw } from './element.js'; import './chart.js';\n${file('page.js')}`;
-  const text = file('page.html')
+  pages['/'] = file('page.html')
     .replace(/<meta http-equiv.*>/, '') // this test loads the modules from a server
     .replace('{{.Style}}', () => readFileSync(`${folder}/theme.css`, 'utf8') + file('page.css'))
     .replace('{{.Data}}', () => JSON.stringify(result))
     .replace('{{.Script}}', () => script);
-  const pages = await serve(folder, { '/': text });
-  const page = await browser.newPage({ viewport: { width, height: 800 } });
-  const errors = collectErrors(page);
-  await page.goto(pages.url);
+  await page.setViewportSize({ width, height: 800 });
+  await page.goto(server.url);
   await page.getByRole('heading', { name: 'Over time' }).waitFor();
-  pages.close();
-  assert.deepEqual(errors, []);
-  return page;
 }
 
 test('slow periods and their causes are visible in a narrow window', async () => {
   const fault = { kind: 'kill', members: ['m1'], text: 'was killed', began: at(4), ended: at(6) };
-  const page = await open(380, [run({ faults: [fault] })]);
+  await open(380, [run({ faults: [fault] })]);
   const reason = page.locator('.slow').getByText('m1 was killed');
   const box = await reason.boundingBox();
   assert.ok(box && box.x >= 0 && box.x + box.width <= 380, JSON.stringify(box));
@@ -95,15 +103,13 @@ test('slow periods and their causes are visible in a narrow window', async () =>
   assert.match(text, /Times are relative to the start of the measurement at 12:00:00 UTC/);
   assert.match(text, /1 client on 1 connection,/);
   assert.match(text, /too short to detect a steady state/);
-  await page.close();
 });
 
 test('an unexplained slow period suggests where to look', async () => {
-  const page = await open(1200, [run({})]);
+  await open(1200, [run({})]);
   const text = await page.locator('main').innerText();
   assert.match(text, /no cause visible to hammer/);
   assert.match(text, /check the members' logs/);
-  await page.close();
 });
 
 test('other programs on the machine are reported as a cause', async () => {
@@ -118,12 +124,11 @@ test('other programs on the machine are reported as a cause', async () => {
     [1, /other programs used 2.5 of the 4 CPU cores/],
     [3, /hammer and the members on its machine used all/],
   ])) {
-    const page = await open(1200, [run({ processes: processes(cpu) })], {
+    await open(1200, [run({ processes: processes(cpu) })], {
       machine,
       members: [member],
     });
     assert.match(await page.locator('.slow').innerText(), says);
-    await page.close();
   }
 });
 
@@ -134,20 +139,18 @@ test('the highest latency is reported even in a short interval or after the work
   const all = run({}).intervals.filter((_, i) => i < 4 || i > 6);
   const silent = [11, 12].map((n) => ({ ...all[0], at_ns: n * second, done: 0 }));
   const intervals = [...all.slice(0, 5), late, ...all.slice(5), ...silent, last];
-  const page = await open(1200, [run({ intervals })]);
+  await open(1200, [run({ intervals })]);
   const text = await page.locator('.slow').innerText();
   assert.match(text, /normal\s+700 ms/);
   assert.match(text, /10.0 to 12.1\s+normal\s+2.10 s/);
-  await page.close();
 });
 
 test('a single slow request is reported with its period and the errors at its start', async () => {
   const intervals = run({}).intervals.map((i) => ({ ...i, done: 1000, latency: latency(2) }));
   intervals[6].latency.max_ns = 1.5 * second;
   intervals[5].unknown = 3;
-  const page = await open(1200, [run({ intervals })]);
+  await open(1200, [run({ intervals })]);
   assert.match(await page.locator('.slow').innerText(), /5.5 to 7.0\s+normal\s+1.50 s\s+3\s/);
-  await page.close();
 });
 
 test('a constant condition is not listed next to a fault, and the member table fits', async () => {
@@ -155,7 +158,7 @@ test('a constant condition is not listed next to a fault, and the member table f
   const own = { name: 'hammer itself', readings: [{ at: at(5), cpu: 0.4, machine_cpu: 3.9 }] };
   const next = { name: 'm2', events: [{ at: at(7.9), text: 'm2 became the leader' }] }; // observed after the fault
   const member = { endpoint: 'http://127.0.0.1:40021', name: 'm1', id: 'cacd5a09cc8dcaee' };
-  const page = await open(
+  await open(
     1100,
     [run({ faults: [{ ...fault, began: at(4), ended: at(6) }], processes: [next, own] })],
     {
@@ -169,35 +172,32 @@ test('a constant condition is not listed next to a fault, and the member table f
   assert.match(await page.locator('.track').innerText(), /leader killed/);
   const box = await page.getByRole('cell', { name: 'leader', exact: true }).boundingBox();
   assert.ok(box && box.height < 40 && box.x + box.width <= 1100, JSON.stringify(box));
-  await page.close();
 });
 
 test('a run that mostly stalled takes its baseline from the remaining intervals', async () => {
   const all = run({}).intervals;
   const intervals = all.map((i, n) => (n < 3 ? i : { ...i, done: 0, latency: latency(0) }));
-  const page = await open(1200, [run({ intervals })]);
+  await open(1200, [run({ intervals })]);
   const text = await page.locator('main').innerText();
   assert.match(
     text,
     /Typical throughput was 1,000 requests per second, with a p99 latency of 2.00 ms/,
   );
   assert.match(text, /3.0 to 10.0\s+down to 0\s+7.00 s/);
-  await page.close();
 });
 
 test('at a low request rate, empty intervals are not slow', async () => {
   const intervals = run({}).intervals.map((i, n) => ({ ...i, done: n % 2, latency: latency(2) }));
   const fault = { kind: 'kill', members: ['m1'], text: 'was killed', began: at(1), ended: at(2) };
-  const page = await open(1200, [run({ intervals, faults: [fault] })]);
+  await open(1200, [run({ intervals, faults: [fault] })]);
   const text = await page.locator('main').innerText();
   assert.match(text, /There were no slow periods/);
   assert.match(text, /Faults with no effect on clients\s+1.0 to 2.0 s: m1 was killed/);
-  await page.close();
 });
 
 test('a sweep opens at the run that violated a guarantee', async () => {
   const runs = [run({ verdict: verdict() }), run({ clients: 20, verdict: verdict('real time') })];
-  const page = await open(1200, runs);
+  await open(1200, runs);
   assert.match(await page.locator('.tabs [aria-pressed=true]').innerText(), /^20 .*violation$/);
   assert.match(
     await page.locator('.verdict').innerText(),
@@ -205,23 +205,21 @@ test('a sweep opens at the run that violated a guarantee', async () => {
   );
   await page.locator('.tabs button').first().click();
   await page.getByText('All consistency checks passed').waitFor();
-  await page.close();
 });
 
 test('a comparison shows its ratios in a narrow window', async () => {
   const one = { a: 2289.17, a_least: 2232.1, a_most: 2346.3, b: 2497, b_least: 2292, b_most: 2702 };
   const ratios = [{ figure: 'requests per second', ...one, median: 1.09, least: 1.03, most: 1.15 }];
   const runs = [run({ system: 'A' }), run({ system: 'B' })];
-  const page = await open(380, runs, { comparison: { systems: ['m1:2379', 'm2:2379'], ratios } });
+  await open(380, runs, { comparison: { systems: ['m1:2379', 'm2:2379'], ratios } });
   const box = await page.getByText('1.03 to 1.15').boundingBox();
   assert.ok(box && box.x + box.width <= 380, JSON.stringify(box));
-  await page.close();
 });
 
 test('repeated runs show their variation, and member flags are shown as text', async () => {
   const span = { median: 800, least: 700, most: 950 };
   const figures = { throughput_per_second: span, p50_ms: span, p99_ms: span };
-  const page = await open(1200, [run({ round: 1 }), run({ round: 2 })], {
+  await open(1200, [run({ round: 1 }), run({ round: 2 })], {
     interrupted: true,
     spread: [{ clients: 1, value_max_bytes: 256, runs: 2, errors: 0, ...figures }],
     members: [{ endpoint: 'm1:2379', name: 'm1', flags: ['--name=<b>m1</b>', '--wal-dir=/w'] }],
@@ -233,7 +231,6 @@ test('repeated runs show their variation, and member flags are shown as text', a
   assert.doesNotMatch(text, /Latency versus throughput/);
   assert.match(text, /The benchmark was interrupted/);
   assert.ok(text.includes('--name=<b>m1</b> --wal-dir=/w'), text);
-  await page.close();
 });
 
 test('a slow request merges the slow periods that it spans, and a late fault is marked', async () => {
@@ -243,9 +240,8 @@ test('a slow request merges the slow periods that it spans, and a late fault is 
     interval.done = i === 1 || i === 5 ? 0 : 1000;
     interval.latency = latency(i === 8 ? 8000 : 2);
   }
-  const page = await open(1200, [slow]);
+  await open(1200, [slow]);
   const rows = await page.locator('.slow tr').allInnerTexts();
   assert.equal(rows.length, 2, rows.join('\n'));
   assert.match(rows[1], /^1.0 to 9.0\s+down to 0[^]*m1 was paused, but not until 4.0 s/);
-  await page.close();
 });

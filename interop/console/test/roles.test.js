@@ -7,7 +7,7 @@ import { Viewer } from '../view.js';
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
 before(async () => {
-  [cluster, viewer] = await Promise.all([Cluster.start(), Viewer.start()]);
+  [cluster, viewer] = await Promise.all([Cluster.start({ nodes: 1 }), Viewer.start()]);
   for (const name of ['root', 'ann']) {
     await cluster.post('/v3/auth/user/add', { name, password: 'secret' });
     await cluster.post('/v3/auth/role/add', { name });
@@ -35,6 +35,8 @@ async function signIn(page) {
   await page.getByLabel('Name').fill('ann');
   await page.getByLabel('Password').fill('secret');
   await page.getByRole('button', { name: 'Sign in', exact: true }).click();
+  // The session survives a reload only after the token has arrived.
+  await page.waitForFunction(() => sessionStorage.getItem('token'));
 }
 
 /**

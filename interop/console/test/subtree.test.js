@@ -8,7 +8,7 @@ import { Viewer, screenshot } from '../view.js';
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
 before(async () => {
-  [cluster, viewer] = await Promise.all([Cluster.start(), Viewer.start()]);
+  [cluster, viewer] = await Promise.all([Cluster.start({ nodes: 1 }), Viewer.start()]);
   await cluster.put('app/motd', 'welcome\nall of you\n');
   await cluster.put('app/logo', new Uint8Array([0xff, 0]));
 });

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot } from '../view.js';
+import { Viewer, screenshot, slow } from '../view.js';
+import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -23,6 +24,23 @@ async function signIn(page, name, password) {
   await page.getByLabel('Name').fill(name);
   await page.getByLabel('Password').fill(password);
   await page.getByRole('button', { name: 'Sign in', exact: true }).click();
+}
+
+/**
+ * Writes new keys until the live changes show enough of them. The page does not show changes that
+ * precede its first poll, and a write can fail during an election.
+ * @param {import('playwright-core').Page} page
+ * @param {string} prefix
+ * @param {number} count
+ * @param {string} [base] the member that receives the writes
+ */
+function writeUntilShown(page, prefix, count, base) {
+  const shown = page.locator('.feed .name', { hasText: prefix });
+  let next = 0;
+  return until(`the live changes show ${prefix}`, async () => {
+    await cluster.post('/v3/kv/put', { key: btoa(`${prefix}${next++}`), value: btoa('x') }, base);
+    return (await shown.count()) >= count;
+  });
 }
 
 /** Adds keys, locks, and the users root and ann. Ann may read jobs/ and write jobs/0. */
@@ -140,18 +158,18 @@ test('a lock is shown with its waiters, and its lease is revoked', async () => {
   assert.equal(await places.count(), 1);
 
   // The holder is also shown without a quorum.
-  for (const name of ['node1', 'node3']) await cluster.run(`kvorum up pause ${name}`);
+  await cluster.run('kvorum up pause node1 node3');
   await page.getByText('The cluster has no quorum. This is the local view of node2').waitFor();
   await page.reload();
   await places.filter({ hasText: 'holder' }).filter({ hasText: 'build-8' }).waitFor();
   assert.equal(await places.getByRole('button').count(), 0, 'revoking is offered without a quorum');
-  for (const name of ['node1', 'node3']) await cluster.run(`kvorum up resume ${name}`);
+  await cluster.resume('node1', 'node3');
   await places.first().getByRole('button', { name: 'Revoke' }).waitFor();
   assert.deepEqual(errors, []);
   await close();
 });
 
-test('a lock is found among many leases', async () => {
+test('a lock is found among many leases', slow, async () => {
   const grant = (/** @type {number} */ ID) => cluster.post('/v3/lease/grant', { ID, TTL: 600 });
   // The list is sorted by ID and is truncated before the lock's lease.
   const many = Array.from({ length: 110 }, (_, i) => i + 1);
@@ -170,9 +188,7 @@ test('log entries, elections and load are updated live', async () => {
   page.on('request', (r) => void (r.url().endsWith('/v3/watch') && watches.push(r.url())));
   await page.getByRole('heading', { name: 'Live changes' }).waitFor();
   await page.locator('.track').first().waitFor();
-  // The changes are polled shortly after the page loads.
-  for (let i = 0; (await page.locator('.feed .name').count()) < 8; i++)
-    await cluster.put(`jobs/${i}`, 'x');
+  await writeUntilShown(page, 'jobs/', 8);
   await cluster.run('kvorum leader transfer --any');
   await page.locator('.feed li', { hasText: 'was elected in term' }).first().waitFor();
   await cluster.run(`kvorum raftadmin ${cluster.urls[0]} snapshot`);
@@ -215,11 +231,11 @@ test('log entries, elections and load are updated live', async () => {
     .waitFor();
   assert.deepEqual(watches, [], 'the page reads the values of all changes');
 
-  for (const name of ['node2', 'node3']) await cluster.run(`kvorum up pause ${name}`);
-  const slow = cluster.put('jobs/slow', 'x').catch(() => {}); // it may time out
+  await cluster.run('kvorum up pause node2 node3');
+  const blocked = cluster.put('jobs/slow', 'x').catch(() => {}); // it may time out
   await page.getByRole('status').filter({ hasText: 'No quorum' }).waitFor();
-  for (const name of ['node2', 'node3']) await cluster.run(`kvorum up resume ${name}`);
-  await slow;
+  await cluster.resume('node2', 'node3');
+  await blocked;
   await page.locator('.slow li', { hasText: /Put jobs\/slow.*waited for / }).waitFor();
   watch.abort();
   assert.deepEqual(errors, []);
@@ -229,14 +245,11 @@ test('log entries, elections and load are updated live', async () => {
 test('the live changes fail over when their member stalls', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'log');
   await page.locator('.via', { hasText: 'node1' }).waitFor();
-  const reported = page.locator('.feed .name', { hasText: 'still/' });
-  for (let i = 0; (await reported.count()) === 0; i++) await cluster.put(`still/${i}`, 'x');
+  await writeUntilShown(page, 'still/', 1);
   await cluster.run('kvorum up pause node1');
   await page.locator('.via', { hasText: /node[23]/ }).waitFor();
-  const after = page.locator('.feed .name', { hasText: 'after/' });
-  for (let i = 0; (await after.count()) === 0; i++)
-    await cluster.post('/v3/kv/put', { key: btoa(`after/${i}`) }, cluster.urls[1]);
-  await cluster.run('kvorum up resume node1');
+  await writeUntilShown(page, 'after/', 1, cluster.urls[1]);
+  await cluster.resume('node1');
   assert.deepEqual(errors, []);
   await close();
 });
@@ -307,7 +320,9 @@ test('with authentication enabled, each user sees what their roles allow', async
   await page.reload();
   await page.getByRole('button', { name: 'ann: sign out' }).waitFor();
   assert.match((await typed()) ?? '', /mine/);
+  const reloaded = page.waitForEvent('load');
   await page.getByRole('button', { name: 'ann: sign out' }).click();
+  await reloaded;
   await page.getByLabel('Password').waitFor();
   assert.equal(await typed(), null, 'the next user sees the draft of ann');
   assert.equal(await page.getByRole('treeitem').count(), 0, 'the next user sees the keys of ann');
@@ -321,7 +336,7 @@ test('with authentication enabled, each user sees what their roles allow', async
   await screenshot(page, 'users');
 
   // Both an existing session and a new sign-in work without a quorum.
-  for (const name of ['node2', 'node3']) await cluster.run(`kvorum up pause ${name}`);
+  await cluster.run('kvorum up pause node2 node3');
   const second = await viewer.open(cluster.urls[0], 'keys');
   await signIn(second.page, 'root', 'root-secret');
   for (const view of [page, second.page]) {
@@ -336,7 +351,7 @@ test('with authentication enabled, each user sees what their roles allow', async
     assert.deepEqual(errors, []);
     await close();
   }
-  for (const name of ['node2', 'node3']) await cluster.run(`kvorum up resume ${name}`);
+  await cluster.resume('node2', 'node3');
   assert.deepEqual(errors, []);
   await second.close();
   await close();

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { collectErrors, launch, serve } from '../browser.js';
+import { timeout } from '../wait.js';
 
 const folder = fileURLToPath(new URL('../../../internal/util/webui', import.meta.url));
 const blank = `<!doctype html><html lang="en"><title>Elements</title>
@@ -24,6 +25,7 @@ after(async () => {
 
 async function open() {
   const page = await browser.newPage({ viewport: { width: 760, height: 640 } });
+  page.setDefaultTimeout(timeout);
   const errors = collectErrors(page);
   await page.goto(pages.url);
   return { page, errors };
