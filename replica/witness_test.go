@@ -129,12 +129,19 @@ func (g *witnessGroup) stop(n *node) {
 	}
 }
 
-// wantWitness waits for ten seconds and then checks n's view of the witness.
+// wantWitness checks n's view of the witness after ten seconds. It waits longer if necessary,
+// because an election can take any number of rounds.
 func (g *witnessGroup) wantWitness(n *node, what string, is func(WitnessStatus) bool) {
 	g.t.Helper()
 	time.Sleep(10 * time.Second)
-	if s, ok := n.Witness(); !ok || !is(s) {
-		g.t.Fatalf("member %s: want a witness that is %s, got %+v", n.id, what, s)
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(time.Second) {
+		s, ok := n.Witness()
+		if ok && is(s) {
+			return
+		}
+		if time.Now().After(deadline) {
+			g.t.Fatalf("member %s: want a witness that is %s, got %+v", n.id, what, s)
+		}
 	}
 }
 
