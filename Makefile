@@ -18,7 +18,7 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/elector \
 	./internal/raft/leadertask
-LINT_MODULES = . interop bench bench/hashicorp kubernetes examples/sqlite
+LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
@@ -119,13 +119,16 @@ api: ## check that the Go API is compatible with every release
 ci: ## run everything that CI runs
 	.ci/run
 
+ci-full: ## run CI's suites for longer, and add the slowest ones
+	.ci/run --full
+
 ##@ Longer checks
 
-sim: ## run SEEDS (2000) seeds of the deterministic simulator
-	$(GO) run ./cmd/kvorum sim --seed 1 --count $(SEEDS)
+sim: ## run SEEDS (2000) seeds of the deterministic simulator, starting with SEED (1)
+	$(GO) run ./cmd/kvorum sim --seed $(or $(SEED),1) --count $(SEEDS)
 
 sim-mistakes: ## run SEEDS (2000) simulated sequences of operators' mistakes
-	$(GO) run ./cmd/kvorum sim --mistakes --seed 1 --count $(SEEDS)
+	$(GO) run ./cmd/kvorum sim --mistakes --seed $(or $(SEED),1) --count $(SEEDS)
 
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 	$(GO) test ./internal/storage/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
