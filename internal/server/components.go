@@ -31,7 +31,7 @@ func (s *Server) start() {
 // startOwnTasks starts the tasks that are not part of an optional feature.
 func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	tasks.Go(s.runPublish)
-	tasks.Go(s.runRates)
+	tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.store, &s.counts) })
 	tasks.Go(s.lessor.Run)
 	tasks.Go(s.runScheduler)
 	tasks.Go(s.runMemory)
@@ -55,8 +55,10 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
 	}
-	if s.cfg.Observer != nil {
-		tasks.GoEvery(pingInterval, s.pingPeers)
+	if observer := s.cfg.Observer; observer != nil {
+		tasks.GoEvery(pingInterval, func(ctx context.Context) {
+			s.roundTrips.measure(ctx, internals{s}, observer)
+		})
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -72,49 +72,22 @@ func (r *rates) now() RateView {
 	}
 }
 
-// runRates samples the counters once a second until ctx is done.
-func (s *Server) runRates(ctx context.Context) {
+// run samples the counters once a second until ctx is done.
+func (r *rates) run(ctx context.Context, state *store.Store, requests *requestCounts) {
 	tick := time.NewTicker(rateInterval)
 	defer tick.Stop()
 	for {
-		s.sampleRates()
+		n := state.Counts()
+		r.add(counters{
+			at: time.Now(), puts: n.Puts, deletes: n.Deletes, ranges: n.Ranges,
+			txns: requests.txns.Load(), bytes: n.PutBytes, applied: uint64(state.Position().Index),
+		})
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (s *Server) sampleRates() {
-	n := s.store.Counts()
-	s.rates.add(counters{
-		at: time.Now(), puts: n.Puts, deletes: n.Deletes, ranges: n.Ranges,
-		txns: s.counts.txns.Load(), bytes: n.PutBytes,
-		applied: uint64(s.store.Position().Index),
-	})
-}
-
-// roundTrips holds the latest ping time of each peer. It is safe for concurrent use.
-type roundTrips struct {
-	mu    sync.Mutex
-	times map[group.MemberID]time.Duration
-}
-
-func (r *roundTrips) set(id group.MemberID, took time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.times == nil {
-		r.times = make(map[group.MemberID]time.Duration)
-	}
-	r.times[id] = took
-}
-
-// last returns the latest round-trip time to a peer, or 0 if the peer has never responded.
-func (r *roundTrips) last(id group.MemberID) time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.times[id]
 }
 
 // Automatic bandwidth limits, in bytes per second, for snapshots sent to lagging members.

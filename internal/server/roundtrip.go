@@ -2,10 +2,13 @@ package server
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -29,13 +32,18 @@ func handlePing(
 	return req, decode(req)
 }
 
-// pingPeers measures the round-trip time to each peer in turn.
-func (s *Server) pingPeers(ctx context.Context) {
-	for _, m := range s.store.Members() {
-		if m.ID == s.id {
+// roundTrips holds the latest ping time of each peer. It is safe for concurrent use.
+type roundTrips struct {
+	times sync.Map // of time.Duration, by group.MemberID
+}
+
+// measure pings each peer in turn.
+func (r *roundTrips) measure(ctx context.Context, member internals, observer Observer) {
+	for _, m := range member.Members() {
+		if m.ID == member.ID() {
 			continue
 		}
-		conn, err := s.peers.Conn(m.ID)
+		conn, err := member.Conn(m.ID)
 		if err != nil {
 			continue
 		}
@@ -43,9 +51,16 @@ func (s *Server) pingPeers(ctx context.Context) {
 		call, cancel := context.WithTimeout(ctx, pingInterval)
 		if conn.Invoke(call, "/"+pingService+"/Ping", &emptypb.Empty{}, &emptypb.Empty{}) == nil {
 			took := time.Since(began)
-			s.cfg.Observer.RoundTrip(m.ID, took)
-			s.roundTrips.set(m.ID, took)
+			observer.RoundTrip(m.ID, took)
+			r.times.Store(m.ID, took)
 		}
 		cancel()
 	}
+}
+
+// last returns the latest round-trip time to a peer, or 0 if the peer has never responded.
+func (r *roundTrips) last(id group.MemberID) time.Duration {
+	stored, _ := r.times.Load(id)
+	took, _ := stored.(time.Duration)
+	return took
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -160,7 +161,7 @@ func TestRates(t *testing.T) {
 func TestRatesAreSampled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m := newTestServer(t)
-		s.tasks.Go(s.runRates)
+		s.tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.store, &s.counts) })
 		synctest.Wait()
 		for range 10 {
 			s.mustPut(t, "key", "value")

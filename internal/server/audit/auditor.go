@@ -249,8 +249,8 @@ func operationOf(req proto.Message) string {
 	return strings.TrimSuffix(name, "Request")
 }
 
-// AllowRead runs the permission check of a read that is not a Request, and records the read if
-// it is denied or its keys are audited.
+// AllowRead runs the permission check of a read that is not a Request, and records the read if it
+// is denied or its keys are audited.
 func (a *Auditor) AllowRead(
 	ctx context.Context, operation string, key, end []byte, check func() error,
 ) error {
