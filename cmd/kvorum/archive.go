@@ -24,7 +24,7 @@ import (
 )
 
 func newArchiveCommand() *cobra.Command {
-	return newParentCommand("archive", "Manage the continuous backup (archive) of a cluster",
+	return newParentCommand("archive", "Manage a continuous backup (archive), and restore from it",
 		`Manage an archive. An archive is a continuous backup: members that run with --archive record every
 change in it, and "kvorum restore" creates a new cluster from it (point-in-time recovery).
 

@@ -41,6 +41,12 @@ const cliIntro = `# Command-line reference
 This page is generated from the commands by "make docs". "kvorum COMMAND --help" prints the same
 text. For the flags of a member, see [Configuration](configuration.md).
 
+## Command groups
+
+"kvorum --help" lists the following commands under a group. The full name and the alias take the
+same flags and do the same. This page describes each command under its alias.
+
+GROUPS
 ## Shared flags
 
 These flags have the same meaning in every command that accepts them. Each command's section lists
@@ -57,15 +63,26 @@ func sharedFlags() *pflag.FlagSet {
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString(strings.ReplaceAll(cliIntro, `"`, "`"))
+	table := "| Full name | Alias |\n|---|---|\n"
+	fullNames := make(map[*cobra.Command]string) // by alias
+	eachGrouped(root, func(cmd, alias *cobra.Command) {
+		fullNames[alias] = cmd.CommandPath()
+		if alias.Hidden {
+			table += fmt.Sprintf("| `%s` | [`%s`](#%s) |\n", cmd.CommandPath(), alias.CommandPath(),
+				pageName(alias))
+		}
+	})
+	b.WriteString(strings.NewReplacer(`"`, "`", "GROUPS", table).Replace(cliIntro))
 	shared := sharedFlags()
 	b.WriteString(flagTableHeader)
 	shared.VisitAll(func(f *pflag.Flag) { b.WriteString(flagRow(f)) })
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
-		writeCommand(&b, cmd, shared)
+		writeCommand(&b, cmd, fullNames[cmd], shared)
 		for _, sub := range cmd.Commands() {
-			walk(sub)
+			if sub.Annotations[aliasAnnotation] == "" {
+				walk(sub)
+			}
 		}
 	}
 	walk(root)
@@ -74,8 +91,13 @@ func commandsPage(root *cobra.Command) string {
 
 // writeCommand writes the section of one command. A flag that is identical to one in shared is
 // only named. Tests in other packages look up a command's flags by name in its section.
-func writeCommand(b *strings.Builder, cmd *cobra.Command, shared *pflag.FlagSet) {
-	fmt.Fprintf(b, "\n## %s\n\n%s.\n\n```\n%s\n```\n", cmd.CommandPath(), cmd.Short, cmd.UseLine())
+// fullName is empty unless cmd is an alias.
+func writeCommand(b *strings.Builder, cmd *cobra.Command, fullName string, shared *pflag.FlagSet) {
+	fmt.Fprintf(b, "\n## %s\n\n%s.\n", cmd.CommandPath(), cmd.Short)
+	if fullName != "" {
+		fmt.Fprintf(b, "Full name: `%s`.\n", fullName)
+	}
+	fmt.Fprintf(b, "\n```\n%s\n```\n", cmd.UseLine())
 	fmt.Fprintf(b, "\n```text\n%s\n```\n\nExamples:\n\n```sh\n%s\n```\n",
 		strings.TrimSpace(cmd.Long), unindent(cmd.Example))
 	var rows, names []string

@@ -1,14 +1,7 @@
 // Command kvorum is the Kvorum server and command-line client in one binary.
 //
-// The commands fall into these groups:
-//
-//   - running members: serve, etcd, raftexample, and up for a local cluster;
-//   - keys and coordination: get, put, del, txn, watch, changes, lease, lock, elect and elector;
-//   - administration: status, member, leader, raftadmin, alarm, user, role, auth and the
-//     maintenance commands;
-//   - backup, restore and migration: snapshot, archive, restore, import, inspect, forget-etcd and
-//     rollback-to-etcd;
-//   - testing: check, hammer and sim.
+// The top level has the everyday commands and those that etcdctl has. The others are in groups,
+// such as keys, cluster and tools, and have hidden top-level aliases. help.go lists the top level.
 //
 // Each command has a constructor, newXCommand, usually in x.go, and root.go registers it. A command
 // parses its flags, calls a package below internal/ or client/, and prints the result. This package

@@ -51,8 +51,7 @@ The exit status is 2 for an unknown flag or an invalid flag value, and 1 for any
 			return runEtcd(cmd, args)
 		},
 	}
-	cmd.SetUsageTemplate("Usage:\n  {{.UseLine}}\n\nExamples:\n{{.Example}}\n" +
-		config.Help(false))
+	cmd.SetUsageFunc(memberUsage(false))
 	return cmd
 }
 

@@ -20,7 +20,7 @@ func main() {
 	if procgroup.RunHelper(os.Args) {
 		return
 	}
-	if args := commandLine(os.Args); len(args) > 0 && slices.Contains(memberCommands, args[0]) {
+	if runsMember(commandLine(os.Args)) {
 		daemon.RelaxTimers()
 		daemon.AbortOnPanic()
 	}
@@ -30,8 +30,13 @@ func main() {
 	os.Exit(run(ctx, args, os.Stdin, os.Stdout, os.Stderr))
 }
 
-// memberCommands are the commands that run a member in this process.
-var memberCommands = []string{"serve", etcdName, raftexampleName}
+// runsMember reports whether args name a command that runs a member in this process.
+func runsMember(args []string) bool {
+	if len(args) > 1 && args[0] == toolsName {
+		return args[1] == raftexampleName
+	}
+	return len(args) > 0 && slices.Contains([]string{"serve", etcdName, raftexampleName}, args[0])
+}
 
 // commandLine returns the arguments for the root command. If the binary is invoked as etcd or
 // raftexample, that name is prepended as the subcommand.

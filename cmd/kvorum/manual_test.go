@@ -49,7 +49,7 @@ func writeManual(t *testing.T, to string) {
 			t.Fatal(err)
 		}
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() {
+			if sub.IsAvailableCommand() || sub.Hidden { // an alias has a page too
 				write(sub)
 			}
 		}

@@ -21,10 +21,11 @@ const (
 )
 
 func newMigrateCommand() *cobra.Command {
-	return newParentCommand("migrate", "Check and monitor a rolling migration from etcd",
+	return newParentCommand("migrate", "Check, monitor, finish or roll back a migration from etcd",
 		`To migrate a running etcd cluster, replace etcd's binary or image with Kvorum's on one member
-at a time. These commands report what would block that migration, and how far it has progressed.
-They change nothing.`,
+at a time. "check" reports what would block that migration, and "status" how far it has progressed.
+Neither changes anything. The other commands work on data directories, and can also be run without
+"migrate".`,
 		`  kvorum migrate check
   kvorum migrate status`,
 		newMigrateCheckCommand(), newMigrateStatusCommand())

@@ -14,7 +14,7 @@ func init() {
 	if os.Getenv(beProgramEnv) == "" || slices.Contains(os.Args, "--stop-with-stdin") {
 		return
 	}
-	if args := commandLine(os.Args); len(args) > 0 && slices.Contains(memberCommands, args[0]) {
+	if runsMember(commandLine(os.Args)) {
 		_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0)
 	}
 }

@@ -1,141 +1,132 @@
 package main
 
 import (
-	"slices"
+	"fmt"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/daemon"
-	"github.com/spf13/cobra"
 )
 
-// newRootCommand builds the command tree.
+// newRootCommand builds the command tree. It does not use Cobra's templates, because they disable
+// the linker's removal of unused methods.
 func newRootCommand() *cobra.Command {
+	var version bool
 	root := &cobra.Command{
 		Use:   "kvorum",
 		Short: "A strongly consistent, distributed key-value store",
-		Long: `Kvorum is a strongly consistent key-value store, replicated with Raft. It serves the etcd v3 API and
-a REST API.
-
-Start a local three-member cluster with "kvorum up", or a single member with "kvorum serve".
-
+		Long: `Kvorum is a strongly consistent key-value store with the etcd v3 API and a REST API.
 Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		Example: `  kvorum up
   kvorum put greeting hello
   kvorum get greeting
   kvorum status`,
-		Version:       daemon.ReadBuild().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Args:          suggest.Commands,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args: func(cmd *cobra.Command, args []string) error {
+			if version {
+				return nil
+			}
+			return suggest.Commands(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !version {
+				return cmd.Help()
+			}
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), daemon.ReadBuild())
+			return err
+		},
 	}
-	root.SetVersionTemplate("{{.Version}}\n")
+	root.Flags().BoolVarP(&version, "version", "v", false, "version for kvorum")
 	root.SetFlagErrorFunc(suggest.Flag)
+	root.SetUsageFunc(usageOfRoot)
+	root.SetHelpCommand(newHelpCommand())
 	root.AddCommand(
+		newUpCommand(),
 		newServeCommand(),
 		newEtcdCommand(),
-		newRaftexampleCommand(),
-		newUpCommand(),
+		newStatusCommand(),
 		newGetCommand(),
-		newWatchCommand(),
-		newHistoryCommand(),
-		newChangesCommand(),
 		newPutCommand(),
 		newDelCommand(),
 		newTxnCommand(),
-		newSubtreeCommand(),
+		newWatchCommand(),
 		newLeaseCommand(),
 		newLockCommand(),
 		newElectCommand(),
-		newElectorCommand(),
-		newStatusCommand(),
-		newTopCommand(),
 		newMemberCommand(),
-		newWitnessCommand(),
-		newLeaderCommand(),
 		newMoveLeaderCommand(),
-		newRaftadminCommand(),
+		newAlarmCommand(),
 		newCompactCommand(),
 		newDefragCommand(),
-		newHashKVCommand(),
-		newAlarmCommand(),
-		newQuotaCommand(),
+		newSnapshotCommand(),
 		newUserCommand(),
 		newRoleCommand(),
 		newAuthCommand(),
-		newSnapshotCommand(),
-		newImportCommand(),
-		newArchiveCommand(),
-		newRestoreCommand(),
-		newRecoverCommand(),
-		newConflictCommand(),
-		newInspectCommand(),
-		newMigrateCommand(),
-		newForgetEtcdCommand(),
-		newRollbackToEtcdCommand(),
 		newCheckCommand(),
-		newHammerCommand(),
-		newSimCommand(),
 		newVersionCommand(),
 	)
-	addGroups(root)
-	root.SetHelpCommand(newHelpCommand())
+	addGroup(root, newKeysCommand(),
+		newHistoryCommand, newChangesCommand, newSubtreeCommand, newQuotaCommand)
+	addGroup(root, newClusterCommand(), newTopCommand, newLeaderCommand, newWitnessCommand,
+		newHashKVCommand, newRecoverCommand, newConflictCommand)
+	addGroup(root, newArchiveCommand(), newRestoreCommand)
+	addGroup(root, newMigrateCommand(),
+		newImportCommand, newForgetEtcdCommand, newRollbackToEtcdCommand)
+	addGroup(root, newToolsCommand(), newInspectCommand, newHammerCommand, newSimCommand,
+		newElectorCommand, newRaftadminCommand, newRaftexampleCommand)
 	return root
 }
 
-// groups assigns the commands to the headings of the help text.
-var groups = []struct{ title, commands string }{
-	{"Server Commands:", "up serve etcd raftexample"},
-	{"Key-Value and Coordination Commands:",
-		"get put del txn subtree watch history changes lease lock elect elector"},
-	{"Cluster Administration Commands:",
-		"status top member witness leader move-leader raftadmin alarm quota user role auth"},
-	{"Maintenance, Backup and Migration Commands:",
-		"compact defrag hashkv snapshot import archive restore recover conflict inspect " +
-			"forget-etcd rollback-to-etcd migrate"},
-	{"Testing Commands:", "check hammer sim"},
+func newKeysCommand() *cobra.Command {
+	return newParentCommand("keys", "Key history, change data capture, subtrees and quotas",
+		`Show the history of a key, stream changes, and move or limit the keys under a prefix. Each of these
+commands also works without "keys".`,
+		`  kvorum keys history greeting
+  kvorum keys quota list`)
 }
 
-func addGroups(root *cobra.Command) {
-	for _, g := range groups {
-		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
-		for _, cmd := range root.Commands() {
-			if slices.Contains(strings.Fields(g.commands), cmd.Name()) {
-				cmd.GroupID = g.title
-			}
-		}
+func newClusterCommand() *cobra.Command {
+	return newParentCommand("cluster", "Load, leader, witness, data hashes and disaster recovery",
+		`Examine and repair a cluster. Each of these commands also works without "cluster". See also
+"kvorum status" and "kvorum member".`,
+		`  kvorum cluster top
+  kvorum cluster leader`)
+}
+
+// toolsName is the name of the group that contains raftexample.
+const toolsName = "tools"
+
+func newToolsCommand() *cobra.Command {
+	return newParentCommand(toolsName, "Offline inspection, load tests, the elector and Raft tools",
+		`Inspect a data directory, test a cluster, or run a program that accompanies an application. Each of
+these commands also works without "tools".`,
+		`  kvorum tools inspect /var/lib/kvorum/data
+  kvorum tools hammer`)
+}
+
+// aliasAnnotation is set on a command that addGroup has also added at the top level.
+const aliasAnnotation = "top-level alias"
+
+// addGroup adds group to root, and commands to group. Each command also gets a hidden top-level
+// alias. Cobra's aliases cannot cross levels, so the alias is a second instance.
+func addGroup(root, group *cobra.Command, commands ...func() *cobra.Command) {
+	root.AddCommand(group)
+	for _, newCommand := range commands {
+		cmd, alias := newCommand(), newCommand()
+		cmd.Annotations, alias.Hidden = map[string]string{aliasAnnotation: alias.Name()}, true
+		group.AddCommand(cmd)
+		root.AddCommand(alias)
+		replaceInExamples(cmd, alias.CommandPath(), cmd.CommandPath())
 	}
 }
 
-// newHelpCommand returns kvorum help. Unlike Cobra's default help command, it fails for an unknown
-// command instead of printing unrelated help.
-func newHelpCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "help [COMMAND]",
-		Short: "Help about any command",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			about, rest, err := cmd.Root().Find(args)
-			if err == nil && about.HasSubCommands() && len(rest) > 0 {
-				err = about.ValidateArgs(rest)
-			}
-			if err != nil {
-				return err
-			}
-			about.InitDefaultHelpFlag()
-			return about.Help()
-		},
-		ValidArgsFunction: func(
-			cmd *cobra.Command, args []string, _ string,
-		) (names []string, _ cobra.ShellCompDirective) {
-			if about, _, err := cmd.Root().Find(args); err == nil {
-				for _, sub := range about.Commands() {
-					if sub.IsAvailableCommand() {
-						names = append(names, sub.Name()+"\t"+sub.Short)
-					}
-				}
-			}
-			return names, cobra.ShellCompDirectiveNoFileComp
-		},
+// replaceInExamples replaces a text in the examples of cmd and of all commands below it.
+func replaceInExamples(cmd *cobra.Command, from, to string) {
+	cmd.Example = strings.ReplaceAll(cmd.Example, from, to)
+	for _, sub := range cmd.Commands() {
+		replaceInExamples(sub, from, to)
 	}
 }

@@ -79,8 +79,17 @@ func addHelpFlags(cmd *cobra.Command) {
 			cmd.Flags().String(f.Name, f.Default, f.Help)
 		}
 	}
-	cmd.SetUsageTemplate("Usage:\n  {{.UseLine}}\n\nExamples:\n{{.Example}}\n" +
-		config.Help(true))
+	cmd.SetUsageFunc(memberUsage(true))
+}
+
+// memberUsage returns the usage function of a command that takes a member's flags. It lists only
+// the common flags if common is set.
+func memberUsage(common bool) func(*cobra.Command) error {
+	return func(cmd *cobra.Command) error {
+		cmd.Printf("Usage:\n  %s\n\nExamples:\n%s\n%s", cmd.UseLine(), cmd.Example,
+			config.Help(common))
+		return nil
+	}
 }
 
 // runMember runs a member in this process until the command's context is canceled or the member

@@ -67,6 +67,11 @@ func surfaceOf(t *testing.T, help func(command ...string) string, client, peer s
 	t.Helper()
 	s := make(surface)
 	s.commands(help, nil)
+	for _, cmd := range newRootCommand().Commands() {
+		if cmd.Hidden {
+			s.commands(help, []string{cmd.Name()})
+		}
+	}
 	for _, f := range describe(t, client) {
 		s.file(f)
 	}
@@ -87,18 +92,13 @@ func (s surface) String() string {
 }
 
 var (
-	helpCommand = regexp.MustCompile(`^  ([a-z][a-z0-9-]*) {2,}\S`)
+	helpCommand = regexp.MustCompile(`^  ([a-z][a-z0-9-]*) +\S`)
 	// helpFlag matches a flag with its value type or, for a member flag, its default.
 	helpFlag = regexp.MustCompile(`^ +(-\w, )?(--[a-z0-9-]+)( \S+)?(?: {3}.*)?$`)
 )
 
 // listsCommands reports whether a help heading introduces a list of commands.
-func listsCommands(heading string) bool {
-	return strings.HasSuffix(heading, " Commands:") ||
-		slices.ContainsFunc(groups, func(g struct{ title, commands string }) bool {
-			return g.title == heading
-		})
-}
+func listsCommands(heading string) bool { return strings.HasSuffix(heading, " Commands:") }
 
 // commands adds a command, its flags and its subcommands.
 func (s surface) commands(help func(command ...string) string, command []string) {

@@ -16,9 +16,7 @@ func Commands(cmd *cobra.Command, args []string) error {
 	}
 	var names []string
 	for _, sub := range cmd.Commands() {
-		if !sub.Hidden {
-			names = append(names, sub.Name())
-		}
+		names = append(names, sub.Name()) // a hidden command is an alias, which users also type
 	}
 	hint := commandHint(cmd, strings.ToLower(args[0]), names)
 	return usage.Errorf("unknown command %q%s (see %s --help)", args[0], hint,

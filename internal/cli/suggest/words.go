@@ -71,8 +71,8 @@ func commandHint(cmd *cobra.Command, word string, names []string) string {
 var etcdctlEquivalents = map[string]string{"snapshot restore": "import etcd-snapshot"}
 
 // findElsewhere returns the commands with the given name at another level of the tree, or "". For
-// example, it finds kvorum up stop for "kvorum stop", and kvorum restore for "kvorum archive
-// restore".
+// example, it finds kvorum up stop for "kvorum stop", and kvorum inspect for "kvorum snapshot
+// inspect".
 func findElsewhere(cmd *cobra.Command, name string) string {
 	if place := etcdctlEquivalents[cmd.Name()+" "+name]; place != "" {
 		return cmd.Root().Name() + " " + place
@@ -86,7 +86,7 @@ func findElsewhere(cmd *cobra.Command, name string) string {
 	}
 	var found []string
 	for _, other := range others {
-		if !other.Hidden && (other.Name() == name || other.Name() == synonyms[name]) {
+		if other.Name() == name || other.Name() == synonyms[name] {
 			found = append(found, synopsis(other))
 		}
 	}

@@ -1,6 +1,7 @@
 package repolint
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -150,6 +151,21 @@ func TestExamplesStandAlone(t *testing.T) {
 				t.Errorf("%s imports %s: an example may import only public packages and its own",
 					dir, target)
 			}
+		}
+	}
+}
+
+// TestExecutableUsesNoTemplates keeps templates out of kvorum. They call methods by name, so the
+// linker would have to keep every exported method, such as all operations of the S3 client.
+func TestExecutableUsesNoTemplates(t *testing.T) {
+	templates := regexp.MustCompile(`"(text|html)/template"|\.Set(Usage|Help|Version)Template\(`)
+	for _, file := range files(t, ".go") {
+		if strings.HasSuffix(file, "_test.go") || within(file, "examples") ||
+			within(file, otherModules...) {
+			continue
+		}
+		if use := templates.FindString(readFile(t, file)); use != "" {
+			t.Errorf("%s uses %s, which makes the executable much larger: use package fmt", file, use)
 		}
 	}
 }
