@@ -2,6 +2,8 @@
 #   make sim SEEDS=100
 
 GO ?= go
+# gRPC's debug pages, which Kvorum does not serve, keep the linker from removing unused methods.
+TAGS ?= grpcnotrace
 MKDOCS ?= mkdocs
 SEEDS ?= 2000
 CYCLES ?= 200
@@ -18,7 +20,8 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/elector \
 	./internal/raft/leadertask
-LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
+LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite \
+	examples/raftdemo
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
@@ -36,7 +39,7 @@ help: ## list the targets
 	  /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build bin/kvorum
-	CGO_ENABLED=0 $(GO) build -o bin/kvorum ./cmd/kvorum
+	CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -o bin/kvorum ./cmd/kvorum
 
 build-elector: ## build bin/kvorum-elector, the leader elector for Kubernetes
 	cd kubernetes && CGO_ENABLED=0 $(GO) build -trimpath -o ../bin/kvorum-elector ./kvorum-elector
@@ -44,7 +47,7 @@ build-elector: ## build bin/kvorum-elector, the leader elector for Kubernetes
 build-all: ## cross-compile both programs into dist/
 	@for p in $(PLATFORMS); do export CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/}; name=$$GOOS-$$GOARCH; \
 	  [ $$GOOS = windows ] && name=$$name.exe; echo "dist/kvorum-$$name dist/kvorum-elector-$$name"; \
-	  $(GO) build -trimpath -buildvcs=auto -o dist/kvorum-$$name ./cmd/kvorum && \
+	  $(GO) build -tags "$(TAGS)" -trimpath -buildvcs=auto -o dist/kvorum-$$name ./cmd/kvorum && \
 	  $(GO) build -C kubernetes -trimpath -buildvcs=auto -o ../dist/kvorum-elector-$$name ./kvorum-elector || exit 1; done
 
 up: ## start a local three-member cluster
@@ -99,6 +102,9 @@ test-quick: ## run the fast unit tests (under a minute with warm caches)
 test: ## run all tests of the main module
 	$(GO) test ./...
 
+test-raftdemo: ## run the tests of the raftdemo module
+	cd examples/raftdemo && $(GO) test -count=1 ./...
+
 lint: ## run gofmt, go vet and staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "run gofmt -w" $$out; exit 1; }
 	cd tools && $(GO) build -o ../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
@@ -145,7 +151,7 @@ race-all: ## run all tests under the race detector
 fuzz: ## run every fuzz target for FUZZTIME (20s)
 	@grep -rl --include='*_test.go' '^func Fuzz' client cmd examples host internal replica | while read file; do \
 	  sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' $$file | while read name; do \
-	    echo "$$file $$name"; $(GO) test ./$$(dirname $$file) -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) || exit 1; done || exit 1; done
+	    echo "$$file $$name"; $(GO) test -C $$(dirname $$file) . -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) || exit 1; done || exit 1; done
 
 mutants: ## inject bugs into the source and check that tests catch them
 	cd tools && $(GO) run ./mutants -C ..

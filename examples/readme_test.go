@@ -77,9 +77,13 @@ func TestREADMEs(t *testing.T) {
 		t.Skip("SKIPPED: curl is not installed")
 	}
 	bin := t.TempDir()
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", bin, "../cmd/kvorum",
-		"./raftdemo/kvstore", "./raftdemo/client").CombinedOutput(); err != nil {
-		t.Fatalf("build kvorum: %v\n%s", err, out)
+	for module, programs := range map[string][]string{
+		"..": {"./cmd/kvorum"}, "raftdemo": {"./kvstore", "./client"},
+	} {
+		args := append([]string{"build", "-C", module, "-ldflags=-w", "-o", bin}, programs...)
+		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
+			t.Fatalf("build %s: %v\n%s", programs, err, out)
+		}
 	}
 	self, err := os.Executable()
 	if err != nil {
