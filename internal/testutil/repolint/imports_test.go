@@ -165,7 +165,7 @@ func TestExecutableUsesNoTemplates(t *testing.T) {
 			continue
 		}
 		if use := templates.FindString(readFile(t, file)); use != "" {
-			t.Errorf("%s uses %s, which makes the executable much larger: use package fmt", file, use)
+			t.Errorf("%s uses %s, which enlarges the executable: use package fmt", file, use)
 		}
 	}
 }
