@@ -51,6 +51,8 @@ type renewer struct {
 	deadline time.Time
 	// roundTrip is the duration of the last request that succeeded.
 	roundTrip time.Duration
+	// failed, if not nil, is called after each failed request that will be retried.
+	failed func()
 }
 
 // renew sends one keep-alive request. If the deadline is known, it waits for only about half of the
@@ -107,7 +109,9 @@ func (k renewer) run(
 			}
 			return err
 		default:
-			lastErr = err
+			if lastErr = err; k.failed != nil {
+				k.failed()
+			}
 			pause = min(time.Until(sentAt.Add(retryDelay)), time.Until(k.deadline))
 		}
 		if !retry.For(ctx, pause) {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,6 +89,8 @@ type Session struct {
 	until atomic.Pointer[time.Time]
 	// queued maps the key of each Turn that has not left its queue to the Turn's token.
 	queued sync.Map
+	// responsive is canceled, and replaced, when a keep-alive fails.
+	responsive atomic.Pointer[context.Context]
 }
 
 // Open grants a lease and starts keeping it alive. Keep-alives continue until Close even if ctx is
@@ -126,8 +129,36 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	k.deadline = until.Add(-cfg.Notice)
 	s.until.Store(&until)
 	s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	cancelResponsive := s.resetResponsive()
+	k.failed = func() {
+		defer cancelResponsive()
+		cancelResponsive = s.resetResponsive()
+	}
 	go s.runKeepAlive(k)
 	return s, nil
+}
+
+func (s *Session) resetResponsive() context.CancelFunc {
+	ctx, cancel := context.WithCancel(s.ctx)
+	s.responsive.Store(&ctx)
+	return cancel
+}
+
+// waitForDeletion blocks until key is deleted after revision, or until the caller must read the
+// key again.
+//
+// It also returns when a keep-alive fails. The client then sends its requests to another member,
+// but a watch would stay on a frozen member until a ping times out. The lease would stay alive
+// meanwhile, so a waiter could block its queue for longer than the TTL.
+func (s *Session) waitForDeletion(ctx context.Context, key []byte, revision int64) error {
+	watch, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(*s.responsive.Load(), cancel)()
+	err := s.waitForChange(watch, deletionOf(key, revision))
+	if err != nil && watch.Err() != nil {
+		return cmp.Or(context.Cause(ctx), s.Err())
+	}
+	return err
 }
 
 // runKeepAlive renews the lease until Close is called or the lease may have expired.

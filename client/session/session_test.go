@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -427,6 +428,53 @@ func TestSessionSurvivesASlowLink(t *testing.T) {
 		defer s.Close()
 		if time.Sleep(time.Minute); s.Err() != nil {
 			t.Error(s.Err())
+		}
+	})
+}
+
+// freezingStore is a cluster whose first member is frozen for watches and keep-alives. The client
+// fails over after one keep-alive has timed out.
+type freezingStore struct {
+	*store
+	failedOver atomic.Bool
+}
+
+func (s *freezingStore) LeaseKeepAlive(
+	ctx context.Context, id int64,
+) (*pb.LeaseKeepAliveResponse, error) {
+	if s.failedOver.Load() {
+		return s.store.LeaseKeepAlive(ctx, id)
+	}
+	<-ctx.Done()
+	s.failedOver.Store(true)
+	return nil, errSilent
+}
+
+func (s *freezingStore) Watch(ctx context.Context, w client.Watch) error {
+	if s.failedOver.Load() {
+		return s.store.Watch(ctx, w)
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestWaiterLeavesAFrozenMemberWithinItsTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newStore()
+		holder := opened(t, cluster, Config{})
+		if _, err := holder.Lock(t.Context(), "q"); err != nil {
+			t.Fatal(err)
+		}
+		waiter, err := open(t.Context(), &freezingStore{store: cluster}, Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer waiter.Close()
+		time.AfterFunc(time.Second, func() { _ = holder.Close() })
+		ctx, cancel := context.WithTimeout(t.Context(), DefaultTTL)
+		defer cancel()
+		if _, err := waiter.Lock(ctx, "q"); err != nil {
+			t.Error(err)
 		}
 	})
 }

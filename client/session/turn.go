@@ -140,7 +140,7 @@ func (t *Turn) Wait(ctx context.Context, tell func(before *mvccpb.KeyValue)) err
 		if tell != nil {
 			tell(before)
 		}
-		if err := t.session.waitForChange(ctx, deletionOf(before.Key, revision)); err != nil {
+		if err := t.session.waitForDeletion(ctx, before.Key, revision); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ func (t *Turn) Hold(ctx context.Context) error {
 	for {
 		_, revision, err := t.predecessor(ctx)
 		if err == nil {
-			err = t.session.waitForChange(ctx, deletionOf(t.Key, revision))
+			err = t.session.waitForDeletion(ctx, t.Key, revision)
 		}
 		if errors.Is(err, ErrDeleted) {
 			// If the key was deleted because the lease is gone, report the lost lease instead of
