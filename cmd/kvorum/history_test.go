@@ -43,6 +43,7 @@ func TestHistoryCommand(t *testing.T) {
 	expectOutput(t, s, "history a/2 --user=ada:pw", exitFailure, `no changes found`)
 	expectOutput(t, s, "history a/1 --user=ada:pw --before=2", exitFailure, `omit --before`)
 	mustRun(t, append(at, "--user=root:pw"), "compact 5")
+	expectOutput(t, s, "compact 5 --user=root:pw", exitFailure, `is already discarded\n$`)
 	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure,
 		`before revision 5 has been compacted`)
 }

@@ -215,6 +215,8 @@ func TestUsageErrorSuggestions(t *testing.T) {
 		"get a --command-timeout=5s": "did you mean --timeout?",
 		"watch a --from 7":           "use --rev N to start at revision N",
 		"get a --print-value-only":   "--print-value-only: omit it; a single value is",
+		"compact 6 --physical":       "omit it, and then run kvorum defrag",
+		"defrag --cluster":           "omit it; all members are defragmented",
 		"txn -i":                     "unknown flag -i: omit it; ",
 		"put a b --ttl 9":            "create a lease with kvorum lease grant, and pass its ID to",
 		"put greeting good morning":  "did you mean kvorum put greeting 'good morning'?",

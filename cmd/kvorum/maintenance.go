@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
@@ -88,7 +90,11 @@ func newCompactCommand() *cobra.Command {
 			}
 			resp, err := conn.Compact(ctx, revision)
 			if err != nil {
-				return nil, fmt.Errorf("compact %d: %w", revision, err)
+				failure := fmt.Errorf("compact %d: %w", revision, err)
+				if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
+					failure = hintedError{failure, ": the history before it is already discarded"}
+				}
+				return nil, failure
 			}
 			return &commandResult{
 				object: jsonCompact{Revision: resp.GetHeader().GetRevision(), Compacted: revision},

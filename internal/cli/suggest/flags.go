@@ -16,6 +16,9 @@ import (
 // flagAlternatives maps "command flag" to a hint, for flags that Kvorum lacks but that etcdctl has
 // or that users commonly try.
 var flagAlternatives = map[string]string{
+	"compact physical": "omit it, and then run kvorum defrag, which waits until the revisions " +
+		"are deleted",
+	"defrag cluster": "omit it; all members are defragmented",
 	"get print-value-only": "omit it; a single value is printed without its key (for the values " +
 		"of a range, use -o json)",
 	"put ttl": "create a lease with kvorum lease grant, and pass its ID to --lease",
