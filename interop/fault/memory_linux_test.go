@@ -12,6 +12,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 )
 
@@ -20,24 +21,27 @@ const budgetMiB = 128
 var budgetFlag = fmt.Sprintf("--memory-budget=%dMiB", budgetMiB)
 
 // memoryLoad sends up to count requests on as many workers. If it fills the member, it ends when a
-// write is rejected for lack of memory.
+// write is rejected for lack of memory. Otherwise every request must be served.
 type memoryLoad struct {
 	name           string
 	workers, count int
 	fills          bool
 	send           func(ctx context.Context, conn *grpc.ClientConn, i int) error
+	// disturb, if set, runs before each request, on the connections of another client. No request
+	// may be rejected because of it.
+	disturb func(ctx context.Context, conn *grpc.ClientConn) error
 }
 
 var (
-	manyKeys    = memoryLoad{"keys", 8, 20_000, true, putKeys(32, 1<<30)}
-	largeValues = memoryLoad{"1 MiB values", 64, 600, false, putLargeValue}
+	manyKeys    = memoryLoad{"keys", 8, 20_000, true, putKeys(32, 1<<30), nil}
+	largeValues = memoryLoad{"1 MiB values", 64, 300, false, putLargeValue, nil}
 	memoryLoads = []memoryLoad{
 		manyKeys,
-		{"history", 8, 20_000, true, putKeys(32, 1000)},
-		{"long keys", 8, 20_000, true, putKeys(4000, 1<<30)},
-		{"leases", 512, 2_000_000, true, grantLease},
+		{"history", 8, 20_000, true, putKeys(32, 1000), nil},
+		{"long keys", 8, 20_000, true, putKeys(4000, 1<<30), nil},
+		{"leases", 512, 2_000_000, true, grantLease, nil},
 		largeValues,
-		{"stalled watchers", 8, 400, false, stallWatcher},
+		{"stalled watchers", 8, 400, false, putLargeValue, stallWatcher},
 	}
 )
 
@@ -46,8 +50,8 @@ func grantLease(ctx context.Context, conn *grpc.ClientConn, _ int) error {
 	return err
 }
 
-// stallWatcher opens a watch that is never read, and puts a large value.
-func stallWatcher(ctx context.Context, conn *grpc.ClientConn, i int) error {
+// stallWatcher opens a watch that is never read.
+func stallWatcher(ctx context.Context, conn *grpc.ClientConn) error {
 	watch, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err != nil {
 		return err
@@ -56,7 +60,7 @@ func stallWatcher(ctx context.Context, conn *grpc.ClientConn, i int) error {
 	_ = watch.Send(&pb.WatchRequest{ // the member may have reset the stream
 		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create},
 	})
-	return putLargeValue(ctx, conn, i)
+	return nil
 }
 
 // putKeys returns a function that puts 100 of that many keys in one transaction.
@@ -81,39 +85,59 @@ func putLargeValue(ctx context.Context, conn *grpc.ClientConn, i int) error {
 	return err
 }
 
-// run spreads the load over several connections to each member.
-func (l memoryLoad) run(t *testing.T, b *harness) {
-	var conns []*grpc.ClientConn
+// dialAll opens several connections to each member.
+func dialAll(t *testing.T, b *harness) (conns []*grpc.ClientConn) {
 	for i := range 8 * b.size() {
 		conn, err := dial(b.cluster.Members[i%b.size()].Client, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close()
+		t.Cleanup(func() { _ = conn.Close() })
 		conns = append(conns, conn)
 	}
+	return conns
+}
+
+// run sends the load. It retries the requests that a member rejects because its memory is full or
+// too many requests are in flight. Any other error fails the test.
+func (l memoryLoad) run(t *testing.T, b *harness) {
+	conns, others := dialAll(t, b), dialAll(t, b)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
 	defer cancel()
 	errFull := errors.New("memory budget exceeded")
-	var served, rejected, failed atomic.Int64
+	var served, full, busy atomic.Int64
 	err := concurrently(l.workers, l.count, func(i int) error {
-		switch err := l.send(ctx, conns[i%len(conns)], i); {
-		case err == nil:
-			served.Add(1)
-			return nil
-		case !strings.Contains(err.Error(), errFull.Error()):
-			failed.Add(1)
-		case l.fills:
-			return errFull
-		default:
-			rejected.Add(1)
+		if l.disturb != nil {
+			if err := l.disturb(ctx, others[i%len(others)]); err != nil {
+				return err
+			}
 		}
-		return pause(ctx, 10*pollPause)
+		for delay := pollPause; ; delay = min(2*delay, time.Second) {
+			switch err := l.send(ctx, conns[i%len(conns)], i); {
+			case err == nil:
+				served.Add(1)
+				return nil
+			case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
+				busy.Add(1)
+			case !strings.Contains(err.Error(), errFull.Error()):
+				return err
+			case l.fills:
+				return errFull
+			default:
+				full.Add(1)
+			}
+			if err := pause(ctx, delay); err != nil {
+				return err
+			}
+		}
 	})
-	t.Logf("%d requests served, %d rejected for memory, %d failed otherwise", served.Load(),
-		rejected.Load(), failed.Load())
+	t.Logf("%d requests served; retries: %d rejected for memory, %d for too many requests",
+		served.Load(), full.Load(), busy.Load())
 	if served.Load() == 0 || l.fills && !errors.Is(err, errFull) || !l.fills && err != nil {
 		b.fail(t, fmt.Errorf("the load did not end as expected: %v", err))
+	}
+	if l.disturb != nil && full.Load()+busy.Load() > 0 {
+		t.Error("requests were rejected because of another client")
 	}
 }
 

@@ -21,6 +21,9 @@ const (
 	// blockedCopies estimates the memory of a handler that is blocked in SendMsg, as a multiple of
 	// the encoded message. The handler also holds the message and the data that it was built from.
 	blockedCopies = 3
+	// pressureShare is the fraction of the response budget that stalled streams may hold while the
+	// member is short of memory.
+	pressureShare = 4
 )
 
 // usage is a connection's share of the server's budgets. conn.mu guards it.
@@ -145,6 +148,7 @@ func (c *conn) resetStalled(spared *stream) {
 
 // reclaim frees the memory of stalled calls on all connections, in the background.
 func (s *Server) reclaim() {
+	s.evictSoon()
 	go func() { // the caller may hold a connection's lock
 		for _, c := range s.connections() {
 			c.mu.Lock()
@@ -163,19 +167,39 @@ func (c *conn) addHandler() bool { return c.s.cfg.Handlers.Acquire(c.client, c.s
 // held.
 func (c *conn) admitsBacklog(st *stream, n int) bool {
 	b := c.s.backlog
-	if b.Used() > b.Limit()/4*3 && c.s.evicting.CompareAndSwap(false, true) {
-		go c.s.evictStalled()
+	c.s.evictSoon()
+	if time.Since(st.resumedAt) < c.s.cfg.StallTimeout {
+		return b.Admits(int64(n)) || b.Used() <= b.Limit()/4*5
 	}
-	return b.Admits(int64(n)) ||
-		time.Since(st.resumedAt) < c.s.cfg.StallTimeout && b.Used() <= b.Limit()/4*5
+	return b.Admits(int64(n)) &&
+		(!st.isStreaming() || n <= budget.SmallBytes || b.Used()-int64(n) <= c.s.stalledLimit())
+}
+
+func (st *stream) isStreaming() bool { return st.method != nil && st.method.stream != nil }
+
+// stalledLimit returns the size of the unsent responses above which only streams that are being
+// read may add to them. It falls under memory pressure, because the writes of other clients would
+// otherwise be rejected for the sake of responses that nobody reads.
+func (s *Server) stalledLimit() int64 {
+	if s.cfg.Responses.UnderPressure() {
+		return s.backlog.Limit() / pressureShare
+	}
+	return s.backlog.Limit()
+}
+
+// evictSoon starts evictStalled if the unsent responses are close to their limit.
+func (s *Server) evictSoon() {
+	if s.backlog.Used() > s.stalledLimit()/4*3 && s.evicting.CompareAndSwap(false, true) {
+		go s.evictStalled()
+	}
 }
 
 // evictStalled resets streams whose clients have not read for a fifth of StallTimeout, until the
-// unsent responses fill at most half of their budget. Streams that have only just stalled get that
+// unsent responses fill at most half of stalledLimit. Streams that have only just stalled get that
 // time too, and are then reset without waiting for another client to need the memory.
 func (s *Server) evictStalled() {
 	defer s.evicting.Store(false)
-	if s.resetStalledStreams(); s.backlog.Used() <= s.backlog.Limit()/4*3 {
+	if s.resetStalledStreams(); s.backlog.Used() <= s.stalledLimit()/4*3 {
 		return
 	}
 	select {
@@ -189,9 +213,9 @@ func (s *Server) resetStalledStreams() {
 	for _, c := range s.connections() {
 		c.mu.Lock()
 		for _, st := range c.streams {
-			if st.method != nil && st.method.stream != nil && len(st.waiting) > 0 &&
+			if st.isStreaming() && len(st.waiting) > 0 &&
 				time.Since(st.progressAt) >= s.cfg.StallTimeout/5 &&
-				s.backlog.Used() > s.backlog.Limit()/2 {
+				s.backlog.Used() > s.stalledLimit()/2 {
 				c.reset(st.id, http2.ErrCodeInternal)
 				c.flushSoon()
 			}

@@ -110,6 +110,48 @@ func TestConnectionsShareTheRequestBudget(t *testing.T) {
 	})
 }
 
+func TestStalledStreamsYieldToMemoryPressure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		responses := budget.New(4 << 20)
+		l := serveInMemory(t, Config{Responses: responses})
+		stalled, allowed := dialInMemory(t, l), responses.Limit()/pressureShare
+		if openUnread(t, stalled, 16); responses.Used() < 3*allowed/2 {
+			t.Fatalf("the stalled streams hold only %d bytes", responses.Used())
+		}
+		responses.SetPressure(true)
+		<-time.After(DefaultStallTimeout / 4)
+		if used := responses.Used(); used > allowed/2 {
+			t.Errorf("streams that stalled before the pressure hold %d bytes", used)
+		}
+		if openUnread(t, stalled, 16); responses.Used() > allowed+allowed/4 {
+			t.Errorf("streams that stalled under pressure hold %d bytes", responses.Used())
+		}
+		if _, err := call(t.Context(), dialInMemory(t, l), strings.Repeat("x", 1<<20)); err != nil {
+			t.Errorf("another client: %v", err)
+		}
+	})
+}
+
+func TestAdmittedMessageIsNotRejectedHalfway(t *testing.T) {
+	requests := budget.New(1 << 20)
+	c := dialRaw(t, Config{Requests: requests})
+	m := message(t, strings.Repeat("x", 3*maxFrameBytes))
+	c.must(c.headers(1, "/test.Echo/Unary", false))
+	c.must(c.fr.WriteData(1, false, m[:maxFrameBytes]))
+	c.must(c.headers(3, "/test.Echo/Unary", false)) // its response shows that the data has arrived
+	c.must(c.fr.WriteData(3, true, message(t, "small")))
+	c.status(3)
+	requests.Add(requests.Limit())
+	for rest := m[maxFrameBytes:]; len(rest) > 0; {
+		n := min(len(rest), maxFrameBytes)
+		c.must(c.fr.WriteData(1, n == len(rest), rest[:n]))
+		rest = rest[n:]
+	}
+	if got := c.status(1); got != "0 " {
+		t.Errorf("got status %q", got)
+	}
+}
+
 func TestUnsentResponsesAreBounded(t *testing.T) {
 	c := dialRaw(t, Config{Responses: budget.New(1 << 20)})
 	c.must(c.headers(1, "/test.Echo/Unary", false))

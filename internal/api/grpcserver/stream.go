@@ -365,11 +365,11 @@ func (c *conn) assemble(st *stream, data []byte) error {
 	if c.hasTooMuchUnread(st) {
 		return c.rejectUnread(st)
 	}
-	if !c.admits(st) {
-		c.reject(st, c.s.cfg.ErrBusy)
-		return nil
-	}
-	if capacity > cap(st.part) {
+	if capacity > cap(st.part) { // a message that has its memory is never rejected halfway
+		if !c.admits(st) {
+			c.reject(st, c.s.cfg.ErrBusy)
+			return nil
+		}
 		st.part = append(make([]byte, 0, capacity), st.part...)
 	}
 	st.part = append(st.part, data...)

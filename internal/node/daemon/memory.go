@@ -92,6 +92,7 @@ func manageMemory(
 	}
 	if s.MemoryBudgetBytes != 0 {
 		avoidHugePages()
+		returnLargeBlocks()
 	}
 	releaseExecutable()
 	s.ProcessMemory = m.used.Load

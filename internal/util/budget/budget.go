@@ -36,6 +36,7 @@ type Budget struct {
 	// larger than the budget takes half of the budget, and the rest from spare.
 	spare     *Budget
 	shortages atomic.Uint64
+	pressed   atomic.Bool
 
 	mu        sync.Mutex
 	released  chan struct{} // closed when bytes are released; nil if nothing waits
@@ -74,6 +75,17 @@ func (b *Budget) OnShortage(reclaim func()) {
 	defer b.mu.Unlock()
 	b.reclaim = reclaim
 }
+
+// SetPressure records whether the member as a whole is short of memory. If so, it frees the memory
+// of stalled clients, although this budget may not be full.
+func (b *Budget) SetPressure(pressed bool) {
+	if b.pressed.Store(pressed); pressed && b.Used() > 0 {
+		b.startReclaim()
+	}
+}
+
+// UnderPressure returns the value of the last SetPressure.
+func (b *Budget) UnderPressure() bool { return b.pressed.Load() }
 
 // Add counts n bytes regardless of the limit, or releases them if n is negative.
 func (b *Budget) Add(n int64) {
@@ -158,6 +170,10 @@ func (b *Budget) nextRelease() <-chan struct{} {
 
 func (b *Budget) reportShortage() {
 	b.shortages.Add(1)
+	b.startReclaim()
+}
+
+func (b *Budget) startReclaim() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.reclaim != nil && time.Since(b.reclaimed) >= reclaimInterval {

@@ -27,7 +27,7 @@ type Pressure int32
 // The stages of memory pressure.
 const (
 	Normal     Pressure = iota
-	Shrinking           // caches shrink to their minimum
+	Shrinking           // caches shrink to their minimum, and stalled streams are reset
 	Throttling          // writes that add data are delayed
 	Rejecting           // writes that add data are rejected
 )
@@ -43,6 +43,9 @@ var thresholds = [...]int64{Shrinking: 62, Throttling: 74, Rejecting: 84}
 const (
 	// hysteresis is how many percentage points below its threshold a stage ends.
 	hysteresis = 4
+	// reclaimUpdates is how many calls of Update it may take to reset stalled streams, and for a
+	// garbage collection to measure the result. A member makes four calls per second.
+	reclaimUpdates = 12
 	// maxWriteDelay is the delay of a write at the end of the Throttling stage.
 	maxWriteDelay = 100 * time.Millisecond
 	// deleteBytes is the memory needed to delete a key: its tombstone, its record in the batch, and
@@ -61,6 +64,7 @@ type Governor struct {
 	// not limited.
 	Streams, Watchers *Pool
 
+	excessUpdates     int // consecutive calls of Update above the threshold of Rejecting
 	pressure          atomic.Int32
 	used, writeDelay  atomic.Int64
 	delayed, rejected atomic.Uint64
@@ -92,7 +96,11 @@ func (g *Governor) Update(usedBytes int64) Pressure {
 	if l.TotalBytes == 0 {
 		return Normal
 	}
-	if p < Rejecting && usedBytes >= l.Threshold(p+1) {
+	highest := Rejecting
+	if g.awaitsReclaim(usedBytes) {
+		highest = Throttling
+	}
+	if p < highest && usedBytes >= l.Threshold(p+1) {
 		p++
 	}
 	for p > Normal && usedBytes < l.Threshold(p)-l.UsableBytes/100*hysteresis {
@@ -108,7 +116,21 @@ func (g *Governor) Update(usedBytes int64) Pressure {
 	}
 	g.used.Store(usedBytes)
 	g.pressure.Store(int32(p))
+	g.Responses.SetPressure(p >= Shrinking)
 	return p
+}
+
+// awaitsReclaim reports whether it is too early to reject writes, because the excess is memory of
+// requests and responses. That memory is freed when they end or their stalled streams are reset.
+func (g *Governor) awaitsReclaim(usedBytes int64) bool {
+	excess := usedBytes - g.Limits.Threshold(Rejecting)
+	if excess < 0 {
+		g.excessUpdates = 0
+		return false
+	}
+	g.excessUpdates++
+	return g.excessUpdates <= reclaimUpdates && usedBytes < g.Limits.UsableBytes &&
+		excess < g.Requests.Used()+g.Bodies.Used()+g.Responses.Used()
 }
 
 // AdmitWrite applies the current stage to a write that adds data. It returns nil, possibly after a

@@ -64,3 +64,25 @@ func TestDeletesShareTheFreeMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledResponsesAreReclaimedBeforeWritesAreRejected(t *testing.T) {
+	l := LimitsFor(128<<20, 1<<20)
+	for _, c := range []struct {
+		used, responses int64
+		updates         int // until writes are rejected
+	}{
+		{l.Threshold(Rejecting) + 1<<20, 2 << 20, reclaimUpdates + 1},
+		{l.Threshold(Rejecting) + 4<<20, 2 << 20, int(Rejecting)},
+		{l.UsableBytes, l.ResponseBytes, int(Rejecting)},
+	} {
+		g, updates := NewGovernor(l), 0
+		g.Responses.Add(c.responses)
+		for ; g.Pressure() != Rejecting && updates < 100; updates++ {
+			g.Update(c.used)
+		}
+		if updates != c.updates || !g.Responses.UnderPressure() {
+			t.Errorf("%+v: rejecting after %d updates; responses under pressure: %t", c, updates,
+				g.Responses.UnderPressure())
+		}
+	}
+}
