@@ -123,7 +123,15 @@ func TestStalledStreamsYieldToMemoryPressure(t *testing.T) {
 		if used := responses.Used(); used > allowed/2 {
 			t.Errorf("streams that stalled before the pressure hold %d bytes", used)
 		}
-		if openUnread(t, stalled, 16); responses.Used() > allowed+allowed/4 {
+		for range 16 {
+			st, err := stalled.NewStream(t.Context(), &echoDesc.Streams[0], "/test.Echo/Stream")
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = st.SendMsg(wrapperspb.Bytes(make([]byte, allowed/4))) // the stream may be reset
+			synctest.Wait()
+		}
+		if responses.Used() > allowed+allowed/4 {
 			t.Errorf("streams that stalled under pressure hold %d bytes", responses.Used())
 		}
 		if _, err := call(t.Context(), dialInMemory(t, l), strings.Repeat("x", 1<<20)); err != nil {
@@ -137,16 +145,15 @@ func TestAdmittedMessageIsNotRejectedHalfway(t *testing.T) {
 	c := dialRaw(t, Config{Requests: requests})
 	m := message(t, strings.Repeat("x", 3*maxFrameBytes))
 	c.must(c.headers(1, "/test.Echo/Unary", false))
-	c.must(c.fr.WriteData(1, false, m[:maxFrameBytes]))
-	c.must(c.headers(3, "/test.Echo/Unary", false)) // its response shows that the data has arrived
-	c.must(c.fr.WriteData(3, true, message(t, "small")))
-	c.status(3)
-	requests.Add(requests.Limit())
-	for rest := m[maxFrameBytes:]; len(rest) > 0; {
-		n := min(len(rest), maxFrameBytes)
-		c.must(c.fr.WriteData(1, n == len(rest), rest[:n]))
-		rest = rest[n:]
+	for i, others := range []int64{requests.Limit(), 0, -requests.Limit()} {
+		c.must(c.fr.WriteData(1, false, m[i*maxFrameBytes:][:maxFrameBytes]))
+		small := uint32(3 + 2*i) // its response shows that the frame has been handled
+		c.must(c.headers(small, "/test.Echo/Unary", false))
+		c.must(c.fr.WriteData(small, true, message(t, "small")))
+		c.status(small)
+		requests.Add(others)
 	}
+	c.must(c.fr.WriteData(1, true, m[3*maxFrameBytes:]))
 	if got := c.status(1); got != "0 " {
 		t.Errorf("got status %q", got)
 	}
