@@ -19,8 +19,8 @@ const maxHistoryChanges = 1000
 // appendSource appends the attribution of the write to b. It appends nothing if the write cannot
 // change keys, or if the feature level does not allow attribution yet.
 func (w *pendingWrite) appendSource(b []byte, by *pb.RequestHeader) []byte {
-	cause, changesKeys := command.CauseOf(w.req)
-	if !changesKeys || w.server.store.FeatureLevel() < 1 {
+	cause, changesKeys := command.OperationOf(w.req).Cause()
+	if !changesKeys || w.server.store.FeatureLevel() < command.AttributionLevel {
 		return b
 	}
 	source := attribution.Source{Time: time.Now(), Cause: cause}

@@ -47,9 +47,6 @@ func changeQuota[R proto.Message](
 	if err := c.Check(); err != nil {
 		return none, err
 	}
-	if err := s.requireFeatureLevel(ctx, 1); err != nil {
-		return none, err
-	}
 	req := new(pb.InternalRaftRequest)
 	command.SetExtension(req, command.Extension{Quota: &c})
 	return write[R](ctx, s, req)

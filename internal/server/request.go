@@ -112,6 +112,9 @@ func responseAs[R proto.Message](response proto.Message, err error) (R, error) {
 func (s *Server) command(
 	ctx context.Context, req *pb.InternalRaftRequest,
 ) (_ proto.Message, err error) {
+	if err := s.requireFeatureLevel(ctx, command.OperationOf(req).Level()); err != nil {
+		return nil, err
+	}
 	end, err := s.audit.BeginCommand(ctx, req)
 	if err != nil {
 		return nil, err

@@ -126,7 +126,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "allowed-by-default", rule: "R27", mistake: "a request without an authorization rule is allowed",
-		file: "internal/kv/auth/authorize.go", from: "	if !known {", to: "	if false {",
+		file: "internal/kv/command/operation.go", from: "return auth.ErrPermissionDenied", to: "return nil",
 		pkg: "internal/kv/auth", tests: "TestR27.*",
 	},
 	{

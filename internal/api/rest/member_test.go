@@ -73,7 +73,7 @@ func (m *fakeMember) propose(
 	if m.err != nil {
 		return nil, m.err
 	}
-	if err := command.Validate(req); err != nil {
+	if err := command.Check(req); err != nil {
 		return nil, err
 	}
 	data, err := command.Encode(req)

@@ -17,172 +17,16 @@ type Leases interface {
 	AttachedKeys(lease int64) []string
 }
 
-// request is the context of one authorization check.
-type request struct {
-	*State
+// Checker authorizes the requests of one caller. Each method checks every part of its request. The
+// table in package command assigns a method to each operation.
+type Checker struct {
+	state    *State
 	identity Identity
 	leases   Leases
 }
 
-// rules has one entry for each kind of request, named after its field in InternalRaftRequest. Each
-// rule reports whether its field is set and, if so, checks the request. A request that matches no
-// rule is denied.
-var rules = []struct {
-	field string
-	rule  func(*request, *pb.InternalRaftRequest) (set bool, err error)
-}{
-	{"range", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.Range != nil, onlyIf(m.Range, r.rangeKeys)
-	}},
-	{"put", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.Put != nil, onlyIf(m.Put, r.put)
-	}},
-	{"delete_range", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.DeleteRange != nil, onlyIf(m.DeleteRange, r.deleteRange)
-	}},
-	{"txn", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.Txn != nil, onlyIf(m.Txn, r.txn)
-	}},
-	{"lease_grant", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.LeaseGrant != nil, onlyIf(m.LeaseGrant, func(*pb.LeaseGrantRequest) error {
-			return r.RequireUser(r.identity)
-		})
-	}},
-	{"lease_revoke", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.LeaseRevoke != nil, onlyIf(m.LeaseRevoke, r.leaseRevoke)
-	}},
-	{"alarm", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.Alarm != nil, onlyIf(m.Alarm, r.alarm)
-	}},
-	// The server proposes this request itself, after it has verified the password.
-	{
-		"authenticate",
-		func(_ *request, m *pb.InternalRaftRequest) (bool, error) {
-			return m.Authenticate != nil, nil
-		},
-	},
-	// Clients cannot send this request. A member uses it to publish its own attributes, and a
-	// member that has just joined does not know yet that authentication is enabled.
-	{
-		"cluster_member_attr_set",
-		func(_ *request, m *pb.InternalRaftRequest) (bool, error) {
-			return m.ClusterMemberAttrSet != nil, nil
-		},
-	},
-	// Any caller may check whether authentication is enabled.
-	{
-		"auth_status",
-		func(_ *request, m *pb.InternalRaftRequest) (bool, error) {
-			return m.AuthStatus != nil, nil
-		},
-	},
-	{"auth_user_get", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.AuthUserGet != nil, onlyIf(m.AuthUserGet, func(g *pb.AuthUserGetRequest) error {
-			return r.ReadUser(r.identity, g.Name)
-		})
-	}},
-	{"auth_role_get", func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		return m.AuthRoleGet != nil, onlyIf(m.AuthRoleGet, func(g *pb.AuthRoleGetRequest) error {
-			return r.ReadRole(r.identity, g.Role)
-		})
-	}},
-	// The remaining requests require the root role. The server sends its own requests as root.
-	{"compaction", admin(func(m *pb.InternalRaftRequest) bool { return m.Compaction != nil })},
-	{
-		"lease_checkpoint",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.LeaseCheckpoint != nil }),
-	},
-	{"auth_enable", admin(func(m *pb.InternalRaftRequest) bool { return m.AuthEnable != nil })},
-	{"auth_disable", admin(func(m *pb.InternalRaftRequest) bool { return m.AuthDisable != nil })},
-	{"auth_user_add", admin(func(m *pb.InternalRaftRequest) bool { return m.AuthUserAdd != nil })},
-	{
-		"auth_user_delete",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthUserDelete != nil }),
-	},
-	{
-		"auth_user_change_password",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthUserChangePassword != nil }),
-	},
-	{
-		"auth_user_grant_role",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthUserGrantRole != nil }),
-	},
-	{
-		"auth_user_revoke_role",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthUserRevokeRole != nil }),
-	},
-	{"auth_user_list", admin(func(m *pb.InternalRaftRequest) bool {
-		return m.AuthUserList != nil
-	})},
-	{"auth_role_list", admin(func(m *pb.InternalRaftRequest) bool {
-		return m.AuthRoleList != nil
-	})},
-	{"auth_role_add", admin(func(m *pb.InternalRaftRequest) bool { return m.AuthRoleAdd != nil })},
-	{
-		"auth_role_delete",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthRoleDelete != nil }),
-	},
-	{
-		"auth_role_grant_permission",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthRoleGrantPermission != nil }),
-	},
-	{
-		"auth_role_revoke_permission",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.AuthRoleRevokePermission != nil }),
-	},
-	{
-		"cluster_version_set",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.ClusterVersionSet != nil }),
-	},
-	{
-		"downgrade_info_set",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.DowngradeInfoSet != nil }),
-	},
-	{
-		"downgrade_version_test",
-		admin(func(m *pb.InternalRaftRequest) bool { return m.DowngradeVersionTest != nil }),
-	},
-}
-
-func onlyIf[M any](m *M, check func(*M) error) error {
-	if m == nil {
-		return nil
-	}
-	return check(m)
-}
-
-func admin(set func(*pb.InternalRaftRequest) bool) func(
-	*request, *pb.InternalRaftRequest,
-) (bool, error) {
-	return func(r *request, m *pb.InternalRaftRequest) (bool, error) {
-		if !set(m) {
-			return false, nil
-		}
-		return true, r.RequireAdmin(r.identity)
-	}
-}
-
-// Authorize returns an error unless the caller may execute the request. It checks every part of the
-// request, and denies a request that has no rule. leases may be nil if there are no leases. If
-// authentication is disabled, every request is allowed.
-func (s *State) Authorize(id Identity, req *pb.InternalRaftRequest, leases Leases) error {
-	if !s.enabled {
-		return nil
-	}
-	r := &request{State: s, identity: id, leases: leases}
-	known := false
-	for _, line := range rules {
-		set, err := line.rule(r, req)
-		if err != nil {
-			return err
-		}
-		known = known || set
-	}
-	if !known {
-		return ErrPermissionDenied
-	}
-	return nil
-}
+// Checker returns the Checker for a caller. leases may be nil if there are no leases.
+func (s *State) Checker(id Identity, leases Leases) Checker { return Checker{s, id, leases} }
 
 // RequireUser returns an error unless the caller is an existing user.
 func (s *State) RequireUser(id Identity) error {
@@ -305,55 +149,58 @@ func (s *State) keys(id Identity, kind func(*permissions) ranges, key, end []byt
 	return ErrPermissionDenied
 }
 
-func (r *request) read(key, end []byte) error { return r.ReadKeys(r.identity, key, end) }
+func (c Checker) read(key, end []byte) error { return c.state.ReadKeys(c.identity, key, end) }
 
-func (r *request) write(key, end []byte) error { return r.writeKeys(r.identity, key, end) }
+func (c Checker) write(key, end []byte) error { return c.state.writeKeys(c.identity, key, end) }
 
-func (r *request) rangeKeys(m *pb.RangeRequest) error { return r.read(m.Key, m.RangeEnd) }
+// Range requires read permission for the range.
+func (c Checker) Range(m *pb.RangeRequest) error { return c.read(m.Key, m.RangeEnd) }
 
-func (r *request) put(m *pb.PutRequest) error {
-	if err := r.write(m.Key, nil); err != nil {
+// Put requires write permission for the key, and read permission for its previous value.
+func (c Checker) Put(m *pb.PutRequest) error {
+	if err := c.write(m.Key, nil); err != nil {
 		return err
 	}
 	if m.Lease != 0 {
 		// Require permission for the lease's other keys, because they are deleted together with the
 		// lease.
-		if err := r.WriteLease(r.identity, m.Lease, r.leases); err != nil {
+		if err := c.state.WriteLease(c.identity, m.Lease, c.leases); err != nil {
 			return err
 		}
 	}
 	if m.PrevKv {
-		return r.read(m.Key, nil)
+		return c.read(m.Key, nil)
 	}
 	return nil
 }
 
-func (r *request) deleteRange(m *pb.DeleteRangeRequest) error {
-	if err := r.write(m.Key, m.RangeEnd); err != nil {
+// DeleteRange requires write permission for the range, and read permission for previous values.
+func (c Checker) DeleteRange(m *pb.DeleteRangeRequest) error {
+	if err := c.write(m.Key, m.RangeEnd); err != nil {
 		return err
 	}
 	if m.PrevKv {
-		return r.read(m.Key, m.RangeEnd)
+		return c.read(m.Key, m.RangeEnd)
 	}
 	return nil
 }
 
-// txn checks both branches, so that a permission error does not reveal which one would be taken.
-func (r *request) txn(m *pb.TxnRequest) error {
+// Txn checks both branches, so that a permission error does not reveal which one would be taken.
+func (c Checker) Txn(m *pb.TxnRequest) error {
 	if m == nil {
 		return ErrPermissionDenied
 	}
-	if r.identity.Revision == 0 {
+	if c.state.enabled && c.identity.Revision == 0 {
 		return ErrUserEmpty // even for an empty transaction
 	}
-	for _, c := range m.Compare {
-		if err := r.read(c.GetKey(), c.GetRangeEnd()); err != nil {
+	for _, compare := range m.Compare {
+		if err := c.read(compare.GetKey(), compare.GetRangeEnd()); err != nil {
 			return err
 		}
 	}
 	for _, list := range [][]*pb.RequestOp{m.Success, m.Failure} {
 		for _, op := range list {
-			if err := r.operation(op); err != nil {
+			if err := c.operation(op); err != nil {
 				return err
 			}
 		}
@@ -361,33 +208,51 @@ func (r *request) txn(m *pb.TxnRequest) error {
 	return nil
 }
 
-func (r *request) operation(op *pb.RequestOp) error {
+func (c Checker) operation(op *pb.RequestOp) error {
 	switch m := op.GetRequest().(type) {
 	case *pb.RequestOp_RequestRange:
 		if m.RequestRange != nil {
-			return r.rangeKeys(m.RequestRange)
+			return c.Range(m.RequestRange)
 		}
 	case *pb.RequestOp_RequestPut:
 		if m.RequestPut != nil {
-			return r.put(m.RequestPut)
+			return c.Put(m.RequestPut)
 		}
 	case *pb.RequestOp_RequestDeleteRange:
 		if m.RequestDeleteRange != nil {
-			return r.deleteRange(m.RequestDeleteRange)
+			return c.DeleteRange(m.RequestDeleteRange)
 		}
 	case *pb.RequestOp_RequestTxn:
-		return r.txn(m.RequestTxn)
+		return c.Txn(m.RequestTxn)
 	}
 	return ErrPermissionDenied
 }
 
-func (r *request) leaseRevoke(m *pb.LeaseRevokeRequest) error {
-	return r.WriteLease(r.identity, m.ID, r.leases)
+// LeaseRevoke requires write permission for the lease's keys.
+func (c Checker) LeaseRevoke(m *pb.LeaseRevokeRequest) error {
+	return c.state.WriteLease(c.identity, m.ID, c.leases)
 }
 
-func (r *request) alarm(m *pb.AlarmRequest) error {
+// Alarm lets every user list the alarms, and requires the root role to change them.
+func (c Checker) Alarm(m *pb.AlarmRequest) error {
 	if m.Action == pb.AlarmRequest_GET {
-		return r.RequireUser(r.identity)
+		return c.RequireUser()
 	}
-	return r.RequireAdmin(r.identity)
+	return c.RequireAdmin()
 }
+
+// UserGet applies State.ReadUser.
+func (c Checker) UserGet(m *pb.AuthUserGetRequest) error {
+	return c.state.ReadUser(c.identity, m.Name)
+}
+
+// RoleGet applies State.ReadRole.
+func (c Checker) RoleGet(m *pb.AuthRoleGetRequest) error {
+	return c.state.ReadRole(c.identity, m.Role)
+}
+
+// RequireUser applies State.RequireUser.
+func (c Checker) RequireUser() error { return c.state.RequireUser(c.identity) }
+
+// RequireAdmin applies State.RequireAdmin.
+func (c Checker) RequireAdmin() error { return c.state.RequireAdmin(c.identity) }

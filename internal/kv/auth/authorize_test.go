@@ -1,4 +1,4 @@
-package auth
+package auth_test
 
 import (
 	"errors"
@@ -7,17 +7,25 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/command"
 )
 
-// TestR27EveryRequestHasARule checks the rules against the fields of InternalRaftRequest, so that a
-// new kind of request cannot be allowed by accident. It also checks that anonymous callers are
-// denied everything except the three unauthenticated requests.
+var must, enabled, as, userAdd, roleAdd = auth.Must, auth.Enabled, auth.As, auth.UserAdd,
+	auth.RoleAdd
+
+type attached = auth.Attached
+
+func authorize(s *auth.State, id auth.Identity, req proto.Message, leases auth.Leases) error {
+	return command.OperationOf(req).Authorize(s, id, leases)
+}
+
+// TestR27EveryRequestHasARule checks that root may send every request of InternalRaftRequest, that
+// anonymous callers may send only three, and that an unknown request is denied.
 func TestR27EveryRequestHasARule(t *testing.T) {
-	var have []string
-	for _, r := range rules {
-		have = append(have, r.field)
-	}
 	s := enabled(t)
 	fields := (&pb.InternalRaftRequest{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
@@ -26,28 +34,20 @@ func TestR27EveryRequestHasARule(t *testing.T) {
 		if f.Kind() != protoreflect.MessageKind || name == "header" {
 			continue
 		}
-		if !slices.Contains(have, name) {
-			t.Errorf("%s has no authorization rule: add one to rules", name)
-			continue
-		}
-		have = slices.DeleteFunc(have, func(h string) bool { return h == name })
 		req := &pb.InternalRaftRequest{}
 		req.ProtoReflect().Set(f, req.ProtoReflect().NewField(f))
-		err := s.Authorize(Identity{}, req, nil)
+		err := authorize(s, auth.Identity{}, req, nil)
 		if open := slices.Contains([]string{
 			"authenticate", "auth_status", "cluster_member_attr_set",
 		}, name); open != (err == nil) {
 			t.Errorf("%s by an anonymous caller: %v", name, err)
 		}
-		if err := s.Authorize(as(s, "root"), req, nil); err != nil {
+		if err := authorize(s, as(s, "root"), req, nil); err != nil {
 			t.Errorf("%s by root: %v", name, err)
 		}
 	}
-	if len(have) > 0 {
-		t.Errorf("rules for nonexistent fields: %q", have)
-	}
-	if err := s.Authorize(as(s, "root"), &pb.InternalRaftRequest{}, nil); !errors.Is(err,
-		ErrPermissionDenied) {
+	if err := authorize(s, as(s, "root"), &pb.InternalRaftRequest{}, nil); !errors.Is(err,
+		auth.ErrPermissionDenied) {
 		t.Errorf("empty command: got %v, want permission denied", err)
 	}
 }
@@ -236,7 +236,7 @@ func TestR27AllPartsOfARequest(t *testing.T) {
 		for _, user := range []string{"", "nobody", "none", "reader", "writer", "both", "root"} {
 			malformed := strings.HasPrefix(c.name, "an operation") // denied even for root
 			want := !malformed && (user == "root" || slices.Contains(c.allowed, user))
-			if err := s.Authorize(as(s, user), c.req, leases); (err == nil) != want {
+			if err := authorize(s, as(s, user), c.req, leases); (err == nil) != want {
 				t.Errorf("%s by %q: %v, want allowed %t", c.name, user, err, want)
 			}
 		}
@@ -251,16 +251,16 @@ func TestR26OldRevision(t *testing.T) {
 	oldRoot := as(s, "root")
 	s = must(t, s, userAdd("another"))
 	put := &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("b")}}
-	if err := s.Authorize(old, put, nil); !errors.Is(err, ErrOldRevision) {
+	if err := authorize(s, old, put, nil); !errors.Is(err, auth.ErrOldRevision) {
 		t.Errorf("put with an old revision: %v", err)
 	}
-	if err := s.Authorize(oldRoot, put, nil); !errors.Is(err, ErrOldRevision) {
+	if err := authorize(s, oldRoot, put, nil); !errors.Is(err, auth.ErrOldRevision) {
 		t.Errorf("root's put with an old revision: %v", err)
 	}
-	if err := s.Authorize(oldRoot, roleAdd("x"), nil); err != nil {
+	if err := authorize(s, oldRoot, roleAdd("x"), nil); err != nil {
 		t.Errorf("root's management with an old revision: %v", err)
 	}
-	if err := s.Authorize(as(s, "both"), put, nil); err != nil {
+	if err := authorize(s, as(s, "both"), put, nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -279,11 +279,12 @@ func TestRevokedPermissionIsDenied(t *testing.T) {
 		"user gone": {AuthUserDelete: &pb.AuthUserDeleteRequest{Name: "both"}},
 	} {
 		s := enabled(t)
-		if err := s.Authorize(as(s, "both"), put, nil); err != nil {
+		if err := authorize(s, as(s, "both"), put, nil); err != nil {
 			t.Fatal(err)
 		}
 		s = must(t, s, change)
-		if err := s.Authorize(as(s, "both"), put, nil); !errors.Is(err, ErrPermissionDenied) {
+		err := authorize(s, as(s, "both"), put, nil)
+		if !errors.Is(err, auth.ErrPermissionDenied) {
 			t.Errorf("without the %s: %v", name, err)
 		}
 	}
@@ -297,10 +298,10 @@ func TestLeaseAccessRequiresAllKeys(t *testing.T) {
 		lease       int64
 		read, write error
 	}{
-		{"", 3, ErrUserEmpty, ErrUserEmpty},
-		{"reader", 1, nil, ErrPermissionDenied},
-		{"writer", 1, ErrPermissionDenied, nil},
-		{"both", 2, ErrPermissionDenied, ErrPermissionDenied},
+		{"", 3, auth.ErrUserEmpty, auth.ErrUserEmpty},
+		{"reader", 1, nil, auth.ErrPermissionDenied},
+		{"writer", 1, auth.ErrPermissionDenied, nil},
+		{"both", 2, auth.ErrPermissionDenied, auth.ErrPermissionDenied},
 		{"none", 3, nil, nil},
 		{"root", 2, nil, nil},
 	} {

@@ -10,9 +10,9 @@
 //
 // # Authorization
 //
-// State.Authorize is the single place that authorizes a request. It takes the decoded
-// InternalRaftRequest and checks all of it: nested transactions, both branches, compares, previous
-// values, and the keys of a lease that is attached or revoked. A request without a rule is denied.
+// command.Operation.Authorize is the single place that authorizes a request. It uses a Checker to
+// check all of the request: nested transactions, both branches, compares, previous values, and the
+// keys of a lease that is attached or revoked. A request without a rule is denied.
 // The server calls it before proposing, so that a denied request costs no Raft entry. The state
 // machine calls it again when it applies the request, because permissions may have changed in
 // between (invariants R26 and R27).

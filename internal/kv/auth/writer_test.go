@@ -223,8 +223,8 @@ func FuzzLoad(f *testing.F) {
 			return
 		}
 		for _, user := range s.Users() {
-			_ = s.Authorize(Identity{User: user, Revision: s.Revision()},
-				&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k")}}, nil)
+			_ = s.Checker(Identity{User: user, Revision: s.Revision()}, nil).
+				Put(&pb.PutRequest{Key: []byte("k")})
 			s.permissionsOf(user)
 		}
 	})

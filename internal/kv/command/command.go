@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"reflect"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -36,29 +37,18 @@ func Decode(wire []byte, into proto.Message) error {
 	return proto.Unmarshal(wire, into)
 }
 
-// Of wraps a client's request in an InternalRaftRequest, which is the form that authorization
-// takes. It returns an InternalRaftRequest unchanged, and returns an empty one for any other kind
-// of request that it does not know.
+// Of wraps a client's request in an InternalRaftRequest. It returns an InternalRaftRequest
+// unchanged, and returns an empty one for a request that is not in the table.
 func Of(req proto.Message) *pb.InternalRaftRequest {
-	switch req := req.(type) {
-	case *pb.InternalRaftRequest:
-		return req
-	case *pb.PutRequest:
-		return &pb.InternalRaftRequest{Put: req}
-	case *pb.DeleteRangeRequest:
-		return &pb.InternalRaftRequest{DeleteRange: req}
-	case *pb.TxnRequest:
-		return &pb.InternalRaftRequest{Txn: req}
-	case *pb.RangeRequest:
-		return &pb.InternalRaftRequest{Range: req}
-	case *pb.CompactionRequest:
-		return &pb.InternalRaftRequest{Compaction: req}
-	case *pb.LeaseGrantRequest:
-		return &pb.InternalRaftRequest{LeaseGrant: req}
-	case *pb.LeaseRevokeRequest:
-		return &pb.InternalRaftRequest{LeaseRevoke: req}
+	cmd, ok := req.(*pb.InternalRaftRequest)
+	if ok {
+		return cmd
 	}
-	return &pb.InternalRaftRequest{}
+	cmd = new(pb.InternalRaftRequest)
+	if o := OperationOf(req); o.request != nil {
+		o.row.set(cmd, req)
+	}
+	return cmd
 }
 
 // Encode encodes a command for the Raft log.
@@ -76,8 +66,8 @@ func Encode(req *pb.InternalRaftRequest) ([]byte, error) {
 func EncodeAs(
 	req proto.Message, wire []byte, header *pb.RequestHeader, source []byte,
 ) ([]byte, error) {
-	if field := fieldOf(req); wire != nil && field != 0 {
-		return AppendAttribution(wrap(field, wire, header, AttributionBytes(source)), source), nil
+	if r := rowsByType[reflect.TypeOf(req)]; wire != nil && r != nil && r.verbatim {
+		return AppendAttribution(wrap(r.field, wire, header, AttributionBytes(source)), source), nil
 	}
 	cmd := Of(req)
 	cmd.Header = header
@@ -87,20 +77,6 @@ func EncodeAs(
 		return nil, fmt.Errorf("%w: %w", ErrInvalidRequest, err)
 	}
 	return AppendAttribution(b, source), nil
-}
-
-// fieldOf returns the InternalRaftRequest field for a request type whose original encoding can be
-// reused, or 0 for any other type.
-func fieldOf(req proto.Message) protowire.Number {
-	switch req.(type) {
-	case *pb.PutRequest:
-		return putField
-	case *pb.DeleteRangeRequest:
-		return deleteField
-	case *pb.TxnRequest:
-		return txnField
-	}
-	return 0
 }
 
 // wrap builds a command from an encoded request and an optional header, with spare capacity.
@@ -144,26 +120,7 @@ const (
 
 // Cost returns the number of bytes by which a valid request may grow the database, or 0 if it needs
 // no space. For a transaction, it returns the cost of the more expensive branch.
-func Cost(req proto.Message) int64 {
-	switch req := req.(type) {
-	case *pb.InternalRaftRequest:
-		switch {
-		case req.Put != nil:
-			return putCost(req.Put)
-		case req.Txn != nil:
-			return txnCost(req.Txn)
-		case req.LeaseGrant != nil:
-			return leaseCostBytes
-		}
-	case *pb.PutRequest:
-		return putCost(req)
-	case *pb.TxnRequest:
-		return txnCost(req)
-	case *pb.LeaseGrantRequest:
-		return leaseCostBytes
-	}
-	return 0
-}
+func Cost(req proto.Message) int64 { return OperationOf(req).Cost() }
 
 func putCost(r *pb.PutRequest) int64 {
 	return putCostBytes + int64(len(r.Key)) + int64(len(r.Value))
@@ -182,21 +139,7 @@ func listCost(list []*pb.RequestOp) (sum int64) {
 	return sum
 }
 
-// IsQuick reports whether a command accesses only a few records, regardless of the data. This is
-// true of puts and single-key deletes, and of transactions that consist of single-key operations
-// and compares. Anything that may access a range is not quick.
-func IsQuick(req *pb.InternalRaftRequest) bool {
-	switch {
-	case req.Put != nil:
-		return true
-	case req.DeleteRange != nil:
-		return len(req.DeleteRange.RangeEnd) == 0
-	case req.Txn != nil:
-		return isQuickTxn(req.Txn)
-	}
-	return false
-}
-
+// isQuickTxn reports whether a transaction consists of single-key operations and compares.
 func isQuickTxn(req *pb.TxnRequest) bool {
 	for _, c := range req.Compare {
 		if len(c.RangeEnd) > 0 {

@@ -52,7 +52,7 @@ func TestIsQuick(t *testing.T) {
 			"v"))), false},
 		"nested": {txn(compare(""), opTxn(&pb.TxnRequest{}), opPut(put("k", "v"))), false},
 	} {
-		if got := IsQuick(c.req); got != c.quick {
+		if got := OperationOf(c.req).IsQuick(); got != c.quick {
 			t.Errorf("%s: quick is %v", name, got)
 		}
 	}

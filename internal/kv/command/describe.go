@@ -6,7 +6,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -26,36 +25,18 @@ func Describe(command []byte) string {
 	if err := proto.Unmarshal(command, &req); err != nil {
 		return fmt.Sprintf("undecodable command (%s)", textutil.Pluralize(len(command), "byte"))
 	}
-	switch {
-	case req.Put != nil:
-		return describePut(req.Put)
-	case req.DeleteRange != nil:
-		return "delete " + describeRange(req.DeleteRange.Key, req.DeleteRange.RangeEnd)
-	case req.Txn != nil:
-		return describeTxn(req.Txn)
-	case req.Range != nil:
-		return "range " + describeRange(req.Range.Key, req.Range.RangeEnd)
-	case req.Compaction != nil:
-		return fmt.Sprintf("compact revision %d", req.Compaction.Revision)
-	case req.LeaseGrant != nil:
-		return fmt.Sprintf("grant lease %x for %d s", uint64(req.LeaseGrant.ID), req.LeaseGrant.TTL)
-	case req.LeaseRevoke != nil:
-		return fmt.Sprintf("revoke lease %x", uint64(req.LeaseRevoke.ID))
-	case req.LeaseCheckpoint != nil:
-		return "checkpoint " + textutil.Pluralize(len(req.LeaseCheckpoint.Checkpoints), "lease")
-	case req.Alarm != nil:
-		return fmt.Sprintf("alarm %s %s of member %x", strings.ToLower(req.Alarm.Action.String()),
-			req.Alarm.Alarm, req.Alarm.MemberID)
-	case req.ClusterVersionSet != nil:
-		return fmt.Sprintf("set the cluster version to %q", req.ClusterVersionSet.Ver)
-	case req.ClusterMemberAttrSet != nil:
-		a := req.ClusterMemberAttrSet
-		return fmt.Sprintf("publish member %x with name %q and client URLs %q", a.Member_ID,
-			a.GetMemberAttributes().GetName(),
-			a.GetMemberAttributes().GetClientUrls())
+	if o := OperationOf(&req); o.request != nil {
+		return o.describe()
 	}
-	return describeOther(&req, command)
+	return fmt.Sprintf("request of a type that this version does not support (%s)",
+		textutil.Pluralize(len(command), "byte"))
 }
+
+func describeDelete(r *pb.DeleteRangeRequest) string {
+	return "delete " + describeRange(r.Key, r.RangeEnd)
+}
+
+func describeRead(r *pb.RangeRequest) string { return "range " + describeRange(r.Key, r.RangeEnd) }
 
 func describePut(r *pb.PutRequest) string {
 	text := fmt.Sprintf("put %s, %s", key(r.Key), textutil.Pluralize(len(r.Value), "byte"))
@@ -130,9 +111,9 @@ func describeOperation(op *pb.RequestOp) string {
 	case *pb.RequestOp_RequestPut:
 		return describePut(r.RequestPut)
 	case *pb.RequestOp_RequestDeleteRange:
-		return "delete " + describeRange(r.RequestDeleteRange.Key, r.RequestDeleteRange.RangeEnd)
+		return describeDelete(r.RequestDeleteRange)
 	case *pb.RequestOp_RequestRange:
-		return "range " + describeRange(r.RequestRange.Key, r.RequestRange.RangeEnd)
+		return describeRead(r.RequestRange)
 	}
 	return "nested txn"
 }
@@ -152,32 +133,4 @@ func key(b []byte) string {
 		return fmt.Sprintf("%q... (%d bytes)", b[:maxKeyShown], len(b))
 	}
 	return fmt.Sprintf("%q", b)
-}
-
-// describeOther returns only the name of the request's field, so that auth requests reveal no
-// details.
-func describeOther(req *pb.InternalRaftRequest, data []byte) string {
-	name := ""
-	req.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		if f.Name() != "header" && f.Message() != nil {
-			name = strings.ReplaceAll(string(f.Name()), "_", " ")
-		}
-		return name == ""
-	})
-	switch ext, _ := ExtensionOf(req); {
-	case name != "":
-	case len(ext.Expired) > 0:
-		return "revoke " + textutil.Pluralize(len(ext.Expired), "expired lease")
-	case ext.Autopilot != nil:
-		return ext.Autopilot.describe()
-	case ext.Quota != nil:
-		return ext.Quota.describe()
-	case ext.Upgrade.Level != 0:
-		return fmt.Sprintf("raise the feature level to %d", ext.Upgrade.Level)
-	}
-	if name == "" {
-		return fmt.Sprintf("request of a type that this version does not support (%s)",
-			textutil.Pluralize(len(data), "byte"))
-	}
-	return name
 }

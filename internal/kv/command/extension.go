@@ -1,7 +1,9 @@
 package command
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -13,16 +15,8 @@ import (
 
 // Extension holds the data that Kvorum adds to etcd's InternalRaftRequest. It is encoded in field
 // numbers that etcd does not use, so a decoder that does not know them still reads the rest of the
-// command correctly.
-//
-//	2001  varint  the leader's term, in a command that the leader initiates
-//	2002  bytes   the IDs of expired leases, each 8 bytes, big-endian
-//	2003  bytes   the disk ID of a member that publishes its attributes
-//	2004  varint  1 in a command that a migration replays from etcd's WAL
-//	2005  bytes   the new feature level and the configuration index, as two varints
-//	2006  bytes   the attribution of the changes; see package attribution
-//	2007  bytes   a quota: its limits on keys and on bytes, as two varints, and its prefix
-//	2010  bytes   a change of autopilot's state, as JSON
+// command correctly. Each field has a row in table if it is an operation, and otherwise in
+// annotations. docs/internals/formats/store.md describes the encodings.
 type Extension struct {
 	// Term is the term of the leader that issued the command, or 0 for none. The command is
 	// rejected if it is committed in an entry of another term (invariant R19).
@@ -46,47 +40,93 @@ type Extension struct {
 }
 
 const (
-	extTerm        = 2001
-	extExpired     = 2002
-	extDisk        = 2003
-	extReplayed    = 2004
+	// The numbers of the fields that are encoded outside of SetExtension.
 	extUpgrade     = 2005
 	extAttribution = 2006
-	extQuota       = 2007
-	extAutopilot   = 2010
 	// maxExpired limits the length of Extension.Expired.
 	maxExpired = 4096
 )
 
-// SetExtension adds o to a command.
-func SetExtension(req *pb.InternalRaftRequest, o Extension) {
-	var b []byte
-	if o.Term != 0 {
-		b = protowire.AppendTag(b, extTerm, protowire.VarintType)
-		b = protowire.AppendVarint(b, uint64(o.Term))
-	}
-	if len(o.Expired) > 0 {
-		var ids []byte
-		for _, id := range o.Expired {
-			ids = binary.BigEndian.AppendUint64(ids, uint64(id))
+// codec converts between a field of Extension and its value in a command. The value of a field of
+// type bytes excludes its length.
+type codec struct {
+	field protowire.Number
+	kind  protowire.Type
+	// encode returns nil if the field is not set. decode reports whether the value is valid.
+	encode func(*Extension) []byte
+	decode func(*Extension, []byte) bool
+}
+
+// annotations has one row for each field of Extension that qualifies an operation.
+var annotations = []*codec{
+	{
+		field: 2001, kind: protowire.VarintType,
+		encode: func(e *Extension) []byte {
+			if e.Term == 0 {
+				return nil
+			}
+			return protowire.AppendVarint(nil, uint64(e.Term))
+		},
+		decode: func(e *Extension, b []byte) bool {
+			term, _ := protowire.ConsumeVarint(b)
+			e.Term = group.Term(term)
+			return true
+		},
+	},
+	{
+		field: 2003, kind: protowire.BytesType,
+		encode: func(e *Extension) []byte { return append([]byte(nil), e.Disk...) },
+		decode: func(e *Extension, b []byte) bool {
+			e.Disk = string(b)
+			return true
+		},
+	},
+	{
+		field: 2004, kind: protowire.VarintType,
+		encode: func(e *Extension) []byte {
+			if !e.Replayed {
+				return nil
+			}
+			return []byte{1}
+		},
+		decode: func(e *Extension, _ []byte) bool {
+			e.Replayed = true
+			return true
+		},
+	},
+	{
+		field: extAttribution, kind: protowire.BytesType,
+		encode: func(*Extension) []byte { return nil }, // see AppendAttribution
+		decode: func(e *Extension, b []byte) bool {
+			e.Attribution = b
+			return attribution.Valid(b)
+		},
+	},
+}
+
+// codecs holds the codecs of all fields of Extension, sorted by field number.
+var codecs = func() []*codec {
+	all := slices.Clone(annotations)
+	for _, r := range table {
+		if r.codec != nil {
+			all = append(all, r.codec)
 		}
-		b = protowire.AppendTag(b, extExpired, protowire.BytesType)
-		b = protowire.AppendBytes(b, ids)
 	}
-	if o.Disk != "" {
-		b = protowire.AppendTag(b, extDisk, protowire.BytesType)
-		b = protowire.AppendString(b, o.Disk)
-	}
-	if o.Replayed {
-		b = protowire.AppendVarint(protowire.AppendTag(b, extReplayed, protowire.VarintType), 1)
-	}
-	if o.Quota != nil {
-		b = protowire.AppendTag(b, extQuota, protowire.BytesType)
-		b = protowire.AppendBytes(b, o.Quota.encode())
-	}
-	if o.Autopilot != nil {
-		b = protowire.AppendTag(b, extAutopilot, protowire.BytesType)
-		b = protowire.AppendBytes(b, o.Autopilot.encode())
+	slices.SortFunc(all, func(a, b *codec) int { return cmp.Compare(a.field, b.field) })
+	return all
+}()
+
+// SetExtension adds ext to a command.
+func SetExtension(req *pb.InternalRaftRequest, ext Extension) {
+	var b []byte
+	for _, c := range codecs {
+		switch value := c.encode(&ext); {
+		case value == nil:
+		case c.kind == protowire.BytesType:
+			b = protowire.AppendBytes(protowire.AppendTag(b, c.field, c.kind), value)
+		default:
+			b = append(protowire.AppendTag(b, c.field, c.kind), value...)
+		}
 	}
 	req.ProtoReflect().SetUnknown(b)
 }
@@ -94,61 +134,54 @@ func SetExtension(req *pb.InternalRaftRequest, o Extension) {
 // ExtensionOf returns the Extension of a command, or the zero value if it has none. It ignores
 // other unknown fields.
 func ExtensionOf(req *pb.InternalRaftRequest) (Extension, error) {
-	var o Extension
+	var ext Extension
+	if !ext.decode(req) {
+		return Extension{}, ErrInvalidRequest
+	}
+	return ext, nil
+}
+
+// decode reads the extension of req into e, which must be zero, and reports whether it is valid.
+func (e *Extension) decode(req *pb.InternalRaftRequest) bool {
 	for b := []byte(req.ProtoReflect().GetUnknown()); len(b) > 0; {
 		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
-			return Extension{}, ErrInvalidRequest
+			return false
 		}
 		size := protowire.ConsumeFieldValue(number, kind, b[n:])
 		if size < 0 {
-			return Extension{}, ErrInvalidRequest
+			return false
 		}
-		field := b[n : n+size]
+		value := b[n : n+size]
 		b = b[n+size:]
-		switch {
-		case number == extTerm && kind == protowire.VarintType:
-			term, _ := protowire.ConsumeVarint(field)
-			o.Term = group.Term(term)
-		case number == extExpired && kind == protowire.BytesType:
-			ids, _ := protowire.ConsumeBytes(field)
-			if len(ids)%8 != 0 || len(o.Expired)+len(ids)/8 > maxExpired {
-				return Extension{}, ErrInvalidRequest
+		if kind == protowire.BytesType {
+			value, _ = protowire.ConsumeBytes(value)
+		}
+		for _, c := range codecs {
+			if c.field == number && (c.kind != kind || !c.decode(e, value)) {
+				return false
 			}
-			for ; len(ids) > 0; ids = ids[8:] {
-				o.Expired = append(o.Expired, lease.ID(binary.BigEndian.Uint64(ids)))
-			}
-		case number == extDisk && kind == protowire.BytesType:
-			disk, _ := protowire.ConsumeBytes(field)
-			o.Disk = string(disk)
-		case number == extReplayed && kind == protowire.VarintType:
-			o.Replayed = true
-		case number == extUpgrade && kind == protowire.BytesType:
-			body, _ := protowire.ConsumeBytes(field)
-			var ok bool
-			if o.Upgrade, ok = decodeUpgrade(body); !ok {
-				return Extension{}, ErrInvalidRequest
-			}
-		case number == extAttribution && kind == protowire.BytesType:
-			if o.Attribution, _ = protowire.ConsumeBytes(field); !attribution.Valid(o.Attribution) {
-				return Extension{}, ErrInvalidRequest
-			}
-		case number == extQuota && kind == protowire.BytesType:
-			body, _ := protowire.ConsumeBytes(field)
-			if o.Quota = decodeQuotaChange(body); o.Quota == nil {
-				return Extension{}, ErrInvalidRequest
-			}
-		case number == extAutopilot && kind == protowire.BytesType:
-			body, _ := protowire.ConsumeBytes(field)
-			if o.Autopilot = decodeAutopilot(body); o.Autopilot == nil {
-				return Extension{}, ErrInvalidRequest
-			}
-		case number >= extTerm && number <= extQuota, number == extAutopilot:
-			return Extension{}, ErrInvalidRequest
 		}
 	}
-	if o.Term == 0 && len(o.Expired) > 0 {
-		return Extension{}, ErrInvalidRequest
+	return e.Term != 0 || len(e.Expired) == 0
+}
+
+// Expiry is the request to revoke the leases in Extension.Expired.
+type Expiry []lease.ID
+
+func (ids *Expiry) encode() (b []byte) {
+	for _, id := range *ids {
+		b = binary.BigEndian.AppendUint64(b, uint64(id))
 	}
-	return o, nil
+	return b
+}
+
+func decodeExpiry(e *Extension, b []byte) bool {
+	if len(b)%8 != 0 || len(e.Expired)+len(b)/8 > maxExpired {
+		return false
+	}
+	for ; len(b) > 0; b = b[8:] {
+		e.Expired = append(e.Expired, lease.ID(binary.BigEndian.Uint64(b)))
+	}
+	return true
 }

@@ -315,11 +315,19 @@ func (f *fields) has(number protowire.Number) bool {
 	return f.unsupported
 }
 
+// Command is a decoded and validated command.
+type Command struct {
+	Request *pb.InternalRaftRequest
+	Extension
+	Operation Operation
+}
+
 // Reader decodes commands. It reuses its memory, so a result is valid only until the next call to
 // Read.
 type Reader struct {
 	put, txn pb.InternalRaftRequest // reused for commands that are a plain put or transaction
 	header   pb.RequestHeader       // header of either put or txn
+	command  Command
 }
 
 // NewReader returns a Reader.
@@ -331,23 +339,36 @@ func NewReader() *Reader {
 }
 
 // Read decodes and validates a command. Keys and values in the result may alias command.
-func (r *Reader) Read(command []byte) (*pb.InternalRaftRequest, Extension, error) {
-	if req, source := r.inPlace(command); req != nil {
-		return req, Extension{Attribution: source}, Validate(req)
+func (r *Reader) Read(command []byte) (*Command, error) {
+	c := &r.command
+	*c = Command{}
+	extValid := true
+	switch c.Request, c.Attribution = r.inPlace(command); c.Request {
+	case &r.put:
+		c.Operation = OperationOf(r.put.Put)
+	case &r.txn:
+		c.Operation = OperationOf(r.txn.Txn)
+	default:
+		c.Request = new(pb.InternalRaftRequest)
+		wellFormed := proto.Unmarshal(command, c.Request) == nil
+		if !wellFormed && laxproto.Unmarshal(command, c.Request) != nil {
+			return nil, ErrInvalidRequest
+		}
+		if extValid = c.Extension.decode(c.Request); !extValid {
+			c.Extension = Extension{}
+		}
+		if !wellFormed && !c.Replayed { // only etcd's log may contain such a request
+			return nil, ErrInvalidRequest
+		}
+		c.Operation = find(c.Request, &c.Extension)
 	}
-	req := new(pb.InternalRaftRequest)
-	wellFormed := proto.Unmarshal(command, req) == nil
-	if !wellFormed && laxproto.Unmarshal(command, req) != nil {
-		return nil, Extension{}, ErrInvalidRequest
+	if err := c.Operation.validate(c.Replayed); err != nil {
+		return nil, err
 	}
-	ext, extErr := ExtensionOf(req)
-	if !wellFormed && !ext.Replayed { // only etcd's log may contain such a request
-		return nil, Extension{}, ErrInvalidRequest
+	if !extValid {
+		return nil, ErrInvalidRequest
 	}
-	if err := validate(req, ext.Replayed); err != nil {
-		return nil, Extension{}, err
-	}
-	return req, ext, extErr
+	return c, nil
 }
 
 // inPlace decodes a command without copying. It returns nil if the full decoder is needed.

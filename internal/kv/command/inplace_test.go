@@ -84,7 +84,7 @@ func FuzzInPlace(f *testing.F) {
 		got, _ := r.inPlace(command)
 		var want pb.InternalRaftRequest
 		err := proto.Unmarshal(command, &want)
-		if err == nil && !IsQuick(&want) && !MayBeLong(command) {
+		if err == nil && !OperationOf(&want).IsQuick() && !MayBeLong(command) {
 			t.Errorf("%x was misclassified as a single-key command: %v", command, &want)
 		}
 		if got == nil {

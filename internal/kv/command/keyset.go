@@ -1,9 +1,6 @@
 package command
 
-import (
-	"github.com/cespare/xxhash/v2"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-)
+import "github.com/cespare/xxhash/v2"
 
 // KeySet is an approximate set of the keys that commands write or compare. It can have false
 // positives, but no false negatives. Single keys take 4 MiB regardless of their number. It is not
@@ -38,36 +35,15 @@ func NewKeySet() *KeySet {
 // AddCommand adds the keys of a command. It cannot add the keys that revoking a lease deletes, and
 // it skips the keys that a transaction reads only for its response.
 func (t *KeySet) AddCommand(command []byte) {
-	req, ext, err := t.reader.Read(command)
-	switch {
-	case err != nil: // the command will be rejected
-	case ext.Quota != nil: // a new quota counts its keys
-		t.addRange(ext.Quota.Range())
-	case req.Put != nil:
-		t.Add(req.Put.Key)
-	case req.DeleteRange != nil:
-		t.addRange(req.DeleteRange.Key, req.DeleteRange.RangeEnd)
-	case req.Txn != nil:
-		t.addTxn(req.Txn)
+	c, err := t.reader.Read(command)
+	if err != nil {
+		return // the command will be rejected
 	}
-}
-
-func (t *KeySet) addTxn(req *pb.TxnRequest) {
-	for _, c := range req.Compare {
-		t.addRange(c.Key, c.RangeEnd)
-	}
-	for _, ops := range [][]*pb.RequestOp{req.Success, req.Failure} {
-		for _, op := range ops {
-			switch r := op.Request.(type) {
-			case *pb.RequestOp_RequestPut:
-				t.Add(r.RequestPut.Key)
-			case *pb.RequestOp_RequestDeleteRange:
-				t.addRange(r.RequestDeleteRange.Key, r.RequestDeleteRange.RangeEnd)
-			case *pb.RequestOp_RequestTxn:
-				t.addTxn(r.RequestTxn)
-			}
+	c.Operation.EachKeys(func(k Keys) {
+		if k.Use != Returned && k.Use != Revoked {
+			t.addRange(k.Key, k.End)
 		}
-	}
+	})
 }
 
 // Add adds a key.

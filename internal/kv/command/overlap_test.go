@@ -103,7 +103,7 @@ func overlapOps(d draws, depth int) []*pb.RequestOp {
 
 func checkAgainstNaiveOverlap(t *testing.T, d draws) (rejected bool) {
 	txn := &pb.TxnRequest{Success: overlapOps(d, 3)}
-	err := Validate(&pb.InternalRaftRequest{Txn: txn})
+	err := Check(&pb.InternalRaftRequest{Txn: txn})
 	_, _, ok := naiveOverlap(txn.Success)
 	if err != nil && !errors.Is(err, ErrDuplicateKey) || ok != (err == nil) {
 		t.Fatalf("%v: %v, but the oracle allows it: %v", txn, err, ok)
@@ -154,7 +154,7 @@ func BenchmarkOverlap(b *testing.B) {
 	}
 	req := &pb.InternalRaftRequest{Txn: &pb.TxnRequest{Success: list(2)}}
 	for b.Loop() {
-		if err := Validate(req); err != nil {
+		if err := Check(req); err != nil {
 			b.Fatal(err)
 		}
 	}

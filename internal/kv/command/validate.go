@@ -22,57 +22,13 @@ const (
 	maxTxnOpsTotal = 1 << 16
 )
 
-// Validate performs the checks on a request that do not depend on stored data. API handlers call it
-// before proposing, and Apply calls it again before executing. It checks every field that is set,
-// not only the one that would be executed.
-func Validate(req *pb.InternalRaftRequest) error { return validate(req, false) }
+// Check performs the checks that do not depend on stored data, on a client's request or on an
+// InternalRaftRequest. The server calls it before proposing, and Reader.Read repeats the checks.
+func Check(req proto.Message) error { return OperationOf(req).validate(false) }
 
-// validate implements Validate. A replayed transaction may have any depth and size, and may
+// checkReplayedTxn validates a transaction from etcd's log. It may have any depth and size, and may
 // delete and put the same key: etcd does not detect an overlap with an open-ended range.
-func validate(req *pb.InternalRaftRequest, replayed bool) error {
-	if req.Range != nil {
-		if err := checkRange(req.Range); err != nil {
-			return err
-		}
-	}
-	if req.Put != nil {
-		if err := checkPut(req.Put); err != nil {
-			return err
-		}
-	}
-	if req.DeleteRange != nil {
-		if err := checkDelete(req.DeleteRange); err != nil {
-			return err
-		}
-	}
-	if req.LeaseGrant != nil {
-		if err := checkGrant(req.LeaseGrant); err != nil {
-			return err
-		}
-	}
-	if req.Txn != nil && replayed {
-		return checkTxn(req.Txn, math.MinInt, new(math.MaxInt))
-	}
-	if req.Txn != nil {
-		return checkWholeTxn(req.Txn)
-	}
-	return nil
-}
-
-// Check is like Validate, but takes a client's request without wrapping it in a command.
-func Check(req proto.Message) error {
-	switch req := req.(type) {
-	case *pb.PutRequest:
-		return checkPut(req)
-	case *pb.RangeRequest:
-		return checkRange(req)
-	case *pb.TxnRequest:
-		return checkWholeTxn(req)
-	case *pb.DeleteRangeRequest:
-		return checkDelete(req)
-	}
-	return Validate(Of(req))
-}
+func checkReplayedTxn(r *pb.TxnRequest) error { return checkTxn(r, math.MinInt, new(math.MaxInt)) }
 
 func checkWholeTxn(r *pb.TxnRequest) error {
 	left := maxTxnOpsTotal

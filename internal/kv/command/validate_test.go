@@ -103,12 +103,12 @@ func TestValidate(t *testing.T) {
 			"then": {Success: c.ops}, "else": {Failure: c.ops},
 			"nested": {Success: []*pb.RequestOp{then(c.ops...)}},
 		} {
-			if got := Validate(&pb.InternalRaftRequest{Txn: txn}); !errors.Is(got, c.want) {
+			if got := Check(&pb.InternalRaftRequest{Txn: txn}); !errors.Is(got, c.want) {
 				t.Errorf("%s, %s: %v, want %v", name, branch, got, c.want)
 			}
 		}
 	}
-	if got := Validate(&pb.InternalRaftRequest{Txn: &pb.TxnRequest{
+	if got := Check(&pb.InternalRaftRequest{Txn: &pb.TxnRequest{
 		Compare: []*pb.Compare{{}},
 	}}); !errors.Is(got, ErrEmptyKey) {
 		t.Errorf("a compare without a key: %v", got)
@@ -135,7 +135,7 @@ func TestLimitsOfTransactions(t *testing.T) {
 			}, ErrTooManyOps,
 		},
 	} {
-		if got := Validate(&pb.InternalRaftRequest{Txn: c.txn}); !errors.Is(got, c.want) {
+		if got := Check(&pb.InternalRaftRequest{Txn: c.txn}); !errors.Is(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -133,17 +133,15 @@ func alarmsOf(rows []Alarm, kind pb.AlarmType) []*pb.AlarmMember {
 
 // checkAllowed returns an error if an active alarm blocks the command. A CORRUPT alarm on any
 // member blocks key and lease commands on all members. A NOSPACE alarm blocks commands that consume
-// space. expires is true if the command revokes expired leases.
-func (t *alarmTable) checkAllowed(req *pb.InternalRaftRequest, expires bool) error {
+// space.
+func (t *alarmTable) checkAllowed(o command.Operation) error {
 	if len(t.load()) == 0 {
 		return nil
 	}
-	if t.active(pb.AlarmType_CORRUPT) &&
-		(req.Range != nil || req.Put != nil || req.DeleteRange != nil || req.Txn != nil ||
-			req.Compaction != nil || req.LeaseGrant != nil || req.LeaseRevoke != nil || expires) {
+	if t.active(pb.AlarmType_CORRUPT) && o.UsesData() {
 		return ErrCorrupt
 	}
-	if t.active(pb.AlarmType_NOSPACE) && command.Cost(req) > 0 {
+	if t.active(pb.AlarmType_NOSPACE) && o.Cost() > 0 {
 		return ErrNoSpace
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/membershippb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -80,79 +81,92 @@ type applier struct {
 }
 
 // next returns the next command that ApplyQuick decoded or, if there is none, decodes data.
-func (a *applier) next(data []byte) (*pb.InternalRaftRequest, command.Extension, error) {
+func (a *applier) next(data []byte) (*command.Command, error) {
 	if len(a.decoded) > 0 {
 		c := a.decoded[0]
 		a.decoded = a.decoded[1:]
-		return c.req, c.ext, c.err
+		return c.command, c.err
 	}
 	return a.reader.Read(data)
 }
 
-// command executes one command. If needResponse is false, it makes the changes but may skip
-// building the response.
+// command checks and executes one command. If needResponse is false, it makes the changes but may
+// skip building the response.
 func (a *applier) command(data []byte, needResponse bool) (proto.Message, error) {
-	req, ext, err := a.next(data)
+	c, err := a.next(data)
 	if err != nil {
 		return nil, err
 	}
-	if ext.Term != 0 && ext.Term != a.term {
+	if c.Term != 0 && c.Term != a.term {
 		return nil, ErrLeaderChanged
 	}
-	if ext.Upgrade.Level != 0 {
-		return nil, a.upgrade(ext.Upgrade)
+	if c.Upgrade.Level != 0 {
+		return nil, a.upgrade(c.Upgrade)
 	}
-	if err := a.admit(req, ext); err != nil {
+	if err := a.admit(c); err != nil {
 		return nil, err
 	}
-	if resp, done, err := a.changeAuth(req, data); done {
+	if resp, done, err := a.changeAuth(c, data); done {
 		return resp, err
 	}
 	a.NextTxn()
-	if a.level.load() >= 1 {
-		a.Attribute(ext.Attribution)
+	level := a.level.load()
+	if level >= command.AttributionLevel {
+		a.Attribute(c.Attribution)
 	}
 	switch {
-	case ext.Autopilot != nil:
-		return nil, a.changeAutopilot(req, ext.Autopilot)
-	case ext.Quota != nil:
-		return a.changeQuota(ext.Quota)
-	case req.Put != nil:
-		if err := a.checkPut(req.Put); err != nil {
+	case level >= c.Operation.Level():
+		return a.execute(c, needResponse)
+	case c.Autopilot != nil:
+		return nil, ErrUnknownCommand // as in the release without autopilot
+	}
+	return nil, ErrFeatureLevel
+}
+
+// execute has a case for each operation of package command, except upgrades and those of package
+// auth.
+func (a *applier) execute(c *command.Command, needResponse bool) (proto.Message, error) {
+	switch r := c.Operation.Request().(type) {
+	case *pb.PutRequest:
+		if err := a.checkPut(r); err != nil {
 			return nil, err
 		}
-		if err := a.checkPutQuota(req.Put); err != nil {
+		if err := a.checkPutQuota(r); err != nil {
 			return nil, err
 		}
-		return asMessage(a.put(req.Put, needResponse))
-	case req.DeleteRange != nil:
-		return asMessage(a.deleteRange(req.DeleteRange, needResponse))
-	case req.Txn != nil:
-		return asMessage(a.txn(req.Txn, needResponse))
-	case req.Compaction != nil:
-		if err := a.Compact(req.Compaction.Revision); err != nil {
+		return asMessage(a.put(r, needResponse))
+	case *pb.DeleteRangeRequest:
+		return asMessage(a.deleteRange(r, needResponse))
+	case *pb.TxnRequest:
+		return asMessage(a.txn(r, needResponse))
+	case *pb.CompactionRequest:
+		if err := a.Compact(r.Revision); err != nil {
 			return nil, err
 		}
 		a.compacted = true
 		return &pb.CompactionResponse{Header: revisionHeader(a.Revision())}, nil
-	case req.Alarm != nil:
-		return asMessage(a.alarm(req.Alarm, ext.Replayed))
-	case req.DowngradeInfoSet != nil:
-		return nil, a.downgrade.change(req.DowngradeInfoSet)
-	case req.ClusterVersionSet != nil:
-		return nil, a.version.raise(req.ClusterVersionSet, ext.Replayed)
-	case req.ClusterMemberAttrSet != nil:
-		return nil, a.members.setAttributes(req.ClusterMemberAttrSet, ext.Disk)
-	case req.LeaseGrant != nil:
-		return asMessage(a.leaseGrant(req.LeaseGrant))
-	case req.LeaseRevoke != nil:
-		return asMessage(a.leaseRevoke(req.LeaseRevoke))
-	case req.LeaseCheckpoint != nil:
-		return asMessage(a.leaseCheckpoint(req.LeaseCheckpoint))
-	case len(ext.Expired) > 0:
-		return asMessage(a.expire(ext.Expired))
-	case req.Range != nil:
-		res, err := a.Range(req.Range)
+	case *pb.AlarmRequest:
+		return asMessage(a.alarm(r, c.Replayed))
+	case *membershippb.DowngradeInfoSetRequest:
+		return nil, a.downgrade.change(r)
+	case *membershippb.ClusterVersionSetRequest:
+		return nil, a.version.raise(r, c.Replayed)
+	case *membershippb.ClusterMemberAttrSetRequest:
+		return nil, a.members.setAttributes(r, c.Disk)
+	case *pb.LeaseGrantRequest:
+		return asMessage(a.leaseGrant(r))
+	case *pb.LeaseRevokeRequest:
+		return asMessage(a.leaseRevoke(r))
+	case *pb.LeaseCheckpointRequest:
+		return asMessage(a.leaseCheckpoint(r))
+	case *command.Expiry:
+		return asMessage(a.expire(*r))
+	case *command.Autopilot:
+		return nil, a.changeAutopilot(c.Request, r)
+	case *command.QuotaChange:
+		return a.changeQuota(r)
+	case *pb.RangeRequest:
+		res, err := a.Range(r)
 		if err != nil {
 			return nil, err
 		}

@@ -36,29 +36,29 @@ func (s *Store) Auth() *auth.State {
 }
 
 // admit checks permissions and alarms. A replayed command has already passed etcd's checks.
-func (a *applier) admit(req *pb.InternalRaftRequest, ext command.Extension) error {
-	if ext.Replayed {
+func (a *applier) admit(c *command.Command) error {
+	if c.Replayed {
 		return nil
 	}
-	if err := a.authorize(req, ext); err != nil {
+	if err := a.authorize(c); err != nil {
 		return err
 	}
-	return a.alarms.checkAllowed(req, len(ext.Expired) > 0)
+	return a.alarms.checkAllowed(c.Operation)
 }
 
 // authorize checks permissions against the users and roles as of the current entry. The check that
 // the server made when it proposed the request may be outdated (invariant R26).
-func (a *applier) authorize(req *pb.InternalRaftRequest, ext command.Extension) error {
+func (a *applier) authorize(c *command.Command) error {
 	table := a.auth.State()
 	if !table.Enabled() {
 		return nil
 	}
-	a.caller = auth.Identity{User: req.Header.GetUsername(), Revision: req.Header.GetAuthRevision()}
-	// A command with a term was initiated by the leader.
-	if ext.Term != 0 || ext.Quota != nil || ext.Autopilot != nil {
+	header := c.Request.Header
+	a.caller = auth.Identity{User: header.GetUsername(), Revision: header.GetAuthRevision()}
+	if c.Term != 0 { // the leader has initiated the command
 		return table.RequireAdmin(a.caller)
 	}
-	return table.Authorize(a.caller, req, leaseKeys{a.leases.table})
+	return c.Operation.Authorize(table, a.caller, leaseKeys{a.leases.table})
 }
 
 // leaseKeys adapts a lease table to auth.Leases.
@@ -74,16 +74,17 @@ func (s *Store) AttachedKeys(id int64) []string {
 	return g.leases.Attached(lease.ID(id))
 }
 
-// changeAuth executes a user or role request; data is its encoded form. done is false if req is any
+// changeAuth executes a user or role request; data is its encoded form. done is false if c is any
 // other kind of request.
 func (a *applier) changeAuth(
-	req *pb.InternalRaftRequest, data []byte,
+	c *command.Command, data []byte,
 ) (resp proto.Message, done bool, err error) {
-	if grant := req.AuthRoleGrantPermission; grant != nil && isReplayed(req) {
+	req := c.Request
+	if grant := req.AuthRoleGrantPermission; grant != nil && c.Replayed {
 		if done, err = true, a.auth.ReplayGrant(grant); err == nil {
 			resp = &pb.AuthRoleGrantPermissionResponse{}
 		}
-	} else if req.Authenticate != nil && isReplayed(req) {
+	} else if req.Authenticate != nil && c.Replayed {
 		// etcd names a token after the index that precedes its entry, and the token must be the
 		// same on etcd and Kvorum members.
 		resp, done, err = a.auth.Do(req, a.index-1)
@@ -97,11 +98,6 @@ func (a *applier) changeAuth(
 		setHeader(resp, revisionHeader(a.Revision()))
 	}
 	return resp, done, err
-}
-
-func isReplayed(req *pb.InternalRaftRequest) bool {
-	ext, err := command.ExtensionOf(req)
-	return err == nil && ext.Replayed
 }
 
 // setHeader sets the header field of any response type that has one.

@@ -128,8 +128,6 @@ func readAutopilot(db pebble.Reader) (*autopilotRow, error) {
 // or clear the same alarm, and only the command that has an effect is recorded.
 func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopilot) error {
 	switch {
-	case a.level.load() < 1:
-		return ErrUnknownCommand
 	case req.Compaction != nil:
 		if err := a.Compact(req.Compaction.Revision); err != nil {
 			return err

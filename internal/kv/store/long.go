@@ -2,7 +2,6 @@ package store
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -15,21 +14,24 @@ func (s *Store) isLong(g *generation, entries []group.Entry) bool {
 			if !command.MayBeLong(data) {
 				continue
 			}
-			req, ext, err := s.reader.Read(data)
-			if err != nil {
-				continue // the command will be rejected
-			}
-			command.EachRange(req, func(key, end []byte) { keys += g.state.Count(key, end) })
-			for _, id := range ext.Expired {
-				keys += g.leases.KeyCount(id)
-			}
-			if ext.Quota != nil {
-				keys += g.state.Count(ext.Quota.Range())
-			}
-			if req.LeaseRevoke != nil {
-				keys += g.leases.KeyCount(lease.ID(req.LeaseRevoke.ID))
+			if c, err := s.reader.Read(data); err == nil { // otherwise it will be rejected
+				keys += g.countKeys(c.Operation)
 			}
 		}
 	}
 	return keys > s.opts.LongKeys
+}
+
+// countKeys returns the number of existing keys that an operation may read or delete.
+func (g *generation) countKeys(o command.Operation) (n int) {
+	o.EachKeys(func(k command.Keys) {
+		switch k.Use {
+		case command.Written:
+		case command.Revoked:
+			n += g.leases.KeyCount(k.Lease)
+		default:
+			n += g.state.Count(k.Key, k.End)
+		}
+	})
+	return n
 }

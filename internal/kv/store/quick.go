@@ -1,8 +1,6 @@
 package store
 
 import (
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -15,14 +13,13 @@ const maxQuickCommands = 64
 
 // decodedCommand is a command that was decoded ahead of its execution.
 type decodedCommand struct {
-	reader *command.Reader // owns the memory of req
-	req    *pb.InternalRaftRequest
-	ext    command.Extension
-	err    error
+	reader  *command.Reader // owns the memory of command
+	command *command.Command
+	err     error
 }
 
 // ApplyQuick implements group.QuickApplier. It decodes all commands first to check that each is
-// cheap (see command.IsQuick), and then applies the decoded commands.
+// cheap (see command.Operation.IsQuick), and then applies the decoded commands.
 func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, error) {
 	n := 0
 	for i := range entries {
@@ -34,8 +31,8 @@ func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, err
 				s.decoded = append(s.decoded, decodedCommand{reader: command.NewReader()})
 			}
 			c := &s.decoded[n]
-			c.req, c.ext, c.err = c.reader.Read(data)
-			if c.err == nil && !command.IsQuick(c.req) {
+			c.command, c.err = c.reader.Read(data)
+			if c.err == nil && !c.command.Operation.IsQuick() {
 				return false, nil
 			}
 			n++

@@ -39,9 +39,6 @@ func (t *quotaTable) trackUsage(w *mvcc.Writer) {
 
 // changeQuota sets or deletes a quota.
 func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
-	if a.level.load() < 1 {
-		return nil, ErrFeatureLevel
-	}
 	header := revisionHeader(a.Revision())
 	if c.Deletes() {
 		return asMessage(&keyspb.QuotaDeleteResponse{Header: header},

@@ -237,7 +237,7 @@ func (s *script) stream(st *Store, req *pb.RangeRequest, want *pb.RangeResponse,
 
 func (s *script) readTxn() {
 	req := s.txn(2, true)
-	if err := command.Validate(&pb.InternalRaftRequest{Txn: req}); err != nil {
+	if err := command.Check(&pb.InternalRaftRequest{Txn: req}); err != nil {
 		return
 	}
 	got, err := s.stores[s.draws.IntN(2)].ReadTxn(context.Background(), req)

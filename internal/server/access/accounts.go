@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/command"
 )
 
 // Accounts implements etcd's Auth service, which manages users and roles. It is safe for concurrent
@@ -61,7 +62,8 @@ func (a *Accounts) readAuth(ctx context.Context, req *pb.InternalRaftRequest) (*
 	if err != nil {
 		return nil, a.authorizer.reportDenial(ctx, err)
 	}
-	return table, a.authorizer.reportDenial(ctx, table.Authorize(who, req, nil))
+	err = command.OperationOf(req).Authorize(table, who, nil)
+	return table, a.authorizer.reportDenial(ctx, err)
 }
 
 // AuthEnable enables authentication.

@@ -67,7 +67,7 @@ func (a *Authorizer) AllowNow(
 // MayExecute returns the permission check for a request.
 func (a *Authorizer) MayExecute(req proto.Message) func(*auth.State, auth.Identity) error {
 	return func(table *auth.State, who auth.Identity) error {
-		return table.Authorize(who, command.Of(req), a.store())
+		return command.OperationOf(req).Authorize(table, who, a.store())
 	}
 }
 

@@ -67,20 +67,11 @@ func (a *Authorizer) signAs(
 		return nil, nil
 	}
 	if !c.IsInternal() {
-		if err := a.authorize(table, who, req); err != nil {
+		if err := command.OperationOf(req).Authorize(table, who, a.store()); err != nil {
 			return nil, err
 		}
 	}
 	return &pb.RequestHeader{Username: who.User, AuthRevision: who.Revision}, nil
-}
-
-func (a *Authorizer) authorize(table *auth.State, who auth.Identity, req proto.Message) error {
-	if cmd, ok := req.(*pb.InternalRaftRequest); ok {
-		if ext, _ := command.ExtensionOf(cmd); ext.Quota != nil {
-			return table.RequireAdmin(who)
-		}
-	}
-	return table.Authorize(who, command.Of(req), a.store())
 }
 
 // MayBeStale reports whether err is a rejection that a newer auth state might not cause.

@@ -20,7 +20,6 @@ import (
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file decides what the audit log records. Events are built from named fields of a request,
@@ -206,20 +205,14 @@ func (a *Auditor) RecordRequest(call Request, resp proto.Message, err error) {
 	walkCompares(call.Message, func(c *pb.Compare) {
 		e.AddKey(Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
 	})
-	switch r := call.Message.(type) {
-	case *pb.CompactionRequest:
-		e.Type, e.Operation = Admin, "Compact"
-		e.Details = details("revision", r.Revision)
-	case *pb.PutRequest:
-		if r.Lease != 0 {
-			e.Details = details("lease", hexID(r.Lease))
-		}
-	case *pb.LeaseGrantRequest:
-		e.Details = details("lease", hexID(r.ID), "ttl", r.TTL)
-	case *pb.LeaseRevokeRequest:
-		e.Details = details("lease", hexID(r.ID))
-	case *pb.LeaseKeepAliveRequest:
+	if r, ok := call.Message.(*pb.LeaseKeepAliveRequest); ok { // the only request that is not in the table
 		e.Type, e.Details = Access, details("lease", hexID(r.ID))
+	} else {
+		name, arguments := command.OperationOf(call.Message).Audit()
+		e.Operation, e.Details = name, details(arguments...)
+	}
+	if _, ok := call.Message.(*pb.CompactionRequest); ok {
+		e.Type = Admin
 	}
 	a.record(e, call.Caller, err)
 }
@@ -333,55 +326,8 @@ func (a *Auditor) BeginCommand(
 	if a == nil || auth.CallerFrom(ctx).IsInternal() {
 		return func(*error) {}, nil
 	}
-	operation, arguments := describeCommand(req)
+	operation, arguments := command.OperationOf(req).Audit()
 	return a.Begin(ctx, operation, arguments...)
-}
-
-// describeCommand returns the name and the arguments of an administrative command.
-func describeCommand(req *pb.InternalRaftRequest) (operation string, arguments []any) {
-	switch r := req; {
-	case r.Alarm != nil:
-		return "Alarm", []any{"action", r.Alarm.Action, "alarm", r.Alarm.Alarm,
-			"member", group.MemberID(r.Alarm.MemberID)}
-	case r.AuthEnable != nil:
-		return "AuthEnable", nil
-	case r.AuthDisable != nil:
-		return "AuthDisable", nil
-	case r.AuthUserAdd != nil:
-		return "UserAdd", []any{"user", r.AuthUserAdd.Name}
-	case r.AuthUserDelete != nil:
-		return "UserDelete", []any{"user", r.AuthUserDelete.Name}
-	case r.AuthUserChangePassword != nil:
-		return "UserChangePassword", []any{"user", r.AuthUserChangePassword.Name}
-	case r.AuthUserGrantRole != nil:
-		return "UserGrantRole",
-			[]any{"user", r.AuthUserGrantRole.User, "role", r.AuthUserGrantRole.Role}
-	case r.AuthUserRevokeRole != nil:
-		return "UserRevokeRole",
-			[]any{"user", r.AuthUserRevokeRole.Name, "role", r.AuthUserRevokeRole.Role}
-	case r.AuthRoleAdd != nil:
-		return "RoleAdd", []any{"role", r.AuthRoleAdd.Name}
-	case r.AuthRoleDelete != nil:
-		return "RoleDelete", []any{"role", r.AuthRoleDelete.Role}
-	case r.AuthRoleGrantPermission != nil:
-		p := r.AuthRoleGrantPermission.Perm
-		return "RoleGrantPermission", []any{"role", r.AuthRoleGrantPermission.Name,
-			"permission", p.GetPermType(), "key", string(p.GetKey()),
-			"range_end", string(p.GetRangeEnd())}
-	case r.AuthRoleRevokePermission != nil:
-		p := r.AuthRoleRevokePermission
-		return "RoleRevokePermission",
-			[]any{"role", p.Role, "key", string(p.Key), "range_end", string(p.RangeEnd)}
-	}
-	ext, _ := command.ExtensionOf(req) // the server has just encoded it
-	switch q := ext.Quota; {
-	case q == nil:
-		return "Command", nil
-	case q.Deletes():
-		return "QuotaDelete", []any{"prefix", q.Prefix}
-	default:
-		return "QuotaSet", []any{"prefix", q.Prefix, "max_keys", q.MaxKeys, "max_bytes", q.MaxBytes}
-	}
 }
 
 // RecordLogin records the result of a login or a logout.

@@ -84,7 +84,7 @@ func resolve(t *testing.T, s State, opts Options, reqs ...*pb.InternalRaftReques
 		d, err = r.Resolve(reqs[i])
 	}
 	if err == nil && d.Command != nil {
-		_, _, err = command.NewReader().Read(d.Command)
+		_, err = command.NewReader().Read(d.Command)
 	}
 	if err != nil {
 		t.Fatal(err)

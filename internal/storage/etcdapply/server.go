@@ -144,8 +144,8 @@ func (c caller) mayWrite(key, end []byte) bool {
 	if isEmptyRange(key, end) {
 		return c.mayWrite(key, nil) && c.coversEmptyRange(authpb.Permission_WRITE, key, end)
 	}
-	write := &pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: end}}
-	return c.table.Authorize(c.identity, write, nil) == nil
+	write := &pb.DeleteRangeRequest{Key: key, RangeEnd: end}
+	return c.table.Checker(c.identity, nil).DeleteRange(write) == nil
 }
 
 // mayUseLease reports whether the caller may write all keys of a lease. A lease without keys

@@ -106,7 +106,7 @@ func requireVersion(err error) error {
 
 // CheckCommand rejects the command for a request that etcd applies and the store would reject.
 func CheckCommand(e *raftpb.Entry, data []byte) error {
-	_, _, err := command.NewReader().Read(data)
+	_, err := command.NewReader().Read(data)
 	if err != nil && !errors.Is(err, lease.ErrTTLTooLarge) { // etcd rejects such a TTL too
 		return fmt.Errorf("%w: WAL entry %d (%s): %w: start etcd on this directory, stop it with "+
 			"SIGTERM so that it applies its WAL, and retry", etcddir.ErrUnsupported, e.GetIndex(),

@@ -65,7 +65,8 @@ func (w *world) deniesWrite(m *member, r *request, c *client) bool {
 		return false
 	}
 	table := m.users.Auth()
-	denied := table.Enabled() && table.Authorize(r.caller, statemachine.Request(&r.op), nil) != nil
+	denied := table.Enabled() &&
+		command.OperationOf(statemachine.Request(&r.op)).Authorize(table, r.caller, nil) != nil
 	if denied {
 		w.counts[DeniedBefore]++
 		c.revision = 0
