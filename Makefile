@@ -137,7 +137,7 @@ sim-mistakes: ## run SEEDS (2000) simulated sequences of operators' mistakes
 	$(GO) run ./cmd/kvorum sim --mistakes --seed $(or $(SEED),1) --count $(SEEDS)
 
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
-	$(GO) test ./internal/storage/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
+	$(GO) test ./internal/migration/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
 
 model: ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 	internal/verify/model/check.sh

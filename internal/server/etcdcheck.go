@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
-	"github.com/kvorum/kvorum/internal/storage/etcdapply"
-	"github.com/kvorum/kvorum/internal/storage/etcddir"
-	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/etcdapply"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 )
 
 // Before a member first takes part in a running etcd cluster, it repeats the checks of "kvorum

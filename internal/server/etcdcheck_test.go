@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
+	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 )
 
 // fakeEtcd serves what an etcd member reports at its peer and client URLs.

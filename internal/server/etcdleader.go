@@ -11,8 +11,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/etcdapply"
-	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
+	"github.com/kvorum/kvorum/internal/migration/etcdapply"
+	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/etcdapply"
+	"github.com/kvorum/kvorum/internal/migration/etcdapply"
 )
 
 // A migration does not upgrade the cluster. One that comes from an etcd before 3.7 keeps that

@@ -20,7 +20,7 @@ import (
 func openMigrated(t *testing.T, release, flag string) *Server {
 	t.Helper()
 	fs := vfs.NewMem()
-	from := filepath.Join("..", "storage", "etcddir", "testdata", release, "member")
+	from := filepath.Join("..", "migration", "etcddir", "testdata", release, "member")
 	if _, err := vfs.Clone(vfs.Default, fs, from, "d/member"); err != nil {
 		t.Fatal(err)
 	}

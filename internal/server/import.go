@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/etcdmigrate"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -24,7 +24,7 @@ import (
 // (revision 17) and its database at entry 10 (revision 5). late is its final database.
 func etcdDir(t *testing.T) (content map[string][]byte, late []byte) {
 	t.Helper()
-	from := filepath.Join("..", "storage", "etcddir", "testdata", "3.7.3")
+	from := filepath.Join("..", "migration", "etcddir", "testdata", "3.7.3")
 	content = make(map[string][]byte)
 	for path, b := range files(t, vfs.Default, from, make(map[string][]byte)) {
 		name, err := filepath.Rel(from, path)

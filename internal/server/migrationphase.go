@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/etcdfollow"
+	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
 	"github.com/kvorum/kvorum/replica"
 )
 

@@ -16,8 +16,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/cluster/etcdpeer"
-	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 )
 
 // member is a minimal Raft follower that consists of a Transport and a Writer. It has no state

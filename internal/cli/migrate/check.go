@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
-	"github.com/kvorum/kvorum/internal/storage/etcdapply"
+	"github.com/kvorum/kvorum/internal/migration/etcdapply"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 

@@ -10,8 +10,8 @@ import (
 // layers lists the directories of internal/ from bottom to top. A package may import packages of
 // its own layer and of the layers before it.
 var layers = []string{
-	"util", "raft", "kv", "cluster", "storage", "server", "telemetry", "api", "node", "cli",
-	"verify", "testutil",
+	"util", "raft", "kv", "cluster", "storage", "migration", "server", "telemetry", "api", "node",
+	"cli", "verify", "testutil",
 }
 
 // libraries are the packages that programs link without the key-value server.
@@ -40,7 +40,7 @@ var forbidden = []struct {
 		reason: "the database is Pebble; bbolt only checks snapshot files in tests",
 		except: func(f *goFile) bool {
 			return f.isTest() &&
-				(f.dir == "internal/storage/etcdsnap" || f.dir == "internal/storage/etcdmigrate")
+				(f.dir == "internal/storage/etcdsnap" || f.dir == "internal/migration/etcdmigrate")
 		},
 	},
 	{module: "github.com/stretchr/testify", reason: "tests use testing and datadriven"},

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/replica"
 	replicacore "github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"

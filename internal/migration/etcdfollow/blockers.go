@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
 )
 
 // Blockers describes the problems that keep this member from cutting over, with their remedies.

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/bbolt"
 
-	"github.com/kvorum/kvorum/internal/storage/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
 )
 
 // TestMigrationReportsDroppedQuotas migrates an etcd member whose database has the bucket that a
