@@ -56,6 +56,11 @@ type Config struct {
 	// a ping after nearly every response on a connection with one request in flight. A fixed window
 	// avoids those pings but limits a connection to WindowBytes per round trip.
 	WindowBytes int32
+	// OnTraffic, if not nil, is called whenever a connection has sent or received data, so that the
+	// caller can tell a slow transfer from a stalled one. It must be safe for concurrent use, and
+	// must not block. The client then sends no keepalive pings, which time out behind a large
+	// request on a slow link, and the caller must detect an unresponsive member itself.
+	OnTraffic func()
 
 	credentials *userCredentials
 }
@@ -138,15 +143,21 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 		options = append(options, grpc.WithStaticStreamWindowSize(cfg.WindowBytes),
 			grpc.WithStaticConnWindowSize(cfg.WindowBytes))
 	}
+	if cfg.OnTraffic == nil {
+		options = append(options, grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time: keepAliveTime, Timeout: keepAliveTimeout,
+		}))
+	}
 	return grpc.NewClient("passthrough:///"+t.address, append(options,
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return dnscache.Dial(ctx, new(net.Dialer), t.network, address)
+			conn, err := dnscache.Dial(ctx, new(net.Dialer), t.network, address)
+			if err == nil && cfg.OnTraffic != nil {
+				conn = observedConn{conn, cfg.OnTraffic}
+			}
+			return conn, err
 		}),
 		grpc.WithStatsHandler(sentHandler{}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time: keepAliveTime, Timeout: keepAliveTimeout,
-		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: reconnectDelay, Multiplier: 1.6, Jitter: 0.2,
@@ -156,6 +167,22 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 	)...)
+}
+
+// observedConn implements Config.OnTraffic.
+type observedConn struct {
+	net.Conn
+	onTraffic func()
+}
+
+func (c observedConn) Read(p []byte) (int, error)  { return c.observe(c.Conn.Read(p)) }
+func (c observedConn) Write(p []byte) (int, error) { return c.observe(c.Conn.Write(p)) }
+
+func (c observedConn) observe(n int, err error) (int, error) {
+	if n > 0 {
+		c.onTraffic()
+	}
+	return n, err
 }
 
 // Close closes all connections. In-flight requests fail, and watches return ErrClosed.

@@ -68,6 +68,18 @@ func TestBootstrapHintsWork(t *testing.T) {
 	awaitVoters(t, c.client, 3)
 }
 
+func TestAddedMemberIsToldToSetTheClusterState(t *testing.T) {
+	dir := t.TempDir()
+	a, peerA := newMember(t, dir, "a")
+	b, peerB := newMember(t, dir, "b")
+	a.start(t)
+	mustRun(t, []string{"--endpoints=" + a.client}, "member add b --peer-urls="+peerB)
+	r := runLine(t, "", append(b.args, "--initial-cluster=a="+peerA+",b="+peerB)...)
+	if r.status == 0 || !strings.Contains(r.errOut, "set --initial-cluster-state existing") {
+		t.Errorf("got %v", r)
+	}
+}
+
 func TestMemberIsRemovedByNameBeforeItStarts(t *testing.T) {
 	a, _ := newMember(t, t.TempDir(), "a")
 	a.start(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -170,20 +171,12 @@ func listQuotas(
 func quotaTable(quotas ...*keyspb.Quota) (t terminal.Table) {
 	t.Add("PREFIX", "KEYS", "MAX KEYS", "SIZE", "MAX SIZE", "STATUS", "ID", "REJECTED")
 	for _, q := range quotas {
-		maxKeys, maxSize, status := "-", "-", "ok"
+		maxKeys, maxSize, status := "-", "-", memberops.QuotaStatus(q)
 		if q.MaxKeys > 0 {
 			maxKeys = strconv.FormatInt(q.MaxKeys, 10)
 		}
 		if q.MaxBytes > 0 {
 			maxSize = terminal.Size(q.MaxBytes)
-		}
-		switch {
-		case q.MaxKeys > 0 && q.Keys > q.MaxKeys, q.MaxBytes > 0 && q.Bytes > q.MaxBytes:
-			status = "exceeded"
-		case q.MaxKeys > 0 && q.Keys == q.MaxKeys, q.MaxBytes > 0 && q.Bytes == q.MaxBytes:
-			status = "full"
-		case q.Rejecting:
-			status = "rejecting"
 		}
 		t.Add(terminal.Quote(q.Prefix), strconv.FormatInt(q.Keys, 10), maxKeys,
 			terminal.Size(q.Bytes), maxSize, status, strconv.FormatInt(q.Id, 10),

@@ -36,6 +36,7 @@ func newStatusCommand() *cobra.Command {
 
 The line below the table shows the feature level, and which members keep it from rising.
 During a migration from etcd, it shows the phase and which members still run etcd.
+A warning names the prefix quotas that are full; they do not affect the exit status.
 
 The exit status is 0 only if the cluster would now survive the failures that its size allows for.
 It is 1 if a member is unreachable or reports an error, if a voter fails a linearizable read or is
@@ -100,6 +101,9 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 		fmt.Fprintln(out, line)
 	}
 	for _, line := range memberops.WitnessLines(rows) {
+		fmt.Fprintln(out, line)
+	}
+	if line := memberops.QuotaLine(rows); line != "" {
 		fmt.Fprintln(out, line)
 	}
 	if line := memberops.AuditLine(rows); line != "" {

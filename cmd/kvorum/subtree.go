@@ -109,12 +109,11 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	if c.revision < 0 {
 		return usageErrorf("invalid --rev %d: must not be negative", c.revision)
 	}
-	conn, err := c.connect.Client()
+	kv, err := openSubtreeClient(&c.connect, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	kv := newSubtreeClient(conn, c.connect.Timeout, cmd.ErrOrStderr())
+	defer kv.conn.Close()
 	exported, err := kv.source(cmd.Context()).
 		Export(cmd.Context(), args[0], c.revision, c.includeLeased)
 	kv.progress.End()
@@ -164,7 +163,7 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 	cmd.Flags().BoolVar(&change.yes, "yes", false,
 		"skip the confirmation prompt that follows a warning about --prune on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		file, err := readSubtreeFile(cmd.InOrStdin(), args[0])
+		file, err := readSubtreeFile(cmd.InOrStdin(), args[0], change.limits.RequestBytes)
 		if err != nil {
 			return err
 		}
@@ -180,37 +179,35 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 	return cmd
 }
 
-func readSubtreeFile(in io.Reader, name string) (subtree.File, error) {
-	var sizeBytes int64
+func readSubtreeFile(in io.Reader, name string, maxValueBytes int) (file subtree.File, err error) {
 	if name == "-" {
 		name = "standard input"
 	} else {
 		f, err := os.Open(name)
 		if err != nil {
-			return subtree.File{}, err
+			return file, err
 		}
 		defer f.Close()
+		in = f
+	}
+	stream := &io.LimitedReader{R: in, N: maxSubtreeFileBytes + 1}
+	in = stream
+	if f, ok := stream.R.(*os.File); ok {
 		info, err := f.Stat()
-		if err != nil {
-			return subtree.File{}, err
-		}
-		in, sizeBytes = f, info.Size()
-	}
-	var data bytes.Buffer
-	if sizeBytes <= maxSubtreeFileBytes {
-		data.Grow(int(sizeBytes) + bytes.MinRead)
-		var err error
-		if sizeBytes, err = data.ReadFrom(io.LimitReader(in, maxSubtreeFileBytes+1)); err != nil {
-			return subtree.File{}, err
+		if start, seekErr := f.Seek(0, io.SeekCurrent); err == nil && seekErr == nil &&
+			info.Mode().IsRegular() && info.Size() > start {
+			in, stream.N = io.NewSectionReader(f, start, info.Size()-start), stream.N-info.Size()
 		}
 	}
-	if sizeBytes > maxSubtreeFileBytes {
-		return subtree.File{}, fmt.Errorf("%s is larger than %s; split it into several files", name,
+	if stream.N > 0 {
+		file, err = subtree.ReadFile(in, maxValueBytes)
+	}
+	switch {
+	case stream.N <= 0:
+		return file, fmt.Errorf("%s is larger than %s; split it into several files", name,
 			terminal.Size(maxSubtreeFileBytes))
-	}
-	file, err := subtree.Parse(data.Bytes())
-	if err != nil {
-		return subtree.File{}, fmt.Errorf("%s: %w", name, err)
+	case err != nil:
+		return file, fmt.Errorf("%s: %w", name, err)
 	}
 	return file, nil
 }

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/datadriven"
@@ -60,6 +62,11 @@ func TestSubtreeWithAuthentication(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", c.line, r, c.want)
 		}
 	}
+	mustRun(t, []string{at, root}, "quota set --prefix c/ --max-keys 2")
+	if r := runLine(t, "", "status", at, root); r.status != 0 ||
+		!strings.Contains(r.String(), "a full prefix quota rejects writes under c/") {
+		t.Errorf("status with a full quota: %v", r)
+	}
 	mustRun(t, []string{at, alice}, "lease keep-alive 7 --once")
 	mustRun(t, []string{at, root}, "subtree rename a/ moved/ --keep-leases")
 }
@@ -71,9 +78,28 @@ func TestSubtreeRetriesThrottledRequests(t *testing.T) {
 		rpctypes.ErrGRPCNoSpace,
 	}
 	attempts := 0
-	_, err := sendSubtreeRequest(t.Context(), newSubtreeClient(nil, time.Hour, &errOut),
+	_, err := sendSubtreeRequest(t.Context(), newSubtreeClient(time.Hour, &errOut),
 		func(context.Context, int) (int, error) { attempts++; return 0, results[attempts-1] }, 0)
 	if !errors.Is(err, rpctypes.ErrGRPCNoSpace) || strings.Count(errOut.String(), "retrying") != 1 {
 		t.Errorf("%v after %d attempts, and the message %q", err, attempts, &errOut)
 	}
+}
+
+func TestSubtreeTimesOutOnlyWithoutTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := newSubtreeClient(5*time.Second, io.Discard), time.Now()
+		_, err := sendSubtreeRequest(t.Context(), c, func(ctx context.Context, _ int) (int, error) {
+			for range 20 {
+				time.Sleep(4 * time.Second)
+				c.timer.onTraffic()
+			}
+			derived, cancel := context.WithCancel(ctx) // as in gRPC
+			defer cancel()
+			<-derived.Done()
+			return 0, derived.Err()
+		}, 0)
+		if took := time.Since(began); err != context.DeadlineExceeded || took != 85*time.Second {
+			t.Errorf("%v after %v", err, took)
+		}
+	})
 }

@@ -71,12 +71,11 @@ func (c *subtreeChange) run(
 	if c.limits.TxnOps < 1 || c.limits.RequestBytes < 1 {
 		return usageErrorf("--max-txn-ops and --max-request-bytes must be positive")
 	}
-	conn, err := c.connect.Client()
+	kv, err := openSubtreeClient(&c.connect, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	kv := newSubtreeClient(conn, c.connect.Timeout, cmd.ErrOrStderr())
+	defer kv.conn.Close()
 	source, progress := kv.source(cmd.Context()), kv.progress
 	source.Limits = c.limits
 	plan, err := makePlan(source)

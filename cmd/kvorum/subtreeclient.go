@@ -13,9 +13,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/kv/subtree"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -27,21 +29,41 @@ const (
 	maxThrottledTimeouts = 12
 	// maxReadAttempts limits the attempts of a read whose member becomes unavailable.
 	maxReadAttempts = 3
+	// bufferedBytesPerTimeout is the size of a request for which it gets one more --timeout. Socket
+	// buffers and proxies accept a whole request at once, and then hide the progress of its upload.
+	bufferedBytesPerTimeout = 128 << 10
 )
 
-// subtreeClient sends the many requests of a subtree command. It applies --timeout to each request
-// instead of the whole command, and waits for a rate limit instead of stopping halfway.
+// subtreeClient sends the many requests of a subtree command. It applies --timeout to the time
+// without any traffic, and waits for a rate limit instead of stopping halfway.
 type subtreeClient struct {
 	conn     *client.Client
 	timeout  time.Duration
+	timer    *progressTimer
 	progress *terminal.Progress
 	// onThrottled reports that a request was throttled.
 	onThrottled func()
 }
 
-func newSubtreeClient(conn *client.Client, timeout time.Duration, errOut io.Writer) subtreeClient {
+func openSubtreeClient(flags *clientflags.Flags, errOut io.Writer) (c subtreeClient, err error) {
+	if err := flags.CheckTimeout(); err != nil {
+		return c, err
+	}
+	cfg, err := flags.Config(flags.List())
+	if err != nil {
+		return c, err
+	}
+	c = newSubtreeClient(flags.Timeout, errOut)
+	cfg.OnTraffic = c.timer.onTraffic
+	if c.conn, err = client.Open(cfg); err != nil {
+		return c, usageErrorf("%w", err)
+	}
+	return c, nil
+}
+
+func newSubtreeClient(timeout time.Duration, errOut io.Writer) subtreeClient {
 	progress := terminal.NewProgress(errOut)
-	return subtreeClient{conn, timeout, progress, sync.OnceFunc(func() {
+	return subtreeClient{nil, timeout, new(progressTimer), progress, sync.OnceFunc(func() {
 		progress.End()
 		fmt.Fprintln(errOut, "kvorum: the cluster reports too many requests; retrying")
 	})}
@@ -131,8 +153,12 @@ func sendSubtreeRequest[Req, Resp any](
 	ctx context.Context, c subtreeClient, send func(context.Context, Req) (Resp, error), req Req,
 ) (Resp, error) {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	timeout := c.timeout
+	if m, ok := any(req).(proto.Message); ok {
+		timeout = max(timeout, timeout*time.Duration(1+proto.Size(m)/bufferedBytesPerTimeout))
+	}
 	for start := time.Now(); ; {
-		attempt, cancel := context.WithTimeout(ctx, c.timeout)
+		attempt, cancel := c.timer.withTimeout(ctx, timeout)
 		resp, err := send(attempt, req)
 		cancel()
 		if !errhint.Same(err, rpctypes.ErrGRPCRequestTooManyRequests) ||

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdapply"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -36,7 +37,7 @@ func openError(dir string, err error) error {
 		datadir.ErrInUse, server.ErrNoData, server.ErrHasQuorum, server.ErrRemoved,
 		datadir.ErrLogElsewhere, datadir.ErrCopy, etcdmigrate.ErrEtcdRan, etcddir.ErrInUse,
 		server.ErrSharedURL, etcddir.ErrUnsupported, etcdapply.ErrAmbiguous,
-		etcdmigrate.ErrHeld, server.ErrMigrationBlocked,
+		etcdmigrate.ErrHeld, preflight.ErrBlocked,
 	} {
 		if errors.Is(err, target) {
 			return &usage.Error{Err: err}

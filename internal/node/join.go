@@ -468,7 +468,7 @@ func (e joiner) checkNotStarted(ctx context.Context) error {
 // mismatch explains why the running cluster is not the one that the flags would bootstrap.
 func (e joiner) mismatch(ctx context.Context, cluster *bootstrap.Cluster) error {
 	own := e.ownURLs()
-	var cause string
+	cause, remedy := "", e.howToJoin(cluster)
 	switch listErr := e.compareWith(ctx, cluster); {
 	case listErr != nil:
 		cause = fmt.Sprintf("its members differ from --initial-cluster (%v)", listErr)
@@ -476,6 +476,9 @@ func (e joiner) mismatch(ctx context.Context, cluster *bootstrap.Cluster) error 
 		return m.IsAt(own) && (m.Name == "" || m.IsLearner)
 	}):
 		cause = "this member was added to the existing cluster later, so it cannot bootstrap"
+		if e.Entry.Discovery == nil {
+			remedy = "to join that cluster, set --initial-cluster-state existing"
+		}
 	default:
 		token := "--initial-cluster-token"
 		if e.Entry.Discovery != nil {
@@ -486,8 +489,7 @@ func (e joiner) mismatch(ctx context.Context, cluster *bootstrap.Cluster) error 
 	}
 	return usage.Errorf("cluster %x is already running at %s, and %w: %s: %s; to bootstrap a "+
 		"separate cluster, list none of its members", cluster.ID, cluster.At, ErrOtherCluster,
-		cause,
-		e.howToJoin(cluster))
+		cause, remedy)
 }
 
 // setJoin configures the server to join the cluster as the member with the given ID.

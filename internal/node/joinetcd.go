@@ -60,10 +60,11 @@ func (e joiner) usesEtcdProtocol(
 		if !m.IsAt(e.ownURLs()) {
 			members = append(members, etcdpeer.Member{
 				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
+				IsLearner: m.IsLearner,
 			})
 		}
 	}
-	if err := e.Server.CheckEtcdCluster(ctx, members); err != nil {
+	if err := e.Server.Preflight().CheckJoin(ctx, members); err != nil {
 		return false, &usage.Error{Err: err}
 	}
 	return true, nil

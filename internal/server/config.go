@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -123,6 +124,9 @@ type Config struct {
 
 	// MemoryBudgetBytes is the memory that the member may use, or 0 for no limit.
 	MemoryBudgetBytes int64
+	// MemoryForMigration holds the process's memory limit, if it is known, for the checks before a
+	// migration from etcd.
+	MemoryForMigration preflight.Memory
 	// ProcessMemory, if set, returns the memory that the process uses, not counting garbage. Set it
 	// only if the member has the process to itself. Otherwise the member adds up its components.
 	ProcessMemory func() int64

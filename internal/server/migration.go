@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
@@ -60,13 +61,22 @@ func (c Config) migrationTarget() etcdmigrate.Target {
 	p := etcdmigrate.Target{
 		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Name: c.Name, Store: c.Store,
 		AsEtcd: c.AsEtcd, SegmentBytes: c.Limits.SegmentBytes, Logger: c.Logger,
-		Hold: c.HoldUpgrade, CheckCluster: c.checkFirstStart,
+		Hold: c.HoldUpgrade, Preflight: c.Preflight().CheckDirectory,
 		Rules: etcdmigrate.Rules{
 			MinLeaseTTL: c.minLeaseTTL(), MaxLearners: c.MaxLearners, Version: c.EtcdVersion,
 		},
 	}
 	p.Store.OpenTables, p.Store.OnIndexBuild = fdlimit.Tables(), growInHugePages
 	return p
+}
+
+// Preflight returns the checks that this member runs before it first takes part in an etcd cluster.
+func (c Config) Preflight() preflight.Start {
+	c = c.withDefaults()
+	return preflight.Start{
+		FS: c.FS, DataDir: c.DataDir, PeerTLS: c.PeerTLS, PeerDialer: c.PeerDialer,
+		Memory: c.MemoryForMigration, Logger: c.Logger,
+	}
 }
 
 // settleMigration proposes the entry that completes a migration from etcd. From that entry on, the

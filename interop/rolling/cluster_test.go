@@ -40,6 +40,8 @@ type setup struct {
 
 // cluster is an etcd cluster whose members can be replaced.
 type cluster struct {
+	// etcdProcesses counts the members that have been started as etcd and not been stopped.
+	etcdProcesses atomic.Int32
 	setup
 	t *testing.T
 	// ctx is canceled when a member exits unexpectedly.
@@ -61,11 +63,12 @@ type cluster struct {
 // member is a server process that can be restarted as etcd or as Kvorum.
 type member struct {
 	*procs.Member
-	id      uint64
-	peerURL string
-	flags   []string
-	client  *clientv3.Client // nil until first used
-	removed atomic.Bool      // the process may exit
+	id       uint64
+	peerURL  string
+	flags    []string
+	client   *clientv3.Client // nil until first used
+	runsEtcd bool
+	removed  atomic.Bool // the process may exit
 }
 
 // startCluster starts etcd. The logs and data are kept if the test fails.
@@ -176,6 +179,9 @@ func (c *cluster) start(m *member, name string, flags ...string) {
 		m.Command = append(m.Command, "etcd")
 	}
 	m.Command = slices.Concat(m.Command, m.flags, flags)
+	if m.runsEtcd = name != "kvorum"; m.runsEtcd {
+		c.etcdProcesses.Add(1)
+	}
 	c.logf("starting %s as %s", m.Name, name)
 	must(c.t, m.Start())
 }
@@ -191,6 +197,10 @@ func (c *cluster) stop(m *member) {
 	}
 	if err := m.Stop(grace); !errors.Is(err, procs.ErrKilled) {
 		must(c.t, err)
+	}
+	if m.runsEtcd {
+		m.runsEtcd = false
+		c.etcdProcesses.Add(-1)
 	}
 }
 

@@ -131,21 +131,32 @@ func isUnavailable(err error) bool {
 }
 
 // runLease keeps a lease alive, and checks that it does not expire within its TTL of a renewal.
+//
+// etcd guarantees less. Once a lease is overdue, an etcd leader proposes an ordinary revocation,
+// which it forwards if it has lost its leadership. The next leader starts the lease's timer again,
+// may renew the lease, and cannot tell that revocation from a client's. A lease that has been
+// overdue while etcd was running may therefore end at any time.
 func (l *load) runLease(ctx context.Context, client *clientv3.Client) {
+	const ttl = leaseTTL * time.Second
 	var id clientv3.LeaseID
 	var renewed time.Time
+	var etcdRan, overdueOnEtcd bool // etcdRan refers to the time since the last renewal was sent
 	for ; ctx.Err() == nil; retry.For(ctx, renewInterval) {
 		attempt, cancel := context.WithTimeout(ctx, 2*renewInterval)
-		sent := time.Now()
+		sent, etcdRuns := time.Now(), l.etcdProcesses.Load() > 0
+		etcdRan = etcdRan || etcdRuns
 		if id == 0 {
 			if resp, err := client.Grant(attempt, leaseTTL); err == nil {
-				id, renewed = resp.ID, sent
+				id, renewed, etcdRan, overdueOnEtcd = resp.ID, sent, etcdRuns, false
 			}
 		} else if _, err := client.KeepAliveOnce(attempt, id); err == nil {
-			renewed = sent
+			overdueOnEtcd = overdueOnEtcd || etcdRan && time.Since(renewed) >= ttl
+			renewed, etcdRan = sent, etcdRuns
 		} else if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			age := time.Since(renewed)
-			if l.logf("the lease expired %v after its renewal", age); age < leaseTTL*time.Second {
+			l.logf("the lease expired %v after its renewal; overdue on etcd: %t", age,
+				overdueOnEtcd)
+			if age < ttl && !overdueOnEtcd {
 				l.t.Errorf("lease %x expired before its TTL of %d s", id, leaseTTL)
 			}
 			id = 0

@@ -229,7 +229,14 @@ func TestRollbackAfterCutover(t *testing.T) {
 		}
 		c.expectStatus("complete", "impossible")
 		put(c.members[0], "after")
-		for _, m := range c.members {
+		c.stop(c.members[0])
+		put(c.members[1], "after")
+		out, err := exec.Command(program(t, "kvorum"), "rollback-to-etcd", c.members[0].Dir).
+			CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "has a quorum") {
+			t.Fatalf("rolled back a single member: %v: %s", err, out)
+		}
+		for _, m := range c.members[1:] {
 			c.stop(m)
 		}
 		for _, m := range c.members {

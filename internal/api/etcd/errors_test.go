@@ -66,7 +66,6 @@ var withoutRow = map[string]bool{
 	"server.ErrWiped": true, "store.ErrMemberWiped": true,
 	"server.ErrNoData": true, "server.ErrHasQuorum": true, "server.ErrLeftBehind": true,
 	"server.ErrInitialStateMismatch": true, "server.ErrSharedURL": true,
-	"server.ErrMigrationBlocked": true,
 	// Shown only in the console's log view. A transaction whose comparison fails gets a normal
 	// response.
 	"store.ErrCompareFailed": true,

@@ -23,11 +23,16 @@ const (
 // Check is like Statuses, but also tests what the voters would need after a failure: each must
 // serve a linearizable read, and be connected to the others. Failures are added to Status.Errors.
 func (o Open) Check(ctx context.Context, members []*pb.Member) []Status {
-	rows := o.query(ctx, members, checkRead)
+	test := func(ctx context.Context, conn *client.Client, row *Status) {
+		if checkRead(ctx, conn, row); row.Features != nil && row.Features.Level > 0 {
+			row.FullQuotas = fullQuotas(ctx, conn)
+		}
+	}
+	rows := o.query(ctx, members, test)
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for isSettling(rows) && retry.For(ctx, settleInterval) {
-		if next := o.query(ctx, members, checkRead); !isExpiring(ctx) {
+		if next := o.query(ctx, members, test); !isExpiring(ctx) {
 			rows = next
 		}
 	}

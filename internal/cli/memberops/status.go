@@ -46,6 +46,8 @@ type Status struct {
 	Witness *memberspb.Witness `json:"witness,omitempty"`
 	// Audited is nil if the member does not report whether it writes an audit log.
 	Audited *bool `json:"audit_log,omitempty"`
+	// FullQuotas lists the prefixes of the quotas that reject writes. Only Open.Check sets it.
+	FullQuotas []string `json:"full_quotas,omitempty"`
 
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`

@@ -9,8 +9,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 func match(t *testing.T, got, pattern string) {
@@ -22,7 +20,7 @@ func match(t *testing.T, got, pattern string) {
 
 func text(f Findings) string {
 	var out strings.Builder
-	f.print(&out)
+	f.Print(&out)
 	return out.String()
 }
 
@@ -69,7 +67,7 @@ func TestFlags(t *testing.T) {
 		"--name a":                     `flags +ok`,
 		"--nmae a":                     `flags +failed .*did you mean --name`,
 		"--enable-v2":                  `flags +warning .*v2 API`,
-		"--force-new-cluster":          `flags +failed .*remove the flag`,
+		"--force-new-cluster":          `flags +warning .*remove the flag`,
 		"--config-file " + file:        `flags +failed .*election-timeout`,
 		"--config-file " + file + ".x": `flags +unchecked`,
 	} {
@@ -77,33 +75,6 @@ func TestFlags(t *testing.T) {
 		checkFlags(&f, &Source{Arguments: strings.Fields(args)})
 		match(t, text(f), want)
 	}
-}
-
-type freeSpace struct {
-	vfs.FS
-	bytes uint64
-}
-
-func (f freeSpace) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: f.bytes}, nil
-}
-
-func TestDiskAndMemory(t *testing.T) {
-	dir := t.TempDir()
-	write(t, filepath.Join(dir, "member", "snap", "db"), strings.Repeat("x", 1000))
-	var f Findings
-	for _, free := range []uint64{2200, 2400, 3700} {
-		checkDisk(&f, freeSpace{vfs.Default, 128<<20 + free}, dir)
-	}
-	checkDisk(&f, vfs.Default, t.TempDir())
-	for _, m := range [][2]int64{{0, 0}, {64 << 20, 0}, {1 << 30, 2 << 30}, {1 << 30, -1}} {
-		checkMemory(&f, m[0], m[1], 1<<20)
-	}
-	var got []Result
-	for _, one := range f {
-		got = append(got, one.Result)
-	}
-	match(t, fmt.Sprint(got), `failed warning ok unchecked unchecked failed failed ok`)
 }
 
 const manifest = `kind: Pod

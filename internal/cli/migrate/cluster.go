@@ -26,9 +26,9 @@ type Cluster struct {
 
 // The programs that a member can run.
 const (
-	runsEtcd    = "etcd"
-	runsKvorum  = "kvorum"
-	runsUnknown = "unknown"
+	runsEtcd    = memberspb.RunsEtcd
+	runsKvorum  = memberspb.RunsKvorum
+	runsUnknown = memberspb.RunsUnknown
 )
 
 // Member is a member of a cluster that is being migrated.

@@ -47,7 +47,7 @@ type comparison struct {
 func (s *survey) compare(ctx context.Context, f *Findings, m *Member, progress func(string)) {
 	c := comparison{survey: s, etcd: s.etcdVoter(), kvorum: m, progress: progress}
 	if c.etcd == nil {
-		f.add(m.Name, Unchecked, "no voting etcd member is available for a comparison")
+		f.Add(m.Name, Unchecked, "no voting etcd member is available for a comparison")
 		return
 	}
 	for _, part := range []struct {
@@ -58,13 +58,13 @@ func (s *survey) compare(ctx context.Context, f *Findings, m *Member, progress f
 		progress("comparing " + check)
 		switch summary, err := part.compare(ctx); {
 		case err == nil:
-			f.add(check, OK, "%s", summary)
+			f.Add(check, OK, "%s", summary)
 		case errors.As(err, new(difference)):
-			f.add(check, Failed, "differs from %s: %v", c.etcd.Name, err)
+			f.Add(check, Failed, "differs from %s: %v", c.etcd.Name, err)
 		case isDenied(err):
-			f.add(check, Unchecked, "%v: specify --user root", err)
+			f.Add(check, Unchecked, "%v: specify --user root", err)
 		default:
-			f.add(check, Unchecked, "%v", err)
+			f.Add(check, Unchecked, "%v", err)
 		}
 	}
 }

@@ -1,55 +1,17 @@
 package migrate
 
-import (
-	"fmt"
-	"io"
-	"slices"
+import "github.com/kvorum/kvorum/internal/migration/preflight"
 
-	"github.com/kvorum/kvorum/internal/util/errhint"
-	"github.com/kvorum/kvorum/internal/util/terminal"
+// Both commands report their results in the form of the member's own checks.
+type (
+	Result   = preflight.Result
+	Findings = preflight.Findings
 )
-
-// Result is the outcome of one check.
-type Result string
 
 // The results, in order of increasing severity.
 const (
-	OK        Result = "ok"
-	Warning   Result = "warning"
-	Unchecked Result = "unchecked"
-	Failed    Result = "failed"
+	OK        = preflight.OK
+	Warning   = preflight.Warning
+	Unchecked = preflight.Unchecked
+	Failed    = preflight.Failed
 )
-
-var bySeverity = []Result{OK, Warning, Unchecked, Failed}
-
-// Finding is the outcome of one check, with an explanation.
-type Finding struct {
-	Check  string `json:"check"`
-	Result Result `json:"result"`
-	Detail string `json:"detail"`
-}
-
-// Findings lists findings in the order of the checks.
-type Findings []Finding
-
-func (f *Findings) add(check string, r Result, format string, args ...any) {
-	*f = append(*f, Finding{check, r, errhint.OneLine(fmt.Sprintf(format, args...))})
-}
-
-// Worst returns the most severe result, or OK if there are no findings.
-func (f Findings) Worst() Result {
-	worst := 0
-	for _, one := range f {
-		worst = max(worst, slices.Index(bySeverity, one.Result))
-	}
-	return bySeverity[worst]
-}
-
-func (f Findings) print(out io.Writer) {
-	var t terminal.Table
-	t.Add("CHECK", "RESULT", "DETAIL")
-	for _, one := range f {
-		t.Add(one.Check, string(one.Result), one.Detail)
-	}
-	t.Print(out)
-}

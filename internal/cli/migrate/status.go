@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 
+	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -44,6 +45,10 @@ func Status(
 	ctx context.Context, c Cluster, compare bool, progress func(string),
 ) (*StatusReport, error) {
 	s, err := c.survey(ctx)
+	if errhint.For(err) == errhint.NoCluster { // wrong for a cluster that is being migrated
+		return nil, fmt.Errorf("%v: a member may not serve clients until it has a leader: specify "+
+			"the other members with --endpoints, and check this member's log", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +56,11 @@ func Status(
 	r := &StatusReport{Members: s.members, Findings: Findings{}}
 	r.Phase, r.Rollback = s.phase()
 	for _, m := range s.where(func(m *Member) bool { return m.status == nil }) {
-		r.Findings.add(m.Name, Unchecked, "%s", m.Error)
+		r.Findings.Add(m.Name, Unchecked, "%s", m.Error)
 	}
 	for _, m := range s.members {
 		for _, blocker := range m.blockers {
-			r.Findings.add(m.Name+" cutover", Warning, "%s", blocker)
+			r.Findings.Add(m.Name+" cutover", Warning, "%s", blocker)
 		}
 	}
 	allKvorum := len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) == 0
@@ -165,7 +170,7 @@ func (r *StatusReport) Print(out io.Writer) {
 	t.Print(out)
 	if len(r.Findings) > 0 {
 		fmt.Fprintln(out)
-		r.Findings.print(out)
+		r.Findings.Print(out)
 	}
 	fmt.Fprintln(out)
 	t = terminal.Table{}

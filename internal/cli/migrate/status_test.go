@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/util/errhint"
 )
 
 // fake is a member with fixed data. The real ones are tested in interop/rolling.
@@ -258,4 +260,11 @@ func TestComparison(t *testing.T) {
 			match(t, out.String(), c.want)
 		})
 	}
+}
+
+func TestUnreachableMemberIsNotMistakenForAMissingCluster(t *testing.T) {
+	endpoint := "unix://" + filepath.Join(t.TempDir(), "member")
+	c := Cluster{Config: client.Config{Endpoints: []string{endpoint}}, Timeout: time.Minute}
+	_, err := Status(t.Context(), c, false, func(string) {})
+	match(t, fmt.Sprint(err, errhint.For(err)), `until it has a leader.*this member's log$`)
 }

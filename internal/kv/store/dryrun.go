@@ -61,6 +61,19 @@ func ReadPosition(opts Options) (group.Position, error) {
 	return pos, errors.Join(err, db.Close())
 }
 
+// ReadMembers returns the members in a database that is not open, without changing any file.
+func ReadMembers(opts Options) ([]Member, error) {
+	db, err := opts.withDefaults().openReadOnly()
+	if err != nil {
+		return nil, err
+	}
+	g := &generation{db: db}
+	if _, err := g.loadMetadata(); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return g.members.list(), db.Close()
+}
+
 // openReadOnly opens the current database without changing any file.
 func (o Options) openReadOnly() (*pebble.DB, error) {
 	o.FS, o.readOnly = readOnlyFS{o.FS}, true

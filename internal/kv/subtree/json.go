@@ -19,14 +19,33 @@ const maxJSONNodes = 64
 // as escaped surrogate pairs, and would read a // comment as part of a key.
 type jsonDecoder struct {
 	*json.Decoder
-	text []byte
-	// line is the number of the line at the offset counted.
-	line    int
-	counted int64
+	// window starts at the offset counted, which is on the given line. The Decoder has read up to
+	// the offset delivered.
+	window             *window
+	line               int
+	counted, delivered int64
+	readErr            error
 }
 
-func decodeJSON(text []byte, b *fileBuilder) error {
-	d := jsonDecoder{Decoder: json.NewDecoder(bytes.NewReader(text)), text: text, line: 1}
+// Read passes the text to the Decoder.
+func (d *jsonDecoder) Read(p []byte) (int, error) {
+	at := int(d.delivered - d.counted)
+	for at == len(d.window.text) {
+		if d.window.atEnd {
+			return 0, io.EOF
+		}
+		if d.readErr = d.window.extend(); d.readErr != nil {
+			return 0, d.readErr
+		}
+	}
+	n := copy(p, d.window.text[at:])
+	d.delivered += int64(n)
+	return n, nil
+}
+
+func decodeJSON(w *window, b *fileBuilder) error {
+	d := &jsonDecoder{window: w, line: 1}
+	d.Decoder = json.NewDecoder(d)
 	d.UseNumber()
 	root, err := d.next()
 	if err != nil {
@@ -38,10 +57,11 @@ func decodeJSON(text []byte, b *fileBuilder) error {
 	if err := d.each(func(name *yaml.Node) error { return d.field(name, b) }); err != nil {
 		return err
 	}
-	if len(bytes.TrimSpace(text[d.InputOffset():])) > 0 {
+	next, err := w.firstByte()
+	if next != 0 {
 		return fmt.Errorf("line %d: invalid JSON: text follows the top-level value", d.line)
 	}
-	return nil
+	return err
 }
 
 // field decodes the value of a top-level field.
@@ -99,7 +119,11 @@ func (d *jsonDecoder) each(visit func(*yaml.Node) error) error {
 // next returns the next token as a node without content.
 func (d *jsonDecoder) next() (*yaml.Node, error) {
 	token, err := d.Token()
-	source := d.text[d.counted:d.InputOffset()]
+	if d.readErr != nil {
+		return nil, d.window.explain(d.readErr, d.line)
+	}
+	source := d.window.text[:d.InputOffset()-d.counted]
+	d.window.text = d.window.text[len(source):]
 	d.line, d.counted = d.line+bytes.Count(source, []byte("\n")), d.InputOffset()
 	node := &yaml.Node{Kind: yaml.ScalarNode, Line: d.line}
 	switch {

@@ -5,14 +5,13 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -28,9 +27,6 @@ type SyntaxError struct{ error }
 // Parse reads an export, the output of "etcdctl get -w json", or a plain mapping from keys to
 // values, as JSON or YAML in UTF-8 or UTF-16. Numbers and booleans are taken as written: 007 and
 // 1.10 keep their zeros.
-//
-// A syntax tree takes up to a hundred times the size of its text. The decoders therefore pass the
-// file to a fileBuilder piece by piece, which stops at the first piece that is wrong.
 func Parse(data []byte) (File, error) {
 	f, err := parseFile(data, yamlPieceBytes)
 	if err != nil {
@@ -40,42 +36,47 @@ func Parse(data []byte) (File, error) {
 }
 
 func parseFile(data []byte, pieceBytes int) (File, error) {
-	text, err := decodeText(data)
+	return new(fileBuilder).build(bytes.NewReader(data), math.MaxInt/2, pieceBytes)
+}
+
+// ReadFile is like Parse for a file of any size, whose values have up to maxValueBytes.
+//
+// A syntax tree takes up to a hundred times the size of its text. The file is therefore parsed
+// piece by piece as it is read, up to the first piece that is wrong. If r is an io.Seeker, a first
+// pass checks the whole file without keeping its entries.
+func ReadFile(r io.Reader, maxValueBytes int) (File, error) {
+	// Escapes and indentation make the text of a value longer.
+	maxBytes := 4*min(max(maxValueBytes, 1<<20), math.MaxInt/16) + yamlPieceBytes
+	if seeker, ok := r.(io.Seeker); ok {
+		check := fileBuilder{fields: entrySet{checkOnly: true}, items: entrySet{checkOnly: true}}
+		if _, err := check.build(r, maxBytes, yamlPieceBytes); err != nil {
+			return File{}, err
+		}
+		if _, err := seeker.Seek(0, io.SeekStart); err != nil {
+			return File{}, err
+		}
+	}
+	return new(fileBuilder).build(r, maxBytes, yamlPieceBytes)
+}
+
+// build decodes a file. maxBytes limits the text that is held at a time.
+func (b *fileBuilder) build(r io.Reader, maxBytes, pieceBytes int) (File, error) {
+	w, err := newWindow(r, maxBytes)
 	if err != nil {
 		return File{}, err
 	}
-	var b fileBuilder
-	if start := bytes.TrimSpace(text); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
-		err = decodeJSON(text, &b)
-	} else {
-		err = decodeYAML(text, pieceBytes, &b)
+	switch first, firstErr := w.firstByte(); {
+	case firstErr != nil:
+		err = firstErr
+	case first == '{' || first == '[':
+		err = decodeJSON(w, b)
+	default:
+		err = decodeYAML(w, pieceBytes, b)
 	}
 	if err != nil {
 		return File{}, err
 	}
 	return b.finish()
-}
-
-func decodeText(data []byte) ([]byte, error) {
-	for _, magic := range []string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "PK\x03\x04"} {
-		if bytes.HasPrefix(data, []byte(magic)) {
-			return nil, errors.New("the file is compressed; decompress it first")
-		}
-	}
-	// Both formats start with ASCII, which identifies UTF-16 without a byte-order mark.
-	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
-		data = append([]byte("\xff\xfe"), data...)
-	} else if len(data) >= 2 && data[0] == 0 && data[1] != 0 {
-		data = append([]byte("\xfe\xff"), data...)
-	}
-	text := textutil.DecodeBOM(data)
-	n := 0
-	for line := range bytes.Lines(text) {
-		if n++; !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			return nil, fmt.Errorf("line %d: not UTF-8 or UTF-16 text; save the file as UTF-8", n)
-		}
-	}
-	return text, nil
 }
 
 // fileBuilder receives the top-level fields of a file, and the items of its list of keys.
@@ -189,6 +190,8 @@ func readFields(item *yaml.Node, optional ...string) (map[string]scalar, error) 
 
 func (b *fileBuilder) finish() (File, error) {
 	switch {
+	case b.fields.count > len(b.fields.entries) && !b.hasList:
+		return File{}, nil // a large mapping, whose remaining checks need all its keys
 	case b.fromEtcd:
 		return b.finishRangeResponse()
 	case b.hasList:
@@ -219,7 +222,7 @@ func (b *fileBuilder) finishExport() (File, error) {
 
 func (b *fileBuilder) finishRangeResponse() (File, error) {
 	const repeat = `; run "etcdctl get -w json" again without `
-	total := len(b.items.entries) + b.leased
+	total := b.items.count + b.leased
 	for _, e := range b.fields.entries {
 		switch value := string(e.Value); {
 		case e.Key != "count" && e.Key != "more":
@@ -333,7 +336,13 @@ func (s scalar) text() (string, error) {
 type entrySet struct {
 	entries []Entry
 	lines   map[string]int
+	// checkOnly drops the entries after the first maxCheckedBytes. count includes them.
+	checkOnly        bool
+	count, sizeBytes int
 }
+
+// maxCheckedBytes is the size of the entries that an entrySet with checkOnly keeps.
+const maxCheckedBytes = 1 << 20
 
 func (s *entrySet) add(key, value scalar) error {
 	k, err := key.text()
@@ -347,6 +356,10 @@ func (s *entrySet) add(key, value scalar) error {
 	if line, ok := s.lines[k]; ok {
 		return errorAt(key.node, "key %.200q is already set on line %d", k, line)
 	}
+	if s.count++; s.checkOnly && s.sizeBytes > maxCheckedBytes {
+		return nil
+	}
+	s.sizeBytes += len(k) + len(v) + entryOverheadBytes
 	if s.lines == nil {
 		s.lines = map[string]int{}
 	}

@@ -2,8 +2,10 @@ package subtree
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"io"
+	"reflect"
 	"runtime"
 	"strings"
 	"testing"
@@ -156,18 +158,64 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestWrongFileIsRejectedBeforeItIsAllocated(t *testing.T) {
+// endless is a file that repeats a pattern after its start.
+type endless struct {
+	start, pattern string
+	offset         int
+}
+
+func (e *endless) Read(p []byte) (int, error) {
+	for i := range p {
+		if at := e.offset + i; at < len(e.start) {
+			p[i] = e.start[at]
+		} else {
+			p[i] = e.pattern[(at-len(e.start))%len(e.pattern)]
+		}
+	}
+	e.offset += len(p)
+	return len(p), nil
+}
+
+func TestWrongFileIsRejectedBeforeItIsRead(t *testing.T) {
 	for _, shape := range [][2]string{
 		{"[", "1,"}, {`{"a":[`, "1,"}, {`{"keys":[[`, "1,"}, {`{"a":{`, `"a":1,`}, {"a: [", "1,"},
 		{"", "- 1\n"}, {"items:\n", "- a: 1\n"}, {"keys:\n", "- 1\n"}, {"", "a: 1\n"},
+		{`{"a":"`, "x"}, {"", "x"}, {"", " "}, {"", "a,b\n"}, {"", "\x00"},
 	} {
-		data := []byte(shape[0] + strings.Repeat(shape[1], 4<<20/len(shape[1])))
+		file := &endless{start: shape[0], pattern: shape[1]}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := Parse(data)
+		_, err := ReadFile(io.LimitReader(file, 40<<20), 1<<20)
 		runtime.ReadMemStats(&after)
-		if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 32<<20 {
-			t.Errorf("%q: %v after allocating %d MiB", shape, err, n>>20)
+		if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 48<<20 ||
+			file.offset > 10<<20 {
+			t.Errorf("%q: %v after reading %d MiB and allocating %d MiB", shape, err,
+				file.offset>>20, n>>20)
+		}
+	}
+}
+
+func TestLargeFileIsCheckedFirst(t *testing.T) {
+	var want File
+	for i := range 40 { // the characters cross the boundaries of the chunks
+		value := strings.Repeat("é€😀x", 3000+i)
+		want.Entries = append(want.Entries, Entry{fmt.Sprint(i), []byte(value)})
+	}
+	for _, write := range []func(io.Writer) error{want.WriteJSON, want.WriteYAML} {
+		var text bytes.Buffer
+		if err := write(&text); err != nil {
+			t.Fatal(err)
+		}
+		wide, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(text.String())))
+		for _, data := range [][]byte{text.Bytes(), wide} {
+			if got, err := ReadFile(bytes.NewReader(data), 0); !reflect.DeepEqual(got, want) {
+				t.Errorf("%.20q: got %d entries, %v", data, len(got.Entries), err)
+			}
+		}
+		check := fileBuilder{items: entrySet{checkOnly: true}}
+		_, err := check.build(io.LimitReader(&text, int64(text.Len()-9)), 1<<20, yamlPieceBytes)
+		if kept := len(check.items.entries); err == nil || kept >= check.items.count {
+			t.Errorf("truncated: %v, with %d of %d entries kept", err, kept, check.items.count)
 		}
 	}
 }

@@ -77,15 +77,15 @@ type yamlDecoder struct {
 	secondLine int
 }
 
-func decodeYAML(text []byte, pieceBytes int, b *fileBuilder) error {
+func decodeYAML(w *window, pieceBytes int, b *fileBuilder) error {
 	d := yamlDecoder{builder: b}
-	for at := (yamlCursor{}); at.offset < len(text); {
-		next, err := d.decodePiece(text, at, pieceBytes)
-		if err != nil {
-			return err
+	for at := (yamlCursor{}); len(w.text) > 0 || !w.atEnd; at.offset = 0 {
+		var err error
+		if at, err = d.decodePiece(w, at, pieceBytes); err != nil {
+			return w.explain(err, d.lines+1)
 		}
-		d.lines += bytes.Count(text[at.offset:next.offset], []byte("\n"))
-		at = next
+		d.lines += bytes.Count(w.text[:at.offset], []byte("\n"))
+		w.text = w.text[at.offset:]
 	}
 	if !d.started {
 		return errors.New("the file is empty")
@@ -93,23 +93,48 @@ func decodeYAML(text []byte, pieceBytes int, b *fileBuilder) error {
 	return nil
 }
 
-// decodePiece decodes the piece that starts at a cursor, and returns its end.
-func (d *yamlDecoder) decodePiece(text []byte, at yamlCursor, minBytes int) (yamlCursor, error) {
+// cut is like advance, and extends the window as far as necessary.
+func (c yamlCursor) cut(w *window, minBytes int) (yamlCursor, error) {
+	for {
+		if w.atEnd {
+			return c.advance(w.text, minBytes), nil
+		}
+		lines := w.text[:bytes.LastIndexByte(w.text, '\n')+1]
+		if end := c.advance(lines, minBytes); end.offset < len(lines) {
+			return end, nil
+		}
+		for before := len(w.text); !w.atEnd && len(w.text) <= 2*before; {
+			if err := w.extend(); errors.Is(err, errWindowFull) && len(w.text) > before {
+				break
+			} else if err != nil {
+				return c, err
+			}
+		}
+	}
+}
+
+// decodePiece decodes the piece at the start of the window, and returns its end.
+func (d *yamlDecoder) decodePiece(w *window, at yamlCursor, minBytes int) (yamlCursor, error) {
 	heading, lines := "", d.lines
 	if at.itemStart != nil {
 		heading, lines = listHeading, lines-1
 	}
 	var invalid []byte // the longest piece that did not parse
 	for {
-		end := at.advance(text, minBytes)
-		if countIndicators(text[at.offset:end.offset]) > maxPieceIndicators {
+		end, err := at.cut(w, minBytes)
+		if errors.Is(err, errWindowFull) && invalid != nil {
+			break
+		} else if err != nil {
+			return at, err
+		}
+		if countIndicators(w.text[:end.offset]) > maxPieceIndicators {
 			break
 		}
-		piece := append([]byte(heading), text[at.offset:end.offset]...)
+		piece := append([]byte(heading), w.text[:end.offset]...)
 		if documents, err := parseYAML(piece); err == nil {
 			return end, d.add(documents, piece, lines, heading != "")
 		}
-		if invalid, minBytes = piece, 2*len(piece); end.offset == len(text) {
+		if invalid, minBytes = piece, 2*len(piece); w.atEnd && end.offset == len(w.text) {
 			break
 		}
 	}
@@ -120,7 +145,7 @@ func (d *yamlDecoder) decodePiece(text []byte, at yamlCursor, minBytes int) (yam
 	// Empty lines in place of the earlier pieces correct the line number in the message.
 	_, err := parseYAML(append(bytes.Repeat([]byte("\n"), lines), invalid...))
 	return at, fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(fmt.Sprint(err), "yaml: "),
-		likelyCause(text))
+		likelyCause(w.text))
 }
 
 // countIndicators estimates the number of nodes in a piece. It skips the values of an export, which

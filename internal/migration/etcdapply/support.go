@@ -17,6 +17,12 @@ func parseRelease(version string) (r release, ok bool) {
 	return r, err == nil
 }
 
+// MinorOf returns the minor number of a release of etcd 3, or 0 for any other version.
+func MinorOf(version string) int {
+	r, _ := parseRelease(version)
+	return r.minor
+}
+
 // CheckRelease returns an error, with the remedy, unless Kvorum can be a member of one cluster with
 // the given release of etcd.
 func CheckRelease(version string) error {

@@ -62,12 +62,7 @@ func (k V2Data) Check() error {
 	var users []string
 	for _, key := range slices.Sorted(maps.Keys(k)) {
 		if name, ok := strings.CutPrefix(key, "/1/"); ok {
-			// The keys that POST creates are tracked only as a whole.
-			return fmt.Errorf("%w: it holds v2 keys, such as %.200q, and Kvorum has no v2 API: "+
-				"start etcd with --enable-v2, move the applications and their keys to the v3 "+
-				"API, and delete each v2 key, even if it appears to be deleted already: "+
-				"ETCDCTL_API=2 etcdctl rm --recursive %.200q", ErrUnsupported, "/"+name,
-				"/"+strings.TrimSuffix(name, "/*"))
+			return V2KeyError("/" + name)
 		}
 		// etcd creates the guest role and the "enabled" key itself, and that key cannot be deleted.
 		if !strings.HasPrefix(key, "/0/") && key != "/2/enabled" && key != "/2/roles/guest" {
@@ -81,6 +76,15 @@ func (k V2Data) Check() error {
 			users[0])
 	}
 	return nil
+}
+
+// V2KeyError returns ErrUnsupported, wrapped with the remedy for a v2 key. The keys that POST
+// creates are tracked only as a whole, as "DIRECTORY/*".
+func V2KeyError(key string) error {
+	return fmt.Errorf("%w: it holds v2 keys, such as %.200q, and Kvorum has no v2 API: start etcd "+
+		"with --enable-v2, move the applications and their keys to the v3 API, and delete each v2 "+
+		"key, even if it appears to be deleted already: ETCDCTL_API=2 etcdctl rm --recursive "+
+		"%.200q", ErrUnsupported, key, strings.TrimSuffix(key, "/*"))
 }
 
 // add adds the keys at and below a node.

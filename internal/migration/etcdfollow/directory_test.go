@@ -151,7 +151,7 @@ func TestStartAfterARollback(t *testing.T) {
 	target := targetOn(etcdDirectory(t, 1, twoURLs))
 	start := func(check, wantErr error, wantVersion string) {
 		t.Helper()
-		target.CheckCluster = func(*etcddir.Directory) error { return check }
+		target.Preflight = func(*etcddir.Directory) error { return check }
 		_, err := target.PrepareFollower(nil)
 		id, readErr := datadir.ReadIdentity(target.FS, "d")
 		if must(t, readErr); !errors.Is(err, wantErr) || id.Etcd.Version != wantVersion {

@@ -37,9 +37,9 @@ type Target struct {
 	// CheckMembers, if not nil, is called with the members in etcd's database before a migration
 	// in place. If it fails, the member can still follow an etcd leader at its next start.
 	CheckMembers func(self group.MemberID, members []store.Member) error
-	// CheckCluster, if not nil, is called before a member with peers first follows etcd, and
-	// again after each rollback. If it fails, nothing has been migrated.
-	CheckCluster func(*etcddir.Directory) error
+	// Preflight, if not nil, is called before PrepareFollower first converts etcd's data, and again
+	// after each rollback. If it fails, nothing has been changed.
+	Preflight func(*etcddir.Directory) error
 	// Hold prevents a migration in place, after which etcd could not start. Even a single member
 	// then follows.
 	Hold bool

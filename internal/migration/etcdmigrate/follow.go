@@ -53,12 +53,14 @@ func (p Target) shouldFollow(from *etcddir.Directory) (bool, error) {
 	case p.Hold && etcdapply.PredatesFollowing(from.Version):
 		return false, fmt.Errorf("%w, and Kvorum serves the data of etcd %s only after the "+
 			"cutover: upgrade etcd to 3.5 first, or remove the flag", ErrHeld, from.Version)
-	case !p.follow || !hasPeers(from):
-		return p.Hold, nil
-	case p.CheckCluster != nil:
-		return true, p.CheckCluster(from)
+	case !p.follow:
+		return false, nil
+	case p.Preflight != nil:
+		if err := p.Preflight(from); err != nil {
+			return false, err
+		}
 	}
-	return true, nil
+	return p.Hold || hasPeers(from), nil
 }
 
 // FollowerDiskBytes returns the free disk space that a member needs to follow etcd. It keeps

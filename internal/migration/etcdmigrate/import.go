@@ -1,6 +1,7 @@
 package etcdmigrate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -94,19 +95,21 @@ func (im *importer) fillDir(
 	return dir.Write(id)
 }
 
-// checkDiskSpace returns an error if the disk cannot hold the imported data. The database is
-// smaller than the snapshot, which is uncompressed and has partly empty pages. The check adds a
-// third of the snapshot's size for Pebble's compactions, and one segment for the Raft log.
+// ConversionDiskBytes returns the free disk space that the conversion of etcd's database needs.
+// Kvorum's database is smaller than etcd's, which is uncompressed and has partly empty pages. The
+// result adds a third for Pebble's compactions, and one segment for the Raft log, which has the
+// default size if segmentBytes is 0.
+func ConversionDiskBytes(databaseBytes, segmentBytes int64) int64 {
+	return databaseBytes + databaseBytes/3 + cmp.Or(segmentBytes, raftlog.DefaultSegmentSizeBytes)
+}
+
+// checkDiskSpace returns an error if the disk cannot hold the imported data.
 func (p Target) checkDiskSpace(at string, snapshotBytes int64) error {
 	usage, err := p.FS.GetDiskUsage(at)
 	if err != nil {
 		return nil // the file system cannot report its free space
 	}
-	segment := p.SegmentBytes
-	if segment == 0 {
-		segment = raftlog.DefaultSegmentSizeBytes
-	}
-	if need := uint64(snapshotBytes + snapshotBytes/3 + segment); need > usage.AvailBytes {
+	if need := ConversionDiskBytes(snapshotBytes, p.SegmentBytes); uint64(need) > usage.AvailBytes {
 		return fmt.Errorf("%w in %s: %d bytes required, %d available", ErrNoDiskSpace, p.DataDir,
 			need,
 			usage.AvailBytes)

@@ -118,7 +118,7 @@ func startOn(fs vfs.FS) error {
 }
 
 func rollBack(fs vfs.FS) error {
-	_, err := Rollback(fs, "d")
+	_, err := Rollback(fs, "d", nil)
 	return err
 }
 

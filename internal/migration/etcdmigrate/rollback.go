@@ -3,9 +3,11 @@ package etcdmigrate
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -13,7 +15,11 @@ import (
 // Rollback returns the data directory of a stopped member to etcd: it moves etcd's files back and
 // renames Kvorum's data. It deletes no data, and returns the new paths of Kvorum's data. An
 // interrupted call can be repeated; until then, Kvorum does not start.
-func Rollback(fs vfs.FS, path string) (setAside []string, err error) {
+//
+// check, if not nil, is called with the cluster's members before anything is changed.
+func Rollback(
+	fs vfs.FS, path string, check func(datadir.Identity, []store.Member) error,
+) (setAside []string, err error) {
 	if _, err := datadir.ReadIdentity(fs, path); errors.Is(err, datadir.ErrForeign) {
 		return nil, usage.Errorf("%s contains no Kvorum data, so there is nothing to roll back: "+
 			"specify the member's --data-dir", path)
@@ -49,6 +55,11 @@ func Rollback(fs vfs.FS, path string) (setAside []string, err error) {
 			return nil, err
 		}
 	}
+	if check != nil && id.Etcd.Files != datadir.EtcdRestoring {
+		if err := check(id, live.lastMembers(dir, l)); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := dir.MoveIntoMember(id); err != nil {
 		return nil, err
 	}
@@ -65,6 +76,27 @@ func Rollback(fs vfs.FS, path string) (setAside []string, err error) {
 		return nil, fmt.Errorf("failed to move etcd's files back: %w", err)
 	}
 	return dir.SetAside()
+}
+
+// lastMembers returns the members in Kvorum's database or, if that is unreadable, in etcd's. A
+// corrupt database may be the reason for the rollback.
+func (f etcdFiles) lastMembers(dir *datadir.Dir, l listing) []store.Member {
+	members, err := store.ReadMembers(store.Options{
+		FS: f.fs, Dir: dir.StatePath(), Logger: slog.New(slog.DiscardHandler),
+	})
+	if err == nil {
+		return members
+	}
+	if !l.database {
+		f = f.retained()
+	}
+	if from, err := f.open(); err == nil {
+		defer from.Close()
+		for _, m := range from.Members {
+			members = append(members, memberOf(m))
+		}
+	}
+	return members
 }
 
 // checkRestorable verifies that etcd can start on the retained files.

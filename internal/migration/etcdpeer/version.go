@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
-	"strings"
 )
 
 const (
@@ -84,19 +83,6 @@ func (c *Client) DowngradeEnabled(ctx context.Context, peerURL string) (bool, er
 		return false, r.unexpected()
 	}
 	return enabled, nil
-}
-
-// HasAlarm reports whether the health endpoint at a client URL reports an alarm.
-func (c *Client) HasAlarm(ctx context.Context, clientURL string) (bool, error) {
-	r, err := c.get(ctx, clientURL, "/health")
-	if err != nil {
-		return false, err
-	}
-	var result struct{ Health, Reason string }
-	if json.Unmarshal(r.body, &result) != nil || result.Health == "" {
-		return false, r.unexpected()
-	}
-	return strings.HasPrefix(result.Reason, "ALARM"), nil
 }
 
 // Version returns the versions of a peer, and determines whether it is etcd or Kvorum.

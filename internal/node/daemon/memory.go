@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -85,6 +87,11 @@ func manageMemory(
 	s := &cfg.Server
 	s.MemoryBudgetBytes = chooseBudget(flags.MemoryBudget(), os.DirFS("/"), s.MaxRequestBytes,
 		s.Logger)
+	container, _ := budget.CgroupLimit(os.DirFS("/")) // 0 if unknown
+	s.MemoryForMigration = preflight.Memory{
+		LimitBytes:  cmp.Or(container, budget.MachineMemory(os.DirFS("/"))),
+		BudgetBytes: flags.MemoryBudget(), MaxRequestBytes: s.MaxRequestBytes,
+	}
 	_, gogcSet := os.LookupEnv("GOGC")
 	limit := debug.SetMemoryLimit(-1)
 	m := &memoryManager{

@@ -164,6 +164,9 @@ const (
 		"overloaded; try other members with --endpoints"
 )
 
+// NoCluster is the remedy if nothing suggests that a member is running.
+const NoCluster = ": start a cluster with `kvorum up`, or specify other members with --endpoints"
+
 // For returns a remedy for err, starting with ": ", or "" if there is none.
 func For(err error) string {
 	if errors.Is(err, session.ErrLost) {
@@ -177,7 +180,13 @@ func For(err error) string {
 				}
 			}
 		}
-		return ": start a cluster with `kvorum up`, or specify other members with --endpoints"
+		for _, c := range unreachable.Causes {
+			if status.Code(c.Err) == codes.DeadlineExceeded { // for example, during the login
+				return ": a member may be unreachable, still starting or without a leader: try " +
+					"other members with --endpoints, or increase --timeout"
+			}
+		}
+		return NoCluster
 	}
 	if s, ok := status.FromError(err); ok && err != nil {
 		if s.Code() == codes.Unimplemented && strings.Contains(s.Message(),
