@@ -205,74 +205,79 @@ async function send(user, localAddress, method, url) {
   assert.ok(response.statusCode < 300, `${method} ${url}: ${response.statusCode}`);
 }
 
-test('a new page reveals who deleted a key and who caused an earlier load spike', async () => {
-  for (const name of ['root', 'ann', 'batch']) {
-    await cluster.post('/v3/auth/user/add', { name, password: 'secret' });
-    await cluster.post('/v3/auth/user/grant', { user: name, role: 'root' });
-  }
-  await cluster.generateLoad(40);
-  await cluster.post('/v3/auth/enable', {});
-  // Only Linux has more than one loopback address by default.
-  const [annAt, batchAt] =
-    process.platform === 'linux' ? ['127.0.0.7', '127.0.0.9'] : ['127.0.0.1', '127.0.0.1'];
-  await send('root', '127.0.0.1', 'PUT', `${cluster.urls[0]}/kv/billing/rate`);
-  await send('ann', annAt, 'DELETE', `${cluster.urls[1]}/kv/billing/rate`);
-  for (let i = 0; i < 60; i++)
-    await Promise.all(
-      Array.from({ length: 25 }, (_, n) =>
-        send('batch', batchAt, 'PUT', `${cluster.urls[2]}/kv/import/${n}`),
-      ),
-    );
-  // SPIKE_AGE=600 waits ten minutes before the page is opened.
-  await new Promise((done) => setTimeout(done, 1000 * Number(process.env.SPIKE_AGE ?? 0)));
+// The batch is the highest peak only if the machine can serve it quickly.
+test(
+  'a new page reveals who deleted a key and who caused an earlier load spike',
+  slow,
+  async () => {
+    for (const name of ['root', 'ann', 'batch']) {
+      await cluster.post('/v3/auth/user/add', { name, password: 'secret' });
+      await cluster.post('/v3/auth/user/grant', { user: name, role: 'root' });
+    }
+    await cluster.generateLoad(40);
+    await cluster.post('/v3/auth/enable', {});
+    // Only Linux has more than one loopback address by default.
+    const [annAt, batchAt] =
+      process.platform === 'linux' ? ['127.0.0.7', '127.0.0.9'] : ['127.0.0.1', '127.0.0.1'];
+    await send('root', '127.0.0.1', 'PUT', `${cluster.urls[0]}/kv/billing/rate`);
+    await send('ann', annAt, 'DELETE', `${cluster.urls[1]}/kv/billing/rate`);
+    for (let i = 0; i < 60; i++)
+      await Promise.all(
+        Array.from({ length: 25 }, (_, n) =>
+          send('batch', batchAt, 'PUT', `${cluster.urls[2]}/kv/import/${n}`),
+        ),
+      );
+    // SPIKE_AGE=600 waits ten minutes before the page is opened.
+    await new Promise((done) => setTimeout(done, 1000 * Number(process.env.SPIKE_AGE ?? 0)));
 
-  const { page, errors, close } = await viewer.open(cluster.urls[0], 'load');
-  await page.getByLabel('User name').fill('root');
-  await page.getByLabel('Password').fill('secret');
-  await page.keyboard.press('Enter');
-  await page.getByText(`The busiest client was ${batchAt}, as the user batch.`).waitFor();
-  // The chart starts before the page was opened.
-  const chart = page.getByRole('img', {
-    name: /^Requests: writes from \S+ to [\d,.]*[1-9]\d+[\d.]*\/s/,
-  });
-  await chart.waitFor();
-  await page.getByRole('button', { name: 'Show the peak' }).click();
-  await page.getByRole('heading', { name: /^Busiest from/ }).waitFor();
-  for (const [table, name] of [
-    ['client', batchAt],
-    ['user', 'batch'],
-    ['key prefix', 'import/'],
-  ]) {
-    const rows = page.getByRole('table', { name: `Load by ${table}` }).locator('tbody tr');
-    await rows.first().filter({ hasText: name }).waitFor();
-  }
-  await screenshot(page, 'load');
-  await page.getByLabel('Start of the period').fill('2020-01-01 10:00');
-  await page.getByLabel('End of the period').fill('2020-01-01 10:05');
-  await page.keyboard.press('Enter');
-  await page.getByText('Enter a period within the last hour').waitFor();
-  await page.getByRole('button', { name: '1 hour' }).click();
-  await page.getByRole('heading', { name: 'Busiest in the last 60 minutes' }).waitFor();
-  await chart.press('ArrowLeft');
-  await chart.press('Enter');
-  await page.getByRole('heading', { name: /^Busiest from/ }).waitFor();
+    const { page, errors, close } = await viewer.open(cluster.urls[0], 'load');
+    await page.getByLabel('User name').fill('root');
+    await page.getByLabel('Password').fill('secret');
+    await page.keyboard.press('Enter');
+    await page.getByText(`The busiest client was ${batchAt}, as the user batch.`).waitFor();
+    // The chart starts before the page was opened.
+    const chart = page.getByRole('img', {
+      name: /^Requests: writes from \S+ to [\d,.]*[1-9]\d+[\d.]*\/s/,
+    });
+    await chart.waitFor();
+    await page.getByRole('button', { name: 'Show the peak' }).click();
+    await page.getByRole('heading', { name: /^Busiest from/ }).waitFor();
+    for (const [table, name] of [
+      ['client', batchAt],
+      ['user', 'batch'],
+      ['key prefix', 'import/'],
+    ]) {
+      const rows = page.getByRole('table', { name: `Load by ${table}` }).locator('tbody tr');
+      await rows.first().filter({ hasText: name }).waitFor();
+    }
+    await screenshot(page, 'load');
+    await page.getByLabel('Start of the period').fill('2020-01-01 10:00');
+    await page.getByLabel('End of the period').fill('2020-01-01 10:05');
+    await page.keyboard.press('Enter');
+    await page.getByText('Enter a period within the last hour').waitFor();
+    await page.getByRole('button', { name: '1 hour' }).click();
+    await page.getByRole('heading', { name: 'Busiest in the last 60 minutes' }).waitFor();
+    await chart.press('ArrowLeft');
+    await chart.press('Enter');
+    await page.getByRole('heading', { name: /^Busiest from/ }).waitFor();
 
-  await page.getByRole('link', { name: 'Keys' }).click();
-  await page.getByRole('searchbox').fill('Billing');
-  await page.keyboard.press('Enter');
-  await page
-    .locator('.deleted li', { hasText: `by ann from ${annAt}:` })
-    .getByRole('link')
-    .click();
-  await page
-    .getByRole('row', { name: new RegExp(`^deleted at \\S+ [\\d: -]+ ann ${annAt}:`) })
-    .waitFor();
-  await page.getByRole('row', { name: /^written at .* root 127\.0\.0\.1:/ }).waitFor();
-  await screenshot(page, 'deleted');
-  await page.getByRole('link', { name: 'History', exact: true }).click();
-  await page.getByRole('list', { name: 'Deleted keys' }).getByText('billing/rate').waitFor();
-  await page.goto(`${cluster.urls[0]}/console/#/keys/k/billing/rate`);
-  await page.getByText(/^It was deleted at .* by ann from/).waitFor();
-  assert.deepEqual(errors, []);
-  await close();
-});
+    await page.getByRole('link', { name: 'Keys' }).click();
+    await page.getByRole('searchbox').fill('Billing');
+    await page.keyboard.press('Enter');
+    await page
+      .locator('.deleted li', { hasText: `by ann from ${annAt}:` })
+      .getByRole('link')
+      .click();
+    await page
+      .getByRole('row', { name: new RegExp(`^deleted at \\S+ [\\d: -]+ ann ${annAt}:`) })
+      .waitFor();
+    await page.getByRole('row', { name: /^written at .* root 127\.0\.0\.1:/ }).waitFor();
+    await screenshot(page, 'deleted');
+    await page.getByRole('link', { name: 'History', exact: true }).click();
+    await page.getByRole('list', { name: 'Deleted keys' }).getByText('billing/rate').waitFor();
+    await page.goto(`${cluster.urls[0]}/console/#/keys/k/billing/rate`);
+    await page.getByText(/^It was deleted at .* by ann from/).waitFor();
+    assert.deepEqual(errors, []);
+    await close();
+  },
+);
