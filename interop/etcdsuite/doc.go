@@ -2,7 +2,7 @@
 // module) with Kvorum in place of etcd.
 //
 //	go run ./etcdsuite                       # all tests, most of an hour
-//	go run ./etcdsuite -quick                # a three-minute subset for CI
+//	go run ./etcdsuite -quick                # a three-minute subset for the nightly run
 //	go run ./etcdsuite -run 'TestCurlV3.*'   # selected tests
 //	go run ./etcdsuite -subject etcd         # a real etcd, to validate the setup
 //

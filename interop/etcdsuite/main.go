@@ -19,7 +19,7 @@ import (
 // exceptionsFile lists the expected failures and their reasons.
 const exceptionsFile = "interop/etcdsuite/README.md"
 
-// quickTests matches the subset that runs on every change: fast tests that cover each API, request
+// quickTests matches the subset that runs every night: fast tests that cover each API, request
 // type and TLS setting once.
 const quickTests = `^Test(CurlV3(KV|Auth$|Campaign|Cluster|Lease|Lock|Watch)|` +
 	`CtlV3(AuthSnapshot$|Elect$|Get|LeaseKeepAlive$|MemberList$|MemberUpdate$|Put|Snapshot$|Version|Watch$)|` +
