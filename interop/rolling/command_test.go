@@ -101,7 +101,7 @@ func TestCheck(t *testing.T) {
 		alarm(pb.AlarmRequest_DEACTIVATE)
 
 		c.stop(c.members[2])
-		c.expectCheck(4, "versions=unchecked", flags...)
+		c.expectCheck(3, "health=failed versions=unchecked", flags...)
 		must(t, c.members[2].Start())
 		c.waitHealthy(c.members...)
 

@@ -29,7 +29,7 @@ func Check(
 	ctx context.Context, c Cluster, source *Source, noSource error, progress func(string),
 ) *CheckReport {
 	var facts preflight.Facts
-	var own Findings // the checks that the member performs in other ways, or that never fail
+	var own Findings // the checks that a starting member performs in other ways, or not at all
 	progress("querying the members")
 	s, err := c.survey(ctx)
 	if err != nil {

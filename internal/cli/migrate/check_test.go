@@ -67,7 +67,7 @@ func TestFlags(t *testing.T) {
 		"--name a":                     `flags +ok`,
 		"--nmae a":                     `flags +failed .*did you mean --name`,
 		"--enable-v2":                  `flags +warning .*v2 API`,
-		"--force-new-cluster":          `flags +warning .*remove the flag`,
+		"--force-new-cluster":          `flags +failed .*remove the flag`,
 		"--config-file " + file:        `flags +failed .*election-timeout`,
 		"--config-file " + file + ".x": `flags +unchecked`,
 	} {

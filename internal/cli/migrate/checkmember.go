@@ -17,6 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 )
 
+var errOtherCluster = errors.New("not a member of the cluster that was checked")
+
 // observeMember checks the flags of one member, and adds its files and resources to the facts. s is
 // nil if the cluster did not respond.
 func observeMember(facts *preflight.Facts, f *Findings, s *survey, source *Source, noSource error) {
@@ -33,6 +35,10 @@ func observeMember(facts *preflight.Facts, f *Findings, s *survey, source *Sourc
 		return
 	}
 	facts.Data = observeData(facts, s, member.Server.DataDir, flags.Text("wal-dir"))
+	if errors.Is(facts.Data, errOtherCluster) {
+		f.Add("data", Failed, "%v", facts.Data)
+		facts.Data = errors.New("requires a member of the cluster that was checked")
+	}
 	facts.Disk.Value, facts.Disk.Unknown = observeDisk(member.Server.DataDir)
 	facts.Memory.Value = preflight.Memory{
 		LimitBytes: source.MemoryBytes, BudgetBytes: flags.MemoryBudget(),
@@ -69,8 +75,8 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 	case err != nil:
 		f.Add(check, Failed, "%s: %v", source.Origin, err)
 		return nil, nil
-	case flags.Bool("force-new-cluster"): // the member must accept it, for a recovery
-		f.Add(check, Warning, "%s: a restart with --force-new-cluster would remove all other "+
+	case flags.Bool("force-new-cluster"):
+		f.Add(check, Failed, "%s: a restart with --force-new-cluster would remove all other "+
 			"members: remove the flag", source.Origin)
 	default:
 		f.Add(check, OK, "Kvorum accepts the settings of %s", source.Origin)
@@ -101,8 +107,8 @@ func observeData(facts *preflight.Facts, s *survey, dir, walDir string) error {
 	id := memberops.ID(log.Member)
 	i := slices.IndexFunc(s.members, func(m *Member) bool { return m.ID == id })
 	if i < 0 || s.id != log.Cluster {
-		return fmt.Errorf("%s belongs to member %s of cluster %s, which is not a member of the "+
-			"cluster that was checked: correct --endpoints", dir, id, memberops.ID(log.Cluster))
+		return fmt.Errorf("%s belongs to member %s of cluster %s, which is %w: correct --endpoints",
+			dir, id, memberops.ID(log.Cluster), errOtherCluster)
 	}
 	facts.Members.Value[i].Self = true
 	return nil

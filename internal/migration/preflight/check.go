@@ -32,6 +32,8 @@ type Fact[T any] struct {
 
 // Facts describes a cluster and the member that is about to start as Kvorum.
 type Facts struct {
+	// Starting is set if the member's etcd has stopped, and Kvorum is starting in its place.
+	Starting bool
 	// Members may omit the member that is about to start.
 	Members     Fact[[]Member]
 	Alarms      Fact[[]string]
@@ -113,16 +115,23 @@ func (c *checker) hasFinding() bool {
 	return slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Check == c.name })
 }
 
-// ifRolling returns the result for a problem that blocks only a rolling migration.
+// ifRolling returns the result for a problem that stops a starting member only next to etcd.
 func (c *checker) ifRolling() Result {
 	if len(c.otherEtcd()) > 0 {
 		return Failed
 	}
-	return Warning
+	return c.beforeStart()
 }
 
-// health never fails. When a member starts, its etcd has already stopped, so a refusal would keep
-// one more member down.
+// beforeStart returns the result for a problem that is a reason not to stop etcd. Once etcd has
+// stopped, a refusal would only keep one more member down.
+func (c *checker) beforeStart() Result {
+	if c.Starting {
+		return Warning
+	}
+	return Failed
+}
+
 func (c *checker) health() {
 	voters := 0
 	for _, m := range c.Members.Value {
@@ -132,8 +141,8 @@ func (c *checker) health() {
 		if err := m.Unhealthy.Unknown; err != nil {
 			c.add(Unchecked, "member %s: %v", m.Name, err)
 		} else if err := m.Unhealthy.Value; err != nil {
-			c.add(Warning, "member %s is unhealthy: %v: repair or remove it first, because a "+
-				"rolling migration stops one more member", m.Name, err)
+			c.add(c.beforeStart(), "member %s is unhealthy: %v: repair or remove it first, "+
+				"because a rolling migration stops one more member", m.Name, err)
 		}
 	}
 	switch {
@@ -148,7 +157,6 @@ func (c *checker) health() {
 	}
 }
 
-// versions only warns about the release of the member itself, because Kvorum replaces it.
 func (c *checker) versions() {
 	var etcd []Member
 	for _, m := range c.Members.Value {
@@ -163,7 +171,7 @@ func (c *checker) versions() {
 	case checkReleases(c.otherEtcd()) != nil:
 		c.add(Failed, "%v", checkReleases(c.otherEtcd()))
 	case checkReleases(etcd) != nil:
-		c.add(Warning, "%v", checkReleases(etcd))
+		c.add(c.beforeStart(), "%v", checkReleases(etcd))
 	case len(releases) > 1:
 		c.add(Warning, "the members run etcd %s, which may apply some requests differently: "+
 			"upgrade them to one release first", strings.Join(releases, ", "))
@@ -259,10 +267,10 @@ func (c *checker) memory() {
 		usable = cmp.Or(max(m.BudgetBytes, 0), usable)
 	}
 	if err := budget.Check(usable, m.MaxRequestBytes); err != nil {
-		c.add(c.ifRolling(), "the memory limit is %s, and %v", limit, err)
+		c.add(c.beforeStart(), "the memory limit is %s, and %v", limit, err)
 	} else if m.BudgetBytes > m.LimitBytes {
-		c.add(Warning, "--memory-budget is ignored, because %s exceeds the memory limit of %s: "+
-			"lower the budget", terminal.Size(m.BudgetBytes), limit)
+		c.add(c.beforeStart(), "--memory-budget is ignored, because %s exceeds the memory limit "+
+			"of %s: lower the budget", terminal.Size(m.BudgetBytes), limit)
 	} else {
 		c.add(OK, "the member may use %s", limit)
 	}

@@ -1,10 +1,9 @@
 // Package preflight decides whether a member may be migrated from etcd, or rolled back.
 //
 // "kvorum migrate check" and a starting member collect Facts in different ways, and pass them to
-// the same function, Facts.Check. The command therefore fails exactly if the member would refuse to
-// start.
+// the same function, Facts.Check. Every problem fails the command, which runs before etcd stops.
 //
-// Most problems block only a rolling migration, in which another member still runs etcd. Without
-// such a member they are warnings: Kvorum then need not agree with a running etcd, and their remedy
-// often requires one.
+// A starting member refuses if it could harm etcd or its own data, and otherwise logs a warning.
+// Most problems therefore stop it only while another member runs etcd. Without such a member,
+// Kvorum need not agree with a running etcd, and the remedy often requires one.
 package preflight

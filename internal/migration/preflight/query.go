@@ -127,10 +127,11 @@ func (s Start) query(ctx context.Context, others []etcdpeer.Member) Facts {
 	}
 	wait.Wait()
 	facts := Facts{
-		Members: Fact[[]Member]{Value: []Member{{Self: true, Runs: memberspb.RunsKvorum}}},
-		Alarms:  Fact[[]string]{Unknown: errNoClientURL},
-		Disk:    Fact[Disk]{Unknown: errNoClientURL},
-		Memory:  Fact[Memory]{Value: s.Memory},
+		Starting: true,
+		Members:  Fact[[]Member]{Value: []Member{{Self: true, Runs: memberspb.RunsKvorum}}},
+		Alarms:   Fact[[]string]{Unknown: errNoClientURL},
+		Disk:     Fact[Disk]{Unknown: errNoClientURL},
+		Memory:   Fact[Memory]{Value: s.Memory},
 	}
 	facts.Downgrading.Unknown = errors.New("no etcd member with a quorum responded")
 	if s.Memory.LimitBytes == 0 {

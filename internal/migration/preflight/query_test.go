@@ -103,16 +103,16 @@ func TestJoiningMemberIsBlocked(t *testing.T) {
 		expect(t, other, join(other), want)
 	}
 	start.Memory = Memory{LimitBytes: 64 << 20}
-	expect(t, start.Memory, join(good), "the memory limit is 64")
+	expect(t, start.Memory, join(good), "") // its etcd has stopped, so it only warns
 }
 
 func TestOnlyARunningEtcdPeerMakesAProblemBlock(t *testing.T) {
 	for other, want := range map[string]string{
-		memberspb.RunsEtcd:    "[warning warning failed failed ok failed failed]",
+		memberspb.RunsEtcd:    "[warning warning failed failed ok failed warning]",
 		memberspb.RunsKvorum:  "[warning warning warning warning ok warning warning]",
 		memberspb.RunsUnknown: "[warning unchecked warning warning warning ok warning warning]",
 	} {
-		var facts Facts
+		facts := Facts{Starting: true}
 		facts.Members.Value = []Member{
 			{Self: true, Runs: memberspb.RunsEtcd, Version: "3.5.7"},
 			{Runs: other, Version: "3.5.21", Unhealthy: Fact[error]{Value: io.EOF}},
@@ -126,6 +126,12 @@ func TestOnlyARunningEtcdPeerMakesAProblemBlock(t *testing.T) {
 		if fmt.Sprint(got) != want {
 			t.Errorf("next to %s: got %v, want %s", other, got, want)
 		}
+		facts.Starting = false
+		for _, f := range facts.Check() {
+			if f.Result == Warning {
+				t.Errorf("next to %s: migrate check only warns: %+v", other, f)
+			}
+		}
 	}
 }
 
@@ -135,7 +141,7 @@ func TestDiskAndMemory(t *testing.T) {
 		free, limit, budget int64
 		want                string
 	}{
-		{gib, gib, 2 * gib, "failed warning"},
+		{gib, gib, 2 * gib, "failed failed"},
 		{3 * gib, gib, -1, "warning ok"},
 		{4 * gib, gib, gib / 2, "ok ok"},
 	} {

@@ -38,7 +38,8 @@ func CheckRollback(
 				v, err := client.Version(attempt, url)
 				cancel()
 				if k := v.Kvorum; k != nil && k.Cluster == self.Cluster && k.CutOver {
-					hasQuorum[i] = hasQuorum[i] || kvorum.HasQuorum(ctx, bootstrap.Address{URL: url})
+					hasQuorum[i] = hasQuorum[i] ||
+						kvorum.HasQuorum(ctx, bootstrap.Address{URL: url})
 				}
 				rejects[i] = rejects[i] || rejectsCertificate(url, err)
 			}
