@@ -59,7 +59,8 @@ type Config struct {
 	// OnTraffic, if not nil, is called whenever a connection has sent or received data, so that the
 	// caller can tell a slow transfer from a stalled one. It must be safe for concurrent use, and
 	// must not block. The client then sends no keepalive pings, which time out behind a large
-	// request on a slow link, and the caller must detect an unresponsive member itself.
+	// request on a slow link, and the caller must detect an unresponsive member itself. The first
+	// 16 KiB of a connection do not count, so attempts to reconnect are not taken for progress.
 	OnTraffic func()
 
 	credentials *userCredentials
@@ -153,7 +154,7 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dnscache.Dial(ctx, new(net.Dialer), t.network, address)
 			if err == nil && cfg.OnTraffic != nil {
-				conn = observedConn{conn, cfg.OnTraffic}
+				conn = &observedConn{Conn: conn, onTraffic: cfg.OnTraffic}
 			}
 			return conn, err
 		}),
@@ -169,17 +170,21 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 	)...)
 }
 
+// handshakeBytes exceeds the size of the TLS and HTTP/2 handshakes.
+const handshakeBytes = 16 << 10
+
 // observedConn implements Config.OnTraffic.
 type observedConn struct {
 	net.Conn
 	onTraffic func()
+	bytes     atomic.Int64
 }
 
-func (c observedConn) Read(p []byte) (int, error)  { return c.observe(c.Conn.Read(p)) }
-func (c observedConn) Write(p []byte) (int, error) { return c.observe(c.Conn.Write(p)) }
+func (c *observedConn) Read(p []byte) (int, error)  { return c.observe(c.Conn.Read(p)) }
+func (c *observedConn) Write(p []byte) (int, error) { return c.observe(c.Conn.Write(p)) }
 
-func (c observedConn) observe(n int, err error) (int, error) {
-	if n > 0 {
+func (c *observedConn) observe(n int, err error) (int, error) {
+	if n > 0 && c.bytes.Add(int64(n)) > handshakeBytes {
 		c.onTraffic()
 	}
 	return n, err
