@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -71,7 +72,8 @@ func (c *electorCommand) run(cmd *cobra.Command, args []string) error {
 		Err: terminal.Raw(cmd.ErrOrStderr()),
 	}
 	if c.InKubernetes() {
-		return elector.RunInKubernetes(cmd.Context(), os.Args[2:], std) // as the user typed it
+		typed := os.Args[len(strings.Fields(cmd.CommandPath())):]
+		return elector.RunInKubernetes(cmd.Context(), typed, std)
 	}
 	if err := c.Check(); err != nil {
 		return err
