@@ -23,6 +23,9 @@ import (
 const (
 	maxSubtreeBytes     = 256 << 20
 	maxSubtreeFileBytes = 2 * maxSubtreeBytes
+	// minValueLimitBytes is the size of the values that an import reads without
+	// --max-request-bytes, because the members may have a higher limit than the default.
+	minValueLimitBytes = 10 << 20
 )
 
 const subtreeAtomicityHelp = `
@@ -200,7 +203,7 @@ func readSubtreeFile(in io.Reader, name string, maxValueBytes int) (file subtree
 		}
 	}
 	if stream.N > 0 {
-		file, err = subtree.ReadFile(in, maxValueBytes)
+		file, err = subtree.ReadFile(in, max(maxValueBytes, minValueLimitBytes))
 	}
 	switch {
 	case stream.N <= 0:
