@@ -205,7 +205,8 @@ func (a *Auditor) RecordRequest(call Request, resp proto.Message, err error) {
 	walkCompares(call.Message, func(c *pb.Compare) {
 		e.AddKey(Key{Operation: "Compare", Key: c.GetKey(), End: c.GetRangeEnd()})
 	})
-	if r, ok := call.Message.(*pb.LeaseKeepAliveRequest); ok { // the only request that is not in the table
+	// A keep-alive is the only request that is not in the table of operations.
+	if r, ok := call.Message.(*pb.LeaseKeepAliveRequest); ok {
 		e.Type, e.Details = Access, details("lease", hexID(r.ID))
 	} else {
 		name, arguments := command.OperationOf(call.Message).Audit()
