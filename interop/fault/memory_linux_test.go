@@ -99,13 +99,14 @@ func dialAll(t *testing.T, b *harness) (conns []*grpc.ClientConn) {
 }
 
 // run sends the load. It retries the requests that a member rejects because its memory is full or
-// too many requests are in flight. Any other error fails the test.
+// too many requests are in flight, and those that time out at a follower that has fallen behind the
+// saturated quorum. Any other error fails the test.
 func (l memoryLoad) run(t *testing.T, b *harness) {
 	conns, others := dialAll(t, b), dialAll(t, b)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
 	defer cancel()
 	errFull := errors.New("memory budget exceeded")
-	var served, full, busy atomic.Int64
+	var served, full, busy, late atomic.Int64
 	err := concurrently(l.workers, l.count, func(i int) error {
 		if l.disturb != nil {
 			if err := l.disturb(ctx, others[i%len(others)]); err != nil {
@@ -119,6 +120,8 @@ func (l memoryLoad) run(t *testing.T, b *harness) {
 				return nil
 			case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
 				busy.Add(1)
+			case b.size() > 1 && errors.Is(err, rpctypes.ErrGRPCTimeout):
+				late.Add(1)
 			case !strings.Contains(err.Error(), errFull.Error()):
 				return err
 			case l.fills:
@@ -131,8 +134,8 @@ func (l memoryLoad) run(t *testing.T, b *harness) {
 			}
 		}
 	})
-	t.Logf("%d requests served; retries: %d rejected for memory, %d for too many requests",
-		served.Load(), full.Load(), busy.Load())
+	t.Logf("%d requests served; retries: %d rejected for memory, %d for too many requests, "+
+		"%d timed out", served.Load(), full.Load(), busy.Load(), late.Load())
 	if served.Load() == 0 || l.fills && !errors.Is(err, errFull) || !l.fills && err != nil {
 		b.fail(t, fmt.Errorf("the load did not end as expected: %v", err))
 	}
