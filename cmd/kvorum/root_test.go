@@ -76,7 +76,8 @@ func TestAliasesMatchTheirCommands(t *testing.T) {
 				return strings.ReplaceAll(r.String(), group, "kvorum ")
 			}
 			if got, want := output(cmd), output(alias); got != want {
-				t.Errorf("%s %s:\n%s\nbut the alias prints:\n%s", cmd.CommandPath(), flag, got, want)
+				t.Errorf("%s %s:\n%s\nbut the alias prints:\n%s",
+					cmd.CommandPath(), flag, got, want)
 			}
 		}
 	})

@@ -431,7 +431,8 @@ func (s *Server) runStopWatcher(context.Context) {
 	}
 	err := s.updateIdentity(func(id *datadir.Identity) { id.Removed = true })
 	if err != nil {
-		s.cfg.Logger.Warn("failed to record this member's removal in the data directory", "error", err)
+		s.cfg.Logger.Warn("failed to record this member's removal in the data directory",
+			"error", err)
 	}
 	s.cfg.Logger.Info("this member was removed from the cluster; stopping",
 		"member-id", s.id.String())

@@ -178,8 +178,8 @@ func (c *conn) admitsBacklog(st *stream, n int) bool {
 func (st *stream) isStreaming() bool { return st.method != nil && st.method.stream != nil }
 
 // stalledLimit returns the size of the unsent responses above which only streams that are being
-// read may add to them. It falls under memory pressure, because the writes of other clients would
-// otherwise be rejected for the sake of responses that nobody reads.
+// read may add to them. It is lower under memory pressure, so that unread responses do not cause
+// other clients' writes to be rejected.
 func (s *Server) stalledLimit() int64 {
 	if s.cfg.Responses.UnderPressure() {
 		return s.backlog.Limit() / pressureShare

@@ -44,7 +44,8 @@ func (f fakePeer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/metrics":
 		fmt.Fprintf(w, "# HELP\netcd_mvcc_db_total_size_in_bytes %s\n", f.size)
 	case path == "/v2/keys/" && f.v2Key != "":
-		fmt.Fprintf(w, `{"node":{"dir":true,"nodes":[{"key":"/d","dir":true},{"key":%q}]}}`, f.v2Key)
+		fmt.Fprintf(w, `{"node":{"dir":true,"nodes":[{"key":"/d","dir":true},{"key":%q}]}}`,
+			f.v2Key)
 	case path == "/raft/probing", path == "/health" && f.hasQuorum:
 		fmt.Fprint(w, "{}")
 	default:
