@@ -290,7 +290,7 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 	}
 	kind, rest := command[0], command[1:]
 	if kind >= kindStamped && kind <= kindReport && l.features().Level == 0 {
-		return l.halt(fmt.Errorf("%w: this member ran release 8451e20 after the group's feature "+
+		return l.halt(fmt.Errorf("%w: this member ran release 0.1.0 after the group's feature "+
 			"level had risen, and has missed commands", ErrDiverged))
 	}
 	if kind == kindStamped {

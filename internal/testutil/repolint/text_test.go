@@ -122,3 +122,25 @@ func TestEveryDecisionIsLinked(t *testing.T) {
 		}
 	}
 }
+
+// releaseRow matches a row of the table of releases, and captures the start of its commit.
+var releaseRow = regexp.MustCompile(`(?m)^\| \d+\.\d+\.\d+[^|]*\| ([0-9a-f]{7})`)
+
+func TestManualNamesReleasesByVersion(t *testing.T) {
+	const table = "docs/reference/versioning.md"
+	rows := releaseRow.FindAllStringSubmatch(readFile(t, table), -1)
+	if len(rows) == 0 {
+		t.Fatalf("%s has no table of releases", table)
+	}
+	for _, p := range files(t, ".md") {
+		if p == table || !strings.HasPrefix(p, "docs/") {
+			continue
+		}
+		text := readFile(t, p)
+		for _, row := range rows {
+			if strings.Contains(text, row[1]) {
+				t.Errorf("%s names a release by its commit %s: use the version number", p, row[1])
+			}
+		}
+	}
+}
