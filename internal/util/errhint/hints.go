@@ -164,6 +164,10 @@ const (
 		"overloaded; try other members with --endpoints"
 )
 
+const noLeaderHint = ": the member is running, but has no leader: start the other members, or " +
+	"specify them with --endpoints (a login with a password needs a quorum, but a client " +
+	"certificate does not)"
+
 // NoCluster is the remedy if nothing suggests that a member is running.
 const NoCluster = ": start a cluster with `kvorum up`, or specify other members with --endpoints"
 
@@ -182,9 +186,7 @@ func For(err error) string {
 		}
 		for _, c := range unreachable.Causes {
 			if strings.Contains(status.Convert(c.Err).Message(), "no leader") {
-				return ": the member is running, but has no leader. Logging in with a password " +
-					"needs a quorum: start the other members, or use a client certificate " +
-					"instead of --user"
+				return noLeaderHint
 			}
 			if status.Code(c.Err) == codes.DeadlineExceeded { // for example, during the login
 				return ": a member may be unreachable, still starting or without a leader: try " +

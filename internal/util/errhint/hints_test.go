@@ -40,6 +40,10 @@ func TestEachErrorHasItsHint(t *testing.T) {
 		!strings.Contains(silent.Error(), "(timed out)") {
 		t.Errorf("%v%s", silent, got)
 	}
+	leaderless := &client.UnreachableError{Causes: []client.Cause{{Err: rpctypes.ErrGRPCNoLeader}}}
+	if got := For(leaderless); got != noLeaderHint {
+		t.Errorf("%v%s", leaderless, got)
+	}
 	for _, a := range memberHints {
 		if got := Member("do something", a.err).Error(); !strings.HasPrefix(got,
 			"do something: ") || !strings.HasSuffix(got, ": "+a.hint) {
