@@ -74,6 +74,13 @@ func (c *Client) ClusterList(
 	return invokeClusters(ctx, c, read, clusterspb.ClustersClient.List, req)
 }
 
+// ClusterUpdate changes the quota or the retention of a logical cluster.
+func (c *Client) ClusterUpdate(
+	ctx context.Context, req *clusterspb.ClusterUpdateRequest,
+) (*clusterspb.LogicalCluster, error) {
+	return invokeClusters(ctx, c, write, clusterspb.ClustersClient.Update, req)
+}
+
 // ClusterDelete stops a logical cluster. Its data is kept for the time in the request.
 func (c *Client) ClusterDelete(
 	ctx context.Context, req *clusterspb.ClusterDeleteRequest,

@@ -792,6 +792,67 @@ func (x *ClusterMachine) GetProblems() []string {
 	return nil
 }
 
+type ClusterUpdateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// As in ClusterSettings. A field that is not set keeps its value.
+	QuotaBytes        *int64 `protobuf:"varint,2,opt,name=quota_bytes,json=quotaBytes,proto3,oneof" json:"quota_bytes,omitempty"`
+	CompactionSeconds *int64 `protobuf:"varint,3,opt,name=compaction_seconds,json=compactionSeconds,proto3,oneof" json:"compaction_seconds,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ClusterUpdateRequest) Reset() {
+	*x = ClusterUpdateRequest{}
+	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterUpdateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterUpdateRequest) ProtoMessage() {}
+
+func (x *ClusterUpdateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterUpdateRequest.ProtoReflect.Descriptor instead.
+func (*ClusterUpdateRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ClusterUpdateRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterUpdateRequest) GetQuotaBytes() int64 {
+	if x != nil && x.QuotaBytes != nil {
+		return *x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *ClusterUpdateRequest) GetCompactionSeconds() int64 {
+	if x != nil && x.CompactionSeconds != nil {
+		return *x.CompactionSeconds
+	}
+	return 0
+}
+
 type ClusterDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -806,7 +867,7 @@ type ClusterDeleteRequest struct {
 
 func (x *ClusterDeleteRequest) Reset() {
 	*x = ClusterDeleteRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	mi := &file_kvorum_clusters_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +879,7 @@ func (x *ClusterDeleteRequest) String() string {
 func (*ClusterDeleteRequest) ProtoMessage() {}
 
 func (x *ClusterDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	mi := &file_kvorum_clusters_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +892,7 @@ func (x *ClusterDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDeleteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{9}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterDeleteRequest) GetName() string {
@@ -864,7 +925,7 @@ type ClusterUndeleteRequest struct {
 
 func (x *ClusterUndeleteRequest) Reset() {
 	*x = ClusterUndeleteRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[10]
+	mi := &file_kvorum_clusters_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +937,7 @@ func (x *ClusterUndeleteRequest) String() string {
 func (*ClusterUndeleteRequest) ProtoMessage() {}
 
 func (x *ClusterUndeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[10]
+	mi := &file_kvorum_clusters_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +950,7 @@ func (x *ClusterUndeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUndeleteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterUndeleteRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{10}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClusterUndeleteRequest) GetName() string {
@@ -909,7 +970,7 @@ type ClusterMoveRequest struct {
 
 func (x *ClusterMoveRequest) Reset() {
 	*x = ClusterMoveRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	mi := &file_kvorum_clusters_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +982,7 @@ func (x *ClusterMoveRequest) String() string {
 func (*ClusterMoveRequest) ProtoMessage() {}
 
 func (x *ClusterMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	mi := &file_kvorum_clusters_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +995,7 @@ func (x *ClusterMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMoveRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{11}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterMoveRequest) GetName() string {
@@ -962,7 +1023,7 @@ type ClusterDrainRequest struct {
 
 func (x *ClusterDrainRequest) Reset() {
 	*x = ClusterDrainRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[12]
+	mi := &file_kvorum_clusters_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1035,7 @@ func (x *ClusterDrainRequest) String() string {
 func (*ClusterDrainRequest) ProtoMessage() {}
 
 func (x *ClusterDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[12]
+	mi := &file_kvorum_clusters_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1048,7 @@ func (x *ClusterDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDrainRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDrainRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{12}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterDrainRequest) GetMachine() string {
@@ -1012,7 +1073,7 @@ type ClusterDrainResponse struct {
 
 func (x *ClusterDrainResponse) Reset() {
 	*x = ClusterDrainResponse{}
-	mi := &file_kvorum_clusters_proto_msgTypes[13]
+	mi := &file_kvorum_clusters_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1085,7 @@ func (x *ClusterDrainResponse) String() string {
 func (*ClusterDrainResponse) ProtoMessage() {}
 
 func (x *ClusterDrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[13]
+	mi := &file_kvorum_clusters_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1098,7 @@ func (x *ClusterDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDrainResponse.ProtoReflect.Descriptor instead.
 func (*ClusterDrainResponse) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{13}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{14}
 }
 
 var File_kvorum_clusters_proto protoreflect.FileDescriptor
@@ -1111,7 +1172,14 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\adrained\x18\x04 \x01(\bR\adrained\x12\x18\n" +
 	"\amembers\x18\x05 \x01(\rR\amembers\x12\x18\n" +
 	"\aleaders\x18\x06 \x01(\rR\aleaders\x12\x1a\n" +
-	"\bproblems\x18\a \x03(\tR\bproblems\"r\n" +
+	"\bproblems\x18\a \x03(\tR\bproblems\"\xab\x01\n" +
+	"\x14ClusterUpdateRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
+	"\vquota_bytes\x18\x02 \x01(\x03H\x00R\n" +
+	"quotaBytes\x88\x01\x01\x122\n" +
+	"\x12compaction_seconds\x18\x03 \x01(\x03H\x01R\x11compactionSeconds\x88\x01\x01B\x0e\n" +
+	"\f_quota_bytesB\x15\n" +
+	"\x13_compaction_seconds\"r\n" +
 	"\x14ClusterDeleteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fkeep_seconds\x18\x02 \x01(\x03R\vkeepSeconds\x12#\n" +
@@ -1124,10 +1192,11 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\x13ClusterDrainRequest\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x12\n" +
 	"\x04undo\x18\x02 \x01(\bR\x04undo\"\x16\n" +
-	"\x14ClusterDrainResponse2\xca\x03\n" +
+	"\x14ClusterDrainResponse2\x92\x04\n" +
 	"\bClusters\x12Q\n" +
 	"\x06Create\x12\x1f.kvorum.v1.ClusterCreateRequest\x1a .kvorum.v1.ClusterCreateResponse\"\x00(\x010\x01\x12G\n" +
 	"\x04List\x12\x1d.kvorum.v1.ClusterListRequest\x1a\x1e.kvorum.v1.ClusterListResponse\"\x00\x12F\n" +
+	"\x06Update\x12\x1f.kvorum.v1.ClusterUpdateRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12F\n" +
 	"\x06Delete\x12\x1f.kvorum.v1.ClusterDeleteRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12J\n" +
 	"\bUndelete\x12!.kvorum.v1.ClusterUndeleteRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12B\n" +
 	"\x04Move\x12\x1d.kvorum.v1.ClusterMoveRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12J\n" +
@@ -1145,7 +1214,7 @@ func file_kvorum_clusters_proto_rawDescGZIP() []byte {
 	return file_kvorum_clusters_proto_rawDescData
 }
 
-var file_kvorum_clusters_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_kvorum_clusters_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_kvorum_clusters_proto_goTypes = []any{
 	(*ClusterSettings)(nil),        // 0: kvorum.v1.ClusterSettings
 	(*ClusterCreateRequest)(nil),   // 1: kvorum.v1.ClusterCreateRequest
@@ -1156,11 +1225,12 @@ var file_kvorum_clusters_proto_goTypes = []any{
 	(*LogicalCluster)(nil),         // 6: kvorum.v1.LogicalCluster
 	(*LogicalMember)(nil),          // 7: kvorum.v1.LogicalMember
 	(*ClusterMachine)(nil),         // 8: kvorum.v1.ClusterMachine
-	(*ClusterDeleteRequest)(nil),   // 9: kvorum.v1.ClusterDeleteRequest
-	(*ClusterUndeleteRequest)(nil), // 10: kvorum.v1.ClusterUndeleteRequest
-	(*ClusterMoveRequest)(nil),     // 11: kvorum.v1.ClusterMoveRequest
-	(*ClusterDrainRequest)(nil),    // 12: kvorum.v1.ClusterDrainRequest
-	(*ClusterDrainResponse)(nil),   // 13: kvorum.v1.ClusterDrainResponse
+	(*ClusterUpdateRequest)(nil),   // 9: kvorum.v1.ClusterUpdateRequest
+	(*ClusterDeleteRequest)(nil),   // 10: kvorum.v1.ClusterDeleteRequest
+	(*ClusterUndeleteRequest)(nil), // 11: kvorum.v1.ClusterUndeleteRequest
+	(*ClusterMoveRequest)(nil),     // 12: kvorum.v1.ClusterMoveRequest
+	(*ClusterDrainRequest)(nil),    // 13: kvorum.v1.ClusterDrainRequest
+	(*ClusterDrainResponse)(nil),   // 14: kvorum.v1.ClusterDrainResponse
 }
 var file_kvorum_clusters_proto_depIdxs = []int32{
 	0,  // 0: kvorum.v1.ClusterCreateRequest.settings:type_name -> kvorum.v1.ClusterSettings
@@ -1172,18 +1242,20 @@ var file_kvorum_clusters_proto_depIdxs = []int32{
 	7,  // 6: kvorum.v1.LogicalCluster.members:type_name -> kvorum.v1.LogicalMember
 	1,  // 7: kvorum.v1.Clusters.Create:input_type -> kvorum.v1.ClusterCreateRequest
 	4,  // 8: kvorum.v1.Clusters.List:input_type -> kvorum.v1.ClusterListRequest
-	9,  // 9: kvorum.v1.Clusters.Delete:input_type -> kvorum.v1.ClusterDeleteRequest
-	10, // 10: kvorum.v1.Clusters.Undelete:input_type -> kvorum.v1.ClusterUndeleteRequest
-	11, // 11: kvorum.v1.Clusters.Move:input_type -> kvorum.v1.ClusterMoveRequest
-	12, // 12: kvorum.v1.Clusters.Drain:input_type -> kvorum.v1.ClusterDrainRequest
-	3,  // 13: kvorum.v1.Clusters.Create:output_type -> kvorum.v1.ClusterCreateResponse
-	5,  // 14: kvorum.v1.Clusters.List:output_type -> kvorum.v1.ClusterListResponse
-	6,  // 15: kvorum.v1.Clusters.Delete:output_type -> kvorum.v1.LogicalCluster
-	6,  // 16: kvorum.v1.Clusters.Undelete:output_type -> kvorum.v1.LogicalCluster
-	6,  // 17: kvorum.v1.Clusters.Move:output_type -> kvorum.v1.LogicalCluster
-	13, // 18: kvorum.v1.Clusters.Drain:output_type -> kvorum.v1.ClusterDrainResponse
-	13, // [13:19] is the sub-list for method output_type
-	7,  // [7:13] is the sub-list for method input_type
+	9,  // 9: kvorum.v1.Clusters.Update:input_type -> kvorum.v1.ClusterUpdateRequest
+	10, // 10: kvorum.v1.Clusters.Delete:input_type -> kvorum.v1.ClusterDeleteRequest
+	11, // 11: kvorum.v1.Clusters.Undelete:input_type -> kvorum.v1.ClusterUndeleteRequest
+	12, // 12: kvorum.v1.Clusters.Move:input_type -> kvorum.v1.ClusterMoveRequest
+	13, // 13: kvorum.v1.Clusters.Drain:input_type -> kvorum.v1.ClusterDrainRequest
+	3,  // 14: kvorum.v1.Clusters.Create:output_type -> kvorum.v1.ClusterCreateResponse
+	5,  // 15: kvorum.v1.Clusters.List:output_type -> kvorum.v1.ClusterListResponse
+	6,  // 16: kvorum.v1.Clusters.Update:output_type -> kvorum.v1.LogicalCluster
+	6,  // 17: kvorum.v1.Clusters.Delete:output_type -> kvorum.v1.LogicalCluster
+	6,  // 18: kvorum.v1.Clusters.Undelete:output_type -> kvorum.v1.LogicalCluster
+	6,  // 19: kvorum.v1.Clusters.Move:output_type -> kvorum.v1.LogicalCluster
+	14, // 20: kvorum.v1.Clusters.Drain:output_type -> kvorum.v1.ClusterDrainResponse
+	14, // [14:21] is the sub-list for method output_type
+	7,  // [7:14] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -1194,13 +1266,14 @@ func file_kvorum_clusters_proto_init() {
 	if File_kvorum_clusters_proto != nil {
 		return
 	}
+	file_kvorum_clusters_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_clusters_proto_rawDesc), len(file_kvorum_clusters_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

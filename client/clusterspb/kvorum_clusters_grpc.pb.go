@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Clusters_Create_FullMethodName   = "/kvorum.v1.Clusters/Create"
 	Clusters_List_FullMethodName     = "/kvorum.v1.Clusters/List"
+	Clusters_Update_FullMethodName   = "/kvorum.v1.Clusters/Update"
 	Clusters_Delete_FullMethodName   = "/kvorum.v1.Clusters/Delete"
 	Clusters_Undelete_FullMethodName = "/kvorum.v1.Clusters/Undelete"
 	Clusters_Move_FullMethodName     = "/kvorum.v1.Clusters/Move"
@@ -39,6 +40,8 @@ type ClustersClient interface {
 	Create(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ClusterCreateRequest, ClusterCreateResponse], error)
 	// List reports the clusters and the machines. It needs no quorum.
 	List(ctx context.Context, in *ClusterListRequest, opts ...grpc.CallOption) (*ClusterListResponse, error)
+	// Update changes the quota or the retention of a cluster, without a restart.
+	Update(ctx context.Context, in *ClusterUpdateRequest, opts ...grpc.CallOption) (*LogicalCluster, error)
 	// Delete stops a cluster. Its data is kept for the given time.
 	Delete(ctx context.Context, in *ClusterDeleteRequest, opts ...grpc.CallOption) (*LogicalCluster, error)
 	// Undelete starts a deleted cluster whose data has been kept.
@@ -74,6 +77,16 @@ func (c *clustersClient) List(ctx context.Context, in *ClusterListRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClusterListResponse)
 	err := c.cc.Invoke(ctx, Clusters_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clustersClient) Update(ctx context.Context, in *ClusterUpdateRequest, opts ...grpc.CallOption) (*LogicalCluster, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LogicalCluster)
+	err := c.cc.Invoke(ctx, Clusters_Update_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -132,6 +145,8 @@ type ClustersServer interface {
 	Create(grpc.BidiStreamingServer[ClusterCreateRequest, ClusterCreateResponse]) error
 	// List reports the clusters and the machines. It needs no quorum.
 	List(context.Context, *ClusterListRequest) (*ClusterListResponse, error)
+	// Update changes the quota or the retention of a cluster, without a restart.
+	Update(context.Context, *ClusterUpdateRequest) (*LogicalCluster, error)
 	// Delete stops a cluster. Its data is kept for the given time.
 	Delete(context.Context, *ClusterDeleteRequest) (*LogicalCluster, error)
 	// Undelete starts a deleted cluster whose data has been kept.
@@ -155,6 +170,9 @@ func (UnimplementedClustersServer) Create(grpc.BidiStreamingServer[ClusterCreate
 }
 func (UnimplementedClustersServer) List(context.Context, *ClusterListRequest) (*ClusterListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedClustersServer) Update(context.Context, *ClusterUpdateRequest) (*LogicalCluster, error) {
+	return nil, status.Error(codes.Unimplemented, "method Update not implemented")
 }
 func (UnimplementedClustersServer) Delete(context.Context, *ClusterDeleteRequest) (*LogicalCluster, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
@@ -210,6 +228,24 @@ func _Clusters_List_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClustersServer).List(ctx, req.(*ClusterListRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Clusters_Update_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterUpdateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClustersServer).Update(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Clusters_Update_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClustersServer).Update(ctx, req.(*ClusterUpdateRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -296,6 +332,10 @@ var Clusters_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "List",
 			Handler:    _Clusters_List_Handler,
+		},
+		{
+			MethodName: "Update",
+			Handler:    _Clusters_Update_Handler,
 		},
 		{
 			MethodName: "Delete",

@@ -24,8 +24,8 @@ also work without "cluster". See also "kvorum status" and "kvorum member".`,
   kvorum cluster list
   kvorum cluster top`,
 		newClusterCreateCommand(), newClusterListCommand(), newClusterStatusCommand(),
-		newClusterDeleteCommand(), newClusterUndeleteCommand(), newClusterMachinesCommand(),
-		newClusterMoveCommand(), newClusterDrainCommand())
+		newClusterUpdateCommand(), newClusterDeleteCommand(), newClusterUndeleteCommand(),
+		newClusterMachinesCommand(), newClusterMoveCommand(), newClusterDrainCommand())
 }
 
 // clusterListing returns a command that prints a part of the response to a list request.

@@ -3,8 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +13,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -22,10 +21,10 @@ type clusterCreateCommand struct {
 	output  terminal.OutputFlag
 	req     *clusterspb.ClusterCreateRequest
 
-	quota, snapshot, restore, at string
-	compaction                   time.Duration
-	revision                     uint64
-	skipHash                     *bool
+	space                 clusterSpaceFlags
+	snapshot, restore, at string
+	revision              uint64
+	skipHash              *bool
 }
 
 func newClusterCreateCommand() *cobra.Command {
@@ -60,10 +59,7 @@ background, provided that its data has arrived.`,
 		"TLS server names that select the cluster on the root's client port")
 	f.StringArrayVar(&s.ClientNames, "client-name", nil, "common name of a client certificate "+
 		"that reaches only this cluster; other clients are rejected (repeatable)")
-	f.StringVar(&c.quota, "quota", "0",
-		"maximum database size, such as 512MiB (0: the machines' --quota-backend-bytes)")
-	f.DurationVar(&c.compaction, "auto-compaction-retention", 0,
-		"age at which history is compacted (0: as the machines' flags specify)")
+	c.space.add(cmd)
 	f.Uint32Var(&c.req.Replicas, "replicas", 0,
 		"number of members (0: three, or one if the root has a single member)")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
@@ -100,15 +96,13 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 		return usageErrorf("--from-snapshot and --from-archive are mutually exclusive: specify " +
 			"only one of them")
 	}
-	if c.compaction != 0 && c.compaction < time.Second {
-		return usageErrorf("--auto-compaction-retention %v is too short: use at least 1s",
-			c.compaction)
+	space, err := c.space.read(cmd)
+	if err != nil {
+		return err
 	}
 	s := c.req.Settings
-	if s.QuotaBytes, err = budget.ParseSize(c.quota); err != nil {
-		return usageErrorf("--quota %q: %v", c.quota, err)
-	}
-	s.Name, s.CompactionSeconds = name, int64(c.compaction/time.Second)
+	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
+	s.CompactionSeconds = space.GetCompactionSeconds()
 	c.req.SkipHashCheck = *c.skipHash
 	if c.restore == "" {
 		return nil
@@ -146,6 +140,12 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 	p.End()
 	if err != nil {
 		return clusterops.Error("cluster create", err)
+	}
+	if slices.ContainsFunc(created.Members, func(m *clusterspb.LogicalMember) bool {
+		return m.QuotaBytes > 0 && m.SizeBytes >= m.QuotaBytes
+	}) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the data exceeds the quota, so writes will be "+
+			"rejected: run \"kvorum cluster update %s --quota SIZE\"\n", args[0])
 	}
 	if c.output.JSON() {
 		return terminal.PrintJSON(cmd.OutOrStdout(), clusterops.JSON(created))

@@ -41,6 +41,7 @@ func openMachine(
 		return nil, openError(cfg.Server.DataDir, err)
 	}
 	cfg.Server.Store.CatalogChanged, cfg.Server.CheckRemoval = m.CatalogChanged, m.CheckRemoval
+	cfg.Server.Scheduler = m.Scheduler()
 	return m, nil
 }
 

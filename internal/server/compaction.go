@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -23,9 +25,38 @@ func (h compactable) Compact(ctx context.Context, revision int64) error {
 }
 
 // runCompactor runs auto-compaction. It is not a leader-only task, because followers must also
-// sample revisions.
+// sample revisions. A new retention starts with no samples, as after a restart.
 func (s *Server) runCompactor(ctx context.Context) {
-	t := s.cfg.Tuning
-	c := &compactor.Compactor{Period: max(t.CompactionPeriod, 0), Revisions: t.CompactionRevisions}
-	c.Run(ctx, compactable{s}, s.cfg.Logger)
+	for ctx.Err() == nil {
+		period, revisions := s.retention()
+		current, stop := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		if period > 0 || revisions > 0 {
+			c := &compactor.Compactor{Period: period, Revisions: revisions}
+			running.Go(func() { c.Run(current, compactable{s}, s.cfg.Logger) })
+		}
+		s.awaitOtherRetention(ctx, period, revisions)
+		stop()
+		running.Wait()
+	}
+}
+
+func (s *Server) retention() (period time.Duration, revisions int64) {
+	limits := s.spaceLimits()
+	return max(limits.CompactionPeriod, 0), limits.CompactionRevisions
+}
+
+// awaitOtherRetention blocks until ctx is done, or the retention differs from the given one.
+func (s *Server) awaitOtherRetention(ctx context.Context, period time.Duration, revisions int64) {
+	var changed <-chan struct{}
+	if l := s.cfg.Logical; l != nil {
+		changed = l.SpaceChanged
+	}
+	for p, r := period, revisions; p == period && r == revisions; p, r = s.retention() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -47,9 +47,7 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 			s.memberManager().RemoveDecommissioned(ctx, gone)
 		})
 	}
-	if t := s.cfg.Tuning; t.CompactionPeriod > 0 || t.CompactionRevisions > 0 {
-		tasks.Go(s.runCompactor)
-	}
+	tasks.Go(s.runCompactor)
 	tasks.Go(s.runStopWatcher)
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them

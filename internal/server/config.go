@@ -149,9 +149,12 @@ type Config struct {
 
 	// MaxLeases, if positive, limits the leases in the cluster; see leaseShares.
 	MaxLeases int
-	// Fairness configures fair scheduling and rate limits. Audit, if set, enables the audit log.
-	Fairness fairness.Config
-	Audit    *audit.Config
+	// Fairness configures fair scheduling and rate limits. Scheduler, if set, implements them for
+	// this member and others in the process.
+	Fairness  fairness.Config
+	Scheduler *fairness.Scheduler
+	// Audit, if set, enables the audit log.
+	Audit *audit.Config
 
 	// Observer, if set, receives timing measurements.
 	Observer Observer

@@ -9,6 +9,7 @@ import (
 // TestConnectionsOfOneApplicationShareAFlow checks that fair scheduling does not make the
 // connections of kube-apiserver compete with each other.
 func TestConnectionsOfOneApplicationShareAFlow(t *testing.T) {
+	s := new(Server)
 	client := func(address, certificate string) auth.Client {
 		return auth.NewClient(auth.GRPC, address, certificate)
 	}
@@ -21,7 +22,7 @@ func TestConnectionsOfOneApplicationShareAFlow(t *testing.T) {
 		"one certificate":  {client("10.0.0.1:1", "api"), client("10.0.0.2:1", "api"), true},
 		"two certificates": {client("10.0.0.1:1", "api"), client("10.0.0.1:2", "cni"), false},
 	} {
-		if same := flowOf("", c.a) == flowOf("", c.b); same != c.same {
+		if same := s.flowOf("", c.a) == s.flowOf("", c.b); same != c.same {
 			t.Errorf("%s: same flow is %t, want %t", name, same, c.same)
 		}
 	}

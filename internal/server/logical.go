@@ -23,6 +23,10 @@ type Logical struct {
 	// Port and Dial replace Config.PeerListeners and Config.PeerDialer.
 	Port *transport.SharedPort
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Space replaces the quota and the auto-compaction of Config.Tuning, and may change. A change
+	// must be followed by a signal on SpaceChanged.
+	Space        func() Space
+	SpaceChanged <-chan struct{}
 }
 
 // ErrManaged is returned for a client's request to change the members or the witness of a logical

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -38,10 +39,30 @@ func (manualSpace) MakeRoom(context.Context, proto.Message) error { return store
 func (manualSpace) WouldDisarm() bool                             { return false }
 func (manualSpace) PruneUrgently() bool                           { return false }
 
+// Space holds the fields of Tuning that limit the size of the database.
+type Space struct {
+	QuotaBytes          int64
+	CompactionPeriod    time.Duration
+	CompactionRevisions int64
+}
+
+// Space returns those fields.
+func (t *Tuning) Space() Space {
+	return Space{t.QuotaBytes, t.CompactionPeriod, t.CompactionRevisions}
+}
+
+// spaceLimits returns the Space that currently applies.
+func (s *Server) spaceLimits() Space {
+	if l := s.cfg.Logical; l != nil {
+		return l.Space()
+	}
+	return s.cfg.Tuning.Space()
+}
+
 // Quota returns the limit on the logical database size as Status reports it. It is negative if the
 // quota is disabled.
 func (s *Server) Quota() int64 {
-	if q := s.cfg.Tuning.QuotaBytes; q != 0 {
+	if q := s.spaceLimits().QuotaBytes; q != 0 {
 		return q
 	}
 	return cmp.Or(s.space.AutomaticQuota(), DefaultQuotaBytes)
@@ -72,9 +93,12 @@ func (s *Server) raiseNoSpace(ctx context.Context) {
 		return
 	}
 	defer s.noSpaceMu.Unlock()
+	setting := "--quota-backend-bytes"
+	if s.cfg.Logical != nil {
+		setting = "the quota with \"kvorum cluster update\""
+	}
 	s.cfg.Logger.Warn("database quota exceeded; writes are rejected until the NOSPACE alarm is "+
-		"disarmed. Delete keys or raise --quota-backend-bytes, compact the history, then disarm "+
-		"the alarm",
+		"disarmed. Delete keys or raise "+setting+", compact the history, then disarm the alarm",
 		"size-bytes", s.store.SizeBytes(), "quota-bytes", s.Quota())
 	if err := s.raise(ctx, pb.AlarmType_NOSPACE, uint64(s.id)); err != nil {
 		s.cfg.Logger.Warn("failed to raise the NOSPACE alarm", "error", err)

@@ -25,11 +25,19 @@ const (
 	fairnessTimeout = 500 * time.Millisecond
 )
 
-// uptime is the scheduler's clock.
-func (s *Server) uptime() time.Duration { return time.Since(s.since) }
+// schedulerNow reads the scheduler's clock.
+func (s *Server) schedulerNow() time.Duration { return s.scheduler.Clock(time.Now()) }
+
+// flowCluster returns the fairness.Key.Cluster of the member's clients.
+func (s *Server) flowCluster() uint64 {
+	if s.cfg.Logical == nil {
+		return 0
+	}
+	return s.cluster
+}
 
 // SchedulerStats returns the counters of fair scheduling and rate limits.
-func (s *Server) SchedulerStats() fairness.Stats { return s.scheduler.Stats() }
+func (s *Server) SchedulerStats() fairness.Stats { return s.scheduler.Stats(s.flowCluster()) }
 
 // warnOfUnknownLimitedUsers logs the names in --user-rate-limits that may be mistyped. They cannot
 // be rejected, because a name can also be a certificate's, or that of a user who is added later.
@@ -43,16 +51,24 @@ func (s *Server) warnOfUnknownLimitedUsers() {
 	}
 }
 
-// runScheduler drives the scheduler and sends its reports to the other members.
+// runScheduler drives the scheduler.
 func (s *Server) runScheduler(ctx context.Context) {
+	if s.cfg.Logical == nil {
+		s.exchangeFairnessReports()
+	}
+	s.scheduler.Run(ctx)
+}
+
+// exchangeFairnessReports connects the scheduler to those of the other members.
+func (s *Server) exchangeFairnessReports() {
 	s.ServeReport(fairnessReport, func(query []byte) (any, error) {
 		var r fairness.Report
 		if err := json.Unmarshal(query, &r); err != nil {
 			return nil, err
 		}
-		return s.scheduler.Receive(s.uptime(), r), nil
+		return s.scheduler.Receive(s.schedulerNow(), r), nil
 	})
-	s.scheduler.Run(ctx, s.uptime, func(r fairness.Report) {
+	s.scheduler.SendWith(func(r fairness.Report) {
 		if s.FeatureLevel() < 1 {
 			return
 		}
@@ -69,7 +85,7 @@ func (s *Server) runScheduler(ctx context.Context) {
 				var reply fairness.Reply
 				if b, err := s.fetchReport(ctx, m.ID, request); err == nil &&
 					json.Unmarshal(b, &reply) == nil {
-					s.scheduler.Replied(s.uptime(), reply)
+					s.scheduler.Replied(s.schedulerNow(), reply)
 				}
 			})
 		}
@@ -88,13 +104,13 @@ func (s *Server) admitStream(
 	// The client sets the pace of a stream, so it does not count as a scan in flight, and its
 	// latency is ignored.
 	r := fairness.Request{Class: fairness.Read, Cost: size.Cost}
-	err = s.scheduler.Admit(s.uptime(), flowOf(user, who.Client), r, &ticket)
+	err = s.scheduler.Admit(s.schedulerNow(), s.flowOf(user, who.Client), r, &ticket)
 	if err == nil && ticket.Queued() {
 		err = s.scheduler.Wait(ctx, &ticket)
 	}
 	done = func(sent traffic.Size, err error) {
 		size.Add(sent)
-		s.scheduler.Done(s.uptime(), &ticket, fairness.Outcome{Cost: size.Cost})
+		s.scheduler.Done(s.schedulerNow(), &ticket, fairness.Outcome{Cost: size.Cost})
 		s.traffic.Count(time.Now(), &traffic.Request{
 			Client: who.Client, User: cmp.Or(user, who.Client.Certificate), Request: req,
 			Size: size, Failed: err != nil,

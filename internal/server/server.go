@@ -140,7 +140,9 @@ func newServer(cfg Config) *Server {
 	s.tasks, s.histories.replica = supervisor.New(internals{s}), &s.replica
 	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
 	s.migrator = s.newMigrator()
-	s.lessor, s.scheduler = s.newLessor(), fairness.New(cfg.Fairness)
+	if s.lessor, s.scheduler = s.newLessor(), cfg.Scheduler; s.scheduler == nil {
+		s.scheduler = fairness.New(cfg.Fairness)
+	}
 	s.ServeReport(topReport, s.reportTop)
 	return s
 }

@@ -87,12 +87,12 @@ func (t *tracked) begin(
 	t.size, r.Scan = traffic.OfRequest(req)
 	r.Cost, r.Bytes = t.size.Cost, t.size.Bytes
 	t.err = s.audit.Admit(req, t.write)
-	flow := flowOf(t.user, who.Client)
+	flow := s.flowOf(t.user, who.Client)
 	if grant, ok := req.(*pb.LeaseGrantRequest); ok && t.err == nil {
 		t.claim, t.err = s.leaseShares.acquire(flow, lease.ID(grant.ID), s.store.LeaseCount())
 	}
 	if t.err == nil {
-		t.err = s.scheduler.Admit(s.uptime(), flow, r, &t.ticket)
+		t.err = s.scheduler.Admit(s.schedulerNow(), flow, r, &t.ticket)
 	}
 	switch {
 	case t.err != nil:
@@ -180,7 +180,7 @@ func (t *tracked) report(resp proto.Message, err error) {
 	if s.sendRate.Observing() && outcome.Served {
 		t.observeLatency(now)
 	}
-	s.scheduler.Done(now.Sub(s.since), &t.ticket, outcome)
+	s.scheduler.Done(s.scheduler.Clock(now), &t.ticket, outcome)
 	if !isProbe(t.req) {
 		s.traffic.Count(now, &r)
 	}
@@ -199,7 +199,7 @@ func (t *tracked) observeLatency(now time.Time) {
 	if t.write {
 		signal = snapshotrate.Write
 	}
-	if took, ok := t.ticket.Latency(now.Sub(t.server.since)); ok {
+	if took, ok := t.ticket.Latency(t.server.scheduler.Clock(now)); ok {
 		t.server.sendRate.Observe(now, signal, took)
 	}
 }
@@ -207,16 +207,19 @@ func (t *tracked) observeLatency(now time.Time) {
 // flowOf returns the flow that a request is charged to: its user, or else its certificate name, or
 // else its host. A connection is not a flow, because one application can load its connections very
 // unequally: kube-apiserver would have its pod writes throttled for the sake of its own events.
-func flowOf(user string, c auth.Client) fairness.Key {
+func (s *Server) flowOf(user string, c auth.Client) fairness.Key {
+	key := fairness.Key{Cluster: s.flowCluster()}
 	switch {
 	case user != "":
-		return fairness.Key{User: user}
+		key.User = user
 	case c.Certificate != "":
-		return fairness.Key{User: c.Certificate}
+		key.User = c.Certificate
 	case c.API == auth.Embedded:
-		return fairness.Key{API: uint8(c.API)}
+		key.API = uint8(c.API)
+	default:
+		key.Addr = netip.AddrPortFrom(c.Addr.Addr(), 0)
 	}
-	return fairness.Key{Addr: netip.AddrPortFrom(c.Addr.Addr(), 0)}
+	return key
 }
 
 // isExempt reports whether a request is administration or a health check, which is never queued.

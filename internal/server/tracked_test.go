@@ -23,8 +23,8 @@ import (
 
 var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000", "")}
 
-// TestThrottledClientKeepsEssentials exhausts a rate limit. The server has no start time, so its
-// uptime is stuck at the maximum, and the limit never admits another request.
+// TestThrottledClientKeepsEssentials exhausts a rate limit with one large write, which takes a
+// minute to pay for.
 func TestThrottledClientKeepsEssentials(t *testing.T) {
 	s, _ := newTestServer(t)
 	s.scheduler = fairness.New(fairness.Config{DefaultLimit: 1})

@@ -110,17 +110,15 @@ func newEntry(s *clusterspb.ClusterSettings) (*Entry, error) {
 			"dashes, with no dash at the start or the end", s.GetName())
 	case s.Port > maxPort:
 		return nil, invalid("invalid port %d: use 1 to %d", s.Port, maxPort)
-	case s.QuotaBytes != 0 && s.QuotaBytes < minQuotaBytes:
-		return nil, invalid("a quota of %d bytes is too small: use at least 1MiB", s.QuotaBytes)
-	case s.CompactionSeconds < 0 || s.CompactionSeconds > maxSeconds:
-		return nil, invalid("the compaction retention is out of range: use at most 10 years")
 	case max(len(s.ServerNames), len(s.ClientNames)) > maxSelectors:
 		return nil, invalid("too many names: specify at most %d of each kind", maxSelectors)
 	}
 	e := &Entry{
 		Name: s.Name, Phase: creating, Created: time.Now().UTC(), Port: int(s.Port),
-		ClientNames: s.ClientNames, QuotaBytes: s.QuotaBytes,
-		Compaction: time.Duration(s.CompactionSeconds) * time.Second,
+		ClientNames: s.ClientNames,
+	}
+	if err := e.setSpace(&s.QuotaBytes, &s.CompactionSeconds); err != nil {
+		return nil, err
 	}
 	for _, given := range s.ServerNames {
 		name := strings.ToLower(strings.TrimSuffix(given, "."))
@@ -137,6 +135,23 @@ func newEntry(s *clusterspb.ClusterSettings) (*Entry, error) {
 		}
 	}
 	return e, nil
+}
+
+// setSpace validates and sets those of the quota and the retention that are not nil.
+func (e *Entry) setSpace(quotaBytes, compactionSeconds *int64) error {
+	if q := quotaBytes; q != nil {
+		if *q != 0 && *q < minQuotaBytes {
+			return invalid("a quota of %d bytes is too small: use at least 1MiB", *q)
+		}
+		e.QuotaBytes = *q
+	}
+	if s := compactionSeconds; s != nil {
+		if *s < 0 || *s > maxSeconds {
+			return invalid("the compaction retention is out of range: use at most 10 years")
+		}
+		e.Compaction = time.Duration(*s) * time.Second
+	}
+	return nil
 }
 
 func (e *Entry) settings() *clusterspb.ClusterSettings {
@@ -235,6 +250,12 @@ func (v *view) find(name string, phases ...phase) (*Entry, error) {
 	}
 	return nil, invalid("several logical clusters have the name %s: specify one of their IDs "+
 		"instead (%s)", name, strings.Join(ids, ", "))
+}
+
+// overlap reports whether two clusters may have a machine in common. The root is on all machines.
+func (v *view) overlap(a, b uint64) bool {
+	first, second := v.entries[a], v.entries[b]
+	return first == nil || second == nil || first.usesAny(second.Machines...)
 }
 
 // checkFree returns an error unless e may become live next to the other entries.

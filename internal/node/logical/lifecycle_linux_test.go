@@ -89,6 +89,54 @@ func TestClustersAreSeparate(t *testing.T) {
 		})
 }
 
+func TestUpdateAppliesWithoutARestart(t *testing.T) {
+	f := startFleet(t, 1)
+	req := f.request("a")
+	req.Settings.QuotaBytes = 1 << 20
+	a := f.create(req)
+	update := func(quota, seconds *int64) func(context.Context, *client.Client) error {
+		return func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterUpdate(ctx, &clusterspb.ClusterUpdateRequest{
+				Name: "a", QuotaBytes: quota, CompactionSeconds: seconds,
+			})
+			return err
+		}
+	}
+	f.with(clientPort, update(new(int64(64<<20)), nil))
+	first := f.put(a, "big", strings.Repeat("x", 1<<20))
+	f.put(a, "k", "v")
+	f.rejects(clientPort, codes.FailedPrecondition, "compact first", update(new(int64(1<<20)), nil))
+	f.rejects(clientPort, codes.InvalidArgument, "too small", update(new(int64(5)), nil))
+
+	f.with(clientPort, update(nil, new(int64(1))))
+	f.with(a, func(ctx context.Context, c *client.Client) error {
+		_, err := c.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: first})
+		if code(err) != codes.OutOfRange {
+			return fmt.Errorf("revision %d has not been compacted: %v", first, err)
+		}
+		return nil
+	})
+	if m := f.await("a", clusterspb.StateHealthy).Members[0]; m.QuotaBytes != 64<<20 {
+		t.Errorf("the quota is %d after a change of the retention", m.QuotaBytes)
+	}
+}
+
+// TestRateLimitsAreSeparate checks that clusters share the machine's scheduler, but no flow.
+func TestRateLimitsAreSeparate(t *testing.T) {
+	f := newFleet(t, 1)
+	f.tune = func(_ int, cfg *node.Config) { cfg.Server.Fairness.DefaultLimit = 5 }
+	f.startAll()
+	a, b := f.create(f.request("a")), f.create(f.request("b"))
+	f.put(a, "big", strings.Repeat("x", 1<<20)) // exhausts the limit for a minute
+	put := func(ctx context.Context, c *client.Client) error {
+		_, err := c.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		return err
+	}
+	f.with(b, put)
+	f.with(clientPort, put)
+	f.rejects(a, codes.ResourceExhausted, "too many requests", put)
+}
+
 func TestRejectedCreationLeavesNothing(t *testing.T) {
 	f := startFleet(t, 3)
 	taken, err := net.Listen("tcp", f.address(3, firstPort))
@@ -355,6 +403,12 @@ func TestOnlyCopyIsNotGivenUp(t *testing.T) {
 		t.Error("m4 counts as drained")
 	}
 	f.rejects(clientPort, codes.FailedPrecondition, "may need the data of member m4", remove)
+	f.rejects(clientPort, codes.FailedPrecondition, "a has no leader",
+		func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterMove(ctx,
+				&clusterspb.ClusterMoveRequest{Name: "a", Machines: []string{"m2"}})
+			return err
+		})
 
 	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
 	f.with(clientPort, remove)

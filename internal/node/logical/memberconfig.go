@@ -26,7 +26,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 	root, dialer := &m.cfg.Root, m.cfg.Root.PeerDialer
 	cfg := server.Config{
 		Logical: &server.Logical{
-			Name: e.Name, Port: m.port,
+			Name: e.Name, Port: m.port, Space: func() server.Space { return m.spaceOf(e) },
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
@@ -38,7 +38,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port), PeerTLS: root.PeerTLS,
 		HoldUpgrade: root.HoldUpgrade, TickInterval: root.TickInterval,
 		ElectionTicks: root.ElectionTicks, MaxRequestBytes: root.MaxRequestBytes,
-		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Fairness: root.Fairness,
+		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Scheduler: m.scheduler,
 		MemoryBudgetBytes: root.MemoryBudgetBytes, ProcessMemory: root.ProcessMemory,
 		WatchProgressInterval: root.WatchProgressInterval, Tuning: root.Tuning, Limits: root.Limits,
 		Store: store.Options{MemTableBytes: memTableBytes},
@@ -46,12 +46,6 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 	cfg.Limits.SegmentBytes = segmentBytes
 	// A token that is signed with the root's key would be valid in every cluster.
 	cfg.Tuning.AuthToken, cfg.Tuning.RemoveDeadAfter = "", 0
-	if e.QuotaBytes != 0 {
-		cfg.Tuning.QuotaBytes = e.QuotaBytes
-	}
-	if e.Compaction != 0 {
-		cfg.Tuning.CompactionPeriod, cfg.Tuning.CompactionRevisions = e.Compaction, 0
-	}
 	if root.Archive != nil {
 		cfg.Archive = new(*root.Archive)
 		cfg.Archive.Store, cfg.Archive.Budget = m.archiveOf(e), m.archives
@@ -61,6 +55,18 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 		cfg.Audit.Path += "." + e.dirName()
 	}
 	return cfg
+}
+
+// spaceOf returns a cluster's quota and retention. Those that it omits are the machine's.
+func (m *Machine) spaceOf(e *Entry) server.Space {
+	space := m.cfg.Root.Tuning.Space()
+	if e.QuotaBytes != 0 {
+		space.QuotaBytes = e.QuotaBytes
+	}
+	if e.Compaction != 0 {
+		space.CompactionPeriod, space.CompactionRevisions = e.Compaction, 0
+	}
+	return space
 }
 
 // archiveOf returns the location of a cluster's continuous backup, or nil if there is none.

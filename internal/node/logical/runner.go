@@ -33,6 +33,8 @@ type runner struct {
 	log  *slog.Logger
 	wake chan struct{}
 	done chan struct{}
+	// changed notifies the member of a new entry.
+	changed chan struct{}
 
 	entry atomic.Pointer[stored]
 	// current is the running member, or nil.
@@ -72,6 +74,7 @@ func (m *Machine) notifyRunner(s stored) {
 	if r := m.runner(s.ID); r != nil {
 		r.entry.Store(&s)
 		signal(r.wake)
+		signal(r.changed)
 		return
 	}
 	if s.Phase == purged && !s.erase {
@@ -79,7 +82,7 @@ func (m *Machine) notifyRunner(s stored) {
 	}
 	r := &runner{
 		Machine: m, log: m.log.With("cluster", s.Name), wake: make(chan struct{}, 1),
-		done: make(chan struct{}),
+		done: make(chan struct{}), changed: make(chan struct{}, 1),
 	}
 	r.entry.Store(&s)
 	r.progress.Store(new(progress))
@@ -326,6 +329,8 @@ func (r *runner) open(cfg server.Config) error {
 	if err := durable.MakeDir(cfg.FS, cfg.DataDir); err != nil {
 		return err
 	}
+	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
+	cfg.Logical.SpaceChanged = r.changed
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
 	var err error
 	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {

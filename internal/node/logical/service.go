@@ -10,6 +10,8 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -55,6 +57,54 @@ func (s service) List(
 		return nil, etcd.Status(err)
 	}
 	return s.Status(ctx, req)
+}
+
+// Update implements clusterspb.ClustersServer.
+func (s service) Update(
+	ctx context.Context, req *clusterspb.ClusterUpdateRequest,
+) (_ *clusterspb.LogicalCluster, err error) {
+	arguments := []any{"name", req.Name}
+	if req.QuotaBytes != nil {
+		arguments = append(arguments, "quota_bytes", *req.QuotaBytes)
+	}
+	if req.CompactionSeconds != nil {
+		arguments = append(arguments, "compaction_seconds", *req.CompactionSeconds)
+	}
+	end, err := s.begin(ctx, "ClusterUpdate", arguments...)
+	if err != nil {
+		return nil, err
+	}
+	defer end(&err)
+	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
+		e, err := v.find(req.Name, active)
+		if err != nil {
+			return nil, err
+		}
+		next := *e
+		if err := next.setSpace(req.QuotaBytes, req.CompactionSeconds); err != nil {
+			return nil, err
+		}
+		return &next, s.checkQuota(ctx, e, &next)
+	})
+}
+
+// checkQuota rejects a lower quota that would stop the cluster's writes at once.
+func (m *Machine) checkQuota(ctx context.Context, e, next *Entry) error {
+	quotaOf := func(e *Entry) int64 {
+		return cmp.Or(m.spaceOf(e).QuotaBytes, server.DefaultQuotaBytes)
+	}
+	old, quota := quotaOf(e), quotaOf(next)
+	if quota < 0 || old >= 0 && quota >= old {
+		return nil
+	}
+	for _, s := range m.survey(ctx, statusQuery{Cluster: e.ID}, nil) {
+		if size := s.Clusters[e.ID].Member.GetSizeBytes(); size >= quota {
+			return rejected("logical cluster %s holds %s, which a quota of %s does not allow: "+
+				"delete keys and compact first", e.Name, budget.FormatSize(size),
+				budget.FormatSize(quota))
+		}
+	}
+	return nil
 }
 
 // Delete implements clusterspb.ClustersServer.
@@ -151,8 +201,30 @@ func (s service) Move(
 		}
 		next := *e
 		next.Machines = req.Machines
-		return &next, newPlanner(v, machines, e.ID).check(req.Machines, e.Machines)
+		if err := newPlanner(v, machines, e.ID).check(req.Machines, e.Machines); err != nil {
+			return nil, err
+		}
+		// The entry must keep naming the machines that have the data.
+		if slices.ContainsFunc(e.Machines, func(name string) bool { return !next.usesAny(name) }) &&
+			!s.awaitLeader(ctx, e) {
+			return nil, rejected("logical cluster %s has no leader, so its data cannot be copied: "+
+				"start its machines (%s) or, if their data is lost, delete the cluster and "+
+				"restore it", e.Name, strings.Join(e.Machines, ", "))
+		}
+		return &next, nil
 	})
+}
+
+// awaitLeader reports whether a cluster has a leader, or elects one within spreadTimeout.
+func (m *Machine) awaitLeader(ctx context.Context, e *Entry) bool {
+	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
+	giveUp := time.Now().Add(spreadTimeout)
+	for !hasLeader(e, m.survey(ctx, statusQuery{Cluster: e.ID}, nil)) {
+		if time.Now().After(giveUp) || !backoff.Wait(ctx) {
+			return false
+		}
+	}
+	return true
 }
 
 // Drain implements clusterspb.ClustersServer.

@@ -98,8 +98,16 @@ func TestR73CredentialsReachOnlyTheirCluster(t *testing.T) {
 		rejected(admin, bound, i)
 	}
 
-	// A forwarded client is identified by its certificate.
 	f.tls = admin
+	f.rejects(clientPort, codes.FailedPrecondition, "specify --client-name",
+		func(ctx context.Context, root *client.Client) error {
+			req := f.request("copy", "m1")
+			req.Restore = &clusterspb.ClusterRestorePoint{Cluster: "bound"}
+			_, err := root.ClusterCreate(ctx, req, nil, nil)
+			return err
+		})
+
+	// A forwarded client is identified by its certificate.
 	conn, err := grpc.NewClient(f.address(1, named),
 		grpc.WithTransportCredentials(credentials.NewTLS(admin)))
 	f.must(err)

@@ -83,12 +83,14 @@ const (
 // Report describes the light flows of one member in one period.
 type Report struct {
 	Verdict Verdict `json:"verdict"`
-	// User and Rate are the user and the cost per second of the lightest flow that had slow
-	// requests. They are zero if only renewals were slow.
-	User string  `json:"user,omitempty"`
-	Rate float64 `json:"rate,omitempty"`
+	// Cluster, User and Rate identify the lightest flow that had slow requests, with its cost per
+	// second. User and Rate are zero if only renewals were slow.
+	Cluster uint64  `json:"cluster,omitempty"`
+	User    string  `json:"user,omitempty"`
+	Rate    float64 `json:"rate,omitempty"`
 	// Steady, if not nil, is the user of a steady light flow, or "" if it has none; see guard.go.
-	Steady *string `json:"steady,omitempty"`
+	Steady        *string `json:"steady,omitempty"`
+	SteadyCluster uint64  `json:"steadyCluster,omitempty"`
 	// Busy is set if the member has a load that would distort the baselines of the others.
 	Busy bool `json:"busy,omitempty"`
 }
@@ -163,8 +165,8 @@ type controller struct {
 	surgeSlow     int           // slow periods while the heaviest flow was ramping up
 	lastLight     time.Duration // last period with a verdict
 
-	heaviestUser string
-	remote       Report // the worst one received in this period
+	heaviest Key
+	remote   Report // the worst one received in this period
 	// Other members count as throttling until peersThrottle, and as having a load that they could
 	// throttle further until peersActing.
 	peersThrottle, peersActing time.Duration
@@ -220,7 +222,7 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 		s.protected, s.protectedRate = victim, 0
 	}
 	if l.heaviest != nil {
-		s.heaviestUser = l.heaviest.key.User
+		s.heaviest = l.heaviest.key
 	}
 	if !s.cfg.Disabled {
 		s.control(now, worst, l)
@@ -236,7 +238,8 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 	}
 	s.adjusted, s.remote, s.lateBefore, s.late = now, Report{}, s.late, 0
 	if s.steady != nil && now-s.guardSent >= guardInterval {
-		local.Steady, s.guardSent = &s.steady.key.User, now
+		local.Steady, local.SteadyCluster = &s.steady.key.User, s.steady.key.Cluster
+		s.guardSent = now
 	}
 	if l.total >= quietRate && s.share == 0 && s.guards.any(now) && now-s.busySent >= busyInterval {
 		local.Busy, s.busySent = true, now
@@ -255,6 +258,7 @@ func (s *Scheduler) measureLocked(now time.Duration) (l load) {
 		} else if idle := now - f.active; idle >= flowTTL &&
 			(f.tokens >= 0 || idle >= maxDebt+limitBurst && f.hasRepaid(now)) {
 			delete(s.flows, key)
+			f.cluster.flows--
 			f.rate = 0 // it may still be the protected flow
 			continue
 		}
@@ -282,7 +286,9 @@ func (s *Scheduler) judgeLocked(now time.Duration, l load) (r Report, victim *fl
 		n := f.samples
 		f.samples = samples{}
 		loose.renewals += n.renewals
-		loose.starvedRenewals += n.starvedRenewals
+		if loose.starvedRenewals += n.starvedRenewals; n.starvedRenewals > 0 {
+			r.Cluster = f.key.Cluster
+		}
 		if f.heavy || now < f.heldUntil || f.rate > lightBelow {
 			continue
 		}
@@ -307,7 +313,7 @@ func (s *Scheduler) judgeLocked(now time.Duration, l load) (r Report, victim *fl
 	}
 	switch {
 	case 2*loose.starvedRenewals > loose.renewals && (victim == nil || victim.rate > modestRate):
-		return Report{Verdict: Starved}, nil
+		return Report{Verdict: Starved, Cluster: r.Cluster}, nil
 	case steady.overloaded*overloadDivisor > steady.all:
 		r.Verdict = Overloaded
 	case 2*loose.starved > loose.all:
@@ -319,7 +325,7 @@ func (s *Scheduler) judgeLocked(now time.Duration, l load) (r Report, victim *fl
 	default:
 		return Report{}, nil
 	}
-	r.User, r.Rate = victim.key.User, victim.rate
+	r.Cluster, r.User, r.Rate = victim.key.Cluster, victim.key.User, victim.rate
 	return r, victim
 }
 
@@ -437,17 +443,25 @@ func (s *Scheduler) Receive(now time.Duration, r Report) Reply {
 		s.peersActing = now + 2*busyInterval
 	}
 	if r.Steady != nil && !s.cfg.Disabled {
-		key := Key{User: *r.Steady}
+		key := Key{Cluster: r.SteadyCluster, User: *r.Steady}
 		if key.User == "" {
 			key = remoteHost
 		}
 		s.guards.add(now, key)
 	}
-	// A user's light load on one member is no reason to limit that user on another.
-	if len(s.flows) > 0 && r.outranks(s.remote) && (r.User == "" || r.User != s.heaviestUser) {
+	if len(s.flows) > 0 && r.outranks(s.remote) && s.mayHaveCausedLocked(r) {
 		s.remote = r
 	}
 	return Reply{Throttling: s.share > 0, Stuck: s.stuck(now)}
+}
+
+// mayHaveCausedLocked reports whether the heaviest local flow can explain another member's Report.
+func (s *Scheduler) mayHaveCausedLocked(r Report) bool {
+	if r.Cluster != s.heaviest.Cluster {
+		return s.cfg.Overlap == nil || s.cfg.Overlap(r.Cluster, s.heaviest.Cluster)
+	}
+	// A user's light load on one member is no reason to limit that user on another.
+	return r.User == "" || r.User != s.heaviest.User
 }
 
 // Replied records another member's Reply to a Report.

@@ -11,7 +11,8 @@
 //
 // The share never falls below a floor that depends on the other flows, so a lone flow and equal
 // flows are never limited. Members exchange Reports, because the flood and the light flow may be
-// on different members.
+// on different members. The members of logical clusters share the Scheduler of their machine, since
+// they compete for its CPUs and its disk, and only the root's members exchange Reports.
 //
 // All methods take the time as an argument, so tests call them by hand. Run is the only goroutine;
 // it calls Tick and sleeps while there are no flows. The package knows nothing about keys or RPCs.

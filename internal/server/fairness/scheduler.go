@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,9 +28,9 @@ const (
 	// Below a share of smallShare, the bursts would be too small, so Run uses slowTickInterval.
 	smallShare       = 3000
 	slowTickInterval = 25 * time.Millisecond
-	// maxHostFlows limits the flows of unauthenticated clients, and maxFlows all flows. The
-	// requests of further clients are admitted unmeasured until a flow expires after flowTTL.
-	// Users who have their own rate limit always get a flow.
+	// maxHostFlows limits a cluster's flows of unauthenticated clients, and maxFlows all of its
+	// flows. The requests of further clients are admitted unmeasured until a flow expires after
+	// flowTTL. Users who have their own rate limit always get a flow.
 	maxHostFlows = 2048
 	maxFlows     = 4096
 	flowTTL      = 2 * time.Second
@@ -59,13 +60,18 @@ type Config struct {
 	// DefaultLimit applies to all other flows.
 	Limits       map[string]float64
 	DefaultLimit float64
+	// Overlap, if set, reports whether two different clusters have a machine in common. Otherwise
+	// all clusters do. It must not block.
+	Overlap func(a, b uint64) bool
 }
 
-// Key identifies a flow: by User if it is set, otherwise by the other fields.
+// Key identifies a flow of a cluster: by User if it is set, otherwise by Addr and API.
 type Key struct {
-	User string
-	Addr netip.AddrPort
-	API  uint8
+	// Cluster is the ID of a logical cluster, or 0.
+	Cluster uint64
+	User    string
+	Addr    netip.AddrPort
+	API     uint8
 }
 
 // Class groups requests that have the same latency on an idle cluster.
@@ -121,8 +127,9 @@ func (t *Ticket) Latency(now time.Duration) (took time.Duration, ok bool) {
 
 // flow is the state of one user or host.
 type flow struct {
-	key   Key
-	limit float64 // 0 if there is none
+	key     Key
+	cluster *cluster
+	limit   float64 // 0 if there is none
 	usage
 
 	// tokens is the cost that the flow may start as of refilled. It is negative after an expensive
@@ -154,7 +161,13 @@ func (f *flow) hasRepaid(now time.Duration) bool {
 	return f.limit == 0 || f.tokens+f.limit*(now-f.refilled).Seconds() >= 0
 }
 
-// Stats holds a Scheduler's counters and gauges.
+// cluster holds the totals of the flows with one Key.Cluster.
+type cluster struct {
+	flows int
+	stats Stats
+}
+
+// Stats holds the counters and gauges of one cluster.
 type Stats struct {
 	// Delayed and Rejected count the requests that were queued and that were rejected.
 	Delayed, Rejected uint64
@@ -164,27 +177,34 @@ type Stats struct {
 	Share float64
 }
 
-// Scheduler admits or delays the requests of one member. It is safe for concurrent use. Times are
-// readings of one monotonic clock.
+// Scheduler admits or delays the requests of the members in one process. It is safe for concurrent
+// use. Times are readings of Clock.
 type Scheduler struct {
-	cfg  Config
-	wake chan struct{} // signals Run that there is a flow
+	cfg     Config
+	created time.Time
+	wake    chan struct{} // signals Run that there is a flow
+	running chan struct{} // full while a call of Run is active
+	send    atomic.Pointer[func(Report)]
 
 	mu          sync.Mutex // guards the fields below, all flows and all tickets
 	flows       map[Key]*flow
 	backlogged  map[*flow]struct{} // flows with queued requests
 	queuedBytes int
-	stats       Stats
+	clusters    map[uint64]*cluster
 	controller
 }
 
 // New returns a Scheduler.
 func New(cfg Config) *Scheduler {
 	return &Scheduler{
-		cfg: cfg, wake: make(chan struct{}, 1), flows: make(map[Key]*flow),
-		backlogged: make(map[*flow]struct{}),
+		cfg: cfg, created: time.Now(), wake: make(chan struct{}, 1),
+		running: make(chan struct{}, 1), flows: make(map[Key]*flow),
+		backlogged: make(map[*flow]struct{}), clusters: make(map[uint64]*cluster),
 	}
 }
+
+// Clock converts a result of time.Now to the Scheduler's time.
+func (s *Scheduler) Clock(now time.Time) time.Duration { return now.Sub(s.created) }
 
 // Admit starts or queues a request without blocking. Unless it returns an error, Done must follow.
 func (s *Scheduler) Admit(now time.Duration, key Key, r Request, t *Ticket) error {
@@ -205,15 +225,15 @@ func (s *Scheduler) Admit(now time.Duration, key Key, r Request, t *Ticket) erro
 	if f.queuedBytes > 0 &&
 		(f.queuedBytes+size > maxQueuedBytes || s.queuedBytes+size > 2*maxQueuedBytes) {
 		t.flow = nil
-		s.stats.Rejected++
+		f.cluster.stats.Rejected++
 		return s.reasonLocked(f)
 	}
 	t.waiter = &waiter{element: f.queues[queueOf(r)].PushBack(t), ready: make(chan struct{})}
 	f.queuedBytes += size
 	s.queuedBytes += size
 	s.backlogged[f] = struct{}{}
-	s.stats.Delayed++
-	s.stats.Queued++
+	f.cluster.stats.Delayed++
+	f.cluster.stats.Queued++
 	return nil
 }
 
@@ -290,17 +310,29 @@ func (s *Scheduler) Tick(now, late time.Duration) (report Report, send bool) {
 	return report, send
 }
 
-// Stats returns the current counters.
-func (s *Scheduler) Stats() Stats {
+// Stats returns the current counters of a Key.Cluster.
+func (s *Scheduler) Stats(cluster uint64) (stats Stats) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stats := s.stats
+	if c := s.clusters[cluster]; c != nil {
+		stats = c.stats
+	}
 	stats.Share = s.share
 	return stats
 }
 
-// Run calls Tick until ctx is done, and passes each Report to send, which must not block.
-func (s *Scheduler) Run(ctx context.Context, now func() time.Duration, send func(Report)) {
+// SendWith makes Run pass each Report to send, which must not block.
+func (s *Scheduler) SendWith(send func(Report)) { s.send.Store(&send) }
+
+// Run calls Tick until ctx is done. Every member that uses the Scheduler calls Run. One call is
+// active at a time, so members can start and stop in any order.
+func (s *Scheduler) Run(ctx context.Context) {
+	select {
+	case s.running <- struct{}{}:
+		defer func() { <-s.running }()
+	case <-ctx.Done():
+		return
+	}
 	timer := time.NewTimer(period)
 	defer timer.Stop()
 	for {
@@ -310,12 +342,12 @@ func (s *Scheduler) Run(ctx context.Context, now func() time.Duration, send func
 			wake = nil
 			timer.Reset(interval)
 		}
-		due := now() + interval
+		due := s.Clock(time.Now()) + interval
 		select {
 		case <-timer.C:
-			at := now()
-			if report, ok := s.Tick(at, at-due); ok {
-				send(report)
+			at, send := s.Clock(time.Now()), s.send.Load()
+			if report, ok := s.Tick(at, at-due); ok && send != nil {
+				(*send)(report)
 			}
 		case <-wake:
 		case <-ctx.Done():
@@ -349,7 +381,12 @@ func (s *Scheduler) flowLocked(now time.Duration, key Key) *flow {
 	if !own {
 		limit = s.cfg.DefaultLimit
 	}
-	full := len(s.flows) >= maxFlows || key.User == "" && len(s.flows) >= maxHostFlows
+	c := s.clusters[key.Cluster]
+	if c == nil {
+		c = new(cluster)
+		s.clusters[key.Cluster] = c
+	}
+	full := c.flows >= maxFlows || key.User == "" && c.flows >= maxHostFlows
 	if full && !own || s.cfg.Disabled && limit == 0 {
 		return nil
 	}
@@ -361,10 +398,11 @@ func (s *Scheduler) flowLocked(now time.Duration, key Key) *flow {
 		}
 	}
 	f := &flow{
-		key: key, limit: limit, tokens: limit * limitBurst.Seconds(), refilled: now,
+		key: key, cluster: c, limit: limit, tokens: limit * limitBurst.Seconds(), refilled: now,
 		scanCost: firstScanCost, usage: usage{born: now, active: now},
 	}
 	s.flows[key] = f
+	c.flows++
 	return f
 }
 
@@ -457,7 +495,7 @@ func (s *Scheduler) dispatchLocked(now time.Duration, f *flow) {
 
 func (s *Scheduler) rejectLocked(t *Ticket) {
 	t.waiter.err = s.reasonLocked(t.flow)
-	s.stats.Rejected++
+	t.flow.cluster.stats.Rejected++
 	s.dequeueLocked(t)
 	t.flow = nil
 }
@@ -468,7 +506,7 @@ func (s *Scheduler) dequeueLocked(t *Ticket) {
 	t.waiter.element = nil
 	f.queuedBytes -= size
 	s.queuedBytes -= size
-	s.stats.Queued--
+	f.cluster.stats.Queued--
 	if f.queued() == 0 {
 		delete(s.backlogged, f)
 	}

@@ -181,6 +181,26 @@ func TestFloodDoesNotDelayLightUser(t *testing.T) {
 	}
 }
 
+// TestFloodInAnotherCluster uses one user name in both clusters, as tenants do.
+func TestFloodInAnotherCluster(t *testing.T) {
+	for _, overlap := range []bool{true, false} {
+		m := newModel(2, Config{Overlap: func(_, _ uint64) bool { return overlap }})
+		victim := m.add(client{key: Key{Cluster: 1, User: "root"}, interval: 5 * time.Millisecond})
+		m.run(2 * time.Second)
+		quiet := victim.p99()
+		m.add(client{key: Key{Cluster: 2, User: "root"}, concurrency: 1000, member: 1})
+		m.run(time.Second)
+		m.run(3 * time.Second)
+		// Clusters without a common machine cannot be the cause of each other's latency.
+		if got := victim.p99(); got <= 3*quiet != overlap {
+			t.Errorf("overlap %t: p99 %v, quiet %v", overlap, got, quiet)
+		}
+		if s := m.members[1]; s.Stats(1).Delayed != 0 || s.Stats(2).Delayed == 0 {
+			t.Errorf("overlap %t: statistics %+v and %+v", overlap, s.Stats(1), s.Stats(2))
+		}
+	}
+}
+
 func TestLoneAndEqualFlowsAreNotThrottled(t *testing.T) {
 	for name, c := range map[string]struct {
 		flows     int
@@ -307,8 +327,8 @@ func TestQueueLimits(t *testing.T) {
 		s.Done(maxWait, ticket, Outcome{})
 	}
 	s.Tick(2*time.Minute, 0) // the first request of each user has been paid for
-	if s.Stats().Queued != 0 || s.queuedBytes != 0 || len(s.flows)+len(s.backlogged) != 0 {
-		t.Errorf("left over: %+v, %d bytes, %d flows", s.Stats(), s.queuedBytes, len(s.flows))
+	if s.Stats(0).Queued != 0 || s.queuedBytes != 0 || len(s.flows)+len(s.backlogged) != 0 {
+		t.Errorf("left over: %+v, %d bytes, %d flows", s.Stats(0), s.queuedBytes, len(s.flows))
 	}
 }
 
@@ -331,14 +351,24 @@ func TestFlowsAreBounded(t *testing.T) {
 	if request(user("limited")); connections != maxHostFlows || len(s.flows) != maxFlows+1 {
 		t.Errorf("%d flows of connections, %d in all", connections, len(s.flows))
 	}
+	if request(Key{Cluster: 1, User: "a"}); len(s.flows) != maxFlows+2 {
+		t.Error("the flows of one cluster keep another cluster from being measured")
+	}
 }
 
 func TestRunStartsQueuedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, began := New(Config{DefaultLimit: 10}), time.Now()
 		now := func() time.Duration { return time.Since(began) }
-		go s.Run(t.Context(), now, func(Report) {})
-		for range 40 {
+		first, stopFirst := context.WithCancel(t.Context())
+		defer stopFirst()
+		go s.Run(first)
+		synctest.Wait()
+		go s.Run(t.Context())
+		for i := range 40 {
+			if i == 20 { // the other member takes over
+				stopFirst()
+			}
 			var ticket Ticket
 			err := s.Admit(now(), user("a"), Request{Cost: 1}, &ticket)
 			if err == nil && ticket.Queued() {
