@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [ci-full, race-all, test-robustness, vulncheck]
+        target: [ci-full, race-all, vulncheck]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
@@ -30,6 +30,23 @@ jobs:
       - name: Allow the user namespaces in which tests isolate their networks
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: make ${{ matrix.target }}
+
+  robustness:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # one scenario builds the previous release
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - name: Run new seeds as root, which partitions and power cuts require
+        run: |
+          git config --file "$RUNNER_TEMP/gitconfig" safe.directory "$PWD"
+          sudo env "PATH=$PATH" "GIT_CONFIG_GLOBAL=$RUNNER_TEMP/gitconfig" \
+            make test-robustness RUNS=100 SEED=$((GITHUB_RUN_NUMBER * 100))
 
   fuzz:
     strategy:

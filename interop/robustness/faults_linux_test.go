@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -217,30 +216,48 @@ func replace(selected selector) fault {
 // killDuringCompaction kills the only member while it compacts its whole history.
 func killDuringCompaction(r *run) {
 	m := r.members[0]
-	r.awaitWrites(m, 3*phaseWrites)
-	c, revision := r.newClient(m.endpoint), r.revision(m)
-	r.until("the client is connected", func(ctx context.Context) error {
-		_, err := c.Get(ctx, "key")
-		return err
+	r.killDuring(func() func(context.Context) error {
+		r.awaitWrites(m, phaseWrites)
+		c, revision := r.newClient(m.endpoint), r.revision(m)
+		r.until("the client is connected", func(ctx context.Context) error {
+			_, err := c.Get(ctx, "key")
+			return err
+		})
+		return func(ctx context.Context) error {
+			_, err := c.Compact(ctx, revision)
+			return err
+		}
 	})
-	r.killDuring(func(ctx context.Context) { _, _ = c.Compact(ctx, revision) })
 }
 
 // killDuringDefragmentation kills the only member while it handles a Defragment request.
 func killDuringDefragmentation(r *run) {
 	m := r.members[0]
-	r.killDuring(func(ctx context.Context) { _, _ = m.client.Defragment(ctx, m.endpoint) })
+	r.killDuring(func() func(context.Context) error {
+		r.awaitWrites(m, phaseWrites)
+		return func(ctx context.Context) error {
+			_, err := m.client.Defragment(ctx, m.endpoint)
+			return err
+		}
+	})
 }
 
-// killDuring kills all members within a few milliseconds of starting a request, which may fail.
-func (r *run) killDuring(request func(context.Context)) {
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
-	defer cancel()
-	running.Go(func() { request(ctx) })
-	retry.For(ctx, time.Duration(r.rng.Int64N(int64(3*time.Millisecond))))
-	kill(allMembers)(r)
+// killDuring kills all members shortly after it has started the request that prepare returns. It
+// repeats that with shorter delays until the request has not completed at the time of the kill.
+func (r *run) killDuring(prepare func() func(context.Context) error) {
+	for limit := 3 * time.Millisecond; limit > 0; limit /= 4 {
+		request, done := prepare(), make(chan error, 1)
+		ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
+		go func() { done <- request(ctx) }()
+		retry.For(ctx, time.Duration(r.rng.Int64N(int64(limit))))
+		completed := len(done) > 0
+		kill(allMembers)(r)
+		<-done
+		if cancel(); !completed {
+			return
+		}
+	}
+	r.t.Fatal("the request always completed before the kill")
 }
 
 // upgrade restarts the members with this build, one at a time.

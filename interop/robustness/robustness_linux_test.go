@@ -54,17 +54,31 @@ func TestRobustness(t *testing.T) {
 				}
 				*outcome++
 			})
-			result := s.run(t, kvorum, seed)
-			if timedOut(result) {
-				outcome = &undecided
-				t.Skipf("no verdict: the linearizability checker did not finish in %v", *checkFlag)
-			}
-			must(t, result.Error())
+			undecided += s.check(t, kvorum, seed)
 			outcome = &passed
 		})
 	}
-	t.Logf("runs: %d passed, %d failed, %d with no verdict, %d skipped", passed, failed, undecided,
-		skipped)
+	t.Logf("runs: %d passed, %d failed, %d skipped; %d more had no verdict and were repeated",
+		passed, failed, skipped, undecided)
+	if *runsFlag != 0 && skipped > 0 {
+		t.Errorf("%d of the requested runs were skipped; some scenarios need root", skipped)
+	}
+}
+
+// check runs the scenario until the checker reaches a verdict, which must be a pass. It returns the
+// number of runs without a verdict, of which nothing was validated.
+func (s scenario) check(t *testing.T, kvorum string, seed uint64) (undecided int) {
+	const maxRuns = 4
+	for ; undecided < maxRuns; undecided++ {
+		result := s.run(t, kvorum, seed)
+		if !timedOut(result) {
+			must(t, result.Error())
+			return undecided
+		}
+		t.Logf("no verdict: the linearizability checker did not finish in %v", *checkFlag)
+	}
+	t.Fatalf("no verdict in %d runs: increase -check-timeout", maxRuns)
+	return undecided
 }
 
 // TestMutantsFail checks that the validation rejects builds with a bug from tools/mutants.
