@@ -132,6 +132,10 @@ func TestR26AuthStateIsRebuilt(t *testing.T) {
 		if err := apply(t, st, put("a", "nobody's"))[0].Err; !errors.Is(err, auth.ErrUserEmpty) {
 			t.Errorf("%s: anonymous put: %v", name, err)
 		}
+		// etcd rejected such a write after a snapshot, and diverged (its issue 14571).
+		if err := apply(t, st, asUser("a", st.Auth().Revision(), "a"))[0].Err; err != nil {
+			t.Errorf("%s: permitted put: %v", name, err)
+		}
 	}
 	if kept.dropped != 1 {
 		t.Errorf("tokens were dropped %d times at the install, want once", kept.dropped)

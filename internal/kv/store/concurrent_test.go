@@ -152,7 +152,14 @@ func TestConcurrentReadsAndWrites(t *testing.T) {
 			mustFlush(t, s)
 		}
 		if round == rounds/2 {
-			transfer(t, s, s) // install its own snapshot, which changes nothing
+			// It installs its own snapshot, which changes nothing. In etcd, a defragmentation at
+			// that time lost data (its issue 20271).
+			wg.Go(func() {
+				if err := s.Reclaim(ctx); err != nil {
+					t.Error(err)
+				}
+			})
+			transfer(t, s, s)
 		}
 	}
 	close(stop)
