@@ -42,7 +42,8 @@ is active. Alarms are cleared automatically only if the members run with --autop
 			"  kvorum alarm list\n  kvorum alarm list -o json"),
 		disarm.command("disarm", "Clear all alarms",
 			`Clear all alarms and print them. An alarm is raised again if its cause remains. Before you clear
-NOSPACE, delete keys or raise --quota-backend-bytes, and then compact the history.`,
+NOSPACE, delete keys or raise --quota-backend-bytes, and then compact the history. For a logical
+cluster, raise the quota with "kvorum cluster update".`,
 			"  kvorum compact 1000\n  kvorum alarm disarm"),
 	)
 	return cmd

@@ -35,7 +35,8 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	tasks.Go(s.runPublish)
 	tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.store, &s.counts) })
 	tasks.Go(s.lessor.Run)
-	tasks.Go(s.runScheduler)
+	tasks.Go(s.scheduler.Run)
+	tasks.Go(s.runFairnessReports)
 	tasks.Go(s.runMemory)
 	// Leases must expire under any leader, even one that still uses etcd's protocol.
 	tasks.Go(func(ctx context.Context) { leadertask.Run(ctx, s.member, s.lessor.RunExpiry) })

@@ -51,16 +51,12 @@ func (s *Server) warnOfUnknownLimitedUsers() {
 	}
 }
 
-// runScheduler drives the scheduler.
-func (s *Server) runScheduler(ctx context.Context) {
-	if s.cfg.Logical == nil {
-		s.exchangeFairnessReports()
+// runFairnessReports connects the scheduler to those of the other members. In a logical cluster,
+// the root's member does that.
+func (s *Server) runFairnessReports(ctx context.Context) {
+	if s.cfg.Logical != nil {
+		return
 	}
-	s.scheduler.Run(ctx)
-}
-
-// exchangeFairnessReports connects the scheduler to those of the other members.
-func (s *Server) exchangeFairnessReports() {
 	s.ServeReport(fairnessReport, func(query []byte) (any, error) {
 		var r fairness.Report
 		if err := json.Unmarshal(query, &r); err != nil {
@@ -68,28 +64,37 @@ func (s *Server) exchangeFairnessReports() {
 		}
 		return s.scheduler.Receive(s.schedulerNow(), r), nil
 	})
-	s.scheduler.SendWith(func(r fairness.Report) {
-		if s.FeatureLevel() < 1 {
+	for {
+		select {
+		case r := <-s.scheduler.Reports():
+			s.sendFairnessReport(r)
+		case <-ctx.Done():
 			return
 		}
-		query, _ := json.Marshal(r) // cannot fail
-		request := wrapperspb.Bytes(append([]byte(fairnessReport+"?"), query...))
-		for _, m := range s.store.Members() {
-			if m.ID == s.id || m.Pending() {
-				continue
-			}
-			s.tasks.Go(func(ctx context.Context) {
-				ctx, cancel := context.WithTimeout(ctx, fairnessTimeout)
-				defer cancel()
-				// A lost report does no harm, because the next one follows soon.
-				var reply fairness.Reply
-				if b, err := s.fetchReport(ctx, m.ID, request); err == nil &&
-					json.Unmarshal(b, &reply) == nil {
-					s.scheduler.Replied(s.schedulerNow(), reply)
-				}
-			})
+	}
+}
+
+func (s *Server) sendFairnessReport(r fairness.Report) {
+	if s.FeatureLevel() < 1 {
+		return
+	}
+	query, _ := json.Marshal(r) // cannot fail
+	request := wrapperspb.Bytes(append([]byte(fairnessReport+"?"), query...))
+	for _, m := range s.store.Members() {
+		if m.ID == s.id || m.Pending() {
+			continue
 		}
-	})
+		s.tasks.Go(func(ctx context.Context) {
+			ctx, cancel := context.WithTimeout(ctx, fairnessTimeout)
+			defer cancel()
+			// A lost report does no harm, because the next one follows soon.
+			var reply fairness.Reply
+			if b, err := s.fetchReport(ctx, m.ID, request); err == nil &&
+				json.Unmarshal(b, &reply) == nil {
+				s.scheduler.Replied(s.schedulerNow(), reply)
+			}
+		})
+	}
 }
 
 // admitStream schedules a range that is streamed, and so does not pass through Begin. The stream

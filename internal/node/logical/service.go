@@ -97,7 +97,12 @@ func (m *Machine) checkQuota(ctx context.Context, e, next *Entry) error {
 	if quota < 0 || old >= 0 && quota >= old {
 		return nil
 	}
-	for _, s := range m.survey(ctx, statusQuery{Cluster: e.ID}, nil) {
+	machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+	if !hasLeader(e, machines) {
+		return rejected("logical cluster %s has no leader, so its size is unknown: lower the "+
+			"quota once it is available", e.Name)
+	}
+	for _, s := range machines {
 		if size := s.Clusters[e.ID].Member.GetSizeBytes(); size >= quota {
 			return rejected("logical cluster %s holds %s, which a quota of %s does not allow: "+
 				"delete keys and compact first", e.Name, budget.FormatSize(size),

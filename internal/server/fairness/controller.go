@@ -50,7 +50,7 @@ const (
 	holdTime    = time.Second
 	protectTime = 2 * time.Second
 
-	// The baseline is learned while the member's load is below quietRate. It is also learned once
+	// The baseline is learned while each cluster's load is below quietRate. It is also learned once
 	// the share has been at its floor for stuckTime, because the latency then has another cause.
 	quietRate = 2 * modestRate
 	stuckTime = time.Second
@@ -141,11 +141,10 @@ type baseline struct {
 
 // controller adjusts the share. Scheduler.mu guards it.
 type controller struct {
-	adjusted  time.Duration // end of the previous period
-	baselines [classes]baseline
+	adjusted time.Duration // end of the previous period
 	// late is the longest delay of Tick in this period, and lateBefore in the previous one.
 	late, lateBefore time.Duration
-	guards           guards
+	guardedUntil     time.Duration // the latest end of any cluster's guard
 	// steady is the lightest steady flow below modestRate, or nil. The other members were last
 	// notified of one at guardSent.
 	steady    *flow
@@ -174,7 +173,7 @@ type controller struct {
 }
 
 // observe records the latency of a completed request.
-func (c *controller) observe(u *usage, class Class, latency time.Duration, o Outcome) {
+func (c *controller) observe(u *flow, class Class, latency time.Duration, o Outcome) {
 	if !o.Served && !o.Overloaded {
 		return
 	}
@@ -183,7 +182,7 @@ func (c *controller) observe(u *usage, class Class, latency time.Duration, o Out
 		// Such a read waits for a CPU before the Scheduler sees it. Tick waits in the same way.
 		latency += c.lateBefore
 	}
-	b := &c.baselines[class]
+	b := &u.cluster.baselines[class]
 	if o.Served {
 		b.longest = max(b.longest, latency)
 		if !b.learned && (b.tail == 0 || 3*latency < b.tail) {
@@ -206,6 +205,7 @@ func (c *controller) observe(u *usage, class Class, latency time.Duration, o Out
 // load summarizes all flows at the end of a period.
 type load struct {
 	total    float64 // cost per second in this period
+	busiest  float64 // the part of total that belongs to the busiest cluster
 	heaviest *flow   // nil if there are no flows
 	held     bool    // a heavy flow had queued requests recently
 }
@@ -227,7 +227,10 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 	if !s.cfg.Disabled {
 		s.control(now, worst, l)
 	}
-	s.learn(now, l)
+	calm := s.stuck(now) || s.share == 0 && l.busiest < quietRate && now >= s.peersActing
+	for _, c := range s.clusters {
+		c.learn(calm)
+	}
 	for _, f := range s.flows {
 		heavy := s.share > 0 && f != s.protected &&
 			(f.rate > s.share || f.heavy && now < f.heldUntil)
@@ -241,7 +244,8 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 		local.Steady, local.SteadyCluster = &s.steady.key.User, s.steady.key.Cluster
 		s.guardSent = now
 	}
-	if l.total >= quietRate && s.share == 0 && s.guards.any(now) && now-s.busySent >= busyInterval {
+	if l.busiest >= quietRate && s.share == 0 && now < s.guardedUntil &&
+		now-s.busySent >= busyInterval {
 		local.Busy, s.busySent = true, now
 	}
 	urgent := local.Verdict >= Starved || local.Verdict == Slow && s.steady != nil
@@ -268,6 +272,8 @@ func (s *Scheduler) measureLocked(now time.Duration) (l load) {
 		f.keyPeak = max(f.keyCost, peakDecay*f.keyPeak)
 		f.cost, f.keyCost, f.requests = 0, 0, 0
 		l.total += rate
+		f.cluster.rate += rate
+		l.busiest = max(l.busiest, f.cluster.rate)
 		l.held = l.held || f.heavy && now < f.heldUntil
 		if l.heaviest == nil || f.rate > l.heaviest.rate {
 			l.heaviest = f
@@ -276,56 +282,44 @@ func (s *Scheduler) measureLocked(now time.Duration) (l load) {
 	return l
 }
 
-// judgeLocked rates the latency of the light flows, and resets all samples. victim is the flow that
-// the Report names, or nil.
+// judgeLocked rates the latency of the light flows by the worst cluster, and resets all samples.
+// victim is the flow that the Report names, or nil.
 func (s *Scheduler) judgeLocked(now time.Duration, l load) (r Report, victim *flow) {
-	var steady, loose samples
 	s.steady = nil
 	lightBelow := s.lightBelowLocked(l)
 	for _, f := range s.flows {
-		n := f.samples
+		n, c := f.samples, f.cluster
 		f.samples = samples{}
-		loose.renewals += n.renewals
-		if loose.starvedRenewals += n.starvedRenewals; n.starvedRenewals > 0 {
-			r.Cluster = f.key.Cluster
-		}
+		c.loose.renewals += n.renewals
+		c.loose.starvedRenewals += n.starvedRenewals
 		if f.heavy || now < f.heldUntil || f.rate > lightBelow {
 			continue
 		}
 		if now-f.born >= steadyAge && f.requestRate >= steadyRequests {
-			steady.all += n.all
-			steady.slow += n.slow
-			steady.overloaded += n.overloaded
+			c.steady.all += n.all
+			c.steady.slow += n.slow
+			c.steady.overloaded += n.overloaded
 			if f.rate < modestRate && !s.cfg.Disabled {
-				s.guards.add(now, f.key)
+				s.guardLocked(now, f.key)
 				if s.steady == nil || f.rate < s.steady.rate {
 					s.steady = f
 				}
 			}
 		} else {
-			loose.all += n.all
-			loose.starved += n.starved
+			c.loose.all += n.all
+			c.loose.starved += n.starved
 			n.slow = n.starved
 		}
-		if n.slow > 0 && (victim == nil || f.rate < victim.rate) {
-			victim = f
+		if n.slow > 0 && (c.victim == nil || f.rate < c.victim.rate) {
+			c.victim = f
 		}
 	}
-	switch {
-	case 2*loose.starvedRenewals > loose.renewals && (victim == nil || victim.rate > modestRate):
-		return Report{Verdict: Starved, Cluster: r.Cluster}, nil
-	case steady.overloaded*overloadDivisor > steady.all:
-		r.Verdict = Overloaded
-	case 2*loose.starved > loose.all:
-		r.Verdict = Starved
-	case steady.slow*tailDivisor > steady.all:
-		r.Verdict = Slow
-	case steady.all+loose.all+loose.renewals > 0:
-		return Report{Verdict: Good}, nil
-	default:
-		return Report{}, nil
+	for _, c := range s.clusters {
+		if own, f := c.judge(); own.outranks(r) {
+			r, victim = own, f
+		}
+		c.rate, c.steady, c.loose, c.victim = 0, samples{}, samples{}, nil
 	}
-	r.Cluster, r.User, r.Rate = victim.key.Cluster, victim.key.User, victim.rate
 	return r, victim
 }
 
@@ -417,9 +411,9 @@ func (c *controller) stuck(now time.Duration) bool {
 	return c.share > 0 && now-c.floorSince >= stuckTime
 }
 
-// learn moves the baselines toward the latencies of this period, unless a flood explains them.
-func (c *controller) learn(now time.Duration, l load) {
-	calm := c.stuck(now) || c.share == 0 && l.total < quietRate && now >= c.peersActing
+// learn moves the baselines toward the latencies of this period, if it was calm. Otherwise a flood
+// explains them.
+func (c *cluster) learn(calm bool) {
 	for i := range c.baselines {
 		b := &c.baselines[i]
 		if calm && b.longest > 0 {
@@ -445,9 +439,9 @@ func (s *Scheduler) Receive(now time.Duration, r Report) Reply {
 	if r.Steady != nil && !s.cfg.Disabled {
 		key := Key{Cluster: r.SteadyCluster, User: *r.Steady}
 		if key.User == "" {
-			key = remoteHost
+			key.API = remoteHost
 		}
-		s.guards.add(now, key)
+		s.guardLocked(now, key)
 	}
 	if len(s.flows) > 0 && r.outranks(s.remote) && s.mayHaveCausedLocked(r) {
 		s.remote = r
@@ -458,7 +452,7 @@ func (s *Scheduler) Receive(now time.Duration, r Report) Reply {
 // mayHaveCausedLocked reports whether the heaviest local flow can explain another member's Report.
 func (s *Scheduler) mayHaveCausedLocked(r Report) bool {
 	if r.Cluster != s.heaviest.Cluster {
-		return s.cfg.Overlap == nil || s.cfg.Overlap(r.Cluster, s.heaviest.Cluster)
+		return s.overlap(r.Cluster, s.heaviest.Cluster)
 	}
 	// A user's light load on one member is no reason to limit that user on another.
 	return r.User == "" || r.User != s.heaviest.User

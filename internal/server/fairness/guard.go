@@ -21,10 +21,11 @@ const (
 	guardTTL      = 3 * guardInterval
 )
 
-// remoteHost stands for any unauthenticated flow of another member.
-var remoteHost = Key{API: 255}
+// remoteHost is the Key.API that stands for any unauthenticated flow of another member.
+const remoteHost = 255
 
-// guards remembers steady light flows. Two are enough for every flow to find one other than itself.
+// guards remembers a cluster's steady light flows. Two are enough for every flow to find one other
+// than itself.
 type guards [2]struct {
 	key   Key
 	until time.Duration
@@ -38,10 +39,16 @@ func (g *guards) add(now time.Duration, key Key) {
 	slot.key, slot.until = key, now+guardTTL
 }
 
-func (g *guards) any(now time.Duration) bool { return now < max(g[0].until, g[1].until) }
+func (g *guards) until() time.Duration { return max(g[0].until, g[1].until) }
 
-// holds reports whether a request must wait because its flow is surging next to a light flow.
-func (c *controller) holds(now time.Duration, f *flow, r Request) bool {
+// guardLocked records a steady light flow.
+func (s *Scheduler) guardLocked(now time.Duration, key Key) {
+	s.clusterLocked(key.Cluster).guards.add(now, key)
+	s.guardedUntil = now + guardTTL
+}
+
+// holdsLocked reports whether a request must wait because its flow is surging next to a light flow.
+func (s *Scheduler) holdsLocked(now time.Duration, f *flow, r Request) bool {
 	if r.Scan {
 		if f.scansInFlight < 1 || f.scansInFlight+f.scanCost <= maxScanCost {
 			return false
@@ -49,16 +56,31 @@ func (c *controller) holds(now time.Duration, f *flow, r Request) bool {
 	} else {
 		allowed := max(surgeCost, surgeGrowth*f.keyPeak)
 		if f.queues[0].Len() > 0 { // spread a backlog over the period
-			allowed *= min(float64(now-c.adjusted+TickInterval)/float64(period), 1)
+			allowed *= min(float64(now-s.adjusted+TickInterval)/float64(period), 1)
 		}
 		if f.keyCost < allowed {
 			return false
 		}
 	}
-	for _, g := range c.guards {
+	for _, g := range f.cluster.guards {
 		if now < g.until && g.key != f.key {
 			return true
 		}
 	}
-	return false
+	return now < s.guardedUntil && s.isNearGuardLocked(now, f.cluster)
+}
+
+// isNearGuardLocked reports whether a cluster shares a machine with another one that has a steady
+// light flow. It searches at most once in a period.
+func (s *Scheduler) isNearGuardLocked(now time.Duration, c *cluster) bool {
+	if now >= c.nearGuardUntil && now-c.nearGuardChecked >= period {
+		c.nearGuardChecked = now
+		for _, other := range s.clusters {
+			if until := other.guards.until(); other != c && until > max(now, c.nearGuardUntil) &&
+				s.overlap(c.id, other.id) {
+				c.nearGuardUntil = until
+			}
+		}
+	}
+	return now < c.nearGuardUntil
 }

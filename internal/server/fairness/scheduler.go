@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -35,8 +34,8 @@ const (
 	maxFlows     = 4096
 	flowTTL      = 2 * time.Second
 	// maxQueuedBytes limits the memory of a flow's queued requests, each of which counts
-	// waiterBytes in addition to its size. All flows together may use twice as much. A flow can
-	// always queue one request.
+	// waiterBytes in addition to its size. All flows of a cluster may use twice as much. A flow
+	// can always queue one request.
 	maxQueuedBytes = 16 << 20
 	waiterBytes    = 8 << 10
 	// maxWait limits the time that a request spends in a queue.
@@ -161,12 +160,6 @@ func (f *flow) hasRepaid(now time.Duration) bool {
 	return f.limit == 0 || f.tokens+f.limit*(now-f.refilled).Seconds() >= 0
 }
 
-// cluster holds the totals of the flows with one Key.Cluster.
-type cluster struct {
-	flows int
-	stats Stats
-}
-
 // Stats holds the counters and gauges of one cluster.
 type Stats struct {
 	// Delayed and Rejected count the requests that were queued and that were rejected.
@@ -184,13 +177,12 @@ type Scheduler struct {
 	created time.Time
 	wake    chan struct{} // signals Run that there is a flow
 	running chan struct{} // full while a call of Run is active
-	send    atomic.Pointer[func(Report)]
+	reports chan Report
 
-	mu          sync.Mutex // guards the fields below, all flows and all tickets
-	flows       map[Key]*flow
-	backlogged  map[*flow]struct{} // flows with queued requests
-	queuedBytes int
-	clusters    map[uint64]*cluster
+	mu         sync.Mutex // guards the fields below, all flows and all tickets
+	flows      map[Key]*flow
+	backlogged map[*flow]struct{} // flows with queued requests
+	clusters   map[uint64]*cluster
 	controller
 }
 
@@ -198,7 +190,7 @@ type Scheduler struct {
 func New(cfg Config) *Scheduler {
 	return &Scheduler{
 		cfg: cfg, created: time.Now(), wake: make(chan struct{}, 1),
-		running: make(chan struct{}, 1), flows: make(map[Key]*flow),
+		running: make(chan struct{}, 1), reports: make(chan Report, 1), flows: make(map[Key]*flow),
 		backlogged: make(map[*flow]struct{}), clusters: make(map[uint64]*cluster),
 	}
 }
@@ -223,14 +215,14 @@ func (s *Scheduler) Admit(now time.Duration, key Key, r Request, t *Ticket) erro
 	size := r.Bytes + waiterBytes
 	f.heldUntil = now + holdTime
 	if f.queuedBytes > 0 &&
-		(f.queuedBytes+size > maxQueuedBytes || s.queuedBytes+size > 2*maxQueuedBytes) {
+		(f.queuedBytes+size > maxQueuedBytes || f.cluster.queuedBytes+size > 2*maxQueuedBytes) {
 		t.flow = nil
 		f.cluster.stats.Rejected++
 		return s.reasonLocked(f)
 	}
 	t.waiter = &waiter{element: f.queues[queueOf(r)].PushBack(t), ready: make(chan struct{})}
 	f.queuedBytes += size
-	s.queuedBytes += size
+	f.cluster.queuedBytes += size
 	s.backlogged[f] = struct{}{}
 	f.cluster.stats.Delayed++
 	f.cluster.stats.Queued++
@@ -280,7 +272,7 @@ func (s *Scheduler) Done(now time.Duration, t *Ticket, o Outcome) {
 		o.Cost = t.charged
 	}
 	s.chargeLocked(f, t.request, o.Cost-t.charged)
-	s.observe(&f.usage, t.request.Class, now-t.started, o)
+	s.observe(f, t.request.Class, now-t.started, o)
 	if t.request.Scan {
 		f.scansInFlight -= t.charged
 		if measured {
@@ -321,8 +313,8 @@ func (s *Scheduler) Stats(cluster uint64) (stats Stats) {
 	return stats
 }
 
-// SendWith makes Run pass each Report to send, which must not block.
-func (s *Scheduler) SendWith(send func(Report)) { s.send.Store(&send) }
+// Reports yields the Reports for the other members. Run drops those that are not received in time.
+func (s *Scheduler) Reports() <-chan Report { return s.reports }
 
 // Run calls Tick until ctx is done. Every member that uses the Scheduler calls Run. One call is
 // active at a time, so members can start and stop in any order.
@@ -345,9 +337,9 @@ func (s *Scheduler) Run(ctx context.Context) {
 		due := s.Clock(time.Now()) + interval
 		select {
 		case <-timer.C:
-			at, send := s.Clock(time.Now()), s.send.Load()
-			if report, ok := s.Tick(at, at-due); ok && send != nil {
-				(*send)(report)
+			at := s.Clock(time.Now())
+			if report, ok := s.Tick(at, at-due); ok && len(s.reports) == 0 {
+				s.reports <- report // only the active Run sends
 			}
 		case <-wake:
 		case <-ctx.Done():
@@ -381,11 +373,7 @@ func (s *Scheduler) flowLocked(now time.Duration, key Key) *flow {
 	if !own {
 		limit = s.cfg.DefaultLimit
 	}
-	c := s.clusters[key.Cluster]
-	if c == nil {
-		c = new(cluster)
-		s.clusters[key.Cluster] = c
-	}
+	c := s.clusterLocked(key.Cluster)
 	full := c.flows >= maxFlows || key.User == "" && c.flows >= maxHostFlows
 	if full && !own || s.cfg.Disabled && limit == 0 {
 		return nil
@@ -415,7 +403,7 @@ func (s *Scheduler) rateLocked(f *flow) float64 {
 }
 
 func (s *Scheduler) mayStartLocked(now time.Duration, f *flow, r Request) bool {
-	if s.holds(now, f, r) {
+	if s.holdsLocked(now, f, r) {
 		return false
 	}
 	rate := s.rateLocked(f)
@@ -505,7 +493,7 @@ func (s *Scheduler) dequeueLocked(t *Ticket) {
 	f.queues[queueOf(t.request)].Remove(t.waiter.element)
 	t.waiter.element = nil
 	f.queuedBytes -= size
-	s.queuedBytes -= size
+	f.cluster.queuedBytes -= size
 	f.cluster.stats.Queued--
 	if f.queued() == 0 {
 		delete(s.backlogged, f)

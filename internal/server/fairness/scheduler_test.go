@@ -195,9 +195,29 @@ func TestFloodInAnotherCluster(t *testing.T) {
 		if got := victim.p99(); got <= 3*quiet != overlap {
 			t.Errorf("overlap %t: p99 %v, quiet %v", overlap, got, quiet)
 		}
-		if s := m.members[1]; s.Stats(1).Delayed != 0 || s.Stats(2).Delayed == 0 {
+		if s := m.members[1]; s.Stats(1).Delayed != 0 || s.Stats(2).Delayed > 0 != overlap {
 			t.Errorf("overlap %t: statistics %+v and %+v", overlap, s.Stats(1), s.Stats(2))
 		}
+	}
+}
+
+func TestHealthyClustersDoNotHideASlowOne(t *testing.T) {
+	s := New(Config{})
+	renew := func(cluster uint64, latency time.Duration) {
+		var ticket Ticket
+		if err := s.Admit(0, Key{Cluster: cluster}, Request{Class: Renewal}, &ticket); err != nil {
+			t.Fatal(err)
+		}
+		s.Done(latency, &ticket, Outcome{Served: true, Cost: 1})
+	}
+	for range 10 {
+		renew(1, time.Millisecond)
+	}
+	for _, latency := range []time.Duration{time.Millisecond, time.Second, time.Second} {
+		renew(2, latency)
+	}
+	if r, _ := s.Tick(time.Second, 0); r.Verdict != Starved || r.Cluster != 2 {
+		t.Errorf("report: %+v", r)
 	}
 }
 
@@ -327,8 +347,9 @@ func TestQueueLimits(t *testing.T) {
 		s.Done(maxWait, ticket, Outcome{})
 	}
 	s.Tick(2*time.Minute, 0) // the first request of each user has been paid for
-	if s.Stats(0).Queued != 0 || s.queuedBytes != 0 || len(s.flows)+len(s.backlogged) != 0 {
-		t.Errorf("left over: %+v, %d bytes, %d flows", s.Stats(0), s.queuedBytes, len(s.flows))
+	c := s.clusters[0]
+	if c.stats.Queued+c.queuedBytes+c.flows+len(s.flows)+len(s.backlogged) != 0 {
+		t.Errorf("left over: %+v, and %d flows", c, len(s.flows))
 	}
 }
 

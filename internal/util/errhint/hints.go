@@ -34,7 +34,7 @@ var requestHints = []struct {
 		rpctypes.ErrGRPCNoSpace,
 		"the storage quota is exhausted: delete keys or raise --quota-backend-bytes, then run " +
 			"kvorum compact REVISION (kvorum status -o json shows the current revision), then " +
-			"kvorum alarm disarm",
+			"kvorum alarm disarm; kvorum cluster update raises a logical cluster's quota",
 	},
 	{rpctypes.ErrGRPCRootUserNotExist, "create the user with kvorum user add root"},
 	{rpctypes.ErrGRPCRootRoleNotExist, "grant the role with kvorum user grant-role root root"},
