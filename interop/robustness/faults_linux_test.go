@@ -140,7 +140,7 @@ func partitionUntilSnapshot(times int) fault {
 		for range times {
 			r.isolate(members)
 			r.awaitWritesWithout(members, phaseWrites)
-			r.truncateLog(r.leader(members...))
+			r.truncateLogs(r.others(members...))
 			r.network.Set(lan.Faults{})
 			r.revision(members[0])
 		}
@@ -159,19 +159,26 @@ func (c *cluster) prepareTruncation() {
 	}
 }
 
-// truncateLog grows the log until m discards its oldest segment.
-func (r *run) truncateLog(m *member) {
-	segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
-	must(r.t, err)
-	if len(segments) == 0 {
-		r.t.Fatalf("%s has no log segments", m.Name)
-	}
-	r.until(m.Name+" truncates its log", func(ctx context.Context) error {
-		if _, err := os.Stat(segments[0]); errors.Is(err, os.ErrNotExist) {
-			return nil
+// truncateLogs grows the log until the members, any of which may lead next, have discarded all of
+// their current segments.
+func (r *run) truncateLogs(members []*member) {
+	var newest []string
+	for _, m := range members {
+		segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
+		must(r.t, err)
+		if len(segments) == 0 {
+			r.t.Fatalf("%s has no log segments", m.Name)
 		}
-		return errors.Join(m.growLog(ctx), fmt.Errorf("%s still exists", segments[0]))
-	})
+		newest = append(newest, segments[len(segments)-1])
+	}
+	for i, m := range members {
+		r.until(m.Name+" truncates its log", func(ctx context.Context) error {
+			if _, err := os.Stat(newest[i]); errors.Is(err, os.ErrNotExist) {
+				return nil
+			}
+			return errors.Join(m.growLog(ctx), fmt.Errorf("%s still exists", newest[i]))
+		})
+	}
 }
 
 // growLog commits a large transaction that changes nothing, because its comparison fails.
