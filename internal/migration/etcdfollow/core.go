@@ -60,6 +60,10 @@ type core struct {
 	// snapshotIndex is the index of the latest snapshot that Raft has accepted.
 	snapshotIndex group.Index
 	outbox        []*raftpb.Message // messages that do not come from Raft
+	// singleEntry limits storage.Entries to one entry while a heartbeat response is processed. Raft
+	// resends a lagging member's entries for each one, and a member that resumes after a pause sends
+	// thousands. Full-size appends follow once the member acknowledges.
+	singleEntry bool
 
 	peers     peerTable
 	election  election
@@ -161,6 +165,13 @@ func (s storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return hard, pos.Config.ConfState(), nil
 }
 
+func (s storage) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	if s.core.singleEntry {
+		maxBytes = 0 // one entry
+	}
+	return s.raftLog.Entries(lo, hi, maxBytes)
+}
+
 // Snapshot returns only metadata. As in etcd, the sender replaces it with the current state.
 func (s storage) Snapshot() (*raftpb.Snapshot, error) {
 	pos := s.core.applied
@@ -204,7 +215,9 @@ func (c *core) receive(m *raftpb.Message) {
 		c.cutover.receiveNotice(c, m)
 		return
 	}
+	c.singleEntry = m.GetType() == raftpb.MsgHeartbeatResp
 	_ = c.node.Step(m) // fails only for a response from a member that has been removed
+	c.singleEntry = false
 	c.election.received(c, m)
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 var (
@@ -189,6 +191,37 @@ func TestR41WriteInFlightAtTheCutover(t *testing.T) {
 			w.failf("no write has an unknown outcome")
 		}
 	})
+}
+
+// TestHeartbeatResponsesDoNotRereadTheLog covers a member that resumes after a pause, and responds
+// to all heartbeats that it has missed.
+func TestHeartbeatResponsesDoNotRereadTheLog(t *testing.T) {
+	w := newWorld(t, 1, 3, 0)
+	w.hold = true
+	w.awaitProgress()
+	for _, n := range w.nodes {
+		w.replace(n, Kvorum)
+	}
+	w.awaitProgress()
+	c := w.leader().core
+	lagging := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.id != c.id })]
+	lagging.side = 1
+	w.run(3 * timeoutMillis)
+	c.node.ReportUnreachable(uint64(lagging.id))
+	const responses = 100
+	for range responses {
+		c.receive(&raftpb.Message{
+			Type: raftpb.MsgHeartbeatResp.Enum(), From: new(uint64(lagging.id)),
+			To: new(uint64(c.id)), Term: new(uint64(c.term())),
+		})
+	}
+	sent := 0
+	for _, m := range c.ready().messages {
+		sent += len(m.GetEntries())
+	}
+	if sent != responses {
+		t.Errorf("%d heartbeat responses made the leader send %d entries", responses, sent)
+	}
 }
 
 // TestR43LossOfTheLastEtcd checks that the last etcd member can be down or partitioned for long,

@@ -74,10 +74,13 @@ func (d *disk) Term(i uint64) (uint64, error) {
 	}
 }
 
-func (d *disk) Entries(lo, hi, _ uint64) ([]*raftpb.Entry, error) {
+func (d *disk) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	first := uint64(d.base.Index) + 1
 	if lo < first {
 		return nil, raft.ErrCompacted
+	}
+	if maxBytes == 0 { // entries are too small to reach any other limit
+		hi = min(hi, lo+1)
 	}
 	return slices.Clip(d.entries[lo-first : hi-first]), nil
 }
