@@ -88,6 +88,15 @@ images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
 	rm -rf dist/images
 	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)"
 
+publish: ## push the images and the chart to REGISTRY, and collect dist/release/
+	tools/publish.sh "$(REGISTRY)"
+
+bin/crane:
+	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install github.com/google/go-containerregistry/cmd/crane@v0.22.1
+
+bin/cyclonedx-gomod:
+	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
+
 release: build ## record the API and data fixtures of release NAME
 	@test -n "$(NAME)" || { echo "usage: make release NAME=v1.2.3"; exit 1; }
 	@bin/kvorum version | grep -qF "kvorum $(NAME:v%=%) " || { echo "$$(bin/kvorum version): change Version in internal/node/config.go first"; exit 1; }
