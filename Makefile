@@ -22,6 +22,8 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/elector \
 	./internal/raft/leadertask
+# The packages whose tests run under qemu-user.
+ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
 LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite \
 	examples/raftdemo
 # The cache directory of the Kubernetes binaries.
@@ -155,6 +157,10 @@ model: ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 
 model-quick: ## check the smallest model, and that each trap has a counterexample
 	internal/verify/model/check.sh quick
+
+test-arm64: ## test the arm64 build under qemu-user; compare ARM64_SEEDS (5) seeds with amd64
+	$(MAKE) images PLATFORMS="linux/amd64 linux/arm64"
+	GO="$(GO)" TAGS="$(TAGS)" tools/check-arm64.sh $(ARM64_PACKAGES)
 
 race-all: ## run all tests under the race detector
 	$(GO) test -race -short -timeout 120m ./...
