@@ -88,17 +88,25 @@ func goFiles(t *testing.T) []*goFile {
 	}))
 }
 
+// parsedFiles caches the result of parseFiles by path. The tests are sequential and only read it.
+var parsedFiles = make(map[string]*goFile)
+
 func parseFiles(t *testing.T, paths []string) []*goFile {
 	t.Helper()
 	var out []*goFile
 	for _, p := range paths {
+		if f := parsedFiles[p]; f != nil {
+			out = append(out, f)
+			continue
+		}
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, filepath.Join(root, p), nil,
 			parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out = append(out, &goFile{path: p, dir: path.Dir(p), fset: fset, ast: parsed})
+		parsedFiles[p] = &goFile{path: p, dir: path.Dir(p), fset: fset, ast: parsed}
+		out = append(out, parsedFiles[p])
 	}
 	if len(out) == 0 {
 		t.Fatal("no Go files found: the tests do not run in the repository")
