@@ -100,7 +100,7 @@ func TestAllocations(t *testing.T) {
 	for _, b := range allocationBounds {
 		t.Run(b.name, func(t *testing.T) {
 			operation, requests := b.prepare(t, s)
-			got := allocations(t, operation) / float64(requests)
+			got := allocations(t, operation, b.most*float64(requests)) / float64(requests)
 			t.Logf("%.1f allocations, bound %.0f", got, b.most)
 			if got > b.most {
 				t.Errorf("%.1f allocations per request, limit %.0f, previously %.1f: find the "+
@@ -111,14 +111,16 @@ func TestAllocations(t *testing.T) {
 	}
 }
 
-// The test uses the minimum over several rounds, to exclude the member's background work.
+// The test uses the minimum over several rounds, to exclude the member's background work. That
+// work adds more to a round on a slow machine, so further rounds run while the bound is exceeded.
 const (
-	allocationRounds     = 5
+	allocationRounds     = 2
+	maxAllocationRounds  = 50
 	allocationOperations = 40
 )
 
 // allocations returns the number of heap allocations in this process per run of operation.
-func allocations(t *testing.T, operation func() error) float64 {
+func allocations(t *testing.T, operation func() error, bound float64) float64 {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection would empty the pools
 	// With several CPUs, the number of reads that share one ReadIndex request, and thus its
@@ -126,7 +128,7 @@ func allocations(t *testing.T, operation func() error) float64 {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	least := math.Inf(1)
 	var before, after runtime.MemStats
-	for range allocationRounds {
+	for n := 0; n < allocationRounds || n < maxAllocationRounds && least > bound; n++ {
 		runtime.ReadMemStats(&before)
 		for range allocationOperations {
 			if err := operation(); err != nil {

@@ -12,6 +12,9 @@ import (
 // TestArchiveAndRestore follows an operator's workflow: it runs a member with an archive, runs the
 // archive commands, restores a new member, and finally corrupts the archive.
 func TestArchiveAndRestore(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	place := filepath.Join(dir, "archive")
 	s := newServe(t, filepath.Join(dir, "data"))
@@ -58,7 +61,7 @@ func TestArchiveAndRestore(t *testing.T) {
 // time.
 func awaitArchived(t *testing.T, place string, revision int64) time.Time {
 	t.Helper()
-	ticker := time.NewTicker(20 * time.Millisecond)
+	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for ; ; <-ticker.C {
 		var status struct {

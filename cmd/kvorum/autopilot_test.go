@@ -10,6 +10,9 @@ import (
 
 // TestAutopilotBootstrapNeedsNoEvidence starts all members before their volumes are mounted.
 func TestAutopilotBootstrapNeedsNoEvidence(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for flag, c := range map[string]struct {
 		members int
 		reason  string

@@ -8,16 +8,19 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // TestBootstrapExpect starts three members that have only a discovery source. They must form one
 // cluster, which survives a restart.
 func TestBootstrapExpect(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	peers := []string{freeAddress(t), freeAddress(t), freeAddress(t)}
 	var members []*served
@@ -125,7 +128,7 @@ func awaitVoters(t *testing.T, at string, want int) map[string]memberops.Member 
 		if len(voters) == want && len(list) == want {
 			return voters
 		}
-		if t.Context().Err() != nil {
+		if !retry.For(t.Context(), 20*time.Millisecond) {
 			t.Fatalf("the cluster never reached %d voters: %v", want, r)
 		}
 	}
@@ -133,6 +136,9 @@ func awaitVoters(t *testing.T, at string, want int) map[string]memberops.Member 
 
 // TestJoin grows a single-member cluster with --join, then replaces one member and removes one.
 func TestJoin(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	a, peerA := newMember(t, dir, "a")
 	a.start(t)
@@ -171,7 +177,7 @@ func TestJoin(t *testing.T) {
 			"--endpoints="+a.client+","+b.client, "--name=d", "--timeout=20s")
 	}()
 	for !strings.Contains(runLine(t, "", "member", "list", "--endpoints="+a.client).out, peerD) {
-		if t.Context().Err() != nil {
+		if !retry.For(t.Context(), 20*time.Millisecond) {
 			t.Fatal("the replacement was never added")
 		}
 	}
@@ -244,6 +250,9 @@ func TestExisting(t *testing.T) {
 
 // TestUpAddAndRemove adds members to a local cluster and removes them.
 func TestUpAddAndRemove(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := filepath.Join(t.TempDir(), "cluster")
 	u := startUp(t, dir, "--nodes", "1", "--base-port", strconv.Itoa(freeBase(t)))
 	must := func(want string, args ...string) {
@@ -322,6 +331,9 @@ func TestNoSecondCluster(t *testing.T) {
 // rejoin with its original flags, and the printed start command must not use its own URL for
 // --join.
 func TestWipedAndReplaced(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	var members []*served
 	var peers, list []string
@@ -356,7 +368,7 @@ func TestWipedAndReplaced(t *testing.T) {
 				"--timeout=20s")
 		}()
 		for !strings.Contains(runLine(t, "", "member", "list", endpoints).out, "(not started)") {
-			if t.Context().Err() != nil {
+			if !retry.For(t.Context(), 20*time.Millisecond) {
 				t.Fatal("the replacement was never added")
 			}
 		}

@@ -33,6 +33,9 @@ func underLock(t *testing.T, s *served, ttl, text string) *exec.Cmd {
 // the time the next client holds the lock, the worker, which is a grandchild of the command, must
 // have exited.
 func TestLockWaitsForTheWholeGroup(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	s := startServed(t, "http")
 	for _, sig := range []syscall.Signal{
 		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL,

@@ -42,6 +42,9 @@ func startFounders(t *testing.T, members ...*served) {
 // TestR63MachineOfAnEarlierInstallation installs a cluster again with the same flags, and then
 // returns one of the old disks. Neither side stops or loses data until the operator chooses.
 func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, autopilot := range []string{"--autopilot=false", "--autopilot=true"} {
 		t.Run(autopilot, func(t *testing.T) {
 			dir, shelf := t.TempDir(), t.TempDir()
@@ -106,6 +109,9 @@ func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
 }
 
 func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	a, b, _ := startThree(t, dir, func(string) []string { return []string{stableLeader} })
 	b.halt()

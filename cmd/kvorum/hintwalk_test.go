@@ -78,6 +78,9 @@ func (w *hintWalk) do(a hintCase) {
 
 // TestHintsWork triggers errors as a user would, and follows their hints.
 func TestHintsWork(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	t.Chdir(t.TempDir())
 	dir := t.TempDir()
 	s := startServed(t, "http", "--bcrypt-cost=4", "--max-txn-ops=2")

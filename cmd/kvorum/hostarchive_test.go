@@ -22,6 +22,9 @@ func (nopStateMachine) Restore(io.Reader) error      { return nil }
 // TestRestoreOfHostArchive checks that restore rejects an archive written through package host,
 // which holds no Kvorum data, and names the function that can read it.
 func TestRestoreOfHostArchive(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for name, state := range map[string]host.State{
 		"in memory": host.InMemory(nopStateMachine{}),
 		"on disk":   host.OnDisk(func(*host.Batch, []byte) ([]byte, error) { return nil, nil }),

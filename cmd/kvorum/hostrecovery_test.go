@@ -33,6 +33,9 @@ func (s *lastCommand) Restore(r io.Reader) (err error) {
 
 // TestHostBackupAndInspect follows the library's recovery guide.
 func TestHostBackupAndInspect(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for kind, state := range map[string]func() host.State{
 		"InMemory": func() host.State { return host.InMemory(&lastCommand{}) },
 		"OnDisk": func() host.State {

@@ -8,6 +8,9 @@ import (
 )
 
 func TestImportBumpsRevision(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	file := filepath.Join(t.TempDir(), "backup.db")
 	writeSnapshot(t, file, 9)
 	for flags, want := range map[string]int64{

@@ -114,6 +114,9 @@ func TestInspect(t *testing.T) {
 // TestInspectReportsCorruption flips a bit in each kind of file. The report must name the file and,
 // where applicable, the offset.
 func TestInspectReportsCorruption(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := servedDirectory(t)
 	for _, c := range []struct {
 		pattern string
@@ -170,6 +173,9 @@ func TestInspectReportsCorruption(t *testing.T) {
 // TestInspectRejectsDirectories checks that inspect rejects a directory that another process is
 // using, and one that is not a data directory.
 func TestInspectRejectsDirectories(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	up := filepath.Join(t.TempDir(), "cluster")
 	u := startUp(t, up, "--nodes", "1", "--base-port", fmt.Sprint(freeBase(t)))
 	r := runLine(t, "", "inspect", filepath.Join(up, "node1"))

@@ -34,6 +34,9 @@ func TestMain(m *testing.M) {
 	for _, name := range []string{clientflags.EndpointsEnv, clientflags.EtcdctlEnv} {
 		os.Unsetenv(name)
 	}
+	if err := setUpParallelTests(); err != nil {
+		panic(err)
+	}
 	os.Exit(m.Run())
 }
 

@@ -18,6 +18,9 @@ func asEtcd(m *served, peer string) {
 // TestBootstrapHintsWork makes common bootstrap mistakes with the binary invoked as etcd, and
 // checks that following the hint in each error fixes the mistake.
 func TestBootstrapHintsWork(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	var members []*served
 	var peers, list []string

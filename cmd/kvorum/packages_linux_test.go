@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // TestDebianPackage installs the package from make packages into a temporary root, runs the unit's
@@ -19,6 +21,9 @@ import (
 func TestDebianPackage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds packages")
+	}
+	if *debianPackage == "" {
+		fulltest.Require(t)
 	}
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("SKIPPED: dpkg is not installed")

@@ -256,6 +256,9 @@ func TestRaftadminUsageErrors(t *testing.T) {
 // TestRaftadminLeader checks that --leader finds the leader among several targets, waits for one,
 // retries after a leader change, and sends Await to the member that started the operation.
 func TestRaftadminLeader(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	follower := startFakeAdmin(t, false)
 	leader := startFakeAdmin(t, true, "", "node is not the leader")
 	target := "multi:///127.0.0.1:1,dns:///" + follower.address + "," + leader.address

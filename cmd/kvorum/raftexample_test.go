@@ -200,6 +200,9 @@ func (s *shell) path() string {
 // TestRaftexampleWalkthrough runs the commands of docs/reference/raftexample.md and checks their
 // output.
 func TestRaftexampleWalkthrough(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	s := newShell(t)
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "raftexample.md"))
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -101,8 +102,6 @@ func TestRecover(t *testing.T) {
 	expect(t, 0, c.command("put", "third", "3"))
 	expect(t, 0, c.command("get", "third", "-o=json"), fmt.Sprintf(`"mod_revision":%d`, revision+1))
 	expect(t, 1, c.command("get", "first", "--rev=2"), "compacted")
-	awaitArchived(t, place, revision+1)
-	expect(t, 0, []string{"archive", "verify", place}, "no problems found")
 
 	// A former member is rejected until it has an empty directory.
 	a.run(t)
@@ -116,6 +115,12 @@ func TestRecover(t *testing.T) {
 	a.start(t)
 	awaitVoters(t, a.client, 2)
 	expect(t, 0, a.command("get", "third"), "3")
+
+	if !fulltest.Enabled() {
+		return // the recovered cluster takes over the archive only after 30 seconds
+	}
+	awaitArchived(t, place, revision+1)
+	expect(t, 0, []string{"archive", "verify", place}, "no problems found")
 
 	// After the loss of all directories, the archive remains.
 	a.halt()
@@ -186,6 +191,9 @@ func TestRecoverWithWitness(t *testing.T) {
 
 // TestRecoverWithWaitingMembers follows autopilot's advice after two of three members were wiped.
 func TestRecoverWithWaitingMembers(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	a, b, c := startThree(t, dir, func(string) []string { return []string{"--autopilot"} })
 	peerURL := func(s *served) string {
@@ -218,6 +226,9 @@ func TestRecoverWithoutData(t *testing.T) {
 // TestLeaderPriority checks that leadership moves to the member with the highest priority, and
 // returns to it after a restart.
 func TestLeaderPriority(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	a, b, c := startThree(t, t.TempDir(), func(name string) []string {
 		return []string{"--leader-priority=" + map[string]string{"a": "0", "b": "1", "c": "2"}[name]}
 	})

@@ -42,6 +42,9 @@ func releases(t *testing.T) []string {
 // TestReleasedData opens a copy of each release's data directory and checks its contents. It then
 // writes more, and checks that everything survives a restart.
 func TestReleasedData(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
@@ -56,6 +59,9 @@ func TestReleasedData(t *testing.T) {
 
 // TestReleasedSnapshot imports the snapshot file that each release saved.
 func TestReleasedSnapshot(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			tmp := t.TempDir()
@@ -74,6 +80,9 @@ func TestReleasedSnapshot(t *testing.T) {
 // TestReleasedArchive restores the archive of each release. Then the member that wrote the
 // archive continues it, and a second restore includes what was written since.
 func TestReleasedArchive(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, release := range releases(t) {
 		if filepath.Base(release) == "e8515da" { // this release had no archives
 			continue
@@ -119,6 +128,9 @@ func eachSince020(t *testing.T, file string, test func(t *testing.T, dir string)
 // TestReleasedPair starts the surviving member of a pair, which has a quorum only with the record
 // of its witness. Its prefix quotas and the attribution of its changes must still apply.
 func TestReleasedPair(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	eachSince020(t, "pair.tar.gz", func(t *testing.T, dir string) {
 		s, _ := newMember(t, dir, "a", "--autopilot", "--witness="+filepath.Join(dir, "witness"),
 			stableLeader) // a call to the witness is limited to three election timeouts
@@ -140,6 +152,9 @@ func TestReleasedPair(t *testing.T) {
 // TestReleasedMigratedDirectory opens a directory that a release migrated from etcd, and deletes
 // etcd's files, which succeeds only if their fingerprint still matches.
 func TestReleasedMigratedDirectory(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	eachSince020(t, "migrated.tar.gz", func(t *testing.T, dir string) {
 		data := filepath.Join(dir, "migrated")
 		expect(t, 0, []string{"inspect", data})

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // runbookPages are the pages of docs/operations whose commands are executed. The pages of one
@@ -286,9 +287,17 @@ func installKvorum(t *testing.T) {
 }
 
 // TestRunbook executes the procedures of the operations manual against a three-member cluster.
-func TestRunbook(t *testing.T) { testRunbook(t, false) }
+func TestRunbook(t *testing.T) {
+	fulltest.Require(t)
+	testRunbook(t, false)
+}
 
-func TestRunbookWithAutopilot(t *testing.T) { testRunbook(t, true) }
+func TestRunbookWithAutopilot(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	testRunbook(t, true)
+}
 
 func testRunbook(t *testing.T, autopilot bool) {
 	installKvorum(t)
@@ -315,6 +324,9 @@ func testRunbook(t *testing.T, autopilot bool) {
 
 // TestRunbookRehearsal executes the disaster recovery rehearsal against "kvorum up".
 func TestRunbookRehearsal(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	installKvorum(t)
 	blocks := slices.DeleteFunc(readShellBlocks(t, "disaster-recovery"),
 		func(b shellBlock) bool { return !b.has("local") })

@@ -202,7 +202,8 @@ func freeAddress(t *testing.T) string {
 
 // The tests use ports below the ephemeral range and below the range of package procs, so that
 // neither an outgoing connection nor a test of another package takes a port that is not bound yet.
-const firstPort, portCount = 10_000, 11_000
+// A subprocess of runInSubprocess uses a part of this range.
+var firstPort, portCount = 10_000, 11_000
 
 // givenAddresses records the addresses that freeAddress has returned.
 var givenAddresses sync.Map

@@ -204,6 +204,9 @@ func TestTenantFlagsAreChecked(t *testing.T) {
 }
 
 func TestAuditLogRecordsEffectsAndNoSecrets(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	path := filepath.Join(t.TempDir(), "audit.log")
 	s := startServed(t, "http", "--bcrypt-cost=4", "--audit-log="+path)
 	for _, r := range [][2]string{

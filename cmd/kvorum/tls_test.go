@@ -111,6 +111,9 @@ func TestServeAutoTLS(t *testing.T) {
 // TestServeClusterWithPeerTLS runs two members with mutual TLS, and checks that a peer with a
 // revoked certificate is rejected.
 func TestServeClusterWithPeerTLS(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	ca := certtest.NewAuthority(t, dir, "ca")
 	spy := ca.Issue("spy", "member", "127.0.0.1")

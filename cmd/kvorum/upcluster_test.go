@@ -11,6 +11,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // upRun is a kvorum up command that runs in this process. Its members are child processes.
@@ -60,6 +63,9 @@ func (u *upRun) end(t *testing.T) {
 // TestUp follows the README: write to one member, read from another, kill one, keep writing,
 // restart it, and read the new value from it.
 func TestUp(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := filepath.Join(t.TempDir(), "cluster")
 	u := startUp(t, dir, "--base-port", strconv.Itoa(freeBase(t)))
 	urls := strings.Split(u.summary.Endpoints, ",")
@@ -131,6 +137,9 @@ func TestUp(t *testing.T) {
 // TestUpIgnoresExternalMembers checks that kvorum up leaves members that it did not start alone,
 // even if one has the name of one of its nodes.
 func TestUpIgnoresExternalMembers(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	u := startUp(t, filepath.Join(dir, "cluster"), "--base-port", strconv.Itoa(freeBase(t)))
 	at := u.summary.Endpoints
@@ -171,7 +180,7 @@ func TestUpIgnoresExternalMembers(t *testing.T) {
 		select {
 		case out := <-replaced:
 			t.Fatalf("member replace exited before the replacement was added: %s", out)
-		default:
+		case <-time.After(20 * time.Millisecond):
 		}
 	}
 	join("node5", theirs)
@@ -213,6 +222,7 @@ func startJoining(t *testing.T, data string, args ...string) {
 // about a membership that differs from the generated --initial-cluster, about connections from a
 // removed node, or about a failed leadership transfer when all members stop.
 func TestUpLogsNoSpuriousWarnings(t *testing.T) {
+	fulltest.Require(t)
 	dir := filepath.Join(t.TempDir(), "cluster")
 	u := startUp(t, dir, "--nodes=2", "--base-port", strconv.Itoa(freeBase(t)))
 	if r := runLine(t, "", "up", "add", "--dir", dir); r.status != 0 {
