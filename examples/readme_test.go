@@ -8,15 +8,21 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 var checkPerf = flag.Bool("check-perf", false, "also run examples/cluster/check-perf.sh")
 
 // readmeTimeout bounds the commands of one README.
 const readmeTimeout = 10 * time.Minute
+
+// usualPages are the directories whose READMEs every run executes. A full run executes all.
+var usualPages = []string{"cluster", "colour", "jobqueue", "words"}
 
 // step is a block of commands and the output lines to wait for afterwards.
 type step struct {
@@ -77,9 +83,11 @@ func TestREADMEs(t *testing.T) {
 		t.Skip("SKIPPED: curl is not installed")
 	}
 	bin := t.TempDir()
-	for module, programs := range map[string][]string{
-		"..": {"./cmd/kvorum"}, "raftdemo": {"./kvstore", "./client"},
-	} {
+	modules := map[string][]string{"..": {"./cmd/kvorum"}}
+	if fulltest.Enabled() {
+		modules["raftdemo"] = []string{"./kvstore", "./client"}
+	}
+	for module, programs := range modules {
 		args := append([]string{"build", "-C", module, "-ldflags=-w", "-o", bin}, programs...)
 		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 			t.Fatalf("build %s: %v\n%s", programs, err, out)
@@ -108,10 +116,15 @@ func TestREADMEs(t *testing.T) {
 			if len(all) == 0 {
 				t.Fatal("the README has no commands")
 			}
+			if !slices.Contains(usualPages, filepath.Dir(name)) {
+				fulltest.Require(t)
+			}
+			t.Parallel() // each page has its own network namespace
 			runSteps(t, all, path)
 		})
 	}
 	t.Run("scripts of the cluster", func(t *testing.T) {
+		fulltest.Require(t)
 		page, err := os.ReadFile("cluster/README.md")
 		if err != nil {
 			t.Fatal(err)
@@ -141,6 +154,7 @@ if ./kvorum.sh get --prefix /kvorum-check-perf/ | grep over; then exit 1; fi
 		}}, path)
 	})
 	t.Run("raftdemo in containers", func(t *testing.T) {
+		fulltest.Require(t)
 		const compose = "docker compose -f examples/raftdemo/compose.yaml "
 		runSteps(t, []step{
 			{compose + "up --build &\n", []string{"voter name=node1", "voter name=node2"}},

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/testutil/powercut"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
@@ -134,7 +135,7 @@ func (k *stateKind) reopen(fs vfs.FS, install bool) (at Index, err error) {
 // the recovery.
 func TestR5HostStateCrashAtEachOperation(t *testing.T) {
 	eachStateKind(t, func(t *testing.T, k *stateKind) {
-		c := powercut.New(1)
+		c := powercut.New(fulltest.Size(0, 1))
 		defer c.Set(nil)
 		least, staged := Index(0), false
 		every := 1

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // guideFile matches a Go code block with a file name in the guides.
@@ -82,7 +83,8 @@ func command(t *testing.T, dir, name string, args ...string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=mod", "GOWORK=off")
+	cmd.Env = append(os.Environ(), "GOWORK=off",
+		"GOFLAGS=-mod=mod -ldflags=-w") // -w links faster
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
@@ -90,14 +92,17 @@ func command(t *testing.T, dir, name string, args ...string) string {
 	return string(out)
 }
 
-// TestGuide builds the programs of the tutorial and the library guide in a separate module. It runs
-// the counter on three processes, and kills and restarts each in turn.
+// TestGuide vets the programs of the tutorial and the library guide in a separate module. A full
+// run starts the counter on three processes, and kills and restarts each in turn.
 func TestGuide(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds a program")
 	}
 	dir := writeGuide(t)
 	command(t, dir, "go", "vet", "./...")
+	if !fulltest.Enabled() {
+		return // linking and running the programs is slow
+	}
 	command(t, dir, "go", "build", "-o", "counter", ".")
 	command(t, dir, "go", "test", ".")
 

@@ -25,6 +25,7 @@ func wantSum(t *testing.T, c *hostclient.Client, number, want string) {
 // TestClientFollowsARestore: the client's next command is applied in the restored group, and its
 // old session is not valid there.
 func TestClientFollowsARestore(t *testing.T) {
+	t.Parallel()
 	for kind, empty := range stateKinds {
 		t.Run(kind, func(t *testing.T) {
 			g := newGroup(t)

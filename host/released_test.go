@@ -193,9 +193,11 @@ func TestWriteReleasePair(t *testing.T) {
 // TestReleasedPair starts member a, which has a quorum only with the record of its witness, and
 // then member b.
 func TestReleasedPair(t *testing.T) {
+	t.Parallel()
 	for _, release := range releasesExcept(t, "e8515da", "8451e20") {
 		for kind := range stateKinds {
 			t.Run(release+"/"+kind, func(t *testing.T) {
+				t.Parallel()
 				root := unzip(t, filepath.Join(releasesDir, release, "host-pair.zip"))
 				g, cfg := newVersionedPair(t, root, kind)
 				a := g.start("a", cfg)
@@ -241,9 +243,11 @@ func saveRelease(t *testing.T, name, root string) {
 
 // TestReleasedDirectories opens what each release stored, writes more, and opens it again.
 func TestReleasedDirectories(t *testing.T) {
+	t.Parallel()
 	for _, release := range releasesExcept(t, "e8515da") { // it had no package host
 		for kind := range stateKinds {
 			t.Run(release+"/"+kind, func(t *testing.T) {
+				t.Parallel()
 				root := unzip(t, filepath.Join(releasesDir, release, "host.zip"))
 				for restart := range 2 {
 					g := newReleasedGroup(t, root, kind)

@@ -10,10 +10,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // TestExperiments runs each experiment with the real programs and minimal workloads.
 func TestExperiments(t *testing.T) {
+	fulltest.Require(t)
 	built, err := Build(t.Context(), "../..")
 	if err != nil {
 		t.Fatal(err)

@@ -77,6 +77,7 @@ func writeAtOnce(t *testing.T, s *Server, seed uint64) {
 // TestEveryRevisionIsRestored restarts a member repeatedly and checks that restores at random
 // revisions have the same keys and hash as the member.
 func TestEveryRevisionIsRestored(t *testing.T) {
+	t.Parallel()
 	to, err := archive.OpenDirectory(t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)

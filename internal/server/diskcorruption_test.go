@@ -76,6 +76,7 @@ func value(i int) string { return strings.Repeat(fmt.Sprintf("value %d ", i), 20
 // TestCorruptFiles flips bits in and truncates every file of a data directory. The member must
 // either start with all acknowledged writes, or fail with an error that names the file.
 func TestCorruptFiles(t *testing.T) {
+	t.Parallel()
 	config := func(fs vfs.FS) Config { return Config{DataDir: "data", FS: fs} }
 	fs := vfs.NewMem()
 	s, err := Open(config(fs))

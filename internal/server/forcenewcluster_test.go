@@ -298,6 +298,7 @@ func (c *crashes) String() string { return "crashes" }
 // --force-new-cluster, and restarts the member without the flag. It must be either in the old
 // cluster with no uncommitted entry applied, or in the new one with its whole log applied.
 func TestForceNewClusterCrash(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := &live{t: t}

@@ -130,6 +130,7 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 // TestMigrationCrash simulates a power loss before file operations of a migration. The next attempt
 // must complete.
 func TestMigrationCrash(t *testing.T) {
+	t.Parallel()
 	content, _ := etcdDir(t)
 	mem := vfs.NewCrashableMem()
 	for path, b := range content {

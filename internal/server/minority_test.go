@@ -24,6 +24,7 @@ var corruptions = map[string]func(b []byte, used int) []byte{
 // TestR9CorruptionOnAMinority crashes one of three members and corrupts each kind of its files. It
 // must restart with all acknowledged writes or stop, and the others must keep serving.
 func TestR9CorruptionOnAMinority(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts about twenty clusters")
 	}

@@ -10,6 +10,7 @@ import (
 // TestR4NewDirectoriesAreDurable simulates a power loss after a member's first write, for several
 // forms of data directory path.
 func TestR4NewDirectoriesAreDurable(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []string{"data", "data/", "/var/lib/kvorum/one"} {
 		fs := vfs.NewCrashableMem()
 		s, err := Open(Config{DataDir: dir, FS: fs})

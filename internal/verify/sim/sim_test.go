@@ -12,11 +12,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 var (
 	firstSeed = flag.Uint64("sim.first", 1, "first seed of TestSeeds")
-	seedCount = flag.Int("sim.count", 300, "number of seeds of TestSeeds")
+	seedCount = flag.Int("sim.count", 20, "number of seeds of TestSeeds")
 )
 
 // workerVariable, set in the environment of this test binary, makes it a worker.
@@ -65,7 +67,7 @@ func wantClean(t *testing.T, o Options, r Report) {
 }
 
 // TestSeeds checks that every seed passes, and that the seeds reach every counter that is not too
-// rare for their number.
+// rare for their number. The counters are checked from 300 seeds on, as in "make test-sim".
 func TestSeeds(t *testing.T) {
 	o := inProcesses(t, Options{Seed: *firstSeed, Count: *seedCount, KeepGoing: true})
 	r := mustRun(t, o)
@@ -105,7 +107,7 @@ func TestCatchUpThroughASmallInbox(t *testing.T) {
 // TestReplay runs seeds twice in this process and again in worker processes. All runs must be
 // identical.
 func TestReplay(t *testing.T) {
-	o := Options{Seed: 1000, Count: 40, VerifyReplay: true}
+	o := Options{Seed: 1000, Count: fulltest.Size(5, 40), VerifyReplay: true}
 	here := mustRun(t, o)
 	o.VerifyReplay = false
 	there := mustRun(t, inProcesses(t, o))
@@ -123,20 +125,26 @@ func TestReplay(t *testing.T) {
 var recordedSeeds = map[string]uint64{
 	"amplified-retry":        30,
 	"changing-report":        8,
+	"eager-expiry":           6,
 	"eager-leave":            31,
+	"endless-wait":           7,
 	"expired-forward":        24,
+	"forced-failover":        7,
 	"forgotten-install":      86,
 	"forgotten-vote":         59,
 	"handshake-only":         2320,
 	"late-own-vote":          28,
 	"late-report":            770,
+	"late-sync":              5,
 	"leader-commit-read":     8,
 	"lost-boot":              16,
 	"lost-event":             9,
+	"lost-sessions":          5,
 	"old-term-report":        25,
 	"one-history":            52,
 	"outdated-election":      66,
 	"same-term":              90,
+	"stays-down":             7,
 	"unasked-apply":          10,
 	"unconfirmed-read":       43,
 	"unproven-replacement":   12,
@@ -146,6 +154,8 @@ var recordedSeeds = map[string]uint64{
 	"unseen-grant":           40,
 	"witness-deadlock":       18,
 	"witness-early-start":    81,
+	"witness-ignores-peer":   6,
+	"witness-old-disk":       6,
 	"witness-rollback":       32,
 	"witness-stale-mark":     101,
 	"witness-uncompared":     20,
@@ -180,6 +190,9 @@ func mustCatch(t *testing.T, name, bug string, o Options) RunResult {
 	return v
 }
 
+// quickMutantSeeds selects the mutants of an ordinary run. "make test-sim" runs all mutants.
+const quickMutantSeeds = 60
+
 // TestMutants checks that each mutant is caught within its number of seeds, and that the failing
 // seed passes without the bug.
 func TestMutants(t *testing.T) {
@@ -188,6 +201,9 @@ func TestMutants(t *testing.T) {
 	}
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
+			if m.seeds > quickMutantSeeds {
+				fulltest.Require(t)
+			}
 			o := Options{Seed: 1, Count: m.seeds, Mutant: m.name}
 			v := mustCatch(t, m.name, m.bug, inProcesses(t, o))
 			o.Seed, o.Count, o.control = v.Seed, 1, true

@@ -21,6 +21,7 @@ import (
 // TestErrorKeepsEarlierRuns runs a sweep whose second run uses values that are too large for the
 // member.
 func TestErrorKeepsEarlierRuns(t *testing.T) {
+	t.Parallel()
 	page := filepath.Join(t.TempDir(), "report.html")
 	args := []string{
 		"--endpoints", newMember(t, "a"), "--clients", "2", "--total", "40", "--keys", "10",
@@ -52,6 +53,7 @@ func TestErrorKeepsEarlierRuns(t *testing.T) {
 
 // TestErrorKeepsPartialComparison compares two systems, of which B rejects the value size.
 func TestErrorKeepsPartialComparison(t *testing.T) {
+	t.Parallel()
 	a, b := newMember(t, "a"), newMemberOf(t, kvorum.Config{MaxRequestBytes: 100_000})
 	f := &CompareFlags{}
 	var out bytes.Buffer

@@ -14,6 +14,7 @@ import (
 
 // TestKubernetesProfile checks that a run sends every kind of request and leaves no trace.
 func TestKubernetesProfile(t *testing.T) {
+	t.Parallel()
 	endpoint := newMember(t, "a")
 	conn := open(t, endpoint)
 	own, err := conn.Put(t.Context(), &pb.PutRequest{Key: []byte("/registry/pods/a/b")})

@@ -68,6 +68,7 @@ func try(t *testing.T, args ...string) (string, error) {
 
 // TestTwoClustersAsOneAreFound passes the endpoints of two clusters as if they were one.
 func TestTwoClustersAsOneAreFound(t *testing.T) {
+	t.Parallel()
 	a, b := newMember(t, "a"), newMember(t, "b")
 	page := filepath.Join(t.TempDir(), "report.html")
 	out, err := try(t, "--endpoints", a+","+b, "--clients", "4", "--total", "300", "--keys",
@@ -106,6 +107,7 @@ func TestTwoClustersAsOneAreFound(t *testing.T) {
 
 // TestAllChecksPass verifies a single member with every request type.
 func TestAllChecksPass(t *testing.T) {
+	t.Parallel()
 	a := newMember(t, "a")
 	args := []string{
 		"--endpoints", a, "--clients", "8", "--total", "600", "--keys", "60", "--warm-up", "0",
@@ -155,6 +157,7 @@ func TestSuggestedCommandsTargetTheLoadedCluster(t *testing.T) {
 // TestGrowthIsReported checks that a run warns in advance if the quota is too small, and afterwards
 // prints a compaction command that works.
 func TestGrowthIsReported(t *testing.T) {
+	t.Parallel()
 	a := newMember(t, "a")
 	args := []string{
 		"--endpoints", a, "--clients", "4", "--keys", "20", "--warm-up", "0", "--mix", "put",
@@ -227,6 +230,7 @@ func TestFailedFinalWrites(t *testing.T) {
 // TestAllKeysAreReadBack checks that all keys are read after the load, even from a store that
 // rejects writes, and that an unreachable member is reported.
 func TestAllKeysAreReadBack(t *testing.T) {
+	t.Parallel()
 	const keys = 1500
 	for name, c := range map[string]struct {
 		full, silent bool
