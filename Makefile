@@ -17,7 +17,12 @@ QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport
 	./internal/util/... ./internal/raft/... ./internal/kv/... ./internal/cluster/... \
 	./internal/telemetry/... ./internal/api/etcd ./internal/api/rest \
 	./internal/node/...
-# The concurrent packages whose tests are fast enough for the race detector in CI.
+# The packages and, in the larger ones, the tests in which most goroutines share state.
+RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./internal/kv/watch \
+	./internal/api/grpcserver ./internal/server/fairness ./internal/util/budget
+RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/server ./internal/api/etcd
+RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|TestR2[15]
+# The concurrent packages.
 RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/api/... \
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/elector \
@@ -112,8 +117,11 @@ release: build ## record the API and data fixtures of release NAME
 test-quick: ## run the fast unit tests (under a minute with warm caches)
 	$(GO) test -short $(QUICK_PACKAGES)
 
-test: ## run all tests of the main module
+test: ## run the tests of the main module
 	$(GO) test ./...
+
+test-full: ## add the slowest tests of the main module, and more seeds and rounds
+	KVORUM_TEST_FULL=1 $(GO) test -timeout 30m ./...
 
 test-raftdemo: ## run the tests of the raftdemo module
 	cd examples/raftdemo && $(GO) test -count=1 ./...
@@ -128,6 +136,10 @@ lint-scripts: ## run ShellCheck on every *.sh file and every file with a shell s
 	  { echo 'ShellCheck is missing: run "apt install shellcheck"' >&2; exit 1; }
 	shellcheck $$({ git ls-files '*.sh'; \
 	  git grep -InE '^#!.*[/ ](ba|da)?sh( |$$)' | sed -n 's/^\([^:]*\):1:.*/\1/p'; } | sort -u)
+
+race-quick: ## run the most concurrent tests under the race detector
+	$(GO) test -race -short $(RACE_QUICK_PACKAGES)
+	$(GO) test -race -short -run '$(RACE_SAMPLED_TESTS)' $(RACE_SAMPLED_PACKAGES)
 
 race: ## run the concurrent packages under the race detector
 	$(GO) test -race -short -timeout 20m $(RACE_PACKAGES)
@@ -146,6 +158,9 @@ ci-full: ## run CI's suites for longer, and add the slowest ones
 sim: ## run SEEDS (2000) seeds of the deterministic simulator, starting with SEED (1)
 	$(GO) run ./cmd/kvorum sim --seed $(or $(SEED),1) --count $(SEEDS)
 
+test-sim: ## run the simulator's tests with all mutants and SEEDS (2000) seeds
+	KVORUM_TEST_FULL=1 $(GO) test ./internal/verify/sim -count=1 -timeout 0 -args -sim.count=$(SEEDS)
+
 sim-mistakes: ## run SEEDS (2000) simulated sequences of operators' mistakes
 	$(GO) run ./cmd/kvorum sim --mistakes --seed $(or $(SEED),1) --count $(SEEDS)
 
@@ -163,7 +178,7 @@ test-arm64: ## test the arm64 build under qemu-user; compare ARM64_SEEDS (5) see
 	GO="$(GO)" TAGS="$(TAGS)" tools/check-arm64.sh $(ARM64_PACKAGES)
 
 race-all: ## run all tests under the race detector
-	$(GO) test -race -short -timeout 120m ./...
+	KVORUM_TEST_FULL=1 $(GO) test -race -short -timeout 120m ./...
 
 fuzz: ## run every fuzz target for FUZZTIME (20s); SHARD=2/4 selects the second of four parts
 	@git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's/:func / /' | \
