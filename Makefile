@@ -29,6 +29,9 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 	./internal/raft/leadertask
 # The packages whose tests run under qemu-user.
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
+# The packages that decide safety, for "make mutation".
+SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./internal/kv/lease \
+	./internal/server/lessor ./internal/kv/auth ./internal/raft/history
 LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite \
 	examples/raftdemo
 # The cache directory of the Kubernetes binaries.
@@ -190,6 +193,10 @@ fuzz: ## run every fuzz target for FUZZTIME (20s); SHARD=2/4 selects the second 
 
 mutants: ## inject bugs into the source and check that tests catch them
 	cd tools && $(GO) run ./mutants -C ..
+
+mutation: ## test Gremlins' mutants of PACKAGES, also with the tests of WITH, for BUDGET (1s) each
+	cd tools && $(GO) run ./mutation -C .. -budget $(or $(BUDGET),1s) -with "$(WITH)" \
+	  $(MUTATION_FLAGS) $(or $(PACKAGES),$(SAFETY_PACKAGES))
 
 vulncheck: ## check the dependencies for known vulnerabilities
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
