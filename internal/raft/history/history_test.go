@@ -2,10 +2,12 @@ package history
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -68,6 +70,7 @@ func TestR60Comparison(t *testing.T) {
 			a: of(900, e{2, 2, 900, 7}), b: of(3, e{3, 2, 3, 8}), conflict: true,
 		},
 		"older releases, same entries": {a: of(9, e{2, 2, 9, 0}), b: of(5, e{2, 2, 5, 0})},
+		"one older release":            {a: of(9, e{2, 2, 9, 0}), b: of(5, e{2, 2, 5, 7})},
 		"older releases, diverged": {
 			a: of(9, e{2, 2, 4, 0}, e{3, 5, 9, 0}), b: of(7, e{2, 2, 7, 0}), conflict: true,
 		},
@@ -81,6 +84,58 @@ func TestR60Comparison(t *testing.T) {
 			c.a.Contains(c.b) != c.contains || c.a.Shared(c.b) != c.shared {
 			t.Errorf("%s: conflict %t and %t, contains %t, shared %d", name, c.a.Conflicts(c.b),
 				c.b.Conflicts(c.a), c.a.Contains(c.b), c.a.Shared(c.b))
+		}
+	}
+}
+
+func TestSummaries(t *testing.T) {
+	for name, c := range map[string]struct {
+		h          History
+		hasEntries bool
+		id         uint64
+	}{
+		"no data":                   {},
+		"initial state":             {h: of(1, e{1, 1, 1, 0})},
+		"entries of older releases": {h: of(1, e{1, 1, 2, 0}), hasEntries: true},
+		"one entry of a leader":     {h: of(2, e{2, 2, 2, 7}), hasEntries: true, id: 7},
+		"the last ID is uncommitted": {
+			h: of(4, e{2, 2, 3, 7}, e{3, 4, 4, 0}, e{4, 5, 5, 8}), hasEntries: true, id: 7,
+		},
+	} {
+		if c.h.HasEntries() != c.hasEntries || c.h.ID() != c.id {
+			t.Errorf("%s: has entries %t, ID %d", name, c.h.HasEntries(), c.h.ID())
+		}
+	}
+}
+
+func TestPointOrder(t *testing.T) {
+	ascending := []Point{{}, {2, 8}, {2, 9}, {3, 5}}
+	for i, p := range ascending {
+		for j, q := range ascending {
+			if p.Before(q) != (i < j) {
+				t.Errorf("%v before %v: %t", p, q, p.Before(q))
+			}
+		}
+	}
+}
+
+func TestEncoding(t *testing.T) {
+	want := of(9, e{2, 2, 9, 7})
+	var got History
+	if text, err := json.Marshal(want); err != nil || json.Unmarshal(text, &got) != nil ||
+		!reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v from %s, %v", got, text, err)
+	}
+	for name, b := range map[string][]byte{
+		"empty":          nil,
+		"only a version": appendChecksum([]byte{version}),
+		"future version": appendChecksum([]byte{version + 1, 0, 0, 0}),
+		"repeated term":  of(9, e{2, 2, 9, 7}, e{2, 10, 11, 8}).Encode(),
+		"repeated index": of(9, e{2, 2, 9, 7}, e{3, 9, 11, 8}).Encode(),
+		"reversed range": of(1, e{2, 9, 2, 7}).Encode(),
+	} {
+		if !isMalformed(b) {
+			t.Errorf("%s: accepted", name)
 		}
 	}
 }
@@ -158,6 +213,78 @@ func TestRecover(t *testing.T) {
 	want := of(18, e{2, 2, 9, 7}, e{3, 10, 20, 8}, e{5, 21, 30, 0})
 	if got, err := ReadStopped(fs, "log"); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("a stopped member has %v up to %d, %v", got.Epochs, got.Committed, err)
+	}
+}
+
+// TestRecoverShortLogs reads a log without entries, and one whose last epoch has a single entry.
+func TestRecoverShortLogs(t *testing.T) {
+	for _, want := range []History{{}, of(0, e{2, 1, 1, 0})} {
+		fs := vfs.NewMem()
+		log, err := raftlog.Create(raftlog.Options{FS: fs, Dir: "log", SegmentSizeBytes: 4096},
+			raftlog.Snapshot{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		batch := raftlog.Batch{Entries: entries(2, 1, uint64(len(want.Epochs)))}
+		err = errors.Join(log.Append(batch),
+			durable.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())))
+		running, err1 := Recover(log, 0, nil)
+		stopped, err2 := ReadStopped(fs, "log")
+		if err := errors.Join(err, err1, err2, log.Close()); err != nil ||
+			!slices.Equal(running.Epochs, want.Epochs) ||
+			!slices.Equal(stopped.Epochs, want.Epochs) {
+			t.Errorf("got %v and %v, %v; want %v", running.Epochs, stopped.Epochs, err, want.Epochs)
+		}
+	}
+}
+
+// TestReadStoppedAfterSnapshot checks which entries a snapshot record in the log replaces.
+func TestReadStoppedAfterSnapshot(t *testing.T) {
+	for name, c := range map[string]struct {
+		snapshot raftlog.Snapshot
+		want     History
+	}{
+		"of a later term": {raftlog.Snapshot{Index: 30, Term: 5}, of(0, e{5, 30, 30, 0})},
+		"beyond the log":  {raftlog.Snapshot{Index: 30, Term: 3}, of(0, e{3, 30, 30, 0})},
+		"at the log's end": {
+			raftlog.Snapshot{Index: 20, Term: 3}, of(0, e{2, 15, 17, 0}, e{3, 18, 20, 0}),
+		},
+	} {
+		fs := vfs.NewMem()
+		log, err := raftlog.Create(raftlog.Options{FS: fs, Dir: "log", SegmentSizeBytes: 4096},
+			raftlog.Snapshot{Index: 15, Term: 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(
+			log.Append(raftlog.Batch{Entries: append(entries(2, 16, 17), entries(3, 18, 20)...)}),
+			log.Append(raftlog.Batch{Snapshot: &c.snapshot}), log.Close(),
+			durable.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())),
+		); err != nil {
+			t.Fatal(err)
+		}
+		got, err := ReadStopped(fs, "log")
+		if err != nil || !reflect.DeepEqual(got.Epochs, c.want.Epochs) {
+			t.Errorf("%s: got %v, %v; want %v", name, got.Epochs, err, c.want.Epochs)
+		}
+	}
+}
+
+// TestTrimKeepsTheCommittedEpoch commits the first epoch that would otherwise be dropped.
+func TestTrimKeepsTheCommittedEpoch(t *testing.T) {
+	for committed := group.Index(keptOldest); committed <= keptOldest+2; committed++ {
+		h := History{Committed: committed}
+		for i := uint64(1); i <= MaxEpochs+1; i++ {
+			h.add(Point{group.Term(i), group.Index(i)})
+		}
+		dropped := group.Term(keptOldest + 1)
+		if committed == keptOldest+1 {
+			dropped++
+		}
+		h.trim()
+		if _, found := h.find(dropped); found || h.LastCommitted().Index != committed {
+			t.Errorf("committed %d: kept %v", committed, h.Epochs[:keptOldest+2])
+		}
 	}
 }
 
