@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/kvorum/kvorum/replica/group"
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // TestR4NamesAreDurable checks that each rename and removal is followed by a sync of the
@@ -86,6 +88,95 @@ func TestR5OverwriteBelowTheSnapshot(t *testing.T) {
 	mustAppend(t, l, Batch{Entries: testEntries(30, 33, 4), Sync: true})
 	reopen()
 	wantEntries(t, l, 30, 33, termIs(4))
+}
+
+// TestBatchSeesEarlierBatchesOfItsAppend appends every pair of a few batches at once, followed by
+// an entry that needs a new segment. A snapshot keeps the entries above it only if it matches the
+// log as the first batch leaves it, and the new segment's checkpoint must agree.
+func TestBatchSeesEarlierBatchesOfItsAppend(t *testing.T) {
+	batches := []Batch{
+		{Entries: testEntries(4, 4, 2)}, {Entries: testEntries(3, 5, 2)},
+		{Entries: testEntries(5, 7, 1)},
+	}
+	for _, s := range []Snapshot{{4, 1}, {4, 2}, {5, 1}, {5, 2}, {8, 2}} {
+		batches = append(batches, Batch{Snapshot: &s})
+	}
+	for i := range len(batches) * len(batches) {
+		a, b := batches[i/len(batches)], batches[i%len(batches)]
+		if a.Snapshot != nil && b.Snapshot != nil && b.Snapshot.Index < a.Snapshot.Index {
+			continue // rejected
+		}
+		opts, initial := testOptions(vfs.NewMem()), Batch{Entries: testEntries(1, 6, 1)}
+		l, m := mustCreate(t, opts, Snapshot{}), newModel(Snapshot{})
+		mustAppend(t, l, initial)
+		for _, batch := range []Batch{initial, a, b} {
+			m.steps(batch)
+		}
+		data := strings.Repeat("x", 2000)
+		large := Batch{Entries: []*raftpb.Entry{testEntry(m.last()+1, 2, data)}}
+		m.steps(large)
+		mustAppend(t, l, a, b, large)
+		mustClose(t, l)
+		if got, err := describe(mustOpen(t, opts)); got != m.String() || err != nil {
+			t.Errorf("%v, then %v: %v\n%.200s\nwant\n%.200s", a, b, err, got, m)
+		}
+	}
+}
+
+// TestR9MarkFollowsOnlyASync checks when the log claims that its last write is durable.
+func TestR9MarkFollowsOnlyASync(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	l := mustCreate(t, testOptions(fs), Snapshot{})
+	wantLast := func(fs vfs.FS, want string) {
+		t.Helper()
+		var last Record
+		err := Inspect(fs, "log", func(r Record) error { last = r; return nil })
+		if err != nil || last.Type != want {
+			t.Errorf("the last record is a %s, want a %s: %v", last.Type, want, err)
+		}
+	}
+	for _, step := range []struct {
+		sync bool
+		want string
+	}{{true, "mark"}, {false, "hardstate"}} {
+		mustAppend(t, l, Batch{HardState: testHardState(1, 1, 0), Sync: true})
+		mustAppend(t, l, Batch{HardState: testHardState(2, 1, 0), Sync: step.sync})
+		if err := l.Mark(); err != nil {
+			t.Fatal(err)
+		}
+		wantLast(fs, step.want)
+	}
+	mustClose(t, l)
+	wantLast(fs.CrashClone(vfs.CrashCloneCfg{}), "mark")
+}
+
+// TestOpenRewritesTheUnsyncedTail checks the defense against pages that a failed sync left clean.
+func TestOpenRewritesTheUnsyncedTail(t *testing.T) {
+	fs := vfs.NewMem()
+	l := mustCreate(t, testOptions(fs), Snapshot{})
+	mustAppend(t, l, Batch{Entries: testEntries(1, 2, 1)})
+	var offsets []int64
+	mustOpen(t, testOptions(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWriteAt {
+			offsets = append(offsets, op.Offset)
+		}
+		return nil
+	}))))
+	if first := int64(l.table.locs[0].offset); len(offsets) == 0 || offsets[0] != first {
+		t.Errorf("wrote at %v, want a write at %d first", offsets, first)
+	}
+}
+
+func TestBootNumbers(t *testing.T) {
+	joined := JoinBoot(time.Unix(1, 0))
+	for _, c := range []struct{ boot, first, starts uint64 }{
+		{1, 1, 1}, {7, 1, 7}, {joined, joined, 1}, {joined + 6, joined, 7},
+	} {
+		if first, starts := FirstBoot(c.boot), Starts(c.boot); first != c.first ||
+			starts != c.starts {
+			t.Errorf("boot %d: first boot %d, %d starts", c.boot, first, starts)
+		}
+	}
 }
 
 // TestR7TermAndVoteAreOneRecord tears a hard state write at every byte. Term and vote must be both
@@ -302,6 +393,7 @@ func TestEntriesLikeRaftsMemoryStorage(t *testing.T) {
 	l, want := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{}), raft.NewMemoryStorage()
 	entries := testEntries(1, 40, 3)
 	mustAppend(t, l, Batch{Entries: entries, Sync: true})
+	two := uint64(2 * proto.Size(entries[39])) // a limit that is reached exactly
 	if err := errors.Join(want.Append(entries), want.Compact(12), l.TruncateBelow(13)); err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +402,7 @@ func TestEntriesLikeRaftsMemoryStorage(t *testing.T) {
 	}
 	for lo := uint64(10); lo <= 41; lo++ {
 		for hi := lo + 1; hi <= 41; hi++ {
-			for _, size := range []uint64{0, 1, 17, 18, 50, 100, 1000, 1 << 62} {
+			for _, size := range []uint64{0, 1, 17, 18, two, 50, 100, 1000, 1 << 62} {
 				a, aerr := l.Entries(lo, hi, size)
 				b, berr := want.Entries(lo, hi, size)
 				if len(a) != len(b) || !errors.Is(aerr, berr) {
@@ -323,6 +415,53 @@ func TestEntriesLikeRaftsMemoryStorage(t *testing.T) {
 		b, berr := want.Term(lo)
 		if a != b || !errors.Is(aerr, berr) {
 			t.Fatalf("term of %d: %d (%v), want %d (%v)", lo, a, aerr, b, berr)
+		}
+	}
+}
+
+// TestLargeSegmentIsFilled creates a segment that takes several writes to fill.
+func TestLargeSegmentIsFilled(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	opts.SegmentSizeBytes = zeroChunkBytes + 4096
+	mustClose(t, mustCreate(t, opts, Snapshot{}))
+	mustClose(t, mustOpen(t, opts))
+}
+
+// TestTruncateToTheLastEntry keeps one entry, in a segment that is no longer the current one.
+func TestTruncateToTheLastEntry(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	l := mustCreate(t, opts, Snapshot{})
+	mustAppend(t, l, Batch{Entries: testEntries(1, 3, 1)})
+	for len(l.segments) == 1 {
+		mustAppend(t, l, Batch{HardState: testHardState(1, 1, 0)})
+	}
+	if err := l.TruncateBelow(3); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, l)
+	wantEntries(t, mustOpen(t, opts), 3, 3, termIs(1))
+}
+
+// TestOverwriteOfTheBaseEntry replays an overwrite of the last entry of a deleted segment.
+func TestOverwriteOfTheBaseEntry(t *testing.T) {
+	table := table{floor: entryID{2, 1}, base: entryID{5, 1}, locs: make([]location, 2)}
+	if table.put(5, location{term: 2}, nil); table.last() != (entryID{5, 2}) {
+		t.Errorf("the log ends at %v", table.last())
+	}
+}
+
+// TestReadRejectsAnotherEntry points the table at valid records of other entries.
+func TestReadRejectsAnotherEntry(t *testing.T) {
+	for name, corrupt := range map[string]func(locs []location){
+		"index": func(locs []location) { locs[0] = locs[1] },
+		"term":  func(locs []location) { locs[0].term++ },
+	} {
+		l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+		mustAppend(t, l, Batch{Entries: testEntries(1, 3, 1)})
+		l.Forget(3)
+		corrupt(l.table.locs)
+		if _, err := l.Entries(1, 2, 100); !errors.Is(err, ErrDamaged) {
+			t.Errorf("another %s: %v", name, err)
 		}
 	}
 }
