@@ -37,6 +37,7 @@ func TestScenarios(t *testing.T) {
 				"reconfigure": w.cmdReconfigure, "duplicate-change": w.cmdDuplicateChange,
 				"forget": w.cmdForget, "config": w.cmdConfig,
 				"join": w.cmdJoin, "step-until-joint": w.cmdStepUntilJoint, "wipe": w.cmdWipe,
+				"witness": w.cmdWitness, "witness-status": w.cmdWitnessStatus,
 			}[d.Cmd]
 			if !ok {
 				d.Fatalf(t, "unknown command")
@@ -64,6 +65,7 @@ type world struct {
 	out     strings.Builder
 	members []*member
 	cut     map[group.MemberID]bool
+	witness witnessStore
 }
 
 type member struct {
@@ -80,6 +82,7 @@ type member struct {
 	inbox   []*raftpb.Message
 	appends []Append
 	applies []Apply
+	calls   []WitnessCall
 	reads   uint64
 	answers []ReadIndex
 }
@@ -146,6 +149,9 @@ func (w *world) member(d *datadriven.TestData) *member {
 func (w *world) cmdMembers(d *datadriven.TestData) {
 	var n int
 	d.ScanArgs(w.t, "n", &n)
+	if d.HasArg("witness") {
+		w.witness.record = record{Witness: testWitness, Sequence: 1}
+	}
 	w.start(n)
 }
 
@@ -164,7 +170,8 @@ func (w *world) start(n int) {
 	}
 	for _, id := range voters {
 		w.add(id, group.Position{
-			Index: 1, Term: 1, ConfigIndex: 1, Config: group.Configuration{Voters: voters},
+			Index: 1, Term: 1, ConfigIndex: 1,
+			Config: group.Configuration{Voters: voters, Witness: w.witness.record.Witness},
 		})
 	}
 }
@@ -214,6 +221,7 @@ func (w *world) step(m *member, events ...Event) {
 	m.appends = append(m.appends, fx.Appends...)
 	m.applies = append(m.applies, fx.Applies...)
 	m.answers = append(m.answers, fx.Reads...)
+	m.calls = append(m.calls, fx.WitnessCalls...)
 	w.send(m, fx.Messages)
 }
 
@@ -308,6 +316,10 @@ func (w *world) settle() {
 			}
 			if len(m.applies) > 0 {
 				w.apply(m)
+				busy = true
+			}
+			if len(m.calls) > 0 {
+				w.callWitness(m)
 				busy = true
 			}
 		}
@@ -929,6 +941,9 @@ func TestCheckMessage(t *testing.T) {
 		"empty snapshot": msg(raftpb.MsgSnap, nil),
 		"nil entry": msg(raftpb.MsgApp, func(m *raftpb.Message) {
 			m.Entries = []*raftpb.Entry{nil}
+		}),
+		"nil entry after the first": msg(raftpb.MsgReadIndex, func(m *raftpb.Message) {
+			m.Entries = []*raftpb.Entry{{}, nil}
 		}),
 		"gap": msg(raftpb.MsgApp, func(m *raftpb.Message) {
 			m.Entries = []*raftpb.Entry{entry(11, 5)}
