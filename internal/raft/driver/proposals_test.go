@@ -2,6 +2,7 @@ package driver
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -131,5 +132,49 @@ func TestInboxLimit(t *testing.T) {
 	}
 	if waiting := m.inboxBytes.Load(); waiting != 0 {
 		t.Errorf("%d bytes are still counted after draining the inbox", waiting)
+	}
+}
+
+func TestByteLimitsAreExact(t *testing.T) {
+	limits := testLimits
+	limits.BatchBytes, limits.QueuedBytes = 4, 6
+	p := &proposals{limits: limits, wake: func() {}}
+	for _, want := range []int{0, 1, 0} {
+		if _, i, err := p.add([]byte("ab")); i != want || err != nil {
+			t.Fatalf("index %d in its batch, want %d: %v", i, want, err)
+		}
+	}
+}
+
+func TestFirstCommandWakesTheLoop(t *testing.T) {
+	var woken []int
+	p := &proposals{limits: testLimits, expected: 3}
+	p.wake = func() { woken = append(woken, p.commands) }
+	for range 4 {
+		if _, _, err := p.add(nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(woken, []int{1, 3}) {
+		t.Errorf("woken with %v commands, want the first and the expected one", woken)
+	}
+}
+
+func TestQueuedRequestsTimeOut(t *testing.T) {
+	for _, limit := range []int{0, 3} { // 0 is no limit
+		p := &proposals{limits: testLimits, wake: func() {}, now: 7}
+		p.limits.WaitTicks = limit
+		r := &reads{limit: 1, wake: func() {}, now: 7}
+		b, _, err1 := p.add([]byte("x"))
+		read, err2 := r.join()
+		for tick := 1; tick <= 5; tick++ {
+			p.tick(false)
+			r.tick(new(readQueue), limit, false)
+			want := limit > 0 && tick > limit
+			if err := errors.Join(err1, err2); err != nil || isClosed(b.done) != want ||
+				isClosed(read.done) != want {
+				t.Fatalf("limit %d, tick %d: %v and %v, %v", limit, tick, b.err, read.err, err)
+			}
+		}
 	}
 }

@@ -98,3 +98,32 @@ func TestTruncate(t *testing.T) {
 		})
 	}
 }
+
+type flushCount struct {
+	Environment
+	n int
+}
+
+func (f *flushCount) BeginFlush() { f.n++ }
+
+// TestLongLogStartsAFlush checks when the log writer makes the state machine catch up.
+func TestLongLogStartsAFlush(t *testing.T) {
+	for _, c := range []struct {
+		limit   int64
+		durable group.Index
+		flushes int
+	}{{99_999, 500, 1}, {100_000, 500, 0}, {99_999, 1000, 0}} {
+		log, state, env := &longLog{}, durableTo{index: c.durable}, new(flushCount)
+		applier, err := core.NewApplier(1, log, state)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg := Config{Log: log, StateMachine: state, Env: env}
+		cfg.Limits.LogFlushBytes = c.limit
+		w := (&Member{cfg: cfg, applier: applier}).NewWriter()
+		w.status.Store(&statusChange{})
+		if err := w.truncate(); err != nil || env.n != c.flushes {
+			t.Errorf("%+v: %d flushes, %v", c, env.n, err)
+		}
+	}
+}

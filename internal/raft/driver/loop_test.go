@@ -1,0 +1,381 @@
+package driver
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+// positionOnly is a state machine that ignores its commands.
+type positionOnly struct {
+	group.StateMachine
+	pos      group.Position
+	flushErr error
+}
+
+func (s *positionOnly) Position() group.Position { return s.pos }
+func (s *positionOnly) Flush() error             { return s.flushErr }
+
+func (s *positionOnly) Apply(_ []group.Entry, pos group.Position) error {
+	s.pos = pos
+	return nil
+}
+
+func (*sentMessages) Yield() {}
+
+// testConfig returns the configuration of member 1, whose log and state are at entry 1.
+func testConfig(t *testing.T, voters ...group.MemberID) Config {
+	options := raftlog.Options{FS: vfs.NewMem(), Dir: "log", SegmentSizeBytes: 4096}
+	log, err := raftlog.Create(options, raftlog.Snapshot{Index: 1, Term: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pos := group.Position{Index: 1, Term: 1, Config: group.Configuration{Voters: voters}}
+	limits := testLimits
+	limits.InboxBytes, limits.LogKeepBytes = 1<<20, 1<<20
+	return Config{
+		ID: 1, Log: log, StateMachine: &positionOnly{pos: pos}, Env: &sentMessages{},
+		ElectionTicks: 10, HeartbeatTicks: 1, Limits: limits, Logger: slog.New(slog.DiscardHandler),
+		SaveHistory: func([]byte) {}, Now: func() time.Time { return time.Unix(1, 0) },
+	}
+}
+
+// manualMember runs a member's loop, log writer and applier on the test's goroutine.
+type manualMember struct {
+	*Loop
+	t *testing.T
+}
+
+func newManualMember(t *testing.T, cfg Config) manualMember {
+	m, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return manualMember{m.NewLoop(), t}
+}
+
+// settle runs the member until it has nothing left to write or apply.
+func (m manualMember) settle() error {
+	writer, applier := m.NewWriter(), m.NewApplier()
+	for {
+		if _, err := m.RunOnce(); err != nil {
+			return err
+		}
+		written, writeErr := writer.Write()
+		if written {
+			writeErr = errors.Join(writeErr, writer.Written())
+		}
+		applied, applyErr := applier.Apply()
+		if applied {
+			applier.Applied()
+		}
+		if err := errors.Join(writeErr, applyErr); err != nil || !written && !applied {
+			return err
+		}
+	}
+}
+
+func (m manualMember) tick(n int) {
+	m.t.Helper()
+	for range n {
+		if err := errors.Join(m.Tick(), m.settle()); err != nil {
+			m.t.Fatal(err)
+		}
+	}
+}
+
+func TestOnlyASingleVoterCampaignsAtOnce(t *testing.T) {
+	for want, voters := range map[core.Role][]group.MemberID{
+		core.Leader: {1}, core.Follower: {1, 2},
+	} {
+		m := newManualMember(t, testConfig(t, voters...))
+		if err := m.settle(); err != nil || m.Leadership().Role != want {
+			t.Errorf("voters %v: %s, %v", voters, m.Leadership().Role, err)
+		}
+	}
+}
+
+func TestForcedGroupMustBeFlushed(t *testing.T) {
+	cfg := testConfig(t, 1, 2)
+	cfg.Alone = &Alone{Note: func() error { return nil }}
+	cfg.StateMachine.(*positionOnly).flushErr = errTest
+	if _, err := New(cfg); !errors.Is(err, errTest) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestCommitIsSavedWhenIdle(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1))
+	m.tick(2)
+	if got := m.cfg.Log.HardState().GetCommit(); got != 1 {
+		t.Errorf("saved commit index %d before an idle tick", got)
+	}
+	m.tick(1)
+	h := m.History().History()
+	if got := m.cfg.Log.HardState().GetCommit(); got != 2 || h.Committed != 2 || h.ID() == 0 {
+		t.Errorf("saved commit index %d; %s", got, h)
+	}
+}
+
+func TestOutageLimitsReads(t *testing.T) {
+	cfg := testConfig(t, 1, 2)
+	cfg.Limits.WaitTicks, cfg.Limits.WaitingReads, cfg.OutageTicks = 0, 1, 3
+	m := newManualMember(t, cfg)
+	var r Reading
+	if err := m.BeginRead(&r); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.BeginRead(new(Reading)); !errors.Is(err, ErrOverloaded) {
+		t.Errorf("second read: %v", err)
+	}
+	// The first tick only notices the commit index.
+	if m.tick(1 + cfg.OutageTicks); isClosed(r.Done()) {
+		t.Error("the read failed early")
+	}
+	if m.tick(1); !isClosed(r.Done()) {
+		t.Fatal("the read still waits")
+	}
+	if _, err := r.Result(); !errors.Is(err, ErrNoLeader) || m.BeginRead(new(Reading)) != nil {
+		t.Errorf("got %v, and %d reads wait", err, m.reads.waiting)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// fromLeader returns a message of member 2, which leads term 2 with the entries up to last.
+func fromLeader(kind raftpb.MessageType, committed, last group.Index) *raftpb.Message {
+	m := &raftpb.Message{
+		Type: &kind, From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)),
+		Index: new(uint64(1)), LogTerm: new(uint64(1)),
+	}
+	history.NewTracker(history.Config{History: history.History{
+		Epochs:    []history.Epoch{{Term: 1, First: 1, Last: 1}, {Term: 2, First: 2, Last: last}},
+		Committed: committed,
+	}}).Stamp(1, m)
+	return m
+}
+
+func batchAt(index, term uint64, by group.MemberID, boot uint64) *raftpb.Entry {
+	origin := group.Origin{Member: by, Boot: boot, Seq: 1}
+	return &raftpb.Entry{Index: &index, Term: &term, Data: group.Batch{Origin: origin}.Encode()}
+}
+
+// TestR62BatchOfALostBoot sends a member entries that it cannot have proposed. The message follows
+// an invalid one.
+func TestR62BatchOfALostBoot(t *testing.T) {
+	for boot, wiped := range map[uint64]bool{1: true, 7: false} {
+		m := newManualMember(t, testConfig(t, 1, 2))
+		app := fromLeader(raftpb.MsgApp, 1, 3)
+		app.Entries = []*raftpb.Entry{batchAt(2, 2, 2, 1), batchAt(3, 2, 1, boot)}
+		m.Receive(2, []*raftpb.Message{{}, app})
+		if err := m.settle(); errors.Is(err, core.ErrWiped) != wiped {
+			t.Errorf("batch of boot %d: %v", boot, err)
+		}
+	}
+}
+
+func TestR62BatchInTheLogAtStartup(t *testing.T) {
+	cfg := testConfig(t, 1)
+	entries := []*raftpb.Entry{batchAt(2, 1, 1, 1)}
+	if err := cfg.Log.Append(raftlog.Batch{Entries: entries}); err != nil {
+		t.Fatal(err)
+	}
+	if err := newManualMember(t, cfg).settle(); !errors.Is(err, core.ErrWiped) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestR61MissingEntryIsReportedUntilItArrives(t *testing.T) {
+	cfg, logged := testConfig(t, 1, 2), new(strings.Builder)
+	cfg.Logger = slog.New(slog.NewTextHandler(logged, nil))
+	m := newManualMember(t, cfg)
+	m.Receive(2, []*raftpb.Message{fromLeader(raftpb.MsgPreVote, 2, 2)})
+	for _, step := range []struct{ ticks, warnings int }{{missingTimeouts * 10, 0}, {1, 1}} {
+		m.tick(step.ticks)
+		if got := strings.Count(logged.String(), "this member lacks"); got != step.warnings ||
+			!m.histories.reported.Missing {
+			t.Fatalf("%d warnings, reported %+v", got, m.histories.reported)
+		}
+	}
+	app := fromLeader(raftpb.MsgApp, 2, 2)
+	app.Entries, app.Commit = []*raftpb.Entry{batchAt(2, 2, 2, 1)}, new(uint64(2))
+	m.Receive(2, []*raftpb.Message{app})
+	if m.tick(2); m.histories.reported.Missing {
+		t.Errorf("reported %+v", m.histories.reported)
+	}
+}
+
+func TestOnlyALeaderObservesAppends(t *testing.T) {
+	for want, voters := range [][]group.MemberID{{1, 2}, {1}} {
+		cfg, observed := testConfig(t, voters...), 0
+		cfg.ObserveAppend = func(entries []*raftpb.Entry) { observed += len(entries) }
+		m := newManualMember(t, cfg)
+		if len(voters) > 1 {
+			app := fromLeader(raftpb.MsgApp, 1, 2)
+			app.Entries = []*raftpb.Entry{batchAt(2, 2, 2, 1)}
+			m.Receive(2, []*raftpb.Message{app})
+		}
+		if err := m.settle(); err != nil || observed != want {
+			t.Errorf("voters %v: observed %d entries, %v", voters, observed, err)
+		}
+	}
+}
+
+func TestHeldNoticeDoesNotHideLaterMessages(t *testing.T) {
+	cfg := testConfig(t, 1, 2, 3)
+	newManualMember(t, cfg).send([]*raftpb.Message{
+		{Type: raftpb.MsgApp.Enum(), To: new(uint64(2))},
+		{Type: raftpb.MsgHeartbeat.Enum(), To: new(uint64(3))},
+	})
+	if sent := cfg.Env.(*sentMessages).list; len(sent) != 1 {
+		t.Errorf("sent %q", sent)
+	}
+}
+
+func TestLowestActive(t *testing.T) {
+	if got := lowestActive([]core.Progress{
+		{Match: 9, Active: true}, {Match: 2}, {Match: 5, Active: true}, {Match: 7, Active: true},
+	}); got != 5 {
+		t.Errorf("got %d, want 5", got)
+	}
+}
+
+func TestEarliest(t *testing.T) {
+	first := time.Unix(1, 0)
+	if got := earliest(first.Add(1), first, time.Time{}, first.Add(2)); !got.Equal(first) {
+		t.Errorf("got %v", got)
+	}
+}
+
+// TestChangeAndSnapshot installs a snapshot while a change that expects index 5 is pending.
+func TestChangeAndSnapshot(t *testing.T) {
+	joint := group.Configuration{VotersOutgoing: []group.MemberID{1}}
+	for name, c := range map[string]struct {
+		seq           uint64
+		applied, done bool
+		snapshot      group.Position
+		want          error
+	}{
+		"not proposed":       {snapshot: group.Position{ConfigIndex: 6}},
+		"same configuration": {seq: 1, snapshot: group.Position{ConfigIndex: 5}},
+		"later configuration": {
+			seq: 1, snapshot: group.Position{ConfigIndex: 6}, done: true, want: ErrUnknown,
+		},
+		"still joint": {
+			seq: 1, applied: true, snapshot: group.Position{ConfigIndex: 6, Config: joint},
+		},
+		"completed": {
+			seq: 1, applied: true, snapshot: group.Position{ConfigIndex: 7}, done: true,
+		},
+	} {
+		w := &Change{seq: c.seq, expectedIndex: 5, applied: c.applied, done: make(chan struct{})}
+		all := changes{waiter: w}
+		all.applied([]core.AppliedChange{{Seq: 9, Err: errTest}}, group.Position{Config: joint})
+		if all.installed(c.snapshot); isClosed(w.done) != c.done || !errors.Is(w.err, c.want) {
+			t.Errorf("%s: done %t, %v", name, isClosed(w.done), w.err)
+		}
+	}
+}
+
+// TestSnapshotLosesOnlyResultsOfThisBoot installs a snapshot with batch 1 of some boot.
+func TestSnapshotLosesOnlyResultsOfThisBoot(t *testing.T) {
+	for boot, lost := range map[uint64]bool{0: false, 1: true} {
+		m := newManualMember(t, testConfig(t, 1, 2))
+		b := &batch{done: make(chan struct{})}
+		m.proposals.proposed(b, 1)
+		m.noteInstalled(core.LogWritten{Installed: &group.Position{
+			Sessions: map[group.MemberID]group.Session{1: {Boot: boot, Seq: 1}},
+		}})
+		if errors.Is(b.err, ErrResultLost) != lost {
+			t.Errorf("boot %d: %v", boot, b.err)
+		}
+	}
+}
+
+// TestAcceptedSnapshotStaysStaged checks that the next snapshot has to wait for the installation.
+func TestAcceptedSnapshotStaysStaged(t *testing.T) {
+	m, settled := newManualMember(t, testConfig(t, 1, 2)), false
+	snapshot := fromLeader(raftpb.MsgSnap, 9, 9)
+	snapshot.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: new(uint64(9)), Term: new(uint64(2)), ConfState: m.Position().Config.ConfState(),
+	}}
+	err := m.stepSnapshot(Item{from: 2, received: snapshot, settle: func() { settled = true }})
+	if err != nil || settled {
+		t.Errorf("settled %t, %v", settled, err)
+	}
+}
+
+func TestSnapshotOutcomeReachesTheCore(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2))
+	for _, err := range []error{nil, errTest} {
+		m.SnapshotSent(2, err)
+		want := core.SnapshotSent{Member: 2, OK: err == nil}
+		if got := m.Inbox.take(nil)[0].event; got != want {
+			t.Errorf("%v: got %+v", err, got)
+		}
+	}
+}
+
+func TestR13ReadyOnceAnEntryOfTheTermIsApplied(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2))
+	app := fromLeader(raftpb.MsgApp, 1, 2)
+	app.Entries, app.Commit = []*raftpb.Entry{batchAt(2, 2, 2, 1)}, new(uint64(2))
+	for _, message := range []*raftpb.Message{fromLeader(raftpb.MsgHeartbeat, 1, 2), app} {
+		m.Receive(2, []*raftpb.Message{message})
+		if err := m.settle(); err != nil || isClosed(m.ready) != (message == app) {
+			t.Errorf("ready after %s: %t, %v", message.GetType(), isClosed(m.ready), err)
+		}
+	}
+}
+
+func TestUnconfirmedRemovalTimesOut(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2, 3))
+	m.Removed(2)
+	m.tick(removedElectionTimeouts * m.cfg.ElectionTicks)
+	if err := m.Tick(); !errors.Is(err, ErrRemoved) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// savedRecords is a witness environment whose calls are answered by the test.
+type savedRecords struct {
+	call  core.WitnessCall
+	saved []group.WitnessRecord
+}
+
+func (s *savedRecords) Call(call core.WitnessCall) { s.call = call }
+func (s *savedRecords) Save(r group.WitnessRecord) { s.saved = append(s.saved, r) }
+
+func TestR50NewRecordIsSaved(t *testing.T) {
+	record := group.WitnessRecord{Witness: group.WitnessID(1), Sequence: 5}
+	for sequence, saves := range map[uint64]int{4: 1, 5: 0} {
+		cfg, env := testConfig(t, 1, 2), new(savedRecords)
+		cfg.StateMachine.(*positionOnly).pos.Config.Witness = record.Witness
+		cfg.Witness, cfg.WitnessRecord = env, record
+		cfg.WitnessRecord.Sequence = sequence
+		m := newManualMember(t, cfg)
+		m.tick(1)
+		m.WitnessResult(core.WitnessResult{Call: env.call, Data: record.Encode(), Version: "v"})
+		m.tick(1)
+		if s, _ := m.Witness(); len(env.saved) != saves || s.LastContact.IsZero() {
+			t.Errorf("after version %d: saved %v, status %+v", sequence, env.saved, s)
+		}
+	}
+}
