@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -218,6 +219,7 @@ func TestJWTRejectsInvalidTokens(t *testing.T) {
 	for _, claims := range []jwt.MapClaims{
 		{"username": "u"}, {"revision": 1}, {"username": 7, "revision": 1},
 		{"username": "", "revision": 1}, {"username": "u", "revision": -1},
+		{"username": "u", "revision": 1 << 54},
 	} {
 		token, err := jwt.NewWithClaims(j.method, claims).SignedString(j.sign)
 		if err != nil {
@@ -250,6 +252,15 @@ func TestInvalidTokenOptions(t *testing.T) {
 	o, err := ParseOptions("jwt,sign-method=ES256,odd=1,ttl=")
 	if err != nil || fmt.Sprint(o.Unknown) != "[odd]" || o.TTL != DefaultTokenTTL {
 		t.Errorf("%+v, %v", o, err)
+	}
+	for _, text := range []string{"simple,a", "simple,a=b=c"} {
+		if _, err := ParseOptions(text); !errors.Is(err, ErrOptions) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	if _, err := NewJWT(Options{Method: "none", PrivateKey: "private"}, reader(files),
+		time.Now); err == nil || !strings.Contains(err.Error(), "unknown sign-method") {
+		t.Errorf("unsigned tokens: %v", err)
 	}
 	for _, text := range []string{"", "simple", "simple,a=b"} {
 		if o, err := ParseOptions(text); err != nil || o.JWT {
@@ -341,10 +352,73 @@ func TestKnownJWT(t *testing.T) {
 	}
 	j.remember(strings.Repeat("x", maxKnownTokenBytes+1), jwt.MapClaims{"exp": float64(1 << 40)},
 		Identity{})
-	if n := len(j.known); n > maxKnownTokens || n == 0 {
+	if n := len(j.known); n != 2 { // cleared once
 		t.Errorf("%d tokens are cached", n)
 	}
 	if _, ok := j.Known(strings.Repeat("x", maxKnownTokenBytes+1)); ok {
 		t.Error("an oversized token was cached")
+	}
+}
+
+func TestMalformedSimpleTokens(t *testing.T) {
+	for _, token := range []string{"abc.7", "abcdefghijklmno0.7"} {
+		if index, ok := TokenIndex(token); ok {
+			t.Errorf("%s has index %d", token, index)
+		}
+	}
+}
+
+func TestSignOutRevokesTheToken(t *testing.T) {
+	s := NewSimpleTokens(0, newClock().now)
+	s.Apply(assign("root", "a.1"))
+	w := enabled(t).Begin()
+	if _, _, err := w.Do(RevokeRequest("root", "a.1"), 2); err != nil {
+		t.Fatal(err)
+	}
+	s.Apply(w.TokenChanges())
+	if s.Len() != 0 {
+		t.Errorf("%d tokens remain", s.Len())
+	}
+	for i := 1; i <= 2*maxRevokedTokens; i++ {
+		if !s.Revoked("a.1") {
+			t.Fatalf("forgotten after %d revocations", i)
+		}
+		s.Apply([]TokenChange{{Revoke: strconv.Itoa(i)}})
+	}
+	if s.Revoked("a.1") {
+		t.Error("revoked tokens are remembered without a limit")
+	}
+}
+
+// TestJWTClaimLimits accepts tokens with the extreme revisions, and without an expiration time.
+func TestJWTClaimLimits(t *testing.T) {
+	j, err := openJWT(t, "jwt,sign-method=HS256,priv-key=private", keyFiles(t, "HS256"), newClock())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, revision := range []uint64{1, 1 << 53} {
+		claims := jwt.MapClaims{"username": "u", "revision": revision}
+		token, err := jwt.NewWithClaims(j.method, claims).SignedString(j.sign)
+		if id, invalid := j.Identify(token); err != nil || id.Revision != revision {
+			t.Errorf("revision %d: %v, %v, %v", revision, id, err, invalid)
+		}
+	}
+}
+
+func TestPasswordLimits(t *testing.T) {
+	for cost, want := range map[int]int{3: DefaultBcryptCost, 31: 31, 32: DefaultBcryptCost} {
+		if got := NewPasswords(cost).cost; got != want {
+			t.Errorf("cost %d selects %d, want %d", cost, got, want)
+		}
+	}
+	p := NewPasswords(4)
+	free := p.queue.free
+	hash, err := p.Hash(t.Context(), "secret")
+	for i := range maxKnownPasswords {
+		p.known[p.digest(strconv.Itoa(i), "")] = hash
+	}
+	err = errors.Join(err, p.CompareCached(t.Context(), "u", hash, "secret"))
+	if err != nil || len(p.known) != 1 || p.queue.free != free {
+		t.Errorf("%d cached, %d of %d slots free, %v", len(p.known), p.queue.free, free, err)
 	}
 }

@@ -202,6 +202,7 @@ func TestMalformedRecords(t *testing.T) {
 		{"mauth", ""}, {"mauth", "\x02\x00\x00\x00\x00\x00\x00\x00\x01"},
 		{"mauth", "\x01\x00\x00\x00\x00\x00\x00\x01"},
 		{"mauth/u/a", "\x0a\x01b"}, {"mauth/r/a", "\xff"}, {"mauth/x/a", ""}, {"mauth/", ""},
+		{"mauth/r/a", "\x0a\x01b"},                   // another name
 		{"mauth/u/a", "\x0a\x01a\x1a\x01y\x1a\x01x"}, // unsorted roles
 	} {
 		if _, err := Load(records{c.key: []byte(c.value)}.each); !errors.Is(err, ErrMalformed) {

@@ -233,3 +233,34 @@ func TestCheckpointsAreBounded(t *testing.T) {
 		t.Errorf("checkpoints in batches of %v, want %v", got, want)
 	}
 }
+
+func TestRevokedLeaseDoesNotExpire(t *testing.T) {
+	e := started(1)
+	e.Granted(start, Lease{ID: 1, TTL: 10})
+	e.Revoked(1)
+	wantTaken(t, e, after(10))
+}
+
+func TestOverdueCheckpointBecomesAnExpiration(t *testing.T) {
+	e := started(1)
+	e.Granted(start, Lease{ID: 1, TTL: 3600})
+	wantTaken(t, e, after(3600), 1)
+}
+
+func TestBatchOfExactlyTheKeyLimit(t *testing.T) {
+	e := started(maxBatchKeys / 2)
+	e.Granted(start, Lease{ID: 1, TTL: 10})
+	e.Granted(start, Lease{ID: 2, TTL: 11})
+	wantTaken(t, e, after(11), 1, 2)
+}
+
+func TestBatchOfAnEarlierTermSettlesNothing(t *testing.T) {
+	e := started(1)
+	l := Lease{ID: 1, TTL: 10}
+	e.Granted(start, l)
+	wantTaken(t, e, after(10), 1)
+	e.Settle(after(10), Batch{Term: 4, Expired: []ID{1}}, time.Second)
+	if _, pending, err := e.Renew(after(10), l); pending == nil {
+		t.Errorf("renewed a lease that is being revoked: %v", err)
+	}
+}

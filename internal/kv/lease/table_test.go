@@ -6,6 +6,9 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 func TestTableMovesKeys(t *testing.T) {
@@ -56,11 +59,36 @@ func TestRecordFormat(t *testing.T) {
 		"more than TTL":   {key, []byte{1, 2}},
 		"longer":          {key, []byte{1, 0, 0}},
 		"a longer varint": {key, []byte{0x81, 0x00, 0}},
+		"varint overflow": {key, append([]byte{1}, bytes.Repeat([]byte{0xff}, 11)...)},
 		"TTL too large":   {key, AppendRecord(nil, Lease{TTL: MaxTTL + 1})},
 	} {
 		if l, err := DecodeRecord(c.key, c.value); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: read %+v, %v", name, l, err)
 		}
+	}
+}
+
+func TestLoad(t *testing.T) {
+	db, err := pebble.Open("", &pebble.Options{FS: vfs.NewMem()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	set := func(id ID, value []byte) {
+		if err := db.Set(RecordKey(id), value, pebble.NoSync); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := []Lease{{ID: 1, TTL: 1}, {ID: 2, TTL: MaxTTL, Remaining: MaxTTL}}
+	for _, l := range want {
+		set(l.ID, AppendRecord(nil, l))
+	}
+	if table, err := Load(db); err != nil || !slices.Equal(table.List(), want) {
+		t.Fatalf("loaded %v, %v", table, err)
+	}
+	set(3, nil)
+	if _, err := Load(db); !errors.Is(err, ErrMalformed) {
+		t.Errorf("malformed record: %v", err)
 	}
 }
 

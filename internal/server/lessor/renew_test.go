@@ -107,4 +107,7 @@ func TestRenewalWaitsOnlyForEntriesOfItsLease(t *testing.T) {
 	m.apply(t, revoke)
 	check("revoked lease", 2, 0, true)
 	check("unknown lease", 3, 0, true)
+	if got := l.Counts().Renewed; got != 1 {
+		t.Errorf("counted %d renewals, want 1", got)
+	}
 }
