@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-func TestR61VoteNeedsTheMissingEntry(t *testing.T) {
+func TestVoteNeedsTheMissingEntry(t *testing.T) {
 	c := Core{missing: termIndex{3, 10}}
 	for last, outdated := range map[termIndex]bool{
 		{2, 99}: true, {3, 9}: true, {3, 10}: false, {4, 5}: false,
@@ -31,7 +31,7 @@ func voteRequest(term uint64, last termIndex) *raftpb.Message {
 	}
 }
 
-func TestR24LearnerRecognizesItsDisk(t *testing.T) {
+func TestLearnerRecognizesItsDisk(t *testing.T) {
 	first := raftlog.JoinBoot(time.Unix(1000, 0))
 	for seen, wiped := range map[uint64]bool{
 		first - 1: true, first: false, first + 2: false, first + 3: true,
@@ -46,7 +46,7 @@ func TestR24LearnerRecognizesItsDisk(t *testing.T) {
 	}
 }
 
-func TestR62SessionMustBeUnused(t *testing.T) {
+func TestSessionMustBeUnused(t *testing.T) {
 	for seen, used := range map[group.Session]bool{
 		{Boot: 1, Seq: 9}: false, {Boot: 2, Seq: 3}: false,
 		{Boot: 2, Seq: 4}: true, {Boot: 3}: true,
@@ -116,8 +116,8 @@ func TestHeartbeatBeyondTheLogShowsARevertedDisk(t *testing.T) {
 	}
 }
 
-// TestR32OnlyEntriesOfTheTermCountAsSynced also checks that the synced entry never moves back.
-func TestR32OnlyEntriesOfTheTermCountAsSynced(t *testing.T) {
+// TestOnlyEntriesOfTheTermCountAsSynced also checks that the synced entry never moves back.
+func TestOnlyEntriesOfTheTermCountAsSynced(t *testing.T) {
 	var c Core
 	for _, step := range [][3]uint64{{3, 3, 7}, {3, 2, 9}, {3, 3, 6}, {2, 2, 9}} {
 		c.noteSynced([]*raftpb.Message{{
@@ -130,7 +130,7 @@ func TestR32OnlyEntriesOfTheTermCountAsSynced(t *testing.T) {
 	}
 }
 
-func TestR32NoReportsWithoutPipelining(t *testing.T) {
+func TestNoReportsWithoutPipelining(t *testing.T) {
 	w := ledByOne(t, 3)
 	leader := w.members[0]
 	w.propose(w.members[1], "a")
@@ -141,7 +141,7 @@ func TestR32NoReportsWithoutPipelining(t *testing.T) {
 	}
 }
 
-func TestR32ReportsGoToEachProposer(t *testing.T) {
+func TestReportsGoToEachProposer(t *testing.T) {
 	w := newPipelinedWorld(t, 3)
 	leader := w.members[0]
 	w.propose(w.members[1], "a")
@@ -329,7 +329,7 @@ func TestOwnChangeWaitsForAForwardedOne(t *testing.T) {
 	}
 }
 
-func TestR31AppendsCarryStamps(t *testing.T) {
+func TestAppendsCarryStamps(t *testing.T) {
 	for kind, want := range map[raftpb.MessageType]group.Index{
 		raftpb.MsgApp: 7, raftpb.MsgHeartbeat: 7, raftpb.MsgAppResp: 0,
 	} {

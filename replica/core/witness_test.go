@@ -65,9 +65,9 @@ func (w *world) cmdWitnessStatus(*datadriven.TestData) {
 	}
 }
 
-// TestR48VotingRule requests a vote in term 6 for member 1, whose log ends at entry 10 of term 4.
+// TestVotingRule requests a vote in term 6 for member 1, whose log ends at entry 10 of term 4.
 // The member tried to engage the witness in the term given by attempted, and has member 3's vote.
-func TestR48VotingRule(t *testing.T) {
+func TestVotingRule(t *testing.T) {
 	first := raftlog.JoinBoot(time.Unix(1000, 0))
 	boot := first + 2
 	engaged := func(term group.Term, by group.MemberID, boot uint64) record {
@@ -106,7 +106,7 @@ func TestR48VotingRule(t *testing.T) {
 	}
 }
 
-func TestR50RollbackOfTheRecord(t *testing.T) {
+func TestRollbackOfTheRecord(t *testing.T) {
 	seen := record{Witness: testWitness, Sequence: 5, Term: 3, Member: 1}
 	for name, c := range map[string]struct {
 		loaded  record
@@ -130,7 +130,7 @@ func TestR50RollbackOfTheRecord(t *testing.T) {
 	}
 }
 
-func TestR47OnlyASuccessfulWriteEngages(t *testing.T) {
+func TestOnlyASuccessfulWriteEngages(t *testing.T) {
 	for name, c := range map[string]struct {
 		call    uint64
 		err     error
@@ -158,7 +158,7 @@ func TestR47OnlyASuccessfulWriteEngages(t *testing.T) {
 	}
 }
 
-func TestR52LeaderLacksTheMark(t *testing.T) {
+func TestLeaderLacksTheMark(t *testing.T) {
 	c := ledByOne(t, 3).members[0].core // has entry 1 of term 1, and entry 2 of term 2
 	for mark, want := range map[termIndex]bool{
 		{1, 1}: false, {2, 2}: false, {2, 3}: true, {1, 2}: true, {1, 3}: true,
@@ -223,9 +223,9 @@ func TestWitnessChangeRules(t *testing.T) {
 	}
 }
 
-// TestR52PeerWithALongerLogGoesFirst lets a candidate whose log ends at entry 10 of term 4 observe
+// TestPeerWithALongerLogGoesFirst lets a candidate whose log ends at entry 10 of term 4 observe
 // pre-vote messages of member 2, and then waits.
-func TestR52PeerWithALongerLogGoesFirst(t *testing.T) {
+func TestPeerWithALongerLogGoesFirst(t *testing.T) {
 	request := func(last termIndex) *raftpb.Message {
 		m := voteRequest(6, last)
 		m.Type = raftpb.MsgPreVote.Enum()
@@ -268,7 +268,7 @@ func TestR52PeerWithALongerLogGoesFirst(t *testing.T) {
 	}
 }
 
-func TestR53StartingMemberWaitsForItsPeers(t *testing.T) {
+func TestStartingMemberWaitsForItsPeers(t *testing.T) {
 	const wait = WitnessStartTimeouts * 10
 	for _, c := range []struct {
 		ticks     int
@@ -326,7 +326,7 @@ func TestWitnessPredicates(t *testing.T) {
 	}
 }
 
-func TestR50SavedRecordIsOnlyForItsWitness(t *testing.T) {
+func TestSavedRecordIsOnlyForItsWitness(t *testing.T) {
 	ws := witnesses{saved: record{Witness: testWitness, Sequence: 5}}
 	ws.configure(group.Configuration{Witness: testWitness + 1, WitnessOutgoing: testWitness})
 	if ws.list[0].record.Sequence != 0 || ws.list[1].record.Sequence != 5 {
@@ -334,7 +334,7 @@ func TestR50SavedRecordIsOnlyForItsWitness(t *testing.T) {
 	}
 }
 
-func TestR51NewestAnnouncementIsKept(t *testing.T) {
+func TestNewestAnnouncementIsKept(t *testing.T) {
 	var ws witnesses
 	ws.configure(group.Configuration{Witness: testWitness})
 	ws.list[0].record = record{Witness: testWitness, Sequence: 5}

@@ -123,8 +123,8 @@ func TestBatchSeesEarlierBatchesOfItsAppend(t *testing.T) {
 	}
 }
 
-// TestR9MarkFollowsOnlyASync checks when the log claims that its last write is durable.
-func TestR9MarkFollowsOnlyASync(t *testing.T) {
+// TestMarkFollowsOnlyASync checks when the log claims that its last write is durable.
+func TestMarkFollowsOnlyASync(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	l := mustCreate(t, testOptions(fs), Snapshot{})
 	wantLast := func(fs vfs.FS, want string) {

@@ -177,9 +177,9 @@ func batchAt(index, term uint64, by group.MemberID, boot uint64) *raftpb.Entry {
 	return &raftpb.Entry{Index: &index, Term: &term, Data: group.Batch{Origin: origin}.Encode()}
 }
 
-// TestR62BatchOfALostBoot sends a member entries that it cannot have proposed. The message follows
+// TestBatchOfALostBoot sends a member entries that it cannot have proposed. The message follows
 // an invalid one.
-func TestR62BatchOfALostBoot(t *testing.T) {
+func TestBatchOfALostBoot(t *testing.T) {
 	for boot, wiped := range map[uint64]bool{1: true, 7: false} {
 		m := newManualMember(t, testConfig(t, 1, 2))
 		app := fromLeader(raftpb.MsgApp, 1, 3)
@@ -191,7 +191,7 @@ func TestR62BatchOfALostBoot(t *testing.T) {
 	}
 }
 
-func TestR62BatchInTheLogAtStartup(t *testing.T) {
+func TestBatchInTheLogAtStartup(t *testing.T) {
 	cfg := testConfig(t, 1)
 	entries := []*raftpb.Entry{batchAt(2, 1, 1, 1)}
 	if err := cfg.Log.Append(raftlog.Batch{Entries: entries}); err != nil {
@@ -202,7 +202,7 @@ func TestR62BatchInTheLogAtStartup(t *testing.T) {
 	}
 }
 
-func TestR61MissingEntryIsReportedUntilItArrives(t *testing.T) {
+func TestMissingEntryIsReportedUntilItArrives(t *testing.T) {
 	cfg, logged := testConfig(t, 1, 2), new(strings.Builder)
 	cfg.Logger = slog.New(slog.NewTextHandler(logged, nil))
 	m := newManualMember(t, cfg)
@@ -333,7 +333,7 @@ func TestSnapshotOutcomeReachesTheCore(t *testing.T) {
 	}
 }
 
-func TestR13ReadyOnceAnEntryOfTheTermIsApplied(t *testing.T) {
+func TestReadyOnceAnEntryOfTheTermIsApplied(t *testing.T) {
 	m := newManualMember(t, testConfig(t, 1, 2))
 	app := fromLeader(raftpb.MsgApp, 1, 2)
 	app.Entries, app.Commit = []*raftpb.Entry{batchAt(2, 2, 2, 1)}, new(uint64(2))
@@ -363,7 +363,7 @@ type savedRecords struct {
 func (s *savedRecords) Call(call core.WitnessCall) { s.call = call }
 func (s *savedRecords) Save(r group.WitnessRecord) { s.saved = append(s.saved, r) }
 
-func TestR50NewRecordIsSaved(t *testing.T) {
+func TestNewRecordIsSaved(t *testing.T) {
 	record := group.WitnessRecord{Witness: group.WitnessID(1), Sequence: 5}
 	for sequence, saves := range map[uint64]int{4: 1, 5: 0} {
 		cfg, env := testConfig(t, 1, 2), new(savedRecords)

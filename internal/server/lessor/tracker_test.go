@@ -50,8 +50,8 @@ func appendRevocation(t *testing.T, tracker *Tracker, id int64, index uint64) {
 	}})
 }
 
-// TestR20EventsDuringARenewal changes the leader's state between BeginRenewal and EndRenewal.
-func TestR20EventsDuringARenewal(t *testing.T) {
+// TestEventsDuringARenewal changes the leader's state between BeginRenewal and EndRenewal.
+func TestEventsDuringARenewal(t *testing.T) {
 	var s *oneLease
 	var tracker *Tracker
 	const readIndex = 20
