@@ -61,8 +61,8 @@ type core struct {
 	snapshotIndex group.Index
 	outbox        []*raftpb.Message // messages that do not come from Raft
 	// singleEntry limits storage.Entries to one entry while a heartbeat response is processed. Raft
-	// resends a lagging member's entries for each one, and a member that resumes after a pause sends
-	// thousands. Full-size appends follow once the member acknowledges.
+	// resends a lagging member's entries for each one, and a member that resumes after a pause
+	// sends thousands. Full-size appends follow once the member acknowledges.
 	singleEntry bool
 
 	peers     peerTable
