@@ -346,3 +346,29 @@ func TestNewestAnnouncementIsKept(t *testing.T) {
 		}
 	}
 }
+
+// TestWitnessElectsNoMemberThatLacksAnEntry lets a follower lose its leader, after a peer has
+// reported a committed entry that the follower lacks.
+func TestWitnessElectsNoMemberThatLacksAnEntry(t *testing.T) {
+	w := &world{t: t, witness: witnessStore{record: record{Witness: testWitness, Sequence: 1}}}
+	w.start(2)
+	w.step(w.members[0], Campaign{})
+	w.settle()
+	w.cut[1] = true
+	w.step(w.members[1], KnownCommitted{Term: 2, Index: 9, Missing: true})
+	for range 30 {
+		w.step(w.members[1], Tick{})
+		w.settle()
+	}
+	w.wantLeader(0, 2, 2)
+}
+
+// TestWriteCheckKeepsTheEngagement checks the witness while the leader counts it.
+func TestWriteCheckKeepsTheEngagement(t *testing.T) {
+	c := ledByOne(t, 2).members[0].core
+	w := &witness{engagedIn: 2}
+	w.record, w.version = record{Term: 2, Engaged: true}, "v"
+	if c.witnesses.check(c, w); !w.writing.Engaged {
+		t.Errorf("wrote %+v", w.writing)
+	}
+}

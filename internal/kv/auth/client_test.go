@@ -8,11 +8,11 @@ import (
 )
 
 func TestClientAddress(t *testing.T) {
-	for client, want := range map[Client]string{
-		NewClient(GRPC, "[::ffff:192.0.2.1]:7", ""): "192.0.2.1:7",
-		NewClient(GRPC, "@", ""):                    "unix",
-		{API: Embedded}:                             "embedded",
-		{}:                                          "internal",
+	for want, client := range map[string]Client{
+		"192.0.2.1:7": NewClient(GRPC, "[::ffff:192.0.2.1]:7", ""),
+		"unix":        NewClient(GRPC, "@", ""),
+		"embedded":    {API: Embedded},
+		"internal":    {},
 	} {
 		if got := client.Address(); got != want {
 			t.Errorf("%+v has the address %s, want %s", client, got, want)

@@ -244,7 +244,9 @@ func TestRevokedLeaseDoesNotExpire(t *testing.T) {
 func TestOverdueCheckpointBecomesAnExpiration(t *testing.T) {
 	e := started(1)
 	e.Granted(start, Lease{ID: 1, TTL: 3600})
-	wantTaken(t, e, after(3600), 1)
+	if b := wantTaken(t, e, after(3600), 1); len(b.Checkpoints) > 0 {
+		t.Errorf("checkpoints %v", b.Checkpoints)
+	}
 }
 
 func TestBatchOfExactlyTheKeyLimit(t *testing.T) {

@@ -3,6 +3,7 @@ package driver
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -377,5 +378,64 @@ func TestNewRecordIsSaved(t *testing.T) {
 		if s, _ := m.Witness(); len(env.saved) != saves || s.LastContact.IsZero() {
 			t.Errorf("after version %d: saved %v, status %+v", sequence, env.saved, s)
 		}
+	}
+}
+
+// TestEveryAppendReachesTheWriter dispatches the appends of two steps at once.
+func TestEveryAppendReachesTheWriter(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2))
+	app := fromLeader(raftpb.MsgApp, 1, 2)
+	app.Entries = []*raftpb.Entry{batchAt(2, 2, 2, 1)}
+	first, err1 := m.core.Step(core.Receive{Messages: []*raftpb.Message{app}})
+	second, err2 := m.core.Step(core.Receive{Messages: []*raftpb.Message{app}})
+	err := errors.Join(err1, err2,
+		m.dispatch(core.Effects{Appends: append(first.Appends, second.Appends...)}))
+	if got := len(m.Appends.take(nil)); got != 2 || err != nil {
+		t.Errorf("%d appends, %v", got, err)
+	}
+}
+
+// quickState applies every entry inline.
+type quickState struct{ *positionOnly }
+
+func (quickState) Quick([]byte) bool { return true }
+
+func TestInlineApplyNeverOvertakesTheApplier(t *testing.T) {
+	for applying, want := range []group.Index{2, 1} {
+		cfg := testConfig(t, 1)
+		cfg.StateMachine = quickState{cfg.StateMachine.(*positionOnly)}
+		m := newManualMember(t, cfg)
+		m.applying = applying
+		writer := m.NewWriter()
+		for range 4 { // enough to win the election and commit an entry
+			_, loopErr := m.RunOnce()
+			_, writeErr := writer.Write()
+			if err := errors.Join(loopErr, writeErr, writer.Written()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := m.Position().Index; got != want {
+			t.Errorf("%d applies in progress: applied index %d, want %d", applying, got, want)
+		}
+	}
+}
+
+func TestDeposedLeaderOpensNoSnapshot(t *testing.T) {
+	for _, s := range []core.Status{{Role: core.Follower, Term: 2}, {Role: core.Leader, Term: 3}} {
+		m := new(Member)
+		m.status.Store(&statusChange{Status: s})
+		if _, err := m.openView(2, 2); !errors.Is(err, errNotLeading) {
+			t.Errorf("%+v: %v", s, err)
+		}
+	}
+}
+
+func TestPeersChangeIsFlushed(t *testing.T) {
+	cfg, env := testConfig(t, 1, 2), new(flushCount)
+	cfg.Env = env
+	var out core.Outcome
+	out.Applied.Changes = slices.Grow(out.Applied.Changes, 1)[:1] // the type is not exported
+	if newManualMember(t, cfg).noteConfig(out); env.n != 1 {
+		t.Errorf("%d flushes", env.n)
 	}
 }
