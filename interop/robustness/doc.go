@@ -12,8 +12,8 @@
 //     members' Raft logs and written to a WAL, which etcd's own parser reads.
 //
 // A run starts a cluster and the traffic, injects one fault, waits until every member serves
-// requests again, and validates the history. If the linearizability checker times out, the run is
-// skipped with "no verdict". A failed run keeps its data directories, logs and client reports.
+// requests again, and validates the history. If the linearizability checker times out, the run has
+// no verdict and is repeated. A failed run keeps its data directories, logs and client reports.
 //
 //	go test . -v                              # every scenario once
 //	go test . -v -args -runs=100 -seed=7      # the scenarios in turn, with seeds 7 to 106
