@@ -94,6 +94,38 @@ func TestToolsIgnoreCtrlC(t *testing.T) {
 	}
 }
 
+// TestCutLosesUnsyncedDirectWrites overwrites allocated blocks with O_DIRECT, as the Raft log does.
+func TestCutLosesUnsyncedDirectWrites(t *testing.T) {
+	v, err := NewVolume(filepath.Join(t.TempDir(), "disk"), "")
+	if err != nil {
+		t.Skipf("SKIPPED: %v", err)
+	}
+	defer func() {
+		if err := v.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	path := filepath.Join(v.dir, "f")
+	write := func(word, conv string) error {
+		return run("sh", "-c", `yes $0 | dd of="$1" bs=4096 count=1 iflag=fullblock oflag=direct $2`,
+			word, path, conv)
+	}
+	// A journal commit may flush the cache in the meantime, but not every time.
+	for range 10 {
+		if err := errors.Join(write("synced", "conv=notrunc,fsync"), write("lost", "conv=notrunc"),
+			v.Cut(), v.Restore()); err != nil {
+			t.Fatal(err)
+		}
+		switch text, err := os.ReadFile(path); {
+		case strings.HasPrefix(string(text), "synced"):
+			return
+		case !strings.HasPrefix(string(text), "lost"):
+			t.Fatalf("the synced write is gone: %.20q, %v", text, err)
+		}
+	}
+	t.Error("an unsynced write survived every power cut")
+}
+
 // TestRestoreWaitsForOtherMounts covers a process with its own mount namespace, which keeps the
 // volume mounted in its shut-down state.
 func TestRestoreWaitsForOtherMounts(t *testing.T) {

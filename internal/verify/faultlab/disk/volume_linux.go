@@ -34,10 +34,13 @@ const (
 var mkfsOptions = []string{"-q", "-F", "-J", "size=32", "-N", "65536", "-m", "0"}
 
 // Volume is an ext4 file system in a file, mounted at a directory.
+//
+// That file is on a second file system, whose page cache acts as a disk's volatile write cache.
+// Without it, a write with O_DIRECT would survive a power cut even if it was never synced.
 type Volume struct {
-	dir, options string
-	mounted      bool
-	wait         time.Duration // how long to wait for other users or mounts of the volume
+	dir, options          string
+	mounted, cacheMounted bool
+	wait                  time.Duration // how long to wait for other users or mounts of the volume
 }
 
 // Eager holds mount options that write data to the disk every second, even if it is not synced. By
@@ -52,34 +55,61 @@ func NewVolume(dir, options string) (*Volume, error) {
 	}
 	v := &Volume{dir: dir, options: strings.TrimSuffix("loop,"+options, ","), wait: releaseTimeout}
 	if err := v.make(); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(v.image()), os.Remove(dir))
+		return nil, errors.Join(err, v.Close(), v.remove())
 	}
 	return v, nil
 }
 
 func (v *Volume) make() error {
-	image, err := os.OpenFile(v.image(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err := os.Mkdir(v.cacheDir(), 0o700); err != nil {
+		return err
+	}
+	if err := makeImage(v.image(), volumeBytes+volumeBytes/8); err != nil {
+		return err
+	}
+	if err := v.mountCache(); err != nil {
+		return fmt.Errorf("this kernel or container cannot mount loop devices: %w", err)
+	}
+	if err := makeImage(v.cachedImage(), volumeBytes); err != nil {
+		return err
+	}
+	return v.mount()
+}
+
+func makeImage(path string, size int64) error {
+	image, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(image.Truncate(volumeBytes), image.Close()); err != nil {
+	if err := errors.Join(image.Truncate(size), image.Sync(), image.Close()); err != nil {
 		return err
 	}
-	if err := run("mkfs.ext4", append(slices.Clone(mkfsOptions), v.image())...); err != nil {
+	if err := run("mkfs.ext4", append(slices.Clone(mkfsOptions), path)...); err != nil {
 		return fmt.Errorf("failed to create a file system for power cuts: %w", err)
-	}
-	if err := v.mount(); err != nil {
-		return fmt.Errorf("this kernel or container cannot mount loop devices: %w", err)
 	}
 	return nil
 }
 
-func (v *Volume) image() string { return v.dir + ".disk" }
+// image is mounted at cacheDir, and contains cachedImage, which is mounted at dir.
+func (v *Volume) image() string       { return v.dir + ".disk" }
+func (v *Volume) cacheDir() string    { return v.dir + ".cache" }
+func (v *Volume) cachedImage() string { return filepath.Join(v.cacheDir(), "image") }
+
+func (v *Volume) mountCache() error {
+	err := run("mount", "-o", "loop", v.image(), v.cacheDir())
+	v.cacheMounted = err == nil
+	return err
+}
 
 func (v *Volume) mount() error {
-	err := run("mount", "-o", v.options, v.image(), v.dir)
+	err := run("mount", "-o", v.options, v.cachedImage(), v.dir)
 	v.mounted = err == nil
 	return err
+}
+
+// remove deletes the files of a volume that is closed.
+func (v *Volume) remove() error {
+	return errors.Join(os.RemoveAll(v.image()), os.Remove(v.cacheDir()), os.Remove(v.dir))
 }
 
 // Cut cuts the power: nothing can be read or written until Restore. Writers should be suspended
@@ -90,10 +120,17 @@ func (v *Volume) Cut() error {
 		return err
 	}
 	defer f.Close()
-	how := noFlush
-	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), shutDown,
-		uintptr(unsafe.Pointer(&how))); errno != 0 {
-		return fmt.Errorf("failed to cut the power of %s: %w", v.dir, errno)
+	cache, err := os.Open(v.cacheDir())
+	if err != nil {
+		return err
+	}
+	defer cache.Close()
+	for _, root := range []*os.File{cache, f} {
+		how := noFlush
+		if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, root.Fd(), shutDown,
+			uintptr(unsafe.Pointer(&how))); errno != 0 {
+			return fmt.Errorf("failed to cut the power of %s: %w", root.Name(), errno)
+		}
 	}
 	return nil
 }
@@ -105,6 +142,9 @@ func (v *Volume) Restore() error {
 		return err
 	}
 	if err := v.waitReleased(); err != nil {
+		return err
+	}
+	if err := v.mountCache(); err != nil {
 		return err
 	}
 	return v.mount()
@@ -139,6 +179,16 @@ func (v *Volume) isAttached() bool {
 
 // Close unmounts the volume if it is mounted, and keeps the image.
 func (v *Volume) Close() error {
+	if err := v.unmount(); err != nil || !v.cacheMounted {
+		return err
+	}
+	// The cache stays in use until the kernel has released the volume.
+	err := run("umount", "-l", v.cacheDir())
+	v.cacheMounted = err != nil
+	return err
+}
+
+func (v *Volume) unmount() error {
 	if !v.mounted {
 		return nil
 	}
@@ -158,9 +208,10 @@ func (v *Volume) Close() error {
 func (v *Volume) Move(folder, to string) error {
 	err := run("cp", "-a", filepath.Join(v.dir, folder)+"/.", to)
 	if err = errors.Join(err, v.Close()); err != nil {
-		return fmt.Errorf("%w; to access the data, run: mount -o loop %s %s", err, v.image(), v.dir)
+		return fmt.Errorf("%w; to access the data, run: mount -o loop %s %s && mount -o loop %s %s",
+			err, v.image(), v.cacheDir(), v.cachedImage(), v.dir)
 	}
-	return errors.Join(os.Remove(v.image()), os.Remove(v.dir))
+	return v.remove()
 }
 
 // Full reports whether the file system that contains dir is nearly out of space.
