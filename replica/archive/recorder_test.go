@@ -153,7 +153,7 @@ func TestGap(t *testing.T) {
 		_, end := recorded(t, cfg)
 		time.Sleep(5 * time.Second)
 		add(10)
-		time.Sleep(5 * time.Second)
+		time.Sleep(2 * endInterval)
 		if m.keeps() != 20 { // the proof entry is retained
 			t.Errorf("log is retained from index %d", m.keeps())
 		}
@@ -246,6 +246,35 @@ func TestOneWriter(t *testing.T) {
 			t.Errorf("a store that ignores conditions: %+v", got)
 		}
 		end()
+	})
+}
+
+// TestWriterContinuesItsOwnHistory checks that a leader retains the entry by which it recognizes
+// the archive after a restart or a reelection, although it has archived later ones.
+func TestWriterContinuesItsOwnHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m := newMemory(), &member{first: 1}
+		cfg := Config{Store: store, Source: m, Group: "g"}
+		m.propose("a")
+		_, end := recorded(t, cfg)
+		for range 15 { // the end object is rewritten in the middle
+			m.propose("a")
+			time.Sleep(endInterval/10 + time.Millisecond)
+		}
+		end()
+		m.first = m.keeps()
+		m.propose("a")
+		_, end = recorded(t, cfg)
+		time.Sleep(time.Minute)
+		end()
+		c, err := Load(t.Context(), store)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(c.Histories) != 1 || int(c.Last().Until.Index) != len(m.entries) || m.first < 5 {
+			t.Errorf("%d histories until index %d, with the log retained from index %d",
+				len(c.Histories), c.Last().Until.Index, m.first)
+		}
 	})
 }
 

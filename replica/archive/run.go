@@ -24,6 +24,9 @@ type recording struct {
 	// a later version whose write failed but may have taken effect.
 	stored, pending []byte
 	endedAt         time.Time // time of the last successful write of the end object
+	// storedProof is the proof that the next run may find in the store. The Raft log must keep that
+	// entry, or this member could not continue the history.
+	storedProof proof
 	// rekey is set while the base snapshot is not encrypted with the current key.
 	rekey bool
 
@@ -183,7 +186,11 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 	}
 	r.own, r.claimed = w.run, true
 	r.change(func(s *Status) { s.Base = w.base.Mark })
-	r.setArchived(w.end.Mark, w.end.Proof)
+	w.storedProof = w.end.Proof
+	if h != nil { // until this run has an end object
+		w.storedProof = h.ends[who.Continues].Proof
+	}
+	r.setArchived(w.end.Mark, w.storedProof)
 	r.cfg.Logger.Info("archiving started", "archive", r.cfg.Store.String(), "run", w.run,
 		"continues", who.Continues, "from-index", who.First)
 	return w, nil
@@ -384,7 +391,7 @@ func (w *recording) step(ctx context.Context) error {
 		if i := w.end.Proof.Index; i >= entries[0].GetIndex() {
 			w.end.Proof = proofOf(entries[i-entries[0].GetIndex()])
 		}
-		w.setArchived(w.marked, w.end.Proof)
+		w.setArchived(w.marked, w.storedProof)
 	}
 	if wrote && time.Since(w.endedAt) < endInterval {
 		return nil
@@ -437,6 +444,8 @@ func (w *recording) writeEnd(ctx context.Context) error {
 		return err
 	}
 	w.stored, w.pending, w.endedAt = w.pending, nil, time.Now()
+	w.storedProof = w.end.Proof
+	w.keepLog(w.end.Index, w.storedProof)
 	w.change(func(s *Status) { s.Archived.Time = w.end.Time })
 	return nil
 }
