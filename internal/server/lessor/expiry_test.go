@@ -1,0 +1,70 @@
+package lessor
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// ordering is a leader that applies its own commands at once.
+type ordering struct {
+	leading
+	t *testing.T
+}
+
+func (ordering) CatchUp(context.Context) error { return nil }
+
+func (m ordering) Order(_ context.Context, req *pb.InternalRaftRequest) error {
+	m.apply(m.t, req)
+	return nil
+}
+
+func TestExpiryDoesNotStartUnlessTheTermBegins(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	calls := 0
+	l := New(Config{
+		Member: ordering{newLeading(t), t}, Logger: slog.New(slog.DiscardHandler),
+		BeginTerm: func(context.Context, group.Term) error {
+			if calls++; calls > 1 {
+				cancel()
+			}
+			return store.ErrLeaderChanged
+		},
+	})
+	started := l.tracker.Expirer.Changed()
+	go func() {
+		select {
+		case <-started:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	if l.RunExpiry(ctx, 1); calls != 1 || ctx.Err() != nil {
+		t.Errorf("%d calls of BeginTerm; started or retried: %t", calls, ctx.Err() != nil)
+	}
+}
+
+func TestEndOfALeaseIsReported(t *testing.T) {
+	m := newLeading(t)
+	var keys []string
+	var revoked lease.ID
+	l := New(Config{
+		Member:  ordering{m, t},
+		Expired: func(_ lease.ID, attached []string) { keys = attached },
+		Revoked: func(id lease.ID) { revoked = id },
+	})
+	m.apply(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 60}})
+	m.apply(t, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k"), Lease: 1}})
+	l.commitBatch(t.Context(), lease.Batch{Term: 1, Expired: []lease.ID{1}})
+	if l.Revoked(1); !slices.Equal(keys, []string{"k"}) || revoked != 1 {
+		t.Errorf("expired with the keys %q; lease %d is revoked", keys, revoked)
+	}
+}
