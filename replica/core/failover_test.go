@@ -1,7 +1,10 @@
 package core
 
 import (
+	"slices"
 	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -154,4 +157,99 @@ func TestFailingOverEnds(t *testing.T) {
 		}
 		w.tickAll(1)
 	}
+}
+
+// preVoteRequest returns a pre-vote request from a member whose log ends at last.
+func preVoteRequest(from, term uint64, last termIndex) *raftpb.Message {
+	m := voteRequest(term, last)
+	m.Type, m.From = raftpb.MsgPreVote.Enum(), &from
+	return m
+}
+
+func containsType(messages []*raftpb.Message, kind raftpb.MessageType) bool {
+	return slices.ContainsFunc(messages, func(m *raftpb.Message) bool {
+		return m.GetType() == kind
+	})
+}
+
+// TestFailoverWithholdsPreVoteMessages passes one message to member 3, which has lost its leader of
+// term 2.
+func TestFailoverWithholdsPreVoteMessages(t *testing.T) {
+	var c *Core
+	last := termIndex{2, 2}
+	grant := &raftpb.Message{Type: raftpb.MsgPreVoteResp.Enum()}
+	rejection := &raftpb.Message{Type: raftpb.MsgPreVoteResp.Enum(), Reject: new(true)}
+	none := func() {}
+	outrank := func() { c.failover.intercept(c, preVoteRequest(2, 3, last)) }
+	for name, test := range map[string]struct {
+		change   func()
+		message  *raftpb.Message
+		withheld bool
+	}{
+		"request":                  {none, preVoteRequest(2, 3, last), true},
+		"request for a later term": {none, preVoteRequest(2, 4, last), false},
+		"request of a non-voter":   {none, preVoteRequest(9, 3, last), false},
+		"grant":                    {none, grant, false},
+		"grant when outranked":     {outrank, grant, true},
+		"rejection when outranked": {outrank, rejection, false},
+		"grant when isolated":      {func() { c.failover.isolated = true }, grant, true},
+		"grant in the last tick":   {func() { outrank(); c.ticks += 5 }, grant, true},
+		"grant after the ranking":  {func() { outrank(); c.ticks += 6 }, grant, false},
+		"grant in the next term": {
+			func() { c.failover.isolated, c.failover.term = true, 1 }, grant, false,
+		},
+	} {
+		w := ledByOne(t, 3)
+		c = w.members[2].core
+		w.step(w.members[2], PeerDown{Member: 1})
+		if test.change(); c.failover.intercept(c, test.message) != test.withheld {
+			t.Errorf("%s: withheld %t", name, !test.withheld)
+		}
+	}
+}
+
+func TestIsolatedMemberGrantsNoPreVote(t *testing.T) {
+	w := ledByOne(t, 3)
+	m := w.members[2]
+	w.step(m, PeerDown{Member: 2}, PeerDown{Member: 1})
+	w.step(m, Receive{Messages: []*raftpb.Message{preVoteRequest(2, 3, termIndex{2, 2})}})
+	if w.writeLog(m); containsType(w.members[1].inbox, raftpb.MsgPreVoteResp) {
+		t.Error("an isolated member responded to a pre-vote")
+	}
+}
+
+func TestSurvivorsExcludeLearnersAndARestartedLeader(t *testing.T) {
+	c := &Core{config: group.Configuration{Voters: ids{1, 2, 3, 4}, Learners: ids{5}}}
+	f := failover{leader: 1, down: ids{4}}
+	if got := f.survivors(c); !slices.Equal(got, ids{2, 3}) {
+		t.Errorf("survivors %v", got)
+	}
+}
+
+func TestPreVoteRequestsExpire(t *testing.T) {
+	w := ledByOne(t, 3)
+	w.tickAll(3)
+	m := w.members[2]
+	w.step(m, Receive{Messages: []*raftpb.Message{preVoteRequest(2, 3, termIndex{2, 2})}})
+	for age := range preVoteTicks + 1 {
+		if kept := len(m.core.failover.requests) > 0; kept != (age < preVoteTicks) {
+			t.Errorf("after %d ticks: kept %t", age, kept)
+		}
+		w.tickAll(1)
+	}
+}
+
+// TestEarlyCommitDoesNotResetTheElectionTimer cuts off the leader after a follower has committed
+// its own batch early.
+func TestEarlyCommitDoesNotResetTheElectionTimer(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	follower := w.members[1]
+	w.propose(follower, "a")
+	w.settle()
+	if c := follower.core; c.early.received.index != c.known.Committed {
+		t.Fatalf("the leader reported %v as durable", c.early.received)
+	}
+	w.cut[1], w.cut[3] = true, true
+	w.tickAll(follower.core.electionTicks)
+	w.wantLeader(0, 2, 2)
 }

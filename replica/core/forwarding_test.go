@@ -144,3 +144,35 @@ func TestIndexRequestNeedsNoDisk(t *testing.T) {
 		t.Errorf("got %v, want %v", fx.Indexes, want)
 	}
 }
+
+func TestOtherTrafficDoesNotDelayAProbe(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	leader := w.members[0]
+	w.propose(w.members[1], "lost")
+	leader.inbox = nil
+	for range 11 {
+		w.propose(leader, "other")
+		w.tickAll(1)
+	}
+	if !slices.Contains(leader.state.list, "lost") {
+		t.Error("the batch was not sent again after an election timeout")
+	}
+}
+
+func TestWithdrawalOfAnAppliedBatchIsIgnored(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	w.propose(w.members[1], "a")
+	w.settle()
+	_, err := w.members[1].core.Step(Withdraw{Seq: 1, Positions: []int{0}})
+	w.must(err)
+}
+
+func TestBatchOfAnotherMemberIsNoDuplicate(t *testing.T) {
+	w := newPipelinedWorld(t, 3)
+	w.step(w.members[0], Receive{Messages: []*raftpb.Message{{
+		Type: raftpb.MsgProp.Enum(), From: new(uint64(2)), To: new(uint64(1)),
+		Entries: []*raftpb.Entry{batchEntry(2, 1, "a"), batchEntry(3, 1, "b")},
+	}}})
+	w.settle()
+	w.wantState("a b", w.members...)
+}

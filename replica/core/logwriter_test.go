@@ -48,3 +48,12 @@ func TestSaveCommit(t *testing.T) {
 		t.Errorf("commit index %d, %d needless writes", got, m.log.Stats().Writes-writes)
 	}
 }
+
+// TestResponsesAloneDoNotTouchTheLog uses a writer without a log. Such a Write may run concurrently
+// with Prepare and Idle.
+func TestResponsesAloneDoNotTouchTheLog(t *testing.T) {
+	m := &raftpb.Message{Responses: []*raftpb.Message{{To: new(uint64(2))}}}
+	if _, remote, err := new(LogWriter).Write([]Append{{m}}); len(remote) != 1 || err != nil {
+		t.Errorf("got %v, %v", remote, err)
+	}
+}

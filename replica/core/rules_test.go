@@ -351,3 +351,106 @@ func TestIndexRequestsAreLimited(t *testing.T) {
 		w.step(m, RequestIndex{ID: id})
 	}
 }
+
+func TestIndexResponseConfirmsNoRead(t *testing.T) {
+	c, index := &Core{}, ownReads{tag: "i"}
+	r := ownReads{inflight: []ownRead{{id: 1, first: 1}}}
+	r.confirm(c, raft.ReadState{RequestCtx: append(index.contextPrefix(c), 0, 0, 0, 0, 0, 0, 0, 1)})
+	if r.inflight[0].confirmed {
+		t.Error("the response to an index request confirmed the read")
+	}
+}
+
+func TestProposalBeyondTheWindowIsFatal(t *testing.T) {
+	for window, w := range map[int]*world{
+		1: ledByOne(t, 3), MaxInflightBatches: newPipelinedWorld(t, 3),
+	} {
+		for i := range window + 1 {
+			_, err := w.members[0].core.Step(Propose{})
+			if errors.Is(err, ErrBroken) != (i == window) {
+				t.Errorf("batch %d with a window of %d: %v", i+1, window, err)
+			}
+		}
+	}
+}
+
+// TestStateBeyondTheLastBatch applies a state with a batch that a lost boot of the same number
+// proposed.
+func TestStateBeyondTheLastBatch(t *testing.T) {
+	c := &Core{id: 1, boot: 1}
+	c.own.start(c, nil)
+	c.appliedTo(group.Position{Sessions: map[group.MemberID]group.Session{1: {Boot: 1, Seq: 5}}})
+	if err := c.checkSessionUnused(); c.InflightBatches() != 0 || !errors.Is(err, ErrWiped) {
+		t.Errorf("%d batches in flight, %v", c.InflightBatches(), err)
+	}
+}
+
+func TestAnnouncementKeepsTheLeader(t *testing.T) {
+	w := ledByOne(t, 3)
+	follower := w.members[1]
+	w.propose(w.members[0], "a")
+	w.deliver(follower)
+	w.writeLog(follower)
+	w.step(follower, Receive{Messages: []*raftpb.Message{{
+		Type: msgCommitted.Enum(), From: new(uint64(3)), To: new(uint64(2)),
+		Index: new(uint64(3)), LogTerm: new(uint64(2)),
+	}}})
+	if s := follower.core.Status(); s.Committed != 3 || s.Leader != 1 {
+		t.Errorf("committed %d, leader %s", s.Committed, s.Leader)
+	}
+}
+
+func TestNoMemberIsRecentBeforeTheFirstCommit(t *testing.T) {
+	w := newWorld(t, 2)
+	leader, follower := w.members[0], w.members[1]
+	w.step(leader, Campaign{})
+	for range 2 { // the pre-vote and the vote
+		w.writeLog(leader)
+		w.deliver(follower)
+		w.writeLog(follower)
+		w.deliver(leader)
+	}
+	w.wantLeader(1, 2, 1)
+	w.step(leader, Tick{}, Tick{})
+	for _, p := range leader.core.Progress() {
+		if p.Recent {
+			t.Errorf("%+v is recent, although the commit index may be outdated", p)
+		}
+	}
+}
+
+func TestMemberWithoutAStateSendsNoRead(t *testing.T) {
+	w := newWorld(t, 1)
+	w.cmdJoin(nil)
+	w.step(w.members[1], Read{ID: 1}, Receive{Messages: []*raftpb.Message{{
+		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)),
+		Term: new(uint64(2)),
+	}}})
+	if w.wantLeader(1, 2, 2); containsType(w.members[0].inbox, raftpb.MsgReadIndex) {
+		t.Error("requested a read index before the first snapshot")
+	}
+}
+
+func TestChangeOutlastsAFailedTransfer(t *testing.T) {
+	w := ledByOne(t, 3)
+	leader := w.members[0]
+	w.cut[2] = true
+	w.step(leader, TransferLeadership{To: 2},
+		Reconfigure{Change: group.Reconfiguration{If: 1, Learn: ids{4}}})
+	if _, sent := leader.core.OwnChange(); sent {
+		t.Error("a change that Raft dropped counts as sent")
+	}
+	if w.tickAll(leader.core.electionTicks); !leader.state.pos.Config.Contains(4) {
+		t.Error("the change was not applied after the transfer had timed out")
+	}
+}
+
+// TestLatestNoticeNamesTheVoters sends two notices with the same index, which an imported change
+// does not advance.
+func TestLatestNoticeNamesTheVoters(t *testing.T) {
+	r := NewRemoval(9)
+	if r.Told(Notice{By: 1, At: 5, Voters: ids{1, 2}}, group.Position{}) ||
+		!r.Told(Notice{By: 1, At: 5, Voters: ids{1}}, group.Position{}) {
+		t.Error("the member must stop after the second notice, and no earlier")
+	}
+}

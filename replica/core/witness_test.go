@@ -350,10 +350,7 @@ func TestNewestAnnouncementIsKept(t *testing.T) {
 // TestWitnessElectsNoMemberThatLacksAnEntry lets a follower lose its leader, after a peer has
 // reported a committed entry that the follower lacks.
 func TestWitnessElectsNoMemberThatLacksAnEntry(t *testing.T) {
-	w := &world{t: t, witness: witnessStore{record: record{Witness: testWitness, Sequence: 1}}}
-	w.start(2)
-	w.step(w.members[0], Campaign{})
-	w.settle()
+	w := ledWithWitness(t, 2)
 	w.cut[1] = true
 	w.step(w.members[1], KnownCommitted{Term: 2, Index: 9, Missing: true})
 	for range 30 {
@@ -370,5 +367,47 @@ func TestWriteCheckKeepsTheEngagement(t *testing.T) {
 	w.record, w.version = record{Term: 2, Engaged: true}, "v"
 	if c.witnesses.check(c, w); !w.writing.Engaged {
 		t.Errorf("wrote %+v", w.writing)
+	}
+}
+
+func TestInvalidationIsConditionalOnALoadedVersion(t *testing.T) {
+	for version, swaps := range map[string]uint64{"": 0, "v": 1} {
+		var c Core
+		c.witnesses.configure(group.Configuration{Witness: testWitness})
+		w := c.witnesses.list[0]
+		w.record.Invalid, w.version = true, version
+		if c.witnesses.advance(&c); w.swaps != swaps {
+			t.Errorf("version %q: %d writes", version, w.swaps)
+		}
+	}
+}
+
+// TestOutgoingRecordIsAnnounced replaces a witness with one whose record is not loaded yet.
+func TestOutgoingRecordIsAnnounced(t *testing.T) {
+	c := &Core{id: 1, electionTicks: 10, config: group.Configuration{
+		Voters: ids{1, 2}, Witness: testWitness + 1, WitnessOutgoing: testWitness,
+	}}
+	ws := witnesses{saved: record{Witness: testWitness, Sequence: 5}}
+	ws.configure(c.config)
+	for _, step := range []struct{ tick, messages int }{{0, 1}, {9, 0}, {10, 1}} {
+		if c.ticks = step.tick; len(ws.announce(c, nil)) != step.messages {
+			t.Errorf("tick %d: want %d announcements", step.tick, step.messages)
+		}
+	}
+}
+
+func TestRepeatedAnnouncementDoesNotRestartTheComparison(t *testing.T) {
+	var c Core
+	ws := &c.witnesses
+	ws.configure(group.Configuration{Witness: testWitness})
+	w := ws.list[0]
+	w.record = record{Witness: testWitness, Sequence: 5}
+	for range 2 {
+		ws.receive(&raftpb.Message{Context: record{Witness: testWitness, Sequence: 7}.Encode()})
+		w.version = "v"
+		w.compare(&c)
+	}
+	if w.loads != 1 || !w.writing.Invalid {
+		t.Errorf("%d loads, then wrote %+v", w.loads, w.writing)
 	}
 }
