@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/kvorum/kvorum/replica/group"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 var testIdentity = Identity{Cluster: 0xc1, Member: 0xa}
@@ -173,5 +175,46 @@ func TestAppendAndReopen(t *testing.T) {
 	mustClose(t, l)
 	if err := l.Append(); !errors.Is(err, ErrClosed) {
 		t.Fatal(err)
+	}
+}
+
+func TestOverwriteReplacesTheOldestCachedEntry(t *testing.T) {
+	l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+	mustAppend(t, l, Batch{Entries: testEntries(1, 3, 1)})
+	l.Forget(2)
+	mustAppend(t, l, Batch{Entries: testEntries(3, 3, 2)})
+	wantEntries(t, l, 1, 3, func(index uint64) uint64 { return max(1, index-1) })
+}
+
+func TestRepeatedSnapshotKeepsLaterEntries(t *testing.T) {
+	l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+	snapshot := &Snapshot{Index: 5, Term: 2}
+	mustAppend(t, l, Batch{Snapshot: snapshot, Entries: testEntries(6, 7, 2)},
+		Batch{Snapshot: snapshot})
+	wantEntries(t, l, 6, 7, termIs(2))
+}
+
+func TestEntryWithoutDataIsReadBackWithoutData(t *testing.T) {
+	l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+	entries := testEntries(1, 2, 1)
+	entries[0].Data = nil
+	mustAppend(t, l, Batch{Entries: entries})
+	l.Forget(1)
+	if got, err := l.Entries(1, 2, 100); err != nil || got[0].Data != nil {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+func TestLatencyIsMeasuredOnlyWithAClock(t *testing.T) {
+	for want, now := range []func() time.Time{nil, time.Now} {
+		opts, syncs, writes := testOptions(vfs.NewMem()), 0, 0
+		opts.Now = now
+		opts.OnSync = func(time.Duration) { syncs++ }
+		opts.OnWrite = func(time.Duration) { writes++ }
+		l := mustCreate(t, opts, Snapshot{})
+		mustAppend(t, l, Batch{Entries: testEntries(1, 1, 1), Sync: true})
+		if syncs != want || writes != want {
+			t.Errorf("measured %d syncs and %d writes, want %d of each", syncs, writes, want)
+		}
 	}
 }

@@ -1,7 +1,9 @@
 package raftlog
 
 import (
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"slices"
 	"testing"
 
@@ -187,5 +189,22 @@ func TestInspectReportsConfigurationChanges(t *testing.T) {
 		return nil
 	}); err != nil || !slices.Equal(changes, []uint64{2}) {
 		t.Errorf("changes at %v, %v", changes, err)
+	}
+}
+
+func TestHeaderOfAnotherFormatIsRejected(t *testing.T) {
+	b := segmentHeader{version: formatVersion}.encode()[:segmentHeaderSize-crc32.Size]
+	b[0]++
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	if _, ok := decodeSegmentHeader(b); ok {
+		t.Error("accepted a wrong magic number with a valid checksum")
+	}
+}
+
+// TestTruncationSuppliesAnUnknownTerm replays a truncation up to an entry whose segment is gone.
+func TestTruncationSuppliesAnUnknownTerm(t *testing.T) {
+	replayed := table{floor: entryID{5, 1}, base: entryID{index: 9}}
+	if replayed.raise(entryID{9, 2}); replayed.last() != (entryID{9, 2}) {
+		t.Errorf("the last entry is %v", replayed.last())
 	}
 }
