@@ -129,3 +129,11 @@ func TestForwardedBatchesWait(t *testing.T) {
 		t.Errorf("%v passed and %v were withheld", now, l.forwarded)
 	}
 }
+
+func TestForwardedBatchesAreReleased(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2))
+	m.forwarded = []*raftpb.Message{{Type: raftpb.MsgProp.Enum()}}
+	if m.startProposal(); len(m.forwarded) != 0 || len(m.events) != 1 {
+		t.Errorf("without a waiting batch, %v are withheld; events %v", m.forwarded, m.events)
+	}
+}

@@ -3,6 +3,7 @@ package driver
 import (
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -437,5 +438,112 @@ func TestPeersChangeIsFlushed(t *testing.T) {
 	out.Applied.Changes = slices.Grow(out.Applied.Changes, 1)[:1] // the type is not exported
 	if newManualMember(t, cfg).noteConfig(out); env.n != 1 {
 		t.Errorf("%d flushes", env.n)
+	}
+}
+
+func TestProposalStartsInOneIterationIfThereIsALeader(t *testing.T) {
+	for want, voters := range [][]group.MemberID{{1, 2}, {1}} {
+		m := newManualMember(t, testConfig(t, voters...))
+		m.tick(1)
+		p, err := m.Submit([]byte("x"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m.runOnce(); m.Appends.Len() != want || p.Taken() != (want > 0) {
+			t.Errorf("voters %v: %d appends, taken %t", voters, m.Appends.Len(), p.Taken())
+		}
+	}
+}
+
+// TestFatalProposalEndsTheIteration proposes under a boot number that the state has already seen.
+func TestFatalProposalEndsTheIteration(t *testing.T) {
+	cfg := testConfig(t, 1)
+	cfg.StateMachine.(*positionOnly).pos.Sessions = map[group.MemberID]group.Session{
+		1: {Boot: 1, Seq: 4},
+	}
+	m := newManualMember(t, cfg)
+	m.tick(1)
+	if _, err := m.Submit([]byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.RunOnce(); !errors.Is(err, core.ErrWiped) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func (*sentMessages) SendSnapshot(group.MemberID, *raftpb.Message, func() (group.View, error)) {}
+
+func TestSnapshotDoesNotHideLaterMessages(t *testing.T) {
+	cfg := testConfig(t, 1, 2, 3)
+	newManualMember(t, cfg).send([]*raftpb.Message{
+		{Type: raftpb.MsgSnap.Enum(), To: new(uint64(2))},
+		{Type: raftpb.MsgHeartbeat.Enum(), To: new(uint64(3))},
+	})
+	if sent := cfg.Env.(*sentMessages).list; len(sent) != 1 {
+		t.Errorf("sent %q", sent)
+	}
+}
+
+func TestLogIsRetainedOnlyAfterASuccessfulSnapshot(t *testing.T) {
+	for err, want := range map[error]group.Index{nil: 100, errTest: 0} {
+		m := newManualMember(t, testConfig(t, 1, 2))
+		m.sends.begin(2, 100)
+		m.SnapshotSent(2, err)
+		if got, _ := m.sends.wanted(); got != want {
+			t.Errorf("%v: log is retained from index %d, want %d", err, got, want)
+		}
+	}
+}
+
+// TestInboxAcceptsOneOversizedMessage sends three copies of a message to an inbox with space for
+// two heartbeats.
+func TestInboxAcceptsOneOversizedMessage(t *testing.T) {
+	large := fromLeader(raftpb.MsgApp, 1, 3)
+	large.Entries = []*raftpb.Entry{batchAt(2, 2, 2, 1), batchAt(3, 2, 2, 1)}
+	for message, want := range map[*raftpb.Message]int{
+		fromLeader(raftpb.MsgHeartbeat, 1, 3): 2,
+		large:                                 1, // an empty inbox accepts any message
+	} {
+		cfg := testConfig(t, 1, 2)
+		cfg.Limits.InboxBytes = 2 * messageOverheadBytes
+		m := newManualMember(t, cfg)
+		for range 3 {
+			m.Receive(2, []*raftpb.Message{message})
+		}
+		if got := m.Inbox.Len(); got != want {
+			t.Errorf("%s: %d copies are queued, want %d", message.GetType(), got, want)
+		}
+	}
+}
+
+func TestFailedWitnessCallsAreNoContact(t *testing.T) {
+	record := group.WitnessRecord{Witness: group.WitnessID(1), Sequence: 1}
+	cfg, env := testConfig(t, 1, 2), new(savedRecords)
+	served := time.Unix(1, 0)
+	now := served
+	cfg.StateMachine.(*positionOnly).pos.Config.Witness = record.Witness
+	cfg.Witness, cfg.Now = env, func() time.Time { return now }
+	m := newManualMember(t, cfg)
+	m.tick(1)
+	m.WitnessResult(core.WitnessResult{Call: env.call, Data: record.Encode(), Version: "v"})
+	m.tick(1)
+	now = now.Add(time.Minute)
+	m.tick(10 * cfg.ElectionTicks)
+	if s, _ := m.Witness(); s.Failures == 0 || !s.LastContact.Equal(served) {
+		t.Errorf("%d failures, last contact at %v", s.Failures, s.LastContact)
+	}
+}
+
+// unreadableLog is due for truncation, which fails.
+type unreadableLog struct{ Log }
+
+func (unreadableLog) SizeBytes() int64            { return math.MaxInt64 }
+func (unreadableLog) FirstIndex() (uint64, error) { return 0, errTest }
+
+func TestFailedTruncationIsFatal(t *testing.T) {
+	m := newManualMember(t, testConfig(t, 1, 2))
+	m.cfg.Log = unreadableLog{}
+	if err := m.NewWriter().Written(); !errors.Is(err, errTest) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -17,3 +17,35 @@ func TestContactIsWithTheLeader(t *testing.T) {
 		t.Error("a message from the leader did not update LastContact")
 	}
 }
+
+func TestOnlyLeadershipChangesAreSignaled(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(*core.Status)
+		signaled bool
+	}{
+		"leader":       {func(s *core.Status) { s.Leader++ }, true},
+		"term":         {func(s *core.Status) { s.Term++ }, true},
+		"role":         {func(s *core.Status) { s.Role = core.Candidate }, true},
+		"commit index": {func(s *core.Status) { s.Committed++ }, false},
+	} {
+		m := newManualMember(t, testConfig(t, 1, 2))
+		before := &statusChange{Status: m.core.Status(), next: make(chan struct{})}
+		c.change(&before.Status)
+		m.status.Store(before)
+		if m.publish(); isClosed(before.next) != c.signaled || m.Leadership() != m.core.Status() {
+			t.Errorf("%s: signaled %t, status %+v", name, isClosed(before.next), m.Leadership())
+		}
+	}
+}
+
+func TestStoppedMemberDoesNotLead(t *testing.T) {
+	for role, want := range map[core.Role]core.Role{
+		core.Leader: core.Follower, core.Learner: core.Learner,
+	} {
+		l := &Loop{Member: new(Member)}
+		l.status.Store(&statusChange{core.Status{Role: role, Leader: 1}, make(chan struct{})})
+		if l.publishStopped(); l.Leadership() != (core.Status{Role: want}) {
+			t.Errorf("%s: stopped with %+v", role, l.Leadership())
+		}
+	}
+}

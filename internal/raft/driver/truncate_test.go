@@ -48,6 +48,9 @@ func TestTruncate(t *testing.T) {
 		want       group.Index
 	}{
 		"short enough": {durable: 999, limits: Limits{LogKeepBytes: 100_000}},
+		"only one segment more": {
+			durable: 999, limits: Limits{LogKeepBytes: 90_000, SegmentBytes: 10_000},
+		},
 		"all but what is kept": {durable: 999, limits: Limits{LogKeepBytes: 20_000},
 			want: 801},
 		"entries that are not durable": {durable: 500, limits: Limits{LogKeepBytes: 20_000},

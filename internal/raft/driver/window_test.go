@@ -63,3 +63,15 @@ func TestRecentMin(t *testing.T) {
 		t.Errorf("the floor is still %d", m.value)
 	}
 }
+
+func TestClosedWindowWaitsOnlyForGroupCommit(t *testing.T) {
+	const ms = time.Millisecond
+	for queued, want := range map[int]bool{1: false, groupMinRequests: true} {
+		w := window{latencies: [latencySamples]time.Duration{9 * ms, 9 * ms, 9 * ms}}
+		now := time.Unix(1, 0)
+		d := demand{queued: queued, expected: groupMinRequests, outstanding: groupMinRequests}
+		if got := w.mayStart(now, ms, d, 0); got != want || w.due.After(now) == got {
+			t.Errorf("%d queued: starts %t, due at %v", queued, got, w.due)
+		}
+	}
+}
