@@ -44,3 +44,22 @@ func TestLoginsTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+// TestLoginDoesNotDisplaceAnEqualClient overflows the queue with two clients of two logins each.
+func TestLoginDoesNotDisplaceAnEqualClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &passwordQueue{maxWaiting: 3}
+		var results [4]error
+		for i, user := range []string{"a", "b", "b", "a"} {
+			go func() { results[i] = q.acquire(t.Context(), []byte(user)) }()
+			synctest.Wait()
+		}
+		for range q.maxWaiting {
+			q.release()
+		}
+		synctest.Wait()
+		if errors.Join(results[:3]...) != nil || !errors.Is(results[3], ErrBusy) {
+			t.Errorf("got %v, want only the last login to fail", results)
+		}
+	})
+}
