@@ -97,8 +97,10 @@ func TestMutantsFail(t *testing.T) {
 			execute(t, filepath.Join(builder(t).Repo, "tools"), "env", "CGO_ENABLED=0", "go", "run",
 				"./mutants", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
 			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == c.scenario })
+			s := scenarios[i]
+			s.workload.Compaction = nil // that traffic panics if the revision decreases
 			for seed := range uint64(maxRuns) {
-				err := scenarios[i].run(t, broken, seed).Error()
+				err := s.run(t, broken, seed).Error()
 				t.Logf("run %d: %v", seed+1, err)
 				if err != nil && strings.HasPrefix(err.Error(), c.violation) {
 					return
