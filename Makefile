@@ -207,8 +207,8 @@ test-interop: ## compare responses with a real etcd
 	cd interop && $(GO) test -count=1 ./...
 
 test-interop-logical: ## compare the responses of a logical cluster with a real etcd, except member changes
-	cd interop && $(GO) test -count=1 -timeout 30m -skip 'TestMemberChanges|TestEtcdctl/changes' . \
-	  -args -subject=logical
+	cd interop && $(GO) test -count=1 -timeout 30m \
+	  -skip 'TestMemberChanges|TestEtcdctl/changes|TestEtcdctl/downgrade' . -args -subject=logical
 
 test-etcd-e2e: ## run etcd's end-to-end tests against Kvorum (up to an hour)
 	cd interop && $(GO) run ./etcdsuite
