@@ -94,6 +94,8 @@ func TestKills(t *testing.T) {
 	}
 	s, err := place.Open(url, "", false)
 	must(t, err)
+	// A new leader continues an archive only once that has a log entry to compare with its own.
+	caughtUp(t, s, caughtUp(t, s, first.Header.Revision)+1)
 	w := startLagMonitor(t, s, l, clients, c.Members[:size:size], server)
 	kills := killFor(t, rng, targets)
 	must(t, c.Ready(t.Context()))
