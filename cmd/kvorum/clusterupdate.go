@@ -69,9 +69,9 @@ func newClusterUpdateCommand() *cobra.Command {
 		}, nil
 	}}
 	cmd = c.command("update NAME", "Change the quota or the retention of a logical cluster",
-		`Change the quota or the auto-compaction retention of a logical cluster while it runs. A setting
-that you omit keeps its value. If the cluster has a NOSPACE alarm, raise the quota and then run
-"kvorum alarm disarm" on the cluster's port.`,
+		`Change the quota or the auto-compaction retention of a running logical cluster.
+A setting that you omit keeps its value. If the cluster has a NOSPACE alarm, raise the quota and
+then run "kvorum alarm disarm" on the cluster's port.`,
 		"  kvorum cluster update a --quota 8GiB\n"+
 			"  kvorum cluster update a --auto-compaction-retention 1h", "NAME")
 	space.add(cmd)

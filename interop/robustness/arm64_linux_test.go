@@ -27,7 +27,7 @@ var emulatedThree = setup{
 // architectures returns the commands that run kvorum natively and under emulation.
 func architectures(t *testing.T) (native, emulated []string) {
 	if *arm64Flag == "" {
-		t.Skip("SKIPPED: requires -arm64, which make test-arm64 sets")
+		t.Skip("SKIPPED: requires -arm64 with an executable, such as dist/kvorum-linux-arm64")
 	}
 	arm64, err := filepath.Abs(*arm64Flag)
 	must(t, err)
@@ -103,11 +103,7 @@ func TestRobustnessAcrossArchitectures(t *testing.T) {
 	s := scenario{
 		setup: emulatedThree, workload: etcdLeases, fault: migrateArchitectures(native, emulated),
 	}
-	result := s.run(t, native[0], *seedFlag)
-	if timedOut(result) {
-		t.Fatalf("no verdict: the linearizability checker did not finish in %v", *checkFlag)
-	}
-	must(t, result.Error())
+	s.check(t, native[0], *seedFlag)
 }
 
 // TestSnapshotsAcrossArchitectures saves a snapshot on each architecture, and restores it on the

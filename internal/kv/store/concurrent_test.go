@@ -152,8 +152,8 @@ func TestConcurrentReadsAndWrites(t *testing.T) {
 			mustFlush(t, s)
 		}
 		if round == rounds/2 {
-			// It installs its own snapshot, which changes nothing. In etcd, a defragmentation at
-			// that time lost data (its issue 20271).
+			// It installs its own snapshot, which changes nothing. A defragmentation at that time
+			// was etcd's issue 20271.
 			wg.Go(func() {
 				if err := s.Reclaim(ctx); err != nil {
 					t.Error(err)

@@ -26,7 +26,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 	root, dialer := &m.cfg.Root, m.cfg.Root.PeerDialer
 	cfg := server.Config{
 		Logical: &server.Logical{
-			Name: e.Name, Port: m.port, Space: func() server.Space { return m.spaceOf(e) },
+			Name: e.Name, Port: m.port,
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
