@@ -287,7 +287,7 @@ func (s *Server) openReplica(
 		DiskOf: h.diskOf, Level: store.MaxFeatureLevel,
 		Sought: h.checkOwnDisk, Refused: h.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
-		SnapshotBytes: s.store.SizeBytes,
+		SnapshotBytes: s.store.SnapshotBytes,
 		StateSent:     s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
 		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Port:       peering.Port, Dial: peering.Dial,

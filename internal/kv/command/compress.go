@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"encoding/binary"
 	"sync"
 
@@ -10,9 +11,14 @@ import (
 
 // A compressed command wraps a put or a transaction of single keys:
 //
-//	compressedTag | length of the rest, uvarint | block length, uvarint | S2 block | padding
+//	compressedTag | length of the rest | S2 block | head | tail | padding
 //
-// It is a protobuf message with one field, and the block holds the wrapped command.
+// It is a protobuf message with one field. The block, the head and the tail each start with their
+// length, as a uvarint. The wrapped command is the head, the content of the block, and the tail.
+//
+// If one value is most of the command, the block holds exactly that value, and the members store
+// the block as it is. The value is then compressed once, instead of by every member whenever it
+// writes an SSTable. Otherwise the block holds the whole command.
 const compressedTag = "\xda\x7d" // field 2011, of type bytes
 
 const (
@@ -30,6 +36,8 @@ const (
 	maxExpansion = 4
 	// minSavingShare is the fraction of its size by which a command must shrink.
 	minSavingShare = 8
+	// maxFramingShare is the largest fraction of a command that the head and the tail may take.
+	maxFramingShare = 8
 )
 
 var compressBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -40,19 +48,47 @@ func Compress(command []byte) []byte {
 	if len(command) > maxExpandedBytes || isCompressed(command) || !isCompressible(command) {
 		return command
 	}
+	from, to := blockBounds(command)
 	buffer := compressBuffers.Get().(*[]byte)
 	defer compressBuffers.Put(buffer)
-	block := s2.Encode((*buffer)[:cap(*buffer)], command)
-	*buffer = block
-	size := max(protowire.SizeBytes(len(block)), len(command)/maxExpansion)
+	body := s2.Encode((*buffer)[:cap(*buffer)], command[from:to])
+	blockBytes := uint64(len(body))
+	body = protowire.AppendBytes(protowire.AppendBytes(body, command[:from]), command[to:])
+	*buffer = body
+	size := max(protowire.SizeVarint(blockBytes)+len(body), len(command)/maxExpansion)
 	if len(compressedTag)+protowire.SizeBytes(size) > len(command)-len(command)/minSavingShare {
 		return command
 	}
 	b := binary.AppendUvarint(append(command[:0], compressedTag...), uint64(size))
 	end := len(b) + size
-	b = protowire.AppendBytes(b, block)
+	b = append(binary.AppendUvarint(b, blockBytes), body...)
 	clear(b[len(b):end])
 	return b[:end]
+}
+
+// blockBounds returns the part of a compressible command that goes into the block.
+func blockBounds(command []byte) (from, to int) {
+	p, _ := partsOf(command)
+	put := p.wire
+	if p.field == txnField {
+		put = largestField(largestField(p.wire)) // an operation, and its request
+	}
+	value := largestField(put)
+	if len(value) < len(command)-len(command)/maxFramingShare {
+		return 0, len(command)
+	}
+	from = bytes.Index(command, value)
+	return from, from + len(value)
+}
+
+// largestField returns the content of the longest length-delimited field of a message.
+func largestField(message []byte) (largest []byte) {
+	for f := (fields{rest: message}); f.next(); {
+		if len(f.bytes) > len(largest) {
+			largest = f.bytes
+		}
+	}
+	return largest
 }
 
 // isCompressible reports whether a command may be wrapped. Code that looks for compactions, lease
@@ -67,41 +103,60 @@ func isCompressed(command []byte) bool {
 		string(command[:len(compressedTag)]) == compressedTag
 }
 
-// blockOf returns the block of a compressed command and the size of its content. ok is false if the
-// command is malformed or exceeds a limit.
-func blockOf(command []byte) (block []byte, size int, ok bool) {
+// wrapper holds the parts of a compressed command.
+type wrapper struct {
+	block, head, tail []byte
+	expandedBytes     int
+}
+
+// unwrap splits a compressed command. ok is false if the command is malformed or exceeds a limit.
+func unwrap(command []byte) (w wrapper, ok bool) {
 	body, n := protowire.ConsumeBytes(command[len(compressedTag):])
 	if n != len(command)-len(compressedTag) {
-		return nil, 0, false
+		return w, false
 	}
-	block, _ = protowire.ConsumeBytes(body) // nil if it is malformed, which DecodedLen rejects
-	size, err := s2.DecodedLen(block)
-	return block, size, err == nil && size <= min(maxExpandedBytes, maxExpansion*len(command))
+	var parts [3][]byte // those that are missing at the end are empty
+	for i := 0; i < len(parts) && len(body) > 0; i++ {
+		if parts[i], n = protowire.ConsumeBytes(body); n < 0 {
+			return w, false
+		}
+		body = body[n:]
+	}
+	w = wrapper{block: parts[0], head: parts[1], tail: parts[2]}
+	size, err := s2.DecodedLen(w.block)
+	w.expandedBytes = len(w.head) + size + len(w.tail)
+	return w, err == nil && w.expandedBytes <= min(maxExpandedBytes, maxExpansion*len(command))
+}
+
+// Block is the compressed part of a command.
+type Block struct {
+	// Compressed is in S2's block format, and aliases the command.
+	Compressed []byte
+	// Content is never modified or reused.
+	Content []byte
 }
 
 // Expand returns the command that a compressed command wraps, in new memory. It returns any other
 // command unchanged.
 func Expand(command []byte) ([]byte, error) {
-	if !isCompressed(command) {
-		return command, nil
-	}
-	block, _, ok := blockOf(command)
-	if !ok {
-		return nil, ErrInvalidRequest
-	}
-	expanded, err := s2.Decode(nil, block)
-	if err != nil || !isCompressible(expanded) {
-		return nil, ErrInvalidRequest
-	}
-	return expanded, nil
+	command, _, err := expand(command)
+	return command, err
 }
 
-// ExpandedBytes returns the size of the result of Expand, without decompressing the command.
-func ExpandedBytes(command []byte) int {
-	if isCompressed(command) {
-		if _, size, ok := blockOf(command); ok {
-			return size
-		}
+func expand(command []byte) ([]byte, Block, error) {
+	if !isCompressed(command) {
+		return command, Block{}, nil
 	}
-	return len(command)
+	w, ok := unwrap(command)
+	if !ok {
+		return nil, Block{}, ErrInvalidRequest
+	}
+	expanded := make([]byte, w.expandedBytes)
+	from, to := copy(expanded, w.head), len(expanded)-len(w.tail)
+	copy(expanded[to:], w.tail)
+	content, err := s2.Decode(expanded[from:to:to], w.block)
+	if err != nil || !isCompressible(expanded) {
+		return nil, Block{}, ErrInvalidRequest
+	}
+	return expanded, Block{Compressed: w.block, Content: content}, nil
 }

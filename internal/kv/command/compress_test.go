@@ -77,23 +77,56 @@ func TestCompress(t *testing.T) {
 		read, err := NewReader().Read(got)
 		want, _ := NewReader().Read(plain)
 		if err != nil || !proto.Equal(read.Request, want.Request) ||
-			read.Compressed != (c.percent < 100) {
+			(read.Block.Compressed != nil) != (c.percent < 100) {
 			t.Errorf("%s: the decoded command differs: %v", name, err)
 		}
 		if Describe(got) != Describe(plain) || MayBeLong(got) != MayBeLong(plain) ||
-			MayCompact(got) || ExpandedBytes(got) != len(plain) {
+			MayCompact(got) {
 			t.Errorf("%s: the compressed command is classified differently", name)
 		}
 	}
 }
 
-// goldenCompressed is a put of 12 bytes to the key "k", with two bytes of padding.
+func TestBlockHoldsTheDominantValue(t *testing.T) {
+	value := podLike(12000)
+	ops := []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putOfValue(value)}}}
+	for name, c := range map[string]struct {
+		req      proto.Message
+		dominant bool
+	}{
+		"put":            {&pb.PutRequest{Key: []byte("k"), Value: value, Lease: 7}, true},
+		"success branch": {&pb.TxnRequest{Success: ops}, true},
+		"failure branch": {&pb.TxnRequest{Failure: ops}, true},
+		"two values":     {&pb.TxnRequest{Success: ops, Failure: ops}, false},
+	} {
+		want := encodeForRoot(t, c.req)
+		read, err := NewReader().Read(Compress(slices.Clone(want)))
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		if c.dominant {
+			want = value
+		}
+		got, err := s2.Decode(nil, read.Block.Compressed)
+		if err != nil || !bytes.Equal(got, want) || !bytes.Equal(read.Block.Content, want) {
+			t.Errorf("%s: the block has %d bytes, want %d: %v", name, len(got), len(want), err)
+		}
+	}
+}
+
+// goldenCompressedValue is a put of 12 bytes to the key "k", with only the value in the block.
+const goldenCompressedValue = "\xda\x7d\x12" + "\x06\x0c\x00v\x2a\x01\x00" +
+	"\x07\x22\x13\x0a\x01k\x12\x0c" + "\x02\x18\x07"
+
+// goldenCompressed is a put of 12 bytes to the key "k", all of it in the block.
 const goldenCompressed = "\xda\x7d\x10\x0d\x13\x1c\x22\x11\x0a\x01k\x12\x0cv\x2a\x01\x00\x00\x00"
 
 func TestCompressedBytes(t *testing.T) {
-	c, err := NewReader().Read([]byte(goldenCompressed))
-	if err != nil || string(c.Request.Put.Value) != "vvvvvvvvvvvv" {
-		t.Errorf("got %+v, %v", c, err)
+	for _, golden := range []string{goldenCompressed, goldenCompressedValue} {
+		c, err := NewReader().Read([]byte(golden))
+		if err != nil || string(c.Request.Put.Value) != "vvvvvvvvvvvv" {
+			t.Errorf("%x: got %+v, %v", golden, c, err)
+		}
 	}
 }
 
@@ -105,6 +138,7 @@ func TestMalformedCompressedCommands(t *testing.T) {
 		"no block":        wrapBlock(nil, 0),
 		"truncated":       valid[:len(valid)-1],
 		"trailing bytes":  append(slices.Clone(valid), 0),
+		"truncated head":  []byte(compressedTag + "\x04\x01\x00\x05a"),
 		"corrupt block":   wrapBlock([]byte("\x10\xff\xff"), 100),
 		"above the size":  wrapBlock(block(putOfValue(make([]byte, maxExpandedBytes))), 64<<10),
 		"above the ratio": wrapBlock(block(putOfValue(make([]byte, 10000))), 2000),
@@ -120,10 +154,10 @@ func TestMalformedCompressedCommands(t *testing.T) {
 // FuzzCompress uses its input both as a command from the log and as a value.
 func FuzzCompress(f *testing.F) {
 	f.Add([]byte(goldenCompressed))
+	f.Add([]byte(goldenCompressedValue))
 	f.Add(podLike(300))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if got, err := Expand(data); err == nil &&
-			(len(got) > maxExpansion*len(data) || len(got) != ExpandedBytes(data)) {
+		if got, err := Expand(data); err == nil && len(got) > maxExpansion*len(data) {
 			t.Errorf("%d bytes expand to %d", len(data), len(got))
 		}
 		plain := encodeForRoot(t, putOfValue(data))

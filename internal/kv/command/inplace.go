@@ -320,9 +320,8 @@ type Command struct {
 	Request *pb.InternalRaftRequest
 	Extension
 	Operation Operation
-	// Compressed is set if the command was compressed. Its keys and values then alias memory that
-	// belongs to this command alone, and that is never reused.
-	Compressed bool
+	// Block is the zero value unless the command was compressed.
+	Block Block
 }
 
 // Reader decodes commands. It reuses its memory, so a result is valid only until the next call to
@@ -344,8 +343,8 @@ func NewReader() *Reader {
 // Read decodes and validates a command. Keys and values in the result may alias command.
 func (r *Reader) Read(command []byte) (*Command, error) {
 	c := &r.command
-	*c = Command{Compressed: isCompressed(command)}
-	command, err := Expand(command)
+	command, block, err := expand(command)
+	*c = Command{Block: block}
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
-
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
@@ -85,7 +83,7 @@ func readEvent(it *pebble.Iterator, rev Revision) (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	r, err := decodeRecord(bytes.Clone(value), rev.Main)
+	r, err := copyRecord(value, rev.Main)
 	if err != nil {
 		return Event{}, err
 	}

@@ -79,73 +79,60 @@ func upTo(last int64) *pebble.IterOptions {
 	}
 }
 
-// hashRecords hashes the records up to revision last for which keeps returns true.
+// hashRecords hashes the records up to revision last for which keeps returns true, as if they had
+// no attribution and were not compressed.
 func hashRecords(
-	ctx context.Context, from *pebble.Snapshot, last int64,
-	keeps func(key, value []byte) (bool, error),
-) (uint32, error) {
-	it, err := from.NewIter(upTo(last))
-	if err != nil {
-		return 0, err
-	}
-	var sum uint32
-	var flags [1]byte
+	ctx context.Context, from *pebble.Snapshot, last int64, keeps func(Revision, record) bool,
+) (sum uint32, err error) {
+	var head, buffer []byte
 	n := 0
-	for ok := it.First(); ok; ok = it.Next() {
+	err = eachRecord(from, upTo(last), func(rev Revision, r record) error {
 		if n++; n%cancelEvery == 0 && ctx.Err() != nil {
-			return 0, errors.Join(context.Cause(ctx), it.Close())
+			return context.Cause(ctx)
 		}
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return 0, errors.Join(fmt.Errorf("failed to hash the keys: %w", err), it.Close())
+		if !keeps(rev, r) {
+			return nil
 		}
-		kept, err := keeps(it.Key(), value)
-		if err != nil {
-			return 0, errors.Join(fmt.Errorf("failed to hash the keys: %w", err), it.Close())
+		if err := r.expand(&buffer); err != nil {
+			return err
 		}
-		if kept {
-			sum = crc32.Update(sum, castagnoli, it.Key())
-			flags[0], value = withoutAttribution(value)
-			sum = crc32.Update(crc32.Update(sum, castagnoli, flags[:]), castagnoli, value)
-		}
+		r.attribution = nil
+		head = appendRecordHead(appendRecordKey(head[:0], rev), rev.Main, r)
+		sum = crc32.Update(crc32.Update(sum, castagnoli, head), castagnoli, r.value)
+		return nil
+	})
+	if err != nil {
+		return 0, fmt.Errorf("failed to hash the keys: %w", err)
 	}
-	return sum, it.Close()
+	return sum, nil
 }
 
 // keeps reports whether a record survives compaction: it is either newer than the compaction
 // revision or needed to serve that revision.
-func (s *State) keeps(key, value []byte) (bool, error) {
-	rev, err := decodeRecordKey(key)
-	if err != nil {
-		return false, err
-	}
+func (s *State) keeps(rev Revision, r record) bool {
 	at := s.meta.compacted
 	if rev.Main > at {
-		return true, nil
-	}
-	r, err := decodeRecord(value, rev.Main)
-	if err != nil {
-		return false, err
+		return true
 	}
 	if r.tombstone {
-		return rev.Main == at, nil
+		return rev.Main == at
 	}
 	e := s.live.get(string(r.key))
 	if e == nil {
 		e = s.dead.get(string(r.key))
 	}
 	if e == nil {
-		return false, nil
+		return false
 	}
 	needed, exists := e.at(at)
-	return exists && needed == rev, nil
+	return exists && needed == rev
 }
 
 // keepsOf returns the equivalent of State.keeps for a partial index. It scans the records up to the
 // compaction revision in advance, identifying keys by their hash. The returned function must be
 // called for every record, in order.
 func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (
-	keeps func(key, value []byte) (bool, error), err error,
+	keeps func(Revision, record) bool, err error,
 ) {
 	it, err := from.NewIter(upTo(max(compacted, 0)))
 	if err != nil {
@@ -175,12 +162,12 @@ func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (
 		newer[key] = struct{}{}
 		kept = append(kept, rev.Main == compacted && r.tombstone || !superseded && !r.tombstone)
 	}
-	return func(_, _ []byte) (bool, error) {
+	return func(Revision, record) bool {
 		if len(kept) == 0 {
-			return true, nil
+			return true
 		}
 		last := kept[len(kept)-1]
 		kept = kept[:len(kept)-1]
-		return last, nil
+		return last
 	}, nil
 }

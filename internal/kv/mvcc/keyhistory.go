@@ -67,6 +67,9 @@ func (s *State) detailsOf(q HistoryRequest, main int64) (ChangeDetails, error) {
 	}
 	defer closer.Close()
 	r, err := decodeRecord(value, main)
+	if err == nil {
+		err = r.expand(new([]byte))
+	}
 	size := int64(len(r.value))
 	return ChangeDetails{
 		Version: r.version, Lease: r.lease, Value: string(r.value[:min(size, q.MaxValueBytes)]),

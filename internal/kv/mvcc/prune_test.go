@@ -39,20 +39,15 @@ func writeAtRandom(t *testing.T, s *State, r *rand.Rand, transactions int) {
 // revision needs.
 func unneeded(t *testing.T, s *State) (records, without int) {
 	t.Helper()
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{recordPrefix}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer it.Close()
-	for ok := it.First(); ok; ok = it.Next() {
-		kept, err := s.keeps(it.Key(), it.Value())
-		if err != nil {
-			t.Fatal(err)
-		}
-		records++
-		if !kept {
+	all := &pebble.IterOptions{LowerBound: []byte{recordPrefix}}
+	err := eachRecord(s.db, all, func(rev Revision, r record) error {
+		if records++; !s.keeps(rev, r) {
 			without++
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	return records, without
 }

@@ -341,7 +341,7 @@ func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []
 		if err != nil {
 			return fmt.Errorf("failed to read revision %+v: %w", rev, err)
 		}
-		if kvs[i], err = decodeKeyValue(bytes.Clone(value), rev); err != nil {
+		if kvs[i], err = decodeKeyValue(value, rev); err != nil {
 			return err
 		}
 		if err := p.chargeLoaded(ctx, p.matches[i], kvs[i]); err != nil {
@@ -380,11 +380,12 @@ func load(
 		return nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
 	}
 	defer closer.Close()
-	return decodeKeyValue(bytes.Clone(value), rev)
+	return decodeKeyValue(value, rev)
 }
 
+// decodeKeyValue decodes a record. The result does not alias b.
 func decodeKeyValue(b []byte, rev Revision) (*mvccpb.KeyValue, error) {
-	r, err := decodeRecord(b, rev.Main)
+	r, err := copyRecord(b, rev.Main)
 	if err != nil {
 		return nil, err
 	}

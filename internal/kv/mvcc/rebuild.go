@@ -292,7 +292,7 @@ func appendLoaded(list []loadedRecord, rev Revision, r record) []loadedRecord {
 func loadedOf(rev Revision, r record) loadedRecord {
 	e := &entry{
 		key: string(r.key), main: rev.Main, sub: rev.Sub, create: r.create, version: r.version,
-		sized: uint32(len(r.value) + r.omittedBytes),
+		sized: uint32(r.valueBytes()),
 	}
 	if r.tombstone {
 		e.sized |= deadBit

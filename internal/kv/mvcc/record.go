@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/klauspost/compress/s2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
@@ -97,16 +98,20 @@ const (
 	flagTombstone = 1 << iota
 	flagLease
 	flagAttribution
-	flagsKnown = flagTombstone | flagLease | flagAttribution
+	flagCompressed
+	flagsKnown = flagTombstone | flagLease | flagAttribution | flagCompressed
 )
+
+// maxCompressedValueBytes is the size of the largest value that may be stored compressed.
+const maxCompressedValueBytes = 128 << 10
 
 // record is one revision of one key. It is encoded as a Pebble value as follows:
 //
 //	flags, 1 byte | attribution length and attribution, if flagAttribution |
 //	key length | key | main - create | version | lease, if flagLease | value
 //
-// Numbers are unsigned varints, and the value takes the remaining bytes. A tombstone ends after the
-// key.
+// Numbers are unsigned varints, and the value takes the remaining bytes. With flagCompressed, those
+// are an S2 block. A tombstone ends after the key.
 type record struct {
 	key       []byte
 	value     []byte
@@ -116,15 +121,29 @@ type record struct {
 	tombstone bool
 	// attribution is opaque to this package, and is empty if the source of the change is unknown.
 	attribution []byte
-	// omittedBytes is the length of the value if the record comes from a summary, and otherwise 0.
+	// compressed is the stored form of the value, or nil if the value is stored as it is.
+	compressed []byte
+	// omittedBytes is the length of the value if the value field is not set, because the record
+	// comes from a summary or has not been expanded. It is 0 otherwise.
 	omittedBytes int
 }
 
 func appendRecord(b []byte, main int64, r record) []byte {
-	return append(appendRecordHead(b, main, r), r.value...)
+	flag, stored := r.storedValue()
+	out := append(appendRecordHead(b, main, r), stored...)
+	out[len(b)] |= flag
+	return out
 }
 
-// appendRecordHead appends a record without its value.
+// storedValue returns the value as it is stored, and the flag that describes it.
+func (r record) storedValue() (flag byte, stored []byte) {
+	if r.compressed != nil {
+		return flagCompressed, r.compressed
+	}
+	return 0, r.value
+}
+
+// appendRecordHead appends a record without its value and without flagCompressed.
 func appendRecordHead(b []byte, main int64, r record) []byte {
 	var flags byte
 	if r.tombstone {
@@ -152,7 +171,8 @@ func appendRecordHead(b []byte, main int64, r record) []byte {
 	return b
 }
 
-// decodeRecord decodes the output of appendRecord. The key and value alias b.
+// decodeRecord decodes the output of appendRecord. The result aliases b. A caller that needs the
+// value must call expand.
 func decodeRecord(b []byte, main int64) (record, error) {
 	var r record
 	malformed := func() error {
@@ -185,7 +205,7 @@ func decodeRecord(b []byte, main int64) (record, error) {
 	}
 	r.key, rest = rest[:n:n], rest[n:]
 	if r.tombstone = flags&flagTombstone != 0; r.tombstone {
-		if len(rest) != 0 {
+		if len(rest) != 0 || flags&flagCompressed != 0 {
 			return r, malformed()
 		}
 		return r, nil
@@ -198,30 +218,53 @@ func decodeRecord(b []byte, main int64) (record, error) {
 	if bad || r.create < 0 || r.create > main || r.version < 1 {
 		return r, malformed()
 	}
-	r.value = rest
+	if flags&flagCompressed == 0 {
+		r.value = rest
+		return r, nil
+	}
+	size, err := s2.DecodedLen(rest)
+	if err != nil || size == 0 || size > maxCompressedValueBytes {
+		return r, malformed()
+	}
+	r.compressed, r.omittedBytes = rest, size
 	return r, nil
 }
 
-// withoutAttribution returns the encoding that a valid record would have without its attribution,
-// as the flags and the remaining bytes.
-func withoutAttribution(b []byte) (flags byte, rest []byte) {
-	if len(b) == 0 {
-		return 0, nil
+// expand sets the value of a decoded record if it is compressed. The value then aliases *buffer,
+// which is replaced if it is too small.
+func (r *record) expand(buffer *[]byte) error {
+	if r.compressed == nil {
+		return nil
 	}
-	flags, rest = b[0], b[1:]
-	if n, used := binary.Uvarint(rest); flags&flagAttribution != 0 && used > 0 &&
-		n <= uint64(len(rest)-used) {
-		return flags &^ flagAttribution, rest[used+int(n):]
+	value, err := s2.Decode(*buffer, r.compressed)
+	if err != nil {
+		return fmt.Errorf("%w: value of key %q: %w", ErrMalformed, r.key, err)
 	}
-	return flags, rest
+	*buffer, r.value, r.compressed, r.omittedBytes = value, value, nil, 0
+	return nil
 }
+
+// copyRecord is like decodeRecord, but the result has its value and does not alias b.
+func copyRecord(b []byte, main int64) (record, error) {
+	if len(b) == 0 || b[0]&flagCompressed == 0 {
+		return decodeRecord(bytes.Clone(b), main)
+	}
+	r, err := decodeRecord(b, main)
+	if err == nil {
+		r.key, r.attribution = bytes.Clone(r.key), bytes.Clone(r.attribution)
+		err = r.expand(new([]byte))
+	}
+	return r, err
+}
+
+func (r record) valueBytes() int { return len(r.value) + r.omittedBytes }
 
 // recordOverheadBytes is the logical size of a retained revision in addition to its key and value.
 const recordOverheadBytes = 64
 
 // sizeBytes returns the record's contribution to LogicalBytes.
 func (r record) sizeBytes() int64 {
-	return int64(len(r.key)) + int64(len(r.value)) + recordOverheadBytes
+	return int64(len(r.key)) + int64(r.valueBytes()) + recordOverheadBytes
 }
 
 func (r record) keyValue(main int64) *mvccpb.KeyValue {

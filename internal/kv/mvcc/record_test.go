@@ -32,6 +32,14 @@ var sampleRecords = []struct {
 		record{key: []byte("k"), value: []byte("v"), create: 7, version: 1, lease: 1 << 40},
 		"02" + "016b" + "00" + "01" + "808080808020" + "76",
 	},
+	{
+		"compressed", 7,
+		record{
+			key: []byte("k"), compressed: []byte("\x0c\x00v\x2a\x01\x00"), omittedBytes: 12,
+			create: 7, version: 1,
+		},
+		"08" + "016b" + "00" + "01" + "0c00762a0100",
+	},
 	{"tombstone", 9, record{key: []byte("k"), tombstone: true}, "01" + "016b"},
 }
 
@@ -63,7 +71,11 @@ func TestMalformedRecords(t *testing.T) {
 		hex  string
 	}{
 		"nothing":                    {5, ""},
-		"a flag of a later version":  {5, "04" + "016b" + "00" + "01"},
+		"a flag of a later version":  {5, "10" + "016b" + "00" + "01"},
+		"a compressed tombstone":     {5, "09" + "016b"},
+		"no block":                   {5, "08" + "016b" + "00" + "01"},
+		"a block that is too large":  {5, "08" + "016b" + "00" + "01" + "818008"},
+		"a block that is cut off":    {5, "08" + "016b" + "00" + "01" + "0c0076"},
 		"no key":                     {5, "00"},
 		"a key that is cut off":      {5, "00" + "026b"},
 		"no version":                 {5, "00" + "016b" + "00"},
@@ -79,7 +91,7 @@ func TestMalformedRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := decodeRecord(b, c.main); !errors.Is(err, ErrMalformed) {
+		if r, err := copyRecord(b, c.main); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %+v, %v", name, r, err)
 		}
 	}
@@ -117,6 +129,9 @@ func FuzzDecodeRecord(f *testing.F) {
 		r, err := decodeRecord(b, main)
 		if err != nil {
 			return
+		}
+		if full, err := copyRecord(b, main); err == nil && len(full.value) != r.valueBytes() {
+			t.Errorf("%x: a value of %d bytes expands to %d", b, r.valueBytes(), len(full.value))
 		}
 		again, err := decodeRecord(appendRecord(nil, main, r), main)
 		if err != nil || !reflect.DeepEqual(again, r) {

@@ -64,7 +64,8 @@ func recordsAfter(rev Revision) *pebble.IterOptions {
 func appendSummarized(b []byte, rev Revision, r record) []byte {
 	var scratch [128]byte
 	head := appendRecordHead(scratch[:0], rev.Main, r)
-	for _, n := range [...]int64{rev.Main, int64(rev.Sub), int64(len(r.value)), int64(len(head))} {
+	numbers := [...]int64{rev.Main, int64(rev.Sub), int64(r.valueBytes()), int64(len(head))}
+	for _, n := range numbers {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	return append(b, head...)

@@ -25,7 +25,13 @@ func Changes(from pebble.Reader, visit func(Change) error) error {
 	all := &pebble.IterOptions{
 		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
 	}
-	return eachRecord(from, all, func(rev Revision, r record) error { return visit(r.change(rev)) })
+	var buffer []byte
+	return eachRecord(from, all, func(rev Revision, r record) error {
+		if err := r.expand(&buffer); err != nil {
+			return err
+		}
+		return visit(r.change(rev))
+	})
 }
 
 func (r record) change(rev Revision) Change {
@@ -64,7 +70,7 @@ func Attributions(from pebble.Reader, visit func(Revision, []byte) error) error 
 }
 
 // eachRecord calls visit for the records within bounds, in revision order, and stops at the first
-// error. The record is valid only until visit returns.
+// error. The record is not expanded, and is valid only until visit returns.
 func eachRecord(from pebble.Reader, bounds *pebble.IterOptions, visit func(
 	Revision, record,
 ) error) error {

@@ -56,3 +56,13 @@ func (s *State) ResizeValueCache(sizeBytes int64) {
 	c.budget = sizeBytes
 	c.trim(sizeBytes)
 }
+
+// StoredBytes estimates the size of the records in SSTables, as a snapshot stream carries them. It
+// is safe for concurrent use.
+func (s *State) StoredBytes() (sizeBytes int64, err error) {
+	tables, err := revisionTables(s.db)
+	for _, t := range tables {
+		sizeBytes += t.sizeBytes + int64(t.records)*recordKeyBytes
+	}
+	return sizeBytes, err
+}

@@ -35,9 +35,6 @@ type Writer struct {
 	// attribution is stored with each change. attributionText is a copy for recorded events.
 	attribution     []byte
 	attributionText string
-	// MinOwnedBytes, if positive, is the length from which Put keeps a value instead of copying it.
-	// Such a value must never be modified.
-	MinOwnedBytes int
 	// UsageChanged, if set, is called for every put and delete with its effect. It must not call
 	// the Writer.
 	UsageChanged func(key string, change Usage)
@@ -192,20 +189,31 @@ func (w *Writer) change() Revision {
 // Put writes a key. It copies the key, and also the value unless the value is too large to cache. A
 // large value must not be modified before Commit, or at all if it was read before Commit.
 func (w *Writer) Put(key, value []byte, lease int64) {
+	// Without an event, a value that is too large to cache is referenced only until Commit.
+	if len(value) <= maxCachedBytes || w.record {
+		value = append([]byte{}, value...)
+	}
+	w.put(key, value, nil, lease)
+}
+
+// PutCompressed is like Put, but stores compressed, which is the value as an S2 block. That affects
+// neither reads, nor hashes, nor the logical size. The value must never be modified.
+func (w *Writer) PutCompressed(key, value, compressed []byte, lease int64) {
+	if len(value) == 0 || len(value) > maxCompressedValueBytes {
+		compressed = nil
+	}
+	w.put(key, value, compressed, lease)
+}
+
+func (w *Writer) put(key, value, compressed []byte, lease int64) {
 	s, rev := w.s, w.change()
 	s.counts.puts.Add(1)
 	s.counts.putBytes.Add(uint64(len(key) + len(value)))
-	kept := value
-	// Without an event, a value that is too large to cache is referenced only until Commit.
-	owned := w.MinOwnedBytes > 0 && len(value) >= w.MinOwnedBytes
-	if !owned && (len(value) <= maxCachedBytes || w.record) {
-		kept = append([]byte{}, value...)
-	}
 	e := &entry{
 		key: string(key), main: rev.Main, sub: rev.Sub, create: rev.Main, version: 1,
 		sized: uint32(len(value)),
 	}
-	e.value.Store(&kept)
+	e.value.Store(&value)
 	w.latest = &e.sized
 	var oldLease int64
 	// One search both inserts e and finds the old entry. Completing e afterwards is safe, because
@@ -227,11 +235,14 @@ func (w *Writer) Put(key, value []byte, lease int64) {
 	s.cache.add(e)
 	if w.record {
 		w.events = append(w.events, Event{
-			Revision: rev, KV: e.keyValue(kept), Attribution: w.attributionText,
+			Revision: rev, KV: e.keyValue(value), Attribution: w.attributionText,
 			Previous: w.previous(old),
 		})
 	}
-	w.write(rev, record{key: key, value: value, create: e.create, version: e.version, lease: lease})
+	w.write(rev, record{
+		key: key, value: value, compressed: compressed, create: e.create, version: e.version,
+		lease: lease,
+	})
 }
 
 // delete deletes an existing key.
@@ -318,11 +329,13 @@ func (w *Writer) write(rev Revision, r record) {
 	s := w.s
 	r.attribution = w.attribution
 	s.scratch = appendRecordHead(s.scratch[:0], rev.Main, r)
-	op := w.batch.SetDeferred(recordKeyBytes, len(s.scratch)+len(r.value))
+	flag, stored := r.storedValue()
+	op := w.batch.SetDeferred(recordKeyBytes, len(s.scratch)+len(stored))
 	appendRecordKey(op.Key[:0], rev)
-	copy(op.Value[copy(op.Value, s.scratch):], r.value)
+	copy(op.Value[copy(op.Value, s.scratch):], stored)
+	op.Value[0] |= flag
 	s.meta.bytes += r.sizeBytes()
-	s.meta.roll(op.Key, op.Value)
+	s.meta.roll(op.Key, s.scratch, r.value)
 	w.fail(op.Finish())
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"time"
@@ -69,6 +70,7 @@ type applier struct {
 	index     uint64        // index of the current entry
 	compacted bool          // a compaction was applied, so pruning is needed
 	reader    *command.Reader
+	block     command.Block    // of the current command
 	decoded   []decodedCommand // commands that ApplyQuick has already decoded
 	// compareFailed is set if the current command is a transaction that took its failure branch.
 	compareFailed bool
@@ -98,13 +100,8 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	if err != nil {
 		return nil, err
 	}
-	if c.Compressed && a.level.load() < command.CompressionLevel {
+	if a.block = c.Block; a.block.Compressed != nil && a.level.load() < command.CompressionLevel {
 		return nil, ErrUnknownCommand // as in the releases without compression
-	}
-	if a.MinOwnedBytes = 0; c.Compressed {
-		// A value that is most of its command keeps little other memory alive.
-		size := command.ExpandedBytes(data)
-		a.MinOwnedBytes = size - size/8
 	}
 	if c.Term != 0 && c.Term != a.term {
 		return nil, ErrLeaderChanged
@@ -225,7 +222,11 @@ func (a *applier) put(r *pb.PutRequest, needResponse bool) (*pb.PutResponse, err
 	if r.IgnoreLease {
 		leaseID = a.Lease(r.Key)
 	}
-	a.Put(r.Key, value, leaseID)
+	if b := a.block; len(value) > 0 && bytes.Equal(value, b.Content) {
+		a.PutCompressed(r.Key, b.Content, b.Compressed, leaseID)
+	} else {
+		a.Put(r.Key, value, leaseID)
+	}
 	if !needResponse {
 		return nil, nil
 	}
@@ -387,7 +388,7 @@ func newBatch(db *pebble.DB, entries []group.Entry) *pebble.Batch {
 	wanted := 0
 	for i := range entries {
 		for _, c := range entries[i].Commands {
-			wanted += command.ExpandedBytes(c) + 64
+			wanted += len(c) + 64
 		}
 	}
 	size := minBatchBytes

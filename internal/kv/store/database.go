@@ -136,6 +136,9 @@ const blockBytes = 16 << 10
 func setBlockSize(opts *pebble.Options) {
 	for i := range opts.Levels {
 		opts.Levels[i].BlockSize = blockBytes
+		// By default, a block is exceeded unless it is 90% full. A read of one large value would
+		// then load two.
+		opts.Levels[i].BlockSizeThreshold = 50
 	}
 }
 

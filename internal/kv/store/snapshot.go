@@ -64,6 +64,22 @@ func (s *Store) View() (group.View, error) {
 	return &stateView{s: s, g: g, snap: snap, pos: pos, diskBytes: g.diskBytes()}, nil
 }
 
+// SnapshotBytes estimates the size of a snapshot stream. It is below SizeBytes if values are stored
+// compressed.
+func (s *Store) SnapshotBytes() int64 {
+	size := s.SizeBytes()
+	g, err := s.acquireDatabase()
+	if err != nil {
+		return size
+	}
+	defer s.release(g)
+	stored, err := g.state.StoredBytes()
+	if err != nil {
+		return size // the transfer reports the error
+	}
+	return min(size, stored+int64(g.db.Metrics().MemTable.Size))
+}
+
 // stateView implements group.View with a Pebble snapshot.
 type stateView struct {
 	s    *Store
