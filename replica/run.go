@@ -62,9 +62,10 @@ func (a *alarm) set(due time.Time, err error) error {
 	return err
 }
 
-// idleDelay is how long the log writer waits for another append before it considers the log idle. A
-// single busy client sends its next write sooner than that.
-const idleDelay = 2 * time.Millisecond
+// idleDelay is how long the log writer waits for another append before it considers the log idle.
+// Marking the log as synced writes a whole block, so a delay below the usual gap between appends
+// would double the disk writes.
+const idleDelay = 250 * time.Millisecond
 
 // runLogWriter makes appends durable and then sends the messages that were waiting for them.
 func (m *Member) runLogWriter() {
