@@ -153,6 +153,9 @@ func (n *Node) ID() uint64 { return uint64(n.member.ID()) }
 // ReleaseMemory makes the member free memory that it will not need soon.
 func (n *Node) ReleaseMemory() { n.member.ReleaseCaches() }
 
+// HasTenants reports whether the process also serves logical clusters.
+func (n *Node) HasTenants() bool { return n.machine != nil && n.machine.HasTenants() }
+
 // DialInside returns an in-process connection to the gRPC services.
 func (n *Node) DialInside(ctx context.Context) (net.Conn, error) {
 	return n.servers.inProcess.DialContext(ctx)

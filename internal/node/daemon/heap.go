@@ -31,10 +31,17 @@ const (
 	// proportionalRate is the allocation rate, in bytes per second, at which the allowance equals
 	// the scannable heap. Collections then take about 2% of a core at any rate.
 	proportionalRate = 12 << 20
-	// minGarbage is the lowest allowance.
-	minGarbage = 4 << 20
+	// minGarbage is the lowest allowance. minSharedGarbage replaces it in a process with logical
+	// clusters, where a burst of one tenant would otherwise start collections that delay all.
+	minGarbage       = 4 << 20
+	minSharedGarbage = 32 << 20
 	// maxExtraGarbage is how far the allowance may exceed half of the scannable heap.
 	maxExtraGarbage = 8 << 20
+	// Large values are allocated at hundreds of megabytes per second, but leave the scannable heap
+	// small. The allowance therefore also lasts for 1/maxCollections of a second, up to
+	// maxBurstGarbage.
+	maxCollections  = 4
+	maxBurstGarbage = 64 << 20
 	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
 	minLiveHeap = 4 << 20
 )
@@ -85,9 +92,11 @@ func (now heapUse) shouldRelease(last, before heapUse) bool {
 	return now.allocated-before.allocated < free
 }
 
-// gcPercent returns the GOGC value for an allocation rate in bytes per second.
-func (now heapUse) gcPercent(rate uint64) int {
+// gcPercent returns the GOGC value for an allocation rate in bytes per second, and a lowest
+// allowance in bytes.
+func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
-	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, minGarbage)
+	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
+		min(rate/maxCollections, maxBurstGarbage))
 	return int(100 * garbage / max(now.live, minLiveHeap))
 }

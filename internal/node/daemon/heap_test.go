@@ -70,11 +70,14 @@ func TestGCPercent(t *testing.T) {
 		{"before the first collection", 0, 0, 0, 100},
 		{"light load", 8 * mib, 4 * mib, 2 * mib, 50},
 		{"moderate load", 24 * mib, 6 * mib, 18 * mib, 37},
-		{"saturated", 32 * mib, 16 * mib, 500 * mib, 50},
+		{"saturated", 32 * mib, 16 * mib, 50 * mib, 50},
+		{"large values", 32 * mib, 16 * mib, 128 * mib, 100},
+		{"large values at the limit", 32 * mib, 16 * mib, 500 * mib, 200},
 		{"large and idle", 1024 * mib, 900 * mib, 0, 25},
 		{"large and saturated", 1024 * mib, 1008 * mib, 500 * mib, 50},
 	} {
-		if got := (heapUse{live: c.live, scannable: c.scannable}).gcPercent(c.rate); got != c.want {
+		use := heapUse{live: c.live, scannable: c.scannable}
+		if got := use.gcPercent(c.rate, minGarbage); got != c.want {
 			t.Errorf("%s: GOGC=%d, want %d", c.name, got, c.want)
 		}
 	}

@@ -69,6 +69,9 @@ type memoryManager struct {
 	tuneGC   bool  // GOGC is not set
 	maxLimit int64 // GOMEMLIMIT, or math.MaxInt64
 
+	// leastGarbage is minGarbage or minSharedGarbage.
+	leastGarbage uint64
+
 	percent int   // the runtime's current GOGC
 	limit   int64 // the runtime's current memory limit
 	// rate is the recent peak of the allocation rate, in bytes per second.
@@ -96,6 +99,7 @@ func manageMemory(
 	limit := debug.SetMemoryLimit(-1)
 	m := &memoryManager{
 		limits: s.MemoryLimits(), tuneGC: !gogcSet, percent: 100, maxLimit: limit, limit: limit,
+		leastGarbage: minGarbage,
 	}
 	if s.MemoryBudgetBytes != 0 {
 		avoidHugePages()
@@ -129,6 +133,9 @@ func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
 			releaseExecutable()
 		case <-ctx.Done():
 			return
+		}
+		if m.leastGarbage = minGarbage; member != nil && member.HasTenants() {
+			m.leastGarbage = minSharedGarbage
 		}
 		if m.isStale() {
 			runtime.GC()
@@ -172,7 +179,7 @@ func (m *memoryManager) update(now heapUse) {
 	}
 	rate := (now.allocated - m.last.allocated) * uint64(time.Second/heapSampleInterval)
 	m.rate, m.last = max(rate, m.rate-m.rate/16), now
-	if p := now.gcPercent(m.rate); m.tuneGC && (p > m.percent+m.percent/8 ||
+	if p := now.gcPercent(m.rate, m.leastGarbage); m.tuneGC && (p > m.percent+m.percent/8 ||
 		p < m.percent-m.percent/8) {
 		debug.SetGCPercent(p)
 		m.percent = p
