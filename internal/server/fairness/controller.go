@@ -37,6 +37,9 @@ const (
 	victimFactor = 1.5
 	peakDivisor  = 20
 	startMargin  = 4.0 / 3
+	// A tenant does not choose its neighbors. Once a flood in another cluster has started
+	// throttling, minNeighborShare therefore replaces the first and the last of those bounds.
+	minNeighborShare = modestRate / 4
 	// Each slow period multiplies the share by decrease, and each other period by increase. This
 	// balances at one slow period in 35. Until the first slow period, recovery applies instead, so
 	// that throttling ends quickly if the overload had another cause.
@@ -116,8 +119,9 @@ type usage struct {
 	born, active time.Duration
 	// rate and requestRate are moving averages of the cost and the requests per second.
 	rate, requestRate float64
-	// keyPeak is the recent maximum of keyCost, the part of cost that is not from scans.
-	keyPeak float64
+	// costPeak is the recent maximum of cost, and keyPeak that of keyCost, the part of cost that is
+	// not from scans.
+	costPeak, keyPeak float64
 	// The other fields cover the current period.
 	keyCost  float64
 	cost     float64
@@ -269,6 +273,7 @@ func (s *Scheduler) measureLocked(now time.Duration) (l load) {
 		rate := f.cost / seconds
 		f.rate = f.rate + smoothing*(rate-f.rate)
 		f.requestRate += smoothing * (float64(f.requests)/seconds - f.requestRate)
+		f.costPeak = max(f.cost, peakDecay*f.costPeak)
 		f.keyPeak = max(f.keyCost, peakDecay*f.keyPeak)
 		f.cost, f.keyCost, f.requests = 0, 0, 0
 		l.total += rate
@@ -357,7 +362,7 @@ func (c *controller) control(now time.Duration, r Report, l load) {
 	case now-c.lastLight > protectTime, !l.held && now-c.floorSince > holdTime:
 		c.share = 0
 	case r.Verdict >= Slow:
-		c.floor = floorOf(r, c.peak)
+		c.floor = c.floorFor(r)
 		c.share = max(c.share*decrease, c.floor)
 		// Requests that were admitted before throttling started are still slow at first.
 		c.recovering = c.recovering && c.streak > 1
@@ -395,11 +400,20 @@ func (c *controller) start(now time.Duration, r Report, l load) {
 		l.heaviest.rate < startMargin*floor {
 		return
 	}
-	c.surgeSlow = 0
-	c.share, c.floor, c.peak, c.floorSince, c.recovering = floor, floor, l.total, now, true
+	c.surgeSlow, c.peak = 0, l.total
+	c.floor = c.floorFor(r)
+	c.share, c.floorSince, c.recovering = c.floor, now, true
 	if r.Verdict == Starved {
 		c.share, c.recovering = max(floor, l.heaviest.rate/2), false
 	}
+}
+
+// floorFor returns the lowest share while the flow that r names is slow.
+func (c *controller) floorFor(r Report) float64 {
+	if r.Cluster != c.heaviest.Cluster {
+		return max(minNeighborShare, victimFactor*r.Rate)
+	}
+	return floorOf(r, c.peak)
 }
 
 func floorOf(r Report, peak float64) float64 {

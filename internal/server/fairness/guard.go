@@ -51,7 +51,10 @@ func (s *Scheduler) guardLocked(now time.Duration, key Key) {
 func (s *Scheduler) holdsLocked(now time.Duration, f *flow, r Request) bool {
 	if r.Scan {
 		if f.scansInFlight < 1 || f.scansInFlight+f.scanCost <= maxScanCost {
-			return false
+			// One scan after another still takes a whole core, so next to another cluster they ramp
+			// up too.
+			return f.cost >= max(surgeCost, surgeGrowth*f.costPeak) &&
+				s.isNearGuardLocked(now, f.cluster)
 		}
 	} else {
 		allowed := max(surgeCost, surgeGrowth*f.keyPeak)
@@ -67,13 +70,13 @@ func (s *Scheduler) holdsLocked(now time.Duration, f *flow, r Request) bool {
 			return true
 		}
 	}
-	return now < s.guardedUntil && s.isNearGuardLocked(now, f.cluster)
+	return s.isNearGuardLocked(now, f.cluster)
 }
 
 // isNearGuardLocked reports whether a cluster shares a machine with another one that has a steady
 // light flow. It searches at most once in a period.
 func (s *Scheduler) isNearGuardLocked(now time.Duration, c *cluster) bool {
-	if now >= c.nearGuardUntil && now-c.nearGuardChecked >= period {
+	if now < s.guardedUntil && now >= c.nearGuardUntil && now-c.nearGuardChecked >= period {
 		c.nearGuardChecked = now
 		for _, other := range s.clusters {
 			if until := other.guards.until(); other != c && until > max(now, c.nearGuardUntil) &&

@@ -201,6 +201,24 @@ func TestFloodInAnotherCluster(t *testing.T) {
 	}
 }
 
+// TestScansInAnotherCluster has scans that each take ten times the victim's usual latency, so only
+// few of its requests may meet one. It includes the start of the flood.
+func TestScansInAnotherCluster(t *testing.T) {
+	m := newModel(2, Config{})
+	victim := m.add(client{key: Key{Cluster: 1}, interval: 5 * time.Millisecond})
+	m.run(2 * time.Second)
+	quiet := victim.p99()
+	flooder := m.add(client{key: Key{Cluster: 2}, concurrency: 2, cost: 400, request: scan})
+	m.run(10 * time.Second)
+	slices.Sort(victim.latencies)
+	if p98 := victim.latencies[len(victim.latencies)*98/100]; p98 > 3*quiet {
+		t.Errorf("p98 %v, quiet %v", p98, quiet)
+	}
+	if rate := float64(flooder.served) * flooder.cost / 10; rate < minNeighborShare {
+		t.Errorf("the flooder got only %.0f a second", rate)
+	}
+}
+
 func TestHealthyClustersDoNotHideASlowOne(t *testing.T) {
 	s := New(Config{})
 	renew := func(cluster uint64, latency time.Duration) {
