@@ -26,9 +26,11 @@ const (
 	probeEvery = 15
 	// transferGap is the pause in sending after which the next transfer starts from the minimum.
 	transferGap = 5 * time.Second
-	// Latency is unaffected up to half the baseline plus slack above the baseline. The slack keeps
-	// scheduling noise on very fast operations from slowing the transfer down.
-	slack = 500 * time.Microsecond
+	// Latency is unaffected up to half the baseline plus a slack above the baseline. The slack
+	// keeps scheduling noise on very fast operations from slowing the transfer down. The mean of a
+	// few operations is noisier, so those of one interval share at least totalSlack.
+	minSlack   = 500 * time.Microsecond
+	totalSlack = 20 * time.Millisecond
 	// unmeasuredBaseline is assumed for a signal that no probe has seen.
 	unmeasuredBaseline = time.Millisecond
 	// maxRate keeps the rate finite while the network or a disk is the limit.
@@ -124,6 +126,7 @@ func (c *Controller) endIntervalLocked(elapsed time.Duration) {
 // baseline instead.
 func (l *latency) endInterval(probe bool) (slowed bool) {
 	mean := l.sum / time.Duration(l.count)
+	slack := max(minSlack, totalSlack/time.Duration(l.count))
 	l.sum, l.count = 0, 0
 	switch {
 	case !probe && l.baseline == 0:

@@ -92,3 +92,15 @@ func TestNextTransferStartsAtMinimum(t *testing.T) {
 		t.Errorf("the rate is %d, want %d", got, minRate)
 	}
 }
+
+// TestOccasionalWritesDoNotLimitTheRate has one write in each interval.
+func TestOccasionalWritesDoNotLimitTheRate(t *testing.T) {
+	l, rate := link{now: time.Unix(1, 0)}, 0.0
+	for range probeEvery - 1 {
+		rate = l.send(interval, nil)
+		l.Observe(l.now, Write, slowAbove(2*minRate, time.Millisecond)(int64(rate*mib)))
+	}
+	if rate < 300 {
+		t.Errorf("sent %.1f MiB/s, want at least 300", rate)
+	}
+}
