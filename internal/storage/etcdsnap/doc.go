@@ -17,5 +17,5 @@
 // count and length before use, requires keys to be in ascending order, and includes the offset in
 // its errors. It never writes.
 //
-// The package starts no goroutines and never reads the clock.
+// The package never reads the clock. Its only goroutine hashes a snapshot during Writer.Stream.
 package etcdsnap

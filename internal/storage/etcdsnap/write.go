@@ -7,10 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"slices"
 	"strconv"
+	"sync"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -114,9 +114,10 @@ func Prepare(s State) (*Writer, error) {
 func (w *Writer) SizeBytes() int64 { return int64(w.layout.pages) * pageBytes }
 
 // Stream sends the snapshot in chunks, each with the number of bytes that remain. As in etcd, the
-// trailer follows as a separate chunk. send may retain each chunk.
+// trailer follows as a separate chunk. send may retain each chunk, but must not modify it.
 func (w *Writer) Stream(send func(chunk []byte, remainingBytes int64) error) error {
-	p := &chunkWriter{send: send, left: w.SizeBytes(), hash: sha256.New()}
+	p := &chunkWriter{send: send, left: w.SizeBytes(), hash: startHasher()}
+	defer p.hash.sum()
 	if err := writeHead(p, w.layout); err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (w *Writer) Stream(send func(chunk []byte, remainingBytes int64) error) err
 	if err != nil {
 		return fmt.Errorf("failed to send the snapshot: %w", err)
 	}
-	return send(p.hash.Sum(nil), 0)
+	return send(p.hash.sum(), 0)
 }
 
 // WriteTo writes the database without the trailer, as etcd stores it in a data directory.
@@ -146,12 +147,38 @@ func (w *Writer) WriteTo(to io.Writer) (written int64, err error) {
 	return written, err
 }
 
+// maxUnhashedChunks limits how far the hash may lag behind the chunks that were sent.
+const maxUnhashedChunks = 16
+
+// hasher computes a SHA-256 in its own goroutine. Without the CPU's SHA extensions, that takes
+// longer than reading, encoding and sending the data.
+type hasher struct {
+	chunks chan<- []byte
+	// sum ends the input, waits for the goroutine and returns the hash. It can be called again.
+	sum func() []byte
+}
+
+func startHasher() hasher {
+	chunks, hash := make(chan []byte, maxUnhashedChunks), sha256.New()
+	var running sync.WaitGroup
+	running.Go(func() {
+		for chunk := range chunks {
+			_, _ = hash.Write(chunk)
+		}
+	})
+	return hasher{chunks, sync.OnceValue(func() []byte {
+		close(chunks)
+		running.Wait()
+		return hash.Sum(nil)
+	})}
+}
+
 // chunkWriter splits its input into chunks and hashes it.
 type chunkWriter struct {
 	send func([]byte, int64) error
 	left int64
 	buf  []byte
-	hash hash.Hash
+	hash hasher
 }
 
 func (p *chunkWriter) Write(b []byte) (int, error) {
@@ -175,7 +202,7 @@ func (p *chunkWriter) flush() error {
 	if len(p.buf) == 0 {
 		return nil
 	}
-	_, _ = p.hash.Write(p.buf)
+	p.hash.chunks <- p.buf
 	p.left -= int64(len(p.buf))
 	if p.left < 0 {
 		return fmt.Errorf("%w: the snapshot is larger than expected", ErrChanged)
