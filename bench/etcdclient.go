@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
@@ -36,7 +37,7 @@ func (b *testbed) connect(ctx context.Context) (all etcdClients, err error) {
 
 func (b *testbed) connectTo(ctx context.Context, m *procs.Member) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: []string{m.Client}, TLS: b.certs.config, Context: ctx,
+		Endpoints: []string{m.Client}, TLS: b.certs.config, Context: ctx, Logger: zap.NewNop(),
 	})
 }
 

@@ -84,12 +84,7 @@ func measureLarge(ctx context.Context, s *session) error {
 
 // report records a result. atMost is its target, or 0 for none.
 func (l largeStore) report(metric string, value, atMost float64) error {
-	l.progress.step("%s: %s: %.1f", l.part, metric, value)
-	return l.record(line{
-		Condition: fmt.Sprintf("one member, %g GB of pods", l.largeGB), Metric: metric,
-		Format: "%.1f", Values: map[string][]float64{kvorumName: {value}},
-		AtMost: atMost, Absolute: true,
-	})
+	return l.recordAlone(fmt.Sprintf("one member, %g GB of pods", l.largeGB), metric, value, atMost)
 }
 
 // reportPeak records the peak resident memory of the member's current process.
@@ -238,7 +233,7 @@ func (l largeStore) compact(ctx context.Context) error {
 	}
 	written, err := writtenBytes(l.member)
 	return errors.Join(err,
-		l.report(fmt.Sprintf("p99 at %d requests/s, ms", largeRate), before, 0),
+		l.report(fmt.Sprintf("p99 at %d requests/s, ms", largeRate), before, 50),
 		l.report("p99 during a compaction, relative to that", during/before, 2),
 		l.report("disk writes meanwhile, MB/s",
 			(written-writtenBefore)/1e6/time.Since(began).Seconds(), 0),
@@ -257,6 +252,6 @@ func (l largeStore) restart(ctx context.Context) error {
 	if err := firstRead(ctx, l.member.Client); err != nil {
 		return err
 	}
-	return errors.Join(l.report("restart until the first read, s", time.Since(began).Seconds(), 0),
+	return errors.Join(l.report("restart until the first read, s", time.Since(began).Seconds(), 10),
 		l.reportPeak("during a restart"))
 }

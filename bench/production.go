@@ -53,6 +53,10 @@ func parts() []part {
 		part{name: "mixmax", help: "the Kubernetes mix at saturation", measure: measureSaturatedMix},
 		part{name: "puts64k", help: "puts of 64 KiB from etcd's Go client", measure: measureLargePuts},
 		part{name: "recovery", help: "list, save and recover --recovery-gb", measure: measureRecovery},
+		part{
+			name: "incident", help: "--recovery-gb under load: compaction, leader kill, replacement",
+			measure: measureIncident, optional: true,
+		},
 		part{name: "nodes", help: "the largest Kubernetes cluster", measure: measureNodes},
 		part{
 			name: "clusters", help: "idle logical clusters against as many etcd clusters",
@@ -206,7 +210,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.DurationVar(&m.duration, "duration", 5*time.Second, fmt.Sprintf(
 		"latency: length of a run; %d times as long below %d requests/s", lowRateFactor, lowRate))
 	flags.DurationVar(&o.steady, "memory-duration", 30*time.Second,
-		"length of the steady workload when memory is measured, and of the Kubernetes mix")
+		"length of a steady workload: for memory, the Kubernetes mix, incident and tenants")
 	listFlag(flags, &o.mixRates, "mix-rates", "100,500,1000", "mix: `requests` per second", parseRate)
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
 		"recovery: gigabytes of pods on each member")
@@ -333,6 +337,16 @@ func (s *session) record(lines ...line) error {
 		s.measured.Lines = append(s.measured.Lines, l)
 	}
 	return s.save()
+}
+
+// recordAlone records a result of Kvorum that has no counterpart in etcd. atMost is its target, or
+// 0 for none.
+func (s *session) recordAlone(condition, metric string, value, atMost float64) error {
+	s.progress.step("%s: %s: %.1f", s.part, metric, value)
+	return s.record(line{
+		Condition: condition, Metric: metric, Format: "%.1f",
+		Values: map[string][]float64{kvorumName: {value}}, AtMost: atMost, Absolute: true,
+	})
 }
 
 // save publishes the results so far, if --write is set.

@@ -7,9 +7,12 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // Parameters of the benchmark of a large database.
@@ -20,6 +23,9 @@ const (
 	// reconfigureMax limits the retries of a membership change. etcd rejects one until all members
 	// have been connected for five seconds.
 	reconfigureMax = time.Minute
+	// trickleInterval is the time between writes while a member starts. In a cluster without any
+	// writes, a new member of etcd 3.7.3 can keep failing to publish itself after its snapshot.
+	trickleInterval = 200 * time.Millisecond
 )
 
 // listMethod reads a range with etcd's Go client.
@@ -89,21 +95,11 @@ func measureRecovery(ctx context.Context, s *session) error {
 		})
 	}
 	return s.compare(ctx, lines, func(sub subject) (seconds []float64, err error) {
-		r := &recovery{pods: int(s.recoveryGB*1e9/podBytes) + 1}
-		if r.testbed, err = s.start(ctx, withQuota(sub, (3*s.recoveryGB+2)*1e9),
-			conditions{}); err != nil {
-			return nil, err
-		}
-		defer r.stop()
-		if r.clients, err = r.connect(ctx); err != nil {
-			return nil, err
-		}
-		defer r.clients.close()
-		s.progress.step("%s: %s: writing %d pods", s.part, sub.name, r.pods)
-		err = r.clients.putAll(ctx, r.pods, podBytes, podName)
+		r, err := s.startRecovery(ctx, sub)
 		if err != nil {
 			return nil, err
 		}
+		defer r.close()
 		for _, step := range recoverySteps {
 			took, err := r.timeStep(ctx, step)
 			if err != nil {
@@ -113,6 +109,29 @@ func measureRecovery(ctx context.Context, s *session) error {
 		}
 		return seconds, nil
 	})
+}
+
+// startRecovery starts a cluster and writes the pods. The caller must close the result.
+func (s *session) startRecovery(ctx context.Context, sub subject) (r *recovery, err error) {
+	r = &recovery{pods: int(s.recoveryGB*1e9/podBytes) + 1}
+	r.testbed, err = s.start(ctx, withQuota(sub, (3*s.recoveryGB+2)*1e9), conditions{})
+	if err != nil {
+		return nil, err
+	}
+	if r.clients, err = r.connect(ctx); err == nil {
+		s.progress.step("%s: %s: writing %d pods", s.part, sub.name, r.pods)
+		err = r.clients.putAll(ctx, r.pods, podBytes, podName)
+	}
+	if err != nil {
+		r.close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *recovery) close() {
+	r.clients.close()
+	r.stop()
 }
 
 func (r *recovery) timeStep(ctx context.Context, step recoveryStep) (time.Duration, error) {
@@ -168,22 +187,34 @@ func (r *recovery) saveSnapshot(ctx context.Context) error {
 	return errors.Join(err, resp.Snapshot.Close())
 }
 
-// killFollower makes a follower the last member, and kills it.
-func (r *recovery) killFollower(ctx context.Context) error {
+// placeLeader reorders the members and their clients, so that the leader has the given index.
+func (r *recovery) placeLeader(ctx context.Context, at int) error {
 	leader, err := findLeader(ctx, r.Endpoints())
 	if err != nil {
 		return err
 	}
-	r.Members[0], r.Members[leader] = r.Members[leader], r.Members[0]
-	r.clients[0], r.clients[leader] = r.clients[leader], r.clients[0]
+	r.Members[at], r.Members[leader] = r.Members[leader], r.Members[at]
+	r.clients[at], r.clients[leader] = r.clients[leader], r.clients[at]
+	return nil
+}
+
+// killFollower makes a follower the last member, and kills it.
+func (r *recovery) killFollower(ctx context.Context) error {
+	if err := r.placeLeader(ctx, 0); err != nil {
+		return err
+	}
 	return r.Members[members-1].Kill()
 }
 
-// swapFollower removes a follower, and adds an empty member that has not been started.
 func (r *recovery) swapFollower(ctx context.Context) error {
 	if err := r.killFollower(ctx); err != nil {
 		return err
 	}
+	return r.swapLast(ctx)
+}
+
+// swapLast removes the last member, which is down, and adds an empty one that has not been started.
+func (r *recovery) swapLast(ctx context.Context) error {
 	old, client := r.Members[members-1], r.clients[0]
 	list, err := client.MemberList(ctx)
 	if err != nil {
@@ -224,6 +255,15 @@ func (r *recovery) startLast(ctx context.Context) error {
 	if err := m.Start(); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer cancel()
+	writing.Go(func() {
+		for retry.For(ctx, trickleInterval) {
+			_, _ = r.clients[0].Put(ctx, "trickle", "") // firstRead detects a failed cluster
+		}
+	})
 	if err := firstRead(ctx, m.Client); err != nil {
 		return fmt.Errorf("%w; the log ends with:\n%s", err, m.LogTail())
 	}

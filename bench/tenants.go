@@ -74,13 +74,13 @@ func (s *session) floodNeighbor(ctx context.Context, sub subject) ([]float64, er
 	if _, err := flooder.closedLoop(ctx, fillClients, floodKeys, writes); err != nil {
 		return nil, err
 	}
-	quiet, err1 := victimTail(ctx, victim, fairnessPhase)
+	quiet, err1 := victimTail(ctx, victim, s.steady)
 	before, err2 := termOf(ctx, t.endpoints[0][1])
 	var served atomic.Int64
 	flooder.flood(floodWriters, writes, &served)
 	flooder.flood(floodReaders, firstKeysRequests(floodKeys), &served)
-	flooded, err3 := victimTail(ctx, victim, fairnessPhase)
-	rate := float64(served.Load()) / fairnessPhase.Seconds()
+	flooded, err3 := victimTail(ctx, victim, s.steady)
+	rate := float64(served.Load()) / s.steady.Seconds()
 	flooder.close()
 	after, err4 := termOf(ctx, t.endpoints[0][1])
 	return []float64{

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// Parameters of the benchmark of a large cluster that loses a member under load.
+const (
+	incidentRate, incidentP99Millis = 1000, 100
+	// A request is retried after attemptTimeout, or attemptPause after an error.
+	attemptTimeout, attemptPause = 2 * time.Second, 10 * time.Millisecond
+	// incidentPhaseMax limits each phase.
+	incidentPhaseMax = 10 * time.Minute
+)
+
+// measureIncident records Kvorum's latency while a cluster with many pods compacts its history,
+// loses its leader and replaces that member.
+func measureIncident(ctx context.Context, s *session) error {
+	r, err := s.startRecovery(ctx, s.tools.subject)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	client, err := clientv3.New(clientv3.Config{Endpoints: r.Endpoints(), Logger: zap.NewNop()})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	i := incident{s, r, client}
+	if err := r.awaitIdle(ctx); err != nil {
+		return err
+	}
+	c, err := r.measureCost(ctx, mixLoad(incidentRate, s.steady), i.newWorker)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(i.report("server CPU, µs per request", c.cpuMicros, 0),
+		i.report("p99, ms", millis(c.Latency.P99), incidentP99Millis))
+	if err == nil {
+		err = i.during(ctx, "a compaction", i.compact)
+	}
+	if err == nil {
+		err = i.during(ctx, "a leader kill", i.killLeader)
+	}
+	if err == nil {
+		err = i.during(ctx, "a member replacement", i.replace)
+	}
+	return err
+}
+
+// incident is a cluster with many pods, and a client that fails over between its members.
+type incident struct {
+	session *session
+	*recovery
+	client *clientv3.Client
+}
+
+// report records a result. atMost is its target, or 0 for none.
+func (i incident) report(metric string, value, atMost float64) error {
+	return i.session.recordAlone(fmt.Sprintf("three members, %g GB of 12 KB pods, %d requests/s",
+		i.session.recoveryGB, incidentRate), metric, value, atMost)
+}
+
+// during records the p99 of a load that starts a second before event. The load lasts until event
+// has returned, and at least as long as the steady load.
+func (i incident) during(
+	ctx context.Context, name string, event func(context.Context) error,
+) error {
+	loading, end := context.WithCancel(ctx)
+	defer end()
+	var finished atomic.Bool
+	failure := make(chan error, 1)
+	go func() {
+		pause(loading, time.Second)
+		failure <- event(loading)
+		finished.Store(true)
+	}()
+	l := mixLoad(incidentRate, incidentPhaseMax)
+	l.Timeout, l.Interval = driverTimeout, time.Second
+	l.Tell = func(now hammer.Interval) {
+		if finished.Load() && now.At >= i.session.steady {
+			end()
+		}
+	}
+	res, err := hammer.Run(loading, l, func(n int) (hammer.Client, error) {
+		return i.newWorker(n), nil
+	})
+	end()
+	if err == nil && len(res.Errors) > 0 {
+		err = fmt.Errorf("%w: %s", errFailedRequests, res.Errors[0].Text)
+	}
+	if err := errors.Join(err, <-failure, ctx.Err()); err != nil {
+		return fmt.Errorf("during %s: %w", name, err)
+	}
+	return i.report("p99 during "+name+", ms", millis(res.All.Latency.P99), incidentP99Millis)
+}
+
+// newWorker returns a worker with the value sizes of the Kubernetes mix. Its writes are plain puts,
+// which are safe to retry.
+func (i incident) newWorker(int) hammer.ClientFunc {
+	values := newObjectValues()
+	return func(ctx context.Context) (string, error) {
+		pod := podName(values.random.IntN(i.pods))
+		kind, op := opGet, clientv3.OpGet(pod)
+		if percent := values.random.IntN(100); percent < 30 {
+			kind, op = opPut, clientv3.OpPut(pod, values.next(podBytes))
+		} else if percent < 90 {
+			kind, op = opPut, clientv3.OpPut(nodeLeaseKey(values.random.IntN(mixNodes)),
+				values.next(mixLeaseBytes))
+		}
+		for {
+			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+			_, err := i.client.Do(attempt, op)
+			cancel()
+			if err == nil || !retry.For(ctx, attemptPause) {
+				return kind, err
+			}
+		}
+	}
+}
+
+func (i incident) compact(ctx context.Context) error {
+	now, err := i.client.Get(ctx, podName(0))
+	if err == nil {
+		_, err = i.client.Compact(ctx, now.Header.Revision)
+	}
+	return err
+}
+
+// killLeader makes the leader the last member, and kills it.
+func (i incident) killLeader(ctx context.Context) error {
+	if err := i.placeLeader(ctx, members-1); err != nil {
+		return err
+	}
+	return i.Members[members-1].Kill()
+}
+
+func (i incident) replace(ctx context.Context) error {
+	if err := i.swapLast(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := i.startLast(ctx); err != nil {
+		return err
+	}
+	return i.report("replace a member, s", time.Since(began).Seconds(), 0)
+}
