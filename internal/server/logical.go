@@ -63,6 +63,14 @@ func (m Unchecked) ArchiveCatchUp(ctx context.Context) bool {
 	return m.archiver.CatchUp(ctx, m.store.Position().Index)
 }
 
+// ArchivedIndex returns the last entry that this member knows to be restorable, or 0.
+func (m Unchecked) ArchivedIndex() group.Index {
+	if s := m.archiver.Status(); s != nil {
+		return s.Latest().Index
+	}
+	return 0
+}
+
 // Unchecked returns the member with those methods.
 func (s *Server) Unchecked() Unchecked { return Unchecked{internals{s}} }
 

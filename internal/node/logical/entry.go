@@ -75,6 +75,8 @@ type Entry struct {
 	Founders map[string][]string `json:"founders,omitempty"`
 	// FirstRevision is the revision with which a cluster was restored from an archive.
 	FirstRevision int64 `json:"firstRevision,omitempty"`
+	// LastRevision is the revision that an archived cluster had reached when it was last deleted.
+	LastRevision int64 `json:"lastRevision,omitempty"`
 	// KeepUntil is when the data of a deleted cluster may be erased.
 	KeepUntil time.Time `json:"keepUntil,omitzero"`
 }

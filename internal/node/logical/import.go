@@ -95,6 +95,10 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	for _, e := range v.sorted {
 		member.Highest = max(member.Highest, uint64(e.FirstRevision))
 	}
+	var latest int64
+	if from.Revision == 0 && from.UnixNanos == 0 {
+		latest = c.awaitArchive(ctx, source)
+	}
 	result, err := member.Restore(ctx, store, point, func(done, all int64) {
 		c.show("%s of %s restored", budget.FormatSize(done), budget.FormatSize(all))
 	})
@@ -102,10 +106,17 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		return rejected("%v: choose another point, or omit --at and --revision for the latest "+
 			"state", err)
 	}
-	if err == nil {
-		c.draft.FirstRevision = result.NewRevision
+	if err != nil {
+		return err
 	}
-	return err
+	if result.Revision < latest {
+		return rejected("the archive of logical cluster %s ends at revision %d, but the cluster "+
+			"reached %d: undelete or repair it so that the archive catches up, or specify "+
+			"--revision %[2]d to restore without the later writes", source.Name, result.Revision,
+			latest)
+	}
+	c.draft.FirstRevision = result.NewRevision
+	return nil
 }
 
 // importSnapshot receives a snapshot file at path, and imports it.

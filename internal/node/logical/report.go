@@ -69,6 +69,8 @@ type clusterStatus struct {
 	Waiting bool   `json:",omitempty"`
 	// Member is nil unless the machine has a member or should have one.
 	Member *clusterspb.LogicalMember `json:",omitempty"`
+	// Archive is zero unless a member runs, or a deletion has stopped it.
+	Archive archiveProgress `json:",omitzero"`
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
@@ -145,6 +147,11 @@ func (r *runner) status() clusterStatus {
 		s.Problem = command.Shorten(p.err.Error())
 	}
 	in := r.current.Load()
+	if final := r.final.Load(); final != nil {
+		s.Archive = *final
+	} else if in != nil {
+		s.Archive = in.archiveProgress()
+	}
 	switch {
 	case in != nil:
 		if s.Member = in.describe(e.Entry); s.Member.Role == roleLeader {

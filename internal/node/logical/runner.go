@@ -41,6 +41,8 @@ type runner struct {
 	current atomic.Pointer[instance]
 	// progress is the result of the last step.
 	progress atomic.Pointer[progress]
+	// final is set once a deletion has stopped the member's clients. It outlasts the member.
+	final atomic.Pointer[archiveProgress]
 
 	// The other fields belong to run.
 	port io.Closer
@@ -158,6 +160,9 @@ type waiting struct{ error }
 func (r *runner) step(s *stored) (busy bool, err error) {
 	if !s.live() {
 		r.closePort()
+		if in := r.current.Load(); in != nil && r.cfg.Root.Archive != nil && r.root.Load() != nil {
+			unlessFatal(in.fatal, func() { r.finishArchive(in, s.Entry) })
+		}
 		r.stop()
 		if s.erase {
 			return false, r.files.remove(r.files.clusterDir(s.Entry))
@@ -341,6 +346,7 @@ func (r *runner) open(cfg server.Config) error {
 		return r.handle(cfg.DataDir, err)
 	}
 	in.Unchecked = in.node.Server().Unchecked()
+	r.final.Store(nil)
 	r.current.Store(in)
 	return nil
 }

@@ -150,6 +150,10 @@ func (s service) Delete(
 		case e.Phase == active || e.Phase == deleted && req.KeepSeconds != 0:
 			next.Phase, next.KeepUntil = deleted, time.Now().UTC().Add(keep)
 		}
+		if s.cfg.Root.Archive != nil {
+			machines := s.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+			next.LastRevision = archiveProgressOf(e, machines).Revision
+		}
 		next.Released = next.Released || req.ReleaseNames
 		return next, nil
 	})

@@ -19,7 +19,7 @@ import (
 // itself. The leader removes those that are down.
 
 const (
-	// transferTimeout limits a leadership transfer, and archiveTimeout the upload before it.
+	// transferTimeout limits a leadership transfer, and archiveTimeout a wait for the archive.
 	transferTimeout, archiveTimeout = time.Second, 10 * time.Second
 	// A leader hands over to the preferred machine once that has been connected for settleTime, and
 	// only within transferWindow. A later "move-leader" is therefore not undone.
