@@ -166,6 +166,11 @@ func (e *Entry) settings() *clusterspb.ClusterSettings {
 // live reports whether the cluster should be running.
 func (e *Entry) live() bool { return e.Phase == creating || e.Phase == active }
 
+// matches reports whether name is the cluster's name or ID.
+func (e *Entry) matches(name string) bool {
+	return name == e.Name || name == strconv.FormatUint(e.ID, 16)
+}
+
 // dirName names the cluster's directory on each machine and in the archive.
 func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
 
@@ -236,22 +241,37 @@ func newView(entries map[uint64]*Entry, drained []string) *view {
 // precedence over deleted ones, of which several may have the name.
 func (v *view) find(name string, phases ...phase) (*Entry, error) {
 	var found []*Entry
-	var ids []string
 	for _, e := range v.sorted {
-		id := strconv.FormatUint(e.ID, 16)
-		if (e.Name == name || id == name) && slices.Contains(phases, e.Phase) &&
+		if e.matches(name) && slices.Contains(phases, e.Phase) &&
 			(len(found) == 0 || found[0].live() == e.live()) {
-			found, ids = append(found, e), append(ids, id)
+			found = append(found, e)
 		}
 	}
+	return onlyMatch(name, found)
+}
+
+// findArchived returns the source of a restore. An archive outlasts its cluster, so no phase takes
+// precedence.
+func (v *view) findArchived(name string) (*Entry, error) {
+	return onlyMatch(name, slices.DeleteFunc(slices.Clone(v.sorted), func(e *Entry) bool {
+		return !e.matches(name) || e.Phase == creating || e.Port == 0 // 0 if it was rolled back
+	}))
+}
+
+func onlyMatch(name string, found []*Entry) (*Entry, error) {
 	switch len(found) {
 	case 0:
 		return nil, notFound(name)
 	case 1:
 		return found[0], nil
 	}
+	var ids []string
+	for _, e := range found {
+		ids = append(ids, fmt.Sprintf("%x: %s, created %s", e.ID, e.Phase,
+			e.Created.Format(time.RFC3339)))
+	}
 	return nil, invalid("several logical clusters have the name %s: specify one of their IDs "+
-		"instead (%s)", name, strings.Join(ids, ", "))
+		"instead (%s)", name, strings.Join(ids, "; "))
 }
 
 // overlap reports whether two clusters may have a machine in common. The root is on all machines.

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
@@ -66,10 +64,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		return invalid("specify only one of a snapshot, a revision and a time")
 	}
 	v := c.view.Load()
-	source, err := v.find(from.Cluster, active, deleted)
-	if status.Code(err) == codes.NotFound {
-		source, err = v.find(from.Cluster, purged)
-	}
+	source, err := v.findArchived(from.Cluster)
 	if err != nil {
 		return err
 	}
