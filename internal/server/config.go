@@ -107,7 +107,7 @@ type Config struct {
 	PeerDialer net.Dialer
 	// Logical is nil unless the member belongs to a logical cluster.
 	Logical *Logical
-	// CheckRemoval, if set, can reject a client's request to remove the member with a name.
+	// CheckRemoval, if set, can reject the removal of the member with a name.
 	CheckRemoval func(ctx context.Context, name string, running bool) error
 
 	// Archive, if set, enables continuous backup of every committed command.

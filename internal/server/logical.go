@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -45,13 +46,12 @@ func (s *Server) beginMemberChange(
 	return end, err
 }
 
-// checkRemoval applies Config.CheckRemoval to a member that has started.
-func (s *Server) checkRemoval(ctx context.Context, id group.MemberID) error {
-	m, found := s.store.MemberTable().Lookup(id)
-	if s.cfg.CheckRemoval == nil || !found || m.Pending() {
+// checkRemoval applies Config.CheckRemoval.
+func (s *Server) checkRemoval(ctx context.Context, m store.Member) error {
+	if s.cfg.CheckRemoval == nil {
 		return nil
 	}
-	return s.cfg.CheckRemoval(ctx, m.Name, id == s.id || (internals{s}).Connected(id))
+	return s.cfg.CheckRemoval(ctx, m.Name, m.ID == s.id || (internals{s}).Connected(m.ID))
 }
 
 // Unchecked is a member as the process that runs it sees it. Except for BeginAdmin, the methods

@@ -38,6 +38,7 @@ func (s *Server) memberManager() membership.Manager {
 		Cluster: cluster{s}, Strict: s.cfg.StrictReconfig, MaxLearners: s.cfg.MaxLearners,
 		RemoveDeadAfter: s.cfg.Tuning.RemoveDeadAfter,
 		RemoveDeadFloor: s.cfg.Tuning.RemoveDeadFloor,
+		CheckRemoval:    s.checkRemoval,
 		Promoted:        func() { s.observer().Promoted(nil) },
 		Tick:            s.cfg.TickInterval, Logger: s.cfg.Logger,
 	}
@@ -150,9 +151,6 @@ func (s *Server) MemberRemove(
 		return nil, err
 	}
 	defer end(&err)
-	if err := s.checkRemoval(ctx, group.MemberID(req.ID)); err != nil {
-		return nil, err
-	}
 	table, err := s.memberManager().Remove(ctx, group.MemberID(req.ID))
 	if err != nil {
 		return nil, err

@@ -45,6 +45,9 @@ type Manager struct {
 	// long, provided that RemoveDeadFloor voters remain.
 	RemoveDeadAfter time.Duration
 	RemoveDeadFloor int
+	// CheckRemoval, if set, can reject any removal of a member that has started, unless a member
+	// with the same name takes its place.
+	CheckRemoval func(context.Context, store.Member) error
 	// Promoted is called after each automatic promotion.
 	Promoted func()
 	// Tick is the polling interval of Reconcile and WaitVoter.
@@ -75,6 +78,9 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	ctx, cancel := k.Within(ctx)
 	defer cancel()
 	change, err := c.Reconfiguration()
+	if err == nil {
+		err = k.checkRemovals(ctx, c)
+	}
 	if err != nil {
 		return store.MemberTable{}, err
 	}
@@ -98,6 +104,29 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 			return store.MemberTable{}, fmt.Errorf("%w: %w", replica.ErrNotSent, err)
 		}
 	}
+}
+
+// checkRemovals applies CheckRemoval to the members that c removes.
+func (k Manager) checkRemovals(ctx context.Context, c Change) error {
+	if k.CheckRemoval == nil {
+		return nil
+	}
+	table := k.MemberTable()
+	for _, id := range c.Remove {
+		m, found := table.Lookup(id)
+		sameName := func(other store.Member) bool { return other.Name == m.Name }
+		replaced := slices.ContainsFunc(table.Rows, func(other store.Member) bool {
+			return sameName(other) && (other.Replaces == id || m.Replaces == other.ID) &&
+				!slices.Contains(c.Remove, other.ID)
+		})
+		if !found || m.Pending() || replaced || slices.ContainsFunc(c.New, sameName) {
+			continue
+		}
+		if err := k.CheckRemoval(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Reconfiguration returns the change in the form that Raft replicates.

@@ -86,6 +86,10 @@ func (k Manager) Replace(
 		return store.Member{}, store.MemberTable{}, store.ErrMemberNotFound
 	}
 	urls, err := sortedURLs(peerURLs)
+	if err == nil && name != "" { // otherwise only the swap is checked
+		err = k.checkRemovals(ctx,
+			Change{New: []store.Member{{Name: name}}, Remove: []group.MemberID{old}})
+	}
 	if err != nil {
 		return store.Member{}, store.MemberTable{}, err
 	}

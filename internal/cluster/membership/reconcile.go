@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -15,12 +16,16 @@ import (
 // it is merely restarting.
 const minDeadAfter = 10 * time.Second
 
+// maxRemovalBackoff limits the delay after a failed automatic removal.
+const maxRemovalBackoff = 5 * time.Second
+
 // Reconcile promotes learners that are marked for automatic promotion and, if configured, removes
 // dead voters. It runs on the leader until ctx is done.
 func (k Manager) Reconcile(ctx context.Context) {
 	tick := ticker.New(k.Tick)
 	defer tick.Stop()
 	dead := deadMemberTracker{after: k.RemoveDeadAfter, floor: k.RemoveDeadFloor}
+	backoff := retry.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
 	for {
 		select {
 		case <-tick.C:
@@ -41,6 +46,7 @@ func (k Manager) Reconcile(ctx context.Context) {
 		change, due := promotion(table, leader, all)
 		if !due {
 			if change, due = dead.removal(table, leader, all, time.Now()); !due {
+				backoff.Reset()
 				continue
 			}
 			k.Logger.Warn("removing a member that has been unreachable for too long",
@@ -49,10 +55,14 @@ func (k Manager) Reconcile(ctx context.Context) {
 		_, err = k.Change(ctx, change)
 		if err == nil && len(change.Promote) > 0 {
 			k.Promoted()
+			backoff.Reset()
 		}
 		if err != nil && ctx.Err() == nil {
 			k.Logger.Info("automatic membership change failed; retrying", "promote", change.Promote,
 				"remove", change.Remove, "error", err)
+			if len(change.Remove) > 0 {
+				backoff.Wait(ctx) // CheckRemoval may reject it until an operator acts
+			}
 		}
 	}
 }

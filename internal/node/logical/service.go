@@ -175,11 +175,7 @@ func (s service) Undelete(
 				return nil, rejected("its name, port or TLS names are in use again; delete the "+
 					"other cluster first (%s)", message(err))
 			}
-			known := s.peerURLs()
-			gone := slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
-				return known[name] != nil
-			})
-			if 2*len(gone) >= len(e.Machines) {
+			if gone := s.removedMachines(e); 2*len(gone) >= len(e.Machines) {
 				return nil, rejected("its data is on machines that have been removed (%s): add "+
 					"them again with their clusters directories, or create it with --from-archive",
 					strings.Join(gone, ", "))
@@ -327,6 +323,28 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 	return nil
 }
 
+// checkKept rejects the removal of a machine without which a cluster could not be undeleted.
+func (m *Machine) checkKept(v *view, machine string) error {
+	for _, e := range v.sorted {
+		if e.Phase == deleted && time.Now().Before(e.KeepUntil) &&
+			slices.Contains(e.Machines, machine) &&
+			2*(len(m.removedMachines(e))+1) >= len(e.Machines) {
+			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
+				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
+				"with \"kvorum cluster delete %[3]x --keep 1s\"", e.Name, machine, e.ID)
+		}
+	}
+	return nil
+}
+
+// removedMachines returns the machines of a cluster that are no longer members of the root.
+func (m *Machine) removedMachines(e *Entry) []string {
+	known := m.peerURLs()
+	return slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
+		return known[name] != nil
+	})
+}
+
 // CheckRemoval is the root's server.Config.CheckRemoval.
 func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool) error {
 	v := m.view.Load()
@@ -334,7 +352,8 @@ func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool
 		return nil
 	}
 	if !running {
-		return checkLost(v, m.survey(ctx, statusQuery{All: true}, nil), machine)
+		return cmp.Or(checkLost(v, m.survey(ctx, statusQuery{All: true}, nil), machine),
+			m.checkKept(v, machine))
 	}
 	// During a move, the machine has members that the entries no longer list.
 	var hosted map[uint64]clusterStatus
@@ -351,7 +370,7 @@ func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool
 		}
 	}
 	if len(names) == 0 {
-		return nil
+		return m.checkKept(v, machine)
 	}
 	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
 		textutil.Pluralize(len(names), "logical cluster"),
