@@ -125,12 +125,13 @@ func newClusterDeleteCommand() *cobra.Command {
 "kvorum cluster undelete" starts it again. To change that time, repeat this command with --keep. The
 cluster's continuous backup is never erased.
 
-The name and the port can be reused at once, and a new cluster never gets the old data. Clients with
-the cluster's server names or certificates are rejected, so that they do not reach the root.`,
+The name can be reused at once, and a new cluster never gets the old data. The port is reserved for
+a cluster with the same name, or one that is restored from this one. Clients with the cluster's
+server names or certificates are rejected, so that they do not reach the root.`,
 		"  kvorum cluster delete a\n  kvorum cluster delete a --keep 1h", "NAME")
 	cmd.Flags().DurationVar(&keep, "keep", 7*24*time.Hour, "how long to keep the data")
 	cmd.Flags().BoolVar(&req.ReleaseNames, "release-names", false,
-		"let the cluster's server names and client certificates reach the root again")
+		"free the port, and let the server names and client certificates reach the root again")
 	return cmd
 }
 

@@ -167,7 +167,8 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 // place completes the draft with machines and a port that is free on all of them.
 func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	e := *c.draft
-	if err := v.checkFree(&e); err != nil {
+	err := cmp.Or(v.checkFree(&e), v.checkPortReuse(&e, c.req.Restore.GetCluster()))
+	if err != nil {
 		return nil, err
 	}
 	machines, err := c.reservePort(ctx, v, &e)

@@ -58,7 +58,7 @@ type Entry struct {
 	Created time.Time `json:"created"`
 
 	// Port, ServerNames and ClientNames select the cluster; see clusterspb.ClusterSettings.
-	// Released is set if the names of a deleted cluster may reach the root again.
+	// Released is set if the port and the names of a deleted cluster are no longer reserved.
 	Port        int      `json:"port,omitempty"`
 	ServerNames []string `json:"serverNames,omitempty"`
 	ClientNames []string `json:"clientNames,omitempty"`
@@ -309,6 +309,20 @@ func (v *view) checkFree(e *Entry) error {
 	if live >= MaxClusters {
 		return rejected("there are already %d logical clusters, which is the limit: delete one, "+
 			"or use another root cluster", MaxClusters)
+	}
+	return nil
+}
+
+// checkPortReuse rejects the port of a deleted cluster, whose clients would reach e, unless e has
+// that cluster's name or is restored from it.
+func (v *view) checkPortReuse(e *Entry, source string) error {
+	for _, old := range v.sorted {
+		if e.Port != 0 && old.Port == e.Port && !old.live() && !old.Released &&
+			old.Name != e.Name && !old.matches(source) {
+			return exists("clients of deleted logical cluster %s may still use port %d: choose "+
+				"another port, or run \"kvorum cluster delete %x --release-names\"", old.Name,
+				e.Port, old.ID)
+		}
 	}
 	return nil
 }
