@@ -136,20 +136,26 @@ server names or certificates are rejected, so that they do not reach the root.`,
 }
 
 func newClusterUndeleteCommand() *cobra.Command {
+	var cmd *cobra.Command
 	c := &simpleCommand{do: func(
-		_ *simpleCommand, ctx context.Context, conn *client.Client, args []string,
+		s *simpleCommand, ctx context.Context, conn *client.Client, args []string,
 	) (*commandResult, error) {
 		c, err := conn.ClusterUndelete(ctx, &clusterspb.ClusterUndeleteRequest{Name: args[0]})
 		if err != nil {
 			return nil, clusterops.Error("cluster undelete", err)
+		}
+		w := clusterops.Waiter{Client: conn, Timeout: s.connect.Timeout, Out: cmd.ErrOrStderr()}
+		if c, err = w.Available(cmd.Context(), c); err != nil {
+			return nil, fmt.Errorf("cluster undelete: the deletion was undone; %w", err)
 		}
 		return &commandResult{object: clusterops.JSON(c), lines: []string{
 			"started logical cluster " + c.Settings.Name + " again",
 			"endpoints: " + strings.Join(c.Endpoints, ","),
 		}}, nil
 	}}
-	return c.command("undelete NAME", "Start a deleted logical cluster again",
+	cmd = c.command("undelete NAME", "Start a deleted logical cluster again",
 		`Start a deleted logical cluster whose data is still kept. If several have the name, specify the ID
-from "kvorum cluster list --deleted".`,
+from "kvorum cluster list --deleted". The exit status is 1 if it has no leader within --timeout.`,
 		"  kvorum cluster undelete a", "NAME")
+	return cmd
 }

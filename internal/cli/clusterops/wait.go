@@ -30,7 +30,8 @@ const (
 // Waiter shows the progress of changes that the machines make in the background.
 type Waiter struct {
 	Client *client.Client
-	// Timeout limits each request. One that fails is repeated.
+	// Timeout limits each request. One that fails is repeated. It also limits how long Drain and
+	// Available wait for a leader.
 	Timeout time.Duration
 	Out     io.Writer
 }
@@ -54,6 +55,31 @@ func (w Waiter) Move(
 	return c, err
 }
 
+// Available waits until a cluster has a leader.
+func (w Waiter) Available(
+	ctx context.Context, c *clusterspb.LogicalCluster,
+) (*clusterspb.LogicalCluster, error) {
+	began := time.Now()
+	err := w.poll(ctx, id(c.Id), func(resp *clusterspb.ClusterListResponse) (string, error) {
+		switch c = resp.Clusters[0]; {
+		case hasLeader(c):
+			return "", nil
+		case time.Since(began) > w.Timeout:
+			return "", noLeader(c)
+		}
+		return "waiting for a leader", nil
+	})
+	return c, err
+}
+
+func hasLeader(c *clusterspb.LogicalCluster) bool { return leaderOf(c) != nil }
+
+func noLeader(c *clusterspb.LogicalCluster) error {
+	return fmt.Errorf("logical cluster %s has no leader: check \"kvorum cluster status %[1]s\", "+
+		"and start its machines (%s) or, if their data is lost, delete the cluster and restore it",
+		c.Settings.Name, strings.Join(c.Machines, ", "))
+}
+
 // settled reports whether the leader sees the cluster on its machines, and no old member runs.
 func settled(c *clusterspb.LogicalCluster) bool {
 	return leaderOf(c).GetSettled() && c.State != clusterspb.StateMoving &&
@@ -63,6 +89,9 @@ func settled(c *clusterspb.LogicalCluster) bool {
 }
 
 func describeMove(c *clusterspb.LogicalCluster) string {
+	if !hasLeader(c) {
+		return noLeader(c).Error()
+	}
 	parts := []string{c.State}
 	for _, m := range c.Members {
 		switch {
@@ -77,9 +106,9 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 }
 
 // Drain waits until no cluster has a member on a machine. A machine that is down does not report
-// its members, so all clusters must be settled.
+// its members, so all clusters must be settled. It fails if none of the rest has a leader.
 func (w Waiter) Drain(ctx context.Context, machine string) error {
-	waited := false
+	waited, lastLeader := false, time.Now()
 	return w.poll(ctx, "", func(resp *clusterspb.ClusterListResponse) (string, error) {
 		for _, m := range resp.Machines {
 			if m.Name == machine && !m.Drained && waited {
@@ -92,6 +121,12 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 		waited = true
 		if len(left) == 0 {
 			return "", nil
+		}
+		if slices.ContainsFunc(left, hasLeader) {
+			lastLeader = time.Now()
+		} else if time.Since(lastLeader) > w.Timeout {
+			return "", fmt.Errorf("%w; the drain then continues in the background",
+				noLeader(left[0]))
 		}
 		return fmt.Sprintf("%s left; %s: %s", textutil.Pluralize(len(left), "logical cluster"),
 			left[0].Settings.Name, describeMove(left[0])), nil
