@@ -289,7 +289,8 @@ func (v *view) checkFree(e *Entry) error {
 		}
 		live++
 		if other.Name == e.Name {
-			return exists("logical cluster %s already exists: choose another name", e.Name)
+			return exists("logical cluster %s already exists: see \"kvorum cluster status "+
+				"%[1]s\", or choose another name", e.Name)
 		}
 		if other.Port == e.Port {
 			return exists("port %d belongs to logical cluster %s: choose another port", e.Port,

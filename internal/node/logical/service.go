@@ -172,8 +172,9 @@ func (s service) Undelete(
 		e, err := v.find(req.Name, deleted)
 		if err == nil {
 			if err := v.checkFree(e); err != nil {
+				problem, _, _ := strings.Cut(message(err), ": ") // the remedy is for a creation
 				return nil, rejected("its name, port or TLS names are in use again; delete the "+
-					"other cluster first (%s)", message(err))
+					"other cluster first (%s)", problem)
 			}
 			if gone := s.removedMachines(e); 2*len(gone) >= len(e.Machines) {
 				return nil, rejected("its data is on machines that have been removed (%s): add "+
@@ -271,6 +272,7 @@ func planDrain(
 	}
 	drained = append(drained, name)
 	p := newPlanner(newView(v.entries, drained), machines, 0)
+	p.excluded[name] = "would be drained"
 	for _, e := range v.sorted {
 		if !e.usesAny(name) {
 			continue

@@ -152,7 +152,8 @@ const (
 		"that it trusts with --cert FILE and --key FILE; if this is a peer URL, use one of the " +
 		"member's --listen-client-urls instead. A trusted certificate is also rejected if its " +
 		"extended key usage lacks clientAuth; the member logs the reason (" + connectionLimitHint + ")"
-	closedHint = "this endpoint may require TLS: try https:// (" + connectionLimitHint + ")"
+	closedHint = "this endpoint may require TLS: try https:// (" + connectionLimitHint + "); " +
+		"for the port of a logical cluster, check its state with \"kvorum cluster list\""
 	// A member closes connections beyond its limit without a response.
 	connectionLimitHint = "if the member logs \"refused new connections\", it has too many " +
 		"clients: close idle connections"
