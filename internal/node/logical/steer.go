@@ -40,6 +40,7 @@ type steering struct {
 	preferred      string
 	preferredSince time.Time
 	lastLeader     time.Time // when the member last knew a leader
+	lastChecked    time.Time // when a sole member last called checkStranded
 }
 
 func (r *runner) resetSteering() {
@@ -111,6 +112,10 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		return false, r.checkStranded(in, e, table)
 	case !listed && status.Leader != 0 && found && p.mayRemove(self):
 		return true, r.leave(in, table)
+	case !listed && len(table.Rows) == 1 && time.Since(r.lastChecked) > idleInterval:
+		// A sole member elects itself, even from a copy of its disk that predates a move.
+		r.lastChecked = time.Now()
+		return true, r.checkStranded(in, e, table)
 	}
 	in.serving.Store(voter && e.Phase == active && !r.leaving && (listed || status.Leader != 0))
 	if status.Role == replica.Leader {
