@@ -108,7 +108,8 @@ func (h *handshaker) loadInitialState(dir *datadir.Dir, have *datadir.Identity) 
 		}
 	}
 	h.initial = &began
-	if !began.running {
+	// The founders of a logical cluster are all empty: one with data begins as the only member.
+	if !began.running && h.cfg.Logical == nil {
 		h.startup.begin(h.id, h.store.Members())
 	}
 	return nil

@@ -106,11 +106,12 @@ func (f files) save(s stored) error {
 		return err
 	}
 	data, err := json.Marshal(entryFile{entry, crc32.ChecksumIEEE(entry), s.erase})
-	if err == nil {
+	path := f.clusterDir(s.Entry) + ".json"
+	if _, missing := f.fs.Stat(path); err == nil && missing != nil { // only for the first save
 		err = durable.MakeDir(f.fs, f.dir)
 	}
 	if err == nil {
-		err = durable.Replace(f.fs, f.clusterDir(s.Entry)+".json", bytes.NewReader(data))
+		err = durable.Replace(f.fs, path, bytes.NewReader(data))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to save the entry of logical cluster %s: %w", s.Name, err)

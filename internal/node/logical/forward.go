@@ -63,7 +63,7 @@ func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) e
 	machines := slices.Concat(e.Machines[rand.IntN(len(e.Machines)):], e.Machines,
 		slices.Sorted(maps.Keys(urls)))
 	delete(urls, m.name)
-	for _, name := range machines {
+	for _, name := range m.connectedFirst(machines) {
 		for _, u := range urls[name] {
 			if peer, err := m.dialForward(u, header); err == nil {
 				m.pipe(conn, peer)
@@ -73,6 +73,21 @@ func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) e
 		delete(urls, name)
 	}
 	return fmt.Errorf("no machine runs a voter of logical cluster %s", e.Name)
+}
+
+// connectedFirst moves the machines to which the root's member is not connected to the end, because
+// each of them may take forwardTimeout.
+func (m *Machine) connectedFirst(machines []string) []string {
+	rank := make(map[string]int)
+	if root := m.root.Load(); root != nil {
+		for _, row := range root.Members() {
+			if root.Connected(row.ID) {
+				rank[row.Name] = -1
+			}
+		}
+	}
+	slices.SortStableFunc(machines, func(a, b string) int { return rank[a] - rank[b] })
+	return machines
 }
 
 func (m *Machine) dialForward(peerURL string, header forwardHeader) (net.Conn, error) {

@@ -209,6 +209,10 @@ func (m *Machine) LocalMembers() map[string]*clusterspb.LogicalMember {
 	return all
 }
 
+// disconnectedTimeout limits the query of a machine to which the root's member is not connected.
+// Such a machine responds only if it has just started.
+const disconnectedTimeout = 200 * time.Millisecond
+
 // survey queries the named machines, or all of them if names is nil, and returns their responses
 // sorted by name. It needs no quorum.
 func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*machineStatus {
@@ -223,6 +227,12 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 		s := &machineStatus{name: row.Name, learner: row.IsLearner}
 		all = append(all, s)
 		wait.Go(func() {
+			ctx := ctx
+			if row.ID != root.ID() && !root.Connected(row.ID) {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, disconnectedTimeout)
+				defer cancel()
+			}
 			var data []byte
 			if data, s.err = root.Report(ctx, row.ID, statusReport, encode(q)); s.err == nil {
 				s.err = json.Unmarshal(data, s)

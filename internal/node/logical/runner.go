@@ -12,7 +12,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 )
@@ -118,6 +117,8 @@ func (r *runner) run() {
 		switch {
 		case err != nil:
 			again = time.After(backoff.Next())
+		case busy && s.Founders != nil && time.Since(s.Created).Abs() < abandonedTime:
+			again = time.After(pollInterval) // a request is waiting for the first election
 		case busy:
 			again = time.After(busyInterval)
 		default:
@@ -331,7 +332,7 @@ func (r *runner) bootstrap(e *Entry, dir string) error {
 }
 
 func (r *runner) open(cfg server.Config) error {
-	if err := durable.MakeDir(cfg.FS, cfg.DataDir); err != nil {
+	if err := cfg.FS.MkdirAll(cfg.DataDir, 0o700); err != nil { // datadir.Open syncs it
 		return err
 	}
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }

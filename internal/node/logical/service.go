@@ -293,7 +293,7 @@ func (m *Machine) changeAndSpread(
 	if err != nil {
 		return nil, err
 	}
-	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
+	backoff := retry.Backoff{Min: pollInterval, Max: 4 * pollInterval}
 	for giveUp := time.Now().Add(spreadTimeout); ; {
 		machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
 		behind := slices.ContainsFunc(machines, func(s *machineStatus) bool {
