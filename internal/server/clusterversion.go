@@ -117,9 +117,13 @@ func (s *Server) raiseClusterVersion(ctx context.Context) {
 	if migrator.IsPinned(have) && (!s.cfg.RaiseClusterVersion || s.cfg.HoldUpgrade) {
 		return
 	}
+	pin := s.migrator.VersionToPin()
+	if pin == (store.Version{}) && have.Compare(s.supportedVersion().MajorMinor()) >= 0 {
+		return // no response of a peer could raise it
+	}
 	offered, all := s.lowestSupportedVersion(ctx)
 	want := have
-	switch pin := s.migrator.VersionToPin(); {
+	switch {
 	case pin != store.Version{}:
 		want = pin
 	case all:

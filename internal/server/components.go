@@ -22,12 +22,19 @@ func (s *Server) start() {
 		s.migrator.Start,
 		s.startOwnTasks,
 		s.handshaker.Start,
-		s.witness.Start,
+		s.startWitness,
 		s.archiver.Start,
 		s.autopilot.Start,
 		s.preference.Start,
 		s.audit.Start,
 	)
+}
+
+// startWitness does nothing in a logical cluster, which cannot have a witness.
+func (s *Server) startWitness(tasks *supervisor.Supervisor) {
+	if s.cfg.Logical == nil {
+		s.witness.Start(tasks)
+	}
 }
 
 // startOwnTasks starts the tasks that are not part of an optional feature.
