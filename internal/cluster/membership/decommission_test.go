@@ -61,3 +61,34 @@ func TestRemoveDecommissioned(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckRemovalCoversEveryChange(t *testing.T) {
+	hosts := errors.New("hosts logical clusters")
+	urls := []string{"http://127.0.0.1:2379"}
+	q := &quiet{pair: pair{rows: []store.Member{
+		{ID: 1, Name: "a", ClientURLs: urls}, {ID: 2, Name: "b", ClientURLs: urls},
+		{ID: 3, Name: "b", ClientURLs: urls, IsLearner: true, Replaces: 2},
+	}}}
+	k := Manager{
+		Cluster: q, Logger: slog.New(slog.DiscardHandler),
+		CheckRemoval: func(context.Context, store.Member) error { return hosts },
+	}
+	for _, c := range []struct {
+		remove []group.MemberID
+		want   error
+	}{
+		{[]group.MemberID{1}, hosts},
+		{[]group.MemberID{2}, nil},
+		{[]group.MemberID{3}, nil},
+		{[]group.MemberID{2, 3}, hosts},
+	} {
+		if _, err := k.Change(t.Context(), Change{Remove: c.remove}); !errors.Is(err, c.want) {
+			t.Errorf("remove %v: %v, want %v", c.remove, err, c.want)
+		}
+	}
+	for name, want := range map[string]error{"a": nil, "c": hosts} {
+		if _, _, err := k.Replace(t.Context(), 1, urls, name); !errors.Is(err, want) {
+			t.Errorf("replace a with %s: %v, want %v", name, err, want)
+		}
+	}
+}

@@ -41,6 +41,14 @@ func (f *fleet) rejects(
 	})
 }
 
+// creation returns one attempt to create a cluster.
+func creation(req *clusterspb.ClusterCreateRequest) func(context.Context, *client.Client) error {
+	return func(ctx context.Context, root *client.Client) error {
+		_, err := root.ClusterCreate(ctx, req, nil, nil)
+		return err
+	}
+}
+
 func TestClustersAreSeparate(t *testing.T) {
 	f := startFleet(t, 3)
 	small := f.request("b")
@@ -207,14 +215,22 @@ func TestR70DeletedDataIsKeptAndNeverRevived(t *testing.T) {
 			_, err := root.ClusterUndelete(ctx, &clusterspb.ClusterUndeleteRequest{Name: old})
 			return err
 		})
-	f.delete(&clusterspb.ClusterDeleteRequest{
-		Name: fmt.Sprintf("%x", f.await("a", clusterspb.StateHealthy).Id), KeepSeconds: 1,
-	})
+	second := fmt.Sprintf("%x", f.await("a", clusterspb.StateHealthy).Id)
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: second, KeepSeconds: 1})
 	for i := 1; i <= 3; i++ {
 		f.awaitDirs(i, "a", 1)
 	}
 	f.undelete(old)
 	f.expect(port, "k", "old")
+
+	// The clients of a deleted cluster must not reach another tenant.
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: old})
+	req.Settings.Name = "b"
+	f.rejects(clientPort, codes.AlreadyExists, "--release-names", creation(req))
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: second, ReleaseNames: true})
+	f.rejects(clientPort, codes.AlreadyExists, old+" --release-names", creation(req))
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: old, ReleaseNames: true})
+	f.create(req)
 }
 
 func TestR71RestoredCatalogDeletesNothing(t *testing.T) {
@@ -340,7 +356,7 @@ func TestDrainOfAMachineThatIsDown(t *testing.T) {
 		_, err := root.ClusterDrain(ctx, &clusterspb.ClusterDrainRequest{Machine: "m3"})
 		return err
 	}
-	f.rejects(clientPort, codes.FailedPrecondition, "too few machines", drain)
+	f.rejects(clientPort, codes.FailedPrecondition, "m3 would be drained", drain)
 	f.start(4)
 	f.awaitReady(4)
 	f.stop(3)
@@ -366,9 +382,24 @@ func TestMachineMissesAMove(t *testing.T) {
 	f.awaitDirs(2, "a", 0)
 	f.start(3)
 	f.awaitReady(3)
+	f.stop(4)
+	clusters, backup := filepath.Join(f.dataDir(4), "clusters"), filepath.Join(f.dir, "backup")
+	f.must(os.CopyFS(backup, os.DirFS(clusters)))
+	f.start(4)
 	f.move("a", "m3")
 	f.awaitDirs(4, "a", 0)
 	f.expect(port, "k", "v", 3)
+
+	// An old copy of the only member elects itself. It must stop, and keep its files.
+	f.put(port, "k", "moved", 3)
+	f.stop(4)
+	f.must(errors.Join(os.RemoveAll(clusters), os.Rename(backup, clusters)))
+	f.start(4)
+	f.awaitDirs(4, "a", 0)
+	f.expect(port, "k", "moved", 4)
+	if kept, _ := filepath.Glob(filepath.Join(clusters, "a-*", "former-*")); len(kept) != 1 {
+		t.Errorf("kept directories: %v", kept)
+	}
 }
 
 func TestOnlyCopyIsNotGivenUp(t *testing.T) {
@@ -393,15 +424,26 @@ func TestOnlyCopyIsNotGivenUp(t *testing.T) {
 	f.rejects(clientPort, codes.FailedPrecondition, "kvorum cluster drain m4", remove)
 
 	f.stop(4)
-	f.await("a", clusterspb.StateUnavailable)
+	down := f.await("a", clusterspb.StateUnavailable)
 	root := f.client(nil, clientPort, 1)
 	defer root.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	waiter := clusterops.Waiter{Client: root, Timeout: patience, Out: io.Discard}
-	if waiter.Drain(ctx, "m4") == nil {
-		t.Error("m4 counts as drained")
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		_, err := root.ClusterDrain(ctx, &clusterspb.ClusterDrainRequest{Machine: "m4"})
+		return err
+	}, 1)
+	waiter := clusterops.Waiter{Client: root, Timeout: 2 * time.Second, Out: io.Discard}
+	if _, err := waiter.Available(ctx, down); !strings.Contains(fmt.Sprint(err), "no leader") {
+		t.Errorf("the wait after an undelete: %v", err)
 	}
+	if err := waiter.Drain(ctx, "m4"); !strings.Contains(fmt.Sprint(err), "a has no leader") {
+		t.Errorf("the drain of m4: %v", err)
+	}
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		_, err := root.ClusterDrain(ctx, &clusterspb.ClusterDrainRequest{Machine: "m4", Undo: true})
+		return err
+	})
 	f.rejects(clientPort, codes.FailedPrecondition, "may need the data of member m4", remove)
 	f.rejects(clientPort, codes.FailedPrecondition, "a has no leader",
 		func(ctx context.Context, root *client.Client) error {
@@ -411,6 +453,8 @@ func TestOnlyCopyIsNotGivenUp(t *testing.T) {
 		})
 
 	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	f.rejects(clientPort, codes.FailedPrecondition, "deleted logical cluster b", remove)
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "b", KeepSeconds: 1})
 	f.with(clientPort, remove)
 	f.rejects(clientPort, codes.FailedPrecondition, "have been removed (m4)",
 		func(ctx context.Context, root *client.Client) error {
@@ -528,6 +572,42 @@ func TestImportAndRestore(t *testing.T) {
 	e := restore("e", "c", used, "m2")
 	f.expect(e, "k", "in c")
 	f.expect(restore("f", "c", used+1, "m2"), "k", "moved")
+}
+
+func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
+	f := newFleet(t, 3)
+	store, err := archive.OpenDirectory(filepath.Join(f.dir, "archive"), true)
+	f.must(err)
+	f.tune = func(_ int, cfg *node.Config) {
+		cfg.Server.Archive = &archive.Config{Store: store, Interval: time.Hour}
+		cfg.Server.Tuning.ArchiveTryInterval = -1
+	}
+	f.startAll()
+	req := f.request("a")
+	port := f.create(req)
+	old := f.await("a", clusterspb.StateHealthy)
+	first := f.put(port, "k", "first")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	req.Settings.Name, req.Restore = "b", &clusterspb.ClusterRestorePoint{Cluster: "a"}
+	f.expect(f.create(req), "k", "first")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "b", ReleaseNames: true})
+
+	// The archive loses the last write, and no machine has seen the deletion since its start.
+	behind := filepath.Join(f.dir, "behind")
+	f.must(os.CopyFS(behind, os.DirFS(old.Archive)))
+	f.undelete("a")
+	f.put(port, "k", "second")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	f.stopAll()
+	f.must(errors.Join(os.RemoveAll(old.Archive), os.Rename(behind, old.Archive)))
+	f.startAll()
+	req.Settings.Name = "a"
+	f.rejects(clientPort, codes.FailedPrecondition, fmt.Sprint("--revision ", first), creation(req))
+	req.Restore.Revision = uint64(first)
+	f.expect(f.create(req), "k", "first")
+
+	req.Settings = f.request("c").Settings
+	f.rejects(clientPort, codes.InvalidArgument, fmt.Sprintf("%x", old.Id), creation(req))
 }
 
 // TestMachinesShareAnAddress covers "kvorum up", where only one member can open a cluster's port.
