@@ -859,7 +859,7 @@ type ClusterDeleteRequest struct {
 	// How long the data is kept. 0 selects 7 days.
 	KeepSeconds int64 `protobuf:"varint,2,opt,name=keep_seconds,json=keepSeconds,proto3" json:"keep_seconds,omitempty"`
 	// Lets the cluster's server names and client certificates reach the root again. Otherwise they
-	// are rejected until another logical cluster has them.
+	// are rejected until another logical cluster has them. Also frees the port for any cluster.
 	ReleaseNames  bool `protobuf:"varint,3,opt,name=release_names,json=releaseNames,proto3" json:"release_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
