@@ -132,7 +132,8 @@ test-raftdemo: ## run the tests of the raftdemo module
 lint: ## run gofmt, go vet and staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "run gofmt -w" $$out; exit 1; }
 	cd tools && $(GO) build -o ../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
-	for m in $(LINT_MODULES); do (cd $$m && $(GO) vet ./... && $(CURDIR)/bin/staticcheck ./...) || exit 1; done
+	for m in $(LINT_MODULES); do ([ $$m != examples/sqlite ] || export CGO_ENABLED=1; \
+	  cd $$m && $(GO) vet ./... && $(CURDIR)/bin/staticcheck ./...) || exit 1; done
 
 lint-scripts: ## run ShellCheck on every *.sh file and every file with a shell shebang
 	@command -v shellcheck >/dev/null || \
