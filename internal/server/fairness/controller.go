@@ -38,7 +38,8 @@ const (
 	peakDivisor  = 20
 	startMargin  = 4.0 / 3
 	// A tenant does not choose its neighbors. Once a flood in another cluster has started
-	// throttling, minNeighborShare therefore replaces the first and the last of those bounds.
+	// throttling, minNeighborShare therefore replaces the first and the last of those bounds for
+	// the flows of that cluster.
 	minNeighborShare = modestRate / 4
 	// Each slow period multiplies the share by decrease, and each other period by increase. This
 	// balances at one slow period in 35. Until the first slow period, recovery applies instead, so
@@ -157,6 +158,7 @@ type controller struct {
 	share      float64 // 0 while not throttling
 	floor      float64
 	peak       float64 // load when throttling started
+	flooding   uint64  // Key.Cluster of the heaviest flow at that time
 	recovering bool    // no slow period since then
 	floorSince time.Duration
 	// protected is the flow that last had slow requests, if it is on this member. The share does
@@ -237,7 +239,7 @@ func (s *Scheduler) adjustLocked(now time.Duration) (report Report, send bool) {
 	}
 	for _, f := range s.flows {
 		heavy := s.share > 0 && f != s.protected &&
-			(f.rate > s.share || f.heavy && now < f.heldUntil)
+			(f.rate > s.shareOf(f) || f.heavy && now < f.heldUntil)
 		if heavy && !f.heavy && f.limit == 0 {
 			f.tokens, f.refilled = 0, now
 		}
@@ -400,7 +402,7 @@ func (c *controller) start(now time.Duration, r Report, l load) {
 		l.heaviest.rate < startMargin*floor {
 		return
 	}
-	c.surgeSlow, c.peak = 0, l.total
+	c.surgeSlow, c.peak, c.flooding = 0, l.total, l.heaviest.key.Cluster
 	c.floor = c.floorFor(r)
 	c.share, c.floorSince, c.recovering = c.floor, now, true
 	if r.Verdict == Starved {
@@ -410,10 +412,18 @@ func (c *controller) start(now time.Duration, r Report, l load) {
 
 // floorFor returns the lowest share while the flow that r names is slow.
 func (c *controller) floorFor(r Report) float64 {
-	if r.Cluster != c.heaviest.Cluster {
+	if r.Cluster != c.flooding {
 		return max(minNeighborShare, victimFactor*r.Rate)
 	}
 	return floorOf(r, c.peak)
+}
+
+// shareOf returns the share that applies to f while throttling.
+func (c *controller) shareOf(f *flow) float64 {
+	if f.key.Cluster == c.flooding {
+		return c.share
+	}
+	return max(c.share, floorOf(Report{}, c.peak))
 }
 
 func floorOf(r Report, peak float64) float64 {

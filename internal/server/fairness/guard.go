@@ -53,7 +53,7 @@ func (s *Scheduler) holdsLocked(now time.Duration, f *flow, r Request) bool {
 		if f.scansInFlight < 1 || f.scansInFlight+f.scanCost <= maxScanCost {
 			// One scan after another still takes a whole core, so next to another cluster they ramp
 			// up too.
-			return f.cost >= max(surgeCost, surgeGrowth*f.costPeak) &&
+			return f.rate > modestRate && f.cost >= max(surgeCost, surgeGrowth*f.costPeak) &&
 				s.isNearGuardLocked(now, f.cluster)
 		}
 	} else {

@@ -396,8 +396,8 @@ func (s *Scheduler) flowLocked(now time.Duration, key Key) *flow {
 
 // rateLocked returns the cost per second to which f is limited, or 0.
 func (s *Scheduler) rateLocked(f *flow) float64 {
-	if f.heavy && (f.limit == 0 || s.share < f.limit) {
-		return s.share
+	if f.heavy && (f.limit == 0 || s.shareOf(f) < f.limit) {
+		return s.shareOf(f)
 	}
 	return f.limit
 }

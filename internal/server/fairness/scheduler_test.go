@@ -206,6 +206,7 @@ func TestFloodInAnotherCluster(t *testing.T) {
 func TestScansInAnotherCluster(t *testing.T) {
 	m := newModel(2, Config{})
 	victim := m.add(client{key: Key{Cluster: 1}, interval: 5 * time.Millisecond})
+	bystander := m.add(client{key: Key{Cluster: 3}, interval: 15 * step})
 	m.run(2 * time.Second)
 	quiet := victim.p99()
 	flooder := m.add(client{key: Key{Cluster: 2}, concurrency: 2, cost: 400, request: scan})
@@ -213,6 +214,9 @@ func TestScansInAnotherCluster(t *testing.T) {
 	slices.Sort(victim.latencies)
 	if p98 := victim.latencies[len(victim.latencies)*98/100]; p98 > 3*quiet {
 		t.Errorf("p98 %v, quiet %v", p98, quiet)
+	}
+	if bystander.delayed > 0 {
+		t.Errorf("%d requests of a third cluster were delayed", bystander.delayed)
 	}
 	if rate := float64(flooder.served) * flooder.cost / 10; rate < minNeighborShare {
 		t.Errorf("the flooder got only %.0f a second", rate)
