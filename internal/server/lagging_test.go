@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -170,10 +171,11 @@ func (c *trio) lag(t *testing.T, from int) int {
 		}
 	}
 	c.gate.set(true, 0)
-	value := strings.Repeat("x", 4<<10)
+	value := make([]byte, 4<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // compression must not shrink the snapshot
 	puts := 0
 	put := func() {
-		c.put(t, fmt.Sprintf("k/%05d", from+puts), value)
+		c.put(t, fmt.Sprintf("k/%05d", from+puts), string(value))
 		puts++
 	}
 	for range 300 { // ten times the retained Raft log

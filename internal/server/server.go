@@ -25,7 +25,6 @@ import (
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/migrator"
 	"github.com/kvorum/kvorum/internal/server/preference"
-	"github.com/kvorum/kvorum/internal/server/snapshotrate"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/server/witness"
@@ -70,7 +69,7 @@ type Server struct {
 	setup         setupGate
 	space         spaceManager
 	snapshots     snapshotSlots
-	sendRate      snapshotrate.Controller
+	sendRate      snapshotPacer
 	historyShares historyShares
 	leaseShares   leaseShares
 	noSpaceMu     sync.Mutex // held while the NOSPACE alarm is being raised
@@ -287,7 +286,7 @@ func (s *Server) openReplica(
 		DiskOf: h.diskOf, Level: store.MaxFeatureLevel,
 		Sought: h.checkOwnDisk, Refused: h.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
-		SnapshotBytes: s.store.SnapshotBytes,
+		SnapshotBytes: s.estimateSnapshot,
 		StateSent:     s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
 		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Port:       peering.Port, Dial: peering.Dial,

@@ -2,9 +2,11 @@ package server
 
 import (
 	"cmp"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/snapshotrate"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -24,13 +26,26 @@ const (
 	maxSnapshotSendTime = 5 * time.Minute
 )
 
+// snapshotPacer limits the bandwidth of outgoing snapshots.
+type snapshotPacer struct {
+	snapshotrate.Controller
+	sizeBytes atomic.Int64 // estimated when the latest transfer started
+}
+
+// estimateSnapshot returns the size of a snapshot that starts now.
+func (s *Server) estimateSnapshot() int64 {
+	size := s.store.SnapshotBytes()
+	s.sendRate.sizeBytes.Store(size)
+	return size
+}
+
 // snapshotRate returns the total bandwidth, in bytes per second, for the given number of concurrent
 // snapshot transfers.
 func (s *Server) snapshotRate(states int) int64 {
 	if fixed := s.cfg.Tuning.SnapshotSendRate; fixed != 0 {
 		return fixed
 	}
-	size := s.store.SizeBytes()
+	size := s.sendRate.sizeBytes.Load()
 	minRate := minSnapshotRate(s.rates.now(), int64(states)*size,
 		max(size, cmp.Or(s.cfg.Limits.LogCatchUpBytes, replica.DefaultLogCatchUpBytes)))
 	return s.sendRate.Rate(time.Now(), transport.SnapshotChunkBytes, minRate)

@@ -435,7 +435,7 @@ func (m *merger) join(newest loadedRecord) {
 type table struct {
 	first     []byte // its lowest key
 	records   int    // including those that a tombstone in another table deletes
-	sizeBytes int64  // of the uncompressed records
+	sizeBytes int64  // of the records, before Pebble's compression
 }
 
 // revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
