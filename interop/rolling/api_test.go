@@ -320,9 +320,14 @@ func (x mixed) checkRejections() {
 // checkMembership adds a Kvorum learner with an empty directory, promotes it and removes it.
 func (x mixed) checkMembership() {
 	t, ctx, admin := x.t, x.ctx, x.viaKvorum
+	// etcd's leader silently drops a change while its Raft node does not know the previous one to
+	// be applied. A follower can respond earlier than that, but a later write at the leader cannot.
+	settle := func() { ok(x.viaEtcd.Put(ctx, "settle", ""))(t) }
 	m := x.newMember("")
 	m.id = ok(admin.MemberAddAsLearner(ctx, []string{x.scheme + "127.0.0.1:1"}))(t).Member.ID
+	settle()
 	ok(admin.MemberUpdate(ctx, m.id, []string{m.peerURL}))(t)
+	settle()
 	_, err := admin.MemberAddAsLearner(ctx, []string{m.peerURL})
 	x.wantError("add a peer URL twice", err, rpctypes.ErrPeerURLExist)
 	x.start(m, "kvorum", initialCluster(append(slices.Clone(x.members), m)),
@@ -340,6 +345,7 @@ func (x mixed) checkMembership() {
 		_, err := admin.MemberPromote(ctx, m.id)
 		return err
 	})
+	settle()
 	if !slices.ContainsFunc(ok(x.viaEtcd.MemberList(ctx))(t).Members, func(o *pb.Member) bool {
 		return o.ID == m.id && o.Name == m.Name && !o.IsLearner && len(o.ClientURLs) == 1
 	}) {
