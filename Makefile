@@ -361,20 +361,24 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 
 ##@ Benchmarks (need an idle machine)
 
+BENCH_ROWS = leader1000,serial1000,txnmixed,grants,one1000,stub,t4
+BENCH_PARTS = bigidle,watchermemory,watchers,leases,clients16000,compaction,archive,library,path
+BENCH_GROWTH = growth-keys,growth-members,growth-clients,growth-values,growth-watchers
+
 bench-production: ## compare with etcd under production conditions; ARGS=--write publishes
 	cd bench && $(GO) run . production $(ARGS)
 
-bench: ## run the extended benchmarks and update bench/RESULTS.md (about an hour)
-	cd bench && $(GO) run . --write RESULTS.md
+bench: ## run the additional workloads of bench/README.md; ARGS=--write publishes
+	cd bench && $(GO) run . production --runs 5 --only $(BENCH_ROWS),$(BENCH_PARTS) $(ARGS)
 
 bench-quick: ## run a short comparison with etcd
-	cd bench && $(GO) run . --quick
+	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000,txnput,pages,events
 
 bench-witness: build ## compare two members with and without a witness
 	cd bench && $(GO) run ./witness
 
 bench-growth: ## chart cost by keys, members, clients, value size and watchers
-	cd bench && $(GO) run . --growth --write RESULTS.md
+	cd bench && $(GO) run . production --runs 3 --only $(BENCH_GROWTH) $(ARGS)
 
 bench-snapshot: ## measure put latency during a 2 GB snapshot transfer
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./lagging -args -data=2048 -phase=10s -bounds
@@ -386,4 +390,4 @@ bench-restore: ## measure a restore of MIB (1024) MiB from a backup
 	cd interop && $(GO) test -count=1 -timeout 30m -run TestRestoreSpeed -v ./archive -args -restore-mib=$(or $(MIB),1024) -restore-log-mib=$(or $(LOG_MIB),8) -bounds
 
 bench-raftdemo: ## repeat the measurements of raft-demo's thesis
-	cd bench && $(GO) run . --raftdemo --write ../examples/raftdemo/README.md
+	cd bench && $(GO) run . raftdemo --write

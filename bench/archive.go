@@ -15,9 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
 
-// archiveName is the --only name of the continuous backup benchmark.
-const archiveName = "archive"
-
 const (
 	// archiveTime is the duration of the fixed-rate phase, which uses the compaction benchmark's
 	// rate.
@@ -42,38 +39,32 @@ type archiveBench struct {
 	peaks [2][]float64
 }
 
-// measureWithArchive alternates puts from 1000 clients without and with an archive. It also returns
-// the
-// archive's lag at a fixed rate and its memory overhead.
-func measureWithArchive(
-	ctx context.Context, dir string, t *tools, runs int, quick bool, progress *progress,
-) (res backgroundResult, figures []figure, err error) {
-	res = backgroundResult{
-		Name: archiveName, System: t.subject.name, Labels: [2]string{"without", "with"},
-		Title: fmt.Sprintf("puts, %d clients, without and with an archive in a directory on the "+
-			"same disk", manyClients),
+// measureWithArchive alternates puts from 1000 clients without and with an archive. It also records
+// the archive's lag at a fixed rate and its memory overhead.
+func measureWithArchive(ctx context.Context, s *session) error {
+	b := archiveBench{
+		t: s.tools, dir: s.partDir(), window: archiveTime, total: 200_000, progress: s.progress,
 	}
-	b := archiveBench{t: t, dir: dir, window: archiveTime, total: 200_000, progress: progress}
-	if quick {
+	if s.quick {
 		b.window, b.total = archiveTimeQuick, 20_000
 	}
-	err = res.alternate(runs, progress, func(with bool) (sample, error) { return b.run(ctx, with) })
+	title := fmt.Sprintf("puts, %d clients, with an archive on the same disk", manyClients)
+	err := s.alternate(title, 0.95, func(with bool) (sample, error) { return b.run(ctx, with) })
 	if err != nil {
-		return res, nil, err
+		return err
 	}
 	more := make([]float64, len(b.lags))
 	for i := range more {
 		more[i] = b.peaks[1][i] - b.peaks[0][i+1] // the first run was the warm-up
 	}
-	return res, []figure{{
-		Name:   archiveName + " lag",
-		Title:  "archive lag at 2000 puts/s, p99, ms",
-		Values: map[string][]float64{t.subject.name: b.lags},
-	}, {
-		Name:   archiveName + " memory",
-		Title:  "archive memory overhead on the largest member, MiB",
-		Values: map[string][]float64{t.subject.name: more},
-	}}, nil
+	of := func(metric string, atMost float64, values []float64) line {
+		return line{
+			Condition: "2000 puts/s with an archive", Metric: metric, Format: "%.0f",
+			AtMost: atMost, Absolute: true, Values: map[string][]float64{kvorumName: values},
+		}
+	}
+	return s.record(of("archive lag, p99, ms", 2000, b.lags),
+		of("memory overhead on the largest member, MiB", 64, more))
 }
 
 // run starts a cluster and sends puts, first at a fixed rate and then as fast as possible.

@@ -6,21 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-)
-
-// Benchmark names for --only. These benchmarks measure the performance of Put requests while the
-// cluster is busy with other work.
-const (
-	watchersName   = "watchers"
-	leasesName     = "leases"
-	clientsName    = "clients16000"
-	compactionName = "compaction"
 )
 
 // Parameters of the background activity.
@@ -35,119 +25,97 @@ const (
 	veryManyClients = 16_000
 )
 
-// backgroundResult compares puts to one system under two conditions, such as without and with
-// background activity.
-type backgroundResult struct {
-	Name   string `json:"name"`
-	Title  string `json:"title"`
-	System string `json:"system"`
-	// Labels are the column headings for Without and With.
-	Labels  [2]string `json:"labels"`
-	Without []sample  `json:"without,omitempty"`
-	With    []sample  `json:"with,omitempty"`
-	// UndisturbedP99, DisturbedP99 and DisturbedMax are put latencies before and during mass lease
-	// expiry. They are zero for the other benchmarks.
-	UndisturbedP99 time.Duration `json:"undisturbed_p99_ns,omitempty"`
-	DisturbedP99   time.Duration `json:"disturbed_p99_ns,omitempty"`
-	DisturbedMax   time.Duration `json:"disturbed_max_ns,omitempty"`
-	ExpiryTime     time.Duration `json:"expiry_time_ns,omitempty"`
+// contrast returns the lines of a workload without and with background activity.
+func contrast(title string, without, with map[string][]sample) (lines []line) {
+	columns := []column{rateColumn, p50Column, p99Column, cpuColumn, {
+		"RSS, all members, MiB", "%.0f", func(s sample) float64 { return mib(s.Resident) },
+	}}
+	for _, c := range columns {
+		lines = append(lines, c.line("baseline for "+title, without))
+	}
+	for _, c := range columns {
+		lines = append(lines, c.line(title, with))
+	}
+	return lines
 }
 
-// alternate does a warm-up and then the given number of runs of each kind, in the order without,
-// with, with, without.
-func (res *backgroundResult) alternate(
-	runs int, progress *progress, one func(with bool) (sample, error),
+// alternate measures Kvorum after a warm-up, in the order without, with, with, without. minRate is
+// the target for the ratio of the two throughputs.
+func (s *session) alternate(
+	title string, minRate float64, one func(with bool) (sample, error),
 ) error {
 	if _, err := one(false); err != nil {
 		return err
 	}
-	for n := range 2 * runs {
-		kind, to := 0, &res.Without
-		if n%4 == 1 || n%4 == 2 {
-			kind, to = 1, &res.With
-		}
-		s, err := one(kind == 1)
+	samples := map[bool]map[string][]sample{false: {}, true: {}}
+	for n := range 2 * s.runs {
+		with := n%4 == 1 || n%4 == 2
+		run, err := one(with)
 		if err != nil {
 			return err
 		}
-		progress.step("%s, %s: run %d/%d: %8.0f/s  p99 %6.2f ms", res.Name, res.Labels[kind], n/2+1,
-			runs, s.Throughput, s.P99.Seconds()*1e3)
-		*to = append(*to, s)
+		s.progress.step("%s: run %d/%d, baseline=%t: %8.0f/s  p99 %6.2f ms", s.part, n/2+1, s.runs,
+			!with, run.Throughput, millis(run.P99))
+		samples[with][kvorumName] = append(samples[with][kvorumName], run)
 	}
-	return nil
+	rate := rateColumn.relative(title, "the baseline", samples[true], samples[false])
+	rate.AtLeast = minRate
+	return s.record(append(contrast(title, samples[false], samples[true]), rate)...)
 }
 
 // measureWithWatchers alternates puts from 1000 clients without and with 10,000 watchers of other
-// keys
-// on one member.
-func measureWithWatchers(
-	ctx context.Context, dir string, t *tools, runs int, quick bool, progress *progress,
-) (res backgroundResult, err error) {
-	res = backgroundResult{
-		Name: watchersName, System: t.subject.name, Labels: [2]string{"without", "with"},
-		Title: fmt.Sprintf("puts, %d clients, with %d watchers of other keys on %d streams at "+
-			"the leader", manyClients, watchersInAll, watchStreams),
-	}
-	f, err := startFleet(ctx, dir, members, []subject{t.subject}, progress)
+// keys on one member.
+func measureWithWatchers(ctx context.Context, s *session) error {
+	f, err := startFleet(ctx, s.partDir(), members, []subject{s.tools.subject}, s.progress)
 	if err != nil {
-		return res, err
+		return err
 	}
 	defer f.stop()
-	c := f.clusters[t.subject.name]
+	c := f.clusters[kvorumName]
 	endpoints := c.Endpoints()
 	leader, err := findLeader(ctx, endpoints)
 	if err != nil {
-		return res, err
+		return err
 	}
-	total := 100_000
-	if quick {
-		total /= 10
-	}
-	l := puts(manyClients, manyConns, total, keySize, keySpace, valueSize)
-	return res, res.alternate(runs, progress, func(with bool) (s sample, err error) {
+	r := rowNamed("puts1000", s.quick)
+	title := fmt.Sprintf("%s, with %d watchers of other keys", r.title, watchersInAll)
+	return s.alternate(title, 0.9, func(with bool) (sample, error) {
 		if with {
 			stop, err := watchOthers(ctx, endpoints[leader])
 			if err != nil {
-				return s, err
+				return sample{}, err
 			}
 			defer stop()
 		}
 		if _, err := f.settle(ctx); err != nil {
-			return s, err
+			return sample{}, err
 		}
-		return l.run(ctx, t.load, c, endpoints)
+		return r.load.run(ctx, s.tools.load, c, endpoints)
 	})
 }
 
 // measureWithManyClients alternates puts from 1000 and from 16,000 clients.
-func measureWithManyClients(
-	ctx context.Context, dir string, t *tools, runs int, quick bool, progress *progress,
-) (res backgroundResult, err error) {
-	res = backgroundResult{
-		Name: clientsName, System: t.subject.name,
-		Labels: [2]string{fmt.Sprint(manyClients), fmt.Sprint(veryManyClients)},
-		Title:  fmt.Sprintf("puts, %d clients compared with %d", veryManyClients, manyClients),
-	}
-	f, err := startFleet(ctx, dir, members, []subject{t.subject}, progress)
+func measureWithManyClients(ctx context.Context, s *session) error {
+	f, err := startFleet(ctx, s.partDir(), members, []subject{s.tools.subject}, s.progress)
 	if err != nil {
-		return res, err
+		return err
 	}
 	defer f.stop()
-	c := f.clusters[t.subject.name]
+	c := f.clusters[kvorumName]
 	total := 20 * veryManyClients
-	if quick {
+	if s.quick {
 		total /= 5
 	}
-	return res, res.alternate(runs, progress, func(with bool) (s sample, err error) {
-		clients := manyClients
+	title := fmt.Sprintf("puts, %d clients instead of %d", veryManyClients, manyClients)
+	return s.alternate(title, 0.8, func(with bool) (sample, error) {
+		l := puts(manyClients, manyConns, total, keySize, keySpace, valueSize)
 		if with {
-			clients = veryManyClients
+			l.clients = veryManyClients
 		}
 		if _, err := f.settle(ctx); err != nil {
-			return s, err
+			return sample{}, err
 		}
-		return puts(clients, manyConns, total, keySize, keySpace, valueSize).run(ctx, t.load, c,
-			c.Endpoints())
+		return l.run(ctx, s.tools.load, c, c.Endpoints())
 	})
 }
 
@@ -171,47 +139,42 @@ func watchOthers(ctx context.Context, addr string) (stop func(), err error) {
 }
 
 // measureWithLeaseExpiry measures puts while 100,000 leases expire together. It aligns their
-// deadlines with a
-// leadership transfer, which resets every lease to its full TTL.
-func measureWithLeaseExpiry(
-	ctx context.Context, dir string, t *tools, progress *progress,
-) (res backgroundResult, err error) {
+// deadlines with a leadership transfer, which resets every lease to its full TTL.
+func measureWithLeaseExpiry(ctx context.Context, s *session) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseMax)
 	defer cancel()
-	res = backgroundResult{
-		Name: leasesName, System: t.subject.name,
-		Title: fmt.Sprintf("puts, %d clients, while %d leases expire together", leaseClients,
-			leaseCount),
-	}
-	f, err := startFleet(ctx, dir, members, []subject{t.subject}, progress)
+	f, err := startFleet(ctx, s.partDir(), members, []subject{s.tools.subject}, s.progress)
 	if err != nil {
-		return res, err
+		return err
 	}
 	defer f.stop()
-	endpoints := f.clusters[t.subject.name].Endpoints()
+	endpoints := f.clusters[kvorumName].Endpoints()
 	if err := grantLeases(ctx, endpoints); err != nil {
-		return res, err
+		return err
 	}
 	if err := moveLeader(ctx, endpoints); err != nil {
-		return res, err
+		return err
 	}
-	progress.step("%d leases have %d seconds left", leaseCount, leaseTTL)
+	s.progress.step("%d leases have %d seconds left", leaseCount, leaseTTL)
 	p := newPutter(ctx, endpoints, 0)
 	defer p.stop()
 	from, to, err := awaitExpiry(ctx, endpoints[0])
 	if err != nil {
-		return res, err
+		return err
 	}
 	p.stop()
 	before, during := p.between(from.Add(-undisturbedTime-2*time.Second), from.Add(-2*time.Second)),
 		p.between(from.Add(-2*time.Second), to)
 	if p.err != nil || len(before) == 0 || len(during) == 0 {
-		return res, errors.Join(fmt.Errorf("failed to measure latency: %d puts before and %d "+
+		return errors.Join(fmt.Errorf("failed to measure latency: %d puts before and %d "+
 			"while the leases expired", len(before), len(during)), p.err)
 	}
-	res.UndisturbedP99, res.DisturbedP99 = percentile99(before), percentile99(during)
-	res.DisturbedMax, res.ExpiryTime = slices.Max(during), to.Sub(from)
-	return res, nil
+	title := fmt.Sprintf("puts, %d clients, while %d leases expire", leaseClients, leaseCount)
+	return errors.Join(
+		s.recordAlone(title, "p99 before the expiry, ms", millis(percentile99(before)), 0),
+		s.recordAlone(title, "p99 during the expiry, ms", millis(percentile99(during)), 100),
+		s.recordAlone(title, "slowest put, ms", millis(slices.Max(during)), 0),
+		s.recordAlone(title, "duration of the expiry, s", to.Sub(from).Seconds(), 0))
 }
 
 func grantLeases(ctx context.Context, endpoints []string) error {
@@ -363,35 +326,4 @@ func (p *putter) between(from, to time.Time) (out []time.Duration) {
 func percentile99(took []time.Duration) time.Duration {
 	slices.SortFunc(took, cmp.Compare[time.Duration])
 	return took[len(took)*99/100]
-}
-
-// backgroundTable renders the results with background activity.
-func (r report) backgroundTable(b *strings.Builder) {
-	for _, x := range r.Background {
-		label := x.System + " only"
-		if len(x.With) == 0 {
-			p99 := x.DisturbedP99.Seconds() * 1e3
-			fmt.Fprintf(b,
-				"\n"+
-					"%s (%s): p99 %.1f ms before and %.1f ms during the expiry (%s), which took "+
-					"%.1f s; the slowest put took %.1f ms.\n", x.Title, label,
-				x.UndisturbedP99.Seconds()*1e3, p99, r.checkTarget(x.Name+" p99", p99),
-				x.ExpiryTime.Seconds(), x.DisturbedMax.Seconds()*1e3)
-			continue
-		}
-		fmt.Fprintf(b, "\n"+
-			"%s (%s):\n\n"+
-			"| metric | %s | %s | ratio | target |\n"+
-			"|---|--:|--:|--:|---|\n",
-			x.Title, label, x.Labels[0], x.Labels[1])
-		for _, c := range columns {
-			without, with := spreadOf(x.Without, c.value), spreadOf(x.With, c.value)
-			verdict := ""
-			if x.System == r.Subject {
-				verdict = r.checkTarget(x.Name+" "+c.name, ratio(with, without))
-			}
-			fmt.Fprintf(b, "| %s | %s | %s | **%.2f** | %s |\n", c.title, without.cell(c.format),
-				with.cell(c.format), ratio(with, without), verdict)
-		}
-	}
 }

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -29,46 +29,68 @@ const (
 // bigRun is one run of the large-database benchmark on a single member.
 type bigRun struct {
 	// Keys is the key count that the member reports.
-	Keys int64 `json:"keys"`
+	Keys int64
 	// LoadRate is in puts per second.
-	LoadRate float64 `json:"load_puts_per_second"`
+	LoadRate float64
 	// Loaded is the member's resource usage after the load and the idle period.
-	Loaded procs.Usage `json:"loaded"`
+	Loaded procs.Usage
 	// StateBytes and LogBytes are disk usage, measured in allocated blocks.
-	StateBytes int64 `json:"state_bytes"`
-	LogBytes   int64 `json:"log_bytes"`
+	StateBytes int64
+	LogBytes   int64
 	// Clean and Killed are restarts after SIGTERM and after SIGKILL.
-	Clean  restart `json:"restart_after_sigterm"`
-	Killed restart `json:"restart_after_sigkill"`
+	Clean  restart
+	Killed restart
 }
 
 // restart is one start of a member with existing data.
 type restart struct {
 	// FirstRead is the time from exec to the first successful linearizable read.
-	FirstRead time.Duration `json:"first_linearizable_read_ns"`
+	FirstRead time.Duration
 	// Usage is measured once the member is idle after that read.
-	Usage procs.Usage `json:"usage"`
+	Usage procs.Usage
 }
 
-// bigStore repeats this sequence for each run: load a fresh member of each system, let them idle,
-// and restart each one. Only one system is busy at a time.
-func bigStore(
-	ctx context.Context, dir string, t *tools, subjects []subject, keys, runs int,
-	progress *progress,
-) (map[string][]bigRun, error) {
-	out := map[string][]bigRun{}
-	for n := range runs {
-		progress.step("%s: run %d/%d", bigStoreName, n+1, runs)
-		round, err := bigRound(ctx, filepath.Join(dir, strconv.Itoa(n)), t, subjects, keys, n,
-			bigIdleTime, progress)
+// measureIdleMillion repeats this sequence for each run: load a fresh member of each system, let
+// them idle, and restart each one. Only one system is busy at a time.
+func measureIdleMillion(ctx context.Context, s *session) error {
+	keys, idle := bigKeys, bigIdleTime
+	if s.quick {
+		keys, idle = bigKeysQuick, time.Second
+	}
+	runs := map[string][]*bigRun{}
+	for n := range s.runs {
+		round, err := bigRound(ctx, s.partDir(), s.tools, s.subjects, keys, n, idle, s.progress)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for name, run := range round {
-			out[name] = append(out[name], *run)
+			runs[name] = append(runs[name], run)
 		}
 	}
-	return out, nil
+	of := func(metric string, atMost float64, value func(*bigRun) float64) line {
+		return line{
+			Condition: fmt.Sprintf("one member, %d keys, idle for %.0f s", keys, idle.Seconds()),
+			Metric:    metric, Format: "%.2f", AtMost: atMost, Values: valuesOf(runs, value),
+		}
+	}
+	restarts := func(signal string, after func(*bigRun) restart) []line {
+		return []line{
+			of("restart after "+signal+" to first read, s", 0.25,
+				func(r *bigRun) float64 { return after(r).FirstRead.Seconds() }),
+			of("RSS after a restart from "+signal+", MiB", 0,
+				func(r *bigRun) float64 { return mib(after(r).Usage.ResidentBytes) }),
+			of("CPU for a restart from "+signal+", s", 0,
+				func(r *bigRun) float64 { return after(r).Usage.CPU.Seconds() }),
+		}
+	}
+	return s.record(slices.Concat(
+		[]line{
+			of("RSS, MiB", 0.6, func(r *bigRun) float64 { return mib(r.Loaded.ResidentBytes) }),
+			of("disk, MiB", 0.5, func(r *bigRun) float64 { return mib(r.StateBytes + r.LogBytes) }),
+			of("Raft log on disk, MiB", 0, func(r *bigRun) float64 { return mib(r.LogBytes) }),
+		},
+		restarts("SIGTERM", func(r *bigRun) restart { return r.Clean }),
+		restarts("SIGKILL", func(r *bigRun) restart { return r.Killed }))...)
 }
 
 func bigRound(
@@ -121,8 +143,8 @@ func (r *bigRun) measure(ctx context.Context, f *fleet, name string,
 	if r.StateBytes, r.LogBytes, err = diskBytes(m.Dir); err != nil {
 		return err
 	}
-	progress.step("%s: %d keys, %s resident; restarting", name, r.Keys,
-		mebibytes(float64(r.Loaded.ResidentBytes)))
+	progress.step("%s: %d keys, %.0f MiB RSS; restarting", name, r.Keys,
+		mib(r.Loaded.ResidentBytes))
 	if err := m.Stop(time.Minute); err != nil {
 		return err
 	}
@@ -155,9 +177,8 @@ func restartMember(
 	}
 	var err error
 	r.Usage, err = m.Usage()
-	progress.step("%-10s restart after %s: first linearizable read after %.2f s, %s resident", name,
-		after, r.FirstRead.Seconds(),
-		mebibytes(float64(r.Usage.ResidentBytes)))
+	progress.step("%-10s restart after %s: first linearizable read after %.2f s, %.0f MiB RSS",
+		name, after, r.FirstRead.Seconds(), mib(r.Usage.ResidentBytes))
 	return r, err
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"os"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,39 +29,48 @@ const (
 
 // measureWithCompaction measures fixed-rate puts before and during the compaction of a million
 // revisions.
-func measureWithCompaction(
-	ctx context.Context, dir string, t *tools, s subject, runs int, quick bool, progress *progress,
-) (res backgroundResult, err error) {
+func measureWithCompaction(ctx context.Context, s *session) error {
 	revisions, window := compactedRevisions, compactionTime
-	if quick {
+	if s.quick {
 		revisions, window = compactedRevisionsQuick, compactionTimeQuick
 	}
-	res = backgroundResult{Name: compactionName, System: s.name, Labels: [2]string{"before", "during"},
-		Title: fmt.Sprintf("2000 puts/s from %d clients, before and during compaction of %d "+
-			"revisions", leaseClients, revisions)}
-	f, err := startFleet(ctx, filepath.Join(dir, s.name), members, []subject{s}, progress)
-	if err != nil {
-		return res, err
-	}
-	defer f.stop()
-	c := f.clusters[s.name]
 	fill := puts(manyClients, manyConns, revisions, keySize, compactedKeys, valueSize)
-	for n := range runs {
-		if _, err := fill.run(ctx, t.load, c, c.Endpoints()); err != nil {
-			return res, err
-		}
-		if _, err := f.settle(ctx); err != nil {
-			return res, err
-		}
-		before, while, err := putAndCompact(ctx, c, window)
+	without, with := map[string][]sample{}, map[string][]sample{}
+	measure := func(sub subject) error {
+		defer os.RemoveAll(s.partDir())
+		f, err := startFleet(ctx, s.partDir(), members, []subject{sub}, s.progress)
 		if err != nil {
-			return res, err
+			return err
 		}
-		progress.step("%s, %s: run %d: p99 %.2f ms before, %.2f ms during", res.Name, s.name, n+1,
-			before.P99.Seconds()*1e3, while.P99.Seconds()*1e3)
-		res.Without, res.With = append(res.Without, before), append(res.With, while)
+		defer f.stop()
+		c := f.clusters[sub.name]
+		for n := range s.runs {
+			if _, err := fill.run(ctx, s.tools.load, c, c.Endpoints()); err != nil {
+				return err
+			}
+			if _, err := f.settle(ctx); err != nil {
+				return err
+			}
+			before, during, err := putAndCompact(ctx, c, window)
+			if err != nil {
+				return err
+			}
+			s.progress.step("%s, %s: run %d: p99 %.2f ms before, %.2f ms during", s.part, sub.name,
+				n+1, millis(before.P99), millis(during.P99))
+			without[sub.name] = append(without[sub.name], before)
+			with[sub.name] = append(with[sub.name], during)
+		}
+		return nil
 	}
-	return res, nil
+	for _, sub := range s.subjects {
+		if err := measure(sub); err != nil {
+			return fmt.Errorf("%s: %w", sub.name, err)
+		}
+	}
+	title := fmt.Sprintf("2000 puts/s during compaction of %d revisions", revisions)
+	p99 := p99Column.relative(title, "the baseline", with, without)
+	p99.AtMost = 1.1
+	return s.record(append(contrast(title, without, with), p99)...)
 }
 
 // putAndCompact measures puts for one window, and again during a compaction, for at least one

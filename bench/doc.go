@@ -5,9 +5,8 @@
 //
 // "bench production" measures the published comparison: latency with network and disk delays
 // (package delay), memory under steady workloads, and throughput at saturation. production.go lists
-// its parts. Without that argument, the command runs the extended benchmarks. They include a stub
-// that responds immediately and stores nothing, which shows the limit imposed by grpc-go. With
-// --growth, it plots how the cost of a request scales instead.
+// its parts. Each part records lines (results.go), which tables.go renders. "bench remote" loads a
+// cluster on other machines, and "bench raftdemo" runs the experiments of package raftdemo.
 //
 // It stops every process that it starts. Apart from its results, it writes only to bench/.build and
 // to a temporary directory that it removes on exit.

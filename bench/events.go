@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -226,31 +226,17 @@ func (countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// watcherMemoryName is the --only name of the memory-per-watcher benchmark.
-const watcherMemoryName = "watchermemory"
-
-// watcherMemory measures how much memory a fresh member of each system needs for watchersInAll
-// watchers of one key.
-func watcherMemory(
-	ctx context.Context, dir string, subjects []subject, runs int, progress *progress,
-) (figure, error) {
-	res := figure{
-		Name: watcherMemoryName + " resident",
-		Title: fmt.Sprintf("resident memory per watcher, %d watchers on %d streams, bytes",
-			watchersInAll, watchStreams), Values: map[string][]float64{},
-	}
-	for n := range runs {
-		for _, s := range subjects {
-			bytes, err := watcherBytes(ctx, filepath.Join(dir, fmt.Sprintf("%d-%s", n, s.name)), s,
-				progress)
-			if err != nil {
-				return res, fmt.Errorf("%s: %w", s.name, err)
-			}
-			progress.step("%s: %.0f bytes per watcher", s.name, bytes)
-			res.Values[s.name] = append(res.Values[s.name], bytes)
-		}
-	}
-	return res, nil
+// measureWatcherMemory measures how much memory a fresh member of each system needs for
+// watchersInAll watchers of one key.
+func measureWatcherMemory(ctx context.Context, s *session) error {
+	return s.compare(ctx, []line{{
+		Condition: fmt.Sprintf("%d watchers on %d streams", watchersInAll, watchStreams),
+		Metric:    "RSS per watcher, bytes", Format: "%.0f", AtMost: 0.33,
+	}}, func(sub subject) ([]float64, error) {
+		defer os.RemoveAll(s.partDir())
+		bytes, err := watcherBytes(ctx, s.partDir(), sub, s.progress)
+		return []float64{bytes}, err
+	})
 }
 
 func watcherBytes(ctx context.Context, dir string, s subject, progress *progress) (float64, error) {

@@ -28,12 +28,11 @@ type facts struct {
 	Kernel     string `json:"kernel"`
 	FileSystem string `json:"file_system"`
 	// Sync is the median latency of syncing a 4 KiB append.
-	Sync      time.Duration `json:"sync_4k_median_ns"`
-	Go        string        `json:"go"`
-	Commit    string        `json:"kvorum_commit"`
-	Etcd      string        `json:"etcd"`
-	Benchmark string        `json:"etcd_benchmark,omitempty"` // empty if the tool was not used
-	Fsync     string        `json:"fsync"`
+	Sync   time.Duration `json:"sync_4k_median_ns"`
+	Go     string        `json:"go"`
+	Commit string        `json:"kvorum_commit"`
+	Etcd   string        `json:"etcd"`
+	Fsync  string        `json:"fsync"`
 	// ThrottledRuns counts the runs that were kept although the disk was throttled.
 	ThrottledRuns int `json:"throttled_runs,omitempty"`
 }
@@ -44,9 +43,6 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 		Date: now.UTC().Format("2006-01-02"), CPU: cpuModel(), Cores: runtime.NumCPU(),
 		Fsync: "on (the default of both)",
 		Go:    goVersion(ctx), Etcd: etcdVersion(ctx, t.peer.system.Command[0]),
-	}
-	if t.load != "" {
-		f.Benchmark = moduleVersion(ctx, t.load, "go.etcd.io/etcd/v3")
 	}
 	f.MemoryMiB, f.Kernel = memoryMiB(), readFirstLine("/proc/sys/kernel/osrelease")
 	f.FileSystem = fileSystem(dir)
@@ -106,17 +102,6 @@ func goVersion(ctx context.Context) string {
 func etcdVersion(ctx context.Context, binary string) string {
 	first, _, _ := strings.Cut(output(ctx, "", binary, "--version"), "\n")
 	return strings.TrimPrefix(first, "etcd Version: ")
-}
-
-// moduleVersion returns the version of a module that an executable was built from.
-func moduleVersion(ctx context.Context, binary, module string) string {
-	for line := range strings.Lines(output(ctx, "", "go", "version", "-m", binary)) {
-		fields := strings.Fields(line)
-		if len(fields) >= 3 && (fields[0] == "dep" || fields[0] == "mod") && fields[1] == module {
-			return fields[2]
-		}
-	}
-	return "unknown"
 }
 
 // commit identifies the source that kvorum was built from. It ignores changes to documentation and

@@ -3,17 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
 )
 
 // growth is a scaling experiment: the cost of one kind of request as one parameter varies.
 type growth struct {
-	// name is the --only name and the chart's file name.
+	// name is part of the chart's file name.
 	name string
 	// title describes the workload, and x names the parameter and its unit.
 	title, x string
@@ -32,7 +28,6 @@ type growthPoint struct {
 
 // Parameters of the scaling experiments.
 const (
-	growthRuns = 3
 	growthKeys = 1_000_000
 	// etcd is measured only up to growthKeys: with growthKeysMax keys, loading takes it 20 minutes
 	// and one page takes several seconds.
@@ -41,7 +36,7 @@ const (
 	growthEvents     = 400_000
 	// growthQuota raises Kvorum's quota for runs with more than growthKeys keys, for which the
 	// default of 2 GiB is not enough.
-	growthQuota = "--quota-backend-bytes=17179869184"
+	growthQuota = 16 << 30
 )
 
 // growths lists the scaling experiments, up to the given key count. Quick mode sends a quarter of
@@ -108,29 +103,9 @@ func growths(quick bool, keys int) []growth {
 func firstPages(total int) load {
 	return load{
 		clients: pageClients, conns: pageClients, total: total,
-		args: []string{"range", "\x01", "\xff", fmt.Sprintf("--limit=%d", pageKeys)},
+		args:  []string{"range", "\x01", "\xff", fmt.Sprintf("--limit=%d", pageKeys)},
+		drive: generate(firstKeysRequests(pageKeys)),
 	}
-}
-
-// chooseGrowths returns the experiments named in a comma-separated list, or all if it is empty.
-func chooseGrowths(all []growth, only string) ([]growth, error) {
-	if only == "" {
-		return all, nil
-	}
-	var names []string
-	for _, g := range all {
-		names = append(names, g.name)
-	}
-	var out []growth
-	for name := range strings.SplitSeq(only, ",") {
-		i := slices.Index(names, name)
-		if i < 0 {
-			return nil, fmt.Errorf("--growth --only: unknown name %q; expected one of %s", name,
-				strings.Join(names, ", "))
-		}
-		out = append(out, all[i])
-	}
-	return out, nil
 }
 
 // growthResult holds the samples of each point, in order.
@@ -139,20 +114,10 @@ type growthResult struct {
 	samples []map[string][]sample // a system that rejected requests has no samples
 }
 
-// sharing returns how many leading experiments use the same keys and can share one load phase. It
-// is at least 1.
-func sharing(all []growth) int {
-	n := 1
-	for n < len(all) && all[0].points[0].keys > 0 && all[n].points[0].keys > 0 {
-		n++
-	}
-	return n
-}
-
 // measureGrowths measures each point in order, for all experiments and systems. The experiments
 // must have the same members and keys at each point.
 func measureGrowths(
-	ctx context.Context, all []growth, dir string, t *tools, runs int, progress *progress,
+	ctx context.Context, all []growth, s *session, subjects []subject,
 ) ([]growthResult, error) {
 	results := make([]growthResult, len(all))
 	for i, g := range all {
@@ -170,25 +135,25 @@ func measureGrowths(
 				f.stop()
 			}
 			var err error
-			if f, err = startFleet(ctx, filepath.Join(dir, fmt.Sprintf("%s-%d", all[0].name, i)),
-				p.members, t.subjects(), progress); err != nil {
+			dir := filepath.Join(s.partDir(), fmt.Sprint(i))
+			if f, err = startFleet(ctx, dir, p.members, subjects, s.progress); err != nil {
 				return nil, fmt.Errorf("%s: %w", all[0].name, err)
 			}
 		}
 		if p.keys > growthKeys {
-			f.drop(t.peer.name)
+			f.drop(etcdName)
 		}
 		if p.keys > 0 {
-			if err := f.fill(ctx, t, p.keys, progress); err != nil {
+			if err := f.fill(ctx, s.tools, p.keys, s.progress); err != nil {
 				return nil, fmt.Errorf("%s: %w", all[0].name, err)
 			}
 		}
 		for n := range results {
-			measured, err := results[n].row(i).measure(ctx, f, t, runs, progress)
+			measured, err := results[n].row(i).measure(ctx, f, s.tools, s.runs, s.progress)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", all[n].name, err)
 			}
-			results[n].samples = append(results[n].samples, measured.Samples)
+			results[n].samples = append(results[n].samples, measured)
 		}
 	}
 	return results, nil
@@ -209,100 +174,54 @@ func (g growth) row(i int) row {
 	return r
 }
 
-// runGrowth runs and plots the selected experiments. Charts go to the output document's data
-// directory, or to the working directory without --write.
-func runGrowth(
-	ctx context.Context, o options, t *tools, dir string, stdout io.Writer, progress *progress,
-) error {
-	f, err := gather(ctx, t, dir, time.Now())
-	if err != nil {
-		return err
-	}
-	if o.growthKeys > growthKeys {
-		t.subject.system.Extra = append(slices.Clone(t.subject.system.Extra), growthQuota)
-	}
-	pictures := dataDir(o.write)
-	if o.write != "" {
-		if err := os.MkdirAll(pictures, 0o755); err != nil {
-			return err
+// growthPart returns a part that runs and plots the named experiments on shared clusters. Charts go
+// next to the stored results, or to the working directory without --write.
+func growthPart(help string, names ...string) part {
+	measure := func(ctx context.Context, s *session) error {
+		chosen := slices.DeleteFunc(growths(s.quick, s.growthKeys), func(g growth) bool {
+			return !slices.Contains(names, g.name)
+		})
+		subjects := slices.Clone(s.subjects)
+		for i, sub := range subjects {
+			if sub.name == kvorumName && s.growthKeys > growthKeys {
+				subjects[i] = withQuota(sub, growthQuota)
+			}
 		}
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b,
-		"Measured on %s: %s, %d cores, %d MiB. Kvorum at commit %s, etcd %s; the clusters share "+
-			"the machine with the load generator. Median of %d runs.\n", f.Date, f.CPU, f.Cores,
-		f.MemoryMiB,
-		f.Commit, f.Etcd, o.runs)
-	if o.quick {
-		b.WriteString("**Quick mode: a quarter of the requests; the results are only " +
-			"indicative.**\n")
-	}
-	for rest := o.growths; len(rest) > 0; rest = rest[sharing(rest):] {
-		results, err := measureGrowths(ctx, rest[:sharing(rest)], dir, t, o.runs, progress)
+		results, err := measureGrowths(ctx, chosen, s, subjects)
 		if err != nil {
 			return err
 		}
 		for _, res := range results {
-			file := filepath.Join(pictures, res.name+".png")
-			if err := res.draw(file, t.subject.name, t.peer.name); err != nil {
+			file := res.chart()
+			if s.write {
+				file = filepath.Join(s.repo, filepath.Dir(productionFile), file)
+			}
+			if err := res.draw(file, s.names()...); err != nil {
 				return fmt.Errorf("failed to plot %s: %w", res.name, err)
 			}
-			progress.step("wrote %s", file)
-			res.describe(&b,
-				filepath.ToSlash(filepath.Join(filepath.Base(pictures), res.name+".png")),
-				t.subject.name, t.peer.name)
+			s.progress.step("wrote %s", file)
+			if err := s.record(res.lines()...); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	if o.write != "" {
-		if err := writeSection(o.write, growthMarks, b.String()); err != nil {
-			return err
-		}
-	}
-	_, err = io.WriteString(stdout, b.String())
-	return err
+	return part{name: "growth-" + names[0], help: help, measure: measure, optional: true}
 }
+
+func (g growth) chart() string { return "growth-" + g.name + ".png" }
 
 // microseconds returns the server CPU time per request.
 func microseconds(s sample) float64 { return float64(s.CPU.Microseconds()) / cpuUnit }
 
-// describe writes the chart's link and a summary of the cost at the first and last points.
-func (g growthResult) describe(b *strings.Builder, picture string, names ...string) {
-	fmt.Fprintf(b, "\n![%s, by %s](%s)\n\n%s, by %s. Server CPU per request", g.title, g.x, picture,
-		capital(g.title), g.x)
-	for n, name := range names {
-		var points []int
-		var cost []spread
-		refused := 0
-		for i, p := range g.points {
-			if len(g.samples[i][name]) > 0 {
-				points, cost = append(points, p.x), append(cost,
-					spreadOf(g.samples[i][name], microseconds))
-			} else if n == 0 || p.keys <= growthKeys {
-				refused++
-			}
-		}
-		if len(points) == 0 {
-			fmt.Fprintf(b, "%c %s rejected requests at every point", ":;"[min(n, 1)], name)
-			continue
-		}
-		last := len(points) - 1
-		fmt.Fprintf(b, "%c %s %s µs at %d and %s µs at %d, a factor of %s", ":;"[min(n, 1)], name,
-			digits(cost[0].Median), points[0], digits(cost[last].Median), points[last],
-			digits(ratio(cost[last], cost[0])))
-		if refused > 0 {
-			fmt.Fprintf(b, " (%d point(s) omitted because it rejected requests)",
-				refused)
+// lines returns the throughput and the CPU time at each point.
+func (g growthResult) lines() (lines []line) {
+	for i, samples := range g.samples {
+		for _, c := range []column{rateColumn, cpuColumn} {
+			l := c.line(g.row(i).title, samples)
+			l.Chart = g.chart()
+			lines = append(lines, l)
 		}
 	}
-	b.WriteString(".\n")
+	return lines
 }
-
-// digits formats x with about three significant digits.
-func digits(x float64) string {
-	if x >= 100 {
-		return fmt.Sprintf("%.0f", x)
-	}
-	return fmt.Sprintf("%.3g", x)
-}
-
-func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }

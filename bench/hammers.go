@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -16,8 +14,6 @@ import (
 )
 
 const (
-	// hammerRuns is the number of runs per tool and rate.
-	hammerRuns = 7
 	// fixedRate is the request rate per second at which latencies are compared. At this rate, most
 	// requests complete before the next is due. At higher rates, the tool competes with the members
 	// for CPU, and latency reflects the tool's own cost.
@@ -48,38 +44,35 @@ type toolSample struct {
 	sentP50, sentP99 time.Duration
 }
 
-// compareHammers runs etcd's benchmark tool and kvorum hammer alternately, first unthrottled and
-// then at a fixed rate, and prints a comparison.
-func compareHammers(
-	ctx context.Context, o options, t *tools, dir string, out io.Writer, progress *progress,
-) error {
-	fmt.Fprintf(out, "| | runs each | %s | %s | ratio | target | %[1]s to itself |\n"+
-		"|---|---|---|---|---|---|---|\n", etcdsTool, ownTool)
-	disturbed := 0
-	for _, rate := range []int{0, cmp.Or(o.rate, fixedRate)} {
-		total, turns := unlimitedTotal, o.runs
+// measureHammers runs etcd's benchmark tool and kvorum hammer alternately, first unthrottled and
+// then at a fixed rate.
+func measureHammers(ctx context.Context, s *session) (err error) {
+	t := *s.tools // The other parts keep their load generator.
+	if t.load, err = s.buildEtcdTool(ctx); err != nil {
+		return err
+	}
+	for _, rate := range []int{0, s.hammerRate} {
+		total, turns := unlimitedTotal, s.runs
 		if rate > 0 {
-			total, turns = rate*pieceSeconds, o.runs*pieces
+			total, turns = rate*pieceSeconds, s.runs*pieces
 		}
-		if o.quick {
-			total, turns = max(total/10, 1), o.runs
+		if s.quick {
+			total, turns = max(total/10, 1), s.runs
 		}
 		// Use a fresh cluster, so that compactions from one workload do not affect the next.
-		f, err := startFleet(ctx, filepath.Join(dir, strconv.Itoa(rate)), members,
-			[]subject{t.subject}, progress)
+		f, err := startFleet(ctx, filepath.Join(s.partDir(), strconv.Itoa(rate)), members,
+			[]subject{t.subject}, s.progress)
 		if err != nil {
 			return err
 		}
-		c := comparison{tools: t, fleet: f, rate: rate, total: total}
+		c := comparison{tools: &t, fleet: f, rate: rate, total: total}
 		err = c.run(ctx, turns)
 		if f.stop(); err != nil {
 			return err
 		}
-		c.print(out)
-		disturbed += c.disturbed
-	}
-	if disturbed > 0 {
-		fmt.Fprintf(out, "\n%d of the runs were disturbed by other activity.\n", disturbed)
+		if err := s.record(c.lines()...); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -90,7 +83,6 @@ type comparison struct {
 	fleet       *fleet
 	rate, total int
 	samples     map[string][]toolSample
-	disturbed   int // number of disturbed runs
 }
 
 func (c *comparison) run(ctx context.Context, turns int) error {
@@ -112,7 +104,7 @@ func (c *comparison) run(ctx context.Context, turns int) error {
 			}
 			c.samples[tool] = append(c.samples[tool], s)
 			if !quiet {
-				c.disturbed++
+				c.fleet.progress.step("%s was disturbed by other activity", what)
 			}
 		}
 	}
@@ -130,24 +122,34 @@ func (c *comparison) once(ctx context.Context, tool string) (toolSample, error) 
 	return toolSample{s, s.P50, s.P99}, err
 }
 
-func (c *comparison) print(out io.Writer) {
-	row := func(what, wanted string, value func(toolSample) float64) {
-		a, b := spreadOf(c.samples[etcdsTool], value), spreadOf(c.samples[ownTool], value)
-		fmt.Fprintf(out,
-			"| %s | %d | %.2f (%.2f to %.2f) | %.2f (%.2f to %.2f) | **%.2f** | %s | %.2f |\n",
-			what, len(c.samples[ownTool]), a.Median, a.Min, a.Max, b.Median, b.Min, b.Max,
-			ratio(b, a), wanted, ratio(spreadOf(c.samples[etcdsToolAgain], value), a))
+// lines returns the results of etcd's tool, and those of the other runs relative to them.
+func (c *comparison) lines() (lines []line) {
+	title := fmt.Sprintf("load tools at %d puts/s", c.rate)
+	add := func(metric, unit string, atLeast, atMost float64, value func(toolSample) float64) {
+		of := func(suffix string, atLeast, atMost float64, values ...float64) line {
+			return line{
+				Condition: title, Metric: metric + suffix, Format: "%.2f", Absolute: true,
+				AtLeast: atLeast, AtMost: atMost, Values: map[string][]float64{kvorumName: values},
+			}
+		}
+		relative := func(tool string) float64 {
+			return ratio(spreadOf(c.samples[tool], value), spreadOf(c.samples[etcdsTool], value))
+		}
+		lines = append(lines,
+			of(", etcd's tool, "+unit, 0, 0, valuesOf(c.samples, value)[etcdsTool]...),
+			of(", hammer relative to etcd's tool", atLeast, atMost, relative(ownTool)),
+			of(", etcd's tool relative to itself", 0, 0, relative(etcdsToolAgain)))
 	}
 	if c.rate == 0 {
-		row("requests per second", "1 or more", func(s toolSample) float64 { return s.Throughput })
-		return
+		title = "load tools, unthrottled"
+		add("throughput", "/s", 1, 0, func(s toolSample) float64 { return s.Throughput })
+		return lines
 	}
-	millis := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
-	at := fmt.Sprintf(" at %d requests per second, ms", c.rate)
-	row("p50"+at, "0.95 to 1.05", func(s toolSample) float64 { return millis(s.P50) })
-	row("p99"+at, "0.85 to 1.15", func(s toolSample) float64 { return millis(s.P99) })
-	row("p50, both from send time", "", func(s toolSample) float64 { return millis(s.sentP50) })
-	row("p99, both from send time", "", func(s toolSample) float64 { return millis(s.sentP99) })
+	add("p50", "ms", 0.95, 1.05, func(s toolSample) float64 { return millis(s.P50) })
+	add("p99", "ms", 0.85, 1.15, func(s toolSample) float64 { return millis(s.P99) })
+	add("p50 from send time", "ms", 0, 0, func(s toolSample) float64 { return millis(s.sentP50) })
+	add("p99 from send time", "ms", 0, 0, func(s toolSample) float64 { return millis(s.sentP99) })
+	return lines
 }
 
 // runHammer runs a put workload with kvorum hammer.

@@ -93,12 +93,6 @@ func keepAlives(total int) load {
 	}
 }
 
-// String describes the workload so that it can be reproduced.
-func (l load) String() string {
-	return strings.TrimSpace(fmt.Sprintf("%d clients on %d connections, %d requests %s", l.clients,
-		l.conns, l.total, strings.Join(l.args, " ")))
-}
-
 // commandLine returns the load tool's arguments.
 func (l load) commandLine(endpoints []string) []string {
 	return append([]string{
@@ -112,16 +106,16 @@ func (l load) commandLine(endpoints []string) []string {
 // sample is the result of one run.
 type sample struct {
 	// Throughput is in requests per second.
-	Throughput float64 `json:"throughput_per_second"`
+	Throughput float64
 	// P50 and P99 are latencies seen by the load tool.
-	P50 time.Duration `json:"p50_ns"`
-	P99 time.Duration `json:"p99_ns"`
+	P50 time.Duration
+	P99 time.Duration
 	// CPU is the total for all members per cpuUnit requests.
-	CPU time.Duration `json:"server_cpu_per_100000_ns"`
+	CPU time.Duration
 	// Resident is the sum of the members' resident memory after the run. Peak is the sum of their
 	// peaks since they started.
-	Resident int64 `json:"resident_bytes"`
-	Peak     int64 `json:"peak_bytes"`
+	Resident int64
+	Peak     int64
 }
 
 // cpuUnit is the number of requests for which CPU time is reported.

@@ -1,14 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
-	"path/filepath"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,9 +16,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/exp/trace"
 )
-
-// pathName is the --only name of the trace of a put's path through a member.
-const pathName = "path"
 
 // Parameters of the trace.
 const (
@@ -35,10 +31,10 @@ const (
 // putPath summarizes an execution trace of one client's puts on one member.
 type putPath struct {
 	// HandOffs counts goroutine wake-ups per put, keyed by "waker => woken" function names.
-	HandOffs map[string]float64 `json:"hand_offs"`
+	HandOffs map[string]float64
 	// Functions lists the named functions outside the standard library that were on a stack when a
 	// goroutine blocked, woke another or made a system call.
-	Functions []string `json:"functions"`
+	Functions []string
 }
 
 // sum returns the number of hand-offs per put.
@@ -49,31 +45,34 @@ func (p putPath) sum() (sum float64) {
 	return sum
 }
 
-// putPaths traces a member of each system.
-func putPaths(
-	ctx context.Context, dir string, subjects []subject, progress *progress,
-) (map[string]putPath, error) {
-	out := map[string]putPath{}
-	for _, s := range subjects {
-		s.system.Extra = append(slices.Clone(s.system.Extra), "--enable-pprof=true")
-		f, err := startFleet(ctx, filepath.Join(dir, s.name), 1, []subject{s}, progress)
+// measurePath traces a member of each system. It logs the wake-ups and functions that it counts.
+func measurePath(ctx context.Context, s *session) error {
+	const title = "the path of a single client's put through one member"
+	return s.compare(ctx, []line{
+		{Condition: title, Metric: "goroutine wake-ups per put", Format: "%.1f"},
+		{Condition: title, Metric: "named functions", Format: "%.0f"},
+	}, func(sub subject) ([]float64, error) {
+		sub.system.Extra = append(slices.Clone(sub.system.Extra), "--enable-pprof=true")
+		defer os.RemoveAll(s.partDir())
+		f, err := startFleet(ctx, s.partDir(), 1, []subject{sub}, s.progress)
 		if err != nil {
 			return nil, err
 		}
-		text, err := tracePuts(ctx, f.clusters[s.name].Endpoints()[0])
-		f.stop()
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", s.name, err)
+		text, err := tracePuts(ctx, f.clusters[sub.name].Endpoints()[0])
+		if f.stop(); err != nil {
+			return nil, err
 		}
 		defer text.Close()
 		p, err := readPath(text, tracedPuts)
 		if err != nil {
-			return nil, fmt.Errorf("%s: failed to read the trace: %w", s.name, err)
+			return nil, fmt.Errorf("failed to read the trace: %w", err)
 		}
-		progress.step("%s: %.1f hand-offs, %d functions", s.name, p.sum(), len(p.Functions))
-		out[s.name] = p
-	}
-	return out, nil
+		for _, wake := range slices.Sorted(maps.Keys(p.HandOffs)) {
+			s.progress.step("%s: %.1f wake-ups: %s", sub.name, p.HandOffs[wake], wake)
+		}
+		s.progress.step("%s: functions: %s", sub.name, strings.Join(p.Functions, ", "))
+		return []float64{p.sum(), float64(len(p.Functions))}, nil
+	})
 }
 
 // tracePuts returns an execution trace of tracedPuts sequential puts.
@@ -173,29 +172,4 @@ func readPath(r io.Reader, puts int) (putPath, error) {
 		return float64(n) < minPerPut*float64(puts)
 	})
 	return putPath{handOffs, slices.Sorted(maps.Keys(functions))}, nil
-}
-
-// pathTable renders the trace summary.
-func (r report) pathTable(b *strings.Builder) {
-	if r.Path == nil {
-		return
-	}
-	s, p := r.Path[r.Subject], r.Path[r.Peer]
-	fmt.Fprintf(b,
-		"\n"+
-			"The path of a single client's put through one member, from an execution trace. The "+
-			"functions counted are those outside the standard library that are on the stack when "+
-			"a goroutine blocks, wakes another or makes a system call. `go run . --only %s -o "+
-			"json` lists them.\n\n", pathName)
-	fmt.Fprintf(b, "| metric | %s | %s | ratio |\n|---|--:|--:|--:|\n", r.Subject, r.Peer)
-	fmt.Fprintf(b, "| goroutine wake-ups per put | %.1f | %.1f | **%.2f** |\n", s.sum(),
-		p.sum(), s.sum()/p.sum())
-	fmt.Fprintf(b, "| named functions | %d | %d | **%.2f** |\n\n", len(s.Functions),
-		len(p.Functions), float64(len(s.Functions))/float64(len(p.Functions)))
-	fmt.Fprintf(b, "Wake-ups per put in %s:\n\n", r.Subject)
-	for _, w := range slices.SortedFunc(maps.Keys(s.HandOffs), func(a, b string) int {
-		return cmp.Or(cmp.Compare(s.HandOffs[b], s.HandOffs[a]), cmp.Compare(a, b))
-	}) {
-		fmt.Fprintf(b, "    %3.1f  %s\n", s.HandOffs[w], w)
-	}
 }

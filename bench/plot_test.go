@@ -13,13 +13,14 @@ import (
 // pictureBytesMax keeps the charts small enough to commit.
 const pictureBytesMax = 200 << 10
 
-func TestDrawAndDescribe(t *testing.T) {
+func TestGrowthChartAndLines(t *testing.T) {
 	at := func(cpu time.Duration, rate float64) []sample {
 		return []sample{{CPU: cpu * cpuUnit, Throughput: rate}}
 	}
 	res := growthResult{
 		growth: growth{
-			title: "puts", x: "keys", points: []growthPoint{{x: 10}, {x: 1000}, {x: 1 << 20}},
+			name: "keys", title: "puts", x: "keys",
+			points: []growthPoint{{x: 10}, {x: 1000}, {x: 1 << 20}},
 		}, samples: []map[string][]sample{
 			{"kvorum": at(20*time.Microsecond, 5000), "etcd": at(60*time.Microsecond, 2000)},
 			{"kvorum": at(30*time.Microsecond, 4000), "etcd": at(250*time.Microsecond, 900)},
@@ -39,16 +40,14 @@ func TestDrawAndDescribe(t *testing.T) {
 	if info, _ := f.Stat(); err != nil || info.Size() > pictureBytesMax || img.Bounds().Dx() < 800 {
 		t.Errorf("chart has %d bytes: %v", info.Size(), err)
 	}
-	var b strings.Builder
-	res.describe(&b, "p/keys.png", "kvorum", "etcd")
+	got := results{Lines: res.lines()}.full()
 	for _, want := range []string{
-		"![puts, by keys](p/keys.png)",
-		"Puts, by keys. Server CPU per request: kvorum 20 µs at 10 and 40 µs at 1048576, a " +
-			"factor of 2; etcd 60 µs at 10 and 250 µs at 1000, a factor of 4.17 (1 point(s) " +
-			"omitted because it rejected requests).",
+		"![growth-keys](results/growth-keys.png)",
+		"| puts: keys 10 | throughput, /s | 5000 | 2000 | **2.50** |",
+		"| puts: keys 1048576 | throughput, /s | 3500 |  |",
 	} {
-		if !strings.Contains(b.String(), want) {
-			t.Errorf("no %q in %s", want, b.String())
+		if strings.Count(got, want) != 1 {
+			t.Errorf("want one %q in %s", want, got)
 		}
 	}
 }
@@ -77,6 +76,9 @@ func TestGrowths(t *testing.T) {
 	all := growths(false, growthKeys)
 	for _, g := range all {
 		for i, p := range g.points {
+			if p.load.drive == nil {
+				t.Errorf("%s: point %d has no driver", g.name, i)
+			}
 			if p.load.total < 1 || i > 0 && p.x <= g.points[i-1].x {
 				t.Errorf("%s: point %d has %d requests at %d", g.name, i, p.load.total, p.x)
 			}
@@ -84,15 +86,5 @@ func TestGrowths(t *testing.T) {
 	}
 	if got := len(growths(false, growthKeysMax)[0].points); got != 5 {
 		t.Errorf("%d points up to ten million keys", got)
-	}
-	if got, others := sharing(all), sharing(all[2:]); got != 2 || others != 1 {
-		t.Errorf("%d experiments share keys, and %d without keys", got, others)
-	}
-	if got, err := chooseGrowths(all, "values,keys"); err != nil || len(got) != 2 ||
-		got[0].name != "values" {
-		t.Errorf("got %v, %v", got, err)
-	}
-	if _, err := chooseGrowths(all, "puts1"); err == nil {
-		t.Error("a table row was accepted as a scaling experiment")
 	}
 }

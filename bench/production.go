@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,10 +45,15 @@ func parts() []part {
 		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {
-		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
+		all = append(all, part{
+			name: r.name, help: r.row(false).title, measure: r.measure, optional: r.optional,
+		})
+	}
+	optional := func(name, help string, measure func(context.Context, *session) error) part {
+		return part{name: name, help: help, measure: measure, optional: true}
 	}
 	return append(all,
-		part{name: bigStoreName, help: "one member with a million keys", measure: measureMillion},
+		part{name: "bigstore", help: "one member with a million keys", measure: measureMillion},
 		part{name: "kubernetes", help: "Kubernetes at saturation", measure: measureKubernetes},
 		part{name: "mix", help: "cost of the Kubernetes mix at --mix-rates", measure: measureMix},
 		part{name: "mixmax", help: "the Kubernetes mix at saturation", measure: measureSaturatedMix},
@@ -67,8 +73,33 @@ func parts() []part {
 			measure: measureTenants, optional: true,
 		},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
+		optional("stub", "puts and ranges relative to a server that stores nothing", measureStub),
+		optional("t4", "puts to one member relative to t4", measureT4),
+		optional("bigidle", "a million keys: idle memory and crash recovery", measureIdleMillion),
+		optional("watchermemory", "memory per watcher", measureWatcherMemory),
+		optional("watchers", "puts with 10,000 watchers of other keys", measureWithWatchers),
+		optional("leases", "puts while 100,000 leases expire", measureWithLeaseExpiry),
+		optional("clients16000", "puts from 16,000 clients", measureWithManyClients),
+		optional("compaction", "puts during a compaction", measureWithCompaction),
+		optional("archive", "puts with continuous backup", measureWithArchive),
+		optional("library", "the Raft library without a server", measureLibrary),
+		optional("path", "goroutine wake-ups and functions in a put", measurePath),
+		optional("hammers", "kvorum hammer compared with etcd's benchmark tool", measureHammers),
+		growthPart("charts of puts and pages by number of keys", "keys", "pages-of-keys"),
+		growthPart("chart of puts by cluster size", "members"),
+		growthPart("chart of puts by number of clients", "clients"),
+		growthPart("chart of puts by value size", "values"),
+		growthPart("chart of events by number of watchers", "watchers"),
 	)
 }
+
+// kvorumParts require features or commands of Kvorum, so they cannot run with --self.
+var kvorumParts = []string{
+	"budget", "kubernetes", "incident", "nodes", "clusters", "tenants", "large", "archive",
+	"library", "hammers",
+}
+
+func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
 
 // session is one invocation of the production benchmark.
 type session struct {
@@ -94,6 +125,9 @@ type productionOptions struct {
 	mixRates              []int
 	steady, patience      time.Duration
 	quick, write, discard bool
+	self, etcdTool        bool
+	growthKeys            int
+	hammerRate            int
 	parent                string
 }
 
@@ -107,6 +141,7 @@ type matrix struct {
 
 // Limits of the flags.
 const (
+	maxRuns     = 100
 	maxRate     = 100_000
 	maxDelay    = 200 * time.Millisecond
 	minDuration = 100 * time.Millisecond
@@ -173,7 +208,9 @@ func parsePart(name string) (part, error) {
 const productionUsage = `Compare Kvorum with etcd under production conditions.
 
 Usage:
-  go run . production [flags]
+  go run . [production] [flags]
+  go run . remote [flags]      load a cluster on other machines
+  go run . raftdemo [flags]    repeat the experiments of examples/raftdemo
 
 Examples:
   go run . production --write
@@ -191,7 +228,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 			if p.optional {
 				p.help += " (only with --only)"
 			}
-			fmt.Fprintf(stderr, "  %-12s%s\n", p.name, p.help)
+			fmt.Fprintf(stderr, "  %-17s%s\n", p.name, p.help)
 		}
 		fmt.Fprintln(stderr, "\nFlags:")
 		flags.PrintDefaults()
@@ -218,6 +255,12 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"large: gigabytes of pods; about half as much disk space is required")
 	flags.IntVar(&o.runs, "runs", 2, "runs of each system per latency cell and saturation row")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
+	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
+	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
+		"saturation rows: use etcd's benchmark tool, which repeats one value and uses more CPU")
+	flags.IntVar(&o.growthKeys, "growth-keys", growthKeys, "growth-keys: maximum number of keys")
+	flags.IntVar(&o.hammerRate, "hammer-rate", fixedRate,
+		"hammers: requests per second at which latencies are compared")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
 	flags.BoolVar(&o.write, "write", false, "after each part, merge its results into "+
@@ -236,7 +279,9 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 		return o, errUsage
 	}
 	if o.parts == nil {
-		o.parts = slices.DeleteFunc(parts(), func(p part) bool { return p.optional })
+		o.parts = slices.DeleteFunc(parts(), func(p part) bool {
+			return p.optional || o.self && p.requiresKvorum()
+		})
 	}
 	slices.Sort(o.matrix.rates)
 	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
@@ -256,6 +301,15 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case !(o.recoveryGB > 0 && o.recoveryGB <= maxLargeGB):
 		err = fmt.Errorf("--recovery-gb %g: must be positive and at most %d", o.recoveryGB,
 			maxLargeGB)
+	case o.growthKeys < 10_000 || o.growthKeys > growthKeysMax:
+		err = fmt.Errorf("--growth-keys must be between 10000 and %d", growthKeysMax)
+	case o.hammerRate < 1 || o.hammerRate > maxRate:
+		err = fmt.Errorf("--hammer-rate must be between 1 and %d", maxRate)
+	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
+		err = fmt.Errorf("--self runs only etcd: omit --kvorum-flag and the parts %s",
+			strings.Join(kvorumParts, ", "))
+	case o.write && (o.self || o.etcdTool):
+		err = errors.New("--write cannot be combined with --self or --etcd-tool")
 	case o.discard && !o.write:
 		err = errors.New("--new-table requires --write")
 	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||
@@ -291,9 +345,13 @@ func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer)
 			s.progress.step("%s failed: %v", p.name, failure)
 			err = errors.Join(err, fmt.Errorf("%s: %w", p.name, failure))
 		}
+		err = errors.Join(err, os.RemoveAll(s.partDir()))
 		if ctx.Err() != nil {
 			break
 		}
+	}
+	if s.self {
+		fmt.Fprintln(stdout, "- **With --self, \"Kvorum\" is a second etcd. Ignore the targets.**")
 	}
 	_, printErr := io.WriteString(stdout, s.measured.full())
 	return errors.Join(err, printErr, s.save())
@@ -303,8 +361,13 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.repo, err = programs.FindRepo(); err != nil {
 		return err
 	}
-	if s.tools, err = prepare(ctx, needs{}, s.progress); err != nil {
+	if s.tools, err = prepare(ctx, s.self, s.progress); err != nil {
 		return err
+	}
+	if s.etcdTool {
+		if s.tools.load, err = s.buildEtcdTool(ctx); err != nil {
+			return err
+		}
 	}
 	s.disk.probe = func() (diskSpeed, error) { return probeDisk(s.dir) }
 	s.tools.subject.system.Extra = s.kvorumFlags
@@ -322,6 +385,9 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 	return s.stored.checkMachine(s.measured.Facts)
 }
+
+// partDir returns a directory that is removed after the running part.
+func (s *session) partDir() string { return filepath.Join(s.dir, s.part) }
 
 func (s *session) names() (names []string) {
 	for _, sub := range s.subjects {

@@ -28,7 +28,8 @@ func TestProductionOptions(t *testing.T) {
 		"--only x", "--rtt 2", "--rtt 1s", "--sync -1ms", "--rates 0", "--rates 100001",
 		"--ops del",
 		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
-		"--recovery-gb 0", "--mix-rates 0",
+		"--recovery-gb 0", "--mix-rates 0", "--growth-keys 1", "--hammer-rate 0",
+		"--self --write", "--etcd-tool --write", "--self --only archive",
 		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
 	} {
 		stderr.Reset()

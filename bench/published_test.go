@@ -4,7 +4,6 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -13,17 +12,6 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // TestPublishedResults checks that the generated sections of the documents match the stored
 // results.
 func TestPublishedResults(t *testing.T) {
-	r, err := readStored(storedPath("RESULTS.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var extended strings.Builder // empty unless extended benchmarks are published
-	if len(r.Origins) > 0 {
-		if err := r.writeMarkdown(&extended); err != nil {
-			t.Fatal(err)
-		}
-	}
-	checkSection(t, "RESULTS.md", tableMarks, extended.String())
 	production, err := readResults("..")
 	if err != nil {
 		t.Fatal(err)
@@ -43,11 +31,6 @@ func TestPublishedResults(t *testing.T) {
 
 func checkSection(t *testing.T, path string, m marks, want string) {
 	t.Helper()
-	if *update {
-		if err := writeSection(path, m, want); err != nil {
-			t.Fatal(err)
-		}
-	}
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -17,6 +18,8 @@ import (
 )
 
 const (
+	raftdemoCommand  = "raftdemo"
+	raftdemoDocument = "examples/raftdemo/README.md"
 	// raftdemoLoad is the duration of each workload, for about seven minutes in total.
 	// raftdemoLoadQuick replaces it in quick mode.
 	raftdemoLoad, raftdemoLoadQuick = 5 * time.Second, time.Second
@@ -26,34 +29,40 @@ const (
 
 var raftdemoMarks = marks{"<!-- measured: begin -->", "<!-- measured: end -->"}
 
-// chooseRaftdemo validates the flags for --raftdemo and selects the experiments.
-func (o *options) chooseRaftdemo() error {
-	if o.growth || o.self || o.hammers || o.fresh || o.runs != 0 || o.format != "md" ||
-		o.growthKeys != growthKeys {
-		return errors.New("--raftdemo can be combined only with --quick, --only, --write, --dir " +
-			"and -v")
+// raftdemoOptions holds the flags of the raftdemo command.
+type raftdemoOptions struct {
+	experiments  []string
+	quick, write bool
+	dir          string
+}
+
+func parseRaftdemo(args []string, stderr io.Writer) (o raftdemoOptions, err error) {
+	flags := flag.NewFlagSet(raftdemoCommand, flag.ContinueOnError)
+	flags.SetOutput(stderr)
+	listFlag(flags, &o.experiments, "only", strings.Join(raftdemo.Names, ","),
+		"`experiments` to run", oneOf(raftdemo.Names...))
+	flags.BoolVar(&o.quick, "quick", false, "run shorter workloads")
+	flags.BoolVar(&o.write, "write", false, "update "+raftdemoDocument)
+	flags.StringVar(&o.dir, "dir", "", "directory for the servers' data")
+	switch {
+	case flags.Parse(args) != nil:
+		err = errUsage
+	case flags.NArg() > 0:
+		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	case o.write && (o.quick || !slices.Equal(o.experiments, raftdemo.Names)):
+		err = errors.New("--write requires a full run: omit --quick and --only")
 	}
-	if o.write != "" && (o.quick || o.only != "") {
-		return errors.New("--raftdemo --write requires a full run: omit --quick and --only")
-	}
-	o.raftdemos = raftdemo.Names
-	if o.only != "" {
-		o.raftdemos = strings.Split(o.only, ",")
-	}
-	for _, name := range o.raftdemos {
-		if !slices.Contains(raftdemo.Names, name) {
-			return fmt.Errorf("--raftdemo --only: unknown experiment %q; expected one of %s", name,
-				strings.Join(raftdemo.Names, ", "))
-		}
-	}
-	return nil
+	return o, err
 }
 
 // runRaftdemo runs the raft-demo experiments. If one fails, the others still run and are printed,
 // but the document is not written.
-func runRaftdemo(
-	ctx context.Context, o options, stdout io.Writer, progress *progress,
-) (err error) {
+func runRaftdemo(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
+	o, err := parseRaftdemo(args, stderr)
+	if err != nil {
+		return err
+	}
+	progress := &progress{out: stderr, start: time.Now()}
 	repo, err := programs.FindRepo()
 	if err != nil {
 		return err
@@ -75,7 +84,7 @@ func runRaftdemo(
 	}
 	var done []*raftdemo.Experiment
 	var failed error
-	for _, name := range o.raftdemos {
+	for _, name := range o.experiments {
 		e, err := b.Run(ctx, name)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -91,10 +100,11 @@ func runRaftdemo(
 	if len(done) > 0 {
 		fmt.Fprint(stdout, raftdemo.CompareWithThesis(done))
 	}
-	if failed != nil || o.write == "" {
+	if failed != nil || !o.write {
 		return failed
 	}
-	return writeRaftdemo(o.write, fmt.Sprintf("Measured on %s: %s, %d cores, %d MiB, shared by "+
+	document := filepath.Join(repo, raftdemoDocument)
+	return writeRaftdemo(document, fmt.Sprintf("Measured on %s: %s, %d cores, %d MiB, shared by "+
 		"all members, the logger and the clients (load average before the run: %s); commit %s.",
 		time.Now().UTC().Format(time.DateOnly), cpuModel(), runtime.NumCPU(),
 		memoryMiB(), others, commit(ctx, repo)), done)

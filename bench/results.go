@@ -42,6 +42,8 @@ type line struct {
 	Absolute bool    `json:"absolute,omitempty"`
 	// Overloaded lists the systems that did not sustain the workload.
 	Overloaded []string `json:"overloaded,omitempty"`
+	// Chart names the image that plots the line, if any. The file is next to productionFile.
+	Chart string `json:"chart,omitempty"`
 }
 
 // median returns a system's median, if the system was measured.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
-	"strings"
 	"time"
 )
 
-// row is one workload of the main table, run on every system.
+// row is a closed-loop workload, run on every system.
 type row struct {
 	// name is the --only name.
 	name string
@@ -17,10 +17,8 @@ type row struct {
 	title string
 	// load is the measured workload, and warm is the warm-up before the first run.
 	load, warm load
-	// on selects the clusters to use.
-	on setting
-	// ceiling reports whether the stub is measured too.
-	ceiling bool
+	// single selects clusters of one member.
+	single bool
 	// at is the member that gets the first connection; the rest are assigned round-robin.
 	at role
 	// filled requires the whole key space to exist before the first run.
@@ -28,21 +26,6 @@ type row struct {
 	// mayRefuse omits a system that rejects requests instead of aborting the benchmark.
 	mayRefuse bool
 }
-
-// setting selects the clusters that a benchmark (a row of the report) runs against. Benchmarks with
-// the same setting share those clusters. Only one setting's clusters run at a time.
-type setting int
-
-const (
-	// threeMembers is three members of each system and of the stub.
-	threeMembers setting = iota
-	// threeFresh is three empty members of each system, for rows that would exceed etcd's quota on
-	// the shared clusters.
-	threeFresh
-	// oneMember is one member of each system, including the additional ones.
-	oneMember
-	settings
-)
 
 // role selects the member that a workload connects to. It matters for a single client, because a
 // follower forwards writes to the leader.
@@ -68,7 +51,7 @@ const (
 	timeoutPerRequest = time.Millisecond
 )
 
-// rows lists the main table's workloads. Quick mode sends a tenth of the requests.
+// rows lists the workloads. Quick mode sends a tenth of the requests.
 func rows(quick bool) []row {
 	scale := 1
 	if quick {
@@ -90,19 +73,19 @@ func rows(quick bool) []row {
 	}
 	// This member is fresh and needs a longer warm-up. Until its heap has grown, each put faults in
 	// new pages, which costs more than the put itself on a virtual machine.
-	one1000 := both(row{name: "one1000", title: "puts to one member, 1000 clients", on: oneMember},
+	one1000 := both(row{name: "one1000", title: "puts to one member, 1000 clients", single: true},
 		put(manyClients, manyConns), many)
 	one1000.warm = put(manyClients, manyConns)(3 * many)
 	return []row{
 		both(row{name: "puts1", title: "puts, 1 client at the leader"}, put(1, 1), one),
 		both(row{name: "puts1f", title: "puts, 1 client at a follower", at: atFollower}, put(1, 1),
 			one),
-		both(row{name: "puts1000", title: "puts, 1000 clients", ceiling: true},
+		both(row{name: "puts1000", title: "puts, 1000 clients"},
 			put(manyClients, manyConns), many),
 		both(row{
 			name: "leader1000", title: "puts, 1000 clients, all at the leader", at: onlyLeader,
 		}, put(manyClients, manyConns), many),
-		both(row{name: "ranges1000", title: "linearizable ranges, 1000 clients", ceiling: true},
+		both(row{name: "ranges1000", title: "linearizable ranges, 1000 clients"},
 			get("l"), 2*many),
 		both(row{name: "serial1000", title: "serializable ranges, 1000 clients"}, get("s"), 2*many),
 		both(row{name: "txnput", title: "transactions of one put, 1000 clients"}, txnPuts, many),
@@ -121,7 +104,7 @@ func rows(quick bool) []row {
 		}, watchEvents, 4_000_000/scale),
 		both(row{name: "keepalives", title: "lease keep-alives, 1000 clients"}, keepAlives, many),
 		both(row{name: "grants", title: "lease grants, 1000 clients"}, grants, many/2),
-		both(row{name: "values64k", title: "puts of 64 KiB, 100 clients", on: threeFresh},
+		both(row{name: "values64k", title: "puts of 64 KiB, 100 clients"},
 			func(total int) load {
 				return puts(manyConns, manyConns, total, keySize, largeValueKeys, largeValue)
 			}, 3000/scale),
@@ -129,63 +112,48 @@ func rows(quick bool) []row {
 	}
 }
 
-// bigStoreName is the --only name of the large-database benchmark.
-const bigStoreName = "bigstore"
-
-// extras lists the --only names of the benchmarks outside the main table.
-var extras = []string{
-	bigStoreName, watcherMemoryName, watchersName, leasesName, clientsName, compactionName,
-	archiveName, libraryName, pathName,
+// rowNamed returns a row, which must exist.
+func rowNamed(name string, quick bool) row {
+	all := rows(quick)
+	return all[slices.IndexFunc(all, func(r row) bool { return r.name == name })]
 }
 
-// choose returns the rows and extras named in a comma-separated list, or all if it is empty.
-func choose(all []row, only string) (chosen []row, more []string, err error) {
-	if only == "" {
-		return all, extras, nil
+// measureRow measures a row on fresh clusters, and returns each system's samples.
+func (s *session) measureRow(
+	ctx context.Context, r row, subjects []subject,
+) (map[string][]sample, error) {
+	size := members
+	if r.single {
+		size = 1
 	}
-	for name := range strings.SplitSeq(only, ",") {
-		if slices.Contains(extras, name) {
-			more = append(more, name)
-			continue
+	defer os.RemoveAll(s.partDir())
+	f, err := startFleet(ctx, s.partDir(), size, subjects, s.progress)
+	if err != nil {
+		return nil, err
+	}
+	defer f.stop()
+	for _, name := range f.names {
+		if err := putOne(ctx, f.clusters[name].Endpoints()[0]); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		i := slices.IndexFunc(all, func(r row) bool { return r.name == name })
-		if i < 0 {
-			return nil, nil, fmt.Errorf("--only: unknown benchmark %q; expected one of %s", name,
-				rowNames(all))
+	}
+	if r.filled {
+		if err := f.fill(ctx, s.tools, keySpace, s.progress); err != nil {
+			return nil, err
 		}
-		chosen = append(chosen, all[i])
 	}
-	return chosen, more, nil
-}
-
-func rowNames(all []row) string {
-	var names []string
-	for _, r := range all {
-		names = append(names, r.name)
-	}
-	return strings.Join(append(names, extras...), ", ")
-}
-
-// rowResult holds each system's samples for a row, in run order.
-type rowResult struct {
-	Name    string              `json:"name"`
-	Title   string              `json:"title"`
-	Command string              `json:"load"`
-	Samples map[string][]sample `json:"samples"`
-	// Unsettled counts the runs that started before the machine was idle or suffered CPU steal.
-	Unsettled int `json:"unsettled_runs"`
+	return r.measure(ctx, f, s.tools, s.runs, s.progress)
 }
 
 // measure runs the workload on each system of the fleet alternately, runs times each.
 func (r row) measure(
 	ctx context.Context, f *fleet, t *tools, runs int, progress *progress,
-) (rowResult, error) {
-	res := rowResult{Name: r.name, Title: r.title, Samples: map[string][]sample{}}
-	res.Command = r.load.String()
+) (map[string][]sample, error) {
+	samples := map[string][]sample{}
 	refused := map[string]bool{}
 	for n := range runs + 1 { // run 0 is the warm-up
 		for _, name := range runOrder(f.names, n) {
-			if name == t.stub.name && !r.ceiling || refused[name] {
+			if refused[name] {
 				continue
 			}
 			var s sample
@@ -195,26 +163,26 @@ func (r row) measure(
 				return err
 			})
 			if !quiet {
-				res.Unsettled++
+				progress.step("%s run %d/%d was disturbed by other activity", what, n, runs)
 			}
 			if r.mayRefuse && errors.Is(err, errFailedRequests) {
 				progress.step("%-34s %-10s run %d/%d: omitted: %v", r.title, name, n, runs, err)
 				refused[name] = true
-				delete(res.Samples, name)
+				delete(samples, name)
 				continue
 			}
 			if err != nil {
-				return res, fmt.Errorf("%s, %s, run %d: %w", r.title, name, n, err)
+				return nil, fmt.Errorf("%s, %s, run %d: %w", r.title, name, n, err)
 			}
 			progress.step("%-34s %-10s run %d/%d: %8.0f/s  p99 %6.2f ms  %5.2f cpu-s per 100,000",
 				r.title, name, n, runs, s.Throughput,
 				s.P99.Seconds()*1e3, s.CPU.Seconds())
 			if n > 0 {
-				res.Samples[name] = append(res.Samples[name], s)
+				samples[name] = append(samples[name], s)
 			}
 		}
 	}
-	return res, nil
+	return samples, nil
 }
 
 func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (sample, error) {
@@ -224,7 +192,7 @@ func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (
 	}
 	c := f.clusters[name]
 	endpoints := c.Endpoints()
-	if name != t.stub.name && len(endpoints) > 1 {
+	if name != stubCommand && len(endpoints) > 1 {
 		first, err := findLeader(ctx, endpoints)
 		if err != nil {
 			return sample{}, err

@@ -4,18 +4,22 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
 
-// saturationRow publishes a row of the extended benchmarks in the production table. It runs on
-// fresh clusters, so that the peak memory is its own.
+// saturationRow is a part that measures a row. It runs on fresh clusters, so that the peak memory
+// is its own.
 type saturationRow struct {
 	name string
 	// divisor shortens the row's runs.
 	divisor int
-	// minRate and maxCPU bound the ratios to etcd, unless they are zero.
-	minRate, maxCPU float64
+	// minRate, maxCPU and maxP99 bound the ratios to etcd, unless they are zero.
+	minRate, maxCPU, maxP99 float64
+	// optional rows run only if --only names them, and also report latency.
+	optional bool
 }
 
 // Targets for puts at saturation, as ratios to etcd.
@@ -31,6 +35,11 @@ var saturationRows = []saturationRow{
 	{name: "events", divisor: 4},
 	{name: "keepalives", divisor: 2},
 	{name: "values64k", divisor: 2},
+	{name: "leader1000", divisor: 1, minRate: 3.3, maxCPU: 0.25, maxP99: 0.4, optional: true},
+	{name: "serial1000", divisor: 1, minRate: 1.9, maxCPU: 0.25, optional: true},
+	{name: "txnmixed", divisor: 1, minRate: 10, maxCPU: 0.33, optional: true},
+	{name: "grants", divisor: 1, minRate: 2.5, maxCPU: 0.33, optional: true},
+	{name: "one1000", divisor: 1, minRate: 2.5, maxCPU: 0.25, optional: true},
 }
 
 // Metrics of the saturation rows.
@@ -42,46 +51,72 @@ const (
 
 // row returns the shortened row.
 func (r saturationRow) row(quick bool) row {
-	all := rows(quick)
-	row := all[slices.IndexFunc(all, func(x row) bool { return x.name == r.name })]
+	row := rowNamed(r.name, quick)
 	row.load.total /= r.divisor
 	row.warm.total /= r.divisor
 	return row
 }
 
 func (r saturationRow) measure(ctx context.Context, s *session) error {
-	o := options{runs: s.runs}
-	dir := filepath.Join(s.dir, r.name)
-	defer os.RemoveAll(dir)
-	f, err := startFleet(ctx, dir, members, s.subjects, s.progress)
+	row := r.row(s.quick)
+	samples, err := s.measureRow(ctx, row, s.subjects)
 	if err != nil {
 		return err
 	}
-	defer f.stop()
-	results, err := measureOn(ctx, f, []row{r.row(s.quick)}, o, s.tools, s.progress)
-	if err != nil {
-		return err
+	lines := r.lines(row.title, samples)
+	if r.optional {
+		p99 := p99Column.line(row.title, samples)
+		p99.AtMost = r.maxP99
+		lines = append(lines, p50Column.line(row.title, samples), p99)
 	}
-	return s.record(r.lines(results[0].Title, results[0].Samples)...)
+	return s.record(lines...)
 }
 
 // lines returns the throughput, the CPU time and the peak memory. The peak is that of all runs.
 func (r saturationRow) lines(title string, samples map[string][]sample) []line {
-	peak := valuesOf(samples, func(s sample) float64 { return mib(s.Peak) })
-	for name, peaks := range peak {
-		peak[name] = []float64{slices.Max(peaks)}
+	rate, cpu := rateColumn.line(title, samples), cpuColumn.line(title, samples)
+	peak := peakColumn.line(title, samples)
+	for name, peaks := range peak.Values {
+		peak.Values[name] = []float64{slices.Max(peaks)}
 	}
-	return []line{
-		{
-			Condition: title, Metric: rateMetric, Format: "%.0f", AtLeast: r.minRate,
-			Values: valuesOf(samples, func(s sample) float64 { return s.Throughput }),
-		},
-		{
-			Condition: title, Metric: cpuMetric, Format: "%.2f", AtMost: r.maxCPU,
-			Values: valuesOf(samples, func(s sample) float64 { return s.CPU.Seconds() }),
-		},
-		{Condition: title, Metric: peakMetric, Format: "%.0f", AtMost: 1, Values: peak},
+	rate.AtLeast, cpu.AtMost, peak.AtMost = r.minRate, r.maxCPU, 1
+	return []line{rate, cpu, peak}
+}
+
+// column is one metric of a sample.
+type column struct {
+	metric, format string
+	value          func(sample) float64
+}
+
+var (
+	rateColumn = column{rateMetric, "%.0f", func(s sample) float64 { return s.Throughput }}
+	p50Column  = column{p50Metric, "%.2f", func(s sample) float64 { return millis(s.P50) }}
+	p99Column  = column{p99Metric, "%.2f", func(s sample) float64 { return millis(s.P99) }}
+	cpuColumn  = column{cpuMetric, "%.2f", func(s sample) float64 { return s.CPU.Seconds() }}
+	peakColumn = column{peakMetric, "%.0f", func(s sample) float64 { return mib(s.Peak) }}
+)
+
+// line returns the metric of each system's samples, without a target.
+func (c column) line(condition string, samples map[string][]sample) line {
+	return line{
+		Condition: condition, Metric: c.metric, Format: c.format,
+		Values: valuesOf(samples, c.value),
 	}
+}
+
+// relative returns the ratio of each system's median in samples to its median in base. A target
+// applies to Kvorum's ratio.
+func (c column) relative(condition, baseName string, samples, base map[string][]sample) line {
+	metric, _, _ := strings.Cut(c.metric, ",")
+	l := line{
+		Condition: condition, Metric: metric + " relative to " + baseName, Format: "%.2f",
+		Absolute: true, Values: map[string][]float64{},
+	}
+	for name, runs := range base {
+		l.Values[name] = []float64{ratio(spreadOf(samples[name], c.value), spreadOf(runs, c.value))}
+	}
+	return l
 }
 
 func valuesOf[T any](runs map[string][]T, value func(T) float64) map[string][]float64 {
@@ -127,8 +162,7 @@ func measureMillion(ctx context.Context, s *session) error {
 	if s.quick {
 		keys = bigKeysQuick
 	}
-	round, err := bigRound(ctx, filepath.Join(s.dir, bigStoreName), s.tools, s.subjects, keys, 0, 0,
-		s.progress)
+	round, err := bigRound(ctx, s.partDir(), s.tools, s.subjects, keys, 0, 0, s.progress)
 	if err != nil {
 		return err
 	}
@@ -151,4 +185,48 @@ func measureMillion(ctx context.Context, s *session) error {
 		of("restart to first read, s", "%.2f", 0, func(r *bigRun) float64 {
 			return r.Clean.FirstRead.Seconds()
 		}))
+}
+
+// measureStub compares both systems with the stub, which shows the limit imposed by grpc-go.
+func measureStub(ctx context.Context, s *session) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("failed to find the benchmark's executable: %w", err)
+	}
+	system := procs.System{Name: stubCommand, Command: []string{exe, stubCommand}}
+	if err := s.measureAgainst(ctx, system, "puts1000", 0); err != nil {
+		return err
+	}
+	return s.measureAgainst(ctx, system, "ranges1000", 0)
+}
+
+// measureT4 compares one member of each system with t4.
+func measureT4(ctx context.Context, s *session) error {
+	s.progress.step("building t4")
+	binary, err := s.tools.builder.Build(ctx, "bench/t4", "t4", t4Package)
+	if err != nil {
+		return err
+	}
+	return s.measureAgainst(ctx, t4(binary), "one1000", 1)
+}
+
+// measureAgainst records the results of a row relative to those of a third system.
+func (s *session) measureAgainst(
+	ctx context.Context, other procs.System, rowName string, minRate float64,
+) error {
+	r := rowNamed(rowName, s.quick)
+	samples, err := s.measureRow(ctx, r, slices.Concat(s.subjects, []subject{{other.Name, other}}))
+	if err != nil {
+		return err
+	}
+	base := map[string][]sample{}
+	for _, name := range s.names() {
+		base[name] = samples[other.Name]
+	}
+	var lines []line
+	for _, c := range []column{rateColumn, p50Column, p99Column, cpuColumn, peakColumn} {
+		lines = append(lines, c.relative(r.title, other.Name, samples, base))
+	}
+	lines[0].AtLeast = minRate
+	return s.record(lines...)
 }

@@ -9,11 +9,6 @@ import (
 // marks are the two lines that delimit a generated section of a document.
 type marks struct{ begin, end string }
 
-var (
-	tableMarks  = marks{"<!-- bench: begin -->", "<!-- bench: end -->"}
-	growthMarks = marks{"<!-- growth: begin -->", "<!-- growth: end -->"}
-)
-
 // replace puts body between the marks of doc.
 func (m marks) replace(doc, body string) (string, error) {
 	before, rest, found := strings.Cut(doc, m.begin)

@@ -7,9 +7,9 @@ import (
 
 // spread is the median, minimum and maximum of several runs.
 type spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
+	Median float64
+	Min    float64
+	Max    float64
 }
 
 // spreadOf computes the spread of value over samples, which must not be empty.
@@ -30,3 +30,5 @@ func ratio(a, b spread) float64 {
 	}
 	return a.Median / b.Median
 }
+
+func mib(bytes int64) float64 { return float64(bytes) / (1 << 20) }

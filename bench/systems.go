@@ -26,15 +26,14 @@ type subject struct {
 	system procs.System
 }
 
-// kvorumName is the subject's name, unless etcd is compared with itself. etcdName is the peer's.
+// Names of the two systems in the results. With --self, a second etcd runs as kvorumName.
 const kvorumName, etcdName = "kvorum", "etcd"
 
 // tools holds the executables that a benchmark uses.
 type tools struct {
 	load          string // etcd's benchmark tool, or empty for the built-in generator
 	subject, peer subject
-	stub          subject
-	others        []subject // only for single-member rows
+	builder       programs.Builder
 }
 
 // etcdBenchmark is the package of the load tool; bench/tool/go.mod has its version.
@@ -57,36 +56,22 @@ func t4(binary string) procs.System {
 	}
 }
 
-// needs selects the executables to build.
-type needs struct {
-	// self compares etcd with itself, to show the measurement noise.
-	self bool
-	// others adds t4, and etcdTool adds etcd's benchmark tool.
-	others, etcdTool bool
-}
-
-// prepare builds the executables.
-func prepare(ctx context.Context, n needs, progress *progress) (*tools, error) {
+// prepare builds both systems. With self, the subject is etcd too.
+func prepare(ctx context.Context, self bool, progress *progress) (*tools, error) {
 	repo, err := programs.FindRepo()
 	if err != nil {
 		return nil, err
 	}
 	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build")}
-	t := &tools{}
-	if n.etcdTool {
-		progress.step("building etcd's benchmark tool")
-		if t.load, err = b.Build(ctx, "bench/tool", "benchmark", etcdBenchmark); err != nil {
-			return nil, err
-		}
-	}
+	t := &tools{builder: b}
 	progress.step("building etcd")
 	etcd, err := b.Etcd(ctx)
 	if err != nil {
 		return nil, err
 	}
 	t.peer = subject{etcdName, procs.Etcd(etcd)}
-	t.subject = subject{"etcd again", procs.Etcd(etcd)}
-	if !n.self {
+	t.subject = subject{kvorumName, procs.Etcd(etcd)}
+	if !self {
 		progress.step("building kvorum")
 		kvorum, err := b.Kvorum(ctx)
 		if err != nil {
@@ -99,20 +84,16 @@ func prepare(ctx context.Context, n needs, progress *progress) (*tools, error) {
 			return nil, fmt.Errorf("failed to evict %s from the page cache: %w", s.name, err)
 		}
 	}
-	if n.others {
-		progress.step("building t4")
-		binary, err := b.Build(ctx, "bench/t4", "t4", t4Package)
-		if err != nil {
-			return nil, err
-		}
-		t.others = []subject{{"t4", t4(binary)}}
-	}
-	exe, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("failed to find the bench's own executable: %w", err)
-	}
-	t.stub = subject{"stub", procs.System{Name: "stub", Command: []string{exe, stubCommand}}}
 	return t, nil
+}
+
+// subjects returns the two systems being compared.
+func (t *tools) subjects() []subject { return []subject{t.subject, t.peer} }
+
+// buildEtcdTool builds etcd's benchmark tool and returns its path.
+func (s *session) buildEtcdTool(ctx context.Context) (string, error) {
+	s.progress.step("building etcd's benchmark tool")
+	return s.tools.builder.Build(ctx, "bench/tool", "benchmark", etcdBenchmark)
 }
 
 // evict removes an executable from the page cache. The kernel maps a file that was just written in
@@ -164,6 +145,24 @@ func (f *fleet) stop() {
 	for _, c := range f.clusters {
 		c.Kill()
 	}
+}
+
+// fill writes the given number of keys to each system. It uses only the leader, because an etcd
+// follower that lags rejects requests.
+func (f *fleet) fill(ctx context.Context, t *tools, keys int, progress *progress) error {
+	for _, name := range f.names {
+		progress.step("%s: putting %d keys", name, keys)
+		c := f.clusters[name]
+		leader, err := findLeader(ctx, c.Endpoints())
+		if err == nil {
+			_, err = puts(manyClients, manyConns, keys, keySize, keys, valueSize).run(ctx, t.load,
+				c, c.Endpoints()[leader:leader+1])
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // drop kills one system and removes it from the fleet.

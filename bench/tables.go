@@ -62,7 +62,8 @@ func (r results) allLines() (all []line) {
 	return append(all, r.Lines...)
 }
 
-// summaryLines returns the featured cells, every missed target of the other cells, and all parts.
+// summaryLines returns the featured cells, every missed target of the other cells, and all parts
+// except the scaling charts.
 func (r results) summaryLines() (lines []line) {
 	for _, c := range r.Cells {
 		for _, l := range c.lines() {
@@ -72,7 +73,7 @@ func (r results) summaryLines() (lines []line) {
 			}
 		}
 	}
-	return append(lines, r.Lines...)
+	return slices.DeleteFunc(append(lines, r.Lines...), func(l line) bool { return l.Chart != "" })
 }
 
 // summary renders the generated section of the performance page.
@@ -89,7 +90,19 @@ func (r results) full() string {
 	if r.empty() {
 		return ""
 	}
-	return r.preamble() + lineTable(r.Lines, true) + r.matrixTable() + r.delayAccuracy()
+	return r.preamble() + lineTable(r.Lines, true) + r.matrixTable() + r.delayAccuracy() +
+		r.chartLinks()
+}
+
+// chartLinks renders one image for each chart of the lines.
+func (r results) chartLinks() string {
+	var b strings.Builder
+	for i, l := range r.Lines {
+		if l.Chart != "" && (i == 0 || l.Chart != r.Lines[i-1].Chart) {
+			fmt.Fprintf(&b, "\n![%s](results/%s)\n", strings.TrimSuffix(l.Chart, ".png"), l.Chart)
+		}
+	}
+	return b.String()
 }
 
 // preamble states the origin of the results and counts the targets.
@@ -161,7 +174,9 @@ func (l line) target() string {
 		return ""
 	}
 	text := "≤ " + number(l.AtMost)
-	if l.AtLeast != 0 {
+	if l.AtLeast != 0 && l.AtMost != 0 {
+		text = number(l.AtLeast) + " to " + number(l.AtMost)
+	} else if l.AtLeast != 0 {
 		text = "≥ " + number(l.AtLeast)
 	}
 	if !l.Absolute {
@@ -171,6 +186,18 @@ func (l line) target() string {
 		return text + ": met"
 	}
 	return text + ": **missed**"
+}
+
+func (s spread) cell(format string) string {
+	return fmt.Sprintf(format+" ("+format+" to "+format+")", s.Median, s.Min, s.Max)
+}
+
+// number formats a bound without an exponent.
+func number(f float64) string {
+	if f >= 1000 {
+		return fmt.Sprintf("%.0f", f)
+	}
+	return fmt.Sprintf("%g", f)
 }
 
 // matrixTable renders every cell of the latency matrix.
