@@ -113,7 +113,7 @@ func measureKubernetes(ctx context.Context, s *session) error {
 // pod: stored pods do not change the request rate, and writing more would take most of the time.
 func measureNodes(ctx context.Context, s *session) error {
 	l := line{
-		Condition: "Kubernetes profile, one pod per node", Metric: "largest sustained --nodes",
+		Condition: "Kubernetes profile, one pod per node", Metric: nodesMetric,
 		Format: "%.0f", Values: map[string][]float64{},
 	}
 	for _, sub := range s.subjects {

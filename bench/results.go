@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // Files that hold the results of the production benchmark, relative to the repository.
@@ -59,6 +60,19 @@ func (l line) ratio() (float64, bool) {
 	kvorum, measured := l.median(kvorumName)
 	etcd, _ := l.median(etcdName)
 	return kvorum / etcd, measured && etcd != 0
+}
+
+// nodesMetric is the size of the largest Kubernetes cluster that a system sustains.
+const nodesMetric = "largest sustained --nodes"
+
+// higherIsBetter reports the direction of a line's metric. A target determines it. Without one,
+// higher is better only for rates and capacity.
+func (l line) higherIsBetter() bool {
+	if l.AtLeast != 0 || l.AtMost != 0 {
+		return l.AtMost == 0
+	}
+	return strings.HasSuffix(l.Metric, "/s") || strings.HasPrefix(l.Metric, "throughput") ||
+		l.Metric == nodesMetric
 }
 
 // check compares a line with its target. checked is false without a target, or if a required value

@@ -292,7 +292,23 @@ func (r results) delayAccuracy() string {
 		"|---|--:|--:|--:|--:|\n" + b.String()
 }
 
-// headline renders the README's table: ratios from the summary, whether or not they favor Kvorum.
+// worst returns the line in which Kvorum compares least favorably with etcd. Half of etcd's
+// throughput ranks the same as twice its latency.
+func (r results) worst() (worst line) {
+	highest := 0.0
+	for _, l := range r.allLines() {
+		factor, known := l.ratio()
+		if l.higherIsBetter() {
+			factor = 1 / factor
+		}
+		if known && factor > highest {
+			worst, highest = l, factor
+		}
+	}
+	return worst
+}
+
+// headline renders the README's table: a fixed selection of ratios, and the worst of all results.
 func (r results) headline() string {
 	shown := [][2]string{
 		{featuredCells[1].String(), p50Metric}, {featuredCells[4].String(), p50Metric},
@@ -307,6 +323,10 @@ func (r results) headline() string {
 			slices.Contains(shown, [2]string{l.Condition, l.Metric})) {
 			fmt.Fprintf(&b, "| %s | %s | %.2f× |\n", l.Condition, l.Metric, value)
 		}
+	}
+	worst := r.worst()
+	if value, known := worst.ratio(); known {
+		fmt.Fprintf(&b, "| **Worst:** %s | %s | %.2f× |\n", worst.Condition, worst.Metric, value)
 	}
 	return b.String()
 }
