@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -208,7 +209,7 @@ func (w *tableWriter) begin() error {
 	if err != nil {
 		return fmt.Errorf("failed to write the received snapshot: %w", err)
 	}
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{
+	f = vfs.NewSyncingFile(newTableFile(f, time.Now), vfs.SyncingFileOptions{
 		BytesPerSync: cmp.Or(w.opts.StageSyncBytes, stageSyncBytes),
 	})
 	w.paths = append(w.paths, path)

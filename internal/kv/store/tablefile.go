@@ -1,0 +1,76 @@
+package store
+
+import (
+	"bufio"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	// tableWriteBytes is the size of the writes to an SSTable. Pebble writes each block and its
+	// trailer separately. Aligned writes of this size need fewer system calls and page allocations.
+	tableWriteBytes = 64 << 10
+	// minWritebackInterval is a little less than the time for stageSyncBytes at 32 MiB/s.
+	minWritebackInterval = 1500 * time.Microsecond
+)
+
+// tableFS creates Pebble's SSTables as tableFiles.
+type tableFS struct{ vfs.FS }
+
+// Create implements vfs.FS.
+func (fs tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, ".sst") {
+		return f, err
+	}
+	return newTableFile(f, time.Now), nil
+}
+
+// Unwrap implements vfs.FS.
+func (fs tableFS) Unwrap() vfs.FS { return fs.FS }
+
+// tableFile merges small writes and requests for writeback. The file must be written sequentially,
+// and must not be read before it is synced.
+type tableFile struct {
+	vfs.File
+	buffer      *bufio.Writer
+	now         func() time.Time
+	writtenBack time.Time // when the previous request for writeback returned
+}
+
+// newTableFile returns f as a tableFile, unless f is not a file of the operating system.
+func newTableFile(f vfs.File, now func() time.Time) vfs.File {
+	if f.Fd() == vfs.InvalidFd {
+		return f
+	}
+	return &tableFile{File: f, buffer: bufio.NewWriterSize(f, tableWriteBytes), now: now}
+}
+
+// Write implements vfs.File.
+func (f *tableFile) Write(b []byte) (int, error) { return f.buffer.Write(b) }
+
+// Sync implements vfs.File.
+func (f *tableFile) Sync() error { return errors.Join(f.buffer.Flush(), f.File.Sync()) }
+
+// SyncData implements vfs.File.
+func (f *tableFile) SyncData() error { return errors.Join(f.buffer.Flush(), f.File.SyncData()) }
+
+// Close implements vfs.File.
+func (f *tableFile) Close() error { return errors.Join(f.buffer.Flush(), f.File.Close()) }
+
+// SyncTo implements vfs.File. It starts writeback, and never reports a full sync, because data can
+// remain in the buffer.
+//
+// Each request waits for the previous one, so small ones would limit a snapshot to a fraction of
+// the disk's bandwidth. A request that closely follows another is therefore left to the next. A
+// transfer that the sender slows down for its clients keeps its small requests.
+func (f *tableFile) SyncTo(length int64) (fullSync bool, err error) {
+	if f.now().Sub(f.writtenBack) >= minWritebackInterval {
+		_, err = f.File.SyncTo(length)
+		f.writtenBack = f.now()
+	}
+	return false, err
+}
