@@ -85,6 +85,8 @@ type State struct {
 	summarized   Revision // the records up to this one are in summaries; zero if none are
 	summaryBytes int64
 	summaryDueAt atomic.Uint64 // value of counts.putBytes at which a summary is due
+	// summaryPace is the value of counts.putBytes that Summarize has kept up with.
+	summaryPace atomic.Uint64
 
 	counts *counts
 	bytes  atomic.Int64 // meta.bytes as of the last Commit, readable without waiting for a Writer

@@ -190,6 +190,12 @@ func (s *State) verifySummaries(progress *loadProgress) (err error) {
 // and safe for concurrent use.
 func (s *State) SummaryDue() bool { return s.counts.putBytes.Load() >= s.summaryDueAt.Load() }
 
+// SummariesLag reports whether Summarize has read less than was written, so that its backlog has
+// grown. A backlog from before Open does not count. It is safe for concurrent use.
+func (s *State) SummariesLag() bool {
+	return s.counts.putBytes.Load() >= s.summaryPace.Load()+uint64(s.summaryBytes)
+}
+
 // errSummaryFull ends the scan of Summarize.
 var errSummaryFull = errors.New("the summary is full")
 
@@ -214,6 +220,7 @@ func (s *State) Summarize() (wrote bool, err error) {
 	}
 	if err == nil {
 		s.summaryDueAt.Store(putBytes + uint64(s.summaryBytes-readBytes))
+		s.summaryPace.Store(putBytes)
 		return false, nil
 	}
 	if errors.Is(err, errSummaryFull) {
@@ -223,6 +230,7 @@ func (s *State) Summarize() (wrote bool, err error) {
 		return false, fmt.Errorf("failed to write a key summary: %w", err)
 	}
 	s.summarized = last
+	s.summaryPace.Store(min(s.summaryPace.Load()+uint64(readBytes), putBytes))
 	return true, nil
 }
 

@@ -140,6 +140,23 @@ func TestOpenReadsSummarizedRecordsOnlyToVerify(t *testing.T) {
 	}
 }
 
+func TestSummariesLagOnlyBehindNewWrites(t *testing.T) {
+	s := openState(t, openDB(t), Options{})
+	putMany(t, s, 320, 32<<10)
+	s = openState(t, s.db, Options{})
+	if summarize(t, s, 4); s.SummariesLag() {
+		t.Error("existing data counts as lag")
+	}
+	putMany(t, s, 100, 32<<10)
+	written := 0
+	for s.SummariesLag() && summarize(t, s, 1) == 1 {
+		written++
+	}
+	if written != 3 {
+		t.Errorf("after 3.1 MiB of writes, the lag ended with summary %d, want 3", written)
+	}
+}
+
 func TestSmallRecordsAreNotSummarized(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
 	if putMany(t, s, 3*maxSummaryRecords, 512); summarize(t, s, 1) != 0 || s.SummaryDue() {

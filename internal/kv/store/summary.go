@@ -14,7 +14,8 @@ const (
 	// mvcc.State.Summarize. An older release would prune records without updating their summaries.
 	summaryLevel = 2
 	// summaryPauseFactor is the ratio of the pause after writing a summary to the time that it
-	// took. It matters while existing data is summarized, after an upgrade or a restore.
+	// took. It applies to existing data, after an upgrade or a restore. There is no pause while
+	// summaries lag behind new writes, which would have to be read from disk later.
 	summaryPauseFactor = 4
 	maxSummaryPause    = 50 * time.Millisecond
 	// verifyFile exists from the detection of corruption until Open has read the whole database
@@ -51,27 +52,31 @@ func (s *Store) runSummaries() {
 			return
 		}
 		began := time.Now()
-		wrote, err := s.writeSummary()
+		wrote, lag, err := s.writeSummary()
 		if err != nil {
 			s.opts.Fatal(err)
 			return
 		}
 		if wake, pause = s.summarize, nil; wrote {
-			took := time.Since(began)
-			wake, pause = nil, time.After(min(summaryPauseFactor*took, maxSummaryPause))
+			var wait time.Duration
+			if !lag {
+				wait = min(summaryPauseFactor*time.Since(began), maxSummaryPause)
+			}
+			wake, pause = nil, time.After(wait)
 		}
 	}
 }
 
-func (s *Store) writeSummary() (wrote bool, err error) {
+func (s *Store) writeSummary() (wrote, lag bool, err error) {
 	g := s.generation()
 	defer s.release(g)
 	// A snapshot may have replaced the database since the trigger. The level is read second, so it
 	// belongs to g unless g is already obsolete.
 	if s.level.Load() < summaryLevel {
-		return false, nil
+		return false, false, nil
 	}
-	return g.state.Summarize()
+	wrote, err = g.state.Summarize()
+	return wrote, g.state.SummariesLag(), err
 }
 
 // fatal is Options.Fatal for an open database. After corruption, it first creates verifyFile.
