@@ -145,7 +145,7 @@ func setBlockSize(opts *pebble.Options) {
 // openPebble opens or creates the database in the named subdirectory of o.Dir.
 func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (*pebble.DB, error) {
 	opts := &pebble.Options{
-		FS:                    durable.ForPebble(tableFS{o.FS}),
+		FS:                    durable.ForPebble(&tableFS{o.FS, o.Now}),
 		Logger:                pebbleLogger{o},
 		DisableWAL:            true,
 		ReadOnly:              o.readOnly,

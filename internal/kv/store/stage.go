@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -209,7 +208,7 @@ func (w *tableWriter) begin() error {
 	if err != nil {
 		return fmt.Errorf("failed to write the received snapshot: %w", err)
 	}
-	f = vfs.NewSyncingFile(newTableFile(f, time.Now), vfs.SyncingFileOptions{
+	f = vfs.NewSyncingFile(newTableFile(f, w.opts.Now), vfs.SyncingFileOptions{
 		BytesPerSync: cmp.Or(w.opts.StageSyncBytes, stageSyncBytes),
 	})
 	w.paths = append(w.paths, path)

@@ -17,20 +17,23 @@ const (
 	minWritebackInterval = 1500 * time.Microsecond
 )
 
-// tableFS creates Pebble's SSTables as tableFiles.
-type tableFS struct{ vfs.FS }
+// tableFS creates Pebble's SSTables as tableFiles. Like pacedFS, it must be a pointer.
+type tableFS struct {
+	vfs.FS
+	now func() time.Time
+}
 
 // Create implements vfs.FS.
-func (fs tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
-	return newTableFile(f, time.Now), nil
+	return newTableFile(f, fs.now), nil
 }
 
 // Unwrap implements vfs.FS.
-func (fs tableFS) Unwrap() vfs.FS { return fs.FS }
+func (fs *tableFS) Unwrap() vfs.FS { return fs.FS }
 
 // tableFile merges small writes and requests for writeback. The file must be written sequentially,
 // and must not be read before it is synced.
@@ -41,9 +44,9 @@ type tableFile struct {
 	writtenBack time.Time // when the previous request for writeback returned
 }
 
-// newTableFile returns f as a tableFile, unless f is not a file of the operating system.
+// newTableFile returns f as a tableFile, if there is a clock and f has a file descriptor.
 func newTableFile(f vfs.File, now func() time.Time) vfs.File {
-	if f.Fd() == vfs.InvalidFd {
+	if now == nil || f.Fd() == vfs.InvalidFd {
 		return f
 	}
 	return &tableFile{File: f, buffer: bufio.NewWriterSize(f, tableWriteBytes), now: now}
