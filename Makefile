@@ -9,7 +9,6 @@ SEEDS ?= 2000
 CYCLES ?= 200
 KILLS ?= 100
 CUTS ?= 0s,3s,4s,12s
-FUZZTIME ?= 20s
 # The latest release, as it is named in testdata/releases.
 PREVIOUS = 0.2.0
 # The packages whose tests run quickly with -short.
@@ -184,13 +183,8 @@ test-arm64: ## test the arm64 build under qemu-user; compare ARM64_SEEDS (5) see
 race-all: ## run all tests under the race detector
 	KVORUM_TEST_FULL=1 $(GO) test -race -short -timeout 120m ./...
 
-fuzz: ## run every fuzz target for FUZZTIME (20s); SHARD=2/4 selects the second of four parts
-	@git grep -oE '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's/:func / /' | \
-	  awk -v shard=$(or $(SHARD),1/1) 'BEGIN { split(shard, s, "/") } (NR - 1) % s[2] + 1 == s[1]' | \
-	  { failed=; ran=; while read -r file name; do ran=1; echo "$$file $$name"; \
-	    $(GO) test -C $$(dirname $$file) . -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) </dev/null || failed="$$failed $$name"; done; \
-	  [ -n "$$ran" ] || { echo "no fuzz target is selected: expected SHARD=I/N" >&2; exit 1; }; \
-	  [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }; }
+fuzz: ## fuzz the targets that match FUZZ for FUZZTIME (20s) each, with WORKERS; SHARD=2/4 is a part
+	GO="$(GO)" tools/fuzz.sh
 
 mutants: ## inject bugs into the source and check that tests catch them
 	cd tools && $(GO) run ./mutants -C ..
