@@ -163,10 +163,11 @@ func (m *Machine) takeLocked(id uint64, record string) error {
 		if e.Version < old.Version {
 			return nil
 		}
-		next.erase = e.Phase == purged && old.erase || old.mayErase(e)
 		if _, unsaved := c.problems.Load(id); !unsaved && encode(old.Entry) == record {
 			return nil
 		}
+		names, err := m.files.list(m.files.clusterDir(e))
+		next = old.receive(e, len(names) > 0 || err != nil, time.Now())
 	}
 	c.stored[id] = next
 	return m.files.save(next)

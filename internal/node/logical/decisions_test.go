@@ -116,9 +116,42 @@ func TestR71ErasingNeedsEveryCopyToAgree(t *testing.T) {
 	}
 	again := e.in(deleted)
 	again.KeepUntil = now.Add(time.Hour)
-	if next := e.in(purged); !e.mayErase(next) || e.in(active).mayErase(next) ||
-		again.mayErase(next) || e.mayErase(e) {
+	erases := func(old, next *Entry) bool { return stored{Entry: old}.receive(next, true, now).erase }
+	if next := e.in(purged); !erases(e, next) || erases(e.in(active), next) ||
+		erases(again, next) || erases(e, e) {
 		t.Error("only a machine that saw the same deletion may erase")
+	}
+}
+
+// A machine that is partitioned, or starts from an old copy of its disk, accepts writes until it
+// receives the deletion.
+func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
+	now, disk := time.Now(), files{vfs.NewMem(), "clusters"}
+	e := &Entry{
+		ID: 1, Name: "a", Machines: []string{"m1"}, Phase: deleted, Keep: time.Hour,
+		KeepUntil: now.Add(-time.Hour),
+	}
+	for _, hasData := range []bool{true, false} {
+		saveErr := disk.save(stored{Entry: e.in(active)}.receive(e, hasData, now))
+		s, err := disk.read(disk.clusterDir(e) + ".json")
+		if err = errors.Join(saveErr, err); err != nil {
+			t.Fatal(err)
+		}
+		s = s.receive(e, hasData, now.Add(time.Minute)) // as after --release-names
+		r := new(runner)
+		r.entry.Store(&s)
+		r.progress.Store(new(progress))
+		status := &machineStatus{name: "m1", Now: now, Clusters: map[uint64]clusterStatus{}}
+		status.Clusters[e.ID] = r.status()
+		if got := mayPurge(e, []*machineStatus{status}, nil); got == hasData {
+			t.Errorf("with data %t: mayPurge = %t", hasData, got)
+		}
+		if got := s.receive(e.in(purged), hasData, now).erase; got == hasData {
+			t.Errorf("with data %t: erased at once = %t", hasData, got)
+		}
+		if !s.receive(e.in(purged), hasData, now.Add(e.Keep)).erase {
+			t.Errorf("with data %t: not erased after the retention", hasData)
+		}
 	}
 }
 

@@ -69,16 +69,23 @@ type Entry struct {
 
 	// Machines lists where the members should run. The first is the preferred leader.
 	Machines []string `json:"machines,omitempty"`
+	// MovingFrom lists the earlier Machines until a move has finished. Any machine in either list
+	// may then be needed for a quorum.
+	MovingFrom []string `json:"movingFrom,omitempty"`
 	// Token and Founders are the initial cluster token and the initial members' peer URLs.
 	// They are set only while the cluster is being created empty.
 	Token    string              `json:"token,omitempty"`
 	Founders map[string][]string `json:"founders,omitempty"`
 	// FirstRevision is the revision with which a cluster was restored from an archive.
 	FirstRevision int64 `json:"firstRevision,omitempty"`
-	// LastRevision is the revision that an archived cluster had reached when it was last deleted.
+	// LastRevision is the revision that the cluster had reached when it was last deleted.
+	// If the cluster had no leader, EndUnknown is set, and there may be later writes.
 	LastRevision int64 `json:"lastRevision,omitempty"`
-	// KeepUntil is when the data of a deleted cluster may be erased.
-	KeepUntil time.Time `json:"keepUntil,omitzero"`
+	EndUnknown   bool  `json:"endUnknown,omitempty"`
+	// Keep is how long the data of a deleted cluster is kept. KeepUntil counts it from the deletion;
+	// see also stored.keepUntil.
+	Keep      time.Duration `json:"keep,omitempty"`
+	KeepUntil time.Time     `json:"keepUntil,omitzero"`
 }
 
 var (
@@ -180,19 +187,23 @@ func (e *Entry) in(p phase) *Entry {
 	next.Phase, next.Token, next.Founders = p, "", nil
 	switch {
 	case p == active:
-		next.KeepUntil, next.Released = time.Time{}, false
+		next.Keep, next.KeepUntil, next.Released = 0, time.Time{}, false
 	case p == purged && e.Phase == creating: // no client has used the port or the names
 		next.Port, next.ServerNames, next.ClientNames = 0, nil, nil
 	}
 	return &next
 }
 
-// mayErase reports whether a machine that holds e may delete the cluster's data when it receives
-// next. A machine that still considers the cluster active has missed the deletion, or the catalog
-// is that of an old backup.
-func (e *Entry) mayErase(next *Entry) bool {
-	return next.Phase == purged &&
-		(e.Phase == creating || e.Phase == deleted && e.KeepUntil.Equal(next.KeepUntil))
+// movedTo returns a copy of e that runs on other machines.
+func (e *Entry) movedTo(machines []string) *Entry {
+	next := *e
+	next.Machines, next.MovingFrom = machines, e.holders()
+	return &next
+}
+
+// holders returns the machines that may have data that the cluster needs.
+func (e *Entry) holders() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Machines, e.MovingFrom))))
 }
 
 // view is an immutable set of entries, with indexes.

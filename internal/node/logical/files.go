@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -46,12 +47,33 @@ type entryFile struct {
 	CRC uint32 `json:"crc"`
 	// Erase is set if this machine may delete the cluster's data.
 	Erase bool `json:"erase,omitempty"`
+	// KeepUntil is stored.keepUntil.
+	KeepUntil time.Time `json:"keepUntil,omitzero"`
 }
 
 // stored is an entry as a machine has it on disk.
 type stored struct {
 	*Entry
 	erase bool
+	// keepUntil counts Entry.Keep from when this machine received the deletion, because its member
+	// may have acknowledged writes until then. It is zero if the machine has no data.
+	keepUntil time.Time
+}
+
+// receive returns what a machine that holds s stores when it receives a later entry.
+func (s stored) receive(e *Entry, hasData bool, now time.Time) stored {
+	next := stored{Entry: e}
+	sameDeletion := s.Phase == deleted && s.KeepUntil.Equal(e.KeepUntil)
+	switch {
+	case e.Phase == purged:
+		// Any other machine has missed the deletion, or the catalog is that of an old backup.
+		next.erase = s.erase || s.Phase == creating || sameDeletion && !now.Before(s.keepUntil)
+	case e.Phase == deleted && sameDeletion:
+		next.keepUntil = s.keepUntil
+	case e.Phase == deleted && hasData:
+		next.keepUntil = now.UTC().Add(e.Keep)
+	}
+	return next
 }
 
 // load reads all entries. unreadable has the errors of the other files, by cluster ID.
@@ -96,7 +118,7 @@ func decodeEntryFile(data []byte) (stored, error) {
 		return stored{}, errors.New("checksum mismatch")
 	}
 	e, err := decodeEntry(content.Entry)
-	return stored{e, content.Erase}, err
+	return stored{e, content.Erase, content.KeepUntil}, err
 }
 
 // save durably replaces the file of an entry.
@@ -105,7 +127,7 @@ func (f files) save(s stored) error {
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(entryFile{entry, crc32.ChecksumIEEE(entry), s.erase})
+	data, err := json.Marshal(entryFile{entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil})
 	path := f.clusterDir(s.Entry) + ".json"
 	if _, missing := f.fs.Stat(path); err == nil && missing != nil { // only for the first save
 		err = durable.MakeDir(f.fs, f.dir)

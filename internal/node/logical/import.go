@@ -91,7 +91,11 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		member.Highest = max(member.Highest, uint64(e.FirstRevision))
 	}
 	var latest int64
+	var endUnknown bool
 	if from.Revision == 0 && from.UnixNanos == 0 {
+		if endUnknown = source.EndUnknown; source.live() {
+			endUnknown = !c.awaitLeader(ctx, source)
+		}
 		latest = c.awaitArchive(ctx, source)
 	}
 	result, err := member.Restore(ctx, store, point, func(done, all int64) {
@@ -109,6 +113,11 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			"reached %d: undelete or repair it so that the archive catches up, or specify "+
 			"--revision %[2]d to restore without the later writes", source.Name, result.Revision,
 			latest)
+	}
+	if endUnknown {
+		return rejected("the archive of logical cluster %s ends at revision %d, and no leader has "+
+			"confirmed that as the last one: start its machines and undelete it, or specify "+
+			"--revision %[2]d to restore without any later writes", source.Name, result.Revision)
 	}
 	c.draft.FirstRevision = result.NewRevision
 	return nil

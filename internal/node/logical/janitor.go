@@ -22,6 +22,12 @@ func (m *Machine) runJanitor() (err error) {
 			}
 		case e.Phase == active && e.usesAny(v.drained...):
 			err = errors.Join(err, m.evacuate(e))
+		case e.Phase == active && e.MovingFrom != nil:
+			if hasMoved(e, m.survey(m.ctx, statusQuery{Cluster: e.ID}, e.Machines)) {
+				next := *e
+				next.MovingFrom = nil
+				err = errors.Join(err, m.advance(e, &next))
+			}
 		case e.Phase == deleted && time.Now().After(e.KeepUntil):
 			if mayPurge(e, m.survey(m.ctx, statusQuery{Cluster: e.ID}, nil), v.drained) {
 				m.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
@@ -67,9 +73,9 @@ func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
 		}
 	}
 	for _, s := range machines {
-		switch {
+		switch c := s.Clusters[e.ID]; {
 		case s.err != nil && !slices.Contains(e.Machines, s.name):
-		case s.err != nil || s.Clusters[e.ID].Version != e.Version || s.Now.Before(e.KeepUntil):
+		case s.err != nil || c.Version != e.Version || c.Kept || s.Now.Before(e.KeepUntil):
 			return false
 		}
 	}
@@ -79,6 +85,14 @@ func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
 func hasLeader(e *Entry, machines []*machineStatus) bool {
 	return slices.ContainsFunc(machines, func(s *machineStatus) bool {
 		return s.Clusters[e.ID].Member.GetRole() == roleLeader
+	})
+}
+
+// hasMoved reports whether the leader confirms that the cluster's members match its entry.
+func hasMoved(e *Entry, machines []*machineStatus) bool {
+	return slices.ContainsFunc(machines, func(s *machineStatus) bool {
+		c := s.Clusters[e.ID]
+		return c.Version == e.Version && c.Member.GetRole() == roleLeader && c.Member.Settled
 	})
 }
 
@@ -93,7 +107,5 @@ func (m *Machine) evacuate(e *Entry) error {
 	if err != nil {
 		return err
 	}
-	next := *e
-	next.Machines = machines
-	return m.advance(e, &next)
+	return m.advance(e, e.movedTo(machines))
 }

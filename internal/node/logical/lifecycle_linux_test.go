@@ -455,6 +455,9 @@ func TestOnlyCopyIsNotGivenUp(t *testing.T) {
 	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
 	f.rejects(clientPort, codes.FailedPrecondition, "deleted logical cluster b", remove)
 	f.delete(&clusterspb.ClusterDeleteRequest{Name: "b", KeepSeconds: 1})
+	// The entry of a lists m1, but the move never finished.
+	f.rejects(clientPort, codes.FailedPrecondition, "deleted logical cluster a", remove)
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a", KeepSeconds: 1})
 	f.with(clientPort, remove)
 	f.rejects(clientPort, codes.FailedPrecondition, "have been removed (m4)",
 		func(ctx context.Context, root *client.Client) error {
@@ -574,7 +577,8 @@ func TestImportAndRestore(t *testing.T) {
 	f.expect(restore("f", "c", used+1, "m2"), "k", "moved")
 }
 
-func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
+// startArchivedFleet starts three machines whose archives are written only on demand.
+func startArchivedFleet(t *testing.T) *fleet {
 	f := newFleet(t, 3)
 	store, err := archive.OpenDirectory(filepath.Join(f.dir, "archive"), true)
 	f.must(err)
@@ -583,6 +587,11 @@ func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
 		cfg.Server.Tuning.ArchiveTryInterval = -1
 	}
 	f.startAll()
+	return f
+}
+
+func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
+	f := startArchivedFleet(t)
 	req := f.request("a")
 	port := f.create(req)
 	old := f.await("a", clusterspb.StateHealthy)
@@ -608,6 +617,25 @@ func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
 
 	req.Settings = f.request("c").Settings
 	f.rejects(clientPort, codes.InvalidArgument, fmt.Sprintf("%x", old.Id), creation(req))
+}
+
+func TestRestoreReportsAnUnknownEnd(t *testing.T) {
+	f := startArchivedFleet(t)
+	req := f.request("a", "m3")
+	revision := f.put(f.create(req), "k", "v")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"}) // completes the archive
+	f.await("a", clusterspb.StateDeleted)
+	f.undelete("a")
+	f.stop(3)
+
+	req = f.request("b", "m1")
+	req.Restore = &clusterspb.ClusterRestorePoint{Cluster: "a"}
+	remedy := fmt.Sprint("--revision ", revision)
+	f.rejects(clientPort, codes.FailedPrecondition, remedy, creation(req))
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	f.rejects(clientPort, codes.FailedPrecondition, remedy, creation(req))
+	req.Restore.Revision = uint64(revision)
+	f.expect(f.create(req), "k", "v")
 }
 
 // TestMachinesShareAnAddress covers "kvorum up", where only one member can open a cluster's port.

@@ -71,6 +71,8 @@ type clusterStatus struct {
 	Member *clusterspb.LogicalMember `json:",omitempty"`
 	// Archive is zero unless a member runs, or a deletion has stopped it.
 	Archive archiveProgress `json:",omitzero"`
+	// Kept is set until the machine may erase the data of a deleted cluster.
+	Kept bool `json:",omitempty"`
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
@@ -141,7 +143,7 @@ func (m *Machine) problems() (all []string) {
 
 func (r *runner) status() clusterStatus {
 	p, e := r.progress.Load(), r.entry.Load()
-	s := clusterStatus{Version: p.version}
+	s := clusterStatus{Version: p.version, Kept: time.Now().Before(e.keepUntil)}
 	if p.err != nil {
 		_, s.Waiting = onlyError(p.err).(waiting)
 		s.Problem = command.Shorten(p.err.Error())

@@ -148,11 +148,15 @@ func (s service) Delete(
 			next = e.in(purged)
 			next.KeepUntil = time.Now().UTC()
 		case e.Phase == active || e.Phase == deleted && req.KeepSeconds != 0:
-			next.Phase, next.KeepUntil = deleted, time.Now().UTC().Add(keep)
+			next.Phase, next.Keep, next.KeepUntil = deleted, keep, time.Now().UTC().Add(keep)
 		}
-		if s.cfg.Root.Archive != nil {
-			machines := s.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-			next.LastRevision = archiveProgressOf(e, machines).Revision
+		machines := s.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+		next.LastRevision = archiveProgressOf(e, machines).Revision
+		if e.Phase == active {
+			next.EndUnknown = !hasLeader(e, machines)
+		}
+		if hasMoved(e, machines) {
+			next.MovingFrom = nil
 		}
 		next.Released = next.Released || req.ReleaseNames
 		return next, nil
@@ -205,8 +209,7 @@ func (s service) Move(
 		if err != nil {
 			return nil, err
 		}
-		next := *e
-		next.Machines = req.Machines
+		next := e.movedTo(req.Machines)
 		if err := newPlanner(v, machines, e.ID).check(req.Machines, e.Machines); err != nil {
 			return nil, err
 		}
@@ -217,7 +220,7 @@ func (s service) Move(
 				"start its machines (%s) or, if their data is lost, delete the cluster and "+
 				"restore it", e.Name, strings.Join(e.Machines, ", "))
 		}
-		return &next, nil
+		return next, nil
 	})
 }
 
@@ -306,17 +309,10 @@ func (m *Machine) changeAndSpread(
 }
 
 // checkLost rejects the removal of a stopped machine whose data a cluster without a leader may
-// need. After an unfinished move, the entry no longer shows which machines those are.
+// need.
 func checkLost(v *view, machines []*machineStatus, machine string) error {
 	for _, e := range v.sorted {
-		if e.Phase != active || hasLeader(e, machines) {
-			continue
-		}
-		moving := slices.ContainsFunc(machines, func(s *machineStatus) bool {
-			member := s.Clusters[e.ID].Member
-			return member != nil && !member.Settled
-		})
-		if moving || e.usesAny(machine) {
+		if e.Phase == active && !hasLeader(e, machines) && slices.Contains(e.holders(), machine) {
 			return rejected("logical cluster %s has no leader, and may need the data of member "+
 				"%s: start the member or, if its data is lost, run \"kvorum cluster delete %[1]s\" "+
 				"and restore the cluster", e.Name, machine)
@@ -329,8 +325,8 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 func (m *Machine) checkKept(v *view, machine string) error {
 	for _, e := range v.sorted {
 		if e.Phase == deleted && time.Now().Before(e.KeepUntil) &&
-			slices.Contains(e.Machines, machine) &&
-			2*(len(m.removedMachines(e))+1) >= len(e.Machines) {
+			slices.Contains(e.holders(), machine) &&
+			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
 			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
 				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
 				"with \"kvorum cluster delete %[3]x --keep 1s\"", e.Name, machine, e.ID)
