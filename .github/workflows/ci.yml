@@ -18,7 +18,8 @@ jobs:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v4
         with:
@@ -26,3 +27,8 @@ jobs:
       - name: Allow the user namespaces in which tests isolate their networks
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+      - name: Cut the power and partition the network, which .ci/run skips unless it runs as root
+        run: |
+          sudo env "PATH=$PATH" "KVORUM_BIN=$PWD/interop/.build/kvorum" GOFLAGS=-buildvcs=false \
+            go test -C interop -count=1 -short -timeout 30m -v ./fault \
+            -run 'TestPowerCuts|TestPartition|TestWitness$' -args -cycles=6

@@ -22,7 +22,8 @@ jobs:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v4
         with:
@@ -40,13 +41,22 @@ jobs:
           fetch-depth: 0 # one scenario builds the previous release
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Run new seeds as root, which partitions and power cuts require
         run: |
           git config --file "$RUNNER_TEMP/gitconfig" safe.directory "$PWD"
           sudo env "PATH=$PATH" "GIT_CONFIG_GLOBAL=$RUNNER_TEMP/gitconfig" \
             make test-robustness RUNS=100 SEED=$((GITHUB_RUN_NUMBER * 100))
+      - name: Collect the histories, which a seed does not reproduce
+        if: failure()
+        run: sudo sh -c 'tar -czSf robustness.tar.gz /tmp/kvorum-robustness-*'
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: robustness
+          path: robustness.tar.gz
 
   fuzz:
     strategy:
@@ -59,7 +69,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Continue from the previous night's corpus
         uses: actions/cache@v4
@@ -82,7 +93,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: make sim SEED=$((GITHUB_RUN_NUMBER * 10000)) SEEDS=10000
 
@@ -98,7 +110,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Allow the user namespaces in which tests isolate their networks
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0

@@ -17,13 +17,16 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select the first, unpatched release
+          check-latest: true
           cache: false
       - name: Log in to the registry
         env:
           NAME: ${{ vars.REGISTRY_USER }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: docker login "${REGISTRY%%/*}" --username "$NAME" --password-stdin <<<"$PASSWORD"
+      - name: Allow the user namespace in which the Debian package is tested
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: make publish
       - name: Publish the files, with this version's section of the changelog
         env:
