@@ -26,6 +26,9 @@ const (
 	minSoakSamples = 20
 	// growthFactor is the rise between two quarters of a run that counts as growth.
 	growthFactor = 1.05
+	// growthCount also counts as growth for goroutines and descriptors, so that leaking one for each
+	// fault is detected.
+	growthCount = 10
 )
 
 func column(samples []soakSample, i int) (values []float64) {
@@ -45,8 +48,12 @@ func growing(samples []soakSample) (names []string) {
 		lowest := func(quarter int) float64 {
 			return slices.Min(values[quarter*n/4 : (quarter+1)*n/4])
 		}
-		if n >= minSoakSamples && lowest(2) > growthFactor*lowest(1) &&
-			lowest(3) > growthFactor*lowest(2) {
+		isCount := name == "goroutines" || name == "file descriptors"
+		rose := func(quarter int) bool {
+			from, to := lowest(quarter-1), lowest(quarter)
+			return to > growthFactor*from || isCount && to >= from+growthCount
+		}
+		if n >= minSoakSamples && rose(2) && rose(3) {
 			names = append(names, name)
 		}
 	}
@@ -79,7 +86,7 @@ func TestGrowing(t *testing.T) {
 	var samples []soakSample
 	for n := range 120 {
 		x := float64(n)
-		leak, sawtooth, warmUp, step := 100+x, 100+float64(n%25*10), min(x, 40), float64(1+n/100)
+		leak, sawtooth, warmUp, step := 700+x, 100+float64(n%25*10), min(x, 40), float64(1+n/100)
 		samples = append(samples, soakSample{sawtooth, leak, warmUp, step, 1})
 	}
 	if got := growing(samples); !slices.Equal(got, []string{"goroutines"}) {
