@@ -220,5 +220,6 @@ func parseSize(text string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return min(n, workload.MaxValueBytes+1) * factor, nil
+	const limit = workload.MaxValueBytes + 1
+	return max(-limit, min(n, limit)) * factor, nil
 }

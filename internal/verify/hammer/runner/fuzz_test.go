@@ -1,0 +1,34 @@
+package runner
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
+)
+
+// FuzzFlags covers sizes, sweeps and fault lists.
+func FuzzFlags(f *testing.F) {
+	for _, seed := range []string{
+		"256, 1k-64KiB", "1,000", faults.Any + ", kill",
+		"-17592186044415m",
+	} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		// Multiplying by the unit must not overflow.
+		if n, _ := parseSize(text); n != 0 && (n < 0) != strings.Contains(text, "-") {
+			t.Errorf("%q is parsed as %d bytes", text, n)
+		}
+		steps, err := sweep([]step{{}}, text, setValueSize)
+		if err == nil && (len(steps) != strings.Count(text, ",")+1 || len(steps) > maxSteps) {
+			t.Errorf("%q has %d runs", text, len(steps))
+		}
+		_, once := faults.NewPlan(text, time.Hour, 1)
+		_, twice := faults.NewPlan(text+","+text, time.Hour, 1)
+		if (once == nil) != (twice == nil) {
+			t.Errorf("%q: %v, but if repeated: %v", text, once, twice)
+		}
+	})
+}
