@@ -2,8 +2,10 @@ package replica
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"hash/crc32"
 	"io"
 	"testing"
 
@@ -176,7 +178,21 @@ func FuzzDecodeMemory(f *testing.F) {
 	var b bytes.Buffer
 	_, _ = (&memoryView{state: []byte("x")}).WriteTo(&b)
 	f.Add(b.Bytes())
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _, _ = decodeMemory(bytes.NewReader(b)) })
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, _, _ = decodeMemory(bytes.NewReader(b))
+		b = bytes.Clone(b[:max(len(b)-4, 0)])
+		b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+		pos, state, err := decodeMemory(bytes.NewReader(b))
+		if err != nil {
+			return
+		}
+		var out bytes.Buffer
+		_, _ = (&memoryView{pos: pos, state: state}).WriteTo(&out)
+		if p, s, err := decodeMemory(&out); err != nil || !bytes.Equal(s, state) ||
+			!bytes.Equal(p.Encode(), pos.Encode()) {
+			t.Errorf("%x round-tripped to %+v, %x, %v", b, p, s, err)
+		}
+	})
 }
 
 // A corrupt state file is rejected with ErrBroken.

@@ -130,7 +130,22 @@ func TestViewIsBounded(t *testing.T) {
 
 func FuzzDecodeView(f *testing.F) {
 	f.Add([]byte(`{"id":"a","peers":[{}]}`))
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _ = decodeView(b) })
+	f.Add([]byte("7 2 ff true"))
+	f.Add([]byte("3.6.1-rc.0+a"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, _ = decodeView(b)
+		// The package's other parsers are too small for targets of their own.
+		if s, ok := parseInitialState(string(b)); ok {
+			if again, ok := parseInitialState(s.String()); !ok || again != s {
+				t.Errorf("%v round-tripped to %v", s, again)
+			}
+		}
+		if minor, ok := minorOf(string(b)); ok {
+			if again, _ := minorOf(minor); again != minor {
+				t.Errorf("%q round-tripped to %q", minor, again)
+			}
+		}
+	})
 }
 
 func TestRates(t *testing.T) {

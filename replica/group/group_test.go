@@ -263,9 +263,15 @@ func FuzzDecodePosition(f *testing.F) {
 func FuzzDecodeBatch(f *testing.F) {
 	f.Add(sampleBatch.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
+		head, ok := BatchHeader(data)
+		proposer := Proposer(data)
 		b, err := DecodeBatch(data)
 		if err != nil {
 			return
+		}
+		if !ok || head.Origin != b.Origin || head.Pipelined != b.Pipelined ||
+			proposer != b.Origin.Member {
+			t.Errorf("%+v has header %+v, %t and proposer %v", b, head, ok, proposer)
 		}
 		if again, err := DecodeBatch(b.Encode()); err != nil ||
 			len(again.Commands) != len(b.Commands) {

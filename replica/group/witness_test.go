@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"reflect"
 	"testing"
@@ -44,6 +45,12 @@ func TestWitnessRecordFormat(t *testing.T) {
 func FuzzDecodeWitnessRecord(f *testing.F) {
 	f.Add(exampleRecord.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
+		var r WitnessRecord // encoding it gives the input a valid checksum
+		if json.Unmarshal(data, &r) == nil && len(r.Encode()) <= MaxWitnessRecordBytes {
+			if _, err := DecodeWitnessRecord(r.Encode()); err != nil {
+				t.Errorf("%q is rejected: %v", r.Encode(), err)
+			}
+		}
 		if r, err := DecodeWitnessRecord(data); err == nil && !bytes.Equal(r.Encode(), data) {
 			t.Errorf("%q is accepted, but encodes as %q", data, r.Encode())
 		}

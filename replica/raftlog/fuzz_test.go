@@ -1,7 +1,10 @@
 package raftlog
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,7 +23,11 @@ func FuzzDecodeRecord(f *testing.F) {
 		f.Add(b[at:r.end()], l.current().seed, int64(at))
 		at = int(r.end())
 	}
+	f.Add([]byte(segmentName(7)), uint32(0), int64(0))
 	f.Fuzz(func(t *testing.T, b []byte, seed uint32, offset int64) {
+		if seq, ok := parseSegmentName(string(b)); ok && segmentName(seq) != string(b) {
+			t.Fatalf("%q names segment %d", b, seq)
+		}
 		r, ok := decodeRecord(b, seed, offset)
 		if !ok {
 			r.payload = b
@@ -60,6 +67,14 @@ func FuzzOpen(f *testing.F) {
 	f.Add(first[200:], true)
 	f.Add(readAll(f, fs, l.current().path)[int64(segmentHeaderSize)+recordBytes(10):], true)
 	head := readAll(f, fs, l.current().path)
+	if !bytes.Equal(withChecksums(head, l.current().seed), head) {
+		f.Fatal("withChecksums changed a valid segment")
+	}
+	for i := range 10 { // each field of the checkpoint
+		b := bytes.Clone(head)
+		b[segmentHeaderSize+recordHeaderSize+i]++
+		f.Add(b, false)
+	}
 	f.Fuzz(func(t *testing.T, b []byte, behind bool) {
 		c := fs.CrashClone(vfs.CrashCloneCfg{})
 		if behind {
@@ -68,6 +83,17 @@ func FuzzOpen(f *testing.F) {
 			clear(whole[r.end():])
 			copy(whole[r.end():], b)
 			b = whole
+		}
+		// With valid checksums, the indexes and terms are arbitrary, so an append may be invalid.
+		if valid := withChecksums(b, l.current().seed); !bytes.Equal(valid, b) {
+			c := fs.CrashClone(vfs.CrashCloneCfg{})
+			writeAll(t, c, l.current().path, valid)
+			if o, err := Open(testOptions(c)); err == nil {
+				if _, err := describe(o); err != nil {
+					t.Errorf("the log was opened, but is unreadable: %v", err)
+				}
+				mustClose(t, o)
+			}
 		}
 		writeAll(t, c, l.current().path, b)
 		o, err := Open(testOptions(c))
@@ -91,4 +117,24 @@ func FuzzOpen(f *testing.F) {
 		}
 		mustClose(t, o)
 	})
+}
+
+// withChecksums returns a copy of a segment with its checksums recomputed.
+func withChecksums(b []byte, seed uint32) []byte {
+	if len(b) < segmentHeaderSize {
+		return b
+	}
+	b, le := bytes.Clone(b), binary.LittleEndian
+	le.PutUint32(b[segmentHeaderSize-4:], crc32.Checksum(b[:segmentHeaderSize-4], castagnoli))
+	for h := b[segmentHeaderSize:]; len(h) >= recordHeaderSize && h[8] != 0; {
+		size := recordBytes(int(min(le.Uint32(h[4:]), maxPayloadBytes)))
+		if size > int64(len(h)) {
+			break
+		}
+		sum := headerSum(h, seed, int64(len(b)-len(h)))
+		le.PutUint32(h[8:], uint32(h[8])|sum<<8)
+		le.PutUint32(h, crc32.Update(sum, castagnoli, h[recordHeaderSize:size]))
+		h = h[size:]
+	}
+	return b
 }

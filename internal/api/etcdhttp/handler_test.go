@@ -408,7 +408,15 @@ func (h *halfReader) Read(b []byte) (int, error) { return h.Reader.Read(b[:min(l
 func FuzzGatewayJSON(f *testing.F) {
 	f.Add([]byte(`{"compare":[{"result":"EQUAL","target":"VALUE","key":"YQ==","value":"Yg=="}],"success":[{"request_put":{"key":"YQ=="}}]}`))
 	f.Add([]byte(`[]`))
+	f.Add([]byte(bearer + ", token"))
 	f.Fuzz(func(t *testing.T, body []byte) {
+		// The gateway also parses the WebSocket subprotocol, which may contain a token.
+		h := headersOf(&http.Request{Header: http.Header{"Sec-Websocket-Protocol": {string(body)}}})
+		token, found := strings.CutPrefix(h.Get("Authorization"), bearer+" ")
+		if found != bytes.Contains(body, []byte(bearer+",")) ||
+			!bytes.Contains(body, []byte(token)) {
+			t.Errorf("%q is parsed as %v", body, h)
+		}
 		m := &boundedMarshaler{Marshaler: jsonMarshaler(), maxBytes: 1 << 16}
 		req := &pb.TxnRequest{}
 		if err := m.NewDecoder(bytes.NewReader(body)).Decode(req); err != nil {

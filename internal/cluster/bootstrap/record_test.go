@@ -3,6 +3,8 @@ package bootstrap
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"reflect"
 	"strings"
 	"testing"
@@ -67,12 +69,15 @@ func FuzzRecord(f *testing.F) {
 	f.Add(goldenRecord.encode())
 	f.Add([]byte("{}\ncrc32c=00000000\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeRecord(b)
+		_, _ = decodeRecord(b)
+		line, _, _ := strings.Cut(string(b), "\n")
+		r, err := decodeRecord(fmt.Appendf(nil, "%s\ncrc32c=%08x\n", line,
+			crc32.Checksum([]byte(line+"\n"), crc32.MakeTable(crc32.Castagnoli))))
 		if err != nil {
 			return
 		}
 		again, err := decodeRecord(r.encode())
-		if err != nil || !reflect.DeepEqual(r, again) {
+		if err != nil || !bytes.Equal(r.encode(), again.encode()) {
 			t.Fatalf("%+v becomes %+v, %v", r, again, err)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -281,7 +282,19 @@ func FuzzJWT(f *testing.F) {
 	f.Add(good)
 	f.Add(good + "a")
 	f.Add("eyJhbGciOiJub25lIn0.e30.")
+	f.Add(`{"username":"v","revision":2,"exp":9999999999}`)
 	f.Fuzz(func(t *testing.T, token string) {
+		// Also sign the input as claims, which are only read if the signature is valid.
+		encode := base64.RawURLEncoding.EncodeToString
+		text := encode([]byte(`{"alg":"HS256"}`)) + "." + encode([]byte(token))
+		signature, err := jwt.SigningMethodHS256.Sign(text, j.verify)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if id, err := j.Identify(text + "." + encode(signature)); err == nil &&
+			(id.User == "" || id.Revision == 0 || id.Revision > 1<<53) {
+			t.Errorf("claims %q identify %v", token, id)
+		}
 		if id, err := j.Identify(token); err == nil && id.User != "u" {
 			t.Errorf("%q identifies %v", token, id)
 		}

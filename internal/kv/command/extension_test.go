@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -22,10 +23,25 @@ func FuzzExtension(f *testing.F) {
 	req := withExtension(3, &pb.InternalRaftRequest{}, 1, -5)
 	f.Add([]byte(req.ProtoReflect().GetUnknown()))
 	f.Add([]byte(withExtension(1, &pb.InternalRaftRequest{}).ProtoReflect().GetUnknown()))
+	for _, e := range []Extension{
+		{Disk: "d", Replayed: true}, {Upgrade: Upgrade{Level: 1, ConfigIndex: 2}},
+		{Quota: &QuotaChange{"p", 1, 2}}, {Catalog: &CatalogChange{ID: 1, Record: []byte("{}")}},
+	} {
+		SetExtension(req, e)
+		f.Add([]byte(req.ProtoReflect().GetUnknown()))
+	}
 	f.Fuzz(func(t *testing.T, unknown []byte) {
 		req := &pb.InternalRaftRequest{}
 		req.ProtoReflect().SetUnknown(unknown)
 		o, err := ExtensionOf(req)
+		if err == nil {
+			SetExtension(req, o)
+			if again, err := ExtensionOf(req); err != nil || again.Upgrade != o.Upgrade ||
+				!reflect.DeepEqual(again.Quota, o.Quota) ||
+				!reflect.DeepEqual(again.Catalog, o.Catalog) {
+				t.Errorf("%x: read as %v, then as %v: %v", unknown, o, again, err)
+			}
+		}
 		if err != nil || o.Term == 0 {
 			if len(o.Expired) > 0 {
 				t.Errorf("%x: leases without a term: %v", unknown, o)

@@ -221,22 +221,59 @@ func TestStageRejectsMisplacedChunks(t *testing.T) {
 
 func FuzzStream(f *testing.F) {
 	s := sampleStore(f)
+	const one = "\x00\x00\x00\x00\x00\x00\x00\x01"
+	for key, value := range map[string]string{metaCatalog: one + "{}", metaRemoved: "\x01"} {
+		if err := s.current.db.Set([]byte(key+one), []byte(value), pebble.NoSync); err != nil {
+			f.Fatal(err)
+		}
+	}
 	pos, b := viewBytes(f, s)
 	if err := s.Close(); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b)
 	f.Add(b[:len(b)-1])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		to := mustCreate(t, testOptions(vfs.NewMem()))
+	f.Add(bytes.Replace(b, []byte(metaCatalog+one), []byte(metaCatalog+"12345678"), 1))
+	f.Add(bytes.Replace(b, []byte("b\x00"), []byte("zz"), 1))
+	f.Add(bytes.Replace(b, []byte(one+"\x0a"+one), []byte(one+"\x09"+one), 1))
+	if !bytes.Equal(withStreamChecksums(b), b) {
+		f.Fatal("withStreamChecksums changed a valid stream")
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		opts := testOptions(vfs.NewMem())
+		opts.Fatal = func(error) {} // Install also returns the error
+		to := mustCreate(t, opts)
 		defer mustClose(t, to)
-		if to.Stage(pos, bytes.NewReader(b)) != nil {
-			return
+		data = withStreamChecksums(data)
+		err := to.Stage(pos, bytes.NewReader(data))
+		if err == nil {
+			err = to.Install(pos) // decodes the records, which may be invalid
 		}
-		if err := to.Install(pos); err != nil {
-			t.Errorf("staged, but not installed: %v", err)
+		if err != nil && bytes.Equal(data, b) || err == nil && to.Position().Index != pos.Index {
+			t.Errorf("the snapshot was not installed: %v", err)
 		}
 	})
+}
+
+// withStreamChecksums returns a copy of a snapshot stream with its checksums recomputed.
+func withStreamChecksums(stream []byte) []byte {
+	stream = bytes.Clone(stream)
+	var sums []byte
+	for b, magic := stream, len(streamMagic); len(b) >= 20; magic = 0 {
+		end := int64(magic) + 4 + int64(binary.BigEndian.Uint32(b[magic:]))
+		if bytes.HasPrefix(b, []byte(streamMagic)) {
+			end += 8 // the disk size
+		} else if end == 4 { // the trailer
+			end = 16
+			copy(b[12:], sum(sums[4:]))
+		}
+		if end+4 > int64(len(b)) {
+			break
+		}
+		copy(b[end:], sum(b[:end]))
+		sums, b = append(sums, b[end:end+4]...), b[end+4:]
+	}
+	return stream
 }
 
 // TestViewIsConsistent checks that a view does not include changes applied after it was taken.

@@ -284,7 +284,10 @@ func FuzzReadLog(f *testing.F) {
 	w.entry(1, 1)
 	w.state(1, 1)
 	f.Add(w.Bytes())
-	f.Fuzz(func(t *testing.T, b []byte) {
+	if !bytes.Equal(withChecksums(w.Bytes()), w.Bytes()) {
+		f.Fatal("withChecksums changed a valid WAL")
+	}
+	run := func(t *testing.T, b []byte) {
 		l, err := readLog(t, b)
 		if err != nil && !errors.Is(err, ErrDamaged) {
 			t.Errorf("%v", err)
@@ -292,7 +295,29 @@ func FuzzReadLog(f *testing.F) {
 		if err == nil && (l.First > l.Last || l.Member == 0) {
 			t.Errorf("%+v", l)
 		}
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		run(t, b)
+		run(t, withChecksums(b))
 	})
+}
+
+// withChecksums returns a copy of a WAL file with the checksums of its records recomputed.
+func withChecksums(b []byte) []byte {
+	var w logWriter
+	for len(b) >= frameBytes {
+		message, padding := frameSizes(binary.LittleEndian.Uint64(b))
+		if frameBytes+message+padding > int64(len(b)) {
+			break
+		}
+		r, err := decodeRecord(b[frameBytes:][:message])
+		if err != nil {
+			break
+		}
+		w.record(r.typ, r.data)
+		b = b[frameBytes+message+padding:]
+	}
+	return append(w.Bytes(), b...)
 }
 
 func FuzzRecord(f *testing.F) {

@@ -474,7 +474,7 @@ func TestCheckpointLosesToSnapshot(t *testing.T) {
 func FuzzOpenWriter(f *testing.F) {
 	f.Add(golden(f))
 	f.Add(golden(f)[:1003])
-	f.Fuzz(func(t *testing.T, data []byte) {
+	run := func(t *testing.T, data []byte) {
 		fs := vfs.NewMem()
 		check(t, Create(fs, "d", "", testCluster, testMember))
 		file, err := fs.Create("d/member/wal/"+logName, vfs.WriteCategoryUnspecified)
@@ -493,5 +493,9 @@ func FuzzOpenWriter(f *testing.F) {
 		if log, err := ReadLog(fs, "d/member/wal", nil); err != nil || log.Last != last+1 {
 			t.Fatalf("after appending entry %d: %+v, %v", last+1, log, err)
 		}
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		run(t, data)
+		run(t, withChecksums(data))
 	})
 }

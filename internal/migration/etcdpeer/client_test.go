@@ -103,6 +103,7 @@ func FuzzResponse(f *testing.F) {
 	f.Add(uint8(0), "", "\x0a\x04\x10\x07\x18\x05")
 	f.Add(uint8(0), "", "\x10\x07\x18\x05")
 	f.Add(uint8(204), "", "lease not found\n")
+	f.Add(uint8(0), "", "#\netcd_mvcc_db_total_size_in_bytes 2.048e+04\n")
 	f.Fuzz(func(t *testing.T, status uint8, marker, body string) {
 		c := NewClient(nil, net.Dialer{})
 		c.http.DialContext = func(context.Context, string, string) (net.Conn, error) {
@@ -124,6 +125,9 @@ func FuzzResponse(f *testing.F) {
 		}
 		if id, members, err := c.Members(ctx, url); err == nil && (id == 0 || len(members) == 0) {
 			t.Errorf("accepted cluster %x with %v", id, members)
+		}
+		if size, err := c.DatabaseBytes(ctx, url); err == nil && (size < 0 || size >= 1<<50) {
+			t.Errorf("accepted a database of %d bytes", size)
 		}
 		resp, err := c.LeaseTimeToLive(ctx, url, &pb.LeaseTimeToLiveRequest{ID: 7})
 		if err == nil && resp.ID != 7 {

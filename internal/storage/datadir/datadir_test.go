@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"errors"
 	"strings"
 	"syscall"
@@ -46,7 +47,19 @@ func TestIdentityFile(t *testing.T) {
 
 func FuzzDecodeIdentity(f *testing.F) {
 	f.Add(Identity{}.encode())
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _ = decodeIdentity(b) })
+	f.Add(Identity{Cluster: 1, Member: 2, Name: "a", Etcd: Etcd{Following: true}}.encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, _ = decodeIdentity(b)
+		line, _, _ := strings.Cut(string(b), "\n")
+		id, err := decodeIdentity([]byte(line + "\n" + checksumLine([]byte(line+"\n")) + "\n"))
+		if errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewer) {
+			return
+		}
+		again, err2 := decodeIdentity(id.encode())
+		if err != nil || err2 != nil || !bytes.Equal(again.encode(), id.encode()) {
+			t.Errorf("%+v, %v round-tripped to %+v, %v", id, err, again, err2)
+		}
+	})
 }
 
 func TestClaim(t *testing.T) {

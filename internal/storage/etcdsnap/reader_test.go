@@ -2,6 +2,7 @@ package etcdsnap
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -327,6 +328,9 @@ func FuzzEdits(f *testing.F) {
 			20, 1, 0xff,
 		})
 	}
+	for _, field := range []byte{9, 16, 32, 40} { // page size, root, freelist and page count
+		f.Add([]byte{0, 0, pageHeaderBytes + field, 1, 4, 1, 0, pageHeaderBytes + field, 1, 4})
+	}
 	f.Fuzz(func(t *testing.T, edits []byte) {
 		file := bytes.Clone(base)
 		for len(edits) > 4 {
@@ -334,6 +338,10 @@ func FuzzEdits(f *testing.F) {
 			n := min(int(edits[3]), len(edits)-4)
 			copy(file[at:], edits[4:4+n])
 			edits = edits[4+n:]
+		}
+		for page := range 2 { // otherwise every edited meta page would be ignored
+			meta := file[page*pageBytes+pageHeaderBytes:]
+			binary.LittleEndian.PutUint64(meta[metaSumOffset:], metaSum(meta[:metaSumOffset]))
 		}
 		if err := readAll(file, true); err != nil && !errors.Is(err, ErrDamaged) &&
 			!errors.Is(err, ErrNotSnapshot) && !errors.Is(err, ErrNoHash) {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -41,7 +42,11 @@ func FuzzParse(f *testing.F) {
 	f.Add("https://Ours.test:443/")
 	f.Add("http://[::1]:080")
 	f.Add("A://::")
+	f.Add("*, http://a,")
 	f.Fuzz(func(t *testing.T, text string) {
+		if list, err := ParseList(text); err == nil && slices.Contains(list, "") {
+			t.Errorf("%q contains an empty origin", text)
+		}
 		first, err := Parse(text)
 		if err != nil {
 			return

@@ -475,6 +475,7 @@ func TestSelfSigned(t *testing.T) {
 // FuzzCAs parses arbitrary bytes as a CA file.
 func FuzzCAs(f *testing.F) {
 	f.Add([]byte("-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"))
+	f.Add(readSeed(f, certtest.NewAuthority(f, f.TempDir(), "ca").Issue("a", "a").Cert))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if pool, err := parseCAs(data, x509.NewCertPool()); err == nil && pool == nil {
 			t.Error("neither a pool nor an error")
@@ -482,9 +483,21 @@ func FuzzCAs(f *testing.F) {
 	})
 }
 
+func readSeed(f *testing.F, path string) []byte {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		f.Fatal(err)
+	}
+	return data
+}
+
 func FuzzRevocations(f *testing.F) {
 	f.Add([]byte("-----BEGIN X509 CRL-----\nMIIB\n-----END X509 CRL-----\n"))
 	f.Add([]byte{0x30, 0x80})
+	ca := certtest.NewAuthority(f, f.TempDir(), "ca")
+	for _, asPEM := range []bool{false, true} {
+		f.Add(readSeed(f, ca.Revoke("crl", asPEM, ca.Issue("a", "a").Serial)))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if list, err := parseRevocations(data); err == nil && list == nil {
 			t.Error("neither a list nor an error")
@@ -495,6 +508,8 @@ func FuzzRevocations(f *testing.F) {
 // FuzzCertificate parses arbitrary bytes as a certificate and key.
 func FuzzCertificate(f *testing.F) {
 	f.Add([]byte("-----BEGIN CERTIFICATE-----\n"), []byte("-----BEGIN EC PRIVATE KEY-----\n"))
+	valid := certtest.NewAuthority(f, f.TempDir(), "ca").Issue("a", "a")
+	f.Add(readSeed(f, valid.Cert), readSeed(f, valid.Key))
 	f.Fuzz(func(t *testing.T, certificate, key []byte) {
 		if _, err := pair("", "", nil).parse([][]byte{certificate, key}); err == nil &&
 			len(certificate) == 0 {

@@ -80,7 +80,11 @@ func FuzzLocation(f *testing.F) {
 	for _, text := range []string{"s3://b/p?endpoint=http://h&region=r", "s3:/b", "~/a", "a?b@c"} {
 		f.Add(text)
 	}
+	f.Add("file://localhost/a%20b")
 	f.Fuzz(func(t *testing.T, text string) {
+		if dir, bucket, err := parse(text); err == nil && (dir == "") == (bucket == nil) {
+			t.Errorf("%q is parsed as directory %q and bucket %v", text, dir, bucket)
+		}
 		if checkPath("s3:"+text) == nil {
 			t.Errorf("s3:%s is accepted as a directory", text)
 		}
