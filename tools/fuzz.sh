@@ -17,14 +17,14 @@ targets() {
     awk -v shard="${SHARD:-1/1}" 'BEGIN { split(shard, s, "/") } (NR - 1) % s[2] + 1 == s[1]'
 }
 
-# fuzz DIRECTORY NAME: runs a target of the compiled package. By default, the fuzzer would spend up
-# to a minute on minimizing each input that adds coverage.
+# fuzz DIRECTORY NAME: runs a target of the compiled package. Minimization is off, because it takes
+# up to a minute for each new input, and drops those whose coverage depends on timing.
 fuzz() (
   cd "$1" || exit
   corpus=$($go env GOCACHE)/fuzz/$($go list .)
   TIMEFORMAT='CPU: %0U %0S'
   time "$scratch/test" -test.run '^$' -test.fuzz "^$2\$" -test.fuzztime "${FUZZTIME:-20s}" \
-    -test.fuzzminimizetime 100x -test.fuzzcachedir "$corpus" ${WORKERS:+-test.parallel "$WORKERS"}
+    -test.fuzzminimizetime 0s -test.fuzzcachedir "$corpus" ${WORKERS:+-test.parallel "$WORKERS"}
 )
 
 # summarize TARGET: prints the result from the log. It fails if the target was skipped, or was not

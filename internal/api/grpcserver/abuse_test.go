@@ -788,6 +788,9 @@ func FuzzConnection(f *testing.F) {
 		s.start(theirs)
 		go func() { _, _ = io.Copy(io.Discard, ours) }()
 		_, err := ours.Write(append([]byte(http2.ClientPreface), in...))
+		if err == nil { // the server reads again once it has handled the frames in its buffer
+			_, err = ours.Write([]byte{0})
+		}
 		if err != nil && !errors.Is(err, io.ErrClosedPipe) {
 			t.Error(err)
 		}
