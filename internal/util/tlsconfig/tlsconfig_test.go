@@ -511,8 +511,8 @@ func FuzzCertificate(f *testing.F) {
 	valid := certtest.NewAuthority(f, f.TempDir(), "ca").Issue("a", "a")
 	f.Add(readSeed(f, valid.Cert), readSeed(f, valid.Key))
 	f.Fuzz(func(t *testing.T, certificate, key []byte) {
-		if _, err := pair("", "", nil).parse([][]byte{certificate, key}); err == nil &&
-			len(certificate) == 0 {
+		_, err := pair("", "", slog.New(slog.DiscardHandler)).parse([][]byte{certificate, key})
+		if err == nil && len(certificate) == 0 {
 			t.Error("an empty certificate was accepted")
 		}
 	})
