@@ -29,7 +29,8 @@ type Extension struct {
 	// Replayed marks a request from etcd's WAL that passed etcd's own checks. Permissions, alarms
 	// and Kvorum's stricter limits on transactions do not apply to it.
 	Replayed bool
-	// Upgrade raises the feature level, if its Level is not 0; see EncodeUpgrade.
+	// Upgrade raises the feature level, if its Level is not 0. SetExtension ignores it; see
+	// EncodeUpgrade.
 	Upgrade Upgrade
 	// Attribution is stored with the changes of the command. SetExtension ignores it; see EncodeAs.
 	Attribution []byte

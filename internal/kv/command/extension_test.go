@@ -24,19 +24,20 @@ func FuzzExtension(f *testing.F) {
 	f.Add([]byte(req.ProtoReflect().GetUnknown()))
 	f.Add([]byte(withExtension(1, &pb.InternalRaftRequest{}).ProtoReflect().GetUnknown()))
 	for _, e := range []Extension{
-		{Disk: "d", Replayed: true}, {Upgrade: Upgrade{Level: 1, ConfigIndex: 2}},
+		{Disk: "d", Replayed: true},
 		{Quota: &QuotaChange{"p", 1, 2}}, {Catalog: &CatalogChange{ID: 1, Record: []byte("{}")}},
 	} {
 		SetExtension(req, e)
 		f.Add([]byte(req.ProtoReflect().GetUnknown()))
 	}
+	f.Add(EncodeUpgrade(Upgrade{Level: 1, ConfigIndex: 2})[len(group.Barrier):])
 	f.Fuzz(func(t *testing.T, unknown []byte) {
 		req := &pb.InternalRaftRequest{}
 		req.ProtoReflect().SetUnknown(unknown)
 		o, err := ExtensionOf(req)
 		if err == nil {
 			SetExtension(req, o)
-			if again, err := ExtensionOf(req); err != nil || again.Upgrade != o.Upgrade ||
+			if again, err := ExtensionOf(req); err != nil ||
 				!reflect.DeepEqual(again.Quota, o.Quota) ||
 				!reflect.DeepEqual(again.Catalog, o.Catalog) {
 				t.Errorf("%x: read as %v, then as %v: %v", unknown, o, again, err)
