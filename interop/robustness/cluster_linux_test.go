@@ -68,6 +68,8 @@ type cluster struct {
 	network     *lan.Switch
 	// voters is the initial membership.
 	voters []group.MemberID
+	// keepDir is set if dir is needed although the test passes.
+	keepDir bool
 }
 
 // member is a client endpoint, and the process that currently serves it.
@@ -138,7 +140,7 @@ func (c *cluster) createDir() {
 	c.dir, err = os.MkdirTemp("", "kvorum-robustness-")
 	must(c.t, err)
 	c.t.Cleanup(func() {
-		if c.t.Failed() {
+		if c.t.Failed() || c.keepDir {
 			c.t.Log("data, logs and client reports are kept in", c.dir)
 		} else {
 			must(c.t, os.RemoveAll(c.dir))

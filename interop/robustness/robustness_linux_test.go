@@ -13,11 +13,7 @@ import (
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
 	"go.etcd.io/etcd/tests/v3/robustness/client"
-	"go.etcd.io/etcd/tests/v3/robustness/model"
-	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -34,6 +30,9 @@ var (
 // reconnectTime is how long the traffic continues after a fault, at least. A gRPC client waits for
 // about a second before it reconnects to a restarted member.
 const reconnectTime = 1200 * time.Millisecond
+
+// warmUpTime is how long the traffic runs before a fault, as in etcd. It spans several compactions.
+const warmUpTime = time.Second
 
 func TestRobustness(t *testing.T) {
 	kvorum, err := builder(t).Kvorum(t.Context())
@@ -93,6 +92,11 @@ func TestMutantsFail(t *testing.T) {
 		{"untold-delete", "etcd-15220-early-progress-notification", "watch: Failure"},
 	} {
 		t.Run(c.mutant, func(t *testing.T) {
+			t.Cleanup(func() {
+				if t.Skipped() {
+					t.Error("the mutant was not tested; its scenario needs root")
+				}
+			})
 			broken := filepath.Join(t.TempDir(), "kvorum")
 			execute(t, filepath.Join(builder(t).Repo, "tools"), "env", "CGO_ENABLED=0", "go", "run",
 				"./mutants", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
@@ -124,6 +128,7 @@ func (s scenario) run(t *testing.T, kvorum string, seed uint64) validate.Robustn
 		c.prepareTruncation()
 	}
 	r := &run{c.startLoad(w), rng}
+	retry.For(c.ctx, warmUpTime)
 	r.awaitWrites(c.members[0], phaseWrites)
 	s.fault(r)
 	retry.For(c.ctx, reconnectTime)
@@ -159,48 +164,6 @@ func (c *cluster) dataDirs() (dirs []string) {
 		dirs = append(dirs, found...)
 	}
 	return dirs
-}
-
-func (c *cluster) validate(
-	w workload, reports []report.ClientReport, log *mergedLog,
-) validate.RobustnessResult {
-	merged := filepath.Join(c.dir, "merged")
-	persisted, err := log.persistedRequests(c.voters, merged)
-	must(c.t, err)
-	logger := zaptest.NewLogger(c.t, zaptest.Level(zap.WarnLevel))
-	unique := w.traffic.ExpectUniqueRevision()
-	result := validate.ValidateAndReturnVisualize(logger,
-		validate.Config{ExpectRevisionUnique: unique}, reports, persisted, *checkFlag)
-	if result.Error() == nil && (result.Watch.Status != validate.Success ||
-		result.Serializable.Status != validate.Success) {
-		c.t.Fatal("the validation skipped the watches or the reads of past revisions")
-	}
-	var operations, failed, events int
-	for _, r := range reports {
-		operations += len(r.KeyValue)
-		for _, op := range r.KeyValue {
-			if op.Output.(model.MaybeEtcdResponse).Error != "" {
-				failed++
-			}
-		}
-		events += r.WatchEventCount()
-	}
-	c.t.Logf("%s: %d operations (%d failed), %d persisted requests, %d watch events", w.name,
-		operations, failed, len(persisted), events)
-	if result.Error() != nil { // save the history in the format of etcd's reports
-		saved, err := report.NewTestReport(logger, filepath.Join(c.dir, "report"),
-			map[string]string{"merged": merged},
-			&report.TrafficDetail{ExpectUniqueRevision: unique})
-		must(c.t, err)
-		saved.SetClientReports(reports)
-		must(c.t, saved.SaveEtcdData())
-	}
-	return result
-}
-
-func timedOut(result validate.RobustnessResult) bool {
-	status := result.Linearization.Status
-	return status == validate.Timeout || status == validate.DeadlineExceeded
 }
 
 // compareHashes runs etcd's final comparison of the members' data. It retries, because a request
