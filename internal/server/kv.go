@@ -55,7 +55,7 @@ func (s *Server) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResp
 }
 
 // RangeStream is like Range, but sends the keys in chunks, all at the same revision. It supports
-// only ascending key order.
+// only ascending key order. send must copy the values that it retains.
 func (s *Server) RangeStream(
 	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
 ) (err error) {

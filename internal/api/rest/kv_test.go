@@ -169,7 +169,7 @@ func TestPagesOfLargeValues(t *testing.T) {
 	const keys, valueBytes = 12, 1 << 20
 	for i := range keys {
 		_, err := m.propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{
-			Key: fmt.Appendf(nil, "k%02d", i), Value: make([]byte, valueBytes),
+			Key: fmt.Appendf(nil, "k%02d", i), Value: bytes.Repeat([]byte{byte(i)}, valueBytes),
 		}})
 		if err != nil {
 			t.Fatal(err)
@@ -186,7 +186,12 @@ func TestPagesOfLargeValues(t *testing.T) {
 		if size := kvBytes(page.Kvs); size > listPageBytes+2*valueBytes {
 			t.Errorf("a page has %d bytes", size)
 		}
-		n += len(page.Kvs)
+		for _, kv := range page.Kvs {
+			if bytes.Count(kv.Value, []byte{byte(n)}) != valueBytes {
+				t.Errorf("%s has the value of key %d", kv.Key, kv.Value[0])
+			}
+			n++
+		}
 	}
 	if n != keys {
 		t.Errorf("%d keys, want %d", n, keys)

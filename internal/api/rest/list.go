@@ -221,6 +221,9 @@ func (p *pager) readPage() (*pb.RangeResponse, error) {
 			if err := memory.Use(ctx, listCopies*int64(kvBytes(chunk.Kvs))); err != nil {
 				return err
 			}
+			for _, kv := range chunk.Kvs {
+				kv.Value = bytes.Clone(kv.Value)
+			}
 			page.Kvs = append(page.Kvs, chunk.Kvs...)
 			if page.More = chunk.More; chunk.Header != nil {
 				return nil // the last chunk

@@ -111,7 +111,8 @@ func (w *Writer) PreviousBytes(key, end []byte) int64 {
 }
 
 // Each calls visit for the keys of a range in key order, until visit returns false. Unlike Range,
-// it does not hold all values at once. req must not have a sort order, filter or limit.
+// it does not hold all values at once, and visit must not retain them. req must not have a sort
+// order, filter or limit.
 func (s *State) Each(
 	ctx context.Context, req *pb.RangeRequest, visit func(*mvccpb.KeyValue) bool,
 ) error {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -368,19 +369,29 @@ func load(
 			return e.keyValue(*value), nil
 		}
 	}
-	var key [recordKeyBytes]byte
-	value, closer, err := from.Get(appendRecordKey(key[:0], rev))
-	if errors.Is(err, pebble.ErrNotFound) {
-		if b, ok := unwritten[rev]; ok {
-			return decodeKeyValue(b, rev)
-		}
-		return nil, errRevisionPruned
+	value, closer, err := getRecord(from, rev)
+	if b, ok := unwritten[rev]; ok && errors.Is(err, errRevisionPruned) {
+		return decodeKeyValue(b, rev)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
+		return nil, err
 	}
 	defer closer.Close()
 	return decodeKeyValue(value, rev)
+}
+
+// getRecord returns an encoded record, which is valid until the closer is called, or
+// errRevisionPruned.
+func getRecord(from pebble.Reader, rev Revision) ([]byte, io.Closer, error) {
+	var key [recordKeyBytes]byte
+	value, closer, err := from.Get(appendRecordKey(key[:0], rev))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil, errRevisionPruned
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
+	}
+	return value, closer, nil
 }
 
 // decodeKeyValue decodes a record. The result does not alias b.
@@ -449,65 +460,6 @@ func sortKVs(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	slices.SortStableFunc(kvs, by)
 }
 
-// Stream is like Range, but passes the keys to send in chunks of about chunkBytes, all from the
-// same revision. Only the last chunk has Count, More and Revision set. That chunk always contains
-// the last key, because a client may stop reading once it has as many keys as it requested. If the
-// request needs sorting or filtering, the whole result is collected first.
-func (s *State) Stream(
-	ctx context.Context, req *pb.RangeRequest, chunkBytes int,
-	send func(chunk *Result, last bool) error,
-) error {
-	if fetchLimit(req) == 0 && req.Limit > 0 || req.SortTarget != pb.RangeRequest_KEY ||
-		req.SortOrder == pb.RangeRequest_DESCEND ||
-		req.MinModRevision|req.MaxModRevision|req.MinCreateRevision|req.MaxCreateRevision != 0 {
-		r, err := s.Range(ctx, req)
-		if err != nil {
-			return err
-		}
-		return r.sendChunks(chunkBytes, send)
-	}
-	keys := int64(s.Count(req.Key, req.RangeEnd))
-	if req.Limit > 0 {
-		keys = min(keys, req.Limit)
-	}
-	if !req.CountOnly {
-		if err := budget.FromContext(ctx).Reserve(ctx, keys*matchBytes); err != nil {
-			return err
-		}
-	}
-	p, err := s.pinned(req)
-	if err != nil {
-		return err
-	}
-	defer p.release()
-	total := &Result{Revision: p.revision, Count: p.count}
-	if req.Limit > 0 && int64(len(p.matches)) > req.Limit {
-		p.matches, total.More = p.matches[:req.Limit], true
-	}
-	size := 0
-	for i, f := range p.matches {
-		if i%cancelEvery == cancelEvery-1 && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		kv, err := p.load(f)
-		if err != nil {
-			return err
-		}
-		if req.KeysOnly {
-			kv.Value = nil
-		}
-		total.KVs = append(total.KVs, kv)
-		size += len(kv.Key) + len(kv.Value)
-		if size >= chunkBytes && i+1 < len(p.matches) {
-			if err := send(&Result{KVs: total.KVs}, false); err != nil {
-				return err
-			}
-			total.KVs, size = nil, 0
-		}
-	}
-	return send(total, true)
-}
-
 // pinned is like plan, but holds a Pebble snapshot so that the matches cannot be pruned.
 func (s *State) pinned(req *pb.RangeRequest) (*plan, error) {
 	c, snapshot := s.pin()
@@ -517,19 +469,4 @@ func (s *State) pinned(req *pb.RangeRequest) (*plan, error) {
 	}
 	p.from, p.snapshot = snapshot, snapshot
 	return p, nil
-}
-
-// sendChunks passes the result to send in chunks.
-func (r *Result) sendChunks(chunkBytes int, send func(*Result, bool) error) error {
-	size, from := 0, 0
-	for i, kv := range r.KVs {
-		if size += len(kv.Key) + len(kv.Value); size >= chunkBytes && i+1 < len(r.KVs) {
-			if err := send(&Result{KVs: r.KVs[from : i+1]}, false); err != nil {
-				return err
-			}
-			size, from = 0, i+1
-		}
-	}
-	return send(&Result{Revision: r.Revision, KVs: r.KVs[from:], Count: r.Count, More: r.More},
-		true)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/klauspost/compress/s2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -14,11 +15,16 @@ import (
 // have keys, unless the range is empty, and the last chunk must have the last key together with
 // Revision, Count and More.
 func TestStreamEndsWithItsLastKey(t *testing.T) {
-	s := openState(t, openDB(t), Options{})
+	s := openState(t, openDB(t), Options{ValueCacheBytes: 200}) // most values are on disk
 	const keys, valueBytes = 12, 10
 	for i := range keys {
 		write(t, s, func(w *Writer) {
-			w.Put(fmt.Appendf(nil, "k%02d", i), make([]byte, valueBytes), 0)
+			key, value := fmt.Appendf(nil, "k%02d", i), fmt.Appendf(nil, "%*d", valueBytes, i)
+			if i%2 == 0 {
+				w.Put(key, value, 0)
+			} else {
+				w.PutCompressed(key, value, s2.Encode(nil, value), 0)
+			}
 		})
 	}
 	all := func(change func(*pb.RangeRequest)) *pb.RangeRequest {
@@ -50,7 +56,9 @@ func TestStreamEndsWithItsLastKey(t *testing.T) {
 			var got []*mvccpb.KeyValue
 			var end *Result
 			err = s.Stream(t.Context(), req, chunkBytes, func(chunk *Result, last bool) error {
-				got = append(got, chunk.KVs...)
+				for _, kv := range chunk.KVs {
+					got = append(got, proto.CloneOf(kv))
+				}
 				if len(chunk.KVs) == 0 && len(want.KVs) > 0 {
 					return fmt.Errorf("empty chunk after %d keys; last: %v", len(got),
 						last)

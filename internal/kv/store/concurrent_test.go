@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
@@ -123,8 +124,7 @@ func TestConcurrentReadsAndWrites(t *testing.T) {
 	reader(func() (int, int64, error) {
 		whole := &pb.RangeResponse{}
 		err := s.RangeStream(ctx, all(0), func(r *pb.RangeStreamResponse) error {
-			whole.Kvs = append(whole.Kvs, r.RangeResponse.Kvs...)
-			whole.Header = r.RangeResponse.Header
+			proto.Merge(whole, r.RangeResponse)
 			return nil
 		})
 		if err != nil {

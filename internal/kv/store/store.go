@@ -108,8 +108,9 @@ const (
 	DefaultMemTableBytes   = 16 << 20
 	DefaultBlockCacheBytes = 16 << 20
 	DefaultLongKeys        = 4096
-	// rangeStreamChunkBytes is the target size of one RangeStream message.
-	rangeStreamChunkBytes = 512 << 10
+	// rangeStreamChunkBytes is the target size of one RangeStream message. It is well below the size
+	// up to which the gRPC server reuses its buffers.
+	rangeStreamChunkBytes = 128 << 10
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.
 	maxHashes = 2
@@ -428,7 +429,7 @@ func (s *Store) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
 }
 
 // RangeStream is like Range, but sends the keys in chunks, all from the same revision. Only the
-// last chunk has Header, Count and More set.
+// last chunk has Header, Count and More set. send must copy the values that it retains.
 func (s *Store) RangeStream(
 	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
 ) error {
