@@ -2,7 +2,6 @@ package core
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -937,6 +936,7 @@ func TestCheckMessage(t *testing.T) {
 		"truncated context": msg(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
 			m.Context = make([]byte, 7)
 		}),
+		"negative type":  msg(-1, nil),
 		"empty proposal": msg(raftpb.MsgProp, nil),
 		"empty snapshot": msg(raftpb.MsgSnap, nil),
 		"nil entry": msg(raftpb.MsgApp, func(m *raftpb.Message) {
@@ -975,15 +975,17 @@ func TestCheckMessage(t *testing.T) {
 }
 
 func FuzzCheckMessage(f *testing.F) {
-	seed, _ := proto.Marshal(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1)),
-	})
-	f.Add(seed, uint64(1))
-	f.Fuzz(func(t *testing.T, b []byte, id uint64) {
+	for _, kind := range []raftpb.MessageType{raftpb.MsgApp, raftpb.MsgProp} {
+		seed, _ := proto.Marshal(&raftpb.Message{
+			Type: &kind, From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(5)),
+			Entries: []*raftpb.Entry{{Index: new(uint64(1)), Data: []byte("batch")}},
+		})
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
 		m := &raftpb.Message{}
-		if proto.Unmarshal(b, m) == nil {
-			_ = CheckMessage(m,
-				group.MemberID(binary.BigEndian.Uint64(binary.BigEndian.AppendUint64(nil, id))), 1)
+		if proto.Unmarshal(b, m) == nil && CheckMessage(m, 2, 1) == nil && m.GetTo() != 1 {
+			t.Errorf("accepted %v", m)
 		}
 	})
 }

@@ -14,6 +14,8 @@ import (
 // it before being included in a Receive event.
 func CheckMessage(m *raftpb.Message, from, self group.MemberID) error {
 	switch t := m.GetType(); {
+	case t < 0: // Raft uses the type as an index, and checks only the upper bound
+		return fmt.Errorf("invalid message type %d", t)
 	case raft.IsLocalMsg(t) && t != msgCommitted && t != MsgDurable, t == raftpb.MsgForgetLeader:
 		return fmt.Errorf("local message %s received from a peer", t)
 	case group.MemberID(m.GetFrom()) != from && t != raftpb.MsgTransferLeader:
