@@ -58,7 +58,7 @@ func keptUntil(c *clusterspb.LogicalCluster) time.Time {
 
 func state(c *clusterspb.LogicalCluster) string {
 	if until := keptUntil(c); !until.IsZero() {
-		return c.State + ", kept until " + until.Format(time.RFC3339)
+		return c.State + ", kept at least until " + until.Format(time.RFC3339)
 	}
 	return c.State
 }

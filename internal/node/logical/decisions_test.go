@@ -131,6 +131,9 @@ func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
 		ID: 1, Name: "a", Machines: []string{"m1"}, Phase: deleted, Keep: time.Hour,
 		KeepUntil: now.Add(-time.Hour),
 	}
+	if new(Machine).checkKept(newView(map[uint64]*Entry{1: e}, nil), "m1") == nil {
+		t.Error("the machine may be removed before it has received the deletion")
+	}
 	for _, hasData := range []bool{true, false} {
 		saveErr := disk.save(stored{Entry: e.in(active)}.receive(e, hasData, now))
 		s, err := disk.read(disk.clusterDir(e) + ".json")

@@ -116,8 +116,9 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	}
 	if endUnknown {
 		return rejected("the archive of logical cluster %s ends at revision %d, and no leader has "+
-			"confirmed that as the last one: start its machines and undelete it, or specify "+
-			"--revision %[2]d to restore without any later writes", source.Name, result.Revision)
+			"confirmed that as the last one: start its machines and undelete it if necessary, or "+
+			"specify --revision %[2]d to restore without any later writes", source.Name,
+			result.Revision)
 	}
 	c.draft.FirstRevision = result.NewRevision
 	return nil

@@ -321,11 +321,11 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 	return nil
 }
 
-// checkKept rejects the removal of a machine without which a cluster could not be undeleted.
+// checkKept rejects the removal of a machine without which a cluster could not be undeleted. That
+// lasts until the data is erased, which can be after KeepUntil, or is given up with "--keep 1s".
 func (m *Machine) checkKept(v *view, machine string) error {
 	for _, e := range v.sorted {
-		if e.Phase == deleted && time.Now().Before(e.KeepUntil) &&
-			slices.Contains(e.holders(), machine) &&
+		if e.Phase == deleted && e.Keep != time.Second && slices.Contains(e.holders(), machine) &&
 			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
 			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
 				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
