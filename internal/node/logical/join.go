@@ -1,7 +1,9 @@
 package logical
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,6 +33,20 @@ type joinRequest struct {
 	PeerURLs []string
 	// Failed is set if the machine's previous member has failed. It may still be connected.
 	Failed bool
+	// Token stays the same until the machine has received a membership.
+	Token string
+}
+
+// admissions makes a leader's responses repeatable. A configuration change can outlast the request,
+// and a retry that replaced the learner would take even longer.
+type admissions struct {
+	mu   sync.Mutex           // held while a request is served
+	last map[string]admission // by machine
+}
+
+type admission struct {
+	token string
+	id    group.MemberID
 }
 
 // joinResponse is empty unless it comes from the leader.
@@ -66,7 +82,8 @@ func (r *runner) join(e *Entry, dir string) error {
 
 func (r *runner) requestMembership(e *Entry, dir string) (server.Config, error) {
 	cfg := r.memberConfig(e, dir)
-	request := joinRequest{e.ID, r.name, r.peerURLs()[r.name], r.failure != nil}
+	r.joinToken = cmp.Or(r.joinToken, rand.Text())
+	request := joinRequest{e.ID, r.name, r.peerURLs()[r.name], r.failure != nil, r.joinToken}
 	if request.PeerURLs == nil {
 		return cfg, waiting{errors.New("waiting for the root's member to join its cluster")}
 	}
@@ -77,6 +94,7 @@ func (r *runner) requestMembership(e *Entry, dir string) (server.Config, error) 
 		switch {
 		case report.Err != nil || json.Unmarshal(report.Data, &response) != nil:
 		case response.Join != nil:
+			r.joinToken = "" // a member ID must not be used by a second data directory
 			cfg.Join, cfg.InitialClusterSet = response.Join, true
 			cfg.InitialCluster = map[string][]string{r.name: request.PeerURLs}
 			return cfg, nil
@@ -122,7 +140,15 @@ func addLearner(
 	if !slices.Contains(e.Machines, request.Machine) {
 		return nil, errors.New("the leader's entry does not list this machine")
 	}
-	table := in.MemberTable()
+	if !in.admissions.mu.TryLock() {
+		return nil, errors.New("another member is being added")
+	}
+	defer in.admissions.mu.Unlock()
+	table, last := in.MemberTable(), in.admissions.last[request.Machine]
+	if row, found := table.Lookup(last.id); found && row.IsLearner && request.Token != "" &&
+		request.Token == last.token {
+		return in.joinAs(last.id, table), nil
+	}
 	learner := store.Member{Name: request.Machine, PeerURLs: request.PeerURLs, AutoPromote: true}
 	for _, row := range table.Rows {
 		switch {
@@ -147,15 +173,22 @@ func addLearner(
 	if err != nil {
 		return nil, fmt.Errorf("the learner could not be added: %w", err)
 	}
-	join := &server.Join{Cluster: in.ClusterID()}
 	for _, row := range next.Rows {
 		if _, old := table.Lookup(row.ID); !old && row.Name == request.Machine {
-			join.ID = uint64(row.ID)
+			in.admissions.last[request.Machine] = admission{request.Token, row.ID}
+			return in.joinAs(row.ID, next), nil
 		}
+	}
+	return nil, errors.New("the learner was removed again")
+}
+
+func (in *instance) joinAs(id group.MemberID, table store.MemberTable) *server.Join {
+	join := &server.Join{Cluster: in.ClusterID(), ID: uint64(id)}
+	for _, row := range table.Rows {
 		join.Members = append(join.Members, server.JoinMember{
 			ID: uint64(row.ID), Name: row.Name, PeerURLs: row.PeerURLs, ClientURLs: row.ClientURLs,
 			IsLearner: row.IsLearner,
 		})
 	}
-	return join, nil
+	return join
 }

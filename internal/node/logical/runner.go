@@ -48,6 +48,8 @@ type runner struct {
 	// failure is why the data directory is not opened again, or nil. It is replaced if the failure
 	// is damage.
 	failure error
+	// joinToken is joinRequest.Token, or "" if no request is pending.
+	joinToken string
 	steering
 }
 
@@ -67,6 +69,8 @@ type instance struct {
 	serving atomic.Bool
 	// fatal is canceled, with the cause, if the database fails.
 	fatal context.Context
+
+	admissions admissions
 }
 
 // notifyRunner passes an entry to its runner, which it starts if necessary. The caller holds
@@ -338,6 +342,7 @@ func (r *runner) open(cfg server.Config) error {
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
+	in.admissions.last = make(map[string]admission)
 	var err error
 	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {
 		r.failure = context.Cause(in.fatal)
