@@ -81,7 +81,7 @@ func FuzzInPlace(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		got, _ := r.inPlace(command)
+		got, source := r.inPlace(command)
 		var want pb.InternalRaftRequest
 		err := proto.Unmarshal(command, &want)
 		if err == nil && !OperationOf(&want).IsQuick() && !MayBeLong(command) {
@@ -92,6 +92,11 @@ func FuzzInPlace(f *testing.F) {
 		}
 		if err != nil {
 			t.Fatalf("%x: decoded in place, but protobuf returns %v", command, err)
+		}
+		if ext, err := ExtensionOf(&want); err != nil || string(ext.Attribution) != string(source) {
+			t.Errorf("%x: attribution %x, want %x: %v", command, source, ext.Attribution, err)
+		} else if source != nil {
+			SetExtension(&want, ext) // drops the attribution, which is returned separately
 		}
 		if !proto.Equal(got, &want) {
 			t.Errorf("%x: got %v, want %v", command, got, &want)
