@@ -33,7 +33,8 @@ func TestSavedReport(t *testing.T) {
 
 // validateHistory runs etcd's validation, and fails the test if that has left something out.
 func validateHistory(
-	t *testing.T, uniqueRevisions bool, reports []report.ClientReport, persisted []model.EtcdRequest,
+	t *testing.T, uniqueRevisions bool, reports []report.ClientReport,
+	persisted []model.EtcdRequest,
 ) validate.RobustnessResult {
 	result := validate.ValidateAndReturnVisualize(
 		zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),

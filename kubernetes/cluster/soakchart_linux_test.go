@@ -26,8 +26,8 @@ const (
 	minSoakSamples = 20
 	// growthFactor is the rise between two quarters of a run that counts as growth.
 	growthFactor = 1.05
-	// growthCount also counts as growth for goroutines and descriptors, so that leaking one for each
-	// fault is detected.
+	// growthCount also counts as growth for goroutines and descriptors, so that leaking one for
+	// each fault is detected.
 	growthCount = 10
 )
 

@@ -108,8 +108,8 @@ const (
 	DefaultMemTableBytes   = 16 << 20
 	DefaultBlockCacheBytes = 16 << 20
 	DefaultLongKeys        = 4096
-	// rangeStreamChunkBytes is the target size of one RangeStream message. It is well below the size
-	// up to which the gRPC server reuses its buffers.
+	// rangeStreamChunkBytes is the target size of one RangeStream message. It is well below the
+	// size up to which the gRPC server reuses its buffers.
 	rangeStreamChunkBytes = 128 << 10
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.

@@ -116,7 +116,9 @@ func TestR71ErasingNeedsEveryCopyToAgree(t *testing.T) {
 	}
 	again := e.in(deleted)
 	again.KeepUntil = now.Add(time.Hour)
-	erases := func(old, next *Entry) bool { return stored{Entry: old}.receive(next, true, now).erase }
+	erases := func(old, next *Entry) bool {
+		return stored{Entry: old}.receive(next, true, now).erase
+	}
 	if next := e.in(purged); !erases(e, next) || erases(e.in(active), next) ||
 		erases(again, next) || erases(e, e) {
 		t.Error("only a machine that saw the same deletion may erase")

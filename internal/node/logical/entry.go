@@ -82,8 +82,8 @@ type Entry struct {
 	// If the cluster had no leader, EndUnknown is set, and there may be later writes.
 	LastRevision int64 `json:"lastRevision,omitempty"`
 	EndUnknown   bool  `json:"endUnknown,omitempty"`
-	// Keep is how long the data of a deleted cluster is kept. KeepUntil counts it from the deletion;
-	// see also stored.keepUntil.
+	// Keep is how long the data of a deleted cluster is kept. KeepUntil counts it from the
+	// deletion; see also stored.keepUntil.
 	Keep      time.Duration `json:"keep,omitempty"`
 	KeepUntil time.Time     `json:"keepUntil,omitzero"`
 }
