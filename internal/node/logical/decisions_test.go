@@ -113,6 +113,9 @@ func TestR71ErasingNeedsEveryCopyToAgree(t *testing.T) {
 		if got := mayPurge(e, c.machines, nil); got != c.want {
 			t.Errorf("case %d: got %t", i, got)
 		}
+		if !c.want && mayPurge(e.movedTo([]string{"m2"}), c.machines, nil) {
+			t.Errorf("case %d: purged during a move away from m1", i)
+		}
 	}
 	again := e.in(deleted)
 	again.KeepUntil = now.Add(time.Hour)

@@ -66,7 +66,7 @@ func isReady(e *Entry, machines []*machineStatus) bool {
 // with its data must confirm both the entry and the time, so that neither a restored catalog nor
 // one wrong clock erases data.
 func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
-	for _, name := range e.Machines { // a restored root may not have all of its members yet
+	for _, name := range e.holders() { // a restored root may not have all of its members yet
 		if !slices.Contains(drained, name) &&
 			!slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) {
 			return false
@@ -74,7 +74,7 @@ func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
 	}
 	for _, s := range machines {
 		switch c := s.Clusters[e.ID]; {
-		case s.err != nil && !slices.Contains(e.Machines, s.name):
+		case s.err != nil && !slices.Contains(e.holders(), s.name):
 		case s.err != nil || c.Version != e.Version || c.Kept || s.Now.Before(e.KeepUntil):
 			return false
 		}
