@@ -301,7 +301,8 @@ func (p *plan) fetch(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	}
 	for _, i := range missing {
 		var err error
-		if kvs[i], err = p.load(p.matches[i]); err != nil {
+		f := p.matches[i]
+		if kvs[i], err = load(p.from, p.unwritten, f.entry, f.rev); err != nil {
 			return nil, err
 		}
 		if err := p.chargeLoaded(ctx, p.matches[i], kvs[i]); err != nil {
@@ -352,13 +353,6 @@ func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []
 	return nil
 }
 
-func (p *plan) load(f match) (*mvccpb.KeyValue, error) {
-	if p.noValues && f.entry.revision() == f.rev {
-		return f.entry.keyValue(nil), nil
-	}
-	return load(p.from, p.unwritten, f.entry, f.rev)
-}
-
 // load returns one revision of a key, or errRevisionPruned if it has been pruned. The caller may
 // retain the result.
 func load(
@@ -370,10 +364,10 @@ func load(
 		}
 	}
 	value, closer, err := getRecord(from, rev)
-	if b, ok := unwritten[rev]; ok && errors.Is(err, errRevisionPruned) {
-		return decodeKeyValue(b, rev)
-	}
 	if err != nil {
+		if b, ok := unwritten[rev]; ok && errors.Is(err, errRevisionPruned) {
+			return decodeKeyValue(b, rev)
+		}
 		return nil, err
 	}
 	defer closer.Close()

@@ -23,8 +23,7 @@ type Scan struct {
 	VisitedKeys, VisitedBytes int
 
 	plan *plan
-	// values holds the values that were loaded since it was last emptied. Allocating each of them
-	// would cost about as much as decompressing it.
+	// values holds the values that were loaded since it was last emptied.
 	values []byte
 }
 
