@@ -71,8 +71,12 @@ func (s *Server) prefixesOverShare() []string {
 		return h.exceeded
 	}
 	quotas := s.store.Quotas()
-	h.exceeded, h.estimated = nil, time.Now()
-	keys, bytesEach := s.store.SampleHistory(historySamples)
+	keys, bytesEach, err := s.store.SampleHistory(historySamples)
+	if h.estimated = time.Now(); err != nil {
+		s.cfg.Logger.Warn("failed to sample the history; using the previous estimate", "error", err)
+		return h.exceeded
+	}
+	h.exceeded = nil
 	slices.Sort(keys)
 	for _, q := range slices.Backward(quotas) { // a nested prefix sorts after its parent
 		from, _ := slices.BinarySearch(keys, q.Prefix)

@@ -45,6 +45,7 @@ func limitStore(opts *store.Options, l budget.Limits) {
 	opts.MaxBlockCacheBytes = cmp.Or(opts.MaxBlockCacheBytes, l.BlockCacheBytes)
 	opts.ResponseBytes = cmp.Or(opts.ResponseBytes, l.ResponseBytes)
 	opts.IndexBuildBytes = cmp.Or(opts.IndexBuildBytes, l.UsableBytes/2)
+	opts.HistoryIndexBytes = cmp.Or(opts.HistoryIndexBytes, l.UsableBytes/8)
 }
 
 // watchOptions returns the limits of the watch hub.

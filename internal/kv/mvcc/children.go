@@ -59,12 +59,8 @@ type Child struct {
 func (s *State) Children(b ListRequest) (*Listing, error) { return s.children(b, maxSkippedKeys) }
 
 func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
-	s.mu.Lock()
-	c := &State{live: s.live.copy(), meta: s.meta}
-	if b.Revision > 0 && b.Revision < s.meta.revision {
-		c.dead = s.dead.copy()
-	}
-	s.mu.Unlock()
+	c, snapshot := s.pin()
+	defer snapshot.Close()
 	s.counts.ranges.Add(1)
 	switch {
 	case b.Revision > c.meta.revision:
@@ -73,8 +69,14 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 		return nil, ErrCompacted
 	}
 	level := &Listing{Revision: c.meta.revision, Compacted: max(c.meta.compacted, 0)}
-	w := &walker{live: c.live, dead: c.dead, at: b.Revision, prefix: b.Prefix,
-		skipBudget: maxSkipped}
+	w := &walker{prefix: b.Prefix, skipBudget: maxSkipped}
+	if w.latest = b.Revision <= 0 || b.Revision == c.meta.revision; w.latest {
+		b.Revision, c.dead = c.meta.revision, newTree()
+	}
+	var err error
+	if w.keys, err = c.cursor(b.Revision, b.Revision < c.disk.horizon); err != nil {
+		return nil, err
+	}
 	from := b.first()
 	if b.Back > 0 && b.From != "" {
 		var more bool
@@ -83,7 +85,7 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 		}
 		w.skipBudget, w.exhausted = maxSkipped, false
 	}
-	w.seek(from)
+	w.keys.seek(from)
 	for e := w.entry(); e != nil; e = w.entry() {
 		if len(level.Children) == b.Limit {
 			level.More, level.Next = true, e.key
@@ -92,11 +94,11 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 		name, _, isGroup := strings.Cut(e.key[len(b.Prefix):], b.Delimiter)
 		if !isGroup {
 			child := Child{Name: e.key}
-			if rev, _ := e.at(w.revision()); rev == e.revision() {
+			if rev, _ := e.at(w.keys.at); rev == e.revision() {
 				child.SizeBytes, child.ModRevision = int64(e.sized&valueBits), e.main
 			}
 			level.Children = append(level.Children, child)
-			w.next()
+			w.keys.next()
 			continue
 		}
 		group := Child{Name: b.Prefix + name + b.Delimiter}
@@ -104,9 +106,9 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 		level.Children = append(level.Children, group)
 	}
 	if w.exhausted {
-		level.More, level.Next = true, w.front().entry().key
+		level.More, level.Next = true, w.keys.entry.key
 	}
-	return level, nil
+	return level, w.keys.close()
 }
 
 // first returns the lowest key that the listing can include.
@@ -148,73 +150,46 @@ func PrefixRange(prefix string) (key, end []byte) {
 
 // walker iterates in order over the keys that existed at a revision.
 type walker struct {
-	live, dead *tree  // dead is nil at the latest revision
-	at         int64  // revision; 0 for the latest
-	prefix     string // key prefix
-	a, b       iterator
-	counted    int
-	ended      bool
+	keys    *cursor
+	latest  bool // the revision is the latest one
+	prefix  string
+	counted int
+	ended   bool
 	// skipBudget limits how many more keys that did not exist at the revision may be skipped.
 	// exhausted is set when the walker reaches such a key with no budget left.
 	skipBudget int
 	exhausted  bool
 }
 
-func (w *walker) revision() int64 {
-	if w.dead == nil {
-		return 1<<63 - 1
-	}
-	return w.at
-}
-
-func (w *walker) seek(key string) {
-	w.a.seek(w.live, key)
-	if w.dead != nil {
-		w.b.seek(w.dead, key)
-	}
-}
-
-// front returns the iterator with the lower key. No key is in both trees.
-func (w *walker) front() *iterator {
-	if w.dead == nil || w.b.entry() == nil ||
-		w.a.entry() != nil && w.a.entry().key < w.b.entry().key {
-		return &w.a
-	}
-	return &w.b
-}
-
 // entry returns the next entry that existed at the revision. It returns nil at the end, or when the
 // skip budget is exhausted.
 func (w *walker) entry() *entry {
 	for !w.ended {
-		it := w.front()
-		e := it.entry()
+		e := w.keys.entry
 		if e == nil || !strings.HasPrefix(e.key, w.prefix) {
 			return nil
 		}
-		if _, existed := e.at(w.revision()); existed {
+		if _, existed := e.at(w.keys.at); existed {
 			return e
 		}
 		if w.exhausted = w.skipBudget == 0; w.exhausted {
 			return nil
 		}
 		w.skipBudget--
-		it.next()
+		w.keys.next()
 	}
 	return nil
 }
 
-func (w *walker) next() { w.front().next() }
-
 // countAndSkip counts the keys with the prefix and advances past them.
 func (w *walker) countAndSkip(prefix string) (count int64, atLeast bool) {
 	end := prefixEnd(prefix)
-	if w.dead == nil {
-		count = int64(w.live.count(interval{start: prefix, end: end, unbounded: end == ""}))
+	if w.latest {
+		count = int64(w.keys.live.count(interval{start: prefix, end: end, unbounded: end == ""}))
 	} else {
 		for e := w.entry(); e != nil && strings.HasPrefix(e.key, prefix); e = w.entry() {
 			count++
-			w.next()
+			w.keys.next()
 			if w.counted++; w.counted > maxCountedKeys {
 				break
 			}
@@ -223,64 +198,7 @@ func (w *walker) countAndSkip(prefix string) (count int64, atLeast bool) {
 		w.exhausted = false // the first key after the prefix may have existed
 	}
 	if w.ended = end == ""; !w.ended {
-		w.seek(end)
+		w.keys.seek(end)
 	}
 	return count, atLeast
-}
-
-// KeyChange describes a put or a delete of a key.
-type KeyChange struct {
-	Revision int64
-	Deleted  bool
-	// ReadAt is the lowest revision at which the written value can still be read: the greater of
-	// Revision and the compaction revision.
-	ReadAt int64
-	// ChangeDetails is set only by KeyHistory.
-	ChangeDetails
-}
-
-// ChangesOf returns up to limit retained changes of a key, newest first. If before is positive, it
-// returns only changes before that revision. more is true if there are further changes. If a
-// transaction changed the key twice, only the last change counts.
-func (s *State) ChangesOf(key string, before int64, limit int) (changes []KeyChange, more bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	e := s.live.get(key)
-	if e == nil {
-		e = s.dead.get(key)
-	}
-	if e == nil {
-		return nil, false
-	}
-	// The last change at or before the compaction revision is still readable, unless it is a
-	// delete.
-	add := func(revision int64, deleted bool) bool {
-		kept := revision > s.meta.compacted
-		switch {
-		case !kept && deleted:
-			return false
-		case before > 0 && revision >= before:
-			return kept
-		case len(changes) == limit:
-			more = true
-			return false
-		}
-		changes = append(changes, KeyChange{
-			Revision: revision, Deleted: deleted, ReadAt: max(revision, s.meta.compacted),
-		})
-		return kept
-	}
-	if !add(e.main, e.dead()) {
-		return changes, more
-	}
-	list := e.older()
-	for i, newer := len(list)-1, e.main; i >= 0; i-- {
-		if list[i].main == newer {
-			continue // the same transaction changed the key again
-		}
-		if newer = list[i].main; !add(newer, list[i].dead) {
-			break
-		}
-	}
-	return changes, more
 }

@@ -36,16 +36,11 @@ func (b ListRequest) childOf(key string) string {
 // skip budget runs out, it returns the entry at which it stopped, which did not exist then.
 func (w *walker) before(key string) *entry {
 	for {
-		e := w.live.before(key)
-		if w.dead != nil {
-			if d := w.dead.before(key); e == nil || d != nil && d.key > e.key {
-				e = d
-			}
-		}
+		e := w.keys.before(key)
 		if e == nil || !strings.HasPrefix(e.key, w.prefix) {
 			return nil
 		}
-		if _, existed := e.at(w.revision()); existed {
+		if _, existed := e.at(w.keys.at); existed {
 			return e
 		}
 		if w.exhausted = w.skipBudget == 0; w.exhausted {

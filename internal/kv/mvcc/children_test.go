@@ -136,9 +136,9 @@ func naiveChildren(t *testing.T, s *State, b ListRequest) (out []string) {
 	return out
 }
 
-// TestChangesOf checks that ChangesOf returns every change of a key and, after a compaction, only
+// TestKeyHistory checks that KeyHistory returns every change of a key and, after a compaction, only
 // the readable ones.
-func TestChangesOf(t *testing.T) {
+func TestKeyHistory(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
 	for _, value := range []string{"1", "2", "", "3", "4"} {
 		write(t, s, func(w *Writer) {
@@ -151,7 +151,10 @@ func TestChangesOf(t *testing.T) {
 	}
 	check := func(before int64, most int, want string) {
 		t.Helper()
-		changes, more := s.ChangesOf("k", before, most)
+		changes, more, err := s.KeyHistory(HistoryRequest{Key: "k", Before: before, Limit: most})
+		if err != nil {
+			t.Fatal(err)
+		}
 		var shown []string
 		for _, c := range changes {
 			shown = append(shown, fmt.Sprintf("{%d %t %d}", c.Revision, c.Deleted, c.ReadAt))
@@ -181,7 +184,8 @@ func TestChangesOf(t *testing.T) {
 	check(0, 9, "[{8 false 8} {6 false 7}] false")
 	check(8, 9, "[{6 false 7}] false")
 	check(0, 1, "[{8 false 8}] true")
-	if changes, more := s.ChangesOf("none", 0, 9); len(changes) != 0 || more {
+	changes, more, err := s.KeyHistory(HistoryRequest{Key: "none", Limit: 9})
+	if len(changes) != 0 || more || err != nil {
 		t.Errorf("changes of a key that never existed: %v", changes)
 	}
 	write(t, s, func(w *Writer) {

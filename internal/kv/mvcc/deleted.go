@@ -32,19 +32,28 @@ type DeletedKeys struct {
 }
 
 // Deleted finds deleted keys. It reads only the index, and visits at most maxSkippedKeys keys.
-func (s *State) Deleted(q DeletedRequest) DeletedKeys { return s.deleted(q, maxSkippedKeys) }
+func (s *State) Deleted(q DeletedRequest) (DeletedKeys, error) {
+	return s.deleted(q, maxSkippedKeys)
+}
 
-func (s *State) deleted(q DeletedRequest, maxVisited int) (out DeletedKeys) {
-	s.mu.Lock()
-	dead, compacted := s.dead.copy(), s.meta.compacted
-	s.mu.Unlock()
+func (s *State) deleted(q DeletedRequest, maxVisited int) (out DeletedKeys, err error) {
+	c, snapshot := s.pin()
+	defer snapshot.Close()
+	if !c.hasHistoryOnDisk() {
+		c.live = newTree() // needed only to tell whether a key on disk was created again
+	}
+	keys, err := c.cursor(c.meta.revision, true)
+	if err != nil {
+		return out, err
+	}
 	text := strings.ToLower(q.Text)
-	dead.ascend(interval{start: q.From, end: q.End, unbounded: q.End == ""}, func(e *entry) bool {
+	keys.ascend(interval{start: q.From, end: q.End, unbounded: q.End == ""}, func(e *entry) bool {
 		if maxVisited--; maxVisited < 0 {
 			out.Next = e.key
 			return false
 		}
-		if e.main > compacted && (text == "" || strings.Contains(strings.ToLower(e.key), text)) {
+		if e.dead() && e.main > c.meta.compacted &&
+			(text == "" || strings.Contains(strings.ToLower(e.key), text)) {
 			out.Count++
 			if out.Keys = append(out.Keys, DeletedKey{e.key, e.main}); len(out.Keys) == 2*q.Limit {
 				out.Keys = NewestDeleted(out.Keys, q.Limit)
@@ -53,7 +62,7 @@ func (s *State) deleted(q DeletedRequest, maxVisited int) (out DeletedKeys) {
 		return true
 	})
 	out.Keys = NewestDeleted(out.Keys, q.Limit)
-	return out
+	return out, keys.close()
 }
 
 // NewestDeleted sorts keys in place, newest first, and returns the first limit of them.

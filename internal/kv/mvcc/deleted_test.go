@@ -20,7 +20,10 @@ func TestDeletedIsBounded(t *testing.T) {
 	write(t, s, func(w *Writer) { w.Put([]byte("d"), nil, 0) })
 	var got []string
 	for from := ""; len(got) == 0 || from != ""; {
-		part := s.deleted(DeletedRequest{From: from, Limit: 1}, 3)
+		part, err := s.deleted(DeletedRequest{From: from, Limit: 1}, 3)
+		if err != nil {
+			t.Fatal(err)
+		}
 		got, from = append(got, fmt.Sprint(part.Count, part.Keys)), part.Next
 	}
 	if want := []string{"3 [{a 13}]", "1 [{e 7}]"}; !slices.Equal(got, want) {

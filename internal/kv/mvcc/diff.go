@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -68,8 +69,11 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 	past := &Diff{Revision: c.meta.revision}
 	end := prefixEnd(q.Prefix)
 	keys := interval{start: max(q.Prefix, q.From), end: end, unbounded: end == ""}
-	var err error
-	ascendBoth(c.live, c.dead, keys, func(e *entry) bool {
+	all, err := c.cursor(q.Revision, true)
+	if err != nil {
+		return nil, err
+	}
+	all.ascend(keys, func(e *entry) bool {
 		if len(past.Differences) == q.Limit || maxSkipped <= 0 || compareBudget <= 0 {
 			past.More, past.Next = true, e.key
 			return false
@@ -97,7 +101,7 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 		past.Differences = append(past.Differences, d)
 		return true
 	})
-	if err != nil {
+	if err := cmp.Or(all.close(), err); err != nil {
 		return nil, err
 	}
 	return past, nil

@@ -24,6 +24,13 @@
 // scans need no lock. Point reads and short ranges hold a read lock while they search the index,
 // and read from Pebble after releasing it.
 //
+// # Long histories
+//
+// If the history outgrows its share of memory, Spill moves the index of its oldest part to Pebble,
+// up to a revision called the horizon. Writes, and reads from the horizon onward, use only memory.
+// Older reads use a cursor, which merges both indexes. Open loads the keys as of the horizon from
+// the disk index, and reads only the later records.
+//
 // # Compaction
 //
 // Compact only updates metadata: older revisions become unreadable and stop counting toward the

@@ -28,8 +28,17 @@ type garbageItem struct {
 	total int64 // cumulative size of this item and all earlier ones
 	main  int64
 	sub   uint32
-	sized uint32 // copy of entry.sized; only followedBit is used
+	sized uint32 // copy of entry.sized
 	key   string
+}
+
+// sizeBytes returns the logical size of the revision.
+func (d garbageItem) sizeBytes() int64 {
+	return int64(len(d.key)) + int64(d.sized&valueBits) + recordOverheadBytes
+}
+
+func (d garbageItem) removed() removedChange {
+	return removedChange{d.main, d.sub, d.sized&followedBit != 0}
 }
 
 // add appends a revision. It returns a pointer through which the caller can set followedBit, valid
@@ -87,6 +96,14 @@ func (g *garbage) upTo(at int64) int64 {
 	return g.blocks[i-1][len(g.blocks[i-1])-1].total
 }
 
+// item returns the item that covers an offset.
+func (g *garbage) item(offset int64) garbageItem {
+	block := g.blocks[sort.Search(len(g.blocks), func(i int) bool {
+		return g.blocks[i][len(g.blocks[i])-1].total > offset
+	})]
+	return block[sort.Search(len(block), func(i int) bool { return block[i].total > offset })]
+}
+
 // next dequeues the next item that a compaction at the revision drops, if there is one.
 func (g *garbage) next(at int64) (garbageItem, bool) {
 	if !g.pending(at) {
@@ -101,6 +118,30 @@ func (g *garbage) next(at int64) (garbageItem, bool) {
 		g.blocks = g.blocks[1:]
 	}
 	return d, true
+}
+
+// appendUpTo appends the items that next would return for the revision to list.
+func (g *garbage) appendUpTo(list []garbageItem, at int64) []garbageItem {
+	first := g.head
+	for _, block := range g.blocks {
+		for _, d := range block[first:] {
+			if d.at > at {
+				return list
+			}
+			list = append(list, d)
+		}
+		first = 0
+	}
+	return list
+}
+
+// discard dequeues all items that a compaction at the revision drops, and returns the size of those
+// that no compaction has freed yet.
+func (g *garbage) discard(at int64) int64 {
+	for g.pending(at) {
+		g.next(at)
+	}
+	return g.compact(at)
 }
 
 // pending reports whether the queue has an item that a compaction at the revision drops.

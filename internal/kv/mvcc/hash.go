@@ -52,7 +52,12 @@ func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash
 	if of == HashRetained {
 		c.meta.compacted = max(h.Revision, 0) // changes only the copy
 	}
-	keeps := c.keeps
+	keys, err := c.cursor(c.meta.compacted, c.meta.compacted < c.disk.horizon)
+	if err != nil {
+		return h, err
+	}
+	defer func() { err = errors.Join(err, keys.close()) }()
+	keeps := keys.keeps
 	if s.unindexed != nil {
 		if keeps, err = keepsOf(ctx, snapshot, c.meta.compacted); err != nil {
 			return h, err
@@ -66,9 +71,11 @@ func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash
 func (s *State) pin() (*State, *pebble.Snapshot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	snapshot := s.db.NewSnapshot()
 	return &State{
 		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta, counts: new(counts),
-	}, s.db.NewSnapshot()
+		snapshot: snapshot, disk: s.disk,
+	}, snapshot
 }
 
 // upTo returns iterator bounds for the records up to and including a revision.
@@ -107,20 +114,17 @@ func hashRecords(
 	return sum, nil
 }
 
-// keeps reports whether a record survives compaction: it is either newer than the compaction
-// revision or needed to serve that revision.
-func (s *State) keeps(rev Revision, r record) bool {
-	at := s.meta.compacted
+// keeps reports whether a record survives a compaction at the cursor's revision: it is either newer
+// or needed to serve that revision.
+func (c *cursor) keeps(rev Revision, r record) bool {
+	at := c.at
 	if rev.Main > at {
 		return true
 	}
 	if r.tombstone {
 		return rev.Main == at
 	}
-	e := s.live.get(string(r.key))
-	if e == nil {
-		e = s.dead.get(string(r.key))
-	}
+	e := c.get(string(r.key))
 	if e == nil {
 		return false
 	}
@@ -128,7 +132,7 @@ func (s *State) keeps(rev Revision, r record) bool {
 	return exists && needed == rev
 }
 
-// keepsOf returns the equivalent of State.keeps for a partial index. It scans the records up to the
+// keepsOf returns the equivalent of cursor.keeps for a partial index. It scans the records up to the
 // compaction revision in advance, identifying keys by their hash. The returned function must be
 // called for every record, in order.
 func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (

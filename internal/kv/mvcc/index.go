@@ -104,6 +104,28 @@ func (e *entry) withOlder(lease int64) *history {
 	return &history{lease: lease, older: append(e.older(), olderRevision{e.main, e.sub, e.dead()})}
 }
 
+// olderFrom returns the older revisions that reads from the revision at onward need. The first is
+// the last one at or before at, unless that is a tombstone from before firstTombstone.
+func (e *entry) olderFrom(at, firstTombstone int64) []olderRevision {
+	list := e.older()
+	n := countUpTo(list, at)
+	if n > 0 && e.main > at && (!list[n-1].dead || list[n-1].main >= firstTombstone) {
+		n--
+	}
+	return list[n:]
+}
+
+// copyWith returns a copy of e that has the given older revisions and no cached value.
+func (e *entry) copyWith(older []olderRevision) *entry {
+	n := &entry{
+		key: e.key, main: e.main, sub: e.sub, create: e.create, version: e.version, sized: e.sized,
+	}
+	if len(older) > 0 || e.lease() != 0 {
+		n.more = &history{lease: e.lease(), older: older}
+	}
+	return n
+}
+
 // interval is the key range [start, end). If unbounded is set, the range has no upper bound. If
 // single is set, it contains only start.
 type interval struct {
@@ -162,28 +184,6 @@ func (t *tree) count(iv interval) int {
 		high = t.rank(iv.end)
 	}
 	return max(0, high-t.rank(iv.start))
-}
-
-// ascendBoth calls visit for the entries of both trees in iv, in key order, until it returns false.
-// No key may be in both trees.
-func ascendBoth(a, b *tree, iv interval, visit func(*entry) bool) {
-	if b.Len() == 0 {
-		a.ascend(iv, visit)
-		return
-	}
-	var ia, ib iterator
-	ia.seek(a, iv.start)
-	ib.seek(b, iv.start)
-	for ia.entry() != nil || ib.entry() != nil {
-		it := &ia
-		if ia.entry() == nil || ib.entry() != nil && ib.entry().key < ia.entry().key {
-			it = &ib
-		}
-		if e := it.entry(); !iv.contains(e.key) || !visit(e) {
-			return
-		}
-		it.next()
-	}
 }
 
 // cache is a size-limited FIFO cache of recently written or read values. The Writer and the readers

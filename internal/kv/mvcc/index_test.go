@@ -46,7 +46,7 @@ func TestTreeAgainstSlice(t *testing.T) {
 		}
 		most := rng.IntN(30)
 		var got []string
-		ascendBoth(live, dead, iv, func(e *entry) bool {
+		(&cursor{live: live, dead: dead}).ascend(iv, func(e *entry) bool {
 			got = append(got, e.key)
 			return len(got) < most
 		})

@@ -1,8 +1,9 @@
 package mvcc
 
 import (
-	"errors"
-	"fmt"
+	"cmp"
+	"iter"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -21,25 +22,60 @@ type HistoryRequest struct {
 	MaxValueBytes int64
 }
 
-// KeyHistory is like ChangesOf, but also reads the record of each change to fill in its
-// ChangeDetails. It is safe for concurrent use.
+// KeyChange describes a put or a delete of a key.
+type KeyChange struct {
+	Revision int64
+	Deleted  bool
+	// ReadAt is the lowest revision at which the written value can still be read: the greater of
+	// Revision and the compaction revision.
+	ReadAt int64
+	ChangeDetails
+}
+
+// KeyHistory returns retained changes of a key, and whether there are further ones. If a
+// transaction changed the key twice, only the last change counts. It is safe for concurrent use.
 func (s *State) KeyHistory(q HistoryRequest) (changes []KeyChange, more bool, err error) {
-	changes, more = s.ChangesOf(q.Key, q.Before, q.Limit)
-	size := 0
-	for i := range changes {
-		if size >= maxHistoryValueBytes {
-			return changes[:i], true, nil
-		}
-		changes[i].ChangeDetails, err = s.detailsOf(q, changes[i].Revision)
-		if errors.Is(err, errRevisionPruned) {
-			return changes[:i], false, nil // a compaction has just removed the remaining changes
-		}
-		if err != nil {
-			return nil, false, err
-		}
-		size += len(changes[i].Value)
+	c, snapshot := s.pin()
+	defer snapshot.Close()
+	compacted, last := c.meta.compacted, int64(math.MaxInt64)
+	if q.Before > 0 {
+		last = q.Before - 1
 	}
-	return changes, more, nil
+	keys, err := c.cursor(max(last, compacted), true)
+	if err != nil {
+		return nil, false, err
+	}
+	size := 0
+	for r := range keys.changes(q.Key) {
+		// The last change up to the compaction revision is still readable, unless it is a delete.
+		if r.main > last || r.main <= compacted && r.dead {
+			break
+		}
+		if more = len(changes) == q.Limit || size >= maxHistoryValueBytes; more {
+			break
+		}
+		change := KeyChange{Revision: r.main, Deleted: r.dead, ReadAt: max(r.main, compacted)}
+		change.ChangeDetails, err = detailsOf(snapshot, Revision{r.main, r.sub}, q.MaxValueBytes)
+		changes, size = append(changes, change), size+len(change.Value)
+		if err != nil || r.main <= compacted {
+			break
+		}
+	}
+	return changes, more, cmp.Or(keys.close(), err)
+}
+
+// changes returns the last change of a key in each transaction, from the cursor's revision
+// backward. It moves the cursor's revision.
+func (c *cursor) changes(key string) iter.Seq[olderRevision] {
+	return func(yield func(olderRevision) bool) {
+		for e := c.get(key); e != nil; e = c.get(key) {
+			rev, exists := e.at(c.at)
+			if rev.Main == 0 || !yield(olderRevision{rev.Main, rev.Sub, !exists}) {
+				return
+			}
+			c.at = rev.Main - 1
+		}
+	}
 }
 
 // ChangeDetails is the part of a KeyChange that is stored only on disk.
@@ -52,41 +88,19 @@ type ChangeDetails struct {
 	Attribution string
 }
 
-// detailsOf reads the change of q.Key at revision main.
-func (s *State) detailsOf(q HistoryRequest, main int64) (ChangeDetails, error) {
-	rev := s.revisionOf(q.Key, main)
-	if rev.Main != main {
-		return ChangeDetails{}, errRevisionPruned
-	}
-	value, closer, err := s.db.Get(appendRecordKey(nil, rev))
-	if errors.Is(err, pebble.ErrNotFound) && main <= s.CompactRevision() {
-		return ChangeDetails{}, errRevisionPruned
-	}
+func detailsOf(from pebble.Reader, rev Revision, maxValueBytes int64) (ChangeDetails, error) {
+	value, closer, err := getRecord(from, rev)
 	if err != nil {
-		return ChangeDetails{}, fmt.Errorf("failed to read revision %+v: %w", rev, err)
+		return ChangeDetails{}, err
 	}
 	defer closer.Close()
-	r, err := decodeRecord(value, main)
+	r, err := decodeRecord(value, rev.Main)
 	if err == nil {
 		err = r.expand(new([]byte))
 	}
 	size := int64(len(r.value))
 	return ChangeDetails{
-		Version: r.version, Lease: r.lease, Value: string(r.value[:min(size, q.MaxValueBytes)]),
+		Version: r.version, Lease: r.lease, Value: string(r.value[:min(size, maxValueBytes)]),
 		ValueBytes: size, Attribution: string(r.attribution),
 	}, err
-}
-
-// revisionOf returns the last retained change of a key at or before main, or the zero Revision.
-func (s *State) revisionOf(key string, main int64) (rev Revision) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	e := s.live.get(key)
-	if e == nil {
-		e = s.dead.get(key)
-	}
-	if e != nil {
-		rev, _ = e.at(main)
-	}
-	return rev
 }

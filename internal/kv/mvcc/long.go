@@ -16,7 +16,7 @@ func (s *State) BeginLong(batch *pebble.Batch) *Writer {
 		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta,
 		superseded: s.superseded.copy(),
 		tombstones: s.tombstones.copy(), cache: s.cache, unwritten: make(map[Revision][]byte),
-		unindexed: s.unindexed, counts: s.counts,
+		unindexed: s.unindexed, counts: s.counts, disk: s.disk,
 	}
 	w := next.writer(batch)
 	w.visible = s
@@ -29,9 +29,8 @@ func (s *State) BeginLong(batch *pebble.Batch) *Writer {
 func (s *State) publish(next *State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.live, s.dead, s.meta, s.superseded, s.tombstones = next.live, next.dead, next.meta,
-		next.superseded,
-		next.tombstones
+	s.live, s.dead, s.meta = next.live, next.dead, next.meta
+	s.superseded, s.tombstones, s.disk = next.superseded, next.tombstones, next.disk
 }
 
 // copy returns a queue that can be appended to while g is being read.

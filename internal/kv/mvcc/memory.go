@@ -42,7 +42,7 @@ func (s *State) RangeBytes(req *pb.RangeRequest, maxBytes int64) int64 {
 		return size
 	}
 	c, snapshot := s.pin()
-	_ = snapshot.Close() // only the index is read
+	defer snapshot.Close()
 	size, _ = c.rangeBytesLocked(req, maxBytes, 0)
 	return size
 }
@@ -68,7 +68,10 @@ func (s *State) rangeBytesLocked(
 	}
 	if iv := intervalOf(req.Key, req.RangeEnd); req.Revision > 0 && req.Revision < at {
 		at = req.Revision
-		ascendBoth(s.live, s.dead, iv, visit)
+		if maxEntries > 0 && at < s.disk.horizon {
+			return 0, false
+		}
+		_ = s.ascendAt(iv, at, visit) // the read itself reports the error
 	} else {
 		s.live.ascend(iv, visit)
 	}

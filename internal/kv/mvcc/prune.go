@@ -32,6 +32,11 @@ type removal struct {
 	spare    []removedChange // scratch space for merge
 	// ready is true once list is fully sorted and deletion has started.
 	ready bool
+	// If the revisions come from the disk queue, keys has their keys, keyBytes is the approximate
+	// size of that map, and queueEnd is the offset after the last one. keys is nil otherwise.
+	keys     map[Revision]string
+	keyBytes int
+	queueEnd int64
 }
 
 // removedChange identifies one change of one key. followed is true if it was not the last change in
@@ -154,15 +159,21 @@ func (s *State) deleteRemoved(limit int) error {
 	}
 	b := s.db.NewBatch()
 	defer b.Close()
-	list := s.removal.list
+	list, fromDisk := s.removal.list, s.removal.keys != nil
+	if fromDisk { // each revision takes one operation on the disk index
+		list = list[:min(len(list), limit)]
+	}
 	if !s.summarized.less(list[0].revision()) {
-		n, err := s.pruneSummaries(b, list, limit)
+		n, err := s.pruneSummaries(b, list, limit, fromDisk)
 		if err != nil {
 			return err
 		}
 		list, limit = list[:n], math.MaxInt // pruneSummaries has applied the limit
 	}
 	n, err := deleteRuns(b, list, limit)
+	if err == nil && fromDisk {
+		err = s.removal.deleteFromDiskIndex(b, n)
+	}
 	if err != nil {
 		return err
 	}
@@ -176,10 +187,25 @@ func (s *State) deleteRemoved(limit int) error {
 func (s *State) Prune(limit int) (more bool, err error) {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
+	if more, err = s.prune(limit); err != nil {
+		return false, fmt.Errorf("failed to delete compacted revisions: %w", err)
+	}
+	return more, nil
+}
+
+func (s *State) prune(limit int) (more bool, err error) {
+	disk, err := s.dropUnusedDiskIndex()
+	if err != nil {
+		return false, err
+	}
 	r := &s.removal
 	if !r.ready {
 		from := len(r.list)
-		more := s.unindex(limit)
+		if disk.horizon == 0 {
+			more = s.unindex(limit)
+		} else if more, err = s.dequeueFromDisk(disk, limit); err != nil {
+			return false, err
+		}
 		r.sort(from)
 		if more {
 			return true, nil
@@ -192,10 +218,15 @@ func (s *State) Prune(limit int) (more bool, err error) {
 		}
 	}
 	if err := s.deleteRemoved(limit); err != nil {
-		return false, fmt.Errorf("failed to delete compacted revisions: %w", err)
+		return false, err
 	}
 	if len(r.list) > 0 {
 		return true, nil
+	}
+	if r.keys != nil {
+		if err := s.trimDiskQueue(disk); err != nil {
+			return false, err
+		}
 	}
 	*r = removal{}
 	s.mu.Lock()
@@ -221,8 +252,7 @@ func (s *State) unindex(limit int) (more bool) {
 			return false
 		}
 		s.compactKey(d.key, at)
-		s.removal.list = append(s.removal.list, removedChange{d.main, d.sub,
-			d.sized&followedBit != 0})
+		s.removal.list = append(s.removal.list, d.removed())
 		s.removing = true
 	}
 	return s.prunableLocked() && len(s.removal.list) < s.maxRemoval
@@ -230,44 +260,31 @@ func (s *State) unindex(limit int) (more bool) {
 
 // prunableLocked reports whether the index still contains compacted revisions.
 func (s *State) prunableLocked() bool {
+	return s.disk.dequeued < s.disk.freed || s.prunableInMemoryLocked()
+}
+
+func (s *State) prunableInMemoryLocked() bool {
 	return s.superseded.pending(s.meta.compacted) || s.tombstones.pending(s.meta.compacted)
 }
 
 // compactKey removes from the index all revisions of a key that a compaction at the given revision
 // drops. Further calls for the same key do nothing.
 func (s *State) compactKey(key string, at int64) {
-	in := s.live
-	e := in.get(key)
-	if e == nil {
-		in = s.dead
-		if e = in.get(key); e == nil {
-			return
-		}
-		if e.main < at {
-			in.remove(key)
-			return
+	e, in := s.find(key)
+	switch {
+	case e == nil:
+	case e.dead() && e.main < at: // a tombstone at exactly the compaction revision is kept
+		in.remove(key)
+	default:
+		if rest := e.olderFrom(at, at); len(rest) < len(e.older()) {
+			s.setOlder(in, e, append([]olderRevision(nil), rest...))
 		}
 	}
-	list := e.older()
-	// A read at the compaction revision needs the last revision at or before it, unless the key did
-	// not exist then. All earlier revisions are dropped. A tombstone at exactly the compaction
-	// revision is kept.
-	keep := countUpTo(list, at)
-	if keep > 0 && e.main > at {
-		keep--
-		if list[keep].dead && list[keep].main < at {
-			keep++
-		}
-	}
-	if keep == 0 {
-		return
-	}
-	n := &entry{
-		key: e.key, main: e.main, sub: e.sub, create: e.create, version: e.version, sized: e.sized,
-	}
-	if keep < len(list) || e.lease() != 0 {
-		n.more = &history{lease: e.lease(), older: append([]olderRevision(nil), list[keep:]...)}
-	}
+}
+
+// setOlder replaces an entry of a tree with one that has the given older revisions.
+func (s *State) setOlder(in *tree, e *entry, older []olderRevision) {
+	n := e.copyWith(older)
 	in.set(n)
 	s.cache.move(e, n)
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -40,13 +41,17 @@ func writeAtRandom(t *testing.T, s *State, r *rand.Rand, transactions int) {
 func unneeded(t *testing.T, s *State) (records, without int) {
 	t.Helper()
 	all := &pebble.IterOptions{LowerBound: []byte{recordPrefix}}
-	err := eachRecord(s.db, all, func(rev Revision, r record) error {
-		if records++; !s.keeps(rev, r) {
+	keys, err := s.cursor(s.meta.compacted, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = eachRecord(s.db, all, func(rev Revision, r record) error {
+		if records++; !keys.keeps(rev, r) {
 			without++
 		}
 		return nil
 	})
-	if err != nil {
+	if err := errors.Join(err, keys.close()); err != nil {
 		t.Fatal(err)
 	}
 	return records, without

@@ -211,7 +211,7 @@ func (s *State) plan(
 var errLong = errors.New("scan is too long to run under the index lock")
 
 // planLocked searches the index. It returns errLong if more than maxEntries entries have to be
-// visited, unless maxEntries is 0.
+// visited or the disk index is needed, unless maxEntries is 0.
 func (s *State) planLocked(req *pb.RangeRequest, maxEntries int) (*plan, error) {
 	s.counts.ranges.Add(1)
 	now := s.meta.revision
@@ -255,8 +255,11 @@ func (s *State) planLocked(req *pb.RangeRequest, maxEntries int) (*plan, error) 
 		})
 		return p, nil
 	}
+	if maxEntries > 0 && at < s.disk.horizon {
+		return nil, errLong
+	}
 	seen := 0
-	ascendBoth(s.live, s.dead, iv, func(e *entry) bool {
+	err := s.ascendAt(iv, at, func(e *entry) bool {
 		if seen++; maxEntries > 0 && seen > maxEntries {
 			return false
 		}
@@ -271,7 +274,7 @@ func (s *State) planLocked(req *pb.RangeRequest, maxEntries int) (*plan, error) 
 	if maxEntries > 0 && seen > maxEntries {
 		return nil, errLong
 	}
-	return p, nil
+	return p, err
 }
 
 // fetch loads the selected key-value pairs from the cache or from Pebble.

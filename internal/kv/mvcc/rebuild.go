@@ -61,6 +61,16 @@ type loadProgress struct {
 
 	mu   sync.Mutex // guards done and serializes calls to report
 	done int
+
+	counted int
+}
+
+// count advances the progress by one record. Unlike advance, it is not safe for concurrent use.
+func (w *loadProgress) count() error {
+	if w.counted++; w.counted%progressEvery != 0 {
+		return nil
+	}
+	return w.advance(progressEvery)
 }
 
 func (w *loadProgress) advance(records int) error {
@@ -86,20 +96,31 @@ type Collector struct {
 	MaxBytes int64
 
 	records, keyBytes int64
+	hasDiskIndex      bool
 
 	list []loadedRecord
 	all  tally // used only with NeededKeys
 }
 
-// Add adds a Pebble record. Records must be added in key order. Add rejects malformed revision
-// records and summaries, and ignores all other keys.
-func (g *Collector) Add(key, value []byte) error {
-	if len(key) > 0 && key[0] == summaryPrefix {
-		return eachSummarized(key, value, func(Revision, record, []byte) error { return nil })
+// Add adds a Pebble record. Records must be added in key order. Add rejects the malformed records
+// of this package, except for its metadata, and ignores all other keys.
+func (g *Collector) Add(key, value []byte) (err error) {
+	switch {
+	case len(key) == 0 || key[0] == recordPrefix:
+		err = g.addRevision(key, value)
+	case key[0] == summaryPrefix:
+		err = eachSummarized(key, value, func(Revision, record, []byte) error { return nil })
+	case key[0] == diskQueuePrefix:
+		_, err = decodeQueueItem(key, value)
+	case key[0] == diskIndexPrefix && len(key) == 1:
+		g.hasDiskIndex = true
+	case key[0] == diskIndexPrefix:
+		_, err = decodeDiskEntry(key, value)
 	}
-	if len(key) > 0 && key[0] != recordPrefix {
-		return nil
-	}
+	return err
+}
+
+func (g *Collector) addRevision(key, value []byte) error {
 	rev, err := decodeRecordKey(key)
 	if err != nil {
 		return err
@@ -118,8 +139,11 @@ func (g *Collector) Add(key, value []byte) error {
 	return nil
 }
 
+// overflowed reports whether Open has to read the database. A partial index ignores the disk index,
+// which stays valid because nothing is pruned.
 func (g *Collector) overflowed() bool {
-	return g.MaxBytes > 0 && g.records*rebuildBytes+g.keyBytes > g.MaxBytes
+	return g.hasDiskIndex && g.NeededKeys == nil ||
+		g.MaxBytes > 0 && g.records*rebuildBytes+g.keyBytes > g.MaxBytes
 }
 
 // IndexBytes estimates the memory of the finished index.
@@ -223,9 +247,7 @@ func (s *State) build(parts []part, leased func(key string, lease int64)) {
 		}
 	}
 	s.superseded, s.tombstones = garbageOf(all.superseded), garbageOf(all.tombstones)
-	for _, g := range []*garbage{&s.superseded, &s.tombstones} {
-		g.compact(s.meta.compacted) // these bytes were already subtracted from the logical size
-	}
+	s.markCompacted()
 }
 
 // parallel calls f(0) through f(n-1) concurrently and waits for them.
@@ -439,14 +461,16 @@ type table struct {
 }
 
 // revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
-func revisionTables(db *pebble.DB) (tables []table, err error) {
+func revisionTables(db *pebble.DB) ([]table, error) { return tablesOf(db, recordPrefix) }
+
+func tablesOf(db *pebble.DB, prefix byte) (tables []table, err error) {
 	levels, err := db.SSTables(pebble.WithProperties(),
-		pebble.WithKeyRangeFilter([]byte{recordPrefix}, []byte{recordPrefix + 1}))
+		pebble.WithKeyRangeFilter([]byte{prefix}, []byte{prefix + 1}))
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range slices.Concat(levels...) {
-		first := max(string(t.Smallest.UserKey), string(recordPrefix))
+		first := max(string(t.Smallest.UserKey), string(prefix))
 		p := t.Properties
 		tables = append(tables,
 			table{[]byte(first), int(p.NumEntries - p.NumDeletions), int64(p.RawValueSize)})

@@ -1,25 +1,34 @@
 package mvcc
 
-import "math"
+import (
+	"errors"
+	"math"
+)
 
 // buildInPlace is like build, but inserts each record as it is read, as a Writer does. That is
-// slower, and needs no more memory than the index had before the restart.
-func (s *State) buildInPlace(progress *loadProgress, leased func(key string, lease int64)) error {
+// slower, and needs no more memory than the index had before the restart. It reads only the records
+// after the horizon.
+func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
+	if err := s.loadHorizon(progress); err != nil {
+		return err
+	}
 	// An entry is inserted once the next record shows whether it ended its transaction.
 	var last *entry
-	read := 0
-	err := eachHead(s.db, 0, math.MaxInt64, func(rev Revision, r record) error {
-		if last != nil {
-			if last.main == rev.Main {
-				last.sized |= followedBit
+	err := eachHead(s.db, s.disk.horizon+1, math.MaxInt64, func(rev Revision, r record) error {
+		e := last
+		if last = loadedOf(rev, r).entry; e == nil {
+			return nil
+		}
+		if e.main == rev.Main {
+			e.sized |= followedBit
+		}
+		s.insertLoaded(e)
+		if opts.MaySpill && e.main < rev.Main {
+			if err := s.spillLoaded(e.main); err != nil {
+				return err
 			}
-			s.insertLoaded(last)
 		}
-		last = loadedOf(rev, r).entry
-		if read++; read%progressEvery == 0 {
-			return progress.advance(progressEvery)
-		}
-		return nil
+		return progress.count()
 	})
 	if err != nil {
 		return err
@@ -28,15 +37,55 @@ func (s *State) buildInPlace(progress *loadProgress, leased func(key string, lea
 		s.insertLoaded(last)
 	}
 	s.live.ascend(interval{unbounded: true}, func(e *entry) bool {
-		if e.lease() != 0 && leased != nil {
-			leased(e.key, e.lease())
+		if e.lease() != 0 && opts.Leased != nil {
+			opts.Leased(e.key, e.lease())
 		}
 		return true
 	})
-	for _, g := range []*garbage{&s.superseded, &s.tombstones} {
-		g.compact(s.meta.compacted) // these bytes were already subtracted from the logical size
-	}
+	s.markCompacted()
 	return nil
+}
+
+// markCompacted records that the logical size already excludes the compacted revisions.
+func (s *State) markCompacted() {
+	s.superseded.compact(s.meta.compacted)
+	s.tombstones.compact(s.meta.compacted)
+}
+
+// loadHorizon inserts the keys that existed at the horizon.
+func (s *State) loadHorizon(progress *loadProgress) error {
+	if s.disk.horizon == 0 {
+		return nil
+	}
+	skipped, err := tablesOf(s.db, diskQueuePrefix)
+	if err != nil {
+		return err
+	}
+	progress.total += progress.counted - recordsIn(skipped)
+	d, err := newDiskIterator(s.db)
+	if err != nil {
+		return err
+	}
+	for d.seek("", math.MaxInt64); d.entry != nil && err == nil; d.skip(d.entry.key) {
+		if !d.entry.dead() {
+			s.live.set(d.entry)
+		}
+		err = progress.count()
+	}
+	return errors.Join(err, d.close())
+}
+
+// spillLoaded keeps the history within its limit, once the revisions up to last are inserted.
+func (s *State) spillLoaded(last int64) error {
+	for {
+		if used, limit := s.historyMemoryLocked(); used <= limit {
+			return nil
+		}
+		s.markCompacted()
+		if err := s.spill(last); err != nil {
+			return err
+		}
+	}
 }
 
 // insertLoaded makes e the latest revision of its key.

@@ -13,7 +13,7 @@ import (
 // dump returns the complete index of a State.
 func dump(s *State) []string {
 	var out []string
-	ascendBoth(s.live, s.dead, intervalOf([]byte{0}, []byte{0}), func(e *entry) bool {
+	(&cursor{live: s.live, dead: s.dead}).ascend(interval{unbounded: true}, func(e *entry) bool {
 		sized := e.sized
 		if e.dead() {
 			sized = deadBit // a tombstone's followedBit is maintained only in the garbage queue

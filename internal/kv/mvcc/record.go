@@ -26,6 +26,8 @@ func (r Revision) less(o Revision) bool {
 
 // recordPrefix is the first byte of the Pebble key of a revision. The key layout is:
 //
+//	'g' | offset, 8 bytes                 the disk queue; see diskqueue.go
+//	'h' | key | revision                  the disk index; see diskindex.go
 //	'k' | main, 8 bytes | sub, 4 bytes    a summary of revisions; see summary.go
 //	'm' | name                            metadata of this package or the caller
 //	'r' | main, 8 bytes | sub, 4 bytes    one revision of one key; big-endian
@@ -42,11 +44,11 @@ const tableRevisions = 1 << 17
 // none. The bounds separate the metadata, which every write changes, from the revisions, which only
 // grow. SSTables of revisions therefore never overlap and are written only once. When compacted
 // revisions are pruned, only the tables that contained them are rewritten. The same applies to
-// summaries.
+// summaries and the disk queue.
 func TableEnd(key []byte) []byte {
 	switch {
-	case len(key) > 0 && key[0] == summaryPrefix:
-		return []byte{summaryPrefix + 1}
+	case len(key) > 0 && diskQueuePrefix <= key[0] && key[0] <= summaryPrefix:
+		return []byte{key[0] + 1}
 	case len(key) == 0 || key[0] < recordPrefix:
 		return []byte{recordPrefix}
 	case key[0] > recordPrefix || len(key) < recordKeyBytes:

@@ -40,7 +40,12 @@ type Options struct {
 	// SummaryBytes is the size of the records that one summary covers. 0 selects
 	// DefaultSummaryBytes.
 	SummaryBytes int64
-	// Verify makes Open also read the records that summaries cover, and compare the two.
+	// HistoryIndexBytes, if positive, limits the memory for the index of superseded revisions and
+	// deleted keys. Beyond it, Spill is due.
+	HistoryIndexBytes int64
+	// MaySpill allows Open to write the disk index, so that it stays within that limit.
+	MaySpill bool
+	// Verify makes Open also compare the summaries and the disk index with their records.
 	Verify bool
 }
 
@@ -58,7 +63,8 @@ const (
 // State is the multi-version key space of one Pebble database. The package comment describes the
 // concurrency rules.
 type State struct {
-	db *pebble.DB
+	db       *pebble.DB
+	snapshot *pebble.Snapshot // set only in the result of pin
 
 	// mu guards the fields from live to removing, but not the values that index entries point to.
 	mu         sync.RWMutex
@@ -67,6 +73,8 @@ type State struct {
 	meta       meta
 	superseded garbage
 	tombstones garbage
+	disk       diskIndex
+	spilling   bool // see SpillDue
 	cache      *cache
 	// unwritten holds superseded records that are in the current batch but not yet in Pebble.
 	unwritten map[Revision][]byte
@@ -81,6 +89,8 @@ type State struct {
 	pruning    sync.Mutex // guards removal and summarized; acquired before mu
 	removal    removal
 	maxRemoval int
+
+	historyIndexBytes int64
 
 	summarized   Revision // the records up to this one are in summaries; zero if none are
 	summaryBytes int64
@@ -117,7 +127,8 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 	s := &State{
 		db: db, live: newTree(), dead: newTree(), cache: &cache{budget: opts.ValueCacheBytes},
 		unwritten: make(map[Revision][]byte), maxRemoval: maxRemoval, counts: new(counts),
-		summaryBytes: cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
+		summaryBytes:      cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
+		historyIndexBytes: opts.HistoryIndexBytes,
 	}
 	err := s.meta.read(db)
 	if err != nil {
@@ -138,10 +149,24 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 	return s, nil
 }
 
+// CheckMetadata returns an error if Open would reject the metadata in db. Collector.Add checks the
+// other records.
+func CheckMetadata(db pebble.Reader) error {
+	var m meta
+	if err := m.read(db); err != nil {
+		return err
+	}
+	_, err := readDiskIndex(db, m)
+	return err
+}
+
 // readIndex builds the index from the database.
 func (s *State) readIndex(opts Options) error {
 	tables, err := revisionTables(s.db)
 	if err != nil {
+		return err
+	}
+	if s.disk, err = readDiskIndex(s.db, s.meta); err != nil {
 		return err
 	}
 	records := recordsIn(tables)
@@ -150,10 +175,13 @@ func (s *State) readIndex(opts Options) error {
 		if err := s.verifySummaries(progress); err != nil {
 			return err
 		}
+		if err := s.verifyDiskIndex(progress); err != nil {
+			return err
+		}
 	}
-	if opts.Collector != nil || // it has overflowed
+	if s.disk.horizon > 0 || opts.Collector != nil || // it has overflowed
 		opts.BuildBytes > 0 && int64(records)*rebuildBytes+keyBytesIn(tables) > opts.BuildBytes {
-		return s.buildInPlace(progress, opts.Leased)
+		return s.buildInPlace(progress, opts)
 	}
 	if opts.OnIndexBuild != nil {
 		defer opts.OnIndexBuild(records * rebuildBytes)()

@@ -119,7 +119,8 @@ func lastSummarized(db pebble.Reader) (_ Revision, err error) {
 }
 
 // eachHead is like eachRecord for the main revisions in [from, to), but omits the values that
-// summaries let it skip; see record.omittedBytes. db must not change meanwhile.
+// summaries let it skip; see record.omittedBytes. Those revisions and the summaries must not
+// change meanwhile.
 func eachHead(db pebble.Reader, from, to int64, visit func(Revision, record) error) error {
 	summarized, err := lastSummarized(db)
 	if err != nil {
@@ -239,14 +240,16 @@ func (s *State) hasLargeRecords() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	records := int64(s.live.Len() + s.superseded.len() + s.tombstones.len())
-	return records > 0 && s.meta.bytes/records >= s.summaryBytes/maxSummaryRecords
+	sizeBytes := s.meta.bytes - (s.disk.total - s.disk.freed)
+	return records > 0 && sizeBytes/records >= s.summaryBytes/maxSummaryRecords
 }
 
 // pruneSummaries adds to the batch the removal of a prefix of list from the summaries, and returns
 // the length of that prefix. The caller must delete the same records in the same batch. Both
-// together take about limit operations. list[0] must not be after s.summarized.
+// together take about limit operations. list[0] must not be after s.summarized. If repeatable is
+// set, list may have revisions that were already deleted.
 func (s *State) pruneSummaries(
-	b *pebble.Batch, list []removedChange, limit int,
+	b *pebble.Batch, list []removedChange, limit int, repeatable bool,
 ) (n int, err error) {
 	it, err := s.db.NewIter(summariesFrom(Revision{}))
 	if err != nil {
@@ -257,6 +260,10 @@ func (s *State) pruneSummaries(
 	for cost := 0; cost < limit && n < len(list) && !s.summarized.less(list[n].revision()); {
 		from := n
 		if !it.SeekGE(summaryKey(list[n].revision())) {
+			if repeatable && it.Error() == nil {
+				n++
+				continue
+			}
 			return 0, fmt.Errorf("%w: no summary has revision %+v", ErrMalformed,
 				list[n].revision())
 		}
@@ -266,6 +273,9 @@ func (s *State) pruneSummaries(
 		}
 		kept = slices.Grow(kept[:0], len(value))
 		err = eachSummarized(it.Key(), value, func(rev Revision, _ record, encoded []byte) error {
+			for repeatable && n < len(list) && list[n].revision().less(rev) {
+				n++
+			}
 			if n < len(list) && list[n].revision() == rev {
 				n++
 			} else {
@@ -273,6 +283,10 @@ func (s *State) pruneSummaries(
 			}
 			return nil
 		})
+		for repeatable && n < len(list) &&
+			bytes.Compare(summaryKey(list[n].revision()), it.Key()) <= 0 {
+			n++
+		}
 		switch {
 		case err != nil:
 		case n == from:

@@ -362,8 +362,13 @@ func (w *Writer) Compact(rev int64) error {
 	case rev > m.revision:
 		return ErrFutureRev
 	}
-	m.compacted = rev
-	m.bytes -= w.s.superseded.compact(rev) + w.s.tombstones.compact(rev)
+	freed, err := w.s.disk.upTo(w.s.db, rev)
+	if err != nil {
+		w.fail(err) // a local failure must not become the result of the command
+		return err
+	}
+	m.bytes -= w.s.superseded.compact(rev) + w.s.tombstones.compact(rev) + freed - w.s.disk.freed
+	m.compacted, w.s.disk.freed = rev, freed
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(rev))
 	m.roll([]byte("compact"), b[:])

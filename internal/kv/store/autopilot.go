@@ -186,8 +186,11 @@ func (s *Store) HistoryBytes() int64 {
 
 // RevisionKeeping returns the lowest revision whose compaction leaves at most keepBytes of history,
 // or 0 if no compaction would discard anything.
-func (s *Store) RevisionKeeping(keepBytes int64) int64 {
-	g := s.generation()
+func (s *Store) RevisionKeeping(keepBytes int64) (int64, error) {
+	g, err := s.acquireDatabase()
+	if err != nil {
+		return 0, err
+	}
 	defer s.release(g)
 	return g.state.RevisionKeeping(keepBytes)
 }

@@ -61,7 +61,14 @@ func TestRevisionKeeping(t *testing.T) {
 	defer mustClose(t, s)
 	mustApply(t, s, put("k", "v"))
 	one := s.LogicalBytes()
-	if got := s.RevisionKeeping(0); got != 0 {
+	keeping := func(keepBytes int64) int64 {
+		revision, err := s.RevisionKeeping(keepBytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return revision
+	}
+	if got := keeping(0); got != 0 {
 		t.Errorf("without history: revision %d, want 0", got)
 	}
 	for range 10 {
@@ -69,10 +76,10 @@ func TestRevisionKeeping(t *testing.T) {
 	}
 	for _, keep := range []int64{7, 3, 0} {
 		mustApply(t, s, &pb.InternalRaftRequest{
-			Compaction: &pb.CompactionRequest{Revision: s.RevisionKeeping(keep * one)},
+			Compaction: &pb.CompactionRequest{Revision: keeping(keep * one)},
 		})
 		if s.HistoryBytes() != keep*one || s.LogicalBytes() != (keep+1)*one ||
-			s.RevisionKeeping(keep*one) != 0 {
+			keeping(keep*one) != 0 {
 			t.Errorf("%d bytes of history, want %d", s.HistoryBytes(), keep*one)
 		}
 	}

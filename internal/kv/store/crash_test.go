@@ -27,10 +27,11 @@ func TestR1StateIsAPrefixAfterACrash(t *testing.T) {
 			mem := vfs.NewCrashableMem()
 			opts := testOptions(mem)
 			opts.SummaryBytes, opts.verify = 64<<10, seed%2 == 0
+			opts.HistoryIndexBytes = 200
 			s := mustCreate(t, opts)
 			defer mustClose(t, s)
 			want := map[group.Index]string{1: dump(t, s)}
-			if seed != 1 { // write summaries
+			if seed != 1 { // write summaries and the disk index
 				mustApply(t, s, upgradeTo(s, summaryLevel))
 				want[s.Position().Index] = dump(t, s)
 			}
@@ -116,7 +117,7 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 		rng := rand.New(rand.NewPCG(5, 1))
 		after()
 		for i := range scale(40) {
-			if i == 3 { // write summaries from here on
+			if i == 3 { // write summaries and the disk index from here on
 				mustApply(t, s, upgradeTo(s, summaryLevel))
 				after()
 			}
@@ -143,7 +144,7 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	}
 	c := newCutter(t, 1)
 	opts := testOptions(c.FS())
-	opts.SummaryBytes = 64 << 10
+	opts.SummaryBytes, opts.HistoryIndexBytes = 64<<10, 200
 	s := mustCreate(t, opts)
 	twice := c.SetTwice(32, verify)
 	script(s, func() { durable.Store(uint64(s.DurableIndex())) })

@@ -9,5 +9,5 @@ func (s *Store) Deleted(q mvcc.DeletedRequest) (mvcc.DeletedKeys, error) {
 		return mvcc.DeletedKeys{}, err
 	}
 	defer s.release(g)
-	return g.state.Deleted(q), nil
+	return g.state.Deleted(q)
 }

@@ -261,8 +261,9 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 	opts := mvcc.Options{
 		ValueCacheBytes: o.ValueCacheBytes, Collector: keys, OnIndexBuild: o.OnIndexBuild,
 		OnLoadProgress: o.OnLoadProgress, BuildBytes: o.IndexBuildBytes,
-		SummaryBytes: o.SummaryBytes, Verify: o.verify,
-		Leased: func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
+		SummaryBytes: o.SummaryBytes, Verify: o.verify, HistoryIndexBytes: o.HistoryIndexBytes,
+		MaySpill: !o.readOnly && g.level.load() >= summaryLevel,
+		Leased:   func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
 	}
 	if g.state, err = mvcc.Open(g.db, opts); err != nil {
 		return pos, err

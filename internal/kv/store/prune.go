@@ -221,8 +221,11 @@ func (s *Store) reclaimWaste() {
 }
 
 // SampleHistory samples the revisions that a compaction could discard; see mvcc.State.
-func (s *Store) SampleHistory(n int) (keys []string, bytesEach int64) {
-	g := s.generation()
+func (s *Store) SampleHistory(n int) (keys []string, bytesEach int64, err error) {
+	g, err := s.acquireDatabase()
+	if err != nil {
+		return nil, 0, err
+	}
 	defer s.release(g)
 	return g.state.SampleHistory(n)
 }

@@ -54,7 +54,14 @@ func newScript(t *testing.T, d draws) *script {
 	for i := range s.stores {
 		s.opts[i] = testOptions(vfs.NewMem())
 		s.opts[i].LongKeys = []int{1, -1}[i] // the follower always uses BeginLong
+		s.opts[i].HistoryIndexBytes = []int64{1, 500, 0}[d.IntN(3)]
 		s.stores[i] = mustCreate(t, s.opts[i])
+	}
+	if d.IntN(3) > 0 {
+		upgrade := commands(t, upgradeTo(s.stores[0], MaxFeatureLevel))
+		s.log = []group.Entry{{Index: 2, Term: 1, Commands: upgrade}}
+		s.play(0, 0)
+		s.play(1, 0)
 	}
 	return s
 }

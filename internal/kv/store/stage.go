@@ -242,6 +242,9 @@ func (w *tableWriter) abandon() {
 func checkReceived(db *pebble.DB, pos group.Position) error {
 	g := &generation{db: db}
 	got, err := g.loadMetadata()
+	if err == nil {
+		err = mvcc.CheckMetadata(db)
+	}
 	if err != nil {
 		return fmt.Errorf("invalid snapshot: %w", err)
 	}

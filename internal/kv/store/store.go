@@ -76,6 +76,8 @@ type Options struct {
 	OnIndexBuild func(bytes int) (done func())
 	// IndexBuildBytes is mvcc.Options.BuildBytes.
 	IndexBuildBytes int64
+	// HistoryIndexBytes is mvcc.Options.HistoryIndexBytes. It applies from feature level 2.
+	HistoryIndexBytes int64
 	// SummaryBytes is mvcc.Options.SummaryBytes.
 	SummaryBytes int64
 	// Now, if set, is the clock that times each Apply call. The duration is used only for
@@ -173,7 +175,7 @@ type Store struct {
 
 	hashing chan struct{} // semaphore for HashAt
 	prune   chan struct{} // wakes the pruning goroutine
-	// summarize wakes the goroutine that writes key summaries.
+	// summarize wakes the goroutine that writes key summaries and the disk index.
 	summarize   chan struct{}
 	markCorrupt sync.Once // creates verifyFile
 	// pruneWaiters counts the calls of AwaitPruning.

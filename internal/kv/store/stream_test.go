@@ -233,6 +233,7 @@ func FuzzStream(f *testing.F) {
 	}
 	f.Add(b)
 	f.Add(b[:len(b)-1])
+	f.Add(bytes.Replace(b, []byte("mbytes"), []byte("mbytez"), 1))
 	f.Add(bytes.Replace(b, []byte(metaCatalog+one), []byte(metaCatalog+"12345678"), 1))
 	f.Add(bytes.Replace(b, []byte("b\x00"), []byte("zz"), 1))
 	f.Add(bytes.Replace(b, []byte(one+"\x0a"+one), []byte(one+"\x09"+one), 1))
@@ -247,7 +248,9 @@ func FuzzStream(f *testing.F) {
 		data = withStreamChecksums(data)
 		err := to.Stage(pos, bytes.NewReader(data))
 		if err == nil {
-			err = to.Install(pos) // decodes the records, which may be invalid
+			if err = to.Install(pos); err != nil {
+				t.Fatalf("Stage accepted a snapshot that Install rejects: %v", err)
+			}
 		}
 		if err != nil && bytes.Equal(data, b) || err == nil && to.Position().Index != pos.Index {
 			t.Errorf("the snapshot was not installed: %v", err)

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// summaryLevel is the feature level from which the store writes key summaries; see
-	// mvcc.State.Summarize. An older release would prune records without updating their summaries.
+	// summaryLevel is the feature level from which the store writes key summaries and the disk
+	// index; see mvcc.State.Summarize and Spill. An older release would prune records without
+	// updating either.
 	summaryLevel = 2
 	// summaryPauseFactor is the ratio of the pause after writing a summary to the time that it
 	// took. It applies to existing data, after an upgrade or a restore. There is no pause while
@@ -24,13 +25,13 @@ const (
 	verifyFile = "VERIFY"
 )
 
-// triggerSummary wakes the goroutine that writes summaries if one is due or, in deterministic mode,
-// writes one directly.
+// triggerSummary wakes the goroutine that writes summaries and the disk index if either is due. In
+// deterministic mode, it runs one step directly.
 func (s *Store) triggerSummary(g *generation) {
-	switch {
-	case s.level.Load() < summaryLevel || !g.state.SummaryDue():
+	switch spill, _ := g.state.SpillDue(); {
+	case s.level.Load() < summaryLevel || !spill && !g.state.SummaryDue():
 	case s.opts.Deterministic:
-		if _, err := g.state.Summarize(); err != nil {
+		if _, _, err := s.writeSummary(); err != nil {
 			s.opts.Fatal(err)
 		}
 	default:
@@ -41,7 +42,7 @@ func (s *Store) triggerSummary(g *generation) {
 	}
 }
 
-// runSummaries writes summaries until the store is closed.
+// runSummaries writes summaries and the disk index until the store is closed.
 func (s *Store) runSummaries() {
 	var pause <-chan time.Time
 	for wake := s.summarize; ; {
@@ -75,8 +76,14 @@ func (s *Store) writeSummary() (wrote, lag bool, err error) {
 	if s.level.Load() < summaryLevel {
 		return false, false, nil
 	}
-	wrote, err = g.state.Summarize()
-	return wrote, g.state.SummariesLag(), err
+	if g.state.SummaryDue() {
+		if wrote, err = g.state.Summarize(); err != nil {
+			return false, false, err
+		}
+	}
+	spilled, err := g.state.Spill()
+	_, urgent := g.state.SpillDue()
+	return wrote || spilled, urgent || g.state.SummariesLag(), err
 }
 
 // fatal is Options.Fatal for an open database. After corruption, it first creates verifyFile.

@@ -16,7 +16,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-func countSummaries(t *testing.T, s *Store) (n int) {
+// countDerived returns the number of summaries and of records of the disk index.
+func countDerived(t *testing.T, s *Store) (n int) {
 	t.Helper()
 	it, err := s.current.db.NewIter(&pebble.IterOptions{UpperBound: []byte("l")})
 	if err != nil {
@@ -51,7 +52,7 @@ func TestSummariesWaitForTheFeatureLevel(t *testing.T) {
 			defer mustClose(t, s)
 			mustApply(t, s, upgradeTo(s, summaryLevel-1))
 			putLargeValues(t, s)
-			if time.Sleep(time.Second); countSummaries(t, s) != 0 {
+			if time.Sleep(time.Second); countDerived(t, s) != 0 {
 				t.Fatal("summaries were written below their feature level")
 			}
 			mustApply(t, s, upgradeTo(s, summaryLevel))
@@ -59,7 +60,7 @@ func TestSummariesWaitForTheFeatureLevel(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		a, b := stores[0], stores[1]
-		if n, none := countSummaries(t, a), countSummaries(t, b); n != 16 || none != 0 {
+		if n, none := countDerived(t, a), countDerived(t, b); n != 16 || none != 0 {
 			t.Errorf("got %d and %d summaries, want 16 and 0", n, none)
 		}
 		hashA, errA := a.HashAt(t.Context(), 0, 0)
@@ -81,7 +82,7 @@ func TestSnapshotIncludesSummaries(t *testing.T) {
 	opts.verify = true
 	to = mustOpen(t, opts)
 	defer mustClose(t, to)
-	if n := countSummaries(t, to); n == 0 || dump(t, to) != dump(t, from) {
+	if n := countDerived(t, to); n == 0 || dump(t, to) != dump(t, from) {
 		t.Errorf("the receiver has %d summaries, or different data", n)
 	}
 }
@@ -121,4 +122,26 @@ func TestCorruptValueFailsTheNextOpen(t *testing.T) {
 	if _, err := opts.FS.Stat(opts.join(verifyFile)); err == nil {
 		t.Error("the marker remains after the database was found intact")
 	}
+}
+
+func TestDiskIndexWaitsForTheFeatureLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts := testOptions(vfs.NewMem())
+		opts.Deterministic, opts.HistoryIndexBytes, opts.IndexBuildBytes = false, 1, 1
+		s := mustCreate(t, opts)
+		mustApply(t, s, upgradeTo(s, summaryLevel-1), put("k", "1"), put("k", "2"), del("k"))
+		mustFlush(t, s)
+		mustClose(t, s)
+		s = mustOpen(t, opts)
+		defer mustClose(t, s)
+		if time.Sleep(time.Second); countDerived(t, s) != 0 {
+			t.Fatal("the disk index was written below its feature level")
+		}
+		mustApply(t, s, upgradeTo(s, summaryLevel))
+		time.Sleep(time.Second)
+		if kv, err := s.Previous([]byte("k"), 2); string(kv.GetValue()) != "1" ||
+			s.MemoryUse().Index != 0 {
+			t.Errorf("read %v (%v) with an index of %d bytes in memory", kv, err, s.MemoryUse().Index)
+		}
+	})
 }

@@ -90,12 +90,12 @@ func (p *Pilot) compactNearQuota(ctx context.Context, costBytes int64) (bool, er
 }
 
 func (p *Pilot) compactKeeping(ctx context.Context, keepBytes int64, reason string) (bool, error) {
-	revision := p.store().RevisionKeeping(keepBytes)
-	if revision == 0 {
-		return false, nil
+	revision, err := p.store().RevisionKeeping(keepBytes)
+	if err != nil || revision == 0 {
+		return false, err
 	}
 	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
-	err := p.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
+	err = p.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
 		time.Now(), fmt.Sprintf("compacted the history before revision %d", revision), reason)})
 	if errors.Is(err, store.ErrCompacted) {
 		err = nil // another member was faster
@@ -125,8 +125,8 @@ func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 	return nil
 }
 
-// relieveMemory compacts the history if the key index, which holds every revision, outgrows this
-// member's memory budget. Small values fill the memory long before they fill the quota.
+// relieveMemory compacts the history if the key index outgrows this member's memory budget. Below
+// feature level 2, it holds every revision, so small values fill the memory long before the quota.
 func (m *spaceManager) relieveMemory(ctx context.Context) {
 	limits := m.member.Memory().Limits
 	if limits.TotalBytes == 0 || time.Since(m.indexChecked) < indexInterval {

@@ -142,7 +142,10 @@ func (p pilot) compact(m *member, s *store.Store) {
 	if !m.serves() {
 		return
 	}
-	revision := s.RevisionKeeping(s.HistoryBytes() / 2)
+	revision, err := s.RevisionKeeping(s.HistoryBytes() / 2)
+	if err != nil {
+		p.w.fail("member %s: %w", m.id, err)
+	}
 	if revision == 0 {
 		return
 	}

@@ -1,0 +1,206 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// The disk index replaces the in-memory index for the revisions before a horizon; see Spill. It
+// lists the records by key, newest first:
+//
+//	'h'                                  horizon | total | dequeued: see diskIndex; 8 bytes each
+//	'h' | key | 00 00 | ^main | ^sub     entry.sized, 4 bytes | the record without key and value
+//
+// A zero byte in a key is written as 00 ff. Invariant: the disk index lists exactly the records up
+// to and including the horizon. Like summaries, it is derived data that no hash covers.
+const (
+	diskIndexPrefix = 'h'
+	// diskSuffixBytes is the length of the part of a Pebble key that follows the escaped key.
+	diskSuffixBytes = 14
+)
+
+// diskIndex describes the disk index and its queue. It is zero if the database has neither.
+type diskIndex struct {
+	horizon int64
+	// total, freed and dequeued are offsets in the queue, as in garbage. An item counts as dequeued
+	// once its record has been deleted.
+	total, freed, dequeued int64
+}
+
+func (d diskIndex) write(b *pebble.Batch) error {
+	var value []byte
+	for _, n := range []int64{d.horizon, d.total, d.dequeued} {
+		value = binary.BigEndian.AppendUint64(value, uint64(n))
+	}
+	return b.Set([]byte{diskIndexPrefix}, value, nil)
+}
+
+// readDiskIndex returns the description of the disk index in a database with the given metadata.
+func readDiskIndex(db pebble.Reader, m meta) (d diskIndex, err error) {
+	value, closer, err := db.Get([]byte{diskIndexPrefix})
+	if errors.Is(err, pebble.ErrNotFound) {
+		return d, nil
+	} else if err != nil {
+		return d, err
+	}
+	defer closer.Close()
+	if len(value) == 24 {
+		for i, n := range []*int64{&d.horizon, &d.total, &d.dequeued} {
+			*n = int64(binary.BigEndian.Uint64(value[8*i:]))
+		}
+	}
+	if d.horizon < 1 || d.horizon > m.revision || d.dequeued < 0 || d.dequeued > d.total {
+		return d, fmt.Errorf("%w: header of the disk index: %x", ErrMalformed, value)
+	}
+	d.freed = d.dequeued
+	d.freed, err = d.upTo(db, m.compacted)
+	return d, err
+}
+
+// appendDiskPrefix appends the prefix that the Pebble keys of all revisions of key share.
+func appendDiskPrefix(b []byte, key string) []byte {
+	b = append(append(b, diskIndexPrefix), strings.ReplaceAll(key, "\x00", "\x00\xff")...)
+	return append(b, 0, 0)
+}
+
+func appendDiskKey(b []byte, key string, rev Revision) []byte {
+	b = binary.BigEndian.AppendUint64(appendDiskPrefix(b, key), ^uint64(rev.Main))
+	return binary.BigEndian.AppendUint32(b, ^rev.Sub)
+}
+
+func appendDiskValue(b []byte, e *entry) []byte {
+	return appendRecordHead(binary.BigEndian.AppendUint32(b, e.sized), e.main,
+		record{create: e.create, version: e.version, lease: e.lease(), tombstone: e.dead()})
+}
+
+// decodeDiskEntry decodes one revision of the disk index.
+func decodeDiskEntry(key, value []byte) (*entry, error) {
+	malformed := func() error { return fmt.Errorf("%w: disk index key %x", ErrMalformed, key) }
+	end := len(key) - diskSuffixBytes
+	if end < 1 || key[end] != 0 || key[end+1] != 0 || len(value) < 4 {
+		return nil, malformed()
+	}
+	escaped, suffix := key[1:end], key[end+2:]
+	rev := Revision{int64(^binary.BigEndian.Uint64(suffix)), ^binary.BigEndian.Uint32(suffix[8:])}
+	r, err := decodeRecord(value[4:], rev.Main)
+	if err != nil {
+		return nil, err
+	}
+	e := loadedOf(rev, r).entry
+	e.key = strings.ReplaceAll(string(escaped), "\x00\xff", "\x00")
+	e.sized = binary.BigEndian.Uint32(value)
+	if rev.Main < 1 || e.dead() != r.tombstone ||
+		len(e.key)+bytes.Count(escaped, []byte{0}) != len(escaped) {
+		return nil, malformed()
+	}
+	return e, nil
+}
+
+// diskIterator is a position in the disk index. After an error, it has no further entries.
+type diskIterator struct {
+	// entry is the revision at the position, or nil at the end.
+	entry *entry
+
+	it      *pebble.Iterator
+	scratch []byte
+	err     error
+}
+
+func newDiskIterator(from pebble.Reader) (*diskIterator, error) {
+	it, err := from.NewIter(&pebble.IterOptions{
+		LowerBound: []byte{diskIndexPrefix, 0}, UpperBound: []byte{diskIndexPrefix + 1},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &diskIterator{it: it}, nil
+}
+
+// close returns the first error of any call.
+func (d *diskIterator) close() error {
+	if err := errors.Join(d.err, d.it.Close()); err != nil {
+		return fmt.Errorf("failed to read the disk index: %w", err)
+	}
+	return nil
+}
+
+// load sets d.entry after a move that returned valid.
+func (d *diskIterator) load(valid bool) {
+	if d.entry = nil; d.err != nil {
+		return
+	}
+	if !valid {
+		d.err = d.it.Error() // the next seek would clear it
+		return
+	}
+	var value []byte
+	if value, d.err = d.it.ValueAndErr(); d.err == nil {
+		d.entry, d.err = decodeDiskEntry(d.it.Key(), value)
+	}
+}
+
+// isAt reports whether the position is a revision of key.
+func (d *diskIterator) isAt(key string) bool { return d.entry != nil && d.entry.key == key }
+
+// seek moves to the last revision of key at or before main. If there is none, it moves to the
+// newest revision of the next key.
+func (d *diskIterator) seek(key string, main int64) {
+	d.scratch = appendDiskKey(d.scratch[:0], key, Revision{max(main, 0), math.MaxUint32})
+	d.load(d.it.SeekGE(d.scratch))
+}
+
+// seekBefore moves to a revision of the last key before key.
+func (d *diskIterator) seekBefore(key string) {
+	d.scratch = appendDiskPrefix(d.scratch[:0], key)
+	d.load(d.it.SeekLT(d.scratch))
+}
+
+// next moves to the previous revision of the same key, or else to the next key.
+func (d *diskIterator) next() { d.load(d.it.Next()) }
+
+// skip moves to the next key if the position is a revision of key.
+func (d *diskIterator) skip(key string) {
+	if d.isAt(key) {
+		d.next() // cheaper than a seek, and many keys have one revision
+	}
+	if d.isAt(key) {
+		d.seek(key, 0)
+	}
+}
+
+// verifyDiskIndex compares the disk index with the records that it must list. Their orders differ,
+// so it compares the sums of their hashes.
+func (s *State) verifyDiskIndex(progress *loadProgress) error {
+	if s.disk.horizon == 0 {
+		return nil
+	}
+	var difference uint64
+	var encoded []byte
+	hash := func(e *entry) uint64 {
+		e.sized &^= followedBit // the following record may have been pruned
+		encoded = appendDiskValue(appendDiskKey(encoded[:0], e.key, e.revision()), e)
+		return xxhash.Sum64(encoded)
+	}
+	d, err := newDiskIterator(s.db)
+	if err != nil {
+		return err
+	}
+	for d.seek("", math.MaxInt64); d.entry != nil; d.next() {
+		difference += hash(d.entry)
+	}
+	err = eachHead(s.db, 0, s.disk.horizon+1, func(rev Revision, r record) error {
+		difference -= hash(loadedOf(rev, r).entry)
+		return progress.count()
+	})
+	if err = errors.Join(err, d.close(), s.disk.verifyQueue(s.db)); err == nil && difference != 0 {
+		err = fmt.Errorf("%w: the disk index differs from its records", ErrMalformed)
+	}
+	return err
+}
