@@ -2,8 +2,10 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -32,7 +34,8 @@ type pacer struct {
 	busy      bool // the write rate between the last two flushes exceeded maxPacedRate
 	queued    int  // flushes since the last compaction ended
 	waiters   int  // callers that wait for a compaction
-	stopped   bool
+
+	stopped atomic.Bool
 }
 
 func (p *pacer) flushEnded(flushedBytes uint64, now time.Time) {
@@ -55,18 +58,14 @@ func (p *pacer) addWaiters(n int) {
 	p.waiters += n
 }
 
-// stop ends pacing, so that closing the database does not wait longer than necessary.
-func (p *pacer) stop() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.stopped = true
-}
+// stop cancels all compactions. Closing the database would otherwise wait seconds for them.
+func (p *pacer) stop() { p.stopped.Store(true) }
 
 // pauseAfter returns how long a compaction should pause after it has worked for the given time.
 func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.stopped || p.waiters > 0 || p.busy || p.queued >= maxPacedFlushes {
+	if p.waiters > 0 || p.busy || p.queued >= maxPacedFlushes {
 		return 0
 	}
 	return min(pacePauseFactor*worked, maxPacePause)
@@ -98,6 +97,9 @@ type pacedFile struct {
 
 // Write implements vfs.File.
 func (f *pacedFile) Write(b []byte) (int, error) {
+	if f.fs.pacer.stopped.Load() {
+		return 0, pebble.ErrCancelledCompaction
+	}
 	if worked := f.fs.now().Sub(f.resumed); worked >= paceSlice {
 		f.fs.sleep(f.fs.pacer.pauseAfter(worked))
 		f.resumed = f.fs.now()

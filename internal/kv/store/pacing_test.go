@@ -1,11 +1,13 @@
 package store
 
 import (
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -29,7 +31,6 @@ func TestCompactionsArePaced(t *testing.T) {
 		"flush":         {"pebble-memtable-flush", flushes(0, 0), 1e6, 0},
 		"heavy load":    {compactionCategory, flushes(2, time.Second/2), 1e6, 0},
 		"backlog":       {compactionCategory, flushes(maxPacedFlushes, time.Second), 1e6, 0},
-		"closing":       {compactionCategory, (*pacer).stop, 1e6, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			fs := &pacedFS{vfs.NewMem(), new(pacer), time.Now, time.Sleep}
@@ -71,5 +72,45 @@ func TestCompactionCategory(t *testing.T) {
 	err := s.current.db.Compact(t.Context(), []byte("a"), []byte("z"), false)
 	if err != nil || !fs.seen.Load() {
 		t.Errorf("the compaction created no file of category %q (%v)", compactionCategory, err)
+	}
+}
+
+// TestCloseCancelsCompaction closes a store while Pebble's compaction is paused.
+func TestCloseCancelsCompaction(t *testing.T) {
+	var clock atomic.Int64
+	var pauses atomic.Int32
+	var s *Store
+	paused := make(chan struct{})
+	opts := testOptions(vfs.NewMem())
+	opts.Deterministic, opts.MemTableBytes = false, 16<<20
+	opts.Now = func() time.Time { return time.Unix(clock.Add(1), 0) }
+	opts.Sleep = func(time.Duration) {
+		if pauses.Add(1) == 1 {
+			for close(paused); !s.current.monitor.pacer.stopped.Load(); {
+				runtime.Gosched()
+			}
+		}
+	}
+	s = mustCreate(t, opts)
+	var want string
+	for range 2 { // the tables overlap
+		for i := range byte(100) {
+			err := s.current.db.Set([]byte{'m', 0, i}, make([]byte, 32<<10), pebble.NoSync)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		mustApply(t, s, put("k", "v"))
+		mustFlush(t, s)
+		want = dump(t, s)
+	}
+	<-paused
+	if mustClose(t, s); pauses.Load() != 1 {
+		t.Errorf("the compaction wrote %d more times after Close", pauses.Load()-1)
+	}
+	s = mustOpen(t, testOptions(opts.FS))
+	defer mustClose(t, s)
+	if got := dump(t, s); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
