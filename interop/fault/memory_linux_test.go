@@ -37,7 +37,7 @@ var (
 	largeValues = memoryLoad{"1 MiB values", 64, 300, false, putLargeValue, nil}
 	memoryLoads = []memoryLoad{
 		manyKeys,
-		{"history", 8, 20_000, true, putKeys(32, 1000), nil},
+		{"history", 8, 20_000, false, putKeys(32, 1000), nil},
 		{"long keys", 8, 20_000, true, putKeys(4000, 1<<30), nil},
 		{"leases", 512, 2_000_000, true, grantLease, nil},
 		largeValues,

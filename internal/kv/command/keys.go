@@ -13,6 +13,8 @@ type Keys struct {
 	Key, End []byte
 	// Lease is the lease to which the keys are attached, if Use is Revoked.
 	Lease lease.ID
+	// Revision is the revision to read, or 0 for the latest.
+	Revision int64
 }
 
 // Use is the way in which an operation accesses keys.
@@ -34,7 +36,7 @@ func keysOfDelete(r *pb.DeleteRangeRequest, visit func(Keys)) {
 }
 
 func keysOfRange(r *pb.RangeRequest, visit func(Keys)) {
-	visit(Keys{Use: Returned, Key: r.Key, End: r.RangeEnd})
+	visit(Keys{Use: Returned, Key: r.Key, End: r.RangeEnd, Revision: r.Revision})
 }
 
 func keysOfTxn(req *pb.TxnRequest, visit func(Keys)) {

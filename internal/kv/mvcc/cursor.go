@@ -37,7 +37,7 @@ func (s *State) hasHistoryOnDisk() bool {
 func (s *State) cursor(at int64, withDisk bool) (c *cursor, err error) {
 	c = &cursor{at: at, live: s.live, dead: s.dead}
 	if withDisk && s.hasHistoryOnDisk() {
-		c.disk, err = newDiskIterator(s.source())
+		c.disk, err = newDiskIterator(s.source(), diskIndexPrefix)
 	}
 	return c, err
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -17,14 +16,22 @@ import (
 //
 //	'h'                                  horizon | total | dequeued: see diskIndex; 8 bytes each
 //	'h' | key | 00 00 | ^main | ^sub     entry.sized, 4 bytes | the record without key and value
+//	'i' | main | sub                     the same with the key; see isLong
 //
-// A zero byte in a key is written as 00 ff. Invariant: the disk index lists exactly the records up
-// to and including the horizon. Like summaries, it is derived data that no hash covers.
+// A zero byte in a key is written as 00 ff. Invariant: up to and including the horizon, the disk
+// index lists exactly the records. An unfinished step of Spill can leave entries for later ones.
+// Like summaries, the disk index is derived data that no hash covers.
 const (
 	diskIndexPrefix = 'h'
+	longKeyPrefix   = 'i'
+	maxDiskKeyBytes = 1 << 10
 	// diskSuffixBytes is the length of the part of a Pebble key that follows the escaped key.
 	diskSuffixBytes = 14
 )
+
+// isLong reports whether a key is too long for a Pebble key: the index blocks of its SSTables would
+// outgrow the block cache. All revisions of such a key stay in memory, and only Open reads them.
+func isLong(key string) bool { return len(key) > maxDiskKeyBytes }
 
 // diskIndex describes the disk index and its queue. It is zero if the database has neither.
 type diskIndex struct {
@@ -71,33 +78,58 @@ func appendDiskPrefix(b []byte, key string) []byte {
 }
 
 func appendDiskKey(b []byte, key string, rev Revision) []byte {
+	if isLong(key) {
+		out := appendRecordKey(b, rev)
+		out[len(b)] = longKeyPrefix
+		return out
+	}
 	b = binary.BigEndian.AppendUint64(appendDiskPrefix(b, key), ^uint64(rev.Main))
 	return binary.BigEndian.AppendUint32(b, ^rev.Sub)
 }
 
 func appendDiskValue(b []byte, e *entry) []byte {
-	return appendRecordHead(binary.BigEndian.AppendUint32(b, e.sized), e.main,
-		record{create: e.create, version: e.version, lease: e.lease(), tombstone: e.dead()})
+	r := record{create: e.create, version: e.version, lease: e.lease(), tombstone: e.dead()}
+	if isLong(e.key) {
+		r.key = []byte(e.key)
+	}
+	return appendRecordHead(binary.BigEndian.AppendUint32(b, e.sized), e.main, r)
+}
+
+// decodeDiskKey returns the revision of an entry, or zero if b is malformed, and its key unless
+// that is long.
+func decodeDiskKey(b []byte) (key string, rev Revision) {
+	if b[0] == longKeyPrefix {
+		rev, _ = decodeSummaryKey(b) // the same layout
+		return "", rev
+	}
+	end := len(b) - diskSuffixBytes
+	if end < 1 || b[end] != 0 || b[end+1] != 0 {
+		return "", rev
+	}
+	escaped, tail := b[1:end], b[end+2:]
+	key = strings.ReplaceAll(string(escaped), "\x00\xff", "\x00")
+	if len(key)+bytes.Count(escaped, []byte{0}) != len(escaped) {
+		return "", rev
+	}
+	return key, Revision{int64(^binary.BigEndian.Uint64(tail)), ^binary.BigEndian.Uint32(tail[8:])}
 }
 
 // decodeDiskEntry decodes one revision of the disk index.
-func decodeDiskEntry(key, value []byte) (*entry, error) {
-	malformed := func() error { return fmt.Errorf("%w: disk index key %x", ErrMalformed, key) }
-	end := len(key) - diskSuffixBytes
-	if end < 1 || key[end] != 0 || key[end+1] != 0 || len(value) < 4 {
+func decodeDiskEntry(diskKey, value []byte) (*entry, error) {
+	malformed := func() error { return fmt.Errorf("%w: disk index key %x", ErrMalformed, diskKey) }
+	key, rev := decodeDiskKey(diskKey)
+	if rev.Main < 1 || len(value) < 4 {
 		return nil, malformed()
 	}
-	escaped, suffix := key[1:end], key[end+2:]
-	rev := Revision{int64(^binary.BigEndian.Uint64(suffix)), ^binary.BigEndian.Uint32(suffix[8:])}
 	r, err := decodeRecord(value[4:], rev.Main)
 	if err != nil {
 		return nil, err
 	}
-	e := loadedOf(rev, r).entry
-	e.key = strings.ReplaceAll(string(escaped), "\x00\xff", "\x00")
-	e.sized = binary.BigEndian.Uint32(value)
-	if rev.Main < 1 || e.dead() != r.tombstone ||
-		len(e.key)+bytes.Count(escaped, []byte{0}) != len(escaped) {
+	e, long := loadedOf(rev, r).entry, diskKey[0] == longKeyPrefix
+	if e.sized = binary.BigEndian.Uint32(value); !long {
+		e.key = key
+	}
+	if e.dead() != r.tombstone || isLong(e.key) != long {
 		return nil, malformed()
 	}
 	return e, nil
@@ -113,9 +145,10 @@ type diskIterator struct {
 	err     error
 }
 
-func newDiskIterator(from pebble.Reader) (*diskIterator, error) {
+// newDiskIterator returns an iterator that ends after diskIndexPrefix or after longKeyPrefix.
+func newDiskIterator(from pebble.Reader, lastPrefix byte) (*diskIterator, error) {
 	it, err := from.NewIter(&pebble.IterOptions{
-		LowerBound: []byte{diskIndexPrefix, 0}, UpperBound: []byte{diskIndexPrefix + 1},
+		LowerBound: []byte{diskIndexPrefix, 0}, UpperBound: []byte{lastPrefix + 1},
 	})
 	if err != nil {
 		return nil, err
@@ -146,13 +179,16 @@ func (d *diskIterator) load(valid bool) {
 	}
 }
 
+func (d *diskIterator) first() { d.load(d.it.First()) }
+
 // isAt reports whether the position is a revision of key.
 func (d *diskIterator) isAt(key string) bool { return d.entry != nil && d.entry.key == key }
 
 // seek moves to the last revision of key at or before main. If there is none, it moves to the
 // newest revision of the next key.
 func (d *diskIterator) seek(key string, main int64) {
-	d.scratch = appendDiskKey(d.scratch[:0], key, Revision{max(main, 0), math.MaxUint32})
+	d.scratch = appendDiskPrefix(d.scratch[:0], key)
+	d.scratch = binary.BigEndian.AppendUint64(d.scratch, ^uint64(max(main, 0)))
 	d.load(d.it.SeekGE(d.scratch))
 }
 
@@ -188,12 +224,14 @@ func (s *State) verifyDiskIndex(progress *loadProgress) error {
 		encoded = appendDiskValue(appendDiskKey(encoded[:0], e.key, e.revision()), e)
 		return xxhash.Sum64(encoded)
 	}
-	d, err := newDiskIterator(s.db)
+	d, err := newDiskIterator(s.db, longKeyPrefix)
 	if err != nil {
 		return err
 	}
-	for d.seek("", math.MaxInt64); d.entry != nil; d.next() {
-		difference += hash(d.entry)
+	for d.first(); d.entry != nil; d.next() {
+		if d.entry.main <= s.disk.horizon {
+			difference += hash(d.entry)
+		}
 	}
 	err = eachHead(s.db, 0, s.disk.horizon+1, func(rev Revision, r record) error {
 		difference -= hash(loadedOf(rev, r).entry)

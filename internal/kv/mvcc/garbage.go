@@ -120,26 +120,25 @@ func (g *garbage) next(at int64) (garbageItem, bool) {
 	return d, true
 }
 
-// appendUpTo appends the items that next would return for the revision to list.
-func (g *garbage) appendUpTo(list []garbageItem, at int64) []garbageItem {
-	first := g.head
-	for _, block := range g.blocks {
-		for _, d := range block[first:] {
-			if d.at > at {
-				return list
-			}
-			list = append(list, d)
-		}
-		first = 0
+// peek returns the ith remaining item, if a compaction at the revision drops it.
+func (g *garbage) peek(i int, at int64) (garbageItem, bool) {
+	if i >= g.len() {
+		return garbageItem{}, false
 	}
-	return list
+	d := g.blocks[(g.head+i)/garbageBlock][(g.head+i)%garbageBlock]
+	return d, d.at <= at
 }
 
 // discard dequeues all items that a compaction at the revision drops, and returns the size of those
-// that no compaction has freed yet.
+// that no compaction has freed yet. Unlike next, it does not affect copies of the queue.
 func (g *garbage) discard(at int64) int64 {
-	for g.pending(at) {
-		g.next(at)
+	n := sort.Search(g.len(), func(i int) bool {
+		_, dropped := g.peek(i, at)
+		return !dropped
+	})
+	g.dequeued = g.upTo(at)
+	for g.head += n; len(g.blocks) > 0 && g.head >= len(g.blocks[0]); g.blocks = g.blocks[1:] {
+		g.head, g.blocks[0] = g.head-len(g.blocks[0]), nil
 	}
 	return g.compact(at)
 }

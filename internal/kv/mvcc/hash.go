@@ -132,7 +132,7 @@ func (c *cursor) keeps(rev Revision, r record) bool {
 	return exists && needed == rev
 }
 
-// keepsOf returns the equivalent of cursor.keeps for a partial index. It scans the records up to the
+// keepsOf is the equivalent of cursor.keeps for a partial index. It scans the records up to the
 // compaction revision in advance, identifying keys by their hash. The returned function must be
 // called for every record, in order.
 func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (

@@ -303,12 +303,14 @@ func (c *cache) evictAll() {
 	}
 }
 
-// move transfers the cached value of an entry to its replacement.
+// move transfers the cached value of an entry to its replacement. No Writer may be active.
 func (c *cache) move(from, to *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if value := from.value.Swap(nil); value != nil {
 		to.value.Store(value)
 		c.push(to, value)
+		c.committed = len(c.queue)
+		c.trim(c.budget) // the old slot keeps the old entry in memory
 	}
 }

@@ -47,3 +47,11 @@ func (s *State) Count(key, end []byte) int {
 	defer s.mu.RUnlock()
 	return s.live.count(intervalOf(key, end))
 }
+
+// NeedsDiskIndex reports whether a read at the revision has to search the index on disk. It is safe
+// for concurrent use.
+func (s *State) NeedsDiskIndex(revision int64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return revision > 0 && revision < s.disk.horizon
+}

@@ -33,6 +33,11 @@ func (s *State) dequeueFromDisk(d diskIndex, limit int) (more bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		if isLong(item.key) {
+			s.mu.Lock()
+			s.compactKey(item.key, s.meta.compacted)
+			s.mu.Unlock()
+		}
 		change := item.removed()
 		r.list, r.keys[change.revision()], r.queueEnd = append(r.list, change), item.key, item.total
 		r.keyBytes += recordOverheadBytes + len(item.key)
@@ -85,5 +90,5 @@ func (s *State) dropUnusedDiskIndex() (diskIndex, error) {
 	s.disk, s.spilling = diskIndex{}, false
 	s.mu.Unlock()
 	return diskIndex{},
-		s.db.DeleteRange([]byte{diskQueuePrefix}, []byte{diskIndexPrefix + 1}, pebble.NoSync)
+		s.db.DeleteRange([]byte{diskQueuePrefix}, []byte{longKeyPrefix + 1}, pebble.NoSync)
 }

@@ -130,7 +130,7 @@ func (w *Writer) Range(req *pb.RangeRequest) (*Result, error) { return w.RangeWi
 
 // RangeWithin is like Range, and charges the result to the given reservation.
 func (w *Writer) RangeWithin(req *pb.RangeRequest, memory *budget.Reservation) (*Result, error) {
-	p, err := w.s.planLocked(req, 0)
+	p, err := w.s.planLocked(context.Background(), req, 0, memory)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (s *State) plan(
 	ctx context.Context, req *pb.RangeRequest, memory *budget.Reservation,
 ) (*plan, error) {
 	s.mu.RLock()
-	p, err := s.planLocked(req, shortScan)
+	p, err := s.planLocked(ctx, req, shortScan, nil)
 	s.mu.RUnlock()
 	if !errors.Is(err, errLong) {
 		return p, err
@@ -205,14 +205,17 @@ func (s *State) plan(
 			return nil, err
 		}
 	}
-	return s.pinned(req)
+	return s.pinned(ctx, req)
 }
 
 var errLong = errors.New("scan is too long to run under the index lock")
 
 // planLocked searches the index. It returns errLong if more than maxEntries entries have to be
 // visited or the disk index is needed, unless maxEntries is 0.
-func (s *State) planLocked(req *pb.RangeRequest, maxEntries int) (*plan, error) {
+// It charges the entries from the disk index to memory.
+func (s *State) planLocked(
+	ctx context.Context, req *pb.RangeRequest, maxEntries int, memory *budget.Reservation,
+) (*plan, error) {
 	s.counts.ranges.Add(1)
 	now := s.meta.revision
 	at := now
@@ -259,22 +262,24 @@ func (s *State) planLocked(req *pb.RangeRequest, maxEntries int) (*plan, error) 
 		return nil, errLong
 	}
 	seen := 0
+	var stopped error
 	err := s.ascendAt(iv, at, func(e *entry) bool {
 		if seen++; maxEntries > 0 && seen > maxEntries {
-			return false
-		}
-		if rev, ok := e.at(at); ok {
-			p.count++
-			if !req.CountOnly && (limit == 0 || len(p.matches) < limit) {
-				p.matches = append(p.matches, match{e, rev})
+			stopped = errLong
+		} else if seen%cancelEvery == 0 && ctx.Err() != nil {
+			stopped = context.Cause(ctx)
+		} else if rev, ok := e.at(at); ok {
+			if p.count++; req.CountOnly || limit > 0 && len(p.matches) == limit {
+				return true
+			}
+			p.matches = append(p.matches, match{e, rev})
+			if at < s.disk.horizon && rev != e.revision() {
+				stopped = memory.Use(ctx, matchBytes+indexKeyBytes+int64(len(e.key)))
 			}
 		}
-		return true
+		return stopped == nil
 	})
-	if maxEntries > 0 && seen > maxEntries {
-		return nil, errLong
-	}
-	return p, err
+	return p, cmp.Or(err, stopped)
 }
 
 // fetch loads the selected key-value pairs from the cache or from Pebble.
@@ -458,9 +463,9 @@ func sortKVs(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 }
 
 // pinned is like plan, but holds a Pebble snapshot so that the matches cannot be pruned.
-func (s *State) pinned(req *pb.RangeRequest) (*plan, error) {
+func (s *State) pinned(ctx context.Context, req *pb.RangeRequest) (*plan, error) {
 	c, snapshot := s.pin()
-	p, err := c.planLocked(req, 0)
+	p, err := c.planLocked(ctx, req, 0, budget.FromContext(ctx))
 	if err != nil {
 		return nil, errors.Join(err, snapshot.Close())
 	}

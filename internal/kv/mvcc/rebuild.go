@@ -96,6 +96,7 @@ type Collector struct {
 	MaxBytes int64
 
 	records, keyBytes int64
+	spilledBytes      int64 // the memory that the disk index saves
 	hasDiskIndex      bool
 
 	list []loadedRecord
@@ -111,10 +112,13 @@ func (g *Collector) Add(key, value []byte) (err error) {
 	case key[0] == summaryPrefix:
 		err = eachSummarized(key, value, func(Revision, record, []byte) error { return nil })
 	case key[0] == diskQueuePrefix:
-		_, err = decodeQueueItem(key, value)
+		var item garbageItem
+		if item, err = decodeQueueItem(key, value); !isLong(item.key) {
+			g.spilledBytes += indexKeyBytes + int64(len(item.key))
+		}
 	case key[0] == diskIndexPrefix && len(key) == 1:
 		g.hasDiskIndex = true
-	case key[0] == diskIndexPrefix:
+	case key[0] == diskIndexPrefix || key[0] == longKeyPrefix:
 		_, err = decodeDiskEntry(key, value)
 	}
 	return err
@@ -147,7 +151,9 @@ func (g *Collector) overflowed() bool {
 }
 
 // IndexBytes estimates the memory of the finished index.
-func (g *Collector) IndexBytes() int64 { return g.records*indexKeyBytes + g.keyBytes }
+func (g *Collector) IndexBytes() int64 {
+	return max(g.records*indexKeyBytes+g.keyBytes-g.spilledBytes, 0)
+}
 
 // shouldIndex reports whether a record belongs in the index. Once it returns true for a key, it
 // does so for all later records of that key.
@@ -457,7 +463,8 @@ func (m *merger) join(newest loadedRecord) {
 type table struct {
 	first     []byte // its lowest key
 	records   int    // including those that a tombstone in another table deletes
-	sizeBytes int64  // of the records, before Pebble's compression
+	sizeBytes int64  // of the values, before Pebble's compression
+	keyBytes  int64  // likewise, of the Pebble keys
 }
 
 // revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
@@ -472,8 +479,10 @@ func tablesOf(db *pebble.DB, prefix byte) (tables []table, err error) {
 	for _, t := range slices.Concat(levels...) {
 		first := max(string(t.Smallest.UserKey), string(prefix))
 		p := t.Properties
-		tables = append(tables,
-			table{[]byte(first), int(p.NumEntries - p.NumDeletions), int64(p.RawValueSize)})
+		tables = append(tables, table{
+			[]byte(first), int(p.NumEntries - p.NumDeletions), int64(p.RawValueSize),
+			int64(p.RawKeySize - 8*p.NumEntries), // without the sequence numbers
+		})
 	}
 	slices.SortFunc(tables, func(a, b table) int { return bytes.Compare(a.first, b.first) })
 	return tables, nil

@@ -3,6 +3,8 @@ package mvcc
 import (
 	"errors"
 	"math"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // buildInPlace is like build, but inserts each record as it is read, as a Writer does. That is
@@ -12,18 +14,9 @@ func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
 	if err := s.loadHorizon(progress); err != nil {
 		return err
 	}
-	// An entry is inserted once the next record shows whether it ended its transaction.
-	var last *entry
-	err := eachHead(s.db, s.disk.horizon+1, math.MaxInt64, func(rev Revision, r record) error {
-		e := last
-		if last = loadedOf(rev, r).entry; e == nil {
-			return nil
-		}
-		if e.main == rev.Main {
-			e.sized |= followedBit
-		}
+	err := eachEntry(s.db, s.disk.horizon+1, math.MaxInt64, func(e *entry) error {
 		s.insertLoaded(e)
-		if opts.MaySpill && e.main < rev.Main {
+		if opts.MaySpill && e.sized&followedBit == 0 {
 			if err := s.spillLoaded(e.main); err != nil {
 				return err
 			}
@@ -32,9 +25,6 @@ func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
 	})
 	if err != nil {
 		return err
-	}
-	if last != nil {
-		s.insertLoaded(last)
 	}
 	s.live.ascend(interval{unbounded: true}, func(e *entry) bool {
 		if e.lease() != 0 && opts.Leased != nil {
@@ -46,13 +36,33 @@ func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
 	return nil
 }
 
+// eachEntry is like eachHead, but converts each record to a new entry.
+func eachEntry(db pebble.Reader, from, to int64, visit func(*entry) error) error {
+	// An entry is complete once the next record shows whether it ended its transaction.
+	var last *entry
+	err := eachHead(db, from, to, func(rev Revision, r record) error {
+		e := last
+		if last = loadedOf(rev, r).entry; e == nil {
+			return nil
+		}
+		if e.main == rev.Main {
+			e.sized |= followedBit
+		}
+		return visit(e)
+	})
+	if err != nil || last == nil {
+		return err
+	}
+	return visit(last)
+}
+
 // markCompacted records that the logical size already excludes the compacted revisions.
 func (s *State) markCompacted() {
 	s.superseded.compact(s.meta.compacted)
 	s.tombstones.compact(s.meta.compacted)
 }
 
-// loadHorizon inserts the keys that existed at the horizon.
+// loadHorizon inserts the keys that existed at the horizon, and all revisions of long keys.
 func (s *State) loadHorizon(progress *loadProgress) error {
 	if s.disk.horizon == 0 {
 		return nil
@@ -62,15 +72,22 @@ func (s *State) loadHorizon(progress *loadProgress) error {
 		return err
 	}
 	progress.total += progress.counted - recordsIn(skipped)
-	d, err := newDiskIterator(s.db)
+	d, err := newDiskIterator(s.db, longKeyPrefix)
 	if err != nil {
 		return err
 	}
-	for d.seek("", math.MaxInt64); d.entry != nil && err == nil; d.skip(d.entry.key) {
-		if !d.entry.dead() {
-			s.live.set(d.entry)
+	for d.first(); d.entry != nil && err == nil; err = progress.count() {
+		switch e := d.entry; {
+		case e.main > s.disk.horizon:
+			d.next()
+		case isLong(e.key):
+			s.setLatest(e)
+			d.next()
+		default:
+			if d.skip(e.key); !e.dead() {
+				s.live.set(e)
+			}
 		}
-		err = progress.count()
 	}
 	return errors.Join(err, d.close())
 }
@@ -88,8 +105,18 @@ func (s *State) spillLoaded(last int64) error {
 	}
 }
 
-// insertLoaded makes e the latest revision of its key.
+// insertLoaded makes e the latest revision of its key, and queues the resulting garbage.
 func (s *State) insertLoaded(e *entry) {
+	if old := s.setLatest(e); old != nil && !old.dead() {
+		s.superseded.add(e.main, old.revision(), old.sized, old.key, old.sizeBytes())
+	}
+	if e.dead() {
+		s.tombstones.add(e.main+1, e.revision(), e.sized, e.key, e.sizeBytes())
+	}
+}
+
+// setLatest makes e the latest revision of its key, and returns the previous one or nil.
+func (s *State) setLatest(e *entry) *entry {
 	to, from := s.live, s.dead
 	if e.dead() {
 		to, from = from, to
@@ -100,11 +127,6 @@ func (s *State) insertLoaded(e *entry) {
 	}
 	if old != nil {
 		e.key, e.more = old.key, old.withOlder(e.lease())
-		if !old.dead() {
-			s.superseded.add(e.main, old.revision(), old.sized, old.key, old.sizeBytes())
-		}
 	}
-	if e.dead() {
-		s.tombstones.add(e.main+1, e.revision(), e.sized, e.key, e.sizeBytes())
-	}
+	return old
 }

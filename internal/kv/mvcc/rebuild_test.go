@@ -132,8 +132,8 @@ func TestPartsAreBalanced(t *testing.T) {
 		write(t, s, func(w *Writer) { w.Put([]byte("key"), nil, 0) })
 	}
 	parts, err := s.readParts([]table{
-		{appendRecordKey(nil, Revision{Main: 902}), 50, 0},
-		{appendRecordKey(nil, Revision{Main: 952}), 50, 0},
+		{appendRecordKey(nil, Revision{Main: 902}), 50, 0, 0},
+		{appendRecordKey(nil, Revision{Main: 952}), 50, 0, 0},
 	}, 1, &loadProgress{})
 	if err != nil || len(parts[0].list) != 50 || len(parts[1].list) != 50 {
 		t.Errorf("got %d parts (%v), want two of 50 records", len(parts), err)

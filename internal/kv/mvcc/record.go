@@ -28,6 +28,7 @@ func (r Revision) less(o Revision) bool {
 //
 //	'g' | offset, 8 bytes                 the disk queue; see diskqueue.go
 //	'h' | key | revision                  the disk index; see diskindex.go
+//	'i' | main, 8 bytes | sub, 4 bytes    the disk index, for long keys
 //	'k' | main, 8 bytes | sub, 4 bytes    a summary of revisions; see summary.go
 //	'm' | name                            metadata of this package or the caller
 //	'r' | main, 8 bytes | sub, 4 bytes    one revision of one key; big-endian
@@ -76,6 +77,11 @@ func TableEndAround(key []byte, compacted int64) []byte {
 // RecordsUpTo returns the range of Pebble keys that holds all revisions up to the given one.
 func RecordsUpTo(revision int64) (from, to []byte) {
 	return []byte{recordPrefix}, appendRecordKey(nil, Revision{Main: revision + 1})
+}
+
+// DerivedRecords returns the range of Pebble keys that holds the disk index and the summaries.
+func DerivedRecords() (from, to []byte) {
+	return []byte{diskQueuePrefix}, []byte{summaryPrefix + 1}
 }
 
 const recordKeyBytes = 13

@@ -46,15 +46,10 @@ func (s *State) openScan(
 	if limit := fetchLimit(req); limit > 0 {
 		keys = min(keys, int64(limit))
 	}
-	s.mu.RLock()
-	if req.Revision > 0 && req.Revision < s.disk.horizon {
-		bufferBytes += keys * indexKeyBytes // see cursor.complete
-	}
-	s.mu.RUnlock()
 	if err := budget.FromContext(ctx).Reserve(ctx, keys*matchBytes+bufferBytes); err != nil {
 		return nil, err
 	}
-	p, err := s.pinned(req)
+	p, err := s.pinned(ctx, req)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
+	"iter"
+	"math/bits"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -14,7 +15,8 @@ const (
 	// key if that is more. Open reads that part of the history, so this also limits its duration.
 	minHistoryIndexBytes = 256 << 20
 	revisionsPerKey      = 2
-	// spillStepBytes is the approximate memory of the revisions that one call of Spill indexes.
+	// spillStepBytes is the approximate memory of the revisions that one call of Spill indexes, and
+	// the size of its batches. A call indexes whole transactions, which may take many batches.
 	spillStepBytes = 512 << 10
 	// forgetStep is the number of revisions that Spill removes from memory while it blocks writes.
 	forgetStep = 128
@@ -65,72 +67,108 @@ func (s *State) spill(last int64) error {
 	d := s.disk
 	_, limit := s.historyMemoryLocked()
 	s.mu.RUnlock()
-	records, horizon, err := s.recordsToSpill(d.horizon+1, last, min(spillStepBytes, limit/2))
-	if err != nil {
-		return fmt.Errorf("failed to read the revisions for the disk index: %w", err)
+	w := spillWriter{batch: s.db.NewBatch(), stepBytes: min(spillStepBytes, limit/2)}
+	defer w.batch.Close()
+	if !s.spilledBefore {
+		w.deleteUnfinished(d)
 	}
-	s.mu.RLock()
-	items := s.tombstones.appendUpTo(s.superseded.appendUpTo(nil, horizon), horizon+1)
-	s.mu.RUnlock()
-	slices.SortStableFunc(items, func(a, b garbageItem) int { return cmp.Compare(a.at, b.at) })
-	d.horizon = horizon
-	if err := d.add(s.db, records, items); err != nil {
+	d.horizon = w.addRecords(s.db, d.horizon+1, last)
+	items := s.garbageUpTo(d.horizon)
+	for item := range items {
+		d.total += item.sizeBytes()
+		w.set(appendQueueKey(w.key[:0], d.total), appendQueueValue(w.value[:0], item))
+	}
+	if err := w.finish(d); err != nil {
 		return fmt.Errorf("failed to write the disk index: %w", err)
 	}
+	s.spilledBefore = true
 	s.advanceHorizon(d)
-	for part := range slices.Chunk(items, forgetStep) {
-		s.mu.Lock()
-		for _, item := range part {
-			s.forget(item.key, horizon)
+	keys := make([]string, 0, forgetStep)
+	for item := range items {
+		if keys = append(keys, item.key); len(keys) == forgetStep {
+			s.forget(keys, d.horizon)
+			keys = keys[:0]
 		}
-		s.mu.Unlock()
 	}
+	s.forget(keys, d.horizon)
 	return nil
 }
 
-// errStepFull ends the scan of recordsToSpill.
-var errStepFull = errors.New("the step is full")
-
-// recordsToSpill returns the records of the revisions from first to horizon, which is at most last.
-func (s *State) recordsToSpill(
-	first, last, maxBytes int64,
-) (list []loadedRecord, horizon int64, err error) {
-	err = eachHead(s.db, first, last+1, func(rev Revision, r record) error {
-		if maxBytes < 0 && rev.Main > horizon {
-			return errStepFull
+// garbageUpTo merges the items of both queues that belong to the changes up to the horizon. The
+// sequence stays valid while s.pruning is held.
+func (s *State) garbageUpTo(horizon int64) iter.Seq[garbageItem] {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	superseded, tombstones := s.superseded.copy(), s.tombstones.copy()
+	return func(yield func(garbageItem) bool) {
+		for i, j := 0, 0; ; {
+			item, ok := superseded.peek(i, horizon)
+			if t, found := tombstones.peek(j, horizon+1); found && (!ok || t.at < item.at) {
+				item, ok = t, true
+				j++
+			} else {
+				i++
+			}
+			if !ok || !yield(item) {
+				return
+			}
 		}
-		list, horizon = appendLoaded(list, rev, r), rev.Main
-		maxBytes -= indexRevisionBytes + int64(len(r.key))
-		return nil
-	})
-	if errors.Is(err, errStepFull) {
-		return list, horizon, nil
 	}
-	return list, last, err
 }
 
-// add writes records to the disk index and items to its queue, in one batch with d.
-func (d *diskIndex) add(db *pebble.DB, records []loadedRecord, items []garbageItem) error {
-	b := db.NewBatch()
-	defer b.Close()
-	var key, value []byte
-	for _, item := range items {
-		d.total += item.sizeBytes()
-		key, value = appendQueueKey(key[:0], d.total), appendQueueValue(value[:0], item)
-		if err := b.Set(key, value, nil); err != nil {
-			return err
-		}
+// spillWriter writes one step. Its records take effect with the header, which is written last.
+type spillWriter struct {
+	batch      *pebble.Batch
+	stepBytes  int64
+	key, value []byte // buffers
+	err        error  // the first error, after which nothing is written
+}
+
+func (w *spillWriter) set(key, value []byte) {
+	if w.key, w.value = key, value; w.err == nil {
+		w.err = w.batch.Set(key, value, nil)
 	}
-	for _, r := range records {
-		key, value = appendDiskKey(key[:0], r.key, r.revision()), appendDiskValue(value[:0], r.entry)
-		if err := b.Set(key, value, nil); err != nil {
-			return err
-		}
+	if w.err == nil && int64(w.batch.Len()) > w.stepBytes {
+		w.err = w.batch.Commit(pebble.NoSync)
+		w.batch.Reset()
 	}
-	if err := d.write(b); err != nil {
+}
+
+func (w *spillWriter) finish(d diskIndex) error {
+	if err := cmp.Or(w.err, d.write(w.batch)); err != nil {
 		return err
 	}
-	return b.Commit(pebble.NoSync)
+	return w.batch.Commit(pebble.NoSync)
+}
+
+// deleteUnfinished deletes the remains of a step that a crash or a snapshot interrupted. Those in
+// an existing index can stay: no record after its horizon is pruned, so they will be overwritten.
+func (w *spillWriter) deleteUnfinished(d diskIndex) {
+	end := []byte{diskQueuePrefix + 1}
+	if d.horizon == 0 {
+		end = []byte{longKeyPrefix + 1}
+	}
+	w.err = w.batch.DeleteRange(appendQueueKey(nil, d.total+1), end, nil)
+}
+
+// errStepFull ends the scan of addRecords.
+var errStepFull = errors.New("the step is full")
+
+// addRecords indexes the records of the revisions from first to horizon, which is at most last.
+func (w *spillWriter) addRecords(from pebble.Reader, first, last int64) (horizon int64) {
+	left := w.stepBytes
+	err := eachEntry(from, first, last+1, func(e *entry) error {
+		w.set(appendDiskKey(w.key[:0], e.key, e.revision()), appendDiskValue(w.value[:0], e))
+		if left -= indexRevisionBytes + int64(len(e.key)); left < 0 && e.sized&followedBit == 0 {
+			last = e.main
+			return errStepFull
+		}
+		return w.err
+	})
+	if !errors.Is(err, errStepFull) {
+		w.err = cmp.Or(w.err, err)
+	}
+	return last
 }
 
 // advanceHorizon makes d the current disk index, and discards the items that it took over.
@@ -145,23 +183,23 @@ func (s *State) advanceHorizon(d diskIndex) {
 	s.disk, s.spilling = d, used > limit/2
 }
 
-// forget removes from memory the revisions of a key that reads from the horizon onward do not need.
-func (s *State) forget(key string, horizon int64) {
-	e, in := s.find(key)
-	switch {
-	case e == nil:
-	case e.dead() && e.main <= horizon:
-		in.remove(key)
-	default:
-		rest := e.olderFrom(horizon, horizon+1)
-		if len(rest) == len(e.older()) {
-			return
+// forget removes from memory the revisions of keys that reads from the horizon onward do not need.
+func (s *State) forget(keys []string, horizon int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range keys {
+		e, in := s.find(key)
+		if e == nil || isLong(key) {
+			continue
 		}
-		// Every step would copy the long list of a frequently written key. Its array is freed when
-		// it is outgrown, or when the list has become short.
-		if len(rest) < forgetStep {
-			rest = append([]olderRevision(nil), rest...)
+		switch rest := e.olderFrom(horizon, horizon+1); {
+		case e.dead() && e.main <= horizon:
+			in.remove(key)
+		case bits.Len(uint(len(rest))) < bits.Len(uint(len(e.older()))):
+			// Copying frees the array. Doing that in every step would take quadratic time.
+			s.setOlder(in, e, append([]olderRevision(nil), rest...))
+		case len(rest) < len(e.older()):
+			s.setOlder(in, e, rest)
 		}
-		s.setOlder(in, e, rest)
 	}
 }

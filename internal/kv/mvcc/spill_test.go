@@ -13,6 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 func spillAll(t *testing.T, s *State) {
@@ -25,10 +27,14 @@ func spillAll(t *testing.T, s *State) {
 }
 
 // awkwardKey returns one of 84 keys that are prefixes of each other and need escaping.
+// Five are long.
 func awkwardKey(r *rand.Rand) []byte {
 	var key []byte
 	for range 1 + r.IntN(3) {
 		key = append(key, "\x00/a\xff"[r.IntN(4)])
+	}
+	if bytes.HasPrefix(key, []byte("a/")) {
+		key = append(key, bytes.Repeat([]byte("z"), maxDiskKeyBytes)...)
 	}
 	return key
 }
@@ -69,7 +75,8 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 		if add(err); err == nil {
 			add(res.Count, res.More)
 			for _, kv := range res.KVs {
-				add(kv.Key, len(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+				add(string(kv.Key), len(kv.Value))
+				add(kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 			}
 		}
 	}
@@ -85,7 +92,8 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	add(s.RevisionKeeping(r.Int64N(s.HistoryBytes() + 1)))
 	add(s.HashAt(t.Context(), at, HashScope(r.IntN(2))))
 	add(s.Deleted(DeletedRequest{From: string(awkwardKey(r)), Limit: 9}))
-	add(s.KeyHistory(HistoryRequest{Key: string(awkwardKey(r)), Before: at * r.Int64N(2), Limit: 9}))
+	before := at * r.Int64N(2)
+	add(s.KeyHistory(HistoryRequest{Key: string(awkwardKey(r)), Before: before, Limit: 9}))
 	list, err := s.Children(ListRequest{
 		Delimiter: "/", From: string(awkwardKey(r)), Back: r.IntN(4), Revision: at, Limit: 9,
 	})
@@ -99,11 +107,23 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	return out
 }
 
+// interruptSpill writes a step without its header. Afterward, s must be opened again.
+func interruptSpill(t *testing.T, s *State) {
+	before, b := s.disk, s.db.NewBatch()
+	_, err := s.Spill()
+	if err = errors.Join(err, before.write(b)); before.horizon == 0 {
+		err = errors.Join(err, b.Delete([]byte{diskIndexPrefix}, nil))
+	}
+	if err := errors.Join(err, b.Commit(pebble.NoSync)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestSpillChangesNoResult compares a State with one that has its whole index in memory. It
 // restarts between any steps of spilling, pruning and summarizing.
 func TestSpillChangesNoResult(t *testing.T) {
 	fromDisk, interrupted, dropped := 0, 0, 0
-	for seed := range uint64(12) {
+	for seed := range fulltest.Size[uint64](5, 100) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		opts := Options{HistoryIndexBytes: 1 + r.Int64N(5000), SummaryBytes: 300, Verify: true}
 		want, s := openState(t, openDB(t), Options{}), openState(t, openDB(t), opts)
@@ -129,6 +149,9 @@ func TestSpillChangesNoResult(t *testing.T) {
 			case 0:
 				if s.removal.keys != nil && s.removal.ready {
 					interrupted++
+				}
+				if r.IntN(2) == 0 {
+					interruptSpill(t, s)
 				}
 				opts.MaySpill = r.IntN(2) == 0
 				opts.Collector = []*Collector{nil, collect(t, s.db)}[r.IntN(2)]
@@ -159,9 +182,9 @@ func TestSpillChangesNoResult(t *testing.T) {
 			}
 		}
 	}
-	if fromDisk < 500 || interrupted < 5 || dropped < 5 {
-		t.Errorf("only %d reads from disk, %d interrupted removals and %d dropped indexes", fromDisk,
-			interrupted, dropped)
+	if fromDisk < 200 || interrupted < 2 || dropped < 2 {
+		t.Errorf("only %d reads from disk, %d interrupted removals and %d dropped indexes",
+			fromDisk, interrupted, dropped)
 	}
 }
 
@@ -203,8 +226,8 @@ func TestHistoryIndexIsBounded(t *testing.T) {
 	others := len(slices.DeleteFunc(keys, func(key string) bool { return key == "hot" }))
 	if total := s.HistoryBytes(); err != nil || others < 600 || others > 720 ||
 		1000*bytesEach < total*9/10 || 1000*bytesEach > total {
-		t.Errorf("%d of 1000 samples of %d bytes are deleted keys, want two thirds of %d: %v", others,
-			bytesEach, total, err)
+		t.Errorf("%d of 1000 samples of %d bytes are deleted keys, want two thirds of %d: %v",
+			others, bytesEach, total, err)
 	}
 
 	churn(t, s, 1)
@@ -326,10 +349,12 @@ func FuzzDiskIndex(f *testing.F) {
 	f.Add(appendDiskKey(nil, e.key, e.revision())[1:], appendDiskValue(nil, e))
 	f.Add(appendQueueKey(nil, 70)[1:], appendQueueValue(nil, garbageItem{at: 4, key: "k"}))
 	f.Fuzz(func(t *testing.T, rest, value []byte) {
-		key := append([]byte{diskIndexPrefix}, rest...)
-		if e, err := decodeDiskEntry(key, value); err == nil &&
-			!bytes.Equal(appendDiskKey(nil, e.key, e.revision()), key) {
-			t.Errorf("key %x was decoded as %q at %v", key, e.key, e.revision())
+		key := append([]byte{0}, rest...)
+		for _, key[0] = range []byte{diskIndexPrefix, longKeyPrefix} {
+			if e, err := decodeDiskEntry(key, value); err == nil &&
+				!bytes.Equal(appendDiskKey(nil, e.key, e.revision()), key) {
+				t.Errorf("key %x was decoded as %q at %v", key, e.key, e.revision())
+			}
 		}
 		key[0] = diskQueuePrefix
 		if d, err := decodeQueueItem(key, value); err == nil &&
@@ -337,4 +362,52 @@ func FuzzDiskIndex(f *testing.F) {
 			t.Errorf("item %x was decoded as %+v", value, d)
 		}
 	})
+}
+
+// TestSpillTrimsTheValueCache matters because a slot of the cache keeps a replaced entry in memory.
+func TestSpillTrimsTheValueCache(t *testing.T) {
+	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1, ValueCacheBytes: 1000})
+	churn(t, s, 100)
+	spillAll(t, s)
+	if used, _ := s.ValueCache(); used > 1000 {
+		t.Errorf("the cache uses %d bytes", used)
+	}
+}
+
+// TestUnfinishedSpillDoesNotResurrectKeys prunes a key that only an unfinished step has indexed.
+func TestUnfinishedSpillDoesNotResurrectKeys(t *testing.T) {
+	opts := Options{HistoryIndexBytes: 1}
+	s := openState(t, openDB(t), opts)
+	putAndDelete(t, s, []byte("deleted"))
+	interruptSpill(t, s)
+	s = openState(t, s.db, opts)
+	churn(t, s, 1)
+	compactTo(t, s, s.Revision())
+	pruneAll(t, s)
+	churn(t, s, 1)
+	spillAll(t, s)
+	if openState(t, s.db, opts).Count([]byte("deleted"), nil) != 0 {
+		t.Error("the key exists again after a restart")
+	}
+}
+
+func putAndDelete(t *testing.T, s *State, key []byte) {
+	write(t, s, func(w *Writer) {
+		w.Put(key, nil, 0)
+		w.NextTxn()
+		if _, _, err := w.DeleteRange(key, nil, false); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestPruneFreesLongKeys(t *testing.T) {
+	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1})
+	putAndDelete(t, s, make([]byte, maxDiskKeyBytes+1))
+	churn(t, s, 1)
+	spillAll(t, s)
+	compactTo(t, s, s.Revision())
+	if pruneAll(t, s); s.dead.Len() != 0 {
+		t.Error("a compacted key is still in memory")
+	}
 }

@@ -86,11 +86,12 @@ type State struct {
 	// index is complete.
 	unindexed *unindexedTotals
 
-	pruning    sync.Mutex // guards removal and summarized; acquired before mu
+	pruning    sync.Mutex // guards removal, spilledBefore and summarized; acquired before mu
 	removal    removal
 	maxRemoval int
 
 	historyIndexBytes int64
+	spilledBefore     bool // since Open
 
 	summarized   Revision // the records up to this one are in summaries; zero if none are
 	summaryBytes int64

@@ -212,7 +212,8 @@ func TestPartsDoNotSplitATransaction(t *testing.T) {
 		w.Put([]byte("b"), nil, 0)
 	})
 	parts, err := s.readParts([]table{
-		{appendRecordKey(nil, Revision{2, 0}), 1, 0}, {appendRecordKey(nil, Revision{2, 1}), 1, 0},
+		{first: appendRecordKey(nil, Revision{2, 0}), records: 1},
+		{first: appendRecordKey(nil, Revision{2, 1}), records: 1},
 	}, 1, &loadProgress{})
 	if err != nil {
 		t.Fatal(err)

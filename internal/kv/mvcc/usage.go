@@ -13,9 +13,17 @@ const (
 // safe for concurrent use.
 func (s *State) IndexBytes() int64 {
 	s.mu.RLock()
+	keys := s.live.memoryBytes()
+	s.mu.RUnlock()
+	return keys + s.HistoryIndexBytes()
+}
+
+// HistoryIndexBytes is the part of IndexBytes that a compaction can free.
+func (s *State) HistoryIndexBytes() int64 {
+	s.mu.RLock()
 	defer s.mu.RUnlock()
 	older := max(len(s.superseded.blocks)*garbageBlock-s.superseded.head, 0)
-	return s.live.memoryBytes() + s.dead.memoryBytes() + int64(older)*indexRevisionBytes
+	return s.dead.memoryBytes() + int64(older)*indexRevisionBytes
 }
 
 // memoryBytes estimates the memory of the tree from evenly spaced keys.
@@ -60,9 +68,14 @@ func (s *State) ResizeValueCache(sizeBytes int64) {
 // StoredBytes estimates the size of the records in SSTables, as a snapshot stream carries them. It
 // is safe for concurrent use.
 func (s *State) StoredBytes() (sizeBytes int64, err error) {
-	tables, err := revisionTables(s.db)
-	for _, t := range tables {
-		sizeBytes += t.sizeBytes + int64(t.records)*recordKeyBytes
+	for _, prefix := range []byte{diskQueuePrefix, diskIndexPrefix, longKeyPrefix, recordPrefix} {
+		tables, err := tablesOf(s.db, prefix)
+		if err != nil {
+			return 0, err
+		}
+		for _, t := range tables {
+			sizeBytes += t.keyBytes + t.sizeBytes
+		}
 	}
-	return sizeBytes, err
+	return sizeBytes, nil
 }

@@ -78,3 +78,14 @@ func (s *Store) MemoryUse() MemoryUse {
 		MemTables: int64(m.MemTable.Size + m.MemTable.ZombieSize),
 	}
 }
+
+// IndexPressureBytes returns the memory of the key index that can justify a compaction. Once the
+// index of the history can move to disk, a compaction frees only what has stayed in memory.
+func (s *Store) IndexPressureBytes() int64 {
+	g := s.generation()
+	defer s.release(g)
+	if s.level.Load() < summaryLevel {
+		return g.state.IndexBytes()
+	}
+	return g.state.HistoryIndexBytes()
+}

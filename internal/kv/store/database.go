@@ -106,6 +106,7 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 			last := flush.Load()
 			switch {
 			case last != nil && errors.Is(err, *last):
+				monitor.serving.Store(true) // a load that writes the disk index would stall forever
 				failed("flush", err)
 			case pebble.IsCorruptionError(err):
 				failed("read", err)

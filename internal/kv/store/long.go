@@ -31,6 +31,9 @@ func (g *generation) countKeys(o command.Operation) (n int) {
 			n += g.leases.KeyCount(k.Lease)
 		default:
 			n += g.state.Count(k.Key, k.End)
+			if len(k.End) > 0 && g.state.NeedsDiskIndex(k.Revision) {
+				n += DefaultLongKeys + 1 // the keys that were deleted since then are unknown
+			}
 		}
 	})
 	return n

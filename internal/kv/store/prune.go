@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -84,6 +85,9 @@ func (s *Store) runPrune(reported int64) {
 			took := time.Since(began)
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
+			if !more {
+				s.triggerSummary(g) // pruning postpones mvcc.State.Spill
+			}
 			s.release(g)
 			if err != nil {
 				s.opts.Fatal(err)
@@ -175,7 +179,8 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 	defer s.release(g)
 	g.monitor.pacer.addWaiters(1)
 	defer g.monitor.pacer.addWaiters(-1)
-	return g.mergeCompacted(ctx)
+	from, to := mvcc.DerivedRecords()
+	return cmp.Or(g.mergeCompacted(ctx), g.merge(ctx, from, to))
 }
 
 // mergeCompacted merges the deletions of compacted revisions with the tables that hold them.
@@ -185,6 +190,10 @@ func (g *generation) mergeCompacted(ctx context.Context) error {
 		return nil
 	}
 	from, to := mvcc.RecordsUpTo(revision)
+	return g.merge(ctx, from, to)
+}
+
+func (g *generation) merge(ctx context.Context, from, to []byte) error {
 	if err := g.db.Compact(ctx, from, to, false); err != nil {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

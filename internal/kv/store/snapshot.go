@@ -366,6 +366,7 @@ func (s *Store) Install(pos group.Position) error {
 	old.retired.Store(true)
 	s.release(old)
 	s.triggerPrune(next)
+	s.triggerSummary(next)
 	return s.opts.files().Unstage()
 }
 

@@ -7,13 +7,18 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // countDerived returns the number of summaries and of records of the disk index.
@@ -141,7 +146,65 @@ func TestDiskIndexWaitsForTheFeatureLevel(t *testing.T) {
 		time.Sleep(time.Second)
 		if kv, err := s.Previous([]byte("k"), 2); string(kv.GetValue()) != "1" ||
 			s.MemoryUse().Index != 0 {
-			t.Errorf("read %v (%v) with an index of %d bytes in memory", kv, err, s.MemoryUse().Index)
+			t.Errorf("read %v (%v) with an index of %d bytes", kv, err, s.MemoryUse().Index)
 		}
 	})
+}
+
+// storeWithHistory returns a store with 5,000 keys at revision 2, which revision 3 deletes.
+func storeWithHistory(t *testing.T, opts Options) *Store {
+	s, txn := mustCreate(t, opts), new(pb.TxnRequest)
+	for i := range 5000 {
+		txn.Success = append(txn.Success, &pb.RequestOp{
+			Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i)}},
+		})
+	}
+	mustApply(t, s, upgradeTo(s, summaryLevel), txn)
+	mustApply(t, s, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	mustApply(t, s, put("k", "v"))
+	return s
+}
+
+// TestDeletedKeysOnDiskAreAccounted covers decisions that otherwise follow the keys in memory.
+func TestDeletedKeysOnDiskAreAccounted(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	opts.HistoryIndexBytes = 64 << 10
+	s := storeWithHistory(t, opts)
+	defer mustClose(t, s)
+	req := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: 2}
+	ctx := budget.NewContext(t.Context(), budget.New(100<<10).NewReservation(1))
+	err := s.RangeStream(ctx, req, func(*pb.RangeStreamResponse) error { return nil })
+	if !errors.Is(err, budget.ErrTooLarge) {
+		t.Errorf("a list of keys that exceeds the budget returned %v", err)
+	}
+	txn := &pb.TxnRequest{
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: req}}},
+	}
+	if !s.isLong(s.current, []group.Entry{{Commands: commands(t, txn)}}) {
+		t.Error("a transaction would block all reads while it scans the disk index")
+	}
+	if n := s.IndexPressureBytes(); n != 0 {
+		t.Errorf("%d bytes justify a compaction that would free no memory", n)
+	}
+}
+
+func TestFullDiskDuringOpenIsFatal(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	s := storeWithHistory(t, opts)
+	mustFlush(t, s)
+	mustClose(t, s)
+	var failures atomic.Int32
+	var fatal atomic.Bool
+	opts.FS = errorfs.Wrap(opts.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") &&
+			failures.Add(1) < 3 { // Pebble retries, and must succeed so that Open returns
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+	opts.Fatal = func(err error) { fatal.Store(errors.Is(err, syscall.ENOSPC)) }
+	opts.HistoryIndexBytes, opts.IndexBuildBytes, opts.MemTableBytes = 16<<10, 1, 64<<10
+	if _, err := Open(opts); err == nil || !fatal.Load() {
+		t.Errorf("Open returned %v; Fatal was called: %t", err, fatal.Load())
+	}
 }

@@ -133,7 +133,7 @@ func (m *spaceManager) relieveMemory(ctx context.Context) {
 		return
 	}
 	m.indexChecked = time.Now()
-	usage, indexBytes := m.usage(0), m.store().MemoryUse().Index
+	usage, indexBytes := m.usage(0), m.store().IndexPressureBytes()
 	if indexBytes < limits.UsableBytes/indexShare || m.store().Pruning() ||
 		usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) {
 		return
