@@ -53,7 +53,8 @@ func leaseOf(ctx context.Context, m Member, lease int64) (int64, error) {
 func queuePrefix(name []byte) []byte { return append(append([]byte{}, name...), '/') }
 
 // enqueue adds a key for the lease at the end of the queue. If the lease already has a key there,
-// enqueue also returns that key with its value.
+// enqueue also returns that key with its value. After an error the key may exist. It then stays
+// until its lease ends, because a retry with the same lease may hold the lock through it.
 func enqueue(
 	ctx context.Context, m Member, name []byte, lease int64, value []byte,
 ) (p waiter, existing *mvccpb.KeyValue, header *pb.ResponseHeader, err error) {

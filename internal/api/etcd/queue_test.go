@@ -201,15 +201,26 @@ func TestR21LeaseIsCheckedAfterWaiting(t *testing.T) {
 	}
 }
 
+// cancelOnWatchMember is a member that cancels a request once it waits for another key.
+type cancelOnWatchMember struct {
+	*server.Server
+	cancel context.CancelFunc
+}
+
+func (m cancelOnWatchMember) NewWatch(ctx context.Context) *watch.Stream {
+	defer m.cancel()
+	return m.Server.NewWatch(ctx)
+}
+
 func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
 	r := openQueueFixture(t)
 	mustLock(t, <-r.lockLater(t.Context(), "l", 0)) // the server grants the lease
 	ctx, cancel := context.WithCancel(t.Context())
-	next := r.lockLater(ctx, "l", r.grant(t))
-	r.awaitKeys(t, "l/", 2)
-	cancel()
-	if got := <-next; status.Code(got.err) != codes.Canceled {
-		t.Errorf("got %v, %v", got.resp, got.err)
+	defer cancel()
+	locks := &lockServer{member: cancelOnWatchMember{r.member, cancel}}
+	resp, err := locks.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)})
+	if !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
+		t.Errorf("got %v, %v", resp, err)
 	}
 	r.awaitKeys(t, "l/", 1)
 	list, err := r.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
