@@ -33,6 +33,8 @@ func TestLockService(t *testing.T) {
 		}
 		one, err := locks[0].Lock(ctx, &v3lockpb.LockRequest{Name: name, Lease: 300})
 		recipe(s, "lock", one, err)
+		// Unlike etcd, Kvorum would write a key of version 1 again, and all revisions would differ.
+		s.call(&pb.PutRequest{Key: one.GetKey(), Lease: 300})
 		again, err := locks[0].Lock(ctx, &v3lockpb.LockRequest{Name: name, Lease: 300})
 		recipe(s, "lock again", again, err)
 		type answer struct {

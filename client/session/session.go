@@ -89,6 +89,8 @@ type Session struct {
 	until atomic.Pointer[time.Time]
 	// queued maps the key of each Turn that has not left its queue to the Turn's token.
 	queued sync.Map
+	// leaving maps a key to the Turn whose deletion has started, but is not confirmed.
+	leaving sync.Map
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
 }

@@ -47,8 +47,7 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Tur
 func (s *Session) acquire(
 	ctx context.Context, name string, value []byte, update bool,
 ) (*Turn, error) {
-	key := string(s.newTurn(name).Key)
-	_, had := s.queued.Load(key)
+	_, had := s.queued.Load(string(s.newTurn(name).Key))
 	t, err := s.enqueue(ctx, name, value, update)
 	if err == nil {
 		err = t.Wait(ctx, nil)
@@ -63,13 +62,33 @@ func (s *Session) acquire(
 	// enqueue was lost. If this fails too, the key is deleted when the session ends.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
 	defer cancel()
-	return nil, errors.Join(err, s.retry(ctx, func(ctx context.Context) error {
-		_, err := s.client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{deleteOp([]byte(key))}})
-		if err == nil {
-			s.queued.Delete(key)
-		}
+	if t != nil {
+		return nil, errors.Join(err, t.Leave(ctx))
+	}
+	return nil, errors.Join(err, s.leaveQueue(ctx, name))
+}
+
+// leaveQueue deletes the session's key from the named queue, if it exists. It gets the token first,
+// so that a delayed attempt cannot delete the key of a later Turn.
+func (s *Session) leaveQueue(ctx context.Context, name string) error {
+	t := s.newTurn(name)
+	var resp *pb.TxnResponse
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		// The deletion has no effect, but makes this a write. A read could overtake a write of the
+		// key that is not committed yet.
+		resp, err = s.client.Txn(ctx, &pb.TxnRequest{
+			Compare: []*pb.Compare{createdAt(t.Key, 0)},
+			Success: []*pb.RequestOp{deleteOp(t.Key)},
+			Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: t.Key, KeysOnly: true})},
+		})
 		return err
-	}))
+	})
+	if err != nil || resp.Succeeded {
+		return err
+	}
+	t.Token = resp.GetResponses()[0].GetResponseRange().GetKvs()[0].GetCreateRevision()
+	s.queued.Store(string(t.Key), t.Token)
+	return t.Leave(ctx)
 }
 
 func (s *Session) newTurn(name string) *Turn {
@@ -94,6 +113,11 @@ func (s *Session) enqueue(
 	t := s.newTurn(name)
 	ctx, cancel := s.With(ctx)
 	defer cancel()
+	if previous, ok := s.leaving.Load(string(t.Key)); ok {
+		if err := previous.(*Turn).Leave(ctx); err != nil {
+			return nil, err
+		}
+	}
 	err := s.retry(ctx, func(ctx context.Context) error {
 		resp, err := s.client.Txn(ctx, &pb.TxnRequest{
 			Compare: []*pb.Compare{createdAt(t.Key, 0)},
@@ -210,13 +234,18 @@ func (t *Turn) Proclaim(ctx context.Context, value []byte) error {
 }
 
 // Leave releases the lock, resigns leadership or stops waiting, by deleting t's key. It does
-// nothing if the key has already been deleted or re-created.
+// nothing if the key has already been deleted or re-created. After an error, the deletion may still
+// be applied, so the session completes it before it joins the same queue again.
 func (t *Turn) Leave(ctx context.Context) error {
+	key := string(t.Key)
+	if t.session.queued.CompareAndDelete(key, t.Token) {
+		t.session.leaving.Store(key, t)
+	}
 	err := t.doIfQueued(ctx, deleteOp(t.Key))
 	if err != nil && !errors.Is(err, ErrDeleted) {
 		return err
 	}
-	t.session.queued.CompareAndDelete(string(t.Key), t.Token)
+	t.session.leaving.CompareAndDelete(key, t)
 	return nil
 }
 

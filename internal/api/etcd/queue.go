@@ -16,6 +16,11 @@ import (
 // key attached to its lease, and the oldest key holds the lock or the leadership. The key's create
 // revision is the fencing token, which increases from one holder to the next (R21 in
 // docs/internals/invariants.md).
+//
+// Requests with the same lease share a key. A request that gives up may do so long after a retry
+// has acquired the lock through another member, so it deletes the key only if that is impossible:
+// if the key is not first in the queue, or if the request created it and it is unmodified. For the
+// second rule, a request never succeeds with an unmodified key that it did not create.
 
 const (
 	// defaultLeaseTTL is the TTL in seconds of the lease granted for a request that has none, as in
@@ -32,9 +37,8 @@ type waiter struct {
 	lease  int64
 	// created is the key's create revision.
 	created int64
-	// existed is set if the lease already had this key. queued is set once an older key has been
-	// seen in the queue.
-	existed, queued bool
+	// existed is set if the lease already had this key.
+	existed bool
 }
 
 // leaseOf returns lease, or grants a new lease if it is 0.
@@ -83,7 +87,7 @@ func enqueue(
 // revision, both that no older key exists and that p's key still exists. The second check is needed
 // because the lease may expire during the wait; in that case wait immediately returns the error
 // passed as lost.
-func (p *waiter) wait(ctx context.Context, m Member, lost error) (*pb.ResponseHeader, error) {
+func (p waiter) wait(ctx context.Context, m Member, lost error) (*pb.ResponseHeader, error) {
 	for {
 		resp, err := m.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
 			rangeOp(&pb.RangeRequest{Key: p.key, KeysOnly: true}),
@@ -101,10 +105,14 @@ func (p *waiter) wait(ctx context.Context, m Member, lost error) (*pb.ResponseHe
 		switch {
 		case len(own) == 0 || own[0].CreateRevision != p.created:
 			return nil, lost
+		case len(before) == 0 && p.existed && own[0].ModRevision == p.created:
+			if err := p.touch(ctx, m); err != nil {
+				return nil, err
+			}
+			continue
 		case len(before) == 0:
 			return resp.Header, nil
 		}
-		p.queued = true
 		if err := waitForDeletion(ctx, m, resp.Header.Revision+1, before[0].Key,
 			p.key); err != nil {
 			return nil, err
@@ -112,30 +120,44 @@ func (p *waiter) wait(ctx context.Context, m Member, lost error) (*pb.ResponseHe
 	}
 }
 
-// leave deletes the key of a waiter that has given up, even if ctx is already canceled. It keeps a
-// key that existed before this request and was not seen waiting, because an earlier request with
-// the same lease may hold the lock through that key.
-func (p *waiter) leave(ctx context.Context, m Member) {
-	if p.existed && !p.queued {
-		return
-	}
+// touch increments the version of p's key, if the key still exists unmodified.
+func (p waiter) touch(ctx context.Context, m Member) error {
+	put := &pb.PutRequest{Key: p.key, IgnoreValue: true, IgnoreLease: true}
+	_, err := m.Txn(ctx, &pb.TxnRequest{
+		Compare: []*pb.Compare{modifiedAt(p.key, p.created)}, Success: []*pb.RequestOp{putOp(put)},
+	})
+	return err
+}
+
+// leave deletes the key of a waiter that has given up, unless another request may hold the lock
+// through it. It runs even if ctx is canceled. If it fails, the key stays until its lease ends.
+func (p waiter) leave(ctx context.Context, m Member) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	_, _ = p.remove(ctx, m) // on failure, the key is deleted when its lease expires
+	if !p.existed {
+		resp, err := m.Txn(ctx, p.deleteIf(modifiedAt(p.key, p.created)))
+		if err != nil || resp.Succeeded {
+			return
+		}
+	}
+	isFirst := createdAt(p.prefix, p.created-1)
+	isFirst.RangeEnd, isFirst.Result = prefixEnd(p.prefix), pb.Compare_GREATER
+	remove := &pb.RequestOp_RequestTxn{RequestTxn: p.deleteIf(createdAt(p.key, p.created))}
+	_, _ = m.Txn(ctx, &pb.TxnRequest{
+		Compare: []*pb.Compare{isFirst}, Failure: []*pb.RequestOp{{Request: remove}},
+	})
 }
 
 // remove deletes p's key, unless the key has been recreated since.
 func (p waiter) remove(ctx context.Context, m Member) (*pb.TxnResponse, error) {
-	return m.Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{createdAt(p.key, p.created)},
-		Success: []*pb.RequestOp{
-			{
-				Request: &pb.RequestOp_RequestDeleteRange{
-					RequestDeleteRange: &pb.DeleteRangeRequest{Key: p.key},
-				},
-			},
-		},
-	})
+	return m.Txn(ctx, p.deleteIf(createdAt(p.key, p.created)))
+}
+
+func (p waiter) deleteIf(condition *pb.Compare) *pb.TxnRequest {
+	op := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: p.key}}
+	return &pb.TxnRequest{
+		Compare: []*pb.Compare{condition}, Success: []*pb.RequestOp{{Request: op}},
+	}
 }
 
 // waitForDeletion blocks until one of the keys is deleted at revision from or later, or until
@@ -198,6 +220,13 @@ func createdAt(key []byte, revision int64) *pb.Compare {
 	return &pb.Compare{
 		Key: key, Target: pb.Compare_CREATE, Result: pb.Compare_EQUAL,
 		TargetUnion: &pb.Compare_CreateRevision{CreateRevision: revision},
+	}
+}
+
+func modifiedAt(key []byte, revision int64) *pb.Compare {
+	return &pb.Compare{
+		Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
+		TargetUnion: &pb.Compare_ModRevision{ModRevision: revision},
 	}
 }
 

@@ -201,14 +201,14 @@ func TestR21LeaseIsCheckedAfterWaiting(t *testing.T) {
 	}
 }
 
-// cancelOnWatchMember is a member that cancels a request once it waits for another key.
-type cancelOnWatchMember struct {
+// waitHookMember is a member that calls a function when a request starts to wait for another key.
+type waitHookMember struct {
 	*server.Server
-	cancel context.CancelFunc
+	hook func()
 }
 
-func (m cancelOnWatchMember) NewWatch(ctx context.Context) *watch.Stream {
-	defer m.cancel()
+func (m waitHookMember) NewWatch(ctx context.Context) *watch.Stream {
+	defer m.hook()
 	return m.Server.NewWatch(ctx)
 }
 
@@ -217,9 +217,10 @@ func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
 	mustLock(t, <-r.lockLater(t.Context(), "l", 0)) // the server grants the lease
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	locks := &lockServer{member: cancelOnWatchMember{r.member, cancel}}
-	resp, err := locks.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)})
-	if !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
+	conn, _, _ := open(t, waitHookMember{r.member, cancel})
+	resp, err := v3lockpb.NewLockClient(conn).Lock(ctx,
+		&v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)})
+	if status.Code(err) != codes.Canceled {
 		t.Errorf("got %v, %v", resp, err)
 	}
 	r.awaitKeys(t, "l/", 1)
@@ -227,6 +228,65 @@ func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
 	if err != nil || len(list.Leases) != 2 {
 		t.Errorf("leases %v, %v", list, err)
 	}
+}
+
+// TestR21LateCleanupKeepsTheLock lets a request give up only after another request with the same
+// lease has acquired the lock, as happens when a client retries because its member is paused.
+func TestR21LateCleanupKeepsTheLock(t *testing.T) {
+	for late, name := range []string{"the first request gives up", "the retry gives up"} {
+		t.Run(name, func(t *testing.T) {
+			r, ctx := openQueueFixture(t), t.Context()
+			holder := mustLock(t, <-r.lockLater(ctx, "l", 0))
+			lease := r.grant(t)
+			requests := []waiter{r.interruptedWaiter(t, lease), r.interruptedWaiter(t, lease)}
+			if _, err := r.Unlock(ctx, &v3lockpb.UnlockRequest{Key: holder.Key}); err != nil {
+				t.Fatal(err)
+			}
+			next := requests[1-late]
+			if _, err := next.wait(ctx, r.member, errSessionExpired); err != nil {
+				t.Fatal(err)
+			}
+			requests[late].leave(ctx, r.member)
+			if !r.exists(t, next.key, next.created) {
+				t.Error("the holder lost the lock")
+			}
+		})
+	}
+}
+
+// TestCleanupDeletesAnUnusedKey checks the cases in which no request can hold the lock.
+func TestCleanupDeletesAnUnusedKey(t *testing.T) {
+	r, ctx := openQueueFixture(t), t.Context()
+	holder := mustLock(t, <-r.lockLater(ctx, "l", 0))
+	lease := r.grant(t)
+	r.interruptedWaiter(t, lease)
+	retry := r.interruptedWaiter(t, lease)
+	if retry.leave(ctx, r.member); r.exists(t, retry.key, retry.created) {
+		t.Error("a retry left its key behind the holder's")
+	}
+	only := r.interruptedWaiter(t, lease)
+	if _, err := r.Unlock(ctx, &v3lockpb.UnlockRequest{Key: holder.Key}); err != nil {
+		t.Fatal(err)
+	}
+	if only.leave(ctx, r.member); r.exists(t, only.key, only.created) {
+		t.Error("a request left its key first in the queue")
+	}
+}
+
+// interruptedWaiter returns a request for lock "l" that has waited, and has not left the queue.
+func (r *queueFixture) interruptedWaiter(t *testing.T, lease int64) waiter {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p, _, _, err := enqueue(ctx, r.member, []byte("l"), lease, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = p.wait(ctx, waitHookMember{r.member, cancel}, nil)
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("wait returned %v", err)
+	}
+	return p
 }
 
 // readTimeoutMember is a member on which read-only transactions time out.
