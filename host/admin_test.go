@@ -142,6 +142,7 @@ func TestAuthorize(t *testing.T) {
 // TestTLS runs members and clients with mutual TLS, and checks that those without a certificate are
 // rejected.
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	dir := t.TempDir()
 	ca := certtest.NewAuthority(t, dir, "ca")

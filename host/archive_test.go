@@ -60,6 +60,7 @@ func testRecall(t *testing.T) {
 // TestBootstrapFromBackup checks that a restored state reaches all members of a new group and
 // survives a restart.
 func TestBootstrapFromBackup(t *testing.T) {
+	t.Parallel()
 	inMemory := func(string) host.State { return host.InMemory(&counter{}) }
 	for name, empty := range map[string]func(string) host.State{
 		"in memory": inMemory, "on disk": onDisk,
@@ -104,6 +105,7 @@ func TestBootstrapFromBackup(t *testing.T) {
 
 // TestRecalledDiskIsRead checks that restored data can be read with View without opening a member.
 func TestRecalledDiskIsRead(t *testing.T) {
+	t.Parallel()
 	place, err := archive.OpenDirectory(t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestBlockedLogOutputDoesNotStopMembers(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	unread, output := io.Pipe()
 	defer unread.Close()

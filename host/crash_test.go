@@ -136,11 +136,12 @@ func (k *stateKind) reopen(fs vfs.FS, install bool) (at Index, err error) {
 func TestR5HostStateCrashAtEachOperation(t *testing.T) {
 	eachStateKind(t, func(t *testing.T, k *stateKind) {
 		c := powercut.New(fulltest.Size(0, 1))
+		c.SkipRepeats = true
 		defer c.Set(nil)
 		least, staged := Index(0), false
 		every := 1
 		if _, slow := k.state().(*Disk); slow {
-			every = 61
+			every = fulltest.Size(23, 7)
 		}
 		twice := c.SetTwice(every, func(fs vfs.FS, name string) {
 			if t.Failed() {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -136,6 +137,7 @@ func (g engines) add(name, number string) error {
 }
 
 func TestEngine(t *testing.T) {
+	t.Parallel()
 	g := engines{newGroup(t), t.TempDir()}
 	a := g.run("a", &counterEngine{}, host.Config{Bootstrap: true})
 	g.must(errors.Join(g.add("a", "1"), g.add("a", "2"), a.Close()))
@@ -180,6 +182,7 @@ func TestEngine(t *testing.T) {
 }
 
 func TestRecallAndInspectAnEngine(t *testing.T) {
+	t.Parallel()
 	g := engines{newGroup(t), t.TempDir()}
 	store, err := archive.OpenDirectory(t.TempDir(), true)
 	g.must(err)
@@ -254,6 +257,9 @@ func (e *heapWatcher) Restore(dir string, r io.Reader) error {
 }
 
 func TestEngineSnapshotIsStreamed(t *testing.T) {
+	if paralleltest.InSubprocess(t, nil) { // it measures the heap
+		return
+	}
 	const size = 128 << 20
 	g := engines{newGroup(t), t.TempDir()}
 	g.run("a", &counterEngine{padding: size}, host.Config{Bootstrap: true})

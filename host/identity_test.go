@@ -75,6 +75,7 @@ func TestClientFollowsARestore(t *testing.T) {
 // TestSessionAfterACopyIsRestored: a copy of the data directory keeps the group ID and issues a
 // session ID again. Neither of its holders receives the other's result.
 func TestSessionAfterACopyIsRestored(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	start := func(fs vfs.FS) *host.Member {
 		cfg := g.network.Config("a", host.Config{Bootstrap: true, State: g.state("a")})
@@ -122,6 +123,7 @@ func TestClientRejectsSeveralGroups(t *testing.T) {
 // TestClientStaysWithItsGroup: an unrelated group appears at one of the client's addresses, and
 // later is the only one left.
 func TestClientStaysWithItsGroup(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	a := g.start("a", host.Config{Bootstrap: true})
 	c := g.dial("a", "b")

@@ -41,6 +41,7 @@ func (s *tally) Restore(r io.Reader) error  { _, err := io.ReadFull(r, s.applied
 // TestKilledLeadersCountOnce checks exactly-once application while clients retry and one leader
 // after another crashes and restarts. "make fault-exactly-once" runs it at full size.
 func TestKilledLeadersCountOnce(t *testing.T) {
+	t.Parallel()
 	const clients = 16
 	commands, kills := *onceCommands, *onceKills
 	g := newGroup(t)

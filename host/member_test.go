@@ -127,6 +127,7 @@ func (g *group) three() {
 }
 
 func TestThreeMembers(t *testing.T) {
+	t.Parallel()
 	t.Run("in memory", func(t *testing.T) { testThreeMembers(t, newGroup(t)) })
 	t.Run("on disk", func(t *testing.T) {
 		g := newGroup(t)
@@ -157,6 +158,7 @@ func testThreeMembers(t *testing.T, g *group) {
 // TestNoSecondGroup wipes the first member and bootstraps it again. It must stop, refuse to
 // restart, and rejoin by following the error's remedy. The original group must be unaffected.
 func TestNoSecondGroup(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.three()
 	ctx := within(t)
@@ -193,6 +195,7 @@ func TestNoSecondGroup(t *testing.T) {
 // TestMembershipChanges replaces a member that lost its disk, and demotes, promotes and removes
 // others.
 func TestMembershipChanges(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.state = onDisk
 	g.three()

@@ -15,6 +15,7 @@ import (
 // TestArchiveOfAnotherGroup checks that a re-created group that finds its predecessor's archive
 // logs a remedy that applies to package host.
 func TestArchiveOfAnotherGroup(t *testing.T) {
+	t.Parallel()
 	place, err := archive.OpenDirectory(t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)

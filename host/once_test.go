@@ -54,6 +54,7 @@ func numbered(ctx context.Context, session, call, answered uint64) context.Conte
 
 // TestRetryOnAnotherMemberIsAppliedOnce also restarts a member between attempts.
 func TestRetryOnAnotherMemberIsAppliedOnce(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.three()
 	ctx := within(t)
@@ -117,6 +118,7 @@ func TestMalformedNumbers(t *testing.T) {
 // TestClientFollowsTheLeader crashes the leader while clients that dialed only one member are
 // writing.
 func TestClientFollowsTheLeader(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.three()
 	const clients, each = 4, 50

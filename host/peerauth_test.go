@@ -23,6 +23,7 @@ import (
 )
 
 func TestPeerCNs(t *testing.T) {
+	t.Parallel()
 	g, ca := newGroup(t), certtest.NewAuthority(t, t.TempDir(), "ca")
 	files := func(file, commonName, hostname string, peers ...string) host.TLS {
 		pair := ca.Issue(file, commonName, hostname)

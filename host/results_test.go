@@ -35,6 +35,7 @@ func (d *register) Restore(r io.Reader) (err error) {
 // TestLargeCommandsOfClients checks that clients have the same size limit as Member.Propose, and
 // that larger commands fail immediately.
 func TestLargeCommandsOfClients(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.state = func(string) host.State { return host.InMemory(&register{}) }
 	g.start("a", host.Config{Bootstrap: true})

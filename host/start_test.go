@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/kvorum/kvorum/replica"
 )
 
 // openAndClose bootstraps or restarts a single-member group and closes it.
@@ -19,7 +21,8 @@ func openAndClose(fs vfs.FS, state State) error {
 	m, err := Open(Config{
 		ID: "a", Address: "a:1", DataDir: "data", Bootstrap: true, State: state,
 		FS: fs, Listener: bufconn.Listen(1 << 10), Logger: slog.New(slog.DiscardHandler),
-		Dial: func(context.Context, string) (net.Conn, error) { return nil, io.EOF },
+		Dial:   func(context.Context, string) (net.Conn, error) { return nil, io.EOF },
+		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	})
 	if err != nil {
 		return err

@@ -24,6 +24,7 @@ func (raw) Unmarshal(b []byte, v any) error {
 // TestRaftAdminGoldenSession checks the wire format of every method against that of the original
 // service. Variable parts are matched by patterns.
 func TestRaftAdminGoldenSession(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	a := g.start("a", host.Config{Bootstrap: true})
 	g.start("b", host.Config{})

@@ -79,7 +79,7 @@ func TestLockWaitsForTheWholeGroup(t *testing.T) {
 func TestLockSurvivesDuplicateSignal(t *testing.T) {
 	s := startServed(t, "http")
 	run := underLock(t, s, "60",
-		`trap 'echo told; read line; exit 0' TERM; echo works; sleep 600 & wait`)
+		`trap 'echo told; read line; exit 0' TERM; sh -c 'echo works; exec sleep 600' & wait`)
 	in, err := run.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -64,6 +64,9 @@ func TestLeaderRequiresMajority(t *testing.T) {
 // TestLeaderTransfer transfers leadership in a real cluster, by name and with --any, and checks
 // that the console API of every member reports the new leader.
 func TestLeaderTransfer(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	u := startUp(t, filepath.Join(t.TempDir(), "cluster"), "--base-port", strconv.Itoa(freeBase(t)))
 	read := func() memberops.Leader {
 		t.Helper()

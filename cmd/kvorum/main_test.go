@@ -34,9 +34,7 @@ func TestMain(m *testing.M) {
 	for _, name := range []string{clientflags.EndpointsEnv, clientflags.EtcdctlEnv} {
 		os.Unsetenv(name)
 	}
-	if err := setUpParallelTests(); err != nil {
-		panic(err)
-	}
+	setUpParallelTests()
 	os.Exit(m.Run())
 }
 

@@ -26,6 +26,9 @@ import (
 // multiplexes all requests onto one HTTP/2 connection: unary calls, a watch, REST requests and
 // server-sent events.
 func TestBehindAProxy(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, scheme := range []string{"http", "https"} {
 		t.Run(scheme, func(t *testing.T) { testBehindAProxy(t, scheme) })
 	}

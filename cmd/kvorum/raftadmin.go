@@ -72,11 +72,11 @@ docs/reference/raftadmin.md for details.`,
 
 func raftadminCommandsHelp() string {
 	var t terminal.Table
+	methods := raftadminclient.Methods()
 	for _, name := range raftadminclient.Names() {
-		m := raftadminclient.Methods()[name]
+		m := methods[name]
 		t.Add("  "+strings.TrimSpace(name+" "+raftadminclient.Usage(m)),
-			raftadminclient.Help[string(
-				m.Name())])
+			raftadminclient.Help[string(m.Name())])
 	}
 	var b strings.Builder
 	t.Print(&b)

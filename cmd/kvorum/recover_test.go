@@ -60,6 +60,9 @@ func (s *served) command(args ...string) []string {
 // TestRecover loses two of three members, one of which has missed a write, and recovers from each
 // kind of source.
 func TestRecover(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	place := filepath.Join(dir, "archive")
 	a, b, c := startThree(t, dir, func(string) []string {
@@ -133,6 +136,9 @@ func TestRecover(t *testing.T) {
 
 // TestRecoverWithWitness loses the one of two members that has acknowledged a write alone.
 func TestRecoverWithWitness(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	dir := t.TempDir()
 	share, place := filepath.Join(dir, "witness"), filepath.Join(dir, "archive")
 	await := func(s *served, status int, text string) {

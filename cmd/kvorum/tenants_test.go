@@ -78,6 +78,9 @@ func TestTopNamesClientsOfEveryAPI(t *testing.T) {
 
 // TestTopCountsStreamedRanges reads a range that is too large to be built in memory.
 func TestTopCountsStreamedRanges(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	s := startServed(t, "http")
 	const keys = 18
 	for i := range keys {

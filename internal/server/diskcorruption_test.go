@@ -77,7 +77,7 @@ func value(i int) string { return strings.Repeat(fmt.Sprintf("value %d ", i), 20
 // either start with all acknowledged writes, or fail with an error that names the file.
 func TestCorruptFiles(t *testing.T) {
 	t.Parallel()
-	config := func(fs vfs.FS) Config { return Config{DataDir: "data", FS: fs} }
+	config := func(fs vfs.FS) Config { return Config{DataDir: "data", FS: fs, Limits: smallLog} }
 	fs := vfs.NewMem()
 	s, err := Open(config(fs))
 	if err != nil {

@@ -122,6 +122,7 @@ func TestInitialStatesMustMatch(t *testing.T) {
 // TestLateKeysAreNotLost bootstraps an empty cluster while the member with the backup is down. That
 // member must stop and report where its keys are, even after the others have restarted.
 func TestLateKeysAreNotLost(t *testing.T) {
+	t.Parallel()
 	s := prepareCluster(t)
 	for _, cfg := range s.configs {
 		_ = cfg.PeerListeners[0].Close()

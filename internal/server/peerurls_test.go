@@ -96,6 +96,7 @@ func TestMemberMoves(t *testing.T) {
 // TestListenURLsAreNotAnnounced checks that only explicitly configured peer URLs are announced. A
 // listen address can differ from the reachable one, for example behind NAT.
 func TestListenURLsAreNotAnnounced(t *testing.T) {
+	t.Parallel()
 	l := &live{t: t}
 	members := l.three(func() vfs.FS { return vfs.NewMem() })
 	m := members[0]

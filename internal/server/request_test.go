@@ -21,7 +21,9 @@ import (
 // TestBegin checks the responses of concurrent pending requests, and that blocking ones return
 // ErrSlow.
 func TestBegin(t *testing.T) {
-	s, err := Open(Config{DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond})
+	s, err := Open(Config{
+		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond, Limits: smallLog,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,7 +285,9 @@ func TestR26UsersChangeUnderAWrite(t *testing.T) {
 // TestAbandonWrite checks that an abandoned write either completes or reports that it was not sent
 // or has an unknown outcome.
 func TestAbandonWrite(t *testing.T) {
-	s, err := Open(Config{DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond})
+	s, err := Open(Config{
+		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond, Limits: smallLog,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -102,6 +102,7 @@ func (m *liveMember) changeWitness(
 
 // TestWitnessSurvivesEitherMember sets the flag on one member, which then fails.
 func TestWitnessSurvivesEitherMember(t *testing.T) {
+	t.Parallel()
 	l := &live{t: t}
 	all := l.bootstrap(withWitness(witnessDir(t)), withWitness(""))
 	a, b := all[0], all[1]
@@ -135,6 +136,7 @@ func TestWitnessSurvivesEitherMember(t *testing.T) {
 }
 
 func TestWitnessCommands(t *testing.T) {
+	t.Parallel()
 	const (
 		add     = memberspb.WitnessChangeRequest_ADD
 		replace = memberspb.WitnessChangeRequest_REPLACE
@@ -175,6 +177,7 @@ func TestWitnessCommands(t *testing.T) {
 
 // TestWitnessFollowsTheNumberOfVoters grows a cluster to two members, and removes a dead one.
 func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
+	t.Parallel()
 	l, location := &live{t: t}, witnessDir(t)
 	a := l.bootstrap(withWitness(location))[0]
 	<-a.Ready()
@@ -202,6 +205,7 @@ func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
 
 // TestWitnessPrecedesTheFirstWrite also forces a new cluster, which must not depend on the witness.
 func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
+	t.Parallel()
 	l, flag := &live{t: t}, withWitness(witnessDir(t))
 	all := l.bootstrap(flag, flag)
 	a := all[0]
@@ -226,6 +230,7 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 // TestWitnessIsFencedByForceNewCluster forces a new cluster without the member that has engaged
 // the witness, which could otherwise resume alone.
 func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
+	t.Parallel()
 	l, flag := &live{t: t}, withWitness(witnessDir(t))
 	all := l.bootstrap(flag, flag)
 	a, b := all[0], all[1]
@@ -253,6 +258,7 @@ func TestWitnessIsFencedByForceNewCluster(t *testing.T) {
 }
 
 func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
+	t.Parallel()
 	flag := withWitness(witnessDir(t))
 	all := (&live{t: t}).bootstrap(flag, flag, flag, flag)
 	awaitWitness(t, witnessAtRest, all...)
@@ -263,6 +269,7 @@ func TestWitnessSurvivesOneOfTwoSites(t *testing.T) {
 }
 
 func TestWitnessThatCannotBeAdded(t *testing.T) {
+	t.Parallel()
 	l, file := &live{t: t}, filepath.Join(witnessDir(t), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)

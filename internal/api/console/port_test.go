@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // port is the client port of a real single-member cluster, without a network.
@@ -26,6 +27,7 @@ func newPort(t *testing.T, cfg Config) *port {
 	t.Helper()
 	s, err := server.Open(server.Config{
 		Name: "one", DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		Limits: replica.Limits{SegmentBytes: 64 << 10},
 		Tuning: server.Tuning{BcryptCost: 4},
 	})
 	if err != nil {

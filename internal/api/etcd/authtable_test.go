@@ -32,6 +32,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // The callers: anonymous; a user who may read and write the prefix a/; a user who may read and
@@ -354,6 +355,7 @@ func openAuthMember(t *testing.T) (
 	t.Helper()
 	s, err := server.Open(server.Config{
 		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		Limits: replica.Limits{SegmentBytes: 64 << 10},
 		Tuning: server.Tuning{BcryptCost: 4},
 	})
 	if err != nil {

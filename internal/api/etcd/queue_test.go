@@ -34,6 +34,7 @@ func openQueueFixture(t *testing.T) *queueFixture {
 	t.Helper()
 	m, err := server.Open(server.Config{
 		FS: vfs.NewMem(), DataDir: "data", TickInterval: 10 * time.Millisecond,
+		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/console"
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/replica"
 )
 
 func TestWebPages(t *testing.T) {
@@ -92,6 +93,7 @@ func authenticatedPort(t *testing.T) http.Handler {
 	}
 	s, err := server.Open(server.Config{
 		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		Limits: replica.Limits{SegmentBytes: 64 << 10},
 		Tuning: server.Tuning{BcryptCost: 4},
 	})
 	check(nil, err)

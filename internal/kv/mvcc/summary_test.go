@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // summarize writes up to n summaries.
@@ -40,7 +42,7 @@ func putMany(t *testing.T, s *State, n, valueBytes int) {
 // each way to build the index from summaries with an index built from the records.
 func TestSummariesYieldTheSameIndex(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
-	for seed := range uint64(8) {
+	for seed := range fulltest.Size[uint64](4, 8) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		db, opts, written := openDB(t), Options{SummaryBytes: 100 << r.IntN(8)}, 0
 		s := openState(t, db, opts)

@@ -14,13 +14,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // TestConcurrentReadsAndWrites runs every kind of read concurrently with transactions, compactions,
 // pruning, flushes and a snapshot installation. Each transaction writes one value to all keys, so
 // no read may see two different values. No reader may see the revision decrease.
 func TestConcurrentReadsAndWrites(t *testing.T) {
-	const keys, rounds = 1500, 40 // more keys than a short scan
+	const keys = 1500 // more than a short scan
+	rounds := fulltest.Size(16, 40)
 	opts := testOptions(vfs.NewMem())
 	opts.Deterministic, opts.LongKeys = false, 1
 	s := mustCreate(t, opts)

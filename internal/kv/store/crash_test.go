@@ -103,6 +103,7 @@ func crashStep(t *testing.T, s *Store, rng *rand.Rand) {
 
 func newCutter(t *testing.T, halves int) *powercut.Cutter {
 	c := powercut.New(halves)
+	c.SkipRepeats = true
 	t.Cleanup(func() { c.Set(nil) })
 	return c
 }
@@ -112,7 +113,7 @@ func newCutter(t *testing.T, halves int) *powercut.Cutter {
 // the entries up to its applied index.
 func TestR1CrashAtEachOperation(t *testing.T) {
 	want := make(map[group.Index]string)
-	var durable atomic.Uint64
+	var durable group.Index
 	script := func(s *Store, after func()) {
 		rng := rand.New(rand.NewPCG(5, 1))
 		after()
@@ -137,8 +138,8 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		at := r.Position().Index
-		if got := dump(t, r); got != want[at] || uint64(at) < durable.Load() {
-			t.Fatalf("%s (durable %d) left\n%s\nwant\n%s", name, durable.Load(), got, want[at])
+		if got := dump(t, r); got != want[at] || at < durable {
+			t.Fatalf("%s (durable %d) left\n%s\nwant\n%s", name, durable, got, want[at])
 		}
 		mustClose(t, r)
 	}
@@ -147,7 +148,10 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	opts.SummaryBytes, opts.HistoryIndexBytes = 64<<10, 200
 	s := mustCreate(t, opts)
 	twice := c.SetTwice(32, verify)
-	script(s, func() { durable.Store(uint64(s.DurableIndex())) })
+	script(s, func() {
+		now := s.DurableIndex()
+		c.Between(func() { durable = now })
+	})
 	if c.Ops < 10 || *twice < 10 {
 		t.Errorf("only %d operations and %d interrupted recoveries", c.Ops, *twice)
 	}
@@ -262,7 +266,7 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 		}
 		mustClose(t, r)
 	}
-	twice := c.SetTwice(131, verify)
+	twice := c.SetTwice(fulltest.Size(11, 5), verify)
 	if err := s.Stage(pos, strings.NewReader(string(stream))); err != nil {
 		t.Fatal(err)
 	}
@@ -364,7 +368,7 @@ func TestCorruptFiles(t *testing.T) {
 	rejected, found := 0, 0
 	for _, path := range allFiles(t, mem, testDir) {
 		b := readFile(t, mem, path)
-		for at := 0; at < len(b); at += 1 + len(b)/80 {
+		for at := 0; at < len(b); at += 1 + len(b)/fulltest.Size(30, 80) {
 			for _, cut := range []bool{false, true} {
 				damaged := append([]byte(nil), b...)
 				if cut {

@@ -33,7 +33,7 @@ func (k countingKeys) Has(key []byte) bool {
 // ends up identical to one with a full index.
 func TestNeededKeysAreEnough(t *testing.T) {
 	left := 0
-	for seed := range scale(60) {
+	for seed := range modelSeeds {
 		s := newScript(t, rand.New(rand.NewPCG(seed, 3)))
 		for range 30 {
 			s.apply()
@@ -56,7 +56,7 @@ func TestNeededKeysAreEnough(t *testing.T) {
 		left += len(keys.left)
 		s.close()
 	}
-	if left < int(scale(60)) {
+	if left < int(modelSeeds) {
 		t.Errorf("only %d keys were left out of the index", left)
 	}
 }

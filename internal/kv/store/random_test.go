@@ -451,7 +451,7 @@ func (s *script) op(depth int, readOnly bool) *pb.RequestOp {
 // of reads at all revisions, and sizes, including after restarts and snapshot transfers.
 func TestAgainstModel(t *testing.T) {
 	checked := 0
-	for seed := range scale(60) {
+	for seed := range modelSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s := newScript(t, rand.New(rand.NewPCG(seed, 0)))
 			defer s.close()
@@ -461,7 +461,7 @@ func TestAgainstModel(t *testing.T) {
 			checked += s.checked
 		})
 	}
-	if checked < 130*int(scale(60)) {
+	if checked < 130*int(modelSeeds) {
 		t.Errorf("only %d responses were compared", checked)
 	}
 }

@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "first seed of the simulations")
-	seeds     = flag.Uint64("seeds", 60, "number of seeds; the scenarios run one twentieth of them")
+	seeds     = flag.Uint64("seeds", fulltest.Size[uint64](20, 60),
+		"number of seeds; the scenarios run one twentieth of them")
 )
 
 // fault injects one random fault or operator action.

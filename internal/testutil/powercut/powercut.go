@@ -1,8 +1,11 @@
 package powercut
 
 import (
+	"errors"
 	"fmt"
+	"hash/maphash"
 	"math/rand/v2"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,11 +18,15 @@ type Cutter struct {
 	Mem *vfs.MemFS
 	// Ops counts the operations that were checked.
 	Ops int
+	// SkipRepeats skips a state that was checked at an earlier operation. The check's expectations
+	// must then change only in Between, or a missing sync would go unnoticed.
+	SkipRepeats bool
 
 	halves int
 	rng    *rand.Rand
 	mu     sync.Mutex
 	check  func(fs *vfs.MemFS, name string) // nil disables checking
+	seen   map[uint64]bool                  // hashes of the checked states
 }
 
 // New returns a Cutter with an empty file system. halves is the number of crash states with a
@@ -50,7 +57,7 @@ func (c *Cutter) Set(check func(fs *vfs.MemFS, name string)) {
 func (c *Cutter) SetTwice(every int, verify func(fs vfs.FS, name string)) (twice *int) {
 	recoveries, twice := 0, new(int)
 	c.Set(func(fs *vfs.MemFS, name string) {
-		again := &Cutter{Mem: fs, rng: c.rng}
+		again := &Cutter{Mem: fs, rng: c.rng, SkipRepeats: true}
 		if recoveries++; recoveries%every == 0 {
 			again.check = func(fs *vfs.MemFS, then string) {
 				*twice++
@@ -67,10 +74,11 @@ func (c *Cutter) SetTwice(every int, verify func(fs vfs.FS, name string)) (twice
 func (c *Cutter) Between(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.seen = nil
 	f()
 }
 
-// Cut runs the check on the states that a power failure would leave now.
+// Cut runs the check on the distinct states that a power failure would leave now.
 func (c *Cutter) Cut(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,9 +86,42 @@ func (c *Cutter) Cut(name string) {
 		return
 	}
 	c.Ops++
-	for i, fs := range Leftovers(c.Mem, c.rng, c.halves) {
-		c.check(fs, fmt.Sprintf("before operation %d (%s), crash %d", c.Ops, name, i))
+	if c.seen == nil || !c.SkipRepeats {
+		c.seen = make(map[uint64]bool)
 	}
+	for i, fs := range Leftovers(c.Mem, c.rng, c.halves) {
+		var h maphash.Hash
+		h.SetSeed(hashSeed)
+		if err := writeTree(&h, fs, "/"); err != nil {
+			panic(err) // nothing else uses this copy
+		}
+		if sum := h.Sum64(); !c.seen[sum] {
+			c.seen[sum] = true
+			c.check(fs, fmt.Sprintf("before operation %d (%s), crash %d", c.Ops, name, i))
+		}
+	}
+}
+
+var hashSeed = maphash.MakeSeed()
+
+// writeTree writes the names and contents of path and of everything below it.
+func writeTree(h *maphash.Hash, fs *vfs.MemFS, path string) error {
+	info, err := fs.Stat(path)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(h, path, info.IsDir(), info.Size())
+	if !info.IsDir() {
+		data, err := fs.UnsafeGetFileDataBuffer(path)
+		_, _ = h.Write(data)
+		return err
+	}
+	names, err := fs.List(path)
+	slices.Sort(names)
+	for _, name := range names {
+		err = errors.Join(err, writeTree(h, fs, fs.PathJoin(path, name)))
+	}
+	return err
 }
 
 // Leftovers returns file systems that a power failure could leave: one without any unsynced data,

@@ -37,7 +37,11 @@ func TestMentionedMakeTargetsExist(t *testing.T) {
 	count := 0
 	for _, suffix := range []string{".md", ".yml", ".yaml", ".go", ".js"} {
 		for _, p := range files(t, suffix) {
-			for _, match := range makeCommand.FindAllStringSubmatch(readFile(t, p), -1) {
+			text := readFile(t, p)
+			if !strings.Contains(text, "make ") { // much faster than the expression
+				continue
+			}
+			for _, match := range makeCommand.FindAllStringSubmatch(text, -1) {
 				count++
 				if !strings.Contains(makefile, "\n"+match[1]+":") {
 					t.Errorf("%s: the Makefile has no target %s", p, match[1])

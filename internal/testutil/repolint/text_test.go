@@ -23,6 +23,9 @@ func TestNoMachineSpecificPaths(t *testing.T) {
 	}
 	for _, p := range all {
 		for i, line := range strings.Split(readFile(t, p), "\n") {
+			if !strings.ContainsAny(strings.TrimPrefix(strings.TrimSpace(line), "// "), `/\`) {
+				continue // much faster than the expression
+			}
 			if found := machinePath.FindString(line); found != "" {
 				t.Errorf("%s:%d: %q is a machine-specific path: %s", p, i+1, found,
 					strings.TrimSpace(line))

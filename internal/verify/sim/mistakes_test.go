@@ -1,8 +1,13 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+)
 
 func TestMistakes(t *testing.T) {
+	fulltest.Require(t) // CI runs it with "make test-sim"
 	r := mustRun(t, Options{
 		Seed: 1, Count: 100, Mistakes: true, VerifyReplay: true, KeepGoing: true,
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
@@ -40,6 +41,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(forgetful(os.Args[1:]))
 		os.Exit(1)
 	}
+	paralleltest.SetDefault(6)
 	os.Exit(m.Run())
 }
 
@@ -81,6 +83,9 @@ func forgetful(args []string) error {
 // TestFailedRecoveryIsAViolation checks that a member that cannot restart causes a violation and
 // ends the run.
 func TestFailedRecoveryIsAViolation(t *testing.T) {
+	if paralleltest.InSubprocess(t, nil) {
+		return
+	}
 	t.Setenv(forgetfulVariable, "yes")
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv("KVORUM_INSECURE_SKIP_TLS_VERIFY", "true") // meant for another cluster, which uses TLS
@@ -100,6 +105,7 @@ func TestFailedRecoveryIsAViolation(t *testing.T) {
 // TestUnresponsiveClusterIsInconclusive checks that verification is promptly reported as
 // inconclusive if the cluster is down after the load.
 func TestUnresponsiveClusterIsInconclusive(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -580,6 +580,7 @@ func TestLogsAreKept(t *testing.T) {
 // TestInterruptedRunsAreVerified checks that an interrupted run is verified, is marked as
 // interrupted, and returns an error.
 func TestInterruptedRunsAreVerified(t *testing.T) {
+	t.Parallel()
 	f := &Flags{}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

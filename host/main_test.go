@@ -1,0 +1,12 @@
+package host_test
+
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
+)
+
+func TestMain(m *testing.M) {
+	paralleltest.SetDefault(6)
+	m.Run()
+}

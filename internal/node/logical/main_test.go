@@ -1,0 +1,12 @@
+package logical
+
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
+)
+
+func TestMain(m *testing.M) {
+	paralleltest.SetDefault(6)
+	m.Run()
+}
