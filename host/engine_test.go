@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
