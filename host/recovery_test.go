@@ -284,7 +284,7 @@ func TestRecoveryCrashAtEachOperation(t *testing.T) {
 			a := d.mustOpen("a", c.cfg)
 			c.cut.Set(nil)
 			d.must(a.Close())
-			step := 2
+			step := 1
 			if strings.HasSuffix(t.Name(), "disk") {
 				step = 13 // opening a database is slow
 			}
