@@ -119,8 +119,11 @@ release: build ## record the API and data fixtures of release NAME
 test-quick: ## run the fast unit tests (under a minute with warm caches)
 	$(GO) test -short $(QUICK_PACKAGES)
 
-test: ## run the tests of the main module
+test: ## run the unit and integration tests of the main module
 	$(GO) test ./...
+
+test-e2e: ## add the end-to-end tests of the main module, as CI does
+	KVORUM_TEST_E2E=1 $(GO) test -p 4 ./...
 
 test-full: ## add the slowest tests of the main module, and more seeds and rounds
 	KVORUM_TEST_FULL=1 $(GO) test -timeout 30m ./...

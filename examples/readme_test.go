@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
@@ -73,6 +74,7 @@ func script(all []step) string {
 // TestREADMEs runs the commands in the READMEs from the repository root, with kvorum and a fake
 // docker on the PATH. Paths below /tmp are redirected to a temporary directory.
 func TestREADMEs(t *testing.T) {
+	e2etest.Require(t)
 	if testing.Short() {
 		t.Skip("starts many processes")
 	}

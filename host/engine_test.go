@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -182,6 +183,7 @@ func TestEngine(t *testing.T) {
 }
 
 func TestRecallAndInspectAnEngine(t *testing.T) {
+	e2etest.Require(t)
 	t.Parallel()
 	g := engines{newGroup(t), t.TempDir()}
 	store, err := archive.OpenDirectory(t.TempDir(), true)
@@ -257,6 +259,7 @@ func (e *heapWatcher) Restore(dir string, r io.Reader) error {
 }
 
 func TestEngineSnapshotIsStreamed(t *testing.T) {
+	e2etest.Require(t)
 	if paralleltest.InSubprocess(t, nil) { // it measures the heap
 		return
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
@@ -95,6 +96,7 @@ func command(t *testing.T, dir, name string, args ...string) string {
 // TestGuide vets the programs of the tutorial and the library guide in a separate module. A full
 // run starts the counter on three processes, and kills and restarts each in turn.
 func TestGuide(t *testing.T) {
+	e2etest.Require(t)
 	if testing.Short() {
 		t.Skip("builds a program")
 	}

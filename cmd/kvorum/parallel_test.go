@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 )
 
@@ -33,12 +34,14 @@ func setUpParallelTests() {
 	paralleltest.SetDefault(6)
 }
 
-// runInSubprocess calls paralleltest.InSubprocess, and gives the subprocess its own range of ports.
+// runInSubprocess marks an end-to-end test. It calls paralleltest.InSubprocess, and gives the
+// subprocess its own range of ports.
 //
 // t.Parallel alone is not safe here. The tests change the environment and the working directory,
 // and a child process of one test briefly inherits the listeners and file locks of all others.
 func runInSubprocess(t *testing.T) bool {
 	t.Helper()
+	e2etest.Require(t)
 	return paralleltest.InSubprocess(t, func() []string {
 		first := <-portRanges()
 		t.Cleanup(func() { portRanges() <- first })

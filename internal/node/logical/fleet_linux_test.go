@@ -24,6 +24,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -67,6 +68,7 @@ func (b *lockedBuffer) tail() string {
 
 // newFleet returns a fleet whose machines have not been started. Those beyond voters are learners.
 func newFleet(t *testing.T, voters int) *fleet {
+	e2etest.Require(t)
 	t.Parallel()
 	f := &fleet{
 		t: t, dir: t.TempDir(), voters: voters, nodes: make(map[int]*node.Node),

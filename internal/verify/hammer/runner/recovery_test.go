@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
 	"github.com/kvorum/kvorum/internal/testutil/paralleltest"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
@@ -83,6 +84,7 @@ func forgetful(args []string) error {
 // TestFailedRecoveryIsAViolation checks that a member that cannot restart causes a violation and
 // ends the run.
 func TestFailedRecoveryIsAViolation(t *testing.T) {
+	e2etest.Require(t)
 	if paralleltest.InSubprocess(t, nil) {
 		return
 	}
@@ -105,6 +107,7 @@ func TestFailedRecoveryIsAViolation(t *testing.T) {
 // TestUnresponsiveClusterIsInconclusive checks that verification is promptly reported as
 // inconclusive if the cluster is down after the load.
 func TestUnresponsiveClusterIsInconclusive(t *testing.T) {
+	e2etest.Require(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
