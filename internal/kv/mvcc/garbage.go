@@ -148,9 +148,14 @@ func (g *garbage) pending(at int64) bool {
 	return len(g.blocks) > 0 && g.blocks[0][g.head].at <= at
 }
 
-// garbageOf builds a queue from unsorted items. The total field of each must hold the item's own
-// size.
-func garbageOf(all []garbageItem) (g garbage) {
+// garbageAt returns the latest revision of e as an item for addAll.
+func (e *entry) garbageAt(at int64) garbageItem {
+	return garbageItem{at, e.sizeBytes(), e.main, e.sub, e.sized, e.key}
+}
+
+// addAll sorts and appends items, none of which may be dropped before an item in the queue. The
+// total field of each must hold the item's own size.
+func (g *garbage) addAll(all []garbageItem) {
 	slices.SortFunc(all, func(a, b garbageItem) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.main, b.main),
 			cmp.Compare(a.sub, b.sub))
@@ -158,5 +163,4 @@ func garbageOf(all []garbageItem) (g garbage) {
 	for _, d := range all {
 		g.add(d.at, Revision{d.main, d.sub}, d.sized, d.key, d.total)
 	}
-	return g
 }

@@ -252,7 +252,8 @@ func (s *State) build(parts []part, leased func(key string, lease int64)) {
 			leased(l.key, l.lease())
 		}
 	}
-	s.superseded, s.tombstones = garbageOf(all.superseded), garbageOf(all.tombstones)
+	s.superseded.addAll(all.superseded)
+	s.tombstones.addAll(all.tombstones)
 	s.markCompacted()
 }
 
@@ -371,7 +372,7 @@ func byKey(parts []part) (out [][][]loadedRecord) {
 type merger struct {
 	lists                  [][]loadedRecord
 	live, dead             []loadedRecord
-	superseded, tombstones []garbageItem // input for garbageOf
+	superseded, tombstones []garbageItem // input for garbage.addAll
 	revs                   []loadedRecord
 }
 
@@ -437,13 +438,9 @@ func (m *merger) join(newest loadedRecord) {
 	var list []olderRevision
 	for i, r := range m.revs {
 		if r.dead() {
-			m.tombstones = append(m.tombstones, garbageItem{
-				r.main + 1, r.sizeBytes(), r.main, r.sub, r.sized, r.key,
-			})
+			m.tombstones = append(m.tombstones, r.garbageAt(r.main+1))
 		} else if i < len(m.revs)-1 {
-			m.superseded = append(m.superseded, garbageItem{
-				m.revs[i+1].main, r.sizeBytes(), r.main, r.sub, r.sized, r.key,
-			})
+			m.superseded = append(m.superseded, r.garbageAt(m.revs[i+1].main))
 		}
 		if i < len(m.revs)-1 {
 			list = append(list, olderRevision{r.main, r.sub, r.dead()})

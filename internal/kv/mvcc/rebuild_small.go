@@ -3,26 +3,31 @@ package mvcc
 import (
 	"errors"
 	"math"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// buildInPlace is like build, but inserts each record as it is read, as a Writer does. That is
-// slower, and needs no more memory than the index had before the restart. It reads only the records
-// after the horizon.
+const (
+	// A batch of buildInPlace takes 1/loadBatchShare of Options.BuildBytes, or maxLoadBatchBytes if
+	// that is less. One batch is read while another is inserted.
+	loadBatchShare    = 16
+	maxLoadBatchBytes = 64 << 20
+	// batchedBytes is the memory of a record in a batch, without its key.
+	batchedBytes = 160
+)
+
+// buildInPlace is like build, but inserts the records in batches. That is slower, and needs little
+// more memory than the index had before the restart. It reads only the records after the horizon.
 func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
 	if err := s.loadHorizon(progress); err != nil {
 		return err
 	}
-	err := eachEntry(s.db, s.disk.horizon+1, math.MaxInt64, func(e *entry) error {
-		s.insertLoaded(e)
-		if opts.MaySpill && e.sized&followedBit == 0 {
-			if err := s.spillLoaded(e.main); err != nil {
-				return err
-			}
-		}
-		return progress.count()
-	})
+	l := batchLoader{s: s, maySpill: opts.MaySpill, batchBytes: maxLoadBatchBytes}
+	if opts.BuildBytes > 0 {
+		l.batchBytes = min(opts.BuildBytes/loadBatchShare, maxLoadBatchBytes)
+	}
+	err := l.load(progress)
 	if err != nil {
 		return err
 	}
@@ -34,6 +39,68 @@ func (s *State) buildInPlace(progress *loadProgress, opts Options) error {
 	})
 	s.markCompacted()
 	return nil
+}
+
+// batchLoader inserts records into the index in sorted batches. In revision order, nearly every
+// step of every search would miss the CPU's caches. Only the caller's goroutine accesses the
+// database, so the order of reads and writes is deterministic.
+type batchLoader struct {
+	s          *State
+	maySpill   bool
+	batchBytes int64
+
+	pending      []loadedRecord
+	pendingBytes int64
+
+	inserter  sync.WaitGroup
+	inserting []loadedRecord
+	last      int64 // the last revision in inserting
+	partial   bool  // the transaction at last has more records
+}
+
+func (l *batchLoader) load(progress *loadProgress) error {
+	defer l.inserter.Wait()
+	err := eachEntry(l.s.db, l.s.disk.horizon+1, math.MaxInt64, func(e *entry) error {
+		l.pending = append(l.pending, loadedRecord{entry: e})
+		l.pendingBytes += batchedBytes + int64(len(e.key))
+		// Only whole transactions can be spilled, so a batch ends with one unless that is large.
+		full := l.partial || l.pendingBytes >= l.batchBytes
+		if full && e.sized&followedBit == 0 || l.pendingBytes >= 2*l.batchBytes {
+			if err := l.startBatch(); err != nil {
+				return err
+			}
+		}
+		return progress.count()
+	})
+	if err == nil && len(l.pending) > 0 {
+		err = l.startBatch()
+	}
+	if err != nil {
+		return err
+	}
+	return l.finishBatch()
+}
+
+// startBatch finishes the previous batch, and starts to insert the pending records.
+func (l *batchLoader) startBatch() error {
+	last, batch := l.pending[len(l.pending)-1], part{list: l.pending}
+	batch.sort(dominantPrefix([]part{batch}))
+	if err := l.finishBatch(); err != nil {
+		return err
+	}
+	l.last, l.partial = last.main, last.sized&followedBit != 0
+	l.inserting, l.pending, l.pendingBytes = l.pending, l.inserting[:0], 0
+	l.inserter.Go(func() { l.s.insertLoaded(l.inserting) })
+	return nil
+}
+
+func (l *batchLoader) finishBatch() error {
+	l.inserter.Wait()
+	clear(l.inserting)
+	if !l.maySpill || l.partial {
+		return nil
+	}
+	return l.s.spillLoaded(l.last)
 }
 
 // eachEntry is like eachHead, but converts each record to a new entry.
@@ -105,14 +172,20 @@ func (s *State) spillLoaded(last int64) error {
 	}
 }
 
-// insertLoaded makes e the latest revision of its key, and queues the resulting garbage.
-func (s *State) insertLoaded(e *entry) {
-	if old := s.setLatest(e); old != nil && !old.dead() {
-		s.superseded.add(e.main, old.revision(), old.sized, old.key, old.sizeBytes())
+// insertLoaded inserts sorted records that are later than all in the index, and queues the
+// resulting garbage.
+func (s *State) insertLoaded(list []loadedRecord) {
+	var superseded, tombstones []garbageItem
+	for _, e := range list {
+		if old := s.setLatest(e.entry); old != nil && !old.dead() {
+			superseded = append(superseded, old.garbageAt(e.main))
+		}
+		if e.dead() {
+			tombstones = append(tombstones, e.garbageAt(e.main+1))
+		}
 	}
-	if e.dead() {
-		s.tombstones.add(e.main+1, e.revision(), e.sized, e.key, e.sizeBytes())
-	}
+	s.superseded.addAll(superseded)
+	s.tombstones.addAll(tombstones)
 }
 
 // setLatest makes e the latest revision of its key, and returns the previous one or nil.

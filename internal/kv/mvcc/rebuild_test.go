@@ -36,7 +36,9 @@ func sorted(g garbage) garbage {
 	for i := range all {
 		all[i].total, before = all[i].total-before, all[i].total
 	}
-	return garbageOf(all)
+	g = garbage{}
+	g.addAll(all)
+	return g
 }
 
 // TestBuildInParts checks that a rebuilt index equals the original for any number of parts, whether
@@ -95,18 +97,20 @@ func TestBuildInParts(t *testing.T) {
 			t.Errorf("%s: %d keys, want %d", how, len(got), len(want))
 		}
 	}
-	var leased []string
-	small := openState(t, db, Options{
-		BuildBytes: 1,
-		Leased:     func(key string, id int64) { leased = append(leased, fmt.Sprint(key, id)) },
-		OnIndexBuild: func(int) func() {
-			t.Error("the index is built by the fast method, without the memory for it")
-			return func() {}
-		},
-	})
-	small.superseded, small.tombstones = sorted(small.superseded), sorted(small.tombstones)
-	if !slices.Equal(dump(small), want) || !slices.Equal(leased, wantLeased) {
-		t.Error("the index that was built in place differs")
+	for _, batch := range []int64{0, 1, 3, 100} { // the small ones split transactions
+		var leased []string
+		small := openState(t, db, Options{
+			BuildBytes: 1 + batch*batchedBytes*loadBatchShare,
+			Leased:     func(key string, id int64) { leased = append(leased, fmt.Sprint(key, id)) },
+			OnIndexBuild: func(int) func() {
+				t.Error("the index is built by the fast method, without the memory for it")
+				return func() {}
+			},
+		})
+		small.superseded, small.tombstones = sorted(small.superseded), sorted(small.tombstones)
+		if !slices.Equal(dump(small), want) || !slices.Equal(leased, wantLeased) {
+			t.Errorf("the index that was built in batches of %d differs", batch)
+		}
 	}
 	tables, err := revisionTables(db)
 	if err != nil {

@@ -411,3 +411,29 @@ func TestPruneFreesLongKeys(t *testing.T) {
 		t.Error("a compacted key is still in memory")
 	}
 }
+
+// TestOpenSpillsOnlyWholeTransactions loads transactions that span many batches, and that each
+// exceed the limit on the history.
+func TestOpenSpillsOnlyWholeTransactions(t *testing.T) {
+	s := openState(t, openDB(t), Options{})
+	for range 4 {
+		write(t, s, func(w *Writer) {
+			for i := range 100 {
+				w.Put(fmt.Appendf(nil, "key %d", i), nil, 0)
+			}
+		})
+	}
+	if err := s.db.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	loaded := openState(t, s.db, Options{
+		BuildBytes: 4 * batchedBytes * loadBatchShare, MaySpill: true,
+		HistoryIndexBytes: 20 * indexRevisionBytes,
+	})
+	if loaded.disk.horizon != s.Revision() || loaded.disk.total != s.superseded.total ||
+		loaded.superseded.len() != 0 {
+		t.Errorf("the disk index is %+v, want all %d bytes of the history", loaded.disk,
+			s.superseded.total)
+	}
+	openState(t, s.db, Options{Verify: true})
+}

@@ -35,7 +35,7 @@ type Options struct {
 	// memory that building the index takes. The returned function is called when Open finishes.
 	OnIndexBuild func(bytes int) (done func())
 	// BuildBytes, if positive, is the memory that building the index may take. If the fast method
-	// might need more, Open uses a slower one that needs only the memory of the index itself.
+	// might need more, Open uses a slower one that needs little more than the index itself.
 	BuildBytes int64
 	// SummaryBytes is the size of the records that one summary covers. 0 selects
 	// DefaultSummaryBytes.
@@ -86,16 +86,17 @@ type State struct {
 	// index is complete.
 	unindexed *unindexedTotals
 
-	pruning    sync.Mutex // guards removal, spilledBefore and summarized; acquired before mu
+	pruning    sync.Mutex // guards removal, spilledBefore and the summaries; acquired before mu
 	removal    removal
 	maxRemoval int
 
 	historyIndexBytes int64
 	spilledBefore     bool // since Open
 
-	summarized   Revision // the records up to this one are in summaries; zero if none are
-	summaryBytes int64
-	summaryDueAt atomic.Uint64 // value of counts.putBytes at which a summary is due
+	summarized    Revision // the records up to this one are in summaries; zero if none are
+	summaryBuffer summaryBuffer
+	summaryBytes  int64
+	summaryDueAt  atomic.Uint64 // value of counts.putBytes at which a summary is due
 	// summaryPace is the value of counts.putBytes that Summarize has kept up with.
 	summaryPace atomic.Uint64
 

@@ -33,6 +33,11 @@ const (
 	// one for every summaryCostBytes.
 	summaryCost      = 4
 	summaryCostBytes = 2 << 10
+	// Every flush that contains a summary adds an SSTable, which Open has to read. Summaries are
+	// therefore buffered until they take summaryBufferBytes, or cover 1/summaryBufferShare of the
+	// database. If they are lost, Open reads their records instead.
+	summaryBufferBytes = 256 << 10
+	summaryBufferShare = 256
 )
 
 func summaryKey(last Revision) []byte {
@@ -200,7 +205,7 @@ func (s *State) SummariesLag() bool {
 // errSummaryFull ends the scan of Summarize.
 var errSummaryFull = errors.New("the summary is full")
 
-// Summarize writes one summary if the records after the last one fill it, and reports whether it
+// Summarize adds one summary if the records after the last one fill it, and reports whether it
 // did. It reads about Options.SummaryBytes. It blocks Prune and BeginLong, but no other call.
 func (s *State) Summarize() (wrote bool, err error) {
 	s.pruning.Lock()
@@ -225,14 +230,44 @@ func (s *State) Summarize() (wrote bool, err error) {
 		return false, nil
 	}
 	if errors.Is(err, errSummaryFull) {
-		err = s.db.Set(summaryKey(last), summary, pebble.NoSync)
+		err = s.bufferSummary(last, summary, readBytes)
 	}
 	if err != nil {
 		return false, fmt.Errorf("failed to write a key summary: %w", err)
 	}
-	s.summarized = last
 	s.summaryPace.Store(min(s.summaryPace.Load()+uint64(readBytes), putBytes))
 	return true, nil
+}
+
+// summaryBuffer holds the latest summaries until they are written to Pebble.
+type summaryBuffer struct {
+	batch        *pebble.Batch // nil if there are none
+	coveredBytes int64         // logical size of their records
+}
+
+// bufferSummary adds the summary of the records up to last, and writes the buffer if it is full.
+func (s *State) bufferSummary(last Revision, summary []byte, coveredBytes int64) error {
+	b := &s.summaryBuffer
+	if b.batch == nil {
+		b.batch = s.db.NewBatch()
+	}
+	if err := b.batch.Set(summaryKey(last), summary, nil); err != nil {
+		return err
+	}
+	s.summarized, b.coveredBytes = last, b.coveredBytes+coveredBytes
+	if b.batch.Len() < summaryBufferBytes && b.coveredBytes < s.LogicalBytes()/summaryBufferShare {
+		return nil
+	}
+	return b.write()
+}
+
+func (b *summaryBuffer) write() error {
+	batch := b.batch
+	if batch == nil {
+		return nil
+	}
+	*b = summaryBuffer{}
+	return errors.Join(batch.Commit(pebble.NoSync), batch.Close())
 }
 
 // hasLargeRecords reports whether the average record is large enough for summaries to pay off.
@@ -251,6 +286,9 @@ func (s *State) hasLargeRecords() bool {
 func (s *State) pruneSummaries(
 	b *pebble.Batch, list []removedChange, limit int, repeatable bool,
 ) (n int, err error) {
+	if err := s.summaryBuffer.write(); err != nil {
+		return 0, err
+	}
 	it, err := s.db.NewIter(summariesFrom(Revision{}))
 	if err != nil {
 		return 0, err

@@ -142,6 +142,33 @@ func TestOpenReadsSummarizedRecordsOnlyToVerify(t *testing.T) {
 	}
 }
 
+// TestBufferedSummaries checks that summaries are written in groups, and that neither a restart nor
+// pruning depends on those that have not been written.
+func TestBufferedSummaries(t *testing.T) {
+	s := openState(t, openDB(t), Options{SummaryBytes: 1})
+	putMany(t, s, 10*summaryBufferShare, 100)
+	summarize(t, s, 15) // one for each record
+	if last, err := lastSummarized(s.db); err != nil || last.Main < 10 || last == s.summarized {
+		t.Fatalf("summaries up to %v are written, want about 10 of 15: %v", last, err)
+	}
+	if !slices.Equal(dump(openState(t, s.db, Options{Verify: true})), dump(s)) {
+		t.Error("the index differs after a restart")
+	}
+	putMany(t, s, 14, 100)
+	compactTo(t, s, s.Revision())
+	for range 10 {
+		if _, err := s.Prune(1000); err != nil {
+			t.Fatal(err)
+		}
+	}
+	summarize(t, s, 30)
+	again := openState(t, s.db, Options{Verify: true})
+	if again.Keys() != s.Keys() || again.superseded.len() != 0 {
+		t.Errorf("%d of %d keys, and %d superseded revisions", again.Keys(), s.Keys(),
+			again.superseded.len())
+	}
+}
+
 func TestSummariesLagOnlyBehindNewWrites(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
 	putMany(t, s, 320, 32<<10)
