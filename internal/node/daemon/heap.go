@@ -46,10 +46,16 @@ const (
 	minLiveHeap = 4 << 20
 )
 
+// loadingPercent is the lowest GOGC while a member with a budget loads its database. Most of what
+// it allocates then stays in use, and the runtime's memory limit bounds the rest.
+const loadingPercent = 100
+
 // heapUse is a sample of the Go heap, in bytes.
 type heapUse struct {
 	allocated uint64 // cumulative
 	live      uint64 // after the last garbage collection
+	objects   uint64 // live objects and garbage
+	goal      uint64 // the size of objects at which the next collection should end
 	// held counts live objects, garbage and free memory. It excludes fragmentation, which cannot be
 	// released.
 	held uint64
@@ -67,7 +73,7 @@ func readHeapUse() heapUse {
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
 		{Name: "/memory/classes/total:bytes"}, {Name: "/gc/scan/total:bytes"},
-		{Name: "/gc/cycles/total:gc-cycles"},
+		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/goal:bytes"},
 	}
 	metrics.Read(samples)
 	value := func(i int) uint64 { return samples[i].Value.Uint64() }
@@ -75,6 +81,7 @@ func readHeapUse() heapUse {
 	return heapUse{
 		allocated: value(0), live: value(1), held: held, scannable: min(value(7), value(1)),
 		mapped: mapped, overhead: mapped - held - value(4), cycles: value(8),
+		objects: value(2), goal: value(9),
 	}
 }
 
@@ -98,5 +105,13 @@ func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
 		min(rate/maxCollections, maxBurstGarbage))
+	if now.scannable >= largeHeap {
+		garbage *= 2 // an earlyCollection starts after half of it
+	}
+	return now.percentOf(garbage)
+}
+
+// percentOf converts bytes of garbage to the unit of GOGC.
+func (now heapUse) percentOf(garbage uint64) int {
 	return int(100 * garbage / max(now.live, minLiveHeap))
 }

@@ -78,6 +78,8 @@ type memoryManager struct {
 	rate        uint64
 	last        heapUse
 	collectedAt time.Time // when the last garbage collection was noticed
+	early       earlyCollection
+	loading     bool // the member has not opened its database yet
 }
 
 // manageMemory determines the memory budget and stores it in cfg. Until stop is called, it keeps
@@ -99,7 +101,7 @@ func manageMemory(
 	limit := debug.SetMemoryLimit(-1)
 	m := &memoryManager{
 		limits: s.MemoryLimits(), tuneGC: !gogcSet, percent: 100, maxLimit: limit, limit: limit,
-		leastGarbage: minGarbage,
+		leastGarbage: minGarbage, loading: true,
 	}
 	if s.MemoryBudgetBytes != 0 {
 		avoidHugePages()
@@ -110,7 +112,16 @@ func manageMemory(
 	m.update(readHeapUse())
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { m.run(ctx, opened) })
+	collect := make(chan func(), 1)
+	running.Go(func() {
+		defer close(collect)
+		m.run(ctx, opened, collect)
+	})
+	running.Go(func() { // separate, so that the updates continue during a collection
+		for collection := range collect {
+			collection()
+		}
+	})
 	return func() {
 		cancel()
 		running.Wait()
@@ -118,7 +129,7 @@ func manageMemory(
 	}
 }
 
-func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
+func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node, collect chan<- func()) {
 	var member *node.Node
 	ticker := time.NewTicker(heapSampleInterval)
 	defer ticker.Stop()
@@ -129,8 +140,13 @@ func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
 		select {
 		case <-ticker.C:
 		case member = <-opened:
-			debug.FreeOSMemory()
-			releaseExecutable()
+			m.loading = false
+			m.update(readHeapUse())
+			collect <- func() {
+				debug.FreeOSMemory()
+				releaseExecutable()
+			}
+			continue
 		case <-ctx.Done():
 			return
 		}
@@ -142,7 +158,12 @@ func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node) {
 		}
 		now := readHeapUse()
 		release := now.shouldRelease(m.last, past[slot])
-		m.update(now)
+		if m.update(now) {
+			select {
+			case collect <- runtime.GC:
+			default: // already requested
+			}
+		}
 		if release && time.Since(lastRelease) >= memoryHorizon {
 			if member != nil {
 				member.ReleaseMemory()
@@ -172,15 +193,22 @@ func (m *memoryManager) isStale() bool {
 			time.Second
 }
 
-// update adjusts the runtime to a new sample.
-func (m *memoryManager) update(now heapUse) {
+// update adjusts the runtime to a new sample, and reports whether to start a garbage collection.
+func (m *memoryManager) update(now heapUse) (collect bool) {
 	if now.cycles != m.last.cycles {
 		m.collectedAt = time.Now()
 	}
+	var extra uint64
+	if m.tuneGC && !m.loading {
+		collect, extra = m.early.update(now)
+	}
 	rate := (now.allocated - m.last.allocated) * uint64(time.Second/heapSampleInterval)
 	m.rate, m.last = max(rate, m.rate-m.rate/16), now
-	if p := now.gcPercent(m.rate, m.leastGarbage); m.tuneGC && (p > m.percent+m.percent/8 ||
-		p < m.percent-m.percent/8) {
+	p := now.gcPercent(m.rate, m.leastGarbage) + now.percentOf(extra)
+	if m.loading && m.limits.TotalBytes != 0 {
+		p = max(p, loadingPercent)
+	}
+	if m.tuneGC && (p > m.percent+m.percent/8 || p < m.percent-m.percent/8) {
 		debug.SetGCPercent(p)
 		m.percent = p
 	}
@@ -190,10 +218,15 @@ func (m *memoryManager) update(now heapUse) {
 	outside := max(anonymous-int64(now.mapped), 0)
 	used := int64(now.live+now.overhead) + outside
 	m.used.Store(used)
-	if limit := runtimeLimit(m.limits, used, outside, files, m.maxLimit); limit != m.limit {
+	limit := runtimeLimit(m.limits, used, outside, files, m.maxLimit)
+	if m.limits.TotalBytes != 0 { // an early collection may use the margin
+		limit = max(limit, min(limit+int64(extra), m.limits.UsableBytes-outside, m.maxLimit))
+	}
+	if limit != m.limit {
 		debug.SetMemoryLimit(limit)
 		m.limit = limit
 	}
+	return collect
 }
 
 // runtimeLimit returns the memory limit for the Go runtime, given the memory in use, the part of it
