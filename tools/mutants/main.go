@@ -151,6 +151,10 @@ func (m mutant) try(dir string) (test string, err error) {
 		if failed := failedTest.FindSubmatch(output); failed != nil {
 			test = string(failed[1])
 		}
+		if bytes.Contains(output, []byte("test timed out")) &&
+			!bytes.Contains(output, []byte("--- FAIL:")) {
+			test += " (timeout)" // the mutant hangs, or the machine is overloaded
+		}
 		return nil
 	})
 	return test, err
