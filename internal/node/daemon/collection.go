@@ -1,7 +1,23 @@
 package daemon
 
-// largeHeap is the scannable size from which the member starts garbage collections itself.
-const largeHeap = 64 << 20
+import "time"
+
+const (
+	// largeHeap is the scannable size from which the member starts garbage collections itself.
+	largeHeap = 64 << 20
+	// idleScanRate is a low estimate of the bytes per second that idle cores scan.
+	idleScanRate = 128 << 20
+	// earlyCheckInterval is the interval at which the heap is checked during an early collection.
+	earlyCheckInterval = 10 * time.Millisecond
+)
+
+// suitsEarlyCollection reports whether the heap is large, and a collection can complete before
+// spaceBytes are allocated at the given rate. A saturated member is left to the runtime: it has no
+// idle cores, and all that it allocates during a collection counts as memory in use.
+func (now heapUse) suitsEarlyCollection(rate, spaceBytes uint64) bool {
+	return now.scannable >= largeHeap &&
+		float64(rate)*float64(now.scannable)/idleScanRate < float64(spaceBytes)
+}
 
 // earlyCollection keeps the garbage collections of a large heap from delaying requests.
 //
@@ -9,21 +25,35 @@ const largeHeap = 64 << 20
 // allocating goroutines do the work that seems unlikely to finish in time. It also underestimates
 // the progress, because the leaves of the key index come first and are the slowest to scan. With
 // millions of keys, requests then wait for hundreds of milliseconds, although idle cores could have
-// done the work. The member therefore starts earlier, and overstates the remaining space. The
-// excess shrinks with that space, so that a saturated member still ends near the real goal.
+// done the work. The member therefore starts when two thirds of the space are left, and doubles the
+// runtime's goal until the collection completes or the heap reaches the real goal.
 type earlyCollection struct {
 	cycles uint64 // of the previous sample
-	goal   uint64 // the real goal of the collection in progress, or 0 if there is none
+	goal   uint64 // the real goal while it is doubled, or 0
 }
 
-// update reports whether to start a collection, and the bytes to add to the runtime's goal.
-func (c *earlyCollection) update(now heapUse) (start bool, extra uint64) {
-	switch {
-	case now.cycles != c.cycles: // the sample may include the previous excess and unswept garbage
-		c.cycles, c.goal = now.cycles, 0
-	case c.goal == 0 && now.scannable >= largeHeap &&
-		now.objects >= max(now.live/2+now.goal/2, now.live+minGarbage):
-		c.goal, start = now.goal, true
+// begin reports whether to start a collection, given the allocation rate in bytes per second.
+func (c *earlyCollection) begin(now heapUse, rate uint64) bool {
+	if c.end(now) || c.goal != 0 {
+		return false
 	}
-	return start, c.goal - min(c.goal, now.objects)
+	if now.cycles != c.cycles { // the sample may include unswept garbage
+		c.cycles = now.cycles
+		return false
+	}
+	space := now.goal - min(now.live, now.goal)
+	if now.objects >= now.live+max(space/3, minGarbage) && now.objects < now.goal &&
+		now.suitsEarlyCollection(rate, space) {
+		c.goal = now.goal
+	}
+	return c.goal != 0
+}
+
+// end reports whether the real goal must be restored.
+func (c *earlyCollection) end(now heapUse) bool {
+	if c.goal == 0 || now.cycles == c.cycles && now.objects < c.goal {
+		return false
+	}
+	c.goal = 0
+	return true
 }

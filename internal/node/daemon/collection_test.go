@@ -11,26 +11,29 @@ import (
 func TestEarlyCollection(t *testing.T) {
 	var c earlyCollection
 	for _, step := range []struct {
-		name                            string
-		cycles                          uint64
-		scannable, objects, goal, extra uint64 // MiB, with a live heap of 500
-		start                           bool
+		name                                 string
+		cycles                               uint64
+		scannable, objects, goal, rate, real uint64 // MiB, with a live heap of 500
+		start                                bool
 	}{
-		{"little to scan", 0, 63, 690, 700, 0, false},
-		{"less than half is used", 0, 300, 599, 700, 0, false},
-		{"half is used", 0, 300, 600, 700, 100, true},
-		{"the excess does not feed itself", 0, 300, 660, 800, 40, false},
-		{"beyond the real goal", 0, 300, 710, 740, 0, false},
-		{"completed but not swept", 1, 300, 650, 700, 0, false},
-		{"idle at the memory limit", 1, 300, 501, 500, 0, false},
-		{"the next collection", 1, 300, 620, 700, 80, true},
+		{"little to scan", 0, 63, 690, 800, 50, 0, false},
+		{"less than a third is used", 0, 256, 599, 800, 50, 0, false},
+		{"saturated", 0, 256, 600, 800, 150, 0, false},
+		{"a third is used", 0, 256, 600, 800, 50, 800, true},
+		{"in progress", 0, 256, 799, 1600, 50, 800, false},
+		{"at the real goal", 0, 256, 800, 1600, 50, 0, false},
+		{"beyond the real goal", 0, 256, 810, 800, 50, 0, false},
+		{"completed but not swept", 1, 256, 650, 800, 50, 0, false},
+		{"idle at the memory limit", 1, 256, 502, 503, 0, 0, false},
+		{"the next collection", 1, 256, 620, 700, 50, 700, true},
+		{"completed", 2, 256, 650, 1400, 50, 0, false},
 	} {
-		start, extra := c.update(heapUse{
+		start := c.begin(heapUse{
 			cycles: step.cycles, live: 500 << 20, scannable: step.scannable << 20,
 			objects: step.objects << 20, goal: step.goal << 20,
-		})
-		if start != step.start || extra != step.extra<<20 {
-			t.Errorf("%+v: got %v and %d MiB", step, start, extra>>20)
+		}, step.rate<<20)
+		if start != step.start || c.goal != step.real<<20 {
+			t.Errorf("%+v: got %v and %d MiB", step, start, c.goal>>20)
 		}
 	}
 }
@@ -45,8 +48,11 @@ func TestEarlyCollectionRespectsLimits(t *testing.T) {
 			live: 200 << 20, scannable: 200 << 20, objects: 500 << 20, goal: 800 << 20,
 			mapped: 500 << 20,
 		}
-		if !m.update(now) || m.limit > min(limits.UsableBytes, gomemlimit) {
+		if !m.update(now) || m.limit > gomemlimit {
 			t.Errorf("GOMEMLIMIT=%d: no collection, or a limit of %d", gomemlimit, m.limit)
+		}
+		if now.objects = now.goal; m.update(now) || m.limit > limits.UsableBytes {
+			t.Errorf("GOMEMLIMIT=%d: a limit of %d at the real goal", gomemlimit, m.limit)
 		}
 	}
 }

@@ -105,8 +105,8 @@ func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
 		min(rate/maxCollections, maxBurstGarbage))
-	if now.scannable >= largeHeap {
-		garbage *= 2 // an earlyCollection starts after half of it
+	if now.suitsEarlyCollection(rate, 2*garbage) {
+		garbage *= 2 // the collection starts after a third of it
 	}
 	return now.percentOf(garbage)
 }

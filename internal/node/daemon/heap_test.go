@@ -74,7 +74,7 @@ func TestGCPercent(t *testing.T) {
 		{"large values", 32 * mib, 16 * mib, 128 * mib, 100},
 		{"large values at the limit", 32 * mib, 16 * mib, 500 * mib, 200},
 		{"large and idle", 1024 * mib, 900 * mib, 0, 50},
-		{"large and saturated", 1024 * mib, 1008 * mib, 500 * mib, 100},
+		{"large and saturated", 1024 * mib, 1008 * mib, 500 * mib, 50},
 	} {
 		use := heapUse{live: c.live, scannable: c.scannable}
 		if got := use.gcPercent(c.rate, minGarbage); got != c.want {

@@ -112,14 +112,14 @@ func manageMemory(
 	m.update(readHeapUse())
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	collect := make(chan func(), 1)
+	collect := make(chan struct{}, 1)
 	running.Go(func() {
 		defer close(collect)
 		m.run(ctx, opened, collect)
 	})
 	running.Go(func() { // separate, so that the updates continue during a collection
-		for collection := range collect {
-			collection()
+		for range collect {
+			runtime.GC()
 		}
 	})
 	return func() {
@@ -129,49 +129,57 @@ func manageMemory(
 	}
 }
 
-func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node, collect chan<- func()) {
+func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node, collect chan<- struct{}) {
 	var member *node.Node
 	ticker := time.NewTicker(heapSampleInterval)
 	defer ticker.Stop()
 	var lastRelease time.Time
 	// past is a ring buffer of samples. Slots that are not filled yet represent an empty heap.
 	var past [memoryRetention / heapSampleInterval]heapUse
-	for slot := 0; ; slot = (slot + 1) % len(past) {
+	for slot := 0; ; {
+		var check <-chan time.Time
+		if m.early.goal != 0 {
+			check = time.After(earlyCheckInterval)
+		}
 		select {
 		case <-ticker.C:
-		case member = <-opened:
-			m.loading = false
-			m.update(readHeapUse())
-			collect <- func() {
-				debug.FreeOSMemory()
-				releaseExecutable()
+		case <-check:
+			if now := readHeapUse(); m.early.end(now) {
+				m.adjust(now)
 			}
 			continue
+		case member = <-opened:
+			m.early.goal = 0
+			m.adjust(readHeapUse())
+			debug.FreeOSMemory()
+			releaseExecutable()
+			m.loading = false
 		case <-ctx.Done():
 			return
 		}
 		if m.leastGarbage = minGarbage; member != nil && member.HasTenants() {
 			m.leastGarbage = minSharedGarbage
 		}
-		if m.isStale() {
+		// The checks must not be blocked by another collection while the goal is doubled.
+		if m.early.goal == 0 && m.isStale() {
 			runtime.GC()
 		}
 		now := readHeapUse()
 		release := now.shouldRelease(m.last, past[slot])
 		if m.update(now) {
 			select {
-			case collect <- runtime.GC:
+			case collect <- struct{}{}:
 			default: // already requested
 			}
 		}
-		if release && time.Since(lastRelease) >= memoryHorizon {
+		if release && m.early.goal == 0 && time.Since(lastRelease) >= memoryHorizon {
 			if member != nil {
 				member.ReleaseMemory()
 			}
 			debug.FreeOSMemory()
 			lastRelease = time.Now()
 		}
-		past[slot] = now
+		past[slot], slot = now, (slot+1)%len(past)
 	}
 }
 
@@ -198,13 +206,16 @@ func (m *memoryManager) update(now heapUse) (collect bool) {
 	if now.cycles != m.last.cycles {
 		m.collectedAt = time.Now()
 	}
-	var extra uint64
-	if m.tuneGC && !m.loading {
-		collect, extra = m.early.update(now)
-	}
 	rate := (now.allocated - m.last.allocated) * uint64(time.Second/heapSampleInterval)
 	m.rate, m.last = max(rate, m.rate-m.rate/16), now
-	p := now.gcPercent(m.rate, m.leastGarbage) + now.percentOf(extra)
+	collect = m.tuneGC && !m.loading && m.early.begin(now, rate)
+	m.adjust(now)
+	return collect
+}
+
+// adjust sets GOGC and the memory limit, and publishes the memory in use.
+func (m *memoryManager) adjust(now heapUse) {
+	p := now.gcPercent(m.rate, m.leastGarbage) + now.percentOf(m.early.goal)
 	if m.loading && m.limits.TotalBytes != 0 {
 		p = max(p, loadingPercent)
 	}
@@ -219,14 +230,11 @@ func (m *memoryManager) update(now heapUse) (collect bool) {
 	used := int64(now.live+now.overhead) + outside
 	m.used.Store(used)
 	limit := runtimeLimit(m.limits, used, outside, files, m.maxLimit)
-	if m.limits.TotalBytes != 0 { // an early collection may use the margin
-		limit = max(limit, min(limit+int64(extra), m.limits.UsableBytes-outside, m.maxLimit))
-	}
+	limit += min(int64(m.early.goal), m.maxLimit-limit)
 	if limit != m.limit {
 		debug.SetMemoryLimit(limit)
 		m.limit = limit
 	}
-	return collect
 }
 
 // runtimeLimit returns the memory limit for the Go runtime, given the memory in use, the part of it
