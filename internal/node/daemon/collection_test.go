@@ -54,5 +54,9 @@ func TestEarlyCollectionRespectsLimits(t *testing.T) {
 		if now.objects = now.goal; m.update(now) || m.limit > limits.UsableBytes {
 			t.Errorf("GOMEMLIMIT=%d: a limit of %d at the real goal", gomemlimit, m.limit)
 		}
+		m.used.Store(limits.Threshold(budget.Throttling))
+		if now.objects = 500 << 20; m.update(now) {
+			t.Error("a collection started early although writes are throttled")
+		}
 	}
 }

@@ -129,7 +129,9 @@ func manageMemory(
 	}
 }
 
-func (m *memoryManager) run(ctx context.Context, opened <-chan *node.Node, collect chan<- struct{}) {
+func (m *memoryManager) run(
+	ctx context.Context, opened <-chan *node.Node, collect chan<- struct{},
+) {
 	var member *node.Node
 	ticker := time.NewTicker(heapSampleInterval)
 	defer ticker.Stop()
@@ -208,7 +210,10 @@ func (m *memoryManager) update(now heapUse) (collect bool) {
 	}
 	rate := (now.allocated - m.last.allocated) * uint64(time.Second/heapSampleInterval)
 	m.rate, m.last = max(rate, m.rate-m.rate/16), now
-	collect = m.tuneGC && !m.loading && m.early.begin(now, rate)
+	// An early collection takes longer, so more garbage counts as in use. Under pressure, that
+	// could make the member reject writes.
+	pressed := m.limits.TotalBytes != 0 && m.used.Load() >= m.limits.Threshold(budget.Throttling)
+	collect = m.tuneGC && !m.loading && !pressed && m.early.begin(now, rate)
 	m.adjust(now)
 	return collect
 }
