@@ -148,7 +148,7 @@ race-quick: ## run the most concurrent tests under the race detector
 	$(GO) test -race -short -run '$(RACE_SAMPLED_TESTS)' $(RACE_SAMPLED_PACKAGES)
 
 race: ## run the concurrent packages under the race detector
-	$(GO) test -race -short -timeout 20m $(RACE_PACKAGES)
+	KVORUM_TEST_E2E=1 $(GO) test -race -short -timeout 20m $(RACE_PACKAGES)
 
 api: ## check that the Go API is compatible with every release
 	cd tools && $(GO) test ./goapi && $(GO) run ./goapi ../testdata/releases/*/api.txt

@@ -103,7 +103,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, race, sim]
+        target: [test-e2e, race, sim]
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     steps:
