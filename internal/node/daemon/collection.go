@@ -5,8 +5,8 @@ import "time"
 const (
 	// largeHeap is the scannable size from which the member starts garbage collections itself.
 	largeHeap = 64 << 20
-	// idleScanRate is a low estimate of the bytes per second that idle cores scan.
-	idleScanRate = 128 << 20
+	// idleScanRate estimates the bytes per second that idle cores scan.
+	idleScanRate = 192 << 20
 	// earlyCheckInterval is the interval at which the heap is checked during an early collection.
 	earlyCheckInterval = 10 * time.Millisecond
 )
@@ -30,6 +30,8 @@ func (now heapUse) suitsEarlyCollection(rate, spaceBytes uint64) bool {
 type earlyCollection struct {
 	cycles uint64 // of the previous sample
 	goal   uint64 // the real goal while it is doubled, or 0
+	// overhead is from the start of the collection. Its growth, as by stacks, lowers the real goal.
+	overhead uint64
 }
 
 // begin reports whether to start a collection, given the allocation rate in bytes per second.
@@ -41,17 +43,18 @@ func (c *earlyCollection) begin(now heapUse, rate uint64) bool {
 		c.cycles = now.cycles
 		return false
 	}
-	space := now.goal - min(now.live, now.goal)
-	if now.objects >= now.live+max(space/3, minGarbage) && now.objects < now.goal &&
-		now.suitsEarlyCollection(rate, space) {
-		c.goal = now.goal
+	// After two thirds, the runtime may have started a collection, and another would follow it.
+	third := (now.goal - min(now.live, now.goal)) / 3
+	if now.objects >= now.live+max(third, minGarbage) && now.objects < now.live+2*third &&
+		now.suitsEarlyCollection(rate, now.goal-now.objects) {
+		c.goal, c.overhead = now.goal, now.overhead
 	}
 	return c.goal != 0
 }
 
 // end reports whether the real goal must be restored.
 func (c *earlyCollection) end(now heapUse) bool {
-	if c.goal == 0 || now.cycles == c.cycles && now.objects < c.goal {
+	if c.goal == 0 || now.cycles == c.cycles && now.objects+now.overhead < c.goal+c.overhead {
 		return false
 	}
 	c.goal = 0

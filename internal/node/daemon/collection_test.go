@@ -19,6 +19,8 @@ func TestEarlyCollection(t *testing.T) {
 		{"little to scan", 0, 63, 690, 800, 50, 0, false},
 		{"less than a third is used", 0, 256, 599, 800, 50, 0, false},
 		{"saturated", 0, 256, 600, 800, 150, 0, false},
+		{"too fast for the rest", 0, 256, 690, 800, 100, 0, false},
+		{"the runtime may have started", 0, 256, 720, 800, 1, 0, false},
 		{"a third is used", 0, 256, 600, 800, 50, 800, true},
 		{"in progress", 0, 256, 799, 1600, 50, 800, false},
 		{"at the real goal", 0, 256, 800, 1600, 50, 0, false},
@@ -51,11 +53,11 @@ func TestEarlyCollectionRespectsLimits(t *testing.T) {
 		if !m.update(now) || m.limit > gomemlimit {
 			t.Errorf("GOMEMLIMIT=%d: no collection, or a limit of %d", gomemlimit, m.limit)
 		}
-		if now.objects = now.goal; m.update(now) || m.limit > limits.UsableBytes {
+		if now.overhead = now.goal - now.objects; m.update(now) || m.limit > limits.UsableBytes {
 			t.Errorf("GOMEMLIMIT=%d: a limit of %d at the real goal", gomemlimit, m.limit)
 		}
 		m.used.Store(limits.Threshold(budget.Throttling))
-		if now.objects = 500 << 20; m.update(now) {
+		if m.update(now) {
 			t.Error("a collection started early although writes are throttled")
 		}
 	}

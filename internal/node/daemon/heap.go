@@ -105,7 +105,7 @@ func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
 		min(rate/maxCollections, maxBurstGarbage))
-	if now.suitsEarlyCollection(rate, 2*garbage) {
+	if now.suitsEarlyCollection(rate, 2*garbage*2/3) {
 		garbage *= 2 // the collection starts after a third of it
 	}
 	return now.percentOf(garbage)
