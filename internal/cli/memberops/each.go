@@ -2,7 +2,9 @@ package memberops
 
 import (
 	"context"
+	"errors"
 	"strings"
+	"time"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/errhint"
@@ -23,6 +25,8 @@ type Checksum struct {
 	CompactRevision int64  `json:"compact_revision"`
 }
 
+var errSkipped = errors.New("skipped because the command timed out: retry with a longer --timeout")
+
 // Each calls request for every member of the cluster, and reports whether any call failed.
 func (o Open) Each(
 	ctx context.Context, conn *client.Client, request func(*client.Client, *Result) error,
@@ -35,7 +39,10 @@ func (o Open) Each(
 	out, failed := make([]Result, len(members.Members)), false
 	for i, m := range members.Members {
 		row := Result{Endpoint: strings.Join(m.ClientURLs, ","), ID: ID(m.ID)}
-		err := o.Do(ctx, m, func(one *client.Client) error { return request(one, &row) })
+		err := errSkipped
+		if deadline, ok := ctx.Deadline(); !ok || time.Now().Before(deadline) {
+			err = o.Do(ctx, m, func(one *client.Client) error { return request(one, &row) })
+		}
 		if err != nil {
 			row.Error, failed = errhint.OneLine(err.Error()), true
 		}
