@@ -163,6 +163,11 @@ func (s *Server) open() error {
 			"--force-new-cluster to bootstrap a new, empty cluster",
 			ErrNoData, s.cfg.DataDir)
 	}
+	if !started && s.cfg.Join == nil {
+		if err := datadir.CheckNoImport(s.cfg.FS, s.cfg.DataDir); err != nil {
+			return err
+		}
+	}
 	members := s.cfg.members()
 	s.id, s.cluster = s.cfg.ids(members)
 	if s.dir, err = datadir.Open(s.cfg.FS, s.cfg.DataDir); err != nil {

@@ -30,6 +30,21 @@ func CheckNew(fs vfs.FS, path string) error {
 	return nil
 }
 
+// CheckNoImport returns an error if a call of Make for a directory that did not exist is running or
+// was interrupted. A new cluster at path would then serve none of the expected data. Open detects
+// the same for a directory that existed.
+func CheckNoImport(fs vfs.FS, path string) error {
+	temp := flat(fs, fs.PathJoin(path)+tempSuffix)
+	if _, err := fs.Stat(temp.StatePath()); err != nil {
+		return nil // Make needs access to the parent directory, but a member may have none
+	}
+	if id, _ := temp.Read(); id.Disk != "" { // another member's data directory
+		return nil
+	}
+	return fmt.Errorf("data directory %s: %w: a restore or import into it has not completed: run "+
+		"it again, or delete %s to bootstrap an empty cluster", path, ErrForeign, temp.path)
+}
+
 // unfinished returns the names that an interrupted import may have left in the directory, or nil if
 // no import was interrupted.
 func (d *Dir) unfinished() []string {
