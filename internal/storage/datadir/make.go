@@ -42,7 +42,7 @@ func CheckNoImport(fs vfs.FS, path string) error {
 		return nil
 	}
 	return fmt.Errorf("data directory %s: %w: a restore or import into it has not completed: run "+
-		"it again, or delete %s to bootstrap an empty cluster", path, ErrForeign, temp.path)
+		"it again, or move %s away to bootstrap an empty cluster", path, ErrForeign, temp.path)
 }
 
 // unfinished returns the names that an interrupted import may have left in the directory, or nil if
