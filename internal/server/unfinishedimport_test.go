@@ -12,10 +12,7 @@ import (
 // TestNoBootstrapBesideAnUnfinishedImport starts a member on what a killed import leaves behind.
 func TestNoBootstrapBesideAnUnfinishedImport(t *testing.T) {
 	fs := vfs.NewMem()
-	err := datadir.Make(fs, "data", func(d *datadir.Dir) error {
-		if err := fs.MkdirAll(d.StatePath(), 0o700); err != nil {
-			return err
-		}
+	err := datadir.Make(fs, "data", func(*datadir.Dir) error {
 		s, err := Open(Config{DataDir: "data/", FS: fs})
 		if err == nil {
 			return errors.Join(errors.New("an empty cluster has started"), s.Close())

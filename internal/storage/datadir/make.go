@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -35,14 +36,28 @@ func CheckNew(fs vfs.FS, path string) error {
 // the same for a directory that existed.
 func CheckNoImport(fs vfs.FS, path string) error {
 	temp := flat(fs, fs.PathJoin(path)+tempSuffix)
-	if _, err := fs.Stat(temp.StatePath()); err != nil {
-		return nil // Make needs access to the parent directory, but a member may have none
+	// A confined member may have no access to its parent directory.
+	if _, err := fs.Stat(temp.path); isAbsent(err) || errors.Is(err, os.ErrPermission) {
+		return nil
+	}
+	if _, err := fs.Stat(temp.join(lockFile)); isAbsent(err) { // the first file that Make creates
+		return nil
+	} else if err != nil { // as after a restore by another user
+		return fmt.Errorf("data directory %s: %w: failed to check for an unfinished restore or "+
+			"import: %w: run it again, or move %s away to bootstrap an empty cluster",
+			path, ErrForeign, err, temp.path)
 	}
 	if id, _ := temp.Read(); id.Disk != "" { // another member's data directory
 		return nil
 	}
 	return fmt.Errorf("data directory %s: %w: a restore or import into it has not completed: run "+
 		"it again, or move %s away to bootstrap an empty cluster", path, ErrForeign, temp.path)
+}
+
+// isAbsent reports whether an error of Stat proves that the file does not exist.
+func isAbsent(err error) bool {
+	return errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
+		errors.Is(err, syscall.ENAMETOOLONG)
 }
 
 // unfinished returns the names that an interrupted import may have left in the directory, or nil if
