@@ -41,7 +41,7 @@ contents of the database.`,
   kvorum inspect /var/lib/kvorum/data -o json
   kvorum inspect log /var/lib/kvorum/data --from 1000`,
 		Args: c.args,
-		RunE: c.run,
+		RunE: interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().StringVar(&c.walDir, "wal-dir", "",
@@ -109,7 +109,7 @@ line.`,
   kvorum inspect log /var/lib/kvorum/data --from 1000 --to 1010 -o json
   kvorum inspect log /var/lib/kvorum/data --all`,
 		Args: suggest.Exact("DIRECTORY"),
-		RunE: c.run,
+		RunE: interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().Uint64Var(&c.from, "from", 0, "index of the first entry to list")
@@ -175,7 +175,7 @@ yet are included. With -o json, each item is one line.`,
 		Example: `  kvorum inspect state /var/lib/kvorum/data
   kvorum inspect state /var/lib/kvorum/data --prefix config/ -o json`,
 		Args: suggest.Exact("DIRECTORY"),
-		RunE: c.run,
+		RunE: interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().StringVar(&c.prefix, "prefix", "",

@@ -121,7 +121,7 @@ is reported with its offset and results in exit status 1.`,
 		Example: `  kvorum snapshot status backup.db
   kvorum snapshot status member/snap/db --skip-hash-check -o json`,
 		Args: suggest.Exact("FILE"),
-		RunE: c.run,
+		RunE: interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	c.skipHash = snapshotfile.AddSkipHash(cmd.Flags())
