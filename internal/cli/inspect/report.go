@@ -135,6 +135,10 @@ func (r *Report) Print(out io.Writer) {
 	}
 	if r.State != nil {
 		r.State.add(&t)
+		if r.Log != nil && r.Log.Last > r.State.Index {
+			t.Add("unapplied", fmt.Sprintf("%s of the log; the member applies committed entries "+
+				"at its next start", textutil.Pluralize(r.Log.Last-r.State.Index, "entry")))
+		}
 	}
 	if r.Host != nil {
 		r.Host.add(&t)
