@@ -14,7 +14,7 @@ import (
 )
 
 func newClusterCommand() *cobra.Command {
-	return newParentCommand("cluster", "Logical clusters; also recover, conflict, witness, top",
+	return newParentCommand("cluster", "Examine and recover a cluster, and manage logical clusters",
 		`Manage logical clusters: complete stores, each with its own revisions, users, quota and backup, that
 share the machines of this cluster, the root. These commands require the root role.
 

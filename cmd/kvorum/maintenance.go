@@ -178,7 +178,9 @@ func newHashKVCommand() *cobra.Command {
 	cmd := c.command("hashkv", "Show a hash of each member's key-value data",
 		`Request a hash of the key-value data at a revision from every member. All members must report the
 same hash for the same revision. Without --rev, each member uses its own latest revision, and these
-can differ while the cluster is receiving writes.`,
+can differ while the cluster is receiving writes.
+
+The hash covers the keys as of that revision. Unlike etcd's, it excludes their earlier values.`,
 		"  kvorum hashkv\n  kvorum hashkv --rev 1000")
 	cmd.Flags().Int64Var(&revision, "rev", 0, "revision to hash (0: each member's latest revision)")
 	return cmd
