@@ -61,6 +61,7 @@ func order(side orderbookpb.Side, id, quantity, price string) *orderbookpb.Order
 
 // Orders placed at different members match in the same book.
 func TestOrdersMatch(t *testing.T) {
+	t.Parallel()
 	ctx, _, at := start(t)
 	for i, o := range []*orderbookpb.Order{
 		order(orderbookpb.Side_SELL, "first", "1", "10"),
@@ -101,6 +102,7 @@ func TestOrdersMatch(t *testing.T) {
 }
 
 func TestRejectedOrders(t *testing.T) {
+	t.Parallel()
 	ctx, engines, at := start(t)
 	if _, err := at[0].Limit(ctx, order(orderbookpb.Side_SELL, "a", "1", "10")); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -278,9 +279,9 @@ func TestGracefulCloseDeliversAllFrames(t *testing.T) {
 // bounded.
 func TestSettingsFlood(t *testing.T) {
 	c := dialRaw(t, Config{WriteTimeout: 100 * time.Millisecond})
-	written := 0
+	written, flood := 0, http2.NewFramer(bufio.NewWriter(c.nc), nil)
 	for ; written < 100<<20; written += 9 {
-		if c.fr.WriteSettings() != nil {
+		if flood.WriteSettings() != nil {
 			return
 		}
 	}

@@ -292,6 +292,7 @@ func (c *consumer) nextNew(r *running) string {
 // TestURLResumesAtStoredPosition checks that delivery resumes in a new process and after rejected
 // requests.
 func TestURLResumesAtStoredPosition(t *testing.T) {
+	t.Parallel()
 	c, to := startCluster(t), startConsumer(t)
 	c.put("a", "b")
 	var got []string
@@ -332,6 +333,7 @@ func TestURLResumesAtStoredPosition(t *testing.T) {
 }
 
 func TestRejectedPositionIsReported(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	c.put("a")
 	r := c.run(Flags{To: Stdout, From: 2, Name: "n"})
@@ -436,6 +438,7 @@ func TestSecretsOfURL(t *testing.T) {
 // TestInterruptedHistoryScan checks that a long history without matching changes is not scanned
 // twice.
 func TestInterruptedHistoryScan(t *testing.T) {
+	t.Parallel()
 	c, large := startCluster(t), strings.Repeat("x", 1<<20)
 	for range 20 {
 		c.txn(putOp("other", large, 0))
@@ -493,6 +496,7 @@ func TestReplacedCluster(t *testing.T) {
 // even for files from earlier releases, which have no cluster ID. A new cluster on the same
 // addresses has the same ID, and may have a higher revision.
 func TestFileOfAReplacedCluster(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first, second := startCluster(t), startCluster(t)
 	if first.id() != second.id() {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // TestPebbleIsDeterministic runs Pebble without background work through flushes, explicit
@@ -17,7 +19,7 @@ import (
 // same keys must survive. The exceptions are removals, which Pebble performs in a separate
 // goroutine, and directory syncs, which it skips if it sees no change.
 func TestPebbleIsDeterministic(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range fulltest.Size[uint64](5, 25) {
 		first, second := pebbleRun(t, seed), pebbleRun(t, seed)
 		if first != second {
 			t.Fatalf("seed %d: first run\n%s\nsecond run\n%s", seed, first, second)
