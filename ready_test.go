@@ -2,7 +2,10 @@ package kvorum_test
 
 import (
 	"fmt"
+	"io"
+	"log/slog"
 	"net"
+	"net/http"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -67,5 +70,44 @@ func TestReadyAfterRestart(t *testing.T) {
 	must(err)
 	if resp.Count != missed {
 		t.Errorf("ready with %d of %d acknowledged writes", resp.Count, missed)
+	}
+}
+
+func TestClientsAreServedOnceReadinessIsLogged(t *testing.T) {
+	ctx, clients := bounded(t), listen(t)
+	read := func() error {
+		resp, err := http.Get("http://" + clients.Addr().String() + "/kv/missing")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusNotFound {
+			return fmt.Errorf("got %s for a missing key", resp.Status)
+		}
+		return nil
+	}
+	result := make(chan error, 1)
+	// The read runs while the member is still logging the message.
+	hook := &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if a.Value.String() == "ready to serve client requests" {
+			result <- read()
+		}
+		return a
+	}}
+	m, err := kvorum.Open(kvorum.Config{
+		DataDir: t.TempDir(), ClientListeners: []net.Listener{clients},
+		Logger: slog.New(slog.NewTextHandler(io.Discard, hook)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		t.Error(err)
 	}
 }

@@ -170,6 +170,10 @@ func (n *Node) runNode(ctx context.Context) {
 		select {
 		case <-ready:
 			ready = nil
+			// Scripts wait for this message, so it must follow the opening of the join gate.
+			n.cfg.Server.Logger.Info("ready to serve client requests",
+				"name", cmp.Or(n.cfg.Server.Name, server.DefaultName),
+				"member-id", n.member.ID().String())
 			n.servers.logServing()
 			close(n.ready)
 		case <-ctx.Done():

@@ -382,8 +382,6 @@ func (s *Server) runPublish(ctx context.Context) {
 	s.setup.open()
 	s.warnOfUnknownLimitedUsers()
 	s.migrator.LogAuthRules()
-	s.cfg.Logger.Info("ready to serve client requests", "name", s.cfg.Name,
-		"member-id", s.id.String())
 	// Drop the auth tokens that were replayed from the Raft log, because they may have been issued
 	// long ago.
 	s.authorizer.Tokens().DropAll()
