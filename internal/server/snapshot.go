@@ -16,6 +16,7 @@ import (
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
 // by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
 // concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
+// send must not retain a response's Blob.
 func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
 	end, err := s.audit.Begin(ctx, "Snapshot")
 	if err != nil {

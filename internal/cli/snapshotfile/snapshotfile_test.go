@@ -39,7 +39,7 @@ func testSnapshot(t *testing.T, n int64) []*pb.SnapshotResponse {
 	if err == nil {
 		err = w.Stream(func(piece []byte, remaining int64) error {
 			out = append(out, &pb.SnapshotResponse{
-				Blob: piece, RemainingBytes: uint64(remaining), Version: "3.7.0",
+				Blob: bytes.Clone(piece), RemainingBytes: uint64(remaining), Version: "3.7.0",
 			})
 			return nil
 		})

@@ -10,7 +10,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"sync"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -84,12 +83,8 @@ type State struct {
 	Attributions func(visit func(Attribution) error) error
 }
 
-const (
-	// blobBytes is the size of one stream message: 16 pages.
-	blobBytes = 16 * pageBytes
-	// TrailerBytes is the size of the SHA-256 hash that follows the database.
-	TrailerBytes = sha256.Size
-)
+// TrailerBytes is the size of the SHA-256 hash that follows the database.
+const TrailerBytes = sha256.Size
 
 // Writer is a snapshot whose layout has been computed and that is ready to be sent.
 type Writer struct {
@@ -114,7 +109,7 @@ func Prepare(s State) (*Writer, error) {
 func (w *Writer) SizeBytes() int64 { return int64(w.layout.pages) * pageBytes }
 
 // Stream sends the snapshot in chunks, each with the number of bytes that remain. As in etcd, the
-// trailer follows as a separate chunk. send may retain each chunk, but must not modify it.
+// trailer follows as a separate chunk. send must not retain or modify a chunk.
 func (w *Writer) Stream(send func(chunk []byte, remainingBytes int64) error) error {
 	p := &chunkWriter{send: send, left: w.SizeBytes(), hash: startHasher()}
 	defer p.hash.sum()
@@ -145,71 +140,6 @@ func (w *Writer) WriteTo(to io.Writer) (written int64, err error) {
 		return err
 	})
 	return written, err
-}
-
-// maxUnhashedChunks limits how far the hash may lag behind the chunks that were sent.
-const maxUnhashedChunks = 16
-
-// hasher computes a SHA-256 in its own goroutine. Without the CPU's SHA extensions, that takes
-// longer than reading, encoding and sending the data.
-type hasher struct {
-	chunks chan<- []byte
-	// sum ends the input, waits for the goroutine and returns the hash. It can be called again.
-	sum func() []byte
-}
-
-func startHasher() hasher {
-	chunks, hash := make(chan []byte, maxUnhashedChunks), sha256.New()
-	var running sync.WaitGroup
-	running.Go(func() {
-		for chunk := range chunks {
-			_, _ = hash.Write(chunk)
-		}
-	})
-	return hasher{chunks, sync.OnceValue(func() []byte {
-		close(chunks)
-		running.Wait()
-		return hash.Sum(nil)
-	})}
-}
-
-// chunkWriter splits its input into chunks and hashes it.
-type chunkWriter struct {
-	send func([]byte, int64) error
-	left int64
-	buf  []byte
-	hash hasher
-}
-
-func (p *chunkWriter) Write(b []byte) (int, error) {
-	for done := 0; done < len(b); {
-		if p.buf == nil {
-			p.buf = make([]byte, 0, blobBytes)
-		}
-		n := min(len(b)-done, cap(p.buf)-len(p.buf))
-		p.buf = append(p.buf, b[done:done+n]...)
-		done += n
-		if len(p.buf) == cap(p.buf) {
-			if err := p.flush(); err != nil {
-				return done, err
-			}
-		}
-	}
-	return len(b), nil
-}
-
-func (p *chunkWriter) flush() error {
-	if len(p.buf) == 0 {
-		return nil
-	}
-	p.hash.chunks <- p.buf
-	p.left -= int64(len(p.buf))
-	if p.left < 0 {
-		return fmt.Errorf("%w: the snapshot is larger than expected", ErrChanged)
-	}
-	chunk := p.buf
-	p.buf = nil
-	return p.send(chunk, p.left)
 }
 
 // pair is a key and a value.

@@ -94,7 +94,7 @@ func TestStreamMatchesEtcdFraming(t *testing.T) {
 		if want := w.SizeBytes() - int64(len(file)); remaining != want {
 			t.Errorf("%d bytes remain, want %d", remaining, want)
 		}
-		if len(chunk) > blobBytes {
+		if len(chunk) > 31<<10 { // see blobBytes
 			t.Errorf("chunk of %d bytes", len(chunk))
 		}
 		return nil
