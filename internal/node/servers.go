@@ -97,7 +97,7 @@ func startServers(
 	diag.Follow(member)
 	d.inProcess = bufconn.Listen(inProcessBytes)
 	pages := cfg.webConfig(member, machine, meter, diag)
-	pages.LogPosition = member.LogPosition
+	pages.Member, pages.LogPosition = d.guards.join.Member(member), member.LogPosition
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)
@@ -179,7 +179,7 @@ func (c *Config) webConfig(
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		Member: member, MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
+		MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
 		Other:   rest.New(member, c.Server.Logger),
 		Console: console.New(member, page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,

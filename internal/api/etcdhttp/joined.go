@@ -74,3 +74,21 @@ func (g *JoinGate) REST(next http.Handler) http.Handler {
 			jsonString(message+"; add ?stale to read possibly outdated data"))
 	})
 }
+
+// Member applies the gate to the health checks of m, so that a member that reports readiness also
+// admits clients. Serializable checks, which decide liveness, are not affected.
+func (g *JoinGate) Member(m Member) Member { return gatedMember{m, g} }
+
+type gatedMember struct {
+	Member
+	gate *JoinGate
+}
+
+// Healthy implements Member.
+func (m gatedMember) Healthy(ctx context.Context, serializable bool) error {
+	err := m.Member.Healthy(ctx, serializable)
+	if err == nil && !serializable && !m.gate.await(ctx) {
+		return etcd.ErrNotJoined
+	}
+	return err
+}

@@ -145,3 +145,22 @@ func FuzzElementCounter(f *testing.F) {
 		}
 	})
 }
+
+func TestReadinessFollowsTheJoinGate(t *testing.T) {
+	joined := make(chan struct{})
+	handler := NewMonitoring(Config{Member: (&JoinGate{Joined: joined}).Member(&fakeMember{})})
+	expect := func(status int, paths ...string) {
+		t.Helper()
+		for _, path := range paths {
+			w := httptest.NewRecorder()
+			handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+			if w.Code != status {
+				t.Errorf("%s: got status %d, want %d", path, w.Code, status)
+			}
+		}
+	}
+	expect(http.StatusOK, "/livez", "/health?serializable=true")
+	expect(http.StatusServiceUnavailable, "/readyz", "/health")
+	close(joined)
+	expect(http.StatusOK, "/readyz", "/health")
+}
