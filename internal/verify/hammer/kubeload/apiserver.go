@@ -99,24 +99,6 @@ func current(resp *pb.TxnResponse) *mvccpb.KeyValue {
 	return nil
 }
 
-// pageObjects is the page size of kubectl and of client-go's pager.
-const pageObjects = 500
-
-// list reads all pods under a prefix in pages, at the revision of the first page.
-func (s *apiServer) list(ctx context.Context, prefix []byte) error {
-	req := &pb.RangeRequest{Key: prefix, RangeEnd: prefixEnd(prefix), Limit: pageObjects}
-	for {
-		page, err := s.conns[pods].Range(ctx, req)
-		if err != nil || !page.More {
-			return err
-		}
-		if req.Revision == 0 {
-			req.Revision = page.Header.GetRevision()
-		}
-		req.Key = append(page.Kvs[len(page.Kvs)-1].Key, 0)
-	}
-}
-
 // compact runs one round of the compactor. The API server that first updates the compaction key
 // compacts the store at the revision of its previous round.
 func (s *apiServer) compact(ctx context.Context, key []byte) (compacted bool, err error) {

@@ -13,17 +13,23 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 )
 
-// Request kinds in the results. All but kindGet and kindList are writes.
+// Request kinds in the results.
 const (
-	kindLease     = "node-lease"
-	kindStatus    = "node-status"
-	kindPodCreate = "pod-create"
-	kindPodUpdate = "pod-update"
-	kindPodDelete = "pod-delete"
-	kindEvent     = "event"
-	kindGet       = "pod-get"
-	kindList      = "pod-list"
+	kindLease      = "node-lease"
+	kindStatus     = "node-status"
+	kindPodCreate  = "pod-create"
+	kindPodUpdate  = "pod-update"
+	kindPodDelete  = "pod-delete"
+	kindEvent      = "event"
+	kindGet        = "pod-get"
+	kindList       = "pod-list"
+	kindListStream = "pod-stream"
+	kindListKeys   = "pod-keys"
 )
+
+func isWrite(kind string) bool {
+	return kind != kindGet && kind != kindList && kind != kindListStream && kind != kindListKeys
+}
 
 // schedule is the traffic of one node in one period: 30 lease renewals (l), a status update (n),
 // the six writes in the life of a pod (p), four events (e) and a read of a pod (g).
@@ -72,9 +78,7 @@ func (w *worker) Do(ctx context.Context) (kind string, err error) {
 	n := int(w.requests.Add(1) - 1)
 	lists := n / listEvery
 	if n%listEvery == 0 {
-		namespaces := (len(w.objects[pods]) + podsPerNamespace - 1) / podsPerNamespace
-		prefix := appendNamespace(w.appendDirectory(nil, pods), lists%namespaces)
-		return kindList, w.server.list(ctx, prefix)
+		return w.list(ctx, lists)
 	}
 	switch schedule[(n-lists-1)%len(schedule)] {
 	case 'l':
@@ -109,7 +113,7 @@ func (w *worker) update(ctx context.Context, r resource) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w.key = w.appendKey(w.key[:0], r, n, 0)
-	return w.put(ctx, r, o, sizeOf(r, n), 0)
+	return w.put(ctx, r, o, w.sizeOf(r, n), 0)
 }
 
 // advancePod performs the next write in the life of a pod.
@@ -127,10 +131,10 @@ func (w *worker) advancePod(ctx context.Context) (kind string, err error) {
 	switch {
 	case o.revision == 0:
 		o.updates = 0
-		return kindPodCreate, w.put(ctx, pods, o, PodBytes(n), 0)
+		return kindPodCreate, w.put(ctx, pods, o, w.sizeOf(pods, n), 0)
 	case o.updates < podUpdates:
 		o.updates++
-		return kindPodUpdate, w.put(ctx, pods, o, PodBytes(n), 0)
+		return kindPodUpdate, w.put(ctx, pods, o, w.sizeOf(pods, n), 0)
 	}
 	if err = w.write(ctx, pods, o, deleteOp(w.key), 0); err == nil {
 		o.revision = 0

@@ -1,6 +1,7 @@
 package kubeload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,8 @@ const (
 	MaxNodes = 1_000_000
 	// MaxPods limits the number of pods on all nodes together.
 	MaxPods = 10_000_000
+	// SmallestPod and LargestPod bound Config.PodBytes. fillObjects pods must fit in one request.
+	SmallestPod, LargestPod = stampBytes, 40 << 10
 )
 
 // APIServers is the number of simulated API servers.
@@ -53,6 +56,10 @@ type Config struct {
 	// Prefix is the prefix of all keys. It ends with a slash.
 	Prefix      string
 	PodsPerNode int
+	// PodBytes is the size of every pod. Zero selects the sizes of the function PodBytes.
+	PodBytes int
+	// Lists has the methods that lists use in turn. It must not be empty.
+	Lists []string
 	// CompactEvery is the interval between compactions, which discard the history of all keys in
 	// the store, including those outside Prefix. Zero disables them.
 	CompactEvery time.Duration
@@ -66,7 +73,7 @@ const revisionBytes = 160
 
 // SizeBytes estimates the size of the objects of the given number of nodes.
 func (c Config) SizeBytes(nodes int) int64 {
-	const podBytes = (MinPodBytes+MaxPodBytes)/2 + revisionBytes
+	podBytes := int64(cmp.Or(c.PodBytes, (MinPodBytes+MaxPodBytes)/2)) + revisionBytes
 	return int64(nodes) * (leaseBytes + nodeBytes + 2*revisionBytes + int64(c.PodsPerNode)*podBytes)
 }
 
@@ -133,8 +140,8 @@ func prefixEnd(prefix []byte) []byte {
 	return append(append([]byte(nil), prefix[:len(prefix)-1]...), '/'+1)
 }
 
-func sizeOf(r resource, n int) int {
-	return [resources]int{leaseBytes, nodeBytes, PodBytes(n), eventBytes}[r]
+func (c Config) sizeOf(r resource, n int) int {
+	return [resources]int{leaseBytes, nodeBytes, cmp.Or(c.PodBytes, PodBytes(n)), eventBytes}[r]
 }
 
 // Grow writes the initial objects with fillWorkers concurrent transactions of fillObjects each,
@@ -189,7 +196,7 @@ func (c *Cluster) fill(
 	txn, b := &pb.TxnRequest{}, (*buf)[:0]
 	for n := from; n < to; n++ {
 		start := len(b)
-		b = AppendValue(b, rng, sizeOf(r, n), int64(time.Since(c.base)))
+		b = AppendValue(b, rng, c.sizeOf(r, n), int64(time.Since(c.base)))
 		txn.Success = append(txn.Success, putOp(c.appendKey(nil, r, n, 0), b[start:], 0))
 	}
 	if *buf = b; !c.Admit(int64(len(b) + (to-from)*revisionBytes)) {

@@ -30,8 +30,8 @@ func newCluster(t *testing.T) (*Cluster, *client.Client) {
 	member, err := client.Dial(l.Addr().String(), client.Config{})
 	must(t, err)
 	t.Cleanup(func() { _ = member.Close() })
-	c := New(Config{Prefix: "test/", PodsPerNode: 1, Timeout: time.Minute},
-		slices.Repeat([]*client.Client{conn}, Connections), []*grpc.ClientConn{member})
+	cfg := Config{Prefix: "test/", PodsPerNode: 1, Lists: []string{ListRange}, Timeout: time.Minute}
+	c := New(cfg, slices.Repeat([]*client.Client{conn}, Connections), []*grpc.ClientConn{member})
 	must(t, c.Grow(t.Context(), 1, func(int, int) {}))
 	return c, conn
 }

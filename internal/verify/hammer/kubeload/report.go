@@ -52,7 +52,7 @@ type Report struct {
 func (r *Report) Evaluate(load *hammer.Result, conclusive bool) {
 	writes := newHistogram()
 	for _, kind := range load.Kinds {
-		if kind.Kind == kindGet || kind.Kind == kindList {
+		if !isWrite(kind.Kind) {
 			continue
 		}
 		for _, bar := range kind.Histogram {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,6 +37,8 @@ const (
 type profileFlags struct {
 	name, nodes  string
 	podsPerNode  int
+	podBytes     int
+	lists        []string
 	compactEvery time.Duration
 	unthrottled  bool
 }
@@ -47,6 +50,10 @@ func (p *profileFlags) add(flags *pflag.FlagSet) {
 		"number of Kubernetes nodes to simulate; an ascending comma-separated list runs until a "+
 			"size is not sustained")
 	flags.IntVar(&p.podsPerNode, "pods-per-node", 10, "number of pods on each Kubernetes node")
+	flags.IntVar(&p.podBytes, "pod-bytes", 0,
+		"size of every Kubernetes pod in bytes (default: between 4000 and 15000)")
+	flags.StringSliceVar(&p.lists, "lists", []string{kubeload.ListRange},
+		"comma-separated ways to list pods, used in turn: range, stream (RangeStream) or keys")
 	flags.DurationVar(&p.compactEvery, "compact-every", 0,
 		"compact at this interval, as kube-apiserver does every 5m; this discards the history of "+
 			"ALL keys in the cluster (default: never, or "+labCompactEvery.String()+" with --lab)")
@@ -58,7 +65,8 @@ func (p *profileFlags) add(flags *pflag.FlagSet) {
 // check rejects flags that would have no effect with or without the profile.
 func (p *profileFlags) check(flags *pflag.FlagSet) error {
 	if p.name == "" {
-		for _, name := range []string{"nodes", "pods-per-node", "compact-every", "unthrottled"} {
+		for _, name := range strings.Fields(
+			"nodes pods-per-node pod-bytes lists compact-every unthrottled") {
 			if flags.Changed(name) {
 				return usage.Errorf("--%s requires --profile kubernetes", name)
 			}
@@ -74,7 +82,17 @@ func (p *profileFlags) check(flags *pflag.FlagSet) error {
 			return usage.Errorf("--%s cannot be combined with --profile kubernetes", name)
 		}
 	}
+	unknown := func(method string) bool {
+		return method != kubeload.ListRange && method != kubeload.ListStream &&
+			method != kubeload.ListKeys
+	}
 	switch {
+	case len(p.lists) == 0 || slices.ContainsFunc(p.lists, unknown):
+		return usage.Errorf("--lists %q: expected range, stream or keys, separated only by commas",
+			strings.Join(p.lists, ","))
+	case p.podBytes != 0 && p.podBytes < kubeload.SmallestPod || p.podBytes > kubeload.LargestPod:
+		return usage.Errorf("--pod-bytes %d: expected %d to %d", p.podBytes, kubeload.SmallestPod,
+			kubeload.LargestPod)
 	case p.unthrottled && flags.Changed("rate"):
 		return usage.Errorf("--unthrottled cannot be combined with --rate")
 	case p.podsPerNode < 1:
@@ -117,6 +135,7 @@ func (f *Flags) kubernetesConfig(first step) kubeload.Config {
 	cfg := kubeload.Config{
 		Prefix: first.work.Prefix, PodsPerNode: f.profile.podsPerNode, Seed: first.work.Seed,
 		CompactEvery: f.profile.compactEvery, Timeout: f.Timeout,
+		PodBytes: f.profile.podBytes, Lists: f.profile.lists,
 	}
 	if f.faults.lab != "" && !f.cmd.Flags().Changed("compact-every") {
 		cfg.CompactEvery = labCompactEvery

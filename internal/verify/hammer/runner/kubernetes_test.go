@@ -73,6 +73,8 @@ func TestKubernetesUsageErrors(t *testing.T) {
 		"--profile kubernetes --pods-per-node 10001":  "from 1 to 999",
 		"--profile kubernetes --pods-per-node 0":      "at least 1",
 		"--profile kubernetes --compact-every 1ms":    "at least 1s",
+		"--profile kubernetes --pod-bytes 7":          "8 to 40960",
+		"--profile kubernetes --lists range,watch":    "range, stream or keys",
 		"--profile kubernetes --nodes 100000":         "--quota-backend-bytes",
 	} {
 		_, err := try(t, append(strings.Fields(args), "--endpoints", endpoint)...)
