@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,33 +20,56 @@ const (
 	incidentRate, incidentP99Millis = 1000, 100
 	// A request is retried after attemptTimeout, or attemptPause after an error.
 	attemptTimeout, attemptPause = 2 * time.Second, 10 * time.Millisecond
+	// incidentScale is the ratio between the two database sizes.
+	incidentScale = 10
 	// incidentPhaseMax limits each phase.
 	incidentPhaseMax = 10 * time.Minute
 )
 
-// measureIncident records Kvorum's latency while a cluster with many pods compacts its history,
-// loses its leader and replaces that member.
+// measureIncident records an incident at two database sizes, and how the costs grow between them.
 func measureIncident(ctx context.Context, s *session) error {
-	r, err := s.startRecovery(ctx, s.tools.subject)
+	small := &incident{session: s, gigabytes: s.recoveryGB / incidentScale}
+	large := &incident{session: s, gigabytes: s.recoveryGB}
+	for _, i := range []*incident{small, large} {
+		if err := i.run(ctx); err != nil {
+			return err
+		}
+	}
+	relative := fmt.Sprintf(", %% of that with %g GB", small.gigabytes)
+	return errors.Join(
+		large.report("server CPU"+relative, 100*large.cpuMicros/small.cpuMicros, 120),
+		large.report("replace a member"+relative, 100*large.replaceSeconds/small.replaceSeconds,
+			100*incidentScale))
+}
+
+// incident is a cluster with many pods, and a client that fails over between its members.
+type incident struct {
+	session   *session
+	gigabytes float64
+	*recovery
+	client *clientv3.Client
+
+	cpuMicros, replaceSeconds float64
+}
+
+// run records Kvorum's latency while the cluster compacts its history, loses its leader and
+// replaces that member.
+func (i *incident) run(ctx context.Context) (err error) {
+	s := i.session
+	if i.recovery, err = s.startRecovery(ctx, s.tools.subject, i.gigabytes); err != nil {
+		return err
+	}
+	defer i.close()
+	i.client, err = clientv3.New(clientv3.Config{Endpoints: i.Endpoints(), Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}
-	defer r.close()
-	client, err := clientv3.New(clientv3.Config{Endpoints: r.Endpoints(), Logger: zap.NewNop()})
-	if err != nil {
-		return err
+	defer i.client.Close()
+	err = i.clients.putAll(ctx, (i.pods-1)/largeUpdated+1, podBytes,
+		func(n int) string { return podName(n * largeUpdated) })
+	if err == nil {
+		err = i.steady(ctx)
 	}
-	defer client.Close()
-	i := incident{s, r, client}
-	if err := r.awaitIdle(ctx); err != nil {
-		return err
-	}
-	c, err := r.measureCost(ctx, mixLoad(incidentRate, s.steady), i.newWorker)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(i.report("server CPU, µs per request", c.cpuMicros, 0),
-		i.report("p99, ms", millis(c.Latency.P99), incidentP99Millis))
 	if err == nil {
 		err = i.during(ctx, "a compaction", i.compact)
 	}
@@ -58,22 +82,34 @@ func measureIncident(ctx context.Context, s *session) error {
 	return err
 }
 
-// incident is a cluster with many pods, and a client that fails over between its members.
-type incident struct {
-	session *session
-	*recovery
-	client *clientv3.Client
+func (i *incident) steady(ctx context.Context) error {
+	if err := i.awaitIdle(ctx); err != nil {
+		return err
+	}
+	var c cost
+	err := i.session.unthrottled(ctx, func() (err error) {
+		c, err = i.measureCost(func() (hammer.Figures, error) {
+			return runWorkers(ctx, mixLoad(incidentRate, i.session.steady), i.newWorker)
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	i.cpuMicros = c.cpuMicros
+	return errors.Join(i.report("server CPU, µs per request", c.cpuMicros, 0),
+		i.report("p99, ms", millis(c.Latency.P99), incidentP99Millis))
 }
 
 // report records a result. atMost is its target, or 0 for none.
-func (i incident) report(metric string, value, atMost float64) error {
+func (i *incident) report(metric string, value, atMost float64) error {
 	return i.session.recordAlone(fmt.Sprintf("three members, %g GB of 12 KB pods, %d requests/s",
-		i.session.recoveryGB, incidentRate), metric, value, atMost)
+		i.gigabytes, incidentRate), metric, value, atMost)
 }
 
 // during records the p99 of a load that starts a second before event. The load lasts until event
 // has returned, and at least as long as the steady load.
-func (i incident) during(
+func (i *incident) during(
 	ctx context.Context, name string, event func(context.Context) error,
 ) error {
 	loading, end := context.WithCancel(ctx)
@@ -107,7 +143,7 @@ func (i incident) during(
 
 // newWorker returns a worker with the value sizes of the Kubernetes mix. Its writes are plain puts,
 // which are safe to retry.
-func (i incident) newWorker(int) hammer.ClientFunc {
+func (i *incident) newWorker(int) hammer.ClientFunc {
 	values := newObjectValues()
 	return func(ctx context.Context) (string, error) {
 		pod := podName(values.random.IntN(i.pods))
@@ -129,23 +165,28 @@ func (i incident) newWorker(int) hammer.ClientFunc {
 	}
 }
 
-func (i incident) compact(ctx context.Context) error {
+// compact returns once all members have removed the compacted revisions.
+func (i *incident) compact(ctx context.Context) error {
 	now, err := i.client.Get(ctx, podName(0))
 	if err == nil {
 		_, err = i.client.Compact(ctx, now.Header.Revision)
+	}
+	for pending := slices.Clone(i.Members); err == nil && len(pending) > 0; err = ctx.Err() {
+		pause(ctx, 100*time.Millisecond)
+		pending = slices.DeleteFunc(pending, hasCompacted)
 	}
 	return err
 }
 
 // killLeader makes the leader the last member, and kills it.
-func (i incident) killLeader(ctx context.Context) error {
+func (i *incident) killLeader(ctx context.Context) error {
 	if err := i.placeLeader(ctx, members-1); err != nil {
 		return err
 	}
 	return i.Members[members-1].Kill()
 }
 
-func (i incident) replace(ctx context.Context) error {
+func (i *incident) replace(ctx context.Context) error {
 	if err := i.swapLast(ctx); err != nil {
 		return err
 	}
@@ -153,5 +194,6 @@ func (i incident) replace(ctx context.Context) error {
 	if err := i.startLast(ctx); err != nil {
 		return err
 	}
-	return i.report("replace a member, s", time.Since(began).Seconds(), 0)
+	i.replaceSeconds = time.Since(began).Seconds()
+	return i.report("replace a member, s", i.replaceSeconds, 0)
 }

@@ -47,6 +47,7 @@ func (s *session) runKubernetes(
 	cmd := exec.CommandContext(ctx, s.tools.subject.system.Command[0], slices.Concat([]string{
 		"hammer", "--endpoints=" + strings.Join(b.Endpoints(), ","), "--profile=kubernetes",
 		"--compact-every=4s", "--keep", "--output=json",
+		"--pod-bytes=" + strconv.Itoa(podBytes), "--lists=range,stream,keys",
 	}, flags)...)
 	var stderr strings.Builder
 	cmd.Stderr, cmd.SysProcAttr = &stderr, dieWithParent()
@@ -94,7 +95,11 @@ func measureKubernetes(ctx context.Context, s *session) error {
 	}
 	for range s.runs {
 		for _, sub := range s.subjects {
-			r, err := s.saturateKubernetes(ctx, sub, duration)
+			var r kubernetesRun
+			err := s.unthrottled(ctx, func() (err error) {
+				r, err = s.saturateKubernetes(ctx, sub, duration)
+				return err
+			})
 			if err != nil {
 				return err
 			}

@@ -84,7 +84,31 @@ func measureLarge(ctx context.Context, s *session) error {
 
 // report records a result. atMost is its target, or 0 for none.
 func (l largeStore) report(metric string, value, atMost float64) error {
-	return l.recordAlone(fmt.Sprintf("one member, %g GB of pods", l.largeGB), metric, value, atMost)
+	return l.recordAlone(l.condition(), metric, value, atMost)
+}
+
+func (l largeStore) condition() string {
+	return fmt.Sprintf("one member, %g GB of pods", l.largeGB)
+}
+
+// repeat records the results of l.runs calls of measure, and returns their median.
+func (l largeStore) repeat(
+	ctx context.Context, metric string, atMost float64, measure func() (float64, error),
+) (float64, error) {
+	values := make([]float64, l.runs)
+	for n := range values {
+		err := l.unthrottled(ctx, func() (err error) {
+			values[n], err = measure()
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+		l.progress.step("%s: %s: %.1f", l.part, metric, values[n])
+	}
+	result := lineAlone(l.condition(), metric, atMost, values...)
+	median, _ := result.median(kvorumName)
+	return median, l.record(result)
 }
 
 // reportPeak records the peak resident memory of the member's current process.
@@ -95,6 +119,8 @@ func (l largeStore) reportPeak(when string) error {
 	}
 	return l.report("peak RSS "+when+", MiB", mib(u.PeakBytes), largeBudgetMiB)
 }
+
+func hasCompacted(m *procs.Member) bool { return strings.Contains(m.LogTail(), compactionFinished) }
 
 func podKey(n int) []byte { return kubeload.AppendPodName([]byte(podPrefix), n, 0) }
 
@@ -203,7 +229,8 @@ func (l largeStore) compact(ctx context.Context) error {
 	if _, err := f.settle(ctx); err != nil { // flushes would inflate the baseline
 		return err
 	}
-	before, err := l.p99(ctx, func() bool { return true })
+	before, err := l.repeat(ctx, fmt.Sprintf("p99 at %d requests/s, ms", largeRate), 50,
+		func() (float64, error) { return l.p99(ctx, func() bool { return true }) })
 	if err != nil {
 		return err
 	}
@@ -223,7 +250,7 @@ func (l largeStore) compact(ctx context.Context) error {
 	began := time.Now()
 	var took time.Duration
 	during, err := l.p99(ctx, func() bool {
-		if took == 0 && strings.Contains(l.member.LogTail(), compactionFinished) {
+		if took == 0 && hasCompacted(l.member) {
 			took = time.Since(began)
 		}
 		return took > 0
@@ -233,8 +260,8 @@ func (l largeStore) compact(ctx context.Context) error {
 	}
 	written, err := writtenBytes(l.member)
 	return errors.Join(err,
-		l.report(fmt.Sprintf("p99 at %d requests/s, ms", largeRate), before, 50),
 		l.report("p99 during a compaction, relative to that", during/before, 2),
+		l.report("p99 during a compaction, ms", during, 0),
 		l.report("disk writes meanwhile, MB/s",
 			(written-writtenBefore)/1e6/time.Since(began).Seconds(), 0),
 		l.report("duration of the compaction, s", took.Seconds(), 0), l.reportPeak("under load"))
@@ -242,16 +269,19 @@ func (l largeStore) compact(ctx context.Context) error {
 
 func (l largeStore) restart(ctx context.Context) error {
 	l.progress.step("%s: restarting the member", l.part)
-	if err := l.member.Stop(time.Minute); err != nil {
+	_, err := l.repeat(ctx, "restart until the first read, s", 10, func() (float64, error) {
+		if err := l.member.Stop(time.Minute); err != nil {
+			return 0, err
+		}
+		began := time.Now()
+		if err := l.member.Start(); err != nil {
+			return 0, err
+		}
+		err := firstRead(ctx, l.member.Client)
+		return time.Since(began).Seconds(), err
+	})
+	if err != nil {
 		return err
 	}
-	began := time.Now()
-	if err := l.member.Start(); err != nil {
-		return err
-	}
-	if err := firstRead(ctx, l.member.Client); err != nil {
-		return err
-	}
-	return errors.Join(l.report("restart until the first read, s", time.Since(began).Seconds(), 10),
-		l.reportPeak("during a restart"))
+	return l.reportPeak("during a restart")
 }

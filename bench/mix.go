@@ -24,7 +24,12 @@ const (
 	mixListEvery, mixPageKeys = time.Second, 500
 	// Every mixCompactEvery, the history before the previous such moment is compacted.
 	mixCompactEvery = 10 * time.Second
-	mixQuotaBytes   = 8 << 30
+	// mixWarmUp includes the first compaction, which has nothing to remove. It ends between two
+	// compactions, so that a measurement of whole intervals includes one for each.
+	mixWarmUp = mixCompactEvery * 3 / 2
+	// mixMinRequests fill one of Kvorum's memtables. Fewer could leave the database unwritten.
+	mixMinRequests = 8000
+	mixQuotaBytes  = 8 << 30
 
 	mixPrefix                  = "/registry/"
 	podPrefix, nodeLeasePrefix = mixPrefix + "pods/", mixPrefix + "leases/"
@@ -45,10 +50,12 @@ func measureMix(ctx context.Context, s *session) error {
 			{Condition: title, Metric: "disk writes, KB per request", Format: "%.1f", AtMost: 0.5},
 			{Condition: title, Metric: "median latency, ms", Format: "%.2f", AtMost: 1},
 			{Condition: title, Metric: "99th percentile, ms", Format: "%.2f", AtMost: 1},
+			{Condition: title, Metric: rateMetric, Format: "%.0f"}, // lower under overload
 		}, func(sub subject) ([]float64, error) {
 			r, err := s.runMix(ctx, sub, rate)
 			return []float64{
 				r.cpuMicros, r.writtenKB, millis(r.Latency.P50), millis(r.Latency.P99),
+				r.Throughput,
 			}, err
 		})
 		if err != nil {
@@ -92,13 +99,16 @@ func measureLargePuts(ctx context.Context, s *session) error {
 		}
 		defer clients.close()
 		l := hammer.Load{Clients: workers, Requests: int64(s.scaled(10_000))}
-		r, err := b.measureCost(ctx, l, func(n int) hammer.ClientFunc {
+		newWorker := func(n int) hammer.ClientFunc {
 			values := newObjectValues()
 			return func(ctx context.Context) (string, error) {
 				key := string(podKey(values.random.IntN(largeValueKeys)))
 				_, err := clients.of(n).Put(ctx, key, values.next(largeValue))
 				return opPut, err
 			}
+		}
+		r, err := b.measureCost(func() (hammer.Figures, error) {
+			return runWorkers(ctx, l, newWorker)
 		})
 		return []float64{r.Throughput, r.cpuMicros, r.writtenKB}, err
 	})
@@ -118,13 +128,11 @@ type cost struct {
 	cpuMicros, clientMicros, writtenKB, anonMiB float64
 }
 
-func (b *testbed) measureCost(
-	ctx context.Context, l hammer.Load, newWorker func(int) hammer.ClientFunc,
-) (c cost, err error) {
+func (b *testbed) measureCost(load func() (hammer.Figures, error)) (c cost, err error) {
 	usageBefore, err1 := b.Usage()
 	writtenBefore, err2 := writtenBytes(b.Members...)
 	own := ownCPU()
-	c.Figures, err = runWorkers(ctx, l, newWorker)
+	c.Figures, err = load()
 	usage, err3 := b.Usage()
 	written, err4 := writtenBytes(b.Members...)
 	if err := errors.Join(err, err1, err2, err3, err4); err != nil {
@@ -160,6 +168,8 @@ type mix struct {
 	// updates counts the writes that each member's watchers must receive, and events those that
 	// they have received.
 	updates, events atomic.Int64
+	// created numbers the Kubernetes events.
+	created atomic.Int64
 }
 
 // runMix runs the mix on a fresh cluster, as fast as possible if rate is 0.
@@ -182,8 +192,13 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 		return c, err
 	}
 	err = m.during(ctx, revision, func(ctx context.Context) error {
+		if _, err := m.run(ctx, rate, mixWarmUp); err != nil {
+			return err
+		}
 		stop := watchAnon(b.Cluster)
-		c, err = b.measureCost(ctx, mixLoad(rate, s.steady), m.newWorker)
+		c, err = b.measureCost(func() (hammer.Figures, error) {
+			return m.run(ctx, rate, mixDuration(rate, s.scaled(mixMinRequests), s.steady))
+		})
 		peaks, sampleErr := stop()
 		if err := errors.Join(err, sampleErr); err != nil {
 			return err
@@ -192,6 +207,23 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 		return nil
 	})
 	return c, err
+}
+
+// mixDuration extends a duration to at least minRequests, and to whole compaction intervals.
+func mixDuration(rate, minRequests int, d time.Duration) time.Duration {
+	if rate > 0 {
+		d = max(d, time.Duration(minRequests)*time.Second/time.Duration(rate))
+	}
+	return (d + mixCompactEvery - 1).Truncate(mixCompactEvery)
+}
+
+// run sends requests for a duration, and waits for their watch events.
+func (m *mix) run(ctx context.Context, rate int, d time.Duration) (hammer.Figures, error) {
+	figures, err := runWorkers(ctx, mixLoad(rate, d), m.newWorker)
+	if err != nil {
+		return figures, err
+	}
+	return figures, m.awaitEvents(ctx)
 }
 
 func mixLoad(rate int, duration time.Duration) hammer.Load {
@@ -214,7 +246,7 @@ func (m *mix) during(ctx context.Context, revision int64, load func(context.Cont
 	if err := load(ctx); err != nil {
 		return err
 	}
-	return m.awaitEvents(ctx)
+	return context.Cause(ctx)
 }
 
 // fill writes the pods and the node leases, and returns the revision after that.
@@ -244,7 +276,7 @@ func (m *mix) fill(ctx context.Context) (revision int64, err error) {
 // newWorker returns a worker whose requests are 50% node leases, 30% pod updates, 10% new events
 // and 10% reads of a pod. Writes are compare-and-swap transactions, as in an API server.
 func (m *mix) newWorker(n int) hammer.ClientFunc {
-	client, values, events := m.clients.of(n), newObjectValues(), 0
+	client, values := m.clients.of(n), newObjectValues()
 	own := func(count int) int { return n + mixWorkers*values.random.IntN(count/mixWorkers) }
 	return func(ctx context.Context) (string, error) {
 		key, size := string(podKey(own(m.pods))), podBytes
@@ -254,8 +286,8 @@ func (m *mix) newWorker(n int) hammer.ClientFunc {
 			_, err := client.Get(ctx, key)
 			return opGet, err
 		case percent < 20:
-			events++
-			key, size = fmt.Sprintf("/registry/events/default/e-%d-%d", n, events), mixEventBytes
+			key = fmt.Sprintf("/registry/events/default/e-%d-%d", n, m.created.Add(1))
+			size = mixEventBytes
 			options = append(options, clientv3.WithLease(m.eventLease))
 		case percent < 70:
 			key, size = nodeLeaseKey(own(mixNodes)), mixLeaseBytes

@@ -250,10 +250,10 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"length of a steady workload: for memory, the Kubernetes mix, incident and tenants")
 	listFlag(flags, &o.mixRates, "mix-rates", "100,500,1000", "mix: `requests` per second", parseRate)
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
-		"recovery: gigabytes of pods on each member")
+		"recovery and incident: gigabytes of pods on each member")
 	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
 		"large: gigabytes of pods; about half as much disk space is required")
-	flags.IntVar(&o.runs, "runs", 2, "runs of each system per latency cell and saturation row")
+	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
 	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
@@ -339,9 +339,12 @@ func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer)
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
+	s.measured.unfinished = map[string]bool{}
 	for _, p := range s.parts {
-		s.part = p.name
-		if failure := p.measure(ctx, s); failure != nil {
+		s.part, s.measured.unfinished[p.name] = p.name, true
+		if failure := p.measure(ctx, s); failure == nil {
+			delete(s.measured.unfinished, p.name)
+		} else {
 			s.progress.step("%s failed: %v", p.name, failure)
 			err = errors.Join(err, fmt.Errorf("%s: %w", p.name, failure))
 		}
@@ -370,6 +373,9 @@ func (s *session) prepare(ctx context.Context) (err error) {
 		}
 	}
 	s.disk.probe = func() (diskSpeed, error) { return probeDisk(s.dir) }
+	if s.disk.best, err = s.disk.probe(); err != nil { // before a load can use up the burst
+		return fmt.Errorf("failed to probe the disk: %w", err)
+	}
 	s.tools.subject.system.Extra = s.kvorumFlags
 	s.subjects = slices.DeleteFunc(s.tools.subjects(), func(sub subject) bool {
 		return !slices.Contains(s.systems, sub.name)
@@ -409,10 +415,14 @@ func (s *session) record(lines ...line) error {
 // 0 for none.
 func (s *session) recordAlone(condition, metric string, value, atMost float64) error {
 	s.progress.step("%s: %s: %.1f", s.part, metric, value)
-	return s.record(line{
+	return s.record(lineAlone(condition, metric, atMost, value))
+}
+
+func lineAlone(condition, metric string, atMost float64, values ...float64) line {
+	return line{
 		Condition: condition, Metric: metric, Format: "%.1f",
-		Values: map[string][]float64{kvorumName: {value}}, AtMost: atMost, Absolute: true,
-	})
+		Values: map[string][]float64{kvorumName: values}, AtMost: atMost, Absolute: true,
+	}
 }
 
 // save publishes the results so far, if --write is set.

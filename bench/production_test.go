@@ -223,3 +223,24 @@ func TestHeadlineEndsWithTheWorstResult(t *testing.T) {
 		t.Errorf("without results: %s", got)
 	}
 }
+
+func TestAFailedPartKeepsItsOtherResults(t *testing.T) {
+	old := results{Lines: []line{{Part: "mix", Metric: "a"}, {Part: "mix", Metric: "b"}}}
+	for failed, want := range map[bool]int{true: 2, false: 1} {
+		measured := results{
+			Lines:      []line{{Part: "mix", Metric: "a", Commit: "new"}},
+			unfinished: map[string]bool{"mix": failed},
+		}
+		if got := measured.over(old).Lines; len(got) != want || got[0].Commit != "new" {
+			t.Errorf("failed=%t: got %+v, want %d lines", failed, got, want)
+		}
+	}
+}
+
+func TestMixDuration(t *testing.T) {
+	for rate, want := range map[int]time.Duration{100: 80, 300: 30, 1000: 20, 0: 20} {
+		if got := mixDuration(rate, mixMinRequests, 15*time.Second); got != want*time.Second {
+			t.Errorf("rate %d: got %v, want %d s", rate, got, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ func listKeys(
 	return c.Get(ctx, from, append(options, clientv3.WithKeysOnly())...)
 }
 
+// listStream discards the values as they arrive, so that the client does not copy and retain them.
 func listStream(
 	ctx context.Context, c *clientv3.Client, from string, options ...clientv3.OpOption,
 ) (*clientv3.GetResponse, error) {
@@ -52,7 +54,18 @@ func listStream(
 	if err != nil {
 		return nil, err
 	}
-	return clientv3.GetStreamToGetResponse(stream)
+	all := new(clientv3.GetResponse)
+	for chunk := range stream {
+		if err := chunk.Err(); err != nil {
+			return nil, err
+		}
+		for _, kv := range chunk.Kvs {
+			kv.Value = nil
+		}
+		all.Kvs, all.More = append(all.Kvs, chunk.Kvs...), chunk.More
+		all.Header = cmp.Or(chunk.Header, all.Header)
+	}
+	return all, nil
 }
 
 // recovery is a cluster that holds many pods.
@@ -71,7 +84,11 @@ type recoveryStep struct {
 }
 
 var recoverySteps = []recoveryStep{
-	{metric: "list all pods, s", atMost: 0.5, run: listingBy(listValues)},
+	{
+		metric: "list all pods, s", atMost: 0.5,
+		// The first read of the database also fills the page cache.
+		prepare: listingBy(listStream), run: listingBy(listValues),
+	},
 	{metric: "list all pods with RangeStream, s", atMost: 0.5, run: listingBy(listStream)},
 	{metric: "list all keys, s", run: listingBy(listKeys)},
 	{metric: "save a snapshot, s", atMost: 0.5, run: (*recovery).saveSnapshot},
@@ -95,7 +112,7 @@ func measureRecovery(ctx context.Context, s *session) error {
 		})
 	}
 	return s.compare(ctx, lines, func(sub subject) (seconds []float64, err error) {
-		r, err := s.startRecovery(ctx, sub)
+		r, err := s.startRecovery(ctx, sub, s.recoveryGB)
 		if err != nil {
 			return nil, err
 		}
@@ -112,9 +129,11 @@ func measureRecovery(ctx context.Context, s *session) error {
 }
 
 // startRecovery starts a cluster and writes the pods. The caller must close the result.
-func (s *session) startRecovery(ctx context.Context, sub subject) (r *recovery, err error) {
-	r = &recovery{pods: int(s.recoveryGB*1e9/podBytes) + 1}
-	r.testbed, err = s.start(ctx, withQuota(sub, (3*s.recoveryGB+2)*1e9), conditions{})
+func (s *session) startRecovery(
+	ctx context.Context, sub subject, gigabytes float64,
+) (r *recovery, err error) {
+	r = &recovery{pods: int(gigabytes*1e9/podBytes) + 1}
+	r.testbed, err = s.start(ctx, withQuota(sub, (3*gigabytes+2)*1e9), conditions{})
 	if err != nil {
 		return nil, err
 	}

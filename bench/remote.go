@@ -148,7 +148,7 @@ func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error 
 	gauge, began := resources.Start(r.endpoints, nil, r.tls, func(resources.Store) {}), time.Now()
 	ended := began
 	err = m.during(ctx, revision, func(ctx context.Context) (err error) {
-		figures, err = runWorkers(ctx, mixLoad(rate, r.duration), m.newWorker)
+		figures, err = m.run(ctx, rate, r.duration)
 		ended = time.Now()
 		return err
 	})

@@ -22,6 +22,9 @@ type results struct {
 	Facts facts  `json:"facts"`
 	Lines []line `json:"lines"`
 	Cells []cell `json:"latency"`
+	// unfinished holds the parts that are running or have failed. They replace only the stored
+	// lines that they have measured.
+	unfinished map[string]bool
 }
 
 // line is one line of the published table.
@@ -117,7 +120,11 @@ func (r results) checkMachine(now facts) error {
 func (r results) over(old results) results {
 	all := results{Facts: r.Facts, Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells)}
 	for _, o := range old.Lines {
-		if !slices.ContainsFunc(r.Lines, func(l line) bool { return l.Part == o.Part }) {
+		replaces := func(l line) bool {
+			return l.Part == o.Part &&
+				(!r.unfinished[l.Part] || l.Condition == o.Condition && l.Metric == o.Metric)
+		}
+		if !slices.ContainsFunc(r.Lines, replaces) {
 			all.Lines = append(all.Lines, o)
 		}
 	}
@@ -125,6 +132,9 @@ func (r results) over(old results) results {
 		if _, found := r.cell(o.cellKey); !found {
 			all.Cells = append(all.Cells, o)
 		}
+	}
+	if len(all.Lines) > len(r.Lines) || len(all.Cells) > len(r.Cells) {
+		all.Facts.ThrottledRuns += old.Facts.ThrottledRuns // any of them may remain
 	}
 	order := parts()
 	place := func(l line) int {

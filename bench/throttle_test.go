@@ -36,3 +36,13 @@ func TestThrottledRunsAreRepeated(t *testing.T) {
 		})
 	}
 }
+
+func TestThrottledRunsCountWhileOlderResultsRemain(t *testing.T) {
+	old := results{Facts: facts{ThrottledRuns: 2}, Lines: []line{{Part: "mix"}}}
+	for part, want := range map[string]int{"light": 3, "mix": 1} {
+		measured := results{Facts: facts{ThrottledRuns: 1}, Lines: []line{{Part: part}}}
+		if got := measured.over(old).Facts.ThrottledRuns; got != want {
+			t.Errorf("after %s: got %d throttled runs, want %d", part, got, want)
+		}
+	}
+}
