@@ -13,6 +13,10 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 )
 
+// ErrJoining is returned for a backup of a new member that is still receiving the cluster's data.
+var ErrJoining = errors.New("this member has not received the cluster's data yet: use another " +
+	"member, or retry when it has joined")
+
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
 // by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
 // concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
@@ -35,6 +39,10 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	view, err := s.store.Export()
 	if err != nil {
 		return err
+	}
+	// A database from before this member was added is empty or incomplete, not merely stale.
+	if !view.Position().Config.Contains(s.id) {
+		return errors.Join(ErrJoining, view.Close())
 	}
 	err = s.sendSnapshot(ctx, view, func(piece *pb.SnapshotResponse) error {
 		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // snapshotOf returns a reader for the snapshot that s streams.
@@ -264,5 +265,24 @@ func TestImportRequiresDiskSpace(t *testing.T) {
 	}
 	if left, err := fs.List(""); err != nil || len(left) > 0 {
 		t.Errorf("left %q, %v", left, err)
+	}
+}
+
+func TestANewMemberServesNoEmptySnapshot(t *testing.T) {
+	s, _ := newTestServer(t)
+	opts := store.Options{FS: vfs.NewMem(), Dir: "state"}
+	err := store.Create(opts, group.Position{}, s.Members()) // as when a member joins
+	if err == nil {
+		s.store, err = store.Open(opts)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.store.Close()
+	err = s.Snapshot(t.Context(), func(*pb.SnapshotResponse) error {
+		return errors.New("data was sent")
+	})
+	if !errors.Is(err, ErrJoining) {
+		t.Errorf("got %v, want %v", err, ErrJoining)
 	}
 }

@@ -180,6 +180,7 @@ var table = []struct {
 	// The cluster is unavailable. The request was rejected, or its outcome is unknown.
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{replica.ErrUnknown, rpctypes.ErrGRPCTimeout},
+	{server.ErrJoining, status.Error(codes.Unavailable, server.ErrJoining.Error())},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 	{store.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},
 	{replica.ErrStopped, rpctypes.ErrGRPCStopped},

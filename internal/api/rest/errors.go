@@ -284,6 +284,10 @@ var table = []struct {
 		},
 	},
 	{
+		server.ErrJoining,
+		apiError{http.StatusServiceUnavailable, "no_leader", server.ErrJoining.Error()},
+	},
+	{
 		replica.ErrNoLeader,
 		apiError{
 			http.StatusServiceUnavailable, "no_leader",
