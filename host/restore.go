@@ -146,7 +146,7 @@ func (m *Member) logOptions(cluster uint64) raftlog.Options {
 	return raftlog.Options{
 		FS: m.cfg.FS, Dir: m.dir.LogPath(), Logger: m.cfg.Logger,
 		Identity:         raftlog.Identity{Cluster: cluster, Member: m.id},
-		SegmentSizeBytes: m.cfg.Limits.SegmentBytes,
+		SegmentSizeBytes: cmp.Or(m.cfg.Limits.SegmentBytes, replica.DefaultSegmentBytes),
 	}
 }
 

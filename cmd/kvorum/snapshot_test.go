@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // writeSnapshot writes a snapshot file with n keys.
@@ -64,6 +65,14 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 		!strings.Contains(r.out,
 			"500 revisions, 0 leases, 0 users and 0 roles into "+data+": revision 501") {
 		t.Errorf("%+v", r)
+	}
+	// A member reads a whole segment when it starts, so a larger one can exceed its memory budget.
+	segments, err := filepath.Glob(filepath.Join(data, "*", "*.log"))
+	if err != nil || len(segments) != 1 {
+		t.Fatalf("got the Raft log segments %v (%v)", segments, err)
+	}
+	if info, err := os.Stat(segments[0]); err != nil || info.Size() != replica.DefaultSegmentBytes {
+		t.Errorf("the Raft log segment does not have a member's usual size: %v (%v)", info, err)
 	}
 	if r := runLine(t, "", "import", "etcd-snapshot", file, "--data-dir",
 		data); r.status != exitUsage || !strings.Contains(r.errOut, "directory already exists") {

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -29,7 +30,7 @@ type Target struct {
 	AsEtcd bool
 	// Store holds options for the store. Its FS, Dir and Logger are overridden.
 	Store store.Options
-	// SegmentBytes is the size of a Raft log segment. 0 selects the default of package raftlog.
+	// SegmentBytes is the size of a Raft log segment. 0 selects the default of package replica.
 	SegmentBytes int64
 	// Rules describes how etcd applies the entries in its WAL.
 	Rules  Rules
@@ -72,7 +73,7 @@ func (p Target) logOptions(dir *datadir.Dir, id datadir.Identity) raftlog.Option
 	return raftlog.Options{
 		FS: p.FS, Dir: dir.LogPath(), Logger: p.Logger,
 		Identity:         raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
-		SegmentSizeBytes: p.SegmentBytes,
+		SegmentSizeBytes: cmp.Or(p.SegmentBytes, replica.DefaultSegmentBytes),
 		// A second migration of this member must not reuse the boot number of the first.
 		FirstBoot: raftlog.JoinBoot(time.Now()),
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -83,7 +84,7 @@ func (im *importer) fillDir(
 		FS: p.FS, Dir: dir.LogPath(), Logger: p.Logger,
 		Identity: raftlog.Identity{Cluster: im.result.ClusterID,
 			Member: im.result.MemberID},
-		SegmentSizeBytes: p.SegmentBytes,
+		SegmentSizeBytes: cmp.Or(p.SegmentBytes, replica.DefaultSegmentBytes),
 	}, raftlog.Snapshot{Index: at.Index, Term: at.Term})
 	if err == nil {
 		err = log.Close()

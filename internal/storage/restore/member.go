@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -39,7 +41,7 @@ type Member struct {
 	Position group.Position
 	// Store holds options for the store. Restore overrides FS, Dir and Logger.
 	Store store.Options
-	// SegmentBytes is the size of a Raft log segment. 0 selects the default of package raftlog.
+	// SegmentBytes is the size of a Raft log segment. 0 selects the default of package replica.
 	SegmentBytes int64
 	// KeepRevisions disables the revision bump, which preserves the history.
 	KeepRevisions bool
@@ -86,7 +88,7 @@ func (m Member) Restore(
 		log, err := raftlog.Create(raftlog.Options{
 			FS: m.FS, Dir: dir.LogPath(), Logger: m.Logger,
 			Identity:         raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
-			SegmentSizeBytes: m.SegmentBytes,
+			SegmentSizeBytes: cmp.Or(m.SegmentBytes, replica.DefaultSegmentBytes),
 			// Derive the boot number from the time, so that the archive can distinguish the new
 			// cluster's entries from the old cluster's; see package archive.
 			FirstBoot: raftlog.JoinBoot(time.Now()),
