@@ -20,6 +20,8 @@ type SnapshotTransfer struct {
 	TotalBytes       int64   `json:"total_bytes"`
 	BytesPerSecond   int64   `json:"bytes_per_second"`
 	RemainingSeconds float64 `json:"remaining_seconds"`
+	// IdleSeconds is the time since the last data was sent. The other fields are from that time.
+	IdleSeconds float64 `json:"idle_seconds"`
 }
 
 // SetSnapshotTransfers attaches the transfers in progress to a status response.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -224,7 +225,8 @@ func (s *Server) open() error {
 	s.store.Observe(storeObserver{s.hub, &s.leaseShares})
 	s.store.ObserveTokens(s.authorizer.Tokens())
 	if s.cfg.InitialClusterSet && started {
-		s.book.fallback = s.cfg.InitialCluster
+		s.book.fallback = maps.Clone(s.cfg.InitialCluster)
+		delete(s.book.fallback, s.cfg.Name) // the member that this one replaces may have its name
 	}
 	if err := s.checkNotCopy(); err != nil {
 		return errors.Join(err, s.store.Close())
@@ -341,9 +343,14 @@ func (s *Server) publish(ctx context.Context) bool {
 			s.fail(ErrWiped)
 			return false
 		}
-		s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
-			"peer-urls", s.cfg.InitialCluster[s.cfg.Name],
-			"hint", "if this member's address has changed, set --initial-advertise-peer-urls")
+		if s.counts.receiving.Load() != 0 {
+			s.cfg.Logger.Info("waiting for a snapshot transfer to complete",
+				"hint", `"kvorum status" shows its progress; a restart would repeat it`)
+		} else {
+			s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
+				"peer-urls", s.cfg.InitialCluster[s.cfg.Name],
+				"hint", "if this member's address has changed, set --initial-advertise-peer-urls")
+		}
 		select {
 		case <-time.After(s.cfg.electionTimeout()):
 		case <-ctx.Done():

@@ -70,8 +70,9 @@ func (s *Server) snapshotTransfers() (all []memberspb.SnapshotTransfer) {
 		if remaining, ok := p.Snapshot.Remaining(); ok {
 			all = append(all, memberspb.SnapshotTransfer{
 				To: p.ID.String(), SentBytes: p.Snapshot.SentBytes,
-				TotalBytes: p.Snapshot.TotalBytes, BytesPerSecond: p.Snapshot.BytesPerSecond(),
+				TotalBytes: p.Snapshot.TotalBytes, BytesPerSecond: p.Snapshot.BytesPerSecond,
 				RemainingSeconds: remaining.Seconds(),
+				IdleSeconds:      time.Since(p.Snapshot.SentAt).Seconds(),
 			})
 		}
 	}

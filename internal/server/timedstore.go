@@ -34,6 +34,8 @@ func (t *timedStore) Stage(pos group.Position, from io.Reader) error {
 		leader = m.Leadership().Leader
 	}
 	counts.receiving.Store(uint64(leader))
+	t.server.cfg.Logger.Info("receiving database snapshot", "from", leader.String(),
+		"index", pos.Index)
 	err := t.Store.Stage(pos, from)
 	counts.receiving.Store(0)
 	t.took(ReceiveState, began)

@@ -10,22 +10,16 @@ type SnapshotProgress struct {
 	// SentBytes is the amount sent so far. TotalBytes is the estimated size of the snapshot, which
 	// is at least SentBytes, or 0 if Config.SnapshotBytes is not set.
 	SentBytes, TotalBytes int64
-	// Elapsed is the time from the start of the transfer to the latest chunk.
-	Elapsed time.Duration
+	// BytesPerSecond is the rate in the 5 to 10 s before the latest chunk.
+	BytesPerSecond int64
+	// SentAt is the time of the latest chunk.
+	SentAt time.Time
 }
 
-// BytesPerSecond returns the mean rate of the transfer.
-func (p SnapshotProgress) BytesPerSecond() int64 {
-	if p.Elapsed <= 0 {
-		return 0
-	}
-	return int64(float64(p.SentBytes) / p.Elapsed.Seconds())
-}
-
-// Remaining estimates the time to send the rest at the mean rate. ok is false if the rate or the
+// Remaining estimates the time to send the rest at the recent rate. ok is false if the rate or the
 // size is unknown.
 func (p SnapshotProgress) Remaining() (remaining time.Duration, ok bool) {
-	rate := p.BytesPerSecond()
+	rate := p.BytesPerSecond
 	if rate == 0 || p.TotalBytes == 0 {
 		return 0, false
 	}
@@ -33,20 +27,33 @@ func (p SnapshotProgress) Remaining() (remaining time.Duration, ok bool) {
 	return time.Duration(min(seconds, 1e9) * float64(time.Second)), true
 }
 
+// progressMark is a point in a transfer. The zero value is its start.
+type progressMark struct {
+	elapsed time.Duration
+	bytes   int64
+}
+
 // reportProgress updates the peer's status, and logs the progress periodically.
 func (s *snapshotSender) reportProgress() {
-	p := SnapshotProgress{SentBytes: s.bytes, Elapsed: time.Since(s.started)}
+	p := SnapshotProgress{SentBytes: s.bytes, SentAt: time.Now()}
+	elapsed := p.SentAt.Sub(s.started)
+	due := elapsed-s.logged.elapsed >= progressLogInterval
+	if due {
+		s.rateFrom, s.logged = s.logged, progressMark{elapsed, s.bytes}
+	}
+	if window := elapsed - s.rateFrom.elapsed; window > 0 {
+		p.BytesPerSecond = int64(float64(s.bytes-s.rateFrom.bytes) / window.Seconds())
+	}
 	if s.totalBytes > 0 {
 		p.TotalBytes = max(s.totalBytes, s.bytes)
 	}
 	s.p.mu.Lock()
 	s.p.counts.Snapshot = p
 	s.p.mu.Unlock()
-	if p.Elapsed-s.logged < progressLogInterval {
+	if !due {
 		return
 	}
-	s.logged = p.Elapsed
-	attributes := []any{"bytes", p.SentBytes, "bytes-per-second", p.BytesPerSecond()}
+	attributes := []any{"bytes", p.SentBytes, "bytes-per-second", p.BytesPerSecond}
 	if remaining, ok := p.Remaining(); ok {
 		attributes = append(attributes, "total-bytes", p.TotalBytes,
 			"remaining", remaining.Round(time.Second).String())

@@ -160,8 +160,9 @@ type snapshotSender struct {
 	log     *slog.Logger
 	started time.Time
 
-	totalBytes int64         // estimated size of the snapshot; 0 if unknown
-	logged     time.Duration // time from started to the last progress message
+	totalBytes int64 // estimated size of the snapshot; 0 if unknown
+	// logged is the last progress message, and rateFrom the one before it.
+	logged, rateFrom progressMark
 
 	buf    *[]byte      // from framePool: space for a mark, then data; nil between chunks
 	first  chunkMark    // start of window

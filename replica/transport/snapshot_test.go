@@ -770,3 +770,25 @@ func TestSnapshotProgress(t *testing.T) {
 		}
 	})
 }
+
+func TestSnapshotProgressHasTheRecentRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slowFrom := time.Now().Add(2 * time.Second)
+		p := newPair(t, never, Config{StateRate: func(int) int64 {
+			if time.Now().Before(slowFrom) {
+				return 2 << 20
+			}
+			return 128 << 10
+		}})
+		p.a.SendSnapshot(2, snap(), opened(&view{size: 7 << 20}))
+		time.Sleep(14 * time.Second)
+		got := p.a.PeerStatus(2).Snapshot
+		if rate := got.BytesPerSecond >> 10; rate < 110 || rate > 150 ||
+			time.Since(got.SentAt) > time.Second {
+			t.Errorf("after 12 s at 128 KiB/s, the progress is %+v", got)
+		}
+		if err := <-p.one.sent; err != nil {
+			t.Fatal(err)
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -146,20 +147,19 @@ func (r *Replacement) isReachable(ctx context.Context, m *memberspb.Member) bool
 	return err == nil
 }
 
-// status returns the applied index of m.
-func (r *Replacement) status(ctx context.Context, m *memberspb.Member) (applied uint64, err error) {
+// status returns the status of m.
+func (r *Replacement) status(ctx context.Context, m *memberspb.Member) (*pb.StatusResponse, error) {
 	if len(m.ClientUrls) == 0 {
-		return 0, errors.New("the member has not published a client URL")
+		return nil, errors.New("the member has not published a client URL")
 	}
 	conn, err := r.Open(m.ClientUrls)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, replaceStatusTimeout)
 	defer cancel()
-	resp, err := conn.Status(ctx)
-	return resp.GetRaftAppliedIndex(), err
+	return conn.Status(ctx)
 }
 
 // Finish waits until the leader has swapped the old member for the new one.
@@ -178,7 +178,7 @@ func (r *Replacement) Finish(ctx context.Context) (*memberspb.ListResponse, erro
 			status.Code(errhint.Status(err)) != codes.DeadlineExceeded:
 			return nil, errhint.Member("member replace", err)
 		}
-		if text := r.progress(ctx); text != last && ctx.Err() == nil {
+		if text := r.progress(ctx, list.GetMembers()); text != last && ctx.Err() == nil {
 			last = text
 			fmt.Fprintln(r.Out, text)
 		}
@@ -208,8 +208,13 @@ func (r *Replacement) swapped(list *memberspb.ListResponse) (bool, error) {
 }
 
 // progress returns a line that describes the new member's progress.
-func (r *Replacement) progress(ctx context.Context) string {
-	if r.Added.Name == "" {
+func (r *Replacement) progress(ctx context.Context, members []*memberspb.Member) string {
+	if r.Added.Name == "" { // a member publishes its name after it has received the data
+		for _, t := range r.transfers(ctx, members) {
+			if t.To == ID(r.Added.Id) {
+				return "the new member is receiving a snapshot: " + transferProgress(t)
+			}
+		}
 		return "waiting for the new member to start"
 	}
 	here, err := r.status(ctx, r.Added)
@@ -223,6 +228,24 @@ func (r *Replacement) progress(ctx context.Context) string {
 		return "the new member is catching up"
 	}
 	return fmt.Sprintf("the new member is catching up: entry %d of %d",
-		min(here, there.RaftAppliedIndex),
+		min(here.RaftAppliedIndex, there.RaftAppliedIndex),
 		there.RaftAppliedIndex)
+}
+
+// transfers returns the snapshots that the leader is sending, or nil if it cannot be reached.
+func (r *Replacement) transfers(
+	ctx context.Context, members []*memberspb.Member,
+) []memberspb.SnapshotTransfer {
+	ctx, cancel := r.withTimeout(ctx)
+	defer cancel()
+	local, _ := r.Conn.Status(ctx)
+	for _, m := range members {
+		if m.Id != local.GetLeader() {
+			continue
+		}
+		if leader, err := r.status(ctx, m); err == nil {
+			return memberspb.SnapshotTransfersOf(leader)
+		}
+	}
+	return nil
 }

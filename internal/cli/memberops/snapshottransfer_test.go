@@ -26,3 +26,12 @@ func TestSnapshotTransferLines(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestAStalledTransferHasNoEstimate(t *testing.T) {
+	got := transferProgress(memberspb.SnapshotTransfer{
+		SentBytes: 1 << 20, TotalBytes: 9 << 20, BytesPerSecond: 1 << 20, IdleSeconds: 32.5,
+	})
+	if want := "1.0 MiB of about 9.0 MiB sent, waiting for the receiver for 32s"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
