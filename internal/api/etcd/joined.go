@@ -42,16 +42,11 @@ func admitBeforeJoin(method string, md metadata.MD, message []byte) error {
 			req = list
 		}
 	}
-	failover := strings.HasPrefix(agent, memberspb.UserAgentFailover)
 	switch {
-	case strings.HasPrefix(agent, memberspb.UserAgentDirect),
+	case ServedBeforeJoin(method, req), strings.HasPrefix(agent, memberspb.UserAgentDirect),
 		len(md.Get(memberspb.LastResortKey)) > 0:
 		return nil
-	case failover && method == pb.Maintenance_Snapshot_FullMethodName:
-		return ErrNotJoined // a member that has joined has more recent data
-	case ServedBeforeJoin(method, req):
-		return nil
-	case failover:
+	case strings.HasPrefix(agent, memberspb.UserAgentFailover):
 		return ErrNotJoined
 	}
 	return grpcserver.ErrRedirect
