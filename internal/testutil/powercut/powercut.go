@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -37,13 +38,44 @@ func New(halves int) *Cutter {
 
 // FS returns the file system to pass to the code under test.
 func (c *Cutter) FS() vfs.FS {
-	return errorfs.Wrap(c.Mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return errorfs.Wrap(exclusiveFS{c.Mem, &c.mu}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			c.Cut(fmt.Sprintf("%v %s", op.Kind, op.Path))
 		}
 		return nil
 	}))
 }
+
+// exclusiveFS keeps Cut from running during the operations in which MemFS takes its read lock
+// twice. A CrashClone between the two would deadlock.
+type exclusiveFS struct {
+	vfs.FS
+	mu *sync.Mutex
+}
+
+// Lock implements vfs.FS.
+func (fs exclusiveFS) Lock(name string) (io.Closer, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.FS.Lock(name)
+}
+
+// Link implements vfs.FS.
+func (fs exclusiveFS) Link(from, to string) error {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.FS.Link(from, to)
+}
+
+// ReuseForWrite implements vfs.FS.
+func (fs exclusiveFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return fs.FS.ReuseForWrite(from, to, c)
+}
+
+// Unwrap implements vfs.FS.
+func (fs exclusiveFS) Unwrap() vfs.FS { return fs.FS }
 
 // Set installs the check to run at each crash point, or disables checking if it is nil. check may
 // modify the file system that it receives; name identifies the crash point.
