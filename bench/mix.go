@@ -24,12 +24,14 @@ const (
 	mixListEvery, mixPageKeys = time.Second, 500
 	// Every mixCompactEvery, the history before the previous such moment is compacted.
 	mixCompactEvery = 10 * time.Second
-	// mixWarmUp includes the first compaction, which has nothing to remove. It ends between two
-	// compactions, so that a measurement of whole intervals includes one for each.
-	mixWarmUp = mixCompactEvery * 3 / 2
-	// mixMinRequests fill one of Kvorum's memtables. Fewer could leave the database unwritten.
-	mixMinRequests = 8000
-	mixQuotaBytes  = 8 << 30
+	// mixWarmUp includes the first compaction, which has nothing to remove, and the second, which
+	// Kvorum prunes without a delay. It ends between two compactions, so that a measurement of
+	// whole intervals includes one for each.
+	mixWarmUp = mixCompactEvery * 5 / 2
+	// mixPruneCycle is a multiple of the intervals at which Kvorum removes compacted revisions at
+	// the default rates: 40 s at 1000 requests/s, and otherwise 60 s.
+	mixPruneCycle = 2 * time.Minute
+	mixQuotaBytes = 8 << 30
 
 	mixPrefix                  = "/registry/"
 	podPrefix, nodeLeasePrefix = mixPrefix + "pods/", mixPrefix + "leases/"
@@ -197,7 +199,8 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 		}
 		stop := watchAnon(b.Cluster)
 		c, err = b.measureCost(func() (hammer.Figures, error) {
-			return m.run(ctx, rate, mixDuration(rate, s.scaled(mixMinRequests), s.steady))
+			delaysPruning := sub.name == kvorumName && rate > 0 && !s.quick
+			return m.run(ctx, rate, mixDuration(s.steady, delaysPruning))
 		})
 		peaks, sampleErr := stop()
 		if err := errors.Join(err, sampleErr); err != nil {
@@ -209,12 +212,14 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 	return c, err
 }
 
-// mixDuration extends a duration to at least minRequests, and to whole compaction intervals.
-func mixDuration(rate, minRequests int, d time.Duration) time.Duration {
-	if rate > 0 {
-		d = max(d, time.Duration(minRequests)*time.Second/time.Duration(rate))
+// mixDuration extends a duration to whole cycles of background work. Kvorum delays pruning at fixed
+// rates. Above about 3500 requests/s, each compaction frees enough to be pruned at once.
+func mixDuration(d time.Duration, delaysPruning bool) time.Duration {
+	cycle := mixCompactEvery
+	if delaysPruning {
+		cycle = mixPruneCycle
 	}
-	return (d + mixCompactEvery - 1).Truncate(mixCompactEvery)
+	return (d + cycle - 1).Truncate(cycle)
 }
 
 // run sends requests for a duration, and waits for their watch events.

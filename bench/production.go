@@ -253,7 +253,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"recovery and incident: gigabytes of pods on each member")
 	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
 		"large: gigabytes of pods; about half as much disk space is required")
-	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result")
+	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; incident runs once")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
 	flags.BoolVar(&o.etcdTool, "etcd-tool", false,

@@ -238,9 +238,9 @@ func TestAFailedPartKeepsItsOtherResults(t *testing.T) {
 }
 
 func TestMixDuration(t *testing.T) {
-	for rate, want := range map[int]time.Duration{100: 80, 300: 30, 1000: 20, 0: 20} {
-		if got := mixDuration(rate, mixMinRequests, 15*time.Second); got != want*time.Second {
-			t.Errorf("rate %d: got %v, want %d s", rate, got, want)
+	for delays, want := range map[bool]time.Duration{true: 120, false: 20} {
+		if got := mixDuration(15*time.Second, delays); got != want*time.Second {
+			t.Errorf("delayed pruning %t: got %v, want %d s", delays, got, want)
 		}
 	}
 }
