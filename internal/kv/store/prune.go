@@ -64,7 +64,8 @@ func (s *Store) triggerPrune(g *generation) {
 // applied before this goroutine runs.
 func (s *Store) runPrune(reported int64) {
 	defer s.running.Done()
-	var reclaim <-chan time.Time
+	var reclaim, recheck <-chan time.Time
+	var lastRun time.Time // the start of the last run that removed revisions
 	for {
 		select {
 		case <-reclaim:
@@ -72,8 +73,15 @@ func (s *Store) runPrune(reported int64) {
 			s.running.Go(s.reclaimWaste)
 			continue
 		case <-s.prune:
+		case <-recheck:
 		case <-s.stop:
 			return
+		}
+		recheck = nil
+		if delay := s.pruningDelay(pruneInterval - time.Since(lastRun)); delay > 0 {
+			s.pruneDelayed.Store(true)
+			recheck = time.After(delay)
+			continue
 		}
 		start := time.Now()
 		for more, removed := true, false; more; {
@@ -86,6 +94,7 @@ func (s *Store) runPrune(reported int64) {
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
 			if !more {
+				s.pruneDelayed.Store(false)
 				s.triggerSummary(g) // pruning postpones mvcc.State.Spill
 			}
 			s.release(g)
@@ -94,7 +103,7 @@ func (s *Store) runPrune(reported int64) {
 				return
 			}
 			if removed = removed || step.Revisions > 0; removed && !more {
-				reclaim = time.After(reclaimDelay)
+				reclaim, lastRun = time.After(reclaimDelay), start
 			}
 			if !more && compacted != reported {
 				reported = compacted
@@ -105,7 +114,7 @@ func (s *Store) runPrune(reported int64) {
 				s.opts.Pruned(step)
 			}
 			pause := pauseAfterStep(took, time.Since(start))
-			if s.opts.PruneUrgently != nil && s.opts.PruneUrgently() {
+			if s.pruneUrgently() {
 				pause = minPrunePause
 			}
 			if s.pruneWaiters.Load() > 0 {
@@ -121,6 +130,10 @@ func (s *Store) runPrune(reported int64) {
 			reclaim = time.After(0)
 		}
 	}
+}
+
+func (s *Store) pruneUrgently() bool {
+	return s.opts.PruneUrgently != nil && s.opts.PruneUrgently()
 }
 
 // pauseAfterStep returns how long to pause after a pruning step, given the duration of the step and
@@ -142,13 +155,16 @@ func (s *Store) Pruning() bool {
 }
 
 // AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
-// contains them. Meanwhile, pruning runs without its long pauses.
+// contains them. Meanwhile, pruning runs without its delay and its long pauses.
 func (s *Store) AwaitPruning(ctx context.Context) error {
 	s.pruneWaiters.Add(1)
 	defer s.pruneWaiters.Add(-1)
 	check := time.NewTicker(pruneCheckInterval)
 	defer check.Stop()
 	for s.Pruning() {
+		if s.pruneDelayed.Load() {
+			s.triggerPrune(nil)
+		}
 		select {
 		case <-check.C:
 		case <-ctx.Done():
@@ -210,7 +226,7 @@ func (s *Store) reclaimWaste() {
 		return // closed
 	}
 	defer s.release(g)
-	size := g.state.LogicalBytes()
+	size := g.state.LogicalBytes() + g.state.UnprunedBytes()
 	if !s.reclaimAbandoned.Swap(false) &&
 		g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
 		return
