@@ -212,8 +212,9 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 	return c, err
 }
 
-// mixDuration extends a duration to whole cycles of background work. Kvorum delays pruning at fixed
-// rates. Above about 3500 requests/s, each compaction frees enough to be pruned at once.
+// mixDuration extends a duration to whole cycles of background work. With --merge-compactions,
+// Kvorum delays pruning at fixed rates. Above about 3500 requests/s, each compaction frees enough
+// to be pruned at once.
 func mixDuration(d time.Duration, delaysPruning bool) time.Duration {
 	cycle := mixCompactEvery
 	if delaysPruning {

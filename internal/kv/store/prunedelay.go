@@ -6,7 +6,7 @@ import (
 )
 
 // Pruning scatters deletions, so Pebble rewrites its base level of up to 64 MiB however few they
-// are. Compactions in quick succession are therefore pruned together.
+// are. With Options.DelayPruning, compactions in quick succession are therefore pruned together.
 const (
 	// pruneInterval is the maximum delay, measured from the start of the previous pruning run.
 	pruneInterval = time.Minute
@@ -29,7 +29,8 @@ func worthDelaying(unprunedBytes, logicalBytes int64) bool {
 // pruningDelay returns the time until the next check of a delayed run, or 0 if the run is due. left
 // is the remainder of pruneInterval.
 func (s *Store) pruningDelay(left time.Duration) time.Duration {
-	if left <= 0 || s.reclaimAbandoned.Load() || s.pruneWaiters.Load() > 0 || s.pruneUrgently() {
+	if !s.opts.DelayPruning || left <= 0 || s.reclaimAbandoned.Load() ||
+		s.pruneWaiters.Load() > 0 || s.pruneUrgently() {
 		return 0
 	}
 	g := s.generation()

@@ -16,7 +16,7 @@ func TestFrequentCompactionsArePrunedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var urgent atomic.Bool
 		opts := testOptions(vfs.NewMem())
-		opts.Deterministic, opts.PruneUrgently = false, urgent.Load
+		opts.Deterministic, opts.DelayPruning, opts.PruneUrgently = false, true, urgent.Load
 		s := mustCreate(t, opts)
 		defer mustClose(t, s)
 		const keys = 64
@@ -71,4 +71,20 @@ func TestFrequentCompactionsArePrunedTogether(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPruningIsNotDelayedByDefault(t *testing.T) {
+	s := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	mustApply(t, s, put("large", strings.Repeat("v", minDelayedDatabaseBytes)))
+	for range 4 * pruneStepSize {
+		mustApply(t, s, put("small", "v"))
+	}
+	mustApply(t, s, compact(s.Revision()))
+	for _, enabled := range []bool{false, true} {
+		s.opts.DelayPruning = enabled
+		if delay := s.pruningDelay(pruneInterval); (delay > 0) != enabled {
+			t.Errorf("DelayPruning=%t: the delay is %v", enabled, delay)
+		}
+	}
 }

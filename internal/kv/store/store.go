@@ -92,6 +92,8 @@ type Options struct {
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
+	// DelayPruning prunes compactions in quick succession together; see prunedelay.go.
+	DelayPruning bool
 	// PruneUrgently, if set, reports whether pruning should skip its delay and shorten its pauses
 	// to free memory.
 	PruneUrgently func() bool
