@@ -24,13 +24,11 @@ const (
 	mixListEvery, mixPageKeys = time.Second, 500
 	// Every mixCompactEvery, the history before the previous such moment is compacted.
 	mixCompactEvery = 10 * time.Second
-	// mixWarmUp includes the first compaction, which has nothing to remove, and the second, which
-	// Kvorum prunes without a delay. It ends between two compactions, so that a measurement of
-	// whole intervals includes one for each.
+	// mixWarmUp includes the first compaction, which has nothing to remove, and the second. It ends
+	// between two compactions, so that a measurement of whole intervals includes one for each.
 	mixWarmUp = mixCompactEvery * 5 / 2
-	// mixPruneCycle is a multiple of the intervals at which Kvorum removes compacted revisions at
-	// the default rates: 40 s at 1000 requests/s, and otherwise 60 s.
-	mixPruneCycle = 2 * time.Minute
+	// mixMergeCycle is long enough to include Pebble's deferred merges at 1000 requests/s.
+	mixMergeCycle = 2 * time.Minute
 	mixQuotaBytes = 8 << 30
 
 	mixPrefix                  = "/registry/"
@@ -199,8 +197,8 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 		}
 		stop := watchAnon(b.Cluster)
 		c, err = b.measureCost(func() (hammer.Figures, error) {
-			delaysPruning := sub.name == kvorumName && rate > 0 && !s.quick
-			return m.run(ctx, rate, mixDuration(s.steady, delaysPruning))
+			defersMerges := sub.name == kvorumName && rate > 0 && !s.quick
+			return m.run(ctx, rate, mixDuration(s.steady, defersMerges))
 		})
 		peaks, sampleErr := stop()
 		if err := errors.Join(err, sampleErr); err != nil {
@@ -212,13 +210,11 @@ func (s *session) runMix(ctx context.Context, sub subject, rate int) (c cost, er
 	return c, err
 }
 
-// mixDuration extends a duration to whole cycles of background work. With --merge-compactions,
-// Kvorum delays pruning at fixed rates. Above about 3500 requests/s, each compaction frees enough
-// to be pruned at once.
-func mixDuration(d time.Duration, delaysPruning bool) time.Duration {
+// mixDuration extends a duration to whole cycles of background work.
+func mixDuration(d time.Duration, defersMerges bool) time.Duration {
 	cycle := mixCompactEvery
-	if delaysPruning {
-		cycle = mixPruneCycle
+	if defersMerges {
+		cycle = mixMergeCycle
 	}
 	return (d + cycle - 1).Truncate(cycle)
 }

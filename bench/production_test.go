@@ -238,9 +238,9 @@ func TestAFailedPartKeepsItsOtherResults(t *testing.T) {
 }
 
 func TestMixDuration(t *testing.T) {
-	for delays, want := range map[bool]time.Duration{true: 120, false: 20} {
-		if got := mixDuration(15*time.Second, delays); got != want*time.Second {
-			t.Errorf("delayed pruning %t: got %v, want %d s", delays, got, want)
+	for defers, want := range map[bool]time.Duration{true: 120, false: 20} {
+		if got := mixDuration(15*time.Second, defers); got != want*time.Second {
+			t.Errorf("deferred merges %t: got %v, want %d s", defers, got, want)
 		}
 	}
 }

@@ -149,8 +149,6 @@ type Config struct {
 
 	// MaxLeases, if positive, limits the leases in the cluster; see leaseShares.
 	MaxLeases int
-	// MergeCompactions is store.Options.DelayPruning.
-	MergeCompactions bool
 	// Fairness configures fair scheduling and rate limits. Scheduler, if set, implements them for
 	// this member and others in the process.
 	Fairness  fairness.Config

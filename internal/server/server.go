@@ -266,7 +266,7 @@ func (s *Server) storeOptions() store.Options {
 	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied
-	opts.PruneUrgently, opts.DelayPruning = s.space.PruneUrgently, s.cfg.MergeCompactions
+	opts.PruneUrgently = s.space.PruneUrgently
 	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
 	if opts.SlowApply == 0 {
 		opts.SlowApply = DefaultWarnApply

@@ -36,7 +36,6 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 		return err
 	}
 	defer s.snapshots.release(slot)
-	s.store.FinishDelayedPruning(ctx) // to omit compacted revisions
 	view, err := s.store.Export()
 	if err != nil {
 		return err

@@ -15,15 +15,6 @@ func (s *State) HistoryBytes() int64 {
 	return s.inMemoryAfterLocked(s.meta.compacted) + s.disk.total - s.disk.freed
 }
 
-// UnprunedBytes returns the logical size of the compacted revisions that are still indexed. It is
-// safe for concurrent use.
-func (s *State) UnprunedBytes() int64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.superseded.upTo(s.meta.compacted) - s.superseded.dequeued +
-		s.tombstones.upTo(s.meta.compacted) - s.tombstones.dequeued + s.disk.freed - s.disk.dequeued
-}
-
 // RevisionKeeping returns the lowest revision whose compaction leaves at most keepBytes of history,
 // or the latest revision if even that leaves more. It returns 0 if that compaction would discard
 // nothing. It is safe for concurrent use.

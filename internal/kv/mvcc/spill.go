@@ -30,15 +30,6 @@ func (s *State) historyMemoryLocked() (usedBytes, limitBytes int64) {
 	return usedBytes, min(limitBytes, cmp.Or(s.historyIndexBytes, limitBytes))
 }
 
-// HistoryOverLimit reports whether the index of the history exceeds its share of memory. It is safe
-// for concurrent use.
-func (s *State) HistoryOverLimit() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	used, limit := s.historyMemoryLocked()
-	return used > limit
-}
-
 // SpillDue reports whether Spill has work, and whether that work is falling behind the writes. It
 // is safe for concurrent use.
 func (s *State) SpillDue() (due, urgent bool) {

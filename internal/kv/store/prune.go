@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -64,8 +65,7 @@ func (s *Store) triggerPrune(g *generation) {
 // applied before this goroutine runs.
 func (s *Store) runPrune(reported int64) {
 	defer s.running.Done()
-	var reclaim, recheck <-chan time.Time
-	var lastRun time.Time // the start of the last run that removed revisions
+	var reclaim <-chan time.Time
 	for {
 		select {
 		case <-reclaim:
@@ -73,17 +73,11 @@ func (s *Store) runPrune(reported int64) {
 			s.running.Go(s.reclaimWaste)
 			continue
 		case <-s.prune:
-		case <-recheck:
 		case <-s.stop:
 			return
 		}
-		recheck = nil
-		if delay := s.pruningDelay(pruneInterval - time.Since(lastRun)); delay > 0 {
-			s.pruneDelayed.Store(true)
-			recheck = time.After(delay)
-			continue
-		}
 		start := time.Now()
+		s.prepareForPruning()
 		for more, removed := true, false; more; {
 			g := s.generation()
 			began, pruned := time.Now(), g.state.Counts().Pruned
@@ -94,7 +88,6 @@ func (s *Store) runPrune(reported int64) {
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
 			if !more {
-				s.pruneDelayed.Store(false)
 				s.triggerSummary(g) // pruning postpones mvcc.State.Spill
 			}
 			s.release(g)
@@ -103,7 +96,7 @@ func (s *Store) runPrune(reported int64) {
 				return
 			}
 			if removed = removed || step.Revisions > 0; removed && !more {
-				reclaim, lastRun = time.After(reclaimDelay), start
+				reclaim = time.After(reclaimDelay)
 			}
 			if !more && compacted != reported {
 				reported = compacted
@@ -155,16 +148,13 @@ func (s *Store) Pruning() bool {
 }
 
 // AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
-// contains them. Meanwhile, pruning runs without its delay and its long pauses.
+// contains them. Meanwhile, pruning runs without its long pauses.
 func (s *Store) AwaitPruning(ctx context.Context) error {
 	s.pruneWaiters.Add(1)
 	defer s.pruneWaiters.Add(-1)
 	check := time.NewTicker(pruneCheckInterval)
 	defer check.Stop()
 	for s.Pruning() {
-		if s.pruneDelayed.Load() {
-			s.triggerPrune(nil)
-		}
 		select {
 		case <-check.C:
 		case <-ctx.Done():
@@ -196,27 +186,60 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 	g.monitor.pacer.addWaiters(1)
 	defer g.monitor.pacer.addWaiters(-1)
 	from, to := mvcc.DerivedRecords()
-	return cmp.Or(g.mergeCompacted(ctx), g.merge(ctx, from, to))
+	return cmp.Or(s.mergeCompacted(ctx, g), s.merge(ctx, g, from, to))
 }
 
 // mergeCompacted merges the deletions of compacted revisions with the tables that hold them.
-func (g *generation) mergeCompacted(ctx context.Context) error {
+func (s *Store) mergeCompacted(ctx context.Context, g *generation) error {
 	revision := g.state.CompactRevision()
 	if revision <= 0 {
 		return nil
 	}
 	from, to := mvcc.RecordsUpTo(revision)
-	return g.merge(ctx, from, to)
+	return s.merge(ctx, g, from, to)
 }
 
-func (g *generation) merge(ctx context.Context, from, to []byte) error {
-	if err := g.db.Compact(ctx, from, to, false); err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		return fmt.Errorf("failed to reclaim the space of compacted revisions: %w", err)
+// merge compacts a range of Pebble keys. The caller holds a reference to g. If ctx ends, only the
+// wait does: Pebble can panic if a compaction is canceled just as it is being scheduled. Close
+// still has to cancel it, because it could otherwise take minutes.
+func (s *Store) merge(ctx context.Context, g *generation, from, to []byte) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
-	return nil
+	s.mu.RLock()
+	if s.closed {
+		s.mu.RUnlock()
+		return ErrClosed
+	}
+	untilClose, cancel := context.WithCancel(context.Background())
+	result := make(chan error, 1)
+	g.refs.Add(1)
+	s.running.Go(func() {
+		defer cancel()
+		err := g.db.Compact(untilClose, from, to, false)
+		s.release(g)
+		result <- err
+	})
+	s.running.Go(func() {
+		select {
+		case <-s.stop:
+			cancel()
+		case <-untilClose.Done():
+		}
+	})
+	s.mu.RUnlock()
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case err := <-result:
+		switch {
+		case errors.Is(err, context.Canceled):
+			return ErrClosed
+		case err != nil:
+			return fmt.Errorf("failed to reclaim the space of compacted revisions: %w", err)
+		}
+		return nil
+	}
 }
 
 // reclaimWaste frees the space of pruned revisions if writes have not done so.
@@ -226,21 +249,12 @@ func (s *Store) reclaimWaste() {
 		return // closed
 	}
 	defer s.release(g)
-	size := g.state.LogicalBytes() + g.state.UnprunedBytes()
+	size := g.state.LogicalBytes()
 	if !s.reclaimAbandoned.Swap(false) &&
 		g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	s.running.Go(func() {
-		select {
-		case <-s.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-	if err := g.mergeCompacted(ctx); err != nil && ctx.Err() == nil {
+	if err := s.mergeCompacted(context.Background(), g); err != nil && !s.isClosed() {
 		s.opts.Logger.Warn("failed to reclaim disk space", "error", err)
 	}
 }

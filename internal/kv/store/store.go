@@ -92,10 +92,7 @@ type Options struct {
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
-	// DelayPruning prunes compactions in quick succession together; see prunedelay.go.
-	DelayPruning bool
-	// PruneUrgently, if set, reports whether pruning should skip its delay and shorten its pauses
-	// to free memory.
+	// PruneUrgently, if set, reports whether pruning should shorten its pauses to free memory.
 	PruneUrgently func() bool
 	// Fatal is called when the disk fails. The process must then exit promptly (invariant R6).
 	// Fatal may be
@@ -183,8 +180,6 @@ type Store struct {
 	markCorrupt sync.Once // creates verifyFile
 	// pruneWaiters counts the calls of AwaitPruning.
 	pruneWaiters atomic.Int32
-	// pruneDelayed is set from the delay of a pruning run until that run ends.
-	pruneDelayed atomic.Bool
 	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
 	reclaimAbandoned atomic.Bool
 	stop             chan struct{}

@@ -93,10 +93,6 @@ var effects = map[string]struct {
 	"max-leases": {
 		"--max-leases=5", func(s *node.Config) any { return s.Server.MaxLeases }, "0", "5",
 	},
-	"merge-compactions": {
-		"--merge-compactions=true", func(s *node.Config) any { return s.Server.MergeCompactions },
-		"false", "true",
-	},
 	"max-txn-ops": {
 		"--max-txn-ops=5", func(s *node.Config) any { return s.Server.MaxTxnOps }, "128", "5",
 	},

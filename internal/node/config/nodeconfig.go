@@ -70,7 +70,6 @@ func NodeConfig(f *Config) (*node.Config, error) {
 		ElectionTicks:       int(f.Number("election-timeout") / f.Number("heartbeat-interval")),
 		MaxRequestBytes:     s.maxRequestBytes(),
 		MaxTxnOps:           s.within("max-txn-ops", 1, math.MaxInt),
-		MergeCompactions:    f.Bool("merge-compactions"),
 		MaxLeases:           s.within("max-leases", 0, math.MaxInt),
 		StrictReconfig:      f.Bool("strict-reconfig-check"), MaxLearners: f.Int("max-learners"),
 		WatchProgressInterval: f.Duration("watch-progress-notify-interval"),

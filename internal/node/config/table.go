@@ -618,9 +618,6 @@ var table = []Flag{
 	{Name: "transport", Group: Own, Default: "native", Choices: []string{"native", "grpc-go"},
 		Help:     "gRPC server implementation for clients, selectable in older versions",
 		NoEffect: "Kvorum always uses its own gRPC server"},
-	{Name: "merge-compactions", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
-		Help: "Write less to disk by removing the revisions of frequent compactions together, " +
-			"up to a minute later"},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "On Linux, save CPU time with a timer slack of 1 ms and the SCHED_BATCH policy"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,

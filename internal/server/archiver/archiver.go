@@ -197,7 +197,6 @@ func (s source) Applied() (group.Index, uint64) {
 }
 
 func (s source) View() (group.View, uint64, error) {
-	s.state.FinishDelayedPruning(context.Background()) // to omit compacted revisions
 	view, err := s.state.Export()
 	if err != nil {
 		return nil, 0, err

@@ -133,14 +133,9 @@ func (m *spaceManager) relieveMemory(ctx context.Context) {
 		return
 	}
 	m.indexChecked = time.Now()
-	usage, maxIndexBytes := m.usage(0), limits.UsableBytes/indexShare
-	if usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) ||
-		m.store().IndexPressureBytes() < maxIndexBytes {
-		return
-	}
-	m.store().FinishDelayedPruning(ctx) // which may free enough
-	indexBytes := m.store().IndexPressureBytes()
-	if indexBytes < maxIndexBytes || m.store().Pruning() {
+	usage, indexBytes := m.usage(0), m.store().IndexPressureBytes()
+	if indexBytes < limits.UsableBytes/indexShare || m.store().Pruning() ||
+		usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) {
 		return
 	}
 	_, _ = m.compactKeeping(ctx, usage.HistoryBytes/2, fmt.Sprintf("the key index of member %s "+
