@@ -15,15 +15,13 @@ import (
 // Pebble's manifest.
 const clearBaseLevelTimeout = 250 * time.Millisecond
 
-// prepareForPruning calls clearBaseLevel, unless pruning is needed at once or the moves would have
-// to wait for a merge.
+// prepareForPruning calls clearBaseLevel, unless pruning is needed at once.
 func (s *Store) prepareForPruning() {
-	g := s.generation()
-	defer s.release(g)
-	if _, done := g.state.Pruned(); done || s.pruneWaiters.Load() > 0 || s.pruneUrgently() ||
-		g.db.Metrics().Compact.NumInProgress > 0 {
+	if !s.Pruning() || s.pruneWaiters.Load() > 0 || s.pruneUrgently() {
 		return
 	}
+	g := s.generation()
+	defer s.release(g)
 	ctx, cancel := context.WithTimeout(context.Background(), clearBaseLevelTimeout)
 	defer cancel()
 	if err := s.clearBaseLevel(ctx, g); err != nil && ctx.Err() == nil && !s.isClosed() {
@@ -47,6 +45,10 @@ func (s *Store) clearBaseLevel(ctx context.Context, g *generation) error {
 		return nil // the base level is the last one
 	}
 	from, to := mvcc.RecordsUpTo(g.state.CompactRevision())
+	defer func() { g.monitor.recordMovedEnd(levels, base, to) }()
+	if g.db.Metrics().Compact.NumInProgress > 0 {
+		return nil // the moves would have to wait
+	}
 	for {
 		// Pebble moves a table only if it is the only one in the range.
 		table, ok := movableTable(levels, base, from, to)
@@ -88,4 +90,30 @@ func overlapsAnother(table pebble.SSTableInfo, levels [][]pebble.SSTableInfo) bo
 		}
 	}
 	return false
+}
+
+// recordMovedEnd records where the tables below the base level end, if they start before limit. New
+// tables are split there. Otherwise, revisions that were not moved in time could share a table with
+// deletions of older ones. That table could not be moved, and each flush would rewrite it.
+func (w *diskMonitor) recordMovedEnd(levels [][]pebble.SSTableInfo, base int, limit []byte) {
+	var last []byte
+	for level := base + 1; level < len(levels); level++ {
+		for _, table := range levels[level] {
+			if bytes.Compare(table.Smallest.UserKey, limit) < 0 &&
+				bytes.Compare(table.Largest.UserKey, last) > 0 {
+				last = table.Largest.UserKey
+			}
+		}
+	}
+	w.movedEnd.Store(new(append(slices.Clone(last), 0)))
+}
+
+// tableEnd returns the exclusive upper bound for a table that starts at key, or nil for none.
+func (w *diskMonitor) tableEnd(key []byte) []byte {
+	end := mvcc.TableEndAround(key, w.pruning.Load())
+	moved := w.movedEnd.Load()
+	if moved != nil && bytes.Compare(key, *moved) < 0 && bytes.Compare(*moved, end) < 0 {
+		return *moved
+	}
+	return end
 }

@@ -25,8 +25,7 @@ func TestPruningRewritesNoTables(t *testing.T) {
 		rewritten := func() uint64 {
 			mustFlush(t, s)
 			synctest.Wait()
-			total := s.current.db.Metrics().Total()
-			return total.TableBytesCompacted
+			return s.current.db.Metrics().Total().TableBytesCompacted
 		}
 		random, value := rand.NewChaCha8([32]byte{}), make([]byte, valueBytes)
 		for n := range keys {
@@ -35,10 +34,17 @@ func TestPruningRewritesNoTables(t *testing.T) {
 				rewritten()
 			}
 		}
-		for round := range 2 {
-			for n := round; n < keys; n += keysPerTable {
+		overwrite := func(first int) {
+			for n := first; n < keys; n += keysPerTable {
 				mustApply(t, s, put(strconv.Itoa(n), "small"))
 			}
+		}
+		// The last values are still in the memtable, and are flushed together with deletions.
+		overwrite(0)
+		mustApply(t, s, compact(s.Revision()))
+		time.Sleep(time.Second)
+		for round := range 2 {
+			overwrite(1 + round)
 			before := rewritten()
 			mustApply(t, s, compact(s.Revision()))
 			time.Sleep(time.Second)
@@ -49,7 +55,7 @@ func TestPruningRewritesNoTables(t *testing.T) {
 		if err := s.Reclaim(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		const want = (keys - 2*keys/keysPerTable + 1) * valueBytes
+		const want = (keys - 3*keys/keysPerTable + 1) * valueBytes
 		if got := s.current.db.Metrics().Total().TablesSize; got > want {
 			t.Errorf("the tables have %d bytes after Reclaim, want at most %d", got, want)
 		}

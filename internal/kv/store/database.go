@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -47,7 +46,9 @@ type diskMonitor struct {
 	failure atomic.Pointer[error] // the first failure
 	// pruning is the compaction revision up to which records are being deleted, or 0.
 	pruning atomic.Int64
-	pacer   pacer
+	// movedEnd is the key after the last revision below the base level; see recordMovedEnd.
+	movedEnd atomic.Pointer[[]byte]
+	pacer    pacer
 }
 
 // failed records corruption or a failed write. A failure is returned as an error while the database
@@ -171,7 +172,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		EventListener:   o.listener(monitor),
 	}
 	opts.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{}, mvcc.TableEndAround(key, monitor.pruning.Load()), nil
+		return pebble.SpanPolicy{}, monitor.tableEnd(key), nil
 	}
 	setBlockSize(opts)
 	if o.Deterministic {
