@@ -182,8 +182,8 @@ func (s *side) revokeAll(ctx context.Context) error {
 	return nil
 }
 
-// advance writes until the revision is target, which must be at least two ahead,
-// and leaves no key behind.
+// advance writes until the revision is target, which must be at least two ahead, and leaves no key
+// behind. It waits for every member, because local requests such as a watch return its revision.
 func (s *side) advance(ctx context.Context, target int64) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -203,8 +203,15 @@ func (s *side) advance(ctx context.Context, target int64) error {
 	if _, err := s.kv(0).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key}); err != nil {
 		return err
 	}
-	_, err = s.kv(0).Compact(ctx, &pb.CompactionRequest{Revision: target})
-	return err
+	if _, err := s.kv(0).Compact(ctx, &pb.CompactionRequest{Revision: target}); err != nil {
+		return err
+	}
+	for member := range s.conns {
+		if _, err := s.kv(member).Range(ctx, &pb.RangeRequest{Key: key}); err != nil {
+			return fmt.Errorf("wait for member %d: %w", member+1, err)
+		}
+	}
+	return nil
 }
 
 // putMany writes one key n times, concurrently.
