@@ -25,6 +25,7 @@ type Loop struct {
 	events       []core.Event
 	outgoing     outbox
 	notices      commitNotices
+	catchUp      catchUp
 	histories    historyState
 
 	tickedIndex group.Index // applied index at the previous tick
@@ -64,6 +65,7 @@ func (l *Loop) Tick() error {
 	}
 	l.cfg.Log.Forget(upTo)
 	l.floor.tick()
+	l.catchUp.tick(l.core.Status().Committed, l.cfg.Now())
 	l.tickDisk()
 	l.tickIdle()
 	l.tickApply()
@@ -161,6 +163,9 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	if err := l.step(); err != nil {
 		return alarm, err
 	}
+	if alarm, err = l.stepCatchUp(); err != nil {
+		return alarm, err
+	}
 	fx, stepped, err := l.startBatches()
 	if stepped && err == nil {
 		err = l.dispatch(fx)
@@ -173,7 +178,8 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	l.publish()
 	l.indexQueue.release(math.MaxUint64) // after publish: callers check who the leader is
 	l.publishWitness()
-	return earliest(l.notices.due, l.batching.due, l.readBatching.due, l.indexBatching.due), nil
+	return earliest(alarm, l.notices.due, l.batching.due, l.readBatching.due,
+		l.indexBatching.due), nil
 }
 
 // startBatches passes the next proposal and read batches to the Core, if any are due.
@@ -217,7 +223,7 @@ func (l *Loop) accept(item Item) error {
 	switch {
 	case item.messages != nil:
 		l.inboxBytes.Add(-item.bytes)
-		return l.receive(item.from, item.messages)
+		return l.receive(item.from, l.catchUp.hold(item.from, item.messages))
 	case item.event != nil:
 		if item.written > 0 {
 			l.writing, l.stalledTicks = l.writing-item.written, 0

@@ -107,6 +107,7 @@ const (
 	WitnessConflicts
 	WitnessWritesUnknown
 	WitnessDrills
+	CatchUpPauses
 	counters
 )
 
@@ -211,6 +212,7 @@ var counterKeys = [counters]string{
 	WitnessConflicts:          "witness writes rejected by their condition",
 	WitnessWritesUnknown:      "witness writes of unknown outcome",
 	WitnessDrills:             "witness failovers timed",
+	CatchUpPauses:             "timers fired while a lagging follower was paced",
 }
 
 // String returns the counter's key in the JSON output. The keys must not change.

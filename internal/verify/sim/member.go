@@ -66,6 +66,8 @@ type member struct {
 	writer  *driver.Writer
 	applier *driver.Applier
 
+	readTime time.Duration // by which the clock is ahead; see memberLog.Entries
+
 	// These are true while the corresponding goroutine is scheduled or running.
 	loopDue, writerDue, applierDue bool
 	alarm                          time.Time // the loop's timer; zero if it is not set

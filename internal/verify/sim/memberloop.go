@@ -18,7 +18,7 @@ import (
 var epoch = time.Unix(1e9, 0)
 
 // time returns the member's wall clock, which the driver uses only for millisecond delays.
-func (m *member) time() time.Time { return epoch.Add(m.w.now) }
+func (m *member) time() time.Time { return epoch.Add(m.w.now + m.readTime) }
 
 // tick advances the member's logical clock, which may run fast or slow.
 func (m *member) tick() {
@@ -59,10 +59,12 @@ func (m *member) runLoop() {
 		return
 	}
 	m.alarm = alarm
-	m.after(alarm.Sub(m.time()), func() {
+	m.after(max(alarm.Sub(m.time()), 0), func() {
 		if m.alarm == alarm {
 			m.alarm = time.Time{}
-			m.w.counts[Alarms]++
+			if m.w.counts[Alarms]++; m.loop.PacesCatchUp() {
+				m.w.counts[CatchUpPauses]++
+			}
 			m.loop.Alarm()
 			m.runLoop()
 		}

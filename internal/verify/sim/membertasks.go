@@ -3,6 +3,8 @@ package sim
 import (
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -107,6 +109,19 @@ type memberLog struct {
 }
 
 var _ driver.Log = memberLog{}
+
+// oldEntriesDelay is how far a member's clock advances when it reads entries for a lagging follower.
+const oldEntriesDelay = 5 * time.Millisecond
+
+// Entries implements core.Log. A step takes no simulated time, but the loop paces a lagging
+// follower by the duration of its reads.
+func (l memberLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	if m := l.m; m.w.profile.cacheBytes < 0 && m.loop != nil &&
+		group.Index(lo) <= m.loop.Position().Index {
+		m.readTime += oldEntriesDelay
+	}
+	return l.Log.Entries(lo, hi, maxSize)
+}
 
 // SizeBytes implements driver.Log.
 func (l memberLog) SizeBytes() int64 { return l.disk.SizeBytes() }
