@@ -201,11 +201,14 @@ func (r *streamReader) malformed(format string, args ...any) error {
 
 func (r *streamReader) read(b []byte) error {
 	n, err := io.ReadFull(r.from, b)
-	if err != nil {
+	switch err { //nolint:errorlint // ReadFull's own errors, as opposed to the reader's
+	case nil:
+		r.offset += int64(n)
+		return nil
+	case io.EOF, io.ErrUnexpectedEOF:
 		return errors.Join(r.malformed("stream is truncated: read %d of %d bytes", n, len(b)), err)
 	}
-	r.offset += int64(n)
-	return nil
+	return fmt.Errorf("failed to read the snapshot at offset %d: %w", r.offset+int64(n), err)
 }
 
 // readChecked reads the n bytes that follow head, and verifies the checksum after them. It returns

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -252,5 +253,20 @@ func TestObsoleteStagedIndexIsReleased(t *testing.T) {
 	}
 	if err := to.Install(pos); err != nil || to.Hash() != s.Hash() {
 		t.Errorf("the staged snapshot is no longer installable: %v", err)
+	}
+}
+
+func TestInterruptedSnapshotIsNotMalformed(t *testing.T) {
+	s := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	pos, stream := viewBytes(t, s)
+	half := func() io.Reader { return bytes.NewReader(stream[:len(stream)/2]) }
+	if err := s.Stage(pos, half()); !errors.Is(err, group.ErrMalformed) {
+		t.Errorf("a truncated stream: %v", err)
+	}
+	cause := fmt.Errorf("the sender stopped: %w", io.ErrUnexpectedEOF)
+	err := s.Stage(pos, io.MultiReader(half(), iotest.ErrReader(cause)))
+	if !errors.Is(err, cause) || errors.Is(err, group.ErrMalformed) {
+		t.Errorf("an interrupted stream: %v", err)
 	}
 }
