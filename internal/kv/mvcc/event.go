@@ -1,11 +1,13 @@
 package mvcc
 
 import (
+	"bytes"
+
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Event is one change of one key. It is immutable.
+// Event is one change of one key. Except for Expand, it is immutable.
 type Event struct {
 	Revision Revision
 	// Deleted is true if the key was deleted. KV then has only Key and ModRevision set.
@@ -16,6 +18,24 @@ type Event struct {
 	// Previous is the pair that the change replaced, if Writer.RecordPrevious was called and the
 	// value was cached. It is nil otherwise.
 	Previous *mvccpb.KeyValue
+
+	// compressed is the stored form of KV.Value until Expand is called, and omittedBytes is the
+	// length of the value meanwhile.
+	compressed   []byte
+	omittedBytes int
+}
+
+// Expand sets KV.Value of an event from History. It does nothing if the value is already set.
+func (e *Event) Expand() error {
+	if e.compressed == nil {
+		return nil
+	}
+	r := record{key: e.KV.Key, compressed: e.compressed}
+	if err := r.expand(new([]byte)); err != nil {
+		return err
+	}
+	e.KV.Key, e.KV.Value, e.compressed, e.omittedBytes = bytes.Clone(r.key), r.value, nil, 0
+	return nil
 }
 
 // SizeBytes estimates the memory that the event uses.
@@ -28,7 +48,7 @@ func (e Event) SizeBytes() int {
 
 // PairBytes is like SizeBytes, but excludes Previous.
 func (e Event) PairBytes() int {
-	return len(e.KV.Key) + len(e.KV.Value) + len(e.Attribution) + eventOverheadBytes
+	return len(e.KV.Key) + len(e.KV.Value) + e.omittedBytes + len(e.Attribution) + eventOverheadBytes
 }
 
 // eventOverheadBytes is the memory that an event uses in addition to its key and value.
@@ -38,6 +58,9 @@ const eventOverheadBytes = 160
 // to continue, which is to+1 if nothing remains. It stops at the first revision boundary after
 // maxBytes, so it never splits a revision. It returns ErrCompacted if from has been compacted. It
 // is safe for concurrent use.
+//
+// A watcher skips the events of other keys, so values are not decompressed here. Call Event.Expand
+// before reading one.
 func (s *State) History(from, to int64, maxBytes int) (events []Event, next int64, err error) {
 	if from < s.CompactRevision() {
 		return nil, 0, ErrCompacted
@@ -83,11 +106,14 @@ func readEvent(it *pebble.Iterator, rev Revision) (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	r, err := copyRecord(value, rev.Main)
+	r, err := decodeRecord(bytes.Clone(value), rev.Main)
 	if err != nil {
 		return Event{}, err
 	}
-	e := Event{Revision: rev, Deleted: r.tombstone, Attribution: string(r.attribution)}
+	e := Event{
+		Revision: rev, Deleted: r.tombstone, Attribution: string(r.attribution),
+		compressed: r.compressed, omittedBytes: r.omittedBytes,
+	}
 	if e.Deleted {
 		e.KV = &mvccpb.KeyValue{Key: r.key, ModRevision: rev.Main}
 	} else {

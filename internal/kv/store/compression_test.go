@@ -25,6 +25,9 @@ func readEveryWay(t *testing.T, s *Store) string {
 	}
 	add(s.HashAt(t.Context(), 0, mvcc.HashHistory))
 	events, _, err := s.History(max(s.CompactRevision(), 1), s.Revision(), 1<<30)
+	for i := range events {
+		add(nil, events[i].Expand())
+	}
 	add(events, err)
 	changes, _, err := s.KeyHistory(mvcc.HistoryRequest{Key: "0", Limit: 9, MaxValueBytes: 99})
 	add(changes, err)

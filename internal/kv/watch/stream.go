@@ -620,6 +620,11 @@ func (s *Stream) collect(r *Response, w *watcher, events []*event, next int64) (
 			break
 		}
 		if w.wants(e) {
+			// Only events from the store need this, and no other stream shares those.
+			if err := e.Expand(); err != nil {
+				*r = Response{Reason: err}
+				return r, next
+			}
 			r.events = append(r.events, e)
 			size += e.PairBytes()
 			if e.Revision.Main > w.prevAfter {
