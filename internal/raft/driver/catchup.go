@@ -1,12 +1,12 @@
 package driver
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -29,8 +29,8 @@ const (
 // a time until the follower has caught up. The leader therefore steps these acknowledgments one by
 // one, and pauses in proportion to the time that each took. To Raft, that is a network delay.
 //
-// There are no pauses while the commit index does not advance: either the group is idle, or its
-// quorum needs the follower.
+// The pauses end within two ticks if the commit index does not advance: either the group is idle,
+// or its quorum needs the follower.
 type catchUp struct {
 	// The commit index at the last tick, and at the tick before it. A follower is lagging if it
 	// acknowledges less than committedBefore.
@@ -40,13 +40,12 @@ type catchUp struct {
 
 // laggingFollower is a follower whose acknowledgments are stepped one by one.
 type laggingFollower struct {
-	id group.MemberID
-	// held has at most one acknowledgment for each message in flight, oldest first.
-	held   []*raftpb.Message
-	resume time.Time // the end of the current pause
-	// index is from the last acknowledgment that was stepped, and committed is the commit index at
-	// that time.
-	index, committed group.Index
+	id     group.MemberID
+	held   []*raftpb.Message // oldest first
+	resume time.Time         // the end of the current pause
+	// Acknowledgments up to due never wait. It follows the commit index at minCatchUpSpeed.
+	// committed is the commit index at its last update, or 0 before the first.
+	due, committed group.Index
 }
 
 // tick records the commit index, and forgets the followers that are neither held nor paused.
@@ -64,21 +63,22 @@ func (c *catchUp) hold(from group.MemberID, messages []*raftpb.Message) []*raftp
 	others := messages[:0]
 	for _, m := range messages {
 		waiting := at >= 0 && len(c.followers[at].held) > 0
-		switch {
-		case history.HasHistory(m):
-			if waiting { // the follower may have restarted on a disk that lacks those entries
-				c.followers[at].held = nil
-			}
-		case m.GetType() == raftpb.MsgAppResp && (waiting || c.isLagging(m)):
-			if at < 0 {
-				at, c.followers = len(c.followers), append(c.followers, laggingFollower{id: from})
-			}
-			c.followers[at].held = append(c.followers[at].held, m)
+		if m.GetType() != raftpb.MsgAppResp || !waiting && !c.isLagging(m) {
+			others = append(others, m)
 			continue
 		}
-		others = append(others, m)
+		if at < 0 {
+			at, c.followers = len(c.followers), append(c.followers, laggingFollower{id: from})
+		}
+		c.followers[at].held = append(c.followers[at].held, m)
 	}
 	return others
+}
+
+// drop discards the acknowledgments of an unreachable follower. Each would end Raft's probe, and
+// cause a whole window of entries to be read in vain.
+func (c *catchUp) drop(id group.MemberID) {
+	c.followers = slices.DeleteFunc(c.followers, func(f laggingFollower) bool { return f.id == id })
 }
 
 func (c *catchUp) isLagging(ack *raftpb.Message) bool {
@@ -87,37 +87,37 @@ func (c *catchUp) isLagging(ack *raftpb.Message) bool {
 
 // mayPause reports whether the oldest held acknowledgment of f can wait.
 func (c *catchUp) mayPause(f *laggingFollower, s core.Status) bool {
-	index := group.Index(f.held[0].GetIndex())
 	return s.Role == core.Leader && s.Committed > c.committedBefore && c.isLagging(f.held[0]) &&
-		index > f.index+minCatchUpSpeed*(s.Committed-f.committed)
+		group.Index(f.held[0].GetIndex()) > f.due
 }
 
-// stepCatchUp steps the held acknowledgments that are due. It returns when the next one is due, or
-// zero if none is held.
-func (l *Loop) stepCatchUp() (due time.Time, err error) {
+// stepCatchUp steps the held acknowledgments that cannot wait. It returns when the first pause
+// ends, or zero if nothing is held.
+func (l *Loop) stepCatchUp() (alarm time.Time, err error) {
 	for i := range l.catchUp.followers {
 		f := &l.catchUp.followers[i]
 		for len(f.held) > 0 {
 			began, status := l.cfg.Now(), l.core.Status()
+			f.due += minCatchUpSpeed * (status.Committed - cmp.Or(f.committed, status.Committed))
+			f.committed = status.Committed
 			if f.resume.Sub(began) >= minCatchUpPause && l.catchUp.mayPause(f, status) {
-				due = earliest(due, f.resume)
+				alarm = earliest(alarm, f.resume)
 				break
 			}
 			ack := f.held[0]
-			f.held = slices.Delete(f.held, 0, 1)
-			f.index, f.committed = group.Index(ack.GetIndex()), status.Committed
-			if err := l.receive(f.id, []*raftpb.Message{ack}); err != nil {
-				return due, err
+			if f.held = slices.Delete(f.held, 0, 1); !ack.GetReject() {
+				f.due = max(f.due, group.Index(ack.GetIndex()))
 			}
+			l.events = append(l.events, core.Receive{Messages: []*raftpb.Message{ack}})
 			if err := l.step(); err != nil {
-				return due, err
+				return alarm, err
 			}
 			now := l.cfg.Now()
 			pause := max(f.resume.Sub(began), 0) + (catchUpShare-1)*now.Sub(began)
 			f.resume = now.Add(min(pause, maxCatchUpPause))
 		}
 	}
-	return due, nil
+	return alarm, nil
 }
 
 // PacesCatchUp reports whether the loop holds an acknowledgment of a lagging follower.

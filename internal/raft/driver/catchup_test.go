@@ -20,11 +20,12 @@ const (
 type laggingGroup struct {
 	manualMember
 	Environment
-	term    uint64
-	now     time.Time
-	alarm   time.Time
-	stopped bool                 // member 2 does not respond
-	sent    [4][]*raftpb.Message // by recipient, and not yet acknowledged
+	term       uint64
+	now        time.Time
+	alarm      time.Time
+	attachment []*raftpb.Message    // is added to all responses
+	stopped    bool                 // member 2 does not respond
+	sent       [4][]*raftpb.Message // by recipient, and not yet acknowledged
 }
 
 // slowLog advances the clock for each read of a full message.
@@ -56,6 +57,7 @@ func newLaggingGroup(t *testing.T) *laggingGroup {
 	cfg := testConfig(t, 1, 2, 3)
 	cfg.Env, cfg.Log, cfg.Now = g, slowLog{cfg.Log, &g.now}, func() time.Time { return g.now }
 	cfg.Limits.Core.InflightAppends, cfg.Limits.Core.ApplyBytes = testWindow, 1<<20
+	cfg.Pipelining = func() bool { return true }
 	g.manualMember = newManualMember(t, cfg)
 	g.Do(func(*core.Core) []core.Event { return []core.Event{core.Campaign{}} })
 	g.run()
@@ -81,7 +83,7 @@ func newLaggingGroup(t *testing.T) *laggingGroup {
 func (g *laggingGroup) respond(from group.MemberID, kind raftpb.MessageType, index uint64) {
 	g.Receive(from, []*raftpb.Message{{
 		Type: &kind, From: new(uint64(from)), To: new(uint64(1)), Term: &g.term,
-		Index: &index,
+		Index: &index, Responses: g.attachment,
 	}})
 }
 
@@ -167,13 +169,27 @@ func TestCatchUpIsNotPacedIfTheQuorumNeedsIt(t *testing.T) {
 	g.expectSent("without commits", testWindow)
 }
 
-func TestHeldAcknowledgmentsAreDroppedWithAnotherHistory(t *testing.T) {
+func TestCatchUpFollowsAJumpOfTheCommitIndex(t *testing.T) {
 	g := newLaggingGroup(t)
 	g.pause()
-	g.Receive(3, []*raftpb.Message{{
-		Type: raftpb.MsgHeartbeatResp.Enum(), From: new(uint64(3)), To: new(uint64(1)),
-		Term: &g.term, Responses: []*raftpb.Message{{Context: g.History().History().Encode()}},
-	}})
+	g.stopped = true
+	g.commit(3 * testMessageEntries / minCatchUpSpeed)
+	g.stopped = false
+	g.run()
+	g.expectSent("after the jump", 1+3)
+}
+
+// A follower attaches its history to every message until it has an entry of the current term.
+func TestCatchUpFromAnEarlierTermIsPaced(t *testing.T) {
+	g := newLaggingGroup(t)
+	g.attachment = []*raftpb.Message{{Context: g.History().History().Encode()}}
+	g.pause()
+}
+
+func TestNothingIsReadForAnUnreachableFollower(t *testing.T) {
+	g := newLaggingGroup(t)
+	g.pause()
+	g.Unreachable(3)
 	g.now = g.alarm
 	g.run()
 	g.expectSent("after the pause", 1)

@@ -45,7 +45,7 @@ func (e stampingEnvironment) SendSnapshot(
 // receive queues the messages that belong to this member's history for the Core.
 func (l *Loop) receive(from group.MemberID, messages []*raftpb.Message) error {
 	queue := func(accepted []*raftpb.Message) {
-		if now := l.withhold(accepted); len(now) > 0 {
+		if now := l.withhold(l.catchUp.hold(from, accepted)); len(now) > 0 {
 			l.events = append(l.events, core.Receive{Messages: now})
 		}
 	}

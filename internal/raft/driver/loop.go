@@ -223,7 +223,7 @@ func (l *Loop) accept(item Item) error {
 	switch {
 	case item.messages != nil:
 		l.inboxBytes.Add(-item.bytes)
-		return l.receive(item.from, l.catchUp.hold(item.from, item.messages))
+		return l.receive(item.from, item.messages)
 	case item.event != nil:
 		if item.written > 0 {
 			l.writing, l.stalledTicks = l.writing-item.written, 0
@@ -233,6 +233,9 @@ func (l *Loop) accept(item Item) error {
 		}
 		l.applying -= item.applied
 		l.noteInstalled(item.event)
+		if lost, ok := item.event.(core.Unreachable); ok {
+			l.catchUp.drop(lost.Member)
+		}
 		l.events = append(l.events, item.event)
 	case item.call != nil:
 		if err := l.step(); err != nil {
