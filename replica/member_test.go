@@ -468,6 +468,8 @@ func TestTransferIsRepeated(t *testing.T) {
 		defer g.close()
 		old := g.leader()
 		to := old.id%3 + 1
+		add(t, old, 1)
+		synctest.Wait()
 		g.net.SetFaults(old.id, to, transport.Faults{Cut: true})
 		time.AfterFunc(old.electionTimeout()/2, func() {
 			g.net.SetFaults(old.id, to, transport.Faults{})
@@ -476,6 +478,32 @@ func TestTransferIsRepeated(t *testing.T) {
 		defer cancel()
 		if err := old.TransferLeadership(ctx, to); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestTransferToAnUnreachableMemberDelaysNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, Limits{})
+		defer g.close()
+		old := g.leader()
+		away := g.nodes[old.id%3]
+		if err := away.Close(); err != nil {
+			t.Fatal(err)
+		}
+		old.PeerUnreachable(away.id)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		result := make(chan error, 1)
+		go func() { result <- old.TransferLeadership(ctx, away.id) }()
+		synctest.Wait()
+		began := time.Now()
+		if add(t, old, 1); time.Since(began) >= old.electionTimeout()/2 {
+			t.Errorf("a write took %v", time.Since(began))
+		}
+		g.start(away)
+		if err := <-result; err != nil {
+			t.Errorf("after the member has returned: %v", err)
 		}
 	})
 }

@@ -220,6 +220,8 @@ func (s *Server) MoveLeader(
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
 	defer cancel()
 	if err := s.member.TransferLeadership(ctx, target.ID); err != nil {
+		s.cfg.Logger.Warn("leadership transfer failed", "transferee-member-id", target.ID.String(),
+			"error", err)
 		if ctx.Err() != nil {
 			err = fmt.Errorf("%w: %w", ErrTransferTimeout, err)
 		}
