@@ -37,6 +37,10 @@ func (o Open) Check(ctx context.Context, members []*pb.Member) []Status {
 		}
 	}
 	for i, row := range rows {
+		if row.readFailed && receivesSnapshot(row.ID, rows) {
+			rows[i].Errors[0] = "receiving a snapshot, and serves no linearizable reads yet: " +
+				"do not restart it, or the transfer starts over"
+		}
 		for _, peer := range unreachablePeers(row, rows) {
 			rows[i].Errors = append(rows[i].Errors, fmt.Sprintf("not connected to member %s, "+
 				"although both are running: run \"kvorum check network\" on this member", peer))
@@ -59,9 +63,21 @@ func checkRead(ctx context.Context, conn *client.Client, row *Status) {
 		return
 	}
 	if _, err := conn.MemberList(ctx, true); err != nil {
+		row.readFailed = true
 		row.Errors = append(row.Errors, fmt.Sprintf("a linearizable read failed (%s): check the "+
 			"member's disk and its connection to the leader", errhint.OneLine(err.Error())))
 	}
+}
+
+func receivesSnapshot(id string, rows []Status) bool {
+	for _, row := range rows {
+		for _, t := range row.SnapshotTransfers {
+			if t.To == id {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // votes reports whether the member is a voter that has responded.

@@ -22,11 +22,13 @@ type quietMember struct {
 	id           uint64
 	stalled      bool
 	disconnected []uint64
+	sending      []memberspb.SnapshotTransfer
 }
 
 func (m *quietMember) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: m.id}, Leader: 1}
 	memberspb.SetDisconnected(s, m.disconnected)
+	memberspb.SetSnapshotTransfers(s, m.sending)
 	return s, nil
 }
 
@@ -77,6 +79,22 @@ func TestCheck(t *testing.T) {
 		if got := strings.Join(rows[2].Errors, "; "); Healthy(rows) != (c.want == "") ||
 			!strings.Contains(got, c.want) {
 			t.Errorf("%s: got %+v, want %q", name, rows, c.want)
+		}
+	}
+}
+
+func TestCheckExplainsAReadDuringASnapshot(t *testing.T) {
+	open := Open(func(endpoints []string) (*client.Client, error) {
+		return client.Open(client.Config{Endpoints: endpoints})
+	})
+	rows := open.Check(t.Context(), []*pb.Member{
+		(&quietMember{id: 1, sending: []memberspb.SnapshotTransfer{{To: ID(3)}}}).serve(t),
+		(&quietMember{id: 2, stalled: true}).serve(t),
+		(&quietMember{id: 3, stalled: true}).serve(t),
+	})
+	for i, want := range map[int]string{1: "check the member's disk", 2: "do not restart it"} {
+		if len(rows[i].Errors) != 1 || !strings.Contains(rows[i].Errors[0], want) {
+			t.Errorf("%s: got %q, want %q", rows[i].Name, rows[i].Errors, want)
 		}
 	}
 }

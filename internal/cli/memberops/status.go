@@ -56,6 +56,7 @@ type Status struct {
 
 	history      *memberspb.History // nil if the member reports none
 	disconnected []string           // IDs of the members to which this one has no connection
+	readFailed   bool               // Errors starts with the failure of a linearizable read
 	staysLearner bool               // a learner that is not promoted automatically
 }
 
