@@ -12,6 +12,9 @@ import (
 )
 
 const (
+	// lagTicks is how far a follower must be behind to be paced. One that is closer still serves
+	// its own clients, and its entries are usually cached.
+	lagTicks = 10
 	// catchUpShare is the fraction of the loop's time that one lagging follower may take.
 	catchUpShare = 8
 	// A shorter pause than minCatchUpPause is carried over, because timers are not that precise.
@@ -32,10 +35,8 @@ const (
 // The pauses end within two ticks if the commit index does not advance: either the group is idle,
 // or its quorum needs the follower.
 type catchUp struct {
-	// The commit index at the last tick, and at the tick before it. A follower is lagging if it
-	// acknowledges less than committedBefore.
-	committed, committedBefore group.Index
-	followers                  []laggingFollower
+	committed [lagTicks]group.Index // the commit index at the last ticks, newest first
+	followers []laggingFollower
 }
 
 // laggingFollower is a follower whose acknowledgments are stepped one by one.
@@ -50,7 +51,8 @@ type laggingFollower struct {
 
 // tick records the commit index, and forgets the followers that are neither held nor paused.
 func (c *catchUp) tick(committed group.Index, now time.Time) {
-	c.committed, c.committedBefore = committed, c.committed
+	copy(c.committed[1:], c.committed[:])
+	c.committed[0] = committed
 	c.followers = slices.DeleteFunc(c.followers, func(f laggingFollower) bool {
 		return len(f.held) == 0 && !now.Before(f.resume)
 	})
@@ -82,12 +84,12 @@ func (c *catchUp) drop(id group.MemberID) {
 }
 
 func (c *catchUp) isLagging(ack *raftpb.Message) bool {
-	return !ack.GetReject() && group.Index(ack.GetIndex()) < c.committedBefore
+	return !ack.GetReject() && group.Index(ack.GetIndex()) < c.committed[lagTicks-1]
 }
 
 // mayPause reports whether the oldest held acknowledgment of f can wait.
 func (c *catchUp) mayPause(f *laggingFollower, s core.Status) bool {
-	return s.Role == core.Leader && s.Committed > c.committedBefore && c.isLagging(f.held[0]) &&
+	return s.Role == core.Leader && s.Committed > c.committed[1] && c.isLagging(f.held[0]) &&
 		group.Index(f.held[0].GetIndex()) > f.due
 }
 

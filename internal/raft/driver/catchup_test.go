@@ -52,7 +52,7 @@ func (g *laggingGroup) Send(to group.MemberID, messages []*raftpb.Message) {
 }
 
 // newLaggingGroup returns a group in which member 3 has a full window of old entries in flight.
-func newLaggingGroup(t *testing.T) *laggingGroup {
+func newLaggingGroup(t *testing.T, ticksBehind int) *laggingGroup {
 	g := &laggingGroup{now: time.Unix(1, 0)}
 	cfg := testConfig(t, 1, 2, 3)
 	cfg.Env, cfg.Log, cfg.Now = g, slowLog{cfg.Log, &g.now}, func() time.Time { return g.now }
@@ -70,7 +70,10 @@ func newLaggingGroup(t *testing.T) *laggingGroup {
 		t.Fatalf("not elected: %+v", g.Leadership())
 	}
 	g.commit(1000)
-	g.tick(2)
+	for range ticksBehind {
+		g.commit(1) // the leader would step down without responses
+		g.tick(1)
+	}
 	g.acknowledge(3) // the probe
 	g.commit(1)
 	g.now = g.now.Add(time.Second)
@@ -136,7 +139,7 @@ func (g *laggingGroup) pause() {
 }
 
 func TestCatchUpTakesAShareOfTheLoop(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	began := g.now
 	g.pause()
 	for n := 2; n <= testWindow; n++ {
@@ -152,7 +155,7 @@ func TestCatchUpTakesAShareOfTheLoop(t *testing.T) {
 }
 
 func TestCatchUpOutrunsTheWrites(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	g.pause()
 	g.commit(testMessageEntries/minCatchUpSpeed - 1)
 	g.expectSent("after few writes", 1)
@@ -161,7 +164,7 @@ func TestCatchUpOutrunsTheWrites(t *testing.T) {
 }
 
 func TestCatchUpIsNotPacedIfTheQuorumNeedsIt(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	g.pause()
 	g.stopped = true
 	g.commit(1)
@@ -170,7 +173,7 @@ func TestCatchUpIsNotPacedIfTheQuorumNeedsIt(t *testing.T) {
 }
 
 func TestCatchUpFollowsAJumpOfTheCommitIndex(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	g.pause()
 	g.stopped = true
 	g.commit(3 * testMessageEntries / minCatchUpSpeed)
@@ -181,16 +184,23 @@ func TestCatchUpFollowsAJumpOfTheCommitIndex(t *testing.T) {
 
 // A follower attaches its history to every message until it has an entry of the current term.
 func TestCatchUpFromAnEarlierTermIsPaced(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	g.attachment = []*raftpb.Message{{Context: g.History().History().Encode()}}
 	g.pause()
 }
 
 func TestNothingIsReadForAnUnreachableFollower(t *testing.T) {
-	g := newLaggingGroup(t)
+	g := newLaggingGroup(t, lagTicks)
 	g.pause()
 	g.Unreachable(3)
 	g.now = g.alarm
 	g.run()
 	g.expectSent("after the pause", 1)
+}
+
+func TestAShortLagIsNotPaced(t *testing.T) {
+	g := newLaggingGroup(t, lagTicks-1)
+	g.acknowledge(3)
+	g.run()
+	g.expectSent("after the acknowledgments", testWindow)
 }
