@@ -48,7 +48,8 @@ func (e Event) SizeBytes() int {
 
 // PairBytes is like SizeBytes, but excludes Previous.
 func (e Event) PairBytes() int {
-	return len(e.KV.Key) + len(e.KV.Value) + e.omittedBytes + len(e.Attribution) + eventOverheadBytes
+	valueBytes := len(e.KV.Value) + e.omittedBytes
+	return len(e.KV.Key) + valueBytes + len(e.Attribution) + eventOverheadBytes
 }
 
 // eventOverheadBytes is the memory that an event uses in addition to its key and value.

@@ -110,7 +110,7 @@ type memberLog struct {
 
 var _ driver.Log = memberLog{}
 
-// oldEntriesDelay is how far a member's clock advances when it reads entries for a lagging follower.
+// oldEntriesDelay is how far a member's clock advances for each read for a lagging follower.
 const oldEntriesDelay = 5 * time.Millisecond
 
 // Entries implements core.Log. A step takes no simulated time, but the loop paces a lagging
