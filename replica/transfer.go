@@ -14,8 +14,8 @@ import (
 // to is zero, it picks the most up-to-date voter and accepts any new leader. It can be called on
 // any member, but a follower must specify to. The request is retried until ctx is done.
 //
-// Proposals wait during a transfer. A leader therefore does not start one while the target is down
-// or is receiving a snapshot.
+// Proposals wait during a transfer. If it is called on the leader with a nonzero to, it therefore
+// does not start one while the target is down or is receiving a snapshot.
 func (m *Member) TransferLeadership(ctx context.Context, to MemberID) error {
 	before := m.driver.Leadership()
 	target, err := m.requestTransfer(ctx, to)
