@@ -7,42 +7,25 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
+
+	"github.com/kvorum/kvorum/internal/util/filelock"
 )
 
 // lockDatabase takes a shared flock on the database. It conflicts with etcd's exclusive lock, so it
 // prevents etcd from starting without changing anything.
 func lockDatabase(path string) (io.Closer, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		err = ErrInUse
-	}
-	if err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("failed to lock %s: %w", path, err)
-	}
-	return f, nil
+	return lockAs(path, os.O_RDONLY, filelock.Flock)
 }
 
 // lockSegment takes the exclusive lock that etcd holds on the WAL files that it uses.
 func lockSegment(path string) (io.Closer, error) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return nil, err
+	return lockAs(path, os.O_RDWR, filelock.OFD, filelock.Flock)
+}
+
+func lockAs(path string, flags int, methods ...filelock.Method) (io.Closer, error) {
+	lock, err := filelock.Open(path, flags, methods...)
+	if errors.Is(err, filelock.ErrHeld) {
+		return nil, fmt.Errorf("failed to lock %s: %w", path, ErrInUse)
 	}
-	if err = lockDescription(f.Fd()); errors.Is(err, syscall.EINVAL) {
-		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	}
-	if errors.Is(err, syscall.EWOULDBLOCK) || errors.Is(err, syscall.EACCES) {
-		err = ErrInUse
-	}
-	if err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("failed to lock %s: %w", path, err)
-	}
-	return f, nil
+	return lock, err
 }

@@ -10,13 +10,15 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/filelock"
 )
 
 // Errors for a directory that is already locked, under any of its paths.
 var (
 	errHeldHere = errors.New("another member in this process is using it, possibly under a " +
 		"different path")
-	errHeld = errors.New("another process has locked it")
+	errHeld = filelock.ErrHeld
 )
 
 // held lists the directories that this process has locked. It is needed because a POSIX lock does
