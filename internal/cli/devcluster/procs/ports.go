@@ -111,5 +111,14 @@ func Free(addr string) bool {
 	if err != nil {
 		return false
 	}
-	return l.Close() == nil
+	return release(l.(*net.TCPListener)) == nil
+}
+
+// release closes a listener. It shuts the socket down first, because a process that another
+// goroutine is starting shares the socket until it calls exec, and would keep the port in use.
+func release(l *net.TCPListener) error {
+	if raw, err := l.SyscallConn(); err == nil {
+		_ = raw.Control(stopListening)
+	}
+	return l.Close()
 }

@@ -45,3 +45,6 @@ func callNT(proc *syscall.LazyProc, p *os.Process) error {
 	}
 	return nil
 }
+
+// stopListening does nothing, because child processes do not inherit sockets.
+func stopListening(uintptr) {}
