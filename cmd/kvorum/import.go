@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -80,10 +81,13 @@ since the snapshot. It also compacts the history, so that watching clients read 
 			return err
 		}
 		imported, err := importEtcd(cmd, cfg, args[0], *skipHash, bump)
-		if errors.Is(err, datadir.ErrExists) {
+		switch {
+		case errors.Is(err, datadir.ErrExists):
 			return usage.Errorf("import: %w", err)
-		}
-		if err != nil {
+		case errors.Is(err, context.Canceled):
+			return fmt.Errorf("import: interrupted, so nothing was imported into %s: run the "+
+				"command again before you start the member", cfg.DataDir)
+		case err != nil:
 			return fmt.Errorf("import: %w", err)
 		}
 		if bump == 0 {
@@ -143,6 +147,7 @@ func importEtcd(
 		return nil, err
 	}
 	defer done()
+	r.StopWith(cmd.Context())
 	p := terminal.NewProgress(cmd.ErrOrStderr())
 	defer p.End()
 	if err := snapshotfile.CheckHash(r, skipHash, p.Show); err != nil {
