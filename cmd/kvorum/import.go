@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -81,13 +80,10 @@ since the snapshot. It also compacts the history, so that watching clients read 
 			return err
 		}
 		imported, err := importEtcd(cmd, cfg, args[0], *skipHash, bump)
-		switch {
-		case errors.Is(err, datadir.ErrExists):
+		if errors.Is(err, datadir.ErrExists) {
 			return usage.Errorf("import: %w", err)
-		case errors.Is(err, context.Canceled):
-			return fmt.Errorf("import: interrupted, so nothing was imported into %s: run the "+
-				"command again before you start the member", cfg.DataDir)
-		case err != nil:
+		}
+		if err != nil {
 			return fmt.Errorf("import: %w", err)
 		}
 		if bump == 0 {
@@ -147,7 +143,6 @@ func importEtcd(
 		return nil, err
 	}
 	defer done()
-	r.StopWith(cmd.Context())
 	p := terminal.NewProgress(cmd.ErrOrStderr())
 	defer p.End()
 	if err := snapshotfile.CheckHash(r, skipHash, p.Show); err != nil {

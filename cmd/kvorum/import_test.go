@@ -1,10 +1,7 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
-	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -43,31 +40,6 @@ func TestImportBumpsRevision(t *testing.T) {
 			bumped != (got.Compacted == want) ||
 			bumped == strings.Contains(r.errOut, "--bump-revision") {
 			t.Errorf("%s: %+v", flags, r)
-		}
-	}
-}
-
-// TestImportStopsAtTheFirstSignal checks that an interrupted import leaves nothing behind, both
-// while it checks the hash and while it writes.
-func TestImportStopsAtTheFirstSignal(t *testing.T) {
-	if runInSubprocess(t) {
-		return
-	}
-	file := filepath.Join(t.TempDir(), "backup.db")
-	writeSnapshot(t, file, 9)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, flag := range []string{"--skip-hash-check=false", "--skip-hash-check"} {
-		parent := t.TempDir()
-		var errOut strings.Builder
-		status := run(ctx, []string{
-			"import", "etcd-snapshot", file, flag, "--data-dir", filepath.Join(parent, "data"),
-		}, nil, io.Discard, &errOut)
-		if status != exitFailure || !strings.Contains(errOut.String(), "interrupted") {
-			t.Errorf("%s: exit status %d: %s", flag, status, &errOut)
-		}
-		if left, err := os.ReadDir(parent); err != nil || len(left) > 0 {
-			t.Errorf("%s left %v: %v", flag, left, err)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package etcdsnap
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -111,22 +110,6 @@ func (r *Reader) readMeta(at int64) (boltMeta, bool) {
 func (r *Reader) damaged(offset int64, format string, args ...any) error {
 	return fmt.Errorf("%s: %w at offset %d: %s", r.name, ErrDamaged, offset,
 		fmt.Sprintf(format, args...))
-}
-
-// StopWith makes every read fail once ctx is done, with an error that wraps ctx.Err.
-func (r *Reader) StopWith(ctx context.Context) { r.from = contextReader{ctx, r.from} }
-
-type contextReader struct {
-	ctx  context.Context
-	from io.ReaderAt
-}
-
-// ReadAt implements io.ReaderAt.
-func (c contextReader) ReadAt(b []byte, at int64) (int, error) {
-	if err := c.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return c.from.ReadAt(b, at)
 }
 
 // SizeBytes returns the size of the database, excluding the trailer.
