@@ -14,12 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/util/filelock"
 )
 
-// Errors for a directory that is already locked, under any of its paths.
-var (
-	errHeldHere = errors.New("another member in this process is using it, possibly under a " +
-		"different path")
-	errHeld = filelock.ErrHeld
-)
+// errHeldHere is returned for a directory that this process has locked, under any of its paths.
+var errHeldHere = errors.New("another member in this process is using it, possibly under a " +
+	"different path")
 
 // held lists the directories that this process has locked. It is needed because a POSIX lock does
 // not exclude its own process, and Pebble's vfs.Lock identifies a directory by its path, which a
@@ -88,7 +85,7 @@ func LockToRead(path string) (io.Closer, error) {
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return io.NopCloser(nil), nil
-	case errors.Is(err, errHeld):
+	case errors.Is(err, filelock.ErrHeld):
 		return nil, ErrInUse
 	}
 	return file, err
