@@ -11,9 +11,19 @@ import (
 // Waiting describes why a member is not serving yet.
 type Waiting struct {
 	Reason string
+	// Remedy is what an operator can do, or "" if waiting is enough.
+	Remedy string
 	// Again is the Retry-After delay for a member that is making progress on its own. It is 0 for a
 	// member that is waiting for other members.
 	Again time.Duration
+}
+
+// String returns the reason, followed by the remedy.
+func (w Waiting) String() string {
+	if w.Remedy == "" {
+		return w.Reason
+	}
+	return w.Reason + ": " + w.Remedy
 }
 
 // NewWaiting returns the health handler of a member that is still starting. It reports the member
@@ -27,9 +37,9 @@ func NewWaiting(why func() Waiting, others http.Handler) http.Handler {
 			if now.Again > 0 {
 				w.Header().Set("Retry-After", strconv.Itoa(int(now.Again.Seconds())))
 			}
-			http.Error(w, now.Reason, http.StatusServiceUnavailable)
+			http.Error(w, now.String(), http.StatusServiceUnavailable)
 		case r.URL.Path == "/health":
-			http.Error(w, `{"health":"false","reason":`+jsonString(now.Reason)+`}`,
+			http.Error(w, `{"health":"false","reason":`+jsonString(now.String())+`}`,
 				http.StatusServiceUnavailable)
 		default:
 			others.ServeHTTP(w, r)
