@@ -121,32 +121,31 @@ func TestKills(t *testing.T) {
 func startLoad(t *testing.T, clients []*clientv3.Client) *harness.Load {
 	return harness.StartLoad(t.Context(), t, harness.LoadConfig{
 		Writers: writers, Timeout: 5 * time.Second,
-		Write: func(ctx context.Context, writer, n int) harness.Write {
+		Write: func(ctx context.Context, writer, n int) (harness.Write, error) {
 			rng := rand.New(rand.NewPCG(*seed, uint64(writer)<<32|uint64(n)))
-			return harness.Write{Revision: write(ctx, clients[writer%len(clients)], rng, n)}
+			header, err := write(ctx, clients[writer%len(clients)], rng, n)
+			return harness.Write{Revision: header.GetRevision()}, err
 		},
 	})
 }
 
-// write sends a random write, and returns its revision, or 0 if it failed.
-func write(ctx context.Context, c *clientv3.Client, rng *rand.Rand, n int) int64 {
+// write sends a random write.
+func write(
+	ctx context.Context, c *clientv3.Client, rng *rand.Rand, n int,
+) (*pb.ResponseHeader, error) {
 	key := func() string { return fmt.Sprint("key", rng.IntN(300)) }
 	switch rng.IntN(8) {
 	case 0:
-		if r, err := c.Delete(ctx, key()); err == nil {
-			return r.Header.Revision
-		}
+		r, err := c.Delete(ctx, key())
+		return (*pb.DeleteRangeResponse)(r).GetHeader(), err
 	case 1:
 		txn := c.Txn(ctx).Then(clientv3.OpPut(key(), "txn"), clientv3.OpPut(key()+"/x", "y"))
-		if r, err := txn.Commit(); err == nil {
-			return r.Header.Revision
-		}
+		r, err := txn.Commit()
+		return (*pb.TxnResponse)(r).GetHeader(), err
 	default:
-		if r, err := c.Put(ctx, key(), fmt.Sprint("value", n)); err == nil {
-			return r.Header.Revision
-		}
+		r, err := c.Put(ctx, key(), fmt.Sprint("value", n))
+		return (*pb.PutResponse)(r).GetHeader(), err
 	}
-	return 0
 }
 
 // killFor kills and restarts random processes, one at a time, for the -duration.

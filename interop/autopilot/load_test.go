@@ -30,15 +30,15 @@ func startLoad(c *cluster) *load {
 	}
 	return &load{c: c, Load: harness.StartLoad(c.t.Context(), c.t, harness.LoadConfig{
 		Writers: writers, Interval: writeInterval, Timeout: 2 * time.Second,
-		Write: func(ctx context.Context, writer, n int) harness.Write {
+		Write: func(ctx context.Context, writer, n int) (harness.Write, error) {
 			key := fmt.Sprintf("load/%d/%08d", writer, n)
 			value := fmt.Sprintf("%0100s", key)
 			resp, err := clients[writer].Put(ctx,
 				&pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 			if err != nil {
-				return harness.Write{}
+				return harness.Write{}, err
 			}
-			return harness.Write{Key: key, Value: value, Revision: resp.Header.Revision}
+			return harness.Write{Key: key, Value: value, Revision: resp.Header.Revision}, nil
 		},
 	})}
 }

@@ -1,102 +1,272 @@
 package harness
 
 import (
+	"cmp"
 	"context"
-	"sync"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
 
-// dialTimeout limits a client's first authentication.
-const dialTimeout = 90 * time.Second
+// DefaultPoll has a timeout that only ends a test that would otherwise hang.
+var DefaultPoll = Poll{
+	Timeout: 90 * time.Second, Attempt: 3 * time.Second, Interval: 20 * time.Millisecond,
+}
 
-// Must ends the test if err is not nil.
-func Must(t testing.TB, err error) {
+// Config describes a Cluster. Only Size is required.
+type Config struct {
+	Size int
+	// Program and Flags are copied to each new member. The default Program is "kvorum serve".
+	Program, Flags []string
+	// Args returns the flags that identify a member. The default is Member.EtcdArgs.
+	Args func(*Member) []string
+	// Env is added to the environment of members and commands.
+	Env      []string
+	Security Security
+	// SeparateHosts puts the members on 127.0.0.1, 127.0.0.2 and so on, as logical clusters
+	// require. Network instead puts each in its own network namespace.
+	SeparateHosts bool
+	Network       Network
+	// MayExit is copied to each new member.
+	MayExit bool
+	// Poll limits all waits and commands. The default is DefaultPoll.
+	Poll Poll
+}
+
+// Network is a set of network namespaces, such as lan.Hosts.
+type Network interface {
+	Address(host int) string
+	Namespace(host int) string
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
+
+// Cluster is a set of server processes. Methods that return no error end the test if they fail.
+// Only the test's goroutine may change its fields.
+type Cluster struct {
+	Config
+	T testing.TB
+	// Ctx is canceled when the test ends, or when a member exits unexpectedly.
+	Ctx context.Context
+	// Dir holds the data directories and logs. It is kept if the test fails or sets KeepDir.
+	Dir     string
+	KeepDir bool
+	// Members is the current membership, which the test maintains after a change. Created also has
+	// former members.
+	Members, Created []*Member
+
+	// CA has issued Certificate, which members and clients present. Both require Security.
+	CA          *certtest.Authority
+	Certificate certtest.Pair
+	// TLS, User and Password are the credentials of new clients.
+	TLS            *tls.Config
+	User, Password string
+
+	abort context.CancelCauseFunc
+}
+
+// NewCluster configures the members m1, m2 and so on without starting them. The cleanup kills them,
+// and logs the end of their output if the test has failed.
+func NewCluster(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+	if cfg.Program == nil {
+		cfg.Program = []string{Program(t, "kvorum"), "serve"}
 	}
-}
-
-// Builder returns programs.Default.
-func Builder(t testing.TB) programs.Builder {
-	t.Helper()
-	b, err := programs.Default()
-	Must(t, err)
-	return b
-}
-
-// built maps the name of a program to a function that builds it once.
-var built sync.Map
-
-// Program returns the executable of "kvorum", of "etcdutl", or of etcd "3.5", "3.6" or "3.7". It
-// builds each program once in a test process.
-func Program(t testing.TB, name string) string {
-	t.Helper()
-	b := Builder(t)
-	build, known := map[string]func(context.Context) (string, error){
-		"kvorum": b.Kvorum, "etcdutl": b.Etcdutl, "3.5": b.Etcd35, "3.6": b.Etcd36, "3.7": b.Etcd,
-	}[name]
-	if !known {
-		t.Fatalf("unknown program %q", name)
+	if cfg.Args == nil {
+		cfg.Args = (*Member).EtcdArgs
 	}
-	once, _ := built.LoadOrStore(name, sync.OnceValues(func() (string, error) {
-		return build(context.Background())
-	}))
-	path, err := once.(func() (string, error))()
+	cfg.Poll = cmp.Or(cfg.Poll, DefaultPoll)
+	dir, err := os.MkdirTemp("", "kvorum-")
 	Must(t, err)
-	return path
-}
-
-// Ports reserves n addresses on loopback, as host:port.
-func Ports(t testing.TB, n int) []string {
-	t.Helper()
-	addresses, err := procs.FreePorts(n)
-	Must(t, err)
-	return addresses
-}
-
-// Start starts a cluster and waits until it is ready. The cleanup kills the members, and logs the
-// end of their output if the test has failed.
-func Start(t testing.TB, cfg procs.Config) *procs.Cluster {
-	t.Helper()
-	c, err := procs.Start(t.Context(), cfg)
-	Must(t, err)
-	t.Cleanup(func() {
-		c.Kill()
-		for _, m := range c.Members {
-			if t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", m.Name, m.LogTail())
-			}
-		}
-	})
-	return c
-}
-
-// Connect returns an etcd client that logs nothing.
-func Connect(t testing.TB, cfg clientv3.Config) *clientv3.Client {
-	t.Helper()
-	cfg.Logger = zap.NewNop()
-	c, err := clientv3.New(cfg)
-	Must(t, err)
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
-// ConnectEach returns a client for each member. user is empty without authentication.
-func ConnectEach(t testing.TB, c *procs.Cluster, user, password string) (all []*clientv3.Client) {
-	t.Helper()
+	c := &Cluster{Config: cfg, T: t, Dir: dir}
+	c.Ctx, c.abort = context.WithCancelCause(t.Context())
+	t.Cleanup(c.close)
+	if cfg.Security != Plaintext {
+		c.issueCertificates()
+	}
+	for range cfg.Size {
+		c.Members = append(c.Members, c.NewMember())
+	}
 	for _, m := range c.Members {
-		all = append(all, Connect(t, clientv3.Config{
-			Endpoints: []string{m.Client}, DialTimeout: dialTimeout, Username: user,
-			Password: password,
-		}))
+		m.Initial = slices.Clone(c.Members)
 	}
-	return all
+	return c
+}
+
+// StartCluster starts a new cluster, and waits until every member serves linearizable reads.
+func StartCluster(t testing.TB, cfg Config) *Cluster {
+	t.Helper()
+	c := NewCluster(t, cfg)
+	c.Start(c.Members...)
+	return c
+}
+
+// NewMember configures a member with new addresses and without --initial-cluster. It does not add
+// the member to Members.
+func (c *Cluster) NewMember() *Member {
+	c.T.Helper()
+	i := len(c.Created)
+	name := fmt.Sprint("m", i+1)
+	m := &Member{cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags)}
+	m.Member = &procs.Member{
+		Name: name, Dir: filepath.Join(c.Dir, name+".data"), Log: filepath.Join(c.Dir, name+".log"),
+		Env: slices.Clone(c.Env), Died: func(err error) {
+			if !m.MayExit.Load() {
+				c.abort(fmt.Errorf("%s exited: %v: %s", m.Name, err, m.LastLine()))
+			}
+		},
+	}
+	m.MayExit.Store(c.MayExit)
+	if c.Network != nil {
+		m.Client, m.Peer = c.Network.Address(i)+":2379", c.Network.Address(i)+":2380"
+		m.Prefix, m.Dial = []string{"ip", "netns", "exec", c.Network.Namespace(i)}, c.Network.Dial
+	} else {
+		host := "127.0.0.1"
+		if c.SeparateHosts {
+			host = fmt.Sprint("127.0.0.", i+1)
+		}
+		m.Client, m.Peer = host+":"+Port(c.T), host+":"+Port(c.T)
+	}
+	c.Created = append(c.Created, m)
+	return m
+}
+
+// NewJoiner is like NewMember, with the flags that "member add" prints for a cluster of others.
+func (c *Cluster) NewJoiner(others ...*Member) *Member {
+	c.T.Helper()
+	m := c.NewMember()
+	m.Initial = append(slices.Clone(others), m)
+	m.Flags = append(m.Flags, "--initial-cluster-state=existing")
+	return m
+}
+
+// Start starts members, and waits until they serve linearizable reads.
+func (c *Cluster) Start(members ...*Member) {
+	c.T.Helper()
+	for _, m := range members {
+		Must(c.T, m.Start())
+	}
+	c.AwaitServing(members...)
+}
+
+// Stop shuts members down gracefully, one at a time.
+func (c *Cluster) Stop(members ...*Member) {
+	c.T.Helper()
+	for _, m := range members {
+		Must(c.T, m.Stop(c.Poll.Timeout))
+	}
+}
+
+// Kill sends SIGKILL to members and waits until they have exited.
+func (c *Cluster) Kill(members ...*Member) {
+	c.T.Helper()
+	for _, m := range members {
+		Must(c.T, m.Kill())
+	}
+}
+
+// Wipe kills members and removes their data directories.
+func (c *Cluster) Wipe(members ...*Member) {
+	c.T.Helper()
+	c.Kill(members...)
+	for _, m := range members {
+		Must(c.T, os.RemoveAll(m.Dir))
+	}
+}
+
+// Until repeats an attempt until it succeeds.
+func (c *Cluster) Until(what string, attempt func(context.Context) error) {
+	c.T.Helper()
+	Must(c.T, c.Poll.Until(c.Ctx, what, attempt))
+}
+
+// UntilTrue waits for a condition.
+func (c *Cluster) UntilTrue(what string, condition func() bool) {
+	c.T.Helper()
+	Must(c.T, c.Poll.UntilTrue(c.Ctx, what, condition))
+}
+
+// AwaitServing waits until each member serves a linearizable read.
+func (c *Cluster) AwaitServing(members ...*Member) {
+	c.T.Helper()
+	for _, m := range members {
+		m.Header()
+	}
+}
+
+// Leader waits until a running member reports itself as the leader.
+func (c *Cluster) Leader() (leader *Member) {
+	c.T.Helper()
+	c.Until("a member is the leader", func(ctx context.Context) error {
+		failures := errors.New("no leader")
+		for _, m := range c.Members {
+			if m.State() != procs.Running {
+				continue
+			}
+			s, err := m.Status(ctx)
+			if err == nil && s.Leader == s.Header.MemberId {
+				leader = m
+				return nil
+			}
+			failures = errors.Join(failures, err)
+		}
+		return failures
+	})
+	return leader
+}
+
+// Others returns the members except the given ones.
+func (c *Cluster) Others(except ...*Member) []*Member {
+	return slices.DeleteFunc(slices.Clone(c.Members), func(m *Member) bool {
+		return slices.Contains(except, m)
+	})
+}
+
+// Endpoints returns the endpoint of each member.
+func (c *Cluster) Endpoints() (endpoints []string) {
+	for _, m := range c.Members {
+		endpoints = append(endpoints, m.Endpoint())
+	}
+	return endpoints
+}
+
+// URL adds the cluster's scheme to host:port.
+func (c *Cluster) URL(address string) string {
+	if c.TLS != nil {
+		return "https://" + address
+	}
+	return "http://" + address
+}
+
+// InitialCluster returns the value of --initial-cluster for the members.
+func InitialCluster(members ...*Member) string {
+	var parts []string
+	for _, m := range members {
+		parts = append(parts, m.Name+"="+m.PeerURL())
+	}
+	return strings.Join(parts, ",")
+}
+
+func (c *Cluster) close() {
+	for _, m := range c.Created {
+		running := m.Running()
+		_ = m.Kill() // the process may already have exited
+		if tail := m.LogTail(); c.T.Failed() && tail != "" {
+			c.T.Logf("the log of %s (running: %t) ends with:\n%s", m.Name, running, tail)
+		}
+	}
+	if c.T.Failed() || c.KeepDir {
+		c.T.Log("data and logs are kept in", c.Dir)
+	} else if err := os.RemoveAll(c.Dir); err != nil {
+		c.T.Error(err)
+	}
 }

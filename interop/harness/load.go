@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -22,6 +24,24 @@ type Write struct {
 	Time time.Time
 }
 
+// WriteFunc sends a writer's nth request.
+type WriteFunc func(ctx context.Context, writer, n int) (Write, error)
+
+// Puts returns a WriteFunc that puts a new key with the prefix. It uses the clients in turn.
+func Puts(prefix string, clients ...*clientv3.Client) WriteFunc {
+	return func(ctx context.Context, writer, n int) (Write, error) {
+		key := fmt.Sprintf("%s%d/%08d", prefix, writer, n)
+		resp, err := clients[(writer+n)%len(clients)].Put(ctx, key, key)
+		if err != nil {
+			return Write{}, err
+		}
+		return Write{Key: key, Value: key, Revision: resp.Header.Revision}, nil
+	}
+}
+
+// maxErrors is the number of failed requests that Load.Err describes.
+const maxErrors = 20
+
 // LoadConfig describes a Load.
 type LoadConfig struct {
 	Writers int
@@ -30,24 +50,33 @@ type LoadConfig struct {
 	// Overlap starts each write without waiting for the writer's previous one, so that a lost
 	// request delays no other. It requires an Interval.
 	Overlap bool
-	// Write sends a writer's nth request. It returns the zero Write if nothing was acknowledged.
-	Write func(ctx context.Context, writer, n int) Write
+	// Backoff is a writer's additional pause after a failed request.
+	Backoff time.Duration
+	// Drain makes Stop wait for the requests in flight instead of canceling them. It requires a
+	// Timeout.
+	Drain bool
+	// Write sends a writer's nth request. A request that has no write to record, such as a read,
+	// returns the zero Write.
+	Write WriteFunc
 }
 
-// Load writes until it is stopped, and records the acknowledged writes. It is safe for concurrent
-// use.
+// Load writes until it is stopped, and records the acknowledged writes and the failed requests. It
+// is safe for concurrent use.
 type Load struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu     sync.Mutex
-	acked  []Write
-	newest int64
+	mu        sync.Mutex
+	acked     []Write
+	newest    int64
+	succeeded []int // requests, by writer
+	failed    int
+	errors    []error // the first maxErrors failures
 }
 
 // StartLoad starts the writers. They stop when ctx is done.
 func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
-	l := new(Load)
+	l := &Load{succeeded: make([]int, cfg.Writers)}
 	ctx, l.cancel = context.WithCancel(ctx)
 	t.Cleanup(l.Stop)
 	for writer := range cfg.Writers {
@@ -67,18 +96,41 @@ func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
 	return l
 }
 
-func (l *Load) write(ctx context.Context, cfg LoadConfig, writer, n int) {
-	ctx, cancel := within(ctx, cfg.Timeout)
+func (l *Load) write(running context.Context, cfg LoadConfig, writer, n int) {
+	parent := running
+	if cfg.Drain {
+		parent = context.WithoutCancel(running)
+	}
+	ctx, cancel := within(parent, cfg.Timeout)
 	defer cancel()
-	if w := cfg.Write(ctx, writer, n); w.Revision != 0 {
-		l.mu.Lock()
-		defer l.mu.Unlock()
+	w, err := cfg.Write(ctx, writer, n)
+	if err == nil {
+		l.recordSuccess(writer, w)
+	} else if parent.Err() == nil { // a request that Stop has canceled has not failed
+		l.recordFailure(fmt.Errorf("at %s, writer %d, request %d: %w",
+			time.Now().Format(time.StampMicro), writer, n, err))
+		retry.For(running, cfg.Backoff)
+	}
+}
+
+func (l *Load) recordSuccess(writer int, w Write) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.succeeded[writer]++; w.Revision != 0 {
 		w.Time = time.Now()
 		l.acked, l.newest = append(l.acked, w), max(l.newest, w.Revision)
 	}
 }
 
-// Stop cancels the writes in flight and waits for the writers.
+func (l *Load) recordFailure(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failed++; l.failed <= maxErrors {
+		l.errors = append(l.errors, err)
+	}
+}
+
+// Stop ends the load and waits for the writers.
 func (l *Load) Stop() {
 	l.cancel()
 	l.running.Wait()
@@ -90,6 +142,30 @@ func (l *Load) Acked() []Write {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clip(l.acked)
+}
+
+// Failed returns the number of failed requests so far.
+func (l *Load) Failed() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failed
+}
+
+// Err describes the failed requests so far. It returns nil if there are none.
+func (l *Load) Err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failed == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d requests failed:\n%w", l.failed, errors.Join(l.errors...))
+}
+
+// Succeeded returns the number of successful requests of each writer.
+func (l *Load) Succeeded() []int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.succeeded)
 }
 
 // Newest returns the highest acknowledged revision.
@@ -113,6 +189,40 @@ func (l *Load) Reach(ctx context.Context, timeout time.Duration, count int) erro
 // Await waits until n more writes have been acknowledged.
 func (l *Load) Await(ctx context.Context, timeout time.Duration, n int) error {
 	return l.Reach(ctx, timeout, len(l.Acked())+n)
+}
+
+// AwaitEach waits until n more requests of every writer have succeeded.
+func (l *Load) AwaitEach(ctx context.Context, timeout time.Duration, n int) error {
+	before, poll := l.Succeeded(), Poll{Timeout: timeout, Interval: 5 * time.Millisecond}
+	return poll.Until(ctx, "successful requests", func(context.Context) error {
+		for writer, now := range l.Succeeded() {
+			if got := now - before[writer]; got < n {
+				return errors.Join(fmt.Errorf("writer %d has %d of %d", writer, got, n), l.Err())
+			}
+		}
+		return nil
+	})
+}
+
+// Verify stops the load, and runs CheckPuts on each member's keys with the prefix.
+func (l *Load) Verify(prefix string, members ...*Member) error {
+	l.Stop()
+	for _, m := range members {
+		var resp *clientv3.GetResponse
+		client, poll := m.Etcd(), m.cluster.Poll
+		poll.Attempt = 0 // the response can be large
+		err := poll.Until(m.cluster.Ctx, "read "+m.Name, func(ctx context.Context) (err error) {
+			resp, err = client.Get(ctx, prefix, clientv3.WithPrefix())
+			return err
+		})
+		if err == nil {
+			err = l.CheckPuts(m.Name, resp.Kvs)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CheckPuts returns an error unless a member's pairs include every acknowledged write, with its

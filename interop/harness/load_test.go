@@ -14,11 +14,12 @@ import (
 func TestLoadFindsLostWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := StartLoad(t.Context(), t, LoadConfig{
-			Writers: 1, Interval: time.Second, Write: func(_ context.Context, _, n int) Write {
+			Writers: 1, Interval: time.Second,
+			Write: func(_ context.Context, _, n int) (Write, error) {
 				if n > 2 {
-					return Write{}
+					return Write{}, nil
 				}
-				return Write{Key: fmt.Sprint(n), Value: "v", Revision: int64(n)} // 0 fails
+				return Write{Key: fmt.Sprint(n), Value: "v", Revision: int64(n)}, nil // 0 is a read
 			},
 		})
 		Must(t, l.Await(t.Context(), time.Minute, 2))

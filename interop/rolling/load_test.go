@@ -77,13 +77,13 @@ func (c *cluster) startLoad() *load {
 	}
 	l.writes = harness.StartLoad(ctx, c.t, harness.LoadConfig{
 		Writers: 1, Interval: writeInterval, Timeout: writeTimeout, Overlap: true,
-		Write: func(ctx context.Context, _, n int) harness.Write {
+		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
 			key := fmt.Sprint("load/", n)
 			resp, err := clients[n%len(clients)].Put(ctx, key, key)
 			if err != nil {
-				return harness.Write{}
+				return harness.Write{}, err
 			}
-			return harness.Write{Key: key, Value: key, Revision: resp.Header.Revision}
+			return harness.Write{Key: key, Value: key, Revision: resp.Header.Revision}, nil
 		},
 	})
 	l.waitWrites(30)

@@ -27,7 +27,8 @@ func startLoad(
 		rngs[w] = rand.New(rand.NewPCG(seed, uint64(w)))
 	}
 	return harness.StartLoad(ctx, t, harness.LoadConfig{
-		Writers: writers, Write: func(ctx context.Context, w, n int) harness.Write {
+		Writers: writers,
+		Write: func(ctx context.Context, w, n int) (harness.Write, error) {
 			return write(ctx, clients[w%len(clients)], lease, rngs[w], w, n)
 		},
 	})
@@ -36,7 +37,7 @@ func startLoad(
 // write sends a random request. The result has a revision only if the request changed a key.
 func write(
 	ctx context.Context, c *clientv3.Client, lease clientv3.LeaseID, rng *rand.Rand, w, n int,
-) harness.Write {
+) (harness.Write, error) {
 	a := harness.Write{
 		Key:   fmt.Sprintf("load/%d/%02d", w, rng.IntN(keysEach)),
 		Value: fmt.Sprintf("%d of %d", n, w),
@@ -59,17 +60,20 @@ func write(
 		}
 	case 4, 5:
 		txn := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(a.Key), ">", -1))
-		if r, err := txn.Then(op, clientv3.OpPut(a.Key+"/other", a.Value)).Commit(); err == nil {
-			a.Revision = r.Header.Revision
+		r, err := txn.Then(op, clientv3.OpPut(a.Key+"/other", a.Value)).Commit()
+		if err != nil {
+			return a, err
 		}
+		a.Revision = r.Header.Revision
 	default:
 		switch r, err := c.Do(ctx, op); {
 		case err != nil:
+			return a, err
 		case r.Del() == nil:
 			a.Revision = r.Put().Header.Revision
 		case r.Del().Deleted > 0:
 			a.Revision = r.Del().Header.Revision
 		}
 	}
-	return a
+	return a, nil
 }

@@ -1,7 +1,6 @@
 package procs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,7 +102,7 @@ func (c *Cluster) newMember(addresses []string) *Member {
 		Peer:   addresses[1],
 		Dir:    filepath.Join(c.dir, name+".data"),
 		Log:    filepath.Join(c.dir, name+".log"),
-		marker: cmp.Or(c.System.Ready, readyMarker),
+		marker: c.System.Ready,
 	}
 	c.Members = append(c.Members, m)
 	return m

@@ -1,6 +1,7 @@
 package procs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ type Member struct {
 	// nil for exit status 0. The member's state becomes Stopped after Died returns.
 	Died func(err error)
 
-	marker string // substring of the readiness log line
+	marker string // substring of the readiness log line; empty means readyMarker
 
 	mu  sync.Mutex
 	run *run // the latest run, or nil before the first Start; guarded by mu
@@ -100,7 +101,7 @@ func (m *Member) Start(more ...string) error {
 	}
 	r := &run{
 		cmd:  exec.Command(m.Command[0], slices.Concat(m.Command[1:], more)...),
-		out:  newOutput(file, m.marker),
+		out:  newOutput(file, cmp.Or(m.marker, readyMarker)),
 		done: make(chan struct{}),
 	}
 	r.cmd.Stdout, r.cmd.Stderr = r.out, r.out

@@ -16,7 +16,7 @@ const tailMax = 8 << 10
 // Write is called by the single goroutine that os/exec starts. Tail may be called by any goroutine.
 type output struct {
 	file   io.WriteCloser
-	marker []byte        // empty if readiness is not tracked
+	marker []byte
 	first  chan struct{} // closed at the first byte
 	ready  chan struct{} // closed at the marker
 
@@ -44,7 +44,7 @@ func (o *output) Write(p []byte) (int, error) {
 		close(o.first)
 	}
 	o.tail = last(append(o.tail, p...), tailMax)
-	if !o.isReady && len(o.marker) > 0 {
+	if !o.isReady {
 		o.scanLocked(p)
 	}
 	return len(p), nil
