@@ -64,14 +64,30 @@ func (g *releasedGroup) start(name string, cfg host.Config) *host.Member {
 	return m
 }
 
+// openSession opens a session and stores its ID with the fixture.
+func (g *releasedGroup) openSession() {
+	g.t.Helper()
+	opened, err := g.plain("a").OpenSession(within(g.t), nil)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(g.dir, "session"), fmt.Append(nil, opened.Session), 0o600)
+	}
+	if err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func (g *releasedGroup) session() string {
+	session, err := os.ReadFile(filepath.Join(g.dir, "session"))
+	if errors.Is(err, os.ErrNotExist) {
+		return "1" // 8451e20 numbered sessions from 1
+	}
+	return string(session)
+}
+
 // firstCall sends the first call of the first session, which adds 5 to a counter at 2.
 func (g *releasedGroup) firstCall() {
 	g.t.Helper()
-	session, err := os.ReadFile(filepath.Join(g.dir, "session"))
-	if errors.Is(err, os.ErrNotExist) {
-		session = []byte("1") // 8451e20 numbered sessions from 1
-	}
-	ctx := metadata.AppendToOutgoingContext(within(g.t), hostpb.SessionKey, string(session)+"/0/0")
+	ctx := metadata.AppendToOutgoingContext(within(g.t), hostpb.SessionKey, g.session()+"/0/0")
 	resp, err := g.plain("a").Propose(ctx, &hostpb.ProposeRequest{Command: []byte("5")})
 	if got := string(resp.GetResult()); err != nil || got != "7" {
 		g.t.Fatalf("the first call of the session returns %q, %v; want 7", got, err)
@@ -122,13 +138,7 @@ func TestWriteRelease(t *testing.T) {
 		g := newReleasedGroup(t, root, kind)
 		g.start("a", host.Config{Bootstrap: true})
 		g.add("2")
-		opened, err := g.plain("a").OpenSession(within(t), nil)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(g.dir, "session"), fmt.Append(nil, opened.Session), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		g.openSession()
 		g.firstCall()
 		b := g.start("b", host.Config{Join: []string{"a:1"}})
 		if err := b.WaitReady(within(t)); err != nil {
@@ -208,6 +218,76 @@ func TestReleasedPair(t *testing.T) {
 				g.add("1")
 				if n := g.read("b"); n != 13 {
 					t.Fatalf("b has %d; want 13", n)
+				}
+			})
+		}
+	}
+}
+
+// newCallsGroup returns a group with a state of the given kind, which can also be "engine".
+func newCallsGroup(t *testing.T, root, kind string) *releasedGroup {
+	g := newReleasedGroup(t, root, kind)
+	if kind == "engine" {
+		g.state = func(string) host.State { return host.OnEngine(&counterEngine{}) }
+	}
+	return g
+}
+
+// sendCalls sends a call with named and unnamed commands, and a command with an idempotency key.
+// They add 1111 to the counter the first time, and are retries afterward.
+func (g *releasedGroup) sendCalls(round int) {
+	g.t.Helper()
+	ctx := metadata.AppendToOutgoingContext(within(g.t), hostpb.SessionKey,
+		fmt.Sprintf("%s/%d/0", g.session(), round))
+	resp, err := g.plain("a").Propose(ctx, &hostpb.ProposeRequest{Command: []byte("1 n=10 read 100")})
+	if got, want := string(resp.GetResult()), fmt.Sprint(round*1111+111); got != want {
+		g.t.Fatalf("call %d returns %q, %v; want %s", round, got, err, want)
+	}
+	ctx = host.WithIdempotencyKey(within(g.t), fmt.Sprint(round))
+	got, err := g.members["a"].Propose(ctx, []byte("1000"))
+	if want := fmt.Sprint(round*1111 + 1111); string(got) != want {
+		g.t.Fatalf("key %d returns %q, %v; want %s", round, got, err, want)
+	}
+}
+
+// TestWriteReleaseCalls is part of "make release". It stores cached results of every kind, both in
+// a snapshot and in the log tail.
+func TestWriteReleaseCalls(t *testing.T) {
+	if *releaseName == "" {
+		t.Skip("only with -write-release")
+	}
+	root := t.TempDir()
+	for _, kind := range []string{"memory", "disk", "engine"} {
+		g := newCallsGroup(t, root, kind)
+		g.start("a", handler(proposeEach).config())
+		g.add("0")
+		g.openSession()
+		g.sendCalls(0)
+		if err := g.start("b", host.Config{Join: []string{"a:1"}}).WaitReady(within(t)); err != nil {
+			t.Fatal(err)
+		}
+		g.sendCalls(1)
+		g.add("0")
+	}
+	saveRelease(t, "host-calls.zip", root)
+}
+
+// TestReleasedCalls retries the calls that each release has applied, and sends a new one.
+func TestReleasedCalls(t *testing.T) {
+	t.Parallel()
+	for _, release := range releasesExcept(t, "e8515da", "8451e20", "0.2.0") {
+		for _, kind := range []string{"memory", "disk", "engine"} {
+			t.Run(release+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				g := newCallsGroup(t, unzip(t, filepath.Join(releasesDir, release, "host-calls.zip")), kind)
+				g.start("a", handler(proposeEach).config())
+				g.start("b", host.Config{})
+				g.add("0")
+				for round := range 3 {
+					g.sendCalls(round)
+				}
+				if a, b := g.read("a"), g.read("b"); a != 3333 || b != 3333 {
+					t.Errorf("the members have %d and %d, want 3333", a, b)
 				}
 			})
 		}
