@@ -2,6 +2,7 @@ package examples
 
 import (
 	"errors"
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kvorum/kvorum/examples/raftdemo/demo"
 	"github.com/kvorum/kvorum/internal/cli/elector"
 	"github.com/kvorum/kvorum/internal/node/config"
 )
@@ -102,8 +104,22 @@ func TestClusterFiles(t *testing.T) {
 	}
 }
 
-// TestRaftdemoFiles checks the files that compose.yaml names. The raftdemo module checks its flags.
-func TestRaftdemoFiles(t *testing.T) { checkedCompose(t, "raftdemo/compose.yaml") }
+// TestRaftdemoFlags checks that kvstore accepts the command lines in compose.yaml.
+func TestRaftdemoFlags(t *testing.T) {
+	c := checkedCompose(t, "raftdemo/compose.yaml")
+	for _, name := range []string{"node0", "node1", "node2"} {
+		s := c.Services[name]
+		var o demo.Options
+		fs := flag.NewFlagSet(name, flag.ContinueOnError)
+		o.AddFlags(fs)
+		if err := fs.Parse(s.Command); err != nil || o.ID != name || len(fs.Args()) > 0 {
+			t.Errorf("%s: %q: %v", name, s.Command, err)
+		}
+		if !s.publishes(o.Raft) || !s.publishes(o.Port) {
+			t.Errorf("%s: options %+v do not match service %+v", name, o, s)
+		}
+	}
+}
 
 // object holds the fields of a Kubernetes object that the tests use.
 type object struct {

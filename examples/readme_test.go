@@ -85,15 +85,12 @@ func TestREADMEs(t *testing.T) {
 		t.Skip("SKIPPED: curl is not installed")
 	}
 	bin := t.TempDir()
-	modules := map[string][]string{"..": {"./cmd/kvorum"}}
+	build := []string{"build", "-ldflags=-w", "-o", bin, "../cmd/kvorum"}
 	if fulltest.Enabled() {
-		modules["raftdemo"] = []string{"./kvstore", "./client"}
+		build = append(build, "./raftdemo/kvstore", "./raftdemo/client")
 	}
-	for module, programs := range modules {
-		args := append([]string{"build", "-C", module, "-ldflags=-w", "-o", bin}, programs...)
-		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", programs, err, out)
-		}
+	if out, err := exec.Command("go", build...).CombinedOutput(); err != nil {
+		t.Fatalf("build the programs: %v\n%s", err, out)
 	}
 	self, err := os.Executable()
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"go/types"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,7 +30,7 @@ func compare(root string, releases []string) error {
 		if err != nil {
 			return err
 		}
-		then, err := loadReleased(a, now)
+		then, err := loadReleased(root, a, now)
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
@@ -66,34 +65,13 @@ func incompatible(old, now *types.Package) (out []string) {
 	return out
 }
 
-// loadReleased loads the packages in a. Each belongs to the current module that its path is in.
-func loadReleased(a *txtar.Archive, now []*packages.Package) (all []*packages.Package, err error) {
-	files := make(map[string][]txtar.File) // by module path
-	for _, f := range a.Files {
-		i := slices.IndexFunc(now, func(p *packages.Package) bool {
-			return strings.HasPrefix(f.Name+"/", p.Module.Path+"/")
-		})
-		if i < 0 {
-			return nil, fmt.Errorf("package %s is in no published module", f.Name)
-		}
-		files[now[i].Module.Path] = append(files[now[i].Module.Path], f)
-	}
-	for _, module := range slices.Sorted(maps.Keys(files)) {
-		current := slices.DeleteFunc(slices.Clone(now), func(p *packages.Package) bool {
-			return p.Module.Path != module
-		})
-		pkgs, err := loadOverlay(files[module], current)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, pkgs...)
-	}
-	return all, nil
-}
-
-// loadOverlay loads released packages in place of the current packages of one module, so that they
-// can import each other and the module's dependencies.
-func loadOverlay(files []txtar.File, now []*packages.Package) ([]*packages.Package, error) {
+// loadReleased loads the packages in a as an overlay on the module in root, so that they can import
+// each other and the module's dependencies.
+func loadReleased(
+	root string,
+	a *txtar.Archive,
+	now []*packages.Package,
+) ([]*packages.Package, error) {
 	overlay := make(map[string][]byte)
 	for _, p := range now {
 		for _, f := range p.GoFiles {
@@ -102,18 +80,18 @@ func loadOverlay(files []txtar.File, now []*packages.Package) ([]*packages.Packa
 	}
 	module := now[0].Module
 	var paths []string
-	for _, f := range files {
+	for _, f := range a.Files {
 		paths = append(paths, f.Name)
 		dir := filepath.Join(module.Dir,
 			filepath.FromSlash(strings.TrimPrefix(f.Name, module.Path)))
 		overlay[filepath.Join(dir, "released_api.go")] = f.Data
 	}
-	pkgs, err := loadPaths(module.Dir, paths, overlay)
+	pkgs, err := loadPaths(root, paths, overlay)
 	if err != nil {
 		return nil, err
 	}
-	if len(pkgs) != len(files) {
-		return nil, fmt.Errorf("loaded only %d of %d packages", len(pkgs), len(files))
+	if len(pkgs) != len(a.Files) {
+		return nil, fmt.Errorf("loaded only %d of %d packages", len(pkgs), len(a.Files))
 	}
 	return pkgs, nil
 }

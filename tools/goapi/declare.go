@@ -6,7 +6,6 @@ import (
 	"go/types"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -31,28 +30,13 @@ func importable(root string) (paths []string, err error) {
 	return paths, err
 }
 
-// publishedModules are the directories of the modules whose API is kept compatible. A nested module
-// precedes its parent.
-var publishedModules = []string{"examples/raftdemo", "."}
-
-// load returns the importable packages of the published modules in root, in that order.
-func load(root string) (all []*packages.Package, err error) {
-	for _, module := range publishedModules {
-		dir := filepath.Join(root, module)
-		paths, err := importable(dir)
-		if err != nil {
-			return nil, err
-		}
-		if len(paths) == 0 {
-			return nil, fmt.Errorf("%s has no importable packages", dir)
-		}
-		pkgs, err := loadPaths(dir, paths, nil)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, pkgs...)
+// load returns the importable packages of the module in root.
+func load(root string) ([]*packages.Package, error) {
+	paths, err := importable(root)
+	if err != nil {
+		return nil, err
 	}
-	return all, nil
+	return loadPaths(root, paths, nil)
 }
 
 func loadPaths(

@@ -1,5 +1,5 @@
-// Command goapi checks the Go API for backward compatibility. It records the exported API of the
-// published modules, and compares the current API with the records of earlier releases.
+// Command goapi checks the Go API for backward compatibility. It records the module's exported API,
+// and compares the current API with the records of earlier releases.
 //
 //	cd tools && go run ./goapi -write ../testdata/releases/NAME/api.txt
 //	cd tools && go run ./goapi ../testdata/releases/*/api.txt
@@ -13,7 +13,7 @@ import (
 
 func main() {
 	write := flag.String("write", "", "write the API to this `file`")
-	root := flag.String("root", "..", "the repository's `directory`")
+	root := flag.String("root", "..", "the module's `directory`")
 	flag.Parse()
 	if (*write == "") == (flag.NArg() == 0) {
 		fmt.Fprintln(

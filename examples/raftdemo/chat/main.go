@@ -11,9 +11,9 @@ import (
 
 const usage = `chat runs one member of a replicated chat room.
 
-  go run -C examples/raftdemo ./chat -id node0 -hjoin :13000
-  go run -C examples/raftdemo ./chat -id node1 -port :11001 -raft :12001 -join :13000
-  go run -C examples/raftdemo ./chatclient -config client-config.toml
+  go run ./examples/raftdemo/chat -id node0 -hjoin :13000
+  go run ./examples/raftdemo/chat -id node1 -port :11001 -raft :12001 -join :13000
+  go run ./examples/raftdemo/chatclient -config examples/raftdemo/client-config.toml
 
 Flags:
 `

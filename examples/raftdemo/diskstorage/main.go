@@ -12,9 +12,9 @@ import (
 
 const usage = `diskstorage runs one member of a replicated on-disk store.
 
-  go run -C examples/raftdemo ./diskstorage -id node0 -hjoin :13000
-  go run -C examples/raftdemo ./diskstorage -id node1 -port :11001 -raft :12001 -join :13000
-  go run -C examples/raftdemo ./client -config client-config.toml
+  go run ./examples/raftdemo/diskstorage -id node0 -hjoin :13000
+  go run ./examples/raftdemo/diskstorage -id node1 -port :11001 -raft :12001 -join :13000
+  go run ./examples/raftdemo/client -config examples/raftdemo/client-config.toml
 
 Clients send get-NUMBER, set-NUMBER-VALUE or delete-NUMBER, each on a line.
 

@@ -11,9 +11,9 @@ import (
 
 const usage = `kvstore runs one member of a replicated key-value store.
 
-  go run -C examples/raftdemo ./kvstore -id node0 -hjoin :13000
-  go run -C examples/raftdemo ./kvstore -id node1 -port :11001 -raft :12001 -join :13000
-  go run -C examples/raftdemo ./client -config client-config.toml
+  go run ./examples/raftdemo/kvstore -id node0 -hjoin :13000
+  go run ./examples/raftdemo/kvstore -id node1 -port :11001 -raft :12001 -join :13000
+  go run ./examples/raftdemo/client -config examples/raftdemo/client-config.toml
 
 Clients send get-KEY, set-KEY-VALUE or delete-KEY, each on a line.
 

@@ -22,8 +22,8 @@ import (
 const usage = `loadgen generates load on a kvstore or diskstorage cluster. Each client sets or gets a key, waits
 for the response, pauses, and repeats.
 
-  go run -C examples/raftdemo ./loadgen -clients 8 -time 60 -config client-config.toml
-  go run -C examples/raftdemo ./loadgen -clients 1,7,13,19 -time 10 -config client-config.toml
+  go run ./examples/raftdemo/loadgen -clients 8 -time 60 -config examples/raftdemo/client-config.toml
+  go run ./examples/raftdemo/loadgen -clients 1,7,13,19 -time 10 -config examples/raftdemo/client-config.toml
 
 Comma-separated client counts run one after another.
 

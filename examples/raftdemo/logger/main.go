@@ -26,9 +26,9 @@ import (
 
 const usage = `logger joins one or more groups as a non-voting member and records every committed command.
 
-  go run -C examples/raftdemo ./logger -id log0 -join :13000
-  go run -C examples/raftdemo ./logger -id log0 -raft :12010 -join :13000 -app diskstorage
-  go run -C examples/raftdemo ./logger -id log0,log1 -raft :12010,:12011 -join :13000,:13001 -hrecov :14000,:14001
+  go run ./examples/raftdemo/logger -id log0 -join :13000
+  go run ./examples/raftdemo/logger -id log0 -raft :12010 -join :13000 -app diskstorage
+  go run ./examples/raftdemo/logger -id log0,log1 -raft :12010,:12011 -join :13000,:13001 -hrecov :14000,:14001
 
 Comma-separated lists have one element per group. Use "recovery" to retrieve the commands.
 

@@ -17,9 +17,9 @@ import (
 
 const usage = `recovery retrieves commands from a logger and rebuilds the state from them.
 
-  go run -C examples/raftdemo ./recovery -recov :14000                # all commands
-  go run -C examples/raftdemo ./recovery -recov :14000 -p 10 -n 500   # indexes 10 to 500
-  go run -C examples/raftdemo ./recovery -recov :14000 -truncate 500 -id node0
+  go run ./examples/raftdemo/recovery -recov :14000                # all commands
+  go run ./examples/raftdemo/recovery -recov :14000 -p 10 -n 500   # indexes 10 to 500
+  go run ./examples/raftdemo/recovery -recov :14000 -truncate 500 -id node0
 
 Flags:
 `

@@ -24,8 +24,8 @@ import (
 
 const usage = `Usage: webkvstore [options] <raft-data-path>
 
-  go run -C examples/raftdemo ./webkvstore -id node0 data
-  go run -C examples/raftdemo ./webkvstore -id node1 -haddr :11001 -raddr :12001 -join :11000 data
+  go run ./examples/raftdemo/webkvstore -id node0 data
+  go run ./examples/raftdemo/webkvstore -id node1 -haddr :11001 -raddr :12001 -join :11000 data
   curl -XPOST localhost:11000/key -d '{"foo": "bar"}'
   curl localhost:11001/key/foo
 

@@ -1,0 +1,133 @@
+package examples
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/e2etest"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+)
+
+const (
+	modulePath    = "github.com/kvorum/kvorum"
+	moduleVersion = "v0.999.0"
+)
+
+// TestInstallFromGit uses the module as a user without a checkout does. It fails if a program or a
+// package depends on a replace directive or on a file that git ignores, or moves to another module.
+//
+// The build cache is of no use at another path, so only the full run compiles. The usual run stops
+// after the go command has resolved all imports and embedded files.
+func TestInstallFromGit(t *testing.T) {
+	e2etest.Require(t)
+	if runtime.GOOS == "windows" {
+		t.Skip("the result does not depend on the platform")
+	}
+	t.Parallel()
+	u := newOutsideUser(t)
+	dryRun := fmt.Sprint("-n=", !fulltest.Enabled())
+	u.run("go", append([]string{"install", dryRun}, u.programs()...)...)
+
+	source := "package app\n"
+	for _, p := range publicPackages(t) {
+		source += fmt.Sprintf("import _ %q\n", p)
+	}
+	if err := os.WriteFile(filepath.Join(u.dir, "app.go"), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	u.run("go", "mod", "init", "app")
+	u.run("go", "get", modulePath+"@"+moduleVersion)
+	u.run("go", "build", "-mod=mod", dryRun, ".")
+}
+
+// shell runs commands in a directory, with additional environment variables.
+type shell struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+func (s shell) run(name string, args ...string) []string {
+	s.t.Helper()
+	cmd := exec.Command(name, args...)
+	var stderr strings.Builder
+	cmd.Dir, cmd.Stderr = s.dir, &stderr
+	// In a git hook, these variables name the developer's repository and index.
+	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "GIT_")
+	}), s.env...)
+	out, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%s %s: %v\n%.10000s", name, args[0], err, &stderr)
+	}
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
+}
+
+// outsideUser has an empty directory and module cache. The module's URL leads to a repository with
+// the working tree as its only commit, and other modules come from the developer's cache.
+type outsideUser struct {
+	shell
+	repository shell
+}
+
+func newOutsideUser(t *testing.T) outsideUser {
+	gitDir := t.TempDir()
+	repository := shell{t, "..", []string{
+		"GIT_DIR=" + gitDir, "GIT_WORK_TREE=.", "GIT_CONFIG_GLOBAL=" + os.DevNull,
+	}}
+	repository.run("git", "init")
+	repository.run("git", "-c", "core.compression=0", "add", "--all")
+	repository.run("git", "-c", "user.name=test", "-c", "user.email=test@example.com",
+		"-c", "maintenance.auto=false", "commit", "--quiet", "--message=test")
+	repository.run("git", "tag", moduleVersion)
+	sources := repository.run("go", "env", "GOMODCACHE", "GOPROXY")
+	return outsideUser{shell{t, t.TempDir(), []string{
+		"GIT_ALLOW_PROTOCOL=file", "GIT_CONFIG_COUNT=1",
+		"GIT_CONFIG_KEY_0=url.file://" + gitDir + ".insteadOf",
+		"GIT_CONFIG_VALUE_0=https://" + modulePath,
+		"GOPRIVATE=" + modulePath, "GOPROXY=file://" + sources[0] + "/cache/download," + sources[1],
+		"GOSUMDB=off", "GOWORK=off", "GOFLAGS=-modcacherw -buildvcs=false",
+		"GOMODCACHE=" + t.TempDir(), "GOBIN=" + t.TempDir(),
+	}}, repository}
+}
+
+// programs returns the arguments of "go install" for kvorum and all examples. It ignores module
+// boundaries, except that of the SQLite example, which is documented to need a checkout.
+func (u outsideUser) programs() (programs []string) {
+	for _, file := range u.repository.run("git", "grep", "--files-with-matches", "^func main()",
+		"--", "cmd/*.go", "examples/*.go", ":!*_test.go", ":!examples/sqlite") {
+		programs = append(programs, path.Join(modulePath, path.Dir(file))+"@"+moduleVersion)
+	}
+	return programs
+}
+
+// publicPackages returns the packages that can be imported now, or could be in any release.
+func publicPackages(t *testing.T) []string {
+	packages := slices.DeleteFunc(shell{t: t, dir: ".."}.run("go", "list", "-f",
+		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./..."),
+		func(p string) bool { return strings.Contains(p+"/", "/internal/") })
+	records, _ := filepath.Glob("../testdata/releases/*/api.txt")
+	if len(records) == 0 {
+		t.Fatal("no release is recorded")
+	}
+	header := regexp.MustCompile(`(?m)^-- (.+) --$`)
+	for _, record := range records {
+		api, err := os.ReadFile(record)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range header.FindAllSubmatch(api, -1) {
+			packages = append(packages, string(match[1]))
+		}
+	}
+	slices.Sort(packages)
+	return slices.Compact(packages)
+}
