@@ -174,6 +174,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 	opts.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{}, monitor.tableEnd(key), nil
 	}
+	opts.Experimental.CompactionScheduler = newCompactionScheduler()
 	setBlockSize(opts)
 	if o.Deterministic {
 		opts.DisableAutomaticCompactions = true

@@ -200,8 +200,7 @@ func (s *Store) mergeCompacted(ctx context.Context, g *generation) error {
 }
 
 // merge compacts a range of Pebble keys. The caller holds a reference to g. If ctx ends, only the
-// wait does: Pebble can panic if a compaction is canceled just as it is being scheduled. Close
-// still has to cancel it, because it could otherwise take minutes.
+// wait does. Close cancels the compaction, which could otherwise take minutes.
 func (s *Store) merge(ctx context.Context, g *generation, from, to []byte) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
