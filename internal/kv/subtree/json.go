@@ -44,6 +44,7 @@ func (d *jsonDecoder) Read(p []byte) (int, error) {
 }
 
 func decodeJSON(w *window, b *fileBuilder) error {
+	w.unlimited = true // it holds one token, and the text before that token was valid
 	d := &jsonDecoder{window: w, line: 1}
 	d.Decoder = json.NewDecoder(d)
 	d.UseNumber()
@@ -57,6 +58,7 @@ func decodeJSON(w *window, b *fileBuilder) error {
 	if err := d.each(func(name *yaml.Node) error { return d.field(name, b) }); err != nil {
 		return err
 	}
+	w.unlimited = false
 	next, err := w.firstByte()
 	if next != 0 {
 		return fmt.Errorf("line %d: invalid JSON: text follows the top-level value", d.line)
@@ -120,7 +122,7 @@ func (d *jsonDecoder) each(visit func(*yaml.Node) error) error {
 func (d *jsonDecoder) next() (*yaml.Node, error) {
 	token, err := d.Token()
 	if d.readErr != nil {
-		return nil, d.window.explain(d.readErr, d.line)
+		return nil, d.readErr
 	}
 	source := d.window.text[:d.InputOffset()-d.counted]
 	d.window.text = d.window.text[len(source):]

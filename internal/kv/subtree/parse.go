@@ -39,16 +39,18 @@ func parseFile(data []byte, pieceBytes int) (File, error) {
 	return new(fileBuilder).build(bytes.NewReader(data), math.MaxInt/2, pieceBytes)
 }
 
-// ReadFile is like Parse for a file of any size, whose values have up to maxValueBytes.
+// ReadFile is like Parse for a file of any size. The caller must limit that size.
 //
 // A syntax tree takes up to a hundred times the size of its text. The file is therefore parsed
 // piece by piece as it is read, up to the first piece that is wrong. If r is an io.Seeker, a first
-// pass checks the whole file without keeping its entries.
+// pass checks the whole file without keeping its entries. A piece that is too large for a value of
+// maxValueBytes is read only if its start is valid.
 func ReadFile(r io.Reader, maxValueBytes int) (File, error) {
 	// Escapes and indentation make the text of a value longer.
 	maxBytes := 4*min(max(maxValueBytes, 1<<20), math.MaxInt/16) + yamlPieceBytes
 	if seeker, ok := r.(io.Seeker); ok {
-		check := fileBuilder{fields: entrySet{checkOnly: true}, items: entrySet{checkOnly: true}}
+		check := fileBuilder{allowLarge: true}
+		check.fields.checkOnly, check.items.checkOnly = true, true
 		if _, err := check.build(r, maxBytes, yamlPieceBytes); err != nil {
 			return File{}, err
 		}
@@ -56,7 +58,7 @@ func ReadFile(r io.Reader, maxValueBytes int) (File, error) {
 			return File{}, err
 		}
 	}
-	return new(fileBuilder).build(r, maxBytes, yamlPieceBytes)
+	return (&fileBuilder{allowLarge: true}).build(r, maxBytes, yamlPieceBytes)
 }
 
 // build decodes a file. maxBytes limits the text that is held at a time.
@@ -87,6 +89,9 @@ type fileBuilder struct {
 	hasList, fromEtcd bool
 	// leased counts the omitted items of a RangeResponse, and values those that have a value.
 	leased, values int
+	// allowLarge lifts the limits for a piece of YAML whose start is valid. It is off in a member,
+	// where the rest of such a piece could exhaust the memory.
+	allowLarge bool
 }
 
 // field adds a top-level field. If value is the list of keys, its items may also follow later.

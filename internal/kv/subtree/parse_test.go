@@ -180,7 +180,7 @@ func TestWrongFileIsRejectedBeforeItIsRead(t *testing.T) {
 	for _, shape := range [][2]string{
 		{"[", "1,"}, {`{"a":[`, "1,"}, {`{"keys":[[`, "1,"}, {`{"a":{`, `"a":1,`}, {"a: [", "1,"},
 		{"", "- 1\n"}, {"items:\n", "- a: 1\n"}, {"keys:\n", "- 1\n"}, {"", "a: 1\n"},
-		{`{"a":"`, "x"}, {"", "x"}, {"", " "}, {"", "a,b\n"}, {"", "\x00"},
+		{"a:\n", " b: 1\n"}, {"", "x"}, {"", " "}, {"", "a,b\n"}, {"", "\x00"},
 	} {
 		file := &endless{start: shape[0], pattern: shape[1]}
 		var before, after runtime.MemStats

@@ -23,8 +23,9 @@ type window struct {
 	// text has been decoded, and not yet consumed. atEnd is set if no more text follows.
 	text  []byte
 	atEnd bool
-	// maxBytes limits text, apart from the last chunk.
-	maxBytes int
+	// maxBytes limits text, apart from the last chunk, unless unlimited is set.
+	maxBytes  int
+	unlimited bool
 
 	in *bufio.Reader
 	// bom is the byte-order mark and order the byte order of UTF-16, or nil for UTF-8.
@@ -60,7 +61,7 @@ func newWindow(r io.Reader, maxBytes int) (*window, error) {
 
 // extend appends the next chunk to text.
 func (w *window) extend() error {
-	if len(w.text) > w.maxBytes {
+	if len(w.text) > w.maxBytes && !w.unlimited {
 		return errWindowFull
 	}
 	chunk, err := w.in.Peek(chunkBytes)
@@ -125,6 +126,6 @@ func (w *window) explain(err error, line int) error {
 	if !errors.Is(err, errWindowFull) {
 		return err
 	}
-	return fmt.Errorf("line %d: an entry of more than %d MiB: %s; for larger values, raise "+
-		"--max-request-bytes", line, w.maxBytes>>20, expectedForm)
+	return fmt.Errorf("line %d: more than %d MiB without a valid entry: %s", line, w.maxBytes>>20,
+		expectedForm)
 }

@@ -120,15 +120,18 @@ func (d *yamlDecoder) decodePiece(w *window, at yamlCursor, minBytes int) (yamlC
 		heading, lines = listHeading, lines-1
 	}
 	var invalid []byte // the longest piece that did not parse
-	for {
+	for w.unlimited = false; ; {
 		end, err := at.cut(w, minBytes)
-		if errors.Is(err, errWindowFull) && invalid != nil {
+		tooLarge := errors.Is(err, errWindowFull) ||
+			!w.unlimited && countIndicators(w.text[:end.offset]) > maxPieceIndicators
+		if tooLarge && d.builder.allowLarge && startsLikeImport(heading, w.text) {
+			w.unlimited = true
+			continue
+		}
+		if tooLarge && (err == nil || invalid != nil) {
 			break
 		} else if err != nil {
 			return at, err
-		}
-		if countIndicators(w.text[:end.offset]) > maxPieceIndicators {
-			break
 		}
 		piece := append([]byte(heading), w.text[:end.offset]...)
 		if documents, err := parseYAML(piece); err == nil {
