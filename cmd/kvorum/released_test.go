@@ -112,10 +112,12 @@ func TestReleasedArchive(t *testing.T) {
 	}
 }
 
-// eachSince020 unpacks a file that releases have had since 0.2.0, and runs test on each copy.
-func eachSince020(t *testing.T, file string, test func(t *testing.T, dir string)) {
+// eachSince unpacks a file that releases have had since first, and runs test on each copy.
+func eachSince(t *testing.T, first, file string, test func(t *testing.T, dir string)) {
+	earlier := []string{"e8515da", "8451e20", "0.2.0", "0.3.0"}
+	earlier = earlier[:slices.Index(earlier, first)]
 	for _, release := range releases(t) {
-		if name := filepath.Base(release); name != "e8515da" && name != "8451e20" {
+		if name := filepath.Base(release); !slices.Contains(earlier, name) {
 			t.Run(name, func(t *testing.T) {
 				dir := t.TempDir()
 				unpack(t, filepath.Join(release, file), dir)
@@ -131,7 +133,7 @@ func TestReleasedPair(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}
-	eachSince020(t, "pair.tar.gz", func(t *testing.T, dir string) {
+	eachSince(t, "0.2.0", "pair.tar.gz", func(t *testing.T, dir string) {
 		s, _ := newMember(t, dir, "a", "--autopilot", "--witness="+filepath.Join(dir, "witness"),
 			stableLeader) // a call to the witness is limited to three election timeouts
 		for range 2 {
@@ -155,7 +157,7 @@ func TestReleasedMigratedDirectory(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}
-	eachSince020(t, "migrated.tar.gz", func(t *testing.T, dir string) {
+	eachSince(t, "0.2.0", "migrated.tar.gz", func(t *testing.T, dir string) {
 		data := filepath.Join(dir, "migrated")
 		expect(t, 0, []string{"inspect", data})
 		openReleased(t, data, readFile(t, filepath.Join(dir, "state.txt")), "--name=migrated")

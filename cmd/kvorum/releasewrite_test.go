@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"flag"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -18,6 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -45,6 +47,7 @@ func TestWriteRelease(t *testing.T) {
 	first.args = append(first.args, "--archive="+archive)
 	second.args = append(second.args, "--archive="+archive)
 	firstRuns := first.run(t)
+	first.awaitFeatureLevel(t)
 	c := releasedClient(t, first.client, false)
 	storeKeys(t, c)
 	second.run(t, "--join=http://"+first.client)
@@ -57,11 +60,12 @@ func TestWriteRelease(t *testing.T) {
 		t.Fatalf("the removed member: %v", err)
 	}
 	c = releasedClient(t, second.client, false)
+	addLearner(t, c)
 	storeUsers(t, c)
 	second.end(t, syscall.SIGTERM) // flushes the earlier writes to the database
 	second.run(t)                  // later writes are only in the Raft log
 	c = releasedClient(t, second.client, true)
-	must(t)(c.Put(t.Context(), "log/a", "1"))
+	must(t)(c.Put(t.Context(), "log/a", compressible))
 	last, err := c.Delete(t.Context(), "log/a")
 	must(t)(last, err)
 	state, err := listing(t.Context(), c, last.Header.Revision)
@@ -124,7 +128,8 @@ func TestWriteReleaseMigrated(t *testing.T) {
 	must(t)(nil, m.cmd.Process.Signal(syscall.SIGTERM))
 	_ = m.cmd.Wait() // etcd exits by the signal
 	m.run(t)
-	awaitOutput(t, "feature level: 1", "status", "--endpoints="+m.client)
+	m.awaitFeatureLevel(t)
+	addLearner(t, releasedClient(t, m.client, false))
 	storeUsers(t, releasedClient(t, m.client, false))
 	c := releasedClient(t, m.client, true)
 	last, err := c.Put(t.Context(), "log/a", "1")
@@ -213,6 +218,13 @@ func (m *releaseMember) run(t *testing.T, more ...string) *exec.Cmd {
 	return m.cmd
 }
 
+// awaitFeatureLevel waits until the member writes the newest formats.
+func (m *releaseMember) awaitFeatureLevel(t *testing.T) {
+	t.Helper()
+	awaitOutput(t, fmt.Sprint("feature level: ", store.MaxFeatureLevel), "status",
+		"--endpoints="+m.client)
+}
+
 func (m *releaseMember) end(t *testing.T, by os.Signal) {
 	t.Helper()
 	must(t)(nil, m.cmd.Process.Signal(by))
@@ -220,6 +232,9 @@ func (m *releaseMember) end(t *testing.T, by os.Signal) {
 		t.Fatal(err)
 	}
 }
+
+// compressible is a value that feature level 2 stores compressed.
+var compressible = strings.Repeat("0123456789", 500)
 
 // storeKeys writes a variety of keys, a partially compacted history, and leases.
 func storeKeys(t *testing.T, c *clientv3.Client) {
@@ -242,7 +257,7 @@ func storeKeys(t *testing.T, c *clientv3.Client) {
 	ok(c.Revoke(ctx, ended.ID))
 	ok(c.Put(ctx, "\x00\xff", "\x00\x01\xfe\xff"))
 	ok(c.Put(ctx, "empty", ""))
-	ok(c.Put(ctx, "long", strings.Repeat("0123456789", 500)))
+	ok(c.Put(ctx, "long", compressible))
 	ok(c.Put(ctx, "old/deleted", "again"))
 	ok(c.Txn(ctx).If(clientv3.Compare(clientv3.Version("old/kept"), "=", 3)).Then(
 		clientv3.OpPut("txn/a", "1"), clientv3.OpPut("txn/b", "2", clientv3.WithLease(lease.ID)),
@@ -250,11 +265,16 @@ func storeKeys(t *testing.T, c *clientv3.Client) {
 	ok(c.Put(ctx, "txn/b", "3")) // detaches the lease
 }
 
-// storeUsers creates users, roles and a learner that never starts.
+// addLearner adds a learner that never starts.
+func addLearner(t *testing.T, c *clientv3.Client) {
+	t.Helper()
+	must(t)(c.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:1"}))
+}
+
+// storeUsers creates users and roles, and enables authentication.
 func storeUsers(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx, ok := t.Context(), must(t)
-	ok(c.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"}))
 	ok(c.UserAdd(ctx, "root", releasedPassword))
 	ok(c.UserGrantRole(ctx, "root", "root"))
 	ok(c.UserAddWithOptions(ctx, "by-certificate", "", &clientv3.UserAddOptions{NoPassword: true}))
