@@ -13,24 +13,28 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [ci-full, race-all, vulncheck]
+        target:
+          - ci-full
+          - race-all
+          - vulncheck
+          - drills
+          - fault-operator
+          - fault-logical
+          - sim SEEDS=10000
+          - mutants
+          - test-robustness-mutants
+          - test-pods
+          - test-kube-storage
+          - test-kube-cluster test-kube-migration
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/make
         with:
-          go-version: 1.26.x # go.mod would select the first, unpatched release
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 22
-      - name: Allow the user namespaces in which tests isolate their networks
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make ${{ matrix.target }}
+          args: ${{ matrix.target }}
 
   robustness:
     runs-on: ubuntu-24.04
@@ -39,16 +43,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # one scenario builds the previous release
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/make
         with:
-          go-version: 1.26.x # go.mod would select the first, unpatched release
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
-      - name: Run new seeds as root, which partitions and power cuts require
-        run: |
-          git config --file "$RUNNER_TEMP/gitconfig" safe.directory "$PWD"
-          sudo env "PATH=$PATH" "GIT_CONFIG_GLOBAL=$RUNNER_TEMP/gitconfig" \
-            make test-robustness RUNS=100 SEED=$((GITHUB_RUN_NUMBER * 100))
+          args: test-robustness RUNS=100
       - name: Collect the histories, which a seed does not reproduce
         if: failure()
         run: sudo sh -c 'tar -czSf robustness.tar.gz /tmp/kvorum-robustness-*'
@@ -86,18 +83,6 @@ jobs:
           name: fuzz-failures-${{ matrix.shard }}
           path: "**/testdata/fuzz"
 
-  new-seeds:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 180
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version: 1.26.x # go.mod would select the first, unpatched release
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
-      - run: make sim SEED=$((GITHUB_RUN_NUMBER * 10000)) SEEDS=10000
-
   # Emulation does not show weak memory ordering, so these tests run on arm64 hardware.
   arm64:
     strategy:
@@ -108,11 +93,6 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/make
         with:
-          go-version: 1.26.x # go.mod would select the first, unpatched release
-          check-latest: true
-          cache-dependency-path: "**/go.sum"
-      - name: Allow the user namespaces in which tests isolate their networks
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make ${{ matrix.target }}
+          args: ${{ matrix.target }}

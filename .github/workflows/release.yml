@@ -5,10 +5,27 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
+  contents: read
 
 jobs:
+  test:
+    strategy:
+      matrix:
+        target: [ci-full, drills, test-kube-storage]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade tests build earlier releases
+      - uses: ./.github/actions/make
+        with:
+          args: ${{ matrix.target }}
+
   release:
+    needs: test
+    permissions:
+      contents: write
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
