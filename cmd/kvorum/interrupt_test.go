@@ -27,3 +27,35 @@ func TestInspectStopsAtTheFirstSignal(t *testing.T) {
 		}
 	}
 }
+
+// TestSignalInterruptsInput interrupts commands that wait for more standard input.
+func TestSignalInterruptsInput(t *testing.T) {
+	for _, line := range []string{"put k -", "txn", "subtree import -", "get k --user=u"} {
+		ctx, cancel := context.WithCancel(t.Context())
+		in, writer := io.Pipe()
+		defer in.Close()
+		defer time.AfterFunc(10*time.Second, func() { in.Close() }).Stop()
+		go func() {
+			_, _ = writer.Write([]byte("x"))
+			cancel()
+		}()
+		var errOut strings.Builder
+		args := append(strings.Fields(line), "--endpoints="+freeAddress(t))
+		if run(ctx, args, in, io.Discard, &errOut) == 0 ||
+			!strings.Contains(errOut.String(), "interrupted") {
+			t.Errorf("%s: %s", line, &errOut)
+		}
+	}
+}
+
+func TestCleanupIsNotTimedOut(t *testing.T) {
+	for line, want := range map[string]bool{
+		"serve --name a": true, "tools hammer": true, "lock --ttl 5s a -- get": true,
+		"check disk": true, "snapshot save f": true, "import etcd-snapshot f": true,
+		"get lock": false, "subtree import f": false, "watch k": false, "unknown": false,
+	} {
+		if cmd, _, _ := newRootCommand().Find(strings.Fields(line)); hasCleanup(cmd) != want {
+			t.Errorf("%s: want %t", line, want)
+		}
+	}
+}

@@ -30,6 +30,7 @@ func main() {
 	ctx := procgroup.SignalContext(os.Interrupt, syscall.SIGTERM)
 	args := slices.Clone(commandLine(os.Args))
 	daemon.HideSecrets(os.Args)
+	context.AfterFunc(ctx, func() { exitAfterTimeout(args) })
 	os.Exit(run(ctx, args, os.Stdin, os.Stdout, os.Stderr))
 }
 

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,6 +10,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -74,7 +76,7 @@ func (c *putCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	value := []byte(args[1])
 	if args[1] == "-" {
-		if value, err = readAll(cmd.InOrStdin()); err != nil {
+		if value, err = readInput(cmd, "-"); err != nil {
 			return fmt.Errorf("put: failed to read the value: %w", err)
 		}
 	}
@@ -100,15 +102,16 @@ func (c *putCommand) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// readAll reads in to the end, and fails if it holds more than maxStdinBytes.
-func readAll(in io.Reader) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(in, maxStdinBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxStdinBytes {
-		return nil, fmt.Errorf("the input exceeds %d bytes: split the value across several keys",
-			maxStdinBytes)
-	}
-	return data, nil
+// readInput reads a file of at most maxStdinBytes, or standard input if name is "-".
+func readInput(cmd *cobra.Command, name string) ([]byte, error) {
+	return procgroup.Interruptible(cmd.Context(), func() ([]byte, error) {
+		if name != "-" {
+			return bounded.ReadFile(name, maxStdinBytes)
+		}
+		data, err := bounded.ReadAll(cmd.InOrStdin(), maxStdinBytes)
+		if errors.Is(err, bounded.ErrTooLarge) {
+			err = fmt.Errorf("the input is %w: split it into several requests", err)
+		}
+		return data, err
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/kv/subtree"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -23,7 +24,7 @@ import (
 const (
 	maxSubtreeBytes     = 256 << 20
 	maxSubtreeFileBytes = 2 * maxSubtreeBytes
-	// minValueLimitBytes is the size of the values that an import reads without
+	// minValueLimitBytes is the size of the values that an import expects without
 	// --max-request-bytes, because the members may have a higher limit than the default.
 	minValueLimitBytes = 10 << 20
 )
@@ -166,7 +167,9 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 	cmd.Flags().BoolVar(&change.yes, "yes", false,
 		"skip the confirmation prompt that follows a warning about --prune on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		file, err := readSubtreeFile(cmd.InOrStdin(), args[0], change.limits.RequestBytes)
+		file, err := procgroup.Interruptible(cmd.Context(), func() (subtree.File, error) {
+			return readSubtreeFile(cmd.InOrStdin(), args[0], change.limits.RequestBytes)
+		})
 		if err != nil {
 			return err
 		}

@@ -1,9 +1,8 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -67,7 +66,7 @@ operation. The exit status is 0 for both branches.`,
 }
 
 func (c *txnCommand) run(cmd *cobra.Command, _ []string) error {
-	text, err := c.read(cmd.InOrStdin())
+	text, err := readInput(cmd, c.file)
 	if err != nil {
 		return fmt.Errorf("txn: failed to read the transaction: %w", err)
 	}
@@ -91,28 +90,19 @@ func (c *txnCommand) run(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (c *txnCommand) read(stdin io.Reader) ([]byte, error) {
-	if c.file == "-" {
-		text, err := readAll(stdin)
-		return textutil.DecodeBOM(text), err
-	}
-	file, err := os.Open(c.file)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	text, err := readAll(file)
-	return textutil.DecodeBOM(text), err
-}
-
 func (c *txnCommand) parse(text []byte) (*pb.TxnRequest, error) {
+	text = textutil.DecodeBOM(text)
 	if !c.asJSON {
 		return kvtext.ParseTxn(string(text))
+	}
+	// An operation consists of two objects. Keys and values are in base64, which has no braces.
+	if bytes.Count(text, []byte("{")) > 2*kvtext.MaxTxnItems+1 {
+		return nil, kvtext.ErrTxnTooLong
 	}
 	req := new(pb.TxnRequest)
 	if err := protojson.Unmarshal(text, req); err != nil {
 		// protojson deliberately varies the whitespace in its error messages.
-		return nil, fmt.Errorf("the input is not a valid TxnRequest in JSON: %s",
+		return nil, fmt.Errorf("the input is not a valid TxnRequest in JSON: %.300s",
 			strings.ReplaceAll(err.Error(), "\u00a0", " "))
 	}
 	return req, nil

@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/kvorum/kvorum/internal/util/bounded"
 )
 
 // headers are the additional request headers for a consumer. Their values are secrets:
@@ -35,7 +36,7 @@ func (h headers) load() (http.Header, error) {
 	if h.file == "" {
 		return header, nil
 	}
-	content, err := os.ReadFile(h.file)
+	content, err := bounded.ReadCredentials(h.file)
 	if err != nil {
 		return nil, fmt.Errorf("--header-file: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/spf13/cobra"
@@ -76,7 +77,9 @@ func AskPassword(cmd *cobra.Command, prompt, flag string) (string, error) {
 		}
 		return string(b), nil
 	}
-	line, err := bufio.NewReader(io.LimitReader(in, maxPasswordBytes)).ReadString('\n')
+	line, err := procgroup.Interruptible(cmd.Context(), func() (string, error) {
+		return bufio.NewReader(io.LimitReader(in, maxPasswordBytes)).ReadString('\n')
+	})
 	if err != nil && err != io.EOF {
 		return "", fmt.Errorf("failed to read the password: %w", err)
 	}
@@ -95,17 +98,11 @@ func readHidden(ctx context.Context, terminal int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var line []byte
-	done := make(chan error, 1)
-	go func() { // blocks until the process exits if there is no input
-		typed, err := term.ReadPassword(terminal)
-		line = typed
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return line, err
-	case <-ctx.Done():
+	line, err := procgroup.Interruptible(ctx, func() ([]byte, error) {
+		return term.ReadPassword(terminal)
+	})
+	if ctx.Err() != nil {
 		return nil, errors.Join(errors.New("interrupted"), term.Restore(terminal, before))
 	}
+	return line, err
 }

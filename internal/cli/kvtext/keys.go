@@ -56,7 +56,7 @@ func unquote(word string) (string, error) {
 	}
 	text, err := strconv.Unquote(word)
 	if err != nil {
-		return "", fmt.Errorf(`invalid quoted string %s: enclose it in double quotes, and `+
+		return "", fmt.Errorf(`invalid quoted string %.80s: enclose it in double quotes, and `+
 			`escape backslashes and quotes as \\ and \"`, word)
 	}
 	return text, nil

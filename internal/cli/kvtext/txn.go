@@ -19,30 +19,27 @@ const (
 
 var partNames = map[string]int{"if": partIf, "then": partThen, "else": partElse}
 
+const (
+	// MaxTxnItems limits the comparisons and operations of a transaction, which take many times the
+	// memory of their text. A member accepts 128 in each section by default.
+	MaxTxnItems = 1 << 20
+	// maxLineWords is several times the length of an operation with all its flags.
+	maxLineWords = 100
+)
+
+// ErrTxnTooLong is returned for a transaction that exceeds MaxTxnItems.
+var ErrTxnTooLong = fmt.Errorf("more than %d comparisons and operations: split the transaction",
+	MaxTxnItems)
+
 // ParseTxn parses the transaction syntax that kvorum txn --help describes. Syntax errors include
 // the line number.
 func ParseTxn(text string) (*pb.TxnRequest, error) {
-	parts, err := splitParts(text)
-	if err != nil {
-		return nil, err
-	}
-	req := &pb.TxnRequest{}
-	for _, l := range parts[partIf] {
-		compare, err := parseCompare(l.words)
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", l.number, err)
-		}
-		req.Compare = append(req.Compare, compare)
-	}
-	for part, ops := range map[int]*[]*pb.RequestOp{
-		partThen: &req.Success, partElse: &req.Failure,
-	} {
-		for _, l := range parts[part] {
-			op, err := parseOp(l.words)
-			if err != nil {
-				return nil, fmt.Errorf("line %d: %w", l.number, err)
-			}
-			*ops = append(*ops, op)
+	req, number := &pb.TxnRequest{}, 0
+	p := txnParser{req: req}
+	for line := range strings.SplitSeq(text, "\n") {
+		number++
+		if err := p.addLine(line); err != nil {
+			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 	}
 	if len(req.Success)+len(req.Failure) == 0 {
@@ -54,43 +51,57 @@ func ParseTxn(text string) (*pb.TxnRequest, error) {
 	return req, nil
 }
 
-type txnLine struct {
-	number int
-	words  []string
+// txnParser assigns each line to one of the three sections. If the first line is "if", "then" or
+// "else", these keywords separate the sections; otherwise empty lines do.
+type txnParser struct {
+	req             *pb.TxnRequest
+	part            int
+	byName, started bool
 }
 
-// splitParts assigns each line to one of the three sections. If the first line is "if", "then" or
-// "else", these keywords separate the sections; otherwise empty lines do.
-func splitParts(text string) ([partCount][]txnLine, error) {
-	var parts [partCount][]txnLine
-	part, byName, started := partIf, false, false
-	for i, line := range strings.Split(text, "\n") {
-		words, err := SplitWords(line)
-		if err != nil {
-			return parts, fmt.Errorf("line %d: %w", i+1, err)
-		}
-		if len(words) == 0 {
-			if strings.TrimSpace(line) == "" && !byName && part < partElse {
-				part++
-			}
-			continue
-		}
-		named, isName := partNames[words[0]]
-		if isName && len(words) == 1 && (byName || !started) {
-			byName, started, part = true, true, named
-			continue
-		}
-		if isName {
-			do := "this keyword must be on a line by itself"
-			if len(words) == 1 {
-				do = `start the transaction with the line "if", or replace this keyword with an empty line`
-			}
-			return parts, fmt.Errorf("line %d: %q: %s", i+1, words[0], do)
-		}
-		started = true
-		parts[part] = append(parts[part], txnLine{number: i + 1, words: words})
+func (p *txnParser) addLine(line string) error {
+	words, err := SplitWords(line)
+	if err != nil {
+		return err
 	}
-	return parts, nil
+	if len(words) == 0 {
+		if strings.TrimSpace(line) == "" && !p.byName && p.part < partElse {
+			p.part++
+		}
+		return nil
+	}
+	switch named, isName := partNames[words[0]]; {
+	case !isName:
+		p.started = true
+		return p.addItem(words)
+	case len(words) > 1:
+		return fmt.Errorf("%q: this keyword must be on a line by itself", words[0])
+	case p.started && !p.byName:
+		return fmt.Errorf(`%q: start the transaction with the line "if", or replace this keyword `+
+			"with an empty line", words[0])
+	default:
+		p.byName, p.started, p.part = true, true, named
+		return nil
+	}
+}
+
+// addItem adds a comparison or an operation to the current section.
+func (p *txnParser) addItem(words []string) error {
+	if len(p.req.Compare)+len(p.req.Success)+len(p.req.Failure) == MaxTxnItems {
+		return ErrTxnTooLong
+	}
+	if p.part == partIf {
+		compare, err := parseCompare(words)
+		p.req.Compare = append(p.req.Compare, compare)
+		return err
+	}
+	op, err := parseOp(words)
+	if p.part == partThen {
+		p.req.Success = append(p.req.Success, op)
+	} else {
+		p.req.Failure = append(p.req.Failure, op)
+	}
+	return err
 }
 
 // SplitWords splits a line at whitespace and unquotes quoted words. A # at the start of a word
@@ -102,6 +113,10 @@ func SplitWords(line string) ([]string, error) {
 		rest = strings.TrimLeft(rest, " \t\r")
 		if rest == "" || rest[0] == '#' {
 			return words, nil
+		}
+		if len(words) == maxLineWords {
+			return nil, fmt.Errorf("more than %d words: quote a value that contains spaces",
+				maxLineWords)
 		}
 		ends := " \t\r"
 		switch {
@@ -156,12 +171,12 @@ func parseCompare(words []string) (*pb.Compare, error) {
 	if len(words) != 4 {
 		return nil,
 			fmt.Errorf("a comparison requires a target, a key, an operator and an operand, such "+
-				"as: mod key = 7; got %q", words)
+				"as: mod key = 7; got %.80q", words)
 	}
 	target, key, operator, operand := words[0], words[1], words[2], words[3]
 	result, ok := compareResults[operator]
 	if !ok {
-		return nil, fmt.Errorf("invalid operator %q: expected =, !=, < or >", operator)
+		return nil, fmt.Errorf("invalid operator %.80q: expected =, !=, < or >", operator)
 	}
 	start, end, err := keys.Bounds(key)
 	if err != nil {
@@ -194,11 +209,11 @@ func setOperand(compare *pb.Compare, target, operand string) error {
 	case "lease":
 		compare.Target, compare.TargetUnion = pb.Compare_LEASE, &pb.Compare_Lease{Lease: n}
 	default:
-		return fmt.Errorf("invalid comparison target %q: expected value, version, create, mod or "+
-			"lease", target)
+		return fmt.Errorf("invalid comparison target %.80q: expected value, version, create, "+
+			"mod or lease", target)
 	}
 	if err != nil {
-		return fmt.Errorf("%s must be compared with a number, got %q", target, operand)
+		return fmt.Errorf("%s must be compared with a number, got %.80q", target, operand)
 	}
 	return nil
 }
@@ -213,7 +228,7 @@ func parseOp(words []string) (*pb.RequestOp, error) {
 	case "del":
 		return parseDel(words[1:])
 	}
-	return nil, fmt.Errorf("unknown operation %q: expected put, get or del", words[0])
+	return nil, fmt.Errorf("unknown operation %.80q: expected put, get or del", words[0])
 }
 
 func parsePut(words []string) (*pb.RequestOp, error) {
@@ -225,7 +240,7 @@ func parsePut(words []string) (*pb.RequestOp, error) {
 		return nil, err
 	}
 	if len(words) != 2 || words[0] == "" {
-		return nil, fmt.Errorf("put requires a key and a value, got %q", words)
+		return nil, fmt.Errorf("put requires a key and a value, got %.80q", words)
 	}
 	req.Key, req.Value = []byte(words[0]), []byte(words[1])
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: req}}, nil
@@ -245,7 +260,7 @@ func parseGet(words []string) (*pb.RequestOp, error) {
 		return nil, err
 	}
 	if len(words) != 1 {
-		return nil, fmt.Errorf("get requires one key, got %q", words)
+		return nil, fmt.Errorf("get requires one key, got %.80q", words)
 	}
 	req.Key, req.RangeEnd, err = keys.Bounds(words[0])
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: req}}, err
@@ -262,7 +277,7 @@ func parseDel(words []string) (*pb.RequestOp, error) {
 		return nil, err
 	}
 	if len(words) != 1 {
-		return nil, fmt.Errorf("del requires one key, got %q", words)
+		return nil, fmt.Errorf("del requires one key, got %.80q", words)
 	}
 	req.Key, req.RangeEnd, err = keys.Bounds(words[0])
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: req}}, err
@@ -275,7 +290,7 @@ func parseLineFlags(words []string, add func(*pflag.FlagSet)) ([]string, error) 
 	flags.Usage = func() {}
 	add(flags)
 	if err := flags.Parse(words); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%.200v", err) // the message quotes a word of any length
 	}
 	return flags.Args(), nil
 }

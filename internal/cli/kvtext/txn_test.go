@@ -3,6 +3,8 @@ package kvtext
 import (
 	"bytes"
 	"encoding/json"
+	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
@@ -55,4 +57,21 @@ func FuzzTxnText(f *testing.F) {
 			t.Fatalf("%q: a transaction without operations", text)
 		}
 	})
+}
+
+// TestWrongInputTakesLittleMemory passes files that are not transactions.
+func TestWrongInputTakesLittleMemory(t *testing.T) {
+	const sizeBytes = 4 << 20
+	for _, start := range []string{"", "\n", "\nput ", "\nput --", `"`} {
+		for _, pattern := range []string{"\n", "a\n", "a ", "\x00"} {
+			text := start + strings.Repeat(pattern, sizeBytes/len(pattern))
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			_, err := ParseTxn(text)
+			runtime.ReadMemStats(&after)
+			if n := after.TotalAlloc - before.TotalAlloc; err == nil || n > 3*sizeBytes {
+				t.Errorf("%.10q: allocated %d MiB: %.80v", text, n>>20, err)
+			}
+		}
+	}
 }

@@ -3,7 +3,6 @@ package migrate
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -15,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -41,18 +41,7 @@ func (s *Source) path(name string) string {
 	return s.hostPath(name)
 }
 
-func readSource(name string) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxSourceBytes+1))
-	if len(data) > maxSourceBytes {
-		return nil, fmt.Errorf("%s is larger than the limit of %d bytes", name, maxSourceBytes)
-	}
-	return data, err
-}
+func readSource(name string) ([]byte, error) { return bounded.ReadFile(name, maxSourceBytes) }
 
 // ReadEnvironmentFile reads NAME=value lines, as in a systemd EnvironmentFile.
 func ReadEnvironmentFile(name string) ([]string, error) {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/bounded"
 )
 
 const (
@@ -294,17 +296,7 @@ func mustHaveBeenChecked(name string, err error) {
 const maxFileBytes = 1 << 20
 
 // readWithLimit reads a file of at most maxFileBytes.
-func readWithLimit(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if info.Size() > maxFileBytes {
-		return nil, fmt.Errorf("the file is %d bytes long: the maximum is %d", info.Size(),
-			maxFileBytes)
-	}
-	return os.ReadFile(path)
-}
+func readWithLimit(path string) ([]byte, error) { return bounded.ReadFile(path, maxFileBytes) }
 
 // settings collects the flags that the sources set, while they are being parsed.
 type settings struct {

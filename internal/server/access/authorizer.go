@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/bounded"
 )
 
 // ErrSlow indicates that authentication would block: it needs a password comparison, a signature
@@ -79,7 +79,7 @@ func New(c Config) (*Authorizer, error) {
 	}
 	a.observer = &observer{authorizer: a, changed: c.Changed}
 	if opts.JWT {
-		if a.jwt, err = auth.NewJWT(opts, os.ReadFile, time.Now); err != nil {
+		if a.jwt, err = auth.NewJWT(opts, bounded.ReadCredentials, time.Now); err != nil {
 			return nil, err
 		}
 	}

@@ -3,6 +3,7 @@ package durable
 import (
 	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -96,18 +97,23 @@ func replaceOutput(path string, data []byte, mode fs.FileMode, old fs.FileInfo) 
 
 // overwrite writes a file in place, and restores its content if that fails.
 func overwrite(path string, data []byte) error {
-	old, err := os.ReadFile(path)
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
+	old := make([]byte, len(data)) // only the part that is overwritten: the file may be huge
+	kept, err := f.ReadAt(old, 0)
+	if err != nil && err != io.EOF {
+		return errors.Join(err, f.Close())
 	}
 	n, err := f.Write(data)
-	if err != nil {
-		_, restoreErr := f.WriteAt(old[:min(n, len(old))], 0)
-		err, data = errors.Join(err, restoreErr), old
+	if err == nil {
+		err = f.Truncate(int64(n))
+	} else {
+		_, restoreErr := f.WriteAt(old[:min(n, kept)], 0)
+		if err = errors.Join(err, restoreErr); n > kept {
+			err = errors.Join(err, f.Truncate(int64(kept)))
+		}
 	}
-	return errors.Join(err, f.Truncate(int64(len(data))), f.Sync(), f.Close())
+	return errors.Join(err, f.Sync(), f.Close())
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -47,7 +47,7 @@ func (s *encryptedStore) UnencryptedReads() int64 { return s.unencrypted.Load() 
 // reading, and new objects are encrypted for all of them. If some keys are post-quantum, new
 // objects are encrypted only for those: age refuses a mix, which would be as weak as a classic key.
 func withEncryption(store archive.Store, keyFile string) (archive.Store, error) {
-	text, err := os.ReadFile(keyFile)
+	text, err := bounded.ReadCredentials(keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the key file: %w", err)
 	}
