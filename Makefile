@@ -31,8 +31,7 @@ ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
 # The packages that decide safety, for "make mutation".
 SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./internal/kv/lease \
 	./internal/server/lessor ./internal/kv/auth ./internal/raft/history
-LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite \
-	examples/raftdemo
+LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
@@ -127,9 +126,6 @@ test-e2e: ## add the end-to-end tests of the main module, as CI does
 
 test-full: ## add the slowest tests of the main module, and more seeds and rounds
 	KVORUM_TEST_FULL=1 $(GO) test -timeout 30m ./...
-
-test-raftdemo: ## run the tests of the raftdemo module
-	cd examples/raftdemo && $(GO) test -count=1 ./...
 
 lint: ## run gofmt, go vet and staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "run gofmt -w" $$out; exit 1; }
