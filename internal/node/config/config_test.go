@@ -164,7 +164,7 @@ func TestFileIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Load(Input{Arguments: []string{"--config-file", path}}); err == nil ||
-		!strings.Contains(err.Error(), "the maximum is") {
+		!strings.Contains(err.Error(), "larger than the limit") {
 		t.Errorf("got %v", err)
 	}
 }
