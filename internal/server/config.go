@@ -171,6 +171,8 @@ type Config struct {
 // Tuning holds the settings of individual subsystems. Unless noted otherwise, a zero field takes
 // the default of etcd 3.7.
 type Tuning struct {
+	// NoEarlyProgress turns off the notifications that follow a watch stream's progress request.
+	NoEarlyProgress bool
 	// QuotaBytes limits the logical size of the store. 0 means 2 GiB; a negative value disables the
 	// quota.
 	QuotaBytes int64

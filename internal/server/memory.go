@@ -56,7 +56,8 @@ func (s *Server) watchOptions() watch.Options {
 		ResponseBytes: int(min(l.ResponseBytes/256, watch.DefaultResponseBytes)),
 		// The events of a response are held as read and as encoded.
 		RevisionBytes: int(l.ResponseBytes / 2), Watchers: s.memory.Watchers, Logger: s.cfg.Logger,
-		HistoryReads: int(max(l.ResponseBytes/(historyReadCopies*DefaultMaxRequestBytes), 2)),
+		HistoryReads:    int(max(l.ResponseBytes/(historyReadCopies*DefaultMaxRequestBytes), 2)),
+		NoEarlyProgress: s.cfg.Tuning.NoEarlyProgress,
 	}
 }
 

@@ -37,7 +37,8 @@ func (s *watchServer) Watch(
 	defer w.Close()
 	ctx := stream.Context()
 	failed := make(chan error, 1)
-	go s.runReceive(stream, w, failed)
+	early := earlyProgress{requested: make(chan struct{}, 1)}
+	go s.runReceive(stream, w, &early, failed)
 	interval := s.member.WatchProgressInterval()
 	// Add jitter so that streams opened together do not send progress notifications together.
 	notices := time.NewTicker(interval + rand.N(interval/10+1))
@@ -59,7 +60,12 @@ func (s *watchServer) Watch(
 			default:
 			}
 		}
+		early.notify(w)
 		select {
+		case <-early.requested:
+			early.until = time.Now().Add(earlyProgressPeriod)
+		case <-early.pause:
+			early.pause = nil
 		case <-w.Wake():
 		case <-notices.C:
 			w.NotifyProgress()
@@ -179,7 +185,7 @@ func cancelReason(err error) string {
 // receive events.
 func (s *watchServer) runReceive(
 	stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], w *watch.Stream,
-	failed chan<- error,
+	early *earlyProgress, failed chan<- error,
 ) {
 	for {
 		req, err := stream.Recv()
@@ -200,6 +206,7 @@ func (s *watchServer) runReceive(
 			w.Cancel(req.GetCancelRequest().WatchId)
 		case req.GetProgressRequest() != nil:
 			w.Progress()
+			early.request()
 		}
 	}
 }

@@ -50,6 +50,8 @@ type Options struct {
 	// HistoryReads limits the streams that read events from the store or encode a large response,
 	// at the same time; see slot. The default is no limit.
 	HistoryReads int
+	// NoEarlyProgress turns Stream.NotifyAdvance off.
+	NoEarlyProgress bool
 }
 
 // Default values for Options.
@@ -115,13 +117,15 @@ type Hub struct {
 	prevWatchers atomic.Int64
 	single       map[string]*group // single-key watchers, by key
 	ranges       intervals
+	// awaitingAdvance holds the streams to wake at the next revision, whatever keys it changes.
+	awaitingAdvance map[*Stream]struct{}
 }
 
 // NewHub returns a hub that starts at the current revision of source.
 func NewHub(source Source, opts Options) *Hub {
 	h := &Hub{
 		opts: opts.withDefaults(), source: source, single: make(map[string]*group),
-		revision: source.Revision(),
+		revision: source.Revision(), awaitingAdvance: make(map[*Stream]struct{}),
 	}
 	h.reading = make(chan struct{}, h.opts.HistoryReads)
 	h.ring = ring{maxBytes: h.opts.RingBytes, first: h.revision + 1}
@@ -146,7 +150,7 @@ func (h *Hub) Applied(revision int64, events []mvcc.Event, recorded bool) {
 		return
 	}
 	before := h.revision
-	h.revision = revision
+	h.advanceLocked(revision)
 	if !recorded {
 		h.ring.reset(revision + 1)
 		h.allBehind(before + 1) // a stream may have been opened during this Apply
@@ -187,7 +191,7 @@ func (h *Hub) Installed(revision int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := h.revision
-	h.revision = max(h.revision, revision)
+	h.advanceLocked(max(h.revision, revision))
 	h.ring.reset(h.revision + 1)
 	h.allBehind(before + 1)
 }
@@ -334,9 +338,12 @@ func (w *watcher) changed(revision int64) {
 	w.stream.wake()
 }
 
-// wants reports whether an event matches w.
-func (w *watcher) wants(e *event) bool {
-	if e.Revision.Main < w.next || e.Deleted && w.noDelete || !e.Deleted && w.noPut {
+// wants reports whether an event matches w and has not been delivered.
+func (w *watcher) wants(e *event) bool { return e.Revision.Main >= w.next && w.matches(e) }
+
+// matches reports whether an event is in w's range and passes its filters.
+func (w *watcher) matches(e *event) bool {
+	if e.Deleted && w.noDelete || !e.Deleted && w.noPut {
 		return false
 	}
 	if w.singleKey {

@@ -15,8 +15,8 @@ const maxControl = 1024
 // closeBatch is the number of watchers that Close removes before it briefly releases the lock.
 const closeBatch = 1024
 
-// Stream holds the watchers of one client. Only one goroutine may call Next. The other methods are
-// safe for concurrent use.
+// Stream holds the watchers of one client. Only one goroutine may call Next and NotifyAdvance. The
+// other methods are safe for concurrent use.
 type Stream struct {
 	// Client is charged for the watchers. Set it before the first Create.
 	Client budget.Client
@@ -41,8 +41,10 @@ type Stream struct {
 	// sentRevision is the highest revision reported to the client. A progress notification applies
 	// to all watchers of the stream, so it must not report a lower one.
 	sentRevision int64
-	behind       []*watcher
-	closed       bool
+	// progressRevision is the revision that Progress or NotifyAdvance last reported.
+	progressRevision int64
+	behind           []*watcher
+	closed           bool
 	// unchecked is set when permissions have changed since the watchers were last checked.
 	unchecked bool
 
@@ -111,6 +113,7 @@ func (s *Stream) Close() {
 			h.mu.Lock()
 		}
 	}
+	delete(h.awaitingAdvance, s)
 	h.streams = slices.DeleteFunc(h.streams, func(o *Stream) bool { return o == s })
 	if len(h.streams) == 0 {
 		h.ring.reset(h.revision + 1) // events are no longer recorded
@@ -161,7 +164,7 @@ type Spec struct {
 	PrevKV bool
 	// Fragment allows large responses to be split.
 	Fragment bool
-	// Notify requests periodic progress notifications; see NotifyProgress.
+	// Notify requests progress notifications; see NotifyProgress and NotifyAdvance.
 	Notify bool
 	// Attribution adds the source of each change to its event; see keyspb.AttributionOf.
 	Attribution bool
@@ -284,50 +287,6 @@ func (s *Stream) removeLocked(w *watcher) {
 	w.gone = true
 	delete(s.watchers, w.id)
 	s.hub.forget(w)
-}
-
-// Progress requests one progress notification for all watchers, with the watch ID InvalidID. It is
-// sent once all events up to the current revision have been delivered (invariant R15). The request
-// is ignored
-// if the stream has no watchers, or if a watcher starts at a future revision. While one
-// notification is deferred, further requests are coalesced.
-func (s *Stream) Progress() {
-	h := s.hub
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if s.closed || len(s.watchers) == 0 {
-		return
-	}
-	for _, w := range s.watchers {
-		if w.start > h.revision {
-			return
-		}
-	}
-	s.enqueue(control{response: &Response{WatchID: InvalidID, Revision: h.revision},
-		progress: true})
-}
-
-// NotifyProgress queues a progress notification for each watcher that requested them and has
-// received no events since the last call. It does nothing while Full is true, because notifications
-// would pile up for a client that reads slowly.
-func (s *Stream) NotifyProgress() {
-	h := s.hub
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(s.control) >= maxControl {
-		return
-	}
-	var quiet []int64
-	for id, w := range s.watchers {
-		if w.notify && w.announced && !w.sentEvents && !w.behind && w.start <= h.revision {
-			quiet = append(quiet, id)
-		}
-		w.sentEvents = false
-	}
-	slices.Sort(quiet)
-	for _, id := range quiet {
-		s.enqueue(control{response: &Response{WatchID: id, Revision: h.revision}})
-	}
 }
 
 // roundWatchers is the maximum number of watchers that one call of Stream.round serves from the

@@ -371,6 +371,10 @@ var effects = map[string]struct {
 		"--peer-skip-client-san-verification",
 		func(s *node.Config) any { return s.PeerTLS.Options.CheckAddress }, "true", "false",
 	},
+	"watch-early-progress": {
+		"--watch-early-progress=false",
+		func(s *node.Config) any { return s.Server.Tuning.NoEarlyProgress }, "false", "true",
+	},
 	"watch-progress-notify-interval": {
 		"--watch-progress-notify-interval=5s",
 		func(s *node.Config) any { return s.Server.WatchProgressInterval }, "0s", "5s",

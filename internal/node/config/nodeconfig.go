@@ -277,6 +277,7 @@ func (s *builder) addTuning() error {
 	f := s.flags
 	t := &s.Server.Tuning
 	*t = server.Tuning{
+		NoEarlyProgress:      !f.Bool("watch-early-progress"),
 		QuotaBytes:           f.Number("quota-backend-bytes"),
 		CompactHashCheck:     f.Gate("CompactHashCheck"),
 		CompactHashCheckTime: f.Duration("compact-hash-check-time"),

@@ -66,6 +66,12 @@ var sourceMutants = []sourceMutant{
 		new: "(BUG || h.committed().Shared(other) >= other.Committed)",
 	},
 	{
+		name: "overtaking-progress", rule: "R15", seeds: 300,
+		bug:  "an early progress notification is sent before undelivered events",
+		file: "../../kv/watch/progress.go", old: "if len(s.behind) > 0 {",
+		new: "if !BUG && len(s.behind) > 0 {",
+	},
+	{
 		name: "early-cut", rule: "R3", bug: "the log is truncated beyond the state machine's durable index",
 		file: "writer.go", old: "cut = min(cut, durable+1, uint64",
 		new: "if !BUG { cut = min(cut, durable+1) }; cut = min(cut, uint64", seeds: 300,

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -80,9 +81,20 @@ func (x *watcher) follow() {
 	x.m, x.incarnation, x.stream, x.part = m, m.incarnation, m.hub.NewStream(), 0
 	x.stream.Create(watch.Spec{
 		Key: []byte(lowestKey), End: []byte(highestKey), Start: x.next, PrevKV: w.rng.IntN(2) == 0,
-		Fragment: w.rng.IntN(2) == 0, Notify: true,
+		Fragment: w.rng.IntN(2) == 0, Notify: true, NoDelete: x.skipsDeletes(),
 	})
 	w.after(drawMean(w.rng, w.profile.pumpMean), x.pump)
+}
+
+// skipsDeletes reports whether the watcher filters out deletions. It then learns of some revisions
+// only through progress notifications.
+func (x *watcher) skipsDeletes() bool { return x.id%2 == 1 }
+
+// due returns the changes that the watcher must receive for its next revision.
+func (x *watcher) due() []changed {
+	return slices.DeleteFunc(slices.Clone(x.w.invariants.changes[x.next]), func(c changed) bool {
+		return c.deleted && x.skipsDeletes()
+	})
 }
 
 // alive reports whether the stream is still open.
@@ -126,6 +138,7 @@ func (x *watcher) pump() {
 			return
 		}
 	}
+	x.stream.NotifyAdvance()
 	most := 1 + w.rng.IntN(4)
 	if w.healing { // no slow consumers while healing
 		most = 1 << 20
@@ -133,6 +146,7 @@ func (x *watcher) pump() {
 	for range most {
 		r := x.stream.Next()
 		if r == nil {
+			x.stream.NotifyAdvance()
 			break
 		}
 		x.take(r)
@@ -187,7 +201,7 @@ func (x *watcher) event(e mvcc.Event) {
 		x.passed(e.Revision.Main - 1)
 		x.next, x.part = e.Revision.Main, 0
 	}
-	due := w.invariants.changes[x.next]
+	due := x.due()
 	if x.part >= len(due) || due[x.part] != changedBy(e) {
 		w.fail("watcher %d at member %s: received %+v as change %d of revision %d, whose changes "+
 			"are %v",
@@ -206,7 +220,7 @@ func (x *watcher) passed(revision int64) {
 		return
 	}
 	for ; x.next <= revision; x.next++ {
-		if left := len(w.invariants.changes[x.next]) - x.part; left > 0 {
+		if left := len(x.due()) - x.part; left > 0 {
 			w.fail("watcher %d at member %s: received progress up to revision %d, but missed %d "+
 				"changes of revision %d", x.id, x.m.id, revision, left, x.next)
 			return
