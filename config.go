@@ -15,7 +15,9 @@ type Config struct {
 	// it at a time.
 	DataDir string
 
-	// InitialCluster maps the member names of a new cluster to their peer URLs (http://host:port).
+	// InitialCluster maps the member names of a new cluster to their peer URLs (http://host:port,
+	// or https://host:port with PeerTLS).
+	//
 	// If empty, the cluster has only this member. After the first start, the membership is read
 	// from the data directory and the field may be empty. If this member's own URLs differ from
 	// those of its previous start, it announces them to the cluster.
@@ -34,10 +36,16 @@ type Config struct {
 	// PeerListeners accept connections from other members. In a multi-member cluster they must
 	// listen on this member's peer URLs. The member closes them.
 	PeerListeners []net.Listener
+	// PeerTLS applies to PeerListeners and to connections to other members. A peer has full access,
+	// so use a CA that signs only members, or set AllowedCNs.
+	PeerTLS TLS
 
 	// ClientListeners serve clients in other processes, with both gRPC and HTTP on each listener.
 	// They are optional. The member closes them.
 	ClientListeners []net.Listener
+	// ClientTLS applies to ClientListeners and to client URLs in Join, but not to Member.Client.
+	// With authentication enabled, the common name of a verified client certificate is a user name.
+	ClientTLS TLS
 	// AdvertiseClientURLs are the client URLs published in the member list.
 	AdvertiseClientURLs []string
 

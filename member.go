@@ -66,6 +66,9 @@ var fields = strings.NewReplacer(
 	"--initial-cluster-token", "Config.InitialClusterToken",
 	"--initial-cluster", "Config.InitialCluster", "--join", "Config.Join",
 	"--data-dir", "Config.DataDir", "--name", "Config.Name",
+	"--cert-file and related flags", "Config.ClientTLS",
+	"--peer-cert-file and related flags", "Config.PeerTLS",
+	"--trusted-ca-file, --cert-file and --client-cert-file", "Config.ClientTLS",
 )
 
 func (c Config) check() error {
@@ -78,7 +81,9 @@ func (c Config) check() error {
 			"intervals",
 			c.ElectionTimeout)
 	}
-	return nil
+	peerURLs := c.InitialCluster[cmp.Or(c.Name, server.DefaultName)]
+	return cmp.Or(c.PeerTLS.check("PeerTLS", c.PeerListeners, peerURLs),
+		c.ClientTLS.check("ClientTLS", c.ClientListeners, c.AdvertiseClientURLs))
 }
 
 // node converts c to a node.Config.
@@ -101,6 +106,11 @@ func (c Config) node() node.Config {
 	}
 	n.Server.ElectionTicks = int(c.ElectionTimeout / n.Server.TickInterval)
 	n.Server.Store.Fatal = c.Fatal
+	n.PeerTLS.Options, n.ClientTLS.Options = c.PeerTLS.options(), c.ClientTLS.options()
+	n.Server.Tuning.ClientCertAuth = c.ClientTLS.TrustedCAFile != ""
+	n.Entry.Join.Options = c.ClientTLS.options()
+	n.Entry.Join.Options.AllowedCNs = nil // they are the names of clients, not of servers
+	n.Entry.Join.Options.AddedCAFile = c.PeerTLS.TrustedCAFile
 	return n
 }
 

@@ -103,11 +103,12 @@ func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
 	open := budget.NewConnections(cfg.Server.MemoryLimits().Connections, cfg.Server.Logger)
 	l := &listeners{open: open}
 	for _, given := range cfg.ClientListeners {
-		l.client = append(l.client,
-			open.Listen(fdlimit.Listen(given, fdlimit.Clients, cfg.Server.Logger)))
+		given = open.Listen(fdlimit.Listen(given, fdlimit.Clients, cfg.Server.Logger))
+		l.client = append(l.client, clients.secure(given))
 	}
 	for _, given := range cfg.PeerListeners {
-		l.peer = append(l.peer, fdlimit.Listen(given, fdlimit.Peers, cfg.Server.Logger))
+		given = fdlimit.Listen(given, fdlimit.Peers, cfg.Server.Logger)
+		l.peer = append(l.peer, peers.secure(given))
 	}
 	for _, group := range []struct {
 		flag string

@@ -48,11 +48,7 @@ func openMachine(
 // logicalURLs returns the URLs whose hosts and schemes the ports of logical clusters use.
 func (c *Config) logicalURLs() (urls []*url.URL) {
 	urls = slices.DeleteFunc(slices.Clone(c.Clients), address.IsSocket)
-	for _, l := range c.ClientListeners {
-		if tcp, ok := l.Addr().(*net.TCPAddr); ok {
-			urls = append(urls, &url.URL{Scheme: "http", Host: tcp.String()})
-		}
-	}
+	urls = append(urls, c.ClientTLS.urlsOf(c.ClientListeners)...)
 	// A wildcard address excludes all others on the same port.
 	wildcard := func(u *url.URL) bool { return net.ParseIP(u.Hostname()).IsUnspecified() }
 	if i := slices.IndexFunc(urls, wildcard); i >= 0 {

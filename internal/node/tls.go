@@ -38,11 +38,13 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 	clients = &certificates{
 		TLS: c.ClientTLS, kind: "client", certFlag: "cert-file",
 		rejected: "rejected connection on client endpoint",
-		urls:     slices.Concat(c.Clients, c.HTTPClients, c.Metrics, c.REST),
+		urls: slices.Concat(c.Clients, c.HTTPClients, c.Metrics, c.REST,
+			c.ClientTLS.urlsOf(c.ClientListeners)),
 	}
 	peers = &certificates{
 		TLS: c.PeerTLS, kind: "peer", certFlag: "peer-cert-file",
-		rejected: "rejected connection on peer endpoint", urls: c.Peers,
+		rejected: "rejected connection on peer endpoint",
+		urls:     slices.Concat(c.Peers, c.PeerTLS.urlsOf(c.PeerListeners)),
 	}
 	// HTTP/2 on the peer port is for gRPC only; curl and probes need HTTP/1.1 there.
 	peers.Options.PreferHTTP1 = true
@@ -71,6 +73,29 @@ func (c Config) PeerClient() (bootstrap.PeerClient, error) {
 	c.Server.Logger = slog.New(slog.DiscardHandler)
 	_, _, err := c.loadTLS(time.Now())
 	return bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}, err
+}
+
+// urlsOf returns the URLs of the TCP listeners among those that were passed in open. Such listeners
+// use TLS if there is a certificate.
+func (t TLS) urlsOf(listeners []net.Listener) (urls []*url.URL) {
+	scheme := "http"
+	if t.Options.HasCertificate() {
+		scheme = "https"
+	}
+	for _, l := range listeners {
+		if tcp, ok := l.Addr().(*net.TCPAddr); ok {
+			urls = append(urls, &url.URL{Scheme: scheme, Host: tcp.String()})
+		}
+	}
+	return urls
+}
+
+// secure makes a listener that was passed in open require TLS, if there is a certificate.
+func (t *certificates) secure(l net.Listener) net.Listener {
+	if t.server == nil {
+		return l
+	}
+	return &onlyTLS{l, t.server, tlsconfig.LogRejected(t.Options.Logger, t.rejected)}
 }
 
 // used reports whether a listener uses TLS.

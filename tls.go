@@ -1,0 +1,48 @@
+package kvorum
+
+import (
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+// TLS names the PEM files used for TLS. They are reloaded when they change. With the zero value,
+// connections are not encrypted.
+type TLS struct {
+	// CertFile and KeyFile are the member's certificate and key. If they are set, the listeners
+	// accept only TLS. Pass plain listeners; the member performs the handshake.
+	CertFile, KeyFile string
+	// TrustedCAFile holds the CAs that verify the remote side. If it is set, every caller must
+	// present a certificate (mutual TLS).
+	TrustedCAFile string
+	// CRLFile lists revoked certificates.
+	CRLFile string
+	// AllowedCNs restricts callers to these common names. It requires TrustedCAFile.
+	AllowedCNs []string
+}
+
+func (t TLS) options() tlsconfig.Options {
+	return tlsconfig.Options{
+		CertFile: t.CertFile, KeyFile: t.KeyFile, TrustedCAFile: t.TrustedCAFile,
+		CRLFile: t.CRLFile, AllowedCNs: t.AllowedCNs,
+	}
+}
+
+// check rejects settings that would leave the listeners open, or unreachable at their URLs.
+func (t TLS) check(field string, listeners []net.Listener, urls []string) error {
+	isSet := t.CertFile+t.KeyFile+t.TrustedCAFile+t.CRLFile != "" || len(t.AllowedCNs) > 0
+	if !isSet || len(listeners) == 0 {
+		return nil
+	}
+	if t.CertFile == "" || t.KeyFile == "" {
+		return fmt.Errorf("Config.%s requires CertFile and KeyFile", field)
+	}
+	for _, u := range urls {
+		if strings.HasPrefix(u, "http://") {
+			return fmt.Errorf("Config.%s is set, but this member's URL is %s: use https", field, u)
+		}
+	}
+	return nil
+}
