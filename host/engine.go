@@ -23,7 +23,8 @@ import (
 // The methods are called one at a time, except for Restore. The callbacks of Member.Read and
 // Member.ReadStale, and Querier.Query, run concurrently with all methods but Open and Close, and
 // must see only committed transactions. An Engine can also implement Querier, Versioned and
-// StateHasher. An error from Open, Commit or Sync stops the member.
+// StateHasher, whose hash must include the current transaction. An error from Open, Commit or Sync
+// stops the member.
 type Engine interface {
 	// Open opens the database in dir, or creates one if dir is empty, and returns its metadata.
 	// After Close it can be called again, for example with a directory that Restore has filled.
@@ -39,7 +40,9 @@ type Engine interface {
 	// Sync makes all committed transactions durable.
 	Sync() error
 	// Snapshot returns a stream of the database as of the last Commit, including the metadata. It
-	// blocks commands, so it should only open a read transaction and leave the work to Read.
+	// blocks commands, so it should only capture the state and leave the work to Read. The stream
+	// can stay open for hours and must not block Commit. A read transaction of bbolt does, once the
+	// database outgrows Options.InitialMmapSize.
 	// The stream must flow steadily: a receiver gives up after 30 s without data.
 	// Several streams can be open, concurrently with all methods. A stream may fail after Close;
 	// its directory is not removed until it is closed.

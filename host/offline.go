@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,7 +12,17 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-func init() { offline.Open = openOffline }
+func init() { offline.Open, offline.Application = openOffline, applicationOf }
+
+func applicationOf(state any) any {
+	switch s := state.(type) {
+	case *engineState:
+		return s.engine
+	case *inMemory:
+		return s.app
+	}
+	return nil
+}
 
 // offlineState implements offline.State.
 type offlineState struct {
@@ -41,37 +50,46 @@ func openOffline(state any, fs vfs.FS, dir string) (offline.State, error) {
 	return offlineState{m, s}, nil
 }
 
-func (s offlineState) applyEntry(command []byte, at time.Time, more ...[]byte) ([]any, error) {
-	pos := s.Position()
-	pos.Index++
-	framed := append(append(appendStamp(nil, at, 0), kindCommand), command...)
-	entries := []group.Entry{{
-		Index: pos.Index, Term: pos.Term, Local: true, Commands: append([][]byte{framed}, more...),
-	}}
-	err := s.Apply(entries, pos)
-	return entries[0].Results, err
+// entries returns an entry for each command, and the position after them.
+func (s offlineState) entries(commands ...offline.Command) (all []group.Entry, pos group.Position) {
+	pos = s.Position()
+	for _, c := range commands {
+		pos.Index++
+		framed := append(append(appendStamp(nil, c.Time, 0), kindCommand), c.Data...)
+		all = append(all, group.Entry{
+			Index: pos.Index, Term: pos.Term, Local: true, Commands: [][]byte{framed},
+		})
+	}
+	return all, pos
 }
 
-func (s offlineState) Execute(command []byte, at time.Time) (string, error) {
+func (s offlineState) Execute(
+	commands ...offline.Command,
+) (results []string, writes string, err error) {
 	l := s.records()
 	l.running.hash = firstHash
-	results, err := s.applyEntry(command, at)
-	if err != nil {
-		return "", err
+	entries, pos := s.entries(commands...)
+	if err := s.Apply(entries, pos); err != nil {
+		return nil, "", err
 	}
-	r := results[0].(*reply)
-	switch _, isDisk := s.state.(*Disk); {
-	case r.err != nil: // members do not compare messages
-		return "a rejection", nil
-	case isDisk:
-		return fmt.Sprintf("result %q, writes %016x", r.result, l.running.hash), nil
+	for _, e := range entries {
+		if r := e.Results[0].(*reply); r.err != nil {
+			results = append(results, offline.Rejection)
+		} else {
+			results = append(results, fmt.Sprintf("result %q", r.result))
+		}
 	}
-	return fmt.Sprintf("result %q", r.result), nil
+	if _, isDisk := s.state.(*Disk); isDisk {
+		writes = fmt.Sprintf("writes %016x", l.running.hash)
+	}
+	return results, writes, nil
 }
 
-func (s offlineState) Interrupt(command []byte, at time.Time) {
-	unsupported := upgradeCommand(versions{Level: featureLevel + 1}, s.Position().ConfigIndex, at)
-	_, _ = s.applyEntry(command, at, unsupported) // halts the state
+func (s offlineState) Interrupt(c offline.Command) {
+	entries, pos := s.entries(c)
+	unsupported := upgradeCommand(versions{Level: featureLevel + 1}, pos.ConfigIndex, c.Time)
+	entries[0].Commands = append(entries[0].Commands, unsupported)
+	_ = s.Apply(entries, pos) // halts the state
 }
 
 func (s offlineState) Describe(queries [][]byte) (string, error) {

@@ -1,13 +1,9 @@
 package hosttest
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,13 +15,15 @@ import (
 )
 
 const (
-	// replays is how often the commands are repeated. Iterating over a map with two entries yields
-	// the less likely order one time in eight.
-	replays = 64
+	// defaultReplays is how often the commands are repeated. Iterating over a map with two entries
+	// yields the less likely order one time in eight.
+	defaultReplays = 64
 	// flushEvery is the number of commands between two flushes in the crash check.
 	flushEvery = 3
 	// firstIndex is the index of the first command.
 	firstIndex = 2
+	// blockedAfter is how long a write may take beside an open snapshot.
+	blockedAfter = 15 * time.Second
 )
 
 // Workload is the input of Check.
@@ -44,7 +42,12 @@ type Workload struct {
 // the first command after which it differs from a first run of the workload. It checks
 //
 //   - determinism, by repeating the commands, also with a system clock that is years behind;
-//   - snapshots, by moving the state to a new instance after each command;
+//   - that a rejected command changes nothing, and that batches of commands have the same effects
+//     as single ones, also with a rejected command repeated after each of the others;
+//   - snapshots, by moving the state to a new instance after each command, by reading them only
+//     after later commands, and by restoring them over an older state;
+//   - that an Engine hides its open transaction from queries, stores and deletes binary metadata,
+//     and can grow while a snapshot is open;
 //   - crash recovery, by interrupting each command before it is stored, and replaying from what
 //     the state has kept. An Engine is closed in that case; power loss is not simulated.
 //
@@ -52,27 +55,54 @@ type Workload struct {
 // state must therefore stop the goroutines that it has started.
 func Check(t *testing.T, w Workload) {
 	t.Helper()
-	if err := check(t, w); err != nil {
+	if err := check(t, w, defaultReplays, blockedAfter); err != nil {
 		t.Error(err)
 	}
 }
 
-func check(t *testing.T, w Workload) (err error) {
+func check(t *testing.T, w Workload, replays int, patience time.Duration) error {
 	if w.NewState == nil || len(w.Commands) == 0 {
 		return errors.New("hosttest: Workload.NewState and Workload.Commands are required")
 	}
-	c := &checker{Workload: w, root: t.TempDir(), memory: vfs.NewMem()}
-	if err := c.run(nil); err != nil {
-		return fmt.Errorf("first run: %w", err)
+	c := &checker{Workload: w, t: t, root: t.TempDir(), memory: vfs.NewMem(), patience: patience}
+	for n := range w.Commands {
+		c.order = append(c.order, n)
 	}
+	for _, step := range []struct {
+		run     func() error
+		failure string
+	}{
+		{func() error { return c.run(nil) }, "first run"},
+		{func() error { return c.checkDeterminism(replays) }, "the state machine is not " +
+			"deterministic; check for map iteration, the clock, random numbers and global " +
+			"variables"},
+		{func() error { return c.run(c.moveBySnapshot) }, "the state machine fails a snapshot " +
+			"round trip; check that the snapshot has every field"},
+		{func() error { return c.run(c.crash) }, "the state machine does not recover from a " +
+			"crash; check that it stores commands only together with the host's metadata"},
+		{c.checkBatches, "the state machine fails with batches or rejections; check that a " +
+			"command sees those before it, and that a rejection undoes exactly its own changes"},
+		{c.checkEngine, "the engine breaks a rule of host.Engine"},
+		{c.checkOverlappingSnapshots, "the state machine fails with overlapping operations; " +
+			"check that a snapshot captures the state when it is opened, and that restoring it " +
+			"replaces the whole state"},
+	} {
+		if err := step.run(); err != nil {
+			return fmt.Errorf("%s: %w", step.failure, err)
+		}
+	}
+	return nil
+}
+
+func (c *checker) checkDeterminism(replays int) (err error) {
 	// A difference can be missed by chance, so all runs take place and the earliest one counts.
 	var first error
-	earliest := len(w.Commands)
+	earliest := len(c.Commands)
 	for i := range replays {
 		if i%2 == 0 {
 			err = c.run(nil)
 		} else {
-			synctest.Test(t, func(*testing.T) {
+			synctest.Test(c.t, func(*testing.T) {
 				time.Sleep(time.Duration(i) * 1234567891011 * time.Microsecond) // in fake time
 				err = c.run(nil)
 			})
@@ -83,108 +113,81 @@ func check(t *testing.T, w Workload) (err error) {
 			first, earliest = err, d.command
 		}
 	}
-	if first != nil {
-		return fmt.Errorf("the state machine is not deterministic; check for map iteration, the "+
-			"clock, random numbers and global variables: %w", first)
+	return first
+}
+
+// checkBatches checks the workload, and a variant in which a rejected command follows each command.
+func (c *checker) checkBatches() error {
+	var rejected []int
+	for n, want := range c.want {
+		if want.result == offline.Rejection {
+			rejected = append(rejected, n)
+		}
 	}
-	if err := c.run(c.moveBySnapshot); err != nil {
-		return fmt.Errorf("the state machine fails a snapshot round trip; check that the snapshot "+
-			"has every field: %w", err)
+	if err := c.checkOrder(); err != nil {
+		return err
 	}
-	if err := c.run(c.crash); err != nil {
-		return fmt.Errorf("the state machine does not recover from a crash; check that it stores "+
-			"commands only together with the host's metadata: %w", err)
+	if len(rejected) == 0 {
+		c.t.Log("hosttest: rejections were not checked; add a command that is rejected")
+		return nil
+	}
+	mixed := *c
+	mixed.order, mixed.want = nil, nil
+	for n := range c.Commands {
+		mixed.order = append(mixed.order, n, rejected[n%len(rejected)])
+	}
+	err := mixed.run(nil)
+	if err == nil {
+		err = mixed.checkOrder()
+	}
+	if err != nil {
+		return fmt.Errorf("with a rejected command repeated after each command: %w", err)
 	}
 	return nil
 }
 
-// checker runs a workload several times.
-type checker struct {
-	Workload
-	root      string
-	memory    vfs.FS
-	instances int
-	want      []string // observations of the first run, by command
-
-	state offline.State // nil if it is closed
-	dir   string
-}
-
-// difference is the error for an observation that differs from that of the first run.
-type difference struct {
-	command int
-	error
-}
-
-// run applies the commands to a new state. disturb, if not nil, is called after each command,
-// with the number of commands applied.
-func (c *checker) run(disturb func(applied int) error) (err error) {
-	defer func() { err = errors.Join(err, c.discard()) }()
-	if err := c.openNew(); err != nil {
-		return err
+// checkOrder checks the rejections of the first run, and repeats that run in batches.
+func (c *checker) checkOrder() error {
+	// These state machines are notified before each command, and may keep its index or time.
+	_, indexed := c.application.(host.Indexed)
+	_, informed := c.application.(host.Informed)
+	for n := 1; n < len(c.want) && !indexed && !informed; n++ {
+		if before, now := c.want[n-1], c.want[n]; now.result == offline.Rejection &&
+			now.state != before.state {
+			return c.errorAt(n, fmt.Errorf("the rejected command changed the state:%s",
+				contrast("before", before.state, "after", now.state)))
+		}
 	}
-	for n := range c.Commands {
-		effects, err := c.state.Execute(c.Commands[n], timestamp(n))
-		if err == nil && disturb != nil {
-			err = disturb(n + 1)
+	for _, size := range []int{2, 3, len(c.order)} {
+		if err := c.withNewState(func() error { return c.applyInBatches(size) }); err != nil {
+			return fmt.Errorf("in batches of %d: %w", size, err)
 		}
-		if err == nil {
-			err = c.compare(n, effects)
-		}
+	}
+	return nil
+}
+
+func (c *checker) applyInBatches(size int) error {
+	var all []offline.Command
+	for n := range c.order {
+		all = append(all, c.command(n))
+	}
+	n := 0
+	for batch := range slices.Chunk(all, size) {
+		results, _, err := c.state.Execute(batch...)
 		if err != nil {
 			return c.errorAt(n, err)
 		}
+		for _, result := range results {
+			if err := c.compare(n, c.want[n].result, result); err != nil {
+				return err
+			}
+			n++
+		}
+		if err := c.compareState(n - 1); err != nil {
+			return err
+		}
 	}
 	return nil
-}
-
-func timestamp(n int) time.Time { return time.Date(2030, 1, 1, 0, 0, n, 0, time.UTC) }
-
-func (c *checker) errorAt(n int, err error) error {
-	return fmt.Errorf("at Commands[%d] (%.100q): %w", n, c.Commands[n], err)
-}
-
-// compare checks the effects of command n, and the state after it, against the first run.
-func (c *checker) compare(n int, effects string) error {
-	state, err := c.state.Describe(c.Queries)
-	if err != nil {
-		return err
-	}
-	got := strings.TrimSuffix(effects+", "+state, ", ")
-	if n == len(c.want) {
-		c.want = append(c.want, got)
-	}
-	if got == c.want[n] {
-		return nil
-	}
-	same := 0
-	for same < min(len(got), len(c.want[n])) && got[same] == c.want[n][same] {
-		same++
-	}
-	from := max(0, same-100)
-	return &difference{n, fmt.Errorf("\n  first run: %.300s\n   this run: %.300s", c.want[n][from:],
-		got[from:])}
-}
-
-// moveBySnapshot replaces the state with a new one that is restored from its snapshot.
-func (c *checker) moveBySnapshot(int) error {
-	view, err := c.state.View()
-	if err != nil {
-		return err
-	}
-	var snapshot bytes.Buffer
-	pos := view.Position()
-	_, err = view.WriteTo(&snapshot)
-	if err := errors.Join(err, view.Close(), c.discard()); err != nil {
-		return err
-	}
-	if err := c.openNew(); err != nil {
-		return err
-	}
-	if err := c.state.Stage(pos, &snapshot); err != nil {
-		return err
-	}
-	return c.state.Install(pos)
 }
 
 // crash interrupts the next command, reopens the state and replays the commands that it lacks.
@@ -196,7 +199,7 @@ func (c *checker) crash(applied int) error {
 	}
 	durable := c.state.DurableIndex()
 	if applied < len(c.Commands) {
-		c.state.Interrupt(c.Commands[applied], timestamp(applied))
+		c.state.Interrupt(c.command(applied))
 	}
 	if err := c.close(); err != nil {
 		return err
@@ -209,33 +212,9 @@ func (c *checker) crash(applied int) error {
 		return fmt.Errorf("the state is at index %d, although index %d was synced", kept, durable)
 	}
 	for n := int(kept) + 1 - firstIndex; n < applied; n++ {
-		if _, err := c.state.Execute(c.Commands[n], timestamp(n)); err != nil {
+		if _, _, err := c.state.Execute(c.command(n)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func (c *checker) openNew() error {
-	c.instances++
-	c.dir = filepath.Join(c.root, strconv.Itoa(c.instances))
-	return c.open()
-}
-
-func (c *checker) open() (err error) {
-	c.state, err = offline.Open(c.NewState(), c.memory, c.dir)
-	return err
-}
-
-func (c *checker) close() error {
-	state := c.state
-	if c.state = nil; state == nil {
-		return nil
-	}
-	return state.Close()
-}
-
-// discard closes the state and deletes its files.
-func (c *checker) discard() error {
-	return errors.Join(c.close(), c.memory.RemoveAll(c.dir), os.RemoveAll(c.dir))
 }

@@ -37,10 +37,10 @@ var forbidden = []struct {
 	},
 	{
 		module: "go.etcd.io/bbolt",
-		reason: "the database is Pebble; bbolt only checks snapshot files in tests",
+		reason: "the database is Pebble; bbolt only checks snapshot files and engines in tests",
 		except: func(f *goFile) bool {
-			return f.isTest() &&
-				(f.dir == "internal/storage/etcdsnap" || f.dir == "internal/migration/etcdmigrate")
+			return f.isTest() && (f.dir == "host/hosttest" ||
+				f.dir == "internal/storage/etcdsnap" || f.dir == "internal/migration/etcdmigrate")
 		},
 	},
 	{module: "github.com/stretchr/testify", reason: "tests use testing and datadriven"},
