@@ -3,13 +3,22 @@ package host
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
+	"encoding/base64"
 	"io"
+	"maps"
+	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -40,9 +49,104 @@ func (c *Config) authorizeBackup(ctx context.Context) error {
 		permits(addLearnerMethod) && interceptorsPermitLearner(ctx, c.ServerOptions) {
 		return nil
 	}
+	strangers := strangersLike(ctx)
+	// Authorize may also find the caller in a value that an interceptor has added to the context.
+	anonymous := valuelessContext{ctx}
+	if c.Authorize != nil && namesBackups(c.tryAuthorize, append(strangers, anonymous)) ||
+		len(c.ServerOptions) > 0 && namesBackups(c.tryStreamInterceptors, strangers) {
+		return nil
+	}
 	return status.Error(codes.PermissionDenied, "this caller may not save a backup: present the "+
 		"credentials of an administrator, or set host.Config.ServeBackups and restrict access "+
 		"with Config.Authorize or a stream interceptor")
+}
+
+// namesBackups reports whether access control has a rule for the backup stream: it denies some
+// caller that stream, but not a method that it cannot have listed.
+func namesBackups(permits func(context.Context, string) bool, callers []context.Context) bool {
+	return slices.ContainsFunc(callers, func(ctx context.Context) bool {
+		return !permits(ctx, hostpb.Backup_Save_FullMethodName) && permits(ctx, unlistedMethod)
+	})
+}
+
+// maxStrangers limits the metadata keys that strangersLike changes.
+const maxStrangers = 16
+
+// strangersLike returns contexts that each differ from ctx in one possible credential: a metadata
+// value, or the certificate and the address. The credential keeps its form, so it still parses.
+func strangersLike(ctx context.Context) (strangers []context.Context) {
+	md, _ := metadata.FromIncomingContext(ctx)
+	for _, key := range slices.Sorted(maps.Keys(md)) {
+		if isTransportHeader(key) || len(strangers) == maxStrangers {
+			continue
+		}
+		changed := md.Copy()
+		for i, value := range changed[key] {
+			changed[key][i] = value + "0"
+		}
+		strangers = append(strangers, metadata.NewIncomingContext(ctx, changed))
+	}
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return strangers
+	}
+	other := *p
+	other.Addr = &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} // reserved by RFC 5737
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.PeerCertificates) > 0 {
+		chain := slices.Clone(info.State.PeerCertificates)
+		chain[0] = renamed(*chain[0])
+		info.State.PeerCertificates, info.State.VerifiedChains = chain, [][]*x509.Certificate{chain}
+		other.AuthInfo = info
+	}
+	return append(strangers, peer.NewContext(ctx, &other))
+}
+
+func isTransportHeader(key string) bool {
+	return key == ":authority" || key == "content-type" || key == "user-agent" ||
+		strings.HasPrefix(key, "grpc-")
+}
+
+// renamed returns a certificate with as many names as c, all of them meaningless.
+func renamed(c x509.Certificate) *x509.Certificate {
+	const name = "unlisted.invalid"
+	c.Subject.CommonName = name
+	for _, names := range []*[]string{
+		&c.DNSNames, &c.EmailAddresses, &c.Subject.Organization, &c.Subject.OrganizationalUnit,
+	} {
+		*names = slices.Repeat([]string{name}, len(*names))
+	}
+	c.URIs = slices.Repeat([]*url.URL{{Host: name}}, len(c.URIs))
+	return &c
+}
+
+type valuelessContext struct{ context.Context }
+
+func (valuelessContext) Value(any) any { return nil }
+
+// tryAuthorize reports whether Authorize permits a call. It may panic for a stranger.
+func (c *Config) tryAuthorize(ctx context.Context, method string) (permitted bool) {
+	defer func() { _ = recover() }()
+	return c.Authorize(ctx, method) == nil
+}
+
+// tryStreamInterceptors reports whether the stream interceptors permit a call.
+func (c *Config) tryStreamInterceptors(ctx context.Context, method string) bool {
+	var permitted atomic.Bool
+	contain := grpc.ChainStreamInterceptor(func(
+		srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
+	) error {
+		defer func() { _ = recover() }()
+		return next(srv, stream)
+	})
+	record := grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+		permitted.Store(true)
+		return nil
+	})
+	server := grpc.NewServer(slices.Concat([]grpc.ServerOption{contain}, c.ServerOptions,
+		[]grpc.ServerOption{record})...)
+	defer server.Stop()
+	serveEmptyCall(ctx, server, method)
+	return permitted.Load()
 }
 
 // interceptorsPermitLearner reports whether the unary interceptors in opts let the caller of ctx
@@ -66,12 +170,7 @@ func interceptorsPermitLearner(ctx context.Context, opts []grpc.ServerOption) (p
 			},
 		}},
 	}, nil)
-	const emptyMessageBytes = 5 // gRPC's message header
-	server.ServeHTTP(discardResponse{}, &http.Request{
-		Method: http.MethodPost, ProtoMajor: 2, URL: &url.URL{Path: unlistedMethod},
-		Header: http.Header{"Content-Type": {"application/grpc"}},
-		Body:   io.NopCloser(bytes.NewReader(make([]byte, emptyMessageBytes))),
-	})
+	serveEmptyCall(context.Background(), server, unlistedMethod)
 	if len(chains) == 0 {
 		return false
 	}
@@ -86,6 +185,32 @@ func interceptorsPermitLearner(ctx context.Context, opts []grpc.ServerOption) (p
 			return &raftadminpb.Future{}, nil
 		})
 	return permitted && err == nil
+}
+
+// serveEmptyCall passes a call with the credentials in ctx directly to a server.
+func serveEmptyCall(ctx context.Context, server *grpc.Server, method string) {
+	const emptyMessageBytes = 5 // gRPC's message header
+	r := &http.Request{
+		Method: http.MethodPost, ProtoMajor: 2, URL: &url.URL{Path: method},
+		Header: http.Header{"Content-Type": {"application/grpc"}},
+		Body:   io.NopCloser(bytes.NewReader(make([]byte, emptyMessageBytes))),
+	}
+	md, _ := metadata.FromIncomingContext(ctx)
+	for key, values := range md {
+		for _, value := range values {
+			if strings.HasSuffix(key, "-bin") {
+				value = base64.StdEncoding.EncodeToString([]byte(value))
+			}
+			r.Header.Add(key, value)
+		}
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		r.RemoteAddr = p.Addr.String()
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			r.TLS = &info.State
+		}
+	}
+	server.ServeHTTP(discardResponse{}, r)
 }
 
 type discardResponse struct{}
