@@ -4,11 +4,14 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,9 +22,14 @@ import (
 )
 
 // ErrCommandMismatch is returned by Propose if an earlier attempt of the same RPC, or an earlier
-// use of the same idempotency key, applied a different command in its place. This command was not
-// applied. The error wraps ErrUnknown, because the earlier command may have been another encoding
-// of the same operation. WithCommandName resolves that ambiguity.
+// use of the same idempotency key, may have applied this command in another encoding. This proposal
+// was not applied. The error wraps ErrUnknown. WithCommandName resolves the ambiguity.
+//
+// A command gets the result of an earlier attempt's command with the same name, or of an unnamed
+// one with the same bytes. Otherwise it is applied, if each earlier command has already been
+// matched or the two have different names. In every other case it fails with this error.
+//
+// Config.ExactRetries describes the exceptions that apply by default.
 var ErrCommandMismatch = fmt.Errorf("%w: an earlier attempt of this request applied a different "+
 	"command: use an idempotency key for one command only, and host.WithCommandName in a handler "+
 	"whose commands can differ between attempts", ErrUnknown)
@@ -32,8 +40,8 @@ var ErrCommandMismatch = fmt.Errorf("%w: an earlier attempt of this request appl
 //
 // Use names in a handler whose commands can differ between attempts: conditional ones, or ones with
 // the time or a random value. Outside an RPC from hostclient or an idempotency key, the name has no
-// effect. All attempts of a call must use the same names, also if they reach different versions of
-// the program: a named command never matches an unnamed one.
+// effect. From feature level 3, names can be added in a rolling deployment; under an idempotency
+// key, that requires Config.ExactRetries.
 func WithCommandName(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, commandNameKey{}, name)
 }
@@ -68,27 +76,46 @@ type request struct {
 	id     commandID // without a part
 	origin *Member   // received the RPC; nil for an idempotency key
 
+	// These are the inputs of mayHaveRead.
 	hasRead       atomic.Bool
-	untracedReads uint64 // when the attempt began
+	began         time.Time
+	untracedReads uint64 // of origin, when the attempt began
 
-	mu    sync.Mutex
-	parts map[uint64]*partsOfAttempt // by group
+	// needsSameBytes is set if a retry can match one of the commands only by its content, and
+	// mismatched if a command has failed with ErrCommandMismatch.
+	needsSameBytes, mismatched atomic.Bool
+
+	mu     sync.Mutex
+	groups map[uint64]*groupAttempt
 }
 
-func (r *request) partsIn(group uint64) *partsOfAttempt {
+// groupAttempt is the share of a request that concerns one group.
+type groupAttempt struct {
+	attempt
+	// serial admits one unnamed command at a time, and is nil without Config.ExactRetries. Of
+	// concurrent ones, all but the first would have to be proposed again.
+	serial chan struct{}
+}
+
+func (r *request) attemptOn(m *Member) *groupAttempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.parts == nil {
-		r.parts = make(map[uint64]*partsOfAttempt)
+	if r.groups == nil {
+		r.groups = make(map[uint64]*groupAttempt)
 	}
-	if r.parts[group] == nil {
-		r.parts[group] = new(partsOfAttempt)
+	a := r.groups[m.identity.Cluster]
+	if a == nil {
+		a = new(groupAttempt)
+		if m.cfg.ExactRetries {
+			a.exact, a.serial = true, make(chan struct{}, 1)
+		}
+		r.groups[m.identity.Cluster] = a
 	}
-	return r.parts[group]
+	return a
 }
 
-// maxNumberBytes is the maximum encoded size of a commandID.
-const maxNumberBytes = 4 * binary.MaxVarintLen64
+// maxNumberBytes is the maximum encoded size of a commandID and a partCounts.
+const maxNumberBytes = 4*binary.MaxVarintLen64 + 2*binary.MaxVarintLen16
 
 // implicitBit is set in the ID of an implicit session, which its first command creates. Implicit
 // sessions hold the results for idempotency keys and for the RPCs of other groups. They have their
@@ -101,54 +128,74 @@ func implicitSession(name string) (id, more uint64) {
 	return binary.BigEndian.Uint64(sum[:]) | implicitBit, binary.BigEndian.Uint64(sum[8:])
 }
 
-// recordRead notes that the RPC of ctx, if any, has read a replicated state.
-func recordRead(ctx context.Context) {
-	if r, ok := ctx.Value(callKey{}).(*request); ok {
-		r.hasRead.Store(true)
-	}
-}
-
-// untracedReads counts the calls of ReadStale and Disk.View in this process. They have no context,
-// so any handler that is running may have made them.
-var untracedReads atomic.Uint64
-
 // proposeNumbered proposes an application command of r, with its commandID. stamp is its prefix.
 // The member must have a group.
 func (m *Member) proposeNumbered(
 	ctx context.Context, r *request, stamp, command []byte,
 ) (*reply, error) {
+	p, err := m.newProposal(ctx, r, stamp, command)
+	if err != nil {
+		return nil, err
+	}
+	number := contentPart(p.hash, 0) // the context of an idempotency key can be reused for retries
+	name, named := ctx.Value(commandNameKey{}).(string)
+	if named {
+		number = namedPart(name)
+	}
+	if r.origin == nil && !m.cfg.ExactRetries {
+		return p.send(number, anyParts)
+	}
+	a := r.attemptOn(m)
+	if !a.exact {
+		p.site, p.hasRead = callSite(), r.mayHaveRead(m)
+	}
+	if named || r.origin == nil {
+		return a.propose(number, p)
+	}
+	if a.exact {
+		select {
+		case a.serial <- struct{}{}:
+			defer func() { <-a.serial }()
+		case <-ctx.Done(): // send fails
+		}
+	}
+	if a.exact || p.hasRead {
+		r.needsSameBytes.Store(true)
+	}
+	return a.proposeUnnamed(p)
+}
+
+func (m *Member) newProposal(
+	ctx context.Context, r *request, stamp, command []byte,
+) (proposal, error) {
 	id := r.id
 	if r.origin != nil && r.origin != m {
 		if _, err := r.origin.await(ctx); err != nil {
-			return nil, err
+			return proposal{}, err
 		}
 		if r.origin.identity.Cluster != m.identity.Cluster {
 			name := fmt.Sprint("session ", r.origin.firstGroup(), id.session)
 			id.session, _ = implicitSession(name)
 		}
 	}
-	level := m.state.records().features().Level
-	if id.session&implicitBit != 0 && level < 2 {
-		return nil, ErrUpgradePending
+	p := proposal{hash: hashBytes(command), level: m.state.records().features().Level}
+	if id.session&implicitBit != 0 && p.level < 2 {
+		return proposal{}, ErrUpgradePending
 	}
-	send := func(part uint64) (*reply, error) {
+	p.send = func(part uint64, examined partCounts) (*reply, error) {
 		id.part = part
-		return m.replicate(ctx, append(id.append(append(stamp, kindNumbered)), command...))
+		framed := append(appendNumbered(stamp, id, examined), command...)
+		stamp = slices.Clip(stamp) // the replica may retain the buffer
+		return m.replicate(ctx, framed)
 	}
-	if name, named := ctx.Value(commandNameKey{}).(string); named {
-		return send(namedPart(name))
+	return p, nil
+}
+
+// recordError notes the error of one of the request's commands.
+func (r *request) recordError(err error) {
+	if errors.Is(err, ErrCommandMismatch) {
+		r.mismatched.Store(true)
 	}
-	if r.origin == nil { // the context of an idempotency key can be reused for retries
-		return send(contentPart(hashBytes(command), 0))
-	}
-	parts := r.partsIn(m.identity.Cluster)
-	at, part, err := parts.begin(hashBytes(command), callSite(), level,
-		r.hasRead.Load() || r.untracedReads != untracedReads.Load())
-	if err != nil {
-		return nil, err
-	}
-	answer, err := send(part)
-	return answer, parts.end(at, answer, err)
 }
 
 // firstGroup returns an ID of this member's group that a recovery does not change.
@@ -159,15 +206,16 @@ func (m *Member) firstGroup() uint64 {
 	return m.identity.Cluster
 }
 
-// numberCalls is an interceptor that copies an RPC's session number into its context.
+// numberCalls is an interceptor that copies an RPC's session number into its context. If the
+// commands of a retry do not match, it returns the response of an attempt that has completed.
 func (m *Member) numberCalls(
-	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
 	texts := metadata.ValueFromIncomingContext(ctx, hostpb.SessionKey)
 	if len(texts) == 0 {
 		return handle(ctx, req)
 	}
-	r := &request{origin: m, untracedReads: untracedReads.Load()}
+	r := &request{origin: m, began: time.Now(), untracedReads: m.untracedReadCount()}
 	fields := strings.Split(texts[0], "/")
 	bad := len(texts) != 1 || len(fields) != 3
 	for i, field := range []*uint64{&r.id.session, &r.id.call, &r.id.answered} {
@@ -182,5 +230,14 @@ func (m *Member) numberCalls(
 			"metadata %s %.100q: expected session/call/answered, with answered <= call",
 			hostpb.SessionKey, texts)
 	}
-	return handle(context.WithValue(ctx, callKey{}, r), req)
+	resp, err := handle(context.WithValue(ctx, callKey{}, r), req)
+	switch key := (responseKey{r.id.session, r.id.call, info.FullMethod}); {
+	case err == nil && r.needsSameBytes.Load():
+		m.servers.responses.store(key, resp)
+	case err != nil && r.mismatched.Load():
+		if first, ok := m.servers.responses.load(key); ok {
+			return first, nil
+		}
+	}
+	return resp, err
 }

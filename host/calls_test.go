@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
@@ -39,7 +42,8 @@ func (h handler) config() host.Config {
 }
 
 // proposeEach proposes the words of the request. A word NAME=COMMAND has a name, a word +COMMAND
-// has another call site, a word -COMMAND is not sent, and "read" and "stale" read the state.
+// has another call site, a word -COMMAND is not sent, and "read" and "stale" read the state. "fail"
+// interrupts the handler.
 func proposeEach(ctx context.Context, m *host.Member, request string) (result []byte, err error) {
 	for _, word := range strings.Fields(request) {
 		ctx := ctx
@@ -47,6 +51,8 @@ func proposeEach(ctx context.Context, m *host.Member, request string) (result []
 			ctx, word = host.WithCommandName(ctx, name), command
 		}
 		switch {
+		case word == "fail":
+			err = errors.New("interrupted")
 		case word == "read":
 			err = m.Read(ctx, func() {})
 		case word == "stale":
@@ -81,18 +87,43 @@ func (g *group) attempts(name string) func(request string) (string, error) {
 	}
 }
 
+const mismatch = "applied a different command"
+
+// retryCase is two attempts of a call, as requests of proposeEach. The first is interrupted.
+type retryCase struct {
+	first, retry, want string
+	total              int
+}
+
+func (c retryCase) run(t *testing.T, exact bool) {
+	synctest.Test(t, func(t *testing.T) {
+		g, cfg := newGroup(t), handler(proposeEach).config()
+		cfg.ExactRetries = exact
+		g.start("a", cfg)
+		send := g.attempts("a")
+		if _, err := send(c.first + " fail"); !strings.Contains(fmt.Sprint(err), "interrupted") {
+			t.Fatal(err)
+		}
+		got, err := send(c.retry)
+		if strings.Contains(fmt.Sprint(err), mismatch) {
+			got = mismatch
+		}
+		if got != c.want || g.read("a") != c.total {
+			t.Errorf("%+v, exact %t: got %q, %v and a total of %d", c, exact, got, err, g.read("a"))
+		}
+	})
+}
+
 func TestRetryWithDifferentCommands(t *testing.T) {
-	const mismatch = "applied a different command"
-	for _, c := range []struct {
-		first, retry, want string
-		total              int
-	}{
+	// The same command with a new timestamp, or another one that a local cache has selected.
+	retryCase{"1", "10", "1", 1}.run(t, false)
+	retryCase{"1", "10", mismatch, 1}.run(t, true)
+	for _, c := range []retryCase{
 		{"1 10", "1 10", "11", 11},
 		{"1", "1 10", "11", 11},
 		{"1 1", "1 1 1", "3", 3},
 		{"1 10", "10", "11", 11},   // the conditional first command is skipped
 		{"1 10", "10 1", "1", 11},  // reordered
-		{"1", "10", "1", 1},        // the same command with a new timestamp
 		{"1", "10 1", mismatch, 1}, // a loop over a map
 		{"1", "10 +1", mismatch, 1},
 		{"1 10", "100 1000", mismatch, 11}, // the same with timestamps
@@ -104,24 +135,111 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 		{"read 1", "read 1 10", "11", 11},
 		{"a=1", "b=10", "11", 11}, // a new command
 		{"a=1", "a=10", "1", 1},   // another encoding
-		{"a=1 10", "10 100", "111", 111},
+		{"a=1 10", "10", "11", 11},
+		{"a=1 10", "a=2 10 b=100 1000", "1111", 1111},
+		{"1", "a=1 a=2 b=10", "11", 11}, // the retry reaches a program that has added names
+		{"1 10", "a=1 10 100", "111", 111},
+		{"1 1", "a=1 b=1 c=1", "3", 3},
+		{"1", "a=10", mismatch, 1},
+		{"a=1", "1", mismatch, 1}, // the retry reaches the program without them
+		{"a=1", "10", mismatch, 1},
+		{"a=1 10", "1 b=10", mismatch, 11},
+	} {
+		c.run(t, false)
+		c.run(t, true)
+	}
+}
+
+// TestFreshIDIsUndecidable has two applications that make the same calls, with the same bytes and
+// stacks. One needs the cached result, and the other needs its command applied.
+func TestFreshIDIsUndecidable(t *testing.T) {
+	id := 0
+	for name, commandsFor := range map[string]func(total int) []int{
+		"one order with a fresh ID": func(int) []int { id++; return []int{id} },
+		"each item that is pending": func(total int) []int { return []int{1, 2}[total:] },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := newGroup(t)
-			g.start("a", handler(proposeEach).config())
-			send := g.attempts("a")
-			if _, err := send(c.first); err != nil {
-				t.Fatal(err)
-			}
-			got, err := send(c.retry)
-			if strings.Contains(fmt.Sprint(err), mismatch) {
-				got = mismatch
-			}
-			if got != c.want || g.read("a") != c.total {
-				t.Errorf("%+v: got %q, %v and a total of %d", c, got, err, g.read("a"))
+			g, proposed := newGroup(t), ""
+			g.start("a", handler(func(ctx context.Context, m *host.Member, _ string) ([]byte, error) {
+				total, _ := m.Query(ctx, nil)
+				for _, command := range commandsFor(int(total[0] - '0')) {
+					proposed += fmt.Sprint(command)
+					if _, err := m.Propose(ctx, fmt.Append(nil, command)); err != nil {
+						return nil, err
+					}
+					if proposed == "1" {
+						return nil, status.Error(codes.Unavailable, "crashed")
+					}
+				}
+				return nil, nil
+			}).config())
+			_, err := g.dial("a").Propose(within(t), nil)
+			if !errors.Is(err, hostclient.ErrUnknown) || proposed != "12" || g.read("a") != 1 {
+				t.Errorf("%s: %v after proposing %s, with a total of %d", name, err, proposed,
+					g.read("a"))
 			}
 		})
 	}
+}
+
+func TestOnlyStaleReadsOfItsOwnMembersAffectARetry(t *testing.T) {
+	for _, proposesThere := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGroup(t)
+			other := g.start("other", host.Config{Bootstrap: true})
+			g.check(other.WaitReady(within(t)))
+			g.start("a", handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
+				if other.ReadStale(func() {}); proposesThere {
+					m = other
+				}
+				return proposeEach(ctx, m, r)
+			}).config())
+			send := g.attempts("a")
+			_, _ = send("1 fail")
+			if got, err := send("10"); (got == "1") == proposesThere {
+				t.Errorf("proposing to the other group %t: got %q, %v", proposesThere, got, err)
+			}
+		})
+	}
+}
+
+func TestConcurrentCommandsOfOneCall(t *testing.T) {
+	for _, exact := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
+				words := strings.Fields(r)
+				errs := make([]error, len(words))
+				var all sync.WaitGroup
+				for i, word := range words {
+					all.Go(func() { _, errs[i] = proposeEach(ctx, m, word) })
+				}
+				all.Wait()
+				return nil, errors.Join(errs...)
+			}).config()
+			cfg.ExactRetries = exact
+			g := newGroup(t)
+			g.start("a", cfg)
+			send := g.attempts("a")
+			for range 2 {
+				if _, err := send("1 a=10 1 b=100 1000 a=10"); err != nil || g.read("a") != 1112 {
+					t.Errorf("exact %t: %v, with a total of %d", exact, err, g.read("a"))
+				}
+			}
+		})
+	}
+}
+
+func TestNameIsAddedUnderAnIdempotencyKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		a := g.start("a", host.Config{Bootstrap: true, ExactRetries: true})
+		for _, request := range []string{"1", "a=1", "a=10", "1"} {
+			_, err := proposeEach(host.WithIdempotencyKey(within(t), "k"), a, request)
+			if (err != nil) != (request == "a=10") || g.read("a") != 1 {
+				t.Errorf("%s: %v, with a total of %d", request, err, g.read("a"))
+			}
+		}
+	})
 }
 
 // TestCallSiteIsTheSameInEachBuild fails if the site depends on addresses or on other functions.
@@ -155,7 +273,7 @@ func TestRetryAcrossAnUpgrade(t *testing.T) {
 	})
 }
 
-func TestMismatchEndsTheCallAsUnknown(t *testing.T) {
+func TestRetryGetsTheResponseOfACompletedAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, attempt := newGroup(t), 0
 		g.start("a", handler(func(ctx context.Context, m *host.Member, _ string) ([]byte, error) {
@@ -168,8 +286,8 @@ func TestMismatchEndsTheCallAsUnknown(t *testing.T) {
 			}
 			return result, err
 		}).config())
-		_, err := g.dial("a").Propose(within(t), nil)
-		if !errors.Is(err, hostclient.ErrUnknown) || attempt != 2 || g.read("a") != 1 {
+		got, err := g.dial("a").Propose(within(t), nil)
+		if string(got) != "1" || attempt != 2 || g.read("a") != 1 {
 			t.Errorf("%v after %d attempts, with a total of %d", err, attempt, g.read("a"))
 		}
 	})

@@ -53,6 +53,7 @@ func (m *Member) ProposeIndexed(
 	var answer *reply
 	if numbered {
 		answer, err = m.proposeNumbered(ctx, call, stamp, command)
+		call.recordError(err)
 	} else {
 		answer, err = m.replicate(ctx, append(append(stamp, kindCommand), command...))
 	}
@@ -135,13 +136,18 @@ func (m *Member) replicate(ctx context.Context, framed []byte) (*reply, error) {
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result)
-	case answer.err == nil:
-	case errors.Is(answer.err, ErrSessionExpired), errors.Is(answer.err, ErrAnswered),
-		errors.Is(answer.err, ErrTooManyCalls), errors.Is(answer.err, errBadNumber),
-		errors.Is(answer.err, ErrLeadershipLost), errors.Is(answer.err, ErrCommandMismatch):
+	case answer.err != nil && isRefusal(answer.err):
 		return nil, answer.err
 	}
 	return answer, nil
+}
+
+// isRefusal reports whether a reply's error means that the application did not get the command.
+func isRefusal(err error) bool {
+	_, unexamined := err.(*unexaminedParts)
+	return unexamined || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrAnswered) ||
+		errors.Is(err, ErrTooManyCalls) || errors.Is(err, errBadNumber) ||
+		errors.Is(err, ErrLeadershipLost) || errors.Is(err, ErrCommandMismatch)
 }
 
 // resultOf converts the results of replicate to those of ProposeIndexed.
@@ -193,7 +199,7 @@ func (m *Member) ReadStale(read func()) Index {
 	if m.replicaOrNil() == nil {
 		return 0
 	}
-	untracedReads.Add(1)
+	m.state.records().untracedReads.record()
 	var at Index
 	m.state.read(func() {
 		if m.state.records().checkServing() == nil {

@@ -81,6 +81,17 @@ type Config struct {
 	// deliberately runs a different state machine, or on all members if equivalent results or
 	// values can have different encodings.
 	SkipDivergenceCheck bool
+	// ExactRetries applies the rule at ErrCommandMismatch without exceptions, so that from feature
+	// level 3 no retry skips or repeats a command. Set it, and name each command that has a
+	// timestamp or a random ID. The unnamed commands of one call are then proposed one at a time.
+	//
+	// By default, a member makes the assumptions that programs of earlier releases depend on:
+	//   - A command with new bytes is the earlier one if both have the same position and call
+	//     stack, and the handler has not read the state. ReadStale and Disk.View count as reads by
+	//     all handlers that are using the member.
+	//   - Unnamed commands that differ in both bytes and position are different commands.
+	//   - Under an idempotency key, a named and an unnamed command are different commands.
+	ExactRetries bool
 	// Archive, if set, enables continuous backup of every command. All members of a group must use
 	// the same location, and no other group may use it. Only the Store field is required: use
 	// archive.OpenDirectory, or Open in package replica/archive/place for S3. Recall restores the
@@ -111,9 +122,13 @@ type Config struct {
 	Services func(m *Member, r grpc.ServiceRegistrar)
 	// HTTPHandlers registers the application's HTTP/1.1 handlers on the member's port, next to
 	// /metrics. Authorize does not apply to them; Request.TLS has the client's certificate.
-	// Requests from web pages of other origins are rejected. See WithIdempotencyKey for
-	// exactly-once commands.
+	// A handler that panics has its connection closed. See WithIdempotencyKey for exactly-once
+	// commands.
 	HTTPHandlers func(m *Member, mux *http.ServeMux)
+	// AllowedOrigins lists the origins, such as https://app.example.com, whose web pages may send
+	// HTTP requests; "*" allows all. The member responds to their CORS preflight requests. Other
+	// pages are rejected, unless they come from the member's own address or from localhost.
+	AllowedOrigins []string
 	// WhileLeader, if set, is called each time this member becomes the leader, once it has applied
 	// all commands of earlier terms. Use it for work that one member should do, such as expiring
 	// entries. ctx is canceled when leadership is lost or Close is called. The function must then
@@ -142,9 +157,10 @@ type Config struct {
 	Authorize func(ctx context.Context, method string) error
 	// ServeBackups opens the stream kvorum.host.v1.Backup/Save, which returns the whole state to
 	// "kvorum snapshot save". Authorize and stream interceptors apply to it; unary interceptors
-	// do not. Without ServeBackups, the stream serves only callers that Authorize permits by name,
-	// or that could obtain the state anyway by adding a learner. To find that out, Authorize and
-	// the unary interceptors receive a call of /RaftAdmin/AddNonvoter that is not executed.
+	// do not. Without ServeBackups, the stream serves only callers that Authorize or a stream
+	// interceptor permits by name, or that could obtain the state anyway by adding a learner. To
+	// find that out, Authorize and the interceptors receive calls that are not executed, some of
+	// them with invalid credentials.
 	ServeBackups bool
 	// ServerOptions are passed to the gRPC server. Add interceptors with grpc.ChainUnaryInterceptor
 	// and grpc.ChainStreamInterceptor.
@@ -286,6 +302,7 @@ func (c Config) withDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
+	c.FS = withCloneSafeLocks(c.FS)
 	if c.Dial == nil && c.LookupHost == nil {
 		c.LookupHost = dnscache.Default.LookupHost
 	}
@@ -338,7 +355,8 @@ func (c Config) validate() error {
 			"--raft_bootstrap to create a group, --join to join one, or --join with " +
 			"--bootstrap-expect on all members")
 	}
-	return cmp.Or(c.validateBudget(), c.validateExpect(), c.TLS.validatePeers())
+	return cmp.Or(c.validateBudget(), c.validateExpect(), c.validateOrigins(),
+		c.TLS.validatePeers())
 }
 
 // checkAddress requires a host:port that other members can dial.

@@ -47,7 +47,9 @@ type Disk struct {
 // Called inside Member.Read, the snapshot is linearizable. View returns the error from read, joined
 // with any disk error.
 func (d *Disk) View(read func(*Reader) error) error {
-	untracedReads.Add(1)
+	if m := d.m.Load(); m != nil {
+		m.host.untracedReads.record()
+	}
 	return d.view(read)
 }
 

@@ -13,8 +13,8 @@ import (
 // featureLevel is the highest feature level that this release supports. At level 0, a group logs
 // and stores only what release 8451e20 can read. Level 1 adds application versions, timestamps,
 // term fencing, checkpoints and pipelining. Level 2 adds implicit sessions, and matches retried
-// commands by their content.
-const featureLevel = 2
+// commands by their content. Level 3 adds kindConditional.
+const featureLevel = 3
 
 // ErrVersion is returned, wrapped, by Open, Member.Err and Recall if the program is older than the
 // group: the group's version exceeds the state machine's MaxVersion, or the group requires a newer

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -30,7 +31,7 @@ func FuzzParsers(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(hostpb.SessionKey, text))
-		_, _ = new(Member).numberCalls(ctx, nil, nil, func(c context.Context, _ any) (any, error) {
+		_, _ = new(Member).numberCalls(ctx, nil, new(grpc.UnaryServerInfo), func(c context.Context, _ any) (any, error) {
 			var want commandID
 			_, err := fmt.Sscanf(text, "%d/%d/%d", &want.session, &want.call, &want.answered)
 			got := c.Value(callKey{}).(*request).id

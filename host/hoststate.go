@@ -24,9 +24,11 @@ const (
 	kindMembers  = 5 // membership change; derived from a configuration entry, never logged
 	// kindUpgrade is logged only once all members support it, and the later kinds only after it.
 	kindUpgrade    = 6 // raises the feature level or the application version
-	kindStamped    = 7 // time and term, followed by a kindCommand or kindNumbered command
+	kindStamped    = 7 // time and term, followed by an application command of any kind
 	kindCheckpoint = 8 // begins a checkpoint
 	kindReport     = 9 // a member's hash at a checkpoint
+	// kindConditional is kindNumbered with a partCounts. It requires feature level 3.
+	kindConditional = 10
 )
 
 // Limits on member names and addresses.
@@ -152,6 +154,7 @@ type hostState struct {
 	mismatch         atomic.Pointer[divergence]
 	locate           func(*divergence) // finds the cause; nil without a running member
 	trail            trail
+	untracedReads    untracedReads
 	latestTime       atomic.Int64  // running.clock after the latest batch
 	checkpointed     chan struct{} // signaled when a checkpoint begins
 	unchecked        atomic.Bool   // a checkpoint is due
@@ -279,8 +282,8 @@ type reply struct {
 	// at is the index of the command's entry. It is not stored in the session, so a retry gets its
 	// own index.
 	at Index
-	// assumed is the part whose result this is, if findResult matched it only by its call site.
-	assumed uint64
+	// part is the part number under which the result of a numbered command is cached.
+	part uint64
 }
 
 // apply executes one replicated command. run executes an application command.
@@ -289,7 +292,7 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 		return reply{err: errNoCommand}
 	}
 	kind, rest := command[0], command[1:]
-	if kind >= kindStamped && kind <= kindReport && l.features().Level == 0 {
+	if kind >= kindStamped && kind <= kindConditional && l.features().Level == 0 {
 		return l.halt(fmt.Errorf("%w: this member ran release 0.1.0 after the group's feature "+
 			"level had risen, and has missed commands", ErrDiverged))
 	}
@@ -298,7 +301,8 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 		if err != nil {
 			return reply{err: err}
 		}
-		if len(command) == 0 || command[0] != kindCommand && command[0] != kindNumbered {
+		if len(command) == 0 || command[0] != kindCommand && command[0] != kindNumbered &&
+			command[0] != kindConditional {
 			return reply{err: errMalformedCommand}
 		}
 		kind, rest = command[0], command[1:]
@@ -312,8 +316,8 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 		return l.applyReport(rest)
 	case kindCommand:
 		return run(rest)
-	case kindNumbered:
-		n, rest, err := decodeCommandID(rest)
+	case kindNumbered, kindConditional:
+		n, examined, rest, err := decodeNumbered(kind, rest)
 		if err != nil {
 			return reply{err: err}
 		}
@@ -322,7 +326,7 @@ func (l *hostState) apply(command []byte, run func([]byte) reply) reply {
 			table = &l.keyed
 			table.ensure(n.session, l.changed)
 		}
-		return table.once(n, level, l.changed, func() reply { return run(rest) })
+		return table.once(n, examined, level, l.changed, func() reply { return run(rest) })
 	case kindOpen:
 		return reply{result: binary.AppendUvarint(nil, l.sessions.open(l.changed))}
 	case kindStarted:

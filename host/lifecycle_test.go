@@ -113,7 +113,7 @@ func (g *hookedGroup) startAll(cfg host.Config) (a, b, c *host.Member) {
 	return g.members["a"], g.members["b"], g.members["c"]
 }
 
-func (g *hookedGroup) check(err error) {
+func (g *group) check(err error) {
 	g.t.Helper()
 	if err != nil {
 		g.t.Fatal(err)
@@ -143,7 +143,7 @@ func (g *hookedGroup) isolate(name string) {
 }
 
 // wantMetric checks that the named member's /metrics has the given line.
-func (g *hookedGroup) wantMetric(name, line string) {
+func (g *group) wantMetric(name, line string) {
 	g.t.Helper()
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -286,7 +286,7 @@ func TestCustomMetrics(t *testing.T) {
 		g.wantMetric("a", "app_name 97")
 		g.wantMetric("b", "app_name 98")
 		g.wantMetric("a", "kvorum_host_is_leader 1")
-		g.wantMetric("b", "kvorum_host_feature_level 2")
+		g.wantMetric("b", "kvorum_host_feature_level 3")
 	})
 }
 

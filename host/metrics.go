@@ -39,7 +39,7 @@ func newMetrics(m *Member) *metrics {
 		}, []string{"method"}),
 		panics: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "kvorum_host_panics_total",
-			Help: "Number of panics in queries, gRPC handlers and the leader's function.",
+			Help: "Number of panics in queries, gRPC and HTTP handlers, and the leader's function.",
 		}),
 	}
 	gauge := func(name, help string, value func() float64) prometheus.Collector {

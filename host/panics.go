@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"runtime/debug"
 
 	"google.golang.org/grpc"
@@ -23,14 +24,39 @@ func (m *Member) containPanic(ctx context.Context, where string, err *error) {
 	if _, fatal := value.(fatalPanic); fatal {
 		panic(value)
 	}
-	m.metrics.panics.Inc()
-	m.cfg.Logger.Error("recovered from a panic", "in", where, "panic", fmt.Sprint(value),
-		"stack", string(debug.Stack()))
+	m.reportPanic(where, value)
 	if e, _ := ctx.Value(effectsKey{}).(*effects); e != nil && e.applied.Load() {
 		e.unknown.Store(true) // the call took effect, but has no result
 	}
 	*err = &Rejected{Code: codes.Internal, Text: fmt.Sprintf(
 		"%s panicked: %v (the stack trace is in the log of member %q)", where, value, m.cfg.ID)}
+}
+
+func (m *Member) reportPanic(where string, value any) {
+	m.metrics.panics.Inc()
+	m.cfg.Logger.Error("recovered from a panic", "in", where, "panic", fmt.Sprint(value),
+		"stack", string(debug.Stack()))
+}
+
+// containRequests reports the panics of HTTP handlers. The connection is closed, as usual in
+// net/http, so that the client does not take a partial response for a complete one.
+func (m *Member) containRequests(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			value := recover()
+			if value == nil {
+				return
+			}
+			if _, fatal := value.(fatalPanic); fatal {
+				go panic(value) // net/http would recover it
+			}
+			if value != http.ErrAbortHandler {
+				m.reportPanic("HTTP handler "+r.Pattern, value)
+			}
+			panic(http.ErrAbortHandler)
+		}()
+		next.ServeHTTP(w, r)
+	})
 }
 
 // containCall is an interceptor that fails a call whose handler panics.

@@ -19,7 +19,6 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/util/origin"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -43,9 +42,10 @@ type servers struct {
 	grpc *grpc.Server
 	http *http.Server
 	// admin also publishes leadership in the health service.
-	admin *raftadmin.Service
-	wait  sync.WaitGroup
-	calls gate
+	admin     *raftadmin.Service
+	wait      sync.WaitGroup
+	calls     gate
+	responses recentResponses
 	// hasHandlers is set if the HTTP server has handlers of the application.
 	hasHandlers bool
 }
@@ -82,7 +82,7 @@ func (m *Member) serve() error {
 	if m.servers.hasHandlers = m.cfg.HTTPHandlers != nil; m.servers.hasHandlers {
 		m.cfg.HTTPHandlers(m, mux)
 	}
-	m.servers.http = newHTTPServer(origin.Guard(mux))
+	m.servers.http = newHTTPServer(allowOrigins(m.cfg.AllowedOrigins, m.containRequests(mux)))
 	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
 	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
 	return nil

@@ -47,7 +47,7 @@ type commandID struct {
 	step
 }
 
-// step identifies one command of a call. Most calls have only one. See calls.go for part.
+// step identifies one command of a call. Most calls have only one. See parts.go for part.
 type step struct{ call, part uint64 }
 
 func (n commandID) append(b []byte) []byte {
@@ -57,17 +57,31 @@ func (n commandID) append(b []byte) []byte {
 	return b
 }
 
+// appendNumbered appends the kind and the prefix of a command that is applied exactly once.
+func appendNumbered(b []byte, id commandID, examined partCounts) []byte {
+	if examined == anyParts {
+		return id.append(append(b, kindNumbered))
+	}
+	b = binary.AppendUvarint(append(b, kindConditional), examined.unnamed)
+	return id.append(binary.AppendUvarint(b, examined.named))
+}
+
 var errBadNumber = errors.New("malformed session number in command")
 
-func decodeCommandID(b []byte) (n commandID, rest []byte, err error) {
-	for _, v := range []*uint64{&n.session, &n.answered, &n.call, &n.part} {
+// decodeNumbered decodes what appendNumbered has written after the kind.
+func decodeNumbered(kind byte, b []byte) (n commandID, c partCounts, rest []byte, err error) {
+	fields := []*uint64{&c.unnamed, &c.named, &n.session, &n.answered, &n.call, &n.part}
+	if kind == kindNumbered {
+		c, fields = anyParts, fields[2:]
+	}
+	for _, v := range fields {
 		got, size := binary.Uvarint(b)
 		if size <= 0 {
-			return n, nil, errBadNumber
+			return n, c, nil, errBadNumber
 		}
 		*v, b = got, b[size:]
 	}
-	return n, b, nil
+	return n, c, b, nil
 }
 
 // sessions is the replicated session table. Only applied commands modify it.
@@ -188,7 +202,9 @@ func (s *sessions) acknowledge(n *session, answered uint64, changed recorder) {
 }
 
 // once runs a command, or returns its cached result if it has run before.
-func (s *sessions) once(at commandID, level uint64, changed recorder, run func() reply) reply {
+func (s *sessions) once(
+	at commandID, examined partCounts, level uint64, changed recorder, run func() reply,
+) reply {
 	n := s.byID[at.session]
 	if n == nil {
 		return reply{err: ErrSessionExpired}
@@ -204,7 +220,11 @@ func (s *sessions) once(at commandID, level uint64, changed recorder, run func()
 	case n.results >= MaxOpenCalls:
 		return reply{err: ErrTooManyCalls}
 	}
+	if err := examined.check(n.kept[at.call]); err != nil {
+		return reply{err: err}
+	}
 	r := run()
+	r.part = at.part
 	s.keep(n, at.step, r.clone())
 	if changed != nil {
 		changed.set(resultKey(n.id, at.step), r.encode())

@@ -205,6 +205,7 @@ func FuzzRestore(f *testing.F) {
 // FuzzApply applies arbitrary commands to the host's state.
 func FuzzApply(f *testing.F) {
 	f.Add([]byte{kindNumbered, 1, 0, 0, 0, 'x'})
+	f.Add([]byte{kindConditional, 0, 0, 1, 0, 0, 0, 'x'})
 	f.Add(slices.Concat([]byte{kindMembers}, []byte(`{"set":[{"name":"a"}]}`)))
 	f.Fuzz(func(t *testing.T, command []byte) {
 		m := newCombined()

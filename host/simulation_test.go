@@ -18,7 +18,7 @@ import (
 var simulatedSeeds = flag.Uint64("seeds", 8, "number of seeds in TestSimulatedCalls")
 
 // simulation runs retried calls against the state of a member, which rises from feature level 1 to
-// 2, loses its unflushed data, and is replaced through snapshots. The Raft log is a slice; the
+// 3, loses its unflushed data, and is replaced through snapshots. The Raft log is a slice; the
 // store's simulator covers how members agree on it. One seed always gives the same run.
 type simulation struct {
 	*stateKind
@@ -41,6 +41,11 @@ type simulatedCall struct {
 	// conditional skips operation 0 if it has been applied, reordered shuffles the operations, and
 	// timestamped changes their encoding in each proposal. inLoop gives them one call site.
 	conditional, reordered, timestamped, inLoop, named bool
+	// renamed makes each attempt reach a build that names another subset of the operations.
+	renamed bool
+	// exact sets Config.ExactRetries. Such a handler reads the state directly,
+	// and if it is persistent, continues with the next operation after a failure.
+	exact, persistent bool
 }
 
 func TestSimulatedCalls(t *testing.T) {
@@ -65,6 +70,9 @@ func (s *simulation) simulate() {
 	s.delayed = append(s.delayed, s.upgradeTo(2))
 	var calls []simulatedCall
 	for n := range uint64(40) {
+		if n == 10 {
+			s.delayed = append(s.delayed, s.upgradeTo(3))
+		}
 		c := simulatedCall{
 			id:         commandID{session: 1, answered: n, step: step{call: n}},
 			operations: 1 + s.random.IntN(3), timestamped: s.chance(2), inLoop: s.chance(2),
@@ -76,6 +84,10 @@ func (s *simulation) simulate() {
 				c.id.session, c.id.call = implicitSession(fmt.Sprint("key ", n))
 				c.id.answered, c.named = 0, true
 			}
+		}
+		if s.level() >= 3 {
+			c.renamed, c.exact = !c.named && s.chance(2), s.chance(2)
+			c.persistent = c.exact && s.chance(2)
 		}
 		s.call(c)
 		calls = append(calls, c)
@@ -121,7 +133,8 @@ func (s *simulation) call(c simulatedCall) {
 	for err != nil && !errors.Is(err, ErrCommandMismatch) {
 		err = s.attempt(c)
 	}
-	if err != nil && (c.named || !c.conditional && !c.reordered && !c.timestamped) {
+	if err != nil && (c.named || !c.conditional && !c.reordered && !c.timestamped && !c.renamed &&
+		!c.persistent) {
 		s.t.Fatalf("seed %d: %+v is not ambiguous, but failed: %v", s.seed, c, err)
 	}
 	for operation := range c.operations {
@@ -141,55 +154,60 @@ func (s *simulation) attempt(c simulatedCall) error {
 	if c.conditional && s.times(c, 0) > 0 {
 		operations = slices.DeleteFunc(operations, func(n int) bool { return n == 0 })
 	}
-	var parts partsOfAttempt
+	var failure error
+	parts := attempt{exact: c.exact}
 	for _, operation := range operations {
+		if c.renamed {
+			c.named = s.chance(2)
+		}
 		err := s.propose(c, &parts, operation)
 		// A new timestamp makes a new command, unless the first one certainly had no effect.
 		isSame := c.named || !c.timestamped || errors.Is(err, ErrOverloaded) && s.level() >= 2
 		if err != nil && isSame && s.chance(2) {
 			err = s.propose(c, &parts, operation)
 		}
-		if err != nil {
-			return err
+		if failure = errors.Join(failure, err); err != nil && !c.persistent {
+			break
 		}
 	}
 	if s.chance(2) {
 		return ErrUnknown // the response is lost
 	}
-	return nil
+	return failure
 }
 
-func (s *simulation) propose(c simulatedCall, parts *partsOfAttempt, operation int) error {
+func (s *simulation) propose(c simulatedCall, parts *attempt, operation int) error {
 	command := []byte(c.key(operation) + "v")
 	if c.timestamped {
 		command = fmt.Append(command, s.random.Uint64())
 	}
-	if c.named {
-		c.id.part = namedPart(c.key(operation))
-		_, err := s.send(c.id, command)
-		return err
+	p := proposal{hash: hashBytes(command), level: s.level()}
+	p.send = func(part uint64, examined partCounts) (*reply, error) {
+		c.id.part = part
+		r, err := s.send(append(appendNumbered(nil, c.id, examined), command...))
+		return &r, err
 	}
-	site := uint64(positionMask + 1)
+	if !c.exact {
+		p.site, p.hasRead = positionMask+1, c.conditional
+	}
 	if !c.inLoop {
-		site <<= operation
+		p.site <<= operation
 	}
-	at, part, err := parts.begin(hashBytes(command), site, s.level(), c.conditional)
-	if err != nil {
+	if c.named {
+		_, err := parts.propose(namedPart(c.key(operation)), p)
 		return err
 	}
-	c.id.part = part
-	r, err := s.send(c.id, command)
-	return parts.end(at, &r, err)
+	_, err := parts.proposeUnnamed(p)
+	return err
 }
 
 // send is Member.replicate on an unreliable network.
-func (s *simulation) send(id commandID, command []byte) (reply, error) {
+func (s *simulation) send(framed []byte) (reply, error) {
 	if len(s.delayed) > 0 && s.chance(4) {
 		i := s.random.IntN(len(s.delayed))
 		s.commit(s.delayed[i])
 		s.delayed = slices.Delete(s.delayed, i, i+1)
 	}
-	framed := append(id.append([]byte{kindNumbered}), command...)
 	switch s.random.IntN(10) {
 	case 0:
 		return reply{}, ErrOverloaded
@@ -218,8 +236,8 @@ func (s *simulation) commit(command []byte) reply {
 		s.must(m.Apply(entries, pos))
 		replies[i] = *entries[0].Results[0].(*reply)
 	}
-	if want, got := replies[0], replies[1]; got.assumed != want.assumed ||
-		!errors.Is(got.err, want.err) {
+	if want, got := replies[0], replies[1]; got.part != want.part ||
+		fmt.Sprint(got.err) != fmt.Sprint(want.err) {
 		s.t.Fatalf("seed %d, index %d: the reply is %+v, want %+v", s.seed, pos.Index, got, want)
 	}
 	return replies[1]

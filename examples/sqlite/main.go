@@ -21,6 +21,7 @@ const (
 func main() {
 	cfg := host.Config{
 		State: host.OnEngine(&engine{}), StopOnDivergence: true, ServeBackups: true,
+		ExactRetries:      true,
 		MemoryBudgetBytes: 128 << 20,
 		HTTPHandlers: func(m *host.Member, mux *http.ServeMux) {
 			mux.Handle("POST /execute", handle(m.Propose))

@@ -168,8 +168,7 @@ func (n *Network) Heal() {
 
 // Crash simulates a power loss: it disconnects the member and discards the unsynced writes on its
 // disk. The caller must still close the member. The next member with that name starts from what
-// remains on the disk. Do not call Crash while the member is being opened: Pebble's in-memory file
-// system can deadlock if it is copied while a file is being locked.
+// remains on the disk.
 func (n *Network) Crash(name string) {
 	n.mu.Lock()
 	n.down[name] = true
