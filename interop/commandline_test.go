@@ -18,16 +18,17 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // servers returns the paths of etcd and of the subject, symlinked as "etcd".
 func servers(t *testing.T) map[string]string {
 	t.Helper()
 	link := filepath.Join(t.TempDir(), "etcd")
-	if err := os.Symlink(shared.subject.Command[0], link); err != nil {
+	if err := os.Symlink(shared.subject[0], link); err != nil {
 		t.Fatal(err)
 	}
-	return map[string]string{"etcd": shared.etcd.Command[0], "subject": link}
+	return map[string]string{"etcd": shared.etcd[0], "subject": link}
 }
 
 // programTimeout bounds a command that is expected to exit.
@@ -168,14 +169,8 @@ func TestKubeadmFlags(t *testing.T) {
 		peerCert, peerKey := ca.issue("peer", "127.0.0.1")
 		clientCert, clientKey := ca.issue("healthcheck-client")
 		caFile := filepath.Join(dir, "ca.crt")
-		addresses, err := procs.New(procs.Config{
-			System: shared.etcd, Size: 2, Dir: filepath.Join(dir, "unused"),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		client, peer, metrics := "https://"+addresses.Members[0].Client, "https://"+
-			addresses.Members[0].Peer, "http://"+addresses.Members[1].Client
+		ports := harness.Ports(t, 3)
+		client, peer, metrics := "https://"+ports[0], "https://"+ports[1], "http://"+ports[2]
 		flags := []string{
 			"--advertise-client-urls=" + client, "--cert-file=" + serverCert,
 			"--client-cert-auth=true", "--data-dir=" + filepath.Join(dir, "data"),
@@ -204,7 +199,7 @@ func TestKubeadmFlags(t *testing.T) {
 			s.response, _, _ = strings.Cut(s.response, "\n")
 			sides[name] = append(sides[name], s)
 		}
-		err = stop()
+		err := stop()
 		sides[name] = append(sides[name], step{
 			request:  "SIGTERM",
 			response: fmt.Sprint(err == nil || !shared.subjectIsKvorum || name == "etcd"),

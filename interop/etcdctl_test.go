@@ -138,7 +138,7 @@ func pause(ctx context.Context, d time.Duration) {
 
 // prepare builds the etcdctl process for a command.
 func (s *script) prepare(ctx context.Context, c command) *exec.Cmd {
-	endpoints := s.side.cluster.Endpoints()
+	endpoints := s.side.cluster.Addresses()
 	if c.member > 0 {
 		endpoints = endpoints[c.member-1 : c.member]
 		catchUp(ctx, s.side.kv(c.member-1))

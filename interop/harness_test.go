@@ -7,8 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // TestDiffStep checks that the comparison detects each kind of mismatch.
@@ -103,7 +105,7 @@ func TestParseScript(t *testing.T) {
 	}
 	s := &script{
 		base: 40, captured: map[string]string{"lease": "7f"},
-		side: &side{cluster: &procs.Cluster{}},
+		side: &side{cluster: &harness.Cluster{}},
 	}
 	flags := s.substitute("--rev={rev+2} {rev+10} {lease} {none}")
 	if flags != "--rev=42 50 7f {none}" {
@@ -140,10 +142,10 @@ func TestScriptFormats(t *testing.T) {
 func TestMasks(t *testing.T) {
 	s := &script{
 		side: &side{
-			cluster: &procs.Cluster{
-				Members: []*procs.Member{
-					{Client: "127.0.0.1:10", Peer: "127.0.0.1:11"},
-					{Client: "127.0.0.1:20", Peer: "127.0.0.1:21"},
+			cluster: &harness.Cluster{
+				Members: []*harness.Member{
+					{Member: &procs.Member{Client: "127.0.0.1:10", Peer: "127.0.0.1:11"}},
+					{Member: &procs.Member{Client: "127.0.0.1:20", Peer: "127.0.0.1:21"}},
 				},
 			},
 		},

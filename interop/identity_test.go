@@ -2,27 +2,21 @@ package interop
 
 import (
 	"context"
-	"path/filepath"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // TestIdentity starts etcd and then the subject with identical flags and addresses. Both must
 // derive the same member IDs and cluster ID.
 func TestIdentity(t *testing.T) {
 	t.Parallel()
-	layout, err := procs.New(procs.Config{System: shared.etcd, Size: 3, Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var addresses []string
-	for _, m := range layout.Members {
-		addresses = append(addresses, m.Client, m.Peer)
-	}
-	etcd := identity(t, shared.etcd, addresses)
-	subject := identity(t, shared.subject, addresses)
+	c := harness.NewCluster(t, harness.Config{
+		Size: 3, Program: shared.etcd, Flags: []string{"--initial-cluster-token=one-token"},
+	})
+	etcd, subject := identity(t, c, shared.etcd), identity(t, c, shared.subject)
 	if etcd != subject {
 		t.Errorf("the same flags produce different IDs\n  etcd:    %s\n  subject: %s", etcd,
 			subject)
@@ -30,24 +24,16 @@ func TestIdentity(t *testing.T) {
 }
 
 // identity starts a cluster and returns its member list and IDs.
-func identity(t *testing.T, system procs.System, addresses []string) string {
+func identity(t *testing.T, c *harness.Cluster, program []string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), procs.DefaultReadyTimeout)
+	for _, m := range c.Members {
+		m.Program = program
+	}
+	c.StartReady(c.Members...)
+	defer c.Wipe(c.Members...)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
-	c, err := procs.Start(ctx, procs.Config{
-		System: system, Size: 3, Dir: filepath.Join(t.TempDir(), "members"), Token: "one-token",
-		Addresses: addresses,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Kill()
-	conn, err := dialMember(c.Members[0].Client)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	resp, err := pb.NewClusterClient(conn).MemberList(ctx,
+	resp, err := pb.NewClusterClient(c.Members[0].NewConn()).MemberList(ctx,
 		&pb.MemberListRequest{Linearizable: true})
 	if err != nil {
 		t.Fatal(err)

@@ -414,7 +414,7 @@ func TestKubernetesFeatures(t *testing.T) {
 	compare(t, func(s *script) {
 		ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
 		defer cancel()
-		for _, endpoint := range s.side.cluster.Endpoints() {
+		for _, endpoint := range s.side.cluster.Addresses() {
 			r, err := s.side.client.Status(ctx, endpoint)
 			if err != nil {
 				s.record("status", renderKubeError(err))

@@ -3,13 +3,13 @@ package interop
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -18,10 +18,10 @@ import (
 //
 //	go test -run '^$' -bench ManyLeasesExpire -benchtime 1x .
 func BenchmarkManyLeasesExpire(b *testing.B) {
-	for _, system := range []procs.System{shared.subject, shared.etcd} {
-		b.Run(system.Name, func(b *testing.B) {
+	for _, program := range [][]string{shared.subject, shared.etcd} {
+		b.Run(filepath.Base(program[0]), func(b *testing.B) {
 			for range b.N {
-				manyLeasesExpire(b, system)
+				manyLeasesExpire(b, program)
 			}
 		})
 	}
@@ -34,12 +34,10 @@ const (
 	massWriters = 8
 )
 
-func manyLeasesExpire(b *testing.B, system procs.System) {
-	s, err := startSide(b.Context(), b.TempDir(), system.Name, system, 3)
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer s.close()
+func manyLeasesExpire(b *testing.B, program []string) {
+	s := newSide(b, "leases", program, 3)
+	startSides(s)
+	defer s.cluster.Kill(s.cluster.Members...)
 	ctx := b.Context()
 	start := time.Now()
 	var next atomic.Int64

@@ -5,11 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var subjectFlag = flag.String("subject", "kvorum",
@@ -19,8 +18,7 @@ var subjectFlag = flag.String("subject", "kvorum",
 // shared holds the state common to all tests. The pair of clusters is started once, and each script
 // first resets both to the same state.
 var shared struct {
-	dir             string
-	etcd, subject   procs.System
+	etcd, subject   []string // the programs
 	etcdctl         string
 	pair            *pair
 	subjectIsKvorum bool
@@ -28,63 +26,41 @@ var shared struct {
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	os.Exit(runMain(m))
-}
-
-func runMain(m *testing.M) (status int) {
-	dir, err := os.MkdirTemp("", "kvorum-interop-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "interop:", err)
-		return 1
-	}
-	shared.dir = dir
-	if err := setUp(context.Background()); err != nil {
-		fmt.Fprintln(os.Stderr, "interop:", err)
-		status = 1
-	} else {
-		status = m.Run()
-	}
-	if shared.pair != nil {
-		shared.pair.close()
-	}
-	if status != 0 {
-		fmt.Fprintln(os.Stderr, "interop: the servers' logs are kept in", dir)
-		return status
-	}
-	if err := os.RemoveAll(dir); err != nil {
-		fmt.Fprintln(os.Stderr, "interop:", err)
-		return 1
-	}
-	return 0
-}
-
-// setUp builds the executables and starts the pair.
-func setUp(ctx context.Context) error {
-	repo, err := programs.FindRepo()
-	if err != nil {
-		return err
-	}
-	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
-	etcd, err := b.Etcd(ctx)
-	if err != nil {
-		return err
-	}
-	if shared.etcdctl, err = b.Etcdctl(ctx); err != nil {
-		return err
-	}
-	shared.etcd = procs.Etcd(etcd)
+	t := new(mainTB)
+	shared.etcd, shared.etcdctl = []string{harness.Program(t, "3.7")}, harness.Program(t, "etcdctl")
 	switch *subjectFlag {
 	case "etcd":
 		shared.subject = shared.etcd
 	case "kvorum", "logical":
-		kvorum, err := b.Kvorum(ctx)
-		if err != nil {
-			return err
-		}
-		shared.subject, shared.subjectIsKvorum = procs.Kvorum(kvorum), true
+		shared.subject = []string{harness.Program(t, "kvorum"), "serve"}
+		shared.subjectIsKvorum = true
 	default:
-		return fmt.Errorf("-subject=%s: expected kvorum, logical or etcd", *subjectFlag)
+		t.Fatal("-subject: expected kvorum, logical or etcd")
 	}
-	shared.pair, err = startPair(ctx, shared.dir, 3)
-	return err
+	shared.pair = ownPair(t, 3)
+	t.status = m.Run()
+	t.exit()
+}
+
+// mainTB has the methods of testing.TB that the harness calls, for clusters that outlive each test.
+type mainTB struct {
+	testing.TB
+	status   int
+	cleanups []func()
+}
+
+func (t *mainTB) Helper()                         {}
+func (t *mainTB) Context() context.Context        { return context.Background() }
+func (t *mainTB) Cleanup(f func())                { t.cleanups = append(t.cleanups, f) }
+func (t *mainTB) Failed() bool                    { return t.status != 0 }
+func (t *mainTB) Log(args ...any)                 { fmt.Fprintln(os.Stderr, args...) }
+func (t *mainTB) Logf(format string, args ...any) { t.Log(fmt.Sprintf(format, args...)) }
+func (t *mainTB) Error(args ...any)               { t.Log(args...); t.status = 1 }
+func (t *mainTB) Fatal(args ...any)               { t.Error(args...); t.exit() }
+
+func (t *mainTB) exit() {
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		cleanup()
+	}
+	os.Exit(t.status)
 }

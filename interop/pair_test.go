@@ -4,21 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // stepTimeout bounds one request of a script.
@@ -27,7 +23,7 @@ const stepTimeout = 30 * time.Second
 // side is one of the two clusters with connections to its members.
 type side struct {
 	name    string
-	cluster *procs.Cluster
+	cluster *harness.Cluster
 	conns   []*grpc.ClientConn // one per member
 	client  *clientv3.Client   // connected to all members
 }
@@ -35,101 +31,61 @@ type side struct {
 // pair is the two clusters of a comparison.
 type pair struct{ etcd, subject *side }
 
-// dialMember connects to one member with large message limits and a short reconnect backoff.
-func dialMember(addr string) (*grpc.ClientConn, error) {
-	retry := backoff.Config{
-		BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, MaxDelay: 200 * time.Millisecond,
-	}
-	return grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
-}
-
-func startSide(
-	ctx context.Context, dir, name string, system procs.System, size int,
-) (*side, error) {
-	start := procs.Start
-	if name == "subject" && *subjectFlag == "logical" {
-		start = startLogical
-	}
-	c, err := start(ctx, procs.Config{System: system, Size: size, Dir: filepath.Join(dir, name)})
-	if err != nil {
-		return nil, err
-	}
-	s := &side{name: name, cluster: c}
-	for _, m := range c.Members {
-		conn, err := dialMember(m.Client)
-		if err != nil {
-			s.close()
-			return nil, err
-		}
-		s.conns = append(s.conns, conn)
-	}
-	s.client, err = clientv3.New(clientv3.Config{
-		Endpoints: c.Endpoints(), DialTimeout: 10 * time.Second, Logger: zap.NewNop(),
+// newSide configures a cluster, whose token is its name.
+func newSide(t testing.TB, name string, program []string, size int, flags ...string) *side {
+	t.Helper()
+	s := &side{name: name}
+	s.cluster = harness.NewCluster(t, harness.Config{
+		Size: size, Program: program, SeparateHosts: s.isLogical(),
+		Flags:   append([]string{"--initial-cluster-token=" + name}, flags...),
+		MayExit: true, // scripts remove members
 	})
-	if err != nil {
-		s.close()
-		return nil, err
-	}
-	return s, nil
-}
-
-func (s *side) close() {
-	if s.client != nil {
-		_ = s.client.Close() // It only returns its own context cancellation.
-	}
-	for _, c := range s.conns {
-		_ = c.Close()
-	}
-	s.cluster.Kill()
-}
-
-// startPair starts size members of etcd and of the subject, all with the given additional flags.
-func startPair(ctx context.Context, dir string, size int, flags ...string) (*pair, error) {
-	type result struct {
-		side *side
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() {
-		s, err := startSide(ctx, dir, "subject", withFlags(shared.subject, flags), size)
-		done <- result{s, err}
-	}()
-	etcd, err := startSide(ctx, dir, "etcd", withFlags(shared.etcd, flags), size)
-	subject := <-done
-	if err := errors.Join(err, subject.err); err != nil {
-		for _, s := range []*side{etcd, subject.side} {
-			if s != nil {
-				s.close()
-			}
-		}
-		return nil, err
-	}
-	return &pair{etcd, subject.side}, nil
-}
-
-// withFlags returns the system with additional flags for each member.
-func withFlags(s procs.System, flags []string) procs.System {
-	s.Extra = slices.Concat(s.Extra, flags)
 	return s
 }
 
-func (p *pair) close() {
-	p.etcd.close()
-	p.subject.close()
+func (s *side) isLogical() bool { return s.name == "subject" && *subjectFlag == "logical" }
+
+// startSides starts the members of all sides at once, and connects to them.
+func startSides(sides ...*side) {
+	for _, s := range sides {
+		for _, m := range s.cluster.Members {
+			harness.Must(s.cluster.T, m.Start())
+		}
+	}
+	for _, s := range sides {
+		for _, m := range s.cluster.Members {
+			m.AwaitReady()
+		}
+		if s.isLogical() {
+			useLogical(s.cluster)
+		}
+		for _, m := range s.cluster.Members {
+			s.conns = append(s.conns, m.NewConn())
+		}
+		s.client = harness.Connect(s.cluster.T, clientv3.Config{Endpoints: s.cluster.Addresses()})
+	}
 }
 
-// ownPair starts a dedicated pair with the given flags and stops it when the test ends.
-func ownPair(t *testing.T, size int, flags ...string) *pair {
-	t.Helper()
-	dir := filepath.Join(shared.dir, strings.ReplaceAll(t.Name(), "/", "-"))
-	p, err := startPair(t.Context(), dir, size, flags...)
-	if err != nil {
-		t.Fatal(err)
+// useLogical creates a logical cluster on all members, and gives them its client addresses.
+func useLogical(c *harness.Cluster) {
+	port := harness.Port(c.T)
+	_, err := c.Kvorum("cluster", "create", "subject", "--port", port,
+		"--replicas", fmt.Sprint(c.Size), "--timeout", stepTimeout.String())
+	harness.Must(c.T, err)
+	for _, m := range c.Members {
+		host, _, _ := strings.Cut(m.Client, ":")
+		m.Client = host + ":" + port
 	}
-	t.Cleanup(p.close)
+}
+
+// ownPair starts size members of etcd and of the subject, all with the given additional flags.
+func ownPair(t testing.TB, size int, flags ...string) *pair {
+	t.Helper()
+	p := &pair{
+		newSide(t, "etcd", shared.etcd, size, flags...),
+		newSide(t, "subject", shared.subject, size, flags...),
+	}
+	startSides(p.etcd, p.subject)
 	return p
 }
 

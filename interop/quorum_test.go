@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -76,23 +75,15 @@ func TestWithoutQuorum(t *testing.T) {
 // startWithoutQuorum starts three members, writes k=before, and kills two of them.
 func startWithoutQuorum(t *testing.T) *side {
 	t.Helper()
-	s, err := startSide(t.Context(), filepath.Join(t.TempDir(), "lonely"), "subject",
-		shared.subject, 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(s.close)
+	s := newSide(t, "subject", shared.subject, 3)
+	startSides(s)
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	if _, err := s.kv(1).Put(ctx, put("k", "before")); err != nil {
 		t.Fatal(err)
 	}
 	catchUp(ctx, s.kv(0))
-	for _, m := range s.cluster.Members[1:] {
-		if err := m.Kill(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	s.cluster.Kill(s.cluster.Members[1:]...)
 	return s
 }
 

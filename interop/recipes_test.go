@@ -296,7 +296,7 @@ func TestClientOutlivesItsMember(t *testing.T) {
 	compareOn(t, ownPair(t, 3), func(s *script) {
 		ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
 		defer cancel()
-		endpoints := s.side.cluster.Endpoints()
+		endpoints := s.side.cluster.Addresses()
 		c, err := clientv3.New(clientv3.Config{
 			Endpoints: endpoints[:1], DialTimeout: stepTimeout, DialKeepAliveTime: time.Second,
 			DialKeepAliveTimeout: time.Second,

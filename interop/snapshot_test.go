@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // snapshotTools holds the binaries that save and restore snapshots.
@@ -28,56 +28,22 @@ func (m *snapshotTools) run(program string, args ...string) string {
 	m.t.Helper()
 	cmd := exec.CommandContext(m.t.Context(), program, args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	out, err := cmd.Output()
-	if err != nil {
-		text := ""
-		if exit, ok := err.(*exec.ExitError); ok {
-			text = string(exit.Stderr)
-		}
-		m.t.Fatalf("%s %s: %v\n%s%s", filepath.Base(program), strings.Join(args, " "), err, out,
-			text)
-	}
-	return string(out)
+	out, err := harness.Run(cmd)
+	harness.Must(m.t, err)
+	return out.Stdout
 }
 
 // restored restores a snapshot into a single-member cluster and starts it.
-func (m *snapshotTools) restored(system procs.System, file, token string) *side {
+func (m *snapshotTools) restored(program []string, file, token string) *side {
 	m.t.Helper()
-	dir := m.t.TempDir()
-	c, err := procs.New(procs.Config{System: system, Size: 1, Dir: dir, Token: token})
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	one := c.Members[0]
-	flags := []string{
-		"--name=" + one.Name, "--data-dir=" + one.Dir,
-		"--initial-cluster=" + one.Name + "=http://" + one.Peer,
-		"--initial-advertise-peer-urls=http://" + one.Peer, "--initial-cluster-token=" + token,
-	}
-	if system.Name == "etcd" {
-		m.run(m.etcdutl, append([]string{"snapshot", "restore", file}, flags...)...)
-	} else {
+	s := newSide(m.t, token, program, 1)
+	flags := append(s.cluster.Members[0].IdentityArgs(), "--initial-cluster-token="+token)
+	if program[0] == m.kvorum {
 		m.run(m.kvorum, append([]string{"import", "etcd-snapshot", file}, flags...)...)
+	} else {
+		m.run(m.etcdutl, append([]string{"snapshot", "restore", file}, flags...)...)
 	}
-	if err := one.Start(); err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(c.Kill)
-	if err := c.Ready(m.t.Context()); err != nil {
-		m.t.Fatal(err)
-	}
-	return m.connect(c)
-}
-
-func (m *snapshotTools) connect(c *procs.Cluster) *side {
-	m.t.Helper()
-	s := &side{cluster: c}
-	conn, err := dialMember(c.Members[0].Client)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(func() { _ = conn.Close() })
-	s.conns = append(s.conns, conn)
+	startSides(s)
 	return s
 }
 
@@ -202,37 +168,21 @@ func TestSnapshotsGoBothWays(t *testing.T) {
 	if !shared.subjectIsKvorum {
 		t.Skip("requires kvorum as the subject")
 	}
-	repo, err := programs.FindRepo()
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := &snapshotTools{t: t, kvorum: shared.subject.Command[0]}
-	if m.etcdutl, err = (programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop",
-		".build")}).Etcdutl(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	for _, c := range []struct {
 		name     string
-		from, to procs.System
+		from, to []string
 	}{
 		{"from Kvorum to etcd", shared.subject, shared.etcd},
 		{"from etcd to Kvorum", shared.etcd, shared.subject},
 		{"from Kvorum to Kvorum", shared.subject, shared.subject},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := &snapshotTools{t: t, etcdutl: m.etcdutl, kvorum: m.kvorum}
-			dir := t.TempDir()
-			origin, err := procs.Start(t.Context(), procs.Config{
-				System: c.from, Size: 1, Dir: dir, Token: "origin",
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(origin.Kill)
-			from := m.connect(origin)
+			m := &snapshotTools{t, harness.Program(t, "etcdutl"), shared.subject[0]}
+			from := newSide(t, "origin", c.from, 1)
+			startSides(from)
 			history(t.Context(), t, from)
 			want := contents(t.Context(), t, from)
-			file := m.save(origin, dir)
+			file := m.save(from.cluster, t.TempDir())
 			m.sameStatus(file)
 			to := m.restored(c.to, file, "restored")
 			if got := contents(t.Context(), t, to); got != want {
@@ -249,7 +199,7 @@ func TestSnapshotsGoBothWays(t *testing.T) {
 
 // save saves a snapshot with both kvorum and etcdctl. Nothing is written in between, so the files
 // must have the same size.
-func (m *snapshotTools) save(c *procs.Cluster, dir string) string {
+func (m *snapshotTools) save(c *harness.Cluster, dir string) string {
 	m.t.Helper()
 	file, other := filepath.Join(dir, "one.db"), filepath.Join(dir, "other.db")
 	m.run(m.kvorum, "snapshot", "save", file, "--endpoints="+c.Members[0].Client)
@@ -297,7 +247,7 @@ func (m *snapshotTools) checkUsable(s *side) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: s.cluster.Endpoints()})
+	c, err := clientv3.New(clientv3.Config{Endpoints: s.cluster.Addresses()})
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -14,12 +14,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/interop/harness"
-	"github.com/kvorum/kvorum/interop/programs"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
 )
@@ -44,12 +42,12 @@ const (
 var must = harness.Must
 
 // startStore returns the archive's location. For S3 it also starts and returns the server.
-func startStore(t *testing.T, b programs.Builder, dir string) (url string, server *procs.Member) {
+func startStore(t *testing.T, dir string) (url string, server *harness.Member) {
 	t.Helper()
 	if *storage == "directory" {
 		return filepath.Join(dir, "archive"), nil
 	}
-	binary, err := b.Build(t.Context(), "interop/programs/versitygw", "versitygw",
+	binary, err := harness.Builder(t).Build(t.Context(), "interop/programs/versitygw", "versitygw",
 		"github.com/versity/versitygw/cmd/versitygw")
 	must(t, err)
 	files := filepath.Join(dir, "s3")
@@ -60,30 +58,25 @@ func startStore(t *testing.T, b programs.Builder, dir string) (url string, serve
 	} {
 		t.Setenv(name, value)
 	}
-	c := harness.Start(t, procs.Config{
-		Size: 1, Dir: filepath.Join(dir, "store"), System: procs.System{
-			Name: "versitygw", Command: []string{binary}, Ready: "listening on",
-			Flags: func(m *procs.Member) []string {
-				return []string{
-					"--access=key", "--secret=secretsecret", "--port=" + m.Client, "posix", files,
-				}
-			},
+	c := harness.NewCluster(t, harness.Config{
+		Size: 1, Program: []string{binary, "--access=key", "--secret=secretsecret"},
+		Args: func(m *harness.Member) []string {
+			return []string{"--port=" + m.Client, "posix", files}
 		},
 	})
+	must(t, c.Members[0].Start())
+	c.Members[0].AwaitLog("listening on")
 	return "s3://backups/kvorum?endpoint=http://" + c.Members[0].Client, c.Members[0]
 }
 
 // TestKills kills members and the object store under write load, and then checks that revisions
 // restored from the archive match the cluster.
 func TestKills(t *testing.T) {
-	b, kvorum := harness.Builder(t), harness.Program(t, "kvorum")
-	dir := t.TempDir()
-	url, server := startStore(t, b, dir)
-	system := procs.Kvorum(kvorum)
-	system.Extra = []string{"--archive=" + url, "--archive-try-interval=15s"}
-	c := harness.Start(t, procs.Config{System: system, Size: size, Dir: dir})
-
-	clients := harness.ConnectEach(t, c, "", "")
+	url, server := startStore(t, t.TempDir())
+	c := harness.StartCluster(t, harness.Config{
+		Size: size, Flags: []string{"--archive=" + url, "--archive-try-interval=15s"},
+	})
+	clients := c.Clients()
 	first, err := clients[0].Put(t.Context(), "first", "1")
 	must(t, err)
 	rng := rand.New(rand.NewPCG(*seed, 0))
@@ -98,7 +91,7 @@ func TestKills(t *testing.T) {
 	caughtUp(t, s, caughtUp(t, s, first.Header.Revision)+1)
 	w := startLagMonitor(t, s, l, clients, c.Members[:size:size], server)
 	kills := killFor(t, rng, targets)
-	must(t, c.Ready(t.Context()))
+	c.AwaitServing(c.Members...)
 	checks := w.end()
 	l.Stop()
 	acked := l.Newest()
@@ -149,7 +142,7 @@ func write(
 }
 
 // killFor kills and restarts random processes, one at a time, for the -duration.
-func killFor(t *testing.T, rng *rand.Rand, targets []*procs.Member) (kills int) {
+func killFor(t *testing.T, rng *rand.Rand, targets []*harness.Member) (kills int) {
 	t.Helper()
 	pause := func(most time.Duration) { <-time.After(time.Duration(rng.Int64N(int64(most)))) }
 	for end := time.Now().Add(*duration); time.Now().Before(end); kills++ {

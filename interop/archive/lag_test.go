@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -52,13 +51,12 @@ func (m *measured) add(o measured) {
 // TestLag measures the archive lag at a fixed put rate. It also measures the archive's cost in
 // memory and in throughput with 1,000 clients, compared with a cluster that has no archive.
 func TestLag(t *testing.T) {
-	kvorum := harness.Program(t, "kvorum")
 	var without, with measured
 	for i := range *rounds {
 		kinds := []func(){
-			func() { without.add(measure(t, kvorum, "")) },
+			func() { without.add(measure(t, "")) },
 			func() {
-				with.add(measure(t, kvorum, "--archive="+filepath.Join(t.TempDir(), "archive")))
+				with.add(measure(t, "--archive="+filepath.Join(t.TempDir(), "archive")))
 			},
 		}
 		kinds[i%2]() // alternate the order, which affects the results
@@ -78,16 +76,15 @@ func TestLag(t *testing.T) {
 	}
 }
 
-func measure(t *testing.T, kvorum, flag string) (m measured) {
+func measure(t *testing.T, flag string) (m measured) {
 	t.Helper()
-	system := procs.Kvorum(kvorum)
+	cfg := harness.Config{Size: size}
 	if flag != "" {
-		system.Extra = []string{flag, "--archive-try-interval=0s"}
+		cfg.Flags = []string{flag, "--archive-try-interval=0s"}
 	}
-	c, err := procs.Start(t.Context(), procs.Config{System: system, Size: size, Dir: t.TempDir()})
-	must(t, err)
-	defer c.Kill()
-	clients := harness.ConnectEach(t, c, "", "")
+	c := harness.StartCluster(t, cfg)
+	defer c.Kill(c.Members...)
+	clients := c.Clients()
 	ctx, stop := context.WithCancel(t.Context())
 	var looking sync.WaitGroup
 	if flag != "" {
@@ -134,49 +131,24 @@ func lags(ctx context.Context, clients []*clientv3.Client) (out []time.Duration)
 // unlimited.
 func put(t *testing.T, clients []*clientv3.Client, writers, rate int) float64 {
 	t.Helper()
-	var tokens chan struct{}
 	ctx, stop := context.WithTimeout(t.Context(), *phase)
 	defer stop()
-	var running sync.WaitGroup
-	if rate > 0 {
-		tokens = make(chan struct{}, rate)
-		running.Go(func() {
-			every := time.NewTicker(10 * time.Millisecond)
-			defer every.Stop()
-			for {
-				select {
-				case <-every.C:
-				case <-ctx.Done():
-					return
-				}
-				for range rate / 100 {
-					select {
-					case tokens <- struct{}{}:
-					default:
-					}
-				}
+	began, value := time.Now(), string(make([]byte, valueSize))
+	load := harness.StartLoad(ctx, t, harness.LoadConfig{
+		Writers: writers, Write: func(ctx context.Context, w, n int) (harness.Write, error) {
+			if rate > 0 {
+				due := time.Duration(n*writers+w) * time.Second / time.Duration(rate)
+				retry.For(ctx, due-time.Since(began))
 			}
-		})
+			_, err := clients[w%len(clients)].Put(ctx, fmt.Sprint("put/", w, "/", n%100), value)
+			return harness.Write{}, err
+		},
+	})
+	<-ctx.Done()
+	load.Stop()
+	done := 0
+	for _, n := range load.Succeeded() {
+		done += n
 	}
-	var done atomic.Int64
-	value := string(make([]byte, valueSize))
-	for w := range writers {
-		running.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				if rate > 0 {
-					select {
-					case <-tokens:
-					case <-ctx.Done():
-						return
-					}
-				}
-				_, err := clients[w%len(clients)].Put(ctx, fmt.Sprint("put/", w, "/", i%100), value)
-				if err == nil {
-					done.Add(1)
-				}
-			}
-		})
-	}
-	running.Wait()
-	return float64(done.Load()) / phase.Seconds()
+	return float64(done) / phase.Seconds()
 }

@@ -11,7 +11,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/harness"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -24,8 +23,8 @@ type lagMonitor struct {
 	archive archive.Store
 	load    *harness.Load
 	clients []*clientv3.Client
-	members []*procs.Member
-	store   *procs.Member // nil for a directory
+	members []*harness.Member
+	store   *harness.Member // nil for a directory
 
 	// writer tracks the archiving member's process, and stored tracks the store's.
 	writer, stored uptime
@@ -59,7 +58,7 @@ type acked struct {
 
 func startLagMonitor(
 	t *testing.T, s archive.Store, l *harness.Load, clients []*clientv3.Client,
-	members []*procs.Member, store *procs.Member,
+	members []*harness.Member, store *harness.Member,
 ) *lagMonitor {
 	t.Helper()
 	w := &lagMonitor{t: t, archive: s, load: l, clients: clients, members: members, store: store}

@@ -37,73 +37,88 @@ type fault struct {
 // stopped returns a fault that is injected between a kill and a restart.
 func stopped(damage func(*member)) func(*member) {
 	return func(m *member) {
-		m.kill()
+		m.Cluster.Kill(m)
 		damage(m)
-		m.start()
+		start(m)
 	}
+}
+
+// onFiles returns a fault that damages the matching files of a stopped member.
+func onFiles(damage func(*member, []string), pattern string) func(*member) {
+	return stopped(func(m *member) { damage(m, glob(m, pattern)) })
 }
 
 var faults = []fault{
-	{"empty the directory", false, stopped((*member).wipe)},
-	{"corrupt the tables while running", true, (*member).corruptLiveTables},
-	{"restore a copy of the same member", true, (*member).restoreOwnCopy},
-	{"corrupt the Raft log", true, stopped(func(m *member) { m.corrupt(m.logFiles()) })},
-	{"corrupt the tables", true, stopped(func(m *member) { m.corrupt(m.glob("state/*/*.sst")) })},
-	{"corrupt the manifest", true, stopped(func(m *member) { m.corrupt(m.glob("state/*/MANI*")) })},
-	{"corrupt the identity", true, stopped(func(m *member) { m.corrupt(m.glob("IDENTITY")) })},
-	{"delete the identity", true, stopped(func(m *member) { m.remove(m.glob("IDENTITY")) })},
-	{"delete the database", true, stopped(func(m *member) { m.remove(m.glob("state")) })},
-	{"delete the tables", true, stopped(func(m *member) { m.remove(m.glob("state/*/*.sst")) })},
-	{"delete the Raft log", true, stopped(func(m *member) { m.remove(m.logFiles()) })},
-	{"empty the directory while running", false, (*member).wipe},
-	{"delete the Raft log while running", true, func(m *member) { m.remove(m.logFiles()) }},
-	{"restore a copy of an earlier member", true, (*member).restoreEarlierCopy},
+	{"empty the directory", false, stopped(wipe)},
+	{"corrupt the tables while running", true, corruptLiveTables},
+	{"restore a copy of the same member", true, restoreOwnCopy},
+	{"corrupt the Raft log", true, stopped(func(m *member) { corrupt(m, logFiles(m)) })},
+	{"corrupt the tables", true, onFiles(corrupt, "state/*/*.sst")},
+	{"corrupt the manifest", true, onFiles(corrupt, "state/*/MANI*")},
+	{"corrupt the identity", true, onFiles(corrupt, "IDENTITY")},
+	{"delete the identity", true, onFiles(remove, "IDENTITY")},
+	{"delete the database", true, onFiles(remove, "state")},
+	{"delete the tables", true, onFiles(remove, "state/*/*.sst")},
+	{"delete the Raft log", true, stopped(func(m *member) { remove(m, logFiles(m)) })},
+	{"empty the directory while running", false, wipe},
+	{"delete the Raft log while running", true, func(m *member) { remove(m, logFiles(m)) }},
+	{"restore a copy of an earlier member", true, restoreEarlierCopy},
 }
 
-func (m *member) glob(pattern string) []string {
-	paths, _ := filepath.Glob(filepath.Join(m.dir, pattern))
+func glob(m *member, pattern string) []string {
+	paths, _ := filepath.Glob(filepath.Join(m.Dir, pattern))
 	if len(paths) == 0 {
-		m.c.t.Fatalf("member %s has no %s", m.name, pattern)
+		m.Cluster.T.Fatalf("member %s has no %s", m.Name, pattern)
 	}
 	return paths
 }
 
-func (m *member) logFiles() []string {
-	paths, _ := filepath.Glob(filepath.Join(cmp.Or(m.walDir, m.dir), "log", "[^.]*"))
+// walDir returns the member's --wal-dir, or "".
+func walDir(m *member) string {
+	for _, flag := range m.Flags {
+		if dir, ok := strings.CutPrefix(flag, "--wal-dir="); ok {
+			return dir
+		}
+	}
+	return ""
+}
+
+func logFiles(m *member) []string {
+	paths, _ := filepath.Glob(filepath.Join(cmp.Or(walDir(m), m.Dir), "log", "[^.]*"))
 	return paths
 }
 
-func (m *member) remove(paths []string) {
+func remove(m *member, paths []string) {
 	for _, path := range paths {
 		// A running member may create a file in a directory that is being deleted.
-		eventually(m.c.t, func() error { return os.RemoveAll(path) })
+		eventually(m.Cluster.T, func() error { return os.RemoveAll(path) })
 	}
 }
 
-func (m *member) wipe() { m.remove(append(m.logFiles(), m.glob("*")...)) }
+func wipe(m *member) { remove(m, append(logFiles(m), glob(m, "*")...)) }
 
 // corrupt overwrites bytes near the start of each file, and then at intervals.
-func (m *member) corrupt(paths []string) {
+func corrupt(m *member, paths []string) {
 	for _, path := range paths {
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if os.IsNotExist(err) {
 			continue // the running member has deleted it
 		}
-		must(m.c.t, err)
+		must(m.Cluster.T, err)
 		info, err := f.Stat()
-		must(m.c.t, err)
+		must(m.Cluster.T, err)
 		for at := int64(20); at < min(info.Size(), 8<<20); at += 4096 {
 			_, err := f.WriteAt([]byte("corrupt!"), at)
-			must(m.c.t, err)
+			must(m.Cluster.T, err)
 		}
-		must(m.c.t, f.Close())
+		must(m.Cluster.T, f.Close())
 	}
 }
 
 // corruptLiveTables corrupts the tables, and makes the member read them. The filler exceeds the
 // member's caches.
-func (m *member) corruptLiveTables() {
-	t, conn := m.c.t, m.c.client(m)
+func corruptLiveTables(m *member) {
+	t, conn := m.Cluster.T, connect(m)
 	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 1<<20)
 	fill := func(ctx context.Context) error {
 		_, _ = random.Read(value)
@@ -114,65 +129,65 @@ func (m *member) corruptLiveTables() {
 		eventually(t, func() error { return fill(t.Context()) })
 	}
 	eventually(t, func() error {
-		if strings.Contains(m.log(), "waiting to be replaced") {
+		if strings.Contains(m.Logged(), "waiting to be replaced") {
 			return nil
 		}
-		tables, _ := filepath.Glob(filepath.Join(m.dir, "state/*/*.sst"))
-		m.corrupt(tables)
+		tables, _ := filepath.Glob(filepath.Join(m.Dir, "state/*/*.sst"))
+		corrupt(m, tables)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := conn.HashKV(ctx, 0)
 		if err == nil { // the blocks were cached, for example by writing key summaries
 			err = fill(ctx)
 		}
-		return fmt.Errorf("member %s has not found the corruption (error: %w)", m.name, err)
+		return fmt.Errorf("member %s has not found the corruption (error: %w)", m.Name, err)
 	})
 }
 
-func (m *member) raiseCorrupt() {
-	id, err := strconv.ParseUint(m.c.awaitHealthy().idOf(m.name), 16, 64)
-	must(m.c.t, err)
-	_, err = m.c.client().Alarm(m.c.t.Context(), &pb.AlarmRequest{
+func raiseCorrupt(m *member) {
+	id, err := strconv.ParseUint(awaitHealthy(m.Cluster).idOf(m.Name), 16, 64)
+	must(m.Cluster.T, err)
+	_, err = connect(m.Cluster.Members...).Alarm(m.Cluster.T.Context(), &pb.AlarmRequest{
 		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: id,
 	})
-	must(m.c.t, err)
+	must(m.Cluster.T, err)
 }
 
 // withOldCopy copies the member's files, calls meanwhile, and then restores the copy.
-func (m *member) withOldCopy(meanwhile func()) {
-	t, dirs := m.c.t, []string{m.dir}
-	if m.walDir != "" {
-		dirs = append(dirs, m.walDir)
+func withOldCopy(m *member, meanwhile func()) {
+	t, dirs := m.Cluster.T, []string{m.Dir}
+	if walDir(m) != "" {
+		dirs = append(dirs, walDir(m))
 	}
-	m.kill()
+	m.Cluster.Kill(m)
 	for _, dir := range dirs {
 		must(t, os.CopyFS(dir+".copy", os.DirFS(dir)))
 	}
 	meanwhile()
-	m.kill()
+	m.Cluster.Kill(m)
 	for _, dir := range dirs {
 		must(t, os.RemoveAll(dir))
 		must(t, os.Rename(dir+".copy", dir))
 	}
-	m.start()
+	start(m)
 }
 
-func (m *member) restoreOwnCopy() {
-	m.withOldCopy(func() {
+func restoreOwnCopy(m *member) {
+	withOldCopy(m, func() {
 		for range 2 { // the cluster then knows of a later boot than the copy will have
-			m.kill()
-			m.start()
-			m.c.awaitHealthy()
+			m.Cluster.Kill(m)
+			start(m)
+			awaitHealthy(m.Cluster)
 		}
 	})
 }
 
-func (m *member) restoreEarlierCopy() {
-	old := m.c.awaitHealthy().idOf(m.name)
-	m.withOldCopy(func() {
-		m.wipe()
-		m.start()
-		m.awaitReplaced(old)
+func restoreEarlierCopy(m *member) {
+	old := awaitHealthy(m.Cluster).idOf(m.Name)
+	withOldCopy(m, func() {
+		wipe(m)
+		start(m)
+		awaitReplaced(m, old)
 	})
 }
 
@@ -180,63 +195,63 @@ func (m *member) restoreEarlierCopy() {
 // rounds inject each fault once. One member has a --wal-dir.
 func TestRepairsUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, true, "--autopilot-replace-interval=100ms")
-	last := c.members[2]
-	last.walDir = last.dir + "-wal"
-	last.args = append(last.args, "--wal-dir="+last.walDir)
-	c.start()
-	c.enableAuthentication()
+	c := newCluster(t, 3, harness.ServerTLS, "--autopilot-replace-interval=100ms",
+		"--bcrypt-cost=4")
+	last := c.Members[2]
+	last.Flags = append(last.Flags, "--wal-dir="+last.Dir+"-wal")
+	startAll(c)
+	c.EnableAuth("root")
 	load, random := startLoad(c), rand.New(rand.NewPCG(*seed, 0))
 	faults := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
 		return !strings.Contains(f.name, *only)
 	})
 	var kept []string
 	for round := range *rounds {
-		load.awaitProgress()
-		m, f := c.members[random.IntN(len(c.members))], faults[random.IntN(len(faults))]
+		must(t, load.Await(c.Ctx, patience, 5*writers))
+		m, f := c.Members[random.IntN(len(c.Members))], faults[random.IntN(len(faults))]
 		if round < len(faults) {
 			f = faults[round]
 		}
-		t.Logf("round %d: %s on %s", round+1, f.name, m.name)
-		old := c.awaitHealthy().idOf(m.name)
-		for _, each := range c.members {
-			each.markLog()
+		t.Logf("round %d: %s on %s", round+1, f.name, m.Name)
+		old := awaitHealthy(c).idOf(m.Name)
+		for _, each := range c.Members {
+			each.MarkLog()
 		}
 		if strings.HasPrefix(f.name, "restore a copy") { // it replaces the whole directory
 			kept = nil
 		}
 		f.inject(m)
 		began := time.Now()
-		v := m.awaitReplaced(old)
+		v := awaitReplaced(m, old)
 		for _, a := range slices.Backward(v.Autopilot.Actions) {
 			if a.Action == "replace" {
 				t.Logf("  repaired in %v: %.150s", time.Since(began).Round(100*time.Millisecond),
-					strings.ReplaceAll(a.Reason, c.dir, ""))
+					strings.ReplaceAll(a.Reason, c.Dir, ""))
 				break
 			}
 		}
-		for _, each := range c.members {
-			each.awaitLog("(" + v.idOf(m.name) + ") has replaced member")
+		for _, each := range c.Members {
+			each.AwaitLog("(" + v.idOf(m.Name) + ") has replaced member")
 		}
 		if f.keeps {
-			kept = append(kept, m.glob(".autopilot/"+v.idOf(m.name)+"/*")...)
+			kept = append(kept, glob(m, ".autopilot/"+v.idOf(m.Name)+"/*")...)
 		}
 		for _, path := range kept {
 			_, err := os.Stat(path) // no repair deletes them
 			must(t, err)
 		}
 		if round%4 == 3 { // delete them as an operator would, before they reach their limit
-			for _, each := range c.members {
-				each.remove([]string{each.dir + "/.autopilot"})
+			for _, each := range c.Members {
+				remove(each, []string{each.Dir + "/.autopilot"})
 			}
 			kept = nil
 		}
 	}
-	load.awaitProgress()
-	load.verify()
-	for _, m := range c.members {
-		if n := m.actions("replace"); n < *rounds {
-			t.Errorf("member %s counts %d replacements in %d rounds", m.name, n, *rounds)
+	must(t, load.Await(c.Ctx, patience, 5*writers))
+	must(t, load.Verify("load/", c.Members...))
+	for _, m := range c.Members {
+		if n := actions(m, "replace"); n < *rounds {
+			t.Errorf("member %s counts %d replacements in %d rounds", m.Name, n, *rounds)
 		}
 	}
 }
@@ -245,50 +260,50 @@ func TestRepairsUnderLoad(t *testing.T) {
 // has moved its directory away.
 func TestCorruptAlarmWaitsForOperator(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false)
-	c.start()
-	m := c.members[2]
-	old := c.awaitHealthy().idOf(m.name)
-	m.raiseCorrupt()
-	m.awaitLog("the majority may be the one that is wrong")
-	if n := c.members[0].actions("replace"); n != 0 {
+	c := newCluster(t, 3, harness.Plaintext)
+	startAll(c)
+	m := c.Members[2]
+	old := awaitHealthy(c).idOf(m.Name)
+	raiseCorrupt(m)
+	m.AwaitLog("the majority may be the one that is wrong")
+	if n := actions(c.Members[0], "replace"); n != 0 {
 		t.Fatalf("%d replacements without an operator", n)
 	}
-	m.kill()
-	must(t, os.Rename(m.dir, m.dir+".failed"))
-	m.start()
-	m.awaitReplaced(old)
+	m.Cluster.Kill(m)
+	must(t, os.Rename(m.Dir, m.Dir+".failed"))
+	start(m)
+	awaitReplaced(m, old)
 }
 
 // TestTwoOfThreeWiped wipes two members while the third is down. They must neither bootstrap a
 // new cluster nor be replaced, and the cluster must resume once one directory is restored.
 func TestTwoOfThreeWiped(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false)
-	c.start()
-	a, b, survivor := c.members[0], c.members[1], c.members[2]
+	c := newCluster(t, 3, harness.Plaintext)
+	startAll(c)
+	a, b, survivor := c.Members[0], c.Members[1], c.Members[2]
 	load := startLoad(c)
-	load.awaitProgress()
+	must(t, load.Await(c.Ctx, patience, 5*writers))
 	load.Stop()
-	before := c.awaitHealthy()
-	for _, m := range c.members {
-		m.kill()
-		m.markLog()
+	before := awaitHealthy(c)
+	for _, m := range c.Members {
+		m.Cluster.Kill(m)
+		m.MarkLog()
 	}
-	must(t, os.Rename(a.dir, a.dir+".saved"))
-	b.wipe()
+	must(t, os.Rename(a.Dir, a.Dir+".saved"))
+	wipe(b)
 	for _, m := range []*member{a, b} {
-		m.start()
+		start(m)
 	}
 	for _, m := range []*member{a, b} {
-		m.awaitLog("may hold the data of an existing one")
+		m.AwaitLog("may hold the data of an existing one")
 	}
-	survivor.start()
-	for _, m := range c.members {
-		m.awaitLog("Autopilot never forces a new cluster")
+	start(survivor)
+	for _, m := range c.Members {
+		m.AwaitLog("Autopilot never forces a new cluster")
 	}
 	eventually(t, func() error {
-		status, err := c.client(survivor).Status(t.Context())
+		status, err := connect(survivor).Status(t.Context())
 		if warning := memberspb.WarningOf(status); err == nil &&
 			!strings.Contains(warning, "autopilot is not replacing member b") {
 			return fmt.Errorf("the status has the warning %q", warning)
@@ -296,37 +311,37 @@ func TestTwoOfThreeWiped(t *testing.T) {
 		return err
 	})
 	for _, m := range []*member{a, b} {
-		if _, err := os.Stat(filepath.Join(m.dir, "IDENTITY")); !os.IsNotExist(err) {
-			t.Errorf("member %s has initialized its directory (%v)", m.name, err)
+		if _, err := os.Stat(filepath.Join(m.Dir, "IDENTITY")); !os.IsNotExist(err) {
+			t.Errorf("member %s has initialized its directory (%v)", m.Name, err)
 		}
 	}
-	if n := survivor.actions("replace"); n != 0 {
+	if n := actions(survivor, "replace"); n != 0 {
 		t.Errorf("%d replacements without a quorum", n)
 	}
-	a.kill()
-	must(t, os.RemoveAll(a.dir))
-	must(t, os.Rename(a.dir+".saved", a.dir))
-	a.start()
-	if after := b.awaitReplaced(before.idOf(b.name)); after.idOf(a.name) != before.idOf(a.name) {
+	c.Kill(a)
+	must(t, os.RemoveAll(a.Dir))
+	must(t, os.Rename(a.Dir+".saved", a.Dir))
+	start(a)
+	if after := awaitReplaced(b, before.idOf(b.Name)); after.idOf(a.Name) != before.idOf(a.Name) {
 		t.Errorf("the restored member was replaced: %+v", after.Members)
 	}
-	load.verify()
+	must(t, load.Verify("load/", c.Members...))
 }
 
 // TestTwoOfThreeWipedWhileRunning checks that running members whose files are deleted at the same
 // time are not replaced.
 func TestTwoOfThreeWipedWhileRunning(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false)
-	c.start()
-	wiped := c.members[:2]
+	c := newCluster(t, 3, harness.Plaintext)
+	startAll(c)
+	wiped := c.Members[:2]
 	for _, m := range wiped {
-		must(t, os.Rename(m.dir, m.dir+".deleted")) // unlike wipe, this takes no time
+		must(t, os.Rename(m.Dir, m.Dir+".deleted")) // unlike wipe, this takes no time
 	}
 	for _, m := range wiped {
-		m.awaitLog("kvorum recover")
+		m.AwaitLog("kvorum recover")
 	}
-	if n := c.members[2].actions("replace"); n != 0 {
+	if n := actions(c.Members[2], "replace"); n != 0 {
 		t.Errorf("%d replacements without a healthy quorum", n)
 	}
 }
@@ -334,72 +349,71 @@ func TestTwoOfThreeWipedWhileRunning(t *testing.T) {
 // TestTwoMembersAndAWitness wipes each of the two members in turn.
 func TestTwoMembersAndAWitness(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, false, "--witness="+t.TempDir(), "--autopilot-replace-interval=100ms")
-	c.start()
+	c := newCluster(t, 2, harness.Plaintext, "--witness="+t.TempDir(),
+		"--autopilot-replace-interval=100ms")
+	startAll(c)
 	load := startLoad(c)
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		var v view
 		eventually(t, func() (err error) { // an engaged witness means that one member has all data
-			if v, err = c.healthy(); err == nil &&
+			if v, err = healthy(c); err == nil &&
 				(v.Witness.State != "healthy" || v.Witness.Engaged) {
 				err = fmt.Errorf("the witness is %+v", v.Witness)
 			}
 			return err
 		})
-		stopped((*member).wipe)(m)
-		m.awaitReplaced(v.idOf(m.name))
-		load.awaitProgress()
+		stopped(wipe)(m)
+		awaitReplaced(m, v.idOf(m.Name))
+		must(t, load.Await(c.Ctx, patience, 5*writers))
 	}
-	load.verify()
+	must(t, load.Verify("load/", c.Members...))
 }
 
 // TestMistakesReplaceNothing starts a member in ways that resemble lost data.
 func TestMistakesReplaceNothing(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false)
-	c.start()
-	a, b := c.members[0], c.members[1]
+	c := newCluster(t, 3, harness.Plaintext)
+	startAll(c)
+	a, b := c.Members[0], c.Members[1]
 	// Clearing an alarm takes two reviews, which leaves a enough time to record its location.
 	eventually(t, func() error {
-		_, err := c.client(a).Alarm(t.Context(), &pb.AlarmRequest{
+		_, err := connect(a).Alarm(t.Context(), &pb.AlarmRequest{
 			Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE,
 		})
 		return err
 	})
-	a.awaitLog("cleared the NOSPACE alarm")
-	before := c.awaitHealthy()
+	a.AwaitLog("cleared the NOSPACE alarm")
+	before := awaitHealthy(c)
 
-	ports := harness.Ports(t, 2)
-	twin := &member{c: c, name: "twin", dir: filepath.Join(c.dir, "twin"), args: a.args}
-	twin.start("--data-dir="+twin.dir, "--listen-client-urls=http://"+ports[0],
-		"--listen-peer-urls=http://"+ports[1])
-	defer twin.kill()
-	if twin.awaitExit() != 2 || !strings.Contains(twin.log(), "another process is running") {
-		t.Errorf("a second process with the same name logged:\n%s", twin.log())
+	twin := c.NewMember()
+	twin.Name, twin.Initial, twin.StopWithStdin = a.Name, a.Initial, true
+	start(twin)
+	if twin.AwaitExit() != 2 || !strings.Contains(twin.Logged(), "another process is running") {
+		t.Errorf("a second process with the same name logged:\n%s", twin.Logged())
 	}
 
-	a.kill()
-	a.start("--data-dir=" + a.dir + "-typo")
-	a.awaitLog("start it with --data-dir")
-	b.awaitLog("start it with --data-dir")
-	a.kill()
-	a.start()
-	if after := c.awaitHealthy(); after.idOf(a.name) != before.idOf(a.name) ||
-		b.actions("replace") != 0 {
+	c.Kill(a)
+	start(a, "--data-dir="+a.Dir+"-typo")
+	a.AwaitLog("start it with --data-dir")
+	b.AwaitLog("start it with --data-dir")
+	c.Kill(a)
+	start(a)
+	if after := awaitHealthy(c); after.idOf(a.Name) != before.idOf(a.Name) ||
+		actions(b, "replace") != 0 {
 		t.Fatalf("a member was replaced: %+v", after.Autopilot.Actions)
 	}
 
-	id, err := strconv.ParseUint(before.idOf(a.name), 16, 64)
+	id, err := strconv.ParseUint(before.idOf(a.Name), 16, 64)
 	must(t, err)
-	a.kill()
+	c.Kill(a)
 	eventually(t, func() error {
-		_, err := c.client(b).MemberRemove(t.Context(), id)
+		_, err := connect(b).MemberRemove(t.Context(), id)
 		return err
 	})
-	a.corrupt(a.glob("IDENTITY"))
-	a.start()
-	if a.awaitExit() != 2 || !strings.Contains(a.log(), "has no member at") {
-		t.Errorf("a removed member logged:\n%s", a.log())
+	corrupt(a, glob(a, "IDENTITY"))
+	start(a)
+	if a.AwaitExit() != 2 || !strings.Contains(a.Logged(), "has no member at") {
+		t.Errorf("a removed member logged:\n%s", a.Logged())
 	}
 }
 
@@ -407,31 +421,29 @@ func TestMistakesReplaceNothing(t *testing.T) {
 // the same command on an empty directory must not bootstrap a second cluster.
 func TestSingleMember(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false)
-	all, first := c.members, c.members[0]
+	c := newCluster(t, 3, harness.Plaintext)
+	all, first := c.Members, c.Members[0]
 	for _, m := range all {
-		m.args = slices.DeleteFunc(m.args, func(arg string) bool {
-			return strings.HasPrefix(arg, "--initial-cluster=")
-		})
+		m.Initial = nil
 	}
-	c.members = all[:1]
-	c.start()
-	first.kill()
-	identity, err := os.ReadFile(first.glob("IDENTITY")[0])
+	c.Members = all[:1]
+	startAll(c)
+	c.Kill(first)
+	identity, err := os.ReadFile(glob(first, "IDENTITY")[0])
 	must(t, err)
-	first.corrupt(first.glob("IDENTITY"))
-	first.start()
-	if first.awaitExit() == 0 || !strings.Contains(first.log(), "its files are unchanged") {
-		t.Fatalf("a corrupt single member logged:\n%s", first.log())
+	corrupt(first, glob(first, "IDENTITY"))
+	start(first)
+	if first.AwaitExit() == 0 || !strings.Contains(first.Logged(), "its files are unchanged") {
+		t.Fatalf("a corrupt single member logged:\n%s", first.Logged())
 	}
-	must(t, os.WriteFile(first.glob("IDENTITY")[0], identity, 0o600))
-	c.start()
+	must(t, os.WriteFile(glob(first, "IDENTITY")[0], identity, 0o600))
+	startAll(c)
 	for _, m := range all[1:] {
-		c.members = all[:len(c.members)+1]
-		m.start("--join=" + first.peerURL)
-		c.awaitHealthy()
+		c.Members = all[:len(c.Members)+1]
+		start(m, "--join="+first.PeerURL())
+		awaitHealthy(c)
 	}
-	old := c.awaitHealthy().idOf(first.name)
-	stopped((*member).wipe)(first)
-	first.awaitReplaced(old)
+	old := awaitHealthy(c).idOf(first.Name)
+	stopped(wipe)(first)
+	awaitReplaced(first, old)
 }

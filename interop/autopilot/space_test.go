@@ -14,6 +14,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var (
@@ -28,15 +30,15 @@ const quotaBytes = 4 << 20
 // never compacts. No put may fail. It then fills the quota with current keys, and deletes them.
 func TestOverwritesNeverCauseNoSpace(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, false, fmt.Sprint("--quota-backend-bytes=", quotaBytes))
-	c.start()
+	c := newCluster(t, 3, harness.Plaintext, fmt.Sprint("--quota-backend-bytes=", quotaBytes))
+	startAll(c)
 	value := make([]byte, *valueBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	var written atomic.Int64
 	var running sync.WaitGroup
 	began := time.Now()
 	for writer := range 12 {
-		conn := c.client(c.members[writer%len(c.members)])
+		conn := connect(c.Members[writer%len(c.Members)])
 		running.Go(func() {
 			for written.Load() < 8*quotaBytes || time.Since(began) < *overwrite {
 				_, err := conn.Put(t.Context(),
@@ -53,22 +55,22 @@ func TestOverwritesNeverCauseNoSpace(t *testing.T) {
 		})
 	}
 	running.Wait()
-	a := c.members[0]
+	a := c.Members[0]
 	t.Logf("wrote %d MiB with a quota of %d MiB: %d compactions, %d MiB of tables on disk",
-		written.Load()>>20, quotaBytes>>20, a.actions("compact"), sizeOf(a.dir+"/state")>>20)
-	for _, m := range c.members {
-		if strings.Contains(m.log(), "NOSPACE") {
-			t.Errorf("member %s raised NOSPACE", m.name)
+		written.Load()>>20, quotaBytes>>20, actions(a, "compact"), sizeOf(a.Dir+"/state")>>20)
+	for _, m := range c.Members {
+		if strings.Contains(m.Logged(), "NOSPACE") {
+			t.Errorf("member %s raised NOSPACE", m.Name)
 		}
 	}
 
-	conn, n := c.client(a), 0
+	conn, n := connect(a), 0
 	eventually(t, func() (err error) {
 		for ; err == nil; n++ {
 			_, err = conn.Put(t.Context(),
 				&pb.PutRequest{Key: fmt.Append(nil, "big", n), Value: make([]byte, 64<<10)})
 		}
-		if v, _ := a.view(); len(v.Alarms) == 0 {
+		if v, _ := viewOf(a); len(v.Alarms) == 0 {
 			return errors.Join(errors.New("current keys have not raised NOSPACE"), err)
 		}
 		return nil
@@ -76,10 +78,10 @@ func TestOverwritesNeverCauseNoSpace(t *testing.T) {
 	_, err := conn.DeleteRange(t.Context(),
 		&pb.DeleteRangeRequest{Key: []byte("big"), RangeEnd: []byte("bih")})
 	must(t, err)
-	c.awaitHealthy()
+	awaitHealthy(c)
 	_, err = conn.Put(t.Context(), &pb.PutRequest{Key: []byte("key0"), Value: value})
 	must(t, err)
-	if n := a.actions("disarm"); n != 1 {
+	if n := actions(a, "disarm"); n != 1 {
 		t.Errorf("the alarm was cleared %d times, want once", n)
 	}
 }
@@ -99,11 +101,11 @@ func sizeOf(dir string) (total int64) {
 // TestQuotaFollowsSmallestMember gives one member a small memory budget.
 func TestQuotaFollowsSmallestMember(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, false)
-	c.members[1].args = append(c.members[1].args, "--memory-budget=96MiB")
-	c.start()
-	c.members[0].awaitLog("member b has 96MiB of memory budget")
-	status, err := c.client(c.members[0]).Status(t.Context())
+	c := newCluster(t, 2, harness.Plaintext)
+	c.Members[1].Flags = append(c.Members[1].Flags, "--memory-budget=96MiB")
+	startAll(c)
+	c.Members[0].AwaitLog("member b has 96MiB of memory budget")
+	status, err := connect(c.Members[0]).Status(t.Context())
 	must(t, err)
 	if status.DbSizeQuota != 192<<20 {
 		t.Errorf("the quota is %d, want 192 MiB", status.DbSizeQuota)

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,11 +17,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
@@ -42,19 +38,13 @@ const (
 // written: first as it was replicated, and then after a checkpoint of Kvorum's store. The member
 // receives either the whole log or a snapshot.
 func TestJoinAndRollBack(t *testing.T) {
-	b := harness.Builder(t)
-	kvorum, err := b.Kvorum(t.Context())
-	must(t, err)
-	etcdutl, err := b.Etcdutl(t.Context())
-	must(t, err)
-	for i, build := range []func(context.Context) (string, error){b.Etcd35, b.Etcd36, b.Etcd} {
-		etcd, err := build(t.Context())
-		must(t, err)
-		version := fmt.Sprintf("3.%d.0", 5+i)
+	kvorum, etcdutl := harness.Program(t, "kvorum"), harness.Program(t, "etcdutl")
+	for _, minor := range []string{"3.5", "3.6", "3.7"} {
+		etcd, version := harness.Program(t, minor), minor+".0"
 		for _, source := range []string{"log", "snapshot"} {
 			t.Run(version+"/"+source, func(t *testing.T) {
 				t.Parallel()
-				c := newCluster(t, etcd, version)
+				c := startTrial(t, etcd, version)
 				if source == "snapshot" {
 					c.restore(etcdutl)
 				}
@@ -70,12 +60,11 @@ func TestJoinAndRollBack(t *testing.T) {
 	}
 }
 
-// cluster has a first member that always runs etcd.
-type cluster struct {
-	t        *testing.T
+// trial checks etcd's formats against a cluster whose first member always runs etcd.
+type trial struct {
+	*harness.Cluster
 	ctx      context.Context
 	version  string
-	procs    *procs.Cluster
 	peers    *etcdpeer.Client
 	client   *clientv3.Client // of the first member
 	firstID  uint64
@@ -85,18 +74,17 @@ type cluster struct {
 
 var must = harness.Must
 
-func newCluster(t *testing.T, etcd, version string) *cluster {
+func startTrial(t *testing.T, etcd, version string) *trial {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	c := &cluster{t: t, ctx: ctx, version: version, peers: etcdpeer.NewClient(nil, net.Dialer{})}
-	c.procs = harness.Start(t, procs.Config{
-		Size: 1, Dir: t.TempDir(), Token: "t",
-		System: procs.System{Name: "etcd", Command: []string{etcd}, Extra: []string{
+	c := &trial{ctx: ctx, version: version, peers: etcdpeer.NewClient(nil, net.Dialer{})}
+	c.Cluster = harness.StartCluster(t, harness.Config{
+		Size: 1, Program: []string{etcd}, Flags: []string{
 			"--strict-reconfig-check=false", "--heartbeat-interval=50", "--election-timeout=500",
-		}},
+		},
 	})
-	first := c.procs.Members[0]
-	c.client, c.firstURL = c.connect(first), "http://"+first.Peer
+	first := c.Members[0]
+	c.client, c.firstURL = first.Etcd(), "http://"+first.Peer
 	grant, err := c.client.Grant(ctx, leaseTTL)
 	must(t, err)
 	c.lease = grant.ID
@@ -104,35 +92,10 @@ func newCluster(t *testing.T, etcd, version string) *cluster {
 	return c
 }
 
-func (c *cluster) connect(m *procs.Member) *clientv3.Client {
-	return harness.Connect(c.t, clientv3.Config{
-		Endpoints: []string{m.Client},
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: pollInterval, MaxDelay: pollInterval},
-			MinConnectTimeout: testTimeout,
-		})},
-	})
-}
-
-const pollInterval = 20 * time.Millisecond
-
-var poll = harness.Poll{Attempt: 2 * time.Second, Interval: pollInterval}
-
-// eventually repeats an attempt until it succeeds.
-func (c *cluster) eventually(what string, attempt func(ctx context.Context) error) {
-	c.t.Helper()
-	must(c.t, poll.Until(c.ctx, what, attempt))
-}
-
-func (c *cluster) await(what string, condition func() bool) {
-	c.t.Helper()
-	must(c.t, poll.UntilTrue(c.ctx, what, condition))
-}
-
 // write changes and deletes keys, and compacts part of their history.
-func (c *cluster) write() {
+func (c *trial) write() {
 	for i := range 12 {
-		c.eventually("write", func(ctx context.Context) error {
+		c.Until("write", func(ctx context.Context) error {
 			resp, err := c.client.Txn(ctx).Then(
 				clientv3.OpPut(fmt.Sprint("key", i%5), strings.Repeat("v", 200*i)),
 				clientv3.OpDelete(fmt.Sprint("key", (i+2)%5)),
@@ -148,26 +111,22 @@ func (c *cluster) write() {
 
 // restore restores the cluster from its own database. The new log starts with a snapshot, which a
 // joining member has to receive. The revision bump adds a record that affects the hash of the keys.
-func (c *cluster) restore(etcdutl string) {
-	m := c.procs.Members[0]
-	must(c.t, m.Stop(procs.DefaultStopGrace))
-	must(c.t, os.Rename(m.Dir, m.Dir+".old"))
-	out, err := exec.CommandContext(c.ctx, etcdutl, "snapshot", "restore",
-		filepath.Join(m.Dir+".old", "member", "snap", "db"), "--skip-hash-check",
-		"--bump-revision=1000", "--mark-compacted", "--data-dir="+m.Dir, "--name="+m.Name,
-		"--initial-cluster="+m.Name+"="+c.firstURL, "--initial-advertise-peer-urls="+c.firstURL,
-	).CombinedOutput()
-	if err != nil {
-		c.t.Fatalf("etcdutl: %v\n%s", err, out)
-	}
-	must(c.t, m.Start())
-	must(c.t, m.Ready(c.ctx))
+func (c *trial) restore(etcdutl string) {
+	m := c.Members[0]
+	c.Stop(m)
+	must(c.T, os.Rename(m.Dir, m.Dir+".old"))
+	_, err := c.Run(append([]string{
+		etcdutl, "snapshot", "restore", filepath.Join(m.Dir+".old", "member", "snap", "db"),
+		"--skip-hash-check", "--bump-revision=1000", "--mark-compacted",
+	}, m.IdentityArgs()...)...)
+	must(c.T, err)
+	c.StartReady(m)
 }
 
 // joinAndRollBack returns the second member, which is stopped, and its ID.
-func (c *cluster) joinAndRollBack(wantSnapshot bool) (*procs.Member, uint64) {
-	t := c.t
-	c.eventually("decide the cluster version", func(ctx context.Context) error {
+func (c *trial) joinAndRollBack(wantSnapshot bool) (*harness.Member, uint64) {
+	t := c.T
+	c.Until("decide the cluster version", func(ctx context.Context) error {
 		v, err := c.peers.Version(ctx, c.firstURL)
 		if err == nil && (v.Cluster != c.version || v.Kvorum != nil ||
 			v.Server[:4] != c.version[:4]) {
@@ -182,8 +141,7 @@ func (c *cluster) joinAndRollBack(wantSnapshot bool) (*procs.Member, uint64) {
 	c.firstID = gone.Header.MemberId
 	c.checkLeases()
 
-	second, err := c.procs.Add(c.procs.Members)
-	must(t, err)
+	second := c.NewJoiner(c.Members...)
 	m, id := c.join(second)
 	if got := m.LastSnapshot().Index > 0; got != wantSnapshot {
 		t.Fatalf("the member's last snapshot is %+v", m.LastSnapshot())
@@ -199,15 +157,14 @@ func (c *cluster) joinAndRollBack(wantSnapshot bool) (*procs.Member, uint64) {
 }
 
 // runKvorum runs Kvorum in place of a member until it has written a checkpoint, and kills it.
-func (c *cluster) runKvorum(kvorum string, m *procs.Member) {
-	t := c.t
-	etcd := m.Command
-	defer func() { m.Command = etcd }()
-	m.Command = slices.Concat([]string{kvorum, "etcd"}, etcd[1:])
-	must(t, m.Start())
-	must(t, m.Ready(c.ctx))
+func (c *trial) runKvorum(kvorum string, m *harness.Member) {
+	t := c.T
+	etcd := m.Program
+	defer func() { m.Program = etcd }()
+	m.Program = []string{kvorum, "etcd"}
+	c.StartReady(m)
 	c.write()
-	c.eventually("revoke a lease and add a user", func(ctx context.Context) error {
+	c.Until("revoke a lease and add a user", func(ctx context.Context) error {
 		grant, err := c.client.Grant(ctx, leaseTTL)
 		if err != nil {
 			return err
@@ -234,12 +191,12 @@ func (c *cluster) runKvorum(kvorum string, m *procs.Member) {
 	// The branch is not taken, so the WAL grows and the database does not.
 	large := clientv3.OpPut("unused", strings.Repeat("x", 1<<20))
 	for range etcdfollow.DefaultCheckpointBytes>>20 + 1 {
-		c.eventually("fill the WAL", func(ctx context.Context) error {
+		c.Until("fill the WAL", func(ctx context.Context) error {
 			_, err := c.client.Txn(ctx).Else(large).Commit()
 			return err
 		})
 	}
-	c.await("write a checkpoint", func() bool { // which deletes the older files when it is done
+	c.UntilTrue("write a checkpoint", func() bool { // which deletes the older files when it is done
 		now := snapFiles()
 		return len(now) == 1 && !slices.Contains(before, now[0])
 	})
@@ -247,21 +204,23 @@ func (c *cluster) runKvorum(kvorum string, m *procs.Member) {
 	must(t, m.Kill())
 }
 
-func (c *cluster) remove(at *procs.Member, id uint64) {
+func (c *trial) remove(at *harness.Member, id uint64) {
 	m := c.startMember(at)
 	c.write()
-	c.eventually("remove the member", func(ctx context.Context) error {
+	c.Until("remove the member", func(ctx context.Context) error {
 		_, err := c.client.MemberRemove(ctx, id)
 		if m.removed.Load() {
 			return nil
 		}
 		return err
 	})
-	c.await("notice the removal", func() bool { return m.removed.Load() && m.disconnected.Load() })
+	c.UntilTrue("notice the removal", func() bool {
+		return m.removed.Load() && m.disconnected.Load()
+	})
 }
 
-func (c *cluster) checkLeases() {
-	t := c.t
+func (c *trial) checkLeases() {
+	t := c.T
 	if ttl, err := c.peers.RenewLease(c.ctx, c.firstURL, int64(c.lease)); ttl != leaseTTL {
 		t.Errorf("renewal returned TTL %d: %v", ttl, err)
 	}
@@ -278,8 +237,8 @@ func (c *cluster) checkLeases() {
 }
 
 // join adds a learner and promotes it.
-func (c *cluster) join(at *procs.Member) (*member, uint64) {
-	t := c.t
+func (c *trial) join(at *harness.Member) (*member, uint64) {
+	t := c.T
 	added, err := c.client.MemberAddAsLearner(c.ctx, []string{"http://" + at.Peer})
 	must(t, err)
 	id := added.Member.ID
@@ -297,24 +256,26 @@ func (c *cluster) join(at *procs.Member) (*member, uint64) {
 	}
 	must(t, etcddir.Create(vfs.Default, at.Dir, "", clusterID, id))
 	m := c.startMember(at)
-	c.eventually("promote the learner", func(ctx context.Context) error {
+	c.Until("promote the learner", func(ctx context.Context) error {
 		_, err := c.peers.PromoteMember(ctx, c.firstURL, id, "")
 		if errors.Is(err, etcdpeer.ErrNotLearner) { // an earlier attempt timed out
 			return nil
 		}
 		return err
 	})
-	c.await("open a stream", func() bool { return !m.transport.ActiveSince(c.firstID).IsZero() })
+	c.UntilTrue("open a stream", func() bool {
+		return !m.transport.ActiveSince(c.firstID).IsZero()
+	})
 	return m, id
 }
 
 // propose forwards a write to the leader.
-func (c *cluster) propose(m *member, id uint64) {
+func (c *trial) propose(m *member, id uint64) {
 	data, err := proto.Marshal(&pb.InternalRaftRequest{
 		Header: &pb.RequestHeader{ID: 1}, Put: &pb.PutRequest{Key: []byte("forwarded")},
 	})
-	must(c.t, err)
-	c.eventually("forward a write", func(ctx context.Context) error {
+	must(c.T, err)
+	c.Until("forward a write", func(ctx context.Context) error {
 		m.transport.Send([]*raftpb.Message{{
 			Type: raftpb.MsgProp.Enum(), From: &id, To: &c.firstID,
 			Entries: []*raftpb.Entry{{Data: data}},
@@ -328,10 +289,9 @@ func (c *cluster) propose(m *member, id uint64) {
 }
 
 // rollBack runs etcd on a directory, and compares it with the first member.
-func (c *cluster) rollBack(m *procs.Member) {
-	t := c.t
-	must(t, m.Start())
-	must(t, m.Ready(c.ctx))
+func (c *trial) rollBack(m *harness.Member) {
+	t := c.T
+	c.StartReady(m)
 	if _, err := openWriter(m); !errors.Is(err, etcddir.ErrInUse) {
 		t.Fatalf("opening the directory of a running etcd returned %v", err)
 	}
@@ -341,20 +301,20 @@ func (c *cluster) rollBack(m *procs.Member) {
 	if err != nil || v.Cluster != c.version {
 		t.Errorf("versions %+v: %v", v, err)
 	}
-	must(t, m.Stop(testTimeout))
+	c.Stop(m)
 }
 
 // compare checks that a member has the state of the first member.
-func (c *cluster) compare(m *procs.Member) {
-	client := c.connect(m)
-	c.eventually("compare the members", func(ctx context.Context) error {
+func (c *trial) compare(m *harness.Member) {
+	client := m.Etcd()
+	c.Until("compare the members", func(ctx context.Context) error {
 		want, err1 := describe(ctx, c.client)
 		got, err2 := describe(ctx, client)
 		if err := errors.Join(err1, err2); err != nil || got == want {
 			return err
 		}
 		// A write that timed out may have been applied in between, so this is not final.
-		return fmt.Errorf("%s has\n%s\nand the first member has\n%s", m.Command[0], got, want)
+		return fmt.Errorf("%s has\n%s\nand the first member has\n%s", m.Program[0], got, want)
 	})
 }
 
@@ -375,8 +335,8 @@ func describe(ctx context.Context, client *clientv3.Client) (string, error) {
 
 // checkpoint replaces the database with one that was written from Kvorum's store, and deletes the
 // older WAL files.
-func (c *cluster) checkpoint(m *procs.Member, removed uint64) {
-	t := c.t
+func (c *trial) checkpoint(m *harness.Member, removed uint64) {
+	t := c.T
 	w, err := openWriter(m)
 	must(t, err)
 	defer w.Close()

@@ -15,16 +15,16 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // member is a minimal Raft follower that consists of a Transport and a Writer. It has no state
 // machine and never campaigns.
 type member struct {
 	*etcddir.Writer
-	t         *testing.T
+	t         testing.TB
 	transport *etcdpeer.Transport
 	stop      func()
 
@@ -34,15 +34,15 @@ type member struct {
 	node *raft.RawNode
 }
 
-func openWriter(m *procs.Member) (*etcddir.Writer, error) {
+func openWriter(m *harness.Member) (*etcddir.Writer, error) {
 	return etcddir.OpenWriter(etcddir.WriterOptions{
 		FS: vfs.Default, Path: m.Dir, SegmentBytes: 8 << 10,
 	})
 }
 
 // startMember runs a member with the directory and the peer address of a stopped etcd process.
-func (c *cluster) startMember(at *procs.Member) *member {
-	t := c.t
+func (c *trial) startMember(at *harness.Member) *member {
+	t := c.T
 	w, err := openWriter(at)
 	must(t, err)
 	m := &member{Writer: w, t: t}

@@ -17,7 +17,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
@@ -26,8 +25,7 @@ import (
 
 // TestPeerTLS checks that etcd's peer protocol is subject to the peer TLS flags in both directions.
 func TestPeerTLS(t *testing.T) {
-	kvorum, err := harness.Builder(t).Kvorum(t.Context())
-	must(t, err)
+	kvorum := harness.Program(t, "kvorum")
 	dir := t.TempDir()
 	ca, other := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "other")
 	const host, local = "member.test", "127.0.0.1"
@@ -59,13 +57,16 @@ func TestPeerTLS(t *testing.T) {
 		t.Run(allowed, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
-			c := &cluster{t: t, ctx: ctx}
 			peers := map[string]*tlsPeer{}
 			for name := range pairs {
 				peers[name] = startTLSPeer(t, certificates[name])
 			}
-			url := startFollower(t, kvorum, peers, append(flags, "--peer-cert-allowed-"+allowed))
-			c.eventually("connect with a valid certificate", func(ctx context.Context) error {
+			c := harness.NewCluster(t, harness.Config{
+				Size: 1, Program: []string{kvorum, "etcd"},
+				Flags: append(flags, "--peer-cert-allowed-"+allowed),
+			})
+			url := startFollower(t, c.Members[0], peers)
+			c.Until("connect with a valid certificate", func(ctx context.Context) error {
 				_, err := request(ctx, url+"/raft/probing", roots, certificates["valid"])
 				return err
 			})
@@ -83,12 +84,12 @@ func TestPeerTLS(t *testing.T) {
 					}
 				}
 			}
-			c.await("open a stream", peers["valid"].requested.Load)
+			c.UntilTrue("open a stream", peers["valid"].requested.Load)
 			for name, p := range peers {
 				if name == "valid" {
 					continue
 				}
-				c.await("connect to "+name, func() bool {
+				c.UntilTrue("connect to "+name, func() bool {
 					return p.closed.Load() || p.requested.Load()
 				})
 				if p.requested.Load() {
@@ -128,18 +129,10 @@ func startTLSPeer(t *testing.T, certificates []tls.Certificate) *tlsPeer {
 
 // startFollower starts Kvorum on an etcd data directory whose other members are the given peers,
 // and returns its peer URL.
-func startFollower(t *testing.T, kvorum string, peers map[string]*tlsPeer, flags []string) string {
-	c, err := procs.New(procs.Config{
-		Size: 1, Dir: t.TempDir(),
-		System: procs.System{Name: "kvorum", Command: []string{kvorum, "etcd"}, Extra: flags},
-	})
-	must(t, err)
-	t.Cleanup(c.Kill)
-	m := c.Members[0]
+func startFollower(t *testing.T, m *harness.Member, peers map[string]*tlsPeer) string {
 	url := "https://" + m.Peer
-	for i, arg := range m.Command {
-		m.Command[i] = strings.ReplaceAll(arg, "http://"+m.Peer, url)
-	}
+	m.Flags = append(m.Flags, "--listen-peer-urls="+url, "--initial-advertise-peer-urls="+url,
+		"--initial-cluster="+m.Name+"="+url)
 	state := etcdsnap.State{
 		ConsistentIndex: 1, Term: 1, ClusterVersion: "3.6.0",
 		Revisions: func(func(etcdsnap.Revision) error) error { return nil },
@@ -162,11 +155,6 @@ func startFollower(t *testing.T, kvorum string, peers map[string]*tlsPeer, flags
 	must(t, w.WriteCheckpoint(state))
 	must(t, w.Close())
 	must(t, m.Start())
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(m.LogTail())
-		}
-	})
 	return url
 }
 

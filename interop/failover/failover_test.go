@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -60,13 +59,11 @@ func TestOnlyOneLeads(t *testing.T) {
 	if *clocks {
 		elector, possible = buildWithClock(t, b.Repo, dir), faults
 	}
-	store := harness.Start(t, procs.Config{
-		System: procs.Kvorum(kvorum), Size: 1, Dir: filepath.Join(dir, "store"),
-	})
+	store := harness.StartCluster(t, harness.Config{Size: 1})
 
 	var all []*instance
 	for _, id := range []string{"a", "b", "c"} {
-		i := newInstance(t, elector, dir, id, store.Endpoints()[0])
+		i := newInstance(t, elector, dir, id, store.Addresses()[0])
 		i.start(t)
 		t.Cleanup(func() { _ = i.Kill() })
 		all = append(all, i)

@@ -2,11 +2,11 @@ package fault
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // badNetworks are the network conditions that a cluster must tolerate.
@@ -32,9 +32,9 @@ const (
 // members. With the default settings, every member must keep accepting writes, and no acknowledged
 // write may be lost.
 func TestBadNetwork(t *testing.T) {
-	w := newSwitch(t, members, *seedFlag)
-	b := startHarness(t, configOn(w.Hosts))
-	stopWriters := b.startWriters(t)
+	w := harness.NewSwitch(t, members, *seedFlag)
+	b := startTrial(t, harness.Config{Network: w})
+	load := b.startWriters()
 	figures := newTable("longest gap between acknowledged writes on one member")
 	networks, writes := badNetworks, int64(writesInBadNetwork)
 	if testing.Short() {
@@ -42,13 +42,11 @@ func TestBadNetwork(t *testing.T) {
 	}
 	for _, f := range networks {
 		if err := b.writeUnderFaults(t, w, f, writes, figures); err != nil {
-			b.fail(t, fmt.Errorf("%v: %w", f, err))
+			t.Fatalf("%v: %v", f, err)
 		}
 	}
-	stopWriters()
-	if err := b.final(t.Context()); err != nil {
-		b.fail(t, err)
-	}
+	load.Stop()
+	must(t, b.final(t.Context()))
 	acks, top := b.ledger.totals()
 	t.Logf("%d writes acknowledged up to revision %d, none lost\n%v", acks, top,
 		figures)
@@ -56,7 +54,7 @@ func TestBadNetwork(t *testing.T) {
 
 // writeUnderFaults waits for each member to acknowledge writes under the faults f, then clears the
 // faults and verifies the data.
-func (b *harness) writeUnderFaults(
+func (b *trial) writeUnderFaults(
 	t *testing.T, w *lan.Switch, f lan.Faults, writes int64, figures *table,
 ) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
@@ -68,10 +66,10 @@ func (b *harness) writeUnderFaults(
 	if err != nil {
 		return err
 	}
-	b.ledger.longestPause(seq(b.size()))
+	b.ledger.longestPause(seq(b.Size))
 	began := time.Now()
 	w.Set(f)
-	if err := b.ledger.waitAcks(ctx, seq(b.size()), writes); err != nil {
+	if err := b.ledger.waitAcks(ctx, seq(b.Size), writes); err != nil {
 		return err
 	}
 	took := time.Since(began)
@@ -80,7 +78,7 @@ func (b *harness) writeUnderFaults(
 	if err != nil {
 		return err
 	}
-	figures.add(f.String(), b.ledger.longestPause(seq(b.size())))
+	figures.add(f.String(), b.ledger.longestPause(seq(b.Size)))
 	t.Logf("%v: %d writes per member took %.2f s, term increased by %d", f, writes,
 		took.Seconds(), after-before)
 	return b.verifyAll(ctx)

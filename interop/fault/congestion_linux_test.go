@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,9 +16,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
 	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var heavyFlag = flag.Bool("heavy", false,
@@ -32,45 +31,31 @@ func requireHeavy(t *testing.T) {
 	}
 }
 
-// slowCluster is a cluster whose links and disks can be slowed down.
-type slowCluster struct {
-	*harness
+// congestion slows down the links and disks of a cluster.
+type congestion struct {
+	*trial
 	network          *lan.Switch
 	disks            []*disk.Disk
 	leader, follower int
 	term             uint64
 }
 
-func startSlowCluster(t *testing.T) *slowCluster {
-	c := &slowCluster{network: newSwitch(t, members, *seedFlag)}
-	cfg := configOn(c.network.Hosts)
-	cfg.disk = func(t *testing.T, dir string) func(*procs.Member) error {
-		if err := errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(dir+".below", 0o700)); err != nil {
-			t.Fatal(err)
-		}
-		d, err := disk.Mount(dir+".below", dir)
-		if err != nil {
-			t.Skipf("SKIPPED: %v", err)
-		}
-		t.Cleanup(func() {
-			if err := d.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-		c.disks = append(c.disks, d)
-		return (*procs.Member).Kill
+func startCongestion(t *testing.T) *congestion {
+	c := &congestion{network: harness.NewSwitch(t, members, *seedFlag)}
+	c.trial = newTrial(t, harness.Config{Network: c.network})
+	for _, m := range c.Members {
+		c.disks = append(c.disks, c.mountFaulty(m.Dir+".below", m.Dir))
 	}
-	c.harness = startHarness(t, cfg)
-	t.Cleanup(c.heal) // a process that is blocked on its disk cannot exit
+	c.StartReady(c.Members...)
 	var err error
 	if c.leader, c.term, err = c.agreedLeader(t.Context()); err != nil {
-		c.fail(t, err)
+		t.Fatal(err)
 	}
 	c.follower = (c.leader + 1) % members
 	return c
 }
 
-func (c *slowCluster) heal() {
+func (c *congestion) heal() {
 	c.network.Set(lan.Faults{})
 	for _, d := range c.disks {
 		d.Set(disk.Faults{})
@@ -105,7 +90,7 @@ func TestManyLeases(t *testing.T) {
 	const leases, ttl, oneWay = 10_000, 5, 15 * time.Millisecond
 	for _, syncTime := range []time.Duration{0, 200 * time.Millisecond} {
 		t.Run(fmt.Sprintf("round trip %v, syncs %v", 2*oneWay, syncTime), func(t *testing.T) {
-			c := startSlowCluster(t)
+			c := startCongestion(t)
 			c.network.Set(lan.Faults{DelayLeast: oneWay, DelayMost: oneWay})
 			c.disks[c.leader].Set(disk.Faults{SlowSync: syncTime})
 			var lost atomic.Int64
@@ -117,18 +102,18 @@ func TestManyLeases(t *testing.T) {
 				if err := concurrently(1000, leases, func(int) error {
 					return holdLease(t.Context(), lessor, ttl, &lost)
 				}); err != nil {
-					c.fail(t, err)
+					t.Fatal(err)
 				}
 			}
 			time.Sleep(time.Minute)
 			list, err := pb.NewLeaseClient(c.conns[c.follower]).LeaseLeases(t.Context(),
 				&pb.LeaseLeasesRequest{})
 			if err != nil || len(list.Leases) != 2*leases || lost.Load() > 0 {
-				c.fail(t, fmt.Errorf("%d of %d leases exist, and the clients gave up %d: %v",
-					len(list.GetLeases()), 2*leases, lost.Load(), err))
+				t.Fatalf("%d of %d leases exist, and the clients gave up %d: %v",
+					len(list.GetLeases()), 2*leases, lost.Load(), err)
 			}
 			if _, term, err := c.agreedLeader(t.Context()); err != nil || term != c.term {
-				c.fail(t, fmt.Errorf("the term changed from %d to %d: %v", c.term, term, err))
+				t.Fatalf("the term changed from %d to %d: %v", c.term, term, err)
 			}
 		})
 	}
@@ -160,17 +145,17 @@ func holdLease(ctx context.Context, lessor clientv3.Lease, ttl int64, lost *atom
 func TestRetriesDoNotAmplify(t *testing.T) {
 	requireHeavy(t)
 	const values, valueBytes = 60, 100_000
-	for name, slowDown := range map[string]func(*slowCluster){
-		"narrow link": func(c *slowCluster) {
+	for name, slowDown := range map[string]func(*congestion){
+		"narrow link": func(c *congestion) {
 			c.network.SetLink(c.follower, c.leader, lan.Faults{BytesPerSecond: 2e6})
 			c.network.SetLink(c.leader, c.follower, lan.Faults{BytesPerSecond: 2e6})
 		},
-		"stalled disk": func(c *slowCluster) {
+		"stalled disk": func(c *congestion) {
 			c.disks[c.follower].Set(disk.Faults{Stalled: true})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startSlowCluster(t)
+			c := startCongestion(t)
 			slowDown(c)
 			ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
 			defer cancel()
@@ -185,14 +170,10 @@ func TestRetriesDoNotAmplify(t *testing.T) {
 			running.Wait()
 			time.Sleep(5 * time.Second) // retries would continue without a client
 			c.heal()
-			if err := c.put(ctx, c.follower, []byte("last"), nil); err != nil {
-				c.fail(t, err)
-			}
+			must(t, c.put(ctx, c.follower, []byte("last"), nil))
 			applied, err := c.kv(c.follower).Range(ctx,
 				&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true})
-			if err != nil {
-				c.fail(t, err)
-			}
+			must(t, err)
 			var busiest int64
 			for link := range members * members {
 				busiest = max(busiest, c.network.SentBytes(link/members, link%members))

@@ -1,23 +1,21 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"flag"
 	"fmt"
-	"net"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var (
@@ -40,165 +38,80 @@ const (
 
 // TestKillCycles kills and restarts members under write load, as the package comment describes.
 func TestKillCycles(t *testing.T) {
-	runCycles(t, startHarness(t, harnessConfig{}), plan(*seedFlag, members, *cyclesFlag))
+	runCycles(t, startTrial(t, harness.Config{}), plan(*seedFlag, members, *cyclesFlag))
 }
 
-func runCycles(t *testing.T, b *harness, cycles []cycle) {
-	stopWriters := b.startWriters(t)
+func runCycles(t *testing.T, b *trial, cycles []cycle) {
+	load := b.startWriters()
 	for i, c := range cycles {
 		began := time.Now()
-		recovered, err := b.run(t.Context(), c)
+		recovered, err := b.run(b.Ctx, c)
 		if err != nil {
-			b.fail(t, fmt.Errorf("cycle %d of seed %d, %v: %w", i+1, *seedFlag, c, err))
+			t.Fatalf("cycle %d of seed %d, %v: %v", i+1, *seedFlag, c, err)
 		}
 		if (i+1)%fullEvery == 0 {
 			clear(b.verified)
 		}
-		if err := b.verifyAll(t.Context()); err != nil {
-			b.fail(t, fmt.Errorf("cycle %d of seed %d, %v: %w", i+1, *seedFlag, c, err))
+		if err := b.verifyAll(b.Ctx); err != nil {
+			t.Fatalf("cycle %d of seed %d, %v: %v", i+1, *seedFlag, c, err)
 		}
 		acks, top := b.ledger.totals()
 		t.Logf("cycle %3d/%d: %-28v recovered in %5.2f s, cycle took %5.2f s; %d acknowledged, "+
 			"revision %d", i+1, len(cycles), c,
 			recovered.Seconds(), time.Since(began).Seconds(), acks, top)
 	}
-	stopWriters()
-	if err := b.final(t.Context()); err != nil {
-		b.fail(t, err)
-	}
+	load.Stop()
+	must(t, b.final(b.Ctx))
 	t.Logf("%d cycles, %d member kills", len(cycles), b.kills)
 }
 
-// harness is the cluster under test and the ledger of its writers.
-type harness struct {
-	cluster    *procs.Cluster
-	conns      []*grpc.ClientConn
+var (
+	must = harness.Must
+	poll = harness.Poll{Timeout: phaseMax, Interval: pollPause}
+)
+
+// trial injects faults into a cluster, and checks it against the ledger of its writers.
+type trial struct {
+	*harness.Cluster
+	conns      []*grpc.ClientConn // by member
 	ledger     *ledger
-	killMember func(member int) error // kills a member
-	kills      int                    // number of kills so far
+	killMember func(*harness.Member) error
+	kills      int // number of kills so far
 	// verified maps a member and a writer to the first sequence number not yet verified.
 	verified map[[2]int]int
 }
 
-// harnessConfig configures a test cluster. The zero value is three local members with default
-// settings.
-type harnessConfig struct {
-	size      int      // 0 means members
-	flags     []string // extra flags for every member
-	addresses []string
-	prefix    func(member int) []string
-	// nil uses the default dialer
-	dial func(ctx context.Context, addr string) (net.Conn, error)
-	// clients is the number of writers in addition to those pinned to a member.
-	clients int
-	// disk is called with each member's data directory before that directory exists. It returns a
-	// function that freezes the member and cuts the power to its disk.
-	disk func(t *testing.T, dir string) (cut func(m *procs.Member) error)
-}
-
-func startHarness(t *testing.T, cfg harnessConfig) *harness {
+// newTrial configures a cluster of the system under test, by default with three members.
+func newTrial(t *testing.T, cfg harness.Config) *trial {
 	t.Helper()
-	if cfg.size == 0 {
-		cfg.size = members
+	cfg.Size = cmp.Or(cfg.Size, members)
+	if *subjectFlag == "etcd" {
+		cfg.Program = []string{harness.Program(t, "3.7")}
 	}
-	dir, err := os.MkdirTemp("", "kvorum-fault-")
-	if err != nil {
-		t.Fatal(err)
+	b := &trial{
+		Cluster: harness.NewCluster(t, cfg), killMember: (*harness.Member).Kill,
+		verified: map[[2]int]int{},
 	}
-	t.Cleanup(func() { // runs last
-		if t.Failed() {
-			t.Logf("member data and logs are kept in %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	system := subject(t)
-	system.Extra = cfg.flags
-	var cuts []func(*procs.Member) error
-	for i := range cfg.size {
-		if cfg.disk != nil {
-			cuts = append(cuts, cfg.disk(t, filepath.Join(dir, fmt.Sprintf("m%d.data", i+1))))
-		}
-	}
-	c, err := procs.Start(t.Context(), procs.Config{
-		System: system, Size: cfg.size, Dir: dir, Addresses: cfg.addresses, Prefix: cfg.prefix,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	writers := cfg.size*writersPerMember + cfg.clients
-	b := &harness{
-		cluster: c, ledger: newLedger(writers, cfg.size+cfg.clients), verified: map[[2]int]int{},
-	}
-	b.killMember = func(member int) error { return c.Members[member].Kill() }
-	if cuts != nil {
-		b.killMember = func(member int) error { return cuts[member](c.Members[member]) }
-	}
-	t.Cleanup(func() {
-		for _, conn := range b.conns {
-			_ = conn.Close()
-		}
-		c.Kill()
-	})
-	for _, m := range c.Members {
-		conn, err := dial(m.Client, cfg.dial)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.conns = append(b.conns, conn)
+	for _, m := range b.Members {
+		b.conns = append(b.conns, dial(m))
 	}
 	return b
 }
 
-// subject builds the system under test.
-func subject(t *testing.T) procs.System {
+func startTrial(t *testing.T, cfg harness.Config) *trial {
 	t.Helper()
-	repo, err := programs.FindRepo()
-	if err != nil {
-		t.Fatal(err)
-	}
-	builder := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
-	build, system := builder.Kvorum, procs.Kvorum
-	if *subjectFlag == "etcd" {
-		build, system = builder.Etcd, procs.Etcd
-	}
-	binary, err := build(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return system(binary)
+	b := newTrial(t, cfg)
+	b.StartReady(b.Members...)
+	return b
 }
 
-// startWriters starts the write load. The returned function stops the writers and waits for them.
-func (b *harness) startWriters(t *testing.T) (stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for id := range b.size() * writersPerMember {
-		m := id % b.size()
-		w := writer{id: id, member: m, kv: b.kv(m), ledger: b.ledger}
-		wg.Go(func() { w.run(ctx) })
-	}
-	stop = func() { cancel(); wg.Wait() }
-	t.Cleanup(stop)
-	return stop
-}
+func dial(m *harness.Member) *grpc.ClientConn { return m.NewConn(grpc.WaitForReady(true)) }
 
-func (b *harness) size() int { return len(b.conns) }
-
-func (b *harness) kv(member int) pb.KVClient { return pb.NewKVClient(b.conns[member]) }
-
-// fail logs the tail of each member's log and fails the test.
-func (b *harness) fail(t *testing.T, err error) {
-	t.Helper()
-	for _, m := range b.cluster.Members {
-		t.Logf("log tail of %s (running: %v):\n%s", m.Name, m.Running(), m.LogTail())
-	}
-	t.Fatal(err)
-}
+func (b *trial) kv(member int) pb.KVClient { return pb.NewKVClient(b.conns[member]) }
 
 // run executes one cycle until all members are serving again. It returns the recovery time,
 // measured from the first restart of a victim.
-func (b *harness) run(ctx context.Context, c cycle) (recovered time.Duration, err error) {
+func (b *trial) run(ctx context.Context, c cycle) (recovered time.Duration, err error) {
 	if err := b.waitAcks(ctx, c.survivorsAndVictims(), c.before); err != nil {
 		return 0, err
 	}
@@ -230,31 +143,31 @@ func (b *harness) run(ctx context.Context, c cycle) (recovered time.Duration, er
 
 func (c cycle) survivorsAndVictims() []int { return append(c.survivors(members), c.victims...) }
 
-func (b *harness) waitAcks(ctx context.Context, members []int, n int64) error {
+func (b *trial) waitAcks(ctx context.Context, members []int, n int64) error {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
 	return b.ledger.waitAcks(ctx, members, n)
 }
 
-func (b *harness) kill(victims []int) error {
+func (b *trial) kill(victims []int) error {
 	for _, v := range victims {
-		if !b.cluster.Members[v].Running() {
-			return fmt.Errorf("member %s exited unexpectedly", b.cluster.Members[v].Name)
+		if !b.Members[v].Running() {
+			return fmt.Errorf("member %s exited unexpectedly", b.Members[v].Name)
 		}
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(victims))
 	for i, v := range victims {
-		wg.Go(func() { errs[i] = b.killMember(v) })
+		wg.Go(func() { errs[i] = b.killMember(b.Members[v]) })
 	}
 	wg.Wait()
 	b.kills += len(victims)
 	return errors.Join(errs...)
 }
 
-func (b *harness) start(victims []int) error {
+func (b *trial) start(victims []int) error {
 	for _, v := range victims {
-		if err := b.cluster.Members[v].Start(); err != nil {
+		if err := b.Members[v].Start(); err != nil {
 			return err
 		}
 	}
@@ -263,11 +176,11 @@ func (b *harness) start(victims []int) error {
 
 // killStarting kills members that have just been started as soon as they print any output, then
 // restarts them.
-func (b *harness) killStarting(ctx context.Context, victims []int) error {
+func (b *trial) killStarting(ctx context.Context, victims []int) error {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
 	for _, v := range victims {
-		if err := b.cluster.Members[v].Printed(ctx); err != nil {
+		if err := b.Members[v].Printed(ctx); err != nil {
 			return err
 		}
 		if err := b.kill([]int{v}); err != nil {
@@ -279,38 +192,22 @@ func (b *harness) killStarting(ctx context.Context, victims []int) error {
 
 // serving waits until every member reports that it is serving, knows a leader, and completes a
 // linearizable read.
-func (b *harness) serving(ctx context.Context) error {
+func (b *trial) serving(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
-	for i, m := range b.cluster.Members {
+	for i, m := range b.Members {
 		if err := m.Ready(ctx); err != nil {
 			return err
 		}
-		if err := b.healthy(ctx, i); err != nil {
-			return fmt.Errorf("member %s is not healthy: %w", m.Name, err)
+		healthy := func(ctx context.Context) error { return b.askHealth(ctx, i) }
+		if err := poll.Until(ctx, m.Name+" is healthy", healthy); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// healthy polls a member until the health check, status request and read all succeed.
-func (b *harness) healthy(ctx context.Context, member int) error {
-	for {
-		err := b.askHealth(ctx, member)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(err, ctx.Err())
-		case <-b.cluster.Members[member].Done():
-			return errors.New("the process exited")
-		case <-time.After(pollPause):
-		}
-	}
-}
-
-func (b *harness) askHealth(ctx context.Context, member int) error {
+func (b *trial) askHealth(ctx context.Context, member int) error {
 	health, err := healthpb.NewHealthClient(b.conns[member]).Check(ctx,
 		&healthpb.HealthCheckRequest{})
 	if err != nil {
@@ -333,16 +230,16 @@ func (b *harness) askHealth(ctx context.Context, member int) error {
 }
 
 // verifyAll verifies, on every member, the keys not yet verified on that member.
-func (b *harness) verifyAll(ctx context.Context) error {
+func (b *trial) verifyAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
-	for m := range b.size() {
+	for m := range b.conns {
 		for w := range b.ledger.records {
 			// Recheck some keys, because deletes lag behind puts.
 			from := max(0, b.verified[[2]int{m, w}]-2*deleteBehind)
 			next, err := verify(ctx, b.ledger, b.kv(m), w, from)
 			if err != nil {
-				return fmt.Errorf("member %s: %w", b.cluster.Members[m].Name, err)
+				return fmt.Errorf("member %s: %w", b.Members[m].Name, err)
 			}
 			b.verified[[2]int{m, w}] = next
 		}
@@ -353,7 +250,7 @@ func (b *harness) verifyAll(ctx context.Context) error {
 // compactBehind is how many revisions of history a compaction keeps.
 const compactBehind = 1000
 
-func (b *harness) compact(ctx context.Context) error {
+func (b *trial) compact(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
 	_, top := b.ledger.totals()
@@ -367,7 +264,7 @@ func (b *harness) compact(ctx context.Context) error {
 
 // final runs after the load has stopped. It verifies every key on every member again and checks
 // that all members hold identical data.
-func (b *harness) final(ctx context.Context) error {
+func (b *trial) final(ctx context.Context) error {
 	if err := b.serving(ctx); err != nil {
 		return err
 	}
@@ -387,7 +284,7 @@ func (b *harness) final(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for m := 1; m < b.size(); m++ {
+	for m := 1; m < b.Size; m++ {
 		d, err := b.digest(ctx, m, now.Header.Revision)
 		if err != nil {
 			return err
@@ -402,7 +299,7 @@ func (b *harness) final(ctx context.Context) error {
 // digest is a checksum of a member's keyspace at one revision.
 type digest [sha256.Size]byte
 
-func (b *harness) digest(ctx context.Context, member int, revision int64) (sum digest, err error) {
+func (b *trial) digest(ctx context.Context, member int, revision int64) (sum digest, err error) {
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
 	h := sha256.New()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,7 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var sizeFlag = flag.Int("failover-members", members, "number of members in TestFailover")
@@ -36,64 +35,37 @@ func TestFailover(t *testing.T) {
 	b, proxies := startBehindProxies(t, *sizeFlag)
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax+time.Duration(*killsFlag)*phaseMax/10)
 	defer cancel()
-	if err := b.restartProxies(ctx, proxies); err != nil {
-		b.fail(t, err)
-	}
-	figures := newTable(fmt.Sprintf("leader of %d members killed behind a proxy", b.size()))
+	must(t, b.restartProxies(ctx, proxies))
+	figures := newTable(fmt.Sprintf("leader of %d members killed behind a proxy", b.Size))
 	for i := range *killsFlag {
 		if err := b.killLeaderUnderLoad(ctx, figures); err != nil {
-			b.fail(t, fmt.Errorf("kill %d: %w", i+1, err))
+			t.Fatalf("kill %d: %v", i+1, err)
 		}
 	}
 	t.Log(figures)
 	figures.bound(t, rowLeader, 99, fastFailoverMax)
 }
 
-func startBehindProxies(t *testing.T, size int) (*harness, []*peerProxy) {
+func startBehindProxies(t *testing.T, size int) (*trial, []*peerProxy) {
 	t.Helper()
-	system := subject(t)
-	system.Extra = []string{fmt.Sprint("--election-timeout=", patientElection.Milliseconds())}
-	c, err := procs.New(procs.Config{System: system, Size: size, Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
-	addresses, err := procs.FreePorts(size)
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := &harness{cluster: c}
+	b := newTrial(t, harness.Config{
+		Size:  size,
+		Flags: []string{fmt.Sprint("--election-timeout=", patientElection.Milliseconds())},
+	})
 	var proxies []*peerProxy
-	var advertised []string
-	for i, m := range c.Members {
-		p := &peerProxy{address: addresses[i], backend: m.Peer}
-		if err := p.start(); err != nil {
-			t.Fatal(err)
-		}
+	for _, m := range b.Members {
+		m.AdvertisedPeer = harness.Ports(t, 1)[0]
+		p := &peerProxy{address: m.AdvertisedPeer, backend: m.Peer}
+		must(t, p.start())
 		t.Cleanup(func() { p.stop() })
-		proxies, advertised = append(proxies, p), append(advertised, m.Peer, p.address)
+		proxies = append(proxies, p)
 	}
-	for _, m := range c.Members {
-		for i, arg := range m.Command {
-			if strings.HasPrefix(arg, "--initial-") {
-				m.Command[i] = strings.NewReplacer(advertised...).Replace(arg)
-			}
-		}
-		conn, err := dial(m.Client, nil)
-		if err = errors.Join(err, m.Start()); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		b.conns = append(b.conns, conn)
-	}
-	if err := c.Ready(t.Context()); err != nil {
-		b.fail(t, err)
-	}
+	b.StartReady(b.Members...)
 	return b, proxies
 }
 
 // restartProxies restarts each proxy in turn and then all at once. The term must not change.
-func (b *harness) restartProxies(ctx context.Context, all []*peerProxy) error {
+func (b *trial) restartProxies(ctx context.Context, all []*peerProxy) error {
 	const downtime = 100 * time.Millisecond
 	_, before, err := b.agreedLeader(ctx)
 	if err != nil {
@@ -119,8 +91,8 @@ func (b *harness) restartProxies(ctx context.Context, all []*peerProxy) error {
 }
 
 // awaitConnections waits until every proxy carries a connection from each of the other members.
-func (b *harness) awaitConnections(ctx context.Context, all []*peerProxy) error {
-	incomplete := func(p *peerProxy) bool { return int(p.open.Load()) < b.size()-1 }
+func (b *trial) awaitConnections(ctx context.Context, all []*peerProxy) error {
+	incomplete := func(p *peerProxy) bool { return int(p.open.Load()) < b.Size-1 }
 	for slices.ContainsFunc(all, incomplete) {
 		if err := pause(ctx, leaderPoll); err != nil {
 			return fmt.Errorf("waiting for the members to reconnect: %w", err)
@@ -130,7 +102,7 @@ func (b *harness) awaitConnections(ctx context.Context, all []*peerProxy) error 
 }
 
 // killLeaderUnderLoad kills the leader while requests of every kind are in flight at the survivors.
-func (b *harness) killLeaderUnderLoad(ctx context.Context, figures *table) error {
+func (b *trial) killLeaderUnderLoad(ctx context.Context, figures *table) error {
 	leader, term, err := b.agreedLeader(ctx)
 	if err != nil {
 		return err
@@ -139,7 +111,7 @@ func (b *harness) killLeaderUnderLoad(ctx context.Context, figures *table) error
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer fail(nil)
-	survivors := cycle{victims: []int{leader}}.survivors(b.size())
+	survivors := cycle{victims: []int{leader}}.survivors(b.Size)
 	var terms []*atomic.Uint64 // the term of each request loop's latest response
 	for _, m := range survivors {
 		requests, err := b.requestsAt(clientv3.WithRequireLeader(ctx), m)
@@ -171,7 +143,7 @@ func (b *harness) killLeaderUnderLoad(ctx context.Context, figures *table) error
 	if err := awaitTerm(term); err != nil {
 		return err
 	}
-	killed, victim := time.Now(), b.cluster.Members[leader]
+	killed, victim := time.Now(), b.Members[leader]
 	if err := victim.Kill(); err != nil {
 		return err
 	}
@@ -188,7 +160,7 @@ type request func() (*pb.ResponseHeader, error)
 
 // requestsAt returns a put, a linearizable get, a keep-alive and a watch on one member. The key has
 // the shortest possible lease, which must not expire.
-func (b *harness) requestsAt(ctx context.Context, member int) (map[string]request, error) {
+func (b *trial) requestsAt(ctx context.Context, member int) (map[string]request, error) {
 	kv, leases := b.kv(member), pb.NewLeaseClient(b.conns[member])
 	key := fmt.Append(nil, "m", member)
 	lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 1})

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var (
@@ -27,24 +27,11 @@ const faultsInLab, rateInLab = 5, "300"
 // runs against etcd, whose violations do not fail the test. Recovery time depends on the machine,
 // so slow recovery fails the test only with -bounds.
 func TestFaultLab(t *testing.T) {
-	repo, err := programs.FindRepo()
-	if err != nil {
-		t.Fatal(err)
-	}
-	builder := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
-	kvorum, err := builder.Kvorum(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kvorum := harness.Program(t, "kvorum")
 	hammer(t, kvorum, "kvorum", kvorum)
-	if testing.Short() {
-		return
+	if !testing.Short() {
+		hammer(t, kvorum, "etcd", harness.Program(t, "3.7"))
 	}
-	etcd, err := builder.Etcd(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	hammer(t, kvorum, "etcd", etcd)
 }
 
 // hammer runs the fault lab against one system and logs the results.

@@ -7,9 +7,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // lagFlags make members compact the Raft log early, so that a member that was down needs a
@@ -33,30 +34,24 @@ var oddPairs = [][2]string{
 // the member. The member must then hold the same data as the others, byte for byte, and again after
 // all members are killed and restarted.
 func TestLaggingMember(t *testing.T) {
-	b := startHarness(t, harnessConfig{flags: lagFlags})
+	b := startTrial(t, harness.Config{Flags: lagFlags})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*phaseMax)
 	defer cancel()
-	if err := b.lag(ctx); err != nil {
-		b.fail(t, err)
-	}
+	must(t, b.lag(ctx))
 	want, err := b.digest(ctx, 0, 0)
-	if err != nil {
-		b.fail(t, err)
-	}
+	must(t, err)
 	if err := b.sameEverywhere(ctx, want); err != nil {
-		b.fail(t, fmt.Errorf("after the lagging member restarted: %w", err))
+		t.Fatalf("after the lagging member restarted: %v", err)
 	}
 	everyone := []int{0, 1, 2}
-	if err := errors.Join(b.kill(everyone), b.start(everyone), b.serving(ctx)); err != nil {
-		b.fail(t, err)
-	}
+	must(t, errors.Join(b.kill(everyone), b.start(everyone), b.serving(ctx)))
 	if err := b.sameEverywhere(ctx, want); err != nil {
-		b.fail(t, fmt.Errorf("after all members were killed: %w", err))
+		t.Fatalf("after all members were killed: %v", err)
 	}
 }
 
 // lag kills the last member, writes and compacts, and restarts the member.
-func (b *harness) lag(ctx context.Context) error {
+func (b *trial) lag(ctx context.Context) error {
 	const victim = members - 1
 	if err := b.kill([]int{victim}); err != nil {
 		return err
@@ -91,7 +86,7 @@ func (b *harness) lag(ctx context.Context) error {
 }
 
 // putMany puts n keys through the first two members.
-func (b *harness) putMany(ctx context.Context, n int) error {
+func (b *trial) putMany(ctx context.Context, n int) error {
 	errs := make([]error, lagWriters)
 	var wg sync.WaitGroup
 	for w := range lagWriters {
@@ -106,22 +101,15 @@ func (b *harness) putMany(ctx context.Context, n int) error {
 }
 
 // put writes a key and retries on errors, because a write can be lost in a leader change.
-func (b *harness) put(ctx context.Context, member int, key, value []byte) error {
-	for {
+func (b *trial) put(ctx context.Context, member int, key, value []byte) error {
+	return poll.Until(ctx, fmt.Sprintf("put %q", key), func(ctx context.Context) error {
 		_, err := b.kv(member).Put(ctx, &pb.PutRequest{Key: key, Value: value})
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("put %q: %w", key, errors.Join(err, ctx.Err()))
-		case <-time.After(writePause):
-		}
-	}
+		return err
+	})
 }
 
 // sameEverywhere checks oddPairs and the digest on every member.
-func (b *harness) sameEverywhere(ctx context.Context, want digest) error {
+func (b *trial) sameEverywhere(ctx context.Context, want digest) error {
 	for m := range members {
 		for _, kv := range oddPairs {
 			resp, err := b.kv(m).Range(ctx, &pb.RangeRequest{Key: []byte(kv[0])})

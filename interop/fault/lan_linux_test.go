@@ -26,14 +26,15 @@ type bridged struct {
 // newBridged creates a network and removes it when the test ends.
 func newBridged(t *testing.T, size int) *bridged {
 	t.Helper()
-	h := newHosts(t, size,
-		"that a minority rejects requests, the majority continues, and healing causes no "+
-			"disruption")
+	h, err := lan.NewHosts(size)
+	if err != nil {
+		t.Skipf("SKIPPED: %v; NOT tested here: that a minority rejects requests, the majority "+
+			"continues, and healing causes no disruption", err)
+	}
+	t.Cleanup(h.Close)
 	l := &bridged{Hosts: h, size: size, blocked: map[int][]int{}}
 	t.Cleanup(func() { _ = l.IP("netns delete " + l.hub()) })
-	if err := l.build(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.build())
 	return l
 }
 

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var (
@@ -36,26 +36,22 @@ const (
 // acknowledged in the new term, both for clients pinned to a survivor and for etcd's Go client with
 // all three endpoints. No acknowledged write may be lost.
 func TestLeaderKills(t *testing.T) {
-	b := startHarness(t, harnessConfig{clients: 1})
-	stopWriters := b.startWriters(t)
-	stopClient := b.startClient(t, members*writersPerMember)
+	b := startTrial(t, harness.Config{})
+	load := b.startWriters(b.newClient().ActiveConnection())
 	figures := newTable(fmt.Sprintf("leader killed %d times, default settings", *killsFlag))
 	for i := range *killsFlag {
 		if err := b.killLeader(t.Context(), figures); err != nil {
-			b.fail(t, fmt.Errorf("kill %d: %w", i+1, err))
+			t.Fatalf("kill %d: %v", i+1, err)
 		}
 		if (i+1)%fullEvery == 0 {
 			clear(b.verified)
 		}
 		if err := b.verifyAll(t.Context()); err != nil {
-			b.fail(t, fmt.Errorf("after kill %d: %w", i+1, err))
+			t.Fatalf("after kill %d: %v", i+1, err)
 		}
 	}
-	stopClient()
-	stopWriters()
-	if err := b.final(t.Context()); err != nil {
-		b.fail(t, err)
-	}
+	load.Stop()
+	must(t, b.final(t.Context()))
 	acks, top := b.ledger.totals()
 	t.Logf("%d writes acknowledged up to revision %d, none lost\n%v", acks, top,
 		figures)
@@ -71,29 +67,13 @@ const (
 	rowBack     = "restart of the killed member until it serves"
 )
 
-// startClient starts a writer that uses all endpoints.
-func (b *harness) startClient(t *testing.T, id int) (stop func()) {
-	t.Helper()
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints: b.cluster.Endpoints(), Logger: zap.NewNop(),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	// The ledger treats this client as an extra member, numbered after the real ones.
-	w := writer{
-		id: id, member: b.size(), kv: pb.NewKVClient(client.ActiveConnection()), ledger: b.ledger,
-	}
-	wg.Go(func() { w.run(ctx) })
-	stop = sync.OnceFunc(func() { cancel(); wg.Wait(); _ = client.Close() })
-	t.Cleanup(stop)
-	return stop
+// newClient returns etcd's client with all endpoints and the default settings.
+func (b *trial) newClient() *clientv3.Client {
+	return harness.Connect(b.T, clientv3.Config{Endpoints: b.Endpoints()})
 }
 
 // killLeader kills the leader once, records the failover times and restarts the member.
-func (b *harness) killLeader(ctx context.Context, figures *table) error {
+func (b *trial) killLeader(ctx context.Context, figures *table) error {
 	if err := b.serving(ctx); err != nil {
 		return err
 	}
@@ -101,14 +81,14 @@ func (b *harness) killLeader(ctx context.Context, figures *table) error {
 	if err != nil {
 		return err
 	}
-	if err := b.waitAcks(ctx, seq(b.size()+1), writesBeforeKill); err != nil {
+	if err := b.waitAcks(ctx, seq(b.Size+1), writesBeforeKill); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, phaseMax)
 	defer cancel()
-	survivors := cycle{victims: []int{leader}}.survivors(b.size())
+	survivors := cycle{victims: []int{leader}}.survivors(b.Size)
 	waiters := make(map[int]*ackWaiter)
-	for _, m := range append([]int{b.size()}, survivors...) {
+	for _, m := range append([]int{b.Size}, survivors...) {
 		waiters[m] = b.ledger.inTerm(m, term+1)
 	}
 	killed := time.Now()
@@ -129,7 +109,7 @@ func (b *harness) killLeader(ctx context.Context, figures *table) error {
 			first = at
 		}
 	}
-	client, err := waiters[b.size()].wait(ctx)
+	client, err := waiters[b.Size].wait(ctx)
 	if err != nil {
 		return fmt.Errorf("client with all endpoints: %w", err)
 	}
@@ -139,7 +119,7 @@ func (b *harness) killLeader(ctx context.Context, figures *table) error {
 	return b.restartMember(ctx, leader, figures)
 }
 
-func (b *harness) restartMember(ctx context.Context, member int, figures *table) error {
+func (b *trial) restartMember(ctx context.Context, member int, figures *table) error {
 	began := time.Now()
 	if err := errors.Join(b.start([]int{member}), b.serving(ctx)); err != nil {
 		return err
@@ -167,28 +147,22 @@ func seq(n int) (out []int) {
 	return out
 }
 
-func (b *harness) status(ctx context.Context, member int) (*pb.StatusResponse, error) {
+func (b *trial) status(ctx context.Context, member int) (*pb.StatusResponse, error) {
 	return pb.NewMaintenanceClient(b.conns[member]).Status(ctx, &pb.StatusRequest{})
 }
 
 // agreedLeader waits until all members report the same leader and term.
-func (b *harness) agreedLeader(ctx context.Context) (member int, term uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, phaseMax)
-	defer cancel()
-	for {
-		member, term, err = b.askLeader(ctx, seq(b.size()))
-		if err == nil {
-			return member, term, nil
-		}
-		if err := pause(ctx, pollPause); err != nil {
-			return 0, 0, fmt.Errorf("members do not agree on a leader: %w", err)
-		}
-	}
+func (b *trial) agreedLeader(ctx context.Context) (member int, term uint64, err error) {
+	err = poll.Until(ctx, "the members agree on a leader", func(ctx context.Context) (err error) {
+		member, term, err = b.askLeader(ctx, seq(b.Size))
+		return err
+	})
+	return member, term, err
 }
 
 // askLeader returns the leader that the given members report. It fails unless they all report the
 // same leader and term and the leader is one of them.
-func (b *harness) askLeader(ctx context.Context, asked []int) (member int, term uint64, err error) {
+func (b *trial) askLeader(ctx context.Context, asked []int) (member int, term uint64, err error) {
 	var leader uint64
 	ids := make(map[uint64]int)
 	for _, m := range asked {
@@ -215,7 +189,7 @@ func (b *harness) askLeader(ctx context.Context, asked []int) (member int, term 
 
 // newLeader waits until one of the members reports a leader in a later term and returns the time at
 // which it did.
-func (b *harness) newLeader(ctx context.Context, asked []int, term uint64) (time.Time, error) {
+func (b *trial) newLeader(ctx context.Context, asked []int, term uint64) (time.Time, error) {
 	for {
 		for _, m := range asked {
 			st, err := b.status(ctx, m)

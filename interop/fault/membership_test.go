@@ -4,23 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 const (
-	// fleetWriters is the number of concurrent writers. Each uses all endpoints.
-	fleetWriters = 4
+	// resizeWriters is the number of concurrent writers. Each uses all endpoints.
+	resizeWriters = 4
 	// growMax is the longest allowed gap between acknowledgments while members are added. It is
 	// shorter than an election.
 	growMax = 500 * time.Millisecond
@@ -33,13 +32,10 @@ const (
 	writesAround = 30
 )
 
-// fleet is a cluster with changing membership, and writers whose endpoint list is updated as an
-// operator would update it.
-type fleet struct {
-	cluster *procs.Cluster
-	running []*procs.Member // current members, in the order they joined
+// resizing changes a cluster's membership, and updates the writers' endpoints as an operator would.
+type resizing struct {
+	*trial
 	client  *clientv3.Client
-	ledger  *ledger
 	figures *table
 }
 
@@ -55,134 +51,87 @@ func TestGrowAndShrink(t *testing.T) {
 		// five seconds.
 		flags = append(flags, "--strict-reconfig-check=false")
 	}
-	f := startFleet(t, flags)
-	stop := f.startWriters(t)
-	grown := []string{
-		f.step(t, "1 -> 2 members", f.grow),
-		f.step(t, "2 -> 3 members", f.grow),
+	r := &resizing{
+		trial:   startTrial(t, harness.Config{Size: 1, Flags: flags}),
+		figures: newTable("longest gap between acknowledged writes, by membership change"),
 	}
-	moved := []string{f.step(t, "the first member restarts with an empty disk", f.wipedFirst)}
+	r.client = r.newClient()
+	conns := slices.Repeat([]*grpc.ClientConn{r.client.ActiveConnection()}, resizeWriters)
+	load := r.startWritersOn(conns, seq(resizeWriters), 0)
+	grown := []string{
+		r.step(t, "1 -> 2 members", r.grow),
+		r.step(t, "2 -> 3 members", r.grow),
+	}
+	moved := []string{r.step(t, "the first member restarts with an empty disk", r.wipedFirst)}
 	if !testing.Short() {
 		moved = append(moved,
-			f.step(t, "3 -> 4 members, a learner is promoted", f.growByHand),
-			f.step(t, "4 -> 5 members", f.grow),
-			f.step(t, "5 -> 4 members, a follower is removed", func(ctx context.Context) error {
-				return f.shrink(ctx, false)
+			r.step(t, "3 -> 4 members, a learner is promoted", r.growByHand),
+			r.step(t, "4 -> 5 members", r.grow),
+			r.step(t, "5 -> 4 members, a follower is removed", func(ctx context.Context) error {
+				return r.shrink(ctx, false)
 			}),
 		)
 	} else {
-		moved = append(moved, f.step(t, "3 -> 4 members, a learner is promoted", f.growByHand))
+		moved = append(moved, r.step(t, "3 -> 4 members, a learner is promoted", r.growByHand))
 	}
 	moved = append(moved,
-		f.step(t, "4 -> 3 members, the leader is removed", func(ctx context.Context) error {
-			return f.shrink(ctx, true)
+		r.step(t, "4 -> 3 members, the leader is removed", func(ctx context.Context) error {
+			return r.shrink(ctx, true)
 		}))
 	if !testing.Short() {
-		moved = append(moved, f.step(t, "a follower dies and is replaced", f.replaceDead))
+		moved = append(moved, r.step(t, "a follower dies and is replaced", r.replaceDead))
 	}
-	moved = append(moved, f.step(t, "a follower restarts with an empty disk", f.wipedFollower))
-	stop()
-	if err := f.verify(t.Context()); err != nil {
-		f.fail(t, err)
+	moved = append(moved, r.step(t, "a follower restarts with an empty disk", r.wipedFollower))
+	load.Stop()
+	r.conns = nil
+	for _, m := range r.Members {
+		r.conns = append(r.conns, dial(m))
 	}
-	acks, top := f.ledger.totals()
+	must(t, errors.Join(r.verifyAll(r.Ctx), r.ledger.uniqueRevisions()))
+	acks, top := r.ledger.totals()
 	t.Logf("%d writes acknowledged up to revision %d, none lost\n%v", acks, top,
-		f.figures)
+		r.figures)
 	for _, row := range grown {
-		f.figures.bound(t, row, 100, growMax)
+		r.figures.bound(t, row, 100, growMax)
 	}
 	for _, row := range moved {
-		f.figures.bound(t, row, 100, electionMax)
+		r.figures.bound(t, row, 100, electionMax)
 	}
-}
-
-func startFleet(t *testing.T, flags []string) *fleet {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "kvorum-fleet-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	system := subject(t)
-	system.Extra = flags
-	c, err := procs.Start(t.Context(), procs.Config{System: system, Size: 1, Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), Logger: zap.NewNop()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = client.Close()
-		c.Kill()
-		if t.Failed() {
-			t.Logf("member data and logs are kept in %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return &fleet{
-		cluster: c, running: slices.Clone(c.Members), client: client,
-		ledger:  newLedger(fleetWriters, fleetWriters),
-		figures: newTable("longest gap between acknowledged writes, by membership change"),
-	}
-}
-
-func (f *fleet) startWriters(t *testing.T) (stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for id := range fleetWriters {
-		w := writer{
-			id: id, member: id, kv: pb.NewKVClient(f.client.ActiveConnection()), ledger: f.ledger,
-		}
-		wg.Go(func() { w.run(ctx) })
-	}
-	stop = sync.OnceFunc(func() { cancel(); wg.Wait() })
-	t.Cleanup(stop)
-	return stop
-}
-
-func (f *fleet) fail(t *testing.T, err error) {
-	t.Helper()
-	for _, m := range f.cluster.Members {
-		t.Logf("log tail of %s (running: %v):\n%s", m.Name, m.Running(), m.LogTail())
-	}
-	t.Fatal(err)
 }
 
 // step runs one cluster change, waiting for writes before and after it, and returns the name of its
 // table row.
-func (f *fleet) step(t *testing.T, name string, do func(context.Context) error) string {
+func (r *resizing) step(t *testing.T, name string, do func(context.Context) error) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
 	defer cancel()
-	writers := seq(fleetWriters)
-	err := f.ledger.waitAcks(ctx, writers, writesAround)
-	f.ledger.longestPause(writers)
+	writers := seq(resizeWriters)
+	err := r.ledger.waitAcks(ctx, writers, writesAround)
+	r.ledger.longestPause(writers)
 	began := time.Now()
 	if err == nil {
 		err = do(ctx)
 	}
 	took := time.Since(began)
 	if err == nil {
-		err = f.ledger.waitAcks(ctx, writers, writesAround)
+		err = r.ledger.waitAcks(ctx, writers, writesAround)
 	}
 	if err != nil {
-		f.fail(t, fmt.Errorf("%s: %w", name, err))
+		t.Fatalf("%s: %v", name, err)
 	}
-	f.figures.add(name, f.ledger.longestPause(writers))
+	r.figures.add(name, r.ledger.longestPause(writers))
 	t.Logf("%s: took %.2f s", name, took.Seconds())
 	return name
 }
 
 // grow adds a voter through etcd's API, starts it and waits until it can vote.
-func (f *fleet) grow(ctx context.Context) error {
-	m, added, err := f.add(ctx, f.client.MemberAdd)
+func (r *resizing) grow(ctx context.Context) error {
+	m, added, err := r.add(ctx, r.client.MemberAdd)
 	if err != nil {
 		return err
 	}
 	for {
-		list, err := f.client.MemberList(ctx)
+		list, err := r.client.MemberList(ctx)
 		votes := func(row *pb.Member) bool {
 			// Until the member can vote, Kvorum marks it in an extension field; etcd's IsLearner
 			// field already reports it as a voter.
@@ -195,36 +144,34 @@ func (f *fleet) grow(ctx context.Context) error {
 			return fmt.Errorf("%s did not become a voter; members: %v: %w", m.Name, list, err)
 		}
 	}
-	f.join(m)
+	r.join(m)
 	return nil
 }
 
 // growByHand adds a learner and promotes it once it has caught up.
-func (f *fleet) growByHand(ctx context.Context) error {
-	m, added, err := f.add(ctx, f.client.MemberAddAsLearner)
+func (r *resizing) growByHand(ctx context.Context) error {
+	m, added, err := r.add(ctx, r.client.MemberAddAsLearner)
 	if err != nil {
 		return err
 	}
 	err = untilAllowed(ctx, func() error {
-		_, err := f.client.MemberPromote(ctx, added)
+		_, err := r.client.MemberPromote(ctx, added)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("promote %s: %w", m.Name, err)
 	}
-	f.join(m)
+	r.join(m)
 	return nil
 }
 
 // add adds a member and starts it.
-func (f *fleet) add(
+func (r *resizing) add(
 	ctx context.Context, call func(context.Context, []string) (*clientv3.MemberAddResponse, error),
-) (m *procs.Member, id uint64, err error) {
-	if m, err = f.cluster.Add(f.running); err != nil {
-		return nil, 0, err
-	}
+) (m *harness.Member, id uint64, err error) {
+	m = r.NewJoiner(r.Members...)
 	err = untilAllowed(ctx, func() error {
-		added, err := call(ctx, []string{"http://" + m.Peer})
+		added, err := call(ctx, []string{m.PeerURL()})
 		if err == nil {
 			id = added.Member.ID
 		}
@@ -251,40 +198,26 @@ func untilAllowed(ctx context.Context, ask func() error) error {
 }
 
 // join adds a member to the running members and the client's endpoints.
-func (f *fleet) join(m *procs.Member) {
-	f.running = append(f.running, m)
-	f.updateEndpoints()
-}
-
-func (f *fleet) updateEndpoints() {
-	var endpoints []string
-	for _, m := range f.running {
-		endpoints = append(endpoints, m.Client)
-	}
-	f.client.SetEndpoints(endpoints...)
+func (r *resizing) join(m *harness.Member) {
+	r.Members = append(r.Members, m)
+	r.client.SetEndpoints(r.Endpoints()...)
 }
 
 // shrink removes the leader or a follower while clients still use its endpoint. The process must
 // exit on its own with status 0, and must exit again if it is restarted.
-func (f *fleet) shrink(ctx context.Context, leader bool) error {
-	m, id, err := f.pick(ctx, leader)
+func (r *resizing) shrink(ctx context.Context, leader bool) error {
+	m, id, err := r.pick(ctx, leader)
 	if err != nil {
 		return err
 	}
-	if err := f.remove(ctx, m, id); err != nil {
+	if err := r.remove(ctx, m, id); err != nil {
 		return err
 	}
 	if code, err := m.ExitStatus(ctx); err != nil || code != 0 {
 		return fmt.Errorf("removed member %s: exit status %d, want 0: %w", m.Name, code, err)
 	}
-	if err := m.Start(); err != nil {
-		return err
-	}
-	code, err := m.ExitStatus(ctx)
-	if err != nil {
-		return fmt.Errorf("restart of removed member %s: %w", m.Name, err)
-	}
-	if list, err := f.client.MemberList(ctx); err != nil || len(list.Members) != len(f.running) {
+	code := m.RunToExit()
+	if list, err := r.client.MemberList(ctx); err != nil || len(list.Members) != len(r.Members) {
 		return fmt.Errorf("removed member %s was restarted and exited with status %d; members "+
 			"afterwards: %v: %w", m.Name, code, list, err)
 	}
@@ -292,30 +225,31 @@ func (f *fleet) shrink(ctx context.Context, leader bool) error {
 }
 
 // remove removes a member from the cluster and calls leave.
-func (f *fleet) remove(ctx context.Context, m *procs.Member, id uint64) error {
+func (r *resizing) remove(ctx context.Context, m *harness.Member, id uint64) error {
+	m.MayExit.Store(true)
 	err := untilAllowed(ctx, func() error {
-		_, err := f.client.MemberRemove(ctx, id)
+		_, err := r.client.MemberRemove(ctx, id)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("remove %s: %w", m.Name, err)
 	}
-	f.leave(m)
+	r.leave(m)
 	return nil
 }
 
 // leave drops a member from the running members and the client's endpoints.
-func (f *fleet) leave(m *procs.Member) {
-	f.running = slices.DeleteFunc(f.running, func(other *procs.Member) bool { return other == m })
-	f.updateEndpoints()
+func (r *resizing) leave(m *harness.Member) {
+	r.Members = r.Others(m)
+	r.client.SetEndpoints(r.Endpoints()...)
 }
 
 // pick returns the leader or the most recently added follower, and its ID. That follower's flags
 // list the current members.
-func (f *fleet) pick(ctx context.Context, leader bool) (*procs.Member, uint64, error) {
+func (r *resizing) pick(ctx context.Context, leader bool) (*harness.Member, uint64, error) {
 	for {
-		for _, m := range slices.Backward(f.running) {
-			st, err := f.client.Status(ctx, m.Client)
+		for _, m := range slices.Backward(r.Members) {
+			st, err := r.client.Status(ctx, m.Client)
 			if err == nil && st.Leader != 0 && (st.Leader == st.Header.MemberId) == leader {
 				return m, st.Header.MemberId, nil
 			}
@@ -327,49 +261,47 @@ func (f *fleet) pick(ctx context.Context, leader bool) (*procs.Member, uint64, e
 }
 
 // replaceDead kills a follower, removes it and adds a new member.
-func (f *fleet) replaceDead(ctx context.Context) error {
-	m, id, err := f.pick(ctx, false)
+func (r *resizing) replaceDead(ctx context.Context) error {
+	m, id, err := r.pick(ctx, false)
 	if err != nil {
 		return err
 	}
-	if err := m.Kill(); err != nil {
+	r.Kill(m)
+	if err := r.remove(ctx, m, id); err != nil {
 		return err
 	}
-	if err := f.remove(ctx, m, id); err != nil {
-		return err
-	}
-	return f.grow(ctx)
+	return r.grow(ctx)
 }
 
 // wipedFirst wipes the founding member. With its original flags and no data, it would bootstrap a
 // new cluster.
-func (f *fleet) wipedFirst(ctx context.Context) error {
-	first := f.running[0]
-	st, err := f.client.Status(ctx, first.Client)
+func (r *resizing) wipedFirst(ctx context.Context) error {
+	first := r.Members[0]
+	st, err := r.client.Status(ctx, first.Client)
 	if err != nil {
 		return err
 	}
-	return f.wiped(ctx, first, st.Header.MemberId)
+	return r.wiped(ctx, first, st.Header.MemberId)
 }
 
-func (f *fleet) wipedFollower(ctx context.Context) error {
-	m, id, err := f.pick(ctx, false)
+func (r *resizing) wipedFollower(ctx context.Context) error {
+	m, id, err := r.pick(ctx, false)
 	if err != nil {
 		return err
 	}
-	return f.wiped(ctx, m, id)
+	return r.wiped(ctx, m, id)
 }
 
 // wiped kills a member and restarts it with an empty data directory. The member is first dropped
 // from the client's endpoints, because a founding member serves requests for up to half a second,
 // until the other members reach it. It must exit with an error that suggests the recovery command.
 // wiped then follows that advice, removing the member and adding a new one.
-func (f *fleet) wiped(ctx context.Context, m *procs.Member, id uint64) error {
-	if err := m.Kill(); err != nil {
-		return err
-	}
-	f.leave(m)
-	if err := errors.Join(os.RemoveAll(m.Dir), m.Start()); err != nil {
+func (r *resizing) wiped(ctx context.Context, m *harness.Member, id uint64) error {
+	r.Kill(m)
+	r.leave(m)
+	r.Wipe(m)
+	m.MayExit.Store(true)
+	if err := m.Start(); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, endsMax)
@@ -381,29 +313,8 @@ func (f *fleet) wiped(ctx context.Context, m *procs.Member, id uint64) error {
 	if tail := m.LogTail(); !strings.Contains(tail, "kvorum member ") {
 		return fmt.Errorf("wiped member %s did not suggest the recovery command:\n%s", m.Name, tail)
 	}
-	if err := f.remove(ctx, m, id); err != nil {
+	if err := r.remove(ctx, m, id); err != nil {
 		return err
 	}
-	return f.grow(ctx)
-}
-
-// verify checks every acknowledged write on every member.
-func (f *fleet) verify(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, phaseMax)
-	defer cancel()
-	for _, m := range f.running {
-		conn, err := dial(m.Client, nil)
-		if err != nil {
-			return err
-		}
-		for w := range fleetWriters {
-			if _, err := verify(ctx, f.ledger, pb.NewKVClient(conn), w, 0); err != nil {
-				return errors.Join(fmt.Errorf("member %s: %w", m.Name, err), conn.Close())
-			}
-		}
-		if err := conn.Close(); err != nil {
-			return err
-		}
-	}
-	return f.ledger.uniqueRevisions()
+	return r.grow(ctx)
 }

@@ -14,6 +14,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 const budgetMiB = 128
@@ -86,14 +88,9 @@ func putLargeValue(ctx context.Context, conn *grpc.ClientConn, i int) error {
 }
 
 // dialAll opens several connections to each member.
-func dialAll(t *testing.T, b *harness) (conns []*grpc.ClientConn) {
-	for i := range 8 * b.size() {
-		conn, err := dial(b.cluster.Members[i%b.size()].Client, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		conns = append(conns, conn)
+func dialAll(b *trial) (conns []*grpc.ClientConn) {
+	for i := range 8 * b.Size {
+		conns = append(conns, dial(b.Members[i%b.Size]))
 	}
 	return conns
 }
@@ -101,8 +98,8 @@ func dialAll(t *testing.T, b *harness) (conns []*grpc.ClientConn) {
 // run sends the load. It retries the requests that a member rejects because its memory is full or
 // too many requests are in flight, and those that time out at a follower that has fallen behind the
 // saturated quorum. Any other error fails the test.
-func (l memoryLoad) run(t *testing.T, b *harness) {
-	conns, others := dialAll(t, b), dialAll(t, b)
+func (l memoryLoad) run(t *testing.T, b *trial) {
+	conns, others := dialAll(b), dialAll(b)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
 	defer cancel()
 	errFull := errors.New("memory budget exceeded")
@@ -120,7 +117,7 @@ func (l memoryLoad) run(t *testing.T, b *harness) {
 				return nil
 			case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
 				busy.Add(1)
-			case b.size() > 1 && errors.Is(err, rpctypes.ErrGRPCTimeout):
+			case b.Size > 1 && errors.Is(err, rpctypes.ErrGRPCTimeout):
 				late.Add(1)
 			case !strings.Contains(err.Error(), errFull.Error()):
 				return err
@@ -137,7 +134,7 @@ func (l memoryLoad) run(t *testing.T, b *harness) {
 	t.Logf("%d requests served; retries: %d rejected for memory, %d for too many requests, "+
 		"%d timed out", served.Load(), full.Load(), busy.Load(), late.Load())
 	if served.Load() == 0 || l.fills && !errors.Is(err, errFull) || !l.fills && err != nil {
-		b.fail(t, fmt.Errorf("the load did not end as expected: %v", err))
+		t.Fatalf("the load did not end as expected: %v", err)
 	}
 	if l.disturb != nil && full.Load()+busy.Load() > 0 {
 		t.Error("requests were rejected because of another client")
@@ -146,7 +143,7 @@ func (l memoryLoad) run(t *testing.T, b *harness) {
 
 // checkMemory samples the anonymous memory of the members, which the kernel cannot evict, while f
 // runs. The test fails if a member exceeds its budget.
-func checkMemory(t *testing.T, b *harness, phase string, f func()) {
+func checkMemory(t *testing.T, b *trial, phase string, f func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -154,7 +151,7 @@ func checkMemory(t *testing.T, b *harness, phase string, f func()) {
 	go func() {
 		peakKiB := 0
 		for pause(ctx, 5*time.Millisecond) == nil {
-			for _, m := range b.cluster.Members {
+			for _, m := range b.Members {
 				status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID())) // may be down
 				_, text, _ := strings.Cut(string(status), "RssAnon:")
 				var kib int
@@ -173,10 +170,8 @@ func checkMemory(t *testing.T, b *harness, phase string, f func()) {
 	}
 }
 
-func (b *harness) mustRestart(t *testing.T, victims []int) {
-	if err := errors.Join(b.start(victims), b.serving(t.Context())); err != nil {
-		b.fail(t, err)
-	}
+func (b *trial) mustRestart(t *testing.T, victims []int) {
+	must(t, errors.Join(b.start(victims), b.serving(t.Context())))
 }
 
 // TestMemoryBudget loads members as far as their budget admits, kills them and restarts them.
@@ -184,11 +179,9 @@ func TestMemoryBudget(t *testing.T) {
 	requireHeavy(t)
 	test := func(l memoryLoad, size int) {
 		t.Run(fmt.Sprintf("%s on %d", l.name, size), func(t *testing.T) {
-			b := startHarness(t, harnessConfig{size: size, flags: []string{budgetFlag}})
+			b := startTrial(t, harness.Config{Size: size, Flags: []string{budgetFlag}})
 			checkMemory(t, b, "load", func() { l.run(t, b) })
-			if err := b.kill(seq(size)); err != nil {
-				b.fail(t, err)
-			}
+			must(t, b.kill(seq(size)))
 			checkMemory(t, b, "restart", func() { b.mustRestart(t, seq(size)) })
 		})
 	}
@@ -201,12 +194,10 @@ func TestMemoryBudget(t *testing.T) {
 // TestMemoryBudgetDuringSnapshot sends a snapshot to a member whose index fills its budget.
 func TestMemoryBudgetDuringSnapshot(t *testing.T) {
 	requireHeavy(t)
-	b := startHarness(t, harnessConfig{flags: append([]string{budgetFlag}, lagFlags...)})
+	b := startTrial(t, harness.Config{Flags: append([]string{budgetFlag}, lagFlags...)})
 	checkMemory(t, b, "load", func() { manyKeys.run(t, b) })
 	victim := []int{members - 1}
-	if err := b.kill(victim); err != nil {
-		b.fail(t, err)
-	}
+	must(t, b.kill(victim))
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
 	defer cancel()
 	for deleted := 0; deleted < 100; { // a full member accepts deletes, which fill its Raft log
@@ -214,12 +205,11 @@ func TestMemoryBudgetDuringSnapshot(t *testing.T) {
 		if err == nil {
 			deleted++
 		} else if pause(ctx, pollPause) != nil {
-			b.fail(t, err)
+			t.Fatal(err)
 		}
 	}
 	checkMemory(t, b, "snapshot", func() { b.mustRestart(t, victim) })
-	log, err := os.ReadFile(b.cluster.Members[victim[0]].Log)
-	if err != nil || !strings.Contains(string(log), "applied snapshot") {
-		b.fail(t, fmt.Errorf("the member did not install a snapshot: %v", err))
+	if !strings.Contains(b.Members[victim[0]].Logged(), "applied snapshot") {
+		t.Fatal("the member did not install a snapshot")
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // foundMax is the time limit for kvorum hammer to detect a violation.
@@ -24,15 +24,7 @@ func TestHammerFindsBrokenStores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: builds kvorum four times")
 	}
-	repo, err := programs.FindRepo()
-	if err != nil {
-		t.Fatal(err)
-	}
-	builder := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
-	kvorum, err := builder.Kvorum(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	tools, kvorum := filepath.Join(harness.Builder(t).Repo, "tools"), harness.Program(t, "kvorum")
 	for _, c := range []struct {
 		mutant   string
 		flags    []string
@@ -51,12 +43,8 @@ func TestHammerFindsBrokenStores(t *testing.T) {
 				t.Skip("SKIPPED: simulating power loss requires root")
 			}
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			build := exec.CommandContext(t.Context(), "go", "run", "./mutants", "-C", "..", "-run",
-				"^"+c.mutant+"$", "-build", broken)
-			build.Dir = filepath.Join(repo, "tools")
-			if text, err := build.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, text)
-			}
+			harness.RunIn(t, tools, "go", "run", "./mutants", "-C", "..", "-run", "^"+c.mutant+"$",
+				"-build", broken)
 			ctx, cancel := context.WithTimeout(t.Context(), foundMax)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, kvorum, append([]string{

@@ -13,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var cutsFlag = flag.String("cuts", "0s",
@@ -116,8 +118,8 @@ func TestPartition(t *testing.T) {
 
 func testPartitions(t *testing.T, size int) {
 	l := newBridged(t, size)
-	b := startHarness(t, configOn(l.Hosts))
-	stopWriters := b.startWriters(t)
+	b := startTrial(t, harness.Config{Size: size, Network: l})
+	load := b.startWriters()
 	figures := newTable(fmt.Sprintf("partitions of %d members", size))
 	for _, p := range partitions {
 		if testing.Short() && !p.short || strings.Contains(p.name, "of five") && size < 5 {
@@ -126,7 +128,7 @@ func testPartitions(t *testing.T, size int) {
 		t.Run(p.name, func(t *testing.T) {
 			for _, least := range cuts(t) {
 				if err := b.partition(t, l, p, least, figures); err != nil {
-					b.fail(t, fmt.Errorf("partition of at least %v: %w", least, err))
+					t.Fatalf("partition of at least %v: %v", least, err)
 				}
 			}
 		})
@@ -134,10 +136,8 @@ func testPartitions(t *testing.T, size int) {
 			return
 		}
 	}
-	stopWriters()
-	if err := b.final(t.Context()); err != nil {
-		b.fail(t, err)
-	}
+	load.Stop()
+	must(t, b.final(t.Context()))
 	acks, top := b.ledger.totals()
 	var names []string
 	for _, p := range partitions {
@@ -156,9 +156,7 @@ func testPartitions(t *testing.T, size int) {
 func cuts(t *testing.T) (out []time.Duration) {
 	for _, text := range strings.Split(*cutsFlag, ",") {
 		d, err := time.ParseDuration(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		out = append(out, d)
 	}
 	return out
@@ -176,7 +174,7 @@ const (
 var partitionColumns = []string{rowRefusedPut, rowRefusedGet, rowPause, rowReads, rowWrites}
 
 // partition creates the partition p, checks the cluster, heals the partition and checks again.
-func (b *harness) partition(
+func (b *trial) partition(
 	t *testing.T, l *bridged, p partition, least time.Duration, figures *table,
 ) error {
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax+least)
@@ -232,7 +230,7 @@ func (b *harness) partition(
 // checkRejects checks that each isolated member rejects a write and a linearizable read and serves
 // a serializable read. Unless the deadline is patienceShort, the rejection must come from the
 // member and not from the client's timeout.
-func (b *harness) checkRejects(
+func (b *trial) checkRejects(
 	ctx context.Context, deadline time.Duration, name string, isolated []int, figures *table,
 ) error {
 	var wg sync.WaitGroup
@@ -294,7 +292,7 @@ func expectUnavailable(
 
 // healAndWait heals the partition and waits until the isolated members serve reads and writes
 // again.
-func (b *harness) healAndWait(
+func (b *trial) healAndWait(
 	ctx context.Context, l *bridged, name string, isolated []int, figures *table,
 ) error {
 	if err := l.heal(); err != nil {

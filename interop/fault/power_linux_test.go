@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // TestPowerCuts is TestKillCycles with disks that lose unsynced data. Each member has its own file
@@ -25,25 +25,31 @@ func TestPowerCuts(t *testing.T) {
 		cycles[i].meanwhile /= 5
 	}
 	quick := []string{"--heartbeat-interval=20", "--election-timeout=200"}
-	runCycles(t, startHarness(t, harnessConfig{disk: mountDisk, flags: quick}), cycles)
+	b := newTrial(t, harness.Config{Flags: quick})
+	b.mountVolumes("")
+	b.StartReady(b.Members...)
+	runCycles(t, b, cycles)
 }
 
-// mountDisk creates a file system and mounts it at dir.
-func mountDisk(t *testing.T, dir string) func(*procs.Member) error {
-	t.Helper()
-	v, err := disk.NewVolume(dir, "")
+// mountVolumes gives each member its own file system, whose power killMember then cuts.
+func (b *trial) mountVolumes(options string) {
+	volumes := map[*harness.Member]*disk.Volume{}
+	for _, m := range b.Members {
+		volumes[m] = b.MountVolume(m.Dir, options)
+	}
+	b.killMember = func(m *harness.Member) error {
+		return errors.Join(m.Pause(), volumes[m].Cut(), m.Kill(), volumes[m].Restore())
+	}
+}
+
+// mountFaulty mounts the directory below at dir, with a file system that can be slow or fail.
+func (b *trial) mountFaulty(below, dir string) *disk.Disk {
+	must(b.T, errors.Join(os.MkdirAll(below, 0o700), os.MkdirAll(dir, 0o700)))
+	d, err := disk.Mount(below, dir)
 	if err != nil {
-		t.Skipf("SKIPPED: %v", err)
+		b.T.Skipf("SKIPPED: %v", err)
 	}
-	t.Cleanup(func() {
-		if err := v.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return func(m *procs.Member) error {
-		if err := m.Pause(); err != nil {
-			return err
-		}
-		return errors.Join(v.Cut(), m.Kill(), v.Restore())
-	}
+	b.Release(d.Close)
+	b.T.Cleanup(func() { d.Set(disk.Faults{}) }) // a process that is blocked on it cannot exit
+	return d
 }

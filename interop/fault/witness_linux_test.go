@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -53,7 +52,7 @@ var witnessFaults = []struct {
 		l.expectNoWrite(a)
 	}},
 	{"kill", func(l *witnessLab, a, b int) {
-		l.measure(func() { l.must(l.members[a].Kill()) }, b)
+		l.measure(func() { l.must(l.Members[a].Kill()) }, b)
 	}},
 	{"restart of the survivor", func(l *witnessLab, a, b int) {
 		l.loseBoth(a, b)
@@ -62,9 +61,9 @@ var witnessFaults = []struct {
 		l.awaitWrite(b)
 	}},
 	{"pause", func(l *witnessLab, a, b int) {
-		l.measure(func() { l.must(l.members[a].Pause()) }, b)
+		l.measure(func() { l.must(l.Members[a].Pause()) }, b)
 		l.hold()
-		l.must(l.members[a].Resume())
+		l.must(l.Members[a].Resume())
 	}},
 	{"isolation", func(l *witnessLab, a, b int) {
 		l.measure(func() { l.link(1, a, b); l.witness.impair(a, partitioned) }, b)
@@ -85,12 +84,12 @@ var witnessFaults = []struct {
 	}},
 	{"kill with a slow witness", func(l *witnessLab, a, b int) {
 		l.witness.impair(b, slow)
-		l.must(l.members[a].Kill())
+		l.must(l.Members[a].Kill())
 		l.awaitWrite(b)
 	}},
 	{"kill with a failing witness", func(l *witnessLab, a, b int) {
 		l.witness.impair(b, failing)
-		l.must(l.members[a].Kill())
+		l.must(l.Members[a].Kill())
 		l.expectNoWrite(b)
 		l.witness.impair(b, unimpaired)
 		l.awaitWrite(b)
@@ -126,8 +125,7 @@ func TestWitness(t *testing.T) {
 	}
 	l := startWitnessLab(t, *witnessStoreFlag)
 	leader := l.restore()
-	stopWriters := l.startWriters()
-	defer stopWriters()
+	load := l.startWritersOn(l.conns, seq(l.Size), probeInterval)
 	awaitHammer := l.startHammer()
 	// The last fault must end before hammer's final reads.
 	until := time.Now().Add(*witnessForFlag - min(*witnessForFlag*2/3, 30*time.Second))
@@ -142,26 +140,15 @@ func TestWitness(t *testing.T) {
 			retry.For(t.Context(), time.Until(l.crashed.Add(l.witness.warmUp)))
 		}
 		began := time.Now()
-		for _, member := range l.members {
-			if !member.Running() {
-				t.Fatalf("%s exited on its own: %s", member.Name, member.LogTail())
-			}
-		}
+		l.must(context.Cause(l.Ctx))
 		fault.inject(l, a, 1-a)
 		leader = l.restore()
 		t.Logf("%3d: %s: recovered after %.1f s", count+1, l.fault, time.Since(began).Seconds())
 	}
 	l.fault = "final check"
 	awaitHammer()
-	stopWriters()
-	for _, conn := range l.conns {
-		for writer := range l.conns {
-			ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
-			_, err := verify(ctx, l.ledger, pb.NewKVClient(conn), writer, 0)
-			cancel()
-			l.must(err)
-		}
-	}
+	load.Stop()
+	l.must(l.verifyAll(l.Ctx))
 	l.must(l.ledger.uniqueRevisions())
 	acks, _ := l.ledger.totals()
 	t.Logf("%d faults; both members have all %d acknowledged writes of the ledger", count, acks)
@@ -178,42 +165,42 @@ func TestWitness(t *testing.T) {
 
 // loseBoth lets b acknowledge a write without a, and then cuts b's power.
 func (l *witnessLab) loseBoth(a, b int) {
-	l.must(l.members[a].Kill())
+	l.must(l.Members[a].Kill())
 	l.awaitWrite(b)
 	l.cutPower(b)
 }
 
-func (l *witnessLab) hold() { retry.For(l.t.Context(), holdFor) }
+func (l *witnessLab) hold() { retry.For(l.T.Context(), holdFor) }
 
 // measure records the time from the start of inject until one of the members acknowledges a write.
 // The first write follows after probeInterval, because a signal takes a moment to stop a process.
 func (l *witnessLab) measure(inject func(), members ...int) {
-	l.t.Helper()
+	l.T.Helper()
 	began := time.Now()
 	inject()
-	retry.For(l.t.Context(), probeInterval)
+	retry.For(l.T.Context(), probeInterval)
 	l.resumed[l.fault] = append(l.resumed[l.fault], l.awaitWrite(members...).Sub(began))
 }
 
 func (l *witnessLab) awaitWrite(members ...int) time.Time {
-	l.t.Helper()
+	l.T.Helper()
 	at := l.firstWrite(phaseMax, members)
 	if at.IsZero() {
-		l.t.Fatalf("%s: no write succeeded for %v", l.fault, phaseMax)
+		l.T.Fatalf("%s: no write succeeded for %v", l.fault, phaseMax)
 	}
 	return at
 }
 
 func (l *witnessLab) expectNoWrite(members ...int) {
-	l.t.Helper()
+	l.T.Helper()
 	if !l.firstWrite(holdFor, members).IsZero() {
-		l.t.Fatalf("%s: a member acknowledged a write without a quorum", l.fault)
+		l.T.Fatalf("%s: a member acknowledged a write without a quorum", l.fault)
 	}
 }
 
 // firstWrite sends overlapping writes, and returns when the first succeeded, or the zero time.
 func (l *witnessLab) firstWrite(timeout time.Duration, members []int) (at time.Time) {
-	ctx, cancel := context.WithTimeout(l.t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(l.T.Context(), timeout)
 	defer cancel()
 	succeed := sync.OnceFunc(func() { at = time.Now(); cancel() })
 	var wait sync.WaitGroup
@@ -232,30 +219,16 @@ func (l *witnessLab) firstWrite(timeout time.Duration, members []int) (at time.T
 	return at
 }
 
-func (l *witnessLab) startWriters() (stop func()) {
-	ctx, cancel := context.WithCancel(l.t.Context())
-	var wait sync.WaitGroup
-	for m, conn := range l.conns {
-		w := writer{id: m, member: m, kv: pb.NewKVClient(conn), ledger: l.ledger}
-		wait.Go(func() {
-			for retry.For(ctx, probeInterval) {
-				_ = w.step(ctx) // the ledger records an error as an unknown outcome
-			}
-		})
-	}
-	return func() { cancel(); wait.Wait() }
-}
-
 // startHammer starts "kvorum hammer --verify". The returned function waits for its verdict.
 func (l *witnessLab) startHammer() (await func()) {
-	cmd := exec.CommandContext(l.t.Context(), l.members[0].Command[0], "hammer", "--verify",
-		"--endpoints="+l.members[0].Client+","+l.members[1].Client, "--rate=100", "--clients=20",
+	cmd := l.Command(l.Ctx, l.Program[0], "hammer", "--verify",
+		"--endpoints="+l.Members[0].Client+","+l.Members[1].Client, "--rate=100", "--clients=20",
 		"--keys=200", "--warm-up=0s", "--duration="+witnessForFlag.String(), "-o", "json",
 		"--seed="+flag.Lookup("seed").Value.String())
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, os.Stderr
 	l.must(l.network.Within(clientHost, cmd.Start))
-	l.eventually("see hammer's first key", func(ctx context.Context) error {
+	l.Until("see hammer's first key", func(ctx context.Context) error {
 		resp, err := pb.NewKVClient(l.conns[0]).Range(ctx, &pb.RangeRequest{
 			Key: []byte("hammer/"), RangeEnd: []byte("hammer0"), CountOnly: true,
 		})
@@ -274,10 +247,10 @@ func (l *witnessLab) startHammer() (await func()) {
 		}
 		if json.Unmarshal(out.Bytes(), &result) != nil || err != nil || len(result.Runs) != 1 ||
 			result.Runs[0].Verdict == nil || len(result.Runs[0].Verdict.Violations) > 0 {
-			l.t.Fatalf("hammer: %v: %s", err, &out)
+			l.T.Fatalf("hammer: %v: %s", err, &out)
 		}
 		all := result.Runs[0].All
-		l.t.Logf("hammer found no violation: %d requests succeeded, %d rejected, %d unknown",
+		l.T.Logf("hammer found no violation: %d requests succeeded, %d rejected, %d unknown",
 			all.Done, all.Refused, all.Unknown)
 	}
 }

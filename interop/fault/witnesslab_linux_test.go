@@ -12,13 +12,12 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
 	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // The hosts of a witnessLab, after members 0 and 1.
@@ -30,13 +29,9 @@ const (
 // witnessLab is two members and a witness, each on its own host. Every member's disk loses unsynced
 // data in a power cut.
 type witnessLab struct {
-	t       *testing.T
+	*trial
 	network *lan.Switch
-	members []*procs.Member
-	volumes []*disk.Volume
-	conns   []*grpc.ClientConn
 	witness witnessServer
-	ledger  *ledger
 	// resumed holds the times until writes resumed, by fault.
 	resumed map[string][]time.Duration
 	fault   string // the name of the current fault
@@ -65,61 +60,34 @@ const (
 )
 
 func (l *witnessLab) must(err error) {
-	l.t.Helper()
+	l.T.Helper()
 	if err != nil {
-		l.t.Fatalf("%s: %v", l.fault, err)
+		l.T.Fatalf("%s: %v", l.fault, err)
 	}
 }
 
 func startWitnessLab(t *testing.T, store string) *witnessLab {
 	l := &witnessLab{
-		t: t, ledger: newLedger(2, 2), resumed: map[string][]time.Duration{}, fault: "setup",
+		network: harness.NewSwitch(t, 4, *seedFlag), resumed: map[string][]time.Duration{},
+		fault: "setup",
 	}
-	system := subject(t)
-	var err error
-	if l.network, err = lan.NewSwitch(4, *seedFlag); err != nil {
-		t.Skipf("SKIPPED: %v", err)
-	}
-	t.Cleanup(l.network.Close)
-	dir, err := os.MkdirTemp("", "kvorum-witness-")
-	l.must(err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("the disk images and logs are kept in %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
+	l.trial = newTrial(t, harness.Config{Size: 2, Network: l.network})
+	l.Poll.Interval = 5 * pollPause
 	switch store {
 	case "directory":
-		l.witness = l.startFileServer(dir)
+		l.witness = l.startFileServer(l.Dir)
 	case "seaweedfs":
-		l.witness = l.startSeaweedFS(dir)
+		l.witness = l.startSeaweedFS(l.Dir)
 	default:
 		t.Fatalf("unknown -witness-store %q: expected directory or seaweedfs", store)
 	}
-	cfg := procs.Config{System: system, Size: 2, Dir: dir}
-	for m := range cfg.Size {
-		host := l.network.Address(m)
-		cfg.Addresses = append(cfg.Addresses, host+":2379", host+":2380")
+	l.mountVolumes(disk.Eager)
+	for m, member := range l.Members {
+		member.Prefix = nil // its mount namespace would keep the disks mounted in a power cut
+		member.Flags = append(member.Flags, "--witness="+l.witness.location)
+		member.Log = filepath.Join(workingDir(l.Dir, m), "member.log")
+		l.must(os.MkdirAll(workingDir(l.Dir, m), 0o700))
 	}
-	cluster, err := procs.New(cfg)
-	l.must(err)
-	l.members = cluster.Members
-	for m, member := range l.members {
-		l.volumes = append(l.volumes, l.newVolume(member.Dir))
-		member.Command = append(member.Command, "--witness="+l.witness.location)
-		member.Log = filepath.Join(workingDir(dir, m), "member.log")
-		l.must(os.MkdirAll(workingDir(dir, m), 0o700))
-		conn, err := dial(member.Client, l.network.Dial)
-		l.must(err)
-		t.Cleanup(func() { _ = conn.Close() })
-		l.conns = append(l.conns, conn)
-	}
-	t.Cleanup(func() {
-		l.heal() // a process that is blocked on the witness's mount cannot exit
-		cluster.Kill()
-	})
 	l.start(0, 1)
 	return l
 }
@@ -127,28 +95,14 @@ func startWitnessLab(t *testing.T, store string) *witnessLab {
 // workingDir returns a member's working directory, which holds its log.
 func workingDir(dir string, m int) string { return filepath.Join(dir, fmt.Sprint("host", m+1)) }
 
-func (l *witnessLab) newVolume(dir string) *disk.Volume {
-	v, err := disk.NewVolume(dir, disk.Eager)
-	if err != nil {
-		l.t.Skipf("SKIPPED: %v", err)
-	}
-	l.t.Cleanup(func() { l.must(v.Close()) })
-	return v
-}
-
 // startFileServer mounts one directory separately for each member. Like a network file
 // system, each mount has its own cache, and can hang or fail by itself.
 func (l *witnessLab) startFileServer(dir string) witnessServer {
-	volume := l.newVolume(filepath.Join(dir, "export"))
+	volume := l.MountVolume(filepath.Join(dir, "export"), disk.Eager)
 	path := func(m int) string { return filepath.Join(workingDir(dir, m), "mount") }
 	var mounts [2]*disk.Disk
 	for m := range mounts {
-		l.must(os.MkdirAll(path(m), 0o700))
-		var err error
-		if mounts[m], err = disk.Mount(filepath.Join(dir, "export"), path(m)); err != nil {
-			l.t.Skipf("SKIPPED: %v", err)
-		}
-		l.t.Cleanup(func() { l.must(mounts[m].Close()) })
+		mounts[m] = l.mountFaulty(filepath.Join(dir, "export"), path(m))
 	}
 	return witnessServer{
 		location: "/proc/self/cwd/mount", // leads each member to its own mount
@@ -160,7 +114,7 @@ func (l *witnessLab) startFileServer(dir string) witnessServer {
 		},
 		crash: func() {
 			l.must(volume.Cut())
-			l.eventually("remount the witness's disk", func(context.Context) error {
+			l.Until("remount the witness's disk", func(context.Context) error {
 				return volume.Restore() // fails while a member has a file open
 			})
 		},
@@ -171,13 +125,13 @@ func (l *witnessLab) startFileServer(dir string) witnessServer {
 func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 	weed, err := exec.LookPath(cmp.Or(os.Getenv("WEED_BIN"), "weed"))
 	if err != nil {
-		l.t.Fatalf("%v: install seaweedfs, for example from conda-forge, or set WEED_BIN", err)
+		l.T.Fatalf("%v: install seaweedfs, for example from conda-forge, or set WEED_BIN", err)
 	}
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secretsecret",
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_REGION": "us-east-1",
 	} {
-		l.t.Setenv(name, value)
+		l.T.Setenv(name, value)
 	}
 	host, data := l.network.Address(witnessHost), filepath.Join(dir, "seaweedfs")
 	l.must(os.Mkdir(data, 0o700))
@@ -193,8 +147,8 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 		l.must(l.network.Within(witnessHost, func() error { return server.Start() }))
 	}
 	start()
-	l.t.Cleanup(func() { _ = server.Kill() })
-	l.eventually("create the bucket", func(ctx context.Context) error {
+	l.T.Cleanup(func() { _ = server.Kill() })
+	l.Until("create the bucket", func(ctx context.Context) error {
 		curl := exec.CommandContext(ctx, "curl", "--silent", "--show-error", "--fail-with-body",
 			"--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "key:secretsecret",
 			"--request", "PUT", endpoint+"/witness")
@@ -225,27 +179,9 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 	}
 }
 
-// eventually retries f until it succeeds.
-func (l *witnessLab) eventually(what string, f func(context.Context) error) {
-	l.t.Helper()
-	ctx, cancel := context.WithTimeout(l.t.Context(), phaseMax)
-	defer cancel()
-	for {
-		attempt, cancel := context.WithTimeout(ctx, writeMax)
-		err := f(attempt)
-		cancel()
-		if err == nil {
-			return
-		}
-		if !retry.For(ctx, 5*pollPause) {
-			l.t.Fatalf("%s: failed to %s: %v", l.fault, what, err)
-		}
-	}
-}
-
 func (l *witnessLab) start(members ...int) {
 	for _, m := range members {
-		l.must(l.network.Within(m, func() error { return l.members[m].Start() }))
+		l.must(l.network.Within(m, func() error { return l.Members[m].Start() }))
 	}
 }
 
@@ -261,8 +197,7 @@ func (l *witnessLab) link(loss float64, host int, others ...int) {
 // member stays disconnected until link or heal.
 func (l *witnessLab) cutPower(m int) {
 	l.link(1, m, 1-m, witnessHost, clientHost)
-	l.must(errors.Join(l.members[m].Pause(), l.volumes[m].Cut(), l.members[m].Kill(),
-		l.volumes[m].Restore()))
+	l.must(l.killMember(l.Members[m]))
 }
 
 func (l *witnessLab) crashWitness() {
@@ -280,12 +215,12 @@ func (l *witnessLab) heal() {
 // restore ends a fault, and returns the leader once the cluster can tolerate the next one.
 func (l *witnessLab) restore() (leader int) {
 	l.heal()
-	for m, member := range l.members {
+	for m, member := range l.Members {
 		if !member.Running() {
 			l.start(m)
 		}
 	}
-	l.eventually("recover", func(ctx context.Context) error {
+	l.Until("recover from "+l.fault, func(ctx context.Context) error {
 		leader = -1
 		for m, conn := range l.conns {
 			if _, err := pb.NewKVClient(conn).Put(ctx, probePut); err != nil {

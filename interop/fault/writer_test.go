@@ -3,13 +3,13 @@ package fault
 import (
 	"context"
 	"fmt"
-	"net"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 const (
@@ -25,62 +25,46 @@ const (
 	deleteBehind = 500
 )
 
-// dial connects to one member with a short reconnect backoff. dialer may be nil.
-func dial(
-	addr string, dialer func(context.Context, string) (net.Conn, error),
-) (*grpc.ClientConn, error) {
-	retry := backoff.Config{
-		BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, MaxDelay: 200 * time.Millisecond,
-	}
-	opts := []grpc.DialOption{
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}),
-		grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(64<<20)),
-	}
-	if dialer != nil {
-		opts = append(opts, grpc.WithContextDialer(dialer))
-	}
-	return grpc.NewClient("passthrough:///"+addr, opts...)
+// startWriters starts the writers that are pinned to each member, and one on each of the other
+// connections. The ledger numbers those connections after the members.
+func (b *trial) startWriters(others ...*grpc.ClientConn) *harness.Load {
+	conns := slices.Concat(b.conns, others)
+	return b.startWritersOn(conns, append(slices.Repeat(seq(b.Size), writersPerMember-1),
+		seq(len(conns))...), 0)
 }
 
-// writer puts keys sequentially on one member.
-type writer struct {
-	id, member int
-	kv         pb.KVClient
-	ledger     *ledger
+// startWritersOn starts a new ledger, and a writer for each element of targets, which is an index
+// in conns.
+func (b *trial) startWritersOn(
+	conns []*grpc.ClientConn, targets []int, interval time.Duration,
+) *harness.Load {
+	b.ledger = newLedger(len(targets), len(conns))
+	return harness.StartLoad(b.Ctx, b.T, harness.LoadConfig{
+		Writers: len(targets), Interval: interval, Timeout: writeMax, Backoff: writePause,
+		Write: func(ctx context.Context, writer, _ int) (harness.Write, error) {
+			member := targets[writer]
+			return harness.Write{}, b.ledger.write(ctx, conns[member], writer, member)
+		},
+	})
 }
 
-// run writes until ctx is done.
-func (w writer) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		if err := w.step(ctx); err == nil {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(writePause):
-		}
-	}
-}
-
-// step puts the next key and, on every second call, deletes an old one.
-func (w writer) step(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, writeMax)
-	defer cancel()
-	seq := w.ledger.sending(w.id)
-	put, err := w.kv.Put(ctx, &pb.PutRequest{Key: key(w.id, seq), Value: value(w.id, seq)})
+// write puts a writer's next key and, on every second call, deletes an old one.
+func (l *ledger) write(ctx context.Context, conn *grpc.ClientConn, writer, member int) error {
+	kv := pb.NewKVClient(conn)
+	seq := l.sending(writer)
+	put, err := kv.Put(ctx, &pb.PutRequest{Key: key(writer, seq), Value: value(writer, seq)})
 	if err != nil {
 		return fmt.Errorf("put %d: %w", seq, err)
 	}
-	w.ledger.acked(w.id, seq, w.member, put.Header)
+	l.acked(writer, seq, member, put.Header)
 	old := seq - deleteBehind
-	if old%2 != 0 || !w.ledger.deleting(w.id, old) {
+	if old%2 != 0 || !l.deleting(writer, old) {
 		return nil
 	}
-	del, err := w.kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key(w.id, old)})
+	del, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key(writer, old)})
 	if err != nil {
 		return fmt.Errorf("delete %d: %w", old, err)
 	}
-	w.ledger.deleted(w.id, old, w.member, del.Header)
+	l.deleted(writer, old, member, del.Header)
 	return nil
 }

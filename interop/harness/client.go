@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,6 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // loginTimeout limits one attempt of a new client to authenticate.
@@ -45,7 +47,7 @@ func (c *Cluster) ClientConfig(endpoints ...string) clientv3.Config {
 
 // ClientConfig is like Cluster.ClientConfig, for this member only.
 func (m *Member) ClientConfig() clientv3.Config {
-	cfg := m.cluster.ClientConfig(m.Endpoint())
+	cfg := m.Cluster.ClientConfig(m.Endpoint())
 	if m.Dial != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithContextDialer(m.Dial))
 	}
@@ -60,15 +62,43 @@ func (c *Cluster) Connect(endpoints ...string) *clientv3.Client {
 
 func (c *Cluster) connect(cfg clientv3.Config) (client *clientv3.Client) {
 	c.T.Helper()
-	if cfg.Username == "" {
-		cfg.DialTimeout = 0 // do not wait for a member that is down
-	}
 	c.Until("a client connects", func(context.Context) (err error) {
 		client, err = clientv3.New(cfg)
 		return err
 	})
 	c.T.Cleanup(func() { _ = client.Close() })
 	return client
+}
+
+// Connect returns an etcd client that logs nothing. Unlike Cluster.Connect, it keeps the default
+// backoff, as applications do.
+func Connect(t testing.TB, cfg clientv3.Config) *clientv3.Client {
+	t.Helper()
+	cfg.Logger = zap.NewNop()
+	c, err := clientv3.New(cfg)
+	Must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// Clients returns the result of Etcd for each member.
+func (c *Cluster) Clients() (clients []*clientv3.Client) {
+	c.T.Helper()
+	for _, m := range c.Members {
+		clients = append(clients, m.Etcd())
+	}
+	return clients
+}
+
+// NewConn opens a plaintext connection without credentials, which never retries a request.
+func (m *Member) NewConn(defaults ...grpc.CallOption) *grpc.ClientConn {
+	m.Cluster.T.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+m.Client, append(m.ClientConfig().DialOptions,
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(append(defaults, grpc.MaxCallRecvMsgSize(1<<30))...))...)
+	Must(m.Cluster.T, err)
+	m.Cluster.T.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
 // clientKey holds the settings whose change invalidates a member's client.
@@ -79,11 +109,11 @@ type clientKey struct {
 
 // Etcd returns a shared client of this member, with the cluster's current credentials.
 func (m *Member) Etcd() *clientv3.Client {
-	m.cluster.T.Helper()
+	m.Cluster.T.Helper()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if key := (clientKey{m.Endpoint(), m.cluster.User, m.cluster.TLS}); key != m.clientKey {
-		m.client, m.clientKey = m.cluster.connect(m.ClientConfig()), key
+	if key := (clientKey{m.Endpoint(), m.Cluster.User, m.Cluster.TLS}); key != m.clientKey {
+		m.client, m.clientKey = m.Cluster.connect(m.ClientConfig()), key
 	}
 	return m.client
 }
@@ -102,10 +132,10 @@ func (m *Member) Status(ctx context.Context) (*clientv3.StatusResponse, error) {
 
 // Header waits until the member serves a linearizable read, and returns the response's header.
 func (m *Member) Header() *pb.ResponseHeader {
-	m.cluster.T.Helper()
+	m.Cluster.T.Helper()
 	client := m.Etcd()
 	var resp *clientv3.GetResponse
-	m.cluster.Until(m.Name+" serves reads", func(ctx context.Context) (err error) {
+	m.Cluster.Until(m.Name+" serves reads", func(ctx context.Context) (err error) {
 		resp, err = client.Get(ctx, "health")
 		return err
 	})
@@ -118,8 +148,8 @@ func (m *Member) Get(ctx context.Context, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if m.cluster.User != "" {
-		req.SetBasicAuth(m.cluster.User, m.cluster.Password)
+	if m.Cluster.User != "" {
+		req.SetBasicAuth(m.Cluster.User, m.Cluster.Password)
 	}
 	return m.Do(req)
 }
@@ -135,13 +165,13 @@ func (m *Member) GetJSON(ctx context.Context, path string, response any) error {
 
 // Do sends a request on a new connection and returns the body. A status other than 200 is an error.
 func (m *Member) Do(req *http.Request) (string, error) {
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: m.cluster.TLS}
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: m.Cluster.TLS}
 	if m.Dial != nil {
 		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
 			return m.Dial(ctx, address)
 		}
 	}
-	resp, err := (&http.Client{Transport: transport, Timeout: m.cluster.Poll.Timeout}).Do(req)
+	resp, err := (&http.Client{Transport: transport, Timeout: m.Cluster.Poll.Timeout}).Do(req)
 	if err != nil {
 		return "", err
 	}

@@ -23,6 +23,8 @@ var DefaultPoll = Poll{
 	Timeout: 90 * time.Second, Attempt: 3 * time.Second, Interval: 20 * time.Millisecond,
 }
 
+var errExited = errors.New("exited unexpectedly")
+
 // Config describes a Cluster. Only Size is required.
 type Config struct {
 	Size int
@@ -71,7 +73,8 @@ type Cluster struct {
 	TLS            *tls.Config
 	User, Password string
 
-	abort context.CancelCauseFunc
+	abort    context.CancelCauseFunc
+	releases []func() error
 }
 
 // NewCluster configures the members m1, m2 and so on without starting them. The cleanup kills them,
@@ -116,12 +119,12 @@ func (c *Cluster) NewMember() *Member {
 	c.T.Helper()
 	i := len(c.Created)
 	name := fmt.Sprint("m", i+1)
-	m := &Member{cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags)}
+	m := &Member{Cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags)}
 	m.Member = &procs.Member{
 		Name: name, Dir: filepath.Join(c.Dir, name+".data"), Log: filepath.Join(c.Dir, name+".log"),
 		Env: slices.Clone(c.Env), Died: func(err error) {
 			if !m.MayExit.Load() {
-				c.abort(fmt.Errorf("%s exited: %v: %s", m.Name, err, m.LastLine()))
+				c.abort(fmt.Errorf("%s %w: %v: %s", m.Name, errExited, err, m.LastLine()))
 			}
 		},
 	}
@@ -156,6 +159,17 @@ func (c *Cluster) Start(members ...*Member) {
 		Must(c.T, m.Start())
 	}
 	c.AwaitServing(members...)
+}
+
+// StartReady starts members, and waits only until they log that they are ready, as scripts do.
+func (c *Cluster) StartReady(members ...*Member) {
+	c.T.Helper()
+	for _, m := range members {
+		Must(c.T, m.Start())
+	}
+	for _, m := range members {
+		m.AwaitReady()
+	}
 }
 
 // Stop shuts members down gracefully, one at a time.
@@ -239,6 +253,14 @@ func (c *Cluster) Endpoints() (endpoints []string) {
 	return endpoints
 }
 
+// Addresses returns the client address of each member, as host:port.
+func (c *Cluster) Addresses() (addresses []string) {
+	for _, m := range c.Members {
+		addresses = append(addresses, m.Client)
+	}
+	return addresses
+}
+
 // URL adds the cluster's scheme to host:port.
 func (c *Cluster) URL(address string) string {
 	if c.TLS != nil {
@@ -256,12 +278,24 @@ func InitialCluster(members ...*Member) string {
 	return strings.Join(parts, ",")
 }
 
+// Release registers a function that runs after the cleanup has killed the members, and before it
+// removes Dir. The functions run in reverse order.
+func (c *Cluster) Release(f func() error) { c.releases = append(c.releases, f) }
+
 func (c *Cluster) close() {
+	if err := context.Cause(c.Ctx); errors.Is(err, errExited) && !c.T.Failed() {
+		c.T.Error(err)
+	}
 	for _, m := range c.Created {
 		running := m.Running()
 		_ = m.Kill() // the process may already have exited
 		if tail := m.LogTail(); c.T.Failed() && tail != "" {
 			c.T.Logf("the log of %s (running: %t) ends with:\n%s", m.Name, running, tail)
+		}
+	}
+	for _, release := range slices.Backward(c.releases) {
+		if err := release(); err != nil {
+			c.T.Error(err)
 		}
 	}
 	if c.T.Failed() || c.KeepDir {

@@ -1,5 +1,5 @@
-// Package harness holds what the suites of this module share: building the programs, reserving
-// ports, starting clusters and clients, a writing load, and waiting for conditions. Processes are
+// Package harness holds what the suites of this module share: the programs and releases, one
+// [Cluster] with its clients and commands, one [Load], and waiting for conditions. Processes are
 // managed by package procs. Only tests import it.
 //
 // Everything that a function starts for a test is stopped in that test's cleanup, before a

@@ -20,6 +20,8 @@ type Write struct {
 	Key, Value string
 	Deleted    bool
 	Revision   int64
+	// Retried is set if an earlier attempt failed, which may still be applied after this one.
+	Retried bool
 	// Time is the time of the acknowledgment. The Load sets it.
 	Time time.Time
 }
@@ -47,8 +49,8 @@ type LoadConfig struct {
 	Writers int
 	// Interval is each writer's pause before a write, and Timeout limits a write. Both may be 0.
 	Interval, Timeout time.Duration
-	// Overlap starts each write without waiting for the writer's previous one, so that a lost
-	// request delays no other. It requires an Interval.
+	// Overlap starts a writer's nth request n+1 Intervals after the start of the load, without
+	// waiting for the previous one, so that a lost request delays no other.
 	Overlap bool
 	// Backoff is a writer's additional pause after a failed request.
 	Backoff time.Duration
@@ -79,10 +81,15 @@ func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
 	l := &Load{succeeded: make([]int, cfg.Writers)}
 	ctx, l.cancel = context.WithCancel(ctx)
 	t.Cleanup(l.Stop)
+	began := time.Now()
 	for writer := range cfg.Writers {
 		l.running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				if cfg.Interval > 0 && !retry.For(ctx, cfg.Interval) {
+				pause := cfg.Interval
+				if cfg.Overlap {
+					pause = time.Until(began.Add(time.Duration(n+1) * cfg.Interval))
+				}
+				if pause > 0 && !retry.For(ctx, pause) {
 					return
 				}
 				if cfg.Overlap {
@@ -209,9 +216,9 @@ func (l *Load) Verify(prefix string, members ...*Member) error {
 	l.Stop()
 	for _, m := range members {
 		var resp *clientv3.GetResponse
-		client, poll := m.Etcd(), m.cluster.Poll
+		client, poll := m.Etcd(), m.Cluster.Poll
 		poll.Attempt = 0 // the response can be large
-		err := poll.Until(m.cluster.Ctx, "read "+m.Name, func(ctx context.Context) (err error) {
+		err := poll.Until(m.Cluster.Ctx, "read "+m.Name, func(ctx context.Context) (err error) {
 			resp, err = client.Get(ctx, prefix, clientv3.WithPrefix())
 			return err
 		})
@@ -234,7 +241,8 @@ func (l *Load) CheckPuts(member string, pairs []*mvccpb.KeyValue) error {
 	}
 	for _, w := range l.Acked() {
 		kv := found[w.Key]
-		if kv == nil || kv.ModRevision != w.Revision || string(kv.Value) != w.Value {
+		if kv == nil || string(kv.Value) != w.Value || kv.ModRevision < w.Revision ||
+			kv.ModRevision > w.Revision && !w.Retried {
 			return fmt.Errorf("%s was acknowledged at revision %d, but %s has %v", w.Key,
 				w.Revision, member, kv)
 		}

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -40,4 +41,31 @@ func TestLoadFindsLostWrites(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestLoadCountsFailures stops a load during its second request, which would fail like the first.
+func TestLoadCountsFailures(t *testing.T) {
+	for drain, want := range map[bool]int{false: 1, true: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			second := make(chan struct{})
+			l := StartLoad(t.Context(), t, LoadConfig{
+				Writers: 1, Timeout: time.Second, Drain: drain,
+				Write: func(ctx context.Context, _, n int) (Write, error) {
+					if n == 1 {
+						close(second)
+					}
+					<-ctx.Done()
+					return Write{Revision: 1}, ctx.Err()
+				},
+			})
+			<-second
+			l.Stop()
+			if l.Failed() != want || !errors.Is(l.Err(), context.DeadlineExceeded) {
+				t.Errorf("drain %t: want %d failures, got %v", drain, want, l.Err())
+			}
+			if len(l.Acked()) > 0 || l.AwaitEach(t.Context(), time.Minute, 1) == nil {
+				t.Error("a failed request counts as a success")
+			}
+		})
+	}
 }

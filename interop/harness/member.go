@@ -20,6 +20,7 @@ import (
 // a test may change the program, flags, name, directory and addresses of a stopped member.
 type Member struct {
 	*procs.Member
+	Cluster *Cluster
 	// The command line is Prefix, Program, Config.Args and Flags. The last value of a flag wins.
 	Prefix, Program, Flags []string
 	// Initial is the value of --initial-cluster. If it is empty, the flag is omitted.
@@ -30,10 +31,9 @@ type Member struct {
 	// opens their connections.
 	Via  string
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// MayExit allows the process to exit on its own. Otherwise, that cancels Cluster.Ctx.
+	// MayExit allows the process to exit on its own. Otherwise, that fails the test.
 	MayExit atomic.Bool
 
-	cluster  *Cluster
 	logStart int // the size of the log at the last call of MarkLog
 
 	mu        sync.Mutex
@@ -42,10 +42,10 @@ type Member struct {
 }
 
 // ClientURL returns the URL on which the member listens for clients.
-func (m *Member) ClientURL() string { return m.cluster.URL(m.Client) }
+func (m *Member) ClientURL() string { return m.Cluster.URL(m.Client) }
 
 // PeerURL returns the member's advertised peer URL.
-func (m *Member) PeerURL() string { return m.cluster.URL(cmp.Or(m.AdvertisedPeer, m.Peer)) }
+func (m *Member) PeerURL() string { return m.Cluster.URL(cmp.Or(m.AdvertisedPeer, m.Peer)) }
 
 // Endpoint returns the URL to which the test's clients connect.
 func (m *Member) Endpoint() string { return cmp.Or(m.Via, m.ClientURL()) }
@@ -63,39 +63,39 @@ func (m *Member) IdentityArgs() []string {
 
 // EtcdArgs returns the member's name, directory and addresses as flags of etcd and Kvorum.
 func (m *Member) EtcdArgs() []string {
-	return append(m.IdentityArgs(), "--listen-peer-urls="+m.cluster.URL(m.Peer),
+	return append(m.IdentityArgs(), "--listen-peer-urls="+m.Cluster.URL(m.Peer),
 		"--listen-client-urls="+m.ClientURL(), "--advertise-client-urls="+m.ClientURL())
 }
 
 // Start starts the process without waiting for it. The flags apply to this start only.
 func (m *Member) Start(flags ...string) error {
-	m.Command = slices.Concat(m.Prefix, m.Program, m.cluster.Args(m), m.Flags)
+	m.Command = slices.Concat(m.Prefix, m.Program, m.Cluster.Args(m), m.Flags)
 	return m.Member.Start(flags...)
 }
 
 // AwaitReady waits until the process logs that it is ready to serve clients.
 func (m *Member) AwaitReady() {
-	m.cluster.T.Helper()
-	ctx, cancel := within(m.cluster.Ctx, m.cluster.Poll.Timeout)
+	m.Cluster.T.Helper()
+	ctx, cancel := within(m.Cluster.Ctx, m.Cluster.Poll.Timeout)
 	defer cancel()
-	Must(m.cluster.T, m.Ready(ctx))
+	Must(m.Cluster.T, m.Ready(ctx))
 }
 
 // AwaitExit waits until the process has exited, and returns its exit status.
 func (m *Member) AwaitExit() int {
-	m.cluster.T.Helper()
-	ctx, cancel := within(m.cluster.Ctx, m.cluster.Poll.Timeout)
+	m.Cluster.T.Helper()
+	ctx, cancel := within(m.Cluster.Ctx, m.Cluster.Poll.Timeout)
 	defer cancel()
 	status, err := m.ExitStatus(ctx)
-	Must(m.cluster.T, err)
+	Must(m.Cluster.T, err)
 	return status
 }
 
 // RunToExit starts a process that is expected to exit, and returns its exit status.
 func (m *Member) RunToExit(flags ...string) int {
-	m.cluster.T.Helper()
+	m.Cluster.T.Helper()
 	defer m.MayExit.Store(m.MayExit.Swap(true))
-	Must(m.cluster.T, m.Start(flags...))
+	Must(m.Cluster.T, m.Start(flags...))
 	return m.AwaitExit()
 }
 
@@ -110,8 +110,8 @@ func (m *Member) MarkLog() { m.logStart += len(m.Logged()) }
 
 // AwaitLog waits until Logged contains a text.
 func (m *Member) AwaitLog(text string) {
-	m.cluster.T.Helper()
-	m.cluster.UntilTrue(fmt.Sprintf("%s logs %q", m.Name, text), func() bool {
+	m.Cluster.T.Helper()
+	m.Cluster.UntilTrue(fmt.Sprintf("%s logs %q", m.Name, text), func() bool {
 		return strings.Contains(m.Logged(), text)
 	})
 }

@@ -19,7 +19,7 @@ import (
 
 // chart replays a Helm chart whose StatefulSet lists all members in --initial-cluster.
 type chart struct {
-	*cluster
+	*site
 	// pod returns the container of a member for a value of --initial-cluster-state.
 	pod func(m *machine, state string) container
 	// afterInstall, if set, runs when a new cluster is ready.
@@ -33,7 +33,7 @@ func (in chart) startPod(m *machine, image, state string) {
 }
 
 func (in chart) install(image string) {
-	in.client.Username, in.client.Password = "", ""
+	in.User, in.Password = "", ""
 	for _, m := range in.machines {
 		in.startPod(m, image, "new")
 	}
@@ -71,7 +71,7 @@ func TestKamaji(t *testing.T) {
 		return
 	}
 	const pki = "/etc/etcd/pki"
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir, c.byName = "/var/run/etcd", true
 	c.issueCertificates(pki, 0)
 	pod := func(m *machine, state string) container {
@@ -96,7 +96,7 @@ func TestKamaji(t *testing.T) {
 	c.runLifecycle(chart{c, pod, func() { c.enableAuth(""); addKamajiTenant(c) }}, etcd36Image)
 }
 
-func addKamajiTenant(c *cluster) {
+func addKamajiTenant(c *site) {
 	const tenant = "tenant"
 	c.machines[0].call("adding a tenant", func(ctx context.Context, cl *client) error {
 		if _, err := cl.UserGet(ctx, tenant); !errors.Is(err, rpctypes.ErrUserNotFound) {
@@ -116,7 +116,7 @@ func addKamajiTenant(c *cluster) {
 
 // enableAuth creates the user root and enables authentication. Without a password, root
 // authenticates with its certificate.
-func (c *cluster) enableAuth(password string) {
+func (c *site) enableAuth(password string) {
 	c.machines[0].call("creating root", func(ctx context.Context, cl *client) error {
 		// If either call fails for another reason than a repeated attempt, so does the last one.
 		_, _ = cl.UserAddWithOptions(ctx, "root", password,
@@ -126,7 +126,7 @@ func (c *cluster) enableAuth(password string) {
 		return err
 	})
 	if password != "" {
-		c.client.Username, c.client.Password = "root", password
+		c.User, c.Password = "root", password
 	}
 	c.machines[0].call("enabling authentication", func(ctx context.Context, cl *client) error {
 		_, err := cl.AuthEnable(ctx)
@@ -135,16 +135,16 @@ func (c *cluster) enableAuth(password string) {
 }
 
 // writeTokenKeys writes the RSA key pair jwt.key and jwt.pub to a directory on each machine.
-func (c *cluster) writeTokenKeys(dir string) {
+func (c *site) writeTokenKeys(dir string) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(c.t, err)
+	must(c.T, err)
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
-	must(c.t, err)
+	must(c.T, err)
 	for _, m := range c.machines {
 		m.makeDir(dir, 0)
-		certtest.Write(c.t, m.path(dir+"/jwt.key"), "RSA PRIVATE KEY",
+		certtest.Write(c.T, m.path(dir+"/jwt.key"), "RSA PRIVATE KEY",
 			x509.MarshalPKCS1PrivateKey(key))
-		certtest.Write(c.t, m.path(dir+"/jwt.pub"), "PUBLIC KEY", public)
+		certtest.Write(c.T, m.path(dir+"/jwt.pub"), "PUBLIC KEY", public)
 	}
 }
 
@@ -157,14 +157,14 @@ const (
 // newBitnamiChart replays Bitnami's etcd chart with deploy/installers/bitnami-values.yaml. The
 // chart sets no command, and configures the member through the environment.
 func newBitnamiChart(t *testing.T, env ...string) chart {
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir, c.byName = bitnamiVolume+"/data", true
 	c.writeTokenKeys(bitnamiTokens)
 	for _, m := range c.machines {
 		m.makeDir(bitnamiVolume, bitnamiUser)
 		m.makeDir(bitnamiTokens, bitnamiUser)
 	}
-	return chart{cluster: c, pod: func(m *machine, state string) container {
+	return chart{site: c, pod: func(m *machine, state string) container {
 		return container{
 			user: bitnamiUser, mounts: []string{bitnamiVolume, bitnamiTokens},
 			probes: []string{"http://" + m.ip + ":2379/livez", "http://" + m.ip + ":2379/readyz"},
@@ -199,7 +199,7 @@ func TestAPISIX(t *testing.T) {
 	in.afterInstall = func() {
 		// APISIX uses the JSON gateway.
 		key := base64.StdEncoding.EncodeToString([]byte("/apisix/routes/"))
-		eventually(t, "a write through the gateway", func(ctx context.Context) error {
+		in.Until("a write through the gateway", func(ctx context.Context) error {
 			_, err := in.machines[0].request(ctx, "http://127.0.0.1:2379/v3/kv/put",
 				`{"key":"`+key+`"}`)
 			return err
@@ -207,7 +207,7 @@ func TestAPISIX(t *testing.T) {
 		in.enableAuth(password)
 	}
 	in.runLifecycle(in, etcd36Image)
-	for line := range strings.Lines(in.machines[0].log()) {
+	for line := range strings.Lines(in.machines[0].api.Logged()) {
 		// etcd itself logs the values of unknown variables, from its package flags.
 		if strings.Contains(line, password) && !strings.Contains(line, `"caller":"flags/`) {
 			t.Errorf("the log contains the root password: %s", line)

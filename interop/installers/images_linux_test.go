@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/interop/harness"
 	"github.com/kvorum/kvorum/interop/programs"
 )
 
@@ -69,12 +70,7 @@ func isolated(t *testing.T) bool {
 	return fakekubelet.Isolate(t, 8*time.Minute)
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = harness.Must
 
 // imageConfig is the part of an image's configuration that the tests use.
 type imageConfig struct {
@@ -86,12 +82,11 @@ type imageConfig struct {
 
 // unpackImages creates a root file system dir/NAME and a configuration dir/NAME.json per image.
 func unpackImages(dir string) error {
-	repo, err := programs.FindRepo()
+	b, err := programs.Default()
 	if err != nil {
 		return err
 	}
 	ctx := context.Background()
-	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
 	archives := *archivesFlag
 	if archives == "" {
 		if archives, err = buildImages(ctx, b, dir); err != nil {
@@ -268,11 +263,11 @@ func TestImages(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	m := newCluster(t).machines[0]
+	m := newSite(t).machines[0]
 	_, native := loadImage(t, nativeImage)
 	m.makeDir("/data", 65532)
 	m.start(container{image: nativeImage, mounts: []string{"/data"}})
-	eventually(t, "the health check", func(context.Context) error {
+	m.site.Until("the health check", func(context.Context) error {
 		_, err := m.tryRun(container{image: nativeImage, command: native.Healthcheck.Test[1:]})
 		return err
 	})

@@ -13,13 +13,13 @@ const (
 
 // k0s replays pkg/component/controller/etcd.go and pkg/backup/etcd_unix.go of k0s 1.37. k0s runs
 // the binary on the host, for which the image stands in.
-type k0s struct{ *cluster }
+type k0s struct{ *site }
 
 func TestK0s(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir = "/var/lib/k0s/etcd"
 	c.writeTokenKeys(k0sPKI)
 	c.issueCertificates(k0sPKI, k0sUser)
@@ -75,7 +75,7 @@ func (in k0s) install(image string) {
 
 func (in k0s) join(m *machine, image string) {
 	if in.hasJoined(m) {
-		in.t.Fatalf("k0s would skip the join of %s", m.name)
+		in.T.Fatalf("k0s would skip the join of %s", m.name)
 	}
 	in.supervise(m, image, "--initial-cluster-state=existing",
 		"--initial-cluster="+in.addLearner(m))
@@ -85,7 +85,7 @@ func (in k0s) join(m *machine, image string) {
 func (in k0s) restart(m *machine, image string) {
 	m.stop()
 	if !in.hasJoined(m) {
-		in.t.Fatalf("k0s would try to join %s again", m.name)
+		in.T.Fatalf("k0s would try to join %s again", m.name)
 	}
 	in.supervise(m, image)
 	m.awaitReady()

@@ -20,10 +20,10 @@ const (
 )
 
 // kubeadm replays phases/etcd/local.go and phases/upgrade/staticpods.go of kubeadm.
-type kubeadm struct{ *cluster }
+type kubeadm struct{ *site }
 
 func newKubeadm(t *testing.T) kubeadm {
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir = kubeadmDataDir
 	c.issueCertificates(kubeadmPKI, 0)
 	return kubeadm{c}
@@ -107,7 +107,7 @@ type httpProbe struct {
 }
 
 // parseStaticPod returns the container of a manifest. Its image is the name in the manifest.
-func parseStaticPod(t *testing.T, manifest string) container {
+func parseStaticPod(t testing.TB, manifest string) container {
 	var pod staticPod
 	must(t, yaml.Unmarshal([]byte(manifest), &pod))
 	spec := pod.Spec.Containers[0]
@@ -132,9 +132,9 @@ func parseStaticPod(t *testing.T, manifest string) container {
 // After an upgrade, --initial-cluster lists only the member itself.
 func (in kubeadm) staticPod(m *machine, image string) container {
 	text, err := os.ReadFile(recordedManifest)
-	must(in.t, err)
+	must(in.T, err)
 	first := in.machines[0]
-	c := parseStaticPod(in.t,
+	c := parseStaticPod(in.T,
 		strings.NewReplacer(first.name, m.name, first.ip, m.ip).Replace(string(text)))
 	c.image = image
 	return c
@@ -149,7 +149,7 @@ func (in kubeadm) init(image string) {
 
 func (in kubeadm) preflight(m *machine) {
 	if m.makeDir(in.dataDir, 0); !m.isEmpty() {
-		in.t.Fatalf("kubeadm would reject %s: %s is not empty", m.name, in.dataDir)
+		in.T.Fatalf("kubeadm would reject %s: %s is not empty", m.name, in.dataDir)
 	}
 }
 
@@ -176,7 +176,7 @@ func (in kubeadm) join(m *machine, image string) {
 // restart copies the data directory of the running member, replaces the manifest, and waits for the
 // status of every member.
 func (in kubeadm) restart(m *machine, image string) {
-	eventually(in.t, "the backup of the data directory", func(context.Context) error {
+	in.Until("the backup of the data directory", func(context.Context) error {
 		m.remove(kubeadmBackup)
 		return os.CopyFS(m.path(kubeadmBackup), os.DirFS(m.path(in.dataDir)))
 	})

@@ -26,11 +26,11 @@ type installer interface {
 
 // runLifecycle takes a cluster from its installation with etcd through the migration to a new
 // installation with Kvorum. After each step, every member must have every acknowledged write.
-func (c *cluster) runLifecycle(in installer, etcdImage string) {
+func (c *site) runLifecycle(in installer, etcdImage string) {
 	first, last := c.machines[0], c.machines[2]
 	began := time.Now()
 	step := func(name string, do func()) {
-		c.t.Logf("%4.1f s: %s", time.Since(began).Seconds(), name)
+		c.T.Logf("%4.1f s: %s", time.Since(began).Seconds(), name)
 		do()
 		c.write()
 	}
@@ -62,9 +62,9 @@ func (c *cluster) runLifecycle(in installer, etcdImage string) {
 }
 
 // awaitCutover waits until the placeholder files have replaced etcd's files on all machines.
-func (c *cluster) awaitCutover() {
-	c.t.Helper()
-	eventually(c.t, "the cutover", func(context.Context) (err error) {
+func (c *site) awaitCutover() {
+	c.T.Helper()
+	c.Until("the cutover", func(context.Context) (err error) {
 		for _, m := range c.running() {
 			_, missing := os.Stat(m.path(c.dataDir + "/member/wal/" + datadir.GuardWAL))
 			err = errors.Join(err, missing)
@@ -74,7 +74,7 @@ func (c *cluster) awaitCutover() {
 }
 
 // wipe kills the members and removes member/, as the installers' restore scripts do.
-func (c *cluster) wipe() {
+func (c *site) wipe() {
 	c.kill()
 	for _, m := range c.machines {
 		m.remove(c.dataDir + "/member")
@@ -83,7 +83,7 @@ func (c *cluster) wipe() {
 
 // isEmpty reports whether the machine's data directory has no entries.
 func (m *machine) isEmpty() bool {
-	entries, err := os.ReadDir(m.path(m.cluster.dataDir))
+	entries, err := os.ReadDir(m.path(m.site.dataDir))
 	must(m.t, err)
 	return len(entries) == 0
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,14 +14,14 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
-const (
-	// stepTimeout bounds each step of a test, and attemptTimeout each of its attempts.
-	stepTimeout    = 90 * time.Second
-	attemptTimeout = 5 * time.Second
-	pollInterval   = 100 * time.Millisecond
+var poll = harness.Poll{
+	Timeout: 90 * time.Second, Attempt: 5 * time.Second, Interval: 100 * time.Millisecond,
+}
 
+const (
 	namespace = "default"
 	// backupDir is a directory that all machines share.
 	backupDir = "/backup"
@@ -45,11 +43,13 @@ type container struct {
 // machine is a host, or a pod of a StatefulSet, that runs one member.
 type machine struct {
 	t        *testing.T
-	cluster  *cluster
+	site     *site
 	name, ip string
 	// root is the directory that holds the machine's files.
 	root string
 	host *fakekubelet.Host
+	// api reaches the member over the machine's loopback interface, and has its log.
+	api *harness.Member
 	// member is the container that was started last. pod is nil while it is stopped.
 	member container
 	pod    *fakekubelet.Pod
@@ -58,7 +58,7 @@ type machine struct {
 // path translates a path on the machine.
 func (m *machine) path(path string) string {
 	if strings.HasPrefix(path, backupDir) {
-		return filepath.Join(m.cluster.dir, path)
+		return filepath.Join(m.site.Dir, path)
 	}
 	return filepath.Join(m.root, path)
 }
@@ -81,7 +81,7 @@ func (m *machine) remove(path string) { must(m.t, os.RemoveAll(m.path(path))) }
 func (m *machine) startPod(name string, c container) (*fakekubelet.Pod, error) {
 	spec := fakekubelet.Container{Name: "etcd", Image: c.image, Command: c.command}
 	if c.command == nil {
-		config := m.cluster.configs[c.image]
+		config := m.site.configs[c.image]
 		spec.Command = slices.Concat(config.Entrypoint, config.Cmd)
 	}
 	spec.Security.ReadOnlyRoot = true
@@ -99,7 +99,7 @@ func (m *machine) startPod(name string, c container) (*fakekubelet.Pod, error) {
 		GraceSeconds: 30, Restart: "Never", Containers: []fakekubelet.Container{spec},
 	}
 	config.Spec.Security.User, config.Spec.Security.Group = c.user, c.user
-	return m.cluster.node.Start(config)
+	return m.site.node.Start(config)
 }
 
 // start replaces the member's container. The container is not restarted if it exits.
@@ -123,17 +123,12 @@ func (m *machine) stop() {
 // awaitExit waits for the member to exit without a signal, and returns its exit status.
 func (m *machine) awaitExit() int {
 	m.t.Helper()
-	return awaitExit(m.t, m.pod)
+	return m.site.awaitExit(m.pod)
 }
 
-func awaitExit(t *testing.T, pod *fakekubelet.Pod) int {
-	t.Helper()
-	eventually(t, "the exit of "+pod.Name, func(context.Context) error {
-		if !pod.States()[0].Done {
-			return errors.New("still running")
-		}
-		return nil
-	})
+func (c *site) awaitExit(pod *fakekubelet.Pod) int {
+	c.T.Helper()
+	c.UntilTrue("the exit of "+pod.Name, func() bool { return pod.States()[0].Done })
 	return pod.States()[0].Status
 }
 
@@ -142,8 +137,8 @@ func (m *machine) tryRun(c container) (string, error) {
 	name := m.name + "-job"
 	pod, err := m.startPod(name, c)
 	must(m.t, err)
-	status := awaitExit(m.t, pod)
-	log := m.cluster.node.Log(namespace, name)
+	status := m.site.awaitExit(pod)
+	log := m.site.node.Log(namespace, name)
 	out, err := os.ReadFile(log)
 	must(m.t, errors.Join(err, pod.Stop(), os.Remove(log)))
 	if status != 0 {
@@ -159,12 +154,6 @@ func (m *machine) run(c container) string {
 	return out
 }
 
-// log returns the output of all members that ran on the machine.
-func (m *machine) log() string {
-	text, _ := os.ReadFile(m.cluster.node.Log(namespace, m.name))
-	return string(text)
-}
-
 // request sends an HTTP request from the machine: a POST if there is a body, and otherwise a GET.
 func (m *machine) request(ctx context.Context, url, body string) (string, error) {
 	method := http.MethodGet
@@ -173,28 +162,14 @@ func (m *machine) request(ctx context.Context, url, body string) (string, error)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	must(m.t, err)
-	resp, err := (&http.Transport{
-		DisableKeepAlives: true, TLSClientConfig: m.cluster.client.TLS,
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			return m.host.Dial(ctx, address)
-		},
-	}).RoundTrip(req)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", url, resp.Status, text)
-	}
-	return string(text), err
+	return m.api.Do(req)
 }
 
 // awaitReady waits until the member passes its probes and serves a linearizable read, which is the
 // health check of the installers that have no probes.
 func (m *machine) awaitReady() {
 	m.t.Helper()
-	eventually(m.t, "the readiness of "+m.name, func(ctx context.Context) error {
+	m.site.Until("the readiness of "+m.name, func(ctx context.Context) error {
 		if state := m.pod.States()[0]; state.Done {
 			m.t.Fatalf("%s exited: %s", m.name, state.Last)
 		}
@@ -208,21 +183,4 @@ func (m *machine) awaitReady() {
 			return err
 		})
 	})
-}
-
-// eventually retries a step until it succeeds.
-func eventually(t *testing.T, what string, attempt func(context.Context) error) {
-	t.Helper()
-	deadline := time.Now().Add(stepTimeout)
-	for tick := time.Tick(pollInterval); ; <-tick {
-		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
-		err := attempt(ctx)
-		cancel()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s: %v", what, err)
-		}
-	}
 }

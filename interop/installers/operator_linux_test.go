@@ -12,7 +12,7 @@ import (
 // operator replays internal/controller of etcd-io/etcd-operator 0.2. The operator has no backup or
 // restore operation, so those steps use etcdctl and etcdutl.
 type operator struct {
-	*cluster
+	*site
 	// configMap holds the variables that every pod reads when it starts.
 	configMap []string
 }
@@ -21,9 +21,9 @@ func TestEtcdOperator(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir, c.byName = "/var/lib/etcd", true
-	c.runLifecycle(&operator{cluster: c}, etcd36Image)
+	c.runLifecycle(&operator{site: c}, etcd36Image)
 }
 
 func (in *operator) scale(state string, replicas int) {

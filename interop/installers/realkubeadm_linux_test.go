@@ -57,7 +57,7 @@ discovery: {file: {kubeConfigPath: /etc/kubernetes/admin.conf}}
 // realKubeadm runs the phases of kubeadm that involve etcd, each in a chroot to its machine's
 // directory. One real API server stores its data in the cluster. The test acts as the kubelets.
 type realKubeadm struct {
-	*cluster
+	*site
 	version string
 	api     *http.Client
 	server  *exec.Cmd
@@ -77,7 +77,7 @@ func TestRealKubeadm(t *testing.T) {
 	version, err := exec.Command(*kubeadmFlag+"/kubeadm", "version", "-o", "short").Output()
 	must(t, err)
 	t.Logf("kubeadm %s", version)
-	in := &realKubeadm{cluster: newCluster(t), version: strings.TrimSpace(string(version))}
+	in := &realKubeadm{site: newSite(t), version: strings.TrimSpace(string(version))}
 	in.dataDir = kubeadmDataDir
 	for _, m := range in.machines {
 		m.installCp()
@@ -107,22 +107,22 @@ func (m *machine) installCp() {
 
 // run runs kubeadm on a machine, and acts as the machine's kubelet in the meantime.
 func (in *realKubeadm) run(m *machine, args string) {
-	in.t.Helper()
-	ctx, cancel := context.WithTimeout(in.t.Context(), stepTimeout)
+	in.T.Helper()
+	ctx, cancel := context.WithTimeout(in.T.Context(), poll.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, *kubeadmFlag+"/kubeadm",
 		append(strings.Fields(args), "--v=5", "--rootfs", m.root)...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	must(in.t, cmd.Start())
+	must(in.T, cmd.Start())
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
-	for tick := time.Tick(pollInterval); ; in.syncPods(m) {
+	for tick := time.Tick(poll.Interval); ; in.syncPods(m) {
 		select {
 		case <-tick:
 		case err := <-done:
 			if err != nil {
-				in.t.Fatalf("kubeadm %s: %v\n%s", args, err, out.Bytes()[max(0, out.Len()-4000):])
+				in.T.Fatalf("kubeadm %s: %v\n%s", args, err, out.Bytes()[max(0, out.Len()-4000):])
 			}
 			in.syncPods(m)
 			return
@@ -141,7 +141,7 @@ func (in *realKubeadm) syncPods(m *machine) {
 		}
 		in.synced[path] = string(text)
 		if filepath.Base(path) == "etcd.yaml" {
-			c := parseStaticPod(in.t, string(text))
+			c := parseStaticPod(in.T, string(text))
 			c.image = map[string]string{
 				"localhost/kvorum/etcd:" + etcdTag: etcd36Image,
 				in.configs[kvorumImage].Name:       kvorumImage,
@@ -156,7 +156,7 @@ func (in *realKubeadm) syncPods(m *machine) {
 
 func (in *realKubeadm) publishMirrorPod(m *machine, manifest []byte) {
 	var pod map[string]any
-	must(in.t, yaml.Unmarshal(manifest, &pod))
+	must(in.T, yaml.Unmarshal(manifest, &pod))
 	meta := pod["metadata"].(map[string]any)
 	name := fmt.Sprint(meta["name"], "-", m.name)
 	annotations, _ := meta["annotations"].(map[string]any)
@@ -176,17 +176,17 @@ func (in *realKubeadm) publishMirrorPod(m *machine, manifest []byte) {
 
 // send repeats a request to the API server until it succeeds or fails with the given status.
 func (in *realKubeadm) send(method, path string, object any, accepted int) {
-	in.t.Helper()
+	in.T.Helper()
 	var body []byte
 	if object != nil {
 		var err error
 		body, err = json.Marshal(object)
-		must(in.t, err)
+		must(in.T, err)
 	}
-	eventually(in.t, method+" "+path, func(ctx context.Context) error {
+	in.Until(method+" "+path, func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, method, "https://"+apiAddress+path,
 			bytes.NewReader(body))
-		must(in.t, err)
+		must(in.T, err)
 		req.Header.Set("Authorization", "Bearer kubelet")
 		if method == http.MethodPatch {
 			req.Header.Set("Content-Type", "application/merge-patch+json")
@@ -207,7 +207,7 @@ func (in *realKubeadm) send(method, path string, object any, accepted int) {
 func (in *realKubeadm) startAPIServer() {
 	first := in.machines[0]
 	pki := first.path("/etc/kubernetes/pki")
-	must(in.t, os.WriteFile(pki+"/tokens.csv", []byte("kubelet,kubelet,1,system:masters\n"), 0o600))
+	must(in.T, os.WriteFile(pki+"/tokens.csv", []byte("kubelet,kubelet,1,system:masters\n"), 0o600))
 	var endpoints []string
 	for _, m := range in.running() {
 		endpoints = append(endpoints, m.clientURL())
@@ -222,9 +222,9 @@ func (in *realKubeadm) startAPIServer() {
 		"--etcd-certfile=apiserver-etcd-client.crt", "--etcd-keyfile=apiserver-etcd-client.key",
 		"--watch-cache=false", "--enable-priority-and-fairness=false")
 	in.server.Dir, in.server.Stderr = pki, &in.serverLog
-	must(in.t, in.server.Start())
+	must(in.T, in.server.Start())
 	config, err := transport.TLSInfo{TrustedCAFile: pki + "/ca.crt"}.ClientConfig()
-	must(in.t, err)
+	must(in.T, err)
 	in.api = &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
 	in.send(http.MethodGet, "/readyz", nil, 0)
 }
@@ -243,7 +243,7 @@ func (in *realKubeadm) configure(m *machine, image string) {
 		_, tag, _ = strings.Cut(in.configs[image].Name, ":")
 	}
 	m.makeDir("/tmp", 0)
-	must(in.t, os.WriteFile(m.path("/init.yaml"),
+	must(in.T, os.WriteFile(m.path("/init.yaml"),
 		fmt.Appendf(nil, initConfig, m.ip, m.name, in.version, tag), 0o600))
 }
 
@@ -253,7 +253,7 @@ func (in *realKubeadm) register(m *machine) {
 	in.send(http.MethodPost, "/api/v1/nodes",
 		map[string]any{"metadata": map[string]any{"name": m.name}}, http.StatusConflict)
 	m.makeDir("/var/lib/kubelet", 0)
-	must(in.t, os.WriteFile(m.path("/var/lib/kubelet/instance-config.yaml"),
+	must(in.T, os.WriteFile(m.path("/var/lib/kubelet/instance-config.yaml"),
 		[]byte("containerRuntimeEndpoint: unix:///unused.sock\n"), 0o600))
 }
 
@@ -270,8 +270,8 @@ func (in *realKubeadm) install(image string) {
 	pki := m.path(kubeadmPKI)
 	in.useTLS(pki+"/ca.crt", pki+"/healthcheck-client.crt", pki+"/healthcheck-client.key")
 	in.run(m, "init phase etcd local --config /init.yaml")
-	if want := (kubeadm{in.cluster}).staticPod(m, image); !reflect.DeepEqual(m.member, want) {
-		in.t.Errorf("%s is outdated:\n%+v\nkubeadm generated:\n%+v",
+	if want := (kubeadm{in.site}).staticPod(m, image); !reflect.DeepEqual(m.member, want) {
+		in.T.Errorf("%s is outdated:\n%+v\nkubeadm generated:\n%+v",
 			recordedManifest, want, m.member)
 	}
 	m.awaitReady()
@@ -292,10 +292,10 @@ func (in *realKubeadm) join(m *machine, image string) {
 		"etcd/ca.crt", "etcd/ca.key",
 	} {
 		path := "/etc/kubernetes/pki/" + name
-		must(in.t, copyFile(in.machines[0].path(path), m.path(path)))
+		must(in.T, copyFile(in.machines[0].path(path), m.path(path)))
 	}
 	in.configure(m, image)
-	must(in.t, os.WriteFile(m.path("/join.yaml"),
+	must(in.T, os.WriteFile(m.path("/join.yaml"),
 		fmt.Appendf(nil, joinConfig, m.ip, m.name), 0o600))
 	in.run(m, "init phase certs all --config /init.yaml")
 	in.run(m, "init phase kubeconfig all --config /init.yaml")
@@ -317,7 +317,7 @@ func (in *realKubeadm) restart(m *machine, image string) {
 		in.run(m, "init phase etcd local --config /init.yaml")
 	}
 	if m.member.image != image {
-		in.t.Fatalf("kubeadm did not change the image of %s to %s", m.name, image)
+		in.T.Fatalf("kubeadm did not change the image of %s to %s", m.name, image)
 	}
 	m.awaitReady()
 }
@@ -327,7 +327,7 @@ func (in *realKubeadm) reset(m *machine) {
 	m.awaitExit()
 	m.stop()
 	if !m.isEmpty() {
-		in.t.Fatalf("kubeadm did not empty the data directory of %s", m.name)
+		in.T.Fatalf("kubeadm did not empty the data directory of %s", m.name)
 	}
 	m.remove("/etc")
 	maps.DeleteFunc(in.synced, func(path, _ string) bool { return strings.HasPrefix(path, m.root) })

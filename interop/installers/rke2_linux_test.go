@@ -19,7 +19,7 @@ func TestRKE2(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir = rke2DataDir
 	c.issueCertificates(rke2PKI, 0)
 	member := func(m *machine, image string, members ...*machine) container {

@@ -12,13 +12,13 @@ const (
 
 // talos replays internal/app/machined/pkg/system/services/etcd.go and internal/pkg/etcd of Talos
 // 1.14.
-type talos struct{ *cluster }
+type talos struct{ *site }
 
 func TestTalos(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newSite(t)
 	c.dataDir = "/var/lib/etcd"
 	c.issueCertificates(talosPKI, talosUser)
 	c.runLifecycle(talos{c}, etcd37Image)

@@ -17,7 +17,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
@@ -52,33 +51,33 @@ const (
 	maxInFlight = 8192
 )
 
-// fixture is a cluster under load.
-type fixture struct {
-	c     *procs.Cluster
+// transfer is a cluster in which a learner receives a snapshot.
+type transfer struct {
+	*harness.Cluster
 	conns []*grpc.ClientConn
-	load  *load
+	meter *meter
 	sizes *rand.ChaCha8
 }
 
 func TestPutsDuringSnapshotTransfer(t *testing.T) {
 	b := start(t)
-	ctx := t.Context()
+	ctx := b.Ctx
 	var ids []uint64
 	for range companion - away + 1 {
 		id, err := b.addLearner(ctx)
 		must(t, err)
 		ids = append(ids, id)
 	}
-	must(t, b.c.Members[away].Kill())
+	must(t, b.Members[away].Kill())
 	loaded := time.Now()
 	must(t, b.fill(ctx, *dataMiB))
 	t.Logf("loaded %d MiB of values in %v", *dataMiB, time.Since(loaded).Round(time.Second))
 	must(t, b.settled(ctx))
-	b.load = startLoad(b.conns[:voters], *putRate, b.usage)
-	defer b.load.stop()
-	must(t, b.measure(ctx, t))
-	b.load.stop()
-	b.load.report(t)
+	b.meter = newMeter(b.usage)
+	load := b.meter.startPuts(t, b.conns[:voters], *putRate)
+	must(t, b.measure(ctx))
+	load.Stop()
+	b.meter.report(t)
 	for i, id := range ids { // learners do not serve HashKV
 		must(t, b.caughtUp(ctx, away+i)) // the companion has just been resumed
 		_, err := pb.NewClusterClient(b.conns[0]).MemberPromote(ctx,
@@ -92,65 +91,34 @@ func TestPutsDuringSnapshotTransfer(t *testing.T) {
 
 var must = harness.Must
 
-func start(t *testing.T) *fixture {
+func start(t *testing.T) *transfer {
 	t.Helper()
-	system := procs.Kvorum(harness.Program(t, "kvorum"))
-	system.Extra = []string{
+	flags := []string{
 		fmt.Sprintf("--snapshot-count=%d", 2*logEntries),
 		fmt.Sprintf("--snapshot-catchup-entries=%d", logEntries),
 		"--quota-backend-bytes=17179869184", "--max-learners=2",
 	}
 	if *sendRate != "" {
-		system.Extra = append(system.Extra, "--snapshot-send-rate="+*sendRate)
+		flags = append(flags, "--snapshot-send-rate="+*sendRate)
 	}
-	dir, err := os.MkdirTemp(*keepDir, "kvorum-lagging-")
-	must(t, err)
-	c, err := procs.Start(t.Context(), procs.Config{
-		System: system, Size: voters, Dir: dir, Prefix: func(member int) []string {
-			if member != away || *nice == 0 {
-				return nil
-			}
-			return []string{"nice", "-n", strconv.Itoa(*nice)}
-		},
-	})
-	must(t, err)
-	b := &fixture{c: c, sizes: rand.NewChaCha8([32]byte{1})}
-	t.Cleanup(func() {
-		for _, conn := range b.conns {
-			_ = conn.Close()
-		}
-		c.Kill()
-		if t.Failed() {
-			t.Log("member logs are kept in ", dir)
-			return
-		}
-		_ = os.RemoveAll(dir)
-	})
-	for _, m := range c.Members {
-		must(t, b.connect(m))
+	if *keepDir != "" {
+		t.Setenv("TMPDIR", *keepDir)
+	}
+	b := &transfer{sizes: rand.NewChaCha8([32]byte{1})}
+	b.Cluster = harness.StartCluster(t, harness.Config{Size: voters, Flags: flags})
+	for _, m := range b.Members {
+		b.conns = append(b.conns, m.NewConn())
 	}
 	return b
 }
 
-func (b *fixture) connect(m *procs.Member) error {
-	conn, err := grpc.NewClient("passthrough:///"+m.Client,
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return err
-	}
-	b.conns = append(b.conns, conn)
-	return nil
-}
-
 // addLearner adds a learner and waits until it has caught up.
-func (b *fixture) addLearner(ctx context.Context) (id uint64, err error) {
-	m, err := b.c.Add(b.c.Members)
-	if err != nil {
-		return 0, err
+func (b *transfer) addLearner(ctx context.Context) (id uint64, err error) {
+	m := b.NewJoiner(b.Members...)
+	if len(b.Members) == away && *nice != 0 {
+		m.Prefix = []string{"nice", "-n", strconv.Itoa(*nice)}
 	}
-	if err := b.connect(m); err != nil {
-		return 0, err
-	}
+	b.Members, b.conns = append(b.Members, m), append(b.conns, m.NewConn())
 	var added *pb.MemberAddResponse
 	var refused error
 	err = b.await(ctx, "waiting until the cluster accepts a new member", func() bool {
@@ -170,7 +138,7 @@ func (b *fixture) addLearner(ctx context.Context) (id uint64, err error) {
 
 // fill writes mib MiB of random values, overwriting existing keys. It retries puts that fail with
 // Unavailable, because the short log retention can make a member fall behind.
-func (b *fixture) fill(ctx context.Context, mib int) error {
+func (b *transfer) fill(ctx context.Context, mib int) error {
 	n := mib << 20 / valueBytes
 	var next atomic.Int64
 	var mu sync.Mutex
@@ -209,32 +177,24 @@ func (b *fixture) fill(ctx context.Context, mib int) error {
 
 // caughtUp waits until the member with the given index has reached the first member's current
 // applied index.
-func (b *fixture) caughtUp(ctx context.Context, index int) error {
+func (b *transfer) caughtUp(ctx context.Context, index int) error {
 	ctx, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
 	other, err := pb.NewMaintenanceClient(b.conns[0]).Status(ctx, &pb.StatusRequest{})
 	if err != nil {
 		return err
 	}
-	for {
+	return b.await(ctx, b.Members[index].Name+" catches up", func() bool {
 		st, err := pb.NewMaintenanceClient(b.conns[index]).Status(ctx, &pb.StatusRequest{})
-		if err == nil && st.RaftAppliedIndex >= other.RaftAppliedIndex {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("member %d did not catch up: %w; log tail:\n%s", index+1,
-				ctx.Err(), b.c.Members[index].LogTail())
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+		return err == nil && st.RaftAppliedIndex >= other.RaftAppliedIndex
+	})
 }
 
 // settled waits until the members have finished the background work caused by fill.
-func (b *fixture) settled(ctx context.Context) error {
+func (b *transfer) settled(ctx context.Context) error {
 	const idle = 100 * time.Millisecond // total CPU time of all members per second
 	sum := func() (all time.Duration) {
-		for _, used := range b.usage()[:len(b.c.Members)] {
+		for _, used := range b.usage()[:len(b.Members)] {
 			all += used
 		}
 		return all
@@ -249,83 +209,69 @@ func (b *fixture) settled(ctx context.Context) error {
 }
 
 // logs counts the occurrences of a string in the logs of all members.
-func (b *fixture) logs(t *testing.T, words string) int {
-	t.Helper()
-	n := 0
-	for _, m := range b.c.Members {
-		text, err := os.ReadFile(m.Log)
-		must(t, err)
-		n += strings.Count(string(text), words)
+func (b *transfer) logs(words string) (n int) {
+	for _, m := range b.Members {
+		n += strings.Count(m.Logged(), words)
 	}
 	return n
 }
 
-// sent returns the number of snapshots sent.
-func (b *fixture) sent(t *testing.T) int {
-	t.Helper()
-	return b.logs(t, `"sent snapshot"`)
-}
-
 // await polls until done returns true.
-func (b *fixture) await(ctx context.Context, what string, done func() bool) error {
+func (b *transfer) await(ctx context.Context, what string, done func() bool) error {
 	poll := harness.Poll{Timeout: stepMax, Interval: 20 * time.Millisecond}
 	return poll.UntilTrue(ctx, what, done)
 }
 
 // logged counts the occurrences of a string in the receiver's log.
-func (b *fixture) logged(words string) int {
-	text, err := os.ReadFile(b.c.Members[away].Log)
-	if err != nil {
-		return 0
-	}
-	return strings.Count(string(text), words)
+func (b *transfer) logged(words string) int {
+	return strings.Count(b.Members[away].Logged(), words)
 }
 
 // measure restarts the lagging learner and alternates between running it and its companion during
 // the snapshot transfer. The same number of members then run in both phases, and background noise
 // affects both equally.
-func (b *fixture) measure(ctx context.Context, t *testing.T) error {
-	receiver, other := b.c.Members[away], b.c.Members[companion]
-	begun, before, received := b.logs(t, `"sending snapshot"`), b.sent(t),
+func (b *transfer) measure(ctx context.Context) error {
+	receiver, other := b.Members[away], b.Members[companion]
+	begun, before, received := b.logs(`"sending snapshot"`), b.logs(`"sent snapshot"`),
 		b.logged(`"received snapshot"`)
 	whole := func() bool { return b.logged(`"received snapshot"`) > received }
 	// A fast transfer can end within the first phase, so begin with a baseline.
-	b.load.phase(undisturbed)
+	b.meter.phase(undisturbed)
 	b.waitPhase(whole)
-	b.load.phase("")
+	b.meter.phase("")
 	if err := errors.Join(other.Pause(), receiver.Start()); err != nil {
 		return err
 	}
 	err := b.await(ctx, "waiting for the snapshot transfer to start", func() bool {
-		return b.logs(t, `"sending snapshot"`) > begun
+		return b.logs(`"sending snapshot"`) > begun
 	})
 	if err != nil {
 		return err
 	}
-	for b.load.phase(sending); !b.waitPhase(whole); b.load.phase(sending) {
+	for b.meter.phase(sending); !b.waitPhase(whole); b.meter.phase(sending) {
 		if err := b.swap(receiver, other); err != nil {
 			return err
 		}
-		b.load.phase(undisturbed)
+		b.meter.phase(undisturbed)
 		b.waitPhase(whole)
 		if err := b.swap(other, receiver); err != nil {
 			return err
 		}
 	}
-	b.load.phase("installing, catching up")
+	b.meter.phase("installing, catching up")
 	if err := b.await(ctx, "waiting for the snapshot transfer to finish", func() bool {
-		return b.sent(t) > before
+		return b.logs(`"sent snapshot"`) > before
 	}); err != nil {
 		return err
 	}
 	err = b.caughtUp(ctx, away)
-	b.load.phase("")
+	b.meter.phase("")
 	return errors.Join(err, other.Resume())
 }
 
 // waitPhase waits until the phase ends or done returns true, and reports whether it did. It polls
 // in every phase, because polling itself slows the puts.
-func (b *fixture) waitPhase(done func() bool) bool {
+func (b *transfer) waitPhase(done func() bool) bool {
 	until := time.Now().Add(*phase)
 	for ; time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		if done() {
@@ -337,17 +283,17 @@ func (b *fixture) waitPhase(done func() bool) bool {
 
 // swap pauses one member and resumes another. Puts around the swap are not measured, because the
 // resumed member first processes its backlog.
-func (b *fixture) swap(from, to *procs.Member) error {
-	b.load.phase("")
+func (b *transfer) swap(from, to *harness.Member) error {
+	b.meter.phase("")
 	defer time.Sleep(*phase / 5)
 	return errors.Join(from.Pause(), to.Resume())
 }
 
 // usage returns the CPU time of each member, followed by that of this process. It is 0 for a member
 // that is not running.
-func (b *fixture) usage() []time.Duration {
+func (b *transfer) usage() []time.Duration {
 	var out []time.Duration
-	for _, m := range b.c.Members {
+	for _, m := range b.Members {
 		u, _ := m.Usage()
 		out = append(out, u.CPU)
 	}
@@ -356,7 +302,7 @@ func (b *fixture) usage() []time.Duration {
 }
 
 // compareHashes checks that all members have the same KV hash.
-func (b *fixture) compareHashes(ctx context.Context) error {
+func (b *transfer) compareHashes(ctx context.Context) error {
 	at, err := pb.NewKVClient(b.conns[0]).Range(ctx, &pb.RangeRequest{
 		Key: []byte{0}, CountOnly: true,
 	})

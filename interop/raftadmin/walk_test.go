@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,8 +22,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 const (
@@ -237,46 +234,23 @@ func serverOf(m protoreflect.Message) server {
 	}
 }
 
-// kvorum builds the binary and returns its path.
-func kvorum(t *testing.T) string {
-	t.Helper()
-	repo, err := programs.FindRepo()
-	if err != nil {
-		t.Fatal(err)
-	}
-	binary, err := programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop",
-		".build")}.Kvorum(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return binary
-}
-
 func TestWalk(t *testing.T) {
-	binary := kvorum(t)
+	binary := harness.Program(t, "kvorum")
 	for name, by := range map[string]func(address string) admin{
 		"command line": func(string) admin { return byCommand{binary} },
 		"gRPC service": func(address string) admin { return newByService(t, address) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			walk(t, binary, by)
+			walk(t, by)
 		})
 	}
 }
 
-func walk(t *testing.T, binary string, by func(address string) admin) {
+func walk(t *testing.T, by func(address string) admin) {
 	ctx, cancel := context.WithTimeout(t.Context(), walkMax)
 	defer cancel()
-	dir, err := os.MkdirTemp(t.TempDir(), "walk")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := procs.Start(ctx, procs.Config{System: procs.Kvorum(binary), Size: 1, Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
+	c := harness.StartCluster(t, harness.Config{Size: 1})
 	first := c.Members[0]
 	a := by(first.Client)
 	must := func(target, command string, args ...string) answer {
@@ -290,10 +264,8 @@ func walk(t *testing.T, binary string, by func(address string) admin) {
 	var indexes []uint64
 	target := first.Client
 	for range 2 {
-		m, err := c.Add(c.Members[:len(c.Members):len(c.Members)])
-		if err != nil {
-			t.Fatal(err)
-		}
+		m := c.NewJoiner(c.Members...)
+		c.Members = append(c.Members, m)
 		done := make(chan error, 1)
 		var added answer
 		go func() {
@@ -306,7 +278,7 @@ func walk(t *testing.T, binary string, by func(address string) admin) {
 			t.Fatalf("%v\nlog tail of %s:\n%s", err, m.Name, m.LogTail())
 		}
 		indexes = append(indexes, added.Index)
-		target = "multi:///" + strings.Join(c.Endpoints(), ",")
+		target = "multi:///" + strings.Join(c.Addresses(), ",")
 	}
 	if len(indexes) != 2 || indexes[0] == 0 || indexes[1] <= indexes[0] {
 		t.Errorf("members were added at indexes %v, want increasing indexes", indexes)
@@ -321,7 +293,7 @@ func walk(t *testing.T, binary string, by func(address string) admin) {
 		t.Errorf("the configuration is %v, want %v", got, want)
 	}
 
-	h := startHammer(t, c.Endpoints(), 400, 800, 1200)
+	h := startHammer(t, c.Addresses(), 400, 800, 1200)
 	defer h.running.Wait()
 	leaders := []string{must(target, "leader").Address}
 	for _, mark := range []int64{400, 800, 1200} {
@@ -345,7 +317,7 @@ func walk(t *testing.T, binary string, by func(address string) admin) {
 }
 
 // startWhenListed starts a member as soon as it appears in the configuration.
-func startWhenListed(ctx context.Context, t *testing.T, a admin, target string, m *procs.Member) {
+func startWhenListed(ctx context.Context, t *testing.T, a admin, target string, m *harness.Member) {
 	t.Helper()
 	for {
 		got, err := a.do(ctx, target, "get_configuration")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,39 +33,33 @@ const (
 // shortLog makes members flush their databases and truncate their logs as early as possible.
 var shortLog = []string{"--snapshot-count=10", "--snapshot-catchup-entries=10"}
 
-// run is one run of a scenario.
-type run struct {
-	*load
-	rng *rand.Rand
-}
-
 // A fault disturbs the cluster, and returns when every member is running and connected again.
 type fault func(*run)
 
 // A selector chooses the members that a fault affects.
 type selector func(*run) []*member
 
-func leader(r *run) []*member { return []*member{r.leader()} }
+func leader(r *run) []*member { return []*member{r.Leader()} }
 
 func follower(r *run) []*member {
-	followers := r.others(r.leader())
+	followers := r.Others(r.Leader())
 	return []*member{followers[r.rng.IntN(len(followers))]}
 }
 
-func anyMember(r *run) []*member { return []*member{r.members[r.rng.IntN(len(r.members))]} }
+func anyMember(r *run) []*member { return []*member{r.Members[r.rng.IntN(len(r.Members))]} }
 
 func leaderAndFollower(r *run) []*member {
-	first := r.leader()
-	followers := r.others(first)
+	first := r.Leader()
+	followers := r.Others(first)
 	return []*member{first, followers[r.rng.IntN(len(followers))]}
 }
 
-func allMembers(r *run) []*member { return r.members }
+func allMembers(r *run) []*member { return r.Members }
 
 // awaitWritesWithout waits for n writes while the given members are unavailable, if any others
 // remain.
 func (r *run) awaitWritesWithout(unavailable []*member, n int64) {
-	if others := r.others(unavailable...); len(others) > 0 {
+	if others := r.Others(unavailable...); len(others) > 0 {
 		r.awaitWrites(others[0], n)
 	}
 }
@@ -74,11 +67,9 @@ func (r *run) awaitWritesWithout(unavailable []*member, n int64) {
 func kill(selected selector) fault {
 	return func(r *run) {
 		members := selected(r)
-		for _, m := range members {
-			must(r.t, m.Kill())
-		}
+		r.Kill(members...)
 		r.awaitWritesWithout(members, phaseWrites)
-		r.start(members...)
+		r.Start(members...)
 	}
 }
 
@@ -86,12 +77,12 @@ func pause(selected selector) fault {
 	return func(r *run) {
 		members := selected(r)
 		for _, m := range members {
-			must(r.t, m.Pause())
+			must(r.T, m.Pause())
 		}
-		retry.For(r.ctx, outageTime)
+		retry.For(r.Ctx, outageTime)
 		r.awaitWritesWithout(members, phaseWrites)
 		for _, m := range members {
-			must(r.t, m.Resume())
+			must(r.T, m.Resume())
 		}
 	}
 }
@@ -101,13 +92,13 @@ func cutPower(selected selector) fault {
 	return func(r *run) {
 		members := selected(r)
 		for _, m := range members {
-			must(r.t, m.Pause())
+			must(r.T, m.Pause())
 		}
 		for _, m := range members {
-			must(r.t, errors.Join(m.volume.Cut(), m.Kill(), m.volume.Restore()))
+			must(r.T, errors.Join(r.disks[m].Cut(), m.Kill(), r.disks[m].Restore()))
 		}
 		r.awaitWritesWithout(members, phaseWrites)
-		r.start(members...)
+		r.Start(members...)
 	}
 }
 
@@ -116,19 +107,19 @@ func partition(selected selector) fault {
 	return func(r *run) {
 		members := selected(r)
 		r.isolate(members)
-		retry.For(r.ctx, outageTime)
+		retry.For(r.Ctx, outageTime)
 		r.awaitWritesWithout(members, phaseWrites)
-		r.network.Set(lan.Faults{})
+		r.links.Set(lan.Faults{})
 	}
 }
 
 // isolate drops all packets between the given members and the others.
 func (r *run) isolate(members []*member) {
 	for _, m := range members {
-		for _, other := range r.others(members...) {
-			a, b := slices.Index(r.members, m), slices.Index(r.members, other)
-			r.network.SetLink(a, b, lan.Faults{Loss: 1})
-			r.network.SetLink(b, a, lan.Faults{Loss: 1})
+		for _, other := range r.Others(members...) {
+			a, b := slices.Index(r.Members, m), slices.Index(r.Members, other)
+			r.links.SetLink(a, b, lan.Faults{Loss: 1})
+			r.links.SetLink(b, a, lan.Faults{Loss: 1})
 		}
 	}
 }
@@ -140,22 +131,24 @@ func partitionUntilSnapshot(times int) fault {
 		for range times {
 			r.isolate(members)
 			r.awaitWritesWithout(members, phaseWrites)
-			r.truncateLogs(r.others(members...))
-			r.network.Set(lan.Faults{})
-			r.revision(members[0])
+			r.truncateLogs(r.Others(members...))
+			r.links.Set(lan.Faults{})
+			r.AwaitServing(members...)
 		}
 	}
 }
 
 // prepareTruncation starts the archive and fills most of the first log segment. That shortens the
 // first partition, in which every request that times out adds to the checker's work.
-func (c *cluster) prepareTruncation() {
-	c.until("the archive has a base snapshot", func(ctx context.Context) error {
-		_, _, err := openArchive(ctx, c.archive)
+func (r *run) prepareTruncation() {
+	r.Until("the archive has a base snapshot", func(ctx context.Context) error {
+		_, _, err := openArchive(ctx, r.archiveDir())
 		return err
 	})
 	for range replica.DefaultSegmentBytes * 3 / 4 / fillerBytes {
-		c.until("the log grows", c.members[0].growLog)
+		r.Until("the log grows", func(ctx context.Context) error {
+			return growLog(ctx, r.Members[0])
+		})
 	}
 }
 
@@ -165,25 +158,25 @@ func (r *run) truncateLogs(members []*member) {
 	var newest []string
 	for _, m := range members {
 		segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
-		must(r.t, err)
+		must(r.T, err)
 		if len(segments) == 0 {
-			r.t.Fatalf("%s has no log segments", m.Name)
+			r.T.Fatalf("%s has no log segments", m.Name)
 		}
 		newest = append(newest, segments[len(segments)-1])
 	}
 	for i, m := range members {
-		r.until(m.Name+" truncates its log", func(ctx context.Context) error {
+		r.Until(m.Name+" truncates its log", func(ctx context.Context) error {
 			if _, err := os.Stat(newest[i]); errors.Is(err, os.ErrNotExist) {
 				return nil
 			}
-			return errors.Join(m.growLog(ctx), fmt.Errorf("%s still exists", newest[i]))
+			return errors.Join(growLog(ctx, m), fmt.Errorf("%s still exists", newest[i]))
 		})
 	}
 }
 
 // growLog commits a large transaction that changes nothing, because its comparison fails.
-func (m *member) growLog(ctx context.Context) error {
-	_, err := m.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("filler"), "=", 1)).
+func growLog(ctx context.Context, m *member) error {
+	_, err := m.Etcd().Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("filler"), "=", 1)).
 		Then(clientv3.OpPut("filler", strings.Repeat("x", fillerBytes))).Commit()
 	return err
 }
@@ -192,41 +185,32 @@ func (m *member) growLog(ctx context.Context) error {
 func replace(selected selector) fault {
 	return func(r *run) {
 		m := selected(r)[0]
-		via := r.others(m)[0]
-		var id uint64
-		r.until(m.Name+" reports its ID", func(ctx context.Context) error {
-			resp, err := m.client.Get(ctx, "health")
-			if err == nil {
-				id = resp.Header.MemberId
-			}
-			return err
-		})
-		m.removed.Store(true)
-		r.until(m.Name+" is removed", func(ctx context.Context) error {
-			if _, err := via.client.MemberRemove(ctx, id); !errors.Is(err,
+		via := r.Others(m)[0]
+		id := m.Header().MemberId
+		m.MayExit.Store(true)
+		r.Until(m.Name+" is removed", func(ctx context.Context) error {
+			if _, err := via.Etcd().MemberRemove(ctx, id); !errors.Is(err,
 				rpctypes.ErrMemberNotFound) {
 				return err
 			}
 			return nil
 		})
-		must(r.t, m.Kill())
+		r.Kill(m)
 		r.awaitWrites(via, phaseWrites)
-		added, err := r.processes.Add(nil)
-		must(r.t, err)
-		added.Command = append(added.Command, "--join=http://"+via.endpoint,
-			"--listen-client-urls=http://"+m.endpoint, "--advertise-client-urls=http://"+m.endpoint)
-		r.attach(m, added)
-		r.start(m)
+		added := r.NewJoiner()
+		added.Client, added.Flags = m.Client, append(added.Flags, "--join="+via.ClientURL())
+		r.Members[slices.Index(r.Members, m)] = added
+		r.Start(added)
 	}
 }
 
 // killDuringCompaction kills the only member while it compacts its whole history.
 func killDuringCompaction(r *run) {
-	m := r.members[0]
+	m := r.Members[0]
 	r.killDuring(func() func(context.Context) error {
 		r.awaitWrites(m, phaseWrites)
-		c, revision := r.newClient(m.endpoint), r.revision(m)
-		r.until("the client is connected", func(ctx context.Context) error {
+		c, revision := r.recorder.newClient(m.Endpoint()), m.Header().Revision
+		r.Until("the client is connected", func(ctx context.Context) error {
 			_, err := c.Get(ctx, "key")
 			return err
 		})
@@ -239,11 +223,11 @@ func killDuringCompaction(r *run) {
 
 // killDuringDefragmentation kills the only member while it handles a Defragment request.
 func killDuringDefragmentation(r *run) {
-	m := r.members[0]
+	m := r.Members[0]
 	r.killDuring(func() func(context.Context) error {
 		r.awaitWrites(m, phaseWrites)
 		return func(ctx context.Context) error {
-			_, err := m.client.Defragment(ctx, m.endpoint)
+			_, err := m.Etcd().Defragment(ctx, m.Endpoint())
 			return err
 		}
 	})
@@ -254,7 +238,7 @@ func killDuringDefragmentation(r *run) {
 func (r *run) killDuring(prepare func() func(context.Context) error) {
 	for limit := 3 * time.Millisecond; limit > 0; limit /= 4 {
 		request, done := prepare(), make(chan error, 1)
-		ctx, cancel := context.WithTimeout(r.ctx, attemptTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, 2*time.Second)
 		go func() { done <- request(ctx) }()
 		retry.For(ctx, time.Duration(r.rng.Int64N(int64(limit))))
 		completed := len(done) > 0
@@ -264,47 +248,44 @@ func (r *run) killDuring(prepare func() func(context.Context) error) {
 			return
 		}
 	}
-	r.t.Fatal("the request always completed before the kill")
+	r.T.Fatal("the request always completed before the kill")
 }
 
 // upgrade restarts the members with this build, one at a time.
 func upgrade(r *run) {
-	for _, i := range r.rng.Perm(len(r.members)) {
-		m := r.members[i]
-		r.restartAs(m, slices.Concat([]string{r.kvorum}, m.Command[1:]))
+	for _, i := range r.rng.Perm(len(r.Members)) {
+		r.restartAs(r.Members[i], r.kvorum)
 	}
-	r.awaitMaxFeatureLevel()
+	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
 }
 
-func (c *cluster) awaitMaxFeatureLevel() {
-	c.awaitMetric(fmt.Sprint("kvorum_feature_level ", store.MaxFeatureLevel))
-}
-
-// restartAs shuts a member down gracefully, and starts it with another command line.
-func (r *run) restartAs(m *member, command []string) {
-	must(r.t, m.Stop(stepTimeout))
-	m.Command = command
-	r.start(m)
+// restartAs shuts a member down gracefully, and starts it with another executable.
+func (r *run) restartAs(m *member, command ...string) {
+	r.Stop(m)
+	m.Program = serve(command)
+	r.Start(m)
 	r.awaitWrites(m, phaseWrites)
 }
+
+func serve(command []string) []string { return append(slices.Clip(command), "serve") }
 
 // migrate replaces etcd with Kvorum on the same data directories, batch members at a time.
 func migrate(batch int) fault {
 	return func(r *run) {
-		r.awaitMetric(`etcd_cluster_version{cluster_version="3.7"} 1`)
-		for members := range slices.Chunk(r.members, batch) {
+		r.AwaitMetric(`etcd_cluster_version{cluster_version="3.7"}`, 1)
+		for members := range slices.Chunk(r.Members, batch) {
 			for _, m := range members {
 				// etcd waits for its clients' watches, so it is usually killed.
-				if err := m.Stop(pollInterval); !errors.Is(err, procs.ErrKilled) {
-					must(r.t, err)
+				if err := m.Stop(r.Poll.Interval); !errors.Is(err, procs.ErrKilled) {
+					must(r.T, err)
 				}
-				m.Command = slices.Concat([]string{r.kvorum, "etcd"}, m.Command[1:])
+				m.Program = []string{r.kvorum, "etcd"}
 			}
-			r.start(members...)
+			r.Start(members...)
 			r.awaitWrites(members[0], phaseWrites)
 		}
-		if batch < len(r.members) {
-			r.awaitMetric(`kvorum_migration_phase{phase="complete"} 1`)
+		if batch < len(r.Members) {
+			r.AwaitMetric(`kvorum_migration_phase{phase="complete"}`, 1)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var (
@@ -35,8 +35,7 @@ const reconnectTime = 1200 * time.Millisecond
 const warmUpTime = time.Second
 
 func TestRobustness(t *testing.T) {
-	kvorum, err := builder(t).Kvorum(t.Context())
-	must(t, err)
+	kvorum := harness.Program(t, "kvorum")
 	runs := *runsFlag
 	if runs == 0 {
 		runs = len(scenarios)
@@ -98,7 +97,8 @@ func TestMutantsFail(t *testing.T) {
 				}
 			})
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			execute(t, filepath.Join(builder(t).Repo, "tools"), "env", "CGO_ENABLED=0", "go", "run",
+			tools := filepath.Join(harness.Builder(t).Repo, "tools")
+			harness.RunIn(t, tools, "env", "CGO_ENABLED=0", "go", "run",
 				"./mutants", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
 			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == c.scenario })
 			s := scenarios[i]
@@ -123,44 +123,44 @@ func (s scenario) run(t *testing.T, kvorum string, seed uint64) validate.Robustn
 	if w.name == "" {
 		w = exploratory[rng.IntN(len(exploratory))]
 	}
-	c := startCluster(t, s.setup, kvorum)
+	r := s.setup.start(t, kvorum)
 	if s.snapshots > 0 {
-		c.prepareTruncation()
+		r.prepareTruncation()
 	}
-	r := &run{c.startLoad(w), rng}
-	retry.For(c.ctx, warmUpTime)
-	r.awaitWrites(c.members[0], phaseWrites)
+	r.rng, r.recorder = rng, startRecorder(r.Cluster, w)
+	retry.For(r.Ctx, warmUpTime)
+	r.awaitWrites(r.Members[0], phaseWrites)
 	s.fault(r)
-	retry.For(c.ctx, reconnectTime)
-	for _, m := range c.members {
-		r.awaitWrites(m, phaseWrites/int64(len(c.members)))
+	retry.For(r.Ctx, reconnectTime)
+	for _, m := range r.Members {
+		r.awaitWrites(m, phaseWrites/int64(len(r.Members)))
 	}
-	reports := r.finish()
-	c.compareHashes()
-	c.processes.Kill()
-	must(t, context.Cause(c.ctx))
+	reports := r.recorder.finish()
+	r.compareHashes()
+	r.Kill(r.Members...)
+	must(t, context.Cause(r.Ctx))
 
-	log, err := readLogs(c.dataDirs())
+	log, err := readLogs(r.dataDirs())
 	must(t, err)
-	if c.archive != "" {
-		must(t, log.addArchive(t.Context(), c.archive))
+	if r.archive {
+		must(t, log.addArchive(t.Context(), r.archiveDir()))
 	}
 	if log.snapshots < s.snapshots {
 		t.Errorf("members received %d snapshots, expected at least %d", log.snapshots, s.snapshots)
 	}
-	return c.validate(w, reports, log)
+	return r.validate(w, reports, log)
 }
 
 // dataDirs returns the data directories of all current and former members.
-func (c *cluster) dataDirs() (dirs []string) {
-	for _, p := range c.processes.Members {
-		if !c.logical {
+func (r *run) dataDirs() (dirs []string) {
+	for _, p := range r.Created {
+		if !r.logical {
 			dirs = append(dirs, p.Dir)
 			continue
 		}
 		pattern := filepath.Join(p.Dir, datadir.ClustersDir, logicalName+"-*", "*")
 		found, err := filepath.Glob(pattern)
-		must(c.t, err)
+		must(r.T, err)
 		dirs = append(dirs, found...)
 	}
 	return dirs
@@ -168,12 +168,12 @@ func (c *cluster) dataDirs() (dirs []string) {
 
 // compareHashes runs etcd's final comparison of the members' data. It retries, because a request
 // that timed out can still be applied.
-func (c *cluster) compareHashes() {
+func (r *run) compareHashes() {
 	var processes e2e.EtcdProcessCluster
-	for _, m := range c.members {
-		processes.Procs = append(processes.Procs, endpointProcess{endpoint: m.endpoint})
+	for _, m := range r.Members {
+		processes.Procs = append(processes.Procs, endpointProcess{url: m.Endpoint()})
 	}
-	c.until("the members' hashes match", func(ctx context.Context) error {
+	r.Until("the members' hashes match", func(ctx context.Context) error {
 		return client.CheckEndOfTestHashKV(ctx, &processes)
 	})
 }
@@ -181,13 +181,7 @@ func (c *cluster) compareHashes() {
 // endpointProcess presents a member to a function of etcd's framework that needs only its endpoint.
 type endpointProcess struct {
 	e2e.EtcdProcess
-	endpoint string
+	url string
 }
 
-func (p endpointProcess) EndpointsGRPC() []string { return []string{p.endpoint} }
-
-func builder(t *testing.T) programs.Builder {
-	repo, err := programs.FindRepo()
-	must(t, err)
-	return programs.Builder{Repo: repo, Out: filepath.Join(repo, "interop", ".build")}
-}
+func (p endpointProcess) EndpointsGRPC() []string { return []string{p.url} }

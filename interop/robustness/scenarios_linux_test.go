@@ -2,15 +2,14 @@ package robustness
 
 import (
 	"flag"
-	"path/filepath"
 	"testing"
 
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
-var previousFlag = flag.String("previous", "", "kvorum `executable` of the previous release")
+var previousFlag = flag.String("previous", "0.3.0", "`release` from which rolling-upgrade starts")
 
 // scenario is a cluster and a fault.
 type scenario struct {
@@ -65,6 +64,10 @@ var scenarios = []scenario{
 	{name: "logical-move", setup: setup{size: 4, logical: true}, fault: moveLogical},
 
 	{name: "rolling-upgrade", setup: setup{size: 3, from: previousRelease}, fault: upgrade},
+	{
+		name: "logical-rolling-upgrade", fault: upgrade,
+		setup: setup{size: 3, logical: true, from: previousRelease},
+	},
 	{name: "rolling-migration", setup: setup{size: 3, from: etcd}, fault: migrate(1)},
 	{name: "offline-migration", setup: setup{size: 3, from: etcd}, fault: migrate(3)},
 
@@ -132,17 +135,8 @@ var scenarios = []scenario{
 	{name: "etcd-20418-stale-read-after-pause", setup: three, fault: pause(leader)},
 }
 
-func previousRelease(t *testing.T) procs.System {
-	if *previousFlag == "" {
-		t.Skip("SKIPPED: requires -previous, which make test-robustness sets")
-	}
-	path, err := filepath.Abs(*previousFlag)
-	must(t, err)
-	return procs.Kvorum(path)
+func previousRelease(t *testing.T) []string {
+	return []string{harness.Release(t, *previousFlag), "serve"}
 }
 
-func etcd(t *testing.T) procs.System {
-	path, err := builder(t).Etcd(t.Context())
-	must(t, err)
-	return procs.Etcd(path)
-}
+func etcd(t *testing.T) []string { return []string{harness.Program(t, "3.7")} }

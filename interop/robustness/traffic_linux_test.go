@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // progressInterval is the time between two progress requests on a member's watch.
@@ -44,10 +45,10 @@ var (
 	exploratory = []workload{etcdHigh, etcdLeases, kubernetesHigh, kubernetesLow}
 )
 
-// load is running traffic. It starts the same clients as traffic.SimulateTraffic, which cannot be
-// used because it fails the test if the machine is slow.
-type load struct {
-	*cluster
+// recorder runs etcd's traffic and records its history. It starts the same clients as
+// traffic.SimulateTraffic, which cannot be used because it fails the test if the machine is slow.
+type recorder struct {
+	*harness.Cluster
 	clients *client.ClientSet
 
 	stopTraffic, stopWatches func()
@@ -55,60 +56,60 @@ type load struct {
 	watched []atomic.Int64
 }
 
-func (c *cluster) startLoad(w workload) *load {
-	l := &load{cluster: c, clients: client.NewSet(identity.NewIDProvider(), time.Now())}
-	c.t.Cleanup(l.clients.Close)
-	first := l.newClient(c.endpoints()...)
-	c.until("the history starts with a read of revision 1", func(ctx context.Context) error {
+func startRecorder(c *harness.Cluster, w workload) *recorder {
+	r := &recorder{Cluster: c, clients: client.NewSet(identity.NewIDProvider(), time.Now())}
+	c.T.Cleanup(r.clients.Close)
+	first := r.newClient(c.Endpoints()...)
+	c.Until("the history starts with a read of revision 1", func(ctx context.Context) error {
 		_, err := first.Get(ctx, "key")
 		return err
 	})
-	l.startWatches()
+	r.startWatches()
 
 	var running sync.WaitGroup
 	finish := make(chan struct{})
-	l.stopTraffic = sync.OnceFunc(func() { close(finish); running.Wait() })
-	c.t.Cleanup(l.stopTraffic)
+	r.stopTraffic = sync.OnceFunc(func() { close(finish); running.Wait() })
+	c.T.Cleanup(r.stopTraffic)
 	limiter := rate.NewLimiter(rate.Limit(w.KeyValue.MaximalQPS), w.KeyValue.BurstableQPS)
 	keys, storage := traffic.NewKeyStore(10, "key"), traffic.NewKubernetesStorage()
-	must(c.t, traffic.SimulateKeyValueTraffic(c.ctx, &running, w.KeyValue, c.endpoints(), l.clients,
+	must(c.T, traffic.SimulateKeyValueTraffic(c.Ctx, &running, w.KeyValue, c.Endpoints(), r.clients,
 		w.traffic, traffic.RunTrafficLoopParam{
-			QPSLimiter: limiter, IDs: l.clients.IdentityProvider(),
+			QPSLimiter: limiter, IDs: r.clients.IdentityProvider(),
 			LeaseIDStorage: identity.NewLeaseIDStorage(),
 			NonUniqueRequestConcurrencyLimiter: traffic.NewConcurrencyLimiter(
 				w.KeyValue.MaxNonUniqueRequestConcurrency),
 			KeyStore: keys, Storage: storage, Finish: finish,
 		}))
-	must(c.t, traffic.SimulateWatchTraffic(c.ctx, &running, w.Watch, c.endpoints(), l.clients,
+	must(c.T, traffic.SimulateWatchTraffic(c.Ctx, &running, w.Watch, c.Endpoints(), r.clients,
 		w.traffic, traffic.RunWatchLoopParam{
 			Config: *w.Watch, QPSLimiter: limiter, KeyStore: keys, Storage: storage, Finish: finish,
 			Logger: zap.NewNop(),
 		}))
 	if w.Compaction != nil {
-		must(c.t, traffic.SimulateCompactionTraffic(c.ctx, &running, w.Compaction, c.endpoints(),
-			l.clients, w.traffic,
+		must(c.T, traffic.SimulateCompactionTraffic(c.Ctx, &running, w.Compaction, c.Endpoints(),
+			r.clients, w.traffic,
 			traffic.RunCompactLoopParam{Period: w.Compaction.Period, Finish: finish}))
 	}
-	return l
+	return r
 }
 
 // newClient returns a client whose requests are part of the history.
-func (l *load) newClient(endpoints ...string) *client.RecordingClient {
-	c, err := l.clients.NewClient(endpoints)
-	must(l.t, err)
+func (r *recorder) newClient(endpoints ...string) *client.RecordingClient {
+	c, err := r.clients.NewClient(endpoints)
+	must(r.T, err)
 	return c
 }
 
 // startWatches watches all keys on every member for the whole run.
-func (l *load) startWatches() {
+func (r *recorder) startWatches() {
 	var running sync.WaitGroup
-	ctx, cancel := context.WithCancel(l.ctx)
-	l.stopWatches = func() { cancel(); running.Wait() }
-	l.t.Cleanup(l.stopWatches)
-	l.watched = make([]atomic.Int64, len(l.members))
-	for i, m := range l.members {
-		c := l.newClient(m.endpoint)
-		running.Go(func() { runWatch(ctx, c, &l.watched[i]) })
+	ctx, cancel := context.WithCancel(r.Ctx)
+	r.stopWatches = func() { cancel(); running.Wait() }
+	r.T.Cleanup(r.stopWatches)
+	r.watched = make([]atomic.Int64, len(r.Members))
+	for i, m := range r.Members {
+		c := r.newClient(m.Endpoint())
+		running.Go(func() { runWatch(ctx, c, &r.watched[i]) })
 		running.Go(func() {
 			for retry.For(ctx, progressInterval) {
 				_ = c.RequestProgress(ctx) // the member may be down
@@ -119,7 +120,7 @@ func (l *load) startWatches() {
 
 // runWatch watches all keys, and resumes after a compaction or an error.
 func runWatch(ctx context.Context, c *client.RecordingClient, watched *atomic.Int64) {
-	for next := int64(2); retry.For(ctx, pollInterval); {
+	for next := int64(2); retry.For(ctx, harness.DefaultPoll.Interval); {
 		for resp := range c.Watch(ctx, "", next, true, true, false) {
 			next = max(next, resp.CompactRevision)
 			if n := len(resp.Events); n > 0 {
@@ -132,12 +133,12 @@ func runWatch(ctx context.Context, c *client.RecordingClient, watched *atomic.In
 
 // finish stops the traffic and returns the history. The validation requires that the last write
 // succeeds, and every member's watch must deliver that write.
-func (l *load) finish() []report.ClientReport {
-	l.stopTraffic()
-	last := l.newClient(l.endpoints()...)
+func (r *recorder) finish() []report.ClientReport {
+	r.stopTraffic()
+	last := r.newClient(r.Endpoints()...)
 	var revision int64
 	attempts := 0
-	l.until("the last write succeeds", func(ctx context.Context) error {
+	r.Until("the last write succeeds", func(ctx context.Context) error {
 		attempts++
 		resp, err := last.Put(ctx, "tombstone", fmt.Sprint("attempt-", attempts))
 		if err == nil {
@@ -145,14 +146,14 @@ func (l *load) finish() []report.ClientReport {
 		}
 		return err
 	})
-	for i, m := range l.members {
-		l.until("the watch on "+m.Name+" delivers the last write", func(context.Context) error {
-			if got := l.watched[i].Load(); got < revision {
+	for i, m := range r.Members {
+		r.Until("the watch on "+m.Name+" delivers the last write", func(context.Context) error {
+			if got := r.watched[i].Load(); got < revision {
 				return fmt.Errorf("it is at revision %d, expected %d", got, revision)
 			}
 			return nil
 		})
 	}
-	l.stopWatches()
-	return l.clients.Reports()
+	r.stopWatches()
+	return r.clients.Reports()
 }

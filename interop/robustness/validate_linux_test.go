@@ -33,7 +33,7 @@ func TestSavedReport(t *testing.T) {
 
 // validateHistory runs etcd's validation, and fails the test if that has left something out.
 func validateHistory(
-	t *testing.T, uniqueRevisions bool, reports []report.ClientReport,
+	t testing.TB, uniqueRevisions bool, reports []report.ClientReport,
 	persisted []model.EtcdRequest,
 ) validate.RobustnessResult {
 	result := validate.ValidateAndReturnVisualize(
@@ -87,34 +87,34 @@ func writesOf(request model.EtcdRequest) string {
 	return text
 }
 
-func (c *cluster) validate(
+func (r *run) validate(
 	w workload, reports []report.ClientReport, log *mergedLog,
 ) validate.RobustnessResult {
-	merged := filepath.Join(c.dir, "merged")
-	persisted, err := log.persistedRequests(c.voters, merged)
-	must(c.t, err)
+	merged := filepath.Join(r.Dir, "merged")
+	persisted, err := log.persistedRequests(r.voters, merged)
+	must(r.T, err)
 	unique := w.traffic.ExpectUniqueRevision()
-	result := validateHistory(c.t, unique, reports, persisted)
+	result := validateHistory(r.T, unique, reports, persisted)
 	var operations, failed, events int
-	for _, r := range reports {
-		operations += len(r.KeyValue)
-		for _, op := range r.KeyValue {
+	for _, client := range reports {
+		operations += len(client.KeyValue)
+		for _, op := range client.KeyValue {
 			if op.Output.(model.MaybeEtcdResponse).Error != "" {
 				failed++
 			}
 		}
-		events += r.WatchEventCount()
+		events += client.WatchEventCount()
 	}
-	c.t.Logf("%s: %d operations (%d failed), %d persisted requests, %d watch events", w.name,
+	r.T.Logf("%s: %d operations (%d failed), %d persisted requests, %d watch events", w.name,
 		operations, failed, len(persisted), events)
 	if result.Error() != nil { // save the history in the format of etcd's reports
-		saved, err := report.NewTestReport(zap.NewNop(), filepath.Join(c.dir, "report"),
+		saved, err := report.NewTestReport(zap.NewNop(), filepath.Join(r.Dir, "report"),
 			map[string]string{"merged": merged},
 			&report.TrafficDetail{ExpectUniqueRevision: unique})
-		must(c.t, err)
-		c.keepDir = timedOut(result) // a repetition says nothing about this history
+		must(r.T, err)
+		r.KeepDir = timedOut(result) // a repetition says nothing about this history
 		saved.SetClientReports(reports)
-		must(c.t, saved.SaveEtcdData())
+		must(r.T, saved.SaveEtcdData())
 	}
 	return result
 }

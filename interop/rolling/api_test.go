@@ -17,17 +17,17 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
-	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // mixed is a cluster in which one member has been replaced.
 type mixed struct {
-	*cluster
+	*rollout
 	kvorum, etcd *member
 	// viaKvorum and viaEtcd are clients of those members.
 	viaKvorum, viaEtcd *clientv3.Client
@@ -37,14 +37,14 @@ type mixed struct {
 // and checks the effect through an etcd member.
 func TestFollowerServesTheAPI(t *testing.T) {
 	forVersions(t, "3.6", func(t *testing.T, version string) {
-		c := startCluster(t, setup{
+		c := startEtcd(t, setup{
 			version: version, size: 3, tls: true, auth: true,
 			flags: []string{"--election-timeout=5000", "--strict-reconfig-check=false"},
 		})
-		x := mixed{cluster: c, etcd: c.leader()}
-		x.kvorum = c.others(x.etcd)[0]
+		x := mixed{rollout: c, etcd: c.Leader()}
+		x.kvorum = c.Others(x.etcd)[0]
 		c.restart(x.kvorum, "kvorum")
-		x.viaKvorum, x.viaEtcd = c.clientOf(x.kvorum), c.clientOf(x.etcd)
+		x.viaKvorum, x.viaEtcd = x.kvorum.Etcd(), x.etcd.Etcd()
 		x.checkKeys()
 		x.checkLeases()
 		x.checkLock()
@@ -56,7 +56,7 @@ func TestFollowerServesTheAPI(t *testing.T) {
 		x.checkSnapshot()
 		x.checkRejections()
 		x.checkMembership()
-		c.waitHealthy(c.members...)
+		c.AwaitServing(c.Members...)
 	})
 }
 
@@ -66,17 +66,17 @@ func TestFollowerSharesJSONWebTokens(t *testing.T) {
 	forVersions(t, "3.7", func(t *testing.T, version string) {
 		key := filepath.Join(t.TempDir(), "key")
 		must(t, os.WriteFile(key, []byte(strings.Repeat("k", 32)), 0o600))
-		c := startCluster(t, setup{version: version, size: 3, auth: true, flags: []string{
+		c := startEtcd(t, setup{version: version, size: 3, auth: true, flags: []string{
 			"--election-timeout=5000", "--auth-token=jwt,sign-method=HS256,priv-key=" + key,
 		}})
-		x := mixed{cluster: c, etcd: c.leader()}
-		x.kvorum = c.others(x.etcd)[0]
+		x := mixed{rollout: c, etcd: c.Leader()}
+		x.kvorum = c.Others(x.etcd)[0]
 		c.restart(x.kvorum, "kvorum")
 		x.checkTokens()
 
 		c.restart(x.kvorum, "kvorum", "--auth-token=simple")
-		ok(c.clientOf(x.etcd).Authenticate(c.ctx, "reader", password))(t)
-		last := ok(c.status(c.ctx, x.etcd))(t).RaftIndex
+		ok(x.etcd.Etcd().Authenticate(c.Ctx, "reader", password))(t)
+		last := ok(x.etcd.Status(c.Ctx))(t).RaftIndex
 		x.withToken(x.kvorum, fmt.Sprint(".", last-1), func(ctx context.Context, kv pb.KVClient) {
 			_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("a")})
 			x.wantError("a token without a prefix", err, rpctypes.ErrInvalidAuthToken)
@@ -85,8 +85,8 @@ func TestFollowerSharesJSONWebTokens(t *testing.T) {
 }
 
 // ok returns a function that fails the test on an error, and otherwise returns the response.
-func ok[R any](resp R, err error) func(*testing.T) R {
-	return func(t *testing.T) R {
+func ok[R any](resp R, err error) func(testing.TB) R {
+	return func(t testing.TB) R {
 		t.Helper()
 		must(t, err)
 		return resp
@@ -94,14 +94,14 @@ func ok[R any](resp R, err error) func(*testing.T) R {
 }
 
 func (x mixed) wantError(what string, got, want error) {
-	x.t.Helper()
+	x.T.Helper()
 	if !errors.Is(rpctypes.Error(got), want) {
-		x.t.Errorf("%s: got %v, want %v", what, got, want)
+		x.T.Errorf("%s: got %v, want %v", what, got, want)
 	}
 }
 
 func (x mixed) checkKeys() {
-	t, ctx := x.t, x.ctx
+	t, ctx := x.T, x.Ctx
 	first := ok(x.viaKvorum.Put(ctx, "a", "1"))(t).Header.Revision
 	ok(x.viaEtcd.Put(ctx, "a", "2"))(t)
 	txn := ok(x.viaKvorum.Txn(ctx).If(clientv3.Compare(clientv3.Value("a"), "=", "2")).Then(
@@ -136,7 +136,7 @@ func (x mixed) checkKeys() {
 }
 
 func (x mixed) checkLeases() {
-	t, ctx := x.t, x.ctx
+	t, ctx := x.T, x.Ctx
 	id := ok(x.viaKvorum.Grant(ctx, 600))(t).ID
 	ok(x.viaKvorum.Put(ctx, "leased", "", clientv3.WithLease(id)))(t)
 	if ttl := ok(x.viaKvorum.KeepAliveOnce(ctx, id))(t).TTL; ttl != 600 {
@@ -158,21 +158,21 @@ func (x mixed) checkLeases() {
 }
 
 func (x mixed) checkLock() {
-	t := x.t
+	t := x.T
 	holder := ok(concurrency.NewSession(x.viaKvorum))(t)
 	waiter := ok(concurrency.NewSession(x.viaEtcd))(t)
-	must(t, concurrency.NewMutex(holder, "lock").Lock(x.ctx))
+	must(t, concurrency.NewMutex(holder, "lock").Lock(x.Ctx))
 	second := concurrency.NewMutex(waiter, "lock")
-	x.wantError("take a held lock", second.TryLock(x.ctx), concurrency.ErrLocked)
-	must(t, errors.Join(holder.Close(), second.Lock(x.ctx), waiter.Close()))
+	x.wantError("take a held lock", second.TryLock(x.Ctx), concurrency.ErrLocked)
+	must(t, errors.Join(holder.Close(), second.Lock(x.Ctx), waiter.Close()))
 }
 
 // checkTokens checks that each kind of member accepts the tokens of the other.
 func (x mixed) checkTokens() {
-	t := x.t
+	t := x.T
 	for _, pair := range [][2]*member{{x.kvorum, x.etcd}, {x.etcd, x.kvorum}} {
-		token := ok(x.clientOf(pair[0]).Authenticate(x.ctx, "reader", password))(t).Token
-		x.waitHealthy(pair[1]) // etcd does not wait for the entry of a token
+		token := ok(pair[0].Etcd().Authenticate(x.Ctx, "reader", password))(t).Token
+		x.AwaitServing(pair[1]) // etcd does not wait for the entry of a token
 		x.withToken(pair[1], token, func(ctx context.Context, kv pb.KVClient) {
 			ok(kv.Range(ctx, &pb.RangeRequest{Key: []byte("a")}))(t)
 			_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a")})
@@ -183,11 +183,9 @@ func (x mixed) checkTokens() {
 
 // withToken calls f with a client of m that has no password, and sends token unless it is empty.
 func (x mixed) withToken(m *member, token string, f func(context.Context, pb.KVClient)) {
-	client := ok(clientv3.New(clientv3.Config{
-		Endpoints: []string{x.scheme + m.Client}, TLS: x.clientTLS(), Logger: zap.NewNop(),
-	}))(x.t)
+	client := harness.Connect(x.T, clientv3.Config{Endpoints: []string{m.Endpoint()}, TLS: x.TLS})
 	defer client.Close()
-	ctx := x.ctx
+	ctx := x.Ctx
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 	}
@@ -196,7 +194,7 @@ func (x mixed) withToken(m *member, token string, f func(context.Context, pb.KVC
 
 // checkAccounts grants access to the user that the client certificate names.
 func (x mixed) checkAccounts() {
-	t, ctx, admin := x.t, x.ctx, x.viaKvorum
+	t, ctx, admin := x.T, x.Ctx, x.viaKvorum
 	ok(admin.UserAddWithOptions(ctx, "member", "", &clientv3.UserAddOptions{NoPassword: true}))(t)
 	ok(admin.RoleAdd(ctx, "writer"))(t)
 	ok(admin.RoleGrantPermission(ctx, "writer", "w", "x",
@@ -219,10 +217,10 @@ func (x mixed) checkAccounts() {
 }
 
 func (x mixed) checkAlarms() {
-	t, ctx := x.t, x.ctx
+	t, ctx := x.T, x.Ctx
 	remote := pb.NewMaintenanceClient(x.viaKvorum.ActiveConnection())
 	alarm := &pb.AlarmRequest{
-		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: x.kvorum.id,
+		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: x.ids[x.kvorum],
 	}
 	ok(remote.Alarm(ctx, alarm))(t)
 	for _, client := range []*clientv3.Client{x.viaKvorum, x.viaEtcd} {
@@ -240,16 +238,16 @@ func (x mixed) checkAlarms() {
 
 // checkHash compares HashKV at every revision, with and without keys left at the last one.
 func (x mixed) checkHash() {
-	t, ctx := x.t, x.ctx
+	t, ctx := x.T, x.Ctx
 	from := ok(x.viaKvorum.Put(ctx, "h", "1"))(t).Header.Revision
 	ok(x.viaEtcd.Compact(ctx, from, clientv3.WithCompactPhysical()))(t)
 	ok(x.viaKvorum.Put(ctx, "h", "2"))(t)
 	ok(x.viaKvorum.Delete(ctx, "", clientv3.WithFromKey()))(t)
 	to := ok(x.viaKvorum.Put(ctx, "h", "3"))(t).Header.Revision
-	x.waitHealthy(x.etcd)
+	x.AwaitServing(x.etcd)
 	for rev := from + 1; rev <= to; rev++ {
-		ours := ok(x.maintenance(x.kvorum).HashKV(ctx, "", rev))(t)
-		theirs := ok(x.maintenance(x.etcd).HashKV(ctx, "", rev))(t)
+		ours := ok(x.kvorum.Maintenance().HashKV(ctx, "", rev))(t)
+		theirs := ok(x.etcd.Maintenance().HashKV(ctx, "", rev))(t)
 		if ours.Hash != theirs.Hash || ours.CompactRevision != theirs.CompactRevision {
 			t.Errorf("HashKV at %d: got %v, but etcd returns %v", rev, ours, theirs)
 		}
@@ -257,9 +255,9 @@ func (x mixed) checkHash() {
 }
 
 func (x mixed) checkStatus() {
-	t := x.t
-	x.until("the status lists the etcd members", func(ctx context.Context) error {
-		ours, theirs := ok(x.status(ctx, x.kvorum))(t), ok(x.status(ctx, x.etcd))(t)
+	t := x.T
+	x.Until("the status lists the etcd members", func(ctx context.Context) error {
+		ours, theirs := ok(x.kvorum.Status(ctx))(t), ok(x.etcd.Status(ctx))(t)
 		m, _ := memberspb.MigrationOf((*pb.StatusResponse)(ours))
 		etcd := slices.DeleteFunc(m.Members, func(m memberspb.MigrationMember) bool {
 			return m.Runs != memberspb.RunsEtcd || m.Version != theirs.Version
@@ -270,24 +268,21 @@ func (x mixed) checkStatus() {
 		}
 		return nil
 	})
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: x.clientTLS()}}
-	defer client.CloseIdleConnections()
 	for path, want := range map[string]string{
 		"/health": `"true"`, "/livez": "ok", "/readyz": "ok", "/migration": `"following"`,
 		"/metrics": `kvorum_migration_phase{phase="following"} 1`,
 	} {
-		resp := ok(client.Get(x.scheme + x.kvorum.Client + path))(t)
-		body := string(ok(io.ReadAll(resp.Body))(t))
-		if must(t, resp.Body.Close()); resp.StatusCode != 200 || !strings.Contains(body, want) {
-			t.Errorf("%s: %s, without %q", path, resp.Status, want)
+		anonymous := ok(http.NewRequest(http.MethodGet, x.kvorum.Endpoint()+path, nil))(t)
+		if body := ok(x.kvorum.Do(anonymous))(t); !strings.Contains(body, want) {
+			t.Errorf("%s lacks %q", path, want)
 		}
 	}
 }
 
 // checkSnapshot checks that a snapshot has a version that the cluster's etcd accepts.
 func (x mixed) checkSnapshot() {
-	t := x.t
-	stream := ok(x.viaKvorum.Snapshot(x.ctx))(t)
+	t := x.T
+	stream := ok(x.viaKvorum.Snapshot(x.Ctx))(t)
 	data := ok(io.ReadAll(stream))(t)
 	must(t, stream.Close())
 	file := ok(etcdsnap.NewReader("snapshot", bytes.NewReader(data), int64(len(data)), false))(t)
@@ -298,42 +293,41 @@ func (x mixed) checkSnapshot() {
 
 func (x mixed) checkRejections() {
 	conn := x.viaKvorum.ActiveConnection()
-	_, quota := keyspb.NewQuotasClient(conn).Set(x.ctx, &keyspb.QuotaSetRequest{
+	_, quota := keyspb.NewQuotasClient(conn).Set(x.Ctx, &keyspb.QuotaSetRequest{
 		Prefix: []byte("a"), MaxKeys: 1,
 	})
-	_, downgrade := pb.NewMaintenanceClient(conn).Downgrade(x.ctx, &pb.DowngradeRequest{
+	_, downgrade := pb.NewMaintenanceClient(conn).Downgrade(x.Ctx, &pb.DowngradeRequest{
 		Action: pb.DowngradeRequest_ENABLE, Version: "3.6",
 	})
-	_, witness := memberspb.NewWitnessesClient(conn).Change(x.ctx, &memberspb.WitnessChangeRequest{
-		Action: memberspb.WitnessChangeRequest_ADD, Location: filepath.Join(x.dir, "witness"),
+	_, witness := memberspb.NewWitnessesClient(conn).Change(x.Ctx, &memberspb.WitnessChangeRequest{
+		Action: memberspb.WitnessChangeRequest_ADD, Location: filepath.Join(x.Dir, "witness"),
 	})
-	_, replace := memberspb.NewMembersClient(conn).Replace(x.ctx, &memberspb.ReplaceRequest{
-		Old: x.etcd.id, PeerUrls: []string{x.scheme + "127.0.0.1:1"},
+	_, replace := memberspb.NewMembersClient(conn).Replace(x.Ctx, &memberspb.ReplaceRequest{
+		Old: x.ids[x.etcd], PeerUrls: []string{x.URL("127.0.0.1:1")},
 	})
 	for _, err := range []error{quota, downgrade, witness, replace} {
 		if err == nil || !strings.Contains(err.Error(), "after the cutover") {
-			x.t.Errorf("a feature that etcd lacks: %v", err)
+			x.T.Errorf("a feature that etcd lacks: %v", err)
 		}
 	}
 }
 
 // checkMembership adds a Kvorum learner with an empty directory, promotes it and removes it.
 func (x mixed) checkMembership() {
-	t, ctx, admin := x.t, x.ctx, x.viaKvorum
+	t, ctx, admin := x.T, x.Ctx, x.viaKvorum
 	// etcd's leader silently drops a change while its Raft node does not know the previous one to
 	// be applied. A follower can respond earlier than that, but a later write at the leader cannot.
 	settle := func() { ok(x.viaEtcd.Put(ctx, "settle", ""))(t) }
-	m := x.newMember("")
-	m.id = ok(admin.MemberAddAsLearner(ctx, []string{x.scheme + "127.0.0.1:1"}))(t).Member.ID
+	m := x.NewJoiner(x.Members...)
+	id := ok(admin.MemberAddAsLearner(ctx, []string{x.URL("127.0.0.1:1")}))(t).Member.ID
 	settle()
-	ok(admin.MemberUpdate(ctx, m.id, []string{m.peerURL}))(t)
+	ok(admin.MemberUpdate(ctx, id, []string{m.PeerURL()}))(t)
 	settle()
-	_, err := admin.MemberAddAsLearner(ctx, []string{m.peerURL})
+	_, err := admin.MemberAddAsLearner(ctx, []string{m.PeerURL()})
 	x.wantError("add a peer URL twice", err, rpctypes.ErrPeerURLExist)
-	x.start(m, "kvorum", initialCluster(append(slices.Clone(x.members), m)),
-		"--initial-cluster-state=existing", "--quota-backend-bytes=1")
-	x.waitHealthy(m)
-	_, err = x.clientOf(m).Put(ctx, "a", "over the learner's quota")
+	x.start(m, "kvorum", "--quota-backend-bytes=1")
+	x.AwaitServing(m)
+	_, err = m.Etcd().Put(ctx, "a", "over the learner's quota")
 	x.wantError("put over the learner's quota", err, rpctypes.ErrNoSpace)
 	if alarms := ok(x.viaEtcd.AlarmList(ctx))(t).Alarms; len(alarms) > 0 {
 		t.Errorf("the learner raised %v", alarms)
@@ -341,64 +335,59 @@ func (x mixed) checkMembership() {
 	if x.version == "3.5" {
 		admin = x.viaEtcd // with authentication, this release rejects forwarded promotions
 	}
-	x.until("the learner is promoted", func(ctx context.Context) error {
-		_, err := admin.MemberPromote(ctx, m.id)
+	x.Until("the learner is promoted", func(ctx context.Context) error {
+		_, err := admin.MemberPromote(ctx, id)
 		return err
 	})
 	settle()
 	if !slices.ContainsFunc(ok(x.viaEtcd.MemberList(ctx))(t).Members, func(o *pb.Member) bool {
-		return o.ID == m.id && o.Name == m.Name && !o.IsLearner && len(o.ClientURLs) == 1
+		return o.ID == id && o.Name == m.Name && !o.IsLearner && len(o.ClientURLs) == 1
 	}) {
 		t.Error("etcd does not list the new voter")
 	}
-	m.removed.Store(true)
-	ok(x.viaKvorum.MemberRemove(ctx, m.id))(t)
-	x.until("the removed member exits", func(context.Context) error {
-		if m.Running() {
-			return errors.New("it is running")
-		}
-		return nil
-	})
+	m.MayExit.Store(true)
+	ok(x.viaKvorum.MemberRemove(ctx, id))(t)
+	m.AwaitExit()
 }
 
 // TestKvorumLeaderServesLeases checks leases while a Kvorum member leads in etcd's protocol.
 func TestKvorumLeaderServesLeases(t *testing.T) {
 	forVersions(t, "3.5", func(t *testing.T, version string) {
-		c := startCluster(t, setup{version: version, size: 3})
-		for _, m := range c.members[:2] {
+		c := startEtcd(t, setup{version: version, size: 3})
+		for _, m := range c.Members[:2] {
 			c.restart(m, "kvorum", "--hold-upgrade")
 		}
-		c.stop(c.members[2])
-		c.waitHealthy(c.members[:2]...)
+		c.stop(c.Members[2])
+		c.AwaitServing(c.Members[:2]...)
 		var long, short *clientv3.LeaseGrantResponse
-		for _, m := range c.members[:2] {
-			client := c.clientOf(m)
-			c.until("a lease is renewed", func(ctx context.Context) (err error) {
+		for _, m := range c.Members[:2] {
+			client := m.Etcd()
+			c.Until("a lease is renewed", func(ctx context.Context) (err error) {
 				if long, err = client.Grant(ctx, 600); err == nil {
 					_, err = client.KeepAliveOnce(ctx, long.ID)
 				}
 				return err
 			})
-			if ttl := ok(client.TimeToLive(c.ctx, long.ID))(t).TTL; ttl <= 0 {
+			if ttl := ok(client.TimeToLive(c.Ctx, long.ID))(t).TTL; ttl <= 0 {
 				t.Errorf("%s reports %d s left", m.Name, ttl)
 			}
-			short = ok(client.Grant(c.ctx, 1))(t)
+			short = ok(client.Grant(c.Ctx, 1))(t)
 		}
-		c.until("the short lease expires", func(ctx context.Context) error {
-			list, err := c.clientOf(c.members[0]).Leases(ctx)
+		c.Until("the short lease expires", func(ctx context.Context) error {
+			list, err := c.Members[0].Etcd().Leases(ctx)
 			if err == nil && slices.Contains(list.Leases, clientv3.LeaseStatus{ID: short.ID}) {
 				err = errors.New("it exists")
 			}
 			return err
 		})
-		c.start(c.members[2], version)
-		c.waitHealthy(c.members[2])
-		etcd := c.clientOf(c.members[2])
-		c.until("etcd renews the long lease", func(ctx context.Context) error {
+		c.start(c.Members[2], version)
+		c.AwaitServing(c.Members[2])
+		etcd := c.Members[2].Etcd()
+		c.Until("etcd renews the long lease", func(ctx context.Context) error {
 			_, err := etcd.KeepAliveOnce(ctx, long.ID)
 			return err
 		})
-		if ttl := ok(etcd.TimeToLive(c.ctx, short.ID))(t).TTL; ttl != -1 {
+		if ttl := ok(etcd.TimeToLive(c.Ctx, short.ID))(t).TTL; ttl != -1 {
 			t.Errorf("etcd has the expired lease, with %d s left", ttl)
 		}
 	})

@@ -3,9 +3,9 @@ package rolling
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -25,29 +25,27 @@ type report struct {
 }
 
 // migrate runs a subcommand of "kvorum migrate".
-func (c *cluster) migrate(command string, args ...string) (r report, err error) {
-	cmd := exec.CommandContext(c.ctx, harness.Program(c.t, "kvorum"),
-		slices.Concat([]string{"migrate", command, "-o", "json"}, c.clientFlags(), args)...)
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if json.Unmarshal(out, &r) != nil {
-		return r, fmt.Errorf("%v: %s", err, &stderr)
+func (c *rollout) migrate(command string, args ...string) (r report, err error) {
+	program := []string{harness.Program(c.T, "kvorum"), "migrate", command, "-o", "json"}
+	cmd := c.Command(c.Ctx, slices.Concat(program, c.ClientFlags(c.endpoints...), args)...)
+	out, failure := harness.Run(cmd)
+	if err := json.Unmarshal([]byte(out.Stdout), &r); err != nil {
+		return r, errors.Join(err, failure)
 	}
 	r.exitStatus = cmd.ProcessState.ExitCode()
 	return r, nil
 }
 
 // expectStatus waits for a phase. While Kvorum follows etcd, their data must be equal.
-func (c *cluster) expectStatus(phase, rollback string) {
-	c.t.Helper()
+func (c *rollout) expectStatus(phase, rollback string) {
+	c.T.Helper()
 	if *baseline {
 		return
 	}
-	c.until("the phase is "+phase, func(context.Context) error {
+	c.Until("the phase is "+phase, func(context.Context) error {
 		r, err := c.migrate("status")
 		if r.exitStatus == 3 {
-			c.t.Fatalf("the data differs: %+v", r)
+			c.T.Fatalf("the data differs: %+v", r)
 		}
 		if err == nil && (r.exitStatus != 0 || r.Phase != phase || r.Rollback != rollback ||
 			(len(r.Checks) > 0) != (phase == "following")) {
@@ -59,9 +57,9 @@ func (c *cluster) expectStatus(phase, rollback string) {
 
 // expectCheck waits until "kvorum migrate check" exits with a status, and the checks that are
 // neither ok nor a warning are the given ones, as "check=result".
-func (c *cluster) expectCheck(exitStatus int, want string, args ...string) {
-	c.t.Helper()
-	c.until("the check reports "+want, func(context.Context) error {
+func (c *rollout) expectCheck(exitStatus int, want string, args ...string) {
+	c.T.Helper()
+	c.Until("the check reports "+want, func(context.Context) error {
 		r, err := c.migrate("check", args...)
 		var got []string
 		for _, f := range r.Checks {
@@ -78,10 +76,10 @@ func (c *cluster) expectCheck(exitStatus int, want string, args ...string) {
 
 func TestCheck(t *testing.T) {
 	forVersions(t, "3.6", func(t *testing.T, version string) {
-		c := startCluster(t, setup{version: version, size: 3, tls: true, auth: true})
-		m := c.members[0]
-		client := c.clientOf(m)
-		flags := append([]string{"--memory-limit=1GiB", "--"}, m.flags...)
+		c := startEtcd(t, setup{version: version, size: 3, tls: true, auth: true})
+		m := c.Members[0]
+		client := m.Etcd()
+		flags := append([]string{"--memory-limit=1GiB", "--"}, m.Command[1:]...)
 		c.expectCheck(0, "", flags...)
 		if runtime.GOOS == "linux" {
 			c.expectCheck(0, "", fmt.Sprint("--pid=", m.PID()), "--memory-limit=1GiB")
@@ -92,9 +90,10 @@ func TestCheck(t *testing.T) {
 
 		maintenance := pb.NewMaintenanceClient(client.ActiveConnection())
 		alarm := func(action pb.AlarmRequest_AlarmAction) {
-			c.until("the alarm changes", func(ctx context.Context) error {
-				_, err := maintenance.Alarm(ctx,
-					&pb.AlarmRequest{Action: action, MemberID: m.id, Alarm: pb.AlarmType_NOSPACE})
+			c.Until("the alarm changes", func(ctx context.Context) error {
+				_, err := maintenance.Alarm(ctx, &pb.AlarmRequest{
+					Action: action, MemberID: c.ids[m], Alarm: pb.AlarmType_NOSPACE,
+				})
 				return err
 			})
 		}
@@ -102,13 +101,13 @@ func TestCheck(t *testing.T) {
 		c.expectCheck(3, "alarms=failed", flags...)
 		alarm(pb.AlarmRequest_DEACTIVATE)
 
-		c.stop(c.members[2])
+		c.stop(c.Members[2])
 		c.expectCheck(3, "health=failed versions=unchecked", flags...)
-		must(t, c.members[2].Start())
-		c.waitHealthy(c.members...)
+		must(t, c.Members[2].Start())
+		c.AwaitServing(c.Members...)
 
 		target := map[string]string{"3.5": "3.4", "3.6": "3.5", "3.7": "3.6"}[version]
-		ctx, cancel := context.WithTimeout(c.ctx, *stepMax/10)
+		ctx, cancel := context.WithTimeout(c.Ctx, *stepMax/10)
 		defer cancel()
 		// etcd 3.5 enables the downgrade, but does not respond.
 		if _, err := client.Downgrade(ctx, clientv3.DowngradeEnable, target); version != "3.5" {
@@ -120,20 +119,20 @@ func TestCheck(t *testing.T) {
 
 func TestCheckFindsV2Keys(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, setup{version: "3.5", size: 1, flags: []string{"--enable-v2"}})
-	flags := append([]string{"--memory-limit=1GiB", "--"}, c.members[0].flags...)
+	c := startEtcd(t, setup{version: "3.5", size: 1, flags: []string{"--enable-v2"}})
+	flags := append([]string{"--memory-limit=1GiB", "--"}, c.Members[0].Command[1:]...)
 	for _, step := range []struct {
 		method, want string
 		exitStatus   int
 	}{{http.MethodPut, "data=failed", 3}, {http.MethodDelete, "", 0}} {
-		req, err := http.NewRequestWithContext(c.ctx, step.method,
+		req, err := http.NewRequestWithContext(c.Ctx, step.method,
 			c.endpoints[0]+"/v2/keys/old?value=1", nil)
 		must(t, err)
 		resp, err := http.DefaultClient.Do(req)
 		must(t, err)
 		must(t, resp.Body.Close())
-		c.until("the WAL records the commit", func(ctx context.Context) error {
-			_, err := c.clientOf(c.members[0]).Put(ctx, "a", "b")
+		c.Until("the WAL records the commit", func(ctx context.Context) error {
+			_, err := c.Members[0].Etcd().Put(ctx, "a", "b")
 			return err
 		})
 		c.expectCheck(step.exitStatus, step.want, flags...)

@@ -1,7 +1,6 @@
 package rolling
 
 import (
-	"context"
 	"flag"
 	"testing"
 	"time"
@@ -43,10 +42,3 @@ func forVersions(t *testing.T, sample string, test func(t *testing.T, version st
 }
 
 var must = harness.Must
-
-// until repeats an attempt until it succeeds.
-func (c *cluster) until(what string, attempt func(context.Context) error) {
-	c.t.Helper()
-	poll := harness.Poll{Timeout: *stepMax, Attempt: *stepMax / 10, Interval: 50 * time.Millisecond}
-	must(c.t, poll.Until(c.ctx, what, attempt))
-}

@@ -1,6 +1,7 @@
 package rolling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ const (
 
 // migration is one rolling migration.
 type migration struct {
-	*load
+	*observer
 	rng    *rand.Rand
 	method string
 	// fault is "kill", "partition" or empty. It strikes at faultPoint of replacement faultStep.
@@ -101,7 +102,7 @@ func (m *migration) run(t *testing.T, s setup) {
 	if s.size == 5 || !*all { // the check delays each added member by five seconds
 		s.flags = []string{"--strict-reconfig-check=false"}
 	}
-	m.load = startCluster(t, s).startLoad()
+	m.observer = startEtcd(t, s).observe()
 	m.expectStatus("not-started", "possible")
 	for step, i := range m.rng.Perm(s.size) {
 		m.step = step
@@ -113,7 +114,7 @@ func (m *migration) run(t *testing.T, s setup) {
 		case learner:
 			m.addLearnerAndRemove(i)
 		}
-		m.waitHealthy(m.members...)
+		m.AwaitServing(m.Members...)
 		m.waitWrites(15)
 		if step == 0 || step == s.size-2 {
 			m.expectStatus("following", "possible")
@@ -127,71 +128,72 @@ func (m *migration) run(t *testing.T, s setup) {
 }
 
 func (m *migration) replaceInPlace(i int) {
-	m.stop(m.members[i])
+	m.stop(m.Members[i])
 	m.reach(afterStop)
-	m.start(m.members[i], "kvorum")
+	m.start(m.Members[i], "kvorum")
 	m.reach(afterStart)
 	m.reach(inCutover)
 }
 
 func (m *migration) removeAndAdd(i int) {
-	old := m.members[i]
-	others := m.others(old)
+	old := m.Members[i]
+	others := m.Others(old)
 	m.remove(old, others)
 	m.reach(inCutover)
 	m.reach(afterStop)
-	m.members[i] = m.add(old.Client, others, false)
+	m.Members[i] = m.add(old.Client, others, false)
 	m.reach(afterStart)
 }
 
 func (m *migration) addLearnerAndRemove(i int) {
-	old := m.members[i]
-	added := m.add("", m.members, true)
-	m.members = append(m.members, added)
+	old := m.Members[i]
+	added := m.add("", m.Members, true)
+	m.Members = append(m.Members, added)
 	m.reach(afterStart)
 	m.promote(added)
-	m.waitHealthy(added)
+	m.AwaitServing(added)
 	m.forwards[i].target.Store(&added.Client)
-	m.remove(old, m.others(old))
-	m.members[i], m.members = added, m.members[:m.size]
+	m.remove(old, m.Others(old))
+	m.Members[i], m.Members = added, m.Members[:m.size]
 	m.reach(inCutover)
 	m.reach(afterStop)
 }
 
-// add adds a member to the given ones and starts it as Kvorum.
-func (c *cluster) add(client string, others []*member, asLearner bool) *member {
-	c.t.Helper()
-	added := c.newMember(client)
+// add adds a member to the given ones and starts it as Kvorum. It listens for clients on the given
+// address, unless that is empty.
+func (c *rollout) add(client string, others []*member, asLearner bool) *member {
+	c.T.Helper()
+	added := c.NewJoiner(others...)
+	added.Client = cmp.Or(client, added.Client)
+	c.routePeers(added)
 	c.reconfigure(added.Name+" is added", others[0], func(
 		ctx context.Context, client *clientv3.Client, members []*pb.Member,
 	) error {
-		if added.id = find(members, added).GetID(); added.id != 0 {
+		if c.ids[added] = find(members, added).GetID(); c.ids[added] != 0 {
 			return nil
 		}
 		add := client.MemberAdd
 		if asLearner {
 			add = client.MemberAddAsLearner
 		}
-		_, err := add(ctx, []string{added.peerURL})
+		_, err := add(ctx, []string{added.PeerURL()})
 		return errors.Join(err, errors.New("it is not listed yet"))
 	})
-	c.waitHealthy(others...) // the new member compares its flags with the list of any of them
-	added.flags = append(added.flags, "--initial-cluster-state=existing",
-		initialCluster(append(slices.Clone(others), added)))
+	c.AwaitServing(others...) // the new member compares its flags with the list of any of them
 	c.start(added, "kvorum")
 	return added
 }
 
-func (c *cluster) promote(added *member) {
-	c.t.Helper()
-	c.reconfigure(added.Name+" is promoted", c.members[0], func(
+func (c *rollout) promote(added *member) {
+	c.T.Helper()
+	c.reconfigure(added.Name+" is promoted", c.Members[0], func(
 		ctx context.Context, client *clientv3.Client, members []*pb.Member,
 	) (err error) {
 		if c.auth && c.version == "3.5" { // it does not forward the credentials to the leader
-			client = c.clientOf(c.leader())
+			client = c.Leader().Etcd()
 		}
 		if find(members, added).GetIsLearner() {
-			_, err = client.MemberPromote(ctx, added.id)
+			_, err = client.MemberPromote(ctx, c.ids[added])
 		}
 		return err
 	})
@@ -199,35 +201,35 @@ func (c *cluster) promote(added *member) {
 
 // remove removes a member and stops it. Like cluster managers, it first moves the leadership away,
 // because etcd does not.
-func (c *cluster) remove(old *member, others []*member) {
-	c.t.Helper()
-	old.removed.Store(true)
+func (c *rollout) remove(old *member, others []*member) {
+	c.T.Helper()
+	old.MayExit.Store(true)
 	c.reconfigure(old.Name+" is removed", others[0], func(
 		ctx context.Context, client *clientv3.Client, members []*pb.Member,
 	) error {
 		if find(members, old) == nil {
 			return nil
 		}
-		if s, err := c.status(ctx, others[0]); err != nil {
+		if s, err := others[0].Status(ctx); err != nil {
 			return err
-		} else if s.Leader == old.id {
-			if _, err := c.clientOf(old).MoveLeader(ctx, others[0].id); err != nil {
+		} else if s.Leader == c.ids[old] {
+			if _, err := old.Etcd().MoveLeader(ctx, c.ids[others[0]]); err != nil {
 				return err
 			}
 		}
-		_, err := client.MemberRemove(ctx, old.id)
+		_, err := client.MemberRemove(ctx, c.ids[old])
 		return err
 	})
 	c.stop(old)
 }
 
 // reconfigure repeats a membership change, which receives the current members, until it succeeds.
-func (c *cluster) reconfigure(
+func (c *rollout) reconfigure(
 	what string, via *member, change func(context.Context, *clientv3.Client, []*pb.Member) error,
 ) {
-	c.t.Helper()
-	client := c.clientOf(via)
-	c.until(what, func(ctx context.Context) error {
+	c.T.Helper()
+	client := via.Etcd()
+	c.Until(what, func(ctx context.Context) error {
 		list, err := client.MemberList(ctx)
 		if err != nil {
 			return err
@@ -239,7 +241,7 @@ func (c *cluster) reconfigure(
 
 func find(members []*pb.Member, m *member) *pb.Member {
 	for _, listed := range members {
-		if slices.Contains(listed.PeerURLs, m.peerURL) {
+		if slices.Contains(listed.PeerURLs, m.PeerURL()) {
 			return listed
 		}
 	}
@@ -251,7 +253,7 @@ func (m *migration) reach(point string) {
 	if m.fault == "" || point != m.faultPoint || m.step != m.faultStep {
 		return
 	}
-	running := slices.DeleteFunc(slices.Clone(m.members), func(m *member) bool {
+	running := slices.DeleteFunc(slices.Clone(m.Members), func(m *member) bool {
 		return !m.Running()
 	})
 	victim := running[m.rng.IntN(len(running))]
@@ -260,32 +262,32 @@ func (m *migration) reach(point string) {
 		delay /= 50
 		m.waitCutover()
 	}
-	retry.For(m.ctx, delay)
+	retry.For(m.Ctx, delay)
 	length := electionTimeout/2 + time.Duration(m.rng.Int64N(int64(3*electionTimeout)))
 	m.logf("%s of %s for %v, %s", m.fault, victim.Name, length, point)
 	m.during(func() {
 		if m.fault == "partition" {
 			defer m.network.isolate(victim.Member)()
-			retry.For(m.ctx, length)
+			retry.For(m.Ctx, length)
 			return
 		}
-		must(m.t, victim.Kill())
-		retry.For(m.ctx, length)
-		must(m.t, victim.Start())
+		must(m.T, victim.Kill())
+		retry.For(m.Ctx, length)
+		must(m.T, victim.Start())
 	})
 }
 
 // waitCutover returns as soon as one member has recorded the cutover.
 func (m *migration) waitCutover() {
-	ctx, cancel := context.WithTimeout(m.ctx, *stepMax)
+	ctx, cancel := context.WithTimeout(m.Ctx, *stepMax)
 	defer cancel()
-	began := make(chan bool, len(m.members))
-	for _, member := range m.members {
+	began := make(chan bool, len(m.Members))
+	for _, member := range m.Members {
 		if !member.Running() {
 			continue
 		}
-		maintenance := m.maintenance(member)
-		m.observers.Go(func() {
+		maintenance := member.Maintenance()
+		m.running.Go(func() {
 			for retry.For(ctx, 2*time.Millisecond) {
 				if s, err := maintenance.Status(ctx, ""); err == nil {
 					p, ok := memberspb.MigrationOf((*pb.StatusResponse)(s))
@@ -300,6 +302,6 @@ func (m *migration) waitCutover() {
 	select {
 	case <-began:
 	case <-ctx.Done():
-		m.t.Fatalf("no member cut over: %v", context.Cause(ctx))
+		m.T.Fatalf("no member cut over: %v", context.Cause(ctx))
 	}
 }

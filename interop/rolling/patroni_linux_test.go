@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var withPatroni = flag.Bool("patroni", false, "run TestPatroni, which needs Patroni and PostgreSQL")
@@ -49,20 +50,20 @@ type patroni struct {
 
 // startPatroni starts Patroni and waits until it has a role. PostgreSQL does not run as root, so a
 // test that does uses the account postgres.
-func (c *cluster) startPatroni(name, role string) patroni {
-	t := c.t
+func (c *rollout) startPatroni(name, role string) patroni {
+	t := c.T
 	dir := ok(os.MkdirTemp("", "kvorum-patroni-"))(t)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(servers) == 0 {
 		t.Fatal("install Debian's packages postgresql, patroni and python3-etcd")
 	}
-	addresses := ok(procs.FreePorts(2))(t)
-	hosts := strings.ReplaceAll(strings.Join(c.endpoints, ","), c.scheme, "")
+	addresses := harness.Ports(t, 2)
+	hosts := strings.ReplaceAll(strings.Join(c.endpoints, ","), "http://", "")
 	config := filepath.Join(dir, "patroni.yml")
 	must(t, os.WriteFile(config, fmt.Appendf(nil, patroniConfig, name, addresses[0], hosts,
 		password, addresses[1], dir, filepath.Dir(servers[0])), 0o644))
-	process := &procs.Member{Log: filepath.Join(c.dir, name+".log")}
+	process := &procs.Member{Log: filepath.Join(c.Dir, name+".log")}
 	p := patroni{&member{Member: process}, addresses[0]}
 	log := ok(os.Create(p.Log))(t)
 	defer log.Close()
@@ -81,7 +82,7 @@ func (c *cluster) startPatroni(name, role string) patroni {
 	}
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	c.until(name+" is the "+role, func(ctx context.Context) error {
+	c.Until(name+" is the "+role, func(ctx context.Context) error {
 		_, err := p.state(ctx, role)
 		return err
 	})
@@ -116,10 +117,10 @@ func TestPatroni(t *testing.T) {
 	if !*withPatroni {
 		t.Skip("runs only with -patroni")
 	}
-	c := startCluster(t, setup{version: "3.5", size: 3, auth: true})
+	c := startEtcd(t, setup{version: "3.5", size: 3, auth: true})
 	primary := c.startPatroni("pg1", "primary")
 	c.startPatroni("pg2", "replica")
-	want := ok(primary.state(c.ctx, "primary"))(t)
+	want := ok(primary.state(c.Ctx, "primary"))(t)
 	const renewed = "the leader with the lock"
 	for _, step := range []struct {
 		program, phase, rollback string
@@ -130,10 +131,10 @@ func TestPatroni(t *testing.T) {
 		{"kvorum", "complete", "impossible", nil},
 		{"kvorum", "complete", "impossible", nil},
 	} {
-		for _, m := range c.members {
+		for _, m := range c.Members {
 			c.restart(m, step.program, step.flags...)
 			goal := logCount(primary.member, renewed) + 3
-			c.until("Patroni renews its lock", func(context.Context) error {
+			c.Until("Patroni renews its lock", func(context.Context) error {
 				if logCount(primary.member, "demot") > 0 {
 					t.Fatalf("Patroni demoted the primary; see %s", primary.Log)
 				}
@@ -142,7 +143,7 @@ func TestPatroni(t *testing.T) {
 				}
 				return nil
 			})
-			if got := ok(primary.state(c.ctx, "primary"))(t); got != want {
+			if got := ok(primary.state(c.Ctx, "primary"))(t); got != want {
 				t.Fatalf("the primary has changed from %s to %s", want, got)
 			}
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -29,55 +28,55 @@ func TestRollback(t *testing.T) {
 					t.Parallel()
 					secure := (replaced+i)%2 == 0
 					s := setup{version: version, size: 3, tls: secure, auth: secure}
-					rollBack(startCluster(t, s).startLoad(), replaced, after)
+					rollBack(startEtcd(t, s).observe(), replaced, after)
 				})
 			}
 		}
 	})
 }
 
-func rollBack(l *load, replaced int, after string) {
-	members := l.members[:replaced]
+func rollBack(o *observer, replaced int, after string) {
+	members := o.Members[:replaced]
 	for i, m := range members {
-		l.restart(m, "kvorum", "--hold-upgrade")
-		l.waitWrites(15)
+		o.restart(m, "kvorum", "--hold-upgrade")
+		o.waitWrites(15)
 		if i == 0 && after == "snapshot" {
-			l.sendSnapshot(m)
+			o.sendSnapshot(m)
 		}
 	}
 	if after == "checkpoint" {
-		l.waitCheckpoint(members[0])
+		o.waitCheckpoint(members[0])
 	}
 	for _, m := range members {
 		if after == "stop" {
-			l.restart(m, l.version)
+			o.restart(m, o.version)
 		} else {
-			l.during(func() {
-				must(l.t, m.Kill())
-				l.start(m, l.version)
+			o.during(func() {
+				must(o.T, m.Kill())
+				o.start(m, o.version)
 			})
-			l.waitHealthy(m)
+			o.AwaitServing(m)
 		}
-		l.waitWrites(15)
+		o.waitWrites(15)
 	}
-	l.expectStatus("not-started", "possible")
+	o.expectStatus("not-started", "possible")
 	// The directory must also be fit for a second attempt, and for a second rollback.
-	l.restart(members[0], "kvorum")
-	l.expectStatus("following", "possible")
-	l.restart(members[0], l.version)
-	l.finish()
+	o.restart(members[0], "kvorum")
+	o.expectStatus("following", "possible")
+	o.restart(members[0], o.version)
+	o.finish()
 }
 
 // waitCheckpoint waits until a Kvorum member has rewritten etcd's database.
-func (l *load) waitCheckpoint(m *member) {
-	l.t.Helper()
+func (o *observer) waitCheckpoint(m *member) {
+	o.T.Helper()
 	path := filepath.Join(m.Dir, "member", "snap", "db")
 	before, err := os.Stat(path)
-	must(l.t, err)
-	l.until(m.Name+" writes a checkpoint", func(ctx context.Context) error {
+	must(o.T, err)
+	o.Until(m.Name+" writes a checkpoint", func(ctx context.Context) error {
 		// A checkpoint follows 64 MiB of log. A branch that is not taken fills only the log.
 		large := clientv3.OpPut("filler", strings.Repeat("x", 1<<20))
-		_, err := l.clientOf(m).Txn(ctx).Else(large).Commit()
+		_, err := m.Etcd().Txn(ctx).Else(large).Commit()
 		if now, _ := os.Stat(path); now != nil && now.ModTime().After(before.ModTime()) {
 			return nil
 		}
@@ -86,8 +85,8 @@ func (l *load) waitCheckpoint(m *member) {
 }
 
 // fill appends n entries to the log.
-func (l *load) fill(ctx context.Context, via *member, n int) error {
-	client, errs := l.clientOf(via), make(chan error)
+func (o *observer) fill(ctx context.Context, via *member, n int) error {
+	client, errs := via.Etcd(), make(chan error)
 	for range n {
 		go func() {
 			_, err := client.Put(ctx, "filler", "x")
@@ -103,23 +102,23 @@ func (l *load) fill(ctx context.Context, via *member, n int) error {
 
 // sendSnapshot stops a member until etcd has discarded the entries that it lacks. It may need
 // several attempts, because etcd keeps its log for 30 s after it has sent an earlier snapshot.
-func (l *load) sendSnapshot(m *member) {
-	l.t.Helper()
+func (o *observer) sendSnapshot(m *member) {
+	o.T.Helper()
 	const installed = "installed a snapshot from the leader"
 	before := logCount(m, installed)
 	for began := time.Now(); logCount(m, installed) == before; {
 		if time.Since(began) > *stepMax {
-			l.t.Fatalf("%s keeps catching up without a snapshot", m.Name)
+			o.T.Fatalf("%s keeps catching up without a snapshot", m.Name)
 		}
-		l.stop(m)
-		leader := l.leader()
+		o.stop(m)
+		leader := o.Leader()
 		for range (snapshotCount+catchUpEntries)/50 + 1 {
-			l.until("the log grows", func(ctx context.Context) error {
-				return l.fill(ctx, leader, 50)
+			o.Until("the log grows", func(ctx context.Context) error {
+				return o.fill(ctx, leader, 50)
 			})
 		}
-		must(l.t, m.Start())
-		l.waitHealthy(m)
+		must(o.T, m.Start())
+		o.AwaitServing(m)
 	}
 }
 
@@ -127,11 +126,11 @@ func (l *load) sendSnapshot(m *member) {
 // leases, and that the member can cut over afterward.
 func TestLaggingMemberAcceptsSnapshot(t *testing.T) {
 	forVersions(t, "3.7", func(t *testing.T, version string) {
-		l := startCluster(t, setup{version: version, size: 3, tls: true, auth: true}).startLoad()
-		m, client := l.members[0], l.clientOf(l.members[1])
-		l.restart(m, "kvorum")
-		l.stop(m)
-		l.until("a user and a lease are added", func(ctx context.Context) error {
+		o := startEtcd(t, setup{version: version, size: 3, tls: true, auth: true}).observe()
+		m, client := o.Members[0], o.Members[1].Etcd()
+		o.restart(m, "kvorum")
+		o.stop(m)
+		o.Until("a user and a lease are added", func(ctx context.Context) error {
 			_, _ = client.UserDelete(ctx, "late") // an earlier attempt may have added it
 			_, err := client.UserAdd(ctx, "late", password)
 			if err != nil {
@@ -143,53 +142,53 @@ func TestLaggingMemberAcceptsSnapshot(t *testing.T) {
 			}
 			return err
 		})
-		l.sendSnapshot(m)
-		l.expectStatus("following", "possible")
-		for _, other := range l.others(m) {
-			l.restart(other, "kvorum")
+		o.sendSnapshot(m)
+		o.expectStatus("following", "possible")
+		for _, other := range o.Others(m) {
+			o.restart(other, "kvorum")
 		}
-		l.expectStatus("complete", "impossible")
-		l.finish()
+		o.expectStatus("complete", "impossible")
+		o.finish()
 	})
 }
 
 // TestLossOfAnyMember kills each member in turn while one of three runs Kvorum.
 func TestLossOfAnyMember(t *testing.T) {
 	forVersions(t, "3.6", func(t *testing.T, version string) {
-		l := startCluster(t, setup{version: version, size: 3}).startLoad()
-		kvorum := l.members[0]
-		l.restart(kvorum, "kvorum")
-		for _, m := range l.members {
-			l.logf("killing %s; %s leads", m.Name, l.leader().Name)
+		o := startEtcd(t, setup{version: version, size: 3}).observe()
+		kvorum := o.Members[0]
+		o.restart(kvorum, "kvorum")
+		for _, m := range o.Members {
+			o.logf("killing %s; %s leads", m.Name, o.Leader().Name)
 			must(t, m.Kill())
-			l.waitWrites(30)
+			o.waitWrites(30)
 			must(t, m.Start())
-			l.waitHealthy(m)
+			o.AwaitServing(m)
 		}
 
 		// Lose the leader when only the Kvorum member has the newest entries.
 		var leader, behind *member
-		l.until("etcd leads", func(context.Context) error {
-			if leader = l.leader(); leader == kvorum {
+		o.Until("etcd leads", func(context.Context) error {
+			if leader = o.Leader(); leader == kvorum {
 				return errors.New("the Kvorum member leads")
 			}
 			return nil
 		})
-		if behind = l.members[1]; behind == leader {
-			behind = l.members[2]
+		if behind = o.Members[1]; behind == leader {
+			behind = o.Members[2]
 		}
 		must(t, behind.Kill())
-		l.waitWrites(30)
-		l.during(func() {
+		o.waitWrites(30)
+		o.during(func() {
 			must(t, leader.Kill())
 			must(t, behind.Start())
-			must(t, behind.Printed(l.ctx))
+			must(t, behind.Printed(o.Ctx))
 		})
-		l.waitHealthy(behind, kvorum)
-		l.waitWrites(30)
+		o.AwaitServing(behind, kvorum)
+		o.waitWrites(30)
 		must(t, leader.Start())
-		l.expectStatus("following", "possible")
-		l.finish()
+		o.expectStatus("following", "possible")
+		o.finish()
 	})
 }
 
@@ -198,19 +197,19 @@ func TestLossOfAnyMember(t *testing.T) {
 func TestLearnerTrial(t *testing.T) {
 	forVersions(t, "", func(t *testing.T, version string) {
 		s := setup{version: version, size: 3, tls: true, auth: true, movingClients: true}
-		l := startCluster(t, s).startLoad()
-		trial := l.add("", l.members, true)
-		l.waitHealthy(trial)
-		l.forwards[0].target.Store(&trial.Client)
-		l.restart(l.members[0], version) // its clients reconnect to the learner
-		l.waitWrites(100)
-		l.expectStatus("following", "possible")
-		l.forwards[0].target.Store(&l.members[0].Client)
-		l.stop(trial)
-		l.start(trial, version)
-		l.members = append(l.members, trial)
-		l.promote(trial)
-		l.finish()
+		o := startEtcd(t, s).observe()
+		trial := o.add("", o.Members, true)
+		o.AwaitServing(trial)
+		o.forwards[0].target.Store(&trial.Client)
+		o.restart(o.Members[0], version) // its clients reconnect to the learner
+		o.waitWrites(100)
+		o.expectStatus("following", "possible")
+		o.forwards[0].target.Store(&o.Members[0].Client)
+		o.stop(trial)
+		o.start(trial, version)
+		o.Members = append(o.Members, trial)
+		o.promote(trial)
+		o.finish()
 	})
 }
 
@@ -218,39 +217,36 @@ func TestLearnerTrial(t *testing.T) {
 // accepted before the cutover, and only those.
 func TestRollbackAfterCutover(t *testing.T) {
 	forVersions(t, "", func(t *testing.T, version string) {
-		c := startCluster(t, setup{version: version, size: 3})
+		c := startEtcd(t, setup{version: version, size: 3})
 		put := func(m *member, key string) {
-			c.until(key+" is written", func(ctx context.Context) error {
-				_, err := c.clientOf(m).Put(ctx, key, "")
+			c.Until(key+" is written", func(ctx context.Context) error {
+				_, err := m.Etcd().Put(ctx, key, "")
 				return err
 			})
 		}
-		for _, m := range c.members {
-			put(c.members[0], "before/"+m.Name)
+		for _, m := range c.Members {
+			put(c.Members[0], "before/"+m.Name)
 			c.restart(m, "kvorum")
 		}
 		c.expectStatus("complete", "impossible")
-		put(c.members[0], "after")
-		c.stop(c.members[0])
-		put(c.members[1], "after")
+		put(c.Members[0], "after")
+		c.stop(c.Members[0])
+		put(c.Members[1], "after")
 		kvorum := harness.Program(t, "kvorum")
-		out, err := exec.Command(kvorum, "rollback-to-etcd", c.members[0].Dir).CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "has a quorum") {
+		out, err := c.Run(kvorum, "rollback-to-etcd", c.Members[0].Dir)
+		if err == nil || !strings.Contains(out.Stdout+out.Stderr, "has a quorum") {
 			t.Fatalf("rolled back a single member: %v: %s", err, out)
 		}
-		for _, m := range c.members[1:] {
+		for _, m := range c.Members[1:] {
 			c.stop(m)
 		}
-		for _, m := range c.members {
-			out, err := exec.Command(kvorum, "rollback-to-etcd", m.Dir).CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
+		for _, m := range c.Members {
+			ok(c.Run(kvorum, "rollback-to-etcd", m.Dir))(t)
 			c.start(m, version)
 		}
-		c.waitHealthy(c.members...)
-		for _, m := range c.members {
-			resp, err := c.clientOf(m).Get(c.ctx, "", clientv3.WithPrefix())
+		c.AwaitServing(c.Members...)
+		for _, m := range c.Members {
+			resp, err := m.Etcd().Get(c.Ctx, "", clientv3.WithPrefix())
 			must(t, err)
 			if len(resp.Kvs) != 3 || string(resp.Kvs[0].Key) != "before/m1" {
 				t.Errorf("%s has %v", m.Name, resp.Kvs)
@@ -262,25 +258,19 @@ func TestRollbackAfterCutover(t *testing.T) {
 // TestSnapshotAfterCutover restores a snapshot of a migrated member, and starts the original etcd.
 func TestSnapshotAfterCutover(t *testing.T) {
 	forVersions(t, "", func(t *testing.T, version string) {
-		c := startCluster(t, setup{version: version, size: 1})
-		m, file := c.members[0], filepath.Join(c.dir, "backup.db")
+		c := startEtcd(t, setup{version: version, size: 1})
+		m, file := c.Members[0], filepath.Join(c.Dir, "backup.db")
 		c.restart(m, "kvorum")
 		c.expectStatus("complete", "impossible")
-		ok(c.clientOf(m).Put(c.ctx, "after", ""))(t)
-		run := func(name string, args ...string) {
-			out, err := exec.Command(harness.Program(t, name), args...).CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-		}
-		run("kvorum", append([]string{"snapshot", "save", file}, c.clientFlags()...)...)
+		ok(m.Etcd().Put(c.Ctx, "after", ""))(t)
+		ok(c.Kvorum("snapshot", "save", file))(t)
 		c.stop(m)
-		must(t, os.RemoveAll(m.Dir))
-		run("etcdutl", "snapshot", "restore", file, "--name="+m.Name, "--data-dir="+m.Dir,
-			initialCluster(c.members), "--initial-advertise-peer-urls="+m.peerURL)
+		c.Wipe(m)
+		restore := []string{harness.Program(t, "etcdutl"), "snapshot", "restore", file}
+		ok(c.Run(append(restore, m.IdentityArgs()...)...))(t)
 		c.start(m, version)
-		c.waitHealthy(m)
-		if ok(c.clientOf(m).Get(c.ctx, "after"))(t).Count != 1 {
+		c.AwaitServing(m)
+		if ok(m.Etcd().Get(c.Ctx, "after"))(t).Count != 1 {
 			t.Error("the write after the cutover is missing")
 		}
 	})

@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/util/laxproto"
@@ -123,17 +122,14 @@ var fatalRequests = []request{
 // of one cluster, as root and without credentials. All members must survive, and agree on the data.
 func TestUnusualRequests(t *testing.T) {
 	forVersions(t, "3.5", func(t *testing.T, version string) {
-		c := startCluster(t, setup{version: version, size: 3, auth: true})
-		x := mixed{cluster: c, etcd: c.leader()}
-		x.kvorum = c.others(x.etcd)[0]
+		c := startEtcd(t, setup{version: version, size: 3, auth: true})
+		x := mixed{rollout: c, etcd: c.Leader()}
+		x.kvorum = c.Others(x.etcd)[0]
 		c.restart(x.kvorum, "kvorum")
 		for m, requests := range map[*member][]request{
 			x.etcd: unusualRequests(), x.kvorum: slices.Concat(unusualRequests(), fatalRequests),
 		} {
-			anonymous := ok(grpc.NewClient(m.Client,
-				grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
-			defer anonymous.Close()
-			root := c.clientOf(m).ActiveConnection()
+			anonymous, root := m.NewConn(), m.Etcd().ActiveConnection()
 			for i, suffix := range suffixes {
 				if !*all && i != map[*member]int{x.etcd: 1, x.kvorum: 4}[m] {
 					continue // sample a suffix that this member accepts and the other does not
@@ -141,11 +137,11 @@ func TestUnusualRequests(t *testing.T) {
 				for _, r := range requests {
 					data := append(ok(laxproto.Marshal(r.Message))(t), suffix...)
 					for _, conn := range []*grpc.ClientConn{anonymous, root} {
-						ctx, cancel := context.WithTimeout(c.ctx, *stepMax/10)
+						ctx, cancel := context.WithTimeout(c.Ctx, *stepMax/10)
 						_ = conn.Invoke(ctx, "/etcdserverpb."+r.method, data, nil,
 							grpc.ForceCodec(rawCodec{})) // most are rejected
-						if cancel(); c.ctx.Err() != nil {
-							t.Fatalf("%s %.100q: %v", r.method, data, context.Cause(c.ctx))
+						if cancel(); c.Ctx.Err() != nil {
+							t.Fatalf("%s %.100q: %v", r.method, data, context.Cause(c.Ctx))
 						}
 					}
 				}
@@ -162,15 +158,15 @@ func TestUnusualRequests(t *testing.T) {
 
 // expectSameRevisions checks that both members have applied the same number of changes.
 func (x mixed) expectSameRevisions() {
-	x.t.Helper()
-	x.until("the revisions are equal", func(ctx context.Context) error {
+	x.T.Helper()
+	x.Until("the revisions are equal", func(ctx context.Context) error {
 		var got []string
 		for _, m := range []*member{x.etcd, x.kvorum} {
-			keys, err := x.clientOf(m).Get(ctx, "k", clientv3.WithPrefix())
+			keys, err := m.Etcd().Get(ctx, "k", clientv3.WithPrefix())
 			if err != nil {
 				return err
 			}
-			auth, err := x.clientOf(m).AuthStatus(ctx)
+			auth, err := m.Etcd().AuthStatus(ctx)
 			if err != nil {
 				return err
 			}

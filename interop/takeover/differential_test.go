@@ -15,7 +15,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -24,81 +23,60 @@ var migrations = flag.Int("migrations", 6, "number of differential migrations, f
 // TestDifferential sends random requests to etcd and kills it. Then etcd recovers one copy of
 // the data directories and Kvorum migrates another. Both must serve the same state.
 func TestDifferential(t *testing.T) {
-	b, kvorum := harness.Builder(t), harness.Program(t, "kvorum")
-	builds := []func(context.Context) (string, error){b.Etcd35, b.Etcd36, b.Etcd}
-	var etcds []string
-	for _, build := range builds {
-		etcd, err := build(t.Context())
-		must(t, err)
-		etcds = append(etcds, etcd)
-	}
+	harness.Program(t, "kvorum") // build it before the timeouts begin
 	for n := *seed; n < *seed+uint64(*migrations); n++ {
 		t.Run(fmt.Sprint("seed=", n), func(t *testing.T) {
 			t.Parallel()
-			newMigration(t, n, etcds[n%3], 5+int(n%3)).run(kvorum)
+			newMigration(t, n, 5+int(n%3)).run()
 		})
 	}
 }
 
 // migration is one run of TestDifferential.
 type migration struct {
-	t       *testing.T
+	*harness.Cluster
 	ctx     context.Context
 	rng     *rand.Rand
 	minor   int    // of etcd 3
 	version string // as etcd reports it
-	dir     string
-	cluster *procs.Cluster
-	// members are the real members that were not removed; stopped is one that lags behind.
-	members []*procs.Member
-	stopped *procs.Member
+	// stopped is a member that lags behind.
+	stopped *harness.Member
 	// rewinds is set if the databases are replaced with earlier copies after the kill, as if
 	// etcd had not committed them since. That makes the part of the log to replay long.
 	rewinds bool
 }
 
-func newMigration(t *testing.T, seed uint64, etcd string, minor int) *migration {
+func newMigration(t *testing.T, seed uint64, minor int) *migration {
+	etcd := harness.Program(t, fmt.Sprint("3.", minor))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*stepMax)
 	t.Cleanup(cancel)
-	m := &migration{t: t, ctx: ctx, rng: rand.New(rand.NewPCG(seed, 1)), minor: minor}
-	var err error
-	m.dir, err = os.MkdirTemp("", "kvorum-differential-")
-	must(t, err)
+	m := &migration{ctx: ctx, rng: rand.New(rand.NewPCG(seed, 1)), minor: minor}
 	size, snapshots := pick(m.rng, 1, 1, 1, 3), pick(m.rng, 7, 30, 10000, 10000, 10000)
 	m.rewinds = snapshots == 10000
 	heartbeat := 20 * size
-	m.cluster, err = procs.New(procs.Config{
-		Size: size, Dir: m.dir, Token: "t",
-		System: procs.System{Name: "etcd", Command: []string{etcd}, Extra: []string{
+	m.Cluster = harness.NewCluster(t, harness.Config{
+		Size: size, Program: []string{etcd}, MayExit: true,
+		Flags: []string{
+			"--initial-cluster-token=t",
 			"--bcrypt-cost=4", "--strict-reconfig-check=false", "--unsafe-no-fsync",
 			fmt.Sprint("--snapshot-count=", snapshots),
 			fmt.Sprint("--heartbeat-interval=", heartbeat),
 			fmt.Sprint("--election-timeout=", 10*heartbeat),
-		}},
-	})
-	must(t, err)
-	m.members = slices.Clone(m.cluster.Members)
-	t.Cleanup(func() {
-		m.cluster.Kill()
-		if t.Failed() {
-			t.Logf("data and logs are kept in %s; repeat with -migrations=1 -seed=%d", m.dir, seed)
-		} else {
-			_ = os.RemoveAll(m.dir)
-		}
+		},
 	})
 	return m
 }
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-func (m *migration) run(kvorum string) {
-	t := m.t
+func (m *migration) run() {
+	t := m.T
 	m.start("--backend-batch-interval="+pick(m.rng, "100ms", "1h"),
 		fmt.Sprint("--quota-backend-bytes=", quotaBytes))
 	traffic := newTraffic(m)
 	steps := 40 + m.rng.IntN(160)
-	copyAt := map[*procs.Member]int{}
-	for _, member := range m.members {
+	copyAt := map[*harness.Member]int{}
+	for _, member := range m.Members {
 		copyAt[member] = m.rng.IntN(steps)
 	}
 	for step := range steps {
@@ -109,8 +87,8 @@ func (m *migration) run(kvorum string) {
 		}
 		traffic.step()
 	}
-	traffic.finish(m.cluster.Kill)
-	for _, member := range m.members {
+	traffic.finish(func() { m.Kill(m.Created...) })
+	for _, member := range m.Members {
 		if err := os.Rename(member.Dir+".db", database(member)); !errors.Is(err, fs.ErrNotExist) {
 			must(t, err)
 		}
@@ -119,33 +97,33 @@ func (m *migration) run(kvorum string) {
 
 	m.start()
 	want := m.observe()[0]
-	m.cluster.Kill()
+	m.Kill(m.Created...)
 
-	for _, member := range m.members {
+	for _, member := range m.Members {
 		must(t, os.Rename(member.Dir, member.Dir+".recovered"))
 		must(t, copyTree(member.Dir+".copy", member.Dir))
-		member.Command = slices.Concat([]string{kvorum, "etcd"}, member.Command[1:])
+		useKvorum(member)
 	}
 	neededVersion := m.startKvorum()
 	for i, got := range m.observe() {
 		for part := range want {
 			if got[part] != want[part] {
-				t.Errorf("%s of member %s: %s", part, m.members[i].Name,
+				t.Errorf("%s of member %s: %s", part, m.Members[i].Name,
 					firstDifference(got[part], want[part]))
 			}
 		}
 	}
 	t.Logf("etcd %s, %d members, %d requests, %d failed, rewound %t, version required %t",
-		m.version, len(m.members), traffic.sent, traffic.failed, m.rewinds, neededVersion)
+		m.version, len(m.Members), traffic.sent, traffic.failed, m.rewinds, neededVersion)
 }
 
 // start starts all members and waits until they serve.
 func (m *migration) start(flags ...string) {
-	for _, member := range m.members {
-		must(m.t, member.Start(flags...))
+	for _, member := range m.Members {
+		must(m.T, member.Start(flags...))
 	}
-	for _, member := range m.members {
-		must(m.t, member.Ready(m.ctx))
+	for _, member := range m.Members {
+		must(m.T, member.Ready(m.ctx))
 	}
 }
 
@@ -153,9 +131,9 @@ func (m *migration) start(flags ...string) {
 // that request it. It reports whether one did.
 func (m *migration) startKvorum() bool {
 	const variable = "KVORUM_ETCD_VERSION"
-	results := make(chan error, len(m.members))
-	for _, member := range m.members {
-		must(m.t, member.Start())
+	results := make(chan error, len(m.Members))
+	for _, member := range m.Members {
+		must(m.T, member.Start())
 		go func() {
 			err := member.Ready(m.ctx)
 			if err != nil && strings.Contains(member.LogTail(), variable) {
@@ -169,20 +147,20 @@ func (m *migration) startKvorum() bool {
 		}()
 	}
 	var err error
-	for range m.members {
+	for range m.Members {
 		err = errors.Join(err, <-results)
 	}
-	must(m.t, err)
-	return slices.ContainsFunc(m.members, func(m *procs.Member) bool { return m.Env != nil })
+	must(m.T, err)
+	return slices.ContainsFunc(m.Members, func(m *harness.Member) bool { return m.Env != nil })
 }
 
-func database(m *procs.Member) string { return filepath.Join(m.Dir, "member", "snap", "db") }
+func database(m *harness.Member) string { return filepath.Join(m.Dir, "member", "snap", "db") }
 
 // saveDatabase copies the database of a running member, as a crash would leave it.
-func (m *migration) saveDatabase(member *procs.Member) {
-	must(m.t, member.Pause())
-	must(m.t, copyFile(database(member), member.Dir+".db"))
-	must(m.t, member.Resume())
+func (m *migration) saveDatabase(member *harness.Member) {
+	must(m.T, member.Pause())
+	must(m.T, copyFile(database(member), member.Dir+".db"))
+	must(m.T, member.Resume())
 }
 
 func copyTree(from, to string) error {

@@ -11,11 +11,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // session is a connection to one member. Unlike etcd's client, it never retries by itself.
@@ -31,12 +30,8 @@ type session struct {
 	tokens map[string]string
 }
 
-func (m *migration) dial(member *procs.Member) *session {
-	conn, err := grpc.NewClient("passthrough:///"+member.Client,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
-	must(m.t, err)
-	m.t.Cleanup(func() { _ = conn.Close() })
+func (m *migration) dial(member *harness.Member) *session {
+	conn := member.NewConn()
 	return &session{
 		pb.NewKVClient(conn), pb.NewLeaseClient(conn), pb.NewAuthClient(conn),
 		pb.NewClusterClient(conn), pb.NewMaintenanceClient(conn), pb.NewWatchClient(conn),
@@ -74,29 +69,16 @@ func unless(err error, text string) error {
 
 // retry calls try until it succeeds.
 func (m *migration) retry(try func(context.Context) error) {
-	m.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		ctx, cancel := context.WithTimeout(m.ctx, 5*time.Second)
-		err := try(ctx)
-		cancel()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-m.ctx.Done():
-			m.t.Fatal(err)
-		}
-	}
+	m.T.Helper()
+	poll := harness.Poll{Attempt: 5 * time.Second, Interval: 20 * time.Millisecond}
+	must(m.T, poll.Until(m.ctx, "a request succeeds", try))
 }
 
 // call sends a request as root until it succeeds.
 func call[Q, R any](
 	s *session, method func(context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (resp R) {
-	s.m.t.Helper()
+	s.m.T.Helper()
 	s.m.retry(func(ctx context.Context) (err error) {
 		resp, err = method(s.as(ctx, "root"), req)
 		return s.check("root", err)
@@ -125,7 +107,7 @@ func (v view) add(part string, values ...any) { v[part] += fmt.Sprintln(values..
 func (m *migration) observe() []view {
 	var views []view
 	var sessions []*session
-	for _, member := range m.members {
+	for _, member := range m.Members {
 		s, v := m.dial(member), view{"alarms": "", "leases": "", "history": ""}
 		defer s.conn.Close()
 		sessions, views = append(sessions, s), append(views, v)
@@ -184,16 +166,16 @@ func (s *session) observeKeys(v view) {
 	ctx, cancel := context.WithCancel(s.as(s.m.ctx, "root"))
 	defer cancel()
 	stream, err := s.Watch(ctx)
-	must(s.m.t, err)
+	must(s.m.T, err)
 	watch := func(from int64) {
-		must(s.m.t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
+		must(s.m.T, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{Key: all, RangeEnd: all, StartRevision: from},
 		}}))
 	}
 	watch(1)
 	for seen := int64(0); seen < now.Header.Revision; {
 		resp, err := stream.Recv()
-		must(s.m.t, err)
+		must(s.m.T, err)
 		if oldest := resp.CompactRevision; oldest > 0 {
 			v.add("history", "compacted at", oldest)
 			then := call(s, s.Range, &pb.RangeRequest{Key: all, RangeEnd: all, Revision: oldest})

@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"math/rand/v2"
-	"os"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -29,12 +30,9 @@ const (
 )
 
 func TestTakeOverUnderLoad(t *testing.T) {
-	etcd, kvorum := harness.Program(t, "3.7"), harness.Program(t, "kvorum")
-	for i := range *cycles {
-		cycle(t, etcd, kvorum, *seed+uint64(i))
-		if t.Failed() {
-			t.Fatalf("cycle %d of %d; reproduce with -cycles=1 -seed=%d", i+1, *cycles, *seed+
-				uint64(i))
+	for n := *seed; n < *seed+uint64(*cycles); n++ {
+		if !t.Run(fmt.Sprint("seed=", n), func(t *testing.T) { cycle(t, n) }) {
+			t.Fatalf("reproduce with -cycles=1 -seed=%d", n)
 		}
 	}
 }
@@ -42,115 +40,93 @@ func TestTakeOverUnderLoad(t *testing.T) {
 var must = harness.Must
 
 // cycle runs one migration, with parameters chosen by the seed.
-func cycle(t *testing.T, etcd, kvorum string, seed uint64) {
+func cycle(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	dir, err := os.MkdirTemp("", "kvorum-takeover-")
-	must(t, err)
-	defer func() {
-		if t.Failed() {
-			t.Log("data and logs are kept in ", dir)
-			return
-		}
-		_ = os.RemoveAll(dir)
-	}()
-	flags := []string{
-		"--bcrypt-cost=4", "--snapshot-count=" + []string{"50", "500", "10000"}[rng.IntN(3)],
-	}
-	old := procs.System{Name: "etcd", Command: []string{etcd}, Extra: flags}
-	before, err := procs.Start(t.Context(), procs.Config{
-		System: old, Size: size, Dir: dir, Token: "t",
-	})
-	must(t, err)
-	defer before.Kill()
-	want := fill(t, before, rng, seed)
-
+	c := startEtcd(t, "--snapshot-count="+pick(rng, "50", "500", "10000"))
+	want := fill(t, c, rng, seed)
+	useKvorum(c.Members...)
 	began := time.Now()
-	after := inPlaceOf(t, before, kvorum, dir, flags)
-	defer after.Kill()
-	for _, m := range after.Members {
-		must(t, m.Start())
-	}
-	must(t, after.Ready(t.Context()))
+	c.StartReady(c.Members...)
 	took := time.Since(began)
-	want.check(t, after)
+	want.check(t, c)
 	t.Logf("seed %d: %d acknowledged writes, revisions %d to %d, member %d killed early; serving "+
 		"after %v",
 		seed, len(want.acked), want.from, want.last(), want.away, took.Round(time.Millisecond))
-	must(t, after.Stop())
+	stopTogether(c)
 }
 
-// inPlaceOf configures a Kvorum cluster with the flags, addresses and directories of an etcd
-// cluster.
-func inPlaceOf(
-	t *testing.T, c *procs.Cluster, kvorum, dir string, flags []string,
-) *procs.Cluster {
-	t.Helper()
-	after, err := procs.New(procs.Config{
-		System: procs.System{Name: "kvorum", Command: []string{kvorum, "etcd"}, Extra: flags},
-		Size:   size, Dir: dir, Token: "t", Addresses: addresses(c),
+func startEtcd(t *testing.T, flags ...string) *harness.Cluster {
+	harness.Program(t, "kvorum") // build it before the timeouts begin
+	return harness.StartCluster(t, harness.Config{
+		Size: size, Program: []string{harness.Program(t, "3.7")},
+		Flags: append(flags, "--bcrypt-cost=4", "--initial-cluster-token=t"),
 	})
-	must(t, err)
-	return after
+}
+
+// useKvorum replaces the program of stopped members, and keeps their flags and directories.
+func useKvorum(members ...*harness.Member) {
+	for _, m := range members {
+		m.Program = []string{harness.Program(m.Cluster.T, "kvorum"), "etcd"}
+	}
+}
+
+// stopTogether checks that the members shut down in time when all receive SIGTERM at once.
+func stopTogether(c *harness.Cluster) {
+	var stopping sync.WaitGroup
+	for _, m := range c.Members {
+		stopping.Go(func() {
+			if err := m.Stop(procs.DefaultStopGrace); err != nil {
+				c.T.Error(err)
+			}
+		})
+	}
+	stopping.Wait()
 }
 
 // TestOneByOne replaces the members one at a time while clients write. Writes that the two
 // remaining etcd members acknowledge after the first replacement must survive.
 func TestOneByOne(t *testing.T) {
-	etcd, kvorum := harness.Program(t, "3.7"), harness.Program(t, "kvorum")
-	dir := t.TempDir()
-	flags := []string{"--bcrypt-cost=4"}
-	old := procs.System{Name: "etcd", Command: []string{etcd}, Extra: flags}
-	before, err := procs.Start(t.Context(), procs.Config{
-		System: old, Size: size, Dir: dir, Token: "t",
-	})
-	must(t, err)
-	defer before.Kill()
+	c := startEtcd(t)
 	ctx, cancel := context.WithTimeout(t.Context(), stepMax)
 	defer cancel()
-	want, l := begin(ctx, t, before, *seed)
+	want, l := begin(ctx, t, c, *seed)
 	defer l.Stop()
-	after := inPlaceOf(t, before, kvorum, dir, flags)
-	defer after.Kill()
-	for i, m := range before.Members {
+	for i, m := range c.Members {
 		must(t, l.Await(ctx, stepMax, 100))
 		must(t, m.Stop(procs.DefaultStopGrace))
-		must(t, after.Members[i].Start())
-		must(t, after.Members[i].Printed(ctx))
+		useKvorum(m)
+		must(t, m.Start())
+		must(t, m.Printed(ctx))
 		if i == 1 { // keep a quorum when the third member stops
-			must(t, after.Members[0].Ready(ctx))
+			must(t, c.Members[0].Ready(ctx))
 		}
 	}
-	must(t, after.Ready(t.Context()))
+	for _, m := range c.Members {
+		m.AwaitReady()
+	}
 	must(t, l.Await(ctx, stepMax, 100))
 	l.Stop()
 	want.acked = l.Acked()
-	want.check(t, after)
-	must(t, after.Stop())
+	want.check(t, c)
+	stopTogether(c)
 }
 
-func addresses(c *procs.Cluster) (all []string) {
+// connect returns a new client for each member, authenticated as user.
+func connect(c *harness.Cluster, user string) (clients []*clientv3.Client) {
 	for _, m := range c.Members {
-		all = append(all, m.Client, m.Peer)
+		clients = append(clients, harness.Connect(c.T, clientv3.Config{
+			Endpoints: []string{m.Client}, DialTimeout: stepMax, Username: user, Password: password,
+		}))
 	}
-	return all
-}
-
-// connect returns a client for each member, authenticated as user unless that is empty.
-func connect(t *testing.T, c *procs.Cluster, user string) []*clientv3.Client {
-	t.Helper()
-	if user == "" {
-		return harness.ConnectEach(t, c, "", "")
-	}
-	return harness.ConnectEach(t, c, user, password)
+	return clients
 }
 
 // begin creates a lease, users and roles in etcd, enables authentication and starts the load.
 func begin(
-	ctx context.Context, t *testing.T, c *procs.Cluster, seed uint64,
+	ctx context.Context, t *testing.T, c *harness.Cluster, seed uint64,
 ) (*expected, *harness.Load) {
 	t.Helper()
-	clients := connect(t, c, "")
-	first := clients[0]
+	first := c.Members[0].Etcd()
 	grant, err := first.Grant(ctx, 3600)
 	must(t, err)
 	put, err := first.Put(ctx, "leased", "x", clientv3.WithLease(grant.ID))
@@ -166,13 +142,13 @@ func begin(
 	_, err7 := first.AuthEnable(ctx)
 	must(t, errors.Join(err1, err2, err3, err4, err5, err6, err7))
 
-	users := connect(t, c, "loader")
+	users := connect(c, "loader")
 	l := startLoad(t.Context(), t, users, grant.ID, seed)
 	return want, l
 }
 
 // fill writes to etcd and kills it under load.
-func fill(t *testing.T, c *procs.Cluster, rng *rand.Rand, seed uint64) *expected {
+func fill(t *testing.T, c *harness.Cluster, rng *rand.Rand, seed uint64) *expected {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), stepMax)
 	defer cancel()
@@ -181,7 +157,7 @@ func fill(t *testing.T, c *procs.Cluster, rng *rand.Rand, seed uint64) *expected
 	goal := 200 + rng.IntN(800)
 	must(t, l.Reach(ctx, stepMax, goal/2))
 	if rng.IntN(2) == 0 {
-		must(t, want.compact(ctx, connect(t, c, "root")[0]))
+		must(t, want.compact(ctx, connect(c, "root")[0]))
 	}
 	if rng.IntN(3) == 0 { // make one member lag behind
 		want.away = rng.IntN(size)
@@ -190,10 +166,11 @@ func fill(t *testing.T, c *procs.Cluster, rng *rand.Rand, seed uint64) *expected
 	must(t, l.Reach(ctx, stepMax, goal))
 	for _, m := range c.Members {
 		if m.Running() {
+			m.MayExit.Store(true)
 			must(t, m.Signal(syscall.SIGKILL))
 		}
 	}
-	c.Kill()
+	c.Kill(c.Members...)
 	l.Stop()
 	want.acked = l.Acked()
 	return want

@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -27,7 +26,7 @@ var (
 // traffic sends random requests to etcd, one at a time. Many of them fail, on purpose.
 type traffic struct {
 	*migration
-	sessions map[*procs.Member]*session
+	sessions map[*harness.Member]*session
 	withAuth bool
 	// deterministic excludes the requests that etcd's own members apply differently, depending
 	// on which one received the request and on when each was restarted.
@@ -40,10 +39,10 @@ type traffic struct {
 
 func newTraffic(m *migration) *traffic {
 	tr := &traffic{
-		migration: m, sessions: map[*procs.Member]*session{},
-		withAuth: m.rng.IntN(3) > 0, deterministic: len(m.members) > 1, revision: 1,
+		migration: m, sessions: map[*harness.Member]*session{},
+		withAuth: m.rng.IntN(3) > 0, deterministic: len(m.Members) > 1, revision: 1,
 	}
-	for _, member := range m.members {
+	for _, member := range m.Members {
 		tr.sessions[member] = m.dial(member)
 	}
 	s := tr.session()
@@ -52,7 +51,7 @@ func newTraffic(m *migration) *traffic {
 		m.version = status.GetVersion()
 		return err
 	})
-	if len(m.members) == 1 && m.rng.IntN(8) == 0 {
+	if len(m.Members) == 1 && m.rng.IntN(8) == 0 {
 		tr.grow()
 	}
 	s.addRoot()
@@ -73,25 +72,23 @@ func newTraffic(m *migration) *traffic {
 // grow adds a real learner and promotes it.
 func (tr *traffic) grow() {
 	s := tr.session()
-	member, err := tr.cluster.Add(tr.members)
-	must(tr.t, err)
+	member := tr.NewJoiner(tr.Members...)
 	added, err := s.MemberAdd(tr.ctx,
 		&pb.MemberAddRequest{PeerURLs: []string{"http://" + member.Peer}, IsLearner: true})
-	must(tr.t, err)
-	must(tr.t, member.Start())
-	must(tr.t, member.Ready(tr.ctx))
+	must(tr.T, err)
+	tr.StartReady(member)
 	tr.retry(func(ctx context.Context) error {
 		_, err := s.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
 		return unless(err, "can only promote a learner member")
 	})
-	tr.members, tr.deterministic = append(tr.members, member), true
+	tr.Members, tr.deterministic = append(tr.Members, member), true
 	tr.sessions[member] = tr.dial(member)
 }
 
 // session returns the session of a random running member.
 func (tr *traffic) session() *session {
 	for {
-		if member := pick(tr.rng, tr.members...); member != tr.stopped {
+		if member := pick(tr.rng, tr.Members...); member != tr.stopped {
 			return tr.sessions[member]
 		}
 	}
@@ -144,12 +141,12 @@ func (tr *traffic) step() {
 // all entries are committed first: otherwise the next election would decide which survive.
 func (tr *traffic) finish(kill func()) {
 	s := tr.session()
-	if len(tr.members) == 1 {
+	if len(tr.Members) == 1 {
 		ctx, put := s.as(tr.ctx, "root"), tr.put()
 		go func() { _, _ = s.Put(ctx, put) }()
 	} else {
 		for member, s := range tr.sessions {
-			if member != tr.stopped && slices.Contains(tr.members, member) {
+			if member != tr.stopped && slices.Contains(tr.Members, member) {
 				s.alarms()
 			}
 		}
@@ -341,13 +338,13 @@ func (tr *traffic) changeMembers(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	free := harness.Ports(tr.t, 1)
-	fresh, taken := []string{"http://" + free[0]}, []string{"http://" + tr.members[0].Peer}
+	free := harness.Ports(tr.T, 1)
+	fresh, taken := []string{"http://" + free[0]}, []string{"http://" + tr.Members[0].Peer}
 	other := pick(tr.rng, list.Members...)
-	running := slices.IndexFunc(tr.members, func(m *procs.Member) bool {
+	running := slices.IndexFunc(tr.Members, func(m *harness.Member) bool {
 		return slices.Contains(other.PeerURLs, "http://"+m.Peer)
 	})
-	hasSpare := len(tr.members) == 3 && tr.stopped == nil && !tr.addedVoter
+	hasSpare := len(tr.Members) == 3 && tr.stopped == nil && !tr.addedVoter
 	switch n := tr.rng.IntN(10); {
 	case n < 2:
 		_, err = s.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: taken, IsLearner: n == 0})
@@ -358,7 +355,7 @@ func (tr *traffic) changeMembers(ctx context.Context, s *session) error {
 	case n < 7 && !other.IsLearner: // older releases list an updated learner as a voter
 		urls := fresh
 		if running >= 0 {
-			urls = append(urls, "http://"+tr.members[running].Peer)
+			urls = append(urls, "http://"+tr.Members[running].Peer)
 		}
 		// After a restart, etcd 3.7 lists a rejected update that its database does not have.
 		if tr.chance(2) && tr.minor < 7 {
@@ -371,17 +368,17 @@ func (tr *traffic) changeMembers(ctx context.Context, s *session) error {
 		tr.addedVoter = true
 		_, err = s.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: fresh})
 	case tr.chance(4):
-		gone := tr.members[running]
-		tr.members = slices.Delete(tr.members, running, running+1)
-		must(tr.t, gone.Kill())
+		gone := tr.Members[running]
+		tr.Members = slices.Delete(tr.Members, running, running+1)
+		must(tr.T, gone.Kill())
 		s := tr.session()
 		tr.retry(func(ctx context.Context) error {
 			_, err := s.MemberRemove(s.as(ctx, "root"), &pb.MemberRemoveRequest{ID: other.ID})
 			return unless(s.check("root", err), "member not found")
 		})
 	default:
-		tr.stopped = tr.members[running]
-		must(tr.t, tr.stopped.Kill())
+		tr.stopped = tr.Members[running]
+		must(tr.T, tr.stopped.Kill())
 	}
 	return err
 }

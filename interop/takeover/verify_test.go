@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
@@ -29,11 +28,11 @@ func (e *expected) last() (revision int64) {
 	return revision
 }
 
-func (e *expected) check(t *testing.T, c *procs.Cluster) {
+func (e *expected) check(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), stepMax)
 	defer cancel()
-	clients := connect(t, c, "root")
+	clients := connect(c, "root")
 	put, err := clients[1].Put(ctx, "new", "1")
 	must(t, err)
 	if put.Header.Revision <= e.last() {

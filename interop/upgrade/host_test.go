@@ -2,33 +2,27 @@ package upgrade
 
 import (
 	"context"
-	"errors"
 	"flag"
-	"io"
-	"net/http"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
-	"github.com/kvorum/kvorum/interop/programs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 var testHost = flag.Bool("host", false, "also test package host, which compiles it in each release")
 
 // hostReleases maps the releases that have package host to their commits.
-var hostReleases = map[string]string{"8451e20": "8451e20", "0.2.0": "93d1fead"}
+var hostReleases = map[string]string{
+	"8451e20": "8451e20", "0.2.0": "93d1fead", "0.3.0": "71e35774",
+}
 
 const (
 	counterDir  = "interop/upgrade/testdata/counter"
@@ -41,116 +35,78 @@ func TestHost(t *testing.T) {
 	if !*testHost {
 		t.Skip("only with -host; see make test-upgrade-host")
 	}
-	repo, err := programs.FindRepo()
-	must(t, err)
+	repo := harness.Builder(t).Repo
 	now := filepath.Join(t.TempDir(), "counter")
-	runIn(t, filepath.Join(repo, counterDir), "go", "build", "-o", now, ".")
+	harness.RunIn(t, filepath.Join(repo, counterDir), "go", "build", "-o", now, ".")
 	for name, commit := range hostReleases {
 		t.Run(name, func(t *testing.T) {
-			source := extractRelease(t, repo, name)
+			source := harness.ReleaseSource(t, name)
 			old := filepath.Join(source, "counter", "counter")
 			for from, to := range map[string]string{counterDir: "counter", programsDir: "programs"} {
 				must(t, os.CopyFS(filepath.Join(source, to), os.DirFS(filepath.Join(repo, from))))
 			}
-			t.Log(runIn(t, filepath.Join(source, "programs"), "go", "test", "-v", "-vet=off",
-				"helpers_test.go", "release"+commit+"_test.go"))
-			runIn(t, filepath.Dir(old), "go", "build", "-o", old, ".")
+			t.Log(harness.RunIn(t, filepath.Join(source, "programs"), "go", "test", "-v",
+				"-vet=off", "helpers_test.go", "release"+commit+"_test.go"))
+			harness.RunIn(t, filepath.Dir(old), "go", "build", "-o", old, ".")
 
-			g := newHostGroup(t)
-			for i := range g.addresses {
-				g.start(i, old)
-			}
-			g.upgrade(now)
-			g.expectProtection(now)
+			c := harness.NewCluster(t, harness.Config{
+				Size: 3, Program: []string{old}, Args: counterArgs,
+			})
+			startCounters(c.Members...)
+			upgradeCounters(c, now)
+			expectProtection(c)
 		})
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// hostGroup runs three members of the counter program.
-type hostGroup struct {
-	t         *testing.T
-	dir       string
-	addresses []string
-	processes [3]*exec.Cmd
-}
-
-func newHostGroup(t *testing.T) *hostGroup {
-	addresses, err := procs.FreePorts(3)
-	must(t, err)
-	g := &hostGroup{t: t, dir: t.TempDir(), addresses: addresses}
-	t.Cleanup(func() {
-		for _, cmd := range g.processes {
-			if cmd != nil {
-				_, _ = cmd.Process.Kill(), cmd.Wait()
-			}
-		}
-	})
-	return g
-}
-
-func (g *hostGroup) dataDir(i int) string { return filepath.Join(g.dir, strconv.Itoa(i)) }
-
-func (g *hostGroup) start(i int, program string) {
+// counterArgs returns the flags of the counter program, which has one port and keeps its data in a
+// subdirectory of m.Dir.
+func counterArgs(m *harness.Member) []string {
 	entry := "--raft_bootstrap"
-	if i > 0 {
-		entry = "--join=" + g.addresses[0]
+	if first := m.Cluster.Members[0]; m != first {
+		entry = "--join=" + first.Client
 	}
-	cmd := exec.Command(program, "--raft_id", strconv.Itoa(i), "--address", g.addresses[i],
-		"--raft_data_dir", g.dir, entry)
-	cmd.Stderr, cmd.SysProcAttr = g.t.Output(), procs.WithParent()
-	must(g.t, cmd.Start())
-	g.processes[i] = cmd
-	g.await("member "+strconv.Itoa(i)+" serves metrics", func() bool { return g.metrics(i) != "" })
+	return []string{"--raft_id", m.Name, "--address", m.Client, "--raft_data_dir", m.Dir, entry}
 }
 
-func (g *hostGroup) stop(members ...int) {
-	for _, i := range members {
-		cmd := g.processes[i]
-		must(g.t, errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()))
+func startCounters(members ...*harness.Member) {
+	for _, m := range members {
+		must(m.Cluster.T, m.Start())
+		m.Cluster.Until(m.Name+" serves metrics", func(ctx context.Context) error {
+			_, err := m.Get(ctx, "/metrics")
+			return err
+		})
 	}
 }
 
-// metrics returns the metrics of a member, or "" if it does not respond.
-func (g *hostGroup) metrics(i int) string {
-	resp, err := (&http.Client{Timeout: phaseMax}).Get("http://" + g.addresses[i] + "/metrics")
-	if err != nil {
-		return ""
-	}
-	defer resp.Body.Close()
-	text, _ := io.ReadAll(resp.Body) // the caller polls
-	return string(text)
-}
-
-func (g *hostGroup) await(what string, done func() bool) {
-	g.t.Helper()
-	timeout, tick := time.After(phaseMax), time.Tick(50*time.Millisecond)
-	for !done() {
-		select {
-		case <-tick:
-		case <-timeout:
-			g.t.Fatalf("timed out waiting until %s", what)
+func stopCounters(members ...*harness.Member) {
+	for _, m := range members {
+		m.Cluster.Stop(m)
+		if status := m.AwaitExit(); status != 0 {
+			m.Cluster.T.Fatalf("%s exited with status %d after SIGTERM", m.Name, status)
 		}
 	}
 }
 
-func (g *hostGroup) dial(addresses ...string) *hostclient.Client {
+func awaitAtLeast(m *harness.Member, series string, least float64) (got float64) {
+	m.Cluster.Until(series+" rises", func(ctx context.Context) (err error) {
+		if got, err = m.Metric(ctx, series); err == nil && got < least {
+			err = fmt.Errorf("%s reports %v, want at least %v", m.Name, got, least)
+		}
+		return err
+	})
+	return got
+}
+
+func dial(t testing.TB, addresses ...string) *hostclient.Client {
 	c, err := hostclient.Dial(strings.Join(addresses, ","))
-	must(g.t, err)
-	g.t.Cleanup(func() { _ = c.Close() })
+	must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
 // increment returns the new count.
-func (g *hostGroup) increment(c *hostclient.Client) (int64, error) {
-	ctx, cancel := context.WithTimeout(g.t.Context(), phaseMax)
-	defer cancel()
+func increment(ctx context.Context, c *hostclient.Client) (int64, error) {
 	result, err := c.Propose(ctx, nil)
 	if err != nil {
 		return 0, err
@@ -158,85 +114,81 @@ func (g *hostGroup) increment(c *hostclient.Client) (int64, error) {
 	return strconv.ParseInt(string(result), 10, 64)
 }
 
-// upgrade restarts one member at a time with program, while a client counts without gaps.
-func (g *hostGroup) upgrade(program string) {
-	c := g.dial(g.addresses...)
-	g.await("the group has three voters", func() bool {
-		resp, _ := hostpb.NewHostClient(c).Members(g.t.Context(), &hostpb.MembersRequest{})
+// upgradeCounters restarts one member at a time with program, while a client counts without gaps.
+func upgradeCounters(c *harness.Cluster, program string) {
+	client := dial(c.T, c.Addresses()...)
+	c.UntilTrue("the group has three voters", func() bool {
+		resp, _ := hostpb.NewHostClient(client).Members(c.Ctx, &hostpb.MembersRequest{})
 		return len(slices.DeleteFunc(resp.GetMembers(), (*hostpb.Member).GetLearner)) == 3
 	})
-	var count atomic.Int64
-	var stopping atomic.Bool
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer stopping.Store(true)
-	writer.Go(func() {
-		for !stopping.Load() {
-			if n, err := g.increment(c); err != nil || n != count.Add(1) {
-				g.t.Errorf("the count is %d, %v; want %d", n, err, count.Load())
-				return
+	load := harness.StartLoad(c.Ctx, c.T, harness.LoadConfig{
+		Writers: 1, Timeout: c.Poll.Timeout, Drain: true,
+		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
+			count, err := increment(ctx, client)
+			if err == nil && count != int64(n+1) {
+				err = fmt.Errorf("the count is %d, want %d", count, n+1)
 			}
-		}
+			return harness.Write{}, err
+		},
 	})
-	awaitWrites := func() {
-		want := count.Load() + acksBetween
-		g.await("writes succeed", func() bool { return count.Load() >= want || g.t.Failed() })
+	for _, m := range c.Members {
+		must(c.T, load.AwaitEach(c.Ctx, c.Poll.Timeout, acksBetween))
+		stopCounters(m)
+		m.Program[0] = program
+		startCounters(m)
 	}
-	for i := range g.processes {
-		awaitWrites()
-		g.stop(i)
-		g.start(i, program)
-	}
-	for i := range g.processes {
-		g.await("the feature level is 2", func() bool {
-			return strings.Contains(g.metrics(i), "\nkvorum_host_feature_level 2")
-		})
-	}
-	awaitWrites()
+	c.AwaitMetric("kvorum_host_feature_level", newestHostLevel(c.T, program))
+	must(c.T, load.AwaitEach(c.Ctx, c.Poll.Timeout, acksBetween))
+	load.Stop()
+	must(c.T, load.Err())
 }
 
-// expectProtection reverts the disk of member 0, which then accepts other writes with member 1.
-// Member 2 must report the conflict and keep its data.
-func (g *hostGroup) expectProtection(program string) {
-	t, copies := g.t, g.t.TempDir()
-	g.stop(0, 1, 2)
-	must(t, os.CopyFS(copies, os.DirFS(g.dir)))
-	write := func(commands int, members ...int) (count int64) {
-		var addresses []string
-		for _, i := range members {
-			g.start(i, program)
-			addresses = append(addresses, g.addresses[i])
-		}
-		for c := g.dial(addresses...); commands > 0; commands-- {
-			n, err := g.increment(c)
-			must(t, err)
+// newestHostLevel returns the feature level that a new group of the program reaches.
+func newestHostLevel(t testing.TB, program string) float64 {
+	c := harness.NewCluster(t, harness.Config{
+		Size: 1, Program: []string{program}, Args: counterArgs,
+	})
+	defer c.Kill(c.Members...)
+	startCounters(c.Members...)
+	return awaitAtLeast(c.Members[0], "kvorum_host_feature_level", 2)
+}
+
+// expectProtection reverts the disk of one member, which then accepts other writes with a second.
+// The third must report the conflict and keep its data.
+func expectProtection(c *harness.Cluster) {
+	reverted, second, third := c.Members[0], c.Members[1], c.Members[2]
+	stopCounters(c.Members...)
+	must(c.T, os.CopyFS(reverted.Dir+".copy", os.DirFS(reverted.Dir)))
+	write := func(commands int, other *harness.Member) (count int64) {
+		startCounters(reverted, other)
+		ctx, cancel := context.WithTimeout(c.Ctx, c.Poll.Timeout)
+		defer cancel()
+		for client := dial(c.T, reverted.Client, other.Client); commands > 0; commands-- {
+			n, err := increment(ctx, client)
+			must(c.T, err)
 			count = n
 		}
 		return count
 	}
-	acknowledged := write(5, 0, 2)
-	g.stop(2, 0)
-	must(t, errors.Join(os.RemoveAll(g.dataDir(0)), os.Rename(filepath.Join(copies, "0"),
-		g.dataDir(0))))
-	write(20, 0, 1)
-	g.start(2, program)
-	g.await("member 2 reports a conflict", func() bool {
-		text := g.metrics(2)
-		return strings.Contains(text, "\nkvorum_host_history_conflicts ") &&
-			!strings.Contains(text, "\nkvorum_host_history_conflicts 0")
-	})
-	g.stop(2, 1, 0)
-	if got := g.storedCount(2); got > acknowledged || got <= acknowledged-5 {
+	acknowledged := write(5, third)
+	stopCounters(third, reverted)
+	c.Wipe(reverted)
+	must(c.T, os.Rename(reverted.Dir+".copy", reverted.Dir))
+	write(20, second)
+	startCounters(third)
+	awaitAtLeast(third, "kvorum_host_history_conflicts", 1)
+	stopCounters(third, second, reverted)
+	if got := storedCount(third); got > acknowledged || got <= acknowledged-5 {
 		// As a follower, it may have stopped before it applied the last writes.
-		t.Errorf("member 2 had the count %d, and now has %d", acknowledged, got)
+		c.T.Errorf("%s had the count %d, and now has %d", third.Name, acknowledged, got)
 	}
 }
 
-func (g *hostGroup) storedCount(i int) (count int64) {
-	_, err := host.Inspect(g.dataDir(i), func(_, value []byte) (err error) {
+func storedCount(m *harness.Member) (count int64) {
+	_, err := host.Inspect(filepath.Join(m.Dir, m.Name), func(_, value []byte) (err error) {
 		count, err = strconv.ParseInt(string(value), 10, 64)
 		return err
 	})
-	must(g.t, err)
+	must(m.Cluster.T, err)
 	return count
 }

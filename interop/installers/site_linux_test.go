@@ -15,11 +15,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 type client = clientv3.Client
@@ -33,10 +32,10 @@ const (
 	keyPrefix    = "/test/"
 )
 
-// cluster is a set of three machines.
-type cluster struct {
-	t        *testing.T
-	dir      string
+// site is three machines. Their members run in containers, which the installers define, so the
+// harness provides only the clients, their credentials and the waits.
+type site struct {
+	*harness.Cluster
 	node     *fakekubelet.Node
 	configs  map[string]imageConfig
 	machines []*machine
@@ -45,27 +44,29 @@ type cluster struct {
 	dataDir string
 	// byName selects DNS names instead of IP addresses in the members' URLs.
 	byName bool
-	// client holds the credentials of an administrator.
-	client clientv3.Config
 	// keys is the number of keys that the cluster must contain.
 	keys int
 }
 
-func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), configs: map[string]imageConfig{}}
+func newSite(t *testing.T) *site {
+	c := &site{configs: map[string]imageConfig{}}
+	c.Cluster = harness.NewCluster(t, harness.Config{Program: []string{}, Poll: poll})
 	images := map[string]fakekubelet.Image{}
 	for _, name := range []string{nativeImage, kvorumImage, etcd35Image, etcd36Image, etcd37Image} {
 		images[name], c.configs[name] = loadImage(t, name)
 	}
 	var err error
-	c.node, err = fakekubelet.NewNode(filepath.Join(c.dir, "pods"), images)
+	c.node, err = fakekubelet.NewNode(filepath.Join(c.Dir, "pods"), images)
 	must(t, err)
 	addresses := map[string][]netip.Addr{}
 	for i := range 3 {
-		m := &machine{t: t, cluster: c, name: fmt.Sprintf("node-%d", i+1)}
+		m := &machine{t: t, site: c, name: fmt.Sprintf("node-%d", i+1)}
 		m.host, err = c.node.NewHost()
 		must(t, err)
-		m.ip, m.root = m.host.Address.String(), filepath.Join(c.dir, m.name)
+		m.ip, m.root = m.host.Address.String(), filepath.Join(c.Dir, m.name)
+		m.api = c.NewMember()
+		m.api.Name, m.api.Log = m.name, c.node.Log(namespace, m.name)
+		m.api.Client, m.api.Dial = "127.0.0.1:2379", m.host.Dial
 		addresses[m.name+domain] = []netip.Addr{m.host.Address}
 		c.machines = append(c.machines, m)
 	}
@@ -75,7 +76,7 @@ func newCluster(t *testing.T) *cluster {
 	must(t, err)
 	t.Cleanup(func() {
 		for _, m := range c.machines {
-			if log := m.log(); t.Failed() {
+			if log := m.api.Logged(); t.Failed() {
 				t.Logf("end of the log of %s:\n%s", m.name, log[max(0, len(log)-5000):])
 			}
 		}
@@ -86,7 +87,7 @@ func newCluster(t *testing.T) *cluster {
 }
 
 // kill stops all members at once, without the delays of leadership transfers.
-func (c *cluster) kill() {
+func (c *site) kill() {
 	for _, m := range c.machines {
 		if m.pod != nil {
 			m.pod.Signal(os.Kill)
@@ -97,34 +98,34 @@ func (c *cluster) kill() {
 
 // issueCertificates writes ca.crt, server.crt, server.key, peer.crt and peer.key to a directory on
 // each machine, and selects TLS. The administrator's certificate has the common name root.
-func (c *cluster) issueCertificates(dir string, user int) {
-	issued := c.t.TempDir()
-	ca := certtest.NewAuthority(c.t, issued, "ca")
+func (c *site) issueCertificates(dir string, user int) {
+	issued := c.T.TempDir()
+	ca := certtest.NewAuthority(c.T, issued, "ca")
 	admin := ca.Issue("admin", "root")
 	for _, m := range c.machines {
 		for _, name := range []string{"server", "peer"} {
 			ca.Issue(name, m.name, "127.0.0.1", m.ip, m.name+domain)
 		}
-		must(c.t, os.CopyFS(m.path(dir), os.DirFS(issued)))
+		must(c.T, os.CopyFS(m.path(dir), os.DirFS(issued)))
 		m.makeDir(dir, user)
 	}
 	c.useTLS(ca.File, admin.Cert, admin.Key)
 }
 
 // useTLS selects TLS with the given files of an administrator.
-func (c *cluster) useTLS(ca, cert, key string) {
+func (c *site) useTLS(ca, cert, key string) {
 	dir := c.machines[0].path(adminDir)
 	files := map[string]string{"ca.crt": ca, "admin.crt": cert, "admin.key": key}
 	for _, m := range c.machines {
 		for name, from := range files {
-			must(c.t, copyFile(from, m.path(adminDir+"/"+name)))
+			must(c.T, copyFile(from, m.path(adminDir+"/"+name)))
 		}
 	}
 	var err error
-	c.client.TLS, err = transport.TLSInfo{
+	c.TLS, err = transport.TLSInfo{
 		TrustedCAFile: dir + "/ca.crt", CertFile: dir + "/admin.crt", KeyFile: dir + "/admin.key",
 	}.ClientConfig()
-	must(c.t, err)
+	must(c.T, err)
 }
 
 // tlsFlags returns the flags for mutual TLS with the files of issueCertificates.
@@ -137,18 +138,13 @@ func tlsFlags(dir string) []string {
 	}
 }
 
-func (c *cluster) url(host string, port int) string {
-	if c.client.TLS != nil {
-		return fmt.Sprintf("https://%s:%d", host, port)
-	}
-	return fmt.Sprintf("http://%s:%d", host, port)
-}
+func (c *site) url(host string, port int) string { return c.URL(fmt.Sprint(host, ":", port)) }
 
 func (m *machine) url(port int) string {
-	if m.cluster.byName {
-		return m.cluster.url(m.name+domain, port)
+	if m.site.byName {
+		return m.site.url(m.name+domain, port)
 	}
-	return m.cluster.url(m.ip, port)
+	return m.site.url(m.ip, port)
 }
 
 func (m *machine) peerURL() string   { return m.url(2380) }
@@ -165,16 +161,8 @@ func initialCluster(machines ...*machine) string {
 
 // tryCall connects to the machine's member over loopback and calls f.
 func (m *machine) tryCall(ctx context.Context, f func(context.Context, *client) error) error {
-	// gRPC would back off for a second after a refused connection.
-	conn, err := m.host.Dial(ctx, "127.0.0.1:2379")
-	if err != nil {
-		return err
-	}
-	_ = conn.Close()
-	config := m.cluster.client
-	config.Endpoints = []string{m.cluster.url("127.0.0.1", 2379)}
-	config.Context, config.Logger = ctx, zap.NewNop()
-	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(m.host.Dial)}
+	config := m.api.ClientConfig()
+	config.Context = ctx
 	c, err := clientv3.New(config)
 	if err != nil {
 		return err
@@ -186,8 +174,7 @@ func (m *machine) tryCall(ctx context.Context, f func(context.Context, *client) 
 // call repeats tryCall until it succeeds, as all of the installers do.
 func (m *machine) call(what string, f func(context.Context, *client) error) {
 	m.t.Helper()
-	eventually(m.t, what+" on "+m.name,
-		func(ctx context.Context) error { return m.tryCall(ctx, f) })
+	m.site.Until(what+" on "+m.name, func(ctx context.Context) error { return m.tryCall(ctx, f) })
 }
 
 // findMember returns the member of a machine, or nil.
@@ -205,8 +192,8 @@ func findMember(ctx context.Context, c *client, m *machine) (*etcdserverpb.Membe
 }
 
 // addLearner adds a machine through the first member, and returns its value of --initial-cluster.
-func (c *cluster) addLearner(m *machine) string {
-	c.t.Helper()
+func (c *site) addLearner(m *machine) string {
+	c.T.Helper()
 	var members []string
 	c.machines[0].call("adding "+m.name, func(ctx context.Context, cl *client) error {
 		_, err := cl.MemberAddAsLearner(clientv3.WithRequireLeader(ctx), []string{m.peerURL()})
@@ -229,8 +216,8 @@ func (c *cluster) addLearner(m *machine) string {
 }
 
 // promote promotes a learner once it has published its name, as kubeadm does.
-func (c *cluster) promote(m *machine) {
-	c.t.Helper()
+func (c *site) promote(m *machine) {
+	c.T.Helper()
 	c.machines[0].call("promoting "+m.name, func(ctx context.Context, cl *client) error {
 		member, err := findMember(ctx, cl, m)
 		if err != nil || member == nil || member.Name != m.name {
@@ -246,15 +233,15 @@ func (c *cluster) promote(m *machine) {
 
 // removeMember removes a machine's member through another member, or through itself. Installers
 // expect the removed member to exit.
-func (c *cluster) removeMember(m, through *machine) {
-	c.t.Helper()
+func (c *site) removeMember(m, through *machine) {
+	c.T.Helper()
 	var id uint64
 	through.call("finding "+m.name, func(ctx context.Context, cl *client) error {
 		member, err := findMember(ctx, cl, m)
 		id = member.GetID()
 		return err
 	})
-	eventually(c.t, "the removal of "+m.name, func(ctx context.Context) error {
+	c.Until("the removal of "+m.name, func(ctx context.Context) error {
 		if m.pod.States()[0].Done {
 			return nil
 		}
@@ -264,14 +251,14 @@ func (c *cluster) removeMember(m, through *machine) {
 		})
 	})
 	if status := m.awaitExit(); status != 0 {
-		c.t.Fatalf("the removed member exited with status %d", status)
+		c.T.Fatalf("the removed member exited with status %d", status)
 	}
 	m.stop()
 }
 
 // write adds a key through each running member, and then checks all keys.
-func (c *cluster) write() {
-	c.t.Helper()
+func (c *site) write() {
+	c.T.Helper()
 	for _, m := range c.running() {
 		m.call("a write", func(ctx context.Context, cl *client) error {
 			_, err := cl.Put(ctx, fmt.Sprint(keyPrefix, c.keys), m.name)
@@ -283,8 +270,8 @@ func (c *cluster) write() {
 }
 
 // check verifies that the running members form one cluster of voters with the expected keys.
-func (c *cluster) check() {
-	c.t.Helper()
+func (c *site) check() {
+	c.T.Helper()
 	for _, m := range c.running() {
 		m.call("a read", func(ctx context.Context, cl *client) error {
 			keys, err1 := cl.Get(ctx, keyPrefix, clientv3.WithPrefix())
@@ -294,7 +281,7 @@ func (c *cluster) check() {
 			}
 			if len(keys.Kvs) != c.keys || len(list.Members) != len(c.running()) ||
 				slices.ContainsFunc(list.Members, (*etcdserverpb.Member).GetIsLearner) {
-				c.t.Fatalf("%s has %d keys and the members %v; expected %d keys and %d voters",
+				c.T.Fatalf("%s has %d keys and the members %v; expected %d keys and %d voters",
 					m.name, len(keys.Kvs), list.Members, c.keys, len(c.running()))
 			}
 			return nil
@@ -302,7 +289,7 @@ func (c *cluster) check() {
 	}
 }
 
-func (c *cluster) running() []*machine {
+func (c *site) running() []*machine {
 	return slices.DeleteFunc(slices.Clone(c.machines),
 		func(m *machine) bool { return m.pod == nil })
 }
@@ -310,10 +297,10 @@ func (c *cluster) running() []*machine {
 // saveSnapshot saves and verifies a snapshot with the tools in Kvorum's image.
 func (m *machine) saveSnapshot() {
 	m.t.Helper()
-	config := m.cluster.client
+	config := m.api.ClientConfig()
 	save := container{
 		image: kvorumImage, command: []string{"etcdctl", "snapshot", "save", snapshotFile},
-		env:    []string{"ETCDCTL_ENDPOINTS=" + m.cluster.url("127.0.0.1", 2379)},
+		env:    []string{"ETCDCTL_ENDPOINTS=" + m.api.Endpoint()},
 		mounts: []string{backupDir, adminDir},
 	}
 	if config.TLS != nil {
@@ -332,7 +319,7 @@ func (m *machine) saveSnapshot() {
 // a library.
 func (m *machine) restoreSnapshot(user int, members ...*machine) {
 	m.t.Helper()
-	dir := m.cluster.dataDir
+	dir := m.site.dataDir
 	m.run(container{image: kvorumImage, mounts: []string{backupDir, dir}, command: []string{
 		"etcdutl", "snapshot", "restore", snapshotFile, "--data-dir=" + dir, "--name=" + m.name,
 		"--initial-cluster=" + initialCluster(members...),
@@ -342,7 +329,7 @@ func (m *machine) restoreSnapshot(user int, members ...*machine) {
 }
 
 // restoreAll restores the snapshot on every machine, and restarts the previous containers.
-func (c *cluster) restoreAll() {
+func (c *site) restoreAll() {
 	for _, m := range c.machines {
 		m.restoreSnapshot(m.member.user, c.machines...)
 	}

@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // undisturbed is the baseline phase.
@@ -23,13 +25,8 @@ const (
 	mostSending = 1.10
 )
 
-// load puts at a fixed rate.
-type load struct {
-	conns []*grpc.ClientConn
-	ended chan struct{}
-	once  sync.Once
-	all   sync.WaitGroup
-
+// meter records the latency of puts and the use of CPU, by phase.
+type meter struct {
 	mu    sync.Mutex
 	now   string // current phase; "" means that puts are not measured
 	since time.Time
@@ -41,106 +38,79 @@ type load struct {
 	used     map[string][]time.Duration // CPU time of each member, then of the load generator
 	usage    func() []time.Duration
 	monitor  memoryMonitor
-	ran      time.Duration   // the monitor's CPU time at the last put; only used by run
+	ran      time.Duration   // the monitor's CPU time at the last put
 	before   []time.Duration // usage at the start of the phase
 	failed   map[string]int
-	dropped  int
 	inFlight int
+	peak     int // the maximum of inFlight
 }
 
-func startLoad(conns []*grpc.ClientConn, perSecond int, usage func() []time.Duration) *load {
-	l := &load{
-		conns: conns, ended: make(chan struct{}), usage: usage,
-		used: make(map[string][]time.Duration), monitor: findMemoryMonitor(),
+func newMeter(usage func() []time.Duration) *meter {
+	return &meter{
+		usage: usage, used: make(map[string][]time.Duration), monitor: findMemoryMonitor(),
 		took: make(map[string][]time.Duration), alone: make(map[string][]time.Duration),
 		lasted: make(map[string]time.Duration), failed: make(map[string]int),
 	}
-	l.all.Go(func() { l.run(time.Second / time.Duration(perSecond)) })
-	return l
 }
 
-func (l *load) run(every time.Duration) {
-	value := make([]byte, 256)
-	due := time.Now()
-	for i := 0; ; i++ {
-		due = due.Add(every)
-		if pause := time.Until(due); pause > 0 {
-			select {
-			case <-time.After(pause):
-			case <-l.ended:
-				return
-			}
-		}
-		select {
-		case <-l.ended:
-			return
-		default:
-		}
-		l.put(i, due, value)
-	}
-}
-
-// put sends one put and measures its latency from the time it was due.
-func (l *load) put(i int, due time.Time, value []byte) {
-	l.mu.Lock()
-	at := l.now
-	if l.inFlight++; l.inFlight > maxInFlight {
-		l.inFlight--
-		l.dropped++
-		l.mu.Unlock()
-		return
-	}
-	l.mu.Unlock()
-	before := l.ran // include monitor activity that delayed the start of this put
-	l.ran = l.monitor.ran()
-	l.all.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		_, err := pb.NewKVClient(l.conns[i%len(l.conns)]).Put(ctx, &pb.PutRequest{
-			Key: fmt.Appendf(nil, "put/%04d", i%1000), Value: value,
-		})
-		took := time.Since(due)
-		alone := l.monitor.ran() == before
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.inFlight--
-		if err != nil {
-			l.failed[at]++
-			return
-		}
-		l.took[at] = append(l.took[at], took)
-		if alone {
-			l.alone[at] = append(l.alone[at], took)
-		}
+// startPuts puts at a fixed rate, and measures each latency from the time the put was due.
+func (m *meter) startPuts(t *testing.T, conns []*grpc.ClientConn, perSecond int) *harness.Load {
+	began, every, value := time.Now(), time.Second/time.Duration(perSecond), make([]byte, 256)
+	return harness.StartLoad(t.Context(), t, harness.LoadConfig{
+		Writers: 1, Interval: every, Overlap: true, Timeout: 10 * time.Second, Drain: true,
+		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "put/%04d", n%1000), Value: value}
+			end := m.begin(began.Add(time.Duration(n+1) * every))
+			_, err := pb.NewKVClient(conns[n%len(conns)]).Put(ctx, put)
+			end(err)
+			return harness.Write{}, err
+		},
 	})
 }
 
+// begin records the start of a put, and returns the function that records its result.
+func (m *meter) begin(due time.Time) (end func(error)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inFlight++
+	m.peak = max(m.peak, m.inFlight)
+	at, before := m.now, m.ran // include monitor activity that delayed the start of this put
+	m.ran = m.monitor.ran()
+	return func(err error) {
+		took, alone := time.Since(due), m.monitor.ran() == before
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.inFlight--; err != nil {
+			m.failed[at]++
+			return
+		}
+		m.took[at] = append(m.took[at], took)
+		if alone {
+			m.alone[at] = append(m.alone[at], took)
+		}
+	}
+}
+
 // phase sets the phase that subsequent puts are attributed to.
-func (l *load) phase(name string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	usage := l.usage()
-	if l.now != "" {
-		l.lasted[l.now] += time.Since(l.since)
-		sums := l.used[l.now]
+func (m *meter) phase(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	usage := m.usage()
+	if m.now != "" {
+		m.lasted[m.now] += time.Since(m.since)
+		sums := m.used[m.now]
 		if sums == nil {
 			sums = make([]time.Duration, len(usage))
 		}
 		for i := range usage {
-			sums[i] += usage[i] - l.before[i]
+			sums[i] += usage[i] - m.before[i]
 		}
-		l.used[l.now] = sums
+		m.used[m.now] = sums
 	}
-	if name != "" && !slices.Contains(l.order, name) {
-		l.order = append(l.order, name)
+	if name != "" && !slices.Contains(m.order, name) {
+		m.order = append(m.order, name)
 	}
-	l.now, l.since, l.before = name, time.Now(), usage
-}
-
-// stop stops the load and waits for the puts in flight.
-func (l *load) stop() {
-	l.once.Do(func() { close(l.ended) })
-	l.all.Wait()
+	m.now, m.since, m.before = name, time.Now(), usage
 }
 
 // at returns a percentile of sorted latencies, in milliseconds.
@@ -153,32 +123,32 @@ func at(sorted []time.Duration, percent float64) float64 {
 }
 
 // report logs the results as a Markdown table.
-func (l *load) report(t *testing.T) {
+func (m *meter) report(t *testing.T) {
 	t.Log("| phase | seconds | puts | failed | p50, ms | p90, ms | p99, ms | p99.9, ms | p99 / " +
 		"baseline | puts without DAMON activity | their p99, ms | their p99 / baseline | % CPU: " +
 		"each member, load |")
 	t.Log("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
-	for _, name := range l.order {
-		slices.Sort(l.took[name])
-		slices.Sort(l.alone[name])
+	for _, name := range m.order {
+		slices.Sort(m.took[name])
+		slices.Sort(m.alone[name])
 	}
-	for _, name := range l.order {
-		took, alone := l.took[name], l.alone[name]
+	for _, name := range m.order {
+		took, alone := m.took[name], m.alone[name]
 		t.Logf("| %s | %.0f | %d | %d | %.2f | %.2f | %.2f | %.2f | %.2f | %d | %.2f | %.2f | %s |",
-			name, l.lasted[name].Seconds(), len(took), l.failed[name],
-			at(took, 50), at(took, 90), at(took, 99), at(took, 99.9), toUndisturbed(l.took, name),
-			len(alone), at(alone, 99), toUndisturbed(l.alone, name), l.percent(name))
+			name, m.lasted[name].Seconds(), len(took), m.failed[name],
+			at(took, 50), at(took, 90), at(took, 99), at(took, 99.9), toUndisturbed(m.took, name),
+			len(alone), at(alone, 99), toUndisturbed(m.alone, name), m.percent(name))
 		// A small snapshot may be installed between two puts.
 		if len(took) == 0 && (name == sending || name == undisturbed) {
 			t.Errorf("no put was measured in phase: %s", name)
 		}
-		if l.failed[name] > 0 {
-			t.Errorf("%d puts failed in phase: %s", l.failed[name], name)
+		if m.failed[name] > 0 {
+			t.Errorf("%d puts failed in phase: %s", m.failed[name], name)
 		}
 	}
-	l.checkLimit(t)
-	if l.dropped > 0 {
-		t.Errorf("%d puts were dropped because %d were in flight", l.dropped, maxInFlight)
+	m.checkLimit(t)
+	if m.peak > maxInFlight {
+		t.Errorf("%d puts were in flight, more than %d", m.peak, maxInFlight)
 	}
 }
 
@@ -191,10 +161,10 @@ func toUndisturbed(took map[string][]time.Duration, phase string) float64 {
 // checkLimit compares the latency during the transfer with mostSending. It considers only puts
 // during which the kernel's memory monitor did not run. The monitor delays about one put in fifty
 // in every phase, so it would otherwise determine the 99th percentile.
-func (l *load) checkLimit(t *testing.T) {
-	ratio, all := toUndisturbed(l.alone, sending), toUndisturbed(l.took, sending)
+func (m *meter) checkLimit(t *testing.T) {
+	ratio, all := toUndisturbed(m.alone, sending), toUndisturbed(m.took, sending)
 	switch {
-	case len(l.alone[sending]) == 0 || len(l.alone[undisturbed]) == 0:
+	case len(m.alone[sending]) == 0 || len(m.alone[undisturbed]) == 0:
 		t.Error("cannot compare: the kernel's memory monitor ran during every put")
 	case ratio <= mostSending:
 		t.Logf("within limit: p99 is %.2f times the baseline, limit %.2f; %.2f times for all puts",
@@ -209,11 +179,11 @@ func (l *load) checkLimit(t *testing.T) {
 }
 
 // percent formats each process's CPU usage in a phase as a percentage of one CPU.
-func (l *load) percent(name string) string {
+func (m *meter) percent(name string) string {
 	var parts []string
-	for _, used := range l.used[name] {
+	for _, used := range m.used[name] {
 		parts = append(parts,
-			fmt.Sprintf("%.0f", 100*used.Seconds()/max(0.001, l.lasted[name].Seconds())))
+			fmt.Sprintf("%.0f", 100*used.Seconds()/max(0.001, m.lasted[name].Seconds())))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -17,7 +17,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
@@ -33,83 +32,76 @@ const (
 	hammerKeys    = 20
 )
 
-// load is the traffic of a test.
-type load struct {
-	*cluster
+// observer checks a rollout from the clients' side: with hammer, a watch, a lease and writes.
+type observer struct {
+	*rollout
 	writes               *harness.Load
 	stopAll              context.CancelFunc
-	observers            sync.WaitGroup
+	running              sync.WaitGroup
 	hammer               *exec.Cmd
 	hammerOut, hammerErr bytes.Buffer
 	watched              atomic.Int64 // the revision up to which the watch has seen every revision
 	faults               [][2]time.Time
 }
 
-// startLoad starts the clients, and returns once they are all active.
-func (c *cluster) startLoad() *load {
-	c.t.Helper()
-	ctx, stopAll := context.WithCancel(c.ctx)
-	l := &load{cluster: c, stopAll: stopAll}
-	c.t.Cleanup(func() { stopAll(); l.observers.Wait() })
+// observe starts the clients, and returns once they are all active.
+func (c *rollout) observe() *observer {
+	c.T.Helper()
+	ctx, stopAll := context.WithCancel(c.Ctx)
+	o := &observer{rollout: c, stopAll: stopAll}
+	c.T.Cleanup(func() { stopAll(); o.running.Wait() })
 
-	l.hammer = exec.CommandContext(c.ctx, harness.Program(c.t, "kvorum"), append([]string{
+	o.hammer = c.Command(c.Ctx, append([]string{
+		harness.Program(c.T, "kvorum"),
 		"hammer", "--verify", "--rate=40", "--clients=6", fmt.Sprint("--keys=", hammerKeys),
 		"--warm-up=0", "--duration=1h", "--keep", "--output=json",
-	}, c.clientFlags()...)...)
-	l.hammer.Stdout, l.hammer.Stderr = &l.hammerOut, &l.hammerErr
-	l.hammer.SysProcAttr = procs.WithParent()
-	must(c.t, l.hammer.Start())
+	}, c.ClientFlags(c.endpoints...)...)...)
+	o.hammer.Stdout, o.hammer.Stderr = &o.hammerOut, &o.hammerErr
+	must(c.T, o.hammer.Start())
 
-	client := c.connect(c.endpoints...)
-	c.until("hammer has written its keys", func(ctx context.Context) error {
+	client := c.Connect(c.endpoints...)
+	c.Until("hammer has written its keys", func(ctx context.Context) error {
 		resp, err := client.Get(ctx, "hammer/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err == nil && resp.Count < hammerKeys/2 {
 			err = fmt.Errorf("found %d", resp.Count)
 		}
 		return err
 	})
-	l.watched.Store(1)
-	l.observers.Go(func() { l.runWatch(ctx, client) })
-	l.observers.Go(func() { l.runLease(ctx, client) })
+	o.watched.Store(1)
+	o.running.Go(func() { o.runWatch(ctx, client) })
+	o.running.Go(func() { o.runLease(ctx, client) })
 	var clients []*clientv3.Client
 	for _, endpoint := range c.endpoints {
-		clients = append(clients, c.connect(endpoint))
+		clients = append(clients, c.Connect(endpoint))
 	}
-	l.writes = harness.StartLoad(ctx, c.t, harness.LoadConfig{
+	o.writes = harness.StartLoad(ctx, c.T, harness.LoadConfig{
 		Writers: 1, Interval: writeInterval, Timeout: writeTimeout, Overlap: true,
-		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
-			key := fmt.Sprint("load/", n)
-			resp, err := clients[n%len(clients)].Put(ctx, key, key)
-			if err != nil {
-				return harness.Write{}, err
-			}
-			return harness.Write{Key: key, Value: key, Revision: resp.Header.Revision}, nil
-		},
+		Write: harness.Puts("load/", clients...),
 	})
-	l.waitWrites(30)
-	return l
+	o.waitWrites(30)
+	return o
 }
 
 // runWatch checks that a watch of all keys delivers every revision once and in order. The client
 // resumes it on other members; it is created again only if its auth token is rejected, or if the
 // login that precedes the watch fails during an election.
-func (l *load) runWatch(ctx context.Context, client *clientv3.Client) {
+func (o *observer) runWatch(ctx context.Context, client *clientv3.Client) {
 	for ; ctx.Err() == nil; retry.For(ctx, 100*time.Millisecond) {
 		watcher := clientv3.NewWatcher(client)
 		for resp := range watcher.Watch(ctx, "", clientv3.WithPrefix(),
-			clientv3.WithRev(l.watched.Load()+1)) {
+			clientv3.WithRev(o.watched.Load()+1)) {
 			if err := resp.Err(); err != nil && ctx.Err() == nil {
 				if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) &&
 					!isUnavailable(err) {
-					l.t.Errorf("the watch failed: %v", err)
+					o.T.Errorf("the watch failed: %v", err)
 				}
 			}
 			for i, e := range resp.Events {
-				last, next := l.watched.Load(), e.Kv.ModRevision
+				last, next := o.watched.Load(), e.Kv.ModRevision
 				if next != last+1 && (next != last || i == 0) {
-					l.t.Errorf("the watch delivered revision %d after %d", next, last)
+					o.T.Errorf("the watch delivered revision %d after %d", next, last)
 				}
-				l.watched.Store(next)
+				o.watched.Store(next)
 			}
 		}
 		_ = watcher.Close()
@@ -127,14 +119,14 @@ func isUnavailable(err error) bool {
 // which it forwards if it has lost its leadership. The next leader starts the lease's timer again,
 // may renew the lease, and cannot tell that revocation from a client's. A lease that has been
 // overdue while etcd was running may therefore end at any time.
-func (l *load) runLease(ctx context.Context, client *clientv3.Client) {
+func (o *observer) runLease(ctx context.Context, client *clientv3.Client) {
 	const ttl = leaseTTL * time.Second
 	var id clientv3.LeaseID
 	var renewed time.Time
 	var etcdRan, overdueOnEtcd bool // etcdRan refers to the time since the last renewal was sent
 	for ; ctx.Err() == nil; retry.For(ctx, renewInterval) {
 		attempt, cancel := context.WithTimeout(ctx, 2*renewInterval)
-		sent, etcdRuns := time.Now(), l.etcdProcesses.Load() > 0
+		sent, etcdRuns := time.Now(), o.etcdProcesses.Load() > 0
 		etcdRan = etcdRan || etcdRuns
 		if id == 0 {
 			if resp, err := client.Grant(attempt, leaseTTL); err == nil {
@@ -145,10 +137,10 @@ func (l *load) runLease(ctx context.Context, client *clientv3.Client) {
 			renewed, etcdRan = sent, etcdRuns
 		} else if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			age := time.Since(renewed)
-			l.logf("the lease expired %v after its renewal; overdue on etcd: %t", age,
+			o.logf("the lease expired %v after its renewal; overdue on etcd: %t", age,
 				overdueOnEtcd)
 			if age < ttl && !overdueOnEtcd {
-				l.t.Errorf("lease %x expired before its TTL of %d s", id, leaseTTL)
+				o.T.Errorf("lease %x expired before its TTL of %d s", id, leaseTTL)
 			}
 			id = 0
 		}
@@ -157,53 +149,50 @@ func (l *load) runLease(ctx context.Context, client *clientv3.Client) {
 }
 
 // waitWrites waits until n more writes have been acknowledged.
-func (l *load) waitWrites(n int) {
-	l.t.Helper()
-	must(l.t, l.writes.Await(l.ctx, *stepMax, n))
+func (o *observer) waitWrites(n int) {
+	o.T.Helper()
+	must(o.T, o.writes.Await(o.Ctx, *stepMax, n))
 }
 
 // during runs a fault. Its duration does not count toward the limit on pauses, because the fault
 // may take away the quorum while another member is being replaced.
-func (l *load) during(fault func()) {
+func (o *observer) during(fault func()) {
 	began := time.Now()
 	fault()
-	l.faults = append(l.faults, [2]time.Time{began, time.Now()})
+	o.faults = append(o.faults, [2]time.Time{began, time.Now()})
 }
 
 // finish stops the load and checks all guarantees on every member.
-func (l *load) finish() {
-	l.t.Helper()
-	l.waitHealthy(l.members...)
-	l.waitWrites(30)
-	summary := l.finishHammer()
-	l.writes.Stop()
-	var revision int64
-	for _, m := range l.members {
-		revision = l.checkWrites(m)
-	}
-	l.until("the watch has caught up", func(context.Context) error {
-		if at := l.watched.Load(); at < revision {
+func (o *observer) finish() {
+	o.T.Helper()
+	o.AwaitServing(o.Members...)
+	o.waitWrites(30)
+	summary := o.finishHammer()
+	must(o.T, o.writes.Verify("load/", o.Members...))
+	revision := o.Members[0].Header().Revision
+	o.Until("the watch has caught up", func(context.Context) error {
+		if at := o.watched.Load(); at < revision {
 			return fmt.Errorf("it is at revision %d of %d", at, revision)
 		}
 		return nil
 	})
-	l.stopAll()
-	l.observers.Wait()
-	l.checkHashes(revision)
-	longest, healthy, at := l.pauses()
-	l.t.Logf("RESULT %d acknowledged writes; longest pause %v, outside faults %v (until %s); %s",
-		len(l.writes.Acked()), longest.Round(time.Millisecond), healthy.Round(time.Millisecond),
+	o.stopAll()
+	o.running.Wait()
+	o.checkHashes(revision)
+	longest, healthy, at := o.pauses()
+	o.T.Logf("RESULT %d acknowledged writes; longest pause %v, outside faults %v (until %s); %s",
+		len(o.writes.Acked()), longest.Round(time.Millisecond), healthy.Round(time.Millisecond),
 		at.Format("15:04:05.000"), summary)
 	if *bounds && healthy > 2*electionTimeout {
-		l.t.Errorf("writes paused for %v, more than two election timeouts", healthy)
+		o.T.Errorf("writes paused for %v, more than two election timeouts", healthy)
 	}
 }
 
 // finishHammer interrupts hammer, which then verifies its history.
-func (l *load) finishHammer() string {
-	l.t.Helper()
-	must(l.t, l.hammer.Process.Signal(os.Interrupt))
-	err := l.hammer.Wait()
+func (o *observer) finishHammer() string {
+	o.T.Helper()
+	must(o.T, o.hammer.Process.Signal(os.Interrupt))
+	err := o.hammer.Wait()
 	var result struct {
 		OK   bool
 		Runs []struct {
@@ -211,44 +200,32 @@ func (l *load) finishHammer() string {
 			Verdict       json.RawMessage
 		}
 	}
-	if json.Unmarshal(l.hammerOut.Bytes(), &result) != nil || len(result.Runs) != 1 {
-		l.t.Fatalf("hammer failed: %v (%v): %s", err, context.Cause(l.ctx), &l.hammerErr)
+	if json.Unmarshal(o.hammerOut.Bytes(), &result) != nil || len(result.Runs) != 1 {
+		o.T.Fatalf("hammer failed: %v (%v): %s", err, context.Cause(o.Ctx), &o.hammerErr)
 	}
 	run := result.Runs[0]
 	var checked struct {
 		Operations, Events, Leases int
 		Notes                      []string
 	}
-	must(l.t, json.Unmarshal(run.Verdict, &checked))
+	must(o.T, json.Unmarshal(run.Verdict, &checked))
 	if !result.OK || run.InterruptedBy != "" || min(checked.Operations, checked.Events) == 0 {
-		l.t.Errorf("hammer: %s %s %s", run.Verdict, run.InterruptedBy, &l.hammerErr)
+		o.T.Errorf("hammer: %s %s %s", run.Verdict, run.InterruptedBy, &o.hammerErr)
 	}
 	return fmt.Sprintf("hammer verified %+v", checked)
 }
 
-// checkWrites checks that a member has every acknowledged write, and returns its revision.
-func (l *load) checkWrites(m *member) int64 {
-	l.t.Helper()
-	var resp *clientv3.GetResponse
-	l.until(m.Name+" returns the keys", func(ctx context.Context) (err error) {
-		resp, err = l.clientOf(m).Get(ctx, "load/", clientv3.WithPrefix())
-		return err
-	})
-	must(l.t, l.writes.CheckPuts(m.Name, resp.Kvs))
-	return resp.Header.Revision
-}
-
 // checkHashes checks that all members have the same history and no alarm.
-func (l *load) checkHashes(revision int64) {
-	l.t.Helper()
+func (o *observer) checkHashes(revision int64) {
+	o.T.Helper()
 	hashes := make(map[uint32][]string)
-	for _, m := range l.members {
-		l.until(m.Name+" returns its hash and has no alarm", func(ctx context.Context) error {
-			status, err := l.status(ctx, m)
+	for _, m := range o.Members {
+		o.Until(m.Name+" returns its hash and has no alarm", func(ctx context.Context) error {
+			status, err := m.Status(ctx)
 			if err != nil || len(status.Errors) > 0 {
 				return fmt.Errorf("status %v: %w", status, err)
 			}
-			resp, err := l.maintenance(m).HashKV(ctx, "", revision)
+			resp, err := m.Maintenance().HashKV(ctx, "", revision)
 			if err == nil {
 				hashes[resp.Hash] = append(hashes[resp.Hash], m.Name)
 			}
@@ -256,18 +233,18 @@ func (l *load) checkHashes(revision int64) {
 		})
 	}
 	if len(hashes) != 1 {
-		l.t.Errorf("the members have different hashes at revision %d: %v", revision, hashes)
+		o.T.Errorf("the members have different hashes at revision %d: %v", revision, hashes)
 	}
 }
 
 // pauses returns the longest time without an acknowledged write, the longest such time that
 // contains no fault, and the end of the latter.
-func (l *load) pauses() (longest, healthy time.Duration, end time.Time) {
-	acked := l.writes.Acked()
+func (o *observer) pauses() (longest, healthy time.Duration, end time.Time) {
+	acked := o.writes.Acked()
 	for i := 1; i < len(acked); i++ {
 		from, to := acked[i-1].Time, acked[i].Time
 		longest = max(longest, to.Sub(from))
-		for _, f := range l.faults {
+		for _, f := range o.faults {
 			if f[0].Before(to) && f[1].After(from) {
 				from = f[1]
 			}
