@@ -24,6 +24,10 @@ rules:
     resources: [statefulsets]
     resourceNames: [kvorum]
     verbs: [get]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [data-kvorum-1]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

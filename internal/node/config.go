@@ -51,9 +51,6 @@ type Config struct {
 
 	// Entry configures how a member without data bootstraps or joins a cluster.
 	Entry Entry
-	// Damage is the error with which the member's previous run ended, if IsDamage reports it. With
-	// Server.Autopilot, Open then waits until the cluster has replaced the member.
-	Damage error
 	// HasPeers is set if the flags refer to other members, even if Entry is ignored.
 	HasPeers bool
 	// Marker is a file outside the data volume, or empty. With Server.Autopilot, a member creates
@@ -165,6 +162,7 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Set != nil {
 		c.Server.Gone = scaledDown(c.Set)
+c.Server.PeerURLsOf = c.Set.PeerURLs(c.Server.InitialCluster[c.Server.Name])
 	}
 	if c.Server.Logger == nil {
 		c.Server.Logger = slog.New(slog.DiscardHandler)

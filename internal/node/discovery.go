@@ -2,19 +2,109 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// bootstrapByDiscovery sets the initial cluster to the members that have registered with the
+// srvTimeout limits the SRV lookup for --discovery-srv.
+const srvTimeout = 30 * time.Second
+
+// observeDiscovered observes the addresses of --discover. Unless there may be an earlier cluster,
+// it also takes one step toward an agreement on the initial members.
+func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
+	f := &o.Founding
+	f.Allowed = s.disk.State == startup.Empty &&
+		(s.Set == nil || s.Set.Ordinal()-s.observePods(ctx).First() < s.Entry.Expect)
+	if err := s.serveCandidate(f.Allowed); err != nil {
+		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err)}
+		return
+	}
+	at, err := s.Entry.Source.Lookup(ctx)
+	found, failed := s.peerClient().ProbeAll(ctx, at)
+	if err != nil {
+		failed = slices.Insert(failed, 0, err)
+	}
+	found = s.peerClient().PreferQuorum(ctx, found)
+	running := slices.ContainsFunc(found, func(r bootstrap.ProbeResult) bool {
+		return r.Cluster != nil
+	})
+	if f.Allowed && o.Repairs {
+		if f.Evidence = s.observeEvidence(ctx, 0); !running {
+			s.observeOtherPods(ctx, f, found)
+		}
+		if !running && (f.Evidence != "" || f.Silent != "" || s.isClaimed()) {
+			return
+		}
+	}
+	out, pending, err := s.expect.Step(found, failed)
+	switch {
+	case err != nil:
+		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err)}
+	case pending != "":
+		f.Pending, o.Cluster.Err = pending, errors.New(pending)
+	case out.Begin == nil:
+		s.observeSlot(ctx, o, out.Running)
+	default:
+		if s.Server.InitialCluster = out.Begin; o.Repairs {
+			f.Evidence = s.observeEvidence(ctx, s.initialClusterID())
+		}
+		if s.observeSlot(ctx, o, out.Running); o.Cluster.Slot == startup.Unused {
+			o.Cluster.Slot, o.Cluster.Err = s.founderSlot(ctx, out.Running)
+		}
+	}
+}
+
+// serveCandidate makes this member visible to the others that use --discover.
+func (s *starter) serveCandidate(founder bool) (err error) {
+	if s.expect != nil {
+		return nil
+	}
+	token := s.Server.InitialClusterToken
+	s.expect, err = bootstrap.NewExpect(bootstrap.ExpectConfig{
+		Name: s.Server.Name, PeerURLs: s.ownURLs(), Token: token, Count: s.Entry.Expect,
+		FS: s.Server.FS, Dir: datadir.Home(s.Server.FS, s.Server.DataDir),
+		ClusterID: func(m bootstrap.Members) uint64 { return server.ClusterID(m, token) },
+		OnlyJoins: !founder, HasData: s.disk.Holdings.Intact,
+	})
+	if err == nil {
+		s.listeners.serveCandidate(s.expect, s.Server.Logger)
+	}
+	return err
+}
+
+// resolveInitialCluster looks up the initial members once, if the flags do not list them.
+func (s *starter) resolveInitialCluster(ctx context.Context) error {
+	if s.resolved {
+		return s.resolveErr
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.polls != nil { // the discovery service of an existing cluster may be long gone
+		defer context.AfterFunc(s.polls.claimed, cancel)()
+	}
+	switch s.resolved = true; {
+	case s.Entry.Discovery != nil:
+		s.resolveErr = s.resolveByDiscovery(ctx)
+	case s.Entry.SRV != nil:
+		s.resolveErr = s.resolveBySRV(ctx)
+	}
+	return s.resolveErr
+}
+
+// resolveByDiscovery sets the initial cluster to the members that have registered with the
 // discovery service.
-func (e joiner) bootstrapByDiscovery(ctx context.Context) error {
+func (e joiner) resolveByDiscovery(ctx context.Context) error {
 	d := e.Entry.Discovery
 	cfg := d.Client
 	if d.Secure {
@@ -43,5 +133,21 @@ func (e joiner) bootstrapByDiscovery(ctx context.Context) error {
 	e.Server.Logger.Info("discovered the initial members through the discovery service", "discovery-token", d.Token,
 		"initial-cluster", members.String())
 	e.Server.InitialCluster = members
+	return nil
+}
+
+// resolveBySRV sets the initial cluster to the members in the DNS SRV records.
+func (e joiner) resolveBySRV(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, srvTimeout)
+	defer cancel()
+	members, err := e.Entry.SRV.Find(ctx)
+	if err != nil {
+		return fmt.Errorf("failed to discover members through --discovery-srv %s: %w",
+			e.Entry.SRV.Domain, err)
+	}
+	e.Server.Logger.Info("discovered the initial members through DNS SRV records", "domain",
+		e.Entry.SRV.Domain,
+		"initial-cluster", members.String())
+	e.Server.InitialCluster, e.Server.NamesUnknown = members, true
 	return nil
 }

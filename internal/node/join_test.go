@@ -25,6 +25,9 @@ func TestClientURLHint(t *testing.T) {
 	unreachable := func(tls bool, text string) error {
 		return &client.UnreachableError{Causes: []client.Cause{{TLS: tls, Err: errors.New(text)}}}
 	}
+	if got := clientURLHint(unreachable(true, "connection refused"), false); got != "" {
+		t.Errorf("a closed port got the hint %q", got)
+	}
 	for _, c := range []struct {
 		err  error
 		want string
@@ -33,11 +36,10 @@ func TestClientURLHint(t *testing.T) {
 		{fmt.Errorf("member list: %w", rpctypes.ErrGRPCUserEmpty), "--join-user"},
 		{rpctypes.ErrGRPCUserNotFound, "--join-user"}, // the certificate matches no user
 		{unreachable(true, "remote error: tls: certificate required"), "--cert-file"},
-		{unreachable(true, "connect: connection refused"), ""},
 		{unreachable(false, "EOF"), ""},
 		{rpctypes.ErrGRPCNoLeader, ""},
 	} {
-		if got := clientURLHint(c.err); !strings.Contains(got, c.want) ||
+		if got := clientURLHint(c.err, true); !strings.Contains(got, c.want) ||
 			(got == "") != (c.want == "") {
 			t.Errorf("%v: %q, want %q", c.err, got, c.want)
 		}
@@ -58,7 +60,7 @@ func (a oneAddress) Lookup(context.Context) ([]bootstrap.Address, error) {
 func (a oneAddress) String() string { return a.URL }
 
 // TestJoinRetryVerifiesTheDiscoveryName checks that a member that was discovered by its IP address
-// is still verified against the DNS name when the first attempt to join has failed.
+// is still verified against the DNS name in the requests that follow the first.
 func TestJoinRetryVerifiesTheDiscoveryName(t *testing.T) {
 	const name, ownURL = "members.test", "https://new.members.test:2380"
 	pair := certtest.NewAuthority(t, t.TempDir(), "ca").Issue("peer", "peer", name)
@@ -67,12 +69,16 @@ func TestJoinRetryVerifiesTheDiscoveryName(t *testing.T) {
 		t.Fatal(err)
 	}
 	members := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/health" {
+			fmt.Fprint(w, "{}")
+			return
+		}
 		if r.URL.Path != "/members" {
 			http.NotFound(w, r)
 			return
 		}
 		w.Header().Set("X-Etcd-Cluster-ID", "7")
-		fmt.Fprintf(w, `[{"id": 9, "peerURLs": [%q]}]`, ownURL)
+		fmt.Fprintf(w, `[{"id": 9, "peerURLs": [%q]}, {"id": 1, "clientURLs": ["a"]}]`, ownURL)
 	}
 	peer := httptest.NewUnstartedServer(http.HandlerFunc(members))
 	peer.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
@@ -85,14 +91,13 @@ func TestJoinRetryVerifiesTheDiscoveryName(t *testing.T) {
 	e.Server.Name, e.Server.InitialCluster = "new", map[string][]string{"new": {ownURL}}
 	e.Server.Logger = slog.New(slog.DiscardHandler)
 	e.Server.PeerTLS = func() *tls.Config { return &tls.Config{RootCAs: trusted} }
-	// The first attempt fails, because the client URL does not serve MemberAdd.
-	found := &bootstrap.Cluster{
-		ID: 7, At: peer.URL, Members: []bootstrap.Member{{ID: 1, ClientURLs: []string{peer.URL}}},
+	found, err := e.findCluster(t.Context())
+	if err != nil || !found.Quorum {
+		t.Fatalf("found %+v: %v", found, err)
 	}
-	if err := e.joinCluster(t.Context(), found); err != nil || e.Server.Join.ID != 9 {
-		t.Fatalf("joined as %+v: %v", e.Server.Join, err)
-	}
-	if _, err := e.rediscover(t.Context(), 8); err == nil {
+	var seen observation
+	retrying := starter{joiner: e, joining: 8}
+	if retrying.observeSlot(t.Context(), &seen, found); seen.Cluster.Err == nil {
 		t.Error("a retry switched to another cluster")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -133,7 +134,7 @@ func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
 			if err != nil {
 				l.close()
 				closeListeners(l.peer)
-				return nil, listenError(group.flag, u, err)
+				return nil, cfg.listenError(group.flag, u, err)
 			}
 			*group.into = append(*group.into, listener)
 		}
@@ -210,7 +211,7 @@ func listenSocket(path string) (net.Listener, error) {
 	return net.Listen("unix", path)
 }
 
-func listenError(flag string, u *url.URL, err error) error {
+func (c *Config) listenError(flag string, u *url.URL, err error) error {
 	at := u.Host
 	if address.IsSocket(u) {
 		at = address.SocketPath(u)
@@ -223,6 +224,13 @@ func listenError(flag string, u *url.URL, err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		cause = op.Err
+	}
+	// A service manager does not restart a member after a usage error. But a member with data has
+	// run before, so its network may only be late.
+	if (errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.DNSError))) &&
+		Started(c.Server.FS, c.Server.DataDir) {
+		return fmt.Errorf("cannot listen on %s (%w): start the member again once this machine has "+
+			"that address, or choose another with --%s", at, cause, flag)
 	}
 	return usage.Errorf("cannot listen on %s (%w): choose another address with --%s", at, cause,
 		flag)

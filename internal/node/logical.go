@@ -25,13 +25,13 @@ import (
 func openMachine(
 	cfg *Config, clients *certificates, open *budget.Connections,
 ) (*logical.Machine, error) {
-	root := *cfg // the joiner changes cfg
+	root := *cfg // Open changes cfg
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	root.Server.Name = cmp.Or(cfg.Server.Name, server.DefaultName)
 	urls := root.logicalURLs()
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
-		Root: root.Server, Zone: cfg.Zone, IsDamage: IsDamage, Open: root.openLogical,
+		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, open, divert)
@@ -41,7 +41,7 @@ func openMachine(
 		return nil, openError(cfg.Server.DataDir, err)
 	}
 	cfg.Server.Store.CatalogChanged, cfg.Server.CheckRemoval = m.CatalogChanged, m.CheckRemoval
-	cfg.Server.Scheduler = m.Scheduler()
+	cfg.Server.Scheduler, cfg.Server.CheckReplacement = m.Scheduler(), m.CheckReplacement
 	return m, nil
 }
 

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
@@ -45,6 +45,12 @@ type Node struct {
 // with data loads it, and returns ctx.Err() if ctx is canceled during that time. ctx has no effect
 // after Open returns.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	return Reopen(ctx, cfg, startup.Failure{})
+}
+
+// Reopen is like Open, for a member whose previous run has failed. With Server.Autopilot, a member
+// that cannot run on its data waits until the cluster has replaced it.
+func Reopen(ctx context.Context, cfg Config, last startup.Failure) (*Node, error) {
 	cfg = cfg.withDefaults()
 	clientTLS, peerTLS, err := cfg.loadTLS(time.Now())
 	if err != nil {
@@ -64,7 +70,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	peers, logicalPeers := listeners.split(machine.Divert)
 	cfg.Server.PeerListeners = peers
 	machine.Start(logicalPeers) // logical clusters serve while this member waits for its cluster
-	if err := enter(ctx, &cfg, listeners); err != nil {
+	if cfg.Server, err = prepareMember(ctx, cfg, listeners, last); err != nil {
 		machine.Close()
 		listeners.close()
 		closeListeners(listeners.peer)
@@ -193,7 +199,7 @@ func (n *Node) runNode(ctx context.Context) {
 			n.err = n.stopReason()
 			err := n.member.Close()
 			if !errors.Is(err, server.ErrRemoved) && !errors.As(n.err, new(*usage.Error)) &&
-				!strings.Contains(n.err.Error(), fmt.Sprint(err)) { // already in n.err
+				!errors.Is(err, n.member.Err()) { // already in n.err
 				n.closeErr = err
 			}
 			return

@@ -8,8 +8,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 const (
@@ -17,8 +17,8 @@ const (
 	// waits for terminationGracePeriodSeconds, which is 30 by default.
 	leaveTimeout = 20 * time.Second
 	// scalePollInterval is the interval between checks whether a scaled-down pod is part of the
-	// StatefulSet again.
-	scalePollInterval = time.Second
+	// StatefulSet again. scaleRetryInterval applies after a failed check.
+	scalePollInterval, scaleRetryInterval = time.Second, 10 * time.Second
 )
 
 // scaledDown returns a function that queries the StatefulSet and yields a predicate for the members
@@ -30,61 +30,44 @@ func scaledDown(set *statefulset.Set) func(context.Context) (func(string) bool, 
 	}
 }
 
-// rejoins reports whether this is the pod of a member that was removed from the cluster. Such a pod
-// rejoins as a new member.
-func (c *Config) rejoins() bool {
-	return c.Set != nil && datadir.Removed(c.Server.FS, c.Server.DataDir)
+// podCache limits a starting pod's requests to Kubernetes.
+type podCache struct {
+	statefulset.Pods
+	expires time.Time
 }
 
-// onlyJoins reports whether this pod must never bootstrap a cluster: it was a member before, or it
-// is not among the first Entry.Expect pods.
-func (e joiner) onlyJoins(ctx context.Context) bool {
-	if e.Set == nil || e.rejoins() {
-		return e.Set != nil
+// observePods returns the StatefulSet's last known range of pods. A pod also starts without it,
+// because Kubernetes may depend on this cluster.
+func (s *starter) observePods(ctx context.Context) statefulset.Pods {
+	if time.Now().Before(s.pods.expires) {
+		return s.pods.Pods
 	}
-	pods, _ := e.Set.Pods(ctx) // on an error, assume the usual first ordinal, 0
-	return e.Set.Ordinal()-pods.First() >= e.Entry.Expect
+	if pods, err := s.Set.Pods(ctx); err == nil {
+		s.pods = podCache{pods, time.Now().Add(scalePollInterval)}
+	} else if ctx.Err() == nil {
+		s.Server.Logger.Warn("failed to check whether this pod is being removed by a scale-down",
+			"error", err)
+		s.pods.expires = time.Now().Add(scaleRetryInterval)
+	}
+	return s.pods.Pods
 }
 
-// joinStatefulSet joins the cluster once this pod is within the StatefulSet's replica count.
-func (e joiner) joinStatefulSet(ctx context.Context, found *bootstrap.Cluster) error {
-	if err := e.waitWhileScaledDown(ctx); err != nil {
-		return err
-	}
-	if e.rejoins() {
-		e.Server.Logger.Info("this pod's member was previously removed from the cluster; "+
-			"deleting its old data and rejoining as a new member", "data-dir",
-			e.Server.DataDir)
-		err := datadir.Forget(e.Server.FS, e.Server.DataDir, found.ID)
-		if err != nil {
-			return err
+// observeOtherPods adds what the waiting pods show about an earlier cluster. DNS lists only those
+// that are running, and --bootstrap-expect may date from when the StatefulSet was smaller.
+func (s *starter) observeOtherPods(
+	ctx context.Context, f *startup.Founding, waiting []bootstrap.ProbeResult,
+) {
+	names := map[string]bool{s.Server.Name: true}
+	for _, r := range waiting {
+		if names[r.Candidate.Name] = true; r.Candidate.HasData {
+			f.Evidence = "found data on the volume of " + r.Candidate.Name
 		}
 	}
-	return e.joinCluster(ctx, found)
-}
-
-// waitWhileScaledDown blocks while the StatefulSet is scaled down below this pod. Kubernetes may
-// restart the pod's container once more before it terminates the pod.
-func (e joiner) waitWhileScaledDown(ctx context.Context) error {
-	for logged := false; ; {
-		pods, err := e.Set.Pods(ctx)
-		switch {
-		case err != nil:
-			e.Server.Logger.Warn("failed to check whether this pod is being removed by a "+
-				"scale-down", "error", err)
-			return context.Cause(ctx)
-		case !pods.Gone(e.Server.Name):
-			return nil
-		case !logged:
-			logged = true
-			e.Server.Logger.Info("this pod is being removed by a scale-down; not joining the " +
-				"cluster")
-		}
-		select {
-		case <-time.After(scalePollInterval):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	if s.Set == nil || len(names) < s.Entry.Expect {
+		return
+	}
+	if count := s.observePods(ctx).Concurrent(); len(names) <= count/2 {
+		f.Silent = fmt.Sprintf("a majority of the StatefulSet's %d pods", count)
 	}
 }
 

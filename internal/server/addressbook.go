@@ -13,10 +13,10 @@ import (
 type addressBook struct {
 	mu   sync.Mutex
 	book *addressbook.Book // nil until the transport exists
-	// fallback holds peer URLs by member name, from this member's flags. They are tried after the
+	// fallback, unless nil, returns peer URLs from this member's flags. They are tried after the
 	// URLs in the table, so that the cluster can recover when all addresses have changed and no
 	// member can announce its new one.
-	fallback map[string][]string
+	fallback func(name string) []string
 }
 
 // update sets the transport's peers and their URLs from a new member table.
@@ -29,7 +29,11 @@ func (b *addressBook) update(t store.MemberTable) {
 	table := make(map[group.MemberID][]string)
 	for _, m := range t.Rows {
 		urls := slices.Clone(m.PeerURLs)
-		for _, u := range b.fallback[m.Name] {
+		var more []string
+		if b.fallback != nil {
+			more = b.fallback(m.Name)
+		}
+		for _, u := range more {
 			if !slices.Contains(urls, u) {
 				urls = append(urls, u)
 			}
@@ -44,4 +48,15 @@ func (b *addressBook) start(peers addressbook.Transport, t store.MemberTable) {
 	b.book = addressbook.New(peers)
 	b.mu.Unlock()
 	b.update(t)
+}
+
+// fallbackURLs implements addressBook.fallback.
+func (c *Config) fallbackURLs(name string) []string {
+	switch {
+	case name == c.Name: // the member that this one replaces may have its name
+		return nil
+	case c.InitialCluster[name] == nil && c.PeerURLsOf != nil:
+		return c.PeerURLsOf(name)
+	}
+	return c.InitialCluster[name]
 }

@@ -33,11 +33,22 @@ func (s *Server) raise(ctx context.Context, kind pb.AlarmType, member uint64) er
 	}})
 }
 
-// readBarrier is like barrier, for reads of keys. It also rejects the read if this member has a
-// CORRUPT alarm (invariant R30).
+// readBarrier is like barrier, for reads of keys. It also applies checkReadable.
 func (s *Server) readBarrier(ctx context.Context, serializable bool) error {
-	if s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
-		return store.ErrCorrupt
+	if err := s.checkReadable(serializable); err != nil {
+		return err
 	}
 	return s.barrier(ctx, serializable)
+}
+
+// checkReadable rejects a read of corrupt data (invariant R30), and a stale read on a member that
+// has no data yet. That member would report every key as absent, and not know of authentication.
+func (s *Server) checkReadable(serializable bool) error {
+	switch {
+	case s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id):
+		return store.ErrCorrupt
+	case serializable && !s.hasData():
+		return ErrJoining
+	}
+	return nil
 }

@@ -109,6 +109,10 @@ type Config struct {
 	Logical *Logical
 	// CheckRemoval, if set, can reject the removal of the member with a name.
 	CheckRemoval func(ctx context.Context, name string, running bool) error
+	// CheckReplacement is membership.Manager.CheckReplacement.
+	CheckReplacement func(ctx context.Context, name string) error
+	// PeerURLsOf, if set, returns further peer URLs at which the named member may be running.
+	PeerURLsOf func(name string) []string
 
 	// Archive, if set, enables continuous backup of every committed command.
 	Archive *archive.Config

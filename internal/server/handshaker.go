@@ -34,8 +34,10 @@ type handshaker struct {
 
 	// initial is nil if it is unknown or irrelevant. It is set before the transport starts.
 	initial *initialState
-	startup startupBarrier
-	behind  leftBehindState
+	// restored is like initial, for a member that began with a directory that etcdutl restored.
+	restored *initialState
+	startup  startupBarrier
+	behind   leftBehindState
 }
 
 // newHandshaker must be called once the store is open.
@@ -82,7 +84,7 @@ func (h *handshaker) admit(g transport.Greeting) error {
 	if err := h.checkPeerLevel(g); err != nil {
 		return err
 	}
-	if err := h.checkInitialState(from, g.Began); err != nil {
+	if err := h.CheckInitialState(from, g.Began); err != nil {
 		return err
 	}
 	return h.startup.markArrived(from)

@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
@@ -24,6 +28,13 @@ var ErrInitialStateMismatch = errors.New("members were bootstrapped with differe
 
 // firstIndex is the Raft index of the initial state.
 const firstIndex group.Index = 1
+
+// firstTerm is the Raft term of the initial state, in etcd too.
+const firstTerm group.Term = 1
+
+// restoredMark separates handshaker.initial from handshaker.restored in the handshake. Releases up
+// to 0.3.0 ignore what follows it.
+const restoredMark = " restored "
 
 // initialState summarizes the data with which a member was bootstrapped.
 type initialState struct {
@@ -83,14 +94,11 @@ func (h *handshaker) loadInitialState(dir *datadir.Dir, have *datadir.Identity) 
 		// bootstrapped member must not join them.
 		h.initial = &initialState{revision: h.store.Revision(), keys: int64(h.store.Keys()),
 			running: true}
-		return nil
+		return h.loadRestoredState(dir, have)
 	}
 	position := h.store.Position().Index
 	if have.InitialState == "" && !have.Joined && position == firstIndex {
-		have.InitialState = initialState{
-			revision: h.store.Revision(), keys: int64(h.store.Keys()), hash: h.store.Hash(),
-		}.String()
-		if err := dir.Write(*have); err != nil {
+		if err := h.recordInitialState(dir, have); err != nil {
 			return err
 		}
 	}
@@ -115,8 +123,43 @@ func (h *handshaker) loadInitialState(dir *datadir.Dir, have *datadir.Identity) 
 	return nil
 }
 
+// loadRestoredState is loadInitialState for a directory of etcd. One that has applied no entry of a
+// leader, as after "etcdutl snapshot restore", still has the initial state of its cluster.
+func (h *handshaker) loadRestoredState(dir *datadir.Dir, have *datadir.Identity) error {
+	if h.store.Position().Term == firstTerm {
+		if err := h.recordInitialState(dir, have); err != nil {
+			return err
+		}
+	}
+	if began, ok := parseInitialState(have.InitialState); ok {
+		saved, _ := history.Read(h.cfg.FS, dir.LogPath()) // there is none before the cutover
+		began.running, h.restored = saved.Last().Term > firstTerm, &began
+	}
+	return nil
+}
+
+func (h *handshaker) recordInitialState(dir *datadir.Dir, have *datadir.Identity) error {
+	have.InitialState = initialState{
+		revision: h.store.Revision(), keys: int64(h.store.Keys()), hash: h.store.Hash(),
+	}.String()
+	return dir.Write(*have)
+}
+
 // isNewCluster reports whether the member had no Raft entries at startup, and did not join.
 func (h *handshaker) isNewCluster() bool { return h.initial != nil && !h.initial.running }
+
+// hasData reports whether the database holds a state of the cluster. That of a new member is empty
+// or incomplete, not merely stale.
+func (s *Server) hasData() bool {
+	select {
+	case <-s.ready:
+		return true
+	default:
+	}
+	config := s.store.Position().Config
+	return config.Contains(s.id) && (s.store.Revision() > 1 || config.IsQuorum(s.id) ||
+		slices.ContainsFunc(s.store.Members(), autopilot.Started))
+}
 
 // logHasEntries reports whether the Raft log has entries after the initial state.
 func logHasEntries(fs vfs.FS, dir *datadir.Dir) bool {
@@ -140,18 +183,31 @@ func (h *handshaker) currentInitialState() (b initialState, known bool) {
 	return b, true
 }
 
-// encodeInitialState returns the initial state for the peer handshake, or "" if it is unknown.
-func (h *handshaker) encodeInitialState() string {
-	if b, known := h.currentInitialState(); known {
+// currentRestoredState is like currentInitialState, for h.restored, which must not be nil.
+func (h *handshaker) currentRestoredState() initialState {
+	b := *h.restored
+	b.running = b.running || h.store.Position().Term > firstTerm
+	return b
+}
+
+// EncodeInitialState returns the initial state for the peer handshake, or "" if it is unknown.
+func (h *handshaker) EncodeInitialState() string {
+	switch b, known := h.currentInitialState(); {
+	case h.restored != nil:
+		return b.String() + restoredMark + h.currentRestoredState().String()
+	case known:
 		return b.String()
 	}
 	return ""
 }
 
-// checkInitialState rejects a peer that was bootstrapped with different data. It also stops this
+// CheckInitialState rejects a peer that was bootstrapped with different data. It also stops this
 // member if initialState.compare selects it as the one to stop.
-func (h *handshaker) checkInitialState(from group.MemberID, encoded string) error {
+func (h *handshaker) CheckInitialState(from group.MemberID, encoded string) error {
 	mine, known1 := h.currentInitialState()
+	if _, restored, ok := strings.Cut(encoded, restoredMark); ok && h.restored != nil {
+		mine, encoded = h.currentRestoredState(), restored
+	}
 	theirs, known2 := parseInitialState(encoded)
 	if !known1 || !known2 {
 		return nil
@@ -179,6 +235,10 @@ func (h *handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 		h.cfg.Name, mine.describe(), other, theirs.describe())
 	dir := h.cfg.DataDir
 	switch {
+	case h.restored != nil:
+		return fmt.Sprintf("%s. All members must be restored from the same snapshot file: move %s "+
+			"away, restore the file of member %s on this member, and start it again", differ, dir,
+			other)
 	case !theirs.running:
 		return fmt.Sprintf("%s. Nothing has been written yet. Restore the same backup on this "+
 			"member: move %s away, run kvorum restore with the same --revision or --at (or "+

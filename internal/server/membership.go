@@ -38,9 +38,9 @@ func (s *Server) memberManager() membership.Manager {
 		Cluster: cluster{s}, Strict: s.cfg.StrictReconfig, MaxLearners: s.cfg.MaxLearners,
 		RemoveDeadAfter: s.cfg.Tuning.RemoveDeadAfter,
 		RemoveDeadFloor: s.cfg.Tuning.RemoveDeadFloor,
-		CheckRemoval:    s.checkRemoval,
-		Promoted:        func() { s.observer().Promoted(nil) },
-		Tick:            s.cfg.TickInterval, Logger: s.cfg.Logger,
+		CheckRemoval:    s.checkRemoval, CheckReplacement: s.cfg.CheckReplacement,
+		Promoted: func() { s.observer().Promoted(nil) },
+		Tick:     s.cfg.TickInterval, Logger: s.cfg.Logger,
 	}
 }
 

@@ -38,7 +38,7 @@ func (s *Server) followEtcd() error {
 	self, _ := s.lookUp(s.id)
 	cfg := etcdfollow.Config{
 		Target: s.cfg.migrationTarget(), Dir: s.dir, IdentityLock: &s.identityMu,
-		ID: s.id, Cluster: s.cluster, Store: s.store,
+		ID: s.id, Cluster: s.cluster, Store: s.store, Handshake: s.handshaker,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks,
 		WaitTicks: int(s.RequestTimeout() / s.cfg.TickInterval), Hold: s.cfg.HoldUpgrade,
 		Client: etcdpeer.NewClient(s.cfg.PeerTLS, s.cfg.PeerDialer), PeerURLs: self.PeerURLs,

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
@@ -39,8 +38,8 @@ type pendingRead struct {
 func (r *pendingRead) start() {
 	s := r.server
 	r.err = command.Check(r.req)
-	if r.err == nil && s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
-		r.err = store.ErrCorrupt // never serve corrupt data (invariant R30)
+	if r.err == nil {
+		r.err = s.checkReadable(r.serializable)
 	}
 	if r.err == nil && !r.serializable {
 		r.began = time.Now()

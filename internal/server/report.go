@@ -24,8 +24,8 @@ const (
 	maxReportBytes = 1 << 20
 )
 
-// errNoReport is returned for a member whose release does not have the requested kind of report.
-var errNoReport = errors.New("the member does not record this data: upgrade the member")
+// ErrNoReport is returned for a member whose release does not have the requested kind of report.
+var ErrNoReport = errors.New("the member does not record this data: upgrade the member")
 
 // Reporter returns diagnostics that a member keeps in memory, as a value that can be encoded as
 // JSON. It must be safe for concurrent use.
@@ -79,7 +79,7 @@ func (s *Server) fetchReport(
 		grpc.MaxCallRecvMsgSize(maxReportBytes))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, errNoReport
+		return nil, ErrNoReport
 	case err != nil:
 		return nil, fmt.Errorf("failed to reach the member: %s", status.Convert(err).Message())
 	case !json.Valid(resp.Value):
@@ -95,7 +95,7 @@ func (s *Server) peerReport(
 	kind, query, _ := bytes.Cut(request.Value, []byte("?"))
 	reporter, ok := s.reporters.Load(string(kind))
 	if !ok {
-		return nil, status.Error(codes.Unimplemented, errNoReport.Error())
+		return nil, status.Error(codes.Unimplemented, ErrNoReport.Error())
 	}
 	report, err := reporter.(Reporter)(query)
 	if err != nil {

@@ -20,7 +20,7 @@ func TestCollectReports(t *testing.T) {
 	}{
 		{data: "1", want: "1"},
 		{data: "{", want: "the member's report is not valid JSON"},
-		{err: status.Error(codes.Unimplemented, "an older release"), want: errNoReport.Error()},
+		{err: status.Error(codes.Unimplemented, "an older release"), want: ErrNoReport.Error()},
 		{err: errors.New("down"), want: "failed to reach the member: down"},
 	} {
 		s.peers = fakePeers{answer: func(_ string, reply any) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -225,8 +224,7 @@ func (s *Server) open() error {
 	s.store.Observe(storeObserver{s.hub, &s.leaseShares})
 	s.store.ObserveTokens(s.authorizer.Tokens())
 	if s.cfg.InitialClusterSet && started {
-		s.book.fallback = maps.Clone(s.cfg.InitialCluster)
-		delete(s.book.fallback, s.cfg.Name) // the member that this one replaces may have its name
+		s.book.fallback = s.cfg.fallbackURLs
 	}
 	if err := s.checkNotCopy(); err != nil {
 		return errors.Join(err, s.store.Close())
@@ -289,7 +287,7 @@ func (s *Server) openReplica(
 	t := transport.NewGRPC(transport.Config{
 		Self: s.id, Cluster: s.cluster, Listeners: listeners, ClientTLS: s.cfg.PeerTLS,
 		Logger: s.cfg.Logger,
-		Disk:   s.disk, Knows: h.configAndLineage, Began: h.encodeInitialState, Admit: h.admit,
+		Disk:   s.disk, Knows: h.configAndLineage, Began: h.EncodeInitialState, Admit: h.admit,
 		DiskOf: h.diskOf, Level: store.MaxFeatureLevel,
 		Sought: h.checkOwnDisk, Refused: h.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
@@ -349,7 +347,9 @@ func (s *Server) publish(ctx context.Context) bool {
 		} else {
 			s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
 				"peer-urls", s.cfg.InitialCluster[s.cfg.Name],
-				"hint", "if this member's address has changed, set --initial-advertise-peer-urls")
+				"hint", "start a majority of the members. If this member's address has changed, "+
+					"set --initial-advertise-peer-urls; if a majority's have, also set "+
+					"--initial-cluster to the new peer URLs")
 		}
 		select {
 		case <-time.After(s.cfg.electionTimeout()):

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 )
 
-// ErrJoining is returned for a backup of a new member that is still receiving the cluster's data.
+// ErrJoining is returned for a backup or a stale read of a member that has no data yet.
 var ErrJoining = errors.New("this member has not received the cluster's data yet: use another " +
 	"member, or retry when it has joined")
 

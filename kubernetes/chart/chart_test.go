@@ -296,6 +296,9 @@ func checkRole(t *testing.T, objects []object) {
 	want := []rbacv1.PolicyRule{{
 		APIGroups: []string{"apps"}, Resources: []string{"statefulsets"},
 		ResourceNames: []string{set.Name}, Verbs: []string{"get"},
+	}, {
+		APIGroups: []string{""}, Resources: []string{"persistentvolumeclaims"},
+		ResourceNames: []string{"data-" + set.Name + "-1"}, Verbs: []string{"get"},
 	}}
 	if !reflect.DeepEqual(role.Rules, want) || binding.RoleRef.Name != role.Name ||
 		binding.Subjects[0].Name != set.Spec.Template.Spec.ServiceAccountName {

@@ -22,6 +22,11 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ include "kvorum.name" . }}]
     verbs: [get]
+  # A single pod does not bootstrap a cluster while the volume of a second one is retained.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [data-{{ include "kvorum.name" . }}-1]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -20,8 +20,7 @@
 // require a member to agree twice. The record on disk prevents that across restarts. A member that
 // has not agreed to any set and finds a running cluster joins it.
 //
-// Each probe runs in a goroutine that exits before the round of probes returns. Expect.Run runs in
-// the caller's goroutine.
+// Each probe runs in a goroutine that exits before the round of probes returns.
 //
 // The package does not change membership, open a store or use Raft. The caller adds a joining
 // member to the cluster.

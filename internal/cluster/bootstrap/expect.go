@@ -1,25 +1,19 @@
 package bootstrap
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-// ProbeInterval is the delay between rounds of probes.
-const ProbeInterval = 300 * time.Millisecond
 
 // MaxExpect is the maximum size of a cluster formed by discovery.
 const MaxExpect = 63
@@ -38,15 +32,13 @@ type ExpectConfig struct {
 	// OnlyJoins makes this member wait for a cluster that others bootstrap, ignoring any bootstrap
 	// record.
 	OnlyJoins bool
-	// Source discovers peer addresses, and Probe queries them.
-	Source Source
-	Probe  func(ctx context.Context, at []Address) (found []ProbeResult, failed []error)
+	// HasData is Candidate.HasData.
+	HasData bool
 	// FS and Dir locate the data directory, which holds the bootstrap record.
 	FS  vfs.FS
 	Dir string
 	// ClusterID derives the cluster ID from a set of initial members.
 	ClusterID func(Members) uint64
-	Logger    *slog.Logger
 }
 
 // Expect implements --bootstrap-expect: it waits until the expected number of members agree on the
@@ -56,15 +48,16 @@ type Expect struct {
 
 	mu   sync.Mutex
 	self Candidate // published to peers; guarded by mu
-	// agreed is the parsed form of self.Agreed. It is owned by Run.
+	// agreed is the parsed form of self.Agreed. It is owned by Step.
 	agreed Members
 }
 
-// Outcome is the result of discovery for a member without data: either the initial members of a new
-// cluster (Begin) or a running cluster to join (Join).
+// Outcome is the result of discovery for a member without data.
 type Outcome struct {
+	// Begin holds the initial members if this member is one of them.
 	Begin Members
-	Join  *Cluster
+	// Running is the cluster if it is already running.
+	Running *Cluster
 }
 
 // NewExpect returns an Expect, loading the bootstrap record of an earlier start if there is one.
@@ -74,14 +67,11 @@ func NewExpect(cfg ExpectConfig) (*Expect, error) {
 			cfg.Count,
 			MaxExpect)
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
 	instance := make([]byte, 8)
 	rand.Read(instance) // never fails
 	e := &Expect{cfg: cfg, self: Candidate{
 		Instance: hex.EncodeToString(instance), Name: cfg.Name, PeerURLs: cfg.PeerURLs,
-		Token: cfg.Token, Expect: cfg.Count, OnlyJoins: cfg.OnlyJoins,
+		Token: cfg.Token, Expect: cfg.Count, OnlyJoins: cfg.OnlyJoins, HasData: cfg.HasData,
 	}}
 	if cfg.OnlyJoins {
 		return e, nil
@@ -106,7 +96,7 @@ func NewExpect(cfg ExpectConfig) (*Expect, error) {
 }
 
 // ServeHTTP returns this member's Candidate. It is served at CandidatePath on the peer addresses
-// while Run is running.
+// until the member starts.
 func (e *Expect) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	e.mu.Lock()
 	self := e.self
@@ -115,42 +105,10 @@ func (e *Expect) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(self)
 }
 
-// Run probes the peers until it has an outcome or ctx is done. It returns an error that wraps
-// ErrConflict if retrying cannot help. It logs the reason for waiting whenever that changes.
-func (e *Expect) Run(ctx context.Context) (Outcome, error) {
-	logged := ""
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return Outcome{}, context.Cause(ctx)
-		case <-timer.C:
-		}
-		outcome, waits, err := e.round(ctx)
-		if err != nil || outcome.Begin != nil || outcome.Join != nil {
-			return outcome, err
-		}
-		if waits != logged {
-			logged = waits
-			e.cfg.Logger.Info("waiting for the other members of a new cluster",
-				"expected", e.cfg.Count, "source", e.cfg.Source.String(), "waits-for", waits)
-		}
-		timer.Reset(ProbeInterval)
-	}
-}
-
-// round probes all peers once and advances by at most one bootstrap state (probing, agreed,
-// started). waits is the reason to keep waiting.
-func (e *Expect) round(ctx context.Context) (out Outcome, waits string, err error) {
-	at, err := e.cfg.Source.Lookup(ctx)
-	if err != nil && ctx.Err() == nil {
-		waits = err.Error()
-	}
-	found, failed := e.cfg.Probe(ctx, at)
-	if ctx.Err() != nil {
-		return out, "", context.Cause(ctx)
-	}
+// Step takes the results of probing all peers, and advances by at most one bootstrap state
+// (probing, agreed, started). waits is the reason to keep waiting. The error wraps ErrConflict if
+// retrying cannot help.
+func (e *Expect) Step(found []ProbeResult, failed []error) (out Outcome, waits string, err error) {
 	v := e.view(found)
 	switch {
 	case v.cluster != nil:
@@ -158,17 +116,17 @@ func (e *Expect) round(ctx context.Context) (out Outcome, waits string, err erro
 	case v.problem != "":
 		return out, v.problem, nil
 	case e.cfg.OnlyJoins:
-		return out, "other members to bootstrap the cluster", nil
+		return out, "no cluster is running, and this member only joins one", nil
 	}
 	sees := v.set()
 	// An unreachable address may belong to a running cluster, so do not bootstrap until all
 	// addresses respond.
-	if e.publishSeen(sees.String()); len(sees) < e.cfg.Count || waits != "" || len(failed) > 0 {
+	if e.publishSeen(sees.String()); len(sees) < e.cfg.Count || len(failed) > 0 {
 		return out, strings.Join(append([]string{
 			fmt.Sprintf("found %d of %d members: %s", len(sees), e.cfg.Count, sees.names()),
-		}, reasons(waits, failed)...), "; "), nil
+		}, reasons(failed)...), "; "), nil
 	}
-	waits, err = e.step(v, sees)
+	waits, err = e.converge(v, sees)
 	if err != nil || waits != "" {
 		return out, waits, err
 	}
@@ -178,11 +136,7 @@ func (e *Expect) round(ctx context.Context) (out Outcome, waits string, err erro
 // maxReasons limits the number of errors in one log line.
 const maxReasons = 3
 
-func reasons(first string, failed []error) []string {
-	var out []string
-	if first != "" {
-		out = append(out, first)
-	}
+func reasons(failed []error) (out []string) {
 	for _, err := range failed[:min(len(failed), maxReasons)] {
 		out = append(out, err.Error())
 	}
@@ -267,9 +221,9 @@ func (v view) add(c Candidate, at string, self Candidate, taken map[string]strin
 func (e *Expect) handleRunningCluster(c *Cluster) (Outcome, string, error) {
 	switch {
 	case e.agreed == nil:
-		return Outcome{Join: c}, "", nil
+		return Outcome{Running: c}, "", nil
 	case e.cfg.ClusterID(e.agreed) == c.ID:
-		return Outcome{Begin: e.agreed}, "", nil
+		return Outcome{Begin: e.agreed, Running: c}, "", nil
 	}
 	return Outcome{}, "",
 		fmt.Errorf("%w: this member agreed to bootstrap cluster %x with %s, but cluster %x is "+
@@ -285,10 +239,10 @@ func (e *Expect) publishSeen(set string) {
 	e.self.Sees = set
 }
 
-// step records that this member agrees to bootstrap with the members in sees, and checks whether
+// converge records that this member agrees to bootstrap with the members in sees, and checks if
 // those members have agreed too. It returns the reason to keep waiting, or "" when the cluster in
 // e.agreed can start.
-func (e *Expect) step(v view, sees Members) (waits string, err error) {
+func (e *Expect) converge(v view, sees Members) (waits string, err error) {
 	text := sees.String()
 	switch {
 	case len(sees) > e.cfg.Count:

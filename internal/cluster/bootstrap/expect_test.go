@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -11,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -49,8 +46,8 @@ func (m *fakeMember) start() {
 	}
 	var err error
 	if m.expect, err = NewExpect(ExpectConfig{
-		Name: m.name, PeerURLs: []string{m.url()}, Token: "t", Count: m.w.count, Source: m,
-		Probe: m.probe, FS: m.fs, Dir: "data", ClusterID: textID, OnlyJoins: m.joins,
+		Name: m.name, PeerURLs: []string{m.url()}, Token: "t", Count: m.w.count,
+		FS: m.fs, Dir: "data", ClusterID: textID, OnlyJoins: m.joins,
 	}); err != nil {
 		m.w.t.Fatal(err)
 	}
@@ -62,19 +59,9 @@ func textID(m Members) uint64 {
 	return h.Sum64()
 }
 
-// Lookup returns all members, like a DNS name.
-func (m *fakeMember) Lookup(context.Context) ([]Address, error) {
-	var out []Address
+func (m *fakeMember) probe() (found []ProbeResult, failed []error) {
 	for _, other := range m.w.members {
-		out = append(out, Address{URL: other.url()})
-	}
-	return out, nil
-}
-
-func (m *fakeMember) probe(_ context.Context, at []Address) (found []ProbeResult, failed []error) {
-	for _, a := range at {
-		i := slices.IndexFunc(m.w.members, func(o *fakeMember) bool { return o.url() == a.URL })
-		other := m.w.members[i]
+		a := Address{URL: other.url()}
 		switch {
 		case m.w.lost != nil && m.w.lost(m, other):
 			failed = append(failed, fmt.Errorf("%s: lost", a.URL))
@@ -103,11 +90,11 @@ func (m *fakeMember) step() string {
 	if m.expect == nil || m.member != nil {
 		return ""
 	}
-	out, waits, err := m.expect.round(context.Background())
+	out, waits, err := m.expect.Step(m.probe())
 	switch {
 	case err != nil:
 		return "error: " + err.Error()
-	case out.Join != nil:
+	case out.Running != nil && out.Begin == nil:
 		m.expect = nil
 		return "joins"
 	case out.Begin != nil:
@@ -205,7 +192,7 @@ func TestOnlyJoins(t *testing.T) {
 	for _, m := range w.members {
 		m.start()
 	}
-	if got := c.step(); got != "other members to bootstrap the cluster" {
+	if got := c.step(); got != "no cluster is running, and this member only joins one" {
 		t.Errorf("%q", got)
 	}
 	for range 4 {
@@ -358,28 +345,6 @@ func TestAgreementIsFinal(t *testing.T) {
 			t.Errorf("a count of %d was accepted", n)
 		}
 	}
-}
-
-// TestRun checks that Run retries and stops when its context is canceled.
-func TestRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, 2)
-		a, b := w.members[0], w.members[1]
-		a.start()
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if _, err := a.expect.Run(ctx); !errors.Is(err, context.Canceled) {
-			t.Fatalf("%v", err)
-		}
-		began := time.Now()
-		time.AfterFunc(10*ProbeInterval+1, func() { b.start(); b.step() })
-		time.AfterFunc(20*ProbeInterval+1, func() { b.step() })
-		time.AfterFunc(22*ProbeInterval+1, func() { b.step() })
-		out, err := a.expect.Run(t.Context())
-		if err != nil || out.Begin.names() != "a, b" || time.Since(began) < 20*ProbeInterval {
-			t.Fatalf("%v %v after %v", out, err, time.Since(began))
-		}
-	})
 }
 
 // TestProbe probes a real HTTP server.

@@ -36,6 +36,8 @@ type Candidate struct {
 	Expect int `json:"expect"`
 	// OnlyJoins is set if the member only waits to join and does not count toward Expect.
 	OnlyJoins bool `json:"only_joins,omitempty"`
+	// HasData is set if the member has the data of a cluster from which it was removed.
+	HasData bool `json:"has_data,omitempty"`
 	// Sees is the set of candidates that responded in the last round, including this one, in the
 	// format of Members.String.
 	Sees string `json:"sees"`
@@ -49,7 +51,18 @@ type Cluster struct {
 	ID      uint64
 	Members []Member
 	// At is the URL that was probed.
-	At string
+	At         string
+	serverName string
+	// Quorum is set if the member had a quorum, so that Members is current.
+	Quorum bool
+}
+
+// Address returns the address that was probed.
+func (c *Cluster) Address() Address { return Address{URL: c.At, ServerName: c.serverName} }
+
+// IsUsed reports whether any member has published its client URLs, which requires a leader.
+func (c *Cluster) IsUsed() bool {
+	return slices.ContainsFunc(c.Members, func(m Member) bool { return len(m.ClientURLs) > 0 })
 }
 
 // Member is a member of a running cluster. Its name may be empty until it has started.

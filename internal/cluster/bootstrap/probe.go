@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -23,6 +25,8 @@ const (
 	ProbeTimeout = 2 * time.Second
 	// MaxResponseBytes limits the size of a response.
 	MaxResponseBytes = 1 << 20
+	// stragglerTimeout limits the wait for further members once one without a quorum has responded.
+	stragglerTimeout = 500 * time.Millisecond
 	// maxConcurrentProbes limits the number of probes in flight.
 	maxConcurrentProbes = 16
 )
@@ -67,7 +71,7 @@ func (a PeerClient) Probe(ctx context.Context, at Address) (ProbeResult, error) 
 	case status == http.StatusOK:
 		return ProbeResult{At: at.URL, Candidate: candidate}, candidate.check()
 	}
-	cluster, err := getCluster(ctx, c, at.URL)
+	cluster, err := getCluster(ctx, c, at)
 	return ProbeResult{At: at.URL, Cluster: cluster}, err
 }
 
@@ -100,9 +104,9 @@ func (a PeerClient) HasQuorum(ctx context.Context, at Address) bool {
 	return err == nil && status == http.StatusOK
 }
 
-func getCluster(ctx context.Context, c *http.Client, at string) (*Cluster, error) {
-	cluster := &Cluster{At: at}
-	status, header, err := get(ctx, c, at+membersPath, &cluster.Members)
+func getCluster(ctx context.Context, c *http.Client, at Address) (*Cluster, error) {
+	cluster := &Cluster{At: at.URL, serverName: at.ServerName}
+	status, header, err := get(ctx, c, at.URL+membersPath, &cluster.Members)
 	switch {
 	case err != nil:
 		return nil, err
@@ -159,18 +163,58 @@ func (a PeerClient) ProbeAll(ctx context.Context, at []Address) (found []ProbeRe
 	return a.probeAll(ctx, at, func(ProbeResult) {})
 }
 
-// FindCluster is like ProbeAll, but stops at the first running cluster. If there is none, it
-// returns nil and the errors.
+// Confirm returns the current member list if the member that reported c has a quorum, and otherwise
+// c. A member without one may be a leftover of a cluster that has since been recovered.
+func (a PeerClient) Confirm(ctx context.Context, c *Cluster) *Cluster {
+	if !c.IsUsed() || !a.HasQuorum(ctx, c.Address()) {
+		return c
+	}
+	current, err := a.Probe(ctx, c.Address()) // the check has brought the list up to date
+	if err != nil || current.Cluster == nil {
+		return c
+	}
+	current.Cluster.Quorum = true
+	return current.Cluster
+}
+
+// PreferQuorum confirms the clusters in found. If any has a quorum, it drops all other results.
+func (a PeerClient) PreferQuorum(ctx context.Context, found []ProbeResult) []ProbeResult {
+	var wait sync.WaitGroup
+	for i, r := range found {
+		if r.Cluster != nil {
+			wait.Go(func() { found[i].Cluster = a.Confirm(ctx, r.Cluster) })
+		}
+	}
+	wait.Wait()
+	confirmed := slices.DeleteFunc(slices.Clone(found), func(r ProbeResult) bool {
+		return r.Cluster == nil || !r.Cluster.Quorum
+	})
+	if len(confirmed) > 0 {
+		return confirmed
+	}
+	return found
+}
+
+// FindCluster is like ProbeAll, but stops at the first member with a quorum. Without one, it
+// returns the first cluster that was reported, or nil and the errors.
 func (a PeerClient) FindCluster(ctx context.Context, at []Address) (*Cluster, []error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var first atomic.Pointer[Cluster]
-	_, failed := a.probeAll(ctx, at, func(answer ProbeResult) {
-		if answer.Cluster != nil && first.CompareAndSwap(nil, answer.Cluster) {
+	probing, stopProbing := context.WithCancel(ctx)
+	defer stopProbing()
+	var first, confirmed atomic.Pointer[Cluster]
+	_, failed := a.probeAll(probing, at, func(answer ProbeResult) {
+		if answer.Cluster == nil {
+			return
+		}
+		if first.CompareAndSwap(nil, answer.Cluster) {
+			time.AfterFunc(stragglerTimeout, stopProbing)
+		}
+		if c := a.Confirm(ctx, answer.Cluster); c.Quorum && confirmed.CompareAndSwap(nil, c) {
 			stop()
 		}
 	})
-	return first.Load(), failed
+	return cmp.Or(confirmed.Load(), first.Load()), failed
 }
 
 // probeAll calls onResult for each result as it arrives, from any goroutine.

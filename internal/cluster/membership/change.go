@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,9 @@ type Manager struct {
 	// CheckRemoval, if set, can reject any removal of a member that has started, unless a member
 	// with the same name takes its place.
 	CheckRemoval func(context.Context, store.Member) error
+	// CheckReplacement, if set, can reject that a running member is replaced by one with the same
+	// name at other peer URLs.
+	CheckReplacement func(ctx context.Context, name string) error
 	// Promoted is called after each automatic promotion.
 	Promoted func()
 	// Tick is the polling interval of Reconcile and WaitVoter.
@@ -79,7 +83,7 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	defer cancel()
 	change, err := c.Reconfiguration()
 	if err == nil {
-		err = k.checkRemovals(ctx, c)
+		err = cmp.Or(k.checkRemovals(ctx, c), k.checkReplacements(ctx, c))
 	}
 	if err != nil {
 		return store.MemberTable{}, err
@@ -123,6 +127,29 @@ func (k Manager) checkRemovals(ctx context.Context, c Change) error {
 			continue
 		}
 		if err := k.CheckRemoval(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkReplacements applies CheckReplacement to the replacements that c begins or completes.
+func (k Manager) checkReplacements(ctx context.Context, c Change) error {
+	if k.CheckReplacement == nil {
+		return nil
+	}
+	table, learners := k.MemberTable(), slices.Clone(c.New)
+	for _, id := range c.Promote {
+		m, _ := table.Lookup(id)
+		learners = append(learners, m)
+	}
+	for _, m := range learners {
+		old, found := table.Lookup(m.Replaces)
+		if !found || cmp.Or(m.Name, old.Name) != old.Name || slices.Equal(m.PeerURLs, old.PeerURLs) ||
+			old.ID != k.ID() && k.ConnectedSince(old.ID).IsZero() {
+			continue
+		}
+		if err := k.CheckReplacement(ctx, old.Name); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,6 @@
 // ordinal is outside the replica range has been scaled down, and its member must leave the cluster.
 //
 // Each query is one GET request to the Kubernetes API with the pod's service account, which needs
-// only the "get" permission on this one object. The package modifies nothing and starts no
-// goroutines.
+// only the "get" permission on this object and on the second pod's volume claim. The package
+// modifies nothing and starts no goroutines.
 package statefulset

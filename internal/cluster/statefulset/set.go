@@ -69,16 +69,31 @@ type Pods struct {
 	// first and count define the range of ordinals. If count is 0, no pod is considered scaled
 	// down.
 	first, count int
+	// ordered is set if each pod starts only once the previous one is ready.
+	ordered bool
+	// claim is the name of the first volume claim template, or empty.
+	claim string
 }
 
 // First returns the ordinal of the first pod.
 func (p Pods) First() int { return p.first }
 
+// Concurrent returns how many pods Kubernetes starts before any is ready, or 0 if that is unknown.
+func (p Pods) Concurrent() int {
+	if p.ordered {
+		return 1
+	}
+	return p.count
+}
+
 // Gone reports whether the named pod has been scaled down. A set that is scaled to zero or deleted
 // is considered paused, and keeps all its members. Gone is false for names outside this set.
 func (p Pods) Gone(name string) bool {
+	if p.count == 0 {
+		return false
+	}
 	n, ok := p.set.ordinalOf(name)
-	return ok && p.count > 0 && (n < p.first || n >= p.first+p.count)
+	return ok && (n < p.first || n >= p.first+p.count)
 }
 
 // object holds the fields of the StatefulSet that this package reads.
@@ -91,6 +106,12 @@ type object struct {
 		Ordinals struct {
 			Start int `json:"start"`
 		} `json:"ordinals"`
+		Policy string `json:"podManagementPolicy"`
+		Claims []struct {
+			Metadata struct {
+				Name string `json:"name"`
+			} `json:"metadata"`
+		} `json:"volumeClaimTemplates"`
 	} `json:"spec"`
 }
 
@@ -111,14 +132,62 @@ func (s *Set) Pods(ctx context.Context) (Pods, error) {
 		return Pods{}, fmt.Errorf("read StatefulSet %s: the response has no spec.replicas",
 			s.name)
 	}
-	return Pods{set: s, first: a.Spec.Ordinals.Start, count: *a.Spec.Replicas}, nil
+	pods := Pods{set: s, first: a.Spec.Ordinals.Start, count: *a.Spec.Replicas}
+	if pods.ordered = a.Spec.Policy == "OrderedReady"; len(a.Spec.Claims) > 0 {
+		pods.claim = a.Spec.Claims[0].Metadata.Name
+	}
+	return pods, nil
+}
+
+// HasRetainedVolume reports whether a set of one pod still has the volume claim of a second. It
+// returns false if the set is unreadable, or if the pod lacks the permission, as it does with the
+// manifests of releases up to 0.3.0.
+func (s *Set) HasRetainedVolume(ctx context.Context) (bool, error) {
+	pods, _ := s.Pods(ctx)
+	if pods.count != 1 || pods.claim == "" {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	claim := fmt.Sprintf("%s-%s-%d", pods.claim, s.name, pods.first+1)
+	req, client, err := s.request(ctx, "/api/v1", "persistentvolumeclaims", claim)
+	if err != nil {
+		return false, err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return false, err
+	}
+	defer resp.Body.Close()
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return true, nil
+	case http.StatusNotFound, http.StatusForbidden:
+		return false, nil
+	}
+	return false, fmt.Errorf("failed to get the claim %s from Kubernetes: %s", claim, resp.Status)
+}
+
+// PeerURLs returns a function that derives another pod's peer URLs from those of this pod. All pods
+// have their names in one DNS domain, which changes if the set is restored into another namespace.
+func (s *Set) PeerURLs(own []string) func(pod string) []string {
+	self := fmt.Sprintf("://%s-%d.", s.name, s.ordinal)
+	return func(pod string) (urls []string) {
+		_, inSet := s.ordinalOf(pod)
+		for _, u := range own {
+			if scheme, domain, found := strings.Cut(u, self); found && inSet {
+				urls = append(urls, scheme+"://"+pod+"."+domain)
+			}
+		}
+		return urls
+	}
 }
 
 // get returns the StatefulSet as JSON, or nil if it does not exist.
 func (s *Set) get(ctx context.Context) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	req, client, err := s.request(ctx)
+	req, client, err := s.request(ctx, "/apis/apps/v1", "statefulsets", s.name)
 	if err != nil {
 		return nil, fmt.Errorf("failed to get StatefulSet %s from Kubernetes: %w", s.name, err)
 	}
@@ -146,7 +215,9 @@ func (s *Set) get(ctx context.Context) ([]byte, error) {
 
 // request builds the API request. It rereads the credentials each time, because Kubernetes rotates
 // them.
-func (s *Set) request(ctx context.Context) (*http.Request, *http.Client, error) {
+func (s *Set) request(
+	ctx context.Context, group, resource, name string,
+) (*http.Request, *http.Client, error) {
 	token, err1 := os.ReadFile(filepath.Join(s.dir, "token"))
 	namespace, err2 := os.ReadFile(filepath.Join(s.dir, "namespace"))
 	trusted, err3 := tlsconfig.Options{TrustedCAFile: filepath.Join(s.dir, "ca.crt")}.Client()
@@ -155,8 +226,8 @@ func (s *Set) request(ctx context.Context) (*http.Request, *http.Client, error) 
 			"automountServiceAccountToken enabled", err)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.api+
-		"/apis/apps/v1/namespaces/"+url.PathEscape(strings.TrimSpace(string(namespace)))+
-		"/statefulsets/"+url.PathEscape(s.name), nil)
+		group+"/namespaces/"+url.PathEscape(strings.TrimSpace(string(namespace)))+
+		"/"+resource+"/"+url.PathEscape(name), nil)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -108,3 +108,27 @@ func TestWithoutAnAccount(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestHasRetainedVolume(t *testing.T) {
+	for replicas, want := range map[int]bool{1: true, 3: false} {
+		s, asked := kubernetes(t, 200, fmt.Sprintf(
+			`{"spec":{"replicas":%d,"volumeClaimTemplates":[{"metadata":{"name":"d"}}]}}`, replicas))
+		got, err := s.HasRetainedVolume(t.Context())
+		const claim = "/api/v1/namespaces/here/persistentvolumeclaims/d-kv-1 "
+		if err != nil || got != want || strings.Contains(*asked, claim) != want {
+			t.Errorf("%d replicas: %t, %v after %s", replicas, got, err, *asked)
+		}
+	}
+}
+
+func TestPeerURLs(t *testing.T) {
+	set := Set{name: "kv", ordinal: 1}
+	of := set.PeerURLs([]string{"https://kv-1.members.copy.svc:2380", "http://10.0.0.1:2380"})
+	for pod, want := range map[string]string{
+		"kv-10": "https://kv-10.members.copy.svc:2380", "external": "",
+	} {
+		if got := strings.Join(of(pod), ","); got != want {
+			t.Errorf("%s: %q, want %q", pod, got, want)
+		}
+	}
+}

@@ -54,7 +54,8 @@ type Config struct {
 	// the size of the data, but at least DefaultCheckpointBytes.
 	CheckpointBytes int64
 
-	// Client, PeerURLs and MaxRequestBytes configure the transport; see etcdpeer.Config.
+	// These fields configure the transport; see etcdpeer.Config.
+	Handshake       etcdpeer.Handshake
 	Client          *etcdpeer.Client
 	PeerURLs        []string
 	MaxRequestBytes int
@@ -146,6 +147,7 @@ func Open(cfg Config) (*Member, error) {
 	m.transport = etcdpeer.New(etcdpeer.Config{
 		Self: uint64(cfg.ID), Cluster: cfg.Cluster, PeerURLs: cfg.PeerURLs, Client: cfg.Client,
 		Receiver: receiver{m}, MaxRequestBytes: cfg.MaxRequestBytes, Logger: cfg.Target.Logger,
+		Handshake: cfg.Handshake,
 	})
 	m.updatePeers()
 	cfg.Target.Logger.Info("following the etcd cluster; until the cutover, etcd can be started on "+

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -91,8 +92,15 @@ func (t *Transport) admit(w http.ResponseWriter, r *http.Request, method string)
 		http.Error(w, "browsers may not use the peer protocol", http.StatusBadRequest)
 	case r.Header.Get(clusterHeader) != formatID(t.cfg.Cluster):
 		http.Error(w, "cluster ID mismatch", http.StatusPreconditionFailed) // etcd matches the text
-	default:
+	case t.cfg.Handshake == nil:
 		return true
+	default:
+		from, _ := parseID(r.Header.Get(fromHeader)) // only names the peer in the error
+		err := t.cfg.Handshake.CheckInitialState(group.MemberID(from), r.Header.Get(beganHeader))
+		if err == nil {
+			return true
+		}
+		http.Error(w, err.Error(), http.StatusConflict)
 	}
 	return false
 }

@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Paths on the peer port.
@@ -36,6 +37,7 @@ const (
 
 // HTTP headers. IDs are in hex.
 const (
+	beganHeader      = "X-Kvorum-Began" // etcd ignores it
 	clusterHeader    = "X-Etcd-Cluster-ID"
 	fromHeader       = "X-Server-From"
 	toHeader         = "X-Raft-To"
@@ -85,6 +87,16 @@ type Config struct {
 	// MaxRequestBytes is --max-request-bytes. A very large value raises the message size limit.
 	MaxRequestBytes int
 	Logger          *slog.Logger
+	// Handshake may be nil.
+	Handshake Handshake
+}
+
+// Handshake compares the data with which two Kvorum members were bootstrapped, before they exchange
+// Raft messages. Its methods are safe for concurrent use.
+type Handshake interface {
+	// EncodeInitialState returns what CheckInitialState receives on the peer.
+	EncodeInitialState() string
+	CheckInitialState(from group.MemberID, encoded string) error
 }
 
 // Transport exchanges Raft messages with the members of an etcd cluster. Messages can be lost or
@@ -257,6 +269,9 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 // setHeaders adds the headers that identify the sender of a Raft request.
 func (t *Transport) setHeaders(req *http.Request, to uint64) {
 	req.Header.Set(clusterHeader, formatID(t.cfg.Cluster))
+	if h := t.cfg.Handshake; h != nil {
+		req.Header.Set(beganHeader, h.EncodeInitialState())
+	}
 	req.Header.Set(fromHeader, formatID(t.cfg.Self))
 	req.Header.Set(toHeader, formatID(to))
 	req.Header.Set(versionHeader, protocolVersion)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
@@ -20,14 +21,15 @@ import (
 const damageVariable = "KVORUM_FOUND_DAMAGE"
 
 // runMembers runs the member until it stops. With autopilot, a member that stops because of damage
-// is opened again, and then waits to be replaced. Each open member is sent on opened.
+// is opened again, with that failure among its facts. Each open member is sent on opened.
 func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) error {
+	var last startup.Failure
 	if reason := os.Getenv(damageVariable); reason != "" && cfg.Server.Autopilot {
-		cfg.Damage = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
+		last.Err = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
 	}
 	for removed := false; ; {
-		member, err := openMember(ctx, cfg)
+		member, err := openMember(ctx, cfg, last)
 		// A member that was stopped while it waited for its cluster or loaded its history has not
 		// failed, and neither has a removed one.
 		if errors.Is(err, context.Canceled) || removed && errors.Is(err, server.ErrRemoved) {
@@ -39,14 +41,16 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 			err = serveUntilDone(ctx, member, cfg.Server.Logger)
 			cause = member.Err()
 		}
+		served := member != nil && isClosed(member.Ready())
 		// A member that is rejected as removed before it is ready may run on an old copy of its
 		// directory. In a StatefulSet, it rejoins after the restart of its container.
-		oldCopy := errors.Is(cause, server.ErrRemoved) && !errors.Is(cause, node.ErrNotRepaired) &&
-			cfg.Set == nil && (member == nil || !isClosed(member.Ready()))
-		if !cfg.Server.Autopilot || ctx.Err() != nil || !oldCopy && !node.IsDamage(cause) {
+		oldCopy := errors.Is(cause, server.ErrRemoved) && cfg.Set == nil && !served &&
+			!errors.Is(cause, startup.ErrNotRepaired)
+		if !cfg.Server.Autopilot || ctx.Err() != nil || !oldCopy && !startup.IsDamage(cause) {
 			return err
 		}
-		cfg.Damage, removed = cause, oldCopy && member != nil
+		last = startup.Failure{Err: cause, Ran: member != nil, Repeated: last.Err != nil && !served}
+		removed = oldCopy && member != nil
 	}
 }
 
@@ -66,7 +70,7 @@ var restarting sync.Mutex
 // file, it executes the program again in this process, because the member may hold locks that are
 // never released. It returns if the cause is another, or if the system cannot do that.
 func restartForRepair(cause error, log *slog.Logger) {
-	if !node.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
+	if !startup.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
 		return
 	}
 	restarting.Lock()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
@@ -96,14 +97,14 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 // openMember opens a member. If ctx is canceled and the member does not stop within
 // openCancelTimeout, openMember abandons it so that the process can exit. The data directory is
 // then in the same state as after a crash.
-func openMember(ctx context.Context, cfg node.Config) (*node.Node, error) {
+func openMember(ctx context.Context, cfg node.Config, last startup.Failure) (*node.Node, error) {
 	type outcome struct {
 		member *node.Node
 		err    error
 	}
 	opened := make(chan outcome, 1)
 	go func() {
-		member, err := node.Open(ctx, cfg)
+		member, err := node.Reopen(ctx, cfg, last)
 		opened <- outcome{member, err}
 	}()
 	var timeout <-chan time.Time

@@ -14,9 +14,9 @@
 //
 //   - A member is bootstrapped only while a quorum of the root confirms that its cluster is being
 //     created, and clients are admitted only afterward. Any later member joins as a learner.
-//   - A member's files are deleted only if its own cluster has removed it, or if the entry is
-//     purged after this machine saw it being created or deleted. The absence of an entry deletes
-//     nothing.
+//   - A member's files are deleted only if its own cluster has removed it and provably has its
+//     data, or if the entry is purged after this machine saw it being created or deleted. The
+//     absence of an entry deletes nothing.
 //   - Of two copies of an entry, the one with the higher version wins. Machines therefore repair a
 //     catalog that was restored from a backup.
 //   - A server name or client certificate that has selected a logical cluster does not reach the

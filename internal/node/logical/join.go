@@ -55,20 +55,20 @@ type joinResponse struct {
 	Refusal string       `json:",omitempty"`
 }
 
-// join has the cluster add a learner for this machine, and starts it in dir.
-func (r *runner) join(e *Entry, dir string) error {
+// join has the cluster add a learner for this machine, and starts it in dir. discard, which
+// is nil unless the learner replaces a member, is called in between.
+func (r *runner) join(e *Entry, dir string, discard func() error) error {
 	select {
 	case r.joins <- struct{}{}:
 	default:
 		return waiting{fmt.Errorf("waiting for %d other members to catch up", maxJoins)}
 	}
 	release := sync.OnceFunc(func() { <-r.joins })
-	cfg, err := r.requestMembership(e, dir)
-	if err == nil { // dir does not exist, or its member never finished its first start
-		err = r.files.remove(dir)
+	cfg, err := r.requestMembership(e, dir, discard != nil)
+	if err == nil && discard != nil {
+		err = discard()
 	}
 	if err == nil {
-		r.failure = nil
 		err = r.open(cfg)
 	}
 	if r.current.Load() == nil {
@@ -80,10 +80,10 @@ func (r *runner) join(e *Entry, dir string) error {
 	return nil
 }
 
-func (r *runner) requestMembership(e *Entry, dir string) (server.Config, error) {
+func (r *runner) requestMembership(e *Entry, dir string, failed bool) (server.Config, error) {
 	cfg := r.memberConfig(e, dir)
 	r.joinToken = cmp.Or(r.joinToken, rand.Text())
-	request := joinRequest{e.ID, r.name, r.peerURLs()[r.name], r.failure != nil, r.joinToken}
+	request := joinRequest{e.ID, r.name, r.peerURLs()[r.name], failed, r.joinToken}
 	if request.PeerURLs == nil {
 		return cfg, waiting{errors.New("waiting for the root's member to join its cluster")}
 	}
@@ -102,9 +102,8 @@ func (r *runner) requestMembership(e *Entry, dir string) (server.Config, error) 
 			why = response.Refusal
 		}
 	}
-	if r.failure != nil {
-		return cfg, fmt.Errorf("cannot replace the member, because %s (it stopped: %w)", why,
-			r.failure)
+	if failed {
+		return cfg, fmt.Errorf("cannot replace the member, because %s", why)
 	}
 	return cfg, waiting{fmt.Errorf("this machine has no data of the cluster and cannot join "+
 		"it yet, because %s", why)}
@@ -191,4 +190,27 @@ func (in *instance) joinAs(id group.MemberID, table store.MemberTable) *server.J
 		})
 	}
 	return join
+}
+
+// CheckReplacement is the root's server.Config.CheckReplacement. The new machine has the same name
+// and no data, so it can join only those clusters that have a quorum without the old one.
+func (m *Machine) CheckReplacement(ctx context.Context, machine string) error {
+	v := m.view.Load()
+	if len(v.entries) == 0 {
+		return nil
+	}
+	machines := m.survey(ctx, statusQuery{All: true}, nil)
+	for _, e := range v.sorted {
+		holders, others := e.holders(), 0
+		for _, s := range machines {
+			if s.name != machine && s.Clusters[e.ID].Member.GetReady() {
+				others++
+			}
+		}
+		if e.Phase == active && slices.Contains(holders, machine) && others <= len(e.Machines)/2 {
+			return rejected("logical cluster %s has no quorum without member %s: run \"kvorum "+
+				"cluster drain %[2]s\" first", e.Name, machine)
+		}
+	}
+	return m.checkKept(v, machine)
 }

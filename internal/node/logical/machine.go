@@ -33,8 +33,6 @@ type Config struct {
 	Listen func(port int, divert Divert) (io.Closer, error)
 	// Open starts a member with its client APIs.
 	Open func(context.Context, server.Config) (Member, error)
-	// IsDamage reports whether an error of a member means that its data is lost or corrupt.
-	IsDamage func(error) bool
 }
 
 // Divert is the type of portmux.Config.Divert.
@@ -131,6 +129,7 @@ func (m *Machine) Attach(root *server.Server) {
 	}
 	root.ServeReport(statusReport, m.serveStatus)
 	root.ServeReport(joinReport, m.serveJoin)
+	root.ServeReport(historyReport, m.serveHistory)
 	m.root.Store(new(root.Unchecked()))
 	m.spawn(m.runCatalog)
 	m.spawn(func() {

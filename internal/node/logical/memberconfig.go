@@ -41,7 +41,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Scheduler: m.scheduler,
 		MemoryBudgetBytes: root.MemoryBudgetBytes, ProcessMemory: root.ProcessMemory,
 		WatchProgressInterval: root.WatchProgressInterval, Tuning: root.Tuning, Limits: root.Limits,
-		Store: store.Options{MemTableBytes: memTableBytes},
+		Store: store.Options{MemTableBytes: memTableBytes}, PeerURLsOf: root.PeerURLsOf,
 	}
 	cfg.Limits.SegmentBytes = segmentBytes
 	// A token that is signed with the root's key would be valid in every cluster.

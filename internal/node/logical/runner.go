@@ -3,15 +3,13 @@ package logical
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 )
@@ -21,9 +19,6 @@ const (
 	// idleInterval that of any other runner with a member.
 	busyInterval = 50 * time.Millisecond
 	idleInterval = 2 * time.Second
-	// maxOldDirectories limits the directories of failed members that are kept for one cluster.
-	// Further members are not replaced.
-	maxOldDirectories = 3
 )
 
 // runner runs a machine's part of one logical cluster.
@@ -45,9 +40,13 @@ type runner struct {
 
 	// The other fields belong to run.
 	port io.Closer
-	// failure is why the data directory is not opened again, or nil. It is replaced if the failure
-	// is damage.
-	failure error
+	// failure is how the member's last run ended, if opening it again would not help by itself.
+	failure  startup.Failure
+	failedAt time.Time
+	// resumed is set from the time that a failed member is opened again until it is ready.
+	resumed bool
+	// logged is the last plan that was logged.
+	logged string
 	// joinToken is joinRequest.Token, or "" if no request is pending.
 	joinToken string
 	steering
@@ -219,22 +218,29 @@ func (r *runner) reap() error {
 	if in.fatal.Err() != nil {
 		return nil // stop has recorded the failure
 	}
-	return r.handle(in.dir, in.node.Err())
+	select {
+	case <-in.Ready():
+		r.resumed = false
+	default:
+	}
+	return r.handle(in.node.Err(), true)
 }
 
-// handle acts on the error with which the member in dir stopped or failed to start.
-func (r *runner) handle(dir string, err error) error {
-	switch {
-	case errors.Is(err, server.ErrRemoved):
-		r.log.Info("the logical cluster has removed its member on this machine; deleting its data",
-			"data-dir", dir)
-		err := r.files.remove(dir)
-		_ = r.files.fs.Remove(r.files.fs.PathDir(dir)) // fails unless it is empty
+// handle records the error with which a member stopped or, unless ran is set, failed to start. It
+// returns the errors after which the member is simply opened again.
+func (r *runner) handle(err error, ran bool) error {
+	if !errors.Is(err, server.ErrRemoved) && !startup.IsDamage(err) {
 		return err
-	case r.cfg.IsDamage(err):
-		r.failure = err
 	}
-	return err
+	r.fail(err, ran)
+	return nil
+}
+
+func (r *runner) fail(err error, ran bool) {
+	if !errors.Is(err, server.ErrRemoved) {
+		r.log.Warn("the member cannot run on its data directory", "error", err)
+	}
+	r.failure, r.failedAt = startup.Failure{Err: err, Ran: ran, Repeated: r.resumed}, time.Now()
 }
 
 // stop closes the member, if there is one.
@@ -249,7 +255,7 @@ func (r *runner) stop() {
 	if !unlessFatal(in.fatal, func() { err = in.node.Close() }) {
 		// A request may be stuck in the database, and would keep the member from ever stopping.
 		go func() { _ = in.node.Server().Close() }()
-		r.failure = context.Cause(in.fatal)
+		r.fail(context.Cause(in.fatal), true)
 	} else if err != nil {
 		r.log.Warn("failed to close the member of a logical cluster", "error", err)
 	}
@@ -282,76 +288,26 @@ func confineFailure(cfg *server.Config) context.Context {
 	return fatal
 }
 
-// start opens the member that the machine has, or creates one if the entry lists the machine.
-func (r *runner) start(e *Entry) error {
-	numbers, err := r.files.numbers(e)
-	if err != nil {
-		return err
-	}
-	number := slices.Max(append(numbers, 1))
-	dir := r.files.dataDir(e, number)
-	if len(numbers) > 0 && r.failure == nil {
-		switch id, err := datadir.Verify(r.files.fs, dir, ""); {
-		case err != nil:
-			return r.handle(dir, err)
-		case id.Complete:
-			return r.open(r.memberConfig(e, dir))
-		}
-	}
-	switch {
-	case !slices.Contains(e.Machines, r.name):
-		return nil
-	case r.failure == nil:
-	case !r.cfg.IsDamage(r.failure):
-		return fmt.Errorf("the member stopped: %w: check the disk, then restart this machine",
-			r.failure)
-	case len(numbers) > maxOldDirectories:
-		return fmt.Errorf("the member stopped: %w: it has been replaced %d times; check the "+
-			"disk, and delete the old directories in %s", r.failure, maxOldDirectories,
-			r.files.clusterDir(e))
-	default:
-		dir = r.files.dataDir(e, number+1)
-	}
-	if r.root.Load() == nil {
-		return waiting{errors.New("waiting for the root's member to start")}
-	}
-	if e.Founders[r.name] != nil && r.failure == nil {
-		return r.bootstrap(e, dir)
-	}
-	return r.join(e, dir)
-}
-
-// bootstrap starts an initial member of a new cluster. A machine that has lost its disk sees old
-// entries while the root catches up, so the entry is confirmed first.
-func (r *runner) bootstrap(e *Entry, dir string) error {
-	if err := r.root.Load().Barrier(r.ctx); err != nil {
-		return waiting{fmt.Errorf("waiting for a quorum of the root: %w", err)}
-	}
-	if r.follow(); r.view.Load().entries[e.ID].Version != e.Version {
-		return nil // follow has woken the runner
-	}
-	cfg := r.memberConfig(e, dir)
-	cfg.InitialCluster, cfg.InitialClusterToken, cfg.InitialClusterSet = e.Founders, e.Token, true
-	return r.open(cfg)
-}
-
 func (r *runner) open(cfg server.Config) error {
 	if err := cfg.FS.MkdirAll(cfg.DataDir, 0o700); err != nil { // datadir.Open syncs it
 		return err
 	}
+	r.failure = startup.Failure{}
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
 	in.admissions.last = make(map[string]admission)
 	var err error
 	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {
-		r.failure = context.Cause(in.fatal)
-		return r.failure
+		r.fail(context.Cause(in.fatal), false)
+		return r.failure.Err
 	}
 	if err != nil {
-		return r.handle(cfg.DataDir, err)
+		_ = r.handle(err, false)
+		return err
 	}
 	in.Unchecked = in.node.Server().Unchecked()
+	r.logged = ""
 	r.final.Store(nil)
 	r.current.Store(in)
 	return nil

@@ -34,6 +34,8 @@ type Poll struct {
 	Instance string `json:"instance,omitempty"`
 	Grant    *Grant `json:"grant,omitempty"`
 	Refusal  string `json:"refusal,omitempty"`
+	// NoQuorum is set with a Refusal that no quorum stands behind. Releases up to 0.3.0 omit it.
+	NoQuorum bool `json:"noQuorum,omitempty"`
 }
 
 // Grant allows a waiting member to join as the learner with the given ID.

@@ -126,7 +126,7 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 		ctx.Err() != nil:
 		return nil // the next poll has a different result
 	case err != nil:
-		poll.Refusal = err.Error()
+		poll.Refusal, poll.NoQuorum = err.Error(), errors.Is(err, ErrNoQuorum)
 		err = fmt.Errorf("%s; %w", command.Shorten(request.Reason), err)
 	}
 	poll.Instance, poll.Grant = request.Instance, grant

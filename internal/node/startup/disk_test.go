@@ -1,4 +1,4 @@
-package node
+package startup
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ func TestIsDamage(t *testing.T) {
 		datadir.ErrDamaged, raftlog.ErrDamaged, store.ErrDamaged, server.ErrWiped,
 		failed(raftlog.ErrBroken, syscall.ENOENT), core.ErrLogMismatch,
 	} {
-		if !IsDamage(openError("data", err)) {
+		if !IsDamage(fmt.Errorf("open: %w", err)) {
 			t.Errorf("%v is not damage", err)
 		}
 	}

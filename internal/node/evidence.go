@@ -4,81 +4,61 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/witness"
 )
 
-// Empty data directories do not show that a cluster is new: all of its volumes may be unmounted.
-// This file looks for traces of an earlier cluster outside of them (invariant R45).
+// An empty data directory does not show that a cluster is new: its volume may be unmounted. This
+// file looks for traces of an earlier cluster elsewhere (invariant R45).
 
-const (
-	// evidenceInterval is the delay between two searches for evidence.
-	evidenceInterval = time.Second
-	// slowEvidence is the duration after which a search that has not returned is logged.
-	slowEvidence = 10 * time.Second
-)
+// evidenceInterval is the delay between two searches, and the longest wait for one.
+const evidenceInterval = time.Second
 
-var errSlowEvidence = errors.New("the witness or the archive does not respond")
+// evidenceSearch runs findEvidence in the background, because a file system may hang.
+type evidenceSearch struct {
+	cluster uint64
+	running chan error // nil between searches
+	found   error
+	ended   time.Time
+}
 
-// waitsForVolume is the probe response of a member that is held back by evidence.
-const waitsForVolume = "the data directory is empty, but there may be an earlier cluster; " +
-	"autopilot does not bootstrap a new one"
-
-// awaitNoEarlierCluster blocks while a bootstrap might take the place of an earlier cluster. It
-// also returns once a cluster is running, which this member can only join. cluster is the ID that a
-// bootstrap would produce, or 0 if that is not known yet. A nil waiter does not wait.
-func (w *waiter) awaitNoEarlierCluster(ctx context.Context, cluster uint64) error {
-	if w == nil {
-		return nil
-	}
-	logged := ""
-	report := func(reason string) {
-		w.listeners.serveProbes(etcdhttp.Waiting{Reason: waitsForVolume}, w.Server.Logger)
-		if reason != logged && ctx.Err() == nil {
-			logged = reason
-			w.Server.Logger.Warn(waitsForVolume, "data-dir", w.Server.DataDir, "reason", reason,
-				"advice", "mount the data volume and restart the member, or restore a backup; to "+
-					"bootstrap a new cluster, remove the cause or start once with "+
-					"--autopilot=false")
+// observeEvidence returns startup.Founding.Evidence. cluster is the ID that a bootstrap would
+// produce, or 0 if that is not known yet.
+func (s *starter) observeEvidence(ctx context.Context, cluster uint64) string {
+	e := &s.evidence
+	if e.ended.IsZero() && e.running == nil || cluster != 0 && cluster != e.cluster {
+		*e = evidenceSearch{
+			cluster: cluster, found: errors.New("the witness or the archive has not responded"),
 		}
 	}
-	var result chan error // of the search in progress; a file system may hang
-	for {
-		if result == nil {
-			result = make(chan error, 1)
-			go func(to chan<- error) { to <- w.findEvidence(ctx, cluster) }(result)
-		}
-		err := errSlowEvidence
+	if e.found != nil && e.running == nil && time.Since(e.ended) >= evidenceInterval {
+		result, search, id := make(chan error, 1), joiner{new(*s.Config)}, e.cluster
+		e.running = result
+		go func() { result <- search.findEvidence(ctx, id) }()
+	}
+	if e.running != nil {
 		select {
-		case err = <-result:
-			result = nil
-		case <-time.After(slowEvidence):
+		case e.found = <-e.running:
+			e.running, e.ended = nil, time.Now()
+		case <-time.After(evidenceInterval):
 		case <-ctx.Done():
-			return ctx.Err()
-		}
-		if err == nil {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.request.Earlier = false
-			return nil
-		}
-		if found := w.findAnyCluster(ctx); found != nil &&
-			w.peerClient().HasQuorum(ctx, bootstrap.Address{URL: found.At}) {
-			return nil
-		}
-		if report(err.Error()); !retry.For(ctx, evidenceInterval) {
-			return ctx.Err()
 		}
 	}
+	if e.found != nil {
+		return e.found.Error()
+	}
+	return ""
 }
 
 // findEvidence returns an error that describes a trace of an earlier cluster, or a location that
@@ -93,6 +73,10 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 		kept, err := datadir.ListKept(s.FS, s.DataDir, s.LogDir)
 		return len(kept) > 0, err
 	}}}
+	if e.Set != nil && e.Entry.Expect == 1 {
+		sources = append(sources, source{"the retained volume of a scaled-down pod",
+			func() (bool, error) { return e.Set.HasRetainedVolume(ctx) }})
+	}
 	if e.Marker != "" {
 		sources = append(sources, source{"the marker " + e.Marker, func() (bool, error) {
 			return durable.Exists(s.FS, e.Marker)
@@ -123,6 +107,30 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 		}
 	}
 	return nil
+}
+
+// silentMembers returns the other initial members that have not shown that the cluster is new. Each
+// may hold the only copy of the data, and a majority of wiped members would outvote it.
+func (e joiner) silentMembers(ctx context.Context) []string {
+	names := slices.Sorted(maps.Keys(e.Server.InitialCluster))
+	isNew := func(url string) bool {
+		var r autopilot.Request
+		if e.peerClient().Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) == nil && r.Empty {
+			return !r.Earlier
+		}
+		found, err := e.peerClient().Probe(ctx, bootstrap.Address{URL: url})
+		return err == nil && found.Cluster != nil && !found.Cluster.IsUsed()
+	}
+	var probes sync.WaitGroup
+	for i, name := range names {
+		probes.Go(func() {
+			if name == e.Server.Name || slices.ContainsFunc(e.Server.InitialCluster[name], isNew) {
+				names[i] = ""
+			}
+		})
+	}
+	probes.Wait()
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
 
 // writeMarker creates Config.Marker for a member that has data. A member without the marker would

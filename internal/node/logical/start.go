@@ -1,0 +1,170 @@
+package logical
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/node/startup"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// This file takes the member of a logical cluster through the steps of package startup.
+
+const (
+	// historyReport is the kind of the root's report that returns the history of a member.
+	historyReport = "logical-history"
+	// maxOldDirectories limits the directories of failed members that are kept for one cluster.
+	// Further members are not replaced.
+	maxOldDirectories = 3
+)
+
+// start executes one plan for a machine on which no member of the cluster is running.
+func (r *runner) start(e *Entry) error {
+	numbers, err := r.files.numbers(e)
+	if err != nil {
+		return err
+	}
+	number := slices.Max(append(numbers, 1))
+	dir := r.files.dataDir(e, number)
+	disk, id := startup.ObserveDisk(r.files.fs, dir, "", r.failure)
+	if disk.State == startup.Damaged && r.failure.Err == nil {
+		r.fail(disk.Err, false)
+	}
+	facts := r.observe(e, disk, len(numbers))
+	plan, old := startup.Decide(facts), oldFiles{r.files, dir, id}
+	switch {
+	case plan.Action == startup.Refuse:
+		return fmt.Errorf("the member stopped: %w: check the disk, then restart this machine",
+			plan.Err)
+	case plan.Routine && facts.Unwanted && disk.State != startup.Removed:
+		return nil // only a new entry ends this wait
+	case plan.Routine:
+		return waiting{errors.New(plan.String())}
+	case plan.Action == startup.Wait:
+		return errors.New(plan.String())
+	case plan.String() != r.logged:
+		r.logged = plan.String()
+		plan.Log(r.log)
+	}
+	r.resumed = plan.Action == startup.Resume && disk.State != startup.Usable
+	cfg := r.memberConfig(e, dir)
+	switch plan.Action {
+	case startup.Retire:
+		r.failure = startup.Failure{}
+		return plan.Discard(old)
+	case startup.Replace:
+		return r.join(e, r.files.dataDir(e, number+1), func() error { return plan.Discard(old) })
+	case startup.Join:
+		return r.join(e, dir, nil)
+	case startup.Bootstrap:
+		cfg.InitialCluster, cfg.InitialClusterToken = e.Founders, e.Token
+		cfg.InitialClusterSet = true
+	}
+	return r.open(cfg)
+}
+
+// observe gathers the facts. directories is the number of the cluster's data directories.
+func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.Facts {
+	f := startup.Facts{
+		Kind: startup.Tenant, Repairs: true, Unwanted: !slices.Contains(e.Machines, r.name),
+		Disk: disk, Waited: time.Since(r.failedAt), Timeout: startup.NoTimeout,
+	}
+	switch empty := disk.State == startup.Empty; {
+	case disk.State == startup.Usable, disk.State == startup.Unusable, empty && f.Unwanted:
+	case r.root.Load() == nil:
+		f.Cluster.Err = errors.New("the root's member has not started yet")
+	case empty && e.Founders[r.name] != nil:
+		f.Founding = startup.Founding{Allowed: true, Pending: r.confirmEntry(e)}
+	case empty:
+		f.Cluster.Slot = startup.Unlisted // the leader gives every request a new ID
+	default:
+		switch f.Cluster = r.observeLeader(e); {
+		case !f.Cluster.Quorum:
+			f.Replacement.Refusal = "the cluster has no leader: start its other machines"
+		case directories > maxOldDirectories:
+			f.Replacement.Refusal = fmt.Sprintf("it has been replaced %d times; check the disk, "+
+				"and delete the old directories in %s", maxOldDirectories, r.files.clusterDir(e))
+		default:
+			f.Replacement.Granted = true
+		}
+	}
+	return f
+}
+
+// confirmEntry returns the reason why e may be outdated, or "". A machine that has lost its disk
+// sees the entries of past creations while the root catches up.
+func (r *runner) confirmEntry(e *Entry) string {
+	if err := r.root.Load().Barrier(r.ctx); err != nil {
+		return "the root has no quorum: " + err.Error()
+	}
+	if r.follow(); r.view.Load().entries[e.ID].Version != e.Version {
+		return "the catalog has changed" // follow has woken the runner
+	}
+	return ""
+}
+
+// observeLeader returns what the cluster's leader reports, or the zero value if there is none.
+func (r *runner) observeLeader(e *Entry) (c startup.Cluster) {
+	machines := r.survey(r.ctx, statusQuery{Cluster: e.ID}, nil)
+	leader := slices.IndexFunc(machines, func(s *machineStatus) bool {
+		return s.Clusters[e.ID].Member.GetRole() == roleLeader
+	})
+	if leader < 0 {
+		return c
+	}
+	c = startup.Cluster{Slot: startup.Unlisted, Quorum: true}
+	query := []byte(encode(e.ID))
+	for _, report := range r.root.Load().CollectReports(r.ctx, historyReport, query) {
+		switch {
+		case report.Name != machines[leader].name:
+		case errors.Is(report.Err, server.ErrNoReport): // release 0.3.0
+			return c
+		case json.Unmarshal(report.Data, &c.History) == nil && c.History != nil:
+			return c
+		}
+	}
+	return startup.Cluster{}
+}
+
+// serveHistory is the Reporter of historyReport. The query is the ID of an entry.
+func (m *Machine) serveHistory(query []byte) (any, error) {
+	var id uint64
+	if err := json.Unmarshal(query, &id); err != nil {
+		return nil, err
+	}
+	if r := m.runner(id); r != nil {
+		if in := r.current.Load(); in != nil {
+			return in.LogPosition().History, nil
+		}
+	}
+	return nil, nil
+}
+
+// oldFiles implements startup.Directory.
+type oldFiles struct {
+	files
+	path string
+	id   datadir.Identity
+}
+
+func (o oldFiles) Erase() error {
+	err := o.remove(o.path)
+	_ = o.fs.Remove(o.fs.PathDir(o.path)) // fails unless it is empty
+	return err
+}
+
+// SetAside leaves a failed member's directory in place, because its database may still be open.
+// The replacement gets a higher number.
+func (o oldFiles) SetAside() error {
+	if !o.id.Removed {
+		return nil
+	}
+	parent := o.fs.PathDir(o.path)
+	return errors.Join(o.fs.Rename(o.path, o.fs.PathJoin(parent, "former-"+o.id.Member.String())),
+		durable.SyncDir(o.fs, parent))
+}

@@ -1,0 +1,225 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/api/etcdhttp"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/node/startup"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// observation holds the facts, and what executing a plan needs in addition.
+type observation struct {
+	startup.Facts
+	cluster *bootstrap.Cluster // nil if none has responded
+	grant   autopilot.Poll     // the poll behind Replacement.Granted
+}
+
+// observeDisk examines the data directory, after migrating etcd's files if there are any.
+func (s *starter) observeDisk(last startup.Failure) {
+	c := &s.Server
+	disk, id := startup.ObserveDisk(c.FS, c.DataDir, c.LogDir, last)
+	repairs := c.Autopilot && !c.ForceNewCluster && !etcdmigrate.HasEtcdData(c.FS, c.DataDir)
+	var err error
+	switch {
+	case last.Err != nil && !repairs:
+		err = fmt.Errorf("%w: %w while its directory holds etcd's data, or with "+
+			"--force-new-cluster", last.Err, startup.ErrNotRepaired)
+	case last.Err != nil, repairs && disk.State == startup.Damaged:
+		c.Logger.Warn("the member cannot run on its data directory", "error", disk.Err)
+		if err = datadir.CheckUsable(c.FS, c.DataDir, c.LogDir); err != nil {
+			err = usage.Errorf("%w: %w: correct that and restart the member (it stopped because: "+
+				"%w)", startup.ErrNotRepaired, err, disk.Err)
+		}
+		disk.Err = openError(c.DataDir, disk.Err)
+	default:
+		disk, err = s.prepareDisk(disk, repairs)
+		err = openError(c.DataDir, err)
+	}
+	if err != nil {
+		disk = startup.Disk{State: startup.Unusable, Err: err}
+	}
+	if s.disk, s.identity = disk, id; repairs && err == nil && disk.State != startup.Usable {
+		s.polls = s.servePolls()
+	}
+}
+
+// prepareDisk selects the layout of a directory that needs no repair. Whatever else is wrong with
+// it, server.Open reports.
+func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, error) {
+	c := &s.Server
+	switch err := server.PrepareDataDir(*c); {
+	case err != nil:
+		return disk, err
+	case disk.State == startup.Removed && s.Set != nil && !c.ForceNewCluster:
+	case c.ForceNewCluster || Started(c.FS, c.DataDir):
+		return startup.Disk{State: startup.Usable}, nil
+	case !repairs:
+		return startup.Disk{State: startup.Empty}, nil
+	}
+	dir, err := datadir.Open(c.FS, c.DataDir)
+	if err != nil {
+		return disk, err
+	}
+	// A replacement that cannot start would block all others.
+	return disk, cmp.Or(dir.Close(), datadir.CheckUsable(c.FS, c.DataDir, c.LogDir))
+}
+
+// observe gathers the facts. A member with usable data sends no request.
+func (s *starter) observe(ctx context.Context) observation {
+	o := observation{Facts: startup.Facts{
+		Disk: s.disk, Repairs: s.polls != nil, Alone: !s.HasPeers, Timeout: startup.NoTimeout,
+		Waited: time.Since(s.began),
+	}}
+	if s.disk.State == startup.Usable || s.disk.State == startup.Unusable {
+		return o
+	}
+	if o.Waited < minObserveInterval && (s.addsItself() || s.Entry.Discovery != nil) {
+		s.listeners.serveProbes(waitsForCluster, s.Server.Logger) // even one round may be long
+	}
+	if s.Set != nil {
+		o.Kind, o.Unwanted = startup.Pod, s.observePods(ctx).Gone(s.Server.Name)
+	}
+	switch rejoins := s.disk.State == startup.Removed && s.Set != nil; {
+	case s.disk.State != startup.Empty && !rejoins:
+		if o.Waited >= startup.PollWindow { // usually, a poll brings the grant before that
+			cluster, _ := s.findCluster(ctx)
+			s.observeSlot(ctx, &o, cluster)
+		}
+	case s.Entry.Source != nil:
+		s.observeDiscovered(ctx, &o)
+	case len(s.Entry.Join.At) > 0:
+		cluster, err := s.findCluster(ctx)
+		if o.Cluster.Err, o.Timeout = err, joinTimeout; err != nil && !isRetryable(err) {
+			o.Timeout = 0
+		} else if err != nil && o.Waited >= joinTimeout {
+			o.Cluster.Err = fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
+		}
+		s.observeSlot(ctx, &o, cluster)
+	default:
+		s.observeListed(ctx, &o)
+	}
+	if s.polls != nil {
+		s.observeReplacement(ctx, &o)
+	}
+	return o
+}
+
+// waitsForCluster is the probe response of a member that has no plan yet.
+var waitsForCluster = etcdhttp.Waiting{
+	Reason: "the member is waiting to bootstrap or join a cluster and is not ready yet",
+}
+
+// observeListed observes the members of --initial-cluster, or of its equivalent from DNS or a
+// discovery service.
+func (s *starter) observeListed(ctx context.Context, o *observation) {
+	if err := s.resolveInitialCluster(ctx); err != nil {
+		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: err}
+		return
+	}
+	o.Alone, o.Founding.Allowed = len(s.Server.InitialCluster) < 2, !s.Entry.Existing
+	if o.Founding.Allowed && o.Repairs {
+		o.Founding.Evidence = s.observeEvidence(ctx, s.initialClusterID())
+		s.polls.setEarlier(s.isClaimed() || o.Founding.Evidence != "")
+		o.Founding.Silent = strings.Join(s.silentMembers(ctx), ", ")
+	}
+	cluster, err := s.findCluster(ctx)
+	if cluster == nil {
+		if o.Timeout = 0; errors.Is(err, context.DeadlineExceeded) { // the members are up, but busy
+			o.Timeout = cmp.Or(s.Entry.AskMax, queryTimeout)
+		}
+		o.Cluster.Err = fmt.Errorf("cannot fetch cluster info from peer urls: %w: to bootstrap a "+
+			"new cluster, set --initial-cluster-state new; to join a running one, check that its "+
+			"members are up and listed in --initial-cluster (%w)", ErrNoCluster, err)
+		return
+	}
+	if s.Entry.Existing {
+		s.adoptPeerURLs(ctx, cluster)
+	}
+	s.observeSlot(ctx, o, cluster)
+	switch slot := o.Cluster.Slot; {
+	case slot == startup.Used && o.Repairs:
+	case slot == startup.Unused && s.isClaimed() && !hasInitialMembers(cluster):
+		// The member is being replaced, so its flags may predate other changes.
+	case !s.Entry.Existing:
+		o.Cluster.Slot, o.Cluster.Err = s.founderSlot(ctx, cluster)
+	case !s.Entry.ListsRemoved:
+		if err := s.compareWith(ctx, cluster); err != nil {
+			o.Cluster.Slot = startup.Mismatch
+			o.Cluster.Err = usage.Errorf("error validating peerURLs of cluster %x at %s: %w: %s",
+				cluster.ID, cluster.At, err, s.howToJoin(cluster))
+		}
+	}
+}
+
+// observeSlot looks this member up in a cluster, which may be nil.
+func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *bootstrap.Cluster) {
+	if cluster == nil {
+		return
+	}
+	slot, err := bootstrap.FindSlot(cluster, s.Server.Name, s.ownURLs())
+	c := startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err), Quorum: cluster.Quorum}
+	switch {
+	case s.joining != 0 && s.joining != cluster.ID:
+		c.Err = fmt.Errorf("discovered two running clusters, %x and %x at %s: correct --join or "+
+			"--discover", s.joining, cluster.ID, cluster.At)
+	case errors.Is(err, ErrBootstrapped):
+		c.Slot, s.sawUsed, s.confirmedUsed = startup.Used, true, s.confirmedUsed || c.Quorum
+	case err != nil:
+	case slot.ID != 0:
+		c.Slot = startup.Unused
+	case s.confirmedUsed && s.Set == nil && s.disk.State == startup.Empty:
+		c.Err = server.ErrRemoved // by an operator, whose next step is to add the member again
+	default:
+		c.Slot = startup.Unlisted
+	}
+	if s.disk.State == startup.Removed {
+		position, err := s.peerClient().Position(ctx, cluster.Address())
+		c.History, c.Quorum = position.History, c.Quorum && err == nil
+		c.Foreign = cluster.ID != s.identity.Cluster
+	}
+	o.cluster, o.Cluster = cluster, c
+}
+
+// isClaimed implements startup.Replacement.Claimed.
+func (s *starter) isClaimed() bool {
+	return s.polls != nil &&
+		(s.polls.claimed.Err() != nil || s.sawUsed && s.disk.State == startup.Empty)
+}
+
+// observeReplacement adds what autopilot's polls have reported.
+func (s *starter) observeReplacement(ctx context.Context, o *observation) {
+	r, poll := &o.Replacement, s.polls.decision()
+	r.Claimed = s.isClaimed()
+	s.polls.setEarlier(r.Claimed || o.Founding.Evidence != "")
+	// A leftover of the cluster from before a recovery keeps polling the old addresses.
+	leftover := poll.NoQuorum && o.Cluster.Quorum && o.Cluster.Slot != startup.Used
+	switch {
+	case poll.Grant != nil:
+		o.grant, r.Granted = poll, true
+		o.Cluster = startup.Cluster{Slot: startup.Unused, Quorum: true, History: poll.History}
+	case poll.Refusal != "" && !leftover:
+		r.Refusal = command.Shorten(poll.Refusal)
+		if !poll.NoQuorum && s.disk.State == startup.Reverted {
+			o.Cluster.Slot, o.Cluster.Quorum = startup.Used, true
+		}
+	case o.Waited >= 2*startup.PollWindow:
+		for _, u := range s.ownURLs() {
+			found, err := s.peerClient().Probe(ctx, bootstrap.Address{URL: u})
+			if err == nil && found.Cluster != nil {
+				r.Duplicate = u
+			}
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/api/etcdhttp"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/node/startup"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+const (
+	// The interval between two observations doubles from the first to the second of these.
+	minObserveInterval, maxObserveInterval = 100 * time.Millisecond, 300 * time.Millisecond
+	// planLogInterval is the interval at which an unchanged wait is logged again. At most
+	// maxLoggedWaits distinct ones are logged in that time.
+	planLogInterval = time.Minute
+	maxLoggedWaits  = 16
+)
+
+// starter takes a server or a pod through the steps of package startup. This file executes the
+// plans, and observe.go gathers the facts. It belongs to one goroutine.
+type starter struct {
+	joiner    // has a private copy of the configuration
+	listeners *listeners
+	began     time.Time
+
+	// The directory is observed once. A volume that is mounted later requires a restart.
+	disk     startup.Disk
+	identity datadir.Identity
+
+	polls    *pollServer       // nil unless the member can be replaced
+	expect   *bootstrap.Expect // nil without --discover
+	evidence evidenceSearch
+	pods     podCache
+	// resolved is set once the initial members have been looked up, and resolveErr if that failed.
+	resolved   bool
+	resolveErr error
+	// sawUsed is set once a member list has shown a started member at this address, and
+	// confirmedUsed once that of a quorum has.
+	sawUsed, confirmedUsed bool
+
+	// joining is the ID of the cluster that the member has failed to join since joiningSince.
+	joining      uint64
+	joiningSince time.Time
+	logged       map[string]bool // the plans that were logged since loggedSince
+	loggedSince  time.Time
+}
+
+// prepareMember returns the configuration with which to open the member. It may wait for other
+// members until ctx is canceled.
+func prepareMember(
+	ctx context.Context, cfg Config, l *listeners, last startup.Failure,
+) (server.Config, error) {
+	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
+	s := &starter{joiner: joiner{&cfg}, listeners: l}
+	s.Server.HasQuorum = s.hasQuorum
+	s.observeDisk(last)
+	defer func() { s.polls.close() }()
+	s.began = time.Now()
+	backoff := retry.Backoff{Min: minObserveInterval, Max: maxObserveInterval}
+	for {
+		seen := s.observe(ctx)
+		if ctx.Err() != nil { // an interrupted probe does not show that a peer is down
+			return server.Config{}, ctx.Err()
+		}
+		plan := startup.Decide(seen.Facts)
+		s.report(plan)
+		if member, err := s.execute(ctx, plan, seen); !errors.Is(err, errObserveAgain) {
+			return member, err
+		}
+		backoff.Wait(ctx)
+	}
+}
+
+// errObserveAgain is returned by execute if the member cannot be opened yet.
+var errObserveAgain = errors.New("the member cannot start yet")
+
+// report logs a plan, and shows a wait to probes and to "kvorum status".
+func (s *starter) report(plan startup.Plan) {
+	if time.Since(s.loggedSince) > planLogInterval {
+		s.logged, s.loggedSince = map[string]bool{}, time.Now()
+	}
+	switch plan.Action {
+	case startup.Refuse:
+		return // the caller reports the error
+	case startup.Wait:
+		s.listeners.serveProbes(etcdhttp.Waiting{Reason: plan.Reason, Remedy: plan.Remedy},
+			s.Server.Logger)
+		// The members of a new cluster never start at exactly the same time.
+		early := s.disk.State == startup.Empty && time.Since(s.began) < startup.PollWindow
+		if early && s.Server.Autopilot && !s.sawUsed || len(s.logged) >= maxLoggedWaits {
+			return
+		}
+	}
+	if !s.logged[plan.String()] {
+		s.logged[plan.String()] = true
+		plan.Log(s.Server.Logger)
+	}
+}
+
+func (s *starter) execute(
+	ctx context.Context, plan startup.Plan, seen observation,
+) (member server.Config, err error) {
+	switch plan.Action {
+	case startup.Resume:
+		return s.Server, nil
+	case startup.Bootstrap:
+		return s.bootstrapMember(ctx, seen)
+	case startup.Join:
+		return s.join(ctx, seen.cluster)
+	case startup.Replace:
+		return s.replace(ctx, plan, seen)
+	case startup.Refuse:
+		return member, plan.Err
+	}
+	return member, errObserveAgain
+}
+
+// bootstrapMember configures an initial member. If the others run etcd, it follows them.
+func (s *starter) bootstrapMember(ctx context.Context, seen observation) (server.Config, error) {
+	if seen.cluster == nil || s.expect != nil {
+		return s.Server, nil
+	}
+	slot, _ := bootstrap.FindSlot(seen.cluster, s.Server.Name, s.ownURLs())
+	if slot.ID == 0 { // the others list this member under another name
+		return s.Server, nil
+	}
+	etcd, err := s.usesEtcdProtocol(ctx, seen.cluster)
+	if etcd {
+		return s.asJoiner(seen.cluster, slot.ID, true), nil
+	}
+	return s.Server, err
+}
+
+// join obtains a membership. With --join or --discover, transient failures are retried for up to
+// joinTimeout.
+func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (server.Config, error) {
+	member, err := s.claimMembership(ctx, cluster)
+	switch {
+	case err == nil || !isRetryable(err) || !s.addsItself():
+		return member, bootstrapError(err)
+	case s.joining == 0:
+		s.joining, s.joiningSince = cluster.ID, time.Now()
+	case time.Since(s.joiningSince) > joinTimeout:
+		return member, fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
+	}
+	s.report(startup.Plan{
+		Action: startup.Wait, Routine: true,
+		Reason: "failed to join the cluster; retrying: " + err.Error(),
+	})
+	return member, errObserveAgain
+}
+
+// replace obtains a new membership, and only then discards the old files.
+func (s *starter) replace(
+	ctx context.Context, plan startup.Plan, seen observation,
+) (member server.Config, err error) {
+	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String()}
+	if poll := seen.grant; poll.Grant != nil {
+		old.keptName = autopilot.KeptName(poll.Grant.ID, poll.Lineage)
+		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {
+			return member, fmt.Errorf("%w: the cluster sent the invalid member ID and lineage %q",
+				startup.ErrNotRepaired, old.keptName)
+		}
+		id := uint64(poll.Grant.ID)
+		member = s.asJoiner(&bootstrap.Cluster{ID: poll.Cluster, Members: poll.Grant.Members}, id,
+			false)
+		for _, m := range poll.Grant.Members {
+			if m.ID == id { // the flags of a member that had data may lack its peer URLs
+				member.InitialCluster = map[string][]string{member.Name: m.PeerURLs}
+			}
+		}
+	} else if member, err = s.join(ctx, seen.cluster); err != nil {
+		return member, err
+	}
+	if now, _ := datadir.ReadIdentity(old.FS, old.DataDir); now.Disk != "" &&
+		now.Disk != s.identity.Disk {
+		return member, fmt.Errorf("%w: other data has appeared in %s since it started: restart it",
+			startup.ErrNotRepaired, old.DataDir)
+	}
+	if err := plan.Discard(old); err != nil {
+		return member, fmt.Errorf("%w: %w", startup.ErrNotRepaired, openError(old.DataDir, err))
+	}
+	return member, nil
+}
+
+// oldFiles implements startup.Directory.
+type oldFiles struct {
+	server.Config
+	cluster  uint64
+	keptName string
+}
+
+func (o oldFiles) Erase() error { return datadir.Forget(o.FS, o.DataDir, o.cluster) }
+
+func (o oldFiles) SetAside() error {
+	kept, err := datadir.Keep(o.FS, o.DataDir, o.LogDir, o.keptName)
+	if kept != "" {
+		o.Logger.Info("moved the old files aside", "old-files", kept)
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package startup
+
+import (
+	"math"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/raft/history"
+)
+
+// Facts is all that a starting member has observed.
+type Facts struct {
+	Kind Kind
+	// Repairs is set if a member that has lost its data is replaced automatically.
+	Repairs bool
+	// Unwanted is set if the StatefulSet or the catalog places no member here.
+	Unwanted bool
+	// Alone is set if the configuration refers to no other member.
+	Alone bool
+
+	Disk        Disk
+	Cluster     Cluster
+	Founding    Founding
+	Replacement Replacement
+
+	// Waited is the time since the first observation of this start. Timeout limits the wait of a
+	// member that can only join, and finds no cluster.
+	Waited, Timeout time.Duration
+}
+
+// NoTimeout is the Facts.Timeout of a member that waits indefinitely.
+const NoTimeout = time.Duration(math.MaxInt64)
+
+// Kind identifies what determines whether a member should exist.
+type Kind int
+
+// The kinds of members.
+const (
+	Server Kind = iota // an operator
+	Pod                // the replica count of a StatefulSet
+	Tenant             // the catalog of logical clusters
+)
+
+// Cluster describes the running cluster, as reported by a member with a quorum if there is one.
+type Cluster struct {
+	Slot Slot
+	// Err explains the slots NotFound, Used and Mismatch, and includes a remedy.
+	Err error
+	// Quorum is set if a quorum has confirmed the report.
+	Quorum bool
+	// Foreign is set if the data directory has another cluster ID.
+	Foreign bool
+	// History is nil if it is unknown.
+	History *history.History
+}
+
+// Slot is the result of looking up the starting member in the cluster's member list.
+type Slot int
+
+// The values of Slot.
+const (
+	NotFound Slot = iota // no running cluster has responded
+	Unlisted             // the cluster has no member at this address
+	Unused               // a member has been added at this address, and has never started
+	Initial              // like Unused, in the cluster that this member would bootstrap
+	Used                 // a member has run at this address
+	Mismatch             // the cluster contradicts this member's configuration
+)
+
+// Founding holds the facts that only a bootstrap depends on.
+type Founding struct {
+	// Allowed is set if the configuration makes this member an initial member.
+	Allowed bool
+	// Evidence describes a trace of an earlier cluster, or a location that could not be searched.
+	Evidence string
+	// Silent names the peers that may hold data, and have not shown that they have none.
+	Silent string
+	// Pending is the reason why the initial members have not been agreed on yet.
+	Pending string
+}
+
+// Replacement is the progress of an automatic replacement.
+type Replacement struct {
+	// Claimed is set once any peer has reported that a member has run at this address.
+	Claimed bool
+	// Granted is set if a quorum accepts a new member in the place of this one.
+	Granted bool
+	// Refusal is the reason why it does not.
+	Refusal string
+	// Duplicate is a peer URL of this member at which another process runs.
+	Duplicate string
+}
