@@ -207,16 +207,12 @@ test-interop-logical: ## compare the responses of a logical cluster with a real 
 test-etcd-e2e: ## run etcd's end-to-end tests against Kvorum (up to an hour)
 	cd interop && $(GO) run ./etcdsuite
 
-test-robustness: bin/kvorum-$(PREVIOUS) ## run etcd's robustness tests RUNS times (each scenario once) from SEED
+test-robustness: ## run etcd's robustness tests RUNS times (each scenario once) from SEED
 	cd interop && $(GO) test -count=1 -timeout 180m -v ./robustness -run TestRobustness -args \
-	  -runs=$(or $(RUNS),0) -seed=$(or $(SEED),1) -previous=$(CURDIR)/$<
+	  -runs=$(or $(RUNS),0) -seed=$(or $(SEED),1) -previous=$(PREVIOUS)
 
 test-robustness-mutants: ## check that the robustness tests fail on builds with bugs; needs root
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./robustness -run TestMutantsFail -args -mutants
-
-bin/kvorum-$(PREVIOUS):
-	source=$$(mktemp -d) && git archive $$(cat testdata/releases/$(PREVIOUS)/commit 2>/dev/null || echo $(PREVIOUS)) | tar -xC $$source && \
-	  CGO_ENABLED=0 $(GO) build -C $$source -o $(CURDIR)/$@ ./cmd/kvorum && rm -r $$source
 
 test-migrations: ## compare MIGRATIONS (500) migrations with what etcd recovers
 	cd interop && $(GO) test -count=1 -timeout 120m -v ./takeover -run Differential -args -seed=$(or $(SEED),1) -migrations=$(or $(MIGRATIONS),500)
@@ -301,6 +297,9 @@ test-console-soak: build ## measure the memory use of a page left open for MINUT
 	cd interop/console && npm ci --no-audit --no-fund && KVORUM_BIN=$(CURDIR)/bin/kvorum MINUTES=$(or $(MINUTES),60) node hour.js
 
 ##@ Fault injection
+
+drills: ## run the manual's procedures on every kind of installation; CELLS is a regexp
+	cd interop/drills && $(GO) test -timeout 120m -cells='$(value CELLS)' -workers=$(or $(PARALLEL),8)
 
 fault-kill: ## kill members during writes, CYCLES (200) times
 	cd interop && $(GO) test -count=1 -timeout 120m -run TestKillCycles -v ./fault -args -cycles=$(CYCLES)
