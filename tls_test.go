@@ -97,7 +97,8 @@ func TestTLSErrors(t *testing.T) {
 		},
 	} {
 		cfg.DataDir = t.TempDir()
-		cfg.PeerListeners, cfg.ClientListeners = []net.Listener{listen(t)}, []net.Listener{listen(t)}
+		cfg.PeerListeners = []net.Listener{listen(t)}
+		cfg.ClientListeners = []net.Listener{listen(t)}
 		if _, err := kvorum.Open(cfg); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

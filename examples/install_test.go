@@ -1,6 +1,7 @@
 package examples
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -71,8 +72,8 @@ func (s shell) run(name string, args ...string) []string {
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
-// outsideUser has an empty directory and module cache. The module's URL leads to a repository with
-// the working tree as its only commit, and other modules come from the developer's cache.
+// outsideUser has an empty directory and a module cache without this module. The module's URL leads
+// to a repository with the working tree as its only commit.
 type outsideUser struct {
 	shell
 	repository shell
@@ -88,15 +89,32 @@ func newOutsideUser(t *testing.T) outsideUser {
 	repository.run("git", "-c", "user.name=test", "-c", "user.email=test@example.com",
 		"-c", "maintenance.auto=false", "commit", "--quiet", "--message=test")
 	repository.run("git", "tag", moduleVersion)
-	sources := repository.run("go", "env", "GOMODCACHE", "GOPROXY")
+	cache := t.TempDir()
+	linkDependencies(t, repository.run("go", "env", "GOMODCACHE")[0], cache)
 	return outsideUser{shell{t, t.TempDir(), []string{
 		"GIT_ALLOW_PROTOCOL=file", "GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url.file://" + gitDir + ".insteadOf",
 		"GIT_CONFIG_VALUE_0=https://" + modulePath,
-		"GOPRIVATE=" + modulePath, "GOPROXY=file://" + sources[0] + "/cache/download," + sources[1],
-		"GOSUMDB=off", "GOWORK=off", "GOFLAGS=-modcacherw -buildvcs=false",
-		"GOMODCACHE=" + t.TempDir(), "GOBIN=" + t.TempDir(),
+		"GOPRIVATE=" + modulePath, "GOSUMDB=off", "GOWORK=off", "GOGC=400",
+		"GOFLAGS=-modcacherw -buildvcs=false", "GOMODCACHE=" + cache, "GOBIN=" + t.TempDir(),
 	}}, repository}
+}
+
+// linkDependencies shares all other modules between two module caches, which saves extracting them.
+func linkDependencies(t *testing.T, from, to string) {
+	for _, dir := range []string{".", "github.com", "cache/download", "cache/download/github.com"} {
+		entries, err := os.ReadDir(filepath.Join(from, dir))
+		err = errors.Join(err, os.MkdirAll(filepath.Join(to, dir), 0o700))
+		for _, e := range entries {
+			if name := e.Name(); name != "cache" && name != "github.com" && name != "kvorum" {
+				err = errors.Join(err,
+					os.Symlink(filepath.Join(from, dir, name), filepath.Join(to, dir, name)))
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // programs returns the arguments of "go install" for kvorum and all examples. It ignores module

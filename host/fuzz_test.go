@@ -31,7 +31,8 @@ func FuzzParsers(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(hostpb.SessionKey, text))
-		_, _ = new(Member).numberCalls(ctx, nil, new(grpc.UnaryServerInfo), func(c context.Context, _ any) (any, error) {
+		m, info := new(Member), new(grpc.UnaryServerInfo)
+		_, _ = m.numberCalls(ctx, nil, info, func(c context.Context, _ any) (any, error) {
 			var want commandID
 			_, err := fmt.Sscanf(text, "%d/%d/%d", &want.session, &want.call, &want.answered)
 			got := c.Value(callKey{}).(*request).id
