@@ -7,4 +7,5 @@ var _ = map[protowire.Number]bool{
 	archiveField: true, versionField: true, featuresField: true, warningField: true,
 	migrationField: true, witnessField: true, disconnectedField: true, auditedField: true,
 	historyField: true, transfersField: true,
+	150: true, // the facts of package health
 }

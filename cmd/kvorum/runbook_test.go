@@ -185,6 +185,7 @@ func (c *exampleCluster) localize(host, script string) string {
 		"--rev REVISION", `--rev "$(kvorum status -o json | grep -o '"revision":[0-9]*' |
 			cut -d: -f2 | sort -n | head -1)"`,
 		"REVISION", "2",
+		"--can-stop MEMBER", "--can-stop " + host,
 		// Every member gets the same time: the first one asks the archive.
 		"2026-12-20T14:03:07Z", `"$([ -e time ] || kvorum archive status -o json ` + c.dir +
 			`/mnt/backup/kvorum | sed 's/.*"to":"\([^"]*\)".*/\1/' >time; cat time)"`,

@@ -5,24 +5,31 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
+
+// statusInterval is the delay between two checks with --wait.
+const statusInterval = 500 * time.Millisecond
 
 type statusCommand struct {
 	connect clientflags.Flags
 	output  terminal.OutputFlag
+	canStop string
+	wait    bool
+	bundle  string
 }
 
 func newStatusCommand() *cobra.Command {
@@ -30,7 +37,7 @@ func newStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health and status of all members",
-		Long: `Fetch the member list from one endpoint, and then query the status of every member.
+		Long: `Query the endpoints and every member of their cluster, and report what needs attention.
 
   KVORUM    Kvorum version of the member
   ETCD API  etcd API version that the member reports to clients
@@ -40,60 +47,156 @@ func newStatusCommand() *cobra.Command {
 
 The line below the table shows the feature level, and which members keep it from rising.
 During a migration from etcd, it shows the phase and which members still run etcd.
-Full prefix quotas and the state of logical clusters are shown, but do not affect the exit status.
 A snapshot transfer to a lagging member is shown with its progress and time remaining.
 
-The exit status is 0 only if the cluster would now survive the failures that its size allows for.
-It is 1 if a member is unreachable or reports an error, if a voter fails a linearizable read or is
-not connected to another voter, if the archive (continuous backup) has a problem, or if the witness
-is pending, engaged or unusable for any member. The output shows the cause.`,
+Each problem is a finding with a code, a severity and a remedy; docs/reference/health.md lists them.
+Findings are printed to standard error, or included in the JSON output. The exit status is 0 if
+there are at most warnings: the cluster and each of its logical clusters then have all their
+copies, and their backups and the witness work. A tenant's full quota is only a warning.
+
+With --can-stop, the exit status is 0 if the cluster and each logical cluster would keep a quorum
+without the member's machine, and the machine's data directories are in place. Other findings do
+not matter. Stop one machine at a time: the result is not a reservation.
+
+With --bundle, the exit status is 0 if the file was saved.`,
 		Example: `  kvorum status
-  kvorum status --endpoints 127.0.0.1:22379 -o json`,
+  kvorum status --endpoints 127.0.0.1:22379 -o json
+  kvorum status --can-stop node2 --wait --timeout 10m
+  kvorum status --bundle kvorum-bundle.json`,
 		Args: suggest.Exact(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)
+	cmd.Flags().StringVar(&c.canStop, "can-stop", "",
+		"check whether the member with this `NAME` or ID can be stopped safely")
+	cmd.Flags().BoolVar(&c.wait, "wait", false,
+		"repeat the check until it succeeds; --timeout, if specified, limits the total time")
+	cmd.Flags().StringVar(&c.bundle, "bundle", "",
+		"save findings, versions, configuration, metrics and recent events to a JSON `FILE` for a "+
+			"bug report; it contains no keys, values or credentials")
 	return cmd
 }
 
+func newChecker(connect *clientflags.Flags) (memberops.Checker, error) {
+	conn, err := connect.Client() // validates the flags, and prompts for a password only once
+	if err != nil {
+		return memberops.Checker{}, err
+	}
+	defer conn.Close()
+	web, err := connect.HTTP()
+	return memberops.Checker{
+		Open: connect.ClientOf, Endpoints: connect.List(), Timeout: connect.Timeout,
+		Waiting: web.Waiting,
+	}, err
+}
+
+// statusOutcome is the result of one check.
+type statusOutcome struct {
+	*memberops.Assessment
+	stop stopDecision
+	// problem is the main reason for a failure, or "" on success.
+	problem string
+}
+
 func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
-	conn, ctx, done, err := c.connect.Open(cmd.Context())
+	switch flags := cmd.Flags(); {
+	case flags.Changed("can-stop") && c.canStop == "": // an unset variable in a script
+		return usageErrorf("--can-stop is empty: specify the name of a member")
+	case flags.Changed("bundle") && (c.bundle == "" || c.wait || c.canStop != ""):
+		return usageErrorf("--bundle requires a file name, and cannot be combined with " +
+			"--can-stop or --wait")
+	}
+	checker, err := newChecker(&c.connect)
 	if err != nil {
 		return err
 	}
-	defer done()
-	members, err := conn.MemberList(ctx, false)
+	checker.Bundle = c.bundle != ""
+	o, err := c.repeat(cmd, checker)
 	if err != nil {
-		return fmt.Errorf("status: %w", err)
+		return err
 	}
-	memberops.Sort(members.Members)
-	rows := memberops.Open(c.connect.ClientOf).Check(ctx, members.Members)
-	memberops.FillLag(rows)
-	if c.output.JSON() {
-		err = terminal.PrintJSON(cmd.OutOrStdout(), rows)
-	} else {
-		printStatus(cmd.OutOrStdout(), rows)
-		printLogicalClusters(cmd, conn, c.connect.Timeout)
+	switch out := cmd.OutOrStdout(); {
+	case c.canStop != "" && c.output.JSON():
+		err = terminal.PrintJSON(out, o.stop)
+	case c.canStop != "":
+		o.stop.print(out)
+	case c.output.JSON():
+		err = terminal.PrintJSON(out, o.Rows)
+	default:
+		printStatus(out, o.Assessment)
+		printFindings(cmd.ErrOrStderr(), o.Findings)
 	}
-	if err == nil && !memberops.Healthy(rows) {
-		err = reportedError{}
+	switch {
+	case err == nil && checker.Bundle:
+		return saveBundle(cmd.ErrOrStderr(), c.bundle, o.Assessment)
+	case err == nil && o.problem != "":
+		return reportedError{}
 	}
 	return err
 }
 
-// printLogicalClusters summarizes the logical clusters, if there are any. They do not affect the
-// exit status, which gates the restart of a member: one tenant's alarm must not block that.
-func printLogicalClusters(cmd *cobra.Command, conn *client.Client, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
-	defer cancel()
-	resp, err := conn.ClusterList(ctx, new(clusterspb.ClusterListRequest))
-	if line := clusterops.Summary(resp, err); line != "" {
-		fmt.Fprintln(cmd.OutOrStdout(), line)
+// repeat checks once or, with --wait, until the check succeeds. It returns the last outcome.
+func (c *statusCommand) repeat(
+	cmd *cobra.Command, checker memberops.Checker,
+) (statusOutcome, error) {
+	waiting := cmd.Context()
+	if c.wait && cmd.Flags().Changed("timeout") {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(waiting, checker.Timeout)
+		defer cancel()
+		checker.Timeout = min(checker.Timeout, clientflags.DefaultTimeout)
+	}
+	for shown := ""; ; {
+		o, err := c.check(cmd.Context(), checker)
+		if !c.wait || o.problem == "" {
+			return o, err
+		}
+		if o.problem != shown {
+			shown = o.problem
+			fmt.Fprintln(cmd.ErrOrStderr(), "waiting: "+oneLine(shown))
+		}
+		if !retry.For(waiting, statusInterval) {
+			return o, err
+		}
 	}
 }
 
-func printStatus(out io.Writer, rows []memberops.Status) {
+// check returns an error without a problem if waiting cannot help.
+func (c *statusCommand) check(
+	ctx context.Context, checker memberops.Checker,
+) (o statusOutcome, err error) {
+	if o.Assessment, err = checker.Check(ctx); err != nil {
+		if !memberops.IsDenied(err) {
+			o.problem = err.Error()
+		}
+		return o, fmt.Errorf("status: %w", err)
+	}
+	if c.canStop == "" {
+		if !o.Findings.Healthy() {
+			o.problem = o.Findings[0].String()
+		}
+	} else if o.stop, err = decideStop(o.Facts, c.canStop); err == nil && !o.stop.CanStop {
+		first := o.stop.Obstacles[0]
+		if o.problem = first.String(); len(first.Findings) > 0 {
+			o.problem += " (" + first.Findings[0].Message + ")"
+		}
+	}
+	return o, err
+}
+
+func printFindings(out io.Writer, all health.Findings) {
+	for _, f := range all.Fold() {
+		fmt.Fprintf(out, "%s %s: %s\n  remedy: %s\n", f.Severity, f.Code, oneLine(f.String()),
+			f.Remedy)
+		if f.Command != "" {
+			fmt.Fprintf(out, "  run: %s\n", f.Command)
+		}
+	}
+}
+
+func printStatus(out io.Writer, r *memberops.Assessment) {
+	rows := r.Rows
 	var t terminal.Table
 	t.Add("ENDPOINT", "ID", "NAME", "KVORUM", "ETCD API", "ROLE", "TERM", "INDEX", "APPLIED",
 		"DB SIZE", "IN USE", "LAG", "ERRORS")
@@ -103,8 +206,8 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 			endpoint = "-"
 		}
 		if row.Role == "unknown" {
-			t.Add(endpoint, row.ID, memberops.Name(row.Name), "-", "-", row.Role, "-", "-", "-", "-",
-				"-", "-", formatErrors(row))
+			t.Add(endpoint, cmp.Or(row.ID, "-"), memberops.Name(row.Name), "-", "-", row.Role, "-",
+				"-", "-", "-", "-", "-", formatErrors(row))
 			continue
 		}
 		t.Add(endpoint, row.ID, memberops.Name(row.Name), cmp.Or(row.Kvorum, "-"), row.Version,
@@ -113,24 +216,18 @@ func printStatus(out io.Writer, rows []memberops.Status) {
 			formatErrors(row))
 	}
 	t.Print(out)
-	// The feature level cannot rise during a migration.
-	if line := cmp.Or(memberops.MigrationLine(rows), memberops.FeatureLine(rows)); line != "" {
-		fmt.Fprintln(out, line)
-	}
-	for _, line := range memberops.WitnessLines(rows) {
-		fmt.Fprintln(out, line)
-	}
-	for _, line := range memberops.SnapshotTransferLines(rows) {
-		fmt.Fprintln(out, line)
-	}
-	if line := memberops.QuotaLine(rows); line != "" {
-		fmt.Fprintln(out, line)
-	}
-	if line := memberops.AuditLine(rows); line != "" {
-		fmt.Fprintln(out, line)
-	}
-	if line := memberops.ArchiveLine(rows, time.Now()); line != "" {
-		fmt.Fprintln(out, line)
+	lines := slices.Concat(
+		// The feature level cannot rise during a migration.
+		[]string{cmp.Or(memberops.MigrationLine(rows), memberops.FeatureLine(rows))},
+		r.WitnessLines(), memberops.SnapshotTransferLines(rows),
+		[]string{
+			memberops.QuotaLine(rows), r.AuditLine(), r.ArchiveLine(time.Now()),
+			clusterops.Summary(r.Facts.Logical),
+		})
+	for _, line := range lines {
+		if line != "" {
+			fmt.Fprintln(out, line)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/replica/witness"
 )
 
@@ -125,24 +126,26 @@ type jsonWitnessStatus struct {
 }
 
 func showWitness(
-	c *simpleCommand, ctx context.Context, conn *client.Client, _ []string,
+	c *simpleCommand, ctx context.Context, _ *client.Client, _ []string,
 ) (*commandResult, error) {
-	members, err := conn.MemberList(ctx, false)
+	checker, err := newChecker(&c.connect)
+	if err != nil {
+		return nil, err
+	}
+	r, err := checker.Check(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("witness status: %w", err)
 	}
-	memberops.Sort(members.Members)
-	rows := c.members().Check(ctx, members.Members)
-	out := jsonWitnessStatus{memberops.Witness(rows), map[string]*memberspb.Witness{}}
-	res := &commandResult{object: out, lines: memberops.WitnessLines(rows), failed: true}
+	out := jsonWitnessStatus{r.Facts.Root.Witness(), map[string]*memberspb.Witness{}}
+	res := &commandResult{object: out, lines: r.WitnessLines(), failed: true}
 	if out.Witness == nil {
 		res.lines = []string{`no reachable member reports a witness: add one with ` +
 			`"kvorum witness add LOCATION"`}
 		return res, nil
 	}
-	res.failed = out.Witness.ID == "" || !memberops.WitnessHealthy(rows)
+	res.failed = out.Witness.ID == "" || r.Own().Texts(health.WitnessProblems) != nil
 	res.table.Add("MEMBER", "ROLE", "WITNESS", "ENGAGED", "ONE DISK", "LAST CONTACT", "LOCATION")
-	for _, row := range rows {
+	for _, row := range r.Rows {
 		w, name := row.Witness, memberops.Name(row.Name)
 		out.Members[row.ID] = w
 		if w == nil {

@@ -46,6 +46,8 @@ type Config struct {
 	HTTP HTTP
 	// Program holds the build information and the level of detail for the metrics.
 	Program metrics.Config
+	// Flags holds the flags that are set, without credentials, for bug reports.
+	Flags map[string]string
 	// Tracing configures the export of traces. If it is nil, tracing is disabled.
 	Tracing *tracing.Config
 

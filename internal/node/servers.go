@@ -89,15 +89,20 @@ func startServers(
 	})
 	if machine != nil {
 		clusterspb.RegisterClustersServer(d.grpc, machine.Service())
+		member.ServeLogicalFacts(machine.Facts)
 		meter.WatchClusters(machine.LocalMembers)
 	}
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)
 	meter.RecordHistory(member)
 	diag.Follow(member)
+	member.ServeReport(server.BundleReport, d.bundleReporter(cfg, member))
 	d.inProcess = bufconn.Listen(inProcessBytes)
 	pages := cfg.webConfig(member, machine, meter, diag)
 	pages.Member, pages.LogPosition = d.guards.join.Member(member), member.LogPosition
+	if machine != nil {
+		pages.Machine = &logical.Readiness{Machine: machine}
+	}
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)

@@ -57,6 +57,7 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	}
 	tasks.Go(s.runCompactor)
 	tasks.Go(s.runStopWatcher)
+	tasks.GoEvery(pingInterval, s.watchResources())
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
 	}

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"time"
 
@@ -116,24 +115,4 @@ func (m Unchecked) ConnectedSince(id group.MemberID) time.Time {
 func (m Unchecked) CaughtUp(ctx context.Context, id group.MemberID) bool {
 	leader, all, err := m.Progress(ctx)
 	return err == nil && core.CaughtUp(all, leader, id)
-}
-
-// Problems describes the member's own alarms, and what is wrong with its archive, its audit log and
-// its history.
-func (m Unchecked) Problems() (all []string) {
-	for _, a := range m.ActiveAlarms() {
-		if id := group.MemberID(a.MemberID); id == m.id || id == 0 {
-			all = append(all, "alarm "+a.Alarm.String())
-		}
-	}
-	if a := m.archiver.Status(); a != nil && a.Problem != "" {
-		all = append(all, "archive: "+a.Problem)
-	}
-	if err := m.audit.Check(); err != nil {
-		all = append(all, err.Error())
-	}
-	for _, c := range m.histories.conflicts(m.MemberTable()) {
-		all = append(all, fmt.Sprintf("the member on %s has a conflicting history", c.Name))
-	}
-	return all
 }

@@ -13,9 +13,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/migrator"
-	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -67,47 +66,27 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		memberspb.SetVersion(resp, s.cfg.Version)
 	}
 	memberspb.SetFeatures(resp, s.features())
-	s.archiver.AddStatus(resp)
 	s.addHistoryStatus(resp)
 	if m, ok := s.Migration(); ok {
 		memberspb.SetMigration(resp, m)
 	}
-	if w := s.witness.View(); w != nil {
-		memberspb.SetWitness(resp, *w)
+	if err := s.extendStatus(ctx, resp); err != nil {
+		return nil, err
 	}
-	var disconnected []uint64
-	for _, p := range s.PeerStatuses() {
-		if !p.Active() && !s.migrator.Following() {
-			disconnected = append(disconnected, uint64(p.ID))
-		}
+	own := s.Describe()
+	if own.Archive != nil {
+		memberspb.SetArchive(resp, *own.Archive)
 	}
-	memberspb.SetDisconnected(resp, disconnected)
+	if own.Witness != nil {
+		memberspb.SetWitness(resp, *own.Witness)
+	}
+	memberspb.SetAudited(resp, *own.Audited)
+	memberspb.SetDisconnected(resp, s.disconnected())
 	memberspb.SetSnapshotTransfers(resp, s.snapshotTransfers())
-	if st.Leader == 0 {
-		resp.Errors = append(resp.Errors, "etcdserver: no leader")
-	}
-	if s.cfg.ForceNewCluster {
-		resp.Errors = append(resp.Errors,
-			"running with --force-new-cluster: restart the member without it")
-	}
-	if s.memory.Pressure() == budget.Rejecting {
-		resp.Errors = append(resp.Errors, budget.RejectingStatus)
-	}
-	if used, limit, _ := s.memory.Streams.Usage(); used >= limit {
-		resp.Errors = append(resp.Errors, "all stream slots are in use: new streams are rejected")
-	}
-	if limit := s.cfg.MaxLeases; limit > 0 && s.store.LeaseCount() >= limit {
-		resp.Errors = append(resp.Errors, "--max-leases is reached: new leases are rejected")
-	}
-	if err := durable.CheckPinned(s.cfg.FS); err != nil {
-		resp.Errors = append(resp.Errors, err.Error())
-	}
-	warnings := append(s.audit.AddStatus(resp), s.autopilot.Warnings(st.Leader)...)
-	if len(warnings) > 0 {
+	findings := own.Findings()
+	resp.Errors = findings.Texts(health.StatusErrors)
+	if warnings := findings.Texts(health.StatusWarning); warnings != nil {
 		memberspb.SetWarning(resp, strings.Join(warnings, "; "))
-	}
-	for _, a := range s.ActiveAlarms() {
-		resp.Errors = append(resp.Errors, fmt.Sprintf("memberID:%d alarm:%s", a.MemberID, a.Alarm))
 	}
 	return resp, nil
 }

@@ -21,7 +21,7 @@ const (
 	// reportTimeout limits the wait for the other members' reports.
 	reportTimeout = 1500 * time.Millisecond
 	// maxReportBytes limits the size of one member's report.
-	maxReportBytes = 1 << 20
+	maxReportBytes = 4 << 20
 )
 
 // ErrNoReport is returned for a member whose release does not have the requested kind of report.

@@ -83,6 +83,10 @@ type Server struct {
 	syncs      recentMax // Raft log sync times
 	reporters  sync.Map  // of Reporter, by kind; see ServeReport
 
+	// The sources of Health.
+	selfTest     selfTest
+	logicalFacts atomic.Pointer[LogicalFacts]
+
 	// The components, whose goroutines belong to tasks; see components.go.
 	tasks      *supervisor.Supervisor
 	handshaker *handshaker
@@ -464,6 +468,7 @@ func (s *Server) RequestTimeout() time.Duration {
 
 // BeginShutdown is the first step of a graceful shutdown; see replica.Member.BeginShutdown.
 func (s *Server) BeginShutdown() {
+	s.selfTest.stopping.Store(true)
 	if r := s.replica.Load(); r != nil {
 		r.BeginShutdown()
 	}

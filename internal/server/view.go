@@ -5,18 +5,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 const (
@@ -86,6 +84,8 @@ type MemberView struct {
 	Rejecting string `json:"rejecting,omitempty"`
 	// Conflicts lists the names of the peers that have another history.
 	Conflicts []string `json:"conflicts,omitempty"`
+	// Facts is only sent between members, on request.
+	Facts *health.Member `json:"facts,omitempty"`
 }
 
 // ArchiveView is the status of continuous backup.
@@ -155,6 +155,8 @@ type ClusterView struct {
 	LogicalClusters bool `json:"logical_clusters,omitempty"`
 	// RejectingQuotas holds the prefixes of the quotas that are rejecting writes.
 	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
+	// Health covers the logical clusters too. Its findings are folded.
+	Health health.Report `json:"health"`
 }
 
 // AlarmView is an active alarm. Member is "0" for a cluster-wide alarm.
@@ -163,53 +165,19 @@ type AlarmView struct {
 	Alarm  string `json:"alarm"`
 }
 
-// HasMajority reports whether a majority of the voters responded and there is a leader, which means
-// that writes and linearizable reads are available.
-func (v ClusterView) HasMajority() bool {
-	voters, up := 0, 0
-	for _, m := range v.Members {
-		if m.Learner {
-			continue
-		}
-		voters++
-		if m.Role != roleUnknown {
-			up++
-		}
-	}
-	if v.Witness != nil && v.Witness.ID != "" {
-		voters++
-	}
-	if v.Witness.CountsTowardQuorum() {
-		up++
-	}
-	return v.Leader != "" && 2*up > voters
-}
-
 // View collects the status of all members. A member that does not respond within a second is listed
 // with the error. View performs no authorization; callers should use RequireAdmin.
 func (s *Server) View(ctx context.Context) ClusterView {
+	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
+	defer cancel()
+	members, facts := s.survey(ctx)
 	view := ClusterView{
 		ClusterID: fmt.Sprintf("%x", s.cluster), Version: s.ClusterVersion(), Asked: s.id.String(),
-		Alarms:  []AlarmView{},
-		Members: append(s.fetchViews(ctx, viewTimeout), s.memberView()),
+		Alarms: []AlarmView{}, Members: members, Health: health.Assess(facts),
 	}
+	view.Health.Findings = view.Health.Findings.Fold()
 	for _, a := range s.Measure().Alarms {
 		view.Alarms = append(view.Alarms, AlarmView{a.Member.String(), a.Kind})
-	}
-	order, rows := make(map[string]int), make(map[string]store.Member)
-	for i, m := range s.store.Members() {
-		order[m.ID.String()], rows[m.ID.String()] = i, m
-	}
-	slices.SortFunc(view.Members, func(a, b MemberView) int { return order[a.ID] - order[b.ID] })
-	// Take the learner flag from the local member table, because a member that has just joined does
-	// not know that it is a learner.
-	for i := range view.Members {
-		m := &view.Members[i]
-		row := rows[m.ID]
-		m.Learner, m.AutoPromote = row.IsLearner, row.IsLearner && row.AutoPromote
-		if row.IsLearner && row.Replaces != 0 {
-			m.Replaces = row.Replaces.String()
-		}
 	}
 	st := s.member.Leadership()
 	view.Term = uint64(st.Term)
@@ -245,6 +213,10 @@ func fillLag(members []MemberView) {
 func (s *Server) fetchViews(ctx context.Context, timeout time.Duration) []MemberView {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	return s.queryViews(ctx, false)
+}
+
+func (s *Server) queryViews(ctx context.Context, withFacts bool) []MemberView {
 	var others []store.Member
 	for _, m := range s.store.Members() {
 		if m.ID != s.id {
@@ -255,11 +227,7 @@ func (s *Server) fetchViews(ctx context.Context, timeout time.Duration) []Member
 	var wait sync.WaitGroup
 	for i, m := range others {
 		wait.Go(func() {
-			fetch := s.fetchView
-			if s.migrator.Following() {
-				fetch = s.etcdView
-			}
-			view, err := fetch(ctx, m)
+			view, err := s.fetchView(ctx, m, withFacts)
 			if err != nil {
 				view = rowOf(m)
 				view.Role, view.Error = roleUnknown, err.Error()
@@ -279,13 +247,18 @@ func rowOf(m store.Member) MemberView {
 	}
 }
 
-func (s *Server) fetchView(ctx context.Context, m store.Member) (MemberView, error) {
+func (s *Server) fetchView(
+	ctx context.Context, m store.Member, withFacts bool,
+) (MemberView, error) {
+	if s.migrator.Following() {
+		return s.etcdView(ctx, m)
+	}
 	conn, err := s.peers.Conn(m.ID)
 	if err != nil {
 		return MemberView{}, err
 	}
 	resp := &wrapperspb.BytesValue{}
-	if err := conn.Invoke(ctx, "/"+viewService+"/Member", &emptypb.Empty{}, resp,
+	if err := conn.Invoke(ctx, "/"+viewService+"/Member", wrapperspb.Bool(withFacts), resp,
 		grpc.MaxCallRecvMsgSize(maxViewBytes)); err != nil {
 		return MemberView{}, fmt.Errorf("failed to get status of member %s: %w", m.ID, err)
 	}
@@ -315,13 +288,26 @@ func (s *Server) viewPeerService() *grpc.ServiceDesc {
 	}
 }
 
-func (s *Server) peerView(context.Context, *emptypb.Empty) (*wrapperspb.BytesValue, error) {
-	b, err := json.Marshal(s.memberView())
+// peerView serves a member's view. Releases up to 0.3.0 neither send nor read withFacts.
+func (s *Server) peerView(
+	ctx context.Context, withFacts *wrapperspb.BoolValue,
+) (*wrapperspb.BytesValue, error) {
+	b, err := json.Marshal(s.ownView(ctx, withFacts.GetValue()))
 	return wrapperspb.Bytes(b), err
 }
 
+func (s *Server) ownView(ctx context.Context, withFacts bool) MemberView {
+	if !withFacts {
+		return s.memberView(s.Describe())
+	}
+	own := s.SelfTest(ctx)
+	v := s.memberView(own)
+	v.Facts = &own
+	return v
+}
+
 // memberView returns this member's own status.
-func (s *Server) memberView() MemberView {
+func (s *Server) memberView(own health.Member) MemberView {
 	row := store.Member{ID: s.id, Name: s.cfg.Name}
 	if m, ok := s.lookUp(s.id); ok {
 		row = m
@@ -336,18 +322,13 @@ func (s *Server) memberView() MemberView {
 	v.Committed, v.Applied, v.Revision = n.Committed, n.Applied, n.Revision
 	v.Disk = s.diskView(n)
 	v.DataDir, _ = filepath.Abs(s.cfg.DataDir) // "" if the working directory no longer exists
-	v.Rates, v.Witness = s.rates.now(), s.witness.View()
+	v.Rates, v.Witness = s.rates.now(), own.Witness
 	if a := n.Archive; a != nil {
 		to := a.Latest()
 		v.Archive = &ArchiveView{a.Recording, to.Label, to.Time, a.Problem}
 	}
-	v.Audited = new(s.audit != nil)
-	if err := s.audit.Check(); err != nil {
-		v.Rejecting = err.Error()
-	} else if s.memory.Pressure() == budget.Rejecting {
-		v.Rejecting = budget.RejectingStatus
-	}
-	for _, c := range s.histories.conflicts(s.store.MemberTable()) {
+	v.Audited, v.Rejecting = own.Audited, own.Findings().First(health.Rejecting)
+	for _, c := range own.Conflicts {
 		v.Conflicts = append(v.Conflicts, c.Name)
 	}
 	v.Load = LoadView{

@@ -74,8 +74,7 @@ func TestViewHasAllMembers(t *testing.T) {
 	}
 }
 
-// TestLearnersDoNotCount checks that learners do not affect HasMajority.
-func TestLearnersDoNotCount(t *testing.T) {
+func TestViewMarksAnUnreachableLearner(t *testing.T) {
 	s := newViewServer(t)
 	s.peers = fakePeers{answer: func(string, any) error { return errors.New("away") }}
 	if _, err := s.MemberAdd(t.Context(), &pb.MemberAddRequest{
@@ -94,25 +93,6 @@ func TestLearnersDoNotCount(t *testing.T) {
 	}
 	if learners != 1 {
 		t.Errorf("%d learners", learners)
-	}
-	up, away := MemberView{Role: "follower"}, MemberView{Role: roleUnknown}
-	learner, lost := MemberView{Role: "learner", Learner: true}, MemberView{
-		Role: roleUnknown, Learner: true,
-	}
-	for _, c := range []struct {
-		leader  string
-		members []MemberView
-		want    bool
-	}{
-		{"a", []MemberView{up, lost}, true},
-		{"a", []MemberView{up, up, away, lost}, true},
-		{"a", []MemberView{up, away, away, learner}, false},
-		{"a", []MemberView{up, away}, false},
-		{"", []MemberView{up, up, up}, false},
-	} {
-		if got := (ClusterView{Leader: c.leader, Members: c.members}).HasMajority(); got != c.want {
-			t.Errorf("%+v: HasMajority = %t", c, got)
-		}
 	}
 }
 

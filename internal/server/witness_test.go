@@ -114,7 +114,7 @@ func TestWitnessSurvivesEitherMember(t *testing.T) {
 	a.stopGracefully(t)
 	awaitWitness(t, "SingleCopy:true", b)
 	b.mustPut(t, "k", "1")
-	if view := b.View(t.Context()); !view.HasMajority() || !view.Witness.SingleCopy {
+	if view := b.View(t.Context()); !view.Health.Serving || !view.Witness.SingleCopy {
 		t.Errorf("with one member down: %+v", view)
 	}
 	waitFor(t, "the status shows the lost connection", func() bool {

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -52,7 +53,9 @@ func newFakeMember() *fakeMember {
 	all := []server.KeyRange{{Key: []byte{0}, End: []byte{0}}}
 	return &fakeMember{
 		done: make(chan struct{}), allowed: server.AllowedKeys{Read: all, Write: all},
-		view: server.ClusterView{ClusterID: "c", Version: "3.7.0", Asked: "a", Leader: "a", Term: 2,
+		view: server.ClusterView{
+			Health:    health.Report{Serving: true},
+			ClusterID: "c", Version: "3.7.0", Asked: "a", Leader: "a", Term: 2,
 			Members: []server.MemberView{
 				{ID: "a", Name: "one", ClientURLs: []string{"http://h:1"}, Role: "leader"},
 				{ID: "b", Role: "follower"},

@@ -257,7 +257,7 @@ func (h *handler) summary(q *query) (any, error) {
 		return nil, err // the client has disconnected
 	}
 	out := clusterSummary{
-		Asked: view.Asked, Majority: view.HasMajority(), Members: []memberAddress{},
+		Asked: view.Asked, Majority: view.Health.Serving, Members: []memberAddress{},
 		Alarms: append([]server.AlarmView{}, view.Alarms...), Revision: h.member.Revision(),
 	}
 	for _, m := range view.Members {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/util/origin"
@@ -50,8 +51,8 @@ func (a *access) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // request may be served.
 func (a *access) admit(w http.ResponseWriter, r *http.Request) bool {
 	hosts := a.cfg.Hosts
-	if host := hostOf(r); r.TLS == nil && len(hosts) > 0 && !contains(hosts, host) &&
-		!contains(hosts, origin.Any) {
+	if host := hostOf(r); r.TLS == nil && len(hosts) > 0 && !slices.Contains(hosts, host) &&
+		!slices.Contains(hosts, origin.Any) {
 		a.cfg.Logger.Warn("rejecting HTTP request to prevent DNS rebinding attacks", "host", host)
 		http.Error(w, unknownHost(host), http.StatusMisdirectedRequest)
 		return false

@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -47,7 +48,7 @@ var streamingPaths = []string{"/v3/watch", "/v3/lease/keepalive"}
 // withBodyDeadline sets a deadline for reading the body of a single-message request.
 func withBodyDeadline(gateway http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength != 0 && !contains(streamingPaths, r.URL.Path) {
+		if r.ContentLength != 0 && !slices.Contains(streamingPaths, r.URL.Path) {
 			// net/http clears the deadline once the body has been read. The call fails harmlessly
 			// for a request without its own connection, such as one over a WebSocket.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))

@@ -40,6 +40,13 @@ type Member interface {
 	StorageVersion() string
 }
 
+// Machine runs the logical clusters of a member's process. Its methods are safe for concurrent use.
+type Machine interface {
+	HasTenants() bool
+	// CheckReady returns an error while their copies on this machine catch up after its start.
+	CheckReady(context.Context) error
+}
+
 // Checks records the results of health checks as metrics. Its methods are safe for concurrent use.
 type Checks interface {
 	// Health records the result of a /health request.
@@ -51,6 +58,8 @@ type Checks interface {
 // Config configures the handlers. Member is required.
 type Config struct {
 	Member Member
+	// Machine is nil in a logical cluster.
+	Machine Machine
 	// Gateway is a connection to the member's own gRPC services, used to serve /v3/. If it is nil,
 	// the JSON gateway is disabled.
 	Gateway grpc.ClientConnInterface
@@ -159,7 +168,7 @@ func addMonitoring(mux *http.ServeMux, cfg Config) {
 	if cfg.Metrics != nil {
 		mux.Handle("/metrics", cfg.Metrics)
 	}
-	h := &health{member: cfg.Member, checks: cfg.Checks, log: cfg.Logger}
+	h := &probes{member: cfg.Member, machine: cfg.Machine, checks: cfg.Checks, log: cfg.Logger}
 	mux.HandleFunc("/health", onlyGet(h.serveHealth))
 	h.livez().addTo(mux)
 	h.readyz().addTo(mux)

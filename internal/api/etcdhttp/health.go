@@ -6,19 +6,21 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
-// health serves the health check endpoints.
-type health struct {
-	member Member
-	checks Checks
-	log    *slog.Logger
+// probes serves the health check endpoints.
+type probes struct {
+	member  Member
+	machine Machine
+	checks  Checks
+	log     *slog.Logger
 }
 
 // healthResponse is the response body of /health.
@@ -28,7 +30,7 @@ type healthResponse struct {
 }
 
 // serveHealth serves /health?serializable=true&exclude=ALARM.
-func (h *health) serveHealth(w http.ResponseWriter, r *http.Request) {
+func (h *probes) serveHealth(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	reason := h.unhealthyReason(r.Context(), query["exclude"], query.Get("serializable") == "true")
 	h.checks.Health(reason == "")
@@ -43,18 +45,9 @@ func (h *health) serveHealth(w http.ResponseWriter, r *http.Request) {
 }
 
 // unhealthyReason returns why the member is unhealthy, or "" if it is healthy.
-func (h *health) unhealthyReason(ctx context.Context, excluded []string, serializable bool) string {
-	for _, a := range h.member.ActiveAlarms() {
-		switch {
-		case contains(excluded, a.Alarm.String()):
-		case a.Alarm == pb.AlarmType_NOSPACE || a.Alarm == pb.AlarmType_CORRUPT:
-			return "ALARM " + a.Alarm.String()
-		default:
-			return "ALARM UNKNOWN"
-		}
-	}
-	if !serializable && !h.member.HasLeader() {
-		return "RAFT NO LEADER"
+func (h *probes) unhealthyReason(ctx context.Context, excluded []string, serializable bool) string {
+	if reason := h.findings(excluded, serializable).First(health.HealthReason); reason != "" {
+		return reason
 	}
 	if err := h.member.Healthy(ctx, serializable); err != nil {
 		return "RANGE ERROR:" + textOf(err)
@@ -65,13 +58,18 @@ func (h *health) unhealthyReason(ctx context.Context, excluded []string, seriali
 // textOf returns the message that a gRPC client would receive for err.
 func textOf(err error) string { return status.Convert(etcd.Status(err)).Message() }
 
-func contains(list []string, text string) bool {
-	for _, s := range list {
-		if s == text {
-			return true
+// findings assesses the facts on which etcd bases its responses.
+func (h *probes) findings(excludedAlarms []string, serializable bool) health.Findings {
+	var m health.Member
+	for _, a := range h.member.ActiveAlarms() {
+		if !slices.Contains(excludedAlarms, a.Alarm.String()) {
+			m.Observe(health.Alarm(a.MemberID, a.Alarm.String()))
 		}
 	}
-	return false
+	if !serializable && !h.member.HasLeader() {
+		m.Observe(health.Observation{Code: health.NoLeader})
+	}
+	return m.Findings()
 }
 
 // check is one named health check.
@@ -84,44 +82,57 @@ type check struct {
 type checkList struct {
 	kind   string // livez or readyz
 	checks []check
-	health *health
+	probes *probes
 }
 
 // livez returns the liveness checks. A failure means that the process should be restarted.
-func (h *health) livez() *checkList {
+func (h *probes) livez() *checkList {
 	return &checkList{
-		kind: "livez", health: h, checks: []check{{"serializable_read", h.readable(true)}},
+		kind: "livez", probes: h, checks: []check{{"serializable_read", h.readable(true)}},
 	}
 }
 
 // readyz returns the readiness checks. A failure means that the member should not receive traffic.
-func (h *health) readyz() *checkList {
-	return &checkList{kind: "readyz", health: h, checks: []check{
+func (h *probes) readyz() *checkList {
+	return &checkList{kind: "readyz", probes: h, checks: []check{
 		{"data_corruption", h.uncorrupted},
 		{"serializable_read", h.readable(true)},
 		{"linearizable_read", h.readable(false)},
 		{"non_learner", h.voting},
+		{"logical_clusters", h.caughtUp},
 	}}
 }
 
-func (h *health) readable(serializable bool) func(context.Context) error {
+func (h *probes) readable(serializable bool) func(context.Context) error {
 	return func(ctx context.Context) error { return h.member.Healthy(ctx, serializable) }
 }
 
-func (h *health) uncorrupted(context.Context) error {
-	for _, a := range h.member.ActiveAlarms() {
-		if a.Alarm == pb.AlarmType_CORRUPT {
-			return errors.New("alarm activated: CORRUPT")
-		}
+func (h *probes) uncorrupted(context.Context) error {
+	if reason := h.findings(nil, true).First(health.CorruptionCheck); reason != "" {
+		return errors.New(reason)
 	}
 	return nil
 }
 
-func (h *health) voting(context.Context) error {
+func (h *probes) voting(context.Context) error {
 	if h.member.IsLearner() {
 		return errors.New("not supported for learner")
 	}
 	return nil
+}
+
+// errNotApplicable omits a check from the response, which then equals etcd's.
+var errNotApplicable = errors.New("not applicable")
+
+func (h *probes) caughtUp(ctx context.Context) error {
+	if h.machine == nil {
+		return errNotApplicable
+	}
+	// The call also marks the end of the start, so that later clusters do not affect readiness.
+	if err := h.machine.CheckReady(ctx); h.machine.HasTenants() {
+		return err
+	}
+	return errNotApplicable
 }
 
 // addTo registers one path that runs all checks, and one path for each check.
@@ -131,7 +142,7 @@ func (l *checkList) addTo(mux *http.ServeMux) {
 		excluded := r.URL.Query()["exclude"]
 		var checks []check
 		for _, c := range l.checks {
-			if !contains(excluded, c.name) {
+			if !slices.Contains(excluded, c.name) {
 				checks = append(checks, c)
 			}
 		}
@@ -152,7 +163,10 @@ func (l *checkList) serve(w http.ResponseWriter, r *http.Request, checks []check
 	failed := false
 	for _, c := range checks {
 		err := c.run(r.Context())
-		l.health.checks.Check(l.kind, c.name, err == nil)
+		if err == errNotApplicable {
+			continue
+		}
+		l.probes.checks.Check(l.kind, c.name, err == nil)
 		if err != nil {
 			failed = true
 			fmt.Fprintf(&text, "[-]%s failed: %s\n", c.name, textOf(err))
@@ -161,7 +175,7 @@ func (l *checkList) serve(w http.ResponseWriter, r *http.Request, checks []check
 		fmt.Fprintf(&text, "[+]%s ok\n", c.name)
 	}
 	if failed {
-		l.health.log.Warn("Health check error", "path", r.URL.Path, "reason", text.String(),
+		l.probes.log.Warn("Health check error", "path", r.URL.Path, "reason", text.String(),
 			"status-code", http.StatusServiceUnavailable)
 		http.Error(w, text.String(), http.StatusServiceUnavailable)
 		return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,7 +47,7 @@ func (m Memory) Limit(next http.Handler) http.Handler {
 		}()
 		r = r.WithContext(context.WithValue(ctx, memoryKey{}, held))
 		if r.Body != nil && r.Body != http.NoBody {
-			r.Body = meter(r, contains(streamingPaths, r.URL.Path))
+			r.Body = meter(r, slices.Contains(streamingPaths, r.URL.Path))
 		}
 		next.ServeHTTP(w, r)
 	})

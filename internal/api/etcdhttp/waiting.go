@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // Waiting describes why a member is not serving yet.
@@ -34,6 +36,7 @@ func NewWaiting(why func() Waiting, others http.Handler) http.Handler {
 		case r.URL.Path == "/livez" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 			fmt.Fprintln(w, "ok")
 		case strings.HasPrefix(r.URL.Path, "/readyz"):
+			w.Header().Set(health.WaitingHeader, "true")
 			if now.Again > 0 {
 				w.Header().Set("Retry-After", strconv.Itoa(int(now.Again.Seconds())))
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
@@ -52,7 +53,7 @@ func isWebsocketUpgrade(r *http.Request) bool {
 // handshake checks the origin and selects the subprotocol.
 func (o *websocketProxy) handshake(cfg *websocket.Config, r *http.Request) error {
 	if origin := r.Header.Get("Origin"); origin != "" && len(o.origins) > 0 &&
-		!contains(o.origins, origin) {
+		!slices.Contains(o.origins, origin) {
 		return errOrigin
 	}
 	cfg.Protocol = nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // maxHTTPResponseBytes limits a response of HTTP.Get.
@@ -79,6 +80,29 @@ func (h *HTTP) get(ctx context.Context, endpoint, target string, out any) (final
 		return false, errors.New(resp.Status)
 	}
 	return resp.StatusCode < http.StatusInternalServerError, errors.New(failure.Message)
+}
+
+// maxReasonBytes limits the result of Waiting.
+const maxReasonBytes = 4096
+
+// Waiting returns why the member at an endpoint has not started, or "" if it reports no reason.
+func (h *HTTP) Waiting(ctx context.Context, endpoint string) string {
+	base, transport := h.route(endpoint)
+	// A member that is running answers this check without a read.
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/readyz/serializable_read", nil)
+	if err != nil {
+		return ""
+	}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return ""
+	}
+	defer resp.Body.Close()
+	if resp.Header.Get(health.WaitingHeader) == "" {
+		return ""
+	}
+	reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxReasonBytes))
+	return strings.TrimSpace(string(reason))
 }
 
 // route returns the base URL of an endpoint, and a transport for one request to it.

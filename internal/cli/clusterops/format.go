@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -98,6 +99,9 @@ func Details(c *clusterspb.LogicalCluster) []string {
 	for _, problem := range c.Problems {
 		add("problem", errhint.OneLine(problem))
 	}
+	for _, f := range health.Attached(c).Findings {
+		add(string(f.Severity)+" "+string(f.Code), errhint.OneLine(f.Message)+"; "+f.Remedy)
+	}
 	return lines
 }
 
@@ -141,19 +145,13 @@ func MachineTable(machines []*clusterspb.ClusterMachine) (t terminal.Table) {
 // maxNamed limits the clusters that Summary names for each state.
 const maxNamed = 5
 
-// Summary describes the result of a list request in one line. It returns "" if there are no logical
-// clusters, or if the endpoint or the user cannot list them.
-func Summary(resp *clusterspb.ClusterListResponse, err error) string {
-	switch status.Code(errhint.Status(err)) {
-	case codes.OK:
-	case codes.Unimplemented, codes.PermissionDenied, codes.InvalidArgument, codes.Unauthenticated:
-		return ""
-	default:
-		return "logical clusters: unknown, because the request for them failed"
-	}
+// Summary describes logical clusters in one line. It returns "" if there are none.
+func Summary(stores []health.Store) string {
 	names := make(map[string][]string)
-	for _, c := range resp.Clusters {
-		names[c.State] = append(names[c.State], c.Settings.Name)
+	for _, s := range stores {
+		c := new(clusterspb.LogicalCluster)
+		s.Describe(c)
+		names[c.State] = append(names[c.State], s.Name)
 	}
 	var parts []string
 	for _, state := range slices.Sorted(maps.Keys(names)) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // Cluster is a logical cluster in the output of -o json. IDs are hexadecimal.
@@ -21,6 +22,8 @@ type Cluster struct {
 	Problems          []string  `json:"problems,omitempty"`
 	Archive           string    `json:"archive,omitempty"`
 	KeptUntil         time.Time `json:"kept_until,omitzero"`
+
+	Findings health.Findings `json:"findings,omitempty"`
 }
 
 // Member is an element of Cluster.Members.
@@ -54,7 +57,7 @@ func JSON(c *clusterspb.LogicalCluster) Cluster {
 		Name: s.Name, ID: id(c.Id), State: c.State, Port: s.Port, Endpoints: c.Endpoints,
 		ServerNames: s.ServerNames, ClientNames: s.ClientNames, Machines: c.Machines,
 		CompactionSeconds: s.CompactionSeconds, Problems: c.Problems, Archive: c.Archive,
-		KeptUntil: keptUntil(c),
+		KeptUntil: keptUntil(c), Findings: health.Attached(c).Findings,
 	}
 	for _, m := range c.Members {
 		out.Members = append(out.Members, Member{

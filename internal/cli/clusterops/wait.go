@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -82,7 +83,9 @@ func noLeader(c *clusterspb.LogicalCluster) error {
 
 // settled reports whether the leader sees the cluster on its machines, and no old member runs.
 func settled(c *clusterspb.LogicalCluster) bool {
-	return leaderOf(c).GetSettled() && c.State != clusterspb.StateMoving &&
+	moving := c.State == clusterspb.StateMoving || slices.ContainsFunc(health.Attached(c).Findings,
+		func(f health.Finding) bool { return f.Code == health.Changing })
+	return leaderOf(c).GetSettled() && !moving &&
 		!slices.ContainsFunc(c.Members, func(m *clusterspb.LogicalMember) bool {
 			return m.Id != 0 && (!m.Settled || !slices.Contains(c.Machines, m.Machine))
 		})

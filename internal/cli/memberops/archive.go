@@ -5,16 +5,17 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // ArchiveLine summarizes the state of the cluster's archive from the status of its members.
 // It returns "" if no member has an archive.
-func ArchiveLine(rows []Status, now time.Time) string {
-	best := bestArchive(rows)
+func (r *Assessment) ArchiveLine(now time.Time) string {
+	best := bestArchive(r.Rows)
 	if best == nil {
 		return ""
 	}
-	problem := ArchiveProblem(rows)
+	problem := r.archiveProblem(best)
 	if best.To.IsZero() && problem == "" {
 		return "archive: nothing written since the members started (the first write may take a " +
 			"minute); existing backups are kept"
@@ -48,27 +49,12 @@ func bestArchive(rows []Status) (best *memberspb.Archive) {
 	return best
 }
 
-// ArchiveProblem returns what is wrong with the cluster's archive, or "".
-func ArchiveProblem(rows []Status) string {
-	best := bestArchive(rows)
-	if best == nil {
-		return ""
-	}
+// archiveProblem returns what is wrong with the archive, or "". The writer's report comes first.
+func (r *Assessment) archiveProblem(best *memberspb.Archive) string {
 	if best.Writes && best.Problem != "" {
 		return best.Problem
 	}
-	for _, row := range rows {
-		if !best.Writes && row.Role == "leader" && row.Archive == nil && row.Kvorum != "" {
-			return "no member is writing to the archive because the leader, " + row.Name + ", " +
-				"runs without --archive: restart it with the same --archive as the other members"
-		}
-	}
-	for _, row := range rows {
-		if row.Archive != nil && row.Archive.Problem != "" {
-			return "member " + row.Name + ": " + row.Archive.Problem
-		}
-	}
-	return ""
+	return r.Own().First(health.ArchiveProblem)
 }
 
 // ago returns the time elapsed since then, rounded for display.

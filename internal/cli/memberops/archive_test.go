@@ -57,10 +57,10 @@ func TestArchiveLine(t *testing.T) {
 			{Name: "b", Archive: &memberspb.Archive{Problem: "wrong key"}},
 		},
 	} {
-		if got := ArchiveLine(rows, now); got != want {
+		if got := assessRows(rows).ArchiveLine(now); got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
-		if got := Healthy(rows); got == strings.Contains(want, "PROBLEM") {
+		if got := assessRows(rows).Findings.Healthy(); got == strings.Contains(want, "PROBLEM") {
 			t.Errorf("Healthy is %v for %q", got, want)
 		}
 	}

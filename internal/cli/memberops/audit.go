@@ -1,27 +1,16 @@
 package memberops
 
 import (
-	"cmp"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // AuditLine names the responding members that may not write an audit log although another member
 // does. It returns "" if there are none.
-func AuditLine(rows []Status) string {
-	var others []string
-	anyAudited := false
-	for _, row := range rows {
-		switch name := Name(cmp.Or(row.Name, row.ID)); {
-		case row.Role == "unknown":
-		case row.Audited == nil:
-			others = append(others, name+" (not reported by its version)")
-		case *row.Audited:
-			anyAudited = true
-		default:
-			others = append(others, name)
-		}
-	}
-	if !anyAudited || len(others) == 0 {
+func (r *Assessment) AuditLine() string {
+	others := r.Own().Texts(health.Unaudited)
+	if others == nil {
 		return ""
 	}
 	return "Warning: no audit log on " + strings.Join(others, ", ") + ". A member records only " +

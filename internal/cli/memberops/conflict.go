@@ -58,15 +58,6 @@ func (s Status) conflictsWith(id string) bool {
 		func(c memberspb.Conflict) bool { return c.ID == id })
 }
 
-// conflictErrors returns the entries of Status.Errors for the conflicts that a member reports.
-func conflictErrors(h memberspb.History) (texts []string) {
-	for _, c := range h.Conflicts {
-		texts = append(texts, fmt.Sprintf("history conflict with member %s: run \"kvorum "+
-			"conflict\"", Name(c.Name)))
-	}
-	return texts
-}
-
 // Sides groups the members by history. The side with a leader comes first. A member that has only
 // entries from before a fork is listed with the first side that has them.
 func Sides(rows []Status) (sides []Side) {

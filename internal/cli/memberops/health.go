@@ -1,114 +1,317 @@
 package memberops
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 const (
-	// settleTimeout limits how long Check waits for members that have just started or changed their
-	// witness, and settleInterval is the delay between its attempts.
-	settleTimeout  = 2 * time.Second
+	// settleTimeout limits how long Check repeats while the result is health.Settling. It outlasts
+	// a member's self-test. settleInterval is the delay between attempts.
+	settleTimeout  = 3500 * time.Millisecond
 	settleInterval = 100 * time.Millisecond
 )
 
-// Check is like Statuses, but also tests what the voters would need after a failure: each must
-// serve a linearizable read, and be connected to the others. Failures are added to Status.Errors.
-func (o Open) Check(ctx context.Context, members []*pb.Member) []Status {
-	test := func(ctx context.Context, conn *client.Client, row *Status) {
-		if checkRead(ctx, conn, row); row.Features != nil && row.Features.Level > 0 {
-			row.FullQuotas = fullQuotas(ctx, conn)
+// Checker gathers the facts of a cluster from outside.
+type Checker struct {
+	Open      Open
+	Endpoints []string
+	// Timeout limits each round of requests.
+	Timeout time.Duration
+	// Waiting returns why the member at an endpoint has not started, or "".
+	Waiting func(ctx context.Context, endpoint string) string
+	// Bundle requests Assessment.Bundle.
+	Bundle bool
+}
+
+// Assessment is the health of a cluster.
+type Assessment struct {
+	// Rows is sorted by name, and parallel to Facts.Root.Members.
+	Rows     []Status
+	Facts    health.Facts
+	Findings health.Findings
+	// Bundle has the diagnostics of the members, by ID. BundleErr is why some are missing.
+	Bundle    map[string]json.RawMessage
+	BundleErr error
+}
+
+// Check queries the endpoints and all members of their cluster. It fails if no member responds.
+func (c Checker) Check(ctx context.Context) (*Assessment, error) {
+	giveUp := time.Now().Add(min(settleTimeout, c.Timeout*3/4))
+	r, err := c.checkOnce(ctx)
+	for err == nil && health.Settling(r.Facts, r.Findings) && time.Now().Before(giveUp) &&
+		retry.For(ctx, settleInterval) {
+		if next, nextErr := c.checkOnce(ctx); ctx.Err() == nil {
+			r, err = next, nextErr
 		}
 	}
-	rows := o.query(ctx, members, test)
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	return r, err
+}
+
+func (c Checker) checkOnce(ctx context.Context) (*Assessment, error) {
+	s, given := c.startSurvey(ctx)
+	defer s.close()
+	r, used := new(Assessment), make(map[*visit]bool)
+	entry := firstMember(given)
+	if entry != nil {
+		if IsDenied(entry.err) {
+			return nil, entry.err
+		}
+		s.addCluster(r, entry, given, used)
+	}
+	for _, v := range given {
+		if !used[v] {
+			used[v] = true
+			r.addEndpoint(v, entry)
+		}
+	}
+	if len(r.Rows) == 0 {
+		return nil, failure(given)
+	}
+	r.Findings = health.Assess(r.Facts).Findings
+	r.fillRows()
+	return r, nil
+}
+
+// firstMember returns the visit whose member list is used, or nil. It belongs to the cluster of the
+// first endpoint that has responded, and has a current list if possible.
+func firstMember(given []*visit) (first *visit) {
+	for _, v := range given {
+		if len(v.members) > 0 && (first == nil || first.err != nil && v.err == nil ||
+			v.cluster == first.cluster && v.facts.Confirmed && !first.facts.Confirmed) {
+			first = v
+		}
+	}
+	return first
+}
+
+// failure returns the error that one client of all endpoints would return.
+func failure(given []*visit) error {
+	all := new(client.UnreachableError)
+	for _, v := range given {
+		var one *client.UnreachableError
+		if !errors.As(v.err, &one) {
+			return cmp.Or(v.err, fmt.Errorf("%s has not received its member list yet", v.address))
+		}
+		all.Causes = append(all.Causes, one.Causes...)
+	}
+	return all
+}
+
+// addCluster adds the members that entry lists, and marks the visits that they account for.
+func (s *survey) addCluster(r *Assessment, entry *visit, given []*visit, used map[*visit]bool) {
+	members, cluster := entry.members, entry.cluster
+	Sort(members)
+	visits := make([]*visit, len(members))
+	var reached []*visit
+	for i, m := range members {
+		found := slices.IndexFunc(given, func(v *visit) bool { return v.reached(cluster, m) })
+		if found >= 0 {
+			visits[i] = given[found]
+		} else if len(m.ClientURLs) > 0 {
+			visits[i] = s.advertised(m)
+		} else {
+			continue
+		}
+		v := visits[i]
+		if <-v.done; v.reached(cluster, m) {
+			reached, used[v] = append(reached, v), true
+		} else if v.err != nil {
+			used[v] = true
+		}
+	}
+	// Behind port mappings, no member is reachable at the address that it advertises.
+	mapped := len(reached) < len(members) && !slices.ContainsFunc(members, func(m *pb.Member) bool {
+		v := s.advertised(m)
+		<-v.done
+		return v.reached(cluster, m)
+	})
+	relayed := s.relay(reached)
+	r.Facts = relayed
+	r.Facts.Root.Members = nil
+	for i, m := range members {
+		r.addMember(m, visits[i], cluster, relayed.Root.Member(ID(m.ID)), mapped)
+	}
+	s.addDetails(r, reached)
+}
+
+// addMember adds a member from its visit or, failing that, as its peers see it. Both may be nil.
+func (r *Assessment) addMember(
+	m *pb.Member, v *visit, cluster uint64, relayed *health.Member, mapped bool,
+) {
+	row := newRow(m)
+	var facts health.Member
+	switch {
+	case v != nil && v.reached(cluster, m):
+		facts = v.facts
+		row.fill(v.status, m)
+	case v != nil && v.waiting != "":
+		facts = health.Absent(m.Name, health.Waiting, v.waiting)
+	case relayed != nil && relayed.Running:
+		facts = *relayed
+		switch {
+		case v == nil: // it publishes its client URLs once it has caught up
+			facts.Starting = true
+		// Machines with one address, as under "kvorum up", share the port of a logical cluster.
+		case mapped, v.facts.Logical && v.cluster == cluster:
+			row.fillRelayed(facts)
+		default:
+			facts.Observe(health.Observation{Code: health.BadEndpoint, Detail: v.mismatch(m)})
+		}
+	case v == nil:
+		facts = health.Absent(m.Name, health.NotStarted, "")
+	default:
+		facts = health.Absent(m.Name, health.Unreachable, v.mismatch(m))
+	}
+	facts.ID, facts.Name = row.ID, cmp.Or(m.Name, facts.Name, memberspb.AddedName(m))
+	facts.Learner = memberspb.Learns(m) || row.Role == "learner"
+	facts.Joining = memberspb.Learns(m) && !m.IsLearner
+	r.Rows, r.Facts.Root.Members = append(r.Rows, row), append(r.Facts.Root.Members, facts)
+}
+
+// mismatch returns why the visit did not reach m.
+func (v *visit) mismatch(m *pb.Member) string {
+	err := cmp.Or(v.err, checkIdentity(v.status, m),
+		errors.New("a member of another cluster responds at this endpoint"))
+	return errhint.OneLine(err.Error())
+}
+
+// addEndpoint accounts for a given endpoint from which no member's row was taken.
+func (r *Assessment) addEndpoint(v, entry *visit) {
+	root := &r.Facts.Root
+	observe := func(code health.Code, detail string) {
+		root.Observed = append(root.Observed, health.Observation{Code: code, Detail: detail})
+	}
+	switch known := root.Member(v.facts.ID); {
+	case v.waiting != "":
+		facts := health.Absent(v.address, health.Waiting, v.waiting)
+		facts.Learner = true // it may belong to no cluster, or already have a row
+		r.Rows = append(r.Rows, Status{Endpoint: v.address, Role: "unknown", Errors: []string{}})
+		root.Members = append(root.Members, facts)
+	case v.err != nil || len(v.members) == 0:
+		observe(health.EndpointDown, v.address)
+	case v.cluster != entry.cluster:
+		observe(health.SeparateClusters, fmt.Sprintf("%s is in cluster %x, and %s in cluster %x",
+			entry.address, entry.cluster, v.address, v.cluster))
+	case known == nil || known.Disk != v.facts.Disk:
+		observe(health.SeparateClusters, fmt.Sprintf("%s has the same cluster ID as %s, but is "+
+			"not one of its members; compare them with \"kvorum conflict\"", v.address, entry.address))
+	}
+}
+
+// relay returns the facts that the best informed member gathers over the peer network.
+func (s *survey) relay(reached []*visit) (facts health.Facts) {
+	// A member that has not caught up may not know all logical clusters.
+	var from *visit
+	for _, v := range reached {
+		if v.facts.Version != "" && (from == nil || v.facts.Confirmed && !from.facts.Confirmed ||
+			v.facts.Confirmed == from.facts.Confirmed && v.extended() && !from.extended()) {
+			from = v
+		}
+	}
+	if from == nil {
+		return facts // etcd
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.Timeout)
 	defer cancel()
-	for isSettling(rows) && retry.For(ctx, settleInterval) {
-		if next := o.query(ctx, members, test); !isExpiring(ctx) {
-			rows = next
+	facts, err := from.gather(ctx)
+	if err != nil && status.Code(errhint.Status(err)) != codes.Unimplemented {
+		o := health.Observation{Code: health.Incomplete, Detail: errhint.OneLine(err.Error())}
+		if IsDenied(err) {
+			o.Severity = health.Warning
 		}
+		facts.Root.Observed = append(facts.Root.Observed, o)
 	}
-	for i, row := range rows {
-		if row.readFailed && receivesSnapshot(row.ID, rows) {
-			rows[i].Errors[0] = "receiving a snapshot, and serves no linearizable reads yet: " +
-				"do not restart it, or the transfer starts over"
-		}
-		for _, peer := range unreachablePeers(row, rows) {
-			rows[i].Errors = append(rows[i].Errors, fmt.Sprintf("not connected to member %s, "+
-				"although both are running: run \"kvorum check network\" on this member", peer))
-		}
-	}
-	return rows
+	return facts
 }
 
-// isExpiring reports whether ctx may have cut a request short. A server can report the deadline
-// slightly before ctx does.
-func isExpiring(ctx context.Context) bool {
-	deadline, _ := ctx.Deadline()
-	return ctx.Err() != nil || time.Until(deadline) < settleInterval
+// IsDenied reports whether a request without arguments failed for lack of valid credentials.
+func IsDenied(err error) bool {
+	code := status.Code(errhint.Status(err))
+	return code == codes.PermissionDenied || code == codes.InvalidArgument ||
+		code == codes.Unauthenticated
 }
 
-// checkRead detects a voter that responds, but is cut off from the quorum or has stopped syncing or
-// applying entries. A member list requires no permission on any key.
-func checkRead(ctx context.Context, conn *client.Client, row *Status) {
-	if !row.votes() || len(row.Errors) > 0 {
-		return
+func (v *visit) gather(ctx context.Context) (facts health.Facts, err error) {
+	if v.extended() {
+		resp, err := v.request(ctx, health.RequestFacts)
+		if err != nil {
+			return facts, err
+		}
+		if all := health.Attached(resp).Facts; all != nil {
+			return *all, nil
+		}
 	}
-	if _, err := conn.MemberList(ctx, true); err != nil {
-		row.readFailed = true
-		row.Errors = append(row.Errors, fmt.Sprintf("a linearizable read failed (%s): check the "+
-			"member's disk and its connection to the leader", errhint.OneLine(err.Error())))
+	list, err := v.conn.ClusterList(ctx, new(clusterspb.ClusterListRequest))
+	for _, c := range list.GetClusters() {
+		facts.Logical = append(facts.Logical, health.FromLogicalCluster(c))
 	}
+	return facts, err
 }
 
-func receivesSnapshot(id string, rows []Status) bool {
-	for _, row := range rows {
-		for _, t := range row.SnapshotTransfers {
-			if t.To == id {
-				return true
+// addDetails adds what takes further requests to the members that were reached.
+func (s *survey) addDetails(r *Assessment, reached []*visit) {
+	ctx, cancel := context.WithTimeout(s.ctx, s.Timeout)
+	defer cancel()
+	r.Bundle = make(map[string]json.RawMessage)
+	for _, v := range reached {
+		row := &r.Rows[slices.IndexFunc(r.Rows, func(s Status) bool { return s.ID == v.facts.ID })]
+		if row.Features != nil && row.Features.Level > 0 {
+			row.FullQuotas = fullQuotas(ctx, v.conn)
+		}
+		for _, t := range row.SnapshotTransfers { // an earlier release does not report it itself
+			if to := r.Facts.Root.Member(t.To); to != nil && to.ReadError != "" {
+				to.Receiving = true
 			}
 		}
-	}
-	return false
-}
-
-// votes reports whether the member is a voter that has responded.
-func (s Status) votes() bool { return s.Role != "unknown" && s.Role != "learner" }
-
-// unreachablePeers returns the names of the running voters to which a voter has no connection. Two
-// followers do not need one until the leader fails.
-func unreachablePeers(row Status, rows []Status) (names []string) {
-	for _, peer := range rows {
-		if row.votes() && peer.votes() && slices.Contains(row.disconnected, peer.ID) &&
-			!row.conflictsWith(peer.ID) {
-			names = append(names, Name(peer.Name))
+		if !s.Bundle || !v.extended() || r.Bundle[row.ID] != nil {
+			continue
+		}
+		if resp, err := v.request(ctx, health.RequestBundle); err != nil {
+			r.BundleErr = err
+		} else {
+			maps.Copy(r.Bundle, health.Attached(resp).Bundle)
 		}
 	}
-	return names
 }
 
-// isSettling reports whether all members serve, and the remaining problems include one that is
-// normal right after a start or a change of the witness.
-func isSettling(rows []Status) bool {
-	return !hasErrors(rows) && slices.ContainsFunc(rows, func(row Status) bool {
-		return len(unreachablePeers(row, rows)) > 0 || lacksWitness(row, Witness(rows)) ||
-			row.Witness != nil && row.Witness.State == "unknown"
-	})
+// fillRows assigns each finding to the row of its machine, or else to the first row.
+func (r *Assessment) fillRows() {
+	members := r.Facts.Root.Members
+	for _, f := range r.Findings {
+		i := slices.IndexFunc(members, func(m health.Member) bool {
+			if f.Cluster == "" && f.MemberID != "" {
+				return m.ID == f.MemberID
+			}
+			return f.Member != "" && m.Name == f.Member
+		})
+		row := &r.Rows[max(i, 0)]
+		row.Findings = append(row.Findings, f)
+		if f.Cluster == "" && f.Severity != health.Warning {
+			row.Errors = append(row.Errors, health.Findings{f}.Texts(health.RowErrors)...)
+		}
+	}
+	FillLag(r.Rows)
 }
 
-func hasErrors(rows []Status) bool {
-	return slices.ContainsFunc(rows, func(row Status) bool { return len(row.Errors) > 0 })
-}
-
-// Healthy reports whether no member, archive or witness has a problem.
-func Healthy(rows []Status) bool {
-	return ArchiveProblem(rows) == "" && WitnessHealthy(rows) && !hasErrors(rows)
+// Own returns the findings that are not about logical clusters.
+func (r *Assessment) Own() health.Findings {
+	return r.Findings.Where(func(f health.Finding) bool { return f.Cluster == "" })
 }

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // quietMember reports no error in its status, whatever its fault.
@@ -20,6 +22,7 @@ type quietMember struct {
 	pb.UnimplementedMaintenanceServer
 	pb.UnimplementedClusterServer
 	id           uint64
+	members      []*pb.Member
 	stalled      bool
 	disconnected []uint64
 	sending      []memberspb.SnapshotTransfer
@@ -38,7 +41,7 @@ func (m *quietMember) MemberList(
 	if m.stalled && req.Linearizable {
 		return nil, status.Error(codes.Internal, "stalled")
 	}
-	return &pb.MemberListResponse{Header: &pb.ResponseHeader{}}, nil
+	return &pb.MemberListResponse{Header: &pb.ResponseHeader{}, Members: m.members}, nil
 }
 
 func (m *quietMember) serve(t *testing.T) *pb.Member {
@@ -56,10 +59,38 @@ func (m *quietMember) serve(t *testing.T) *pb.Member {
 	}
 }
 
+// checkMembers assesses members, whose list it gets from another address of the second one.
+func checkMembers(t *testing.T, members []*pb.Member) *Assessment {
+	second := &quietMember{id: members[1].ID, members: members}
+	r, err := Checker{
+		Open: func(endpoints []string) (*client.Client, error) {
+			return client.Open(client.Config{Endpoints: endpoints})
+		},
+		Endpoints: append(members[1].ClientURLs, second.serve(t).ClientURLs...),
+		Timeout:   time.Minute,
+	}.checkOnce(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// assessRows assesses members whose only faults are in their rows.
+func assessRows(rows []Status) *Assessment {
+	r := &Assessment{Rows: rows}
+	for i, row := range rows {
+		joining := row.Role == "joining"
+		r.Facts.Root.Members = append(r.Facts.Root.Members, health.Member{
+			ID: ID(uint64(i + 1)), Name: row.Name, Running: row.Role != "unknown", HasLeader: true,
+			Leads: row.Role == "leader", Learner: joining || row.Role == "learner", Joining: joining,
+			Archive: row.Archive, Witness: row.Witness, Audited: row.Audited, Version: row.Kvorum,
+		})
+	}
+	r.Findings = health.Assess(r.Facts).Findings
+	return r
+}
+
 func TestCheck(t *testing.T) {
-	open := Open(func(endpoints []string) (*client.Client, error) {
-		return client.Open(client.Config{Endpoints: endpoints})
-	})
 	for name, c := range map[string]struct {
 		last    *quietMember
 		learner bool
@@ -75,8 +106,9 @@ func TestCheck(t *testing.T) {
 			(&quietMember{id: 1}).serve(t), (&quietMember{id: 2}).serve(t), c.last.serve(t),
 		}
 		members[2].IsLearner = c.learner
-		rows := open.Check(t.Context(), members)
-		if got := strings.Join(rows[2].Errors, "; "); Healthy(rows) != (c.want == "") ||
+		r := checkMembers(t, members)
+		rows := r.Rows
+		if got := strings.Join(rows[2].Errors, "; "); r.Findings.Healthy() != (c.want == "") ||
 			!strings.Contains(got, c.want) {
 			t.Errorf("%s: got %+v, want %q", name, rows, c.want)
 		}
@@ -84,14 +116,11 @@ func TestCheck(t *testing.T) {
 }
 
 func TestCheckExplainsAReadDuringASnapshot(t *testing.T) {
-	open := Open(func(endpoints []string) (*client.Client, error) {
-		return client.Open(client.Config{Endpoints: endpoints})
-	})
-	rows := open.Check(t.Context(), []*pb.Member{
+	rows := checkMembers(t, []*pb.Member{
 		(&quietMember{id: 1, sending: []memberspb.SnapshotTransfer{{To: ID(3)}}}).serve(t),
 		(&quietMember{id: 2, stalled: true}).serve(t),
 		(&quietMember{id: 3, stalled: true}).serve(t),
-	})
+	}).Rows
 	for i, want := range map[int]string{1: "check the member's disk", 2: "do not restart it"} {
 		if len(rows[i].Errors) != 1 || !strings.Contains(rows[i].Errors[0], want) {
 			t.Errorf("%s: got %q, want %q", rows[i].Name, rows[i].Errors, want)

@@ -3,6 +3,7 @@ package memberops
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -48,61 +50,62 @@ type Status struct {
 	Audited *bool `json:"audit_log,omitempty"`
 	// SnapshotTransfers lists the snapshots that the member is sending.
 	SnapshotTransfers []memberspb.SnapshotTransfer `json:"snapshot_transfers,omitempty"`
-	// FullQuotas lists the prefixes of the quotas that reject writes. Only Open.Check sets it.
+	// FullQuotas lists the prefixes of the quotas that reject writes. Only Check sets it.
 	FullQuotas []string `json:"full_quotas,omitempty"`
+	// Findings covers all stores on the member's machine. The first row also has the findings that
+	// belong to no machine. Only Check sets it.
+	Findings health.Findings `json:"findings,omitempty"`
 
 	// Leader is the ID of the leader, according to this member.
 	Leader uint64 `json:"-"`
 
-	history      *memberspb.History // nil if the member reports none
-	disconnected []string           // IDs of the members to which this one has no connection
-	readFailed   bool               // Errors starts with the failure of a linearizable read
-	staysLearner bool               // a learner that is not promoted automatically
+	history *memberspb.History // nil if the member reports none
 }
 
-// Statuses queries all members concurrently.
+// Statuses queries all members concurrently. Unlike Checker.Check, it does not assess them.
 func (o Open) Statuses(ctx context.Context, members []*pb.Member) []Status {
-	return o.query(ctx, members, func(context.Context, *client.Client, *Status) {})
-}
-
-// memberTest runs further requests on a member that has reported its status.
-type memberTest func(context.Context, *client.Client, *Status)
-
-func (o Open) query(ctx context.Context, members []*pb.Member, test memberTest) []Status {
 	rows := make([]Status, len(members))
 	var wait sync.WaitGroup
 	for i, m := range members {
-		wait.Go(func() { rows[i] = o.status(ctx, m, test) })
+		wait.Go(func() {
+			rows[i] = newRow(m)
+			if s, err := o.status(ctx, m); err != nil {
+				rows[i].Errors = append(rows[i].Errors, errhint.OneLine(err.Error()))
+			} else {
+				rows[i].fill(s, m)
+			}
+		})
 	}
 	wait.Wait()
 	return rows
 }
 
-func (o Open) status(ctx context.Context, m *pb.Member, test memberTest) Status {
-	row := Status{
-		Endpoint: strings.Join(m.ClientURLs, ","), ID: ID(m.ID), Name: m.Name,
-		Role:   "unknown",
-		Errors: []string{}, staysLearner: m.IsLearner,
-	}
+func (o Open) status(ctx context.Context, m *pb.Member) (*pb.StatusResponse, error) {
 	if len(m.ClientURLs) == 0 {
-		row.Errors = append(row.Errors, "not started yet, or still starting")
-		return row
+		return nil, errors.New("not started yet, or still starting")
 	}
 	conn, err := o(m.ClientURLs)
 	if err != nil {
-		row.Errors = append(row.Errors, err.Error())
-		return row
+		return nil, err
 	}
 	defer conn.Close()
 	s, err := conn.Status(ctx)
 	if err != nil {
-		row.Errors = append(row.Errors, errhint.OneLine(err.Error()))
-		return row
+		return nil, err
 	}
-	if err := checkIdentity(s, m); err != nil {
-		row.Errors = append(row.Errors, err.Error())
-		return row
+	return s, checkIdentity(s, m)
+}
+
+// newRow returns the row of a member that has not responded.
+func newRow(m *pb.Member) Status {
+	return Status{
+		Endpoint: strings.Join(m.ClientURLs, ","), ID: ID(m.ID), Name: m.Name, Role: "unknown",
+		Errors: []string{},
 	}
+}
+
+// fill completes a row from the member's response.
+func (row *Status) fill(s *pb.StatusResponse, m *pb.Member) {
 	row.Version, row.Term, row.Index, row.Applied = s.Version, s.RaftTerm, s.RaftIndex,
 		s.RaftAppliedIndex
 	row.Kvorum, row.Revision = memberspb.VersionOf(s), s.Header.GetRevision()
@@ -125,17 +128,24 @@ func (o Open) status(ctx context.Context, m *pb.Member, test memberTest) Status 
 		row.Audited = &audited
 	}
 	if h, ok := memberspb.HistoryOf(s); ok {
-		row.history, row.Errors = &h, append(row.Errors, conflictErrors(h)...)
+		row.history = &h
 	}
 	row.Errors = append(row.Errors, s.Errors...)
 	if warning := memberspb.WarningOf(s); warning != "" {
 		row.Errors = append(row.Errors, warning)
 	}
-	for _, id := range memberspb.DisconnectedOf(s) {
-		row.disconnected = append(row.disconnected, ID(id))
-	}
-	test(ctx, conn, &row)
-	return row
+}
+
+// fillRelayed completes a row from the facts that a peer has relayed.
+func (row *Status) fillRelayed(m health.Member) {
+	n, own := m.Figures, m.Findings()
+	row.Version, row.Kvorum, row.Features = n.APIVersion, m.Version, &n.Features
+	row.Term, row.Index, row.Applied, row.Revision = n.Term, n.Index, n.Applied, n.Revision
+	row.DBSizeBytes, row.InUseBytes = n.SizeBytes, n.SizeBytes
+	row.Archive, row.Witness, row.Audited = m.Archive, m.Witness, m.Audited
+	row.Role = role(m.Learner, m.Leads, m.HasLeader)
+	row.Errors = append(row.Errors, own.Texts(health.StatusErrors)...)
+	row.Errors = append(row.Errors, own.Texts(health.StatusWarning)...)
 }
 
 // checkIdentity returns an error if s is not the status of m. From this machine, the URL that m
@@ -150,12 +160,16 @@ func checkIdentity(s *pb.StatusResponse, m *pb.Member) error {
 }
 
 func roleOf(s *pb.StatusResponse, m *pb.Member) string {
+	return role(s.IsLearner || memberspb.Learns(m), s.Leader == m.ID, s.Leader != 0)
+}
+
+func role(learner, leads, hasLeader bool) string {
 	switch {
-	case s.IsLearner || memberspb.Learns(m):
+	case learner:
 		return "learner"
-	case s.Leader == m.ID:
+	case leads:
 		return "leader"
-	case s.Leader == 0:
+	case !hasLeader:
 		return "no leader"
 	}
 	return "follower"

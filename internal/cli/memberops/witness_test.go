@@ -41,12 +41,13 @@ func TestWitnessLines(t *testing.T) {
 			[]Status{row("a", "leader", memberspb.Witness{}), {Name: "b", Role: "follower"}},
 			"member b cannot use the witness yet", false,
 		},
-		{[]Status{suspended, {Role: "learner"}}, "once the new member has become a voter", false},
-		{[]Status{suspended, {Role: "learner", staysLearner: true}}, "suspended", true},
+		{[]Status{suspended, {Role: "joining"}}, "once the new member has become a voter", false},
+		{[]Status{suspended, {Role: "learner"}}, "suspended", true},
 	} {
-		got := strings.Join(WitnessLines(c.rows), "\n")
-		if !strings.Contains(got, c.want) || Healthy(c.rows) != c.healthy {
-			t.Errorf("got %q, healthy %t; want %q, %t", got, Healthy(c.rows), c.want, c.healthy)
+		r := assessRows(c.rows)
+		got, healthy := strings.Join(r.WitnessLines(), "\n"), r.Findings.Healthy()
+		if !strings.Contains(got, c.want) || healthy != c.healthy {
+			t.Errorf("got %q, healthy %t; want %q, %t", got, healthy, c.want, c.healthy)
 		}
 	}
 }

@@ -52,7 +52,7 @@ type builder struct {
 // NodeConfig validates the flags, as far as that is possible without contacting other members, and
 // converts them to a node configuration.
 func NodeConfig(f *Config) (*node.Config, error) {
-	s := &builder{flags: f, Config: &node.Config{}}
+	s := &builder{flags: f, Config: &node.Config{Flags: f.Redacted()}}
 	name := f.Text("name")
 	if name == "" {
 		return nil, usage.Errorf("--name is empty: specify a name for this member")

@@ -51,7 +51,7 @@ func TestPlacementSpreadsZonesMembersAndLeaders(t *testing.T) {
 
 func TestMachineWithoutTheArchive(t *testing.T) {
 	leader := clusterStatus{Member: &clusterspb.LogicalMember{
-		Role: roleLeader, Settled: true, HasLeader: true, Ready: true,
+		Id: 1, Machine: "m2", Role: roleLeader, Settled: true, HasLeader: true, Ready: true,
 	}}
 	machines := []*machineStatus{
 		{name: "m1", Archives: true}, {name: "m2", Clusters: map[uint64]clusterStatus{1: leader}},
@@ -61,7 +61,7 @@ func TestMachineWithoutTheArchive(t *testing.T) {
 		t.Errorf("a move to the machine: %v", err)
 	}
 	c := new(clusterspb.LogicalCluster)
-	assess(c, &Entry{ID: 1, Phase: active, Machines: []string{"m2"}}, machines)
+	factsOf(&Entry{ID: 1, Phase: active, Machines: []string{"m2"}}, machines).Describe(c)
 	if c.State != clusterspb.StateDegraded {
 		t.Errorf("a cluster that it leads is %s: %q", c.State, c.Problems)
 	}

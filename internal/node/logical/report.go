@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -32,6 +33,8 @@ type statusQuery struct {
 	// All selects all clusters, and Cluster one.
 	All     bool   `json:",omitempty"`
 	Cluster uint64 `json:",omitempty"`
+	// Facts requests clusterStatus.Facts. With SelfTest, the members test themselves first.
+	Facts, SelfTest bool `json:",omitempty"`
 	// Port, if not 0, is tested for being free.
 	Port int `json:",omitempty"`
 }
@@ -48,6 +51,7 @@ type machineStatus struct {
 	Clusters  map[uint64]clusterStatus `json:",omitempty"`
 
 	// The receiver sets these. Unless err is nil, the fields above are zero.
+	id      group.MemberID
 	name    string
 	learner bool
 	err     error
@@ -69,6 +73,8 @@ type clusterStatus struct {
 	Waiting bool   `json:",omitempty"`
 	// Member is nil unless the machine has a member or should have one.
 	Member *clusterspb.LogicalMember `json:",omitempty"`
+	// Facts is nil unless it was requested from a running member of release 0.4.0 or later.
+	Facts *health.Member `json:",omitempty"`
 	// Archive is zero unless a member runs, or a deletion has stopped it.
 	Archive archiveProgress `json:",omitzero"`
 	// Kept is set until the machine may erase the data of a deleted cluster.
@@ -103,7 +109,35 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 		})
 		s.Problems = m.problems()
 	}
+	if q.Facts {
+		m.addFacts(s.Clusters, q.SelfTest)
+	}
 	return s, nil
+}
+
+func (m *Machine) addFacts(clusters map[uint64]clusterStatus, selfTest bool) {
+	var wait sync.WaitGroup
+	for id, s := range clusters {
+		in := m.instance(id)
+		if in == nil {
+			continue
+		}
+		s.Facts = new(health.Member)
+		if clusters[id] = s; selfTest {
+			wait.Go(func() { *s.Facts = in.SelfTest(m.ctx) })
+		} else {
+			*s.Facts = in.Describe()
+		}
+	}
+	wait.Wait()
+}
+
+// instance returns the machine's running member of a cluster, or nil.
+func (m *Machine) instance(id uint64) *instance {
+	if r := m.runner(id); r != nil {
+		return r.current.Load()
+	}
+	return nil
 }
 
 // testPort checks that a client port can be opened. It retries briefly, because a machine with the
@@ -189,7 +223,7 @@ func (in *instance) describe(e *Entry) *clusterspb.LogicalMember {
 		Term: uint64(status.Term), AppliedIndex: uint64(state.Position().Index),
 		Revision: state.Revision(), SizeBytes: state.SizeBytes(), QuotaBytes: in.Quota(),
 		Ready: in.ServedFor() > 0, Settled: compare(table, e.Machines, in.reachable).settled(),
-		Problems: in.Problems(),
+		Problems: in.Describe().Problems(),
 	}
 	out.DataDir, _ = filepath.Abs(in.dir) // "" if the working directory no longer exists
 	if self, found := table.Lookup(in.ID()); !found || self.IsLearner {
@@ -226,7 +260,7 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 			names != nil && !slices.Contains(names, row.Name) {
 			continue
 		}
-		s := &machineStatus{name: row.Name, learner: row.IsLearner}
+		s := &machineStatus{id: row.ID, name: row.Name, learner: row.IsLearner}
 		all = append(all, s)
 		wait.Go(func() {
 			ctx := ctx

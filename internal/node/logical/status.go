@@ -2,7 +2,6 @@ package logical
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -22,6 +21,7 @@ func (m *Machine) Status(
 		}
 		entries, query = []*Entry{e}, statusQuery{Cluster: e.ID}
 	}
+	query.Facts, query.SelfTest = true, true
 	machines := m.survey(ctx, query, nil)
 	resp := new(clusterspb.ClusterListResponse)
 	for _, e := range entries {
@@ -53,62 +53,13 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 	}
 	slices.Sort(c.Endpoints)
 	c.Endpoints = slices.Compact(c.Endpoints)
-	assess(c, e, machines)
-	return c
-}
-
-// assess sets the members, the problems and the state of a live cluster.
-func assess(c *clusterspb.LogicalCluster, e *Entry, machines []*machineStatus) {
-	led, settled, faulty := false, true, false
-	report := func(fault bool, machine, problem string) {
-		faulty, c.Problems = faulty || fault, append(c.Problems, machine+": "+problem)
-	}
-	for _, name := range e.Machines {
-		if !slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) {
-			report(true, name, fmt.Sprintf("not a member of the root: start it, or run \"kvorum "+
-				"cluster drain %s\"", name))
-		}
-	}
 	for _, s := range machines {
-		part, listed := s.Clusters[e.ID], slices.Contains(e.Machines, s.name)
-		if s.err != nil && listed {
-			report(true, s.name, "the machine does not respond")
-		}
-		if part.Problem != "" {
-			report(!part.Waiting, s.name, part.Problem)
-		}
-		member := part.Member
-		if member == nil {
-			settled = settled && (!listed || s.err != nil)
-			continue
-		}
-		c.Members = append(c.Members, member)
-		led = led || member.Role == roleLeader
-		settled = settled && listed && part.Version >= e.Version &&
-			(member.Settled || member.Role == roleStopped)
-		for _, problem := range member.Problems {
-			report(true, s.name, problem)
-		}
-		if member.Role == roleLeader && s.lacksArchive(machines) {
-			report(true, s.name, "the backup has stopped, because the leader runs without "+
-				"--archive: restart it with the --archive of the other machines")
-		}
-		if member.Settled && !(member.HasLeader && member.Ready) && e.Phase == active {
-			report(true, s.name, "the member has no leader, or has not caught up")
+		if member := s.Clusters[e.ID].Member; member != nil {
+			c.Members = append(c.Members, member)
 		}
 	}
-	switch {
-	case e.Phase == creating:
-		c.State = clusterspb.StateCreating
-	case !led:
-		c.State = clusterspb.StateUnavailable
-	case faulty:
-		c.State = clusterspb.StateDegraded
-	case !settled:
-		c.State = clusterspb.StateMoving
-	default:
-		c.State = clusterspb.StateHealthy
-	}
+	factsOf(e, machines).Describe(c)
+	return c
 }
 
 func describeMachine(

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
@@ -161,13 +160,15 @@ func (a *Archiver) Status() *Status {
 	return s
 }
 
-// AddStatus adds the status of the archive to resp.
-func (a *Archiver) AddStatus(resp *pb.StatusResponse) {
-	if s := a.Status(); s != nil {
-		memberspb.SetArchive(resp, memberspb.Archive{
-			Writes: s.Recording, To: s.Latest().Time, LagSeconds: s.Lag.Seconds(),
-			Tried: s.Tried.On, Problem: s.Problem,
-		})
+// View is Status in the form that clients and peers receive.
+func (a *Archiver) View() *memberspb.Archive {
+	s := a.Status()
+	if s == nil {
+		return nil
+	}
+	return &memberspb.Archive{
+		Writes: s.Recording, To: s.Latest().Time, LagSeconds: s.Lag.Seconds(),
+		Tried: s.Tried.On, Problem: s.Problem,
 	}
 }
 

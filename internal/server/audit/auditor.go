@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 )
@@ -89,17 +89,14 @@ func (a *Auditor) Check() error {
 	return a.log.Check()
 }
 
-// AddStatus reports whether there is an audit log. It reports a failing one as an error if requests
-// are rejected because of it, and otherwise returns a warning.
-func (a *Auditor) AddStatus(resp *pb.StatusResponse) (warnings []string) {
-	memberspb.SetAudited(resp, a != nil)
+// Observe reports an audit log that cannot be written.
+func (a *Auditor) Observe() []health.Observation {
 	if err := a.Check(); err != nil {
-		resp.Errors = append(resp.Errors, err.Error())
+		return []health.Observation{{Code: health.AuditRejecting, Detail: err.Error()}}
 	} else if a.Stats().Failing {
-		warnings = append(warnings, "the audit log cannot be written, and events may be lost: "+
-			"check the disk of --audit-log")
+		return []health.Observation{{Code: health.AuditFailing}}
 	}
-	return warnings
+	return nil
 }
 
 // record completes an event with its caller and its outcome, and appends it to the audit log.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -47,24 +48,23 @@ func (p *Pilot) View() *View {
 	return v
 }
 
-// Warnings returns the problems of other members for this member's status. Followers leave that to
-// their leader.
-func (p *Pilot) Warnings(leader group.MemberID) (warnings []string) {
+// Observe reports what autopilot cannot repair. Followers leave that to their leader.
+func (p *Pilot) Observe(leader group.MemberID) (all []health.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if leader == 0 || leader == p.cfg.ID {
 		for _, name := range slices.Sorted(maps.Keys(p.blocked)) {
-			warnings = append(warnings, fmt.Sprintf("autopilot is not replacing member %s (%s)",
-				name, p.blocked[name]))
+			all = append(all, health.Observation{
+				Code: health.RepairBlocked, Detail: fmt.Sprintf("%s (%s)", name, p.blocked[name]),
+			})
 		}
 	}
 	if leader == p.cfg.ID {
 		for _, limit := range p.outgrown {
-			warnings = append(warnings, limit+", which is too little for the database: free up or "+
-				"add resources")
+			all = append(all, health.Observation{Code: health.Outgrown, Detail: limit})
 		}
 	}
-	return warnings
+	return all
 }
 
 // Counts returns the number of autopilot's actions in the cluster by kind, and the number of

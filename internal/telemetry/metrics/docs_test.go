@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -42,11 +43,12 @@ func referenceRows(t *testing.T) map[string]string {
 			Status: archive.Status{Archived: now, Base: now}, Untried: now.Time,
 		})
 		collectWitness(s, &witnessctl.Status{})
+		s.findings(health.Findings{{}}, "")
 		s.logicalMembers(map[string]*clusterspb.LogicalMember{"a": {}})
 	}))
 
 	rows := make(map[string]string)
-	for _, g := range []prometheus.Gatherer{m.gatherer(nil), optional} {
+	for _, g := range []prometheus.Gatherer{m.gatherer(nil, false), optional} {
 		families, err := g.Gather()
 		if err != nil {
 			t.Fatal(err)

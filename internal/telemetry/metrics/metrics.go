@@ -42,6 +42,8 @@ type Metrics struct {
 	// clusters is nil before WatchClusters.
 	clusters atomic.Pointer[func() map[string]*clusterspb.LogicalMember]
 
+	health healthCache
+
 	work *work
 	sync prometheus.Histogram
 	// syncTimes holds the same durations as sync in finer buckets, for the history.

@@ -435,7 +435,7 @@ func TestNameFilter(t *testing.T) {
 		},
 	})
 	openMember(t, m)
-	families, err := m.gatherer(nameFilter{"etcd_server_is_leader": true}).Gather()
+	families, err := m.gatherer(nameFilter{"etcd_server_is_leader": true}, false).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}

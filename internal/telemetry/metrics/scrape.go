@@ -19,7 +19,8 @@ func (m *Metrics) Handler() http.Handler {
 			for _, name := range r.URL.Query()["name[]"] {
 				names[name] = true
 			}
-			promhttp.HandlerFor(m.gatherer(names), promhttp.HandlerOpts{}).ServeHTTP(w, r)
+			all := m.gatherer(names, names.wants(findingMetric) || names.wants(healthyMetric))
+			promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 		}))
 }
 
@@ -29,8 +30,8 @@ var methodPrefixes = []string{
 	"etcd_server_stream_failures_", "etcd_debugging_server_watch_send_loop_",
 }
 
-// gatherer returns a Gatherer for at least the given names.
-func (m *Metrics) gatherer(names nameFilter) prometheus.Gatherer {
+// gatherer returns a Gatherer for at least the given names. Only withHealth queries other members.
+func (m *Metrics) gatherer(names nameFilter, withHealth bool) prometheus.Gatherer {
 	own := prometheus.NewRegistry()
 	own.MustRegister(collector(func(out chan<- prometheus.Metric) {
 		s := sender{names, out}
@@ -40,7 +41,9 @@ func (m *Metrics) gatherer(names nameFilter) prometheus.Gatherer {
 			m.rpcs.collectMethods(s)
 		}
 		if member := m.member.Load(); member != nil {
-			member.collect(s)
+			if member.collect(s); withHealth {
+				s.findings(m.health.get(member.member), member.member.Describe().Name)
+			}
 		}
 		if clusters := m.clusters.Load(); clusters != nil && names.wantsSome(logicalPrefix) {
 			s.logicalMembers((*clusters)())

@@ -68,7 +68,7 @@ test('fails over when its member is killed, and shows a command that restarts it
   await cluster.run('kvorum up kill node3');
   await page
     .locator('.problem', {
-      hasText: 'No quorum: 1 of 3 voting members are reachable, but 2 are required',
+      hasText: 'No quorum: 1 of 3 voting members are reachable, but a quorum is 2',
     })
     .waitFor();
   await screenshot(page, 'no-quorum', 'bad');
@@ -137,11 +137,10 @@ test('a learner that is down does not affect the quorum', async () => {
     cluster.post('/v3/cluster/member/add', { peerURLs, isLearner: true }),
   );
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster');
-  await page.locator('.problem.warn', { hasText: 'It is a learner' }).waitFor();
+  await page.locator('.problem', { hasText: 'has not started yet' }).waitFor();
   await cluster.run('kvorum up kill node3');
-  await page
-    .locator('.problem.bad', { hasText: 'node3 is unreachable. The cluster is available' })
-    .waitFor();
+  await page.locator('.problem.bad', { hasText: 'node3 is unreachable' }).waitFor();
+  await page.locator('.problem.good', { hasText: 'cannot tolerate the loss' }).waitFor();
   // Import the page's own module instance, which the views use for reads.
   // If node3 was the leader, reads are stale until the election ends.
   await until('reads are not stale', () =>
@@ -156,51 +155,23 @@ test('a learner that is down does not affect the quorum', async () => {
 
 test('suggests kubectl commands for members in Kubernetes pods', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster');
-  // The cases below modify a status in which nothing else is wrong.
-  const healthy = await until('all members are connected', async () => {
-    /** @type {import('../../../internal/api/console/page/connection.js').ClusterView} */
-    const view = await (await fetch(`${cluster.urls[0]}/console/v1/cluster`)).json();
-    const contacts = view.members.flatMap((m) => m.peers).filter((p) => p.connected);
-    const isHealthy = view.members.length === 3 && contacts.length === 6;
-    return isHealthy && view.members.some((m) => m.role === 'leader') ? view : null;
-  });
-  const input = { folder: '/console/', view: healthy };
-  const commands = await page.evaluate(async ({ folder, view }) => {
-    const { diagnose } = await import(`${folder}diagnosis.js`);
-    for (const [i, end] of ['svc', 'svc.cluster.local', 'svc'].entries())
-      view.members[i].client_urls = [`http://kv-${i}.kv-members.shop.${end}:2379`];
-    const roles = ['leader', 'unknown', 'follower'];
-    for (const [i, role] of roles.entries()) view.members[i].role = role;
-    view.members[2].disk.size_bytes = view.members[2].disk.quota_bytes = 1e9;
-    view.members[2].revision = 7;
-    return diagnose(view).map((/** @type {any} */ p) => p.command);
-  }, input);
-  assert.equal(commands[0], 'kubectl delete pod --namespace shop kv-1');
-  // A brief latency spike, such as during a sign-in, is not reported as a slow network.
-  const first = await page.evaluate(async ({ folder, view }) => {
-    const { diagnose } = await import(`${folder}diagnosis.js`);
-    for (const m of view.members) for (const p of m.peers) p.round_trip_ms = 300;
-    const tell = (/** @type {number} */ ago) =>
-      diagnose(view, [{ at: Date.now() - ago, view }]).filter((/** @type {any} */ p) =>
-        p.text.includes('round-trip time'),
-      ).length;
-    return [tell(0), tell(60e3)];
-  }, input);
-  assert.deepEqual(first, [0, 6]);
-  // For an alarm, compaction is suggested only if there is history to compact.
-  const full = await page.evaluate(async ({ folder, view }) => {
-    const { diagnose, faultTolerance } = await import(`${folder}diagnosis.js`);
-    for (const m of view.members) m.revision = 7;
-    view.alarms = [{ member: view.members[0].id, alarm: 'NOSPACE' }];
-    const tell = (/** @type {number} */ compacted) => diagnose(view, [], compacted)[0];
-    return { some: tell(6), none: tell(7), works: faultTolerance(view) };
-  }, input);
-  assert.match(full.some.text, /Delete keys or raise --quota-backend-bytes, then compact/);
-  assert.match(full.some.command, /^kvorum compact 7.* && kvorum alarm disarm/);
-  assert.match(full.none.command, /^kvorum alarm disarm/);
-  assert.equal(full.works, '', 'writes are reported as available during an alarm');
-  const compact = 'kubectl exec --namespace shop kv-0 -- /kvorum compact 7';
-  assert.ok(commands.includes(compact), `${compact} is not in ${commands}`);
+  const view = await (await fetch(`${cluster.urls[0]}/console/v1/cluster`)).json();
+  for (const [i, end] of ['svc', 'svc.cluster.local', 'svc'].entries())
+    view.members[i].client_urls = [`http://kv-${i}.kv-members.shop.${end}:2379`];
+  view.members[0].role = 'leader';
+  view.health.findings = [
+    { code: 'member_unreachable', member_id: view.members[1].id, message: 'm', remedy: 'r' },
+    { code: 'of_a_later_release', command: 'kvorum compact 7', message: 'm', remedy: 'r' },
+  ];
+  const commands = await page.evaluate(
+    async ([path, view]) =>
+      (await import(path)).problemsOf(view).map((/** @type {any} */ p) => p.command),
+    ['/console/diagnosis.js', view],
+  );
+  assert.deepEqual(commands, [
+    'kubectl delete pod --namespace shop kv-1',
+    'kubectl exec --namespace shop kv-0 -- /kvorum compact 7',
+  ]);
   assert.deepEqual(errors, []);
   await close();
 });

@@ -3,7 +3,7 @@ import './chart.js';
 import { mayAdminister } from './admin.js';
 import { renderAutopilot } from './autopilot.js';
 import { connection } from './connection.js';
-import { diagnose, faultTolerance, hasFigures, isLowOnDisk, nameOf } from './diagnosis.js';
+import { faultTolerance, hasFigures, hasFinding, nameOf, problemsOf } from './diagnosis.js';
 import { h } from './element.js';
 import { bytes, duration, number } from './format.js';
 import { logicalClusters, renderLogicalClusters } from './logical.js';
@@ -45,7 +45,7 @@ class ClusterPage extends View {
   render() {
     const { view } = connection;
     if (!view) return waiting();
-    const problems = diagnose(view, connection.views, connection.compacted),
+    const problems = problemsOf(view),
       works = faultTolerance(view);
     return h(
       'div',
@@ -58,7 +58,7 @@ class ClusterPage extends View {
             'div',
             // The key omits changing figures, but keeps the digits in member names.
             { key: p.text.replace(/(?<![\w.-])[\d,.]+/g, ''), class: `problem ${p.level}` },
-            h('p', null, p.text),
+            h('p', null, p.text, ' ', p.remedy),
             p.command && command(p.command),
             alarm &&
               mayAdminister() &&
@@ -156,7 +156,7 @@ const columns = [
     'Size of the keys and their history, relative to the quota',
     (m) => share(m.disk.size_bytes, m.disk.quota_bytes, 'of its quota'),
   ],
-  ['Disk free', 'num', 'Free space on the disk of the data directory', (m) => free(m.disk)],
+  ['Disk free', 'num', 'Free space on the disk of the data directory', free],
   [
     'Disk sync',
     'num',
@@ -257,11 +257,12 @@ function share(used, all, of) {
   );
 }
 
-/** @param {Record<string, number>} disk */
-function free(disk) {
+/** @param {MemberView} m */
+function free(m) {
+  const { disk } = m;
   return h(
     'span',
-    { class: isLowOnDisk(disk) ? 'warn' : '' },
+    { class: hasFinding(connection.view, m, 'disk_space_low') ? 'warn' : '' },
     disk.total_bytes > 0 ? bytes(disk.free_bytes) : '–',
   );
 }

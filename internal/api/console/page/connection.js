@@ -49,6 +49,7 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {string} asked
  * @property {string} leader
  * @property {number} term
+ * @property {import('./diagnosis.js').Health} [health] not reported by older releases
  * @property {MemberView[]} members
  * @property {{member: string, alarm: string}[]} alarms
  * @property {import('./witness.js').Witness} [witness] according to the leader, if there is one
@@ -81,7 +82,7 @@ const healthTimeout = 3000;
 const requestTimeout = 15_000;
 /** How long the quorum must be lost before writes are rejected without being sent. */
 const quorumGrace = 2200;
-/** The number of cluster views kept, so that the diagnosis can ignore brief problems. */
+/** The number of cluster views kept, from which the Log view derives rates and events. */
 const keptViews = 30;
 
 /** The URL of the member that served the page, including any path prefix of a proxy. */
@@ -136,13 +137,6 @@ export function explain(error) {
   return explanation ?? text.replace(/^etcdserver: /, '');
 }
 
-/** The fraction of its quota above which a member is reported as nearly full. */
-const fullShare = 0.8;
-
-/** Whether a member has nearly reached its quota. @param {MemberView} m */
-export const isFull = ({ disk }) =>
-  disk.quota_bytes > 0 && disk.size_bytes > fullShare * disk.quota_bytes;
-
 export class Connection extends EventTarget {
   /** The URL of the current member, and the URLs of all known members. */
   base = home;
@@ -158,8 +152,6 @@ export class Connection extends EventTarget {
   warning = '';
   /** Whether the user must sign in. There is then neither a view nor a summary. */
   locked = false;
-  /** The compacted revision. It is fetched only during an alarm or when a quota is nearly full. */
-  compacted = 0;
   /**
    * The reason from the public /health endpoint, polled until the user signs in: '' if the cluster
    * is healthy, null if unknown.
@@ -373,14 +365,6 @@ export class Connection extends EventTarget {
       this.view = view;
       this.summary = null;
     });
-    if (view.alarms.length > 0 || view.members.some(isFull)) void this.#loadCompacted();
-  }
-
-  async #loadCompacted() {
-    const { compacted } = await this.read('/console/v1/allowed').catch(() => this);
-    if (compacted === this.compacted) return;
-    this.compacted = compacted;
-    this.#changed();
   }
 
   /**

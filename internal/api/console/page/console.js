@@ -1,7 +1,7 @@
 /** The console's frame: the status line, the navigation and the sign-in form. */
 import './cluster.js';
 import { connection } from './connection.js';
-import { describeQuotas, diagnose, verdict } from './diagnosis.js';
+import { describeQuotas, problemsOf, verdict } from './diagnosis.js';
 import { h } from './element.js';
 import { View, command, failure, focus } from './parts.js';
 
@@ -75,7 +75,7 @@ class Console extends View {
 
   render() {
     const { view, warning, locked } = connection;
-    const problems = view ? diagnose(view, connection.views, connection.compacted) : [];
+    const problems = view ? problemsOf(view) : [];
     const [level, state] = stateOf(problems);
     return [
       h(

@@ -1,28 +1,29 @@
-/**
- * Diagnoses a cluster's problems, worst first, each with a command that fixes or investigates it.
- */
-import { isFull } from './connection.js';
-import { bytes, duration } from './format.js';
+/** Presents the findings that the members report, and adapts their commands to the deployment. */
 import { show } from './keytext.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
-import { countVotes, votingWitness, witnessForFailover, witnessProblems } from './witness.js';
 
 /**
  * @typedef {import('./connection.js').ClusterView} ClusterView
  * @typedef {import('./connection.js').MemberView} MemberView
  * @typedef {ClusterView['alarms'][0]} Alarm
- * @typedef {{level: 'bad' | 'warn', text: string, command: string, alarm?: Alarm}} Problem
- *   command may be ''
+ * @typedef {object} Finding see docs/reference/health.md
+ * @property {string} code
+ * @property {string} severity
+ * @property {string} message
+ * @property {string} remedy
+ * @property {string} [command]
+ * @property {string} [member_id]
+ * @property {string} [logical_cluster]
  */
-
-/** Warning thresholds: lag in entries, round-trip and fsync time in milliseconds. */
-const lagMax = 1000;
-const roundTripMax = 50;
-const syncMax = 300;
-/** How long a threshold must be exceeded, in milliseconds, so that brief spikes are ignored. */
-const minDuration = 6000;
-/** The minimum free disk space for a member without a quota. */
-const minFree = 4 * 2 ** 30;
+/**
+ * @typedef {{findings: Finding[], serving: boolean, writable: boolean, tolerates: number}} Health
+ * @typedef {object} Problem a finding, as it is displayed
+ * @property {'bad' | 'warn'} level
+ * @property {string} text
+ * @property {string} remedy
+ * @property {string} command may be ''
+ * @property {Alarm} [alarm]
+ */
 
 /** @param {MemberView} m */
 export const nameOf = (m) => m.name || m.id;
@@ -37,223 +38,87 @@ export const hasFigures = (m) => isReachable(m) && !m.partial;
 export const hasStarted = (m) => isReachable(m) || m.client_urls.length > 0;
 
 /**
- * Whether a member has less free disk space than it may need. Its database can grow to the quota,
- * and a snapshot from the leader takes the same amount again.
- * @param {Record<string, number>} disk
+ * Whether the members report a finding about one of them.
+ * @param {ClusterView | null} view
+ * @param {MemberView} m
+ * @param {string} code
  */
-export const isLowOnDisk = (disk) =>
-  disk.total_bytes > 0 && disk.free_bytes < (2 * disk.quota_bytes || minFree);
+export const hasFinding = (view, m, code) =>
+  view?.health?.findings.some((f) => f.code === code && f.member_id === m.id);
 
 /** @param {MemberView} m */
 const votes = (m) => !m.learner;
 
+/** The alarms that findings stand for. @type {Record<string, string>} */
+const alarms = { quota_exceeded: 'NOSPACE', data_inconsistent: 'CORRUPT' };
+
 /**
+ * Returns the cluster's findings, with the most severe first.
  * @param {ClusterView} view
- * @param {{at: number, view: ClusterView}[]} [views] earlier views
- * @param {number} [compacted] the compacted revision
  * @returns {Problem[]}
  */
-export function diagnose(view, views = [], compacted = 0) {
-  const { members } = view;
-  const reachable = members.find(hasFigures);
-  const commandFor = (/** @type {string} */ text) => memberCommand(reachable, text);
-  /**
-   * The command that compacts a member's history, or '' if there is nothing to compact.
-   * @param {MemberView} m
-   */
-  const compactCommand = (m) =>
-    m.revision > compacted ? commandFor(`kvorum compact ${m.revision}`) : '';
-  /** @type {Problem[]} */
-  const out = [];
-  const bad = (/** @type {string} */ text, /** @type {string} */ command) =>
-    out.push({ level: 'bad', text, command });
-  const warn = (/** @type {string} */ text, /** @type {string} */ command) =>
-    out.push({ level: 'warn', text, command });
+export function problemsOf(view) {
+  if (!view.health) {
+    const text = 'The member that serves this page runs a release without health findings.';
+    const command = memberCommand(view.members.find(hasFigures), 'kvorum status');
+    return [{ level: 'warn', text, remedy: 'Use the command line.', command }];
+  }
+  return view.health.findings.map((f) => ({
+    level: f.severity === 'warning' ? 'warn' : 'bad',
+    text: textOf(f, view),
+    remedy: `${capitalize(f.remedy)} (${f.code}).`,
+    command: commandOf(f, view.members),
+    alarm: view.alarms.find((a) => a.member === f.member_id && a.alarm === alarms[f.code]),
+  }));
+}
 
-  for (const name of new Set(members.flatMap((m) => m.conflicts ?? [])))
-    bad(
-      `${name} has a conflicting history, and may have writes that this cluster lacks.`,
-      commandFor('kvorum conflict'),
-    );
-  const voters = members.filter(votes),
-    up = voters.filter(isReachable);
-  const witness = votingWitness(view);
-  const { quorum, spare } = countVotes(voters.length, up.length, witness);
-  const down = voters.filter((m) => !isReachable(m));
-  if (spare < 0) {
-    bad(
-      `No quorum: ${up.length} of ${voters.length} voting members are reachable, but ${quorum} are required` +
-        `${witness ? ' without the vote of the witness' : ''}. ` +
-        'Writes are unavailable, and reads may be stale.',
-      startCommand(down[0], reachable),
-    );
-  } else if (!up.some((m) => m.role === 'leader')) {
-    bad(
-      'A majority of the members is running, but no leader has been elected yet.',
-      commandFor('kvorum status'),
-    );
+/** @param {string} text */
+const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/**
+ * @param {Finding} f
+ * @param {ClusterView} view
+ */
+function textOf(f, { members, rejecting_quotas }) {
+  if (f.logical_cluster) return `Logical cluster ${f.logical_cluster}: ${f.message}.`;
+  if (f.code === 'prefix_quota_full' && rejecting_quotas) return describeQuotas(rejecting_quotas);
+  const startsWithName = members.some((m) => f.message.startsWith(`${nameOf(m)} `));
+  return `${startsWithName ? f.message : capitalize(f.message)}.`;
+}
+
+/**
+ * @param {Finding} f
+ * @param {MemberView[]} members
+ */
+function commandOf(f, members) {
+  const reachable = members.find(hasFigures),
+    m = members.find((m) => m.id === f.member_id);
+  if (f.command) {
+    const steps = f.command.split(' && ');
+    return steps.map((step) => memberCommand(reachable, step)).join(' && ');
   }
-  for (const m of down) {
-    if (spare < 0 && m === down[0]) continue; // already reported above
-    bad(
-      `${nameOf(m)} is unreachable. ` +
-        (spare < 0
-          ? 'Starting it counts toward restoring the quorum.'
-          : spare === 0
-            ? 'The cluster is available, but cannot tolerate another failure.'
-            : `The cluster is available and can tolerate the loss of ${spare} more.`),
-      startCommand(m, reachable),
-    );
+  if (!m) return '';
+  switch (f.code) {
+    case 'member_unreachable':
+      return startCommand(m, reachable);
+    case 'member_not_started':
+      return joinCommand(m, members);
+    case 'disk_slow':
+    case 'read_failed':
+      return checkDisk(m);
+    case 'disk_space_low':
+      return podOf(m) ? `kubectl get pvc --namespace ${podOf(m)?.namespace}` : 'df -h';
+    case 'peer_disconnected':
+    case 'network_slow':
+      return checkNetwork(m, members);
   }
-  for (const problem of witnessProblems(view))
-    out.push({ ...problem, command: commandFor('kvorum witness status') });
-  for (const m of members.filter((m) => !votes(m) && !isReachable(m))) {
-    warn(
-      `${nameOf(m)} ${hasStarted(m) ? 'is unreachable' : 'has not started yet'}. It is a learner, so the quorum is not affected.`,
-      hasStarted(m) ? startCommand(m, reachable) : joinCommand(m, members),
-    );
-  }
-  for (const a of view.alarms) {
-    const who = nameOf(
-      members.find((m) => m.id === a.member) ?? /** @type {any} */ ({ id: a.member }),
-    );
-    if (a.alarm === 'NOSPACE') {
-      const compact = reachable ? compactCommand(reachable) : '';
-      bad(
-        `${who} has exceeded its storage quota, so writes are rejected. Delete keys or raise --quota-backend-bytes, then ${compact && 'compact the history and '}disarm the alarm.`,
-        `${compact && `${compact} && `}${commandFor('kvorum alarm disarm')}`,
-      );
-    } else if (a.alarm === 'CORRUPT') {
-      bad(
-        `${who} has data that is inconsistent with the other members. Compare the hashes before you replace a member.`,
-        commandFor('kvorum hashkv'),
-      );
-    } else bad(`${who} has raised the ${a.alarm} alarm.`, commandFor('kvorum alarm list'));
-    out[out.length - 1].alarm = a;
-  }
-  for (const m of members.filter((m) => m.rejecting))
-    bad(`${nameOf(m)} rejects writes: ${m.rejecting}.`, commandFor('kvorum status'));
-  if (view.rejecting_quotas)
-    (view.rejecting_quotas.includes('') ? bad : warn)(
-      describeQuotas(view.rejecting_quotas),
-      commandFor('kvorum quota list'),
-    );
-  if (members.some((m) => m.audit_log))
-    for (const m of members.filter((m) => m.audit_log === false))
-      warn(
-        `${nameOf(m)} has no audit log, so the requests that it receives are not recorded. Start it with --audit-log.`,
-        '',
-      );
-  const since = (views.at(-1)?.at ?? 0) - minDuration;
-  const recent = views.filter(({ at }) => at >= since).map((v) => v.view.members);
-  // A page that was just opened cannot know yet which conditions persist.
-  const justOpened = views.length > 0 && Date.now() - views[0].at < minDuration;
-  for (const m of members.filter(hasFigures))
-    diagnoseMember(m, members, justOpened ? null : recent, compactCommand, commandFor, bad, warn);
-  if (members.some((m) => m.partial)) {
-    const etcd = members.filter((m) => m.runs === 'etcd').map(nameOf);
-    warn(
-      'A migration from etcd is in progress. ' +
-        (etcd.length > 0
-          ? `Members that run etcd: ${etcd.join(', ')}.`
-          : 'The cutover is pending.'),
-      commandFor('kvorum migrate status'),
-    );
-  }
-  return out.sort((a, b) => Number(a.level === 'warn') - Number(b.level === 'warn'));
+  return '';
 }
 
 /** @param {string[]} prefixes the prefixes of the quotas that reject writes, sorted and in base64 */
 export const describeQuotas = ([first, ...others]) =>
   `The quota of ${first ? show(atob(first)) : 'all keys'} is rejecting writes` +
   `${others.length > 0 ? `, as well as ${others.length} more` : ''}. Delete keys or raise the limit.`;
-
-/**
- * @param {MemberView} m
- * @param {MemberView[]} members
- * @param {MemberView[][] | null} recent the recent member lists; null if there are too few
- * @param {(m: MemberView) => string} compactCommand
- * @param {(text: string) => string} commandFor
- * @param {(text: string, command: string) => void} bad
- * @param {(text: string, command: string) => void} warn
- */
-function diagnoseMember(m, members, recent, compactCommand, commandFor, bad, warn) {
-  const who = nameOf(m),
-    { disk } = m;
-  /**
-   * Whether a condition holds now and in all recent views.
-   * @param {(m: MemberView) => boolean} test
-   */
-  const persists = (test) =>
-    recent !== null &&
-    test(m) &&
-    recent.every((all) => {
-      const was = all.find((o) => o.id === m.id);
-      return !was || test(was);
-    });
-  for (const contact of m.peers) {
-    const other = members.find((o) => o.id === contact.id);
-    if (!other || !isReachable(other)) continue;
-    const address = (other.peer_urls[0] ?? '').replace(/^https?:\/\//, '');
-    const others = (/** @type {MemberView} */ o) => o.peers.filter((p) => p.id === contact.id);
-    if (persists((o) => others(o).some((p) => !p.connected))) {
-      bad(
-        `${who} cannot reach ${nameOf(other)}, although both are running.`,
-        checkNetwork(m, address),
-      );
-    } else if (persists((o) => others(o).some((p) => p.round_trip_ms > roundTripMax))) {
-      warn(
-        `The round-trip time from ${who} to ${nameOf(other)} is ${duration(contact.round_trip_ms)}.`,
-        checkNetwork(m, address),
-      );
-    }
-  }
-  if (m.archive?.recording && m.archive.problem) {
-    bad(
-      `${who} cannot write to the backup archive: ${m.archive.problem}`,
-      'kvorum archive status PLACE',
-    );
-  }
-  if (persists((o) => o.lag > lagMax)) {
-    warn(
-      `${who} is ${m.lag.toLocaleString('en-US')} entries behind: its disk or network is slow, or it is catching up after an outage.`,
-      checkDisk(m),
-    );
-  }
-  if (persists((o) => o.disk.sync_ms > syncMax)) {
-    warn(
-      `The disk of ${who} is slow: an fsync takes up to ${duration(disk.sync_ms)}, which delays writes.`,
-      checkDisk(m),
-    );
-  }
-  if (isFull(m)) {
-    const compact = compactCommand(m);
-    warn(
-      `${who} has used ${bytes(disk.size_bytes)} of its quota of ${bytes(disk.quota_bytes)}${compact ? '.' : ': delete keys or raise --quota-backend-bytes.'}`,
-      compact,
-    );
-  }
-  if (isLowOnDisk(disk)) {
-    warn(
-      `The disk of ${who} has only ${bytes(disk.free_bytes)} free, but the member may need ${bytes(2 * disk.quota_bytes || minFree)}.`,
-      podOf(m) ? `kubectl get pvc --namespace ${podOf(m)?.namespace}` : 'df -h',
-    );
-  }
-  const newest = members.filter(hasFigures).map(versionOf).sort(compareVersions).at(-1) ?? '';
-  if (compareVersions(versionOf(m), newest) < 0) {
-    warn(
-      `${who} runs ${versionOf(m)} while other members run ${newest}: complete the rolling upgrade.`,
-      commandFor('kvorum status'),
-    );
-  }
-}
-
-/**
- * Describes a member's version. Older releases report only the etcd API version and sort first.
- * @param {MemberView} m
- */
-const versionOf = (m) =>
-  m.kvorum_version ? `Kvorum ${m.kvorum_version}` : `an older Kvorum with etcd's API ${m.version}`;
 
 /**
  * The pod of a member, derived from its StatefulSet DNS name POD.SERVICE.NAMESPACE.svc.
@@ -289,11 +154,10 @@ const memberCommand = (m, text) =>
 /**
  * The command that restarts a member. A member on localhost is assumed to belong to `kvorum up`,
  * with its data directory next to those of the other members.
- * @param {MemberView | undefined} m
+ * @param {MemberView} m
  * @param {MemberView | undefined} reachable a reachable member
  */
 function startCommand(m, reachable) {
-  if (!m) return 'kvorum status';
   const pod = podOf(m);
   if (pod) return `kubectl delete pod --namespace ${pod.namespace} ${pod.name}`;
   const local = /\/\/(127\.|localhost|\[::1\])/.test([...m.client_urls, ...m.peer_urls].join(' '));
@@ -327,18 +191,13 @@ const checkDisk = (m) =>
   runAt(m, `kvorum check disk ${m.data_dir ? quote(m.data_dir) : 'DATA-DIR'}`);
 
 /**
- * The network check for an address, to be run on the member's host.
+ * The check of the network to the other members, to be run on the member's host.
  * @param {MemberView} m
- * @param {string} address
+ * @param {MemberView[]} members
  */
-const checkNetwork = (m, address) => runAt(m, `kvorum check network ${address}`);
-
-/**
- * @param {string} a
- * @param {string} b
- */
-function compareVersions(a, b) {
-  return a.localeCompare(b, 'en', { numeric: true });
+function checkNetwork(m, members) {
+  const urls = members.filter((o) => o !== m).map((o) => o.peer_urls[0] ?? '');
+  return runAt(m, `kvorum check network ${urls.join().replace(/https?:\/\//g, '')}`);
 }
 
 /**
@@ -353,21 +212,13 @@ export function leaderOf({ members }) {
 
 /**
  * Explains the cluster's fault tolerance. Returns '' if the cluster is unavailable or rejects
- * writes, or if its tolerance is in doubt.
+ * writes.
  * @param {ClusterView} view
  */
 export function faultTolerance(view) {
-  const { members, alarms } = view;
-  const voters = members.filter(votes),
-    up = voters.filter(isReachable);
-  const { spare } = countVotes(voters.length, up.length, witnessForFailover(view));
-  if (alarms.length > 0 || spare < 0 || !up.some((m) => m.role === 'leader')) return '';
-  if (members.some((m) => m.rejecting) || view.rejecting_quotas?.includes('')) return '';
-  // A voter that is cut off from another, or behind, may not be able to take over.
-  const isCutOff = (/** @type {MemberView} */ m) =>
-    m.peers.some((p) => !p.connected && up.some((o) => o.id === p.id));
-  if (up.some((m) => isCutOff(m) || m.lag > lagMax)) return '';
-  if (voters.length === 1)
+  if (!view.health?.writable || view.rejecting_quotas?.includes('')) return '';
+  const spare = view.health.tolerates;
+  if (view.members.filter(votes).length === 1)
     return 'Reads and writes are available. A single member has no fault tolerance; a cluster of three tolerates one failure.';
   const rest =
     spare === 0

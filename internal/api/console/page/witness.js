@@ -29,53 +29,6 @@ export function countVotes(voters, up, witness) {
 /** The cluster's witness, if it votes. @param {Pick<ClusterView, 'witness'> | null} view */
 export const votingWitness = (view) => (view?.witness?.id ? view.witness : undefined);
 
-/**
- * Why a member cannot use the witness, or ''. Release 0.2.0 reports no problem for two such states.
- * @param {Witness} [seen]
- */
-const problemOf = (seen) =>
-  seen?.problem ?? (['pending', 'unknown'].includes(seen?.state ?? '') ? 'it is not ready' : '');
-
-/**
- * The witness as it counts toward the next failure. Any member may be the survivor, so a problem of
- * one is a problem of the witness.
- * @param {ClusterView} view
- * @returns {Witness | undefined}
- */
-export function witnessForFailover(view) {
-  const witness = votingWitness(view);
-  const problem = view.members.map((m) => problemOf(m.witness)).find(Boolean);
-  return witness && problem ? { ...witness, problem } : witness;
-}
-
-/**
- * Lists the problems of the witness.
- * @param {ClusterView} view
- * @returns {{level: 'bad' | 'warn', text: string}[]}
- */
-export function witnessProblems({ witness, members }) {
-  /** @type {ReturnType<typeof witnessProblems>} */
-  const out = [];
-  const hasLeader = members.some((m) => m.role === 'leader');
-  for (const { name, id, witness: seen } of members) {
-    if (seen?.waits_for && !hasLeader)
-      out.push({
-        level: 'bad',
-        text: `${name || id} may have missed acknowledged writes and cannot lead. Start ${seen.waits_for}, which has them.`,
-      });
-    const problem = problemOf(seen);
-    if (problem)
-      out.push({ level: 'warn', text: `${name || id} cannot use the witness: ${problem}` });
-    if (seen?.note) out.push({ level: 'warn', text: `${name || id}: ${seen.note}` });
-  }
-  if (witness?.single_copy)
-    out.push({
-      level: 'bad',
-      text: 'Recent writes are on one disk only, until the other member has caught up.',
-    });
-  return out;
-}
-
 /** Summarizes the witness in one sentence. @param {Witness} witness */
 export const describeWitness = ({ state, location, id, engaged, single_copy }) =>
   `Witness at ${location}: ${state}` +

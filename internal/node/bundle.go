@@ -1,0 +1,59 @@
+package node
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
+)
+
+// bundlePart is a member's part of "kvorum status --bundle". It must contain no keys, values or
+// credentials, so it has neither the server log nor the slow requests.
+type bundlePart struct {
+	Name          string            `json:"name"`
+	Version       string            `json:"version"`
+	Commit        string            `json:"commit,omitempty"`
+	Platform      string            `json:"platform"`
+	CPUs          int               `json:"cpus"`
+	Started       time.Time         `json:"started"`
+	Configuration map[string]string `json:"configuration"`
+	Events        []bundleEvent     `json:"events"`
+	Autopilot     *autopilot.View   `json:"autopilot,omitempty"`
+	Metrics       map[string]string `json:"metrics"`
+}
+
+type bundleEvent struct {
+	Kind    diagnostics.Kind `json:"kind"`
+	Began   time.Time        `json:"began"`
+	Took    string           `json:"took"`
+	Ongoing bool             `json:"ongoing,omitempty"`
+	Member  string           `json:"member,omitempty"`
+	Term    uint64           `json:"term,omitempty"`
+	Failed  bool             `json:"failed,omitempty"` // a storage error may quote a key
+}
+
+// bundleReporter returns the Reporter of server.BundleReport.
+func (d *servers) bundleReporter(cfg *Config, member *server.Server) server.Reporter {
+	return func([]byte) (_ any, err error) {
+		part := bundlePart{
+			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,
+			Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
+			CPUs:     runtime.NumCPU(), Started: d.diagnostics.Began.UTC(),
+			Configuration: cfg.Flags, Autopilot: member.Autopilot().View(), Events: []bundleEvent{},
+		}
+		for _, e := range d.diagnostics.Events() {
+			event := bundleEvent{
+				Kind: e.Kind, Began: e.Began.UTC(), Took: e.Took.String(), Ongoing: e.Ongoing,
+				Term: uint64(e.Term), Failed: e.Failed != "",
+			}
+			if e.Member != 0 {
+				event.Member = e.Member.String()
+			}
+			part.Events = append(part.Events, event)
+		}
+		part.Metrics, err = d.metrics.Samples()
+		return part, err
+	}
+}

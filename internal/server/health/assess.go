@@ -1,0 +1,221 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+)
+
+// maxBackupLag is the age of a change that is not archived at which the backup counts as failing.
+const maxBackupLag = 5 * time.Minute
+
+// Report is the health of an installation.
+type Report struct {
+	// Findings covers all stores, with the most severe first. The other fields describe Facts.Root.
+	Findings Findings `json:"findings"`
+	// Serving is set if there are a quorum and a leader, and Writable if writes are accepted too.
+	Serving  bool `json:"serving"`
+	Writable bool `json:"writable"`
+	// Tolerates is the number of further voters that may fail.
+	Tolerates int `json:"tolerates"`
+}
+
+// Assess derives the findings.
+func Assess(f Facts) Report {
+	root := f.Root
+	r := Report{Findings: root.Findings()}
+	have, need := root.reachableVotes()
+	r.Serving = have >= need && root.any(func(m Member) bool { return m.HasLeader })
+	r.Writable = r.Serving && len(r.Findings.with(rejects)) == 0
+	r.Tolerates = root.tolerates(r.Findings)
+	for _, s := range f.Logical {
+		r.Findings = append(r.Findings, s.Findings()...)
+	}
+	r.Findings.sort()
+	return r
+}
+
+// Settling reports whether new facts could soon give another result: a self-test is still running,
+// or the only errors are normal right after a change.
+func Settling(f Facts, all Findings) bool {
+	if !all.Healthy() {
+		return all.Where(func(f Finding) bool { return !f.has(transient) }).Healthy()
+	}
+	return slices.ContainsFunc(f.stores(), func(s Store) bool {
+		return !s.Creating && s.any(func(m Member) bool { return m.votes() && !m.Confirmed })
+	})
+}
+
+// Findings returns the findings of one store, with the most severe first.
+func (s Store) Findings() Findings {
+	all := Findings{}
+	add := func(m Member, observed ...[]Observation) {
+		for _, o := range slices.Concat(observed...) {
+			// Every member reports the alarms and the other replicated conditions.
+			f := s.finding(m, o)
+			if !slices.ContainsFunc(all, func(g Finding) bool {
+				return g.Code == f.Code && g.MemberID == f.MemberID && g.Message == f.Message
+			}) {
+				all = append(all, f)
+			}
+		}
+	}
+	if s.Creating { // it has no data to lose, and no leader at first
+		add(Member{}, one(Changing, "created"))
+		for _, m := range s.Members {
+			add(m, m.Observed)
+		}
+		return all.Where(func(f Finding) bool { return !f.has(transient) })
+	}
+	add(Member{}, s.Observed, s.checkQuorum(), s.checkWitness(), s.checkVersions(),
+		when(s.Changing, Changing, "moved, or one of its members is being replaced"))
+	for _, m := range s.Members {
+		if add(m, m.observations()); m.Running {
+			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m))
+		}
+	}
+	all.sort()
+	return all
+}
+
+// Findings returns what a member can tell without its peers, in the order of etcd's errors.
+func (m Member) Findings() (all Findings) {
+	alone := Store{Members: []Member{m}}
+	for _, o := range m.observations() {
+		all = append(all, alone.finding(m, o))
+	}
+	return all
+}
+
+func when(condition bool, code Code, detail string) []Observation {
+	if !condition {
+		return nil
+	}
+	return one(code, detail)
+}
+
+func one(code Code, detail string) []Observation {
+	return []Observation{{Code: code, Detail: detail}}
+}
+
+func (m Member) observations() []Observation {
+	all := append(when(m.Running && !m.HasLeader, NoLeader, ""), m.Observed...)
+	for _, c := range m.Conflicts {
+		all = append(all, Observation{Code: HistoryConflict, Detail: c.Name})
+	}
+	switch a := m.Archive; {
+	case a == nil:
+	case a.Problem != "":
+		all = append(all, Observation{Code: BackupFailing, Detail: a.Problem})
+	case a.Writes && a.LagSeconds > maxBackupLag.Seconds():
+		all = append(all, Observation{Code: BackupFailing, Detail: fmt.Sprintf(
+			"changes have not been archived for %v", time.Duration(a.LagSeconds)*time.Second)})
+	}
+	return all
+}
+
+func (m Member) checkCopy() []Observation {
+	switch {
+	case m.Receiving:
+		return one(CatchingUp, "receiving a snapshot, and serves no linearizable reads "+
+			"yet: do not restart it, or the transfer starts over")
+	case !m.HasLeader:
+		return nil
+	case m.Joining, m.Starting && m.ReadError == "":
+		return one(CatchingUp, "catching up with the leader")
+	case m.ReadError != "" && m.Learner: // no quorum depends on it
+		return []Observation{{Code: ReadFailed, Detail: m.ReadError, Severity: Warning}}
+	}
+	return when(m.ReadError != "", ReadFailed, m.ReadError)
+}
+
+func (s Store) checkQuorum() []Observation {
+	have, need := s.reachableVotes()
+	switch {
+	// A read proves that there is a quorum, even if the observer cannot reach it.
+	case len(s.intendedVoters()) == 0, s.any(func(m Member) bool { return m.Confirmed }):
+		return nil
+	case have >= need:
+		return when(!s.any(func(m Member) bool { return m.HasLeader }), QuorumLost,
+			"a majority of the members is running, but has not elected a leader")
+	}
+	return one(QuorumLost, fmt.Sprintf("%d of %d voting members are reachable, but a "+
+		"quorum is %d", s.count(Member.votes), len(s.configurations()[0]), need))
+}
+
+// checkPeers reports missing connections between voters. Two followers need theirs only once the
+// leader fails.
+func (s Store) checkPeers(m Member) (all []Observation) {
+	for _, peer := range s.Members {
+		conflict := slices.ContainsFunc(m.Conflicts,
+			func(c memberspb.Conflict) bool { return c.ID == peer.ID })
+		if m.votes() && peer.votes() && slices.Contains(m.Disconnected, peer.ID) && !conflict {
+			all = append(all, Observation{Code: Disconnected, Detail: peer.label()})
+		}
+	}
+	return all
+}
+
+// checkSettings reports safeguards that m lacks although another member has them.
+func (s Store) checkSettings(m Member) []Observation {
+	all := when(m.Leads && m.Archive == nil && m.Version != "" &&
+		s.any(func(o Member) bool { return o.Archive != nil }), BackupStopped, "")
+	switch {
+	case s.Name != "" || !s.any(func(o Member) bool { return o.Audited != nil && *o.Audited }):
+	case m.Audited == nil:
+		all = append(all, Observation{Code: AuditMissing, Detail: " (not reported by its version)"})
+	case !*m.Audited:
+		all = append(all, Observation{Code: AuditMissing})
+	}
+	return all
+}
+
+func (s Store) checkVersions() []Observation {
+	var versions []string
+	for _, m := range s.Members {
+		if m.Version != "" && !slices.Contains(versions, m.Version) {
+			versions = append(versions, m.Version)
+		}
+	}
+	slices.Sort(versions)
+	return when(s.Name == "" && len(versions) > 1, MixedVersions, strings.Join(versions, ", "))
+}
+
+func (s Store) checkWitness() []Observation {
+	intendedVoters := len(s.intendedVoters())
+	switch w := s.Witness(); {
+	case w == nil:
+	case w.SingleCopy:
+		return []Observation{{Code: SingleCopy}}
+	case w.Engaged:
+		return []Observation{{Code: WitnessEngaged}}
+	case w.State == witnessctl.Suspended:
+		return when(witnessctl.IsUseful(intendedVoters), WitnessPending, "the witness is added "+
+			"once the new member has become a voter: wait before you stop a member")
+	}
+	return nil
+}
+
+func (s Store) checkWitnessUse(m Member) (all []Observation) {
+	var own memberspb.Witness
+	if m.Witness != nil {
+		own = *m.Witness
+	}
+	switch leaders := s.Witness(); {
+	case own.Problem != "" && own.State == "unknown":
+		all = one(WitnessPending, "member "+m.label()+": "+own.Problem)
+	case own.Problem != "":
+		all = one(WitnessUnusable, own.Problem)
+	// Release 0.2.0 reports no problem for a witness that is pending or unknown.
+	case own.State == witnessctl.Pending, own.State == "unknown",
+		leaders != nil && leaders.ID != "" && m.votes() && own.ID != leaders.ID:
+		all = one(WitnessPending, "member "+m.label()+" cannot use the witness yet: wait "+
+			"before you stop a member")
+	}
+	return slices.Concat(all, when(own.WaitsFor != "" && !s.hasLeader(), CannotLead, own.WaitsFor),
+		when(own.Note != "", WitnessSetting, own.Note))
+}

@@ -1,0 +1,168 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+)
+
+// Facts describes an installation. Members of different releases exchange these types as JSON, so
+// fields may only be added.
+type Facts struct {
+	// Root is the cluster that was queried. That is a logical cluster if its own port was used.
+	Root    Store
+	Logical []Store `json:",omitempty"`
+}
+
+// Store describes the copies of one replicated database.
+type Store struct {
+	// Name is the name of a logical cluster, and "" in Facts.Root.
+	Name    string `json:",omitempty"`
+	Members []Member
+	// Machines names the machines on which a logical cluster should run.
+	Machines []string `json:",omitempty"`
+	// Creating is set until a logical cluster admits clients. Changing is set while its members do
+	// not match Machines.
+	Creating, Changing bool `json:",omitempty"`
+	// Observed holds the conditions that belong to no member.
+	Observed []Observation `json:",omitempty"`
+}
+
+// Member describes one copy of a store. IDs are hexadecimal.
+type Member struct {
+	// Name is also the name of the member's machine.
+	ID, Name string `json:",omitempty"`
+	// Learner is set for a member without a vote, and Joining if it gets one once it has caught up.
+	Learner, Joining bool          `json:",omitempty"`
+	Observed         []Observation `json:",omitempty"`
+	// Stopped is set if the machine reports that this member of a logical cluster is not running.
+	Stopped bool `json:",omitempty"`
+
+	// Running is set if the member has responded. Otherwise, Observed has the reason, and the
+	// remaining fields are zero.
+	Running bool `json:",omitempty"`
+	// Leads is set for the leader, and HasLeader for any member that follows one.
+	Leads, HasLeader bool `json:",omitempty"`
+	// Starting is set until the member has every write that was acknowledged before it started.
+	// Receiving is set while it receives a snapshot.
+	Starting, Receiving bool `json:",omitempty"`
+	// Confirmed is set if the member has just served a linearizable read, and is not shutting down.
+	// ReadError is why that read failed. Both are zero if there is no result yet.
+	Confirmed bool   `json:",omitempty"`
+	ReadError string `json:",omitempty"`
+	// Voters is the member's Raft configuration, or nil if it reports none. Joint is set while that
+	// changes.
+	Voters []string `json:",omitempty"`
+	Joint  bool     `json:",omitempty"`
+	// Disconnected lists the peers to which the member has no connection, and Conflicts those with
+	// another history.
+	Disconnected []string             `json:",omitempty"`
+	Conflicts    []memberspb.Conflict `json:",omitempty"`
+
+	// Archive and Witness are nil if the member has none, and Audited if it is unknown.
+	Archive *memberspb.Archive `json:",omitempty"`
+	Witness *memberspb.Witness `json:",omitempty"`
+	Audited *bool              `json:",omitempty"`
+	// Version is the Kvorum version, or "" if it is unknown.
+	Version string `json:",omitempty"`
+	// Logical is set for a member of a logical cluster.
+	Logical bool `json:",omitempty"`
+	// Disk tells apart two processes with one member ID. It is "" if the member reports none.
+	Disk    string  `json:",omitempty"`
+	Figures Figures `json:",omitzero"`
+}
+
+// Figures lets a client display a member that only its peers can reach.
+type Figures struct {
+	APIVersion           string
+	Term, Index, Applied uint64
+	Revision, SizeBytes  int64
+	Features             memberspb.Features
+}
+
+// Observation is a condition that a component has detected.
+type Observation struct {
+	Code Code
+	// Detail fills the placeholder in the texts of the code. It must contain no keys, values or
+	// credentials.
+	Detail string `json:",omitempty"`
+	// Subject is the ID of the affected member if that is not necessarily the observer.
+	Subject string `json:",omitempty"`
+	// Command and Severity, if set, replace those of the code.
+	Command  string   `json:",omitempty"`
+	Severity Severity `json:",omitempty"`
+}
+
+// Observe adds observations. It records their severity for a release that lacks their code.
+func (m *Member) Observe(all ...Observation) {
+	for _, o := range all {
+		o.Severity = cmp.Or(o.Severity, o.Code.row().severity)
+		m.Observed = append(m.Observed, o)
+	}
+}
+
+// Absent returns a member that is not running, for the given reason.
+func Absent(name string, why Code, detail string) Member {
+	m := Member{Name: name}
+	m.Observe(Observation{Code: why, Detail: detail})
+	return m
+}
+
+// Redact removes the details that only an administrator may see: those of logical clusters.
+func (f Facts) Redact() {
+	const hidden = "details require the root role"
+	for i := range f.Root.Observed {
+		f.Root.Observed[i].Detail = hidden
+	}
+	for _, s := range f.Logical {
+		for i := range s.Members {
+			m := &s.Members[i]
+			for j := range m.Observed {
+				m.Observed[j].Detail, m.Observed[j].Command = hidden, ""
+			}
+			if m.Archive != nil && m.Archive.Problem != "" {
+				m.Archive.Problem = hidden
+			}
+			m.Figures = Figures{}
+		}
+	}
+}
+
+func (f Facts) stores() []Store { return append([]Store{f.Root}, f.Logical...) }
+
+// Member returns the member with an ID, or nil.
+func (s Store) Member(id string) *Member {
+	if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
+		return &s.Members[i]
+	}
+	return nil
+}
+
+func (s Store) any(test func(Member) bool) bool { return slices.ContainsFunc(s.Members, test) }
+
+func (s Store) count(test func(Member) bool) (n int) {
+	for _, m := range s.Members {
+		if test(m) {
+			n++
+		}
+	}
+	return n
+}
+
+func (s Store) hasLeader() bool { return s.any(func(m Member) bool { return m.Leads }) }
+
+// Witness returns the status of the witness according to the leader, whose view is exact, or else
+// according to any member. It returns nil if no member reports a witness.
+func (s Store) Witness() (best *memberspb.Witness) {
+	for _, m := range s.Members {
+		if m.Witness != nil && (best == nil || m.Leads) {
+			best = m.Witness
+		}
+	}
+	return best
+}
+
+func (m Member) label() string { return cmp.Or(m.Name, m.ID) }
+
+func (m Member) votes() bool { return m.Running && !m.Learner }

@@ -1,0 +1,153 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// Severity is the urgency of a finding.
+type Severity string
+
+const (
+	// Critical means that requests fail, or that data is at risk.
+	Critical Severity = "critical"
+	// Error means that redundancy or a safeguard is missing.
+	Error Severity = "error"
+	// Warning needs attention, but does not make a cluster unhealthy.
+	Warning Severity = "warning"
+)
+
+// Scope is the kind of thing that a finding affects.
+type Scope string
+
+// The scopes. A machine runs one member of the root, and any number of other members.
+const (
+	ScopeMember  Scope = "member"
+	ScopeMachine Scope = "machine"
+	ScopeStore   Scope = "store"
+	ScopeBackup  Scope = "backup"
+)
+
+// Finding is a problem and its remedy.
+type Finding struct {
+	Code     Code     `json:"code"`
+	Severity Severity `json:"severity"`
+	Scope    Scope    `json:"scope"`
+	// Cluster is the name of a logical cluster, or "" for the cluster that was queried.
+	Cluster string `json:"logical_cluster,omitempty"`
+	// Member and MemberID are "" if the finding affects no particular member.
+	Member   string `json:"member,omitempty"`
+	MemberID string `json:"member_id,omitempty"`
+	Message  string `json:"message"`
+	Remedy   string `json:"remedy"`
+	// Command, if set, applies the remedy or investigates the problem.
+	Command string `json:"command,omitempty"`
+
+	detail string
+}
+
+// finding describes an observation by m.
+func (s Store) finding(m Member, o Observation) Finding {
+	r := o.Code.row()
+	if !strings.Contains(r.message, "{member}") { // it does not matter which member observed it
+		m = Member{}
+	} else if o.Subject != "" {
+		m = *cmp.Or(s.Member(o.Subject), &Member{ID: o.Subject})
+	}
+	f := Finding{
+		Code: o.Code, Severity: cmp.Or(o.Severity, r.severity), Scope: r.scope, Cluster: s.Name,
+		Member: m.label(), MemberID: m.ID, Command: cmp.Or(o.Command, r.command), detail: o.Detail,
+	}
+	f.Message, f.Remedy = f.expand(r.message), f.expand(r.remedy)
+	if s.Name != "" {
+		f.Command = "kvorum cluster status " + s.Name
+		if f.has(tenantsOwn) {
+			f.Severity = Warning
+		}
+	}
+	return f
+}
+
+func (f Finding) expand(text string) string {
+	id, _ := strconv.ParseUint(f.MemberID, 16, 64)
+	return strings.NewReplacer("{member}", f.Member, "{detail}", f.detail,
+		"{decimal}", strconv.FormatUint(id, 10)).Replace(text)
+}
+
+func (f Finding) has(e effect) bool {
+	r, known := rows[f.Code]
+	if !known && f.Severity != Warning {
+		r = unknown
+	}
+	return r.effects&e != 0
+}
+
+// String returns the message, preceded by the logical cluster if there is one.
+func (f Finding) String() string {
+	if f.Cluster == "" {
+		return f.Message
+	}
+	return "logical cluster " + f.Cluster + ": " + f.Message
+}
+
+// Findings is a list of findings.
+type Findings []Finding
+
+// Healthy reports whether there are at most warnings.
+func (all Findings) Healthy() bool {
+	return !slices.ContainsFunc(all, func(f Finding) bool { return f.Severity != Warning })
+}
+
+// Where returns the findings that pass a test. The result is not nil.
+func (all Findings) Where(test func(Finding) bool) Findings {
+	return slices.DeleteFunc(append(Findings{}, all...), func(f Finding) bool { return !test(f) })
+}
+
+func (all Findings) with(e effect) Findings {
+	return all.Where(func(f Finding) bool { return f.has(e) })
+}
+
+func (all Findings) about(m Member) Findings {
+	return all.Where(func(f Finding) bool { return f.MemberID == m.ID && f.Member == m.label() })
+}
+
+// sort puts the most severe findings first, and otherwise follows the order of the table.
+func (all Findings) sort() {
+	rank := func(f Finding) int {
+		return slices.Index([]Severity{Critical, Error, Warning}, f.Severity)
+	}
+	slices.SortStableFunc(all, func(a, b Finding) int {
+		return cmp.Or(rank(a)-rank(b), a.Code.row().position-b.Code.row().position)
+	})
+}
+
+// maxRepeats limits the logical clusters for which Fold keeps the same finding.
+const maxRepeats = 3
+
+// Fold shortens the list for a human reader. One failed machine affects all its logical clusters.
+func (all Findings) Fold() Findings {
+	kind := func(f Finding) string { return string(f.Code) + " " + f.Member }
+	total, seen, out := map[string]int{}, map[string]int{}, Findings{}
+	for _, f := range all {
+		if f.Cluster != "" {
+			total[kind(f)]++
+		}
+	}
+	for _, f := range all {
+		if k := kind(f); f.Cluster != "" {
+			if seen[k]++; seen[k] > maxRepeats {
+				continue
+			} else if more := total[k] - maxRepeats; seen[k] == maxRepeats && more > 0 {
+				f.Message += fmt.Sprintf(" (also in %s)",
+					textutil.Pluralize(more, "other logical cluster"))
+			}
+		}
+		out = append(out, f)
+	}
+	return out
+}

@@ -1,0 +1,277 @@
+package health
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/client/memberspb"
+)
+
+// healthyStore has a voter for each letter, with that letter as its name and ID. The first leads.
+func healthyStore(name, letters string) Store {
+	s := Store{Name: name, Machines: strings.Split(letters, "")}
+	for i, id := range s.Machines {
+		s.Members = append(s.Members, Member{
+			ID: id, Name: id, Running: true, Leads: i == 0, HasLeader: true, Confirmed: true,
+			Voters: s.Machines, Version: "0.4.0",
+		})
+	}
+	return s
+}
+
+// faults are states of a member. counts is whether it could be part of the next quorum, and
+// restarts whether it is known to come back.
+var faults = []struct {
+	apply            func(*Member)
+	counts, restarts bool
+}{
+	{func(*Member) {}, true, true},
+	{func(m *Member) { m.Observe(Observation{Code: NoSpace}) }, true, true},
+	{func(m *Member) { m.Observe(Observation{Code: ForcedNewCluster}) }, true, false},
+	{func(m *Member) { m.Confirmed = false }, false, true},
+	{func(m *Member) { m.Receiving = true }, false, true},
+	{func(m *Member) { m.Observe(Observation{Code: DataLost}) }, false, false},
+	{func(m *Member) { m.Observe(Observation{Code: "later", Severity: Error}) }, false, false},
+	{func(m *Member) { *m = Absent(m.Name, CopyMissing, "") }, false, false},
+	{func(m *Member) { m.ID, m.Learner, m.Joining = "f"+m.ID, true, true }, false, true},
+}
+
+// TestCanStopMatchesANaiveCount enumerates the states of a logical cluster's members.
+func TestCanStopMatchesANaiveCount(t *testing.T) {
+	root := healthyStore("", "abcde")
+	for size, total := 1, len(faults); size <= 4; size, total = size+1, total*len(faults) {
+		for n := range total {
+			s, remaining := healthyStore("shop", "abcd"[:size]), 0
+			for i, rest := 0, n; i < size; i, rest = i+1, rest/len(faults) {
+				fault := faults[rest%len(faults)]
+				if fault.apply(&s.Members[i]); i > 0 && fault.counts {
+					remaining++
+				}
+			}
+			want := 2*remaining > size && faults[n%len(faults)].restarts
+			facts := Facts{root, []Store{s}}
+			if got := CanStop(facts, root.Members[0]); (got == nil) != want {
+				t.Fatalf("obstacles %v for %+v", got, s)
+			}
+			if got := CanStop(facts, root.Members[4]); got != nil {
+				t.Fatalf("obstacles %v for a machine without a copy of %+v", got, s)
+			}
+		}
+	}
+}
+
+func TestRoot(t *testing.T) {
+	witness := func(onB memberspb.Witness) func([]Member) {
+		return func(m []Member) {
+			onB.ID = "77"
+			m[0].Witness, m[1].Witness = &memberspb.Witness{ID: "77"}, &onB
+		}
+	}
+	down := func(m *Member) {
+		*m = Member{ID: m.ID, Name: m.Name, Observed: one(Unreachable, "")}
+	}
+	for name, c := range map[string]struct {
+		members string
+		change  func([]Member)
+		want    string // the codes, serving, tolerates, and the members that can stop
+	}{
+		"one":     {"a", func([]Member) {}, "[] true 0 "},
+		"two":     {"ab", func([]Member) {}, "[] true 0 "},
+		"five":    {"abcde", func([]Member) {}, "[] true 2 abcde"},
+		"witness": {"ab", witness(memberspb.Witness{}), "[] true 1 ab"},
+		"witness that one member cannot use": {
+			"ab", witness(memberspb.Witness{Problem: "x"}), "[witness_unusable] true 0 ",
+		},
+		"one of five down": {
+			"abcde", func(m []Member) { down(&m[4]) }, "[member_unreachable] true 1 abcd",
+		},
+		"a learner is no vote": {"abc", func(m []Member) {
+			down(&m[1])
+			m[0], m[2].Learner, m[2].Confirmed = Member{ID: "a", Running: true}, true, false
+		}, "[quorum_lost member_unreachable no_leader] false 0 "},
+		"followers apart": {
+			"abc", func(m []Member) { m[1].Disconnected = []string{"c"} },
+			"[peer_disconnected] true 0 bc",
+		},
+		"about to be promoted": {"ab", func(m []Member) {
+			m[0].Voters, m[1].Voters, m[1].Learner, m[1].Joining = []string{"a"}, nil, true, true
+		}, "[copy_catching_up] true 0 "},
+		"joint": {"abc", func(m []Member) { m[0].Joint = true }, "[] true 1 "},
+		"conflict": {
+			"abc", func(m []Member) { m[2].Conflicts = []memberspb.Conflict{{Name: "x"}} },
+			"[history_conflict] true 1 ",
+		},
+		"upgrade with a late backup": {"abc", func(m []Member) {
+			m[0].Archive, m[1].Version = &memberspb.Archive{Writes: true, LagSeconds: 301}, "0.3.0"
+		}, "[backup_failing mixed_versions] true 1 abc"},
+	} {
+		facts := Facts{Root: healthyStore("", c.members)}
+		c.change(facts.Root.Members)
+		r := Assess(facts)
+		got := fmt.Sprintf("%v %t %d ", codesOf(r.Findings), r.Serving, r.Tolerates)
+		for _, m := range facts.Root.Members {
+			if CanStop(facts, m) == nil {
+				got += m.Name
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func codesOf(all Findings) (codes []Code) {
+	for _, f := range all {
+		codes = append(codes, f.Code)
+	}
+	return codes
+}
+
+func TestLogicalCluster(t *testing.T) {
+	learner := Member{
+		ID: "f", Name: "c", Running: true, HasLeader: true, Learner: true, Joining: true,
+	}
+	for want, change := range map[string]func(*Store){
+		// The state, the health of the root, and whether c is unready after 0, 1 and 5 minutes.
+		"healthy true [false false false]": func(*Store) {},
+		"degraded true [false false false]": func(s *Store) {
+			s.Members[2].Observe(Alarm(0xc, "NOSPACE"))
+		},
+		"degraded false [true true false]": func(s *Store) {
+			s.Members[2], s.Changing = learner, true
+		},
+		"moving false [true true false]": func(s *Store) {
+			s.Members, s.Changing = append(healthyStore("", "ab").Members, learner), true
+		},
+		"degraded false [true false false]": func(s *Store) {
+			s.Members[2] = Absent("c", CopyFailing, "")
+		},
+		"unavailable false [false false false]": func(s *Store) {
+			s.Members = []Member{Absent("a", CopyMissing, ""), Absent("c", CatchingUp, "")}
+		},
+	} {
+		s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
+		change(&s)
+		s.Describe(c)
+		var delays []bool
+		for _, minutes := range []time.Duration{0, 1, 5} {
+			delays = append(delays, s.DelaysReadiness("c", minutes*time.Minute))
+		}
+		all := Assess(Facts{healthyStore("", "abc"), []Store{s}}).Findings
+		if got := fmt.Sprint(c.State, " ", all.Healthy(), delays); got != want {
+			t.Errorf("got %q, want %q: %v", got, want, all)
+		}
+	}
+}
+
+func TestEarlierReleases(t *testing.T) {
+	s := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 10}, Leader: 10, Errors: []string{
+		"--max-leases is reached: new leases are rejected", "memberID:11 alarm:NOSPACE ", "other",
+	}}
+	got := codesOf(FromStatus(s).Findings())
+	got = append(got, codesOf(FromLogicalCluster(&clusterspb.LogicalCluster{
+		Machines: []string{"a", "b"}, Members: []*clusterspb.LogicalMember{{
+			Id: 1, Machine: "a", HasLeader: true, Ready: true,
+			Problems: []string{"alarm CORRUPT", "archive: full"},
+		}},
+	}).Findings())...)
+	want := []Code{LeasesExhausted, NoSpace, OtherError, Corrupt, CopyMissing, BackupFailing}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestFoldAndRedact(t *testing.T) {
+	var facts Facts
+	for _, name := range strings.Fields("s1 s2 s3 s4 s5") {
+		s := healthyStore(name, "abc")
+		s.Members[2] = Absent("c", CopyFailing, "/private")
+		facts.Logical = append(facts.Logical, s)
+	}
+	facts.Redact()
+	got := Assess(facts).Findings.Fold()
+	if len(got) != maxRepeats || strings.Contains(fmt.Sprint(got), "private") ||
+		!strings.HasSuffix(got[2].Message, "(also in 2 other logical clusters)") {
+		t.Error(got)
+	}
+}
+
+// FuzzFacts checks that no response of a member makes a decision panic.
+func FuzzFacts(f *testing.F) {
+	s := new(pb.StatusResponse)
+	facts := Facts{healthyStore("", "ab"), []Store{healthyStore("s", "a"), {}}}
+	Attach(s, Extension{Member: &facts.Root.Members[0]})
+	text, _ := json.Marshal(facts)
+	f.Add([]byte(s.ProtoReflect().GetUnknown()), text, "memberID:1 alarm:X")
+	f.Fuzz(func(_ *testing.T, fields, text []byte, problem string) {
+		s := &pb.StatusResponse{Errors: []string{problem}}
+		s.ProtoReflect().SetUnknown(fields)
+		var facts Facts
+		_ = json.Unmarshal(text, &facts)
+		facts.Root.Members = append(facts.Root.Members, FromStatus(s))
+		Assess(facts).Findings.Fold()
+		CanStop(facts, facts.Root.Members[0])
+	})
+}
+
+var writeDocs = flag.Bool("write-docs", false,
+	"write the codes in docs/reference/health.md instead of comparing them")
+
+func TestFindingsAreDocumented(t *testing.T) {
+	const path, heading = "../../../docs/reference/health.md", "\n## Codes\n"
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := strings.ReplaceAll(string(data), "\r\n", "\n")
+	want, _, _ := strings.Cut(page, heading)
+	want += heading + "\n| Code | Severity | Scope | Message | Remedy |\n|---|---|---|---|---|\n"
+	markdown := func(text string) string {
+		text = strings.NewReplacer("{member}", "MEMBER", "{detail}", "…", `"`, "`").Replace(text)
+		return regexp.MustCompile(`--[a-z-]+`).ReplaceAllString(text, "`$0`")
+	}
+	for _, r := range table {
+		severity, remedy := string(r.severity), r.remedy
+		if r.effects&tenantsOwn != 0 {
+			severity += "¹"
+		}
+		if r.command != "" {
+			remedy += ` ("` + r.command + `")`
+		}
+		want += fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", r.code, severity, r.scope,
+			markdown(r.message), markdown(remedy))
+	}
+	want += "\n¹ The root reports this finding of a logical cluster as a warning.\n"
+	if *writeDocs {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if page != want {
+		t.Error("docs/reference/health.md is out of date: run make docs")
+	}
+}
+
+func TestAlertsUseKnownCodes(t *testing.T) {
+	rules, err := os.ReadFile("../../../deploy/monitoring/alerts.yaml")
+	selectors := regexp.MustCompile(`\bcode[=!~]+"(.*?)"`).FindAllStringSubmatch(string(rules), -1)
+	if err != nil || selectors == nil {
+		t.Fatal("found no selectors:", err)
+	}
+	for _, selector := range selectors {
+		for code := range strings.SplitSeq(selector[1], "|") {
+			if _, known := rows[Code(code)]; !known {
+				t.Errorf("an alert selects the unknown code %s", code)
+			}
+		}
+	}
+}

@@ -1,0 +1,467 @@
+package health
+
+import "github.com/kvorum/kvorum/internal/util/budget"
+
+// Code identifies a kind of finding. Scripts and alerts match codes, so they never change.
+type Code string
+
+// The codes. The table describes them.
+const (
+	SeparateClusters Code = "separate_clusters"
+	HistoryConflict  Code = "history_conflict"
+	QuorumLost       Code = "quorum_lost"
+	DataLost         Code = "data_directory_lost"
+	DataHidden       Code = "data_directory_replaced"
+	Corrupt          Code = "data_inconsistent"
+	NoSpace          Code = "quota_exceeded"
+	UnknownAlarm     Code = "unknown_alarm"
+	MemoryExceeded   Code = "memory_exceeded"
+	AuditRejecting   Code = "audit_log_rejecting"
+	LeasesExhausted  Code = "leases_exhausted"
+	StreamsExhausted Code = "streams_exhausted"
+	SingleCopy       Code = "single_copy"
+	CannotLead       Code = "member_cannot_lead"
+	Waiting          Code = "member_waiting"
+	Unreachable      Code = "member_unreachable"
+	NotStarted       Code = "member_not_started"
+	BadEndpoint      Code = "client_url_unreachable"
+	NoLeader         Code = "no_leader"
+	ReadFailed       Code = "read_failed"
+	CopyMissing      Code = "copy_missing"
+	CopyFailing      Code = "copy_failing"
+	CatchingUp       Code = "copy_catching_up"
+	Disconnected     Code = "peer_disconnected"
+	ForcedNewCluster Code = "force_new_cluster"
+	WitnessEngaged   Code = "witness_engaged"
+	WitnessUnusable  Code = "witness_unusable"
+	WitnessPending   Code = "witness_pending"
+	BackupStopped    Code = "backup_stopped"
+	BackupFailing    Code = "backup_failing"
+	AuditFailing     Code = "audit_log_failing"
+	RepairBlocked    Code = "repair_blocked"
+	Outgrown         Code = "resources_short"
+	OtherError       Code = "member_error"
+	Incomplete       Code = "status_incomplete"
+	EndpointDown     Code = "endpoint_unreachable"
+	Changing         Code = "cluster_changing"
+	PrefixQuota      Code = "prefix_quota_full"
+	QuotaLow         Code = "quota_nearly_full"
+	DiskLow          Code = "disk_space_low"
+	DiskSlow         Code = "disk_slow"
+	NetworkSlow      Code = "network_slow"
+	StrayFiles       Code = "machine_files"
+	AuditMissing     Code = "audit_log_missing"
+	WitnessSetting   Code = "witness_setting"
+	MixedVersions    Code = "mixed_versions"
+	Migrating        Code = "migration_in_progress"
+)
+
+// effect is a set of consequences of a finding.
+type effect uint
+
+const (
+	// unsound: the member cannot be relied on for a quorum.
+	unsound effect = 1 << iota
+	// noRestart: the member would not come back intact.
+	noRestart
+	// blocksAll: no machine of the store may stop, because the quorum cannot be determined.
+	blocksAll
+	// noWitness: the witness cannot be relied on for a quorum.
+	noWitness
+	// rejects: writes fail even with a quorum.
+	rejects
+	// tenantsOwn: the users of a logical cluster cause and resolve it. For the root, it is a
+	// warning.
+	tenantsOwn
+	// transient: it is normal for a moment after a start or a change of the members.
+	transient
+)
+
+// row defines a code. Its texts may contain {member}, {detail}, and {decimal} for the member's ID.
+type row struct {
+	code                     Code
+	severity                 Severity
+	scope                    Scope
+	effects                  effect
+	message, remedy, command string
+	// texts has the finding's wording in outputs that predate codes. A new code needs none.
+	texts    texts
+	position int // in table
+}
+
+type texts map[Output]string
+
+// table lists causes before their symptoms, which is the order in which findings are shown.
+var table = []row{
+	{
+		code: SeparateClusters, severity: Critical, scope: ScopeStore,
+		effects: blocksAll | transient,
+		message: "the endpoints belong to different clusters: {detail}",
+		remedy: "correct --endpoints; if they should be one cluster, keep one of them, and join " +
+			"the other machines to it with empty data directories",
+	},
+	{
+		code: HistoryConflict, severity: Critical, scope: ScopeStore, effects: blocksAll,
+		message: "{member} has a history conflict with member {detail}, so either may lack " +
+			"acknowledged writes",
+		remedy:  "compare the two sides, and choose one",
+		command: "kvorum conflict",
+		texts: texts{
+			RowErrors:      "history conflict with member {detail}: run \"kvorum conflict\"",
+			MemberProblems: "the member on {detail} has a conflicting history",
+		},
+	},
+	{
+		code: QuorumLost, severity: Critical, scope: ScopeStore,
+		message: "no quorum: {detail}",
+		remedy: "start the missing members, and check the network; if their data is lost, run " +
+			"\"kvorum recover\"",
+	},
+	{
+		code: DataLost, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		message: "{member} cannot restart from its data directory: {detail}",
+		remedy: "do not stop the member before you have run \"kvorum snapshot save\"; then put " +
+			"its files back, or replace it",
+		texts: texts{StatusWarning: "the member cannot restart: {detail}"},
+	},
+	{
+		code: DataHidden, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		message: "{member} can no longer write to its data directory: {detail}",
+		remedy:  "mount the volume that has the member's files, and restart the member",
+		texts:   texts{StatusErrors: "{detail}"},
+	},
+	{
+		code: Corrupt, severity: Critical, scope: ScopeMember, effects: unsound | rejects,
+		message: "{member} has data that is inconsistent with the other members (alarm CORRUPT)",
+		remedy:  "compare the hashes, replace the member that differs, and disarm the alarm",
+		command: "kvorum hashkv",
+		texts: texts{
+			StatusErrors:    "memberID:{decimal} alarm:CORRUPT",
+			MemberProblems:  "alarm CORRUPT",
+			HealthReason:    "ALARM CORRUPT",
+			CorruptionCheck: "alarm activated: CORRUPT",
+		},
+	},
+	{
+		code: NoSpace, severity: Critical, scope: ScopeStore, effects: rejects | tenantsOwn,
+		message: "{member} has exceeded its storage quota, so writes are rejected (alarm NOSPACE)",
+		remedy:  "delete keys or raise the quota, then compact the history and disarm the alarm",
+		command: "kvorum alarm disarm",
+		texts: texts{
+			StatusErrors:   "memberID:{decimal} alarm:NOSPACE",
+			MemberProblems: "alarm NOSPACE",
+			HealthReason:   "ALARM NOSPACE",
+		},
+	},
+	{
+		code: UnknownAlarm, severity: Error, scope: ScopeStore, effects: tenantsOwn,
+		message: "a client has raised the unknown alarm {detail} for {member}",
+		remedy:  "disarm the alarm",
+		command: "kvorum alarm disarm",
+		texts: texts{
+			StatusErrors:   "memberID:{decimal} alarm:{detail}",
+			MemberProblems: "alarm {detail}",
+			HealthReason:   "ALARM UNKNOWN",
+		},
+	},
+	{
+		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects,
+		message: "{member} rejects writes, because its memory budget is exceeded",
+		remedy:  "delete keys and compact the history, or raise --memory-budget",
+		texts:   texts{StatusErrors: budget.RejectingStatus, Rejecting: budget.RejectingStatus},
+	},
+	{
+		code: AuditRejecting, severity: Critical, scope: ScopeMember, effects: rejects,
+		message: "{member} rejects writes, because it cannot write its audit log",
+		remedy:  "free space on the disk of --audit-log",
+		texts: texts{
+			StatusErrors:   "{detail}",
+			Rejecting:      "{detail}",
+			MemberProblems: "{detail}",
+		},
+	},
+	{
+		code: LeasesExhausted, severity: Critical, scope: ScopeStore, effects: tenantsOwn,
+		message: "{member} rejects new leases and locks, because --max-leases is reached",
+		remedy:  "revoke unused leases, or raise --max-leases",
+		texts:   texts{StatusErrors: "--max-leases is reached: new leases are rejected"},
+	},
+	{
+		code: StreamsExhausted, severity: Critical, scope: ScopeMember, effects: tenantsOwn,
+		message: "{member} rejects new streams, because all stream slots are in use",
+		remedy:  "close unused watch and keep-alive streams, or raise --memory-budget",
+		command: "kvorum top",
+		texts:   texts{StatusErrors: "all stream slots are in use: new streams are rejected"},
+	},
+	{
+		code: SingleCopy, severity: Critical, scope: ScopeStore, effects: noWitness,
+		message: "recent writes are on one disk only",
+		remedy:  "start or replace the member that is down or behind",
+		command: "kvorum witness status",
+		texts: texts{
+			WitnessProblems: "recent writes are on one disk only: start or replace the member " +
+				"that is down or behind",
+		},
+	},
+	{
+		code: CannotLead, severity: Critical, scope: ScopeMember, effects: unsound | noWitness,
+		message: "{member} may have missed acknowledged writes and cannot lead",
+		remedy:  "start member {detail} or, if its data is lost, run \"kvorum recover\"",
+		command: "kvorum witness status",
+		texts: texts{
+			WitnessProblems: "member {member} may have missed acknowledged writes and cannot " +
+				"lead: start member {detail} or, if its data is lost, run \"kvorum recover\"",
+		},
+	},
+	{
+		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound,
+		message: "{member} is waiting to start: {detail}",
+		remedy:  "resolve the cause; the member's log has details, and a restart does not help",
+		texts:   texts{RowErrors: "waiting: {detail}"},
+	},
+	{
+		code: Unreachable, severity: Error, scope: ScopeMachine, effects: unsound,
+		message: "{member} is unreachable",
+		remedy:  "start the member or check its network; if its data is lost, replace it",
+		texts:   texts{RowErrors: "{detail}"},
+	},
+	{
+		code: NotStarted, severity: Error, scope: ScopeMember, effects: unsound,
+		message: "{member} was added, but has not started yet",
+		remedy:  "start the member with --join, or remove it",
+		texts:   texts{RowErrors: "not started yet, or still starting"},
+	},
+	{
+		code: BadEndpoint, severity: Error, scope: ScopeMember,
+		message: "{member} is running, but not reachable at its client URL: {detail}",
+		remedy: "correct --advertise-client-urls or the firewall, or add the member's address " +
+			"to --endpoints",
+		texts: texts{RowErrors: "{detail}"},
+	},
+	{
+		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound,
+		message: "{member} has no leader",
+		remedy:  "start a majority of the members, and check the network between them",
+		texts: texts{
+			StatusErrors:    "etcdserver: no leader",
+			HealthReason:    "RAFT NO LEADER",
+			ClusterProblems: "the member has no leader, or has not caught up",
+		},
+	},
+	{
+		code: ReadFailed, severity: Error, scope: ScopeMember, effects: unsound,
+		message: "{member} failed a linearizable read: {detail}",
+		remedy:  "check the member's disk and its connection to the leader",
+		texts: texts{
+			RowErrors: "a linearizable read failed ({detail}): check the member's disk and " +
+				"its connection to the leader",
+		},
+	},
+	{
+		code: CopyMissing, severity: Error, scope: ScopeStore, effects: unsound,
+		message: "the copy on {member} is missing: {detail}",
+		remedy:  "start the machine and let it catch up, or run \"kvorum cluster drain {member}\"",
+		texts:   texts{ClusterProblems: "{detail}"},
+	},
+	{
+		code: CopyFailing, severity: Error, scope: ScopeStore,
+		message: "{member} fails to run its part of the cluster: {detail}",
+		remedy:  "resolve the cause, or use another machine with \"kvorum cluster move\"",
+		texts:   texts{ClusterProblems: "{detail}"},
+	},
+	{
+		code: CatchingUp, severity: Error, scope: ScopeMember, effects: unsound | transient,
+		message: "{member} does not have a full copy yet: {detail}",
+		remedy:  "wait; a restart of the member would repeat the transfer",
+		texts:   texts{RowErrors: "{detail}"},
+	},
+	{
+		code: Disconnected, severity: Error, scope: ScopeMember, effects: transient,
+		message: "{member} cannot reach {detail}, although both are running",
+		remedy: "run \"kvorum check network\" on {member}, and check the firewall and the peer " +
+			"URLs",
+		texts: texts{
+			RowErrors: "not connected to member {detail}, although both are running: run " +
+				"\"kvorum check network\" on this member",
+		},
+	},
+	{
+		code: ForcedNewCluster, severity: Error, scope: ScopeMember, effects: noRestart,
+		message: "{member} runs with --force-new-cluster, so a restart would discard its peers " +
+			"again",
+		remedy: "restart the member without the flag",
+		texts: texts{
+			StatusErrors: "running with --force-new-cluster: restart the member without it",
+		},
+	},
+	{
+		code: WitnessEngaged, severity: Error, scope: ScopeStore, effects: noWitness,
+		message: "the leader depends on the witness",
+		remedy:  "start or replace the members that are down or behind",
+		command: "kvorum witness status",
+		texts: texts{
+			WitnessProblems: "the leader depends on the witness: start or replace the members " +
+				"that are down or behind",
+		},
+	},
+	{
+		code: WitnessUnusable, severity: Error, scope: ScopeMember, effects: noWitness,
+		message: "{member} cannot use the witness: {detail}",
+		remedy:  "restore access to the witness, or replace it",
+		command: "kvorum witness status",
+		texts:   texts{WitnessProblems: "member {member}: {detail}"},
+	},
+	{
+		code: WitnessPending, severity: Error, scope: ScopeStore, effects: noWitness | transient,
+		message: "{detail}",
+		remedy:  "wait until the witness is healthy on every member",
+		command: "kvorum witness status",
+		texts:   texts{WitnessProblems: "{detail}"},
+	},
+	{
+		code: BackupStopped, severity: Error, scope: ScopeBackup,
+		message: "the backup has stopped, because the leader, {member}, runs without --archive",
+		remedy:  "restart the member with the cluster's --archive",
+		texts: texts{
+			ArchiveProblem: "no member is writing to the archive because the leader, {member}, " +
+				"runs without --archive: restart it with the same --archive as the other members",
+			ClusterProblems: "the backup has stopped, because the leader runs without --archive: " +
+				"restart it with the --archive of the other machines",
+		},
+	},
+	{
+		code: BackupFailing, severity: Error, scope: ScopeBackup,
+		message: "{member} reports a problem with the backup archive: {detail}",
+		remedy:  "run \"kvorum snapshot save\", and repair the backup location",
+		texts: texts{
+			ArchiveProblem: "member {member}: {detail}",
+			MemberProblems: "archive: {detail}",
+		},
+	},
+	{
+		code: AuditFailing, severity: Error, scope: ScopeMember,
+		message: "{member} cannot write its audit log, and events may be lost",
+		remedy:  "free space on the disk of --audit-log",
+		texts: texts{
+			StatusWarning: "the audit log cannot be written, and events may be lost: check the " +
+				"disk of --audit-log",
+		},
+	},
+	{
+		code: RepairBlocked, severity: Error, scope: ScopeStore,
+		message: "autopilot is not replacing member {detail}",
+		remedy:  "resolve the cause, or replace the member manually",
+		texts:   texts{StatusWarning: "autopilot is not replacing member {detail}"},
+	},
+	{
+		code: Outgrown, severity: Error, scope: ScopeMachine,
+		message: "{detail}, which is too little for the database",
+		remedy:  "free up or add disk space or memory",
+		texts: texts{
+			StatusWarning: "{detail}, which is too little for the database: free up or add " +
+				"resources",
+		},
+	},
+	{
+		code: OtherError, severity: Error, scope: ScopeMember, effects: unsound | noRestart,
+		message: "{member}, which runs etcd or an earlier release, reports: {detail}",
+		remedy:  "resolve the cause; the member's log has details",
+		texts:   texts{ClusterProblems: "{detail}"},
+	},
+	{
+		code: Incomplete, severity: Error, scope: ScopeStore, effects: blocksAll | transient,
+		message: "the state of the logical clusters is unknown: {detail}",
+		remedy:  "retry with a longer --timeout; release 0.3.0 also requires the root role",
+	},
+	{
+		code: EndpointDown, severity: Warning, scope: ScopeMachine,
+		message: "no member responds at {detail}",
+		remedy:  "correct --endpoints",
+	},
+	{
+		code: Changing, severity: Warning, scope: ScopeStore,
+		message: "the cluster is being {detail}",
+		remedy:  "wait",
+	},
+	{
+		code: PrefixQuota, severity: Warning, scope: ScopeStore,
+		message: "writes are rejected by {detail}",
+		remedy:  "delete keys, or raise the limit",
+		command: "kvorum quota list",
+	},
+	{
+		code: QuotaLow, severity: Warning, scope: ScopeStore,
+		message: "{member} has used {detail}",
+		remedy:  "compact the history, delete keys, or raise the quota",
+	},
+	{
+		code: DiskLow, severity: Warning, scope: ScopeMachine,
+		message: "the disk of {member} is short of space: {detail}",
+		remedy:  "free up or add disk space, or lower --quota-backend-bytes",
+	},
+	{
+		code: DiskSlow, severity: Warning, scope: ScopeMachine,
+		message: "the disk of {member} delays writes: an fsync takes up to {detail}",
+		remedy: "run \"kvorum check disk\" on {member}, and move the Raft log to a faster disk " +
+			"with --wal-dir",
+	},
+	{
+		code: NetworkSlow, severity: Warning, scope: ScopeMachine,
+		message: "{member} has a high round-trip time to {detail}",
+		remedy: "run \"kvorum check network\" on {member}, or raise --election-timeout on all " +
+			"members",
+	},
+	{
+		code: StrayFiles, severity: Warning, scope: ScopeMachine,
+		message: "{member} has a problem with the files of logical clusters: {detail}",
+		remedy:  "repair the file, or delete it if it is not needed",
+		command: "kvorum cluster machines",
+	},
+	{
+		code: AuditMissing, severity: Warning, scope: ScopeMember,
+		message: "{member} has no audit log{detail}, so its requests are not recorded",
+		remedy:  "start every member with --audit-log",
+		texts:   texts{Unaudited: "{member}{detail}"},
+	},
+	{
+		code: WitnessSetting, severity: Warning, scope: ScopeMember,
+		message: "{member} has a witness setting without effect: {detail}",
+		remedy:  "update or remove --witness",
+		command: "kvorum witness status",
+		texts:   texts{WitnessNotes: "member {member}: {detail}"},
+	},
+	{
+		code: MixedVersions, severity: Warning, scope: ScopeStore,
+		message: "the members run different releases: {detail}",
+		remedy:  "complete the rolling upgrade",
+	},
+	{
+		code: Migrating, severity: Warning, scope: ScopeStore,
+		message: "a migration from etcd is in progress",
+		remedy:  "complete the migration, or roll it back",
+		command: "kvorum migrate status",
+	},
+}
+
+// unknown stands in for a code of a later release.
+var unknown = row{
+	severity: Error, scope: ScopeMember, effects: unsound | noRestart,
+	message: "{member} reports a problem that this release cannot describe: {detail}",
+	remedy:  "run \"kvorum status\" from the member's release",
+}
+
+var rows = func() map[Code]row {
+	all := make(map[Code]row, len(table))
+	for i, r := range table {
+		r.position = i
+		all[r.code] = r
+	}
+	return all
+}()
+
+func (c Code) row() row {
+	if r, known := rows[c]; known {
+		return r
+	}
+	return unknown
+}

@@ -1,0 +1,67 @@
+package health
+
+import (
+	"encoding/json"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// RequestKey is the gRPC metadata with which a Status request asks for an Extension. Its value is a
+// Request. etcd and earlier releases ignore it.
+const RequestKey = "kvorum-health"
+
+// Request selects the field of an Extension.
+type Request string
+
+// The requests. RequestBundle requires the root role.
+const (
+	RequestMember Request = "member"
+	RequestFacts  Request = "facts"
+	RequestBundle Request = "bundle"
+)
+
+// WaitingHeader is set on the response to /readyz while a member has not started. The body is then
+// the reason.
+const WaitingHeader = "Kvorum-Waiting"
+
+// extensionField holds an Extension as JSON. Package memberspb reserves the number.
+const extensionField protowire.Number = 150
+
+// Extension is the part that this package adds to a StatusResponse or a LogicalCluster.
+type Extension struct {
+	// Member describes the responding member, and Facts everything that it can reach.
+	Member *Member `json:",omitempty"`
+	Facts  *Facts  `json:",omitempty"`
+	// Bundle has the diagnostics of the members that have responded, by ID.
+	Bundle   map[string]json.RawMessage `json:",omitempty"`
+	Findings Findings                   `json:",omitempty"`
+}
+
+// Attach adds e to a message.
+func Attach(to proto.Message, e Extension) {
+	text, err := json.Marshal(e)
+	if err != nil {
+		return // only for times beyond the year 9999
+	}
+	b := protowire.AppendTag(to.ProtoReflect().GetUnknown(), extensionField, protowire.BytesType)
+	to.ProtoReflect().SetUnknown(protowire.AppendBytes(b, text))
+}
+
+// Attached returns what Attach has added, or the zero value.
+func Attached(to proto.Message) Extension {
+	for b := to.ProtoReflect().GetUnknown(); ; {
+		number, kind, n := protowire.ConsumeField(b)
+		if n < 0 {
+			return Extension{}
+		}
+		if number == extensionField && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(b)
+			text, _ := protowire.ConsumeBytes(b[tag:])
+			if e := new(Extension); json.Unmarshal(text, e) == nil {
+				return *e
+			}
+		}
+		b = b[n:]
+	}
+}

@@ -1,0 +1,176 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// A self-test fails after selfTestTimeout. A caller waits only for selfTestWait, so that a slow
+	// member still responds. It then gets the previous result, unless that is a success older than
+	// selfTestMaxAge.
+	selfTestTimeout = 3 * time.Second
+	selfTestWait    = 400 * time.Millisecond
+	selfTestMaxAge  = time.Second
+
+	// slowSync is the fsync time, and 1/slowRoundTrips the fraction of the election timeout, that
+	// count as slow once slowSamples consecutive samples have exceeded them.
+	slowSync       = 300 * time.Millisecond
+	slowRoundTrips = 5
+	slowSamples    = 3
+	// minFreeBytes is the disk space that a member without a quota should have.
+	minFreeBytes = 4 << 30
+)
+
+// selfTest holds the results of the checks that may block: those of the disk and of a linearizable
+// read. It is safe for concurrent use.
+type selfTest struct {
+	stopping atomic.Bool
+
+	mu sync.Mutex
+	// running is closed when the current test ends, and nil if there is none. began is when that
+	// test started. ended and err describe the previous one.
+	running      chan struct{}
+	began, ended time.Time
+	err          error
+	disk, slow   []health.Observation
+}
+
+func (t *selfTest) observed() []health.Observation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Concat(t.disk, t.slow)
+}
+
+// SelfTest is like Describe, but first checks the member's files and performs a linearizable read.
+func (s *Server) SelfTest(ctx context.Context) health.Member {
+	passed, err := s.selfTest.run(ctx, func(ctx context.Context) error {
+		if s.checkDisk(); !s.HasLeader() {
+			return errNotTested
+		}
+		_, err := s.member.Read(ctx)
+		return err
+	})
+	m := s.Describe()
+	if m.Confirmed = passed && !s.selfTest.stopping.Load(); err != nil && err != errNotTested {
+		m.ReadError = err.Error()
+	}
+	return m
+}
+
+var errNotTested = errors.New("a read requires a leader")
+
+// run starts a test unless one is running, and returns the latest result, if there is one.
+func (t *selfTest) run(ctx context.Context, test func(context.Context) error) (bool, error) {
+	t.mu.Lock()
+	if t.running == nil {
+		t.running, t.began = make(chan struct{}), time.Now()
+		go t.runTest(test) // a stalled disk can block it forever, so nothing waits for it
+	}
+	done := t.running
+	t.mu.Unlock()
+	select {
+	case <-done:
+	case <-time.After(selfTestWait):
+	case <-ctx.Done():
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.running != nil && time.Since(t.began) > selfTestTimeout {
+		return false, ErrTimeout
+	}
+	return t.err == nil && time.Since(t.ended) < selfTestMaxAge, t.err
+}
+
+func (t *selfTest) runTest(test func(context.Context) error) {
+	ctx, cancel := context.WithTimeoutCause(context.Background(), selfTestTimeout, ErrTimeout)
+	defer cancel()
+	err := test(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	close(t.running)
+	t.running, t.ended, t.err = nil, time.Now(), err
+}
+
+// checkDisk checks the member's files and the free space. Open files stay usable after they are
+// deleted, so the member would otherwise notice only at its next restart.
+func (s *Server) checkDisk() {
+	var found []health.Observation
+	lost := s.checkFiles()
+	if lost != nil {
+		found = append(found, health.Observation{Code: health.DataLost, Detail: lost.Error()})
+	}
+	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
+	// the leader takes the same amount again.
+	if usage, err := s.cfg.FS.GetDiskUsage(s.cfg.DataDir); err == nil && s.cfg.Logical == nil {
+		need := cmp.Or(2*max(s.Quota(), 0), minFreeBytes) - s.store.PhysicalBytes()
+		if free := int64(usage.AvailBytes); usage.TotalBytes > 0 && free < need {
+			found = append(found, health.Observation{Code: health.DiskLow, Detail: fmt.Sprintf(
+				"%s is free, but it may need %s", terminal.Size(free), terminal.Size(need))})
+		}
+	}
+	s.selfTest.mu.Lock()
+	defer s.selfTest.mu.Unlock()
+	if lost != nil && !slices.Contains(s.selfTest.disk, found[0]) {
+		s.cfg.Logger.Error("the member cannot restart from its data directory; run \"kvorum "+
+			"snapshot save\" before you stop it", "error", lost)
+	}
+	s.selfTest.disk = found
+}
+
+func (s *Server) checkFiles() error {
+	if s.replica.Load() == nil { // until the cutover, the Raft log is etcd's
+		if !s.migrator.Following() {
+			return nil
+		}
+		_, err := s.cfg.FS.Stat(s.dir.StatePath())
+		return err
+	}
+	id, err := internals{s}.VerifyFiles()
+	if err == nil && id.Disk != s.disk {
+		return fmt.Errorf("the files in %s were deleted or replaced while the member was running",
+			s.cfg.DataDir)
+	}
+	return err
+}
+
+// watchResources returns the periodic task that checks the disk and the latencies.
+func (s *Server) watchResources() func(context.Context) {
+	var streaks map[group.MemberID]int // of slow samples, by peer; the member's own is its disk's
+	return func(context.Context) {
+		if s.checkDisk(); s.cfg.Logical != nil {
+			return
+		}
+		var slow []health.Observation
+		next := make(map[group.MemberID]int)
+		for _, m := range s.store.Members() {
+			o := health.Observation{Code: health.NetworkSlow, Detail: m.Name + ": "}
+			took, limit := s.roundTrips.last(m.ID), s.cfg.electionTimeout()/slowRoundTrips
+			if m.ID == s.id {
+				o = health.Observation{Code: health.DiskSlow}
+				took, limit = s.syncs.record(0), slowSync
+			} else if !(internals{s}).Connected(m.ID) {
+				continue
+			}
+			if took > limit {
+				next[m.ID] = streaks[m.ID] + 1
+			}
+			if o.Detail += took.Round(time.Millisecond).String(); next[m.ID] >= slowSamples {
+				slow = append(slow, o)
+			}
+		}
+		s.selfTest.mu.Lock()
+		defer s.selfTest.mu.Unlock()
+		s.selfTest.slow, streaks = slow, next
+	}
+}
