@@ -456,7 +456,9 @@ type LogicalCluster struct {
 	// For a deleted cluster, the time until which its data is kept.
 	KeepUntilUnix int64 `protobuf:"varint,8,opt,name=keep_until_unix,json=keepUntilUnix,proto3" json:"keep_until_unix,omitempty"`
 	// The location of the continuous backup, if there is one.
-	Archive       string `protobuf:"bytes,9,opt,name=archive,proto3" json:"archive,omitempty"`
+	Archive string `protobuf:"bytes,9,opt,name=archive,proto3" json:"archive,omitempty"`
+	// In the response to Create, what a restore has left out.
+	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +556,13 @@ func (x *LogicalCluster) GetArchive() string {
 	return ""
 }
 
+func (x *LogicalCluster) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type LogicalMember struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
@@ -569,9 +578,12 @@ type LogicalMember struct {
 	// Set once the member has published itself and caught up.
 	Ready bool `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Set if the member sees one voter on each of the cluster's machines, and no other member.
-	Settled       bool     `protobuf:"varint,11,opt,name=settled,proto3" json:"settled,omitempty"`
-	Problems      []string `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
-	DataDir       string   `protobuf:"bytes,13,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
+	Settled  bool     `protobuf:"varint,11,opt,name=settled,proto3" json:"settled,omitempty"`
+	Problems []string `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	DataDir  string   `protobuf:"bytes,13,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
+	// The identity of the member's Raft log, in an internal encoding. It is set only if the request
+	// names the cluster.
+	History       []byte `protobuf:"bytes,14,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -695,6 +707,13 @@ func (x *LogicalMember) GetDataDir() string {
 		return x.DataDir
 	}
 	return ""
+}
+
+func (x *LogicalMember) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 // ClusterMachine is a member of the root cluster.
@@ -1136,7 +1155,7 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x83\x01\n" +
 	"\x13ClusterListResponse\x125\n" +
 	"\bclusters\x18\x01 \x03(\v2\x19.kvorum.v1.LogicalClusterR\bclusters\x125\n" +
-	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\xba\x02\n" +
+	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\xd6\x02\n" +
 	"\x0eLogicalCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -1146,7 +1165,9 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12\x1c\n" +
 	"\tendpoints\x18\a \x03(\tR\tendpoints\x12&\n" +
 	"\x0fkeep_until_unix\x18\b \x01(\x03R\rkeepUntilUnix\x12\x18\n" +
-	"\aarchive\x18\t \x01(\tR\aarchive\"\xe8\x02\n" +
+	"\aarchive\x18\t \x01(\tR\aarchive\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\"\x82\x03\n" +
 	"\rLogicalMember\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x12\n" +
@@ -1164,7 +1185,8 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	" \x01(\bR\x05ready\x12\x18\n" +
 	"\asettled\x18\v \x01(\bR\asettled\x12\x1a\n" +
 	"\bproblems\x18\f \x03(\tR\bproblems\x12\x19\n" +
-	"\bdata_dir\x18\r \x01(\tR\adataDir\"\xbc\x01\n" +
+	"\bdata_dir\x18\r \x01(\tR\adataDir\x12\x18\n" +
+	"\ahistory\x18\x0e \x01(\fR\ahistory\"\xbc\x01\n" +
 	"\x0eClusterMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x18\n" +

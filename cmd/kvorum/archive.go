@@ -34,7 +34,7 @@ running.`,
   kvorum archive ls /mnt/backup/kvorum
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data`,
 		newArchiveListCommand(), newArchiveStatusCommand(), newArchiveVerifyCommand(),
-		newArchivePruneCommand())
+		newArchivePruneCommand(), newArchiveAcceptCommand())
 }
 
 // archiveKeyVariable is the environment variable for --archive-key. Members read it too.
@@ -95,7 +95,11 @@ REVISIONS shows the first and last revision of a range, and SIZE the total size 
 	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := loadCatalog(cmd, open, args[0])
+		store, err := open(args[0])
+		if err != nil {
+			return err
+		}
+		c, err := loadCatalog(cmd, store)
 		if err != nil {
 			return err
 		}
@@ -127,13 +131,7 @@ REVISIONS shows the first and last revision of a range, and SIZE the total size 
 	return cmd
 }
 
-func loadCatalog(
-	cmd *cobra.Command, open func(string) (archive.Store, error), text string,
-) (*archive.Catalog, error) {
-	store, err := open(text)
-	if err != nil {
-		return nil, err
-	}
+func loadCatalog(cmd *cobra.Command, store archive.Store) (*archive.Catalog, error) {
 	c, err := archive.Load(cmd.Context(), store)
 	if err != nil || len(c.Histories) > 0 || len(c.Unknown) == 0 {
 		return c, err
@@ -147,7 +145,7 @@ func loadCatalog(
 			strings.TrimSuffix(parent, "/"))
 	}
 	return nil, fmt.Errorf("%s is not an archive: it contains only unrelated files, such as %s",
-		text, c.Unknown[0])
+		store, c.Unknown[0])
 }
 
 var runDirectory = regexp.MustCompile(`^run-\d{8}$`)
@@ -177,6 +175,16 @@ type archiveStatus struct {
 	Missing []archive.Problem `json:"missing,omitempty"`
 	// Problem is the reason why a restore to the latest point in time would fail.
 	Problem string `json:"problem,omitempty"`
+	// Clusters has the status of each logical cluster, in which Path is set.
+	Clusters []archiveStatus `json:"clusters,omitempty"`
+	Path     string          `json:"path,omitempty"`
+
+	catalog *archive.Catalog
+}
+
+func (s archiveStatus) failed() bool {
+	return !s.Restorable || len(s.Missing) > 0 || s.Problem != "" ||
+		slices.ContainsFunc(s.Clusters, archiveStatus.failed)
 }
 
 func newArchiveStatusCommand() *cobra.Command {
@@ -189,7 +197,7 @@ age is a few seconds, even if there are no writes.
 The command reads only object names and metadata, and lists missing objects. The exit status is 1
 if objects are missing or the latest point in time cannot be restored. Losses that the cluster has
 since repaired with a new base snapshot are reported only by "kvorum archive verify", which reads
-every object.`,
+every object. With --all, only that command detects a logical cluster that has no archive at all.`,
 		Example: "  kvorum archive status /mnt/backup/kvorum\n" +
 			"  kvorum archive status s3://backups/kvorum -o json",
 		Args: suggest.Exact("URL"),
@@ -197,17 +205,23 @@ every object.`,
 	var output terminal.OutputFlag
 	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
+	all := addArchiveAllFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		out, err := loadArchiveStatus(cmd, open, args[0])
+		store, err := open(args[0])
 		if err != nil {
 			return err
 		}
+		out, err := loadArchiveStatus(cmd, store)
+		if err != nil {
+			return err
+		}
+		out.Clusters = clusterStatuses(cmd, archiveParts(cmd, store, out.catalog, *all)[1:])
 		if output.JSON() {
 			err = terminal.PrintJSON(cmd.OutOrStdout(), out)
 		} else {
 			out.print(cmd.OutOrStdout())
 		}
-		if !out.Restorable || len(out.Missing) > 0 || out.Problem != "" {
+		if out.failed() {
 			err = cmp.Or[error](err, reportedError{})
 		}
 		return err
@@ -215,17 +229,15 @@ every object.`,
 	return cmd
 }
 
-func loadArchiveStatus(
-	cmd *cobra.Command, open func(string) (archive.Store, error), text string,
-) (out archiveStatus, err error) {
-	c, err := loadCatalog(cmd, open, text)
+func loadArchiveStatus(cmd *cobra.Command, store archive.Store) (out archiveStatus, err error) {
+	c, err := loadCatalog(cmd, store)
 	if err != nil {
 		return out, err
 	}
 	missing := c.Missing()
 	// the archive may have changed during the listing
 	if len(missing) > 0 || c.CheckNewest() != nil {
-		if c, err = loadCatalog(cmd, open, text); err != nil {
+		if c, err = loadCatalog(cmd, store); err != nil {
 			return out, err
 		}
 		still := c.Missing()
@@ -234,7 +246,7 @@ func loadArchiveStatus(
 		})
 	}
 	noteLocked(cmd, c)
-	out = archiveStatus{Objects: c.Objects, SizeBytes: c.SizeBytes, Missing: missing}
+	out = archiveStatus{Objects: c.Objects, SizeBytes: c.SizeBytes, Missing: missing, catalog: c}
 	if all := c.Spans(); len(all) > 0 {
 		last := all[len(all)-1]
 		out.Restorable, out.To, out.Revision = true, last.To.Time, last.To.Label
@@ -266,6 +278,10 @@ func (s archiveStatus) print(out io.Writer) {
 		fmt.Fprintln(out, "PROBLEM:", s.Problem)
 	}
 	printProblems(out, s.Missing)
+	for _, cluster := range s.Clusters {
+		fmt.Fprintf(out, "%s: ", path.Base(cluster.Path))
+		cluster.print(out)
+	}
 }
 
 // maxArchiveIdle is longer than the interval at which a running cluster updates its archive.
@@ -290,10 +306,13 @@ func newArchiveVerifyCommand() *cobra.Command {
 listed, and the exit status is 1 if there are any.
 
 An asterisk in the name of a missing object stands for the part of the name that is unknown. Files
-that do not belong to the archive are ignored.`,
-		Example: "  kvorum archive verify /mnt/backup/kvorum",
+that do not belong to the archive are ignored.
+
+--all also restores the root in $TMPDIR, and checks that each logical cluster has a backup.`,
+		Example: "  kvorum archive verify /mnt/backup/kvorum --all",
 		Args:    suggest.Exact("URL"),
 	}
+	all := addArchiveAllFlag(cmd)
 	var output terminal.OutputFlag
 	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
@@ -302,17 +321,14 @@ that do not belong to the archive are ignored.`,
 		if err != nil {
 			return err
 		}
-		c, err := loadCatalog(cmd, open, args[0])
+		c, err := loadCatalog(cmd, store)
 		if err != nil {
 			return fmt.Errorf("archive verify: %w", err)
 		}
-		p := terminal.NewProgress(cmd.ErrOrStderr())
-		var size int64
-		problems, err := archive.Verify(cmd.Context(), store, func(done, all int64) {
-			size = done
-			byteProgress(p, "read")(done, all)
-		})
-		p.End()
+		problems, size, err := verifyParts(cmd, archiveParts(cmd, store, c, *all))
+		if err == nil && len(problems) == 0 && *all {
+			problems, err = unrestorableClusters(cmd.Context(), store)
+		}
 		if err != nil {
 			return fmt.Errorf("archive verify: %w", err)
 		}
@@ -409,6 +425,32 @@ at most 36 hours, so a cluster with few writes keeps more history.`,
 			verb,
 			textutil.Pluralize(done.Objects, "object"), terminal.Size(done.SizeBytes),
 			formatTime(done.From.Time))
+		return nil
+	}
+	return cmd
+}
+
+func newArchiveAcceptCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "accept URL",
+		Short: "Accept a new archive in place of a lost one",
+		Long: `Members report a problem if their location no longer holds the archive that they have used, because
+that usually means a missing mount. If the earlier archive is lost or was removed on purpose, run
+this command to accept the new one. The report ends within 10 seconds.`,
+		Example: "  kvorum archive accept /mnt/backup/kvorum",
+		Args:    suggest.Exact("URL"),
+	}
+	open := addArchiveKeyFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		store, err := open(args[0])
+		if err != nil {
+			return err
+		}
+		if err := archive.Accept(cmd.Context(), store); err != nil {
+			return fmt.Errorf("archive accept: %w: check that the leader has started an archive "+
+				"there", err)
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "accepted the archive in %s\n", store)
 		return nil
 	}
 	return cmd

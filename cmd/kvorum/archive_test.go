@@ -7,6 +7,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 // TestArchiveAndRestore follows an operator's workflow: it runs a member with an archive, runs the
@@ -149,7 +153,8 @@ func corruptArchive(t *testing.T, place string) {
 			t.Errorf("restore from a corrupt archive: %v, want %q", r, want)
 		}
 	}
-	if left, err := filepath.Glob(to + "*"); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(to + "*/state/*"); err != nil || len(left) > 0 ||
+		datadir.CheckNoImport(vfs.Default, to) == nil {
 		t.Errorf("the failed restore left %q, %v", left, err)
 	}
 	if err := os.Remove(last); err != nil {

@@ -147,6 +147,9 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the data exceeds the quota, so writes will be "+
 			"rejected: run \"kvorum cluster update %s --quota SIZE\"\n", args[0])
 	}
+	for _, warning := range created.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+	}
 	if c.output.JSON() {
 		return terminal.PrintJSON(cmd.OutOrStdout(), clusterops.JSON(created))
 	}

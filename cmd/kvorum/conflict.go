@@ -5,22 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/inspect"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -28,7 +35,7 @@ type conflictCommand struct {
 	connect       clientflags.Flags
 	output        terminal.OutputFlag
 	keep, dataDir string
-	yes           bool
+	yes, dryRun   bool
 }
 
 func newConflictCommand() *cobra.Command {
@@ -46,6 +53,8 @@ To choose a side that has a leader, stop each member of the other side, and run 
 machine with --keep and --data-dir. That moves the member's files into a subdirectory, and deletes
 nothing. A side without a leader needs "kvorum recover" first.
 
+Both forms cover the root and all logical clusters. Only the stores that conflict are moved.
+
 Without --keep, the exit status is 1 if there is a conflict or a member could not be checked. An
 application built on package host logs its conflicts: stop each member of the side that you give up,
 move its data directory away, remove it from the group, and let it join again.`,
@@ -60,6 +69,7 @@ move its data directory away, remove it from the group, and let it join again.`,
 	f.StringVar(&c.keep, "keep", "", "name of a member whose data the cluster keeps")
 	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the stopped member that gives way")
 	f.BoolVar(&c.yes, "yes", false, "skip the confirmation prompt; required without a terminal")
+	f.BoolVar(&c.dryRun, "dry-run", false, "with --keep, print the plan, but change nothing")
 	return cmd
 }
 
@@ -69,6 +79,9 @@ type conflictResult struct {
 	// Unchecked lists the members whose history is unknown.
 	Unchecked []string `json:"unchecked"`
 	SetAside  string   `json:"previous_data,omitempty"`
+	// Clusters lists the logical clusters that have a conflict.
+	Clusters []clusterConflict `json:"clusters,omitempty"`
+	Plan     *restore.Plan     `json:"plan,omitempty"`
 }
 
 func (c *conflictCommand) run(cmd *cobra.Command, _ []string) error {
@@ -100,12 +113,21 @@ func (c *conflictCommand) run(cmd *cobra.Command, _ []string) error {
 	if c.output.JSON() {
 		out = io.Discard
 	}
+	if c.keep == "" {
+		var failed error
+		if result.Clusters, failed = c.findClusterConflicts(cmd.Context(), conn); failed != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: logical clusters not checked: %v\n", failed)
+			if status.Code(failed) != codes.PermissionDenied { // any user may check the root
+				result.Unchecked = append(result.Unchecked, "logical clusters")
+			}
+		}
+	}
 	switch {
 	case c.keep != "":
-		if err := c.setAside(cmd, out, &result, list.Members); err != nil {
+		if err := c.setAside(cmd, conn, out, &result, list.Members); err != nil {
 			return hintedError{error: fmt.Errorf("conflict: %w", err)}
 		}
-	case len(result.Sides) != 1 || len(result.Unchecked) > 0:
+	case len(result.Sides) != 1 || len(result.Unchecked) > 0 || len(result.Clusters) > 0:
 		err = reportedError{}
 		fallthrough
 	default:
@@ -142,12 +164,17 @@ func (r *conflictResult) print(out io.Writer) {
 		fmt.Fprintf(out, "\nNot checked, because they do not respond or run an older release: %s\n",
 			strings.Join(r.Unchecked, ", "))
 	}
+	for _, cluster := range r.Clusters {
+		cluster.print(out)
+	}
 	if len(r.Sides) < 2 {
 		among := ""
 		if len(r.Unchecked) > 0 {
 			among = " among the others"
 		}
-		fmt.Fprintf(out, "\nNo conflict was found%s.\n", among)
+		if len(r.Clusters) == 0 {
+			fmt.Fprintf(out, "\nNo conflict was found%s.\n", among)
+		}
 		return
 	}
 	conflict := history.Conflict{Local: r.Sides[0].History, Remote: r.Sides[1].History}
@@ -174,7 +201,7 @@ func (r *conflictResult) print(out io.Writer) {
 
 // setAside moves away the files of a stopped member, so that it can rejoin the side that is kept.
 func (c *conflictCommand) setAside(
-	cmd *cobra.Command, out io.Writer, r *conflictResult, members []*pb.Member,
+	cmd *cobra.Command, conn *client.Client, out io.Writer, r *conflictResult, members []*pb.Member,
 ) error {
 	side := r.sideOf(c.keep)
 	switch {
@@ -195,25 +222,79 @@ func (c *conflictCommand) setAside(
 	if err != nil {
 		return err
 	}
-	id, isHost := dir.Identity, dir.IsHost()
-	if err := dir.Close(); err != nil {
-		return err
-	}
-	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
-	switch {
-	case isHost:
+	unlock := sync.OnceValue(dir.Close)
+	defer unlock()
+	if dir.IsHost() {
 		return usageErrorf("%s belongs to an application built on package host: see --help",
 			c.dataDir)
-	case err != nil && !errors.Is(err, os.ErrNotExist):
-		fmt.Fprintf(cmd.ErrOrStderr(), "The history of %s is unreadable: %v\n", c.dataDir, err)
-	case own.ID() != 0 && side.History.Contains(own):
+	}
+	copies, err := c.conflictingCopies(cmd.Context(), conn)
+	if err != nil {
+		return err
+	}
+	if r.Plan = c.plan(dir.Identity, side, members, copies); len(r.Plan.Losses) == 0 {
 		return usageErrorf("%s is on the side of member %s, and has no conflict with it: check "+
 			"--data-dir and --keep", c.dataDir, c.keep)
 	}
-	if err := confirm(cmd, c.yes, fmt.Sprintf("Member %s gives up its data (%s) for that of "+
-		"member %s (%s).", id.Name, own, c.keep, side.History)); err != nil {
+	if c.dryRun {
+		r.Plan.Print(out)
+		return nil
+	}
+	r.Plan.Print(cmd.ErrOrStderr())
+	if err := confirm(cmd, c.yes, "The files are moved, not deleted."); err != nil {
 		return err
 	}
+	for _, name := range r.Plan.Names(restore.Restore) {
+		former, err := logical.SetAside(vfs.Default, copies[name])
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "Moved the data of logical cluster %s to %s.\n", name, former)
+	}
+	if r.Plan.Stores[0].Action == restore.Keep {
+		fmt.Fprintln(out, "Start the member as usual.")
+		return nil
+	}
+	if err := unlock(); err != nil {
+		return err
+	}
+	return c.setRootAside(out, r, dir.Identity, members)
+}
+
+// plan lists the stores that the stopped machine gives up, and will receive from the other side.
+func (c *conflictCommand) plan(
+	id datadir.Identity, side *memberops.Side, members []*pb.Member, copies map[string]string,
+) *restore.Plan {
+	p, source := restore.NewPlan(), "member "+c.keep
+	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		p.Warn("the history of %s is unreadable: %v", c.dataDir, err)
+	}
+	// A recovery leaves even those members behind whose entries it has kept.
+	listed := slices.ContainsFunc(members, func(m *pb.Member) bool {
+		return m.ID == uint64(id.Member)
+	})
+	if root := p.Stores[0]; listed && own.ID() != 0 && side.History.Contains(own) {
+		root.Action = restore.Keep
+	} else {
+		root.Source, root.Revision, root.NextRevision = source, side.Revision, side.Revision
+		p.Losses = []string{fmt.Sprintf("Member %s gives up its data (%s) for that of %s (%s).",
+			id.Name, own, source, side.History)}
+	}
+	for _, name := range slices.Sorted(maps.Keys(copies)) {
+		p.Stores = append(p.Stores,
+			&restore.Store{Name: name, Action: restore.Restore, Source: source})
+		p.Losses = append(p.Losses,
+			fmt.Sprintf("Member %s gives up its copy of logical cluster %s.", id.Name, name))
+	}
+	return p
+}
+
+// setRootAside moves the files of the root's member, and prints how to start it again.
+func (c *conflictCommand) setRootAside(
+	out io.Writer, r *conflictResult, id datadir.Identity, members []*pb.Member,
+) (err error) {
+	side := r.sideOf(c.keep)
 	name := "conflict-" + time.Now().UTC().Format("20060102T150405Z")
 	if r.SetAside, err = datadir.Keep(vfs.Default, c.dataDir, id.LogDir, name); err != nil {
 		return err

@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"os"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -12,9 +15,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -38,6 +40,8 @@ type importResult struct {
 	Leases          int64  `json:"total_lease"`
 	Users           int64  `json:"total_user"`
 	Roles           int64  `json:"total_role"`
+
+	Plan *restore.Plan `json:"plan"`
 }
 
 func newImportEtcdCommand() *cobra.Command {
@@ -46,11 +50,13 @@ func newImportEtcdCommand() *cobra.Command {
 		Short: "Restore a data directory from an etcd or Kvorum snapshot",
 		Long: `Create the data directory for a member of a new cluster from a snapshot file. FILE is the output of
 "etcdctl snapshot save" or "kvorum snapshot save" or, with --skip-hash-check, the member/snap/db
-file of a stopped etcd.
+file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all", the logical
+clusters are restored too.
 
 Keys with their retained revisions, leases, users and roles are imported. The membership and alarms
 of the old cluster are not. The data directory must be empty or not exist, and becomes usable only
-when the import is complete and synced to disk.
+when the import is complete and synced to disk. If the import fails or is interrupted, run it again.
+The plan is printed first; --dry-run stops there, and needs space for the database in $TMPDIR.
 
 For a cluster of several members, run the command once per member, with the same FILE,
 --initial-cluster and --initial-cluster-token, and with that member's --name. Then start each
@@ -66,8 +72,8 @@ since the snapshot. It also compacts the history, so that watching clients read 
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
 		Args: suggest.Exact("FILE"),
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
+	run := new(restoreRun)
+	run.addFlags(cmd)
 	member, skipHash := addNewMemberFlags(cmd), snapshotfile.AddSkipHash(cmd.Flags())
 	readBump := addBumpFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -75,38 +81,14 @@ since the snapshot. It also compacts the history, so that watching clients read 
 		if err != nil {
 			return err
 		}
-		cfg, err := member()
+		flags, cfg, err := member()
 		if err != nil {
 			return err
 		}
-		imported, err := importEtcd(cmd, cfg, args[0], *skipHash, bump)
-		if errors.Is(err, datadir.ErrExists) {
-			return usage.Errorf("import: %w", err)
-		}
-		if err != nil {
+		defer run.begin(cmd, flags, cfg)()
+		if err := importSnapshot(run, args[0], *skipHash, bump); err != nil {
 			return fmt.Errorf("import: %w", err)
 		}
-		if bump == 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: the cluster will continue from "+
-				"revision %d. If clients have seen later revisions, their watches can miss "+
-				"changes and fencing tokens go backward. In that case, import into an empty "+
-				"directory with --bump-revision %d\n", imported.Revision, restore.RevisionBump)
-		}
-		out := importResult{
-			DataDir: cfg.DataDir, Name: cfg.Name, ClusterID: memberops.ID(imported.ClusterID),
-			MemberID: imported.MemberID.String(),
-			Revision: imported.Revision, CompactRevision: imported.Compacted,
-			Revisions: imported.Changes, Leases: imported.Leases, Users: imported.Users,
-			Roles: imported.Roles,
-		}
-		if output.JSON() {
-			return terminal.PrintJSON(cmd.OutOrStdout(), out)
-		}
-		fmt.Fprintf(cmd.OutOrStdout(),
-			"imported %s, %s, %s and %s into %s: revision %d, compacted at %d\n",
-			textutil.Pluralize(out.Revisions, "revision"), textutil.Pluralize(out.Leases, "lease"),
-			textutil.Pluralize(out.Users, "user"), textutil.Pluralize(out.Roles, "role"), out.DataDir,
-			out.Revision, out.CompactRevision)
 		return nil
 	}
 	return cmd
@@ -122,7 +104,7 @@ func addBumpFlags(flags *pflag.FlagSet) func() (int64, error) {
 		restore.RevisionBump))
 	return func() (int64, error) {
 		switch {
-		case *bump < 0 || *bump >= etcdmigrate.MaxBump:
+		case *bump < 0 || *bump >= restore.MaxRevision:
 			return 0, usage.Errorf("import: --bump-revision %d is out of range: use a positive "+
 				"number such as %d", *bump, restore.RevisionBump)
 		case *compact && !flags.Changed("bump-revision"):
@@ -135,19 +117,59 @@ func addBumpFlags(flags *pflag.FlagSet) func() (int64, error) {
 	}
 }
 
-func importEtcd(
-	cmd *cobra.Command, cfg server.Config, file string, skipHash bool, bump int64,
-) (*etcdmigrate.ImportResult, error) {
-	r, done, err := snapshotfile.Open(file, skipHash)
-	if err != nil {
-		return nil, err
+func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) error {
+	file := &etcdmigrate.SnapshotFile{
+		FS: vfs.Default, Path: path, SkipHash: skipHash, Show: run.bar.Show,
 	}
-	defer done()
-	p := terminal.NewProgress(cmd.ErrOrStderr())
-	defer p.End()
-	if err := snapshotfile.CheckHash(r, skipHash, p.Show); err != nil {
-		return nil, err
+	isSet := snapshotfile.IsSet(path)
+	if isSet {
+		file.Path = snapshotfile.RootFile(path)
 	}
-	return server.ImportEtcdBumped(cfg, r, bump,
-		func(n int64) { p.Show("%d revisions imported", n) })
+	// Without a backup, no data is expected, and a script may go on to bootstrap a cluster.
+	if info, err := os.Stat(file.Path); errors.Is(err, os.ErrNotExist) {
+		return err
+	} else if err == nil && info.IsDir() {
+		return fmt.Errorf("%s is a directory without root.db: specify a file", path)
+	}
+	if _, err := file.Describe(run.cmd.Context()); errors.Is(err, etcdsnap.ErrNotSnapshot) {
+		return err
+	}
+	target, err := server.RestoreTarget(run.cfg)
+	if err = cmp.Or(err, run.clusters(isSet).CheckTarget()); err != nil {
+		return err
+	}
+	job, root := run.job, run.job.Plan.Stores[0]
+	job.Source, job.Revisions = file, restore.Revisions{Exact: true, Bump: bump}
+	job.Review = func(l *restore.Loaded) error {
+		if bump == 0 {
+			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
+				"revisions, their watches can miss changes and fencing tokens go backward. In "+
+				"that case, import into an empty directory with --bump-revision %d", root.Revision,
+				restore.RevisionBump)
+		}
+		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
+			"users. The next revision must exceed all that clients have seen, including those " +
+			"of an earlier restore."}
+		err := run.clusters(isSet).FromSnapshots(run.cmd.Context(), l, path)
+		run.printPlan(run.planOutput())
+		return err
+	}
+	if err := run.create(target); err != nil {
+		return err
+	}
+	id, has := target.Identity(), file.Contents
+	out := importResult{
+		DataDir: target.DataDir, Name: id.Name, ClusterID: memberops.ID(id.Cluster),
+		MemberID: id.Member.String(), Revision: root.NextRevision, CompactRevision: file.Compacted,
+		Revisions: has.Changes, Leases: has.Leases, Users: has.Users, Roles: has.Roles,
+		Plan: job.Plan,
+	}
+	if bump > 0 {
+		out.CompactRevision = out.Revision
+	}
+	return run.report(out, fmt.Sprintf(
+		"imported %s, %s, %s and %s into %s: revision %d, compacted at %d\n",
+		textutil.Pluralize(out.Revisions, "revision"), textutil.Pluralize(out.Leases, "lease"),
+		textutil.Pluralize(out.Users, "user"), textutil.Pluralize(out.Roles, "role"), out.DataDir,
+		out.Revision, out.CompactRevision))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"slices"
 	"time"
@@ -17,7 +18,7 @@ const exitTimeout = 3 * time.Second
 // processes, release locks, or leave files consistent. Only a second signal interrupts that work.
 var commandsWithCleanup = []string{
 	"serve", etcdName, raftexampleName, "up", "lock", "elect", "elector", "changes", "check",
-	"hammer", "raftadmin", "etcd-snapshot", "restore", "recover", "conflict", "rollback-to-etcd",
+	"hammer", "raftadmin", "recover", "conflict", "rollback-to-etcd",
 	"forget-etcd", "save", "verify",
 }
 
@@ -35,6 +36,22 @@ func exitAfterTimeout(args []string) {
 func hasCleanup(cmd *cobra.Command) bool {
 	return cmd != nil &&
 		(slices.Contains(commandsWithCleanup, cmd.Name()) || hasCleanup(cmd.Parent()))
+}
+
+// exitIfCanceled is like exitAfterTimeout for one phase of a command, which ends with stop.
+func exitIfCanceled(ctx context.Context) (stop func()) {
+	ended := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		select {
+		case <-ended:
+		case <-time.After(exitTimeout):
+			os.Exit(exitFailure)
+		}
+	})
+	return func() {
+		unregister()
+		close(ended)
+	}
 }
 
 // interruptible wraps a command that only reads files and does not use its context.

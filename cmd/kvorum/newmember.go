@@ -1,26 +1,22 @@
 package main
 
 import (
-	"errors"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // newMemberFlags are the flags of kvorum serve that identify the member whose data directory is
 // created.
 var newMemberFlags = []string{
 	"name", "data-dir", "initial-cluster", "initial-advertise-peer-urls", "initial-cluster-token",
+	"memory-budget",
 }
 
 // addNewMemberFlags adds newMemberFlags to cmd. The returned function reads them and the
-// environment as kvorum serve does, and fails if the data directory is not empty.
-func addNewMemberFlags(cmd *cobra.Command) func() (server.Config, error) {
+// environment as kvorum serve does.
+func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config, error) {
 	for _, f := range config.Flags() {
 		for _, name := range newMemberFlags {
 			if f.Name == name {
@@ -28,36 +24,21 @@ func addNewMemberFlags(cmd *cobra.Command) func() (server.Config, error) {
 			}
 		}
 	}
-	return func() (server.Config, error) {
+	return func() (*config.Config, server.Config, error) {
 		var args []string
 		for _, name := range newMemberFlags {
 			if f := cmd.Flags().Lookup(name); f.Changed {
 				args = append(args, "--"+name+"="+f.Value.String())
 			}
 		}
-		cfg, err := memberConfig(args)
+		flags, err := loadFlags(config.Serve, args)
 		if err != nil {
-			return cfg, err
+			return nil, server.Config{}, &usageError{Err: err}
 		}
-		cmd.PostRun = ownershipNotice(cfg.DataDir)
-		// Check now, because the work that follows can take minutes.
-		err = datadir.CheckNew(vfs.Default, cfg.DataDir)
-		if errors.Is(err, datadir.ErrExists) {
-			err = usage.Errorf("%s: %w", cmd.Name(), err)
+		member, err := config.NodeConfig(flags)
+		if err != nil {
+			return nil, server.Config{}, err
 		}
-		return cfg, err
+		return flags, member.Server, nil
 	}
-}
-
-// memberConfig returns the server configuration that kvorum serve derives from args.
-func memberConfig(args []string) (server.Config, error) {
-	flags, err := loadFlags(config.Serve, args)
-	if err != nil {
-		return server.Config{}, &usageError{Err: err}
-	}
-	member, err := config.NodeConfig(flags)
-	if err != nil {
-		return server.Config{}, err
-	}
-	return member.Server, nil
 }

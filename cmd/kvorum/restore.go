@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -14,27 +13,23 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
-// restoreGC is the GOGC value during a restore. A low value limits the garbage, which for a 10 GB
-// database is several hundred MB that the machine may need for other work.
-const restoreGC = 50
+type restoreCommand struct {
+	restoreRun
+	member func() (*config.Config, server.Config, error)
+	open   func(string) (archive.Store, error)
 
-// reduceMemoryUse lowers GOGC, trading some speed for memory, until the returned function is
-// called. It does nothing if the GOGC environment variable is set.
-func reduceMemoryUse() (undo func()) {
-	if _, isSet := os.LookupEnv("GOGC"); isSet {
-		return func() {}
-	}
-	percent := debug.SetGCPercent(restoreGC)
-	return func() { debug.SetGCPercent(percent) }
+	from, at         string
+	revision         uint64
+	keep, all, fence bool
 }
 
 // restoreResult is the output of restore -o json.
@@ -50,25 +45,35 @@ type restoreResult struct {
 	Entries   int       `json:"replayed_entries"`
 	// Others lists the last restorable point of each earlier history in the archive, newest first.
 	Others []archive.Mark `json:"others,omitempty"`
+	Plan   *restore.Plan  `json:"plan"`
 }
 
 func newRestoreCommand() *cobra.Command {
+	c := &restoreCommand{}
 	cmd := &cobra.Command{
 		Use:   "restore --from URL --data-dir DIR",
 		Short: "Restore a data directory to a point in time",
 		Long: `Create the data directory for a member of a new cluster from an archive (the continuous backup that
 members write with --archive). By default, the latest point in time is restored; select an earlier
-one with --revision or --at. Keys, leases, users and roles are restored.
+one with --revision or --at. Keys, leases, users and roles are restored. With --all, so is every
+logical cluster, with its name, port and quota.
+
+The plan is printed first: what comes back, what does not, and the next revision. --dry-run stops
+there, and needs space for the root's database in $TMPDIR.
+
+The command only reads the archive. If the new cluster replaces the old one, pass --fence, so that
+old members can no longer use the archive or the witness. For a test, pass --rehearsal instead.
 
 The data directory must be empty or not exist, and becomes usable only when the restore is complete
-and synced to disk. Then start the member with "kvorum serve".
+and synced to disk. Then start the member with "kvorum serve". If the restore fails or is
+interrupted, run it again.
 
 The revision is increased by at least 1000000000, so that clients that watched the old cluster,
 such as Kubernetes, detect the restore and read their keys again. --keep-revisions disables this.
 
 For a cluster of several members, run the command once per member, with the same --revision or
 --at, --initial-cluster and --initial-cluster-token, and with that member's --name.`,
-		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data
+		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all --fence
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --at 2026-12-20T14:03:07Z
   kvorum restore --from s3://backups/kvorum --data-dir /var/lib/kvorum/data --revision 4711 --name a \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
@@ -78,104 +83,126 @@ For a cluster of several members, run the command once per member, with the same
 			}
 			return suggest.Exact()(cmd, args)
 		},
+		RunE: c.run,
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	member, open := addNewMemberFlags(cmd), addArchiveKeyFlag(cmd)
-	from := cmd.Flags().String("from", "", "archive to restore from: a directory or s3://BUCKET/PREFIX")
-	revision := cmd.Flags().Uint64("revision", 0, "revision to restore (0: the latest)")
-	at := cmd.Flags().String("at", "", "point in time to restore, such as 2026-12-20T14:03:07Z "+
-		"or 14:03:07")
-	keep := cmd.Flags().Bool("keep-revisions", false, "keep the original revisions instead of increasing them")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *from == "" {
-			return usage.Errorf("restore: --from is required: set it to the members' --archive " +
-				"location (see kvorum restore --help)")
-		}
-		if *at == "" && cmd.Flags().Changed("at") {
-			return usage.Errorf("restore: --at is empty: specify a time such as " +
-				"2026-12-20T14:03:07Z, or omit the flag to restore the latest point in time")
-		}
-		p, err := restorePoint(*revision, *at)
-		if err != nil {
-			return err
-		}
-		store, err := open(*from)
-		if err != nil {
-			return cmp.Or(rejectSnapshot(cmd, *from), err)
-		}
-		cfg, err := member()
-		if err != nil {
-			return err
-		}
-		cfg.Store.Fatal = func(err error) { // exits, because the caller may hold locks
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: restore: %v: check the disk that holds %s, "+
-				"then run the restore again\n", err, cfg.DataDir)
-			os.Exit(1)
-		}
-		cmd.PostRun = ownershipNotice(cfg.DataDir)
-		defer reduceMemoryUse()()
-		bar := terminal.NewProgress(cmd.ErrOrStderr())
-		result, err := server.Restore(cmd.Context(), cfg, store, p, *keep, byteProgress(bar, "restored"))
-		bar.End()
-		if errors.Is(err, datadir.ErrExists) {
-			return usage.Errorf("restore: %w", err)
-		}
-		if errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrNotExist) {
-			return fmt.Errorf("restore: %w; to list all problems, run: kvorum archive verify %s",
-				err,
-				shellWord(*from)+keyFlag(cmd))
-		}
-		if errors.Is(err, archive.ErrNoSuchState) {
-			if _, loadErr := loadCatalog(cmd, open, *from); loadErr != nil {
-				err = loadErr
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("restore: %w", err)
-		}
-		warnUnencrypted(cmd, store)
-		if *keep && result.Highest > uint64(result.NewRevision) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: the old cluster reached revision %d, "+
-				"so with --keep-revisions its clients can miss changes and fencing tokens go "+
-				"backward; omit the flag if this cluster replaces the old one\n", result.Highest)
-		}
-		if result.Warning != "" {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", result.Warning)
-		}
-		for _, why := range result.Passed {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: restore: %s: used the previous base snapshot "+
-				"and replayed the log from there\n", why)
-		}
-		if output.JSON() {
-			return terminal.PrintJSON(cmd.OutOrStdout(), restoreResult{
-				cfg.DataDir, cfg.Name, memberops.ID(result.Cluster), result.Member.String(),
-				result.At.Time,
-				result.Revision, result.NewRevision, result.Keys, result.Entries, result.Others,
-			})
-		}
-		fmt.Fprint(cmd.OutOrStdout(), restoreSummary(cfg, result, p))
-		return nil
-	}
+	c.addFlags(cmd)
+	c.member, c.open = addNewMemberFlags(cmd), addArchiveKeyFlag(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.from, "from", "", "archive to restore from: a directory or s3://BUCKET/PREFIX")
+	f.Uint64Var(&c.revision, "revision", 0, "revision to restore (0: the latest)")
+	f.StringVar(&c.at, "at", "",
+		"point in time to restore, such as 2026-12-20T14:03:07Z or 14:03:07")
+	f.BoolVar(&c.keep, "keep-revisions", false,
+		"keep the original revisions instead of increasing them")
+	f.BoolVar(&c.all, "all", false, "also restore every logical cluster")
+	f.BoolVar(&c.fence, "fence", false,
+		"permanently keep the old cluster from using its archive and its witness")
 	return cmd
 }
 
+func (c *restoreCommand) run(cmd *cobra.Command, _ []string) error {
+	switch {
+	case c.from == "":
+		return usage.Errorf("restore: --from is required: set it to the members' --archive " +
+			"location (see kvorum restore --help)")
+	case c.at == "" && cmd.Flags().Changed("at"):
+		return usage.Errorf("restore: --at is empty: specify a time such as " +
+			"2026-12-20T14:03:07Z, or omit the flag to restore the latest point in time")
+	case c.fence && (c.rehearsal || c.keep):
+		return usage.Errorf("restore: --fence is for a cluster that replaces the old one: omit " +
+			"it, or omit --rehearsal and --keep-revisions")
+	}
+	p, err := restorePoint(c.revision, c.at)
+	if err != nil {
+		return err
+	}
+	if err := rejectSnapshot(cmd, c.from); err != nil {
+		return err
+	}
+	from, err := c.open(c.from)
+	if err != nil {
+		return err
+	}
+	flags, cfg, err := c.member()
+	if err != nil {
+		return err
+	}
+	defer c.begin(cmd, flags, cfg)()
+	err = c.restore(&restore.Archive{
+		Store: from, Point: p, Progress: byteProgress(c.bar, "restored"),
+	})
+	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrNotExist) {
+		err = fmt.Errorf("%w; to list all problems, run: kvorum archive verify %s", err,
+			shellWord(c.from)+keyFlag(cmd))
+	}
+	if err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	return nil
+}
+
+func (c *restoreCommand) restore(source *restore.Archive) (err error) {
+	ctx, job := c.cmd.Context(), c.job
+	if source.Target, err = server.RestoreTarget(c.cfg); err != nil {
+		return err
+	}
+	if err := c.clusters(c.all).CheckTarget(); err != nil {
+		return err
+	}
+	// Without a backup, no data is expected, and a script may go on to bootstrap a cluster.
+	if empty, _ := archive.IsEmpty(ctx, source.Store); empty {
+		_, notArchive := loadCatalog(c.cmd, source.Store)
+		if err := cmp.Or(notArchive, archive.CheckNewest(ctx, source.Store)); err != nil {
+			return err
+		}
+	}
+	id := source.Target.Identity()
+	job.Source, job.Revisions.Exact = source, c.keep
+	if c.fence {
+		job.Fencing = &restore.Fencing{
+			Archive: source.Store, By: group.MemberID(id.Cluster), WitnessPath: c.cfg.Witness,
+		}
+	}
+	job.Review = func(l *restore.Loaded) error { return c.review(l, source) }
+	if err := c.create(source.Target); err != nil {
+		return err
+	}
+	warnUnencrypted(c.cmd, source.Store)
+	root := job.Plan.Stores[0]
+	result := restoreResult{
+		c.cfg.DataDir, c.cfg.Name, memberops.ID(id.Cluster), id.Member.String(), root.Time,
+		root.Revision, root.NextRevision, root.Contents.Keys, source.Restored.Entries,
+		source.Restored.Others, job.Plan,
+	}
+	return c.report(result, restoreSummary(c.cfg, result, source.Point))
+}
+
+func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) error {
+	if c.fence && len(source.Target.Members) > 1 && l.Cluster == source.Target.Identity().Cluster {
+		return usage.Errorf("the new cluster would have the ID of the one that it fences: choose " +
+			"a new --initial-cluster-token or, if the other members have already been restored " +
+			"and started, pass the --at that their restore printed")
+	}
+	c.job.Plan.Losses = []string{
+		fmt.Sprintf("Writes after %s do not come back.", formatTime(l.Time)),
+	}
+	err := c.clusters(c.all).FromArchive(c.cmd.Context(), l, source)
+	c.printPlan(c.planOutput())
+	return err
+}
+
 // restoreSummary describes the result of a restore and the next steps.
-func restoreSummary(cfg server.Config, result *restore.Result, p archive.Point) string {
+func restoreSummary(cfg server.Config, result restoreResult, p archive.Point) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "restored %s into %s as of %s: revision %d",
-		textutil.Pluralize(result.Keys, "key"), cfg.DataDir, formatTime(result.At.Time), result.Revision)
-	if result.NewRevision != result.Revision {
-		fmt.Fprintf(&b, ", bumped to %d", result.NewRevision)
+		textutil.Pluralize(result.Keys, "key"), cfg.DataDir, formatTime(result.Time),
+		result.Revision)
+	if result.Now != result.Revision {
+		fmt.Fprintf(&b, ", bumped to %d", result.Now)
 	}
 	fmt.Fprintf(&b, "\n")
 	if len(cfg.InitialCluster) > 1 && p == (archive.Point{}) {
-		fmt.Fprintf(&b, "for the other members, add --at %s\n", formatTime(result.At.Time))
-	}
-	if result.NewRevision != result.Revision && uint64(result.NewRevision) <= result.Highest {
-		fmt.Fprintf(&b, "a previously restored cluster reached revision %d. If this cluster "+
-			"replaces it, its clients can miss changes: restore one member without "+
-			"--initial-cluster, and start the other members with --join\n", result.Highest)
+		fmt.Fprintf(&b, "for the other members, add --at %s\n", formatTime(result.Time))
 	}
 	if len(result.Others) > 0 {
 		fmt.Fprintf(&b, "the archive also holds earlier histories. To restore one of them "+
@@ -206,10 +233,11 @@ func restorePoint(revision uint64, at string) (p archive.Point, err error) {
 	return p, nil
 }
 
-// rejectSnapshot returns an error if path is a regular file. Such a file is most likely a snapshot,
-// which is restored with kvorum import.
+// rejectSnapshot returns an error if path is a regular file or a directory of snapshots, which are
+// restored with kvorum import.
 func rejectSnapshot(cmd *cobra.Command, path string) error {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() &&
+		!snapshotfile.IsSet(path) {
 		return nil //nolint:nilerr // the caller reports what else is wrong with the path
 	}
 	if backup, _ := snapshotfile.CheckHost(path); backup != nil {
@@ -222,6 +250,9 @@ func rejectSnapshot(cmd *cobra.Command, path string) error {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			command += " --" + name + " " + shellWord(f.Value.String())
 		}
+	}
+	if snapshotfile.IsSet(path) {
+		return usage.Errorf("restore: %s holds snapshots, not an archive; run: %s", path, command)
 	}
 	return usage.Errorf("restore: %s is a file, not an archive; to restore a snapshot file, "+
 		"run: %s", path, command)

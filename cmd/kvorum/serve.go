@@ -95,6 +95,13 @@ func memberUsage(common bool) func(*cobra.Command) error {
 // runMember runs a member in this process until the command's context is canceled or the member
 // stops.
 func runMember(cmd *cobra.Command, flags *config.Config, member *node.Config) error {
+	recovered, err := recoverIfRequested(cmd, flags, member)
+	if recovered && err == nil {
+		member, err = config.NodeConfig(flags) // the data directory has changed
+	}
+	if err != nil {
+		return flags.Explain(err)
+	}
 	member.Program.Commit = daemon.ReadBuild().Commit
 	if err := daemon.Run(cmd.Context(), flags, member, streamsOf(cmd)); err != nil {
 		return hintedError{error: flags.Explain(err)} // client hints do not apply to a member

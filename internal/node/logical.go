@@ -42,6 +42,7 @@ func openMachine(
 	}
 	cfg.Server.Store.CatalogChanged, cfg.Server.CheckRemoval = m.CatalogChanged, m.CheckRemoval
 	cfg.Server.Scheduler, cfg.Server.CheckReplacement = m.Scheduler(), m.CheckReplacement
+	cfg.Server.Hosted = m
 	return m, nil
 }
 

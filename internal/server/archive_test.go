@@ -117,9 +117,9 @@ func TestEveryRevisionIsRestored(t *testing.T) {
 func checkRestored(t *testing.T, s *Server, from archive.Store, revision int64) {
 	t.Helper()
 	cfg := importConfig(vfs.NewMem())
-	result, err := Restore(t.Context(), cfg, from, archive.Point{Label: uint64(revision)}, true,
-		nil)
-	if err != nil || result.NewRevision != revision {
+	result, err := restoreArchive(t.Context(), cfg, from,
+		archive.Point{Label: uint64(revision)}, true)
+	if err != nil || result.NextRevision != revision {
 		t.Fatalf("revision %d: %+v, %v", revision, result, err)
 	}
 	opts := cfg.Store
@@ -149,8 +149,8 @@ func checkRestored(t *testing.T, s *Server, from archive.Store, revision int64) 
 func checkRaised(t *testing.T, from archive.Store, revision int64, want string) {
 	t.Helper()
 	cfg := importConfig(vfs.NewMem())
-	result, err := Restore(t.Context(), cfg, from, archive.Point{Label: uint64(revision)}, false,
-		nil)
+	result, err := restoreArchive(t.Context(), cfg, from,
+		archive.Point{Label: uint64(revision)}, false)
 	if err != nil {
 		t.Fatalf("revision %d: %v", revision, err)
 	}
@@ -162,8 +162,9 @@ func checkRaised(t *testing.T, from archive.Store, revision int64, want string) 
 	}
 	defer got.Close()
 	have, err := got.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
-	if err != nil || fmt.Sprint(have.Kvs) != want || result.Keys != len(have.Kvs) {
-		t.Errorf("revision %d: %d keys, %v, %v; want %v", revision, result.Keys, have, err, want)
+	if err != nil || fmt.Sprint(have.Kvs) != want || result.Contents.Keys != len(have.Kvs) {
+		t.Errorf("revision %d: %d keys, %v, %v; want %v", revision, result.Contents.Keys,
+			have, err, want)
 	}
 }
 
@@ -465,8 +466,8 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	cfg := importConfig(vfs.NewMem())
-	result, err := Restore(t.Context(), cfg, to, archive.Point{}, false, nil)
-	if err != nil || result.Keys != 1 || result.Revision != 2 {
+	result, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false)
+	if err != nil || result.Contents.Keys != 1 || result.Revision != 2 {
 		t.Fatalf("restored %+v, %v", result, err)
 	}
 	restored, err := Open(cfg)
@@ -496,7 +497,7 @@ func TestRestoredClusterContinues(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := importConfig(vfs.NewMem())
-	if _, err := Restore(t.Context(), cfg, to, archive.Point{}, false, nil); err != nil {
+	if _, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false); err != nil {
 		t.Fatal(err)
 	}
 	s, err = Open(cfg)
@@ -554,7 +555,7 @@ func TestRestoreIsAtomic(t *testing.T) {
 	for n := int64(0); ; n++ {
 		from := &failingStore{Store: to}
 		from.left.Store(n)
-		_, err := Restore(t.Context(), cfg, from, archive.Point{}, false, nil)
+		_, err := restoreArchive(t.Context(), cfg, from, archive.Point{}, false)
 		if err == nil {
 			if n < 4 {
 				t.Errorf("restore succeeded after only %d reads", n)

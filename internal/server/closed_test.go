@@ -79,11 +79,9 @@ func TestRecoveryCopiesOnlyClosedDatabases(t *testing.T) {
 	if err := openAlone(t, fs).Close(); err != nil {
 		t.Fatal(err)
 	}
-	_, err := restore.Recovery{
-		FS: &copyWatcher{FS: fs}, DataDir: "d", SourceDir: "d", Lineage: "l", Stamp: "s",
-		Fatal: func(err error) { t.Error(err) }, Step: func(string) {},
-		Fence: func(*store.WitnessSetting) error { return nil },
-	}.Run(t.Context())
+	member := restore.Survivor{DataDir: "d", Store: store.Options{FS: &copyWatcher{FS: fs}}}
+	_, err := member.Recover(t.Context(),
+		&restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: "d"}})
 	if err != nil {
 		t.Error(err)
 	}

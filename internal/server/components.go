@@ -99,12 +99,21 @@ func (s *Server) openAudit() error {
 // newArchiver returns nil if no archive is configured.
 func (s *Server) newArchiver() *archiver.Archiver {
 	fs, log := s.cfg.FS, s.cfg.Logger
-	scratch := fs.PathJoin(datadir.Home(fs, s.cfg.DataDir), datadir.ArchiveScratch)
+	home := datadir.Home(fs, s.cfg.DataDir)
+	scratch := fs.PathJoin(home, datadir.ArchiveScratch)
 	if err := fs.RemoveAll(scratch); err != nil { // left over after a crash
 		log.Warn("failed to remove the temporary directory of a restore test", "error", err)
 	}
 	if s.cfg.Archive == nil {
+		if s.formerArchive = archiver.Forget(fs, home, s.disk); s.formerArchive != "" {
+			log.Warn("started without --archive; the backup stops while this member is the leader",
+				"previous-archive", s.formerArchive)
+		}
 		return nil
+	}
+	var slot chan struct{}
+	if l := s.cfg.Logical; l != nil { // the root's member checks the location
+		home, slot = "", l.RestoreSlot
 	}
 	to := *s.cfg.Archive
 	to.Succeeds = s.mayContinueArchive
@@ -112,6 +121,8 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		Archive: to, Member: s.member, State: s.store, Logger: log,
 		Cluster: s.cluster, Name: s.cfg.Name, Disk: s.disk, Following: s.migrator.Following,
 		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
+		Home: home, HasLeader: s.HasLeader, Rehearsal: s.Rehearsal,
+		Memory: s.memory, RestoreSlot: slot,
 		Scratch: store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
 	})
 }

@@ -107,6 +107,8 @@ type Config struct {
 	PeerDialer net.Dialer
 	// Logical is nil unless the member belongs to a logical cluster.
 	Logical *Logical
+	// Hosted is set for the member of a root cluster.
+	Hosted Hosted
 	// CheckRemoval, if set, can reject the removal of the member with a name.
 	CheckRemoval func(ctx context.Context, name string, running bool) error
 	// CheckReplacement is membership.Manager.CheckReplacement.

@@ -53,14 +53,14 @@ func TestRestoreWithCorruptBaseSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := importConfig(vfs.NewMem())
-		result, err := Restore(t.Context(), cfg, to, archive.Point{}, false, nil)
+		result, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false)
 		if left == 0 {
 			if err == nil {
 				t.Errorf("restored %+v without a valid base snapshot", result)
 			}
 			continue
 		}
-		if err != nil || result.Revision != revision || result.Keys != keys ||
+		if err != nil || result.Revision != revision || result.Contents.Keys != keys ||
 			len(result.Passed) != 1 {
 			t.Errorf("restored %+v, want revision %d with %d keys: %v", result, revision, keys, err)
 		}

@@ -64,8 +64,12 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 		have.ForceNew = datadir.ForceNewStarted
 		return s.dir.Write(*have)
 	}
+	lineage := newDiskID()
+	if table.IsRehearsal() {
+		lineage = store.RehearsalLineage + lineage
+	}
 	return &replica.Alone{
-		Note: note, Context: store.EncodeMemberChange(store.MemberChange{Lineage: newDiskID()}),
+		Note: note, Context: store.EncodeMemberChange(store.MemberChange{Lineage: lineage}),
 	}, nil
 }
 

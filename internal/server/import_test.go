@@ -15,7 +15,7 @@ func TestBumpedImportIsServed(t *testing.T) {
 	s.mustPut(t, "key", "old")
 	s.mustPut(t, "key", "new")
 	cfg := importConfig(vfs.NewMem())
-	if _, err := ImportEtcdBumped(cfg, snapshotOf(t, s), 1000, nil); err != nil {
+	if _, err := importSnapshot(cfg, snapshotOf(t, s), 1000); err != nil {
 		t.Fatal(err)
 	}
 	member, err := Open(cfg)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -23,7 +22,7 @@ import (
 // restore on some of them.
 type newCluster struct {
 	l       *live
-	backup  *etcdsnap.Reader
+	backup  savedSnapshot
 	configs []Config
 }
 
@@ -48,7 +47,7 @@ func (s *newCluster) restore(member int) {
 	s.l.t.Helper()
 	cfg := &s.configs[member]
 	cfg.FS = vfs.NewMem()
-	if _, err := ImportEtcd(*cfg, s.backup, nil); err != nil {
+	if _, err := importSnapshot(*cfg, s.backup, 0); err != nil {
 		s.l.t.Fatal(err)
 	}
 }

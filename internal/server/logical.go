@@ -27,6 +27,10 @@ type Logical struct {
 	// must be followed by a signal on SpaceChanged.
 	Space        func() Space
 	SpaceChanged <-chan struct{}
+	// Rehearsal reports whether the root was restored as a rehearsal.
+	Rehearsal func() bool
+	// RestoreSlot is archiver.Config.RestoreSlot, and is shared by all clusters of the machine.
+	RestoreSlot chan struct{}
 }
 
 // ErrManaged is returned for a client's request to change the members or the witness of a logical

@@ -13,7 +13,6 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/server/migrator"
-	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -100,19 +99,6 @@ func (c Config) prepareDataDir() (following bool, err error) {
 		join = &etcdmigrate.Join{Cluster: j.Cluster, ID: j.ID}
 	}
 	return c.migrationTarget().PrepareFollower(join)
-}
-
-// ImportEtcd initializes cfg.DataDir from an etcd snapshot, as a member of a new cluster; see
-// package etcdmigrate.
-func ImportEtcd(
-	cfg Config, from *etcdsnap.Reader, progress func(revisions int64),
-) (*etcdmigrate.ImportResult, error) {
-	cfg = cfg.withDefaults()
-	if err := cfg.validate(true); err != nil {
-		return nil, err
-	}
-	members := cfg.members()
-	return cfg.migrationTarget().Import(members, firstPosition(members), from, progress)
 }
 
 // migrationTarget describes this member's data directory for package etcdmigrate.

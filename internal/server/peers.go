@@ -27,6 +27,7 @@ func (s *Server) registerPeerServices(r grpc.ServiceRegistrar) {
 	r.RegisterService(s.statePeerService(), s)
 	r.RegisterService(s.memberPeerService(), s)
 	r.RegisterService(s.viewPeerService(), s)
+	r.RegisterService(s.backupPeerService(), s)
 	s.witness.Register(r)
 }
 

@@ -86,16 +86,16 @@ func TestTenantStateSurvivesUpgradesAndRestores(t *testing.T) {
 		restore func(Config) (any, error)
 	}{
 		{"archive", 2, func(c Config) (any, error) {
-			return Restore(ctx, c, to, archive.Point{}, true, nil)
+			return restoreArchive(ctx, c, to, archive.Point{}, true)
 		}},
 		{"archive with a bump", 1, func(c Config) (any, error) {
-			return Restore(ctx, c, to, archive.Point{}, false, nil)
+			return restoreArchive(ctx, c, to, archive.Point{}, false)
 		}},
 		{"snapshot", 2, func(c Config) (any, error) {
-			return ImportEtcd(c, snapshotOf(t, s), nil)
+			return importSnapshot(c, snapshotOf(t, s), 0)
 		}},
 		{"snapshot with a bump", 1, func(c Config) (any, error) {
-			return ImportEtcdBumped(c, snapshotOf(t, s), 1000, nil)
+			return importSnapshot(c, snapshotOf(t, s), 1000)
 		}},
 	} {
 		cfg := importConfig(vfs.NewMem())

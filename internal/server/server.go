@@ -103,6 +103,8 @@ type Server struct {
 	failed  atomic.Pointer[error]
 	once    sync.Once
 	closed  error
+
+	formerArchive string // see FormerArchive
 }
 
 // replicaEngine adapts a replica.Member to engine.Engine.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -22,7 +23,12 @@ var ErrJoining = errors.New("this member has not received the cluster's data yet
 // concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
 // send must not retain a response's Blob.
 func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
-	end, err := s.audit.Begin(ctx, "Snapshot")
+	var arguments []any
+	logical := metadata.ValueFromIncomingContext(ctx, SnapshotClusterKey)
+	if len(logical) > 0 {
+		arguments = []any{"cluster", logical[0]}
+	}
+	end, err := s.audit.Begin(ctx, "Snapshot", arguments...)
 	if err != nil {
 		return err
 	}
@@ -36,6 +42,22 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 		return err
 	}
 	defer s.snapshots.release(slot)
+	checked := func(piece *pb.SnapshotResponse) error {
+		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {
+			return err
+		}
+		s.snapshots.setSending(slot, time.Now())
+		defer s.snapshots.setSending(slot, time.Time{})
+		return send(piece)
+	}
+	if len(logical) > 0 {
+		return s.logicalSnapshot(ctx, logical[0], checked)
+	}
+	return s.ownSnapshot(ctx, checked)
+}
+
+// ownSnapshot streams this member's database. It performs no authorization.
+func (s *Server) ownSnapshot(ctx context.Context, send snapshotSender) error {
 	view, err := s.store.Export()
 	if err != nil {
 		return err
@@ -44,15 +66,7 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	if !view.Position().Config.Contains(s.id) {
 		return errors.Join(ErrJoining, view.Close())
 	}
-	err = s.sendSnapshot(ctx, view, func(piece *pb.SnapshotResponse) error {
-		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {
-			return err
-		}
-		s.snapshots.setSending(slot, time.Now())
-		defer s.snapshots.setSending(slot, time.Time{})
-		return send(piece)
-	})
-	return errors.Join(err, view.Close())
+	return errors.Join(s.sendSnapshot(ctx, view, send), view.Close())
 }
 
 func (s *Server) sendSnapshot(

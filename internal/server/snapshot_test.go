@@ -20,8 +20,13 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
+type savedSnapshot struct {
+	*etcdsnap.Reader
+	file *etcdmigrate.SnapshotFile
+}
+
 // snapshotOf returns a reader for the snapshot that s streams.
-func snapshotOf(t *testing.T, s *Server) *etcdsnap.Reader {
+func snapshotOf(t *testing.T, s *Server) savedSnapshot {
 	t.Helper()
 	var file []byte
 	err := s.Snapshot(t.Context(), func(r *pb.SnapshotResponse) error {
@@ -41,7 +46,9 @@ func snapshotOf(t *testing.T, s *Server) *etcdsnap.Reader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r
+	fs := vfs.NewMem()
+	writeFile(t, fs, "FILE", string(file))
+	return savedSnapshot{r, &etcdmigrate.SnapshotFile{FS: fs, Path: "FILE"}}
 }
 
 // TestSnapshotsAreOfOneRevision takes snapshots during writes. Each must have exactly the revisions
@@ -143,11 +150,12 @@ func TestImportedDirectoryIsServed(t *testing.T) {
 	}
 	snap := snapshotOf(t, s)
 	cfg := importConfig(vfs.NewMem())
-	done, err := ImportEtcd(cfg, snap, nil)
+	done, err := importSnapshot(cfg, snap, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if done.Revision != 31 || done.Compacted != 12 || done.MemberID.String() != "8e9e05c52164694d" {
+	if id, _ := datadir.ReadIdentity(cfg.FS, cfg.DataDir); done.Revision != 31 ||
+		snap.file.Compacted != 12 || id.Member.String() != "8e9e05c52164694d" {
 		t.Errorf("imported %+v", done)
 	}
 	for range 2 { // including after a restart
@@ -175,7 +183,7 @@ func TestImportedDirectoryIsServed(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := ImportEtcd(cfg, snap, nil); !errors.Is(err, datadir.ErrExists) {
+	if _, err := importSnapshot(cfg, snap, 0); !errors.Is(err, datadir.ErrExists) {
 		t.Errorf("second import: %v", err)
 	}
 }
@@ -229,7 +237,7 @@ func TestImportIsAtomic(t *testing.T) {
 	for n := 0; ; n++ {
 		fs := vfs.NewMem()
 		cfg := importConfig(&failingFS{FS: fs, left: n})
-		_, err := ImportEtcd(cfg, snap, nil)
+		_, err := importSnapshot(cfg, snap, 0)
 		if err == nil {
 			if n < 10 {
 				t.Errorf("only %d operations", n)
@@ -243,7 +251,7 @@ func TestImportIsAtomic(t *testing.T) {
 			} else if err := member.Close(); err != nil {
 				t.Error(err)
 			}
-		} else if _, err := ImportEtcd(cfg, snap, nil); err != nil {
+		} else if _, err := importSnapshot(cfg, snap, 0); err != nil {
 			t.Errorf("operation %d: the next import: %v", n, err)
 		}
 	}
@@ -259,12 +267,12 @@ func (fullFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestImportRequiresDiskSpace(t *testing.T) {
 	s, _ := newTestServer(t)
 	fs := vfs.NewMem()
-	_, err := ImportEtcd(importConfig(fullFS{fs}), snapshotOf(t, s), nil)
+	_, err := importSnapshot(importConfig(fullFS{fs}), snapshotOf(t, s), 0)
 	if !errors.Is(err, etcdmigrate.ErrNoDiskSpace) {
 		t.Errorf("got %v", err)
 	}
-	if left, err := fs.List(""); err != nil || len(left) > 0 {
-		t.Errorf("left %q, %v", left, err)
+	if datadir.CheckNoImport(fs, "data") == nil {
+		t.Error("a member could bootstrap in place of the import")
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -229,7 +230,7 @@ func (d *Directory) Read(ctx context.Context, name string) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	b, err := os.ReadFile(d.at(name))
+	b, err := bounded.ReadFile(d.at(name), 2*maxBodyBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", d.at(name), ErrNotExist)
 	}

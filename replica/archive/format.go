@@ -151,6 +151,11 @@ type claim struct {
 	// Replaces is set if this run was started to repair the archive with a new base snapshot,
 	// because objects required to restore the latest state were lost.
 	Replaces bool `json:"replaces,omitempty"`
+	// Fence is set in a claim that Fence has written. Group and Signs then identify the group that
+	// must not write below this label, and the run stays empty.
+	Fence uint64 `json:"fence,omitempty"`
+	// Accepted is Origin.Accepted, in the claim of the first run.
+	Accepted bool `json:"accepted,omitempty"`
 }
 
 // end records a lower bound on a run's progress.

@@ -436,7 +436,7 @@ var errOtherCluster = errors.New("the archive belongs to another cluster")
 // isRefusal reports whether an error stops the archive until an operator intervenes.
 func isRefusal(err error) bool {
 	return errors.Is(err, errOtherCluster) || errors.Is(err, errLocked) ||
-		errors.Is(err, errUnconditional)
+		errors.Is(err, errUnconditional) || errors.Is(err, errFenced)
 }
 
 // refusalRetryDelay is the interval for checking whether an operator has resolved a refusal.

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,7 +150,7 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 		},
 	}
 	now := r.sample()
-	if err := r.checkLocked(c); err != nil {
+	if err := cmp.Or(r.checkLocked(c), r.checkFence(c, now)); err != nil {
 		r.keepLog(now.Index, r.findProof(now.Index))
 		return nil, err
 	}
@@ -202,6 +203,10 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) error {
 	if len(c.Histories) == 0 || c.endsLocked() {
 		return nil
+	}
+	if fence := c.fenceAfter(c.Histories[len(c.Histories)-1]); fence != 0 && now.Label >= fence {
+		r.keepLog(now.Index, now.Proof)
+		return nil // an operator has chosen this group as the successor
 	}
 	if err := r.checkAhead(ctx, c.Histories[len(c.Histories)-1], now.Mark); err != nil {
 		return err

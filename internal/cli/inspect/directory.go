@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"runtime/debug"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -68,7 +69,10 @@ func (d *Directory) Close() error { return d.lock.Close() }
 
 // State opens and verifies the database; see store.Inspect. The caller must close the result.
 func (d *Directory) State() (*store.Inspection, error) {
-	return store.Inspect(store.Options{FS: d.fs, Dir: datadir.StatePath(d.fs, d.Path)})
+	return store.Inspect(store.Options{
+		FS: d.fs, Dir: datadir.StatePath(d.fs, d.Path),
+		IndexBuildBytes: debug.SetMemoryLimit(-1) / 2,
+	})
 }
 
 // Log summarizes a Raft log.

@@ -70,6 +70,8 @@ type StateReport struct {
 	// Witness is nil if the cluster has never had one. WitnessVotes is false while it is suspended.
 	Witness      *store.WitnessSetting `json:"-"`
 	WitnessVotes bool                  `json:"-"`
+	// Rehearsal is set if the cluster was restored as a rehearsal.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 }
 
 // Check verifies the Raft log and the database. A problem in one does not prevent checking the
@@ -248,6 +250,7 @@ func stateReportOf(in *store.Inspection) *StateReport {
 		Hash: fmt.Sprintf("%016x", in.Hash),
 
 		Witness: in.Witness, WitnessVotes: in.Position.Config.Witness != 0,
+		Rehearsal: in.Rehearsal,
 	}
 	if in.Version != (store.Version{}) {
 		s.Version = in.Version.String()

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/raft/history"
 )
@@ -60,8 +61,21 @@ func (s Status) conflictsWith(id string) bool {
 
 // Sides groups the members by history. The side with a leader comes first. A member that has only
 // entries from before a fork is listed with the first side that has them.
-func Sides(rows []Status) (sides []Side) {
-	all := holders(rows)
+func Sides(rows []Status) []Side { return sidesOf(holders(rows)) }
+
+// ClusterSides is like Sides for the members of a logical cluster.
+func ClusterSides(members []*clusterspb.LogicalMember) []Side {
+	var all []holder
+	for _, m := range members {
+		if h, err := history.Decode(m.History); err == nil {
+			row := &Status{Role: m.Role, Revision: m.Revision, history: new(memberspb.History)}
+			all = append(all, holder{ID(m.Id), m.Machine, h, row})
+		}
+	}
+	return sidesOf(all)
+}
+
+func sidesOf(all []holder) (sides []Side) {
 	slices.SortStableFunc(all, func(a, b holder) int {
 		switch x, y := a.history.LastCommitted(), b.history.LastCommitted(); {
 		case a.leads() != b.leads() && a.leads(), a.leads() == b.leads() && y.Before(x):

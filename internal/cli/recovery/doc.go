@@ -1,4 +1,4 @@
-// Package recovery plans kvorum recover. It inspects the surviving members, the witness and the
-// archive, selects the source with the newest data, and describes what may be lost. It writes only
-// to fence the witness; restore.Recovery changes the data directory.
+// Package recovery decides what the recovery commands bring back. A [Survey] inspects the surviving
+// members, the witness and the archive of a store, and selects the source with the newest data.
+// [Clusters] adds the logical clusters to a plan. Package restore carries the plan out.
 package recovery

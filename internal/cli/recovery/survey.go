@@ -22,9 +22,11 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // State is the condition of a source.
@@ -64,6 +66,10 @@ type Source struct {
 
 	voter, remote, hasQuorum bool
 	history                  *history.History // nil if unknown
+	// mark is why an intact copy is used only if the operator selects it, or nil.
+	mark error
+	// clusters is nil unless a running machine has reported its logical clusters.
+	clusters map[uint64]bootstrap.ClusterPosition
 	// These are known only for a data directory.
 	starts       uint64
 	witness      *store.WitnessSetting
@@ -76,6 +82,11 @@ func (s *Source) usable() bool {
 
 func (s *Source) fail(state State, err error) {
 	s.State, s.Problem = state, errhint.OneLine(err.Error())
+}
+
+func (s *Source) setMark(state State, mark error) {
+	s.mark = mark
+	s.fail(state, mark)
 }
 
 // Options specify what Inspect examines.
@@ -93,6 +104,11 @@ type Options struct {
 	Witness string
 	// IgnoreFence allows a recovery although the witness shows an earlier one.
 	IgnoreFence bool
+	// MayRun allows the member to be running. Rehearsal ignores all running members and the
+	// witness.
+	MayRun, Rehearsal bool
+	// Cluster limits the recovery to one logical cluster, to which From then applies.
+	Cluster, From string
 }
 
 // Survey is the result of Inspect.
@@ -104,27 +120,32 @@ type Survey struct {
 	Witness *Witness `json:"witness,omitempty"`
 	// Empty is set if the data directory of the member to recover is empty.
 	Empty bool `json:"-"`
-	// HighestIndex and HighestRevision cover all sources, and all histories in the archive.
-	HighestIndex, HighestTerm uint64 `json:"-"`
-	HighestRevision           int64  `json:"-"`
+	// Rehearsal is set if it was requested, or if a data directory belongs to a rehearsal.
+	Rehearsal bool `json:"-"`
+	// Highest covers all sources, and all histories in the archive.
+	Highest restore.Highest `json:"-"`
 
 	members []memberops.Member
 	newest  *Source // the directory from which members came
 	locks   []*inspect.Directory
 
-	witnessFlag string
-	ignoreFence bool
+	options Options
+	logical bool // the survey is of a logical cluster
 }
 
 // Inspect examines all sources without changing them. The surviving members' directories stay
 // locked until Close.
 func Inspect(ctx context.Context, o Options) (*Survey, error) {
-	s := &Survey{Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, witnessFlag: o.Witness,
-		ignoreFence: o.IgnoreFence}
+	s := &Survey{
+		Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, Rehearsal: o.Rehearsal, options: o,
+	}
 	if s.Empty {
 		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
 			Problem: "the data directory is empty or does not exist"}}
-	} else if err := s.addDirectory(o.DataDir, o.Name); err != nil {
+	} else if err := s.addDirectory(o.DataDir, o.Name); o.MayRun &&
+		errors.Is(err, datadir.ErrInUse) {
+		s.querySelf(ctx)
+	} else if err != nil {
 		return nil, err
 	}
 	s.Close() // the recovery takes the exclusive lock of this directory
@@ -134,21 +155,77 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 			return nil, err
 		}
 	}
-	s.addPeers(ctx, o)
-	s.addWitness(ctx)
+	if !o.Rehearsal {
+		s.addPeers(ctx, o)
+		s.addWitness(ctx)
+	}
 	if o.Archive != nil {
-		s.addArchive(ctx, o.Archive)
+		s.addArchive(ctx)
 	}
-	if w := s.Witness; w != nil {
-		s.HighestIndex = max(s.HighestIndex, w.Index)
-		s.HighestTerm = uint64(w.record.Term)
-	}
-	for _, source := range s.Sources {
-		s.HighestIndex = max(s.HighestIndex, source.Index)
-		s.HighestTerm = max(s.HighestTerm, source.Term)
-		s.HighestRevision = max(s.HighestRevision, source.Revision)
+	s.findHighest()
+	if ctx.Err() != nil { // a canceled query must not pass for a lost member
+		s.Close()
+		return nil, context.Cause(ctx)
 	}
 	return s, nil
+}
+
+func (s *Survey) findHighest() {
+	if w := s.Witness; w != nil {
+		s.Highest.Raise(restore.Highest{Index: w.record.LogIndex, Term: w.record.Term})
+	}
+	for _, m := range s.Sources {
+		s.Highest.Raise(restore.Highest{
+			Revision: m.Revision, Index: group.Index(m.Index), Term: group.Term(m.Term),
+		})
+	}
+}
+
+// Data returns the data of a source that Choose has returned.
+func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source {
+	if source.State == Restorable {
+		return &restore.Archive{Store: s.options.Archive, Progress: progress}
+	}
+	return restore.Directory{Path: source.Location, Revision: source.Revision}
+}
+
+// Self returns the name and the peer URLs under which the cluster knows the member to recover, so
+// that --data-dir is enough to identify it.
+func (s *Survey) Self() (name string, peerURLs []string) {
+	for _, m := range s.members {
+		if m.ID != "" && m.ID == s.Sources[0].ID {
+			return s.Sources[0].Name, m.PeerURLs
+		}
+	}
+	return s.Sources[0].Name, s.options.Members[s.options.Name]
+}
+
+// querySelf inspects the member to recover while it is running.
+func (s *Survey) querySelf(ctx context.Context) {
+	o, self := s.options, s.Sources[0]
+	urls := o.Members[o.Name]
+	id, _ := datadir.ReadIdentity(vfs.Default, o.DataDir) // addDirectory has read it
+	if self.Name = id.Name; id.PeerURLs != "" {
+		urls = strings.Split(id.PeerURLs, ",")
+	}
+	s.ClusterID = self.query(ctx, o.Peers, memberops.Member{PeerURLs: urls})
+	if self.ID != memberops.ID(uint64(id.Member)) {
+		*self = Source{Name: id.Name, Location: o.DataDir}
+		self.fail(Unknown, fmt.Errorf("the member is running, but does not respond at %s: pass "+
+			"its flags, or stop it", strings.Join(urls, ",")))
+		return
+	}
+	for _, u := range urls {
+		if found, _ := o.Peers.Probe(ctx, bootstrap.Address{URL: u}); found.Cluster != nil {
+			for _, m := range found.Cluster.Members {
+				s.members = append(s.members, memberops.Member{
+					ID: memberops.ID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs,
+					Learner: m.IsLearner,
+				})
+			}
+			return
+		}
+	}
 }
 
 // Close unlocks the surviving members' directories.
@@ -168,14 +245,20 @@ func (s *Survey) sameCluster(id string, source *Source) bool {
 }
 
 func (s *Survey) addDirectory(path, name string) error {
-	source := &Source{Name: name, Location: path, State: Stopped}
+	source := &Source{Name: name}
 	s.Sources = append(s.Sources, source)
+	return s.readDirectory(source, path)
+}
+
+// readDirectory fills in the state of a stopped member.
+func (s *Survey) readDirectory(source *Source, path string) error {
+	source.Location, source.State = path, Stopped
 	dir, err := inspect.Open(path)
 	switch {
 	case errors.Is(err, datadir.ErrInUse):
 		return usage.Errorf("%w: check with \"kvorum status\" that the quorum is lost, then stop "+
 			"this member and retry; leave the other members running so that they can be "+
-			"inspected", err)
+			"inspected; in a pod, pass --at-restart instead", err)
 	case errors.Is(err, datadir.ErrDamaged):
 		source.fail(Unusable, err)
 		return nil
@@ -205,9 +288,10 @@ func (s *Survey) addDirectory(path, name string) error {
 	case r.State == nil || r.State.Index == 0:
 		source.fail(Unusable, errors.New("the member has not received any data yet"))
 	case dir.Identity.Removed:
-		source.fail(Unusable, errors.New("the member was removed from the cluster"))
+		source.setMark(Unusable, fmt.Errorf("the member was removed from the cluster; to use its "+
+			"data, pass --from %s", r.Name))
 	case slices.Contains(r.State.Alarms, "CORRUPT of member "+r.Member):
-		source.fail(Unknown, errCorruptAlarm)
+		source.setMark(Unknown, errCorruptAlarm)
 	}
 	logDir := dir.Identity.LogPath(vfs.Default, path)
 	if h, err := history.ReadStopped(vfs.Default, logDir); err == nil {
@@ -216,7 +300,7 @@ func (s *Survey) addDirectory(path, name string) error {
 	if r.State != nil && r.Log != nil {
 		source.Term, source.Index, source.Revision = r.Log.LastTerm, r.Log.Last, r.State.Revision
 		source.starts, source.witness = r.Log.Starts, r.State.Witness
-		source.witnessVotes = r.State.WitnessVotes
+		source.witnessVotes, s.Rehearsal = r.State.WitnessVotes, s.Rehearsal || r.State.Rehearsal
 		if s.newest == nil || compare(source, s.newest) > 0 {
 			s.members, s.newest = r.State.Members, source
 		}
@@ -282,13 +366,16 @@ func (s *Source) query(
 ) (cluster string) {
 	for _, u := range m.PeerURLs {
 		p, err := peers.Position(ctx, bootstrap.Address{URL: u})
+		if p.Clusters != nil { // they run even while the root's member waits
+			s.clusters = p.Clusters
+		}
 		var op *net.OpError
 		switch {
 		case err == nil:
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
 			if p.Corrupt {
-				s.fail(Unknown, errCorruptAlarm)
+				s.setMark(Unknown, errCorruptAlarm)
 			} else if p.Index == 0 {
 				s.fail(Unusable, errors.New("the member has not received any data yet"))
 			}
@@ -322,16 +409,20 @@ func waitingMember(
 	return r
 }
 
-func (s *Survey) addArchive(ctx context.Context, from archive.Store) {
+func (s *Survey) addArchive(ctx context.Context) {
+	from := s.options.Archive
 	source := &Source{Name: ArchiveName, Location: from.String(), State: Restorable}
 	s.Sources = append(s.Sources, source)
 	catalog, err := archive.Load(ctx, from)
 	if err == nil {
 		for _, h := range catalog.Histories {
-			s.HighestIndex = max(s.HighestIndex, uint64(h.Until.Index))
-			s.HighestRevision = max(s.HighestRevision, int64(h.Until.Label))
+			s.Highest.Raise(restore.Highest{Revision: int64(h.Until.Label), Index: h.Until.Index})
 		}
-		err = catalog.CheckNewest()
+		// The root's archive shows whether the location is mounted.
+		if err = catalog.CheckNewest(); s.logical && catalog.Objects == 0 {
+			source.fail(Unusable, err)
+			return
+		}
 	}
 	if err != nil {
 		source.fail(Unknown, err)

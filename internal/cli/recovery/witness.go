@@ -3,14 +3,13 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -51,7 +50,7 @@ func (s *Survey) addWitness(ctx context.Context) {
 	at := s.newest.witness
 	w := &Witness{Location: at.Location, State: "released"}
 	s.Witness = w
-	from := witness.Provider{}.Open(s.cluster(), at.ID, at.Location, s.witnessFlag)
+	from := witness.Provider{}.Open(s.cluster(), at.ID, at.Location, s.options.Witness)
 	r, _, err := witnessctl.Load(ctx, from, at.ID)
 	switch {
 	case err != nil:
@@ -90,11 +89,12 @@ func (s *Survey) nameOf(id group.MemberID) string {
 	return id.String()
 }
 
-// errSecondRecovery adds the remedy to the evidence of an earlier recovery.
-func errSecondRecovery(evidence error) error {
-	return fmt.Errorf("%w; a second cluster would issue the same revisions and fencing tokens: "+
-		"start this member with an empty data directory and --join or, if the recovered cluster "+
-		"is permanently lost, pass --ignore-fence", evidence)
+// SecondRecovery adds the remedy to the evidence of an earlier recovery.
+func SecondRecovery(evidence error) error {
+	return refuse(JoinRecovered,
+		"%w; a second cluster would issue the same revisions and fencing tokens: "+
+			"start this member with an empty data directory and --join or, if the recovered cluster "+
+			"is permanently lost, pass --ignore-fence", evidence)
 }
 
 // reachedBy reports whether the log of source is at least as complete as the record's mark.
@@ -147,35 +147,24 @@ func (s *Survey) witnessLoss(source *Source) string {
 	return ""
 }
 
-// FenceWitness keeps the former members from forming a quorum with the witness. recovered is the
-// setting in the recovered data, or nil. It returns an error if another member was faster, and
-// warnings for other failures. Both include the remedy.
-func (s *Survey) FenceWitness(
-	ctx context.Context, recovered *store.WitnessSetting,
-) (fenced bool, warnings []string, err error) {
-	by, err := strconv.ParseUint(s.Sources[0].ID, 16, 64)
-	if err != nil { // an empty data directory becomes a new member
-		by = rand.Uint64() | 1
+// Fencing returns what a recovery fences, or nil for a rehearsal.
+func (s *Survey) Fencing(withArchive bool) *restore.Fencing {
+	o := s.options
+	if s.Rehearsal {
+		return nil
 	}
-	settings := []*store.WitnessSetting{recovered}
+	f := &restore.Fencing{
+		By:          membership.ID(o.Members[o.Name], o.DataDir), // for an empty data directory
+		WitnessPath: o.Witness, Exclusive: !o.IgnoreFence,
+	}
+	if id, err := strconv.ParseUint(s.Sources[0].ID, 16, 64); err == nil {
+		f.By = group.MemberID(id)
+	}
 	for _, source := range s.Sources { // the recovered data need not be the newest
-		settings = append(settings, source.witness)
-	}
-	seen := make(map[store.WitnessSetting]bool)
-	for _, at := range settings {
-		if at == nil || seen[*at] {
-			continue
+		f.AddWitness(restore.Witness{Cluster: s.cluster(), Setting: source.witness})
+		if withArchive && source.State == Restorable { // and so not another cluster's
+			f.Archive = o.Archive
 		}
-		seen[*at] = true
-		err := witnessctl.Fence(ctx, witness.Provider{}, s.cluster(), witnessctl.Setting(*at),
-			s.witnessFlag, group.MemberID(by))
-		switch isSecond := errors.Is(err, witnessctl.ErrFenced); {
-		case isSecond && !s.ignoreFence:
-			return false, nil, errSecondRecovery(err)
-		case err != nil:
-			warnings = append(warnings, errhint.OneLine(err.Error()))
-		}
-		fenced = fenced || at.ID != 0
 	}
-	return fenced && len(warnings) == 0, warnings, nil
+	return f
 }

@@ -25,6 +25,18 @@ type LogPosition struct {
 	Corrupt bool `json:"corrupt,omitempty"`
 	// History is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
+	// Clusters describes the logical clusters of which the machine has data, by ID. It is nil for
+	// releases up to 0.3.0.
+	Clusters map[uint64]ClusterPosition `json:"clusters"`
+}
+
+// ClusterPosition is the LogPosition of a logical cluster's member. It is zero if the member has
+// files, but does not run.
+type ClusterPosition struct {
+	Index    uint64 `json:"index"`
+	Term     uint64 `json:"term"`
+	Revision int64  `json:"revision"`
+	Leader   bool   `json:"leader,omitempty"`
 }
 
 // Position queries the member at an address. It takes at most ProbeTimeout.

@@ -88,8 +88,8 @@ func (w *loadProgress) advance(records int) error {
 // safe for concurrent use.
 type Collector struct {
 	// NeededKeys, if set, must contain every key that will be accessed. Most other keys are then
-	// left out of the index. The resulting State supports only the needed keys, Keys, HashAt, and a
-	// compaction at the latest revision; see Writer.Recount.
+	// left out of the index. The resulting State supports only the latest revisions of the needed
+	// keys, Keys, HashAt, and a compaction at the latest revision; see Writer.Recount.
 	NeededKeys KeySet
 	// MaxBytes, if positive, limits the memory for building the index. Beyond it, the records are
 	// only counted, and Open reads them again. It must be 0 if NeededKeys is set.
@@ -100,7 +100,9 @@ type Collector struct {
 	hasDiskIndex      bool
 
 	list []loadedRecord
-	all  tally // used only with NeededKeys
+	// These are used only with NeededKeys. kept is the length of list after dropHistory.
+	all  tally
+	kept int
 }
 
 // Add adds a Pebble record. Records must be added in key order. Add rejects the malformed records
@@ -133,14 +135,42 @@ func (g *Collector) addRevision(key, value []byte) error {
 	if err != nil {
 		return err
 	}
+	return g.addRecord(rev, r)
+}
+
+// AddAll adds the revisions of an existing database.
+func (g *Collector) AddAll(db *pebble.DB) error {
+	return eachHead(db, 0, math.MaxInt64, g.addRecord)
+}
+
+func (g *Collector) addRecord(rev Revision, r record) error {
 	g.records++
 	g.keyBytes += int64(len(r.key))
 	if g.overflowed() {
 		g.list = nil
 	} else if g.NeededKeys == nil || g.shouldIndex(rev, r) {
+		if g.NeededKeys != nil && len(g.list) >= 2*g.kept+minThinning {
+			g.dropHistory()
+		}
 		g.list = appendLoaded(g.list, rev, r)
 	}
 	return nil
+}
+
+// minThinning is the number of records that a list gains before superseded ones are dropped.
+const minThinning = 64
+
+// dropHistory keeps only the latest records of existing keys, which is all that a partial index
+// needs. Its memory then depends on the number of keys, not on the length of the history.
+func (g *Collector) dropHistory() {
+	latest := make(map[string]*entry, g.kept)
+	for _, l := range g.list {
+		latest[l.key] = l.entry
+	}
+	g.list = slices.DeleteFunc(g.list, func(l loadedRecord) bool {
+		return l.dead() || latest[l.key] != l.entry
+	})
+	g.kept = len(g.list)
 }
 
 // overflowed reports whether Open has to read the database. A partial index ignores the disk index,

@@ -13,8 +13,8 @@ type KeySet interface {
 }
 
 // tally computes the number and size of the existing keys from a sequence of records without
-// indexing them, at 12 bytes per record. It identifies keys by a 64-bit hash and shards them by its
-// top 8 bits.
+// indexing them, at 12 to 24 bytes per key. It identifies keys by a 64-bit hash and shards them by
+// its top 8 bits.
 type tally [256][]tallyItem
 
 // tallyItem holds the hash of a record's key and the record's logical size, which is 0 for a
@@ -29,24 +29,33 @@ func (t *tally) add(r record) {
 		one.sizeBytes = uint32(r.sizeBytes())
 	}
 	list := &t[hash>>56]
+	if len(*list) == cap(*list) && len(*list) >= minThinning {
+		*list = existing(*list)
+		*list = slices.Grow(*list, len(*list)/2)
+	}
 	*list = append(*list, one)
+}
+
+// existing reduces a list to the latest item of each key that has not been deleted.
+func existing(list []tallyItem) []tallyItem {
+	newer := make(map[[2]uint32]bool, len(list))
+	for i, r := range slices.Backward(list) {
+		hash := [2]uint32{r.high, r.low}
+		if newer[hash] {
+			list[i].sizeBytes = 0
+		}
+		newer[hash] = true
+	}
+	return slices.DeleteFunc(list, func(r tallyItem) bool { return r.sizeBytes == 0 })
 }
 
 // totals returns the number of existing keys and the logical size of their latest revisions.
 func (t *tally) totals() (keys int, sizeBytes int64) {
-	newer := make(map[[2]uint32]struct{})
-	for _, list := range t {
-		clear(newer)
-		for _, r := range slices.Backward(list) {
-			hash := [2]uint32{r.high, r.low}
-			if _, ok := newer[hash]; ok {
-				continue
-			}
-			newer[hash] = struct{}{}
-			if r.sizeBytes > 0 {
-				keys++
-				sizeBytes += int64(r.sizeBytes)
-			}
+	for i := range t {
+		t[i] = existing(t[i])
+		for _, r := range t[i] {
+			keys++
+			sizeBytes += int64(r.sizeBytes)
 		}
 	}
 	return keys, sizeBytes

@@ -223,6 +223,8 @@ func (w *Writer) put(key, value, compressed []byte, lease int64) {
 	if old != nil {
 		oldLease = old.lease()
 		e.key, e.create, e.version = old.key, old.create, old.version+1
+	}
+	if old != nil && s.unindexed == nil { // a partial index has no history
 		e.more = old.withOlder(lease)
 		w.supersede(old, rev.Main)
 	} else if old := s.dead.get(e.key); old != nil {
@@ -249,13 +251,15 @@ func (w *Writer) put(key, value, compressed []byte, lease int64) {
 func (w *Writer) delete(old *entry) {
 	s, rev := w.s, w.change()
 	e := &entry{key: old.key, main: rev.Main, sub: rev.Sub, sized: deadBit, more: old.withOlder(0)}
-	w.supersede(old, rev.Main)
 	w.moveLease(old.key, old.lease(), 0)
 	w.resize(old.key, old, nil)
 	s.live.remove(old.key)
-	s.dead.set(e)
 	r := record{key: []byte(old.key), tombstone: true}
-	w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
+	if w.latest = &e.sized; s.unindexed == nil { // a partial index has no history
+		w.supersede(old, rev.Main)
+		s.dead.set(e)
+		w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
+	}
 	if w.record {
 		w.events = append(w.events, Event{
 			Revision: rev, Deleted: true, Attribution: w.attributionText,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -53,10 +54,35 @@ func (a *applier) changeCatalog(c *command.CatalogChange) error {
 	maps.Copy(next.Records, old.Records)
 	next.Records[c.ID] = string(c.Record)
 	a.catalog.set(next)
-	key := binary.BigEndian.AppendUint64([]byte(metaCatalog), c.ID)
-	value := append(binary.BigEndian.AppendUint64(nil, next.Version), c.Record...)
+	key, value := catalogRecord(c.ID, next.Version, c.Record)
 	a.Roll(key, value)
 	return fatal(a.batch.Set(key, value, nil))
+}
+
+func catalogRecord(id, version uint64, record []byte) (key, value []byte) {
+	return binary.BigEndian.AppendUint64([]byte(metaCatalog), id),
+		append(binary.BigEndian.AppendUint64(nil, version), record...)
+}
+
+// ImportCatalog adds records to the catalog of a database that is being restored. They are visible
+// once the database is opened again.
+func (s *Store) ImportCatalog(records map[uint64]string) error {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return err
+	}
+	defer s.release(g)
+	batch := g.db.NewBatch()
+	defer batch.Close()
+	w := g.state.Begin(batch)
+	for _, id := range slices.Sorted(maps.Keys(records)) {
+		key, value := catalogRecord(id, g.catalog.load().Version+1, []byte(records[id]))
+		w.Roll(key, value)
+		if err := batch.Set(key, value, nil); err != nil {
+			return errors.Join(err, w.Abort())
+		}
+	}
+	return w.Commit()
 }
 
 func readCatalog(db pebble.Reader) (*cell[Catalog], error) {

@@ -258,6 +258,12 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 	if err != nil {
 		return pos, err
 	}
+	if keys == nil && o.NeededKeys != nil {
+		keys = &mvcc.Collector{NeededKeys: o.NeededKeys}
+		if err := keys.AddAll(g.db); err != nil {
+			return pos, err
+		}
+	}
 	opts := mvcc.Options{
 		ValueCacheBytes: o.ValueCacheBytes, Collector: keys, OnIndexBuild: o.OnIndexBuild,
 		OnLoadProgress: o.OnLoadProgress, BuildBytes: o.IndexBuildBytes,

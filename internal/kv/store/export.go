@@ -23,6 +23,7 @@ type Export struct {
 	auth    *auth.State
 	level   uint64
 	quotas  []Quota
+	catalog Catalog
 	compact int64
 	pruned  bool
 }
@@ -49,10 +50,11 @@ func (s *Store) Export() (*Export, error) {
 	e.compact, err2 = mvcc.Compacted(e.view.snap)
 	level, err5 := readFeatureLevel(e.view.snap)
 	quotas, err6 := readQuotas(e.view.snap)
-	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
+	catalog, err7 := readCatalog(e.view.snap)
+	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), e.Close())
 	}
-	e.auth, e.level, e.quotas = users, level.load(), quotas.list()
+	e.auth, e.level, e.quotas, e.catalog = users, level.load(), quotas.list(), catalog.load()
 	e.alarms = alarmsOf(alarms.load(), pb.AlarmType_NONE)
 	e.pruned = pruned && prunedAt == e.compact && g == e.view.g
 	return e, nil
@@ -81,6 +83,9 @@ func (e *Export) FeatureLevel() uint64 { return e.level }
 
 // Quotas returns the prefix quotas, sorted by prefix.
 func (e *Export) Quotas() []Quota { return e.quotas }
+
+// Catalog returns the catalog of logical clusters.
+func (e *Export) Catalog() Catalog { return e.catalog }
 
 // Attributions calls visit for every revision that has an attribution; see mvcc.Attributions.
 func (e *Export) Attributions(visit func(mvcc.Revision, []byte) error) error {

@@ -26,8 +26,9 @@ type Inspection struct {
 	Position group.Position
 	Members  []Member
 	Alarms   []*pb.AlarmMember
-	// Witness is MemberTable.Witness.
-	Witness *WitnessSetting
+	// Witness is MemberTable.Witness, and Rehearsal is MemberTable.IsRehearsal.
+	Witness   *WitnessSetting
+	Rehearsal bool
 	// Version is the cluster version, or the zero value if it has not been decided.
 	Version   Version
 	Downgrade Downgrade
@@ -87,7 +88,7 @@ func (in *Inspection) load(opts Options) error {
 	}
 	in.Position, in.Members, in.Version, in.Downgrade = pos, g.members.list(), g.version.load(),
 		g.downgrade.load()
-	in.Witness = g.members.load().Witness
+	in.Witness, in.Rehearsal = g.members.load().Witness, g.members.load().IsRehearsal()
 	in.Alarms = alarmsOf(g.alarms.load(), pb.AlarmType_NONE)
 	users := g.auth.current.Load().Table()
 	in.Auth, in.Users, in.Roles = users.Enabled, len(users.Users), len(users.Roles)

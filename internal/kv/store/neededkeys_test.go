@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -111,7 +112,7 @@ func dumpAfterReset(
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.ResetAsNewCluster(testPosition, testMembers, 1000); err != nil {
+	if err := s.ResetAsNewCluster(testPosition, testMembers, 1000, ""); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, s)
@@ -124,4 +125,32 @@ func dumpAfterReset(
 	}
 	return fmt.Sprintf("%d keys, %x, %x, %d records\n%s", keys, before.Hash, hash.Hash,
 		pruneAndCount(t, s), dump(t, s))
+}
+
+// TestPartialIndexHasNoHistory updates a key many times, before and after the snapshot.
+func TestPartialIndexHasNoHistory(t *testing.T) {
+	const updates = 5000
+	update := func(s *Store) {
+		for range updates {
+			mustApply(t, s, put("key", "value"))
+		}
+	}
+	full := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, full)
+	update(full)
+	pos, view := viewBytes(t, full)
+	opts := testOptions(vfs.NewMem())
+	opts.NeededKeys = command.NewKeySet()
+	opts.NeededKeys.Add([]byte("key"))
+	partial := mustCreate(t, opts)
+	defer mustClose(t, partial)
+	err := errors.Join(partial.Stage(pos, bytes.NewReader(view)), partial.Install(pos))
+	if err != nil {
+		t.Fatal(err)
+	}
+	update(partial)
+	got, limit := partial.MemoryUse().Index, full.MemoryUse().Index/2
+	if got > limit || partial.Keys() != 1 {
+		t.Errorf("the index of %d keys takes %d bytes, want at most %d", partial.Keys(), got, limit)
+	}
 }

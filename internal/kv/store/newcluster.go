@@ -3,31 +3,28 @@ package store
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// ResetAsNewCluster durably turns the database into the initial database of a new cluster with the
-// given members and position. It keeps keys, leases, users, roles, quotas and the feature level. It
-// discards alarms, removed members, the lineage ID, the witness, the downgrade status and the
-// cluster version. If bump is positive, it advances the revision by that amount and compacts all
-// earlier revisions, so that watchers of the old cluster notice the change. Afterwards, only Close
-// may be called.
-func (s *Store) ResetAsNewCluster(pos group.Position, members []Member, bump int64) error {
-	return s.reset(pos, members, bump, "")
-}
+// RehearsalLineage starts the lineage ID of a cluster that was restored as a rehearsal.
+const RehearsalLineage = "rehearsal-"
 
-// ResetAsRecovered is like ResetAsNewCluster for a cluster that keeps its ID and continues with one
-// member. lineage becomes MemberTable.Lineage.
-func (s *Store) ResetAsRecovered(
-	pos group.Position, self Member, bump int64, lineage string,
+// IsRehearsal reports whether the cluster was restored as a rehearsal.
+func (t MemberTable) IsRehearsal() bool { return strings.HasPrefix(t.Lineage, RehearsalLineage) }
+
+// ResetAsNewCluster durably turns the database into the initial database of a cluster with the
+// given members, position and lineage ID. It keeps keys, leases, users, roles, quotas, the catalog
+// and the feature level. It discards alarms, removed members, the witness, the downgrade status and
+// the cluster version. If bump is positive, it advances the revision by that amount and compacts
+// all earlier revisions, so that watchers of the old cluster notice the change. Afterwards, only
+// Close may be called.
+func (s *Store) ResetAsNewCluster(
+	pos group.Position, members []Member, bump int64, lineage string,
 ) error {
-	return s.reset(pos, []Member{self}, bump, lineage)
-}
-
-func (s *Store) reset(pos group.Position, members []Member, bump int64, lineage string) error {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return err

@@ -56,9 +56,9 @@ type Options struct {
 	// StageSyncBytes is the number of bytes of a received snapshot after which they are written
 	// back to disk. 0 selects a default that suits a disk shared with the Raft log.
 	StageSyncBytes int
-	// NeededKeys, if set, must contain every key that the entries after the next Install access.
+	// NeededKeys, if set, must contain every key that the entries after Open or Install access.
 	// Other keys are then left out of the index to save memory. After those entries, the Store
-	// supports only Keys, HashAt, and ResetAsNewCluster with a revision bump.
+	// supports only Keys, HashAt, and ResetAsNewCluster, which needs a bump if there were any.
 	NeededKeys mvcc.KeySet
 	// Leases, if set, is notified of granted and revoked leases. It is called during Apply, before
 	// the changes become visible to readers.

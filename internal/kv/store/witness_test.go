@@ -42,7 +42,7 @@ func TestWitnessSetting(t *testing.T) {
 	if got := s.MemberTable().Witness; got == nil || *got != want {
 		t.Errorf("after a restart: %v, want %v", got, want)
 	}
-	if err := s.ResetAsNewCluster(testPosition, testMembers, 0); err != nil {
+	if err := s.ResetAsNewCluster(testPosition, testMembers, 0, ""); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, s)

@@ -17,7 +17,7 @@ import (
 
 // featuresOf returns the feature level and the quotas of an export.
 func featuresOf(view *store.Export) etcdsnap.Features {
-	f := etcdsnap.Features{Level: view.FeatureLevel()}
+	f := etcdsnap.Features{Level: view.FeatureLevel(), Catalog: view.Catalog().Records}
 	for _, q := range view.Quotas() {
 		f.Quotas = append(f.Quotas, etcdsnap.Quota{
 			ID: q.ID, Prefix: []byte(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes,
@@ -27,7 +27,7 @@ func featuresOf(view *store.Export) etcdsnap.Features {
 }
 
 // importQuotas adds quotas to the database that an import has just created.
-func importQuotas(opts store.Options, from []etcdsnap.Quota) error {
+func importQuotas(s *store.Store, from []etcdsnap.Quota) error {
 	if len(from) == 0 {
 		return nil
 	}
@@ -37,11 +37,7 @@ func importQuotas(opts store.Options, from []etcdsnap.Quota) error {
 			ID: q.ID, Prefix: string(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes,
 		})
 	}
-	s, err := store.Open(opts)
-	if err != nil {
-		return err
-	}
-	return errors.Join(s.ImportQuotas(quotas), s.Close())
+	return s.ImportQuotas(quotas)
 }
 
 // attributionCursor reads the attributions of a snapshot in step with its revisions.

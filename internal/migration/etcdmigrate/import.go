@@ -2,14 +2,18 @@ package etcdmigrate
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 
-	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -17,84 +21,6 @@ import (
 // ErrNoDiskSpace is returned, wrapped with a remedy, if the disk is too full for an import or a
 // migration.
 var ErrNoDiskSpace = errors.New("not enough disk space")
-
-// MaxBump limits a bumped revision, so that later writes cannot overflow it.
-const MaxBump = 1 << 62
-
-// ImportResult describes a completed import.
-type ImportResult struct {
-	Contents
-	// Revision is the latest revision, and Compacted is the compaction revision.
-	Revision, Compacted int64
-	ClusterID           uint64
-	MemberID            group.MemberID
-}
-
-// Import creates the data directory of a member of a new cluster from an etcd snapshot. The
-// directory must be empty or not exist, and at is the initial Raft position. Every member of the
-// cluster must be imported from the same file. The directory appears only when it is complete and
-// durable, and the remains of an interrupted import are replaced by the next one. progress, if not
-// nil, is called periodically with the number of revisions imported.
-func (p Target) Import(
-	members []store.Member, at group.Position, from *etcdsnap.Reader,
-	progress func(revisions int64),
-) (*ImportResult, error) {
-	return p.ImportBumped(members, at, from, 0, progress)
-}
-
-// ImportBumped is like Import, with a revision bump. If bump is positive, the revision is increased
-// by that amount and all earlier revisions are compacted. Fencing tokens then keep increasing, and
-// watches from the old cluster fail.
-func (p Target) ImportBumped(
-	members []store.Member, at group.Position, from *etcdsnap.Reader, bump int64,
-	progress func(revisions int64),
-) (*ImportResult, error) {
-	im := &importer{from: from, bump: bump, progress: progress}
-	im.result.ClusterID = membership.ClusterID(members)
-	for _, m := range members {
-		if m.Name == p.Name {
-			im.result.MemberID = m.ID
-		}
-	}
-	err := datadir.Make(p.FS, p.DataDir, func(dir *datadir.Dir) error {
-		return im.fillDir(p, dir, members, at)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &im.result, nil
-}
-
-// fillDir populates a directory that this import has locked.
-func (im *importer) fillDir(
-	p Target, dir *datadir.Dir, members []store.Member, at group.Position,
-) error {
-	if err := p.checkDiskSpace(dir.Path(), im.from.SizeBytes()); err != nil {
-		return fmt.Errorf("%w: free up disk space, or specify another directory with --data-dir",
-			err)
-	}
-	id := datadir.Identity{Cluster: im.result.ClusterID, Member: im.result.MemberID, Name: p.Name}
-	if err := dir.Write(id); err != nil { // not Complete yet, so a start would discard it
-		return err
-	}
-	if err := im.createDatabase(p.storeOptions(dir), at, members); err != nil {
-		return err
-	}
-	log, err := raftlog.Create(raftlog.Options{
-		FS: p.FS, Dir: dir.LogPath(), Logger: p.Logger,
-		Identity: raftlog.Identity{Cluster: im.result.ClusterID,
-			Member: im.result.MemberID},
-		SegmentSizeBytes: cmp.Or(p.SegmentBytes, replica.DefaultSegmentBytes),
-	}, raftlog.Snapshot{Index: at.Index, Term: at.Term})
-	if err == nil {
-		err = log.Close()
-	}
-	if err != nil {
-		return fmt.Errorf("failed to create the Raft log: %w", err)
-	}
-	id.Complete = true
-	return dir.Write(id)
-}
 
 // ConversionDiskBytes returns the free disk space that the conversion of etcd's database needs.
 // Kvorum's database is smaller than etcd's, which is uncompressed and has partly empty pages. The
@@ -118,68 +44,134 @@ func (p Target) checkDiskSpace(at string, snapshotBytes int64) error {
 	return nil
 }
 
-// importer imports one snapshot.
-type importer struct {
-	from     *etcdsnap.Reader
-	bump     int64
-	progress func(revisions int64)
-	result   ImportResult
+// SnapshotFile is the restore.Source for a snapshot in etcd's format.
+type SnapshotFile struct {
+	FS   vfs.FS
+	Path string
+	// SkipHash accepts a file without a trailing hash, and does not verify the hash.
+	SkipHash bool
+	// Show, if set, is called periodically to report progress.
+	Show func(format string, args ...any)
+
+	// Load sets Contents, and Compacted to the compaction revision.
+	Contents  Contents
+	Compacted int64
 }
 
-// createDatabase creates the database from the snapshot.
-func (im *importer) createDatabase(opts store.Options, pos group.Position,
-	members []store.Member) error {
-	head, err := im.from.Head()
-	if err != nil {
+var _ restore.Source = (*SnapshotFile)(nil)
+
+// String implements restore.Source.
+func (f *SnapshotFile) String() string { return f.Path }
+
+// Describe implements restore.Source.
+func (f *SnapshotFile) Describe(ctx context.Context) (e restore.Extent, err error) {
+	err = f.read(ctx, func(r *etcdsnap.Reader) error {
+		head, err := r.Head()
+		e.Revision = max(head.ScheduledCompact, head.FinishedCompact)
 		return err
-	}
-	im.result.Compacted = max(head.ScheduledCompact, head.FinishedCompact)
-	pruned := head.FinishedCompact == im.result.Compacted
-	features, err := im.from.Features()
-	if err != nil {
-		return err
-	}
-	into, err := store.CreateFrom(opts, pos, members, im.result.Compacted, pruned,
-		func(into *store.Import) error {
-			err := into.SetFeatureLevel(features.Level)
-			if err != nil {
-				return err
-			}
-			var sources *attributionCursor
-			if features.Level > 0 {
-				sources = newAttributionCursor(im.from)
-				defer sources.stop()
-			}
-			im.result.Contents, err = fill(into, im.from,
-				fillOptions{progress: im.progress, sources: sources})
+	})
+	return e, err
+}
+
+// Load implements restore.Source.
+func (f *SnapshotFile) Load(
+	ctx context.Context, opts store.Options, _ bool,
+) (*restore.Loaded, error) {
+	var features etcdsnap.Features
+	err := f.read(ctx, func(r *etcdsnap.Reader) (err error) {
+		if err := f.check(r, opts); err != nil {
 			return err
-		})
+		}
+		if features, err = r.Features(); err != nil {
+			return err
+		}
+		return f.convert(r, opts, features.Level)
+	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := importQuotas(opts, features.Quotas); err != nil {
-		return err
+	if len(features.Quotas) == 0 { // only their usage is counted from the index
+		opts.NeededKeys = command.NewKeySet()
 	}
-	im.result.Revision = into.Revision()
-	if im.bump == 0 {
+	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
+	if l.Store, err = store.Open(opts); err != nil {
+		return nil, err
+	}
+	if err := importQuotas(l.Store, features.Quotas); err != nil {
+		return nil, errors.Join(err, l.Store.Close())
+	}
+	return l, nil
+}
+
+// check verifies the free disk space and the hash.
+func (f *SnapshotFile) check(r *etcdsnap.Reader, opts store.Options) error {
+	dir := opts.FS.PathDir(opts.Dir)
+	if err := (Target{FS: opts.FS, DataDir: dir}).checkDiskSpace(dir, r.SizeBytes()); err != nil {
+		return fmt.Errorf("%w: free up disk space, or specify another directory with --data-dir",
+			err)
+	}
+	if f.SkipHash {
 		return nil
 	}
-	return im.bumpRevision(opts, pos, members)
+	return r.CheckHash(func(n int64) {
+		f.show("%s of %s checked", budget.FormatSize(n), budget.FormatSize(r.SizeBytes()))
+	})
 }
 
-// bumpRevision raises the revision of the imported database and compacts its history.
-func (im *importer) bumpRevision(
-	opts store.Options, pos group.Position, members []store.Member,
-) error {
-	if im.bump > MaxBump-im.result.Revision {
-		return fmt.Errorf("cannot bump revision %d by %d: the result must not exceed %d",
-			im.result.Revision, im.bump, int64(MaxBump))
-	}
-	s, err := store.Open(opts)
+// convert creates a database without members.
+func (f *SnapshotFile) convert(r *etcdsnap.Reader, opts store.Options, level uint64) error {
+	head, err := r.Head()
 	if err != nil {
 		return err
 	}
-	im.result.Revision += im.bump
-	im.result.Compacted = im.result.Revision
-	return errors.Join(s.ResetAsNewCluster(pos, members, im.bump), s.Close())
+	f.Compacted = max(head.ScheduledCompact, head.FinishedCompact)
+	how := fillOptions{progress: func(n int64) { f.show("%d revisions imported", n) }}
+	if level > 0 {
+		how.sources = newAttributionCursor(r)
+		defer how.sources.stop()
+	}
+	_, err = store.CreateFrom(opts, group.Position{}, nil, f.Compacted,
+		head.FinishedCompact == f.Compacted, func(into *store.Import) (err error) {
+			if err = into.SetFeatureLevel(level); err == nil {
+				f.Contents, err = fill(into, r, how)
+			}
+			return err
+		})
+	return err
+}
+
+func (f *SnapshotFile) show(format string, args ...any) {
+	if f.Show != nil {
+		f.Show(format, args...)
+	}
+}
+
+// read calls use with a reader that fails once ctx is canceled.
+func (f *SnapshotFile) read(ctx context.Context, use func(*etcdsnap.Reader) error) error {
+	file, err := f.FS.Open(f.Path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	r, err := etcdsnap.NewReader(f.Path, cancelableFile{ctx, file}, info.Size(), f.SkipHash)
+	if err == nil {
+		err = use(r)
+	}
+	return cmp.Or(context.Cause(ctx), err) // a canceled read must not be reported as corruption
+}
+
+type cancelableFile struct {
+	ctx  context.Context
+	file io.ReaderAt
+}
+
+func (c cancelableFile) ReadAt(b []byte, offset int64) (int, error) {
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return c.file.ReadAt(b, offset)
 }

@@ -22,6 +22,12 @@ import (
 // for the kernel, which charges socket buffers and dirty file pages to the container.
 const containerPercent = 90
 
+// MemoryBudget returns the budget that a member with these flags would have, or 0 for none.
+func MemoryBudget(flags *config.Config, maxRequestBytes int) int64 {
+	return chooseBudget(flags.MemoryBudget(), os.DirFS("/"), maxRequestBytes,
+		slog.New(slog.DiscardHandler))
+}
+
 // chooseBudget returns the memory budget, or 0 for none. requested is the value of --memory-budget,
 // and root is the root of the file system.
 func chooseBudget(requested int64, root fs.FS, maxRequestBytes int, log *slog.Logger) int64 {

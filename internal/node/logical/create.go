@@ -38,6 +38,8 @@ type creation struct {
 	// draft is the entry without a placement, and without a port unless the request has one.
 	draft *Entry
 	shown rateLimit
+	// warnings are those of the restore, if there is one.
+	warnings []string
 }
 
 // Create implements clusterspb.ClustersServer.
@@ -69,6 +71,7 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	if err != nil {
 		return err
 	}
+	cluster.Warnings = c.warnings
 	return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: cluster})
 }
 

@@ -76,8 +76,11 @@ type Entry struct {
 	// They are set only while the cluster is being created empty.
 	Token    string              `json:"token,omitempty"`
 	Founders map[string][]string `json:"founders,omitempty"`
-	// FirstRevision is the revision with which a cluster was restored from an archive.
+	// FirstRevision is the revision with which a cluster was last restored or recovered. A copy
+	// with a lower revision belongs to the history that was given up.
 	FirstRevision int64 `json:"firstRevision,omitempty"`
+	// Lineage is the lineage ID that a recovery has given to the cluster, or "".
+	Lineage string `json:"lineage,omitempty"`
 	// LastRevision is the revision that the cluster had reached when it was last deleted.
 	// If the cluster had no leader, EndUnknown is set, and there may be later writes.
 	LastRevision int64 `json:"lastRevision,omitempty"`

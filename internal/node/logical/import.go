@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -37,13 +38,16 @@ func (c *creation) importData(ctx context.Context) error {
 	cfg.InitialCluster = map[string][]string{c.name: c.peerURLs()[c.name]}
 	cfg.InitialClusterToken = rand.Text()
 	c.draft.ID = server.ClusterID(cfg.InitialCluster, cfg.InitialClusterToken)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer restore.WatchMemory(c.root.Load().Memory(), cancel)()
 	fatal := confineFailure(&cfg)
 	var failed error
 	if !unlessFatal(fatal, func() {
 		if c.req.Restore != nil {
 			failed = c.restore(ctx, cfg)
 		} else {
-			failed = c.importSnapshot(cfg, fs.PathJoin(temp, "snapshot"))
+			failed = c.importSnapshot(ctx, cfg, fs.PathJoin(temp, "snapshot"))
 		}
 	}) {
 		return context.Cause(fatal)
@@ -82,13 +86,13 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	if from.UnixNanos != 0 {
 		point.Time = time.Unix(0, from.UnixNanos)
 	}
-	member, err := server.RestoreTarget(cfg, false)
-	if err != nil {
-		return err
+	progress := func(done, all int64) {
+		c.show("%s of %s restored", budget.FormatSize(done), budget.FormatSize(all))
 	}
+	job := &restore.Job{Source: &restore.Archive{Store: store, Point: point, Progress: progress}}
 	// Each restored cluster has an archive of its own, but may have the same clients.
 	for _, e := range v.sorted {
-		member.Highest = max(member.Highest, uint64(e.FirstRevision))
+		job.Highest.Raise(restore.Highest{Revision: e.FirstRevision})
 	}
 	var latest int64
 	var endUnknown bool
@@ -98,9 +102,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		}
 		latest = c.awaitArchive(ctx, source)
 	}
-	result, err := member.Restore(ctx, store, point, func(done, all int64) {
-		c.show("%s of %s restored", budget.FormatSize(done), budget.FormatSize(all))
-	})
+	result, err := c.run(ctx, cfg, job)
 	if errors.Is(err, archive.ErrNoSuchState) {
 		return rejected("%v: choose another point, or omit --at and --revision for the latest "+
 			"state", err)
@@ -120,14 +122,14 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			"specify --revision %[2]d to restore without any later writes", source.Name,
 			result.Revision)
 	}
-	c.draft.FirstRevision = result.NewRevision
+	c.draft.FirstRevision = result.NextRevision
 	return nil
 }
 
 // importSnapshot receives a snapshot file at path, and imports it.
-func (c *creation) importSnapshot(cfg server.Config, path string) error {
+func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path string) error {
 	req := c.req
-	if req.SnapshotBytes < 0 || req.BumpRevision < 0 || req.BumpRevision >= etcdmigrate.MaxBump {
+	if req.SnapshotBytes < 0 || req.BumpRevision < 0 || req.BumpRevision >= restore.MaxRevision {
 		return invalid("the size of the snapshot or the revision bump is out of range")
 	}
 	// The upload and the imported database exist at the same time.
@@ -140,22 +142,32 @@ func (c *creation) importSnapshot(cfg server.Config, path string) error {
 	if err := c.receive(cfg.FS, path); err != nil {
 		return err
 	}
-	file, err := cfg.FS.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	r, err := etcdsnap.NewReader("the snapshot", file, req.SnapshotBytes, req.SkipHashCheck)
-	if err == nil && !req.SkipHashCheck {
-		err = r.CheckHash(func(n int64) { c.show("%s checked", budget.FormatSize(n)) })
-	}
-	if err != nil {
-		return invalid("%v", err)
-	}
-	_, err = server.ImportEtcdBumped(cfg, r, req.BumpRevision, func(revisions int64) {
-		c.show("%d revisions imported", revisions)
+	_, err := c.run(ctx, cfg, &restore.Job{
+		Revisions: restore.Revisions{Exact: true, Bump: req.BumpRevision},
+		Source: &etcdmigrate.SnapshotFile{
+			FS: cfg.FS, Path: path, SkipHash: req.SkipHashCheck, Show: c.show,
+		},
 	})
+	for _, bad := range []error{etcdsnap.ErrDamaged, etcdsnap.ErrNoHash, etcdsnap.ErrNotSnapshot} {
+		if errors.Is(err, bad) {
+			return invalid("%s", strings.ReplaceAll(err.Error(), path, "the snapshot"))
+		}
+	}
 	return err
+}
+
+// run creates the data directory of the first member.
+func (c *creation) run(
+	ctx context.Context, cfg server.Config, job *restore.Job,
+) (*restore.Store, error) {
+	member, err := server.RestoreTarget(cfg)
+	if err != nil {
+		return nil, err
+	}
+	job.Plan = restore.NewPlan()
+	err = member.Create(ctx, job)
+	c.warnings = job.Plan.Warnings
+	return job.Plan.Stores[0], err
 }
 
 // receive writes the rest of the request's stream to a file.

@@ -67,6 +67,7 @@ type Machine struct {
 	port     *transport.SharedPort
 	archives *archive.Budget
 	joins    chan struct{} // semaphore
+	restores chan struct{} // semaphore of the restore tests
 	rejected rateLimit     // of warnings about connections
 	// scheduler admits the requests of all members, including the root's.
 	scheduler *fairness.Scheduler
@@ -94,7 +95,7 @@ func Open(cfg Config) (*Machine, error) {
 		cfg: cfg, name: root.Name, log: root.Logger, port: transport.NewSharedPort(),
 		files:    files{root.FS, root.FS.PathJoin(root.DataDir, datadir.ClustersDir)},
 		archives: archive.NewBudget(archiveObjects), joins: make(chan struct{}, maxJoins),
-		ready: make(chan struct{}),
+		ready: make(chan struct{}), restores: make(chan struct{}, 1),
 	}
 	if err := m.loadEntries(); err != nil {
 		m.port.Close()

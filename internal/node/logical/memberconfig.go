@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -30,6 +29,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
+			Rehearsal: m.rehearsal, RestoreSlot: m.restores,
 		},
 		Name: m.name, DataDir: dir, FS: root.FS, Logger: m.log.With("cluster", e.Name),
 		// Like the root's member, it announces a change of the machine's address.
@@ -74,7 +74,7 @@ func (m *Machine) archiveOf(e *Entry) archive.Store {
 	if m.cfg.Root.Archive == nil {
 		return nil
 	}
-	return archive.Below(archive.Below(m.cfg.Root.Archive.Store, datadir.ClustersDir), e.dirName())
+	return e.Archive(m.cfg.Root.Archive.Store)
 }
 
 // atPort returns the network URLs among urls, with another port.

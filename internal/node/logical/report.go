@@ -98,7 +98,7 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 		}
 	}
 	if r := m.runner(q.Cluster); r != nil {
-		s.Clusters[q.Cluster] = r.status()
+		s.Clusters[q.Cluster] = r.withHistory(r.status())
 	} else if e := m.view.Load().entries[q.Cluster]; e != nil && e.Phase == purged {
 		s.Clusters[q.Cluster] = clusterStatus{Version: e.Version}
 	}

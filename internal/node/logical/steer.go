@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -104,6 +103,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		r.preferred, r.preferredSince = e.Machines[0], time.Now()
 	}
 	switch {
+	case in.superseded(e):
+		return true, r.retire(in, "a recovery has replaced its history")
 	case listed && r.leaving: // the move was reversed, and the client APIs cannot be restarted
 		r.stop()
 		return true, nil
@@ -154,15 +155,21 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 		if c.ConfigIndex <= uint64(table.ConfigIndex) || slices.Contains(c.Members, in.ID()) {
 			continue
 		}
-		fs, dir := r.files.fs, r.files.clusterDir(e)
-		former := fs.PathJoin(dir, "former-"+in.ID().String())
-		r.log.Warn("stopping a member that the logical cluster has removed; its directory can be "+
-			"deleted", "data-dir", former)
-		r.stop()
-		signal(r.wake)
-		return errors.Join(fs.Rename(in.dir, former), durable.SyncDir(fs, dir))
+		return r.retire(in, "the logical cluster has removed it")
 	}
 	return nil
+}
+
+// retire stops the member and sets its files aside.
+func (r *runner) retire(in *instance, reason string) error {
+	r.stop()
+	signal(r.wake)
+	former, err := SetAside(r.files.fs, in.dir)
+	if err == nil {
+		r.log.Warn("stopped a member of the logical cluster and kept its files", "reason", reason,
+			"data-dir", former)
+	}
+	return err
 }
 
 // lead performs the leader's share: it removes members that cannot leave on their own, follows the

@@ -14,12 +14,13 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
-	scratchCacheBytes = 4 << 20
+	scratchCacheBytes = 2 << 20
 	// flushTimeout limits how long shutdown waits for the archive to be flushed.
 	flushTimeout = 300 * time.Millisecond
 	// paused is the status of the archive before the cutover from etcd.
@@ -49,6 +50,12 @@ type Config struct {
 	UniqueCluster bool
 	// Following reports whether the member still follows an etcd leader.
 	Following func() bool
+	// Rehearsal reports whether the archive must not be used. A member that joins learns this with
+	// its first snapshot.
+	Rehearsal func() bool
+	// Home is the directory in which the member remembers its archive, or "" for no such check.
+	Home      string
+	HasLeader func() bool
 	// Logger is the member's logger, and the default of Archive.Logger.
 	Logger *slog.Logger
 	// TryInterval is the interval of restore tests. 0 means DefaultTryInterval; a negative value
@@ -56,6 +63,10 @@ type Config struct {
 	// restore tests. New sets its logger and its cache sizes.
 	TryInterval time.Duration
 	Scratch     store.Options
+	// Memory ends a restore test that would exceed the budget.
+	Memory *budget.Governor
+	// RestoreSlot, if not nil, is a semaphore that a restore test holds.
+	RestoreSlot chan struct{}
 }
 
 // Status is the status of a cluster's archive.
@@ -87,6 +98,8 @@ type Archiver struct {
 	tried   archive.Tried
 	untried time.Time     // see Status
 	known   chan struct{} // closed once the result of the last restore test is known
+	// misplaced is the result of the last check of the location.
+	misplaced string
 }
 
 // New returns an Archiver. It performs no I/O.
@@ -101,6 +114,7 @@ func New(cfg Config) *Archiver {
 	cfg.TryInterval = cmp.Or(cfg.TryInterval, DefaultTryInterval)
 	cfg.Scratch.Logger, cfg.Scratch.ValueCacheBytes = cfg.Logger, 1
 	cfg.Scratch.BlockCacheBytes, cfg.Scratch.MemTableBytes = scratchCacheBytes, scratchCacheBytes
+	cfg.Scratch.WriteBufferBytes = 2 * scratchCacheBytes
 	return &Archiver{
 		Recorder: archive.New(a), cfg: cfg, log: a.Logger, known: make(chan struct{}),
 	}
@@ -111,12 +125,24 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	if a == nil {
 		return
 	}
+	if a.cfg.Rehearsal() {
+		a.cfg.Logger.Warn("ignoring --archive, because this cluster was restored as a rehearsal")
+		return
+	}
 	if a.cfg.Following() {
 		a.cfg.Logger.Warn(paused)
 	}
 	tasks.GoAfterCutover(a.Follow)
-	tasks.GoWhileLeader(a.Record)
-	tasks.GoWhileLeader(a.runRestoreTests)
+	if a.cfg.Home != "" {
+		tasks.GoAfterCutover(a.runLocationChecks)
+	}
+	for _, write := range []func(context.Context){a.Record, a.runRestoreTests} {
+		tasks.GoWhileLeader(func(ctx context.Context) {
+			if !a.cfg.Rehearsal() {
+				write(ctx)
+			}
+		})
+	}
 	tasks.BeforeStop(a.flushBriefly)
 }
 
@@ -134,7 +160,7 @@ func (a *Archiver) flushBriefly() {
 // archived, or archiving fails. A leader that received its data as a snapshot can continue the
 // archive only from such a point.
 func (a *Archiver) CatchUp(ctx context.Context, index group.Index) bool {
-	if a == nil {
+	if a == nil || a.cfg.Rehearsal() {
 		return true
 	}
 	a.Flush(ctx)
@@ -144,7 +170,7 @@ func (a *Archiver) CatchUp(ctx context.Context, index group.Index) bool {
 
 // Status returns the status of the archive as known to this member.
 func (a *Archiver) Status() *Status {
-	if a == nil {
+	if a == nil || a.cfg.Rehearsal() {
 		return nil
 	}
 	s := &Status{Status: a.Recorder.Status()}
@@ -154,6 +180,8 @@ func (a *Archiver) Status() *Status {
 	switch {
 	case a.cfg.Following():
 		s.Problem = paused
+	case s.Problem == "" && a.misplaced != "":
+		s.Problem = a.misplaced
 	case s.Problem == "" && a.tried.Problem != "":
 		s.Problem = "restore test failed: " + a.tried.Problem
 	}

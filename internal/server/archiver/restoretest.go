@@ -123,6 +123,14 @@ func (a *Archiver) testAndRepair(ctx context.Context, last archive.Tried) archiv
 // runTest runs one restore test and records the result in the archive. It records the start first,
 // so that the next leader does not immediately repeat the test.
 func (a *Archiver) runTest(ctx context.Context, last archive.Tried) (archive.Tried, error) {
+	if slot := a.cfg.RestoreSlot; slot != nil {
+		select {
+		case slot <- struct{}{}:
+			defer func() { <-slot }()
+		case <-ctx.Done():
+			return last, context.Cause(ctx)
+		}
+	}
 	last.Begun, last.Problem = time.Now().UTC(), ""
 	err := archive.WriteTried(ctx, a.cfg.Archive.Store, last)
 	if err == nil {
@@ -153,6 +161,7 @@ func (a *Archiver) restoreAndCompare(ctx context.Context) (at archive.Mark, err 
 	}
 	ctx, failed := context.WithCancelCause(ctx)
 	defer failed(nil)
+	defer restore.WatchMemory(a.cfg.Memory, failed)()
 	scratchFS := newScratch(disk, opts.Dir, failed)
 	opts.FS, opts.Fatal = scratchFS, scratchFS.fail
 	state := restore.NewLeanState(opts)

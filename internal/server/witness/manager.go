@@ -126,6 +126,9 @@ type storeGroup struct{ Member }
 
 func (g storeGroup) State() witnessctl.State {
 	table := g.Store().MemberTable()
+	if table.Witness == nil && table.IsRehearsal() {
+		table.Witness = new(store.WitnessSetting) // as after a removal, --witness is ignored
+	}
 	return witnessctl.State{
 		Config: table.Config, ConfigIndex: table.ConfigIndex,
 		Setting:   (*witnessctl.Setting)(table.Witness),

@@ -34,7 +34,8 @@ func Copy(fs vfs.FS, from, to string) error {
 		return d.Write(id)
 	})
 	if err != nil {
-		return fmt.Errorf("failed to copy %s to %s: %w", from, to, err)
+		return fmt.Errorf("failed to copy %s to %s: %w", from, to,
+			errors.Join(err, fs.RemoveAll(to+tempSuffix)))
 	}
 	return nil
 }
@@ -92,10 +93,30 @@ func (d *Dir) RemoveRecoveryLeftovers() error {
 	return err
 }
 
-// RestoreOwner gives the files that root has created in the Raft log, in the database and below the
-// extra paths to the owner of the identity file, who runs the member.
-func (d *Dir) RestoreOwner(extra ...string) {
-	for _, path := range append(extra, d.LogPath(), d.StatePath(), d.join(lockFile)) {
-		chownLike(d.fs, d.join(identityFile), d.fs.PathDir(path), d.fs.PathBase(path))
+// ClearMarks lets a member start that has been recovered. The marks that it removes describe the
+// member's part in the former cluster.
+func (d *Dir) ClearMarks() error {
+	id, err := d.Read()
+	if err != nil {
+		return err
+	}
+	if id.Removed = false; id.ForceNew == ForceNewStarted {
+		id.ForceNew = ForceNewDone
+	}
+	// The new identity file must have the owner of the old one.
+	chownLike(d.fs, d.join(identityFile), d.home, lockFile)
+	defer chownLike(d.fs, d.join(lockFile), d.home, identityFile)
+	return errors.Join(d.fs.RemoveAll(d.copyPath()), durable.SyncDir(d.fs, d.LogPath()),
+		d.Write(id))
+}
+
+// RestoreOwner gives the files that root has created during a recovery to the owner of the identity
+// file, who runs the member. kept is the copy of the previous data, or "".
+func (d *Dir) RestoreOwner(kept string) {
+	paths := []string{kept, d.LogPath(), d.StatePath(), d.ClustersPath(), d.join(lockFile)}
+	for _, path := range paths {
+		if path != "" {
+			chownLike(d.fs, d.join(identityFile), d.fs.PathDir(path), d.fs.PathBase(path))
+		}
 	}
 }

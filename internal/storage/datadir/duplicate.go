@@ -36,6 +36,7 @@ func (d *Dir) copyPath() string { return d.fs.PathJoin(d.LogPath(), copyMarker) 
 func (d *Dir) copyError(evidence string) error {
 	return fmt.Errorf("%s: %w: %s. To start a separate cluster with the same data, restore a "+
 		"snapshot into a new directory. To move the member, stop it and copy its directory "+
-		"again. If this directory is not a copy, stop the other process and delete %s",
+		"again. If the cluster is lost, run \"kvorum recover\" on this copy. If this directory "+
+		"is not a copy, stop the other process and delete %s",
 		d.path, ErrCopy, evidence, d.copyPath())
 }

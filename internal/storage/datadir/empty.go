@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -87,13 +89,17 @@ func (d *Dir) checkEmpty(known ...string) error {
 		"directory for a new member"
 	switch {
 	case slices.Contains(names, unfinishedDir):
-		remedy = "an import into it was interrupted: run the import again"
+		remedy = "a restore or import into it failed or was interrupted: run it again, or " +
+			"empty the directory to start without that data"
 	case slices.Contains(names, logDir) || slices.Contains(names, stateDir):
 		remedy = "this is a member's data: restore that file and any other missing files"
 	}
 	return fmt.Errorf("data directory %s: %w: it has no %s file but contains %q: %s",
 		d.home, ErrForeign, identityFile, names[0], remedy)
 }
+
+// Clear deletes a temporary database, but keeps its directory.
+func Clear(fs vfs.FS, path string) error { return flat(fs, path).clear(path) }
 
 // clear deletes the contents of a directory, except for ignored files. It keeps the directory
 // itself, which may be a mount point.

@@ -96,7 +96,7 @@ func TestFillAVolume(t *testing.T) {
 	}
 	put(t, fs, "d/"+unfinishedDir+"/IDENTITY", "d/log/1", "d/state/1") // left by a power loss
 	if _, err := Open(fs, "d"); !errors.Is(err, ErrForeign) ||
-		!strings.Contains(err.Error(), "run the import again") {
+		!strings.Contains(err.Error(), "run it again") {
 		t.Errorf("started on an unfinished import: %v", err)
 	}
 	if err := fill(nil); err != nil {

@@ -15,6 +15,13 @@ import (
 // tempSuffix is appended to the name of a directory while it is being filled.
 const tempSuffix = ".import"
 
+// Declined wraps an error with which the fill function of Make reports that no data is expected
+// after all. Make then leaves no marker, unless an earlier call did.
+type Declined struct{ Err error }
+
+func (d Declined) Error() string { return d.Err.Error() }
+func (d Declined) Unwrap() error { return d.Err }
+
 // CheckNew returns an error that wraps ErrExists if Make would reject the directory.
 func CheckNew(fs vfs.FS, path string) error {
 	d := flat(fs, path)
@@ -70,8 +77,10 @@ func (d *Dir) unfinished() []string {
 }
 
 // Make creates a data directory at path and calls fill to populate it. The directory must be empty
-// or not exist. The result appears atomically and is durable. The remains of an interrupted call
-// are replaced by the next one.
+// or not exist. The result appears atomically and is durable.
+//
+// A call that fails or is interrupted leaves a marker, so that no member bootstraps an empty
+// cluster in place of the expected data. The next call replaces it.
 func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
 	path = fs.PathJoin(path) // strip a trailing slash, so that the temporary directory is a sibling
 	if err := CheckNew(fs, path); err != nil {
@@ -81,6 +90,7 @@ func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
 		return fillEmpty(fs, path, fill)
 	}
 	temp := path + tempSuffix
+	marked := !absent(fs, temp)
 	d, err := flat(fs, temp).open()
 	if err != nil {
 		return err
@@ -90,12 +100,8 @@ func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
 		return errors.Join(fmt.Errorf("temporary directory %s: %w and contains a member's "+
 			"data: move it away, or use another --data-dir", temp, ErrExists), d.Close())
 	}
-	err = d.Reset()
-	if err == nil {
-		err = fill(d)
-	}
-	if err != nil {
-		return errors.Join(err, d.Close(), fs.RemoveAll(temp))
+	if err := d.populate(fill); err != nil {
+		return errors.Join(err, d.Close(), d.unmarkIfDeclined(err, marked))
 	}
 	// Hold the lock during the rename, because a concurrent call would reset the directory.
 	// Windows, however, cannot rename a directory that contains an open file.
@@ -124,25 +130,55 @@ func fillEmpty(fs vfs.FS, path string, fill func(*Dir) error) error {
 	}
 	temp := flat(fs, d.join(unfinishedDir))
 	temp.log, temp.state = d.LogPath(), d.StatePath()
-	err = fs.MkdirAll(temp.path, 0o700)
-	if err == nil {
-		err = durable.SyncDir(fs, path)
-	}
-	if err == nil {
-		err = temp.Reset()
-	}
-	if err == nil {
-		err = fill(temp)
+	marked := !absent(fs, temp.path)
+	if err = durable.MakeDir(fs, temp.path); err == nil {
+		err = temp.populate(fill)
 	}
 	if err != nil {
-		return errors.Join(err, temp.Reset(), fs.RemoveAll(temp.path), d.Close())
+		chownToDirOwner(fs, path)
+		return errors.Join(err, temp.unmarkIfDeclined(err, marked), d.Close())
 	}
 	chownToDirOwner(fs, path)
 	return errors.Join(d.complete(temp), d.Close())
 }
 
-// complete moves the identity from the temporary directory into d.
+// populate calls fill for a temporary directory. After an error, only the marker remains.
+func (d *Dir) populate(fill func(*Dir) error) error {
+	empty := func() error { return errors.Join(d.Reset(), d.fs.RemoveAll(d.join(ClustersDir))) }
+	err := errors.Join(empty(), d.Write(Identity{})) // a directory without files counts as empty
+	if err == nil {
+		err = fill(d)
+	}
+	if err != nil {
+		return errors.Join(err, empty())
+	}
+	return nil
+}
+
+func (d *Dir) unmarkIfDeclined(err error, markedBefore bool) error {
+	if markedBefore || !errors.As(err, new(Declined)) {
+		return nil
+	}
+	return d.fs.RemoveAll(d.path)
+}
+
+// ClustersPath returns the directory of the logical clusters. During Make, that is a temporary one
+// unless the data directory already has it.
+func (d *Dir) ClustersPath() string {
+	existing := d.fs.PathJoin(d.fs.PathDir(d.path), ClustersDir)
+	if d.fs.PathBase(d.path) == unfinishedDir && !absent(d.fs, existing) {
+		return existing
+	}
+	return d.fs.PathJoin(d.path, ClustersDir)
+}
+
+// complete moves the logical clusters and the identity from the temporary directory into d.
 func (d *Dir) complete(temp *Dir) error {
+	if clusters := temp.join(ClustersDir); !absent(d.fs, clusters) {
+		if err := durable.Rename(d.fs, clusters, d.join(ClustersDir)); err != nil {
+			return fmt.Errorf("failed to finalize the data directory: %w", err)
+		}
+	}
 	if err := d.fs.Rename(temp.join(identityFile), d.join(identityFile)); err != nil {
 		return fmt.Errorf("failed to finalize the data directory: %w", err)
 	}

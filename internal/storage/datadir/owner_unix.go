@@ -14,7 +14,7 @@ import (
 // who is expected to run the member. It never follows symbolic links out of the directory. Errors
 // are ignored: at startup, the member reports any file that it cannot open.
 func chownToDirOwner(files vfs.FS, path string) {
-	chownLike(files, path, path, lockFile, logDir, stateDir, unfinishedDir)
+	chownLike(files, path, path, lockFile, logDir, stateDir, unfinishedDir, ClustersDir)
 }
 
 // chownLike transfers the named trees in the directory path to the owner of the file like.

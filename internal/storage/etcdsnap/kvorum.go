@@ -17,6 +17,8 @@ type Features struct {
 	// Level is the feature level. It is 0 for a snapshot that etcd or an older release created.
 	Level  uint64  `json:"level"`
 	Quotas []Quota `json:"quotas,omitempty"`
+	// Catalog holds the records of the logical clusters, but none of their data.
+	Catalog map[uint64]string `json:"catalog,omitempty"`
 }
 
 // Quota is a prefix quota. Its usage is not stored, because etcd may change the keys.
@@ -50,7 +52,7 @@ func (s State) kvorumBuckets() []bucket {
 	}
 }
 
-// Features reads the feature level and the quotas.
+// Features reads the feature level, the quotas and the catalog.
 func (r *Reader) Features() (f Features, err error) {
 	err = r.readJSON(bucketKvorum, kvorumFeatures, &f)
 	return f, err

@@ -1,7 +1,13 @@
-// Package restore rebuilds the store from a continuous backup archive. It is used to create the
-// data directory of a member of a new cluster, to verify that a restore would succeed, and to
-// replay past changes for change data capture. Recovery, which follows a loss of quorum, can also
-// take its data from a surviving member.
+// Package restore brings data back: from a continuous backup, a snapshot file or a surviving data
+// directory. Every kind of recovery is a [Job], and takes the same steps:
 //
-// No goroutine outlives the call that started it.
+//	load      the Source fills a temporary database
+//	review    the caller completes the Plan, and shows it or rejects it
+//	reset     the database gets its new members and its next revision
+//	extend    the logical clusters of the Plan are restored, each by a Job of its own
+//	fence     the former cluster loses its witness and its archive
+//	commit    the data directory appears (Member), or is replaced in one step (Survivor)
+//
+// A Job that fails or is interrupted can be repeated. The package also rebuilds a store for restore
+// tests and for change data capture. No goroutine outlives the call that started it.
 package restore

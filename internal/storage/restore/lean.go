@@ -1,13 +1,18 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -71,4 +76,30 @@ func (s *LeanState) ApplyTo(label uint64, entries []*raftpb.Entry) (bool, error)
 		return false, err
 	}
 	return s.State.ApplyTo(label, entries)
+}
+
+// errMemory ends a restore that would disturb the clients of its process.
+var errMemory = errors.New("the restore was stopped, because the memory budget is nearly " +
+	"exhausted: raise --memory-budget, or run \"kvorum restore\" on another machine")
+
+// memoryInterval is the time between two checks of WatchMemory.
+const memoryInterval = 100 * time.Millisecond
+
+// WatchMemory cancels a restore inside a running member as soon as that member has to delay writes
+// for lack of memory. The caller must call stop.
+func WatchMemory(g *budget.Governor, cancel context.CancelCauseFunc) (stop func()) {
+	ctx, end := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for g.Pressure() < budget.Throttling {
+			if !retry.For(ctx, memoryInterval) {
+				return
+			}
+		}
+		cancel(errMemory)
+	})
+	return func() {
+		end()
+		watcher.Wait()
+	}
 }

@@ -54,10 +54,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	var unknown []string
 	seen := make(map[string]bool)
 	for _, source := range s.Sources {
-		if source.hasQuorum {
-			return nil, fmt.Errorf("member %s has a quorum, so the cluster needs no recovery: "+
-				"start this member, or replace it with \"kvorum member replace\" if its data is "+
-				"lost", source.Name)
+		// The operator may choose a side of a logical cluster's conflict while the other one runs.
+		if source.hasQuorum && !(s.logical && from != "") {
+			return nil, refuse(NoRecovery, "member %s has a quorum, so the cluster needs no "+
+				"recovery: start a member that is down, or replace it with \"kvorum member "+
+				"replace\" if its data is lost", source.Name)
 		}
 		if source.voter && source.usable() && !seen[source.ID] {
 			seen[source.ID] = true
@@ -69,8 +70,8 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	}
 	chosen := s.Newest()
 	switch {
-	case s.Witness != nil && s.Witness.Fenced && !s.ignoreFence:
-		return nil, errSecondRecovery(errors.New(s.Witness.Problem))
+	case s.Witness != nil && s.Witness.Fenced && !s.options.IgnoreFence:
+		return nil, SecondRecovery(errors.New(s.Witness.Problem))
 	case from != "":
 		i := slices.IndexFunc(s.Sources, func(c *Source) bool {
 			return c.Name == from || c.ID == from || c.Location == from
@@ -78,29 +79,35 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		if i < 0 {
 			return nil, usage.Errorf("--from %s is not one of the sources above", from)
 		}
-		if chosen = s.Sources[i]; !chosen.usable() && chosen.Problem != errCorruptAlarm.Error() {
+		if chosen = s.Sources[i]; !chosen.usable() && chosen.mark == nil {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
 	case chosen != nil && len(s.conflicting(chosen)) > 0:
-		return nil, fmt.Errorf("%s and %s have conflicting histories, so neither is newer: "+
-			"compare them with \"kvorum conflict\", and select a source with --from", chosen.Name,
-			strings.Join(s.conflicting(chosen), ", "))
-	case 2*len(alive) > voters && voters > 0 && chosen.State != Restorable:
-		// If the archive is newer than a quorum, those members have lost committed entries.
-		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum: start "+
-			"them and check the network, and the cluster resumes without data loss; to recover "+
-			"anyway, select a source with --from", len(alive), voters)
+		return nil, refuse(ResolveConflict,
+			"%s and %s have conflicting histories, so neither is newer: "+
+				"compare them with \"kvorum conflict\", and select a source with --from",
+			chosen.Name, strings.Join(s.conflicting(chosen), ", "))
+	case s.options.Rehearsal && chosen != nil:
+	case 2*len(alive) > voters && voters > 0 && (chosen.State != Restorable || s.logical):
+		// If the archive is newer than a quorum, those members have lost committed entries. A
+		// logical cluster, however, may have elected a leader since its members were queried.
+		return nil, refuse(StartMembers,
+			"%d of %d voting members have their data, which is a quorum: start "+
+				"them and check the network, and the cluster resumes without data loss; to "+
+				"recover anyway, select a source with --from", len(alive), voters)
 	case 2*len(alive) == voters && s.Witness.votes() && s.Witness.elects(alive):
-		return nil, fmt.Errorf("%d of %d voting members have their data, which is a quorum with "+
-			"the witness: start them and check their access to the witness, and the cluster "+
-			"resumes without data loss; to recover anyway, select a source with --from", len(alive),
-			voters)
+		return nil, refuse(StartMembers,
+			"%d of %d voting members have their data, which is a quorum with "+
+				"the witness: start them and check their access to the witness, and the cluster "+
+				"resumes without data loss; to recover anyway, select a source with --from",
+			len(alive), voters)
 	case len(unknown) > 0:
-		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix the problem "+
-			"above, or select a source with --from", strings.Join(unknown, " and "))
+		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix that "+
+			"problem, or select a source with --from", strings.Join(unknown, " and "))
 	case chosen == nil:
-		return nil, fmt.Errorf("no source has usable data: run this command on another member, " +
-			"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
+		return nil, refuse(RestoreSnapshot,
+			"no source has usable data: run this command on another member, "+
+				"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
 	}
 	return chosen, s.checkFeasible(chosen)
 }
@@ -121,30 +128,44 @@ func (s *Survey) checkFeasible(source *Source) error {
 	local := s.Sources[0]
 	switch {
 	case source.remote:
-		return fmt.Errorf("the data to recover is on member %s: stop that member and run \"kvorum "+
-			"recover\" there", source.Name)
-	case local.State != Unusable, s.Empty && source.State == Restorable:
+		return refuse(RecoverElsewhere,
+			"the data to recover is on member %s: stop that member and run \"kvorum "+
+				"recover\" there", source.Name)
+	case s.logical, local.State != Unusable, local.mark != nil,
+		s.Empty && source.State == Restorable:
 		return nil
 	case source.State == Restorable:
 		return fmt.Errorf("%s is unusable: move it away and retry, to restore the archive into an "+
 			"empty directory", local.Location)
 	}
-	return fmt.Errorf("the data to recover is in %s: run \"kvorum recover\" with the flags of "+
-		"member %s and --data-dir %s", source.Location, source.Name, source.Location)
+	return refuse(RecoverElsewhere,
+		"the data to recover is in %s: run \"kvorum recover\" with the flags of "+
+			"member %s and --data-dir %s", source.Location, source.Name, source.Location)
 }
 
 // Losses describes the acknowledged writes that a recovery from source can lose.
 func (s *Survey) Losses(source *Source) []string {
-	out := []string{}
+	out := s.lostWrites(source)
+	if loss := s.witnessLoss(source); loss != "" {
+		out = append(out, loss)
+	}
+	if s.options.Archive == nil {
+		out = append(out, "No archive was inspected. If the cluster has continuous backup, pass "+
+			"--archive: the archive may have newer data.")
+	}
+	return out
+}
+
+// lostWrites is the part of Losses that the other sources show.
+func (s *Survey) lostWrites(source *Source) (out []string) {
 	var missing []string
-	hasArchive := false
 	for _, other := range s.Sources {
-		hasArchive = hasArchive || other.Name == ArchiveName
 		switch {
 		case other == source:
 		case other.usable() && compare(other, source) > 0:
 			out = append(out, fmt.Sprintf("%s has NEWER data, up to log entry %d. Those writes "+
-				"will be lost.", other.Name, other.Index))
+				"will be lost, including any changes of users, roles and logical clusters.",
+				other.Name, other.Index))
 		case other.State == Unknown, other.voter && !other.usable():
 			missing = append(missing, other.Name)
 		}
@@ -161,13 +182,6 @@ func (s *Survey) Losses(source *Source) []string {
 		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even "+
 			"if they were acknowledged. If the data of these members still exists, start them "+
 			"instead.", after, strings.Join(missing, " and ")))
-	}
-	if loss := s.witnessLoss(source); loss != "" {
-		out = append(out, loss)
-	}
-	if !hasArchive {
-		out = append(out, "No archive was inspected. If the cluster has continuous backup, pass "+
-			"--archive: the archive may have newer data.")
 	}
 	return out
 }
@@ -206,9 +220,16 @@ func (s *Survey) Print(out io.Writer) {
 	if w != nil && w.Problem != "" {
 		fmt.Fprintf(out, "witness: %s\n", w.Problem)
 	}
+	for _, problem := range s.problems() {
+		fmt.Fprintln(out, problem)
+	}
+}
+
+func (s *Survey) problems() (all []string) {
 	for _, source := range s.Sources {
 		if source.Problem != "" {
-			fmt.Fprintf(out, "%s: %s\n", source.Name, source.Problem)
+			all = append(all, source.Name+": "+source.Problem)
 		}
 	}
+	return all
 }

@@ -2,8 +2,6 @@ package restore
 
 import (
 	"testing"
-
-	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
 // TestRevisionBump checks that the bump exceeds any revision that clients may have seen, in the old
@@ -11,7 +9,7 @@ import (
 func TestRevisionBump(t *testing.T) {
 	for _, c := range []struct {
 		from    int64
-		highest uint64
+		highest int64
 		want    int64
 	}{
 		{17, 17, RevisionBump},
@@ -22,17 +20,15 @@ func TestRevisionBump(t *testing.T) {
 		{17 + RevisionBump, 25 + RevisionBump, RevisionBump},
 		{17 + RevisionBump, 25, RevisionBump},
 	} {
-		one := Member{Members: make([]store.Member, 1)}
-		if got := one.revisionBump(c.from, c.highest); got != c.want {
-			t.Errorf("from %d with highest revision %d: bump %d, want %d", c.from, c.highest, got,
-				c.want)
+		if got, err := (Revisions{}).next(c.from, c.highest); got != c.from+c.want || err != nil {
+			t.Errorf("from %d with highest revision %d: got %d, %v; want a bump of %d", c.from,
+				c.highest, got, err, c.want)
 		}
-		several := Member{Members: make([]store.Member, 3)}
-		if got := several.revisionBump(c.from, c.highest); got != RevisionBump {
-			t.Errorf("one of several members: %d", got)
+		if got, _ := (Revisions{Exact: true}).next(c.from, c.highest); got != c.from {
+			t.Errorf("revision %d became %d without a bump", c.from, got)
 		}
-		if got := (Member{KeepRevisions: true}).revisionBump(c.from, c.highest); got != 0 {
-			t.Errorf("bump of %d with KeepRevisions", got)
-		}
+	}
+	if got, err := (Revisions{Exact: true, Bump: MaxRevision}).next(1, 1); err == nil {
+		t.Errorf("accepted revision %d", got)
 	}
 }

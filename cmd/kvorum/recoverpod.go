@@ -1,0 +1,102 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// A pod has no shell, and its member cannot be stopped while a command runs next to it. kvorum
+// recover therefore takes the flags from the running process, and leaves a request that the member
+// carries out when it starts again.
+
+const (
+	// recoverRequestFile is in the data directory, which ignores names that start with a dot.
+	recoverRequestFile = ".recover"
+	// recoverRequestLife keeps a forgotten request from taking effect during a later outage.
+	recoverRequestLife = 15 * time.Minute
+	// maxRecoverInputBytes limits the request and a command line.
+	maxRecoverInputBytes = 1 << 20
+)
+
+// recoverRequest is the content of recoverRequestFile.
+type recoverRequest struct {
+	recoverChoices
+	Time      time.Time `json:"time"`
+	Confirmed []string  `json:"confirmed"`
+}
+
+// flagsOfProcess returns the flags of a running kvorum serve.
+func flagsOfProcess(pid int) ([]string, error) {
+	line, err := bounded.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid), maxRecoverInputBytes)
+	if err != nil {
+		return nil, fmt.Errorf("--pid: %w: pass the member's flags instead", err)
+	}
+	args := commandLine(strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00"))
+	if len(args) == 0 || args[0] != "serve" && args[0] != etcdName {
+		return nil, fmt.Errorf("--pid: process %d is not a member: pass the member's flags", pid)
+	}
+	return args[1:], nil
+}
+
+// sources describes which stores the plan replaces, and with which data.
+func (c *recoverCommand) sources() []string {
+	return append([]string{c.result.From}, c.job.Plan.Names(restore.Restore)...)
+}
+
+// requestRecovery implements --at-restart.
+func (c *recoverCommand) requestRecovery() error {
+	data, err := json.Marshal(recoverRequest{c.recoverChoices, time.Now(), c.sources()})
+	if err == nil {
+		err = durable.WriteOutput(filepath.Join(c.cfg.DataDir, recoverRequestFile), data, 0o644)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.out, "\nRestart the member within %v, for example with \"kubectl delete pod\". "+
+		"It repeats these checks, recovers, and logs the next steps.\n", recoverRequestLife)
+	return nil
+}
+
+// recoverIfRequested carries out a request of --at-restart, once, and reports whether there was
+// one. After a failure, the member starts with its previous data.
+func recoverIfRequested(
+	cmd *cobra.Command, flags *config.Config, member *node.Config,
+) (found bool, err error) {
+	path := filepath.Join(member.Server.DataDir, recoverRequestFile)
+	data, err := bounded.ReadFile(path, maxRecoverInputBytes)
+	if err != nil {
+		return false, nil //nolint:nilerr // the member reports an unusable data directory
+	}
+	if err := os.Remove(path); err != nil {
+		return true, err
+	}
+	var request recoverRequest
+	if err = json.Unmarshal(data, &request); time.Since(request.Time).Abs() > recoverRequestLife {
+		err = cmp.Or(err, errors.New("the request has expired"))
+	}
+	if err == nil {
+		c := &recoverCommand{
+			recoverChoices: request.recoverChoices, yes: true, start: true, out: cmd.ErrOrStderr(),
+			confirmed: request.Confirmed,
+		}
+		err = c.recover(cmd, flags, member)
+	}
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: the requested recovery failed: %v\n", err)
+	}
+	return true, nil
+}

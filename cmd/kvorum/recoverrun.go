@@ -1,0 +1,266 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/cli/recovery"
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// recover inspects the cluster, prints the plan, and carries it out after the confirmation.
+func (c *recoverCommand) recover(
+	cmd *cobra.Command, flags *config.Config, member *node.Config,
+) error {
+	defer exitIfCanceled(cmd.Context())() // a recovery survives a crash at any point
+	defer c.begin(cmd, flags, member.Server)()
+	survey, err := c.inspect(member)
+	if err != nil {
+		return err
+	}
+	defer survey.Close()
+	c.result.Survey = survey
+	survey.Print(c.out)
+	if err := c.plan(survey); err != nil {
+		fmt.Fprintf(c.out, "Procedure: %s\n", c.result.Procedure)
+		return err
+	}
+	if c.confirmed != nil && !slices.Equal(c.confirmed, c.sources()) {
+		c.printPlan(c.out)
+		return errors.New("the plan has changed since it was confirmed: request it again")
+	}
+	if survey.Empty {
+		err = c.restoreEmpty(survey)
+	} else {
+		err = c.recoverInPlace(survey)
+	}
+	if f := c.job.Fencing; f != nil && f.WitnessFenced {
+		c.result.WitnessFenced = true
+		fmt.Fprintln(c.out, "\nFenced the witness, so that the former members cannot use it.")
+	}
+	c.printWarnings(c.out)
+	c.result.Warnings = c.job.Plan.Warnings
+	switch {
+	case errors.Is(err, witnessctl.ErrFenced):
+		return recovery.SecondRecovery(err)
+	case err != nil && cmd.Context().Err() != nil:
+		return errors.New("interrupted: run the command again")
+	case err != nil:
+		return err
+	case c.dryRun:
+	case c.atRestart:
+		return c.requestRecovery()
+	default:
+		c.printResult()
+	}
+	return c.job.Plan.Err()
+}
+
+func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, err error) {
+	cfg := &c.cfg
+	o := recovery.Options{
+		Name: cfg.Name, DataDir: cfg.DataDir, Survivors: c.Survivors, Members: cfg.InitialCluster,
+		Witness: cfg.Witness, IgnoreFence: c.IgnoreFence, Cluster: c.Cluster, From: c.From,
+		MayRun: c.dryRun || c.atRestart, Rehearsal: c.rehearsal,
+	}
+	if o.Peers, err = member.PeerClient(); err != nil {
+		return nil, err
+	}
+	if cfg.Archive != nil {
+		o.Archive = cfg.Archive.Store
+	}
+	c.bar.Show("inspecting the members and the archive")
+	defer c.bar.End()
+	if survey, err = recovery.Inspect(c.cmd.Context(), o); err != nil {
+		return nil, err
+	}
+	name, urls := survey.Self()
+	cfg.Name, cfg.InitialCluster = name, map[string][]string{name: urls}
+	return survey, nil
+}
+
+// plan selects the source of each store. It returns an error if nothing can be recovered here.
+func (c *recoverCommand) plan(survey *recovery.Survey) error {
+	job, root := c.job, c.job.Plan.Stores[0]
+	job.Fencing, job.Highest = survey.Fencing(c.Fence), survey.Highest
+	job.Plan.Rehearsal = survey.Rehearsal
+	source, refused := survey.Choose(c.From)
+	c.result.Procedure = survey.Diagnose(refused)
+	switch {
+	case c.Cluster != "" && survey.Empty:
+		return usageErrorf("--cluster requires the data directory of a member of the root")
+	case c.Cluster != "":
+		root.Action, refused = restore.Keep, errors.New("the logical cluster was not recovered")
+	case c.All && !survey.Empty && recovery.ProcedureOf(refused) == recovery.NoRecovery:
+		root.Action = restore.Keep
+	case refused != nil:
+		return refused
+	default:
+		job.Source = survey.Data(source, byteProgress(c.bar, "restored"))
+		job.Plan.Losses = survey.Losses(source)
+		c.result.From, c.result.Losses = source.Name, job.Plan.Losses
+		if err := job.Estimate(c.cmd.Context()); err != nil {
+			return err
+		}
+	}
+	if c.result.Plan = job.Plan; survey.Empty { // the catalog is in the archive
+		return nil
+	}
+	if err := c.planClusters(survey, nil); err != nil {
+		return err
+	}
+	switch {
+	case root.Action == restore.Restore || len(job.Plan.Names(restore.Restore)) > 0:
+		c.result.Procedure = recovery.Recover
+		return nil
+	case len(job.Plan.Names(restore.Elsewhere)) > 0:
+		c.result.Procedure = recovery.RecoverElsewhere
+		refused = errors.New("the data to recover is on another machine")
+	case job.Plan.Err() != nil:
+		c.result.Procedure, refused = recovery.Undetermined, job.Plan.Err()
+	}
+	if len(job.Plan.Stores) > 1 {
+		c.printPlan(c.out)
+	}
+	return refused
+}
+
+func (c *recoverCommand) planClusters(survey *recovery.Survey, l *restore.Loaded) error {
+	// In a rehearsal, a copy that was left as it is would connect to the original's machines.
+	all := c.All || c.Cluster != "" || c.rehearsal
+	return c.clusters(all).FromSurvivors(c.cmd.Context(), survey, l)
+}
+
+// approve prints the plan, and has it confirmed.
+func (c *recoverCommand) approve() error {
+	c.bar.End()
+	fmt.Fprintf(c.out, "Procedure: %s\n\n", c.result.Procedure)
+	if c.result.From != "" {
+		fmt.Fprintf(c.out, "Plan: make %s a single-member cluster with the data of %s.\n",
+			c.cfg.Name, c.result.From)
+	}
+	if c.printPlan(c.out); c.dryRun {
+		return nil
+	}
+	return confirm(c.cmd, c.yes, "Make sure that the lost members stay down.")
+}
+
+func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
+	if err := c.approve(); err != nil || c.dryRun || c.atRestart {
+		return err
+	}
+	// The recovered catalog can have logical clusters that this machine has never seen.
+	c.job.Review = func(l *restore.Loaded) error {
+		planned := len(c.job.Plan.Stores)
+		err := c.planClusters(survey, l)
+		if len(c.job.Plan.Stores) > planned {
+			fmt.Fprintln(c.out, "\nThe recovered data lists further logical clusters:")
+			c.printPlan(c.out)
+		}
+		return err
+	}
+	c.bar.Show("recovering the data")
+	c.result.Kept, err = restore.Survivor{
+		DataDir: c.cfg.DataDir, PeerURLs: c.cfg.InitialCluster[c.cfg.Name],
+		Store: c.cfg.RestoreOptions(),
+	}.Recover(c.cmd.Context(), c.job)
+	return err
+}
+
+// restoreEmpty restores the archive into an empty data directory.
+func (c *recoverCommand) restoreEmpty(survey *recovery.Survey) error {
+	if c.atRestart || c.dryRun && c.pid != 0 { // a pod has no space for a temporary database
+		return c.approve()
+	}
+	cfg := c.cfg
+	if err := datadir.CheckLogUnused(vfs.Default, cfg.DataDir, cfg.LogDir); err != nil {
+		return err
+	}
+	cfg.InitialClusterToken = rand.Text() // former members must not recognize the cluster
+	target, err := server.RestoreTarget(cfg)
+	if err != nil {
+		return err
+	}
+	c.job.Review = func(l *restore.Loaded) error {
+		if err := c.planClusters(survey, l); err != nil {
+			return err
+		}
+		if err := c.approve(); err != nil {
+			return datadir.Declined{Err: err}
+		}
+		return nil
+	}
+	if err := c.create(target); err != nil || c.dryRun {
+		return err
+	}
+	return datadir.MoveLog(vfs.Default, cfg.DataDir, cfg.LogDir)
+}
+
+func (c *recoverCommand) printResult() {
+	r, plan := &c.result, c.job.Plan
+	if root := plan.Stores[0]; root.Action == restore.Restore {
+		r.Revision, r.NewRevision, r.Keys = root.Revision, root.NextRevision, root.Contents.Keys
+		fmt.Fprintf(c.out, "\nRecovered %s at revision %d. The cluster resumes at revision %d.\n",
+			textutil.Pluralize(r.Keys, "key"), r.Revision, r.NewRevision)
+	}
+	if n := len(plan.Names(restore.Restore)); n > 0 {
+		fmt.Fprintf(c.out, "Recovered %s.\n", textutil.Pluralize(n, "logical cluster"))
+	}
+	if r.Kept != "" {
+		fmt.Fprintf(c.out, "The previous data is in %s; delete it when the cluster is healthy.\n",
+			r.Kept)
+	}
+	fmt.Fprintln(c.out, "\nNext steps:")
+	for i, step := range c.nextSteps() {
+		fmt.Fprintf(c.out, "  %d. %s\n", i+1, step)
+	}
+}
+
+func (c *recoverCommand) nextSteps() (steps []string) {
+	plan := c.job.Plan
+	if !c.start {
+		steps = []string{"Start this member as usual, for example with \"systemctl start kvorum\"."}
+	}
+	replacesRoot := !c.rehearsal && plan.Stores[0].Action == restore.Restore
+	if replacesRoot {
+		steps = append(steps, c.rejoinStep())
+	}
+	if names := plan.Names(restore.Elsewhere); len(names) > 0 {
+		steps = append(steps, fmt.Sprintf("Recover the logical clusters %s on the machines that "+
+			"the plan names.", strings.Join(names, ", ")))
+	}
+	steps = append(steps, "Verify the cluster with \"kvorum status\".")
+	if !replacesRoot || plan.Rehearsal || c.cfg.Witness != "" {
+		return steps
+	}
+	for _, w := range slices.Backward(c.job.Fencing.Witnesses) {
+		if w.Setting.ID != 0 {
+			return append(steps, fmt.Sprintf("Add a new witness with \"kvorum witness add %s\", "+
+				"unless a member runs with --witness.", shellWord(w.Setting.Location)))
+		}
+	}
+	return steps
+}
+
+func (c *recoverCommand) rejoinStep() string {
+	giveUp := "move its data directory and any --wal-dir away"
+	if len(c.job.Plan.Stores) > 1 {
+		giveUp = fmt.Sprintf("run \"kvorum conflict --endpoints THIS-MEMBER --keep %s --data-dir "+
+			"DIR\" if it has data (this keeps its logical clusters in DIR/clusters/)",
+			shellWord(c.cfg.Name))
+	}
+	return "On each other machine, stop the member, " + giveUp + ", and start it with --join " +
+		"and a client URL of this member (with authentication, also --join-user)."
+}

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// eventually repeats a command until it succeeds with output that contains text.
+func eventually(t *testing.T, args []string, text string) {
+	t.Helper()
+	for {
+		r := runLine(t, "", args...)
+		if r.status == 0 && strings.Contains(r.out, text) {
+			return
+		}
+		if !retry.For(t.Context(), 20*time.Millisecond) {
+			t.Fatal(r)
+		}
+	}
+}
+
+// createTenant creates a logical cluster whose key "owner" holds its name.
+func createTenant(t *testing.T, root *served, name string, flags ...string) *served {
+	t.Helper()
+	tenant := &served{client: freeAddress(t)}
+	_, port, _ := strings.Cut(tenant.client, ":")
+	expect(t, 0, append(root.command("cluster", "create", name, "--port="+port), flags...))
+	expect(t, 0, tenant.command("put", "owner", name))
+	return tenant
+}
+
+// TestRestoreAllStores loses the only machine of a root with logical clusters, and restores it in
+// each way.
+func TestRestoreAllStores(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place, set := filepath.Join(dir, "archive"), filepath.Join(dir, "set")
+	a, peer := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	expect(t, 0, a.command("put", "k", "early"))
+	expect(t, 0, a.command("put", "k", "late"))
+	shop := createTenant(t, a, "shop", "--quota=8MiB")
+	secure := func(s *served) {
+		expect(t, 0, s.command("user", "add", "root:secret"))
+		expect(t, 0, s.command("user", "grant-role", "root", "root"))
+		expect(t, 0, s.command("auth", "enable"))
+	}
+	const login = "--user=root:secret"
+	secure(shop)
+	expect(t, 1, a.command("snapshot", "save", "--all", set+"-open"), "restricts access")
+	expect(t, 1, []string{"snapshot", "status", set + "-open"}, "shop-")
+	secure(a) // like the creation, it leaves the root at revision 3
+	expect(t, 0, a.command("snapshot", "save", set+".db", login), "1 logical cluster")
+	expect(t, 0, a.command("snapshot", "save", "--all", set, login))
+	expect(t, 0, []string{"snapshot", "status", set}, "shop-")
+	expect(t, 0, shop.command("put", "last", "1", login))
+	parts, _ := filepath.Glob(filepath.Join(place, "clusters", "shop-*"))
+	awaitArchived(t, parts[0], 3)
+	dryRun := []string{"restore", "--from", place, "--dry-run", "--all"}
+	eventually(t, append(dryRun, "--revision=3"), "authentication on")
+	expect(t, 0, append(dryRun, "--revision=2"), "full access", "shop: created after")
+
+	rebuild := func(args ...string) {
+		t.Helper()
+		a.halt()
+		if err := os.RemoveAll(filepath.Join(dir, "a")); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, 0, append(args, a.args[1], a.args[2], "--initial-cluster=a="+peer),
+			"restored 1 logical cluster")
+		a.start(t)
+		eventually(t, shop.command("get", "owner", login), "shop")
+		expect(t, 1, shop.command("get", "owner"))
+		expect(t, 1, a.command("get", "k"))
+		expect(t, 0, a.command("cluster", "status", "shop", "-o=json", login), "8388608")
+	}
+	rebuild("import", "etcd-snapshot", set, "--mark-compacted", "--rehearsal")
+	if n := strings.Count(a.log.String(), "restored as a rehearsal"); n != 2 {
+		t.Errorf("%d stores of the rehearsal ignore the archive:\n%s", n, a.log)
+	}
+	a.halt()
+	expect(t, 0, a.recoverWith("--from=a", "--fence", "--yes"), "This is a rehearsal")
+	a.start(t)
+	rebuild("restore", "--from", place, "--all", "--fence", "--revision=3")
+	awaitArchived(t, place, restore.RevisionBump+3)
+	awaitArchived(t, parts[0], restore.RevisionBump+3)
+	a.halt()
+	expect(t, 0, append(dryRun, "--revision=2", "--name=a",
+		"--initial-cluster=a=http://h:1,b=http://i:1"), "2000000002")
+	expect(t, 0, []string{"archive", "status", place, "--all"}, "shop-")
+	expect(t, 0, []string{"archive", "verify", place, "--all"})
+	if err := os.RemoveAll(parts[0]); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, 1, []string{"archive", "verify", place, "--all"}, "shop-")
+	expect(t, 1, dryRun, "shop cannot be restored")
+}
+
+// TestRecoverAllStores loses two of three machines, recovers as in a pod, and lets one of them
+// return with its outdated copies.
+func TestRecoverAllStores(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, b, c := startThree(t, dir, func(string) []string { return []string{stableLeader} })
+	shared := createTenant(t, c, "shared", "--machines=c,a,b")
+	own := createTenant(t, c, "own", "--machines=c")
+	expect(t, 0, a.command("snapshot", "save", "--all", filepath.Join(dir, "current")), "own-")
+	expect(t, 0, c.command("conflict"))
+	expect(t, 1, c.recoverWith("--all", "--dry-run"), "Procedure: none")
+	a.halt()
+	b.halt()
+	eventually(t, c.recoverWith("--dry-run"), "pass --all")
+	expect(t, 0, c.command("snapshot", "save", "--all", filepath.Join(dir, "stale")),
+		"root.db may be stale", "shared-")
+	expect(t, 0, c.recoverWith("--all", "--yes", "--at-restart"), "Restart the member")
+	c.halt()
+	if err := os.WriteFile(filepath.Join(dir, "c", "log", "COPY"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.start(t)
+	eventually(t, shared.command("get", "owner"), "shared")
+	eventually(t, own.command("get", "owner", "--rev=2"), "own") // its history is untouched
+
+	expect(t, 0, c.command("conflict", "--keep=c", b.args[2], "--yes"), "--join")
+	b.args[len(b.args)-1] = "--join=" + c.client
+	b.start(t)
+	awaitVoters(t, c.client, 2)
+	expect(t, 0, c.command("cluster", "move", "shared", "--to=b"))
+	eventually(t, shared.command("put", "k", "v", "-o=json"), "100000000")
+	kept, _ := filepath.Glob(filepath.Join(dir, "b", "clusters", "shared-*", "former-*"))
+	if len(kept) != 1 {
+		t.Errorf("the outdated copy was not kept: %v", kept)
+	}
+}

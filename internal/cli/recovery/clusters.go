@@ -1,0 +1,168 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// Clusters adds the logical clusters to the plan of a job.
+type Clusters struct {
+	Job *restore.Job
+	// Member is the configuration of the root's member on this machine.
+	Member server.Config
+	// All is set if the logical clusters are to be restored.
+	All  bool
+	Show snapshotfile.ProgressFunc
+}
+
+// CheckTarget rejects a restore of all clusters from a backup if the data directory still has
+// copies of them, which may be newer.
+func (c Clusters) CheckTarget() error {
+	dir := c.Member.DataDir
+	if !c.All || datadir.Started(vfs.Default, dir) { // the latter is rejected as not empty
+		return nil
+	}
+	entries, err := logical.StoredEntries(vfs.Default, dir)
+	if len(entries) > 0 {
+		return usage.Errorf("%s holds logical clusters that may be newer than the backup: move it "+
+			"away, or restore only the root", filepath.Join(dir, datadir.ClustersDir))
+	}
+	return err
+}
+
+// FromArchive plans the clusters of a root that has been loaded from an archive. They return to the
+// same point in time.
+func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *restore.Archive) error {
+	var point archive.Point
+	if !root.Latest {
+		point.Time = cmp.Or(root.Point.Time, l.Time)
+	}
+	records := l.Store.Catalog().Records
+	entries, err1 := logical.Entries(records)
+	later, err2 := logical.Entries(l.Outside.Catalog)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		switch {
+		case e.Deleted():
+			c.note(e, restore.Skip, "deleted before the restore point; to bring it back, run "+
+				"\"kvorum cluster create\" with --from-archive")
+		case !e.Active():
+		case c.All:
+			c.distribute(ctx, e, &restore.Archive{
+				Store: e.Archive(root.Store), Point: point, AtOrBefore: true,
+			})
+		default:
+			c.note(e, restore.Skip, "the data of logical clusters is left out: pass --all, or "+
+				"keep each machine's clusters directory")
+		}
+	}
+	added := make(map[uint64]string)
+	for _, e := range later {
+		if records[e.ID] == "" {
+			added[e.ID] = c.reserve(e, "created after the restore point and left out; its clients "+
+				"are rejected until you run \"kvorum cluster create\" with --from-archive")
+		}
+	}
+	return l.Store.ImportCatalog(added)
+}
+
+// FromSnapshots plans the clusters of a root that has been loaded from a snapshot. If c.All is set,
+// dir is the directory with all snapshots.
+func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir string) error {
+	entries, err := logical.Entries(l.Outside.Catalog)
+	if err != nil {
+		return err
+	}
+	added := make(map[uint64]string)
+	for _, e := range entries {
+		if !c.All || !e.Active() {
+			added[e.ID] = c.reserve(e, "a snapshot file has no data of logical clusters; their "+
+				"clients are rejected unless you keep each machine's clusters directory, or run "+
+				"\"kvorum cluster create\"")
+			continue
+		}
+		added[e.ID] = e.Record()
+		c.distribute(ctx, e, &etcdmigrate.SnapshotFile{
+			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
+		})
+	}
+	return l.Store.ImportCatalog(added)
+}
+
+// reserve returns the record for a cluster that the restored catalog lacks. Without it, the
+// cluster's clients would reach the root.
+func (c Clusters) reserve(e *logical.Entry, reason string) string {
+	if e.Active() {
+		c.note(e, restore.Skip, reason)
+	}
+	return e.Reserved().Record()
+}
+
+// distribute assigns a cluster to one member of the new root. Every member makes the same choice.
+func (c Clusters) distribute(ctx context.Context, e *logical.Entry, from restore.Source) {
+	for _, name := range e.Machines {
+		if c.Member.InitialCluster[name] == nil {
+			c.Job.Plan.Warn("logical clusters lack a copy until machine %s joins, or until you "+
+				"run \"kvorum cluster drain %[1]s\"", name)
+		}
+	}
+	seed := e.Seed(slices.Collect(maps.Keys(c.Member.InitialCluster)))
+	if seed == c.Member.Name {
+		c.restoreHere(ctx, e, from, restore.Highest{})
+	} else {
+		c.note(e, restore.Elsewhere, "restored by this command on member "+seed)
+	}
+}
+
+// restoreHere plans the restore of a cluster on this machine.
+func (c Clusters) restoreHere(
+	ctx context.Context, e *logical.Entry, from restore.Source, highest restore.Highest,
+) {
+	whole, s := c.Job.Plan, c.note(e, restore.Restore, "")
+	highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
+	job := &restore.Job{
+		Plan:   &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal},
+		Source: from, Revisions: c.Job.Revisions, Highest: highest,
+	}
+	if f := c.Job.Fencing; f != nil && f.Archive != nil {
+		job.Fencing = &restore.Fencing{Archive: e.Archive(f.Archive)}
+		if whole.Stores[0].Action != restore.Restore { // otherwise the root's fence includes it
+			whole.Fences = append(whole.Fences, "the archive of "+e.Name)
+		}
+	}
+	if err := job.Estimate(ctx); err != nil {
+		s.Action, s.Reason = restore.Fail, errhint.OneLine(err.Error())
+	}
+	s.Create = func(ctx context.Context, dir string) error {
+		c.Show("restoring logical cluster %s", e.Name)
+		err := e.Recreate(ctx, job, c.Member, dir)
+		for _, warning := range job.Plan.Warnings {
+			whole.Warn("%s: %s", e.Name, warning)
+		}
+		return err
+	}
+}
+
+func (c Clusters) note(e *logical.Entry, a restore.Action, reason string) *restore.Store {
+	s := &restore.Store{Name: e.Name, Action: a, Reason: reason}
+	c.Job.Plan.Stores = append(c.Job.Plan.Stores, s)
+	return s
+}

@@ -1,0 +1,168 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// FromSurvivors plans the clusters that are not in the plan yet, each from a Survey of its own.
+// root is the survey of the root, and l its recovered database, or nil before that has been loaded.
+func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Loaded) error {
+	o := root.options
+	var records map[uint64]string
+	if l != nil {
+		records = l.Store.Catalog().Records
+	}
+	if len(records) > 0 {
+		var members []memberops.Member
+		for _, m := range l.Store.Members() {
+			members = append(members, memberops.Member{Name: m.Name, PeerURLs: m.PeerURLs})
+		}
+		root.addMachines(ctx, members)
+	}
+	stored, err1 := logical.StoredEntries(vfs.Default, o.DataDir)
+	entries, err2 := logical.Entries(records, stored...)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		planned := slices.ContainsFunc(c.Job.Plan.Stores, func(s *restore.Store) bool {
+			return s.Name == e.Name
+		})
+		if e.Active() && !planned && (o.Cluster == "" || o.Cluster == e.Name) {
+			c.Show("inspecting logical cluster %s", e.Name)
+			c.recoverOne(ctx, root, e)
+		}
+	}
+	if o.Cluster != "" && len(c.Job.Plan.Stores) == 1 {
+		return usage.Errorf("%s has no active logical cluster named %q", o.DataDir, o.Cluster)
+	}
+	return context.Cause(ctx)
+}
+
+func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry) {
+	s, from := root.surveyCluster(ctx, e, c.All), ""
+	root.locks = append(root.locks, s.locks...)
+	if root.options.Cluster != "" {
+		from = root.options.From
+	}
+	source, err := s.Choose(from)
+	switch procedure := ProcedureOf(err); {
+	case procedure == NoRecovery, procedure == StartMembers:
+		c.note(e, restore.Keep, "a quorum of this logical cluster survives, as long as every "+
+			"machine keeps its clusters directory")
+	case procedure == RecoverElsewhere:
+		c.note(e, restore.Elsewhere, fmt.Sprintf("machine %s has the newest copy: once it "+
+			"belongs to a working root, stop it and run \"kvorum recover --all\" there",
+			source.Name))
+	case !c.All:
+		c.note(e, restore.Skip, "this logical cluster has lost its quorum, and is left out: pass "+
+			"--all to recover it")
+	case procedure == RestoreSnapshot:
+		c.note(e, restore.Fail, "no copy was found: start its machines, pass --archive, or "+
+			"delete the logical cluster and create it with --from-snapshot")
+	case err != nil && from != "":
+		c.note(e, restore.Fail, err.Error())
+	case err != nil:
+		c.note(e, restore.Fail, strings.Join(append(s.problems(),
+			err.Error()+" and --cluster "+e.Name), "; "))
+	default:
+		c.restoreHere(ctx, e, s.Data(source, nil), s.Highest)
+		for _, loss := range s.lostWrites(source) {
+			c.Job.Plan.Losses = append(c.Job.Plan.Losses, e.Name+": "+loss)
+		}
+	}
+}
+
+// surveyCluster derives the survey of a logical cluster from that of the machines.
+func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchive bool) *Survey {
+	out := &Survey{ClusterID: strconv.FormatUint(e.ID, 16), options: s.options, logical: true}
+	for _, machine := range s.Sources {
+		if machine.Name != ArchiveName {
+			out.addCopy(machine, e)
+		}
+	}
+	if out.newest == nil || !out.newest.usable() {
+		out.members = nil
+		for _, name := range e.Machines {
+			out.members = append(out.members, memberops.Member{Name: name})
+		}
+	}
+	known := len(s.Sources)
+	s.addMachines(ctx, out.members) // a recovered root lists only those that have joined it
+	for _, machine := range s.Sources[known:] {
+		out.addCopy(machine, e)
+	}
+	for _, source := range out.Sources {
+		source.ID = source.Name // a machine has one member
+		source.voter = slices.ContainsFunc(out.members, func(m memberops.Member) bool {
+			return m.Name == source.Name && !m.Learner
+		})
+	}
+	if s.options.Archive != nil && withArchive {
+		out.options.Archive = e.Archive(s.options.Archive)
+		out.addArchive(ctx)
+	}
+	out.findHighest()
+	return out
+}
+
+// addCopy adds what a machine has of a logical cluster.
+func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
+	source := &Source{
+		Name: machine.Name, Location: machine.Location, State: Unusable, remote: machine.remote,
+	}
+	p, hosted := machine.clusters[e.ID]
+	switch {
+	case hosted && p.Index != 0:
+		source.State, source.hasQuorum = Running, p.Leader
+		source.Index, source.Term, source.Revision = p.Index, p.Term, p.Revision
+	case hosted:
+		source.fail(Unknown, errors.New("its member of the logical cluster does not run"))
+	case machine.clusters != nil, machine.State == Unreachable:
+	case !machine.remote:
+		dir, err := e.MemberDir(vfs.Default, machine.Location)
+		if dir != "" {
+			err = s.readDirectory(source, dir)
+		}
+		if err != nil {
+			source.fail(Unknown, err)
+		}
+	case slices.Contains(e.Machines, machine.Name):
+		source.fail(Unknown, errors.New("the machine does not report its logical clusters"))
+	}
+	if source.usable() && source.Revision < e.FirstRevision {
+		source.hasQuorum = false
+		source.fail(Unusable, errors.New("an earlier recovery has replaced this copy"))
+	}
+	s.Sources = append(s.Sources, source)
+}
+
+// addMachines queries the members that are not among the sources yet.
+func (s *Survey) addMachines(ctx context.Context, members []memberops.Member) {
+	var wait sync.WaitGroup
+	for _, m := range members {
+		if s.options.Rehearsal || m.Name == "" ||
+			slices.ContainsFunc(s.Sources, func(o *Source) bool { return o.Name == m.Name }) {
+			continue
+		}
+		source := &Source{
+			Name: m.Name, Location: strings.Join(m.PeerURLs, ","), State: Unreachable, remote: true,
+		}
+		s.Sources = append(s.Sources, source)
+		wait.Go(func() { source.query(ctx, s.options.Peers, m) })
+	}
+	wait.Wait()
+}

@@ -1,0 +1,54 @@
+package logical
+
+import (
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/replica"
+)
+
+var _ server.Hosted = (*Machine)(nil)
+
+// Member implements server.Hosted.
+func (m *Machine) Member(cluster uint64) (member *server.Server, restricted bool) {
+	in, e := m.serving(cluster), m.view.Load().entries[cluster]
+	if in == nil || e == nil {
+		return nil, false
+	}
+	return in.node.Server(), len(e.ClientNames) > 0
+}
+
+// Positions implements server.Hosted.
+func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
+	all := make(map[uint64]bootstrap.ClusterPosition)
+	for _, value := range m.runners.Range {
+		r := value.(*runner)
+		e, in := r.entry.Load(), r.current.Load()
+		if in == nil {
+			if dir, err := e.MemberDir(m.files.fs, m.cfg.Root.DataDir); dir != "" || err != nil {
+				all[e.ID] = bootstrap.ClusterPosition{}
+			}
+		} else if p := in.node.Server().LogPosition(); p.Index != 0 {
+			all[e.ID] = bootstrap.ClusterPosition{
+				Index: p.Index, Term: p.Term, Revision: p.Revision,
+				Leader: in.Leadership().Role == replica.Leader,
+			}
+		}
+	}
+	return all
+}
+
+// rehearsal implements server.Logical.Rehearsal.
+func (m *Machine) rehearsal() bool {
+	root := m.root.Load()
+	return root != nil && root.Rehearsal()
+}
+
+// withHistory adds the member's history, which is too large for a report about all clusters.
+func (r *runner) withHistory(s clusterStatus) clusterStatus {
+	if in := r.current.Load(); in != nil && s.Member != nil {
+		if h := in.node.Server().LogPosition().History; h != nil {
+			s.Member.History = h.Encode()
+		}
+	}
+	return s
+}

@@ -1,0 +1,160 @@
+package logical
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// A recovery brings a logical cluster back on one stopped machine, as its only member and with its
+// ID. The entry that it writes there has a higher version than any other, and the lineage ID of
+// the new history. Through the catalog, that entry makes the other machines set their copies aside
+// and join.
+
+// Entries decodes the records of a catalog, and sorts them by name. Of an entry that is also in
+// more, it returns the newer version.
+func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
+	all := slices.Clone(more)
+	for id, record := range records {
+		if id == drainedRecord {
+			continue
+		}
+		e, err := decodeEntry([]byte(record))
+		if err != nil {
+			return nil, fmt.Errorf("invalid record of logical cluster %x: %w", id, err)
+		}
+		all = append(all, e)
+	}
+	slices.SortFunc(all, func(a, b *Entry) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID),
+			cmp.Compare(b.Version, a.Version))
+	})
+	return slices.CompactFunc(all, func(a, b *Entry) bool { return a.ID == b.ID }), nil
+}
+
+// StoredEntries returns the readable entries that a machine has in its data directory.
+func StoredEntries(fs vfs.FS, dataDir string) (entries []*Entry, err error) {
+	all, _, err := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}.load()
+	for _, s := range all {
+		entries = append(entries, s.Entry)
+	}
+	return entries, err
+}
+
+// Active reports whether the cluster admits clients.
+func (e *Entry) Active() bool { return e.Phase == active }
+
+// Deleted reports whether the cluster is deleted, but its machines still keep its data.
+func (e *Entry) Deleted() bool { return e.Phase == deleted }
+
+// BackupName is the name of the cluster's part of a backup, below datadir.ClustersDir.
+func (e *Entry) BackupName() string { return e.dirName() }
+
+// Archive returns the cluster's part of the root's archive.
+func (e *Entry) Archive(root archive.Store) archive.Store {
+	return archive.Below(archive.Below(root, datadir.ClustersDir), e.dirName())
+}
+
+// MemberDir returns the data directory of the cluster's member on a machine, or "" if it has none.
+func (e *Entry) MemberDir(fs vfs.FS, dataDir string) (string, error) {
+	f := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}
+	numbers, err := f.numbers(e)
+	if len(numbers) == 0 || !datadir.Started(fs, f.dataDir(e, slices.Max(numbers))) {
+		return "", err
+	}
+	return f.dataDir(e, slices.Max(numbers)), err
+}
+
+// Record returns the entry as a record of the catalog.
+func (e *Entry) Record() string { return encode(e) }
+
+// Reserved returns an entry for a cluster that a restore leaves out. It only keeps the cluster's
+// clients away from the root, and yields to any copy that a machine has.
+func (e *Entry) Reserved() *Entry {
+	next := e.in(purged)
+	next.Version = 0
+	return next
+}
+
+// Seed returns the one of the given machines that restores the cluster.
+func (e *Entry) Seed(machines []string) string {
+	for _, name := range e.Machines {
+		if slices.Contains(machines, name) {
+			return name
+		}
+	}
+	return slices.Sorted(slices.Values(machines))[e.ID%uint64(len(machines))]
+}
+
+// Recreate runs a job that makes a stopped machine the only member of the cluster. root is the
+// configuration of the machine. An earlier copy of the cluster is set aside.
+func (e *Entry) Recreate(
+	ctx context.Context, j *restore.Job, root server.Config, clustersDir string,
+) error {
+	opts := root.RestoreOptions()
+	f := files{opts.FS, clustersDir}
+	numbers, err := f.numbers(e)
+	if err != nil {
+		return err
+	}
+	urls := slices.Sorted(slices.Values(root.InitialCluster[root.Name]))
+	self := store.Member{ID: membership.ID(urls, rand.Text()), Name: root.Name, PeerURLs: urls}
+	opts.MemTableBytes = memTableBytes
+	err = restore.Member{
+		DataDir: f.dataDir(e, slices.Max(append(numbers, 0))+1), Name: root.Name, Store: opts,
+		Members: []store.Member{self}, Continues: e.ID, SegmentBytes: segmentBytes,
+	}.Create(ctx, j)
+	if err != nil {
+		return err
+	}
+	next := *e
+	next.FirstRevision, next.Lineage = j.Plan.Stores[0].NextRevision, j.Lineage
+	next.MovingFrom = nil
+	if !slices.Contains(e.Machines, root.Name) {
+		next.MovingFrom = []string{root.Name}
+	}
+	// Versions that this machine has never seen may exist, but they only count changes.
+	next.Version = max(e.Version+1, uint64(time.Now().UnixMilli()))
+	if err := f.save(stored{Entry: &next}); err != nil {
+		return err
+	}
+	for _, n := range numbers {
+		if _, err := SetAside(f.fs, f.dataDir(e, n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SetAside gives the data directory of a cluster's stopped member a name that is never opened, and
+// returns it. The machine then joins the cluster anew.
+func SetAside(fs vfs.FS, dir string) (former string, err error) {
+	suffix := rand.Text()
+	if id, err := datadir.ReadIdentity(fs, dir); err == nil {
+		suffix = id.Member.String()
+	}
+	former = fs.PathJoin(fs.PathDir(dir), "former-"+suffix)
+	return former, durable.Rename(fs, dir, former)
+}
+
+// superseded reports whether a recovery has replaced the member's history. After a restore that
+// kept the revisions, only the lineage ID shows that. A much higher revision comes from a later
+// recovery than the entry's.
+func (in *instance) superseded(e *Entry) bool {
+	table := in.MemberTable()
+	return e.Lineage != "" && table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
+		in.Store().Revision() < e.FirstRevision+restore.RevisionBump/2
+}

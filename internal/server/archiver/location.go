@@ -1,0 +1,124 @@
+package archiver
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// A directory whose mount is missing looks like a new archive. The leader writes to it, because
+// some backup is better than none. Each member therefore remembers which archive it has seen, and
+// reports when it finds another one.
+
+const (
+	// locationFile is in the data directory. Older releases ignore names that start with a dot.
+	locationFile     = ".archive"
+	maxLocationBytes = 64 << 10
+	// locationInterval is the time between two checks of the location.
+	locationInterval = 10 * time.Second
+	// maxEmptyChecks is how often a new location may be found empty while there is a leader.
+	maxEmptyChecks = 6
+)
+
+// location is the content of locationFile.
+type location struct {
+	// Disk is the ID of the data directory, so that a later member there ignores the file.
+	Disk     string    `json:"disk"`
+	Location string    `json:"location"`
+	Began    time.Time `json:"began"`
+}
+
+// readLocation returns the zero value if the file is missing or unusable.
+func readLocation(fs vfs.FS, home, disk string) (l location) {
+	f, err := fs.Open(fs.PathJoin(home, locationFile))
+	if err != nil {
+		return l
+	}
+	defer f.Close()
+	if json.NewDecoder(io.LimitReader(f, maxLocationBytes)).Decode(&l) != nil || l.Disk != disk {
+		return location{}
+	}
+	return l
+}
+
+// Forget is called for a member that starts without an archive. It returns the location that the
+// member used in its previous run, or "".
+func Forget(fs vfs.FS, home, disk string) string {
+	l := readLocation(fs, home, disk)
+	if l.Location != "" {
+		_ = fs.Remove(fs.PathJoin(home, locationFile)) // otherwise the next start reports it again
+	}
+	return l.Location
+}
+
+// problem compares the archive that a member has seen with the one that it now finds at the
+// location at. emptyChecks counts how often that was empty.
+func (l location) problem(at string, found archive.Origin, emptyChecks int) string {
+	switch known := l.Location == at; {
+	case found.Empty && known:
+		return at + " is empty, but held this cluster's backup: check that its volume is mounted"
+	case found.Empty && emptyChecks > maxEmptyChecks:
+		return at + " is empty on this member: check that its volume is mounted, and that all " +
+			"members have the same --archive"
+	case known && !found.Began.IsZero() && !found.Began.Equal(l.Began) && !found.Accepted:
+		return fmt.Sprintf("a new archive was started in %s at %s, and the earlier backups are "+
+			"missing: mount their volume or, if they are lost, run \"kvorum archive accept %[1]s\"",
+			at, found.Began.UTC().Format(time.RFC3339))
+	}
+	return ""
+}
+
+// runLocationChecks checks the location until ctx is done.
+func (a *Archiver) runLocationChecks(ctx context.Context) {
+	fs, at := a.cfg.Scratch.FS, a.cfg.Archive.Store.String()
+	seen, emptyChecks := readLocation(fs, a.cfg.Home, a.cfg.Disk), 0
+	for ctx.Err() == nil {
+		found, err := archive.ReadOrigin(ctx, a.cfg.Archive.Store)
+		if err != nil { // the recorder reports it
+			retry.For(ctx, locationInterval)
+			continue
+		}
+		if emptyChecks++; !found.Empty || !a.cfg.HasLeader() {
+			emptyChecks = 0
+		}
+		problem := seen.problem(at, found, emptyChecks)
+		a.setMisplaced(problem)
+		if problem == "" && !found.Empty &&
+			(seen.Location != at || !found.Began.IsZero() && !found.Began.Equal(seen.Began)) {
+			seen = location{a.cfg.Disk, at, found.Began}
+			data, _ := json.Marshal(seen) // strings and a time
+			path := fs.PathJoin(a.cfg.Home, locationFile)
+			if err := durable.Replace(fs, path, bytes.NewReader(data)); err != nil {
+				a.log.Warn("failed to record the archive in the data directory", "error", err)
+			}
+		}
+		a.awaitNextCheck(ctx, found.Empty)
+	}
+}
+
+// awaitNextCheck returns early if this member starts an archive that was empty.
+func (a *Archiver) awaitNextCheck(ctx context.Context, empty bool) {
+	ctx, cancel := context.WithTimeout(ctx, locationInterval)
+	defer cancel()
+	if !empty || a.Recorder.Status().Base.Index != 0 || a.Wait(ctx, 1) != nil {
+		<-ctx.Done()
+	}
+}
+
+func (a *Archiver) setMisplaced(problem string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if problem != "" && problem != a.misplaced {
+		a.log.Error("the archive is not in its location", "error", problem)
+	}
+	a.misplaced = problem
+}

@@ -1,0 +1,34 @@
+package archiver
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+func TestLocationProblems(t *testing.T) {
+	first, second := time.Unix(1000, 0), time.Unix(2000, 0)
+	seen, empty := location{Location: "/mnt", Began: first}, archive.Origin{Empty: true}
+	for name, c := range map[string]struct {
+		at          string
+		found       archive.Origin
+		emptyChecks int
+		want        string
+	}{
+		"the same archive":       {"/mnt", archive.Origin{Began: first}, 0, ""},
+		"its first run expired":  {"/mnt", archive.Origin{}, 0, ""},
+		"another location":       {"/new", archive.Origin{Began: second}, 0, ""},
+		"a new, empty location":  {"/new", empty, 1, ""},
+		"a location of its own":  {"/new", empty, maxEmptyChecks + 1, "same --archive"},
+		"a missing mount":        {"/mnt", empty, 0, "mounted"},
+		"an archive beneath it":  {"/mnt", archive.Origin{Began: second}, 0, "archive accept /mnt"},
+		"an accepted substitute": {"/mnt", archive.Origin{Began: second, Accepted: true}, 0, ""},
+	} {
+		got := seen.problem(c.at, c.found, c.emptyChecks)
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

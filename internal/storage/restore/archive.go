@@ -1,0 +1,181 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// Archive is the Source for a point in a continuous backup.
+type Archive struct {
+	Store archive.Store
+	Point archive.Point
+	// AtOrBefore accepts the last state before Point.Time if the archive does not reach that time.
+	AtOrBefore bool
+	// Target is the member that is created, or the zero value; see awaitsTarget.
+	Target   Member
+	Progress archive.Progress
+
+	// Load sets Restored, and Latest if no later state is left out.
+	Restored *archive.Restored
+	Latest   bool
+}
+
+var _ Source = (*Archive)(nil)
+
+// String implements Source.
+func (a *Archive) String() string { return a.Store.String() }
+
+// selection is the result of looking up a point in the archive's catalog.
+type selection struct {
+	Extent
+	point archive.Point
+	// end is the last state of the former cluster, and latest is set if point selects it.
+	end      archive.Mark
+	latest   bool
+	warnings []string
+}
+
+// Describe implements Source.
+func (a *Archive) Describe(ctx context.Context) (Extent, error) {
+	c, err := archive.Load(ctx, a.Store)
+	if err != nil {
+		return Extent{}, err
+	}
+	s := a.locate(c)
+	_, _, err = c.SizeOf(s.point)
+	return s.Extent, err
+}
+
+func (a *Archive) locate(c *archive.Catalog) (s selection) {
+	s.point = a.Point
+	for i, h := range c.Histories {
+		if i > 0 && i == len(c.Histories)-1 && a.awaitsTarget(h) {
+			s.warnings = append(s.warnings, fmt.Sprintf("other members of this cluster have "+
+				"already started, and reached revision %d. To replace that cluster instead of "+
+				"completing it, choose a new --initial-cluster-token", h.Until.Label))
+			break
+		}
+		s.Highest.Raise(Highest{Revision: int64(h.Until.Label), Index: h.Until.Index})
+		if len(h.Bases) > 0 {
+			s.end = h.Until
+		}
+	}
+	for _, span := range c.Spans() {
+		switch p := a.Point; {
+		// Users, quotas and the catalog change without a new revision, so the last revision stands
+		// for the last state that has it, not for the first.
+		case p.Label != 0 && p.Label == span.To.Label, a.AtOrBefore && p.Time.After(span.To.Time):
+			s.point, s.Revision = archive.Point{Time: span.To.Time}, int64(span.To.Label)
+		case span.From.Label <= p.Label && p.Label < span.To.Label, !p.Time.Before(span.From.Time):
+			s.point, s.Revision = p, int64(max(span.From.Label, p.Label))
+		}
+	}
+	s.Time = s.point.Time
+	if s.latest = s.point == (archive.Point{}) || s.Time.Equal(s.end.Time); s.latest {
+		s.Time, s.Revision = s.end.Time, int64(s.end.Label)
+	}
+	return s
+}
+
+// awaitsTarget reports whether h was written by the cluster that is being restored, before all of
+// its members had started. A late member must get the same revision as the others did.
+func (a *Archive) awaitsTarget(h *archive.History) bool {
+	from, _ := h.From()
+	precedes := a.Point.Label != 0 && a.Point.Label < from.Label ||
+		!a.Point.Time.IsZero() && a.Point.Time.Before(from.Time)
+	return precedes && len(h.Signs()) > 0 && len(h.Signs()) < len(a.Target.Members) &&
+		h.Group == strconv.FormatUint(a.Target.Identity().Cluster, 16)
+}
+
+// Load implements Source. For an earlier point, it first restores the latest state to read its
+// settings.
+func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*Loaded, error) {
+	c, err := archive.Load(ctx, a.Store)
+	if err != nil {
+		return nil, err
+	}
+	s := a.locate(c)
+	l := &Loaded{Extent: s.Extent, Warnings: s.warnings}
+	if a.Latest = s.latest; !s.latest {
+		if l.Outside, err = a.settingsAt(ctx, opts, s.end); err != nil {
+			l.Warnings = append(l.Warnings, unknownChanges(err))
+		}
+	}
+	l.Store, err = a.replay(ctx, opts, s.point, history)
+	if want := int64(a.Point.Label); want != 0 && s.point != a.Point {
+		if err == nil && l.Store.Revision() != want { // the last entries have no mark
+			err = errors.Join(errors.New("it has a later revision"), l.Store.Close())
+		}
+		if err != nil {
+			a.Latest, l.Warnings = false, append(l.Warnings, unknownChanges(err))
+			l.Store, err = a.replay(ctx, opts, a.Point, history)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.Time, l.Cluster = a.Restored.At.Time, a.cluster()
+	if a.Restored.Warning != "" {
+		l.Warnings = append(l.Warnings, a.Restored.Warning)
+	}
+	for _, why := range a.Restored.Passed {
+		l.Warnings = append(l.Warnings,
+			why+": used the previous base snapshot and replayed the log from there")
+	}
+	return l, nil
+}
+
+func unknownChanges(err error) string {
+	return fmt.Sprintf("the restore may leave out later changes of users, roles and logical "+
+		"clusters, because the latest state is not usable (%s): check them before you admit "+
+		"clients", errhint.OneLine(err.Error()))
+}
+
+// cluster returns the ID of the cluster whose state was last replayed, or 0 if it is unknown.
+func (a *Archive) cluster() uint64 {
+	id, _ := strconv.ParseUint(a.Restored.Group, 16, 64)
+	return id
+}
+
+func (a *Archive) settingsAt(
+	ctx context.Context, opts store.Options, end archive.Mark,
+) (Settings, error) {
+	s, err := a.replay(ctx, opts, archive.Point{Time: end.Time}, false)
+	if err != nil {
+		return Settings{}, err
+	}
+	return settingsOf(s, a.cluster()), s.Close()
+}
+
+// replay replaces the contents of opts.Dir with the state at p. If a base snapshot is unusable, it
+// falls back to an earlier one.
+func (a *Archive) replay(
+	ctx context.Context, opts store.Options, p archive.Point, history bool,
+) (_ *store.Store, err error) {
+	state := NewState(opts)
+	attempt := func(from archive.Store) (*archive.Restored, error) {
+		if err := errors.Join(state.Close(), datadir.Clear(opts.FS, opts.Dir)); err != nil {
+			return nil, err
+		}
+		if state = NewState(opts); history { // its size needs a full index
+			return archive.Restore(ctx, from, p, state, a.Progress)
+		}
+		lean := NewLeanState(opts)
+		state = lean.State
+		return archive.Restore(ctx, from, p, lean, a.Progress)
+	}
+	if a.Restored, err = archive.RestoreAround(a.Store, attempt); err == nil {
+		err = state.checkPoint(p)
+	}
+	if err != nil {
+		return nil, errors.Join(err, state.Close())
+	}
+	return state.store, nil
+}

@@ -1,0 +1,96 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/witness"
+)
+
+// Witness is the witness of a former cluster.
+type Witness struct {
+	// Cluster is the ID of that cluster. Setting is nil if it had no witness.
+	Cluster uint64
+	Setting *store.WitnessSetting
+}
+
+// Fencing keeps the members of the former cluster, if they return, from forming a quorum with its
+// witness and from writing to its archive. Either may have been lost with them, so a failure to
+// reach it is a warning. A nil Fencing does nothing.
+type Fencing struct {
+	// Archive is nil if there is none.
+	Archive archive.Store
+	// By identifies the recovery in the witness's record. It must be the same when the recovery is
+	// repeated, and on all members that it creates.
+	By group.MemberID
+	// Exclusive fails the job with witnessctl.ErrFenced if another recovery was first.
+	Exclusive bool
+	// WitnessPath is the member's --witness, which is an alternative path to the record.
+	WitnessPath string
+
+	// Witnesses lists the witnesses to fence, and WitnessFenced is set once none of them votes.
+	Witnesses     []Witness
+	WitnessFenced bool
+}
+
+// AddWitness adds to f.Witnesses.
+func (f *Fencing) AddWitness(all ...Witness) {
+	for _, w := range all {
+		if f != nil && w.Setting != nil && !slices.ContainsFunc(f.Witnesses, func(o Witness) bool {
+			return *o.Setting == *w.Setting
+		}) {
+			f.Witnesses = append(f.Witnesses, w)
+		}
+	}
+}
+
+func (f *Fencing) describe() (fences []string) {
+	if f == nil {
+		return nil
+	}
+	for _, w := range f.Witnesses {
+		if w.Setting.ID != 0 {
+			fences = appendNew(fences, "the witness at "+w.Setting.Location)
+		}
+	}
+	if f.Archive != nil {
+		fences = append(fences, "the archive at "+f.Archive.String())
+	}
+	return fences
+}
+
+func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
+	if f == nil {
+		return nil
+	}
+	fenced, failed := false, false
+	for _, w := range f.Witnesses {
+		err := witnessctl.Fence(ctx, witness.Provider{}, w.Cluster, witnessctl.Setting(*w.Setting),
+			f.WitnessPath, f.By)
+		switch {
+		case f.Exclusive && errors.Is(err, witnessctl.ErrFenced):
+			return err
+		case err != nil:
+			p.Warn("%s", errhint.OneLine(err.Error()))
+		}
+		fenced, failed = fenced || w.Setting.ID != 0, failed || err != nil
+	}
+	f.WitnessFenced = fenced && !failed
+	return nil
+}
+
+func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) {
+	if f == nil || f.Archive == nil {
+		return
+	}
+	if err := archive.Fence(ctx, f.Archive, uint64(p.Stores[0].NextRevision)); err != nil {
+		p.Warn("failed to fence the archive (%s): keep the former members down",
+			errhint.OneLine(err.Error()))
+	}
+}

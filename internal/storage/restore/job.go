@@ -1,0 +1,180 @@
+package restore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// syncBytes is the number of bytes after which restored data is written back to disk. It can be
+// large, because no Raft log uses the disk yet.
+const syncBytes = 4 << 20
+
+// Source is a copy of one store's data.
+type Source interface {
+	// String returns the location.
+	String() string
+	// Describe reads only metadata. It returns an error if Load would not find the data.
+	Describe(context.Context) (Extent, error)
+	// Load creates a database in the empty directory opts.Dir. Unless history is set, the result
+	// may have a partial index; see store.Options.NeededKeys.
+	Load(ctx context.Context, opts store.Options, history bool) (*Loaded, error)
+}
+
+// Extent describes how far the data of a Source reaches.
+type Extent struct {
+	// Time and Revision identify the selected state. Either is zero if it is unknown.
+	Time     time.Time
+	Revision int64
+	// Highest covers all states that the source has a record of.
+	Highest Highest
+}
+
+// Highest holds the highest numbers that the former cluster is known to have used.
+type Highest struct {
+	Revision int64
+	Index    group.Index
+	Term     group.Term
+}
+
+// Raise includes other in h.
+func (h *Highest) Raise(other Highest) {
+	h.Revision = max(h.Revision, other.Revision)
+	h.Index, h.Term = max(h.Index, other.Index), max(h.Term, other.Term)
+}
+
+// Loaded is the open database that a Source has created.
+type Loaded struct {
+	Extent
+	Store *store.Store
+	// Cluster is the ID of the former cluster, or 0 if it is unknown.
+	Cluster uint64
+	// Outside describes settings that the source has a record of, but that are not in Store, such
+	// as those of a later point in time.
+	Outside  Settings
+	Warnings []string
+}
+
+// Job is the recovery of one store.
+type Job struct {
+	// Plan must be set. The job fills in its first store, and restores the others.
+	Plan      *Plan
+	Source    Source
+	Revisions Revisions
+	// Highest is the evidence of other sources. The job adds that of Source.
+	Highest Highest
+	// Fencing is nil if the former cluster is not fenced.
+	Fencing *Fencing
+	// Review, if set, is called when the source has been read, and nothing else has changed. It may
+	// add to the plan and to the catalog. An error ends the job.
+	Review func(*Loaded) error
+
+	// Lineage is set to the lineage ID of the result.
+	Lineage string
+}
+
+// Estimate fills in the plan from the metadata of the source.
+func (j *Job) Estimate(ctx context.Context) error {
+	extent, err := j.Source.Describe(ctx)
+	if err != nil {
+		return err
+	}
+	return j.decide(extent)
+}
+
+// DryRun reads the source into the temporary directory opts.Dir, and stops after the review.
+func (j *Job) DryRun(ctx context.Context, opts store.Options) error {
+	loaded, err := j.load(ctx, opts)
+	if err != nil {
+		return err
+	}
+	return loaded.Store.Close()
+}
+
+// decide sets the point, the next revision and the fences.
+func (j *Job) decide(e Extent) (err error) {
+	j.Highest.Raise(e.Highest)
+	s := j.Plan.Stores[0]
+	s.Source, s.Time, s.Revision = j.Source.String(), e.Time, max(e.Revision, 1)
+	s.NextRevision, err = j.Revisions.next(s.Revision, j.Highest.Revision)
+	j.Plan.Fences = j.Fencing.describe()
+	return err
+}
+
+// load reads the source and has the plan reviewed. The caller must close the database.
+func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
+	opts.StageSyncBytes, opts.ValueCacheBytes = syncBytes, 1 // no reads, so no value cache
+	l, err := j.Source.Load(ctx, opts, j.Revisions.keepsHistory())
+	if err != nil {
+		return nil, err
+	}
+	if err = j.assess(l); err == nil && j.Review != nil {
+		err = j.Review(l)
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Store.Close())
+	}
+	return l, nil
+}
+
+// assess fills in the plan from the database.
+func (j *Job) assess(l *Loaded) error {
+	own, s := settingsOf(l.Store, l.Cluster), j.Plan.Stores[0]
+	j.Fencing.AddWitness(own.Witness, l.Outside.Witness)
+	l.Revision = l.Store.Revision()
+	if err := j.decide(l.Extent); err != nil {
+		return err
+	}
+	s.Contents = &Contents{
+		Keys: l.Store.Keys(), Leases: l.Store.LeaseCount(), Users: len(own.Auth.Users),
+		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,
+	}
+	for _, warning := range append(l.Warnings, reopenedAccess(own.Auth, l.Outside.Auth)...) {
+		j.Plan.Warn("%s", warning)
+	}
+	if s.NextRevision < j.Highest.Revision {
+		j.Plan.Warn("the old cluster reached revision %d, so its clients can miss changes and "+
+			"fencing tokens go backward; let the revision increase if this cluster replaces it",
+			j.Highest.Revision)
+	}
+	return nil
+}
+
+// continuation returns the position and the lineage ID of a cluster that keeps its ID and resumes
+// with one member. The lineage ID shuts out the former members. The index jumps as the revision
+// does, so that the archive cannot mistake the new Raft log for a part of the old one.
+func (j *Job) continuation(self group.MemberID) (group.Position, string) {
+	index := j.Highest.Index + RevisionBump
+	return group.Position{
+		Index: index, ConfigIndex: index, Term: j.Highest.Term + 1,
+		Config: group.Configuration{Voters: []group.MemberID{self}},
+	}, rand.Text()
+}
+
+// prepare takes all steps between the review and the commit, and closes the database.
+func (j *Job) prepare(
+	ctx context.Context, l *Loaded, pos group.Position, members []store.Member,
+	lineage, clustersDir string,
+) error {
+	if j.Lineage = lineage; j.Plan.Rehearsal {
+		j.Lineage = store.RehearsalLineage + lineage
+	}
+	s := j.Plan.Stores[0]
+	err := l.Store.ResetAsNewCluster(pos, members, s.NextRevision-s.Revision, j.Lineage)
+	if err = errors.Join(err, l.Store.Close(), context.Cause(ctx)); err != nil {
+		return err
+	}
+	// The witness decides between two recoveries, so it comes before any other change.
+	if err := j.Fencing.fenceWitnesses(ctx, j.Plan); err != nil {
+		return err
+	}
+	if err := j.Plan.CreateClusters(ctx, clustersDir); err != nil {
+		return err
+	}
+	j.Fencing.fenceArchive(ctx, j.Plan)
+	return context.Cause(ctx)
+}

@@ -1,0 +1,195 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// Plan describes a recovery: what comes back, what does not, and what is fenced. A Job updates it,
+// so that it describes the result afterward.
+type Plan struct {
+	// Stores has the root, followed by the logical clusters.
+	Stores []*Store `json:"stores"`
+	// Fences lists the witnesses and archives that the former cluster can no longer use.
+	Fences []string `json:"fences,omitempty"`
+	// Losses describes the writes that may not come back.
+	Losses   []string `json:"possible_losses,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Rehearsal is set if the result never uses an archive or a witness.
+	Rehearsal bool `json:"rehearsal,omitempty"`
+}
+
+// Action is what a recovery does with a store.
+type Action string
+
+// The values of Action.
+const (
+	// Restore brings the store back on this machine, and Elsewhere on another one.
+	Restore   Action = "restore"
+	Elsewhere Action = "elsewhere"
+	// Keep leaves a store alone that needs no recovery.
+	Keep Action = "keep"
+	// Skip leaves out a store that was not requested.
+	Skip Action = "skip"
+	// Fail marks a store that was requested, but cannot be brought back.
+	Fail Action = "fail"
+)
+
+// RootName is the Store.Name of the root. No logical cluster can have this name.
+const RootName = "(root)"
+
+// Store is the part of a Plan for the root or for one logical cluster.
+type Store struct {
+	Name   string `json:"name"`
+	Action Action `json:"action"`
+	// Reason explains any other action than Restore, and includes the remedy.
+	Reason string `json:"reason,omitempty"`
+	Source string `json:"source,omitempty"`
+	// Time and Revision identify the state that comes back. Time is zero if it is unknown. The
+	// store resumes at NextRevision. Until Contents is set, all three are lower bounds.
+	Time         time.Time `json:"time,omitzero"`
+	Revision     int64     `json:"revision,omitempty"`
+	NextRevision int64     `json:"next_revision,omitempty"`
+	// Contents is nil until the source has been read.
+	Contents *Contents `json:"contents,omitempty"`
+
+	// Create restores a logical cluster below a machine's clusters directory.
+	Create func(ctx context.Context, clustersDir string) error `json:"-"`
+}
+
+// Contents summarizes a database.
+type Contents struct {
+	Keys   int  `json:"keys"`
+	Leases int  `json:"leases"`
+	Users  int  `json:"users"`
+	Roles  int  `json:"roles"`
+	Auth   bool `json:"authentication"`
+}
+
+// NewPlan returns the plan of a recovery of the root.
+func NewPlan() *Plan { return &Plan{Stores: []*Store{{Name: RootName, Action: Restore}}} }
+
+// Warn adds a warning, unless the plan already has it.
+func (p *Plan) Warn(format string, args ...any) {
+	p.Warnings = appendNew(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+func appendNew(list []string, text string) []string {
+	if slices.Contains(list, text) {
+		return list
+	}
+	return append(list, text)
+}
+
+// CreateClusters restores the logical clusters. The failure of one does not stop the others; it
+// changes its action to Fail.
+func (p *Plan) CreateClusters(ctx context.Context, clustersDir string) error {
+	for _, s := range p.Stores[1:] {
+		if s.Action != Restore {
+			continue
+		}
+		if err := s.Create(ctx, clustersDir); ctx.Err() != nil {
+			return context.Cause(ctx)
+		} else if err != nil {
+			s.Action, s.Reason = Fail, errhint.OneLine(err.Error())
+		}
+	}
+	return nil
+}
+
+// Names returns the names of the logical clusters with the given action.
+func (p *Plan) Names(a Action) (names []string) {
+	for _, s := range p.Stores[1:] {
+		if s.Action == a {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// Err returns an error if a requested logical cluster does not come back.
+func (p *Plan) Err() (err error) {
+	for _, s := range p.Stores {
+		if s.Action == Fail {
+			err = errors.Join(err, fmt.Errorf("logical cluster %s cannot be restored: %s", s.Name,
+				s.Reason))
+		}
+	}
+	if err != nil && p.Stores[0].Action == Restore {
+		err = fmt.Errorf("%w\nthe other stores are not affected; once the root runs, use \"kvorum "+
+			"recover --all\", or delete such a cluster and create it from a backup", err)
+	}
+	return err
+}
+
+// Print prints the plan for an operator.
+func (p *Plan) Print(out io.Writer) {
+	var t terminal.Table
+	t.Add("STORE", "ACTION", "AS OF", "REVISION", "NEXT REVISION", "SOURCE")
+	var reasons []string
+	names := make(map[string][]string)
+	for _, s := range p.Stores {
+		t.Add(s.row()...)
+		if s.Reason != "" {
+			reasons, names[s.Reason] = appendNew(reasons, s.Reason), append(names[s.Reason], s.Name)
+		}
+	}
+	t.Print(out)
+	if c := p.Stores[0].Contents; c != nil {
+		fmt.Fprintf(out, "- The root has %s.\n", c)
+	}
+	for _, reason := range reasons {
+		fmt.Fprintf(out, "- %s: %s.\n", strings.Join(names[reason], ", "), reason)
+	}
+	for _, loss := range p.Losses {
+		fmt.Fprintf(out, "- %s\n", loss)
+	}
+	switch {
+	case p.Rehearsal:
+		fmt.Fprintln(out, "- This is a rehearsal: the result ignores --archive and --witness.")
+	case len(p.Fences) > 0:
+		fmt.Fprintf(out, "- The former cluster is fenced off from %s.\n",
+			strings.Join(p.Fences, " and "))
+	default:
+		fmt.Fprintln(out, "- No witness or archive is fenced.")
+	}
+	for _, warning := range p.Warnings {
+		fmt.Fprintf(out, "- WARNING: %s\n", warning)
+	}
+}
+
+func (s *Store) row() []string {
+	row := []string{s.Name, string(s.Action), "-", "-", "-", cmp.Or(s.Source, "-")}
+	if !s.Time.IsZero() {
+		row[2] = s.Time.UTC().Format(time.RFC3339)
+	}
+	if s.NextRevision != 0 {
+		format := "%d"
+		if s.Contents == nil {
+			format = "%d or later"
+		}
+		row[3], row[4] = fmt.Sprintf(format, s.Revision), fmt.Sprintf(format, s.NextRevision)
+	}
+	return row
+}
+
+// String describes the contents in a phrase.
+func (c *Contents) String() string {
+	state := "off"
+	if c.Auth {
+		state = "on"
+	}
+	return fmt.Sprintf("%s, %s, %s and %s, with authentication %s",
+		textutil.Pluralize(c.Keys, "key"), textutil.Pluralize(c.Leases, "lease"),
+		textutil.Pluralize(c.Users, "user"), textutil.Pluralize(c.Roles, "role"), state)
+}

@@ -1,0 +1,39 @@
+package restore
+
+import (
+	"fmt"
+)
+
+const (
+	// RevisionBump is the step by which a recovery increases the revision. Half of it exceeds the
+	// revisions that a cluster can have used without a record, so that clients never see one
+	// revision with two meanings.
+	RevisionBump = 1_000_000_000
+	// MaxRevision limits a bumped revision, so that later writes cannot overflow it.
+	MaxRevision = 1 << 62
+)
+
+// Revisions selects the revision at which a store resumes. The zero value selects a safe one.
+type Revisions struct {
+	// Exact makes the revision increase by Bump. A bump of 0 also keeps the history.
+	Exact bool
+	Bump  int64
+}
+
+func (r Revisions) keepsHistory() bool { return r.Exact && r.Bump == 0 }
+
+// next returns the revision that follows a restored one. highest is the highest revision that
+// clients are known to have seen. The result moves in whole steps, so that members that are
+// restored separately agree on it although the old cluster still writes.
+func (r Revisions) next(restored, highest int64) (int64, error) {
+	bump := r.Bump
+	if !r.Exact {
+		used := max(min(highest, MaxRevision)-restored, 0)
+		bump = ((used+RevisionBump/2)/RevisionBump + 1) * RevisionBump
+	}
+	if bump > 0 && bump > MaxRevision-restored {
+		return 0, fmt.Errorf("cannot bump revision %d by %d: the result must not exceed %d",
+			restored, bump, int64(MaxRevision))
+	}
+	return restored + bump, nil
+}

@@ -1,0 +1,129 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+// Survivor is a stopped member that a Job makes the only member of its cluster.
+//
+// The new state is built in a temporary directory, and installed in the member like a snapshot from
+// a leader. The snapshot record in the Raft log is therefore the commit point: after a crash, the
+// member has either its old data or the recovered data. The member and the cluster keep their IDs.
+type Survivor struct {
+	DataDir string
+	// PeerURLs apply if the member is no longer in its own member list.
+	PeerURLs []string
+	// Store holds the file system, the logger and the memory limits.
+	Store store.Options
+}
+
+// Recover runs a job, and returns a data directory with the member's previous data.
+func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) {
+	fs := s.Store.FS
+	dir, err := datadir.Open(fs, s.DataDir)
+	if err != nil {
+		return "", err
+	}
+	home := datadir.Home(fs, s.DataDir)
+	scratch := fs.PathJoin(home, datadir.RecoveryScratch)
+	defer func() {
+		dir.RestoreOwner(kept)
+		err = errors.Join(err, fs.RemoveAll(scratch), dir.Close())
+	}()
+	id, err := dir.Read()
+	if err != nil {
+		return "", err
+	}
+	dir.SetLogDir(id.LogDir)
+	if j.Plan.Stores[0].Action != Restore {
+		return "", j.Plan.CreateClusters(ctx, dir.ClustersPath())
+	}
+	if err := errors.Join(dir.RemoveRecoveryLeftovers(), fs.MkdirAll(scratch, 0o700)); err != nil {
+		return "", err
+	}
+	kept = fs.PathJoin(home,
+		datadir.RecoveryCopyPrefix+time.Now().UTC().Format("20060102T150405.000Z"))
+	if err := datadir.Copy(fs, s.DataDir, kept); err != nil {
+		return "", err
+	}
+	own, built := s.Store, s.Store
+	own.Dir, built.Dir = dir.StatePath(), datadir.StatePath(fs, scratch)
+	pos, err := s.build(ctx, j, own, built, dir.ClustersPath())
+	if err != nil {
+		return "", errors.Join(err, fs.RemoveAll(kept)) // the original is unchanged
+	}
+	member, err := openStopped(own, s.DataDir)
+	if err != nil {
+		return kept, err
+	}
+	if err := errors.Join(member.install(built, pos), member.close()); err != nil {
+		return kept, err
+	}
+	return kept, dir.ClearMarks()
+}
+
+// build creates the recovered database in built.Dir, and returns its position.
+func (s Survivor) build(
+	ctx context.Context, j *Job, own, built store.Options, clustersDir string,
+) (pos group.Position, err error) {
+	member, err := openStopped(own, s.DataDir)
+	if err != nil {
+		return pos, err
+	}
+	id := member.id
+	self := store.Member{ID: id.Member, Name: id.Name, Disk: id.Disk, PeerURLs: s.PeerURLs}
+	if row, known := member.store.MemberTable().Lookup(id.Member); known {
+		self.PeerURLs, self.ClientURLs = row.PeerURLs, row.ClientURLs
+	}
+	j.Highest.Raise(Highest{Term: member.term()})
+	if err := member.close(); err != nil { // it may be the source, and holds a key index
+		return pos, err
+	}
+	loaded, err := j.load(ctx, built)
+	if err != nil {
+		return pos, err
+	}
+	pos, lineage := j.continuation(self.ID)
+	return pos, j.prepare(ctx, loaded, pos, []store.Member{self}, lineage, clustersDir)
+}
+
+// install replaces the member's data with the database in from, which is at pos.
+func (m stopped) install(from store.Options, pos group.Position) (err error) {
+	source, err := store.Open(from)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, source.Close()) }()
+	view, err := source.View()
+	if err != nil {
+		return err
+	}
+	reader, writer := io.Pipe()
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		_, err := view.WriteTo(writer)
+		writer.CloseWithError(err)
+	}()
+	err = m.store.Stage(pos, reader)
+	_ = reader.Close() // unblocks the writer
+	<-written
+	if err = errors.Join(err, view.Close()); err != nil {
+		return err
+	}
+	if err := m.log.Append(raftlog.Batch{
+		HardState: hardStateAt(pos),
+		Snapshot:  &raftlog.Snapshot{Index: pos.Index, Term: pos.Term}, Sync: true,
+	}); err != nil {
+		return err
+	}
+	return m.store.Install(pos)
+}

@@ -1,0 +1,37 @@
+package archive
+
+import (
+	"context"
+	"time"
+)
+
+// Origin identifies an archive, so that a member can detect that another one has taken its place.
+type Origin struct {
+	// Empty is set if no group has begun to record.
+	Empty bool
+	// Began is the time of the first run. It is zero if that run has expired or is unreadable.
+	Began time.Time
+	// Accepted is set if Accept has been called for this archive.
+	Accepted bool
+}
+
+// ReadOrigin returns the Origin of an archive.
+func ReadOrigin(ctx context.Context, from Store) (o Origin, err error) {
+	var first claim
+	if err = readJSON(ctx, from, name{kind: kindClaim, run: 1}, &first); isLost(err) {
+		o.Empty, err = IsEmpty(ctx, from)
+	}
+	o.Began, o.Accepted = first.Began.Time, first.Accepted
+	return o, err
+}
+
+// Accept records that an operator has accepted an archive in the place of an earlier one.
+func Accept(ctx context.Context, s Store) error {
+	var first claim
+	n := name{kind: kindClaim, run: 1}
+	if err := readJSON(ctx, s, n, &first); err != nil {
+		return err
+	}
+	first.Accepted = true
+	return put(ctx, s, n, encodeJSON(n, first))
+}
