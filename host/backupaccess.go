@@ -2,9 +2,11 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -12,7 +14,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -62,10 +63,18 @@ func (c *Config) authorizeBackup(ctx context.Context) error {
 }
 
 // namesBackups reports whether access control has a rule for the backup stream: it denies some
-// caller that stream, but not a method that it cannot have listed.
-func namesBackups(permits func(context.Context, string) bool, callers []context.Context) bool {
+// caller that stream, but not a method that it cannot have listed. A rate limit must not pass for
+// such a rule, so the result has to be repeatable.
+func namesBackups(try func(context.Context, string) error, callers []context.Context) bool {
 	return slices.ContainsFunc(callers, func(ctx context.Context) bool {
-		return !permits(ctx, hostpb.Backup_Save_FullMethodName) && permits(ctx, unlistedMethod)
+		for range 3 {
+			err := try(ctx, hostpb.Backup_Save_FullMethodName)
+			if err == nil || isInterruption(err) || status.Code(err) == codes.ResourceExhausted ||
+				try(ctx, unlistedMethod) != nil || try(ctx, unlistedMethod) != nil {
+				return false
+			}
+		}
+		return true
 	})
 }
 
@@ -123,30 +132,42 @@ type valuelessContext struct{ context.Context }
 
 func (valuelessContext) Value(any) any { return nil }
 
-// tryAuthorize reports whether Authorize permits a call. It may panic for a stranger.
-func (c *Config) tryAuthorize(ctx context.Context, method string) (permitted bool) {
+// errNotPermitted is the result of a trial call that panics or does not reach its handler.
+var errNotPermitted = errors.New("not permitted")
+
+// tryAuthorize calls Authorize, which may panic for a stranger.
+func (c *Config) tryAuthorize(ctx context.Context, method string) (err error) {
 	defer func() { _ = recover() }()
-	return c.Authorize(ctx, method) == nil
+	err = errNotPermitted
+	return c.Authorize(ctx, method)
 }
 
-// tryStreamInterceptors reports whether the stream interceptors permit a call.
-func (c *Config) tryStreamInterceptors(ctx context.Context, method string) bool {
-	var permitted atomic.Bool
-	contain := grpc.ChainStreamInterceptor(func(
+// tryStreamInterceptors returns the verdict of the chained stream interceptors on a call. If the
+// application uses grpc.StreamInterceptor, whose panics cannot be contained, NewServer panics
+// because that option is set twice, and no call is permitted.
+func (c *Config) tryStreamInterceptors(ctx context.Context, method string) (err error) {
+	defer func() { _ = recover() }()
+	err = errNotPermitted
+	verdicts := make(chan error, 1)
+	report := func(verdict error) error {
+		select {
+		case verdicts <- verdict:
+		default: // the first one counts
+		}
+		return verdict
+	}
+	contain := grpc.StreamInterceptor(func(
 		srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
 	) error {
 		defer func() { _ = recover() }()
-		return next(srv, stream)
+		return report(cmp.Or(next(srv, stream), errNotPermitted))
 	})
-	record := grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
-		permitted.Store(true)
-		return nil
-	})
-	server := grpc.NewServer(slices.Concat([]grpc.ServerOption{contain}, c.ServerOptions,
-		[]grpc.ServerOption{record})...)
+	permit := grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return report(nil) })
+	server := grpc.NewServer(append(slices.Clip(c.ServerOptions), contain, permit)...)
 	defer server.Stop()
 	serveEmptyCall(ctx, server, method)
-	return permitted.Load()
+	_ = report(errNotPermitted)
+	return <-verdicts
 }
 
 // interceptorsPermitLearner reports whether the unary interceptors in opts let the caller of ctx

@@ -48,7 +48,7 @@ func (a accessRules) config() host.Config {
 			}
 			return next(ctx, req)
 		}),
-		grpc.StreamInterceptor(func(
+		grpc.ChainStreamInterceptor(func(
 			srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler,
 		) error {
 			if err := a.check(s.Context(), info.FullMethod); err != nil {

@@ -365,10 +365,26 @@ func TestBackupIsAuthorized(t *testing.T) {
 	}
 	options := intercept(nothing)
 	harmless := []grpc.ServerOption{grpc.MaxRecvMsgSize(1 << 20), grpc.NumStreamWorkers(2)}
+	calls := 0
+	rateLimit := grpc.ChainStreamInterceptor(func(
+		srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
+	) error {
+		if calls++; calls%2 == 0 {
+			return errors.New("too many calls")
+		}
+		return next(srv, s)
+	})
+	fragile := grpc.StreamInterceptor(func(
+		srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
+	) error {
+		return next(srv.(hostpb.BackupServer), s) // panics for a trial call
+	})
 	for name, c := range map[string]struct {
 		cfg  host.Config
 		open bool
 	}{
+		"rate limit":        {host.Config{ServerOptions: append(options, rateLimit)}, false},
+		"fragile":           {host.Config{ServerOptions: append(options, fragile)}, false},
 		"no access control": {host.Config{}, true},
 		"other options":     {host.Config{ServerOptions: harmless}, true},
 		"interceptor":       {host.Config{ServerOptions: options}, false},
