@@ -104,6 +104,9 @@ func (a *attempt) propose(number uint64, p proposal) (*reply, error) {
 	if a.assumed.hasSite(p.site) {
 		return nil, ErrCommandMismatch
 	}
+	if isNamed(number) && p.level >= 3 {
+		number = withDigest(number, p.hash, a.exact)
+	}
 	return a.proposeLocked(number, p)
 }
 
@@ -111,10 +114,10 @@ func (a *attempt) propose(number uint64, p proposal) (*reply, error) {
 // after it has examined more results, of which there are at most MaxOpenCalls.
 func (a *attempt) proposeLocked(number uint64, p proposal) (*reply, error) {
 	a.own = appendNew(a.own, identity(number))
-	for {
-		part, counts := cmp.Or(a.aliases[number], number), anyParts
+	for examined := a.examined; ; {
+		part, counts := cmp.Or(a.aliases[identity(number)], number), anyParts
 		if p.level >= 3 {
-			counts = a.countsLocked(number)
+			counts = a.condition(number, examined)
 		}
 		a.mu.Unlock()
 		r, err := p.send(part, counts)
@@ -129,6 +132,7 @@ func (a *attempt) proposeLocked(number uint64, p proposal) (*reply, error) {
 		if !a.examineLocked(number, p.hash, others.numbers) {
 			return nil, ErrCommandMismatch
 		}
+		examined = others.numbers
 	}
 }
 
@@ -138,9 +142,16 @@ func (a *attempt) mayBeSame(number, other uint64) bool {
 	return isNamed(number) != isNamed(other) || a.exact && !isNamed(number)
 }
 
-// countsLocked returns the condition under which a part may be applied.
-func (a *attempt) countsLocked(number uint64) (c partCounts) {
-	for _, other := range a.examined {
+// isAssumedToDiffer reports whether an unnamed command is applied despite an unmatched named one.
+// Programs of release 0.3.0 name only their conditional commands, which a retry skips.
+func (a *attempt) isAssumedToDiffer(hash, other uint64) bool {
+	return !a.exact && isNamed(other) &&
+		(other&fingerprintBit == 0 || other&exactBit == 0 && (other^hash)&digestMask != 0)
+}
+
+// condition returns the counts under which a part may be applied.
+func (a *attempt) condition(number uint64, examined []uint64) (c partCounts) {
+	for _, other := range examined {
 		c.add(other)
 	}
 	if !a.mayBeSame(number, namedBit) {
@@ -155,7 +166,7 @@ func (a *attempt) countsLocked(number uint64) (c partCounts) {
 // examineLocked reports whether the results of the call show that a command is either new, or was
 // applied without its name.
 func (a *attempt) examineLocked(number, hash uint64, results []uint64) (decided bool) {
-	if a.aliases[number] != 0 { // by a concurrent proposal with the same name
+	if a.aliases[identity(number)] != 0 { // by a concurrent proposal with the same name
 		return true
 	}
 	decided = true
@@ -168,11 +179,11 @@ func (a *attempt) examineLocked(number, hash uint64, results []uint64) (decided 
 			if a.aliases == nil {
 				a.aliases = make(map[uint64]uint64)
 			}
-			a.aliases[number] = other
+			a.aliases[identity(number)] = other
 			a.slots = append(a.slots, slot{hash: hash, repeats: repeats, number: other})
 			a.acceptLocked(other)
 			return true
-		case a.mayBeSame(number, other):
+		case a.mayBeSame(number, other) && !a.isAssumedToDiffer(hash, other):
 			decided = false
 		}
 	}

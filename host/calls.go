@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -40,8 +39,8 @@ var ErrCommandMismatch = fmt.Errorf("%w: an earlier attempt of this request appl
 //
 // Use names in a handler whose commands can differ between attempts: conditional ones, or ones with
 // the time or a random value. Outside an RPC from hostclient or an idempotency key, the name has no
-// effect. From feature level 3, names can be added in a rolling deployment; under an idempotency
-// key, that requires Config.ExactRetries.
+// effect. From feature level 3, a build that sets Config.ExactRetries can add names in a rolling
+// deployment. Under an idempotency key, the previous build must have set it too.
 func WithCommandName(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, commandNameKey{}, name)
 }
@@ -78,8 +77,7 @@ type request struct {
 
 	// These are the inputs of mayHaveRead.
 	hasRead       atomic.Bool
-	began         time.Time
-	untracedReads uint64 // of origin, when the attempt began
+	untracedReads uint64 // when the attempt began
 
 	// needsSameBytes is set if a retry can match one of the commands only by its content, and
 	// mismatched if a command has failed with ErrCommandMismatch.
@@ -147,7 +145,7 @@ func (m *Member) proposeNumbered(
 	}
 	a := r.attemptOn(m)
 	if !a.exact {
-		p.site, p.hasRead = callSite(), r.mayHaveRead(m)
+		p.site, p.hasRead = callSite(), r.mayHaveRead()
 	}
 	if named || r.origin == nil {
 		return a.propose(number, p)
@@ -215,7 +213,7 @@ func (m *Member) numberCalls(
 	if len(texts) == 0 {
 		return handle(ctx, req)
 	}
-	r := &request{origin: m, began: time.Now(), untracedReads: m.untracedReadCount()}
+	r := &request{origin: m, untracedReads: untracedReads.Load()}
 	fields := strings.Split(texts[0], "/")
 	bad := len(texts) != 1 || len(fields) != 3
 	for i, field := range []*uint64{&r.id.session, &r.id.call, &r.id.answered} {

@@ -118,6 +118,10 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 	// The same command with a new timestamp, or another one that a local cache has selected.
 	retryCase{"1", "10", "1", 1}.run(t, false)
 	retryCase{"1", "10", mismatch, 1}.run(t, true)
+	// A conditional command that is skipped, or the same command in a build without names.
+	retryCase{"a=1", "10", "11", 11}.run(t, false)
+	retryCase{"a=1 10", "10 100", "111", 111}.run(t, false)
+	retryCase{"a=1", "10", mismatch, 1}.run(t, true)
 	for _, c := range []retryCase{
 		{"1 10", "1 10", "11", 11},
 		{"1", "1 10", "11", 11},
@@ -142,7 +146,6 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 		{"1 1", "a=1 b=1 c=1", "3", 3},
 		{"1", "a=10", mismatch, 1},
 		{"a=1", "1", mismatch, 1}, // the retry reaches the program without them
-		{"a=1", "10", mismatch, 1},
 		{"a=1 10", "1 b=10", mismatch, 11},
 	} {
 		c.run(t, false)
@@ -177,27 +180,6 @@ func TestFreshIDIsUndecidable(t *testing.T) {
 			if !errors.Is(err, hostclient.ErrUnknown) || proposed != "12" || g.read("a") != 1 {
 				t.Errorf("%s: %v after proposing %s, with a total of %d", name, err, proposed,
 					g.read("a"))
-			}
-		})
-	}
-}
-
-func TestOnlyStaleReadsOfItsOwnMembersAffectARetry(t *testing.T) {
-	for _, proposesThere := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			g := newGroup(t)
-			other := g.start("other", host.Config{Bootstrap: true})
-			g.check(other.WaitReady(within(t)))
-			g.start("a", handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
-				if other.ReadStale(func() {}); proposesThere {
-					m = other
-				}
-				return proposeEach(ctx, m, r)
-			}).config())
-			send := g.attempts("a")
-			_, _ = send("1 fail")
-			if got, err := send("10"); (got == "1") == proposesThere {
-				t.Errorf("proposing to the other group %t: got %q, %v", proposesThere, got, err)
 			}
 		})
 	}

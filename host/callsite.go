@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // This file is the exception to the matching rule that programs of earlier releases depend on, and
@@ -45,33 +44,12 @@ func recordRead(ctx context.Context) {
 	}
 }
 
-// untracedReads records the calls of ReadStale and Disk.View on one member. They have no context,
-// so any handler that uses the member may have made them.
-type untracedReads struct {
-	count  atomic.Uint64
-	latest atomic.Pointer[time.Time]
-}
+// untracedReads counts the calls of ReadStale and Disk.View in this process. They have no context,
+// so any handler that is running may have made them, on any group.
+var untracedReads atomic.Uint64
 
-func (u *untracedReads) record() {
-	u.count.Add(1)
-	u.latest.Store(new(time.Now()))
-}
-
-func (m *Member) untracedReadCount() uint64 {
-	if m.replicaOrNil() == nil {
-		return 0
-	}
-	return m.state.records().untracedReads.count.Load()
-}
-
-// mayHaveRead reports whether the handler may have read the state of its own member or of m.
-func (r *request) mayHaveRead(m *Member) bool {
-	if r.hasRead.Load() || r.untracedReads != r.origin.untracedReadCount() {
-		return true
-	}
-	// A second group was not known when the attempt began, so there is no count to compare.
-	latest := m.state.records().untracedReads.latest.Load()
-	return m != r.origin && latest != nil && !latest.Before(r.began)
+func (r *request) mayHaveRead() bool {
+	return r.hasRead.Load() || r.untracedReads != untracedReads.Load()
 }
 
 // sites caches the result of callSite by stack.

@@ -199,7 +199,7 @@ func (m *Member) ReadStale(read func()) Index {
 	if m.replicaOrNil() == nil {
 		return 0
 	}
-	m.state.records().untracedReads.record()
+	untracedReads.Add(1)
 	var at Index
 	m.state.read(func() {
 		if m.state.records().checkServing() == nil {

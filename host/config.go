@@ -88,7 +88,9 @@ type Config struct {
 	// By default, a member makes the assumptions that programs of earlier releases depend on:
 	//   - A command with new bytes is the earlier one if both have the same position and call
 	//     stack, and the handler has not read the state. ReadStale and Disk.View count as reads by
-	//     all handlers that are using the member.
+	//     all running handlers.
+	//   - An unnamed command is not an earlier named one with other bytes, unless that one was
+	//     proposed with ExactRetries.
 	//   - Unnamed commands that differ in both bytes and position are different commands.
 	//   - Under an idempotency key, a named and an unnamed command are different commands.
 	ExactRetries bool

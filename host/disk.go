@@ -47,9 +47,7 @@ type Disk struct {
 // Called inside Member.Read, the snapshot is linearizable. View returns the error from read, joined
 // with any disk error.
 func (d *Disk) View(read func(*Reader) error) error {
-	if m := d.m.Load(); m != nil {
-		m.host.untracedReads.record()
-	}
+	untracedReads.Add(1)
 	return d.view(read)
 }
 

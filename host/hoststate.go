@@ -154,7 +154,6 @@ type hostState struct {
 	mismatch         atomic.Pointer[divergence]
 	locate           func(*divergence) // finds the cause; nil without a running member
 	trail            trail
-	untracedReads    untracedReads
 	latestTime       atomic.Int64  // running.clock after the latest batch
 	checkpointed     chan struct{} // signaled when a checkpoint begins
 	unchecked        atomic.Bool   // a checkpoint is due

@@ -2,20 +2,24 @@ package host
 
 import "fmt"
 
-// The part number of a command identifies it among the commands of its call. It has three forms:
+// The part number of a command identifies it among the commands of its call. It has four forms:
 //
 //	0 | 0 | position                                      below feature level 2
 //	1 | 0 | content, 32 bits | site, 16 bits | position   the position has 14 bits
-//	0 | 1 | hash of the name, 62 bits
+//	0 | 1 | hash of the name, 62 bits                     below feature level 3
+//	1 | 1 | its first 45 bits | exact | digest, 16 bits
 //
 // The position counts the unnamed commands of an attempt. The content is a hash of the command, and
 // of how often the attempt has proposed it before. The site is 0, except as callsite.go describes.
+// exact is the proposer's Config.ExactRetries, and the digest is a hash of the command.
 const (
 	fingerprintBit = 1 << 63
 	namedBit       = 1 << 62
 	contentMask    = (1<<32 - 1) << 30
 	siteMask       = (1<<16 - 1) << 14
 	positionMask   = 1<<14 - 1
+	exactBit       = 1 << 16
+	digestMask     = 1<<16 - 1
 )
 
 // contentPart returns the part number of an unnamed command, without a site and a position.
@@ -28,10 +32,22 @@ func namedPart(name string) uint64 {
 	return hash&^fingerprintBit | namedBit
 }
 
+// withDigest converts the result of namedPart to the form of feature level 3.
+func withDigest(named, hash uint64, exact bool) uint64 {
+	number := fingerprintBit | identity(named) | hash&digestMask
+	if exact {
+		number |= exactBit
+	}
+	return number
+}
+
 func isNamed(number uint64) bool { return number&namedBit != 0 }
 
 // identity returns the bits of a part number that are equal in all attempts.
 func identity(number uint64) uint64 {
+	if isNamed(number) {
+		return number &^ (fingerprintBit | exactBit | digestMask)
+	}
 	if number&fingerprintBit != 0 {
 		return number &^ (siteMask | positionMask)
 	}
@@ -44,7 +60,7 @@ func findResult(kept []part, number, level uint64) (r reply, found bool) {
 	for _, p := range kept {
 		hasFingerprints := p.number&number&fingerprintBit != 0
 		switch differing := p.number ^ number; {
-		case differing == 0:
+		case differing == 0, level >= 3 && identity(p.number) == identity(number):
 			return p.cached(), true
 		case level < 2 || (p.number|number)&namedBit != 0:
 		case hasFingerprints && differing&contentMask == 0:

@@ -155,6 +155,11 @@ func (s *simulation) attempt(c simulatedCall) error {
 		operations = slices.DeleteFunc(operations, func(n int) bool { return n == 0 })
 	}
 	var failure error
+	if c.renamed && c.timestamped && !c.exact {
+		// Only the build that adds the names sets ExactRetries.
+		c.renamed, c.exact = false, s.chance(2)
+		c.named = c.exact
+	}
 	parts := attempt{exact: c.exact}
 	for _, operation := range operations {
 		if c.renamed {

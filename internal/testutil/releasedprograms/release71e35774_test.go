@@ -106,6 +106,18 @@ func Test71e35774NamedCommands(t *testing.T) {
 	}
 }
 
+func Test71e35774OnlyTheConditionalCommandIsNamed(t *testing.T) {
+	got, err := callWithFailover(t, func(ctx context.Context, c crashingCall) ([]byte, error) {
+		if c.isFirst {
+			_, _ = c.propose(host.WithCommandName(ctx, "open"), "open")
+		}
+		return c.Propose(ctx, []byte("deposit"))
+	})
+	if string(got) != "open;deposit;" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func Test71e35774KeyCoversOneCommandForEachName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := start(t, hosttest.NewNetwork(), "a", host.Config{State: journal()})
