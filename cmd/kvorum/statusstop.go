@@ -18,6 +18,8 @@ type stopDecision struct {
 	Member    string            `json:"member"`
 	CanStop   bool              `json:"can_stop"`
 	Obstacles []health.Obstacle `json:"obstacles"`
+	// FilesUnchecked is set if the member's release cannot check its data directory.
+	FilesUnchecked bool `json:"files_unchecked,omitempty"`
 }
 
 // decideStop finds a member by name or ID, and decides whether it can stop.
@@ -34,6 +36,7 @@ func decideStop(facts health.Facts, name string) (stopDecision, error) {
 		// While a member is being replaced, two have its name.
 		if m.Name == name || m.ID == strings.ToLower(name) {
 			found, d.Obstacles = true, append(d.Obstacles, health.CanStop(facts, m)...)
+			d.FilesUnchecked = m.Running && m.Disk == ""
 		}
 	}
 	if !found && current {
@@ -51,6 +54,9 @@ func decideStop(facts health.Facts, name string) (stopDecision, error) {
 func (d stopDecision) print(out io.Writer) {
 	if d.CanStop {
 		fmt.Fprintf(out, "%s can stop: every store keeps its quorum\n", d.Member)
+		if d.FilesUnchecked {
+			fmt.Fprintln(out, "note: its release cannot check that its data directory is in place")
+		}
 		return
 	}
 	fmt.Fprintf(out, "%s cannot stop safely\n", d.Member)

@@ -6,129 +6,37 @@
 groups:
   - name: kvorum
     rules:
-      # The members decide what is wrong, and these three rules report it, including the findings of
-      # later releases. Any member that is cut off reports quorum_lost, so that has its own rules.
+      # These three rules report every health finding that has no rule of its own below. A new
+      # finding needs no new rule.
       - alert: KvorumHealthCritical
-        expr: max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="critical",code!="quorum_lost"})
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="critical",code!="quorum_lost"}
+          unless kvorum_health_finding{logical_cluster="",code=~"history_conflict|data_inconsistent|quota_exceeded|memory_exceeded|audit_log_rejecting|single_copy"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
           description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
       - alert: KvorumHealthError
-        expr: max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="error"})
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="error"}
+          unless kvorum_health_finding{logical_cluster="",code=~"unknown_alarm|member_unreachable|no_leader|force_new_cluster|witness_unusable|audit_log_failing"})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
           description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
       - alert: KvorumHealthWarning
-        expr: max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="warning"})
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="warning",code!="quota_nearly_full"}
+          unless kvorum_health_finding{logical_cluster="",code=~"disk_slow"})
         for: 30m
         labels: {severity: info}
         annotations:
           summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
           description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
 
-      # The same findings under specific names, for routing.
-      - alert: KvorumNoQuorumLeft
-        expr: count by (job) (kvorum_health_finding{code="quorum_lost",logical_cluster=""}) == count by (job) (kvorum_healthy)
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: "cluster {{ $labels.job }} has no leader and cannot accept writes"
-          description: "Quorum is lost: a majority of the members is down or partitioned. Run 'kvorum status' to find the unreachable members."
-      - alert: KvorumMemberWithoutLeader
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"no_leader",local="true",logical_cluster=""})
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "member {{ $labels.instance }} has no leader"
-          description: "The member rejects writes and linearizable reads. Check its connections to its peers with 'kvorum check network ADDRESSES'."
-      - alert: KvorumPeerUnreachable
-        expr: max without (code, severity, scope, local) (kvorum_health_finding{code=~"member_unreachable|member_not_started",logical_cluster=""})
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "member {{ $labels.instance }} cannot reach peer {{ $labels.member }}"
-          description: "The cluster tolerates fewer failures while a peer is unreachable. Check that the peer is running, then run 'kvorum check network ADDRESSES'."
-      - alert: KvorumMemberBehind
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"read_failed|copy_catching_up",local="true",logical_cluster=""})
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "member {{ $labels.instance }} is behind its cluster"
-          description: "The member is running, but may not be able to take over from another. Run 'kvorum status', and check the member's disk."
-      - alert: KvorumStoreFillsUp
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"quota_nearly_full",local="true",logical_cluster=""})
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "the database of {{ $labels.job }} uses more than 80% of its quota"
-          description: "Writes are rejected when the database reaches its quota. Compact the history, delete keys, or raise --quota-backend-bytes."
-      - alert: KvorumAlarm
-        expr: max by (job) (kvorum_health_finding{code=~"quota_exceeded|data_inconsistent|unknown_alarm",logical_cluster=""})
-        labels: {severity: critical}
-        annotations:
-          summary: "cluster {{ $labels.job }} has an active alarm"
-          description: "Run 'kvorum alarm list'. With NOSPACE, writes are rejected. With CORRUPT, the affected member stops serving."
-      - alert: KvorumWitnessFailing
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"witness_unusable",local="true",logical_cluster=""})
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "member {{ $labels.instance }} cannot use the witness"
-          description: "The cluster may not survive the loss of a member. Run 'kvorum witness status' for the cause."
-      - alert: KvorumWritesOnOneDisk
-        expr: max by (job) (kvorum_health_finding{code=~"single_copy",logical_cluster=""})
-        for: 2m
-        labels: {severity: critical}
-        annotations:
-          summary: "cluster {{ $labels.job }} acknowledges writes that are on one disk only"
-          description: "One of two members is down or behind, and the loss of the other's disk would lose acknowledged writes. Run 'kvorum status', then start or replace the member."
-      - alert: KvorumHistoryConflict
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"history_conflict",local="true",logical_cluster=""})
-        labels: {severity: critical}
-        annotations:
-          summary: "member {{ $labels.instance }} has a peer with a conflicting history"
-          description: "The cluster may be serving the wrong data. Both sides keep their files. Run 'kvorum conflict' to compare them and choose one."
-      - alert: KvorumAuditLogFailing
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"audit_log_failing|audit_log_rejecting",local="true",logical_cluster=""})
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "member {{ $labels.instance }} cannot write its audit log"
-          description: "Free space on the disk of --audit-log. Until then, the member drops events once its buffer is full, or rejects writes with --audit-log-on-failure reject."
-      - alert: KvorumForcedNewCluster
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{code=~"force_new_cluster",local="true",logical_cluster=""})
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "member {{ $labels.instance }} is still running with --force-new-cluster"
-          description: "Restart the member without the flag. Otherwise, its next restart would force a new single-member cluster again."
-      - alert: KvorumLogicalClusterNoLeader
-        expr: count by (job, logical_cluster) (kvorum_health_finding{code="quorum_lost",logical_cluster!=""}) == on (job) group_left () count by (job) (kvorum_healthy)
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "logical cluster {{ $labels.logical_cluster }} has no leader"
-          description: "It serves no writes. Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
-      - alert: KvorumLogicalMemberFailing
-        expr: max without (code, severity, scope, member, local) (kvorum_health_finding{severity!="warning",local="true",logical_cluster!=""} or kvorum_health_finding{code="quota_exceeded",local="true",logical_cluster!=""})
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "the member of logical cluster {{ $labels.logical_cluster }} on {{ $labels.instance }} is stopped or has a problem"
-          description: "Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
-      - alert: KvorumLogicalClusterFillsUp
-        expr: max by (job, logical_cluster) (kvorum_health_finding{code="quota_nearly_full",logical_cluster!=""})
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "logical cluster {{ $labels.logical_cluster }} uses more than 80% of its quota"
-          description: "Compact its history or delete keys."
-
-      # What only Prometheus sees: failed scrapes, and rates and trends.
+      # The remaining rules also work for releases before 0.4.0, which export no findings.
       - alert: KvorumAllMembersDown
         # The first operand covers targets that fail; the second, targets that have disappeared
         # from service discovery, such as deleted pods.
@@ -148,12 +56,43 @@ groups:
         annotations:
           summary: "member {{ $labels.instance }} of {{ $labels.job }} is down or cannot be scraped"
           description: "Restart the member. If it is permanently lost, replace it with 'kvorum member replace OLD NEW-URL'."
+      - alert: KvorumNoQuorumLeft
+        expr: sum by (job) (etcd_server_has_leader and on (job, instance) kvorum_build_info) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.job }} has no leader and cannot accept writes"
+          description: "Quorum is lost: a majority of the members is down or partitioned. Run 'kvorum status' to find the unreachable members."
+      - alert: KvorumMemberWithoutLeader
+        expr: etcd_server_has_leader == 0 and on (job, instance) kvorum_build_info
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} has no leader"
+          description: "The member rejects writes and linearizable reads. Check its connections to its peers with 'kvorum check network ADDRESSES'."
       - alert: KvorumLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4 and on (job, instance) kvorum_build_info
         labels: {severity: warning}
         annotations:
           summary: "cluster {{ $labels.job }} had {{ $value | humanize }} leader changes in 15 minutes"
           description: "Disk or network latency may exceed the election timeout. Run 'kvorum check disk DIRECTORY' and 'kvorum check network ADDRESSES'."
+      - alert: KvorumPeerUnreachable
+        expr: etcd_network_active_peers == 0 and on (job, instance) kvorum_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} cannot reach peer {{ $labels.Remote }}"
+          description: "The cluster tolerates fewer failures while a peer is unreachable. Check that the peer is running, then run 'kvorum check network ADDRESSES'."
+      - alert: KvorumMemberBehind
+        expr: >-
+          etcd_server_proposals_applied_total
+          < on (job) group_left () max by (job) (etcd_server_proposals_committed_total offset 2m)
+          and on (job, instance) kvorum_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} is more than two minutes behind its cluster"
+          description: "The member is running, but may not be able to take over from another. Run 'kvorum status', and check the member's disk."
       - alert: KvorumLogSyncsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25 and on (job, instance) kvorum_build_info
         for: 10m
@@ -161,6 +100,13 @@ groups:
         annotations:
           summary: "p99 Raft log fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Every write waits for an fsync on a majority of the members. Move the Raft log to a dedicated disk with --wal-dir."
+      - alert: KvorumStoreFillsUp
+        expr: etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8 and on (job, instance) kvorum_build_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the database of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its quota"
+          description: "Writes are rejected when the database reaches its quota. Compact the history, delete keys, or raise --quota-backend-bytes."
       - alert: KvorumMemoryBudgetShort
         expr: kvorum_memory_used_bytes / (kvorum_memory_write_limit_bytes > 0) > 0.8
         for: 10m
@@ -174,6 +120,12 @@ groups:
         annotations:
           summary: "member {{ $labels.instance }} is rejecting writes because its memory budget is exceeded"
           description: "Reads, deletes and compactions still work. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
+      - alert: KvorumAlarm
+        expr: sum by (job) (etcd_debugging_server_alarms and on (job, instance) kvorum_build_info) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.job }} has an active alarm"
+          description: "Run 'kvorum alarm list'. With NOSPACE, writes are rejected. With CORRUPT, the affected member stops serving."
       - alert: KvorumArchiveBehind
         expr: min by (job) (kvorum_archive_age_seconds) > 300 or max by (job) (kvorum_archive_lag_seconds) > 300
         for: 5m
@@ -194,6 +146,33 @@ groups:
         annotations:
           summary: "no restore test of {{ $labels.job }} has succeeded for {{ $value | humanizeDuration }}"
           description: "A restore test runs every day. Run 'kvorum status' for the last error, and 'kvorum archive verify URL' to list corrupt objects."
+      - alert: KvorumWitnessFailing
+        expr: kvorum_witness_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} cannot use the witness"
+          description: "The cluster may not survive the loss of a member. Run 'kvorum witness status' for the cause."
+      - alert: KvorumWritesOnOneDisk
+        expr: max by (job) (kvorum_witness_single_copy) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.job }} acknowledges writes that are on one disk only"
+          description: "One of two members is down or behind, and the loss of the other's disk would lose acknowledged writes. Run 'kvorum status', then start or replace the member."
+      - alert: KvorumHistoryConflict
+        expr: kvorum_history_conflicts > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.instance }} has a peer with a conflicting history"
+          description: "The cluster may be serving the wrong data. Both sides keep their files. Run 'kvorum conflict' to compare them and choose one."
+      - alert: KvorumAuditLogFailing
+        expr: kvorum_audit_log_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "member {{ $labels.instance }} cannot write its audit log"
+          description: "Free space on the disk of --audit-log. Until then, the member drops events once its buffer is full, or rejects writes with --audit-log-on-failure reject."
       - alert: KvorumAuditLogGap
         expr: increase(kvorum_audit_log_dropped_total[1h]) > 0
         labels: {severity: warning}
@@ -207,3 +186,31 @@ groups:
         annotations:
           summary: "member {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit"
           description: "The member rejects new connections as it approaches the limit. Raise the limit, for example with LimitNOFILE in the systemd unit."
+      - alert: KvorumForcedNewCluster
+        expr: kvorum_force_new_cluster == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.instance }} is still running with --force-new-cluster"
+          description: "Restart the member without the flag. Otherwise, its next restart would force a new single-member cluster again."
+      - alert: KvorumLogicalClusterNoLeader
+        expr: max by (job, logical_cluster) (kvorum_logical_is_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "logical cluster {{ $labels.logical_cluster }} has no leader"
+          description: "It serves no writes. Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
+      - alert: KvorumLogicalMemberFailing
+        expr: kvorum_logical_member_up == 0 or kvorum_logical_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the member of logical cluster {{ $labels.logical_cluster }} on {{ $labels.instance }} is stopped or has a problem"
+          description: "Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
+      - alert: KvorumLogicalClusterFillsUp
+        expr: max by (job, logical_cluster) (kvorum_logical_db_size_bytes / (kvorum_logical_quota_bytes > 0)) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "logical cluster {{ $labels.logical_cluster }} uses more than 80% of its quota"
+          description: "Compact its history or delete keys."

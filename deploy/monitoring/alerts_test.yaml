@@ -23,9 +23,7 @@ tests:
       - {series: 'etcd_server_has_leader{job="etcd",instance="b"}', values: "0x30"}
       - {series: 'etcd_debugging_server_alarms{job="etcd",instance="b"}', values: "1x30"}
       - {series: 'kvorum_build_info{job="kvorum",instance="c"}', values: "1x30"}
-      - {series: 'kvorum_health_finding{job="kvorum",instance="c",code="no_leader",local="true"}', values: "1x30"}
-      - {series: 'kvorum_health_finding{job="kvorum",instance="c",code="quorum_lost",local="true"}', values: "1x30"}
-      - {series: 'kvorum_healthy{job="kvorum",instance="c"}', values: "0x30"}
+      - {series: 'etcd_server_has_leader{job="kvorum",instance="c"}', values: "0x30"}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
@@ -50,7 +48,7 @@ tests:
   - name: a failing audit log and dropped events are reported
     interval: 1m
     input_series:
-      - {series: 'kvorum_health_finding{job="kvorum",instance="a",code="audit_log_failing",local="true"}', values: "_x5 1x10"}
+      - {series: 'kvorum_audit_log_failing{job="kvorum",instance="a"}', values: "0x4 1x10"}
       - {series: 'kvorum_audit_log_dropped_total{job="kvorum",instance="a"}', values: "0x6 9x8"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertname=~"KvorumAudit.*",alertstate="firing"})
@@ -61,9 +59,10 @@ tests:
   - name: a failing witness and writes on one disk are reported
     interval: 1m
     input_series:
-      - {series: 'kvorum_health_finding{job="bad",instance="a",code="witness_unusable",local="true"}', values: "1x15"}
-      - {series: 'kvorum_health_finding{job="bad",instance="a",code="single_copy",local="true"}', values: "1x15"}
-      - {series: 'kvorum_health_finding{job="restart",instance="b",code="single_copy",local="true"}', values: "_x10 1 stale"}
+      - {series: 'kvorum_witness_failing{job="bad",instance="a"}', values: "1x15"}
+      - {series: 'kvorum_witness_single_copy{job="bad",instance="a"}', values: "1x15"}
+      - {series: 'kvorum_witness_failing{job="restart",instance="b"}', values: "0x15"}
+      - {series: 'kvorum_witness_single_copy{job="restart",instance="b"}', values: "0x9 1 0x4"}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
@@ -75,7 +74,9 @@ tests:
     input_series:
       - {series: 'kvorum_build_info{job="k",instance="a"}', values: "1x30"}
       - {series: 'kvorum_build_info{job="k",instance="b"}', values: "1x30"}
-      - {series: 'kvorum_health_finding{job="k",instance="b",code="read_failed",local="true"}', values: "1x30"}
+      - {series: 'etcd_server_proposals_committed_total{job="k",instance="a"}', values: "10+10x30"}
+      - {series: 'etcd_server_proposals_applied_total{job="k",instance="a"}', values: "5+10x30"}
+      - {series: 'etcd_server_proposals_applied_total{job="k",instance="b"}', values: "10x30"}
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -83,7 +84,8 @@ tests:
   - name: a history conflict is reported at once
     interval: 1m
     input_series:
-      - {series: 'kvorum_health_finding{job="k",instance="a",code="history_conflict",local="true"}', values: "_ 1"}
+      - {series: 'kvorum_history_conflicts{job="k",instance="a"}', values: "0 1"}
+      - {series: 'kvorum_history_conflicts{job="k",instance="b"}', values: "0 0"}
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 1m
@@ -91,13 +93,11 @@ tests:
   - name: any finding raises one alert, however many members report it
     interval: 1m
     input_series:
-      - {series: 'kvorum_health_finding{job="k",instance="a",code="x",local="true",severity="critical"}', values: "1x40"}
-      - {series: 'kvorum_health_finding{job="k",instance="b",code="x",local="true",severity="critical"}', values: "1x40"}
-      - {series: 'kvorum_health_finding{job="k",instance="a",code="y",local="true",severity="error"}', values: "1x40"}
-      - {series: 'kvorum_health_finding{job="k",instance="a",code="z",local="true",severity="warning"}', values: "1x40"}
-      - {series: 'kvorum_health_finding{job="k",instance="a",code="quorum_lost",local="true",severity="critical"}', values: "1x40"}
-      - {series: 'kvorum_healthy{job="k",instance="a"}', values: "0x40"}
-      - {series: 'kvorum_healthy{job="k",instance="b"}', values: "0x40"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="x",severity="critical"}', values: "1x40"}
+      - {series: 'kvorum_health_finding{job="k",instance="b",code="x",severity="critical"}', values: "1x40"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="y",severity="error"}', values: "1x40"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="z",severity="warning"}', values: "1x40"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="single_copy",severity="critical"}', values: "1x40"}
     promql_expr_test:
       - expr: count by (code, alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m

@@ -134,6 +134,7 @@ func (s *Server) observeSpace() (all []health.Observation) {
 
 // survey queries all members and machines. The views are sorted by ID.
 func (s *Server) survey(ctx context.Context) (views []MemberView, facts health.Facts) {
+	before := s.member.Status()
 	var own MemberView
 	var wait sync.WaitGroup
 	wait.Go(func() { own = s.ownView(ctx, true) })
@@ -159,6 +160,10 @@ func (s *Server) survey(ctx context.Context) (views []MemberView, facts health.F
 			}
 		}
 		m := v.facts()
+		if v.Facts == nil && m.Running && !v.Partial { // an earlier release performs no self-test
+			m.Confirmed = own.Facts.Confirmed && v.Leader == own.Leader && v.Term == own.Term &&
+				v.Applied >= uint64(before.Committed)
+		}
 		m.ID, m.Learner, m.Joining, v.Facts = v.ID, v.Learner, v.AutoPromote, nil
 		facts.Root.Members = append(facts.Root.Members, m)
 	}

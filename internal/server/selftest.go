@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -106,9 +108,12 @@ func (t *selfTest) runTest(test func(context.Context) error) {
 // deleted, so the member would otherwise notice only at its next restart.
 func (s *Server) checkDisk() {
 	var found []health.Observation
-	lost := s.checkFiles()
-	if lost != nil {
-		found = append(found, health.Observation{Code: health.DataLost, Detail: lost.Error()})
+	err := s.checkFiles()
+	lost := errors.Is(err, datadir.ErrDamaged) || errors.Is(err, errFilesGone)
+	if lost {
+		found = append(found, health.Observation{Code: health.DataLost, Detail: err.Error()})
+	} else if err != nil {
+		found = append(found, health.Observation{Code: health.DataUnreadable, Detail: err.Error()})
 	}
 	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.
@@ -121,27 +126,30 @@ func (s *Server) checkDisk() {
 	}
 	s.selfTest.mu.Lock()
 	defer s.selfTest.mu.Unlock()
-	if lost != nil && !slices.Contains(s.selfTest.disk, found[0]) {
+	if lost && !slices.Contains(s.selfTest.disk, found[0]) {
 		s.cfg.Logger.Error("the member cannot restart from its data directory; run \"kvorum "+
-			"snapshot save\" before you stop it", "error", lost)
+			"snapshot save\" before you stop it", "error", err)
 	}
 	s.selfTest.disk = found
 }
 
+var errFilesGone = errors.New("the files were deleted or replaced while the member was running")
+
 func (s *Server) checkFiles() error {
-	if s.replica.Load() == nil { // until the cutover, the Raft log is etcd's
-		if !s.migrator.Following() {
-			return nil
+	gone := fmt.Errorf("%s: %w", s.cfg.DataDir, errFilesGone)
+	if s.migrator.Following() { // the Raft log is still etcd's
+		if _, err := s.cfg.FS.Stat(s.dir.StatePath()); !errors.Is(err, fs.ErrNotExist) {
+			return err
 		}
-		_, err := s.cfg.FS.Stat(s.dir.StatePath())
+		return gone
+	}
+	if s.replica.Load() == nil {
+		return nil
+	}
+	if id, err := (internals{s}).VerifyFiles(); err != nil || id.Disk == s.disk {
 		return err
 	}
-	id, err := internals{s}.VerifyFiles()
-	if err == nil && id.Disk != s.disk {
-		return fmt.Errorf("the files in %s were deleted or replaced while the member was running",
-			s.cfg.DataDir)
-	}
-	return err
+	return gone
 }
 
 // watchResources returns the periodic task that checks the disk and the latencies.

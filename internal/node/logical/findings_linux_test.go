@@ -215,7 +215,10 @@ func TestFindingsOfOneMember(t *testing.T) {
 func TestFindingsOfFiles(t *testing.T) {
 	f := startFleet(t, 1)
 	port := f.create(f.request("a"))
-	f.tenantShows(f.hide(filepath.Join(f.memberDirs(1, "a")[0], "IDENTITY")), health.DataLost)
+	identity := filepath.Join(f.memberDirs(1, "a")[0], "IDENTITY")
+	putBack := f.hide(identity)
+	f.tenantShows(func() { f.must(os.Symlink(identity, identity)) }, health.DataLost)
+	f.tenantShows(putBack, health.DataUnreadable)
 
 	f.stop(1)
 	taken, err := net.Listen("tcp", f.address(1, port))
@@ -225,6 +228,23 @@ func TestFindingsOfFiles(t *testing.T) {
 	f.start(1)
 	f.shows(func() { f.must(errors.Join(taken.Close(), os.RemoveAll(stray))) },
 		health.CopyFailing, health.StrayFiles)
+}
+
+// TestFindingsOfAnUnsavedCatalog keeps the first machine from learning of a cluster.
+func TestFindingsOfAnUnsavedCatalog(t *testing.T) {
+	f, disk := startFleet(t, 3), newFaultyDisk()
+	f.create(f.request("a", "m2"))
+	f.stop(1)
+	f.must(os.RemoveAll(filepath.Join(f.dataDir(1), "clusters")))
+	f.tune = func(_ int, cfg *node.Config) { cfg.Server.FS = disk }
+	resume := disk.stall(t, "clusters")
+	f.start(1)
+	f.shows(func() {
+		if f.obstacles(t.Context(), 2) == nil {
+			t.Error("the machine with the only copy can stop")
+		}
+		resume()
+	}, health.Incomplete)
 }
 
 func TestFindingsOfALateMount(t *testing.T) {
@@ -446,7 +466,6 @@ func TestFindingsOfTooManyStreams(t *testing.T) {
 				_, err = stream.Recv()
 			}
 		}
-		t.Log(err)
 	}
 	f.shows(closeStreams, health.StreamsExhausted)
 }

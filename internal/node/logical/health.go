@@ -16,12 +16,20 @@ import (
 
 // Facts implements server.LogicalFacts.
 func (m *Machine) Facts(ctx context.Context) (all []health.Store, observed []health.Observation) {
-	entries := m.view.Load().sorted
-	if len(entries) == 0 {
-		return nil, nil
+	// On a new disk, the root's member serves reads before the machine has saved all entries.
+	records, v := m.root.Load().Store().Catalog().Records, m.view.Load()
+	for id := range records {
+		if id != drainedRecord && v.entries[id] == nil {
+			observed = []health.Observation{{
+				Code: health.Incomplete, Detail: m.name + " has not loaded the whole catalog",
+			}}
+		}
+	}
+	if len(v.sorted) == 0 {
+		return nil, observed
 	}
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true, SelfTest: true}, nil)
-	for _, e := range entries {
+	for _, e := range v.sorted {
 		if e.live() {
 			all = append(all, factsOf(e, machines))
 		}
@@ -86,8 +94,8 @@ func (s *machineStatus) memberFacts(part clusterStatus, listed bool) (m health.M
 // readinessTimeout keeps a machine that hangs from failing the probes of the others.
 const readinessTimeout = 500 * time.Millisecond
 
-// Readiness tracks the copies that a machine has to catch up after its start. A cluster that moves
-// to the machine later does not take it out of service. It is safe for concurrent use.
+// Readiness tracks the copies that a machine has to catch up after its start. Once it is ready, no
+// logical cluster takes it out of service. It is safe for concurrent use.
 type Readiness struct {
 	*Machine
 
@@ -112,13 +120,21 @@ func (m *Readiness) CheckReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readinessTimeout)
 	defer cancel()
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true}, nil)
-	var names []string
+	var names, slow []string
+	for _, s := range machines {
+		if s.err != nil && m.root.Load().Connected(s.id) {
+			slow = append(slow, s.name)
+		}
+	}
 	for _, e := range pending {
-		if factsOf(e, machines).DelaysReadiness(m.name, stalled) {
+		if factsOf(e, machines).DelaysReadiness(m.name, slow, stalled) {
 			names = append(names, e.Name)
 		}
 	}
 	if names == nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		clear(m.pending)
 		return nil
 	}
 	return fmt.Errorf("%s: waiting for %s: %s", health.CatchingUp,

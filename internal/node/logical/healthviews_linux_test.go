@@ -26,13 +26,13 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
-// status does what "kvorum status" does, through the first running machine and further endpoints.
-func (f *fleet) status(ctx context.Context, more ...string) (*memberops.Assessment, error) {
+// status does what "kvorum status" does, through the first running machine.
+func (f *fleet) status(ctx context.Context) (*memberops.Assessment, error) {
 	return memberops.Checker{
 		Open: func(endpoints []string) (*client.Client, error) {
 			return client.Open(client.Config{Endpoints: endpoints})
 		},
-		Endpoints: append([]string{f.address(f.running()[0], clientPort)}, more...),
+		Endpoints: []string{f.address(f.running()[0], clientPort)},
 		Timeout:   5 * time.Second, Waiting: func(context.Context, string) string { return "" },
 	}.Check(ctx)
 }

@@ -157,7 +157,10 @@ func TestLogicalCluster(t *testing.T) {
 			s.Members[2] = Absent("c", CopyFailing, "")
 		},
 		"unavailable false [false false false]": func(s *Store) {
-			s.Members = []Member{Absent("a", CopyMissing, ""), Absent("c", CatchingUp, "")}
+			s.Members = []Member{Absent("a", CopyMissing, ""), {Name: "c", Stopped: true}}
+		},
+		"unavailable false [true true false]": func(s *Store) {
+			s.Members = []Member{Absent("slow", CopyMissing, ""), {Name: "c", Stopped: true}}
 		},
 	} {
 		s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
@@ -165,7 +168,7 @@ func TestLogicalCluster(t *testing.T) {
 		s.Describe(c)
 		var delays []bool
 		for _, minutes := range []time.Duration{0, 1, 5} {
-			delays = append(delays, s.DelaysReadiness("c", minutes*time.Minute))
+			delays = append(delays, s.DelaysReadiness("c", []string{"slow"}, minutes*time.Minute))
 		}
 		all := Assess(Facts{healthyStore("", "abc"), []Store{s}}).Findings
 		if got := fmt.Sprint(c.State, " ", all.Healthy(), delays); got != want {

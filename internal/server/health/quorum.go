@@ -187,17 +187,20 @@ func (m Member) CaughtUp() bool { return m.votes() && m.HasLeader && m.checkCopy
 
 // DelaysReadiness reports whether a machine that has started should wait for its copy of s, because
 // the next machine is stopped once this one is ready. It does not wait for a copy that cannot
-// recover. stalled is the time since any copy on the machine last made progress.
-func (s Store) DelaysReadiness(machine string, stalled time.Duration) bool {
+// recover. slow names the machines that are connected but have not responded. stalled is the time
+// since any copy on the machine last made progress.
+func (s Store) DelaysReadiness(machine string, slow []string, stalled time.Duration) bool {
 	if s.any(func(m Member) bool { return m.Name == machine && m.CaughtUp() }) {
 		return false
 	}
 	broken := slices.ContainsFunc(s.Findings(), func(f Finding) bool {
 		return f.Member == machine && (f.Code == CopyFailing || f.has(blocksAll))
 	})
-	if broken || !s.any(func(m Member) bool { return m.HasLeader }) {
-		have, need := s.reachableVotes()
-		return have >= need && stalled < retryPatience
+	mayBeLed := s.any(func(m Member) bool { return m.HasLeader || slices.Contains(slow, m.Name) })
+	if mayBeLed && !broken {
+		return stalled < transferPatience
 	}
-	return stalled < transferPatience
+	// Right after the start, the machine may not be connected to its peers yet.
+	_, need := s.reachableVotes()
+	return s.count(func(m Member) bool { return !m.Stopped }) >= need && stalled < retryPatience
 }

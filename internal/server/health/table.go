@@ -21,6 +21,7 @@ const (
 	StreamsExhausted Code = "streams_exhausted"
 	SingleCopy       Code = "single_copy"
 	CannotLead       Code = "member_cannot_lead"
+	DataUnreadable   Code = "data_directory_unreadable"
 	Waiting          Code = "member_waiting"
 	Unreachable      Code = "member_unreachable"
 	NotStarted       Code = "member_not_started"
@@ -214,6 +215,11 @@ var table = []row{
 		},
 	},
 	{
+		code: DataUnreadable, severity: Error, scope: ScopeMember, effects: noRestart,
+		message: "{member} cannot check its data directory: {detail}",
+		remedy:  "check the disk, the permissions and the limit of open files",
+	},
+	{
 		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} is waiting to start: {detail}",
 		remedy:  "resolve the cause; the member's log has details, and a restart does not help",
@@ -371,7 +377,7 @@ var table = []row{
 	{
 		code: Incomplete, severity: Error, scope: ScopeStore, effects: blocksAll | transient,
 		message: "the state of the logical clusters is unknown: {detail}",
-		remedy:  "retry with a longer --timeout; release 0.3.0 also requires the root role",
+		remedy:  "retry, and check the member's log; release 0.3.0 also requires the root role",
 	},
 	{
 		code: EndpointDown, severity: Warning, scope: ScopeMachine,

@@ -3,7 +3,6 @@ package metrics
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,27 +16,51 @@ const (
 	healthyMetric = "kvorum_healthy"
 	// healthMaxAge limits how often scrapes, which need no credentials, query the other members.
 	healthMaxAge = time.Second
+	// healthWait limits how long a peer that hangs delays a scrape.
+	healthWait = 300 * time.Millisecond
 )
 
 // healthCache shares one assessment among scrapes. It is safe for concurrent use.
 type healthCache struct {
-	mu       sync.Mutex // held during an assessment
+	mu       sync.Mutex
 	at       time.Time
 	findings health.Findings
+	// running is closed when the assessment in progress ends. It is nil if there is none.
+	running chan struct{}
 }
 
+// get returns the previous findings if an assessment takes long, or nil if it is the first.
 func (c *healthCache) get(member *server.Server) health.Findings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.at) >= healthMaxAge {
-		c.findings = member.Health(context.Background()).Findings
-		c.at = time.Now()
+	if c.running == nil && time.Since(c.at) >= healthMaxAge {
+		c.running = make(chan struct{})
+		go c.runAssessment(member)
+	}
+	if done := c.running; done != nil {
+		c.mu.Unlock()
+		select {
+		case <-done:
+		case <-time.After(healthWait):
+		}
+		c.mu.Lock()
 	}
 	return c.findings
 }
 
-// findings sends the findings of the whole cluster. self is the name of this member.
-func (s sender) findings(all health.Findings, self string) {
+func (c *healthCache) runAssessment(member *server.Server) {
+	report := member.Health(context.Background())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	close(c.running)
+	c.findings, c.at, c.running = report.Findings, time.Now(), nil
+}
+
+// findings sends the findings of the whole cluster, if they are known.
+func (s sender) findings(all health.Findings) {
+	if all == nil {
+		return
+	}
 	healthy := 0.0
 	if all.Healthy() {
 		healthy = 1
@@ -53,10 +76,9 @@ func (s sender) findings(all health.Findings, self string) {
 	}
 	for f, n := range counts {
 		s.gauge(findingMetric, "Number of health findings in the cluster and its logical "+
-			"clusters. local is true if the affected member runs in this process.", n,
+			"clusters.", n,
 			"code", string(f.Code), "severity", string(f.Severity), "scope", string(f.Scope),
-			"logical_cluster", f.Cluster, "member", strings.ToValidUTF8(f.Member, "?"),
-			"local", strconv.FormatBool(f.Member == self))
+			"logical_cluster", f.Cluster, "member", strings.ToValidUTF8(f.Member, "?"))
 	}
 }
 
