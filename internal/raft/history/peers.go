@@ -148,7 +148,23 @@ func (t *Tracker) screenHistoryLocked(
 			t.saveLocked()
 		}
 	}
-	return true
+	return kind != raftpb.MsgPreVote && kind != raftpb.MsgVote || !t.hasForkedLocked(theirs)
+}
+
+// hasForkedLocked reports whether a candidate's uncommitted entries contradict a committed one that
+// this log has or can receive (invariant R61). While every disk is intact, such a candidate
+// cannot win anyway. But one that reverted disks have elected before has the latest term, even if
+// it committed nothing, and would put the newest copy in conflict with all others.
+func (t *Tracker) hasForkedLocked(candidate History) bool {
+	for _, p := range t.peers {
+		at := p.committed
+		entry := History{Epochs: []Epoch{{Term: at.Term, First: at.Index, Last: at.Index}}}
+		if candidate.contradicts(entry) && !candidate.committed().contradicts(entry) &&
+			!t.own.contradicts(entry) {
+			return true
+		}
+	}
+	return candidate.contradicts(t.own.committed())
 }
 
 // Compare compares a peer's History, which did not come with a message, with this member's. It

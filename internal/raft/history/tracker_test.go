@@ -150,3 +150,25 @@ func TestNothingIsLearnedFromAnotherBranch(t *testing.T) {
 	tt.Screen(2, message(raftpb.MsgApp, of(5, e{2, 2, 5, 7}, e{3, 6, 9, 8}, e{9, 10, 10, 4})), 9)
 	wantHistory(t, tt, of(5, e{2, 2, 5, 7}, e{4, 12, 15, 0}))
 }
+
+func TestR61ForkedCandidateGetsNoVote(t *testing.T) {
+	oldest, newest := of(3, e{2, 2, 3, 7}), of(9, e{2, 2, 9, 7})
+	forked := of(5, e{2, 2, 5, 7}, e{3, 6, 6, 8})
+	for name, c := range map[string]struct {
+		own, peer, candidate History
+		accept               bool
+	}{
+		"the voter has the entry": {newest, oldest, forked, false},
+		"a peer has the entry":    {oldest, newest, forked, false},
+		"nobody has the entry":    {oldest, oldest, forked, true},
+		"the voter has forked":    {forked, newest, forked, true},
+		"the newest copy":         {oldest, forked, newest, true},
+	} {
+		tt := newTestTracker(c.own)
+		tt.Admitted(3, c.peer)
+		accept, _ := tt.Screen(2, message(raftpb.MsgPreVote, c.candidate), 3)
+		if accept != c.accept {
+			t.Errorf("%s: accepted %t", name, accept)
+		}
+	}
+}
