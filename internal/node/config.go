@@ -164,7 +164,7 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Set != nil {
 		c.Server.Gone = scaledDown(c.Set)
-c.Server.PeerURLsOf = c.Set.PeerURLs(c.Server.InitialCluster[c.Server.Name])
+		c.Server.PeerURLsOf = c.Set.PeerURLs(c.Server.InitialCluster[c.Server.Name])
 	}
 	if c.Server.Logger == nil {
 		c.Server.Logger = slog.New(slog.DiscardHandler)

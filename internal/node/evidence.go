@@ -73,10 +73,6 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 		kept, err := datadir.ListKept(s.FS, s.DataDir, s.LogDir)
 		return len(kept) > 0, err
 	}}}
-	if e.Set != nil && e.Entry.Expect == 1 {
-		sources = append(sources, source{"the retained volume of a scaled-down pod",
-			func() (bool, error) { return e.Set.HasRetainedVolume(ctx) }})
-	}
 	if e.Marker != "" {
 		sources = append(sources, source{"the marker " + e.Marker, func() (bool, error) {
 			return durable.Exists(s.FS, e.Marker)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,11 @@ const (
 	// scalePollInterval is the interval between checks whether a scaled-down pod is part of the
 	// StatefulSet again. scaleRetryInterval applies after a failed check.
 	scalePollInterval, scaleRetryInterval = time.Second, 10 * time.Second
+	// kubernetesTimeout limits how long failed checks delay a bootstrap. A network policy may block
+	// them permanently.
+	kubernetesTimeout = time.Minute
+	// usualFounders is the chart's --bootstrap-expect for that many pods or more.
+	usualFounders = 3
 )
 
 // scaledDown returns a function that queries the StatefulSet and yields a predicate for the members
@@ -33,7 +39,9 @@ func scaledDown(set *statefulset.Set) func(context.Context) (func(string) bool, 
 // podCache limits a starting pod's requests to Kubernetes.
 type podCache struct {
 	statefulset.Pods
-	expires time.Time
+	retained bool  // see statefulset.Set.HasRetainedVolume
+	err      error // of the last request
+	expires  time.Time
 }
 
 // observePods returns the StatefulSet's last known range of pods. A pod also starts without it,
@@ -42,8 +50,13 @@ func (s *starter) observePods(ctx context.Context) statefulset.Pods {
 	if time.Now().Before(s.pods.expires) {
 		return s.pods.Pods
 	}
-	if pods, err := s.Set.Pods(ctx); err == nil {
-		s.pods = podCache{pods, time.Now().Add(scalePollInterval)}
+	pods, err := s.Set.Pods(ctx)
+	retained := false
+	if err == nil && s.Entry.Expect == 1 {
+		retained, err = s.Set.HasRetainedVolume(ctx, pods)
+	}
+	if s.pods.err = err; err == nil {
+		s.pods = podCache{pods, retained, nil, time.Now().Add(scalePollInterval)}
 	} else if ctx.Err() == nil {
 		s.Server.Logger.Warn("failed to check whether this pod is being removed by a scale-down",
 			"error", err)
@@ -63,11 +76,16 @@ func (s *starter) observeOtherPods(
 			f.Evidence = "found data on the volume of " + r.Candidate.Name
 		}
 	}
-	if s.Set == nil || len(names) < s.Entry.Expect {
+	if s.Set == nil || len(names) < s.Entry.Expect || s.Entry.Expect >= usualFounders {
 		return
 	}
-	if count := s.observePods(ctx).Concurrent(); len(names) <= count/2 {
-		f.Silent = fmt.Sprintf("a majority of the StatefulSet's %d pods", count)
+	switch count := s.observePods(ctx).Concurrent(); {
+	case s.pods.retained:
+		f.Evidence = "found the retained volume claim of a scaled-down pod"
+	case s.pods.err != nil && time.Since(s.began) < kubernetesTimeout:
+		f.Evidence = cmp.Or(f.Evidence, s.pods.err.Error())
+	case len(names) < count:
+		f.Silent = fmt.Sprintf("all %d pods of the StatefulSet", count)
 	}
 }
 

@@ -139,12 +139,11 @@ func (s *Set) Pods(ctx context.Context) (Pods, error) {
 	return pods, nil
 }
 
-// HasRetainedVolume reports whether a set of one pod still has the volume claim of a second. It
-// returns false if the set is unreadable, or if the pod lacks the permission, as it does with the
-// manifests of releases up to 0.3.0.
-func (s *Set) HasRetainedVolume(ctx context.Context) (bool, error) {
-	pods, _ := s.Pods(ctx)
-	if pods.count != 1 || pods.claim == "" {
+// HasRetainedVolume reports whether the first pod starts alone, although the volume claim of a
+// second exists. It returns false if the pod lacks the permission, as it does with the manifests of
+// releases up to 0.3.0.
+func (s *Set) HasRetainedVolume(ctx context.Context, pods Pods) (bool, error) {
+	if pods.Concurrent() != 1 || pods.claim == "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

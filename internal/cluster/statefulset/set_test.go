@@ -113,7 +113,8 @@ func TestHasRetainedVolume(t *testing.T) {
 	for replicas, want := range map[int]bool{1: true, 3: false} {
 		s, asked := kubernetes(t, 200, fmt.Sprintf(
 			`{"spec":{"replicas":%d,"volumeClaimTemplates":[{"metadata":{"name":"d"}}]}}`, replicas))
-		got, err := s.HasRetainedVolume(t.Context())
+		pods, _ := s.Pods(t.Context())
+		got, err := s.HasRetainedVolume(t.Context(), pods)
 		const claim = "/api/v1/namespaces/here/persistentvolumeclaims/d-kv-1 "
 		if err != nil || got != want || strings.Contains(*asked, claim) != want {
 			t.Errorf("%d replicas: %t, %v after %s", replicas, got, err, *asked)

@@ -86,6 +86,9 @@ func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.F
 		switch f.Cluster = r.observeLeader(e); {
 		case !f.Cluster.Quorum:
 			f.Replacement.Refusal = "the cluster has no leader: start its other machines"
+		case f.Cluster.History == nil && disk.Holdings.Intact:
+			f.Replacement.Refusal = "upgrade the leader's machine, whose release cannot prove " +
+				"that the cluster has this member's data"
 		case directories > maxOldDirectories:
 			f.Replacement.Refusal = fmt.Sprintf("it has been replaced %d times; check the disk, "+
 				"and delete the old directories in %s", maxOldDirectories, r.files.clusterDir(e))
