@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,16 +16,56 @@ import (
 // delayingStore holds back deletions, like a paused member.
 type delayingStore struct {
 	*store
+	mu      sync.Mutex
 	limit   int // how many deletions to hold back
 	delayed []*pb.TxnRequest
 }
 
 func (s *delayingStore) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if r.Success[0].GetRequestDeleteRange() != nil && len(s.delayed) < s.limit {
 		s.delayed = append(s.delayed, r)
 		return nil, client.ErrUnknown
 	}
 	return s.store.Txn(ctx, r)
+}
+
+func (s *delayingStore) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limit = 0
+}
+
+// TestR21CleanupOutlastsTheCall rejects deletions until a canceled Lock has returned. Its key must
+// not block the next client, whether or not the creation of the key was acknowledged.
+func TestR21CleanupOutlastsTheCall(t *testing.T) {
+	for _, unknown := range []int{0, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := &delayingStore{store: newStore(), limit: 1 << 20}
+			other := opened(t, cluster.store, Config{})
+			holder, err1 := other.Lock(t.Context(), "l")
+			s, err2 := open(t.Context(), cluster, Config{})
+			if err := errors.Join(err1, err2); err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			cluster.unknown = unknown
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if _, err := s.Lock(ctx, "l"); !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatal(err)
+			}
+			cluster.resume()
+			ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err1 = holder.Leave(ctx)
+			_, err2 = other.Lock(ctx, "l")
+			if err := errors.Join(err1, err2); err != nil {
+				t.Errorf("%d unknown outcomes: %v", unknown, err)
+			}
+		})
+	}
 }
 
 // TestR21LateDeletionKeepsTheNextLock applies the cleanup of a canceled Lock only after the session
@@ -53,7 +94,7 @@ func testLateDeletion(t *testing.T, limit int) {
 	if _, err := s.Lock(ctx, "l"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
-	cluster.limit = 0
+	cluster.resume()
 	if err := holder.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -84,13 +84,15 @@ type Session struct {
 	// ctx is canceled by Close, or with an ErrLost cause when the lease may have expired.
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	stopped chan struct{} // closed when runKeepAlive exits
+	running sync.WaitGroup // runKeepAlive and runCleanup
 	// until is the earliest time at which the lease can expire.
 	until atomic.Pointer[time.Time]
 	// queued maps the key of each Turn that has not left its queue to the Turn's token.
 	queued sync.Map
-	// leaving maps a key to the Turn whose deletion has started, but is not confirmed.
-	leaving sync.Map
+	// leaving maps a key to the Turn whose deletion has started, but is not confirmed. Its Token is
+	// 0 if it is not known whether the key was created. leaveFailed wakes runCleanup.
+	leaving     sync.Map
+	leaveFailed chan struct{}
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
 }
@@ -114,7 +116,7 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	}
 	s := &Session{
 		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
-		ttl: time.Duration(resp.TTL) * time.Second, stopped: make(chan struct{}),
+		ttl: time.Duration(resp.TTL) * time.Second, leaveFailed: make(chan struct{}, 1),
 	}
 	k := renewer{
 		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,
@@ -136,7 +138,8 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 		defer cancelResponsive()
 		cancelResponsive = s.resetResponsive()
 	}
-	go s.runKeepAlive(k)
+	s.running.Go(func() { s.runKeepAlive(k) })
+	s.running.Go(s.runCleanup)
 	return s, nil
 }
 
@@ -165,7 +168,6 @@ func (s *Session) waitForDeletion(ctx context.Context, key []byte, revision int6
 
 // runKeepAlive renews the lease until Close is called or the lease may have expired.
 func (s *Session) runKeepAlive(k renewer) {
-	defer close(s.stopped)
 	err := k.run(s.ctx, func(_ time.Duration, until time.Time) error {
 		s.until.Store(&until)
 		return nil
@@ -220,7 +222,7 @@ func (s *Session) Renew(ctx context.Context) error {
 // returns the error and the lease expires after its TTL.
 func (s *Session) Close() error {
 	s.cancel(nil)
-	<-s.stopped
+	s.running.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), s.timeout)
 	defer cancel()
 	_, err := s.client.LeaseRevoke(ctx, s.lease)

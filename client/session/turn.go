@@ -59,19 +59,68 @@ func (s *Session) acquire(
 		return nil, err
 	}
 	// Delete the key so that it does not block other waiters. It may exist even if the response to
-	// enqueue was lost. If this fails too, the key is deleted when the session ends.
+	// enqueue was lost.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
 	defer cancel()
+	var leaveErr error
 	if t != nil {
-		return nil, errors.Join(err, t.Leave(ctx))
+		leaveErr = t.Leave(ctx)
+	} else {
+		t = s.newTurn(name)
+		s.leaving.LoadOrStore(string(t.Key), t)
+		leaveErr = s.finishLeaving(ctx, string(t.Key))
 	}
-	return nil, errors.Join(err, s.leaveQueue(ctx, name))
+	if leaveErr != nil {
+		select {
+		case s.leaveFailed <- struct{}{}:
+		default:
+		}
+	}
+	return nil, errors.Join(err, leaveErr)
 }
 
-// leaveQueue deletes the session's key from the named queue, if it exists. It gets the token first,
-// so that a delayed attempt cannot delete the key of a later Turn.
-func (s *Session) leaveQueue(ctx context.Context, name string) error {
-	t := s.newTurn(name)
+// runCleanup continues the deletions that a failed call could not complete, until the session ends.
+func (s *Session) runCleanup() {
+	for {
+		select {
+		case <-s.leaveFailed:
+		case <-s.ctx.Done():
+			return
+		}
+		for key := range s.leaving.Range {
+			// If the deletion is rejected permanently, the key ends with the session.
+			_ = s.finishLeaving(s.ctx, key.(string))
+		}
+	}
+}
+
+// finishLeaving completes the deletion of a key, if one has started. It gets an unknown token
+// first, so that a delayed attempt cannot delete the key of a later Turn.
+func (s *Session) finishLeaving(ctx context.Context, key string) (err error) {
+	for {
+		pending, ok := s.leaving.Load(key)
+		if !ok {
+			return nil
+		}
+		t := pending.(*Turn)
+		if t.Token != 0 {
+			return t.Leave(ctx)
+		}
+		// If another call completes the deletion meanwhile, the token is discarded.
+		found := *t
+		switch found.Token, err = s.tokenOf(ctx, t); {
+		case err != nil:
+			return err
+		case found.Token == 0:
+			s.leaving.CompareAndDelete(key, t)
+		default:
+			s.leaving.CompareAndSwap(key, t, &found)
+		}
+	}
+}
+
+// tokenOf returns the create revision of t's key, or 0 if the key does not exist.
+func (s *Session) tokenOf(ctx context.Context, t *Turn) (int64, error) {
 	var resp *pb.TxnResponse
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
 		// The deletion has no effect, but makes this a write. A read could overtake a write of the
@@ -84,11 +133,9 @@ func (s *Session) leaveQueue(ctx context.Context, name string) error {
 		return err
 	})
 	if err != nil || resp.Succeeded {
-		return err
+		return 0, err
 	}
-	t.Token = resp.GetResponses()[0].GetResponseRange().GetKvs()[0].GetCreateRevision()
-	s.queued.Store(string(t.Key), t.Token)
-	return t.Leave(ctx)
+	return resp.GetResponses()[0].GetResponseRange().GetKvs()[0].GetCreateRevision(), nil
 }
 
 func (s *Session) newTurn(name string) *Turn {
@@ -113,10 +160,8 @@ func (s *Session) enqueue(
 	t := s.newTurn(name)
 	ctx, cancel := s.With(ctx)
 	defer cancel()
-	if previous, ok := s.leaving.Load(string(t.Key)); ok {
-		if err := previous.(*Turn).Leave(ctx); err != nil {
-			return nil, err
-		}
+	if err := s.finishLeaving(ctx, string(t.Key)); err != nil {
+		return nil, err
 	}
 	err := s.retry(ctx, func(ctx context.Context) error {
 		resp, err := s.client.Txn(ctx, &pb.TxnRequest{

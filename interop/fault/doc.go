@@ -25,6 +25,7 @@
 //     members that fill their memory budget. They run only with -heavy.
 //   - TestWitness injects faults into two members and their witness.
 //   - TestGrowAndShrink changes the membership while clients write.
+//   - TestFailedLockLeavesNoKey interrupts a Lock request with a loss of quorum.
 //
 // To run the tests:
 //

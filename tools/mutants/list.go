@@ -112,8 +112,8 @@ var mutants = []mutant{
 	{
 		name: "lease-not-checked", rule: "R21",
 		mistake: "a waiter acquires a lock although its lease has expired",
-		file:    "internal/api/etcd/queue.go",
-		from:    "case len(own) == 0 || own[0].CreateRevision != p.created:",
+		file:    "internal/kv/lockqueue/waiter.go",
+		from:    "case len(own) == 0 || own[0].CreateRevision != w.Created:",
 		to:      "case len(own) > 1:",
 		pkg:     "internal/api/etcd", tests: "TestR21.*",
 	},

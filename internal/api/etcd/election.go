@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
+	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 )
@@ -47,22 +47,12 @@ func concurrencyStatus(err error) error {
 func (s *electionServer) Campaign(
 	ctx context.Context, req *v3electionpb.CampaignRequest,
 ) (*v3electionpb.CampaignResponse, error) {
-	p, existing, header, err := enqueue(ctx, s.member, req.Name, req.Lease, req.Value)
+	w, _, err := acquire(ctx, s.member, req.Name, req.Lease, req.Value, true)
 	if err != nil {
-		return nil, concurrencyStatus(err)
+		return nil, queueStatus(err, errCandidacyExpired)
 	}
-	if existing != nil && !bytes.Equal(existing.Value, req.Value) {
-		_, err = s.proclaim(ctx, p, req.Value)
-	}
-	if err == nil {
-		_, err = p.wait(ctx, s.member, errCandidacyExpired)
-	}
-	if err != nil {
-		p.leave(ctx, s.member)
-		return nil, concurrencyStatus(err)
-	}
-	leader := &v3electionpb.LeaderKey{Name: req.Name, Key: p.key, Rev: p.created, Lease: p.lease}
-	return &v3electionpb.CampaignResponse{Header: header, Leader: leader}, nil
+	leader := &v3electionpb.LeaderKey{Name: req.Name, Key: w.Key, Rev: w.Created, Lease: w.Lease}
+	return &v3electionpb.CampaignResponse{Header: w.Enqueued, Leader: leader}, nil
 }
 
 // Proclaim updates the leader's value, provided that the caller is still the leader.
@@ -76,28 +66,12 @@ func (s *electionServer) Proclaim(
 	if err != nil {
 		return nil, concurrencyStatus(err)
 	}
-	header, err := s.proclaim(ctx,
-		waiter{key: req.Leader.Key, created: req.Leader.Rev, lease: lease}, req.Value)
+	w := lockqueue.Waiter{Key: req.Leader.Key, Created: req.Leader.Rev, Lease: lease}
+	header, err := w.Update(ctx, queueMember{s.member}, req.Value)
 	if err != nil {
-		return nil, concurrencyStatus(err)
+		return nil, queueStatus(err, errNotElected)
 	}
 	return &v3electionpb.ProclaimResponse{Header: header}, nil
-}
-
-func (s *electionServer) proclaim(
-	ctx context.Context, p waiter, value []byte,
-) (*pb.ResponseHeader, error) {
-	resp, err := s.member.Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{createdAt(p.key, p.created)},
-		Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: p.key, Value: value, Lease: p.lease})},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if !resp.Succeeded {
-		return nil, errNotElected
-	}
-	return resp.Header, nil
 }
 
 // Resign gives up leadership. It does nothing if the caller is no longer the leader.
@@ -107,7 +81,8 @@ func (s *electionServer) Resign(
 	if req.Leader == nil {
 		return nil, concurrencyStatus(errMissingLeaderKey)
 	}
-	resp, err := waiter{key: req.Leader.Key, created: req.Leader.Rev}.remove(ctx, s.member)
+	w := lockqueue.Waiter{Key: req.Leader.Key, Created: req.Leader.Rev}
+	resp, err := w.Release(ctx, queueMember{s.member})
 	if err != nil {
 		return nil, concurrencyStatus(err)
 	}
@@ -118,7 +93,7 @@ func (s *electionServer) Resign(
 func (s *electionServer) Leader(
 	ctx context.Context, req *v3electionpb.LeaderRequest,
 ) (*v3electionpb.LeaderResponse, error) {
-	header, kv, err := s.elected(ctx, queuePrefix(req.Name))
+	header, kv, err := s.elected(ctx, req.Name)
 	if err == nil && kv == nil {
 		err = errNoneElected
 	}
@@ -128,12 +103,13 @@ func (s *electionServer) Leader(
 	return &v3electionpb.LeaderResponse{Header: header, Kv: kv}, nil
 }
 
-// elected returns the oldest key under prefix, or nil if there is none.
+// elected returns the oldest key of the named election, or nil if there is none.
 func (s *electionServer) elected(
-	ctx context.Context, prefix []byte,
+	ctx context.Context, name []byte,
 ) (*pb.ResponseHeader, *mvccpb.KeyValue, error) {
+	prefix, end := lockqueue.Range(name)
 	resp, err := s.member.Range(ctx, &pb.RangeRequest{
-		Key: prefix, RangeEnd: prefixEnd(prefix), Limit: 1, SortTarget: pb.RangeRequest_CREATE,
+		Key: prefix, RangeEnd: end, Limit: 1, SortTarget: pb.RangeRequest_CREATE,
 		SortOrder: pb.RangeRequest_ASCEND,
 	})
 	if err != nil || len(resp.Kvs) == 0 {
@@ -147,9 +123,8 @@ func (s *electionServer) elected(
 func (s *electionServer) Observe(
 	req *v3electionpb.LeaderRequest, stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse],
 ) error {
-	prefix := queuePrefix(req.Name)
 	for {
-		if err := s.observeOne(stream, prefix); err != nil {
+		if err := s.observeOne(stream, req.Name); err != nil {
 			return concurrencyStatus(err)
 		}
 	}
@@ -158,18 +133,19 @@ func (s *electionServer) Observe(
 // observeOne streams the current leader's values until its key is deleted. If there is no leader,
 // it waits for a candidate.
 func (s *electionServer) observeOne(
-	stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse], prefix []byte,
+	stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse], name []byte,
 ) error {
 	ctx := stream.Context()
-	header, kv, err := s.elected(ctx, prefix)
+	header, kv, err := s.elected(ctx, name)
 	if err != nil {
 		return err
 	}
 	if kv == nil {
+		prefix, end := lockqueue.Range(name)
 		first := func(mvcc.Event, int64) (bool, error) { return false, nil }
 		return follow(ctx, s.member,
 			watch.Spec{
-				Key: prefix, End: prefixEnd(prefix), Start: header.Revision + 1, NoDelete: true,
+				Key: prefix, End: end, Start: header.Revision + 1, NoDelete: true,
 			}, first)
 	}
 	if err := stream.Send(&v3electionpb.LeaderResponse{Header: header, Kv: kv}); err != nil {

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
+	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 )
 
 // lockServer implements the v3lockpb.Lock service with ordinary keys and leases.
@@ -23,16 +24,11 @@ var errSessionExpired = errors.New("mutex: session is expired")
 func (s *lockServer) Lock(
 	ctx context.Context, req *v3lockpb.LockRequest,
 ) (*v3lockpb.LockResponse, error) {
-	p, _, _, err := enqueue(ctx, s.member, req.Name, req.Lease, nil)
+	w, header, err := acquire(ctx, s.member, req.Name, req.Lease, nil, false)
 	if err != nil {
-		return nil, concurrencyStatus(err)
+		return nil, queueStatus(err, errSessionExpired)
 	}
-	header, err := p.wait(ctx, s.member, errSessionExpired)
-	if err != nil {
-		p.leave(ctx, s.member)
-		return nil, concurrencyStatus(err)
-	}
-	return &v3lockpb.LockResponse{Header: header, Key: p.key, CreateRevision: p.created}, nil
+	return &v3lockpb.LockResponse{Header: header, Key: w.Key, CreateRevision: w.Created}, nil
 }
 
 // Unlock releases the lock. If the request has a fencing token, the lock is released only if the
@@ -42,7 +38,8 @@ func (s *lockServer) Unlock(
 ) (*v3lockpb.UnlockResponse, error) {
 	var header *pb.ResponseHeader
 	if req.CreateRevision != 0 {
-		resp, err := waiter{key: req.Key, created: req.CreateRevision}.remove(ctx, s.member)
+		w := lockqueue.Waiter{Key: req.Key, Created: req.CreateRevision}
+		resp, err := w.Release(ctx, queueMember{s.member})
 		if err != nil {
 			return nil, concurrencyStatus(err)
 		}

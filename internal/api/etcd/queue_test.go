@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
@@ -62,7 +65,7 @@ func (r *queueFixture) awaitKeys(t *testing.T, prefix string, n int64) {
 	t.Helper()
 	for {
 		resp, err := r.Range(t.Context(), &pb.RangeRequest{
-			Key: []byte(prefix), RangeEnd: prefixEnd([]byte(prefix)), CountOnly: true,
+			Key: []byte(prefix), RangeEnd: []byte(prefix + "\xff"), CountOnly: true,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -71,7 +74,7 @@ func (r *queueFixture) awaitKeys(t *testing.T, prefix string, n int64) {
 			return
 		}
 		spec := watch.Spec{
-			Key: []byte(prefix), End: prefixEnd([]byte(prefix)), Start: resp.Header.Revision + 1,
+			Key: []byte(prefix), End: []byte(prefix + "\xff"), Start: resp.Header.Revision + 1,
 		}
 		once := func(mvcc.Event, int64) (bool, error) { return false, nil }
 		if err := follow(t.Context(), r.member, spec, once); err != nil {
@@ -239,16 +242,22 @@ func TestR21LateCleanupKeepsTheLock(t *testing.T) {
 			r, ctx := openQueueFixture(t), t.Context()
 			holder := mustLock(t, <-r.lockLater(ctx, "l", 0))
 			lease := r.grant(t)
-			requests := []waiter{r.interruptedWaiter(t, lease), r.interruptedWaiter(t, lease)}
-			if _, err := r.Unlock(ctx, &v3lockpb.UnlockRequest{Key: holder.Key}); err != nil {
+			var failed *lockqueue.Waiter
+			if late == 0 {
+				failed = r.interruptedWaiter(t, lease)
+			}
+			// The other request continues once both are queued.
+			next, err := r.lockWithHook(ctx, lease, func() {
+				if failed == nil {
+					failed = r.interruptedWaiter(t, lease)
+				}
+				r.unlock(t, holder)
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
-			next := requests[1-late]
-			if _, err := next.wait(ctx, r.member, errSessionExpired); err != nil {
-				t.Fatal(err)
-			}
-			requests[late].leave(ctx, r.member)
-			if !r.exists(t, next.key, next.created) {
+			r.leave(t, failed)
+			if !r.exists(t, next.Key, next.CreateRevision) {
 				t.Error("the holder lost the lock")
 			}
 		})
@@ -262,32 +271,146 @@ func TestCleanupDeletesAnUnusedKey(t *testing.T) {
 	lease := r.grant(t)
 	r.interruptedWaiter(t, lease)
 	retry := r.interruptedWaiter(t, lease)
-	if retry.leave(ctx, r.member); r.exists(t, retry.key, retry.created) {
+	if r.leave(t, retry); r.exists(t, retry.Key, retry.Created) {
 		t.Error("a retry left its key behind the holder's")
 	}
 	only := r.interruptedWaiter(t, lease)
 	if _, err := r.Unlock(ctx, &v3lockpb.UnlockRequest{Key: holder.Key}); err != nil {
 		t.Fatal(err)
 	}
-	if only.leave(ctx, r.member); r.exists(t, only.key, only.created) {
+	if r.leave(t, only); r.exists(t, only.Key, only.Created) {
 		t.Error("a request left its key first in the queue")
 	}
 }
 
 // interruptedWaiter returns a request for lock "l" that has waited, and has not left the queue.
-func (r *queueFixture) interruptedWaiter(t *testing.T, lease int64) waiter {
+func (r *queueFixture) interruptedWaiter(t *testing.T, lease int64) *lockqueue.Waiter {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	p, _, _, err := enqueue(ctx, r.member, []byte("l"), lease, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = p.wait(ctx, waitHookMember{r.member, cancel}, nil)
+	p := lockqueue.New([]byte("l"), lease)
+	_, err := p.Acquire(ctx, queueMember{waitHookMember{r.member, cancel}}, nil, false)
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("wait returned %v", err)
 	}
 	return p
+}
+
+func (r *queueFixture) leave(t *testing.T, w *lockqueue.Waiter) {
+	t.Helper()
+	if err := w.Leave(t.Context(), queueMember{r.member}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (r *queueFixture) unlock(t *testing.T, held *v3lockpb.LockResponse) {
+	t.Helper()
+	if _, err := r.Unlock(t.Context(), &v3lockpb.UnlockRequest{Key: held.Key}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// lockWithHook requests lock "l", and calls hook when the request first waits.
+func (r *queueFixture) lockWithHook(
+	ctx context.Context, lease int64, hook func(),
+) (*v3lockpb.LockResponse, error) {
+	s := lockServer{member: waitHookMember{r.member, sync.OnceFunc(hook)}}
+	return s.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l"), Lease: lease})
+}
+
+// TestRetrySurvivesLateCleanup cleans up a failed request while its retry waits.
+func TestRetrySurvivesLateCleanup(t *testing.T) {
+	r := openQueueFixture(t)
+	holder, lease := mustLock(t, <-r.lockLater(t.Context(), "l", 0)), r.grant(t)
+	failed := r.interruptedWaiter(t, lease)
+	got, err := r.lockWithHook(t.Context(), lease, func() {
+		r.leave(t, failed)
+		r.unlock(t, holder)
+	})
+	if err != nil || !r.exists(t, got.Key, got.CreateRevision) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+// txnHookMember is a member that calls a function after each transaction.
+type txnHookMember struct {
+	*server.Server
+	hook func()
+}
+
+func (m txnHookMember) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
+	defer m.hook()
+	return m.Server.Txn(ctx, req)
+}
+
+// TestRetrySurvivesEarlyCleanup cleans up a failed request just after its retry has found the key.
+func TestRetrySurvivesEarlyCleanup(t *testing.T) {
+	r := openQueueFixture(t)
+	holder, lease := mustLock(t, <-r.lockLater(t.Context(), "l", 0)), r.grant(t)
+	failed := r.interruptedWaiter(t, lease)
+	r.unlock(t, holder)
+	s := lockServer{member: txnHookMember{r.member, sync.OnceFunc(func() { r.leave(t, failed) })}}
+	got, err := s.Lock(t.Context(), &v3lockpb.LockRequest{Name: []byte("l"), Lease: lease})
+	if err != nil || !r.exists(t, got.Key, got.CreateRevision) {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+// TestStaleRetryDoesNotLockAgain lets a retry wait until a later one has locked and unlocked.
+func TestStaleRetryDoesNotLockAgain(t *testing.T) {
+	r := openQueueFixture(t)
+	holder, lease := mustLock(t, <-r.lockLater(t.Context(), "l", 0)), r.grant(t)
+	r.interruptedWaiter(t, lease)
+	if got, err := r.lockWithHook(t.Context(), lease, func() {
+		r.unlock(t, holder)
+		r.unlock(t, mustLock(t, <-r.lockLater(t.Context(), "l", lease)))
+	}); err == nil {
+		t.Errorf("the stale request acquired %v", got)
+	}
+}
+
+func TestNoCleanupAfterClose(t *testing.T) {
+	r := openQueueFixture(t)
+	if err := r.member.Close(); err != nil {
+		t.Fatal(err)
+	}
+	<-r.member.Cleanup(func(context.Context) error {
+		t.Error("a cleanup ran on a closed member")
+		return nil
+	})
+}
+
+// TestR21CleanupNeedsNoCredentials enables authentication while an anonymous request waits.
+func TestR21CleanupNeedsNoCredentials(t *testing.T) {
+	r, root := openQueueFixture(t), auth.Internal(t.Context())
+	mustLock(t, <-r.lockLater(t.Context(), "l", 0))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, failure := r.lockWithHook(ctx, r.grant(t), func() {
+		defer cancel()
+		grant := &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}
+		if err := errors.Join(
+			second(r.member.UserAdd(root, &pb.AuthUserAddRequest{Name: "root", Password: "p"})),
+			second(r.member.UserGrantRole(root, grant)),
+			second(r.member.AuthEnable(root, &pb.AuthEnableRequest{})),
+		); err != nil {
+			t.Fatal(err)
+		}
+	})
+	resp, err := r.member.Range(root, &pb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
+	if failure == nil || err != nil || len(resp.Kvs) != 1 {
+		t.Errorf("after the error %v, the queue is %v, %v", failure, resp, err)
+	}
+}
+
+func TestFailedRequestRevokesItsOwnLease(t *testing.T) {
+	r := openQueueFixture(t)
+	s := lockServer{member: readTimeoutMember{r.member}}
+	_, failure := s.Lock(t.Context(), &v3lockpb.LockRequest{Name: []byte("l")})
+	list, err := r.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
+	if failure == nil || err != nil || len(list.Leases) > 0 {
+		t.Errorf("after the error %v, the leases are %v, %v", failure, list, err)
+	}
 }
 
 // readTimeoutMember is a member on which read-only transactions time out.

@@ -61,6 +61,7 @@ type Member interface {
 	HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse, error)
 	MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error)
 	Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error)
+	Cleanup(undo func(context.Context) error) <-chan struct{}
 	HasLeader() bool
 	AwaitLeaderless(context.Context) error
 	NewWatch(context.Context) *watch.Stream

@@ -98,6 +98,8 @@ func (m *fakeMember) Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, erro
 	return &pb.TxnResponse{Header: m.header("Txn", revTxn)}, m.err
 }
 
+func (m *fakeMember) Cleanup(func(context.Context) error) <-chan struct{} { return nil }
+
 func (m *fakeMember) Compact(
 	context.Context, *pb.CompactionRequest,
 ) (*pb.CompactionResponse, error) {

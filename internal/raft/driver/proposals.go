@@ -96,6 +96,8 @@ type batch struct {
 	// that, in the order of withdrawal. The Core has received the first reported of them.
 	size, reported int
 	abandoned      []int
+	// late is set when the first command is abandoned.
+	late *lateResults
 
 	done      chan struct{}
 	completed bool // done has been closed
@@ -169,7 +171,7 @@ func (p *proposals) giveUp(b *batch, i int, leaderless func() bool, cause error)
 			i = b.slots[i]
 		}
 		p.abandonLocked(b, i)
-		return nil, fmt.Errorf("%w: %w", ErrUnknown, cause)
+		return nil, &abandonedError{fmt.Errorf("%w: %w", ErrUnknown, cause), b.late, i}
 	}
 	p.bytes -= len(b.commands[i]) // its slot stays counted until the batch is taken
 	b.bytes -= len(b.commands[i])
@@ -182,6 +184,9 @@ func (p *proposals) giveUp(b *batch, i int, leaderless func() bool, cause error)
 
 // abandonLocked withdraws a proposed command from all future copies of its batch (invariant R31).
 func (p *proposals) abandonLocked(b *batch, slot int) {
+	if b.late == nil {
+		b.late = new(lateResults)
+	}
 	if len(b.abandoned) == b.reported {
 		p.withdrawing = append(p.withdrawing, b)
 	}
@@ -238,11 +243,13 @@ func (b *batch) bySlot(results []any) []any {
 }
 
 func (b *batch) result(i int) (any, error) {
-	if b.err != nil {
-		return nil, b.err
-	}
 	if b.slots != nil {
 		i = b.slots[i]
+	}
+	if b.err != nil && b.late != nil {
+		return nil, &abandonedError{b.err, b.late, i}
+	} else if b.err != nil {
+		return nil, b.err
 	}
 	return b.results[i], nil
 }
@@ -308,7 +315,7 @@ func (p *proposals) proposed(b *batch, seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stopped != nil { // stopped since take
-		b.fail(fmt.Errorf("%w: %w", ErrUnknown, p.stopped))
+		b.lose(fmt.Errorf("%w: %w", ErrUnknown, p.stopped))
 		return
 	}
 	b.seq = seq
@@ -326,7 +333,11 @@ func (p *proposals) applied(seq uint64, results []any) {
 	if len(p.inflight) == 0 || p.inflight[0].seq != seq {
 		return
 	}
-	if b := p.popLocked(); !b.completed {
+	b := p.popLocked()
+	if b.late != nil {
+		b.late.Store(&outcome{results: b.bySlot(results)})
+	}
+	if !b.completed {
 		p.expected = p.commands + p.inflightCommands + len(results)
 		b.results, b.commands = b.bySlot(results), nil
 		b.complete()
@@ -343,7 +354,7 @@ func (p *proposals) lost(seq uint64) {
 
 func (p *proposals) lostLocked(seq uint64) {
 	for len(p.inflight) > 0 && p.inflight[0].seq <= seq {
-		p.popLocked().fail(ErrResultLost)
+		p.popLocked().lose(ErrResultLost)
 	}
 }
 
@@ -366,6 +377,14 @@ func (b *batch) fail(err error) {
 		b.err = err
 		b.complete()
 	}
+}
+
+// lose is like fail, for a proposed batch whose results will never be available.
+func (b *batch) lose(err error) {
+	if b.late != nil {
+		b.late.Store(&outcome{err: err})
+	}
+	b.fail(err)
 }
 
 // tick fails the requests that have waited longer than WaitTicks. A copy of a proposed batch
@@ -392,10 +411,10 @@ func (p *proposals) expireLimited(ticks int, leaderless bool) {
 func (p *proposals) expireLocked(ticks int, leaderless bool, selected func(*batch) bool) {
 	for _, b := range p.inflight {
 		if !b.completed && p.now-b.createdAt > ticks && selected(b) {
-			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, ticks))
 			for slot := range b.size {
 				p.abandonLocked(b, slot)
 			}
+			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, ticks))
 		}
 	}
 	refusal := ErrNotSent
@@ -442,7 +461,7 @@ func (p *proposals) stop(cause error) {
 	}
 	p.queue = nil
 	for _, b := range p.inflight {
-		b.fail(fmt.Errorf("%w: %w", ErrUnknown, cause))
+		b.lose(fmt.Errorf("%w: %w", ErrUnknown, cause))
 	}
 	p.inflight, p.inflightCommands = nil, 0
 }

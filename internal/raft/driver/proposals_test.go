@@ -178,3 +178,37 @@ func TestQueuedRequestsTimeOut(t *testing.T) {
 		}
 	}
 }
+
+// TestLateResult abandons one command of a batch, and lets the other one time out.
+func TestLateResult(t *testing.T) {
+	for name, c := range map[string]struct {
+		end  func(*proposals)
+		want [2]any
+		err  error
+	}{
+		"in flight":      {end: func(*proposals) {}, err: ErrInFlight},
+		"applied":        {func(p *proposals) { p.applied(1, []any{1, 2}) }, [2]any{1, 2}, nil},
+		"one withdrawn":  {func(p *proposals) { p.applied(1, []any{2}) }, [2]any{nil, 2}, nil},
+		"both withdrawn": {end: func(p *proposals) { p.applied(1, nil) }},
+		"snapshot":       {end: func(p *proposals) { p.lost(1) }, err: ErrResultLost},
+		"stopped":        {end: func(p *proposals) { p.stop(errTest) }, err: ErrUnknown},
+	} {
+		p := &proposals{limits: testLimits, wake: func() {}}
+		_, _, _ = p.add([]byte("x"))
+		_, _, _ = p.add([]byte("y"))
+		b, _ := p.take()
+		p.proposed(b, 1)
+		_, first := p.giveUp(b, 0, nil, errTest)
+		for range testLimits.WaitTicks + 2 {
+			p.appendWithdrawals(nil)
+			p.tick(false)
+		}
+		_, second := b.result(1)
+		c.end(p)
+		for i, unknown := range []error{first, second} {
+			if got, err := LateResult(unknown); got != c.want[i] || !errors.Is(err, c.err) {
+				t.Errorf("%s, command %d: got %v, %v", name, i, got, err)
+			}
+		}
+	}
+}

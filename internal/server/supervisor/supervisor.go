@@ -35,6 +35,8 @@ type Supervisor struct {
 	cancel  context.CancelCauseFunc
 	started chan struct{}
 	running sync.WaitGroup
+	// stopping orders TryGo and the cancellation of ctx.
+	stopping sync.Mutex
 
 	beforeStop, afterStop []func()
 }
@@ -59,6 +61,18 @@ func (s *Supervisor) Started() <-chan struct{} { return s.started }
 
 // Go runs a task.
 func (s *Supervisor) Go(task Task) { s.running.Go(func() { task(s.ctx) }) }
+
+// TryGo is like Go, for callers that can outlive Stop, such as requests. It does nothing and
+// returns false once the tasks have been canceled.
+func (s *Supervisor) TryGo(task Task) bool {
+	s.stopping.Lock()
+	defer s.stopping.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.Go(task)
+	return true
+}
 
 // GoAfterCutover runs a task that a member of an etcd cluster must not run, as soon as the member
 // uses Kvorum's protocol.
@@ -121,7 +135,9 @@ func (s *Supervisor) Stop(closeMember func() error) error {
 	for _, f := range s.beforeStop {
 		f()
 	}
+	s.stopping.Lock()
 	s.cancel(replica.ErrStopped)
+	s.stopping.Unlock()
 	err := closeMember()
 	s.running.Wait()
 	for _, f := range s.afterStop {

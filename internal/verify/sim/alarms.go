@@ -28,7 +28,8 @@ func (r *alarmModel) change(a *pb.AlarmRequest) {
 
 // rejects reports whether the alarm rejects a key-value command.
 func (r *alarmModel) rejects(req *pb.InternalRaftRequest) bool {
-	return len(r.full) > 0 && (req.Put != nil || req.Txn != nil)
+	isPut := func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil }
+	return len(r.full) > 0 && (req.Put != nil || slices.ContainsFunc(req.Txn.GetSuccess(), isPut))
 }
 
 // alarm returns a request that clears an active alarm, as an administrator would, or else raises

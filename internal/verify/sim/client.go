@@ -170,6 +170,7 @@ func (w *world) record(o history.Operation) {
 	case o.Kind == kindBurst:
 		w.counts[BurstWrites]++
 	case o.Kind == statemachine.KindAuth: // counted by the admin
+	case o.Kind == statemachine.KindLock: // counted by the lock service
 	case o.Serializable:
 		w.counts[ReadsStale]++
 	case o.Kind == history.Get || o.Kind == history.Range:
@@ -178,7 +179,8 @@ func (w *world) record(o history.Operation) {
 		w.counts[Writes]++
 	}
 	switch o.Kind {
-	case statemachine.KindCompact, statemachine.KindLease, statemachine.KindAuth, kindBurst:
+	case statemachine.KindCompact, statemachine.KindLease, statemachine.KindAuth,
+		statemachine.KindLock, kindBurst:
 	default:
 		w.history = append(w.history, o)
 	}

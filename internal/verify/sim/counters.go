@@ -108,6 +108,8 @@ const (
 	WitnessWritesUnknown
 	WitnessDrills
 	CatchUpPauses
+LocksAcquired
+LocksAbandoned
 	counters
 )
 
@@ -213,6 +215,8 @@ var counterKeys = [counters]string{
 	WitnessWritesUnknown:      "witness writes of unknown outcome",
 	WitnessDrills:             "witness failovers timed",
 	CatchUpPauses:             "timers fired while a lagging follower was paced",
+LocksAcquired: "locks acquired",
+LocksAbandoned: "lock requests that failed with a write in flight",
 }
 
 // String returns the counter's key in the JSON output. The keys must not change.

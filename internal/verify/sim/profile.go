@@ -41,6 +41,7 @@ type profile struct {
 	users        bool // exercise auth; real store only
 	autopilot    bool // autopilot replaces wiped members; requires tenants
 	tenants      bool // exercise the feature level, attribution and quotas; real store only
+	locks        bool // clients compete for a lock; real store only
 	crowded      bool // enable bursts of concurrent writes
 	thinkMean    time.Duration
 	keys         int

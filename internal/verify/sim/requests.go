@@ -18,6 +18,8 @@ type request struct {
 	proposal  driver.Proposal // for a write
 	reading   driver.Reading  // for a linearizable read
 	committed uint64          // the highest committed index when a linearizable read began
+	result    any             // of a write
+	err       error
 	finished  bool
 	done      func(history.Operation)
 }
@@ -39,6 +41,7 @@ func (r *request) finish(w *world, outcome history.Outcome) {
 
 // respond completes a write with its result.
 func (r *request) respond(w *world, result any, err error) {
+	r.result, r.err = result, err
 	switch {
 	case r.finished:
 	case errors.Is(err, driver.ErrUnknown):

@@ -123,6 +123,7 @@ func TestReplay(t *testing.T) {
 // recordedSeeds holds a seed that catches each mutant whose search is slow. A change to the
 // simulator or to the code under test can outdate a seed, which costs time but fails no test.
 var recordedSeeds = map[string]uint64{
+	"abandoned-lock":         4,
 	"amplified-retry":        30,
 	"changing-report":        8,
 	"eager-expiry":           6,
@@ -146,6 +147,7 @@ var recordedSeeds = map[string]uint64{
 	"same-term":              90,
 	"stays-down":             7,
 	"unasked-apply":          10,
+	"unclaimed-lock":         14,
 	"unconfirmed-read":       43,
 	"unproven-replacement":   12,
 	"unranked-candidates":    9,

@@ -72,6 +72,18 @@ var sourceMutants = []sourceMutant{
 		new: "if !BUG && len(s.behind) > 0 {",
 	},
 	{
+		name: "abandoned-lock", rule: "R21", seeds: 300,
+		bug:  "a lock request that fails with a write in flight leaves its key",
+		file: "../../kv/lockqueue/waiter.go", old: "if w.unknown != nil {",
+		new: "if !BUG && w.unknown != nil {",
+	},
+	{
+		name: "unclaimed-lock", rule: "R21", seeds: 300,
+		bug:  "a late cleanup releases the lock that a retry has acquired",
+		file: "../../kv/lockqueue/waiter.go", old: "case w.existed &&",
+		new: "case !BUG && w.existed &&",
+	},
+	{
 		name: "early-cut", rule: "R3", bug: "the log is truncated beyond the state machine's durable index",
 		file: "writer.go", old: "cut = min(cut, durable+1, uint64",
 		new: "if !BUG { cut = min(cut, durable+1) }; cut = min(cut, uint64", seeds: 300,

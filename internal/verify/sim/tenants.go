@@ -80,7 +80,7 @@ func (w *world) compress(m *member, r *request) {
 func (t *tenantModel) evaluate(req *pb.InternalRaftRequest, config group.Index) bool {
 	ext, _ := command.ExtensionOf(req)
 	put := req.Put
-	if req.Txn != nil {
+	if req.Txn != nil && !strings.HasPrefix(keyOf(req), lockName) {
 		put = req.Txn.Success[0].GetRequestPut()
 		if t.expected[string(put.Value)] != t.keys[string(put.Key)].value {
 			return true // the compare fails

@@ -54,6 +54,9 @@ type world struct {
 	burst     burstClients
 	leases    map[lease.ID]*leaseRecord
 	authModel authModel
+	locks     lockService
+
+	stopCoroutines []func()
 
 	invariants invariants
 	counts     Counts
@@ -139,6 +142,9 @@ func newWorld(seed uint64, o Options) *world {
 		w.mutant.tune(&w.profile)
 	}
 	w.profile.tenants = w.profile.tenants && w.profile.realStore
+	// A forced new cluster can lose a lock, and a witness does not affect the protocol.
+	w.profile.locks = w.profile.realStore && w.mutant == nil && w.profile.lossAt == 0 &&
+		!w.profile.witness.enabled && rand.New(rand.NewPCG(seed, 0x6c6f636b73)).IntN(2) == 1
 	if o.control {
 		w.mutant = nil
 	}
@@ -215,6 +221,9 @@ func (w *world) run() {
 	if w.burst.w = w; w.profile.crowded {
 		w.burst.schedule()
 	}
+	if w.locks.w = w; w.profile.locks {
+		w.locks.begin()
+	}
 	w.detector.begin(w)
 	w.witnesses.begin(w)
 	w.scheduleFault()
@@ -224,6 +233,7 @@ func (w *world) run() {
 	w.runUntil(faultTime)
 	w.heal()
 	w.settleMembership()
+	w.locks.finish()
 	w.checkProgress()
 	w.checkLeases()
 	w.checkWatchers()
@@ -377,6 +387,9 @@ func (w *world) checkHistory() {
 
 // stopAll releases the members' resources.
 func (w *world) stopAll() {
+	for _, stop := range w.stopCoroutines {
+		stop()
+	}
 	for _, m := range w.members {
 		if m.up {
 			m.halt()

@@ -23,6 +23,7 @@ const FirstConfig group.Index = 1
 const (
 	KindCompact history.Kind = "compact" // a compaction
 	KindLease   history.Kind = "lease"   // a lease command
+	KindLock    history.Kind = "lock"    // a transaction of the lock service
 	KindAuth    history.Kind = "auth"    // an auth command
 )
 

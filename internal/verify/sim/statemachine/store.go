@@ -228,6 +228,9 @@ func (Store) Decode(o *history.Operation, result any) error {
 		}
 		return r.Err
 	}
+	if o.Kind == KindLock {
+		return nil
+	}
 	return fill(o, r.Response)
 }
 
