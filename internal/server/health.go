@@ -65,7 +65,7 @@ func (s *Server) Describe() health.Member {
 	for _, id := range s.disconnected() {
 		m.Disconnected = append(m.Disconnected, fmt.Sprintf("%x", id))
 	}
-	m.Observe(slices.Concat(s.observeLimits(), s.audit.Observe(), s.autopilot.Observe(st.Leader),
+	m.Observe(slices.Concat(s.observeProcess(), s.audit.Observe(), s.autopilot.Observe(st.Leader),
 		s.selfTest.observed(), s.observeSpace())...)
 	return m
 }
@@ -79,7 +79,7 @@ func (s *Server) disconnected() (ids []uint64) {
 	return ids
 }
 
-func (s *Server) observeLimits() (all []health.Observation) {
+func (s *Server) observeProcess() (all []health.Observation) {
 	observe := func(code health.Code, holds bool) {
 		if holds {
 			all = append(all, health.Observation{Code: code})
@@ -90,6 +90,7 @@ func (s *Server) observeLimits() (all []health.Observation) {
 	observe(health.MemoryExceeded, s.memory.Pressure() == budget.Rejecting)
 	observe(health.StreamsExhausted, streams >= maxStreams)
 	observe(health.LeasesExhausted, s.cfg.MaxLeases > 0 && s.store.LeaseCount() >= s.cfg.MaxLeases)
+	observe(health.BackupDisabled, s.FormerArchive() != "")
 	observe(health.Migrating, s.migrator.Following())
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		all = append(all, health.Observation{Code: health.DataHidden, Detail: err.Error()})

@@ -265,13 +265,19 @@ func TestFindingsOfSafeguards(t *testing.T) {
 		cfg.Server.Archive = &archive.Config{Store: backup}
 		cfg.Server.Audit = &audit.Config{Stream: log, Reject: i == 2}
 	}
-	f := startTuned(t, 3, func(i int, cfg *node.Config) {
-		if i < 3 {
-			guarded(i, cfg)
-		}
-	})
+	f := startTuned(t, 3, guarded)
 	f.lead(3)
-	f.shows(f.restartWith(3, guarded), health.BackupStopped, health.AuditMissing)
+	f.eventually(func(ctx context.Context) error {
+		r, err := f.status(ctx)
+		if err == nil && (r.Rows[2].Archive == nil || r.Rows[2].Archive.To.IsZero()) {
+			return errors.New("m3 has not seen the archive yet")
+		}
+		return err
+	})
+	f.restartWith(3, nil)()
+	f.lead(3)
+	f.shows(f.restartWith(3, guarded), health.BackupStopped, health.BackupDisabled,
+		health.AuditMissing)
 
 	backup.broken.Store(true)
 	log.broken.Store(true)

@@ -43,6 +43,7 @@ const (
 	Outgrown         Code = "resources_short"
 	OtherError       Code = "member_error"
 	Incomplete       Code = "status_incomplete"
+	BackupDisabled   Code = "backup_disabled"
 	EndpointDown     Code = "endpoint_unreachable"
 	Changing         Code = "cluster_changing"
 	PrefixQuota      Code = "prefix_quota_full"
@@ -378,6 +379,11 @@ var table = []row{
 		code: Incomplete, severity: Error, scope: ScopeStore, effects: blocksAll | transient,
 		message: "the state of the logical clusters is unknown: {detail}",
 		remedy:  "retry, and check the member's log; release 0.3.0 also requires the root role",
+	},
+	{
+		code: BackupDisabled, severity: Warning, scope: ScopeBackup,
+		message: "{member} had --archive before its last restart, and now runs without it",
+		remedy:  "restart the member with --archive or, if this is intended, once more without it",
 	},
 	{
 		code: EndpointDown, severity: Warning, scope: ScopeMachine,
