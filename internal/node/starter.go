@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"strings"
 	"time"
 
@@ -65,6 +67,9 @@ func prepareMember(
 	s.Server.HasQuorum = s.hasQuorum
 	s.observeDisk(last)
 	defer func() { s.polls.close() }()
+	if s.polls != nil || s.addsItself() && s.disk.State != startup.Usable {
+		s.serveHosted()
+	}
 	s.began = time.Now()
 	backoff := retry.Backoff{Min: minObserveInterval, Max: maxObserveInterval}
 	for {
@@ -79,6 +84,16 @@ func prepareMember(
 		}
 		backoff.Wait(ctx)
 	}
+}
+
+// serveHosted reports the logical clusters, which run while this member waits, to "kvorum recover".
+// Without a member ID, the rest of the position is ignored.
+func (s *starter) serveHosted() {
+	hosted := s.Server.Hosted
+	s.listeners.peerStartupMux(s.Server.Logger).HandleFunc("GET "+bootstrap.PositionPath,
+		func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(bootstrap.LogPosition{Clusters: hosted.Positions()})
+		})
 }
 
 // errObserveAgain is returned by execute if the member cannot be opened yet.

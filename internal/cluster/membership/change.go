@@ -145,7 +145,8 @@ func (k Manager) checkReplacements(ctx context.Context, c Change) error {
 	}
 	for _, m := range learners {
 		old, found := table.Lookup(m.Replaces)
-		if !found || cmp.Or(m.Name, old.Name) != old.Name || slices.Equal(m.PeerURLs, old.PeerURLs) ||
+		if !found || cmp.Or(m.Name, old.Name) != old.Name ||
+			slices.Equal(m.PeerURLs, old.PeerURLs) ||
 			old.ID != k.ID() && k.ConnectedSince(old.ID).IsZero() {
 			continue
 		}

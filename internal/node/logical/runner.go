@@ -45,6 +45,8 @@ type runner struct {
 	failedAt time.Time
 	// resumed is set from the time that a failed member is opened again until it is ready.
 	resumed bool
+	// superseded is startup.Facts.Superseded, if the last run has shown it.
+	superseded string
 	// logged is the last plan that was logged.
 	logged string
 	// joinToken is joinRequest.Token, or "" if no request is pending.
@@ -292,7 +294,7 @@ func (r *runner) open(cfg server.Config) error {
 	if err := cfg.FS.MkdirAll(cfg.DataDir, 0o700); err != nil { // datadir.Open syncs it
 		return err
 	}
-	r.failure = startup.Failure{}
+	r.failure, r.superseded = startup.Failure{}, ""
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -21,6 +20,8 @@ const (
 	// maxOldDirectories limits the directories of failed members that are kept for one cluster.
 	// Further members are not replaced.
 	maxOldDirectories = 3
+	// recovered is a reason for startup.Facts.Superseded.
+	recovered = "a recovery has replaced this member's history"
 )
 
 // start executes one plan for a machine on which no member of the cluster is running.
@@ -31,12 +32,13 @@ func (r *runner) start(e *Entry) error {
 	}
 	number := slices.Max(append(numbers, 1))
 	dir := r.files.dataDir(e, number)
-	disk, id := startup.ObserveDisk(r.files.fs, dir, "", r.failure)
+	disk, _ := startup.ObserveDisk(r.files.fs, dir, "", r.failure)
 	if disk.State == startup.Damaged && r.failure.Err == nil {
 		r.fail(disk.Err, false)
 	}
 	facts := r.observe(e, disk, len(numbers))
-	plan, old := startup.Decide(facts), oldFiles{r.files, dir, id}
+	plan := startup.Decide(facts)
+	old := oldFiles{r, dir, plan.Action == startup.Replace && disk.State != startup.Removed}
 	switch {
 	case plan.Action == startup.Refuse:
 		return fmt.Errorf("the member stopped: %w: check the disk, then restart this machine",
@@ -55,8 +57,11 @@ func (r *runner) start(e *Entry) error {
 	cfg := r.memberConfig(e, dir)
 	switch plan.Action {
 	case startup.Retire:
-		r.failure = startup.Failure{}
-		return plan.Discard(old)
+		r.failure, r.superseded = startup.Failure{}, ""
+		if err = plan.Discard(old); err == nil {
+			signal(r.wake) // the entry may list this machine
+		}
+		return err
 	case startup.Replace:
 		return r.join(e, r.files.dataDir(e, number+1), func() error { return plan.Discard(old) })
 	case startup.Join:
@@ -72,7 +77,10 @@ func (r *runner) start(e *Entry) error {
 func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.Facts {
 	f := startup.Facts{
 		Kind: startup.Tenant, Repairs: true, Unwanted: !slices.Contains(e.Machines, r.name),
-		Disk: disk, Waited: time.Since(r.failedAt), Timeout: startup.NoTimeout,
+		Disk: disk, Timeout: startup.NoTimeout, Superseded: r.superseded,
+	}
+	if r.failure.Err != nil {
+		f.Waited = time.Since(r.failedAt)
 	}
 	switch empty := disk.State == startup.Empty; {
 	case disk.State == startup.Usable, disk.State == startup.Unusable, empty && f.Unwanted:
@@ -83,7 +91,13 @@ func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.F
 	case empty:
 		f.Cluster.Slot = startup.Unlisted // the leader gives every request a new ID
 	default:
-		switch f.Cluster = r.observeLeader(e); {
+		f.Cluster = r.observeLeader(e)
+		// A copy that cannot run does not show its lineage, but a recovery also starts a new log.
+		own, theirs := disk.Holdings.History, f.Cluster.History
+		if e.Lineage != "" && own != nil && theirs != nil && theirs.Shared(*own) == 0 {
+			f.Superseded = recovered
+		}
+		switch {
 		case !f.Cluster.Quorum:
 			f.Replacement.Refusal = "the cluster has no leader: start its other machines"
 		case f.Cluster.History == nil && disk.Holdings.Intact:
@@ -150,24 +164,26 @@ func (m *Machine) serveHistory(query []byte) (any, error) {
 
 // oldFiles implements startup.Directory.
 type oldFiles struct {
-	files
+	*runner
 	path string
-	id   datadir.Identity
+	// failed is set for a member whose database may still be open. Its directory stays in place,
+	// and the replacement gets a higher number.
+	failed bool
 }
 
 func (o oldFiles) Erase() error {
-	err := o.remove(o.path)
-	_ = o.fs.Remove(o.fs.PathDir(o.path)) // fails unless it is empty
+	err := o.files.remove(o.path)
+	_ = o.files.fs.Remove(o.files.fs.PathDir(o.path)) // fails unless it is empty
 	return err
 }
 
-// SetAside leaves a failed member's directory in place, because its database may still be open.
-// The replacement gets a higher number.
 func (o oldFiles) SetAside() error {
-	if !o.id.Removed {
-		return nil
+	if exists, err := durable.Exists(o.files.fs, o.path); o.failed || !exists {
+		return err
 	}
-	parent := o.fs.PathDir(o.path)
-	return errors.Join(o.fs.Rename(o.path, o.fs.PathJoin(parent, "former-"+o.id.Member.String())),
-		durable.SyncDir(o.fs, parent))
+	former, err := SetAside(o.files.fs, o.path)
+	if err == nil {
+		o.log.Warn("moved the old files aside", "old-files", former)
+	}
+	return err
 }

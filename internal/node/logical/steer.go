@@ -104,7 +104,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	}
 	switch {
 	case in.superseded(e):
-		return true, r.retire(in, "a recovery has replaced its history")
+		r.retire(recovered)
+		return true, nil
 	case listed && r.leaving: // the move was reversed, and the client APIs cannot be restarted
 		r.stop()
 		return true, nil
@@ -155,21 +156,17 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 		if c.ConfigIndex <= uint64(table.ConfigIndex) || slices.Contains(c.Members, in.ID()) {
 			continue
 		}
-		return r.retire(in, "the logical cluster has removed it")
+		r.retire("the logical cluster has removed this member")
+		return nil
 	}
 	return nil
 }
 
-// retire stops the member and sets its files aside.
-func (r *runner) retire(in *instance, reason string) error {
+// retire stops a superseded member, whose files the next plan sets aside.
+func (r *runner) retire(reason string) {
 	r.stop()
+	r.superseded = reason
 	signal(r.wake)
-	former, err := SetAside(r.files.fs, in.dir)
-	if err == nil {
-		r.log.Warn("stopped a member of the logical cluster and kept its files", "reason", reason,
-			"data-dir", former)
-	}
-	return err
 }
 
 // lead performs the leader's share: it removes members that cannot leave on their own, follows the

@@ -20,6 +20,10 @@ const (
 // Decide returns what a starting member does next.
 func Decide(f Facts) Plan {
 	switch state := f.Disk.State; {
+	case f.Superseded != "" && state != Empty && state != Damaged && state != Unusable:
+		return Plan{
+			Action: Retire, Reason: f.Superseded + "; keeping the old files", disposal: setAside,
+		}
 	case state == Usable:
 		return Plan{Action: Resume, Reason: "the data directory holds this member's data"}
 	case state == Unusable && !f.Unwanted:
@@ -96,7 +100,7 @@ func (f Facts) decideRepair() Plan {
 	d, c, r := f.Disk, f.Cluster, f.Replacement
 	unclaimed := f.Kind != Tenant && !r.Claimed && f.Waited >= 2*PollWindow
 	switch {
-	case r.Granted && !c.Foreign && d.Holdings.Check(c.History) == nil:
+	case r.Granted && !c.Foreign && (f.Superseded != "" || d.Holdings.Check(c.History) == nil):
 		return f.replace()
 	case d.State == Reverted && !c.Quorum:
 		// A replacement is better, because the member has forgotten its votes. But if most disks

@@ -184,3 +184,17 @@ func TestR65EveryPlanFollowsTheRules(t *testing.T) {
 		}
 	}
 }
+
+func TestSupersededCopyIsKept(t *testing.T) {
+	enumerate(func(each *situation) {
+		s := situation{Facts: each.Facts}
+		s.Superseded = "recovered"
+		_ = Decide(s.Facts).Discard(&s)
+		state := s.Disk.State
+		due := state != Empty && state != Unusable &&
+			(state != Damaged || s.Replacement.Granted && !s.Unwanted)
+		if s.erased || due && !s.setAside {
+			t.Fatalf("%+v", s)
+		}
+	})
+}

@@ -11,7 +11,7 @@
 // # Invariants
 //
 //  1. Readable data is replaced only with proof that the cluster's history contains it. The files
-//     of a removed member that cannot be compared are set aside instead.
+//     of a removed member that cannot be compared, and superseded ones, are set aside instead.
 //  2. No peer keeps a member with usable data from starting.
 //  3. The member list of a quorum overrides the claims of all other peers.
 //  4. Evidence of an earlier cluster prevents a bootstrap.

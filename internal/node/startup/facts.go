@@ -16,6 +16,9 @@ type Facts struct {
 	Unwanted bool
 	// Alone is set if the configuration refers to no other member.
 	Alone bool
+	// Superseded is the reason why a tenant's copy can never be part of its cluster again: an
+	// operator has recovered another copy, or a quorum has continued without this member.
+	Superseded string
 
 	Disk        Disk
 	Cluster     Cluster
