@@ -68,10 +68,11 @@ clean: ## remove bin/ and dist/
 
 ##@ Generate and release
 
-docs: ## regenerate the CLI, configuration and metrics references
+docs: ## regenerate the CLI, configuration, metrics and health references
 	$(GO) test ./cmd/kvorum -run TestCommandsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/node/config -run TestFlagsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/telemetry/metrics -run TestMetricsAreDocumented -count=1 -args -write-docs
+	$(GO) test ./internal/server/health -run TestFindingsAreDocumented -count=1 -args -write-docs
 
 docs-site: ## build the manual with search in dist/site; needs tools/site/requirements.txt
 	@command -v $(MKDOCS) >/dev/null || \
