@@ -2,8 +2,8 @@ package main
 
 import (
 	"context"
+	"math"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,47 +11,37 @@ import (
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
-// exitTimeout is the time that a command without cleanup has to return after the first signal.
-const exitTimeout = 3 * time.Second
+// The times that a command has to return after the first signal.
+const (
+	defaultExitTimeout = 3 * time.Second
+	cleanupTimeout     = time.Minute
+	noExitTimeout      = time.Duration(math.MaxInt64)
+)
 
-// commandsWithCleanup names the commands, or their parents, that have to stop members or child
-// processes, release locks, or leave files consistent. Only a second signal interrupts that work.
-var commandsWithCleanup = []string{
-	"serve", etcdName, raftexampleName, "up", "lock", "elect", "elector", "changes", "check",
-	"hammer", "raftadmin", "recover", "conflict", "rollback-to-etcd",
-	"forget-etcd", "save", "verify",
+// exitTimeout returns the timeout of a command, which its subcommands inherit.
+func exitTimeout(cmd *cobra.Command) time.Duration {
+	for ; cmd != nil; cmd = cmd.Parent() {
+		switch cmd.Name() {
+		// These wait for members or child processes to stop, with their own timeouts.
+		case "serve", etcdName, raftexampleName, "up", "lock", "elect", "elector", "hammer":
+			return noExitTimeout
+		// These save a position, or finish or remove files.
+		case "changes", "check", "raftadmin", "recover", "conflict", "rollback-to-etcd",
+			"forget-etcd", "save", "verify":
+			return cleanupTimeout
+		}
+	}
+	return defaultExitTimeout
 }
 
 // exitAfterTimeout is called after the first signal. It terminates a command that does not notice
 // the cancellation of its context, for example because it is blocked on a pipe. It prints nothing,
 // since standard error may be that pipe.
 func exitAfterTimeout(args []string) {
-	time.AfterFunc(exitTimeout, func() {
-		if cmd, _, _ := newRootCommand().Find(args); !hasCleanup(cmd) {
-			os.Exit(exitFailure)
-		}
-	})
-}
-
-func hasCleanup(cmd *cobra.Command) bool {
-	return cmd != nil &&
-		(slices.Contains(commandsWithCleanup, cmd.Name()) || hasCleanup(cmd.Parent()))
-}
-
-// exitIfCanceled is like exitAfterTimeout for one phase of a command, which ends with stop.
-func exitIfCanceled(ctx context.Context) (stop func()) {
-	ended := make(chan struct{})
-	unregister := context.AfterFunc(ctx, func() {
-		select {
-		case <-ended:
-		case <-time.After(exitTimeout):
-			os.Exit(exitFailure)
-		}
-	})
-	return func() {
-		unregister()
-		close(ended)
-	}
+	time.Sleep(defaultExitTimeout) // nearly every process has exited by then
+	cmd, _, _ := newRootCommand().Find(args)
+	time.Sleep(exitTimeout(cmd) - defaultExitTimeout)
+	os.Exit(exitFailure)
 }
 
 // interruptible wraps a command that only reads files and does not use its context.
@@ -61,5 +51,21 @@ func interruptible(run func(*cobra.Command, []string) error) func(*cobra.Command
 			return nil, run(cmd, args)
 		})
 		return err
+	}
+}
+
+// exitIfCanceled is like exitAfterTimeout for one phase of a command, which ends with stop.
+func exitIfCanceled(ctx context.Context) (stop func()) {
+	ended := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		select {
+		case <-ended:
+		case <-time.After(defaultExitTimeout):
+			os.Exit(exitFailure)
+		}
+	})
+	return func() {
+		unregister()
+		close(ended)
 	}
 }

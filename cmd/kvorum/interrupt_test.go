@@ -48,14 +48,16 @@ func TestSignalInterruptsInput(t *testing.T) {
 	}
 }
 
-func TestCleanupIsNotTimedOut(t *testing.T) {
-	for line, want := range map[string]bool{
-		"serve --name a": true, "tools hammer": true, "lock --ttl 5s a -- get": true,
-		"check disk": true, "snapshot save f": true, "import etcd-snapshot f": true,
-		"get lock": false, "subtree import f": false, "watch k": false, "unknown": false,
+func TestExitTimeouts(t *testing.T) {
+	for want, lines := range map[time.Duration][]string{
+		noExitTimeout:      {"serve --name a", "tools hammer", "lock --ttl 5s a -- get"},
+		cleanupTimeout:     {"check disk", "snapshot save f"},
+		defaultExitTimeout: {"get lock", "subtree import f", "watch k", "unknown"},
 	} {
-		if cmd, _, _ := newRootCommand().Find(strings.Fields(line)); hasCleanup(cmd) != want {
-			t.Errorf("%s: want %t", line, want)
+		for _, line := range lines {
+			if cmd, _, _ := newRootCommand().Find(strings.Fields(line)); exitTimeout(cmd) != want {
+				t.Errorf("%s: got %v, want %v", line, exitTimeout(cmd), want)
+			}
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -242,7 +243,7 @@ func indexesFor(action string, nodes *Cluster) []int {
 // error is returned.
 func Send(dir string, req Request) (Response, error) {
 	var resp Response
-	address, err := os.ReadFile(filepath.Join(dir, addressFile))
+	address, err := bounded.ReadFile(filepath.Join(dir, addressFile), maxFileBytes)
 	if err != nil {
 		return resp,
 			fmt.Errorf("kvorum up is not running in %s: start it with \"kvorum up\", or specify "+

@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -138,11 +139,14 @@ func Endpoints(dir string) []string {
 	return l.clientURLs()
 }
 
+// maxFileBytes limits the files that describe a local cluster.
+const maxFileBytes = 1 << 20
+
 // readLayout reads the layout of the cluster in dir. The error matches fs.ErrNotExist if there is
 // none.
 func readLayout(dir string) (*layout, error) {
 	path := filepath.Join(dir, layoutFile)
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxFileBytes)
 	if err != nil {
 		return nil, err
 	}
