@@ -45,6 +45,12 @@ func (b *bucket) contents() [][]byte {
 	return slices.Collect(maps.Values(b.objects))
 }
 
+func (b *bucket) empty() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	clear(b.objects)
+}
+
 func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil || b.kind == SlowBucket && !retry.For(r.Context(), slowBucketDelay) {

@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -21,8 +20,6 @@ const (
 	recentTimeout = 1500 * time.Millisecond
 	idleTimeout   = 400 * time.Millisecond
 )
-
-var web = &http.Client{Transport: &http.Transport{IdleConnTimeout: 5 * time.Second}}
 
 // token returns 40 bytes that identify a write in any file.
 func token(w WriteID) string {
@@ -44,18 +41,11 @@ func (s *site) call(ctx context.Context, m int, path string, request, response a
 	if err != nil {
 		return err
 	}
-	resp, err := web.Do(req)
+	text, err := s.machines[m].Do(req)
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close()
-	if body, err = io.ReadAll(resp.Body); err != nil {
-		return err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s: %.300s", path, resp.Status, body)
-	}
-	return json.Unmarshal(body, response)
+	return json.Unmarshal([]byte(text), response)
 }
 
 func (s *site) put(ctx context.Context, m int, key string, value []byte) error {
@@ -67,7 +57,9 @@ func (s *site) put(ctx context.Context, m int, key string, value []byte) error {
 type reading struct {
 	View
 	voters, learners int
+	names            []string // of the members
 	id               string
+	isLearner        bool
 	conflict         bool  // see Oracle.Observe
 	err              error // why the machine does not serve
 }
@@ -80,7 +72,7 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 	var keys struct{ KVs []struct{ Key []byte } }
 	var list struct {
 		Members []struct {
-			ID        string
+			ID, Name  string
 			PeerURLs  []string
 			IsLearner bool
 		}
@@ -101,7 +93,7 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 		}
 	}
 	for _, member := range list.Members {
-		if member.IsLearner {
+		if r.names = append(r.names, member.Name); member.IsLearner {
 			r.learners++
 		} else {
 			r.voters++
@@ -110,7 +102,7 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 			if slices.Contains(member.PeerURLs, "http://"+machine.Peer) {
 				r.Members |= only(i)
 				if i == m {
-					r.id = member.ID
+					r.id, r.isLearner = member.ID, member.IsLearner
 				}
 			}
 		}
@@ -128,6 +120,15 @@ func (s *site) witness(ctx context.Context, m int) (witnessView, error) {
 	var view struct{ Witness witnessView }
 	err := s.call(ctx, m, "/console/v1/cluster", nil, &view)
 	return view.Witness, err
+}
+
+func (s *site) replaceWitness(ctx context.Context, m int) error {
+	if s.Host {
+		request := map[string]any{"value": []byte(s.witnessLocation())}
+		return s.call(ctx, m, "/witness/replace", request, new(struct{}))
+	}
+	return s.kvorum(ctx, m, "witness", "replace", s.witnessLocation(),
+		"--endpoints="+s.machines[m].Client)
 }
 
 // witnessIdle returns an error unless the machines report a healthy witness that is not engaged.

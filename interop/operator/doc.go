@@ -1,5 +1,6 @@
 // Package operator generates sequences of operators' mistakes from a seed, runs them on real
 // processes of the store or of a program on package host, and checks the outcome with an oracle.
+// If a copy of the data survives, the documented repair must then yield a healthy cluster.
 //
 // The generator, the oracle and the shrinker are deterministic, and do no I/O. TestSequences
 // connects them to processes, on Linux only. A seed fixes the steps but not the timing, so a fault

@@ -107,6 +107,7 @@ func (o *Oracle) ChangeWitness(action Action) {
 	for _, d := range o.disks {
 		d.fenced = false
 	}
+	o.shareTouched = true
 	switch action {
 	case EmptyWitness:
 		o.group.witnessEmpty = true
@@ -120,6 +121,15 @@ func (o *Oracle) ChangeWitness(action Action) {
 		o.void(WitnessCopied)
 	}
 	o.setUp(o.up)
+}
+
+// WitnessTouched reports whether the share has been changed since the witness was last replaced.
+func (o *Oracle) WitnessTouched() bool { return o.shareTouched }
+
+// ReplaceWitness records that both members have a new witness, in one writable share.
+func (o *Oracle) ReplaceWitness() {
+	o.shareTouched, o.sharesDiffer, o.shareReadOnly = false, false, false
+	o.group.witnessEmpty = false
 }
 
 // Quorum returns the machines that must serve: the running, intact members if they are a quorum.

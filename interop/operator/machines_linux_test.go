@@ -10,21 +10,20 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
-// witnessLocation is the same on every machine, as a mount point is. Each process runs in its
+// shareLocation is the same on every machine, as a mount point is. Each process runs in its
 // machine's directory, in which "nas" is a link to the share that the machine has mounted.
-const witnessLocation = "/proc/self/cwd/nas/kvorum"
-
-// addressCount is what one site needs: two for each machine, and one on which nothing listens.
-const addressCount = 4*maxSize + 1
+const shareLocation = "/proc/self/cwd/nas/kvorum"
 
 // site is the processes and directories of one sequence:
 //
@@ -33,77 +32,88 @@ const addressCount = 4*maxSize + 1
 //	a.log           the steps, and the output of all runs on a machine
 type site struct {
 	Config
+	cluster   *harness.Cluster
 	programs  binaries
 	dir       string
-	machines  []*procs.Member
-	unused    string           // an address on which nothing listens
+	machines  []*harness.Member
 	paths     map[*Disk]string // the current location of each disk
 	bucket    *bucket          // nil unless the witness is in one
-	mounts    []string
+	fillers   []string         // the files that fill disks
 	asideLast int
 }
 
 type binaries struct{ kvorum, hostapp, etcdutl string }
 
-func newSite(cfg Config, programs binaries, dir string, addresses []string) *site {
-	s := &site{
-		Config: cfg, programs: programs, dir: filepath.Join(dir, "files"),
-		paths: make(map[*Disk]string), unused: addresses[addressCount-1],
+func newSite(t testing.TB, cfg Config, programs binaries) *site {
+	s := &site{Config: cfg, programs: programs, paths: make(map[*Disk]string)}
+	program := []string{programs.kvorum, "serve"}
+	if cfg.Host {
+		program = []string{programs.hostapp}
 	}
-	check(os.MkdirAll(s.dir, 0o700))
-	if canMount {
-		s.mountMemory(s.dir, "2g") // for speed: no action loses unsynced data
-	}
-	for m := range 2 * cfg.Size {
-		home, name := filepath.Join(s.dir, only(m).String()), only(m%cfg.Size).String()
-		log := filepath.Join(dir, only(m).String()+".log")
-		check(os.MkdirAll(home, 0o700))
-		s.machines = append(s.machines, &procs.Member{
-			Name: name, Client: addresses[2*m], Peer: addresses[2*m+1],
-			Dir: filepath.Join(home, name), Log: filepath.Join(home, "log"),
-			Output: func() (io.WriteCloser, error) {
-				return os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-			},
-		})
-	}
+	s.cluster = harness.NewCluster(t, harness.Config{
+		Size: 2 * cfg.Size, Program: program, Env: bucketCredentials, MayExit: true,
+		Args: func(m *harness.Member) []string { return s.flags(slices.Index(s.machines, m)) },
+	})
+	s.cluster.KeepDir = true
+	s.dir, s.machines = filepath.Join(s.cluster.Dir, "files"), s.cluster.Members
+	check(os.Mkdir(s.dir, 0o700))
 	if cfg.Bucket != "" {
 		s.bucket = newBucket(cfg.Bucket)
+		t.Cleanup(s.bucket.server.Close)
+	}
+	t.Cleanup(func() {
+		s.cluster.Kill(s.machines...)
+		harness.Must(t, os.RemoveAll(s.dir))
+	})
+	if harness.CanMount() {
+		harness.MountMemory(t, s.dir, "2g") // for speed: no action loses unsynced data
 	}
 	for m, member := range s.machines {
-		member.Command, member.Env = s.command(m), bucketCredentials
+		home, name := filepath.Join(s.dir, only(m).String()), only(m%cfg.Size).String()
+		log := filepath.Join(s.cluster.Dir, only(m).String()+".log")
+		check(os.Mkdir(home, 0o700))
+		member.Name, member.Initial = name, s.machines[m-m%s.Size:][:s.Size]
+		member.Dir, member.Log = filepath.Join(home, name), filepath.Join(home, "log")
+		member.Output = func() (io.WriteCloser, error) {
+			return os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		}
 	}
 	return s
 }
 
-// command returns the command line of a machine, which is the same for every start.
-func (s *site) command(m int) (line []string) {
+// flags returns the settings of a machine, which are the same for every start.
+func (s *site) flags(m int) (flags []string) {
 	member := s.machines[m]
-	var peers, initial []string
-	for _, peer := range s.machines[m-m%s.Size:][:s.Size] {
-		peers, initial = append(peers, peer.Peer), append(initial, peer.Name+"=http://"+peer.Peer)
-	}
 	if s.Host {
-		line = []string{
-			s.programs.hostapp, "--raft_id=" + member.Name, "--raft_data_dir=" + s.home(m),
+		var peers []string
+		for _, peer := range member.Initial {
+			peers = append(peers, peer.Peer)
+		}
+		flags = []string{
+			"--raft_id=" + member.Name, "--raft_data_dir=" + s.home(m),
 			"--address=" + member.Peer, "--http=" + member.Client,
 			"--join=" + strings.Join(peers, ","), fmt.Sprint("--bootstrap-expect=", s.Size),
 		}
 	} else {
-		line = []string{
-			s.programs.kvorum, "serve", "--name=" + member.Name, "--data-dir=" + s.dataDir(m),
-			"--listen-client-urls=http://" + member.Client,
-			"--listen-peer-urls=http://" + member.Peer,
-			"--initial-cluster=" + strings.Join(initial, ","),
+		flags = []string{
+			"--name=" + member.Name, "--data-dir=" + s.dataDir(m),
+			"--listen-client-urls=" + member.ClientURL(), "--listen-peer-urls=" + member.PeerURL(),
+			"--initial-cluster=" + harness.InitialCluster(member.Initial...),
 			"--heartbeat-interval=50", "--election-timeout=500",
 			fmt.Sprint("--autopilot=", s.Autopilot),
 		}
 	}
-	if s.hasWitness() && s.bucket != nil {
-		line = append(line, "--witness="+s.bucket.location())
-	} else if s.hasWitness() {
-		line = append(line, "--witness="+witnessLocation)
+	if s.hasWitness() {
+		flags = append(flags, "--witness="+s.witnessLocation())
 	}
-	return line
+	return flags
+}
+
+func (s *site) witnessLocation() string {
+	if s.bucket != nil {
+		return s.bucket.location()
+	}
+	return shareLocation
 }
 
 func (s *site) home(m int) string { return filepath.Dir(s.machines[m].Dir) }
@@ -118,23 +128,28 @@ func (s *site) kvorum(ctx context.Context, m int, args ...string) error {
 func (s *site) execute(ctx context.Context, m int, line []string) error {
 	ctx, cancel := context.WithTimeout(ctx, *patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	name := filepath.Base(line[0]) + " " + line[1]
-	cmd.Dir, cmd.SysProcAttr = s.home(m), procs.WithParent()
-	cmd.Env = append(os.Environ(), bucketCredentials...)
-	output, err := cmd.CombinedOutput()
-	s.note(m, "%s: %v\n%s", name, err, output)
-	if err != nil {
-		return fmt.Errorf("%s: %w\n%s", name, err, output)
-	}
-	return nil
+	cmd := s.cluster.Command(ctx, line...)
+	cmd.Dir = s.home(m)
+	out, err := harness.Run(cmd)
+	s.note(m, "%s: %v\n%s%s", cmd, cmd.ProcessState, out.Stdout, out.Stderr)
+	return err
 }
 
 func (s *site) note(m int, format string, args ...any) {
 	log, err := s.machines[m].Output()
-	check(err)
-	_, err = fmt.Fprintf(log, "--- "+format+"\n", args...)
-	check(errors.Join(err, log.Close()))
+	if err == nil {
+		_, err = fmt.Fprintf(log, "--- "+format+"\n", args...)
+		err = errors.Join(err, log.Close())
+	}
+	if err != nil {
+		s.cluster.T.Error(err)
+	}
+}
+
+func (s *site) noteAll(step string) {
+	for _, m := range s.production().list() {
+		s.note(m, "%s %s", time.Now().UTC().Format("15:04:05.000"), step)
+	}
 }
 
 // freeze suspends machines, and waits until none of their threads can change a file.
@@ -178,18 +193,6 @@ func (s *site) halt(ctx context.Context, machines Machines, graceful bool) {
 	}
 	for _, m := range machines.list() {
 		check(s.machines[m].Kill())
-	}
-}
-
-func (s *site) close() {
-	for _, m := range s.machines {
-		_ = m.Kill() // it fails only if the process has exited
-	}
-	if s.bucket != nil {
-		s.bucket.server.Close()
-	}
-	for _, path := range slices.Backward(s.mounts) {
-		_ = syscall.Unmount(path, syscall.MNT_DETACH) // at the latest, it ends with this process
 	}
 }
 
@@ -263,30 +266,6 @@ func (s *site) records(m int) map[string]record {
 		}
 	}
 	return current
-}
-
-// mountMemory mounts a file system of the given size, such as "256m".
-func (s *site) mountMemory(path, size string) {
-	check(syscall.Mount("disk", path, "tmpfs", 0, "size="+size))
-	s.mounts = append(s.mounts, path)
-}
-
-func (s *site) mountReadOnly(path string) {
-	check(syscall.Mount(path, path, "", syscall.MS_BIND, ""))
-	s.mounts = append(s.mounts, path)
-	check(syscall.Mount("", path, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
-}
-
-// fill leaves 40 MiB on a machine that has a file system of its own.
-func (s *site) fill(m int) {
-	const freeBytes = 40 << 20
-	var stat syscall.Statfs_t
-	check(syscall.Statfs(s.home(m), &stat))
-	if excess := int64(stat.Bavail)*int64(stat.Bsize) - freeBytes; excess > 0 {
-		file, err := os.CreateTemp(s.home(m), "other-*.log")
-		check(err)
-		check(errors.Join(syscall.Fallocate(int(file.Fd()), 0, 0, excess), file.Close()))
-	}
 }
 
 // inFiles reports whether any file of a disk contains a write. It searches for several parts of the

@@ -27,6 +27,9 @@ const (
 	StatusFails    Rule = "kvorum status fails if a write is not served or a failure would be fatal"
 	StatusSucceeds Rule = "an intact cluster becomes healthy"
 	ClusterGrows   Rule = "an empty member can join a healthy cluster"
+	BacksUp        Rule = "an intact quorum saves a snapshot"
+	SafeToStop     Rule = "a stop that kvorum status --can-stop allows costs no quorum and no write"
+	Repairs        Rule = "the documented repair yields a healthy cluster with the chosen copy"
 )
 
 // Violation is the error for a broken rule.
@@ -49,6 +52,8 @@ type Disk struct {
 	// holds has the acknowledged writes that a member has returned from this disk. The value is the
 	// last write that had been sent when the member first returned the key.
 	holds map[WriteID]WriteID
+	// machine is where the disk received its first write.
+	machine int
 	// fenced is set if the disk's witness records a recovery from another disk.
 	fenced bool
 }
@@ -63,6 +68,12 @@ func (d *Disk) committed(w WriteID) bool {
 		}
 	}
 	return false
+}
+
+func (d *Disk) committedWrites() []WriteID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.holds)), func(w WriteID) bool {
+		return !d.committed(w)
+	})
 }
 
 // Oracle tracks which disks hold each acknowledged write, and which members are intact. It learns
@@ -81,6 +92,7 @@ type Oracle struct {
 	group   group
 	// sharesDiffer is set once some machine mounts a copy of the witness's share.
 	sharesDiffer, shareReadOnly bool
+	shareTouched                bool // by any action
 }
 
 // NewOracle returns the oracle for a cluster with empty disks that has not started yet.
@@ -98,6 +110,7 @@ func (o *Oracle) NewDisk(original *Disk) *Disk {
 	d := &Disk{holds: make(map[WriteID]WriteID)}
 	if original != nil {
 		maps.Copy(d.holds, original.holds)
+		d.machine = original.machine
 	}
 	o.disks = append(o.disks, d)
 	return d
@@ -109,6 +122,21 @@ func (o *Oracle) Mount(machine int, d *Disk) { o.mounted[machine] = d }
 // Delete records that the operator has destroyed a disk.
 func (o *Oracle) Delete(d *Disk) {
 	o.disks = slices.DeleteFunc(o.disks, func(other *Disk) bool { return other == d })
+}
+
+// BestCopy returns the production disk with the most writes, and of those a mounted one. ok is
+// false if no copy has survived.
+func (o *Oracle) BestCopy() (best *Disk, ok bool) {
+	most := 0
+	for _, d := range slices.Concat(o.mounted[:o.cfg.Size], o.disks) {
+		if len(d.holds) > most && !slices.Contains(o.mounted[o.cfg.Size:], d) {
+			best, most = d, len(d.holds)
+		}
+	}
+	if best == nil {
+		o.Excused[LastCopyDeleted] = true
+	}
+	return best, best != nil
 }
 
 // Send returns the ID of the next write.
@@ -159,6 +187,9 @@ func (o *Oracle) Observe(v View) (conflict bool, err error) {
 	guarded := o.group.excuse == "" && o.group.intact.has(v.Machine)
 	if copies := v.Members & o.cfg.staging(); guarded && copies != 0 {
 		return false, violation(CopyIsApart, "%s lists the staging machines %s", name, copies)
+	}
+	if len(disk.holds) == 0 {
+		disk.machine = v.Machine
 	}
 	for _, w := range v.Writes {
 		through, acked := o.acked[w]

@@ -7,9 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // runner applies the steps of one sequence to a site, and reports them to the oracle.
@@ -41,63 +43,56 @@ func check(err error) {
 	}
 }
 
-// poll retries f with a backoff until it succeeds or the limit has passed.
+// poll retries f until it succeeds or the limit has passed. A limit of 0 means none.
 func poll(ctx context.Context, limit time.Duration, f func() error) error {
-	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
-	for start := time.Now(); ; {
-		if err := f(); err == nil || time.Since(start) > limit || !backoff.Wait(ctx) {
-			return err
-		}
-	}
+	p := harness.Poll{Timeout: limit, Interval: 200 * time.Millisecond}
+	return p.Until(ctx, "the next step", func(context.Context) error { return f() })
 }
 
 // outcome is the result of one run of a sequence.
 type outcome struct {
-	err     error // a *Violation, or a failure of the test itself
-	steps   int   // the number of steps that were started
+	err     error  // a *Violation, or a failure of the test itself
+	steps   int    // the number of steps that were started
+	logs    string // a directory, which the caller removes
 	excused map[Excuse]bool
 }
 
-// run runs a sequence in an empty directory, and leaves only the logs there.
-func run(
-	ctx context.Context, s Sequence, programs binaries, dir string, addresses []string,
-) (o outcome) {
-	r := &runner{ctx: ctx, oracle: NewOracle(s.Config), misaddressed: make(map[*Disk]bool)}
+// run runs a sequence, and repairs the cluster.
+func run(t testing.TB, s Sequence, programs binaries) (o outcome) {
+	r := &runner{oracle: NewOracle(s.Config), misaddressed: make(map[*Disk]bool)}
 	o.excused = r.oracle.Excused
-	defer func() {
-		if r.site != nil {
-			r.close()
-			o.err = errors.Join(o.err, os.RemoveAll(r.dir))
+	o.err = harness.Try(t, func(t testing.TB) {
+		defer func() {
+			switch p := recover().(type) {
+			case nil:
+			case abort:
+				t.Error(p.error)
+			default:
+				panic(p)
+			}
+		}()
+		r.site = newSite(t, s.Config, programs)
+		r.ctx, o.logs = r.cluster.Ctx, r.cluster.Dir
+		r.install(s.Steps)
+		for _, step := range s.Steps {
+			o.steps++
+			r.apply(step)
 		}
-	}()
-	defer func() {
-		switch p := recover().(type) {
-		case nil:
-		case abort:
-			o.err = p.error
-		default:
-			panic(p)
-		}
-	}()
-	r.site = newSite(s.Config, programs, dir, addresses)
-	r.install(s.Steps)
-	for _, step := range s.Steps {
-		o.steps++
-		r.apply(step)
-	}
-	r.verify()
-	r.halt(ctx, r.oracle.up, false)
-	check(r.oracle.CheckCopies(r.inFiles))
+		r.verify()
+		r.repair()
+		r.halt(r.ctx, r.oracle.up, false)
+		check(r.oracle.CheckCopies(r.inFiles))
+	})
 	return o
 }
 
 // install bootstraps the cluster, and writes the first keys.
 func (r *runner) install(steps []Step) {
 	for _, m := range r.production().list() {
-		if canMount && slices.ContainsFunc(steps, func(s Step) bool {
+		if harness.CanMount() && slices.ContainsFunc(steps, func(s Step) bool {
 			return s.Action == Fill && s.On.has(m)
 		}) {
-			r.mountMemory(r.home(m), "512m")
+			harness.MountMemory(r.cluster.T, r.home(m), "512m")
 		}
 		d := r.oracle.mounted[m]
 		r.paths[d] = r.newAside("")
@@ -111,9 +106,7 @@ func (r *runner) install(steps []Step) {
 }
 
 func (r *runner) apply(step Step) {
-	for _, m := range r.production().list() {
-		r.note(m, "%s %s", time.Now().UTC().Format("15:04:05.000"), step)
-	}
+	r.noteAll(step.String())
 	running, stopped := step.On&r.oracle.up, step.On&^r.oracle.up
 	switch step.Action {
 	case Write:
@@ -161,7 +154,7 @@ func (r *runner) applyToStopped(action Action, m int) {
 			r.aside[m][last] = r.mount(m, r.aside[m][last])
 		}
 	case Recover:
-		args := slices.Concat([]string{"recover", "--yes"}, r.machines[m].Command[2:])
+		args := slices.Concat([]string{"recover", "--yes"}, r.flags(m))
 		if !r.Host && r.kvorum(r.ctx, m, args...) == nil {
 			check(r.oracle.Recover(m))
 		}
@@ -177,7 +170,7 @@ func (r *runner) applyToStopped(action Action, m int) {
 	case Preload:
 		if r.Host {
 			r.unmount(m)
-			r.machines[m].Command = append(r.command(m), "--preload=w/"+token(r.oracle.Preload()))
+			r.machines[m].Flags = []string{"--preload=w/" + token(r.oracle.Preload())}
 		}
 	}
 }
@@ -237,6 +230,10 @@ func (r *runner) start(machines Machines, flags ...string) (serve bool) {
 }
 
 func (r *runner) stop(machines Machines, graceful bool) {
+	if machines == 0 {
+		return
+	}
+	promise := r.canStop(machines)
 	pair := r.oracle.witnessed() && r.oracle.Healthy() != 0
 	r.freeze(r.ctx, machines)
 	before := r.engagedBy(r.production()) // after a stall, which a busy machine can cause
@@ -246,6 +243,9 @@ func (r *runner) stop(machines Machines, graceful bool) {
 		check(violation(StopsCleanly, "the leader engaged the witness while both were stopping"))
 	}
 	r.oracle.Stop(machines, before || during)
+	if !before && !during {
+		r.checkStop(promise)
+	}
 	r.verify()
 }
 
@@ -335,11 +335,11 @@ func (r *runner) grow() {
 }
 
 func (r *runner) fillDisks(machines Machines) {
-	if !canMount {
+	if !harness.CanMount() {
 		return
 	}
 	for _, m := range machines.list() {
-		r.fill(m)
+		r.fillers = append(r.fillers, harness.FillDisk(r.cluster.T, r.home(m), 40<<20))
 	}
 	members := r.oracle.Healthy()
 	r.oracle.Damage(machines)
@@ -392,9 +392,9 @@ func (r *runner) changeWitness(action Action, stopped Machines) {
 		r.mountShare(r.production(), r.newAside(r.shareSnapshot))
 	case action == CopyWitness && !readOnly && stopped != 0:
 		r.mountShare(stopped, r.newAside(r.share(stopped.list()[0])))
-	case action == ProtectWitness && canMount:
-		r.mountReadOnly(r.share(0))
-		r.mountReadOnly(r.share(1))
+	case action == ProtectWitness && harness.CanMount():
+		harness.MountReadOnly(r.cluster.T, r.share(0))
+		harness.MountReadOnly(r.cluster.T, r.share(1))
 	default:
 		action = ""
 	}
@@ -407,13 +407,24 @@ func (r *runner) changeWitness(action Action, stopped Machines) {
 
 func (r *runner) saveBackup() {
 	m, ok := r.serving()
-	endpoint, file := r.machines[m].Client, filepath.Join(r.newAside(""), "backup")
+	if !ok {
+		return
+	}
+	file := filepath.Join(r.newAside(""), "backup")
+	if r.oracle.Quorum().has(m) {
+		r.require(BacksUp, only(m), func() error { return r.saveSnapshot(m, file) })
+	} else if r.saveSnapshot(m, file) != nil {
+		return
+	}
+	r.backup = file
+}
+
+func (r *runner) saveSnapshot(m int, file string) error {
+	endpoint := r.machines[m].Client
 	if r.Host {
 		endpoint = r.machines[m].Peer
 	}
-	if ok && r.kvorum(r.ctx, m, "snapshot", "save", "--endpoints="+endpoint, file) == nil {
-		r.backup = file
-	}
+	return r.kvorum(r.ctx, m, "snapshot", "save", "--endpoints="+endpoint, file)
 }
 
 func (r *runner) restore(m int, plain bool) {
@@ -429,7 +440,7 @@ func (r *runner) restore(m int, plain bool) {
 	command := []string{r.programs.kvorum, "import", "etcd-snapshot"}
 	if plain { // as with etcdutl's defaults, but with an address that belongs to this test
 		command = []string{r.programs.etcdutl, "snapshot", "restore"}
-		name, url = "default", "http://"+r.unused
+		name, url = "default", "http://"+harness.Ports(r.cluster.T, 1)[0]
 	}
 	r.misaddressed[r.oracle.mounted[m]] = plain
 	check(r.execute(r.ctx, m, append(command, r.backup, "--data-dir="+r.dataDir(m),

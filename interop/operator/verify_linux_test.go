@@ -3,7 +3,7 @@ package operator
 import (
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 	"sync"
 	"time"
 )
@@ -71,13 +71,44 @@ func (r *runner) verify() {
 	})
 }
 
+// canStop returns the view of a machine for which "kvorum status --can-stop" succeeds, or nil.
+func (r *runner) canStop(machines Machines) *View {
+	// Members take up to 15 s to notice a change to the witness's share.
+	if r.Host || machines.count() != 1 || r.oracle.WitnessTouched() {
+		return nil
+	}
+	v := r.observe(machines)[0]
+	member := r.machines[v.Machine]
+	if !v.Serves || r.kvorum(r.ctx, v.Machine, "status", "--can-stop="+member.Name,
+		"--endpoints="+member.Client) != nil {
+		return nil
+	}
+	return &v.View
+}
+
+// checkStop checks that another member serves everything in the result of canStop.
+func (r *runner) checkStop(stopped *View) {
+	if stopped == nil {
+		return
+	}
+	r.require(SafeToStop, 0, func() error {
+		for _, v := range r.observe(stopped.Members & r.oracle.up) {
+			lacks := func(w WriteID) bool { return !slices.Contains(v.Writes, w) }
+			if v.Serves && !slices.ContainsFunc(stopped.Writes, lacks) {
+				return r.put(r.ctx, v.Machine, "probe", nil)
+			}
+		}
+		return fmt.Errorf("no member serves %v without %s", stopped.Writes, only(stopped.Machine))
+	})
+}
+
 // require waits until a rule holds. It gives up early if one of the needed machines has exited.
 func (r *runner) require(rule Rule, needed Machines, holds func() error) {
 	// An overloaded machine slows the attempts down as much as the members, which extends the wait.
 	const minAttempts = 30
 	start, attempts := time.Now(), 0
 	var err error
-	check(poll(r.ctx, math.MaxInt64, func() error {
+	check(poll(r.ctx, 0, func() error {
 		for _, m := range needed.list() {
 			if !r.machines[m].Running() {
 				check(violation(rule, "%s has exited: %s", only(m), r.machines[m].LastLine()))

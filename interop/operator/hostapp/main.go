@@ -56,6 +56,7 @@ func run(cfg host.Config, state table, address string) error {
 	mux.Handle("/v3/kv/range", handler(s.list))
 	mux.Handle("/v3/cluster/member/list", handler(s.members))
 	mux.Handle("/console/v1/cluster", handler(s.witness))
+	mux.Handle("/witness/replace", handler(s.replaceWitness))
 	go func() { log.Fatal(http.Serve(listener, mux)) }()
 	select {
 	case <-ctx.Done():
@@ -131,6 +132,10 @@ func (s server) members(context.Context, request) (object, error) {
 func (s server) witness(context.Context, request) (object, error) {
 	status, _ := s.member.Witness()
 	return object{"witness": object{"state": status.State, "engaged": status.Engaged}}, nil
+}
+
+func (s server) replaceWitness(ctx context.Context, req request) (object, error) {
+	return object{}, s.member.ReplaceWitness(ctx, string(req.Value))
 }
 
 // table is the state machine. A command is a key, a zero byte and a value.
