@@ -1,0 +1,234 @@
+package drills
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+const (
+	bumpRevision = "--bump-revision=1000000000"
+	// pointMargin is twice the documented accuracy of a point in time.
+	pointMargin = 500 * time.Millisecond
+)
+
+// restoreSnapshot follows backup-and-restore.md#restore-from-a-snapshot after a total loss.
+func restoreSnapshot(d *drill) {
+	d.install()
+	if d.oldManual {
+		d.oldRestoreSnapshot()
+		return
+	}
+	backup := d.path("backup")
+	d.backUpUnderLoad(func() {
+		d.admin("snapshot", "save", "--all", backup)
+		d.run("snapshot", "status", backup)
+	})
+	d.restoreAll("import", "etcd-snapshot", backup, bumpRevision)
+}
+
+// backUpUnderLoad takes a backup while clients write, and then makes changes that a restore must
+// undo. The oracle requires the writes that were acknowledged before the backup began.
+func (d *drill) backUpUnderLoad(backUp func()) {
+	d.startClients()
+	before := make(map[*store]int)
+	for _, s := range d.stores {
+		before[s] = len(s.writes) + len(s.load.Acked())
+	}
+	backUp()
+	d.stopClients()
+	for _, s := range d.stores {
+		s.writes = s.writes[:before[s]]
+		d.run(d.at(s, "user", "delete", "reader")...)
+		d.put(s, "after-backup", "")
+	}
+}
+
+// restoreAll loses every machine, runs a restore command on the voters, and starts the cluster. Of
+// pods, only the first is restored: see kubernetes.md#restore-from-a-backup.
+func (d *drill) restoreAll(command ...string) {
+	d.lose(d.Members...)
+	restored, token := d.voting(), "restored-1"
+	if d.has(pods) {
+		restored, token = restored[:1], "kvorum"
+	}
+	for _, m := range restored {
+		d.run(slices.Concat(command, []string{
+			"--name=" + m.Name, "--data-dir=" + m.Dir, "--initial-cluster-token=" + token,
+			"--initial-cluster=" + harness.InitialCluster(restored...),
+		})...)
+	}
+	d.start(d.voting()...)
+	d.start(d.Members[d.voters:]...)
+	if d.has(secured) {
+		d.checkRejected("stranger", d.root) // even before the cluster is healthy
+	}
+}
+
+// restoreArchive follows disaster-recovery.md#recover-from-total-cluster-loss. No client writes, so
+// the newest changes of each store are those that do not raise the revision.
+func restoreArchive(d *drill) {
+	d.install()
+	d.verifyArchive()
+	d.restoreFromArchive()
+}
+
+// pointInTime follows backup-and-restore.md#point-in-time-recovery.
+func pointInTime(d *drill) {
+	d.install()
+	point := d.archivePoint()
+	d.run("archive", "ls", d.path("archive"))
+	d.restoreFromArchive(point)
+}
+
+func (d *drill) restoreFromArchive(point ...string) {
+	if d.oldManual {
+		d.oldRestoreFromArchive(point)
+		return
+	}
+	command := []string{"restore", "--from=" + d.path("archive"), "--all", "--fence"}
+	d.restoreAll(append(command, point...)...)
+}
+
+// archivePoint returns the flag for a time after which the archive has unwanted changes.
+func (d *drill) archivePoint() (flag string) {
+	d.awaitArchive()
+	d.backUpUnderLoad(func() {
+		retry.For(d.Ctx, pointMargin)
+		flag = "--at=" + time.Now().UTC().Format(time.RFC3339Nano)
+		retry.For(d.Ctx, pointMargin)
+	})
+	d.verifyArchive()
+	return flag
+}
+
+// verifyArchive follows backup-and-restore.md#verify-backups.
+func (d *drill) verifyArchive() {
+	d.awaitArchive()
+	d.run(d.allStores("archive", "status", d.path("archive"))...)
+	d.run(d.allStores("archive", "verify", d.path("archive"))...)
+}
+
+// awaitArchive waits until the archive has every change. The clients must be stopped.
+func (d *drill) awaitArchive() {
+	retry.For(d.Ctx, pointMargin) // the lag has the same accuracy
+	for _, s := range d.stores {
+		d.await("the archive of "+s.name+" is current", func(ctx context.Context) error {
+			var states []memberspb.Archive
+			for _, endpoint := range d.endpoints(s) {
+				status, err := s.client.Status(ctx, endpoint)
+				if err != nil {
+					return err
+				}
+				a, _ := memberspb.ArchiveOf((*pb.StatusResponse)(status))
+				if a.Writes && !a.To.IsZero() && a.LagSeconds == 0 {
+					return nil
+				}
+				states = append(states, a)
+			}
+			return fmt.Errorf("the members report %+v", states)
+		})
+	}
+}
+
+// restoreKeys follows backup-and-restore.md#recover-individual-keys next to the running cluster.
+func restoreKeys(d *drill) {
+	d.install()
+	d.awaitArchive()
+	revision := d.put(d.root, loadPrefix+"before", "")
+	d.put(d.root, ownerKey, "mistake")
+	d.verifyArchive()
+	d.startClients()
+	scratch := d.newMachine()
+	restore := []string{"restore", "--from=" + d.path("archive"), "--data-dir=" + scratch.Dir}
+	if !d.oldManual {
+		restore = append(restore, "--rehearsal")
+	}
+	d.run(append(restore, fmt.Sprint("--revision=", revision))...)
+	scratch.Command = []string{
+		d.binary, "serve", "--data-dir=" + scratch.Dir,
+		"--listen-client-urls=http://" + scratch.Client, "--listen-peer-urls=http://" + scratch.Peer,
+	}
+	d.must(scratch.Member.Start())
+	scratch.AwaitReady()
+	get := []string{"get", ownerKey, "--endpoints=" + scratch.Client}
+	if d.has(secured) {
+		get = append(get, "--user=root:"+rootPassword)
+	}
+	d.admin("put", ownerKey, d.run(get...))
+	d.stop(scratch)
+}
+
+// restoreTenant follows logical-clusters.md#back-up-and-restore, with the archive if there is one.
+func restoreTenant(d *drill) {
+	d.install()
+	var point string
+	if d.has(archive) {
+		point = d.archivePoint()
+	} else {
+		d.backUpUnderLoad(d.saveEachStore)
+	}
+	// The root is not restored.
+	d.admin("user", "add", "reader", "--no-password")
+	d.admin("user", "grant-role", "reader", "readers")
+	d.root.contents = d.contents(d.root)
+	for _, s := range d.tenants() {
+		if d.admin("cluster", "delete", s.name); d.has(archive) {
+			d.createTenant(s, "--from-archive="+s.name, point)
+		} else {
+			d.createTenant(s, "--from-snapshot="+d.path(s.name+".db"), bumpRevision)
+		}
+	}
+}
+
+func (d *drill) saveEachStore() {
+	for _, s := range d.stores {
+		d.run(d.at(s, "get", ownerKey)...)
+		d.run(d.at(s, "snapshot", "save", d.path(s.name+".db"))...)
+		d.run("snapshot", "status", d.path(s.name+".db"))
+	}
+}
+
+// machineImages copies one stopped machine at a time, as a hypervisor's cold backup does, and
+// restores all images after a total loss. No client writes meanwhile, so all have the same keys.
+func machineImages(d *drill) {
+	d.install()
+	var reverts []func()
+	for _, m := range d.Members {
+		if d.voters > 1 && !isLearner(m) && d.Leader() != m {
+			d.admin("leader", "transfer", m.Name) // each image is then from another term
+		}
+		d.canStop(m) // without clients, downtime is acceptable
+		d.stop(m)
+		reverts = append(reverts, d.saveImage(disk(m)))
+		d.start(m)
+		d.awaitHealthy()
+	}
+	d.crash(d.Members...)
+	for _, revert := range reverts {
+		revert()
+	}
+	d.boot(d.Members...)
+	for _, s := range d.stores {
+		d.put(s, loadPrefix+"restored", "")
+	}
+	if d.has(archive) {
+		d.acceptArchiveAhead()
+	}
+}
+
+// acceptArchiveAhead follows backup-and-restore.md#when-the-archive-is-ahead-of-the-cluster,
+// because the archive is newer than the images.
+func (d *drill) acceptArchiveAhead() {
+	d.awaitArchive()
+	d.stop(d.Members...)
+	d.start(d.Members...)
+	d.verifyArchive()
+}

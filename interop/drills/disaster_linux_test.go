@@ -1,0 +1,144 @@
+package drills
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+// quorumLoss follows disaster-recovery.md#recover-from-loss-of-quorum. The last voter survives,
+// and so does any learner.
+func quorumLoss(d *drill) {
+	d.install()
+	lost, survivor := d.Members[:d.voters-1], d.Members[d.voters-1]
+	d.replicateWrites()
+	if d.voters == 2 { // the witness does not vote for a member that has missed a write
+		d.stop(survivor)
+		d.put(d.root, loadPrefix+"on-one-disk", "")
+	}
+	if d.lose(lost...); d.has(pods) && !d.oldManual {
+		d.recoverPod(survivor)
+		return
+	}
+	d.stop(survivor)
+	d.recoverOn(survivor, "--dry-run")
+	d.recoverOn(survivor, "--yes")
+	d.start(survivor)
+	for _, m := range d.Others(survivor) {
+		if isLearner(m) {
+			d.giveUp(m, survivor)
+		}
+		d.join(m, survivor.ClientURL())
+	}
+}
+
+// replicateWrites writes to every store, and waits until every machine has the writes.
+func (d *drill) replicateWrites() {
+	d.startClients()
+	d.stopClients()
+	for _, s := range d.stores {
+		for _, m := range d.Members {
+			d.checkWrites(s, m)
+		}
+	}
+}
+
+// recoverOn runs "kvorum recover" with a member's own settings.
+func (d *drill) recoverOn(m *harness.Member, flags ...string) {
+	if !d.oldManual {
+		flags = append(flags, "--all", "--fence")
+	}
+	d.run(slices.Concat([]string{"recover"}, d.args(m), m.Flags, flags)...)
+}
+
+// recoverPod follows disaster-recovery.md#recover-pods. The kubelet has already restarted the pods
+// that have lost their volumes.
+func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
+	if !survivor.Running() {
+		d.boot(survivor)
+	}
+	d.await(survivor.Name+" is live", func(ctx context.Context) error {
+		_, err := survivor.Get(ctx, "/livez")
+		return err
+	})
+	d.boot(d.Others(survivor)...)
+	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID()), "--all"}, flags...)
+	d.awaitCommand(append(command, "--dry-run")...) // a former leader first has to step down
+	d.run(append(command, "--fence", "--at-restart", "--yes")...)
+	d.stop(survivor)
+	d.start(survivor)
+	d.awaitReady(d.Members...)
+}
+
+// giveUp stops a member, and sets its data aside in favor of another member's.
+func (d *drill) giveUp(m, kept *harness.Member) {
+	d.stop(m)
+	if d.oldManual && isLearner(m) {
+		d.Wipe(m)
+		return
+	}
+	command := d.at(d.root, "conflict", "--keep="+kept.Name, "--data-dir="+m.Dir, "--yes")
+	d.run(append(command, "--endpoints="+kept.ClientURL())...)
+}
+
+// historyConflict follows disaster-recovery.md#resolve-a-history-conflict. All machines but the
+// last voter are reverted and continue, and the operator keeps the side without a leader.
+func historyConflict(d *drill) {
+	d.install()
+	kept := d.Members[d.voters-1]
+	d.crash(d.Members...)
+	reverts := []func(){d.saveImage(d.path("witness"))}
+	for _, m := range d.Others(kept) {
+		reverts = append(reverts, d.saveImage(disk(m)))
+	}
+	d.start(d.Members...)
+	d.awaitHealthy()
+	d.replicateWrites()
+	d.stop(kept)
+	d.crash(d.Members...)
+	for _, revert := range reverts {
+		revert()
+	}
+	d.boot(d.Others(kept)...)
+	for _, s := range d.stores {
+		if s == d.root || d.redundant() {
+			d.put(s, "on-the-wrong-side", "")
+		}
+	}
+	d.boot(kept)
+	d.awaitConflict()
+
+	if d.has(pods) && !d.oldManual {
+		d.lose(d.Others(kept)...)
+		d.recoverPod(kept, "--from="+kept.Name)
+		return
+	}
+	d.stop(d.Members...)
+	d.recoverOn(kept, "--from="+kept.Name, "--yes")
+	d.start(kept)
+	for _, m := range d.Others(kept) {
+		d.giveUp(m, kept)
+		d.join(m, kept.ClientURL())
+	}
+}
+
+func (d *drill) awaitConflict() {
+	d.await("kvorum conflict lists two sides", func(context.Context) error {
+		out, err := d.try(d.at(d.root, "conflict", "-o=json")...)
+		var report struct{ Sides []struct{} }
+		if err == nil || json.Unmarshal([]byte(out), &report) != nil || len(report.Sides) != 2 {
+			return fmt.Errorf("it prints %q: %v", out, err)
+		}
+		return nil
+	})
+	d.expectUnhealthy("a history conflict")
+}
+
+func (d *drill) expectUnhealthy(condition string) {
+	if out, err := d.try(d.at(d.root, "status")...); err == nil {
+		d.T.Fatalf("kvorum status succeeds during %s:\n%s", condition, out)
+	}
+}

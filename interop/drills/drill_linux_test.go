@@ -1,0 +1,193 @@
+package drills
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+// environment is what all drills share.
+type environment struct {
+	binary string
+	// oldManual is set for release 0.3.0, which is drilled with the steps of its own manual.
+	oldManual bool
+	apiServer certtest.Pair
+}
+
+func newEnvironment(t *testing.T) environment {
+	env := environment{binary: harness.Program(t, "kvorum")}
+	help := harness.RunIn(t, ".", env.binary, "status", "--help")
+	env.oldManual = !strings.Contains(help, "--can-stop")
+	if harness.CanMount() {
+		env.apiServer = mountServiceAccount(t)
+	}
+	return env
+}
+
+// drill is one procedure on one installation. Its methods end the drill if they fail.
+type drill struct {
+	*harness.Cluster
+	environment
+	installation
+	transcript *log.Logger
+
+	root   *store
+	stores []*store // the root first
+	// ballastBytes is the size of the value with which each store starts.
+	ballastBytes int
+	tenantQuota  string
+
+	// enabled has the last start of each member that its supervisor restarts.
+	enabled  map[*harness.Member]time.Time
+	replicas atomic.Int32 // of the StatefulSet
+}
+
+// newDrill configures the machines. A procedure may adjust them before it calls install.
+func newDrill(t testing.TB, env environment, i installation) *drill {
+	d := &drill{environment: env, installation: i, ballastBytes: 4 << 10, tenantQuota: "256MiB"}
+	d.enabled = make(map[*harness.Member]time.Time)
+	cfg := harness.Config{
+		Program: []string{env.binary, "serve"}, Args: d.args, SeparateHosts: true, MayExit: true,
+		Env: []string{"GOMAXPROCS=1"}, // dozens of mostly idle processes share the CPUs
+		Poll: harness.Poll{
+			Timeout: *patience, Attempt: 10 * time.Second, Interval: 250 * time.Millisecond,
+		},
+	}
+	if i.has(secured) {
+		cfg.Security = harness.MutualTLS
+		cfg.Flags = []string{"--peer-cert-allowed-cn=member", "--bcrypt-cost=4"}
+	}
+	if i.has(pods) {
+		cfg.Env = append(cfg.Env, d.serveStatefulSet(t)...)
+	}
+	d.Cluster = harness.NewCluster(t, cfg)
+	d.KeepDir = true
+	file, err := os.Create(filepath.Join(d.Dir, "transcript.log"))
+	d.must(err)
+	d.transcript = log.New(file, "", log.Ltime|log.Lmicroseconds|log.LUTC)
+	d.must(os.MkdirAll(d.path("witness"), 0o700))
+	d.must(os.MkdirAll(d.path("archive"), 0o700))
+	t.Cleanup(func() {
+		d.Kill(d.Created...)
+		d.must(os.RemoveAll(d.path("")))
+		d.must(file.Close())
+	})
+	if i.has(secured) {
+		d.issueClientCertificates()
+	}
+	for range i.voters + i.learners {
+		d.Members = append(d.Members, d.newMachine())
+	}
+	for _, m := range d.Members[i.voters:] {
+		m.Flags = append(m.Flags, "--learner")
+	}
+	for _, m := range d.voting() {
+		if !i.has(pods) {
+			m.Initial = d.voting()
+		}
+	}
+	return d
+}
+
+// path returns the location of a disk or a backup. Unlike the logs, those are always deleted.
+func (d *drill) path(name string) string { return filepath.Join(d.Dir, "files", name) }
+
+func (d *drill) must(err error) { harness.Must(d.T, err) }
+
+// try runs a command of kvorum, and returns its standard output.
+func (d *drill) try(args ...string) (string, error) {
+	d.transcript.Println("$ kvorum", strings.Join(args, " "))
+	out, err := d.Run(append([]string{d.binary}, args...)...)
+	d.transcript.Printf("succeeded: %t\n%s%s", err == nil, out.Stdout, out.Stderr)
+	return out.Stdout, err
+}
+
+// run runs a command that must succeed at the first attempt.
+func (d *drill) run(args ...string) string {
+	out, err := d.try(args...)
+	d.must(err)
+	return out
+}
+
+// runJSON is like run, and decodes the output.
+func (d *drill) runJSON(result any, args ...string) {
+	d.must(json.Unmarshal([]byte(d.run(append(args, "-o=json")...)), result))
+}
+
+// admin runs a client command against the root.
+func (d *drill) admin(args ...string) string { return d.run(d.at(d.root, args...)...) }
+
+// at adds the flags with which a store's administrator connects.
+func (d *drill) at(s *store, args ...string) []string {
+	flags := []string{"--endpoints=" + strings.Join(d.endpoints(s), ",")}
+	if d.has(secured) {
+		pair := d.certificate(s.admin)
+		flags = append(flags, "--cacert="+d.CA.File, "--cert="+pair.Cert, "--key="+pair.Key)
+	}
+	if slices.Contains(args, "--wait") { // it must end in time to print its findings
+		flags = append(flags, fmt.Sprint("--timeout=", *patience*9/10))
+	} else if args[0] != "status" && args[0] != "conflict" { // these two wait for failed members
+		flags = append(flags, fmt.Sprint("--timeout=", *patience/3))
+	}
+	return slices.Concat(args, flags)
+}
+
+// await repeats an attempt until it succeeds. Meanwhile, supervisors restart members that exit.
+func (d *drill) await(what string, attempt func(context.Context) error) {
+	d.transcript.Println("waiting until", what)
+	d.Until(what, func(ctx context.Context) error {
+		d.supervise()
+		return attempt(ctx)
+	})
+}
+
+// awaitCommand repeats a command until it succeeds.
+func (d *drill) awaitCommand(args ...string) {
+	d.await("kvorum "+args[0]+" succeeds", func(context.Context) error {
+		_, err := d.try(args...)
+		return err
+	})
+}
+
+// awaitHealthy is the last step of every runbook.
+func (d *drill) awaitHealthy() {
+	if d.oldManual {
+		d.oldAwaitHealthy()
+		return
+	}
+	d.finish(d.begin(d.at(d.root, "status", "--wait")...))
+}
+
+// begin runs a command in the background.
+func (d *drill) begin(args ...string) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		_, err := d.try(args...)
+		done <- err
+	}()
+	return done
+}
+
+// finish waits until a command of begin has succeeded.
+func (d *drill) finish(done <-chan error) {
+	for {
+		select {
+		case err := <-done:
+			d.must(err)
+			return
+		case <-time.After(d.Poll.Interval):
+			d.supervise()
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package drills
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+const (
+	// transferBytesPerSecond makes a small database behave like a large one.
+	transferBytesPerSecond = 128 << 10
+	restartInterval        = 2 * time.Second
+	rootPassword           = "drill"
+)
+
+// newMachine returns a machine with new addresses, and with an empty disk that holds its Dir.
+func (d *drill) newMachine() *harness.Member {
+	m := d.NewMember()
+	m.Dir = filepath.Join(d.path(m.Name), "data")
+	d.must(os.Mkdir(disk(m), 0o700))
+	if d.has(pods) {
+		m.Name = fmt.Sprint("kvorum-", len(d.Members))
+	}
+	return m
+}
+
+func disk(m *harness.Member) string { return filepath.Dir(m.Dir) }
+
+func isLearner(m *harness.Member) bool { return slices.Contains(m.Flags, "--learner") }
+
+func (d *drill) voting() []*harness.Member { return slices.DeleteFunc(d.Others(), isLearner) }
+
+// args returns the settings that the installation gives a member.
+func (d *drill) args(m *harness.Member) []string {
+	args := m.EtcdArgs()
+	if len(m.Program) == 1 {
+		return args // etcd, before the migration
+	}
+	args = append(args, fmt.Sprint("--autopilot=", d.has(autopilot)),
+		fmt.Sprint("--snapshot-send-rate=", transferBytesPerSecond))
+	if d.voters == 2 {
+		args = append(args, "--witness="+d.path("witness"))
+	}
+	if d.has(archive) {
+		args = append(args, "--archive="+d.path("archive"))
+	}
+	if d.has(budget) {
+		args = append(args, "--memory-budget=256MiB")
+	}
+	if d.has(pods) {
+		args = append(args, d.podArgs()...)
+	}
+	return args
+}
+
+// install starts the installation, creates its stores and records their contents.
+func (d *drill) install() {
+	d.root = d.newStore("root", "", "root")
+	if d.has(migrated) {
+		d.runEtcd()
+	}
+	d.start(d.voting()...)
+	d.await("the feature level has risen", func(ctx context.Context) error {
+		for _, m := range d.voting() {
+			status, err := d.root.client.Status(ctx, m.ClientURL())
+			if err != nil {
+				return err
+			}
+			if f, ok := memberspb.FeaturesOf((*pb.StatusResponse)(status)); !ok ||
+				f.Level < f.Supported {
+				return fmt.Errorf("%s reports %+v", m.Name, f)
+			}
+		}
+		return nil
+	})
+	for _, m := range d.Members[d.voters:] {
+		d.join(m, d.Members[0].ClientURL())
+	}
+	d.populate(d.root)
+	if d.has(logical) {
+		d.createTenants()
+	}
+	d.awaitHealthy()
+	d.recordContents()
+	d.transcript.Println("the installation is complete")
+}
+
+// runEtcd leaves etcd's data in the voters' directories, for an offline migration.
+func (d *drill) runEtcd() {
+	binary := d.Members[0].Program[0]
+	for _, m := range d.voting() {
+		m.Program = []string{harness.Program(d.T, "3.7")}
+	}
+	d.Start(d.voting()...)
+	d.put(d.root, "from-etcd", "value")
+	d.AwaitServing(d.voting()...)
+	d.Kill(d.voting()...)
+	for _, m := range d.voting() {
+		m.Program = []string{binary, "etcd"}
+	}
+}
+
+// boot is "systemctl start --no-block".
+func (d *drill) boot(members ...*harness.Member) {
+	for _, m := range members {
+		d.must(m.Start())
+		d.transcript.Println("started", m.Name, m.Command)
+		d.enabled[m] = time.Now()
+	}
+}
+
+// start is "systemctl start" on several machines at once.
+func (d *drill) start(members ...*harness.Member) {
+	d.boot(members...)
+	d.awaitReady(members...)
+}
+
+// awaitReady waits for the signal that systemd or the kubelet waits for.
+func (d *drill) awaitReady(members ...*harness.Member) {
+	for _, m := range members {
+		d.await(m.Name+" is ready", func(ctx context.Context) error {
+			if !d.has(pods) {
+				return m.Ready(ctx)
+			}
+			if _, err := m.Get(ctx, "/readyz"); err != nil {
+				return fmt.Errorf("%w; its log ends with: %s", err, m.LastLine())
+			}
+			return nil
+		})
+	}
+}
+
+// supervise restarts the members that have exited, by the rules of the kubelet or the systemd unit.
+func (d *drill) supervise() {
+	for m, started := range d.enabled {
+		if m.Running() || time.Since(started) < restartInterval {
+			continue
+		}
+		status := m.AwaitExit()
+		if (status == 0 || status == 2) && !d.has(pods) {
+			d.T.Fatalf("%s has exited with status %d: %s", m.Name, status, m.LastLine())
+		}
+		d.transcript.Printf("%s has exited with status %d: %s", m.Name, status, m.LastLine())
+		d.boot(m)
+	}
+}
+
+// stop is "systemctl stop".
+func (d *drill) stop(members ...*harness.Member) {
+	for _, m := range members {
+		d.transcript.Println("stopping", m.Name)
+		delete(d.enabled, m)
+		d.Stop(m)
+	}
+}
+
+// crash cuts the power of machines.
+func (d *drill) crash(members ...*harness.Member) {
+	for _, m := range members {
+		_ = m.Pause() // none reacts to the loss of another; it may be stopped already
+	}
+	d.Kill(members...)
+	d.stop(members...)
+}
+
+// lose destroys machines. Their successors have the same addresses and empty disks.
+func (d *drill) lose(members ...*harness.Member) {
+	d.crash(members...)
+	d.Wipe(members...)
+}
+
+// setJoin adds the settings with which an empty member joins. Pods need none.
+func (d *drill) setJoin(m *harness.Member, url string) {
+	if d.has(pods) {
+		return
+	}
+	m.Flags = append(m.Flags, "--join="+url)
+	if d.has(secured) {
+		m.Flags = append(m.Flags, "--join-user=root:"+rootPassword)
+	}
+}
+
+func (d *drill) join(m *harness.Member, url string) {
+	d.setJoin(m, url)
+	d.start(m)
+}
+
+// saveImage copies a directory that is not in use. The result reverts the directory to the copy.
+func (d *drill) saveImage(dir string) (revert func()) {
+	_, err := d.Run("cp", "-a", "--sparse=always", dir, dir+".image")
+	d.must(err)
+	return func() {
+		d.must(os.RemoveAll(dir))
+		d.must(os.Rename(dir+".image", dir))
+	}
+}

@@ -1,0 +1,53 @@
+package drills
+
+// procedure is a row of the matrix.
+type procedure struct {
+	name string
+	run  func(*drill)
+	// applies selects the installations for which the manual has the procedure.
+	applies func(installation) bool
+}
+
+var procedures = []procedure{
+	{"maintenance", maintenance, always},
+	{"rolling-restart", rollingRestart, always},
+	{"rolling-upgrade", rollingUpgrade, always},
+	{"rotate-certificates", rotateCertificates, with(secured)},
+	{"enable-archive", enableArchive, without(archive)},
+	{"new-disks", newDisks, always},
+	{"replace-machine", replaceMachine, func(i installation) bool {
+		return i.redundant() && !i.has(pods) // a pod keeps its address, as in new-disks
+	}},
+	{"add-remove-machine", addAndRemoveMachine, always},
+	{"new-addresses", newAddresses, without(pods)},
+	{"replace-witness", replaceWitness, func(i installation) bool { return i.voters == 2 }},
+	{"undelete-tenant", undeleteTenant, with(logical)},
+	{"restore-tenant", restoreTenant, with(logical)},
+	{"restore-keys", restoreKeys, with(archive)},
+	{"restore-snapshot", restoreSnapshot, always},
+	{"restore-archive", restoreArchive, with(archive)},
+	{"point-in-time", pointInTime, with(archive)},
+	{"machine-images", machineImages, always},
+	{"quorum-loss", quorumLoss, replicated},
+	{"history-conflict", historyConflict, replicated},
+	{"full-disk", fullDisk, always},
+	{"full-quota", fullQuota, always},
+}
+
+// shortCells run with -short, and on every commit.
+var shortCells = []string{
+	"new-disks/three", "restore-archive/one", "machine-images/two", "quorum-loss/two",
+	"restore-snapshot/three", "history-conflict/learner-etcd", "rolling-restart/three-pods",
+}
+
+func always(installation) bool { return true }
+
+func replicated(i installation) bool { return i.voters > 1 }
+
+func with(f features) func(installation) bool {
+	return func(i installation) bool { return i.has(f) }
+}
+
+func without(f features) func(installation) bool {
+	return func(i installation) bool { return !i.has(f) }
+}
