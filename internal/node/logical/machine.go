@@ -202,6 +202,9 @@ func (m *Machine) peerURLs() map[string][]string {
 	urls := make(map[string][]string)
 	for _, row := range root.Members() {
 		// While a member of the root is being replaced, two have its name.
+		if row.Name == m.name && row.ID != root.ID() {
+			continue
+		}
 		if !row.Pending() && (urls[row.Name] == nil || row.Replaces == 0) {
 			urls[row.Name] = row.PeerURLs
 		}

@@ -102,6 +102,10 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	if r.preferred != e.Machines[0] {
 		r.preferred, r.preferredSince = e.Machines[0], time.Now()
 	}
+	// A request to replace this member can take effect after the member has resumed.
+	unused := slices.IndexFunc(table.Rows, func(m store.Member) bool {
+		return m.Pending() && m.Replaces == in.ID() && slices.Equal(m.PeerURLs, self.PeerURLs)
+	})
 	switch {
 	case in.superseded(e):
 		r.retire(recovered)
@@ -112,6 +116,10 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	case time.Since(r.lastLeader) > strandedTime:
 		in.serving.Store(voter && e.Phase == active && listed)
 		return false, r.checkStranded(in, e, table)
+	case unused >= 0 && status.Leader != 0:
+		return true, r.reconfigure(in, membership.Change{
+			If: table.ConfigIndex, Remove: []group.MemberID{table.Rows[unused].ID},
+		})
 	case !listed && status.Leader != 0 && found && p.mayRemove(self):
 		return true, r.leave(in, table)
 	case !listed && len(table.Rows) == 1 && time.Since(r.lastChecked) > idleInterval:
