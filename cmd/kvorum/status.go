@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -68,14 +69,25 @@ With --bundle, the exit status is 0 if the file was saved.`,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)
-	cmd.Flags().StringVar(&c.canStop, "can-stop", "",
-		"check whether the member with this `NAME` or ID can be stopped safely")
+	cmd.Flags().Func("can-stop",
+		"check whether the member with this `NAME` or ID can be stopped safely", c.setCanStop)
 	cmd.Flags().BoolVar(&c.wait, "wait", false,
 		"repeat the check until it succeeds; --timeout, if specified, limits the total time")
 	cmd.Flags().StringVar(&c.bundle, "bundle", "",
 		"save findings, versions, configuration, metrics and recent events to a JSON `FILE` for a "+
 			"bug report; it contains no keys, values or credentials")
 	return cmd
+}
+
+func (c *statusCommand) setCanStop(name string) error {
+	switch {
+	case name == "": // an unset variable in a script
+		return errors.New("the name is empty: specify a member")
+	case c.canStop != "":
+		return errors.New("check and stop one machine at a time")
+	}
+	c.canStop = name
+	return nil
 }
 
 func newChecker(connect *clientflags.Flags) (memberops.Checker, error) {
@@ -100,10 +112,7 @@ type statusOutcome struct {
 }
 
 func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
-	switch flags := cmd.Flags(); {
-	case flags.Changed("can-stop") && c.canStop == "": // an unset variable in a script
-		return usageErrorf("--can-stop is empty: specify the name of a member")
-	case flags.Changed("bundle") && (c.bundle == "" || c.wait || c.canStop != ""):
+	if cmd.Flags().Changed("bundle") && (c.bundle == "" || c.wait || c.canStop != "") {
 		return usageErrorf("--bundle requires a file name, and cannot be combined with " +
 			"--can-stop or --wait")
 	}
@@ -149,6 +158,9 @@ func (c *statusCommand) repeat(
 	}
 	for shown := ""; ; {
 		o, err := c.check(cmd.Context(), checker)
+		if cmd.Context().Err() != nil { // the canceled requests would look like failures
+			return o, errors.New("status: interrupted")
+		}
 		if !c.wait || o.problem == "" {
 			return o, err
 		}

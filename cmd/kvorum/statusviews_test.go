@@ -41,6 +41,7 @@ func TestStatusBehindPortMappings(t *testing.T) {
 	expect(t, 0, a.command("status", "--can-stop=c", "--wait"), "c can stop")
 	awaitResult(t, exitUsage, a.command("status", "--can-stop=d"), "one of a, b, c")
 	expect(t, exitUsage, a.command("status", "--can-stop="), "is empty")
+	expect(t, exitUsage, a.command("status", "--can-stop=a", "--can-stop=b"), "one machine")
 	c.halt()
 	awaitResult(t, 1, append(a.command("status", "--can-stop=b", "--wait"), "--timeout=1s"),
 		"error member_unreachable: c")
