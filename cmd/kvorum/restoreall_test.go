@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -113,6 +116,8 @@ func TestRecoverAllStores(t *testing.T) {
 	}
 	dir := t.TempDir()
 	a, b, c := startThree(t, dir, func(string) []string { return []string{stableLeader} })
+	rehearseOnCopy(t, b, filepath.Join(dir, "b"))
+	eventually(t, c.command("status"), "leader")
 	shared := createTenant(t, c, "shared", "--machines=c,a,b")
 	own := createTenant(t, c, "own", "--machines=c")
 	expect(t, 0, a.command("snapshot", "save", "--all", filepath.Join(dir, "current")), "own-")
@@ -142,4 +147,21 @@ func TestRecoverAllStores(t *testing.T) {
 	if len(kept) != 1 {
 		t.Errorf("the outdated copy was not kept: %v", kept)
 	}
+}
+
+// rehearseOnCopy recovers and starts a copy of a member while the original is running.
+func rehearseOnCopy(t *testing.T, original *served, dataDir string) {
+	t.Helper()
+	dir := t.TempDir()
+	rehearsal, peer := newMember(t, dir, filepath.Base(dataDir))
+	original.halt()
+	err := datadir.Copy(vfs.Default, dataDir, filepath.Join(dir, filepath.Base(dataDir)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	original.start(t)
+	expect(t, 0, rehearsal.recoverWith("--rehearsal", "--yes"))
+	rehearsal.start(t)
+	expect(t, 0, rehearsal.command("member", "list"), peer)
+	rehearsal.halt()
 }

@@ -162,6 +162,9 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 	for _, other := range s.Sources {
 		switch {
 		case other == source:
+		case other.hasQuorum:
+			out = append(out, fmt.Sprintf("%s STILL SERVES with a quorum. Its writes that %s "+
+				"lacks will be lost.", other.Name, source.Name))
 		case other.usable() && compare(other, source) > 0:
 			out = append(out, fmt.Sprintf("%s has NEWER data, up to log entry %d. Those writes "+
 				"will be lost, including any changes of users, roles and logical clusters.",

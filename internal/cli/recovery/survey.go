@@ -190,14 +190,18 @@ func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source 
 }
 
 // Self returns the name and the peer URLs under which the cluster knows the member to recover, so
-// that --data-dir is enough to identify it.
+// that --data-dir is enough to identify it. A rehearsal must not keep the original's address.
 func (s *Survey) Self() (name string, peerURLs []string) {
-	for _, m := range s.members {
-		if m.ID != "" && m.ID == s.Sources[0].ID {
-			return s.Sources[0].Name, m.PeerURLs
-		}
+	o, self := s.options, s.Sources[0]
+	i := slices.IndexFunc(s.members, func(m memberops.Member) bool { return m.ID == self.ID })
+	switch id, _ := datadir.ReadIdentity(vfs.Default, o.DataDir); {
+	case o.Rehearsal || self.ID == "":
+	case i >= 0:
+		return self.Name, s.members[i].PeerURLs
+	case id.PeerURLs != "": // the member was removed
+		return self.Name, strings.Split(id.PeerURLs, ",")
 	}
-	return s.Sources[0].Name, s.options.Members[s.options.Name]
+	return self.Name, o.Members[o.Name]
 }
 
 // querySelf inspects the member to recover while it is running.

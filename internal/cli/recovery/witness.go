@@ -93,8 +93,8 @@ func (s *Survey) nameOf(id group.MemberID) string {
 func SecondRecovery(evidence error) error {
 	return refuse(JoinRecovered,
 		"%w; a second cluster would issue the same revisions and fencing tokens: "+
-			"start this member with an empty data directory and --join or, if the recovered cluster "+
-			"is permanently lost, pass --ignore-fence", evidence)
+			"start this member with an empty data directory and --join or, if the recovered "+
+			"cluster is permanently lost, pass --ignore-fence", evidence)
 }
 
 // reachedBy reports whether the log of source is at least as complete as the record's mark.

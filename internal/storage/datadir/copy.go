@@ -100,7 +100,7 @@ func (d *Dir) ClearMarks() error {
 	if err != nil {
 		return err
 	}
-	if id.Removed = false; id.ForceNew == ForceNewStarted {
+	if id.Removed, id.PeerURLs = false, ""; id.ForceNew == ForceNewStarted {
 		id.ForceNew = ForceNewDone
 	}
 	// The new identity file must have the owner of the old one.

@@ -18,8 +18,7 @@ import (
 // a leader. The snapshot record in the Raft log is therefore the commit point: after a crash, the
 // member has either its old data or the recovered data. The member and the cluster keep their IDs.
 type Survivor struct {
-	DataDir string
-	// PeerURLs apply if the member is no longer in its own member list.
+	DataDir  string
 	PeerURLs []string
 	// Store holds the file system, the logger and the memory limits.
 	Store store.Options
@@ -80,8 +79,8 @@ func (s Survivor) build(
 	}
 	id := member.id
 	self := store.Member{ID: id.Member, Name: id.Name, Disk: id.Disk, PeerURLs: s.PeerURLs}
-	if row, known := member.store.MemberTable().Lookup(id.Member); known {
-		self.PeerURLs, self.ClientURLs = row.PeerURLs, row.ClientURLs
+	if row, _ := member.store.MemberTable().Lookup(id.Member); !j.Plan.Rehearsal {
+		self.ClientURLs = row.ClientURLs
 	}
 	j.Highest.Raise(Highest{Term: member.term()})
 	if err := member.close(); err != nil { // it may be the source, and holds a key index
