@@ -190,8 +190,8 @@ func (r *conflictResult) print(out io.Writer) {
 		fmt.Fprintf(out, "  - Stop %s.\n", strings.Join(others, ", "))
 		if s.Leader == "" {
 			fmt.Fprintf(out, "  - Unless it gains a quorum when its other members start, stop %s "+
-				"too, run\n    \"kvorum recover --from %s\" with its flags, and start it.\n", name,
-				shellWord(name))
+				"too, run\n    \"kvorum recover --from %s\" with its flags, --all and --fence, "+
+				"and start it.\n", name, shellWord(name))
 		}
 		fmt.Fprintf(out, "  - On %s, run:\n    kvorum conflict --endpoints %s --keep %s "+
 			"--data-dir DIR\n", strings.Join(others, ", "), cmp.Or(s.Endpoint, "ENDPOINT"),

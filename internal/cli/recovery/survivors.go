@@ -59,6 +59,13 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 		from = root.options.From
 	}
 	source, err := s.Choose(from)
+	// The side of a conflict that is chosen for the root also applies to the clusters that need a
+	// recovery, although the archive may have newer data from the other side.
+	if p := ProcedureOf(err); from == "" && (p == Recover || p == ResolveConflict) {
+		if chosen, failed := s.Choose(root.options.From); failed == nil {
+			source, err = chosen, nil
+		}
+	}
 	switch procedure := ProcedureOf(err); {
 	case procedure == NoRecovery, procedure == StartMembers:
 		c.note(e, restore.Keep, "a quorum of this logical cluster survives, as long as every "+
