@@ -50,6 +50,10 @@ func (s *starter) observeDisk(last startup.Failure) {
 	if err != nil {
 		disk = startup.Disk{State: startup.Unusable, Err: err}
 	}
+	if disk.State == startup.Usable && id.Name != "" && id.Name != c.Name {
+		disk.Reason = fmt.Sprintf("the data directory last ran as member %s, but --name is %s: "+
+			"the member was renamed, or disks were swapped", id.Name, c.Name)
+	}
 	if s.disk, s.identity = disk, id; repairs && err == nil && disk.State != startup.Usable {
 		s.polls = s.servePolls()
 	}

@@ -1,6 +1,7 @@
 package startup
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -25,7 +26,8 @@ func Decide(f Facts) Plan {
 			Action: Retire, Reason: f.Superseded + "; keeping the old files", disposal: setAside,
 		}
 	case state == Usable:
-		return Plan{Action: Resume, Reason: "the data directory holds this member's data"}
+		reason := cmp.Or(f.Disk.Reason, "the data directory holds this member's data")
+		return Plan{Action: Resume, Reason: reason}
 	case state == Unusable && !f.Unwanted:
 		return refuse(f.Disk.Err)
 	case f.Unwanted && f.Kind == Pod:

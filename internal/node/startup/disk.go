@@ -20,7 +20,7 @@ import (
 // Disk describes a data directory.
 type Disk struct {
 	State State
-	// Reason describes a state other than Usable, without a remedy. Err is the underlying error.
+	// Reason describes anything unusual about it, without a remedy. Err is the underlying error.
 	Reason string
 	Err    error
 	// Holdings is the data that a replacement would discard.
