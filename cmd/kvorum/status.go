@@ -99,7 +99,7 @@ func newChecker(connect *clientflags.Flags) (memberops.Checker, error) {
 	web, err := connect.HTTP()
 	return memberops.Checker{
 		Open: connect.ClientOf, Endpoints: connect.List(), Timeout: connect.Timeout,
-		Waiting: web.Waiting,
+		Probe: web.Probe,
 	}, err
 }
 
@@ -218,8 +218,12 @@ func printStatus(out io.Writer, r *memberops.Assessment) {
 			endpoint = "-"
 		}
 		if row.Role == "unknown" {
-			t.Add(endpoint, cmp.Or(row.ID, "-"), memberops.Name(row.Name), "-", "-", row.Role, "-",
-				"-", "-", "-", "-", "-", formatErrors(row))
+			id, name := row.ID, memberops.Name(row.Name)
+			if id == "" { // only its endpoint is known
+				id, name = "-", "-"
+			}
+			t.Add(endpoint, id, name, "-", "-", row.Role, "-", "-", "-", "-", "-", "-",
+				formatErrors(row))
 			continue
 		}
 		t.Add(endpoint, row.ID, memberops.Name(row.Name), cmp.Or(row.Kvorum, "-"), row.Version,

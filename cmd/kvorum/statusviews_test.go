@@ -46,6 +46,14 @@ func TestStatusBehindPortMappings(t *testing.T) {
 	awaitResult(t, 1, append(a.command("status", "--can-stop=b", "--wait"), "--timeout=1s"),
 		"error member_unreachable: c")
 	expect(t, 1, a.command("status", "--can-stop=b", "-o", "json"), `"obstacles"`)
+
+	// Without a leader, a password cannot be checked.
+	for _, line := range []string{"user add root:pw", "user grant-role root root", "auth enable"} {
+		expect(t, 0, a.command(strings.Fields(line)...))
+	}
+	b.halt()
+	awaitResult(t, 1, []string{"status", "--user=root:pw", "--endpoints=" + a.client},
+		"critical quorum_lost")
 }
 
 func TestStatusOfAWaitingMember(t *testing.T) {

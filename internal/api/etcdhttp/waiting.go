@@ -36,12 +36,12 @@ func NewWaiting(why func() Waiting, others http.Handler) http.Handler {
 		case r.URL.Path == "/livez" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 			fmt.Fprintln(w, "ok")
 		case strings.HasPrefix(r.URL.Path, "/readyz"):
-			w.Header().Set(health.WaitingHeader, "true")
 			if now.Again > 0 {
 				w.Header().Set("Retry-After", strconv.Itoa(int(now.Again.Seconds())))
 			}
 			http.Error(w, now.String(), http.StatusServiceUnavailable)
 		case r.URL.Path == "/health":
+			w.Header().Set(health.WaitingHeader, "true")
 			http.Error(w, `{"health":"false","reason":`+jsonString(now.String())+`}`,
 				http.StatusServiceUnavailable)
 		default:

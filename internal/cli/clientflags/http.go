@@ -82,27 +82,30 @@ func (h *HTTP) get(ctx context.Context, endpoint, target string, out any) (final
 	return resp.StatusCode < http.StatusInternalServerError, errors.New(failure.Message)
 }
 
-// maxReasonBytes limits the result of Waiting.
-const maxReasonBytes = 4096
-
-// Waiting returns why the member at an endpoint has not started, or "" if it reports no reason.
-func (h *HTTP) Waiting(ctx context.Context, endpoint string) string {
+// Probe returns health.Waiting or health.NoLeader if that is why the member at an endpoint serves
+// no request, and otherwise the zero value. It sends no credentials, because signing in requires a
+// leader.
+func (h *HTTP) Probe(ctx context.Context, endpoint string) (o health.Observation) {
 	base, transport := h.route(endpoint)
-	// A member that is running answers this check without a read.
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/readyz/serializable_read", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		base+"/health?exclude=NOSPACE&exclude=CORRUPT", nil)
 	if err != nil {
-		return ""
+		return o
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return ""
+		return o
 	}
 	defer resp.Body.Close()
-	if resp.Header.Get(health.WaitingHeader) == "" {
-		return ""
+	var body struct{ Reason string }
+	switch {
+	case json.NewDecoder(io.LimitReader(resp.Body, maxHTTPResponseBytes)).Decode(&body) != nil:
+	case resp.Header.Get(health.WaitingHeader) != "":
+		o.Code, o.Detail = health.Waiting, body.Reason
+	case body.Reason == health.Findings{{Code: health.NoLeader}}.First(health.HealthReason):
+		o.Code = health.NoLeader
 	}
-	reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxReasonBytes))
-	return strings.TrimSpace(string(reason))
+	return o
 }
 
 // route returns the base URL of an endpoint, and a transport for one request to it.

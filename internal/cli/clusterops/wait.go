@@ -111,7 +111,8 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 // Drain waits until no cluster has a member on a machine. A machine that is down does not report
 // its members, so all clusters must be settled. It fails if none of the rest has a leader.
 func (w Waiter) Drain(ctx context.Context, machine string) error {
-	waited, lastLeader := false, time.Now()
+	waited := false
+	var leaderless time.Time // since when; one late report of a machine proves nothing
 	return w.poll(ctx, "", func(resp *clusterspb.ClusterListResponse) (string, error) {
 		for _, m := range resp.Machines {
 			if m.Name == machine && !m.Drained && waited {
@@ -126,8 +127,10 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 			return "", nil
 		}
 		if slices.ContainsFunc(left, hasLeader) {
-			lastLeader = time.Now()
-		} else if time.Since(lastLeader) > w.Timeout {
+			leaderless = time.Time{}
+		} else if leaderless.IsZero() {
+			leaderless = time.Now()
+		} else if time.Since(leaderless) > w.Timeout {
 			return "", fmt.Errorf("%w; the drain then continues in the background",
 				noLeader(left[0]))
 		}

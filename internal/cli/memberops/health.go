@@ -35,8 +35,8 @@ type Checker struct {
 	Endpoints []string
 	// Timeout limits each round of requests.
 	Timeout time.Duration
-	// Waiting returns why the member at an endpoint has not started, or "".
-	Waiting func(ctx context.Context, endpoint string) string
+	// Probe returns why a member runs at an endpoint but serves no request, or the zero value.
+	Probe func(ctx context.Context, endpoint string) health.Observation
 	// Bundle requests Assessment.Bundle.
 	Bundle bool
 }
@@ -75,15 +75,14 @@ func (c Checker) checkOnce(ctx context.Context) (*Assessment, error) {
 			return nil, entry.err
 		}
 		s.addCluster(r, entry, given, used)
+	} else if !slices.ContainsFunc(given, func(v *visit) bool { return v.probed.Code != "" }) {
+		return nil, failure(given)
 	}
 	for _, v := range given {
 		if !used[v] {
 			used[v] = true
 			r.addEndpoint(v, entry)
 		}
-	}
-	if len(r.Rows) == 0 {
-		return nil, failure(given)
 	}
 	r.Findings = health.Assess(r.Facts).Findings
 	r.fillRows()
@@ -162,8 +161,8 @@ func (r *Assessment) addMember(
 	case v != nil && v.reached(cluster, m):
 		facts = v.facts
 		row.fill(v.status, m)
-	case v != nil && v.waiting != "":
-		facts = health.Absent(m.Name, health.Waiting, v.waiting)
+	case v != nil && v.probed.Code != "":
+		facts = row.fillProbed(m.Name, v.probed)
 	case relayed != nil && relayed.Running:
 		facts = *relayed
 		switch {
@@ -200,11 +199,16 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 		root.Observed = append(root.Observed, health.Observation{Code: code, Detail: detail})
 	}
 	switch known := root.Member(v.facts.ID); {
-	case v.waiting != "":
-		facts := health.Absent(v.address, health.Waiting, v.waiting)
+	case v.probed.Code != "", entry == nil:
+		row := Status{Endpoint: v.address, Role: "unknown", Errors: []string{}}
+		facts := row.fillProbed(v.address, cmp.Or(v.probed, health.Observation{
+			Code: health.Unreachable, Detail: errhint.OneLine(failure([]*visit{v}).Error()),
+		}))
 		facts.Learner = true // it may belong to no cluster, or already have a row
-		r.Rows = append(r.Rows, Status{Endpoint: v.address, Role: "unknown", Errors: []string{}})
-		root.Members = append(root.Members, facts)
+		r.Rows, root.Members = append(r.Rows, row), append(root.Members, facts)
+		if entry == nil && v.probed.Code == health.NoLeader {
+			observe(health.QuorumLost, "no endpoint has a leader, so users cannot sign in")
+		}
 	case v.err != nil || len(v.members) == 0:
 		observe(health.EndpointDown, v.address)
 	case v.cluster != entry.cluster:

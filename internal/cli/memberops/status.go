@@ -148,6 +148,13 @@ func (row *Status) fillRelayed(m health.Member) {
 	row.Errors = append(row.Errors, own.Texts(health.StatusWarning)...)
 }
 
+// fillProbed completes the row of a member that has sent no status, and returns its facts.
+func (row *Status) fillProbed(name string, why health.Observation) health.Member {
+	m := health.Absent(name, why.Code, why.Detail)
+	row.Errors = append(row.Errors, m.Findings().Texts(health.StatusErrors)...)
+	return m
+}
+
 // checkIdentity returns an error if s is not the status of m. From this machine, the URL that m
 // advertises may lead to another member, even one of another cluster.
 func checkIdentity(s *pb.StatusResponse, m *pb.Member) error {

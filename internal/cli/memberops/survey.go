@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/errhint"
 )
 
-// probeTimeout limits the request for the reason why a member waits.
+// probeTimeout limits Checker.Probe.
 const probeTimeout = time.Second
 
 // visit is the result of querying one address.
@@ -23,9 +23,9 @@ type visit struct {
 	done    chan struct{} // closed once the other fields are set
 
 	conn *client.Client
-	// err is why there is no status. waiting is then set if a member is starting at the address.
+	// err is why there is no status. probed is then the result of Checker.Probe.
 	err     error
-	waiting string
+	probed  health.Observation
 	cluster uint64
 	status  *pb.StatusResponse
 	facts   health.Member
@@ -90,7 +90,7 @@ func (s *survey) startLocked(urls []string, given bool) *visit {
 			if v.err = s.query(v, urls, given); v.err != nil && len(urls) > 0 {
 				ctx, cancel := context.WithTimeout(s.ctx, probeTimeout)
 				defer cancel()
-				v.waiting = s.Waiting(ctx, urls[0])
+				v.probed = s.Probe(ctx, urls[0])
 			}
 		})
 	}

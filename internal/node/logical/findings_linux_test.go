@@ -263,6 +263,7 @@ func TestFindingsOfSafeguards(t *testing.T) {
 	backup, log := &brokenOutput{Store: dir}, new(brokenOutput)
 	guarded := func(i int, cfg *node.Config) {
 		cfg.Server.Archive = &archive.Config{Store: backup}
+		cfg.Server.Tuning.ArchiveTryInterval = -1 // a failed restore test is not repeated soon
 		cfg.Server.Audit = &audit.Config{Stream: log, Reject: i == 2}
 	}
 	f := startTuned(t, 3, guarded)

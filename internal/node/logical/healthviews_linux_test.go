@@ -33,7 +33,8 @@ func (f *fleet) status(ctx context.Context) (*memberops.Assessment, error) {
 			return client.Open(client.Config{Endpoints: endpoints})
 		},
 		Endpoints: []string{f.address(f.running()[0], clientPort)},
-		Timeout:   5 * time.Second, Waiting: func(context.Context, string) string { return "" },
+		Timeout:   5 * time.Second,
+		Probe:     func(context.Context, string) (none health.Observation) { return none },
 	}.Check(ctx)
 }
 

@@ -55,6 +55,9 @@ func (s Store) Findings() Findings {
 	all := Findings{}
 	add := func(m Member, observed ...[]Observation) {
 		for _, o := range slices.Concat(observed...) {
+			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.hasLeader() {
+				o.Code = CopyMissing // there is no source for a transfer, so waiting does not help
+			}
 			// Every member reports the alarms and the other replicated conditions.
 			f := s.finding(m, o)
 			if !slices.ContainsFunc(all, func(g Finding) bool {
@@ -72,7 +75,8 @@ func (s Store) Findings() Findings {
 		return all.Where(func(f Finding) bool { return !f.has(transient) })
 	}
 	add(Member{}, s.Observed, s.checkQuorum(), s.checkWitness(), s.checkVersions(),
-		when(s.Changing, Changing, "moved, or one of its members is being replaced"))
+		when(s.Changing && s.hasLeader(), Changing,
+			"moved, or one of its members is being replaced"))
 	for _, m := range s.Members {
 		if add(m, m.observations()); m.Running {
 			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m))

@@ -241,7 +241,7 @@ func TestFindingsAreDocumented(t *testing.T) {
 	want += heading + "\n| Code | Severity | Scope | Message | Remedy |\n|---|---|---|---|---|\n"
 	markdown := func(text string) string {
 		text = strings.NewReplacer("{member}", "MEMBER", "{detail}", "…", `"`, "`").Replace(text)
-		return regexp.MustCompile(`--[a-z-]+`).ReplaceAllString(text, "`$0`")
+		return regexp.MustCompile("`(.*?)`|(--[a-z-]+)").ReplaceAllString(text, "`$1$2`")
 	}
 	for _, r := range table {
 		severity, remedy := string(r.severity), r.remedy

@@ -117,13 +117,13 @@ var table = []row{
 		code: QuorumLost, severity: Critical, scope: ScopeStore,
 		message: "no quorum: {detail}",
 		remedy: "start the missing members, and check the network; if their data is lost, run " +
-			"\"kvorum recover\"",
+			"\"kvorum recover --all --dry-run\"",
 	},
 	{
 		code: DataLost, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
 		message: "{member} cannot restart from its data directory: {detail}",
-		remedy: "do not stop the member before you have run \"kvorum snapshot save\"; then put " +
-			"its files back, or replace it",
+		remedy: "do not stop the member before you have run \"kvorum snapshot save --all\"; " +
+			"then put its files back, or replace it",
 		texts: texts{StatusWarning: "the member cannot restart: {detail}"},
 	},
 	{
@@ -223,7 +223,7 @@ var table = []row{
 	{
 		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} is waiting to start: {detail}",
-		remedy:  "resolve the cause; the member's log has details, and a restart does not help",
+		remedy:  "follow the advice in the message; the member's log has details",
 		texts:   texts{RowErrors: "waiting: {detail}"},
 	},
 	{
@@ -247,7 +247,7 @@ var table = []row{
 	},
 	{
 		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound,
-		message: "{member} has no leader",
+		message: "{member} is running, but has no leader",
 		remedy:  "start a majority of the members, and check the network between them",
 		texts: texts{
 			StatusErrors:    "etcdserver: no leader",

@@ -21,8 +21,7 @@ const (
 	RequestBundle Request = "bundle"
 )
 
-// WaitingHeader is set on the response to /readyz while a member has not started. The body is then
-// the reason.
+// WaitingHeader is set on the response to /health while a member has not started.
 const WaitingHeader = "Kvorum-Waiting"
 
 // extensionField holds an Extension as JSON. Package memberspb reserves the number.
