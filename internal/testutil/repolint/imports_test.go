@@ -129,9 +129,12 @@ func TestLibrariesDoNotLinkTheServer(t *testing.T) {
 }
 
 func TestOnlyTestsImportTestutil(t *testing.T) {
+	forTests := func(dir string) bool {
+		return within(dir, "internal/testutil") || within(dir, "interop/harness")
+	}
 	for dir, targets := range importGraph(t) {
 		for _, target := range targets {
-			if within(target, "internal/testutil") && !within(dir, "internal/testutil") {
+			if forTests(target) && !forTests(dir) {
 				t.Errorf("%s imports %s outside of a test", dir, target)
 			}
 		}
