@@ -103,7 +103,7 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 		return usageErrorf("--cluster requires the data directory of a member of the root")
 	case c.Cluster != "":
 		root.Action, refused = restore.Keep, errors.New("the logical cluster was not recovered")
-	case c.All && !survey.Empty && recovery.ProcedureOf(refused) == recovery.NoRecovery:
+	case !survey.Empty && recovery.ProcedureOf(refused) == recovery.NoRecovery:
 		root.Action = restore.Keep
 	case refused != nil:
 		return refused
@@ -128,6 +128,9 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	case len(job.Plan.Names(restore.Elsewhere)) > 0:
 		c.result.Procedure = recovery.RecoverElsewhere
 		refused = errors.New("the data to recover is on another machine")
+	case len(job.Plan.Names(restore.Skip)) > 0:
+		c.result.Procedure = recovery.Recover
+		refused = errors.New("the root has a quorum, but logical clusters do not: pass --all")
 	case job.Plan.Err() != nil:
 		c.result.Procedure, refused = recovery.Undetermined, job.Plan.Err()
 	}
@@ -230,7 +233,9 @@ func (c *recoverCommand) printResult() {
 
 func (c *recoverCommand) nextSteps() (steps []string) {
 	plan := c.job.Plan
-	if !c.start {
+	if !c.start && c.rehearsal {
+		steps = []string{"Start the copy with these flags, at other addresses than the original."}
+	} else if !c.start {
 		steps = []string{"Start this member as usual, for example with \"systemctl start kvorum\"."}
 	}
 	replacesRoot := !c.rehearsal && plan.Stores[0].Action == restore.Restore

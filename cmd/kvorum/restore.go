@@ -15,7 +15,9 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -73,7 +75,7 @@ such as Kubernetes, detect the restore and read their keys again. --keep-revisio
 
 For a cluster of several members, run the command once per member, with the same --revision or
 --at, --initial-cluster and --initial-cluster-token, and with that member's --name.`,
-		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all --fence
+		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --at 2026-12-20T14:03:07Z
   kvorum restore --from s3://backups/kvorum --data-dir /var/lib/kvorum/data --revision 4711 --name a \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
@@ -187,7 +189,20 @@ func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) erro
 		fmt.Sprintf("Writes after %s do not come back.", formatTime(l.Time)),
 	}
 	err := c.clusters(c.all).FromArchive(c.cmd.Context(), l, source)
+	age := time.Since(source.End).Round(time.Second)
+	mayRun := c.fence && age < maxArchiveIdle
+	if mayRun {
+		c.job.Plan.Warn("the old cluster wrote to the archive %v ago. If it is still running, "+
+			"--fence ends its backup", age)
+	}
 	c.printPlan(c.planOutput())
+	in, isFile := c.cmd.InOrStdin().(*os.File)
+	if err == nil && mayRun && !c.dryRun && isFile && terminal.Is(in) &&
+		terminal.Is(c.cmd.ErrOrStderr()) {
+		if err := confirm(c.cmd, false, "Make sure that the old cluster is stopped."); err != nil {
+			return datadir.Declined{Err: err}
+		}
+	}
 	return err
 }
 

@@ -63,6 +63,8 @@ it is replaced. If the process is killed, it leaves a FILE.part-... file, which 
 	return cmd
 }
 
+var errNothingSaved = errors.New("snapshot save: interrupted; nothing was saved")
+
 // savedSnapshot is the output of snapshot save -o json. With --all, the output is an array.
 type savedSnapshot struct {
 	*snapshotfile.Saved
@@ -82,6 +84,8 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	defer stop()
 	if err := c.reach(ctx, conn); status.Code(err) == codes.Unimplemented && !c.all {
 		return c.saveHost(ctx, cmd, args[0])
+	} else if ctx.Err() != nil {
+		return errNothingSaved
 	} else if err != nil {
 		return fmt.Errorf("snapshot save: %w", err)
 	}
@@ -90,7 +94,10 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 		defer current.Close()
 		s.conn, s.stale = current, false
 	}
-	s.listClusters(ctx, c.connect.Timeout)
+	if isRoot := s.listClusters(ctx, c.connect.Timeout); c.all && !isRoot {
+		return usageErrorf("snapshot save: --all requires the endpoints of a root cluster, but " +
+			"these belong to a logical cluster, etcd or an old release")
+	}
 	save := s.saveRoot
 	if c.all {
 		save = s.saveAll
@@ -98,6 +105,8 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	saved, err := save(ctx, args[0])
 	if s.bar.End(); len(saved) > 0 {
 		err = errors.Join(err, c.print(cmd, saved))
+	} else if ctx.Err() != nil {
+		return errNothingSaved
 	}
 	if err != nil {
 		return fmt.Errorf("snapshot save: %w", err)
@@ -170,15 +179,17 @@ type snapshotSaver struct {
 	listed []string
 }
 
-func (s *snapshotSaver) listClusters(ctx context.Context, timeout time.Duration) {
+// listClusters reports false if the member cannot have logical clusters.
+func (s *snapshotSaver) listClusters(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	list, _ := s.conn.ClusterList(ctx, &clusterspb.ClusterListRequest{}) // only a root has them
+	list, err := s.conn.ClusterList(ctx, &clusterspb.ClusterListRequest{})
 	for _, c := range list.GetClusters() {
 		if c.State != clusterspb.StateCreating {
 			s.listed = append(s.listed, c.Settings.GetName())
 		}
 	}
+	return status.Code(err) != codes.Unimplemented
 }
 
 func (s *snapshotSaver) saveRoot(ctx context.Context, path string) ([]savedSnapshot, error) {

@@ -117,6 +117,10 @@ func (h *handshaker) checkLineage(t store.MemberTable, g transport.Greeting) err
 	switch {
 	case g.Lineage == t.Lineage || g.Knows == 0 || t.ConfigIndex == 0:
 		return nil
+	case t.IsRehearsal() != (store.MemberTable{Lineage: g.Lineage}).IsRehearsal():
+		// A rehearsal replaces nothing, so it must not stop a real member.
+		return fmt.Errorf("only one of the members %s and %s was restored with --rehearsal: "+
+			"restore it again like the others", h.id, g.From)
 	case t.Lineage == "":
 		return fmt.Errorf("member %s started a new cluster with --force-new-cluster, and this "+
 			"member is not part of it", g.From)
@@ -126,9 +130,10 @@ func (h *handshaker) checkLineage(t store.MemberTable, g transport.Greeting) err
 		at = h.cfg.AdvertiseClientURLs[0]
 	}
 	return fmt.Errorf("%w: member %s was not part of \"kvorum recover\" or "+
-		"--force-new-cluster, and may have writes that the new cluster lacks: to rejoin, move its "+
-		"--data-dir away (keep it) and start it with --join %s",
-		transport.ErrLeftBehind, g.From, at)
+		"--force-new-cluster, and may have writes that the new cluster lacks: to rejoin, set its "+
+		"data aside with \"kvorum conflict --endpoints %s --keep %s --data-dir DIR\", and start "+
+		"it with --join %[3]s (with authentication, also --join-user)",
+		transport.ErrLeftBehind, g.From, at, h.cfg.Name)
 }
 
 // leftBehindState tracks reports that the cluster was re-created without this member. It is safe

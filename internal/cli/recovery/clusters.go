@@ -119,7 +119,7 @@ func (c Clusters) reserve(e *logical.Entry, reason string) string {
 // distribute assigns a cluster to one member of the new root. Every member makes the same choice.
 func (c Clusters) distribute(ctx context.Context, e *logical.Entry, from restore.Source) {
 	for _, name := range e.Machines {
-		if c.Member.InitialCluster[name] == nil {
+		if c.Member.InitialCluster[name] == nil && !c.Job.Plan.Rehearsal {
 			c.Job.Plan.Warn("logical clusters lack a copy until machine %s joins, or until you "+
 				"run \"kvorum cluster drain %[1]s\"", name)
 		}

@@ -132,7 +132,7 @@ func (m *Machine) follow() (version uint64, ahead []*Entry) {
 		m.publishLocked()
 	}
 	for _, id := range changed {
-		if s, ok := c.stored[id]; ok {
+		if s, ok := c.stored[id]; ok && !s.pending {
 			m.notifyRunner(s)
 		}
 	}
@@ -163,7 +163,8 @@ func (m *Machine) takeLocked(id uint64, record string) error {
 		if e.Version < old.Version {
 			return nil
 		}
-		if _, unsaved := c.problems.Load(id); !unsaved && encode(old.Entry) == record {
+		if _, unsaved := c.problems.Load(id); !unsaved && !old.pending &&
+			encode(old.Entry) == record {
 			return nil
 		}
 		names, err := m.files.list(m.files.clusterDir(e))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -203,4 +204,29 @@ func FuzzForwardHeader(f *testing.F) {
 			t.Error("read bytes of the client")
 		}
 	})
+}
+
+// TestRecoveredClusterWaitsForTheCatalog starts a machine whose restored root has no quorum.
+func TestRecoveredClusterWaitsForTheCatalog(t *testing.T) {
+	fs := vfs.NewMem()
+	e := &Entry{ID: 1, Version: 9, Name: "a", Phase: deleted, Machines: []string{"m"}}
+	if err := (files{fs, "d/clusters"}).save(stored{Entry: e, pending: true}); err != nil {
+		t.Fatal(err)
+	}
+	m, err := Open(Config{Root: server.Config{FS: fs, DataDir: "d", Logger: slog.Default()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if m.Start(nil); m.runner(e.ID) != nil {
+		t.Fatal("the cluster runs before the catalog has its entry")
+	}
+	for _, version := range []uint64{8, 9} {
+		record := *e
+		record.Version = version
+		err := m.takeLocked(e.ID, encode(record))
+		if pending := m.catalog.stored[e.ID].pending; err != nil || pending != (version == 8) {
+			t.Errorf("after version %d: pending is %t, %v", version, pending, err)
+		}
+	}
 }

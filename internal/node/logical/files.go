@@ -49,6 +49,8 @@ type entryFile struct {
 	Erase bool `json:"erase,omitempty"`
 	// KeepUntil is stored.keepUntil.
 	KeepUntil time.Time `json:"keepUntil,omitzero"`
+	// Pending is stored.pending.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // stored is an entry as a machine has it on disk.
@@ -58,6 +60,9 @@ type stored struct {
 	// keepUntil counts Entry.Keep from when this machine received the deletion, because its member
 	// may have acknowledged writes until then. It is zero if the machine has no data.
 	keepUntil time.Time
+	// pending is set for the entry of a recovery until the catalog has it. The cluster does not run
+	// meanwhile, because nothing has stopped its former members.
+	pending bool
 }
 
 // receive returns what a machine that holds s stores when it receives a later entry.
@@ -118,7 +123,7 @@ func decodeEntryFile(data []byte) (stored, error) {
 		return stored{}, errors.New("checksum mismatch")
 	}
 	e, err := decodeEntry(content.Entry)
-	return stored{e, content.Erase, content.KeepUntil}, err
+	return stored{e, content.Erase, content.KeepUntil, content.Pending}, err
 }
 
 // save durably replaces the file of an entry.
@@ -127,7 +132,9 @@ func (f files) save(s stored) error {
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(entryFile{entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil})
+	data, err := json.Marshal(entryFile{
+		entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending,
+	})
 	path := f.clusterDir(s.Entry) + ".json"
 	if _, missing := f.fs.Stat(path); err == nil && missing != nil { // only for the first save
 		err = durable.MakeDir(f.fs, f.dir)

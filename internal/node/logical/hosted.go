@@ -20,9 +20,11 @@ func (m *Machine) Member(cluster uint64) (member *server.Server, restricted bool
 // Positions implements server.Hosted.
 func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 	all := make(map[uint64]bootstrap.ClusterPosition)
-	for _, value := range m.runners.Range {
-		r := value.(*runner)
-		e, in := r.entry.Load(), r.current.Load()
+	for _, e := range m.view.Load().sorted {
+		var in *instance
+		if r := m.runner(e.ID); r != nil {
+			in = r.current.Load()
+		}
 		if in == nil {
 			if dir, err := e.MemberDir(m.files.fs, m.cfg.Root.DataDir); dir != "" || err != nil {
 				all[e.ID] = bootstrap.ClusterPosition{}

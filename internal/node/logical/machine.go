@@ -119,7 +119,9 @@ func (m *Machine) Start(peers []net.Listener) {
 	m.catalog.mu.Lock()
 	defer m.catalog.mu.Unlock()
 	for _, s := range m.catalog.stored {
-		m.notifyRunner(s)
+		if !s.pending {
+			m.notifyRunner(s)
+		}
 	}
 }
 

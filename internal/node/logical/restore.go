@@ -123,12 +123,14 @@ func (e *Entry) Recreate(
 	next := *e
 	next.FirstRevision, next.Lineage = j.Plan.Stores[0].NextRevision, j.Lineage
 	next.MovingFrom = nil
-	if !slices.Contains(e.Machines, root.Name) {
+	if j.Plan.Rehearsal { // the other machines are the original's
+		next.Machines = []string{root.Name}
+	} else if !slices.Contains(e.Machines, root.Name) {
 		next.MovingFrom = []string{root.Name}
 	}
 	// Versions that this machine has never seen may exist, but they only count changes.
 	next.Version = max(e.Version+1, uint64(time.Now().UnixMilli()))
-	if err := f.save(stored{Entry: &next}); err != nil {
+	if err := f.save(stored{Entry: &next, pending: true}); err != nil {
 		return err
 	}
 	for _, n := range numbers {

@@ -89,8 +89,9 @@ func (d *Dir) checkEmpty(known ...string) error {
 		"directory for a new member"
 	switch {
 	case slices.Contains(names, unfinishedDir):
-		remedy = "a restore or import into it failed or was interrupted: run it again, or " +
-			"empty the directory to start without that data"
+		return fmt.Errorf("data directory %s: %w yet: a restore or import into it has not "+
+			"completed: run it again, or empty the directory to start without that data", d.home,
+			ErrForeign)
 	case slices.Contains(names, logDir) || slices.Contains(names, stateDir):
 		remedy = "this is a member's data: restore that file and any other missing files"
 	}

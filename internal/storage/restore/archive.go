@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -22,9 +23,11 @@ type Archive struct {
 	Target   Member
 	Progress archive.Progress
 
-	// Load sets Restored, and Latest if no later state is left out.
+	// Load sets Restored, and Latest if no later state is left out. End is the time of the former
+	// cluster's last state.
 	Restored *archive.Restored
 	Latest   bool
+	End      time.Time
 }
 
 var _ Source = (*Archive)(nil)
@@ -103,7 +106,7 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 	}
 	s := a.locate(c)
 	l := &Loaded{Extent: s.Extent, Warnings: s.warnings}
-	if a.Latest = s.latest; !s.latest {
+	if a.Latest, a.End = s.latest, s.end.Time; !s.latest {
 		if l.Outside, err = a.settingsAt(ctx, opts, s.end); err != nil {
 			l.Warnings = append(l.Warnings, unknownChanges(err))
 		}

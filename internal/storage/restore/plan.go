@@ -126,8 +126,9 @@ func (p *Plan) Err() (err error) {
 		}
 	}
 	if err != nil && p.Stores[0].Action == Restore {
-		err = fmt.Errorf("%w\nthe other stores are not affected; once the root runs, use \"kvorum "+
-			"recover --all\", or delete such a cluster and create it from a backup", err)
+		err = fmt.Errorf("%w\nthe other stores are not affected. Fix the cause; then repeat a "+
+			"restore or import with an empty data directory, or \"kvorum recover --all\" once "+
+			"the root has a quorum", err)
 	}
 	return err
 }
