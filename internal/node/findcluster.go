@@ -11,6 +11,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
@@ -74,6 +76,9 @@ func (e joiner) queryURL(ctx context.Context, u string) (*bootstrap.Cluster, err
 			answer.Candidate.Name)
 	}
 	cluster, asClient := e.queryAsClient(ctx, u)
+	if status.Code(asClient) == codes.Unimplemented && errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%s: %w", u, err) // the peer URL of a busy member, so retry
+	}
 	if asClient != nil {
 		op, isOp := errors.AsType[*net.OpError](err)
 		return nil, fmt.Errorf("%s: as a peer: %w; as a client: %w%s", u, err, asClient,
