@@ -440,6 +440,8 @@ this command to accept the new one. The report ends within 10 seconds.`,
 		Example: "  kvorum archive accept /mnt/backup/kvorum",
 		Args:    suggest.Exact("URL"),
 	}
+	var output terminal.OutputFlag
+	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		store, err := open(args[0])
@@ -449,6 +451,10 @@ this command to accept the new one. The report ends within 10 seconds.`,
 		if err := archive.Accept(cmd.Context(), store); err != nil {
 			return fmt.Errorf("archive accept: %w: check that the leader has started an archive "+
 				"there", err)
+		}
+		if output.JSON() {
+			return terminal.PrintJSON(cmd.OutOrStdout(),
+				map[string]string{"accepted": store.String()})
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "accepted the archive in %s\n", store)
 		return nil

@@ -50,7 +50,7 @@ func newImportEtcdCommand() *cobra.Command {
 		Short: "Restore a data directory from an etcd or Kvorum snapshot",
 		Long: `Create the data directory for a member of a new cluster from a snapshot file. FILE is the output of
 "etcdctl snapshot save" or "kvorum snapshot save" or, with --skip-hash-check, the member/snap/db
-file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all", the logical
+file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all DIR", the logical
 clusters are restored too.
 
 Keys with their retained revisions, leases, users and roles are imported. The membership and alarms

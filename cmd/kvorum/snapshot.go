@@ -44,7 +44,7 @@ func newSnapshotStatusCommand() *cobra.Command {
 (hash, latest revision, number of keys and size), and the number of retained revisions. Corruption
 is reported with its offset and results in exit status 1.
 
-For a directory from "kvorum snapshot save --all", verify every file, and that none is missing.`,
+For a directory from "kvorum snapshot save --all DIR", verify that all files are intact.`,
 		Example: `  kvorum snapshot status backup.db
   kvorum snapshot status member/snap/db --skip-hash-check -o json`,
 		Args: suggest.Exact("FILE"),

@@ -119,7 +119,7 @@ func (h *handshaker) checkLineage(t store.MemberTable, g transport.Greeting) err
 		return nil
 	case t.IsRehearsal() != (store.MemberTable{Lineage: g.Lineage}).IsRehearsal():
 		// A rehearsal replaces nothing, so it must not stop a real member.
-		return fmt.Errorf("only one of the members %s and %s was restored with --rehearsal: "+
+		return fmt.Errorf("only one of the members %s and %s was restored as a rehearsal: "+
 			"restore it again like the others", h.id, g.From)
 	case t.Lineage == "":
 		return fmt.Errorf("member %s started a new cluster with --force-new-cluster, and this "+
