@@ -122,7 +122,7 @@ var table = []row{
 	{
 		code: DataLost, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
 		message: "{member} cannot restart from its data directory: {detail}",
-		remedy: "do not stop the member before you have run \"kvorum snapshot save --all\"; " +
+		remedy: "do not stop the member before you have run \"kvorum snapshot save --all DIR\"; " +
 			"then put its files back, or replace it",
 		texts: texts{StatusWarning: "the member cannot restart: {detail}"},
 	},
