@@ -26,6 +26,7 @@ func quorumLoss(d *drill) {
 	d.stop(survivor)
 	d.recoverOn(survivor, "--dry-run")
 	d.recoverOn(survivor, "--yes")
+	clear(d.enabled) // a learner exits when it finds that it was left out
 	d.start(survivor)
 	for _, m := range d.Others(survivor) {
 		if isLearner(m) {
@@ -64,12 +65,21 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 		_, err := survivor.Get(ctx, "/livez")
 		return err
 	})
-	d.boot(d.Others(survivor)...)
+	for _, m := range d.Others(survivor) {
+		if d.has(autopilot) {
+			d.boot(m)
+		} else {
+			m.RunToExit() // it stays in CrashLoopBackOff during the recovery
+		}
+	}
 	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID()), "--all"}, flags...)
 	d.awaitCommand(append(command, "--dry-run")...) // a former leader first has to step down
 	d.run(append(command, "--fence", "--at-restart", "--yes")...)
 	d.stop(survivor)
 	d.start(survivor)
+	if !d.has(autopilot) {
+		d.boot(d.Others(survivor)...)
+	}
 	d.awaitReady(d.Members...)
 }
 

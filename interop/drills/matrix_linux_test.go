@@ -122,7 +122,7 @@ func (c cell) run(t *testing.T, env environment) result {
 	return r
 }
 
-// knownFailures returns a part of the expected error for each cell in failing.txt.
+// knownFailures returns a regular expression for the error of each cell in failing.txt.
 func knownFailures() map[string]string {
 	failures := make(map[string]string)
 	for line := range strings.Lines(failingText) {
@@ -142,7 +142,7 @@ func classify(err error, expected string) result {
 		return passed
 	case err == nil:
 		return fixed
-	case expected != "" && strings.Contains(err.Error(), expected):
+	case expected != "" && regexp.MustCompile(expected).MatchString(err.Error()):
 		return known
 	}
 	return failed
