@@ -61,6 +61,8 @@ var withoutRow = map[string]bool{
 	"replica.ErrNoSuccessor": true, "store.ErrMembershipChanged": true,
 	// Handled by package logical, which makes all changes to the catalog.
 	"store.ErrCatalogChanged": true, "store.ErrCatalogFull": true,
+	// Returned only for requests to a peer.
+	"server.ErrNoReport": true,
 	// The same value as store.ErrFeatureLevel.
 	"server.ErrFeatureLevel": true,
 	"auth.ErrMalformed":      true, "auth.ErrOptions": true, "replica.ErrBroken": true,

@@ -18,6 +18,7 @@ func TestPasswordPromptOnce(t *testing.T) {
 	f := &Flags{}
 	cmd := &cobra.Command{}
 	f.Add(cmd)
+	cmd.SetContext(t.Context())
 	cmd.SetIn(strings.NewReader("secret\n"))
 	cmd.SetErr(io.Discard)
 	if err := cmd.ParseFlags([]string{"--user", "ann"}); err != nil {
