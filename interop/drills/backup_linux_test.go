@@ -216,9 +216,7 @@ func machineImages(d *drill) {
 		revert()
 	}
 	d.boot(d.Members...)
-	for _, s := range d.stores {
-		d.put(s, loadPrefix+"restored", "")
-	}
+	d.awaitWritable()
 	if d.has(archive) {
 		d.acceptArchiveAhead()
 	}

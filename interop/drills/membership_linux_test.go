@@ -34,9 +34,7 @@ func replaceMachine(d *drill) {
 	d.lose(old)
 	next.Name = old.Name
 	d.setMembers(append(d.Others(old), next)...)
-	for _, s := range d.stores {
-		d.put(s, loadPrefix+"failover", "")
-	}
+	d.awaitWritable()
 	d.startClients()
 	d.replaceManually(next)
 }

@@ -43,7 +43,7 @@ func (d *drill) restartEach(change func(*harness.Member)) {
 		}
 		change(m)
 		if d.start(m); downtime {
-			d.awaitHealthy()
+			d.awaitWritable()
 			d.startClients()
 		}
 	}

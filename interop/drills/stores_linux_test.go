@@ -126,6 +126,13 @@ func (d *drill) put(s *store, key, value string) (revision int64) {
 	return revision
 }
 
+// awaitWritable waits for the end of an outage.
+func (d *drill) awaitWritable() {
+	for _, s := range d.stores {
+		d.put(s, loadPrefix+"probe", "")
+	}
+}
+
 // startClients writes to every store until stopClients.
 func (d *drill) startClients() {
 	for _, s := range d.stores {
