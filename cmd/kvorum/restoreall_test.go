@@ -90,10 +90,14 @@ func TestRestoreAllStores(t *testing.T) {
 	if n := strings.Count(a.log.String(), "restored as a rehearsal"); n != 2 {
 		t.Errorf("%d stores of the rehearsal ignore the archive:\n%s", n, a.log)
 	}
+	awaitResult(t, 0, a.command("status", login), "warning rehearsal")
 	a.halt()
 	expect(t, 0, a.recoverWith("--from=a", "--fence", "--yes"), "This is a rehearsal")
 	a.start(t)
 	rebuild("restore", "--from", place, "--all", "--fence", "--revision=3")
+	if r := runLine(t, "", a.command("status", login)...); strings.Contains(r.errOut, "rehearsal") {
+		t.Errorf("the status after a real restore is %v", r)
+	}
 	awaitArchived(t, place, restore.RevisionBump+3)
 	awaitArchived(t, parts[0], restore.RevisionBump+3)
 	a.halt()

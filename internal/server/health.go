@@ -91,6 +91,7 @@ func (s *Server) observeProcess() (all []health.Observation) {
 	observe(health.StreamsExhausted, streams >= maxStreams)
 	observe(health.LeasesExhausted, s.cfg.MaxLeases > 0 && s.store.LeaseCount() >= s.cfg.MaxLeases)
 	observe(health.BackupDisabled, s.FormerArchive() != "")
+	observe(health.Rehearsal, s.cfg.Logical == nil && s.Rehearsal())
 	observe(health.Migrating, s.migrator.Following())
 	if err := durable.CheckPinned(s.cfg.FS); err != nil {
 		all = append(all, health.Observation{Code: health.DataHidden, Detail: err.Error()})

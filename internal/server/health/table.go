@@ -44,6 +44,7 @@ const (
 	OtherError       Code = "member_error"
 	Incomplete       Code = "status_incomplete"
 	BackupDisabled   Code = "backup_disabled"
+	Rehearsal        Code = "rehearsal"
 	EndpointDown     Code = "endpoint_unreachable"
 	Changing         Code = "cluster_changing"
 	PrefixQuota      Code = "prefix_quota_full"
@@ -384,6 +385,11 @@ var table = []row{
 		code: BackupDisabled, severity: Warning, scope: ScopeBackup,
 		message: "{member} had --archive before its last restart, and now runs without it",
 		remedy:  "restart the member with --archive or, if this is intended, once more without it",
+	},
+	{
+		code: Rehearsal, severity: Warning, scope: ScopeBackup,
+		message: "the cluster was restored as a rehearsal, so it has no backup and no witness",
+		remedy:  "to use the data in production, restore it again without --rehearsal",
 	},
 	{
 		code: EndpointDown, severity: Warning, scope: ScopeMachine,
