@@ -192,7 +192,8 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 		if row.Name == r.preferred && !row.IsLearner {
 			preferred = row
 		}
-		if in.reachable(row.ID) {
+		// A connection outlasts a change of the URLs, so it does not show that they are right.
+		if root := r.root.Load(); in.reachable(row.ID) && (root == nil || !root.HasLeader()) {
 			continue
 		}
 		if urls := r.peerURLs()[row.Name]; urls != nil && !slices.Equal(urls, row.PeerURLs) &&
