@@ -215,7 +215,13 @@ func machineImages(d *drill) {
 	for _, revert := range reverts {
 		revert()
 	}
-	d.boot(d.Members...)
+	for _, m := range slices.Backward(d.Members) { // newest first, as autopilot.md requires
+		d.boot(m)
+		d.await(m.Name+" is alive", func(ctx context.Context) error {
+			_, err := m.Get(ctx, "/livez")
+			return err
+		})
+	}
 	d.awaitWritable()
 	if d.has(archive) {
 		d.acceptArchiveAhead()
