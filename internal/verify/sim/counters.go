@@ -108,8 +108,8 @@ const (
 	WitnessWritesUnknown
 	WitnessDrills
 	CatchUpPauses
-LocksAcquired
-LocksAbandoned
+	LocksAcquired
+	LocksAbandoned
 	counters
 )
 
@@ -215,8 +215,8 @@ var counterKeys = [counters]string{
 	WitnessWritesUnknown:      "witness writes of unknown outcome",
 	WitnessDrills:             "witness failovers timed",
 	CatchUpPauses:             "timers fired while a lagging follower was paced",
-LocksAcquired: "locks acquired",
-LocksAbandoned: "lock requests that failed with a write in flight",
+	LocksAcquired:             "locks acquired",
+	LocksAbandoned:            "lock requests that failed with a write in flight",
 }
 
 // String returns the counter's key in the JSON output. The keys must not change.
