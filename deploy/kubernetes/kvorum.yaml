@@ -24,6 +24,7 @@ rules:
     resources: [statefulsets]
     resourceNames: [kvorum]
     verbs: [get]
+  # A single pod does not bootstrap a cluster while the volume of a second one is retained.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames: [data-kvorum-1]
