@@ -37,11 +37,11 @@ func (t TLS) check(field string, listeners []net.Listener, urls []string) error 
 		return nil
 	}
 	if t.CertFile == "" || t.KeyFile == "" {
-		return fmt.Errorf("invalid Config.%s requires CertFile and KeyFile", field)
+		return fmt.Errorf("invalid Config.%s: set CertFile and KeyFile", field)
 	}
 	for _, u := range urls {
 		if strings.HasPrefix(u, "http://") {
-			return fmt.Errorf("invalid Config.%s is set, but this member's URL is %s: use https", field, u)
+			return fmt.Errorf("cannot apply Config.%s to the URL %s: use https", field, u)
 		}
 	}
 	return nil

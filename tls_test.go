@@ -88,9 +88,9 @@ func TestTLS(t *testing.T) {
 func TestTLSErrors(t *testing.T) {
 	missing := kvorum.TLS{CertFile: "missing.crt", KeyFile: "missing.key"}
 	for want, cfg := range map[string]kvorum.Config{
-		"Config.ClientTLS requires CertFile": {ClientTLS: kvorum.TLS{TrustedCAFile: "ca.crt"}},
-		"Config.ClientTLS: ":                 {ClientTLS: missing},
-		"Config.PeerTLS: ":                   {PeerTLS: missing},
+		"Config.ClientTLS: set CertFile": {ClientTLS: kvorum.TLS{TrustedCAFile: "ca.crt"}},
+		"Config.ClientTLS: ":             {ClientTLS: missing},
+		"Config.PeerTLS: ":               {PeerTLS: missing},
 		"use https": {
 			PeerTLS:        missing,
 			InitialCluster: map[string][]string{"default": {"http://127.0.0.1:1"}},
