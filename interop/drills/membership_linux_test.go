@@ -92,7 +92,8 @@ func addAndRemoveMachine(d *drill) {
 	}
 	d.setMembers(d.Others(removed)...)
 	if d.replicas.Add(-1); !d.has(pods) {
-		d.admin("member", "remove", removed.Name)
+		// As in etcd, the added member counts only after 5 s. The error advises a retry.
+		d.awaitCommand(d.at(d.root, "member", "remove", removed.Name)...)
 	}
 	d.stop(removed)
 }
