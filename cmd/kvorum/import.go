@@ -125,7 +125,7 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 	if isSet {
 		file.Path = snapshotfile.RootFile(path)
 	}
-	// Without a backup, no data is expected, and a script may go on to bootstrap a cluster.
+	// Without a backup, no data is expected, and a script may then bootstrap a cluster.
 	if info, err := os.Stat(file.Path); errors.Is(err, os.ErrNotExist) {
 		return err
 	} else if err == nil && info.IsDir() {

@@ -151,7 +151,7 @@ func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 	if err := c.clusters(c.all).CheckTarget(); err != nil {
 		return err
 	}
-	// Without a backup, no data is expected, and a script may go on to bootstrap a cluster.
+	// Without a backup, no data is expected, and a script may then bootstrap a cluster.
 	if empty, _ := archive.IsEmpty(ctx, source.Store); empty {
 		_, notArchive := loadCatalog(c.cmd, source.Store)
 		if err := cmp.Or(notArchive, archive.CheckNewest(ctx, source.Store)); err != nil {

@@ -142,7 +142,7 @@ func (e *Entry) Recreate(
 }
 
 // SetAside gives the data directory of a cluster's stopped member a name that is never opened, and
-// returns it. The machine then joins the cluster anew.
+// returns it. The machine then joins the cluster again.
 func SetAside(fs vfs.FS, dir string) (former string, err error) {
 	suffix := rand.Text()
 	if id, err := datadir.ReadIdentity(fs, dir); err == nil {
