@@ -217,15 +217,14 @@ func cancelWatch(id int64) *pb.WatchRequest {
 }
 
 // TestWatchProgressBeforeTheStart requests progress while a watcher's start revision is in the
-// future. There must be no response, as the response to a later cancellation confirms.
+// future. There must be no response, as the response to a later cancellation confirms. The
+// watcher does not set ProgressNotify, which allows a server to notify it at any time.
 func TestWatchProgressBeforeTheStart(t *testing.T) {
 	compare(t, func(s *script) {
 		catchUp(s.ctx, s.side.kv(0))
 		w := s.watch(0)
 		w.send(progress()) // no watchers yet
-		w.create(&pb.WatchCreateRequest{
-			Key: []byte("f/a"), WatchId: 3, StartRevision: s.base + 1, ProgressNotify: true,
-		})
+		w.create(&pb.WatchCreateRequest{Key: []byte("f/a"), WatchId: 3, StartRevision: s.base + 1})
 		w.receive(0, 1)
 		w.send(progress())
 		w.create(&pb.WatchCreateRequest{Key: []byte("f/a"), WatchId: 4})
