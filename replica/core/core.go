@@ -170,6 +170,7 @@ type Core struct {
 	missing termIndex
 
 	failover  failover
+	transfer  transfer
 	witnesses witnesses
 
 	readResponses []*raftpb.Message // unsent responses to followers' ReadIndex requests
@@ -319,6 +320,10 @@ func (c *Core) handle(e Event) error {
 				c.acceptForwarded(m)
 				continue
 			}
+			if m.GetType() == raftpb.MsgTransferLeader {
+				c.transfer.request(c, group.MemberID(m.GetFrom()))
+				continue
+			}
 			c.forwarding.noteStamp(m)
 			c.witnesses.campaign.observe(c, m)
 			if m.GetType() == raftpb.MsgReadIndex && c.answerRead(m) {
@@ -330,6 +335,7 @@ func (c *Core) handle(e Event) error {
 			c.inHeartbeat = m.GetType() == raftpb.MsgHeartbeat
 			_ = c.node.Step(m)
 			c.storage.singleEntry, c.inHeartbeat = false, false
+			c.transfer.observe(c, m)
 		}
 	case Propose:
 		if err := c.checkSessionUnused(); err != nil {
@@ -354,6 +360,7 @@ func (c *Core) handle(e Event) error {
 		c.node.ReportUnreachable(uint64(e.Member))
 	case PeerDown:
 		c.failover.peerDown(c, e.Member)
+		c.transfer.peerDown(c, e.Member)
 	case PeerUp:
 		c.failover.peerUp(e.Member)
 	case SnapshotSent:
@@ -363,9 +370,11 @@ func (c *Core) handle(e Event) error {
 		}
 		c.node.ReportSnapshot(uint64(e.Member), status)
 	case TransferLeadership:
-		if !e.To.IsWitness() {
-			c.node.TransferLeader(uint64(e.To))
+		if e.To != 0 && !e.To.IsWitness() {
+			c.transfer.request(c, e.To)
 		}
+	case TransferToAny:
+		c.transfer.request(c, 0)
 	case WitnessResult:
 		c.witnesses.result(c, e)
 	case KnownCommitted:
@@ -499,7 +508,7 @@ func (c *Core) collect(fx *Effects) {
 	c.changing = false // noteChanges has seen all appended entries
 	fx.Reads = c.read.release(fx.Reads, c.known.Committed)
 	fx.Indexes = c.index.release(fx.Indexes, math.MaxUint64)
-	fx.Messages = c.respondToReads(c.reportDurable(fx.Messages))
+	fx.Messages = c.transfer.appendHeartbeats(c, c.respondToReads(c.reportDurable(fx.Messages)))
 	fx.Messages = c.witnesses.announce(c, append(fx.Messages, c.announceCommitted()...))
 	fx.WitnessCalls, c.witnesses.calls = append(fx.WitnessCalls, c.witnesses.calls...), nil
 }

@@ -354,10 +354,25 @@ func (w *world) cmdElect(d *datadriven.TestData) {
 	w.cmdStatus(d)
 }
 
+// cmdTransfer requests a transfer, to any voter without "to". With "started", the target has
+// already responded. With "exits", the target is then reported down.
 func (w *world) cmdTransfer(d *datadriven.TestData) {
 	var to uint64
-	d.ScanArgs(w.t, "to", &to)
-	w.step(w.member(d), TransferLeadership{To: group.MemberID(to)})
+	m := w.member(d)
+	if d.MaybeScanArgs(w.t, "to", &to) {
+		w.step(m, TransferLeadership{To: group.MemberID(to)})
+	} else {
+		w.step(m, TransferToAny{})
+	}
+	if d.HasArg("started") {
+		w.step(m, Receive{Messages: []*raftpb.Message{{
+			Type: raftpb.MsgHeartbeatResp.Enum(), From: &to, To: new(uint64(m.id)),
+			Term: new(uint64(m.core.known.Term)),
+		}}})
+	}
+	if d.HasArg("exits") {
+		w.step(m, PeerDown{Member: group.MemberID(to)})
+	}
 	w.settle()
 	w.cmdStatus(d)
 }

@@ -74,7 +74,7 @@ type (
 	}
 
 	// TransferLeadership requests a leadership transfer to To. A follower forwards it to the
-	// leader.
+	// leader, which keeps serving until To has responded and has all committed entries.
 	TransferLeadership struct{ To group.MemberID }
 
 	// Campaign starts an election immediately.

@@ -110,7 +110,11 @@ func (m *member) injectFault(f fault) {
 	case faultTransfer:
 		w.counts[Transfers]++
 		to := group.MemberID(1 + w.rng.IntN(len(w.members)))
-		m.whenRunning(func() { m.step(core.TransferLeadership{To: to}) })
+		var request core.Event = core.TransferLeadership{To: to}
+		if to == m.id && w.counts[Transfers]%2 == 0 {
+			request = core.TransferToAny{}
+		}
+		m.whenRunning(func() { m.step(request) })
 	case faultCampaign:
 		m.whenRunning(func() { m.step(core.Campaign{}) })
 	case faultLostAppends:
