@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
@@ -122,6 +123,9 @@ func start(
 		listeners.close()
 		return nil, errors.Join(err, member.Close())
 	}
+	member.ServeRedirects(func(ctx context.Context, period time.Duration) {
+		n.servers.grpc.Redirect(ctx, period, etcd.OutlastsRedirect)
+	})
 	go n.runNode(running)
 	return n, nil
 }

@@ -39,8 +39,9 @@ func (s *Server) memberManager() membership.Manager {
 		RemoveDeadAfter: s.cfg.Tuning.RemoveDeadAfter,
 		RemoveDeadFloor: s.cfg.Tuning.RemoveDeadFloor,
 		CheckRemoval:    s.checkRemoval, CheckReplacement: s.cfg.CheckReplacement,
-		Promoted: func() { s.observer().Promoted(nil) },
-		Tick:     s.cfg.TickInterval, Logger: s.cfg.Logger,
+		BeforeRemoval: cluster{s}.redirectClients,
+		Promoted:      func() { s.observer().Promoted(nil) },
+		Tick:          s.cfg.TickInterval, Logger: s.cfg.Logger,
 	}
 }
 
@@ -79,7 +80,11 @@ func (s *Server) ChangeMembers(
 		// Skipping the checks is safe only if new voters start as learners.
 		return store.MemberTable{}, migrator.AfterCutover("changing members through this API")
 	}
-	return s.memberManager().Change(ctx, c)
+	manager := s.memberManager()
+	if slices.Contains(c.Remove, s.id) {
+		manager.BeforeRemoval = nil // RaftAdmin's clients fetch the result with a second call
+	}
+	return manager.Change(ctx, c)
 }
 
 // MemberReplace starts replacing a member; see membership.Manager.

@@ -26,6 +26,7 @@ func (s *Server) memberPeerService() *grpc.ServiceDesc {
 		ServiceName: memberService, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{
 			{MethodName: "Progress", Handler: peerMethod((*Server).peerProgress)},
+			{MethodName: redirectMethod, Handler: peerMethod((*Server).peerRedirect)},
 			{MethodName: preference.Method, Handler: peerMethod(func(
 				s *Server, ctx context.Context, offer *wrapperspb.BytesValue,
 			) (*emptypb.Empty, error) {

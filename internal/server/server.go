@@ -87,6 +87,8 @@ type Server struct {
 	selfTest     selfTest
 	logicalFacts atomic.Pointer[LogicalFacts]
 
+	redirector atomic.Pointer[Redirector] // nil until the member serves clients
+
 	// The components, whose goroutines belong to tasks; see components.go.
 	tasks      *supervisor.Supervisor
 	handshaker *handshaker

@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -17,6 +18,12 @@ var longLived = map[string]bool{
 	"/v3electionpb.Election/Campaign":    true,
 	"/v3electionpb.Election/Observe":     true,
 	"/grpc.health.v1.Health/Watch":       true,
+}
+
+// OutlastsRedirect reports whether a call can continue until its member has been removed, so that
+// the removal must not wait for it.
+func OutlastsRedirect(method string) bool {
+	return longLived[method] || strings.Contains(method, "/Member")
 }
 
 // Draining cancels long-lived calls when a member shuts down. Those calls fail with etcd's "server

@@ -198,6 +198,8 @@ type Server struct {
 	stopping  bool
 	listeners map[net.Listener]struct{}
 	conns     map[*conn]struct{}
+	// redirectUntil is the end of the latest Redirect's period.
+	redirectUntil time.Time
 }
 
 // NewServer returns a Server without services.
@@ -308,7 +310,7 @@ func (s *Server) Serve(listener net.Listener) error {
 func (s *Server) start(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopping {
+	if s.stopping || s.redirectsLocked(nc) {
 		_ = nc.Close()
 		return
 	}

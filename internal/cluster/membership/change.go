@@ -52,6 +52,8 @@ type Manager struct {
 	// CheckReplacement, if set, can reject that a running member is replaced by one with the same
 	// name at other peer URLs.
 	CheckReplacement func(ctx context.Context, name string) error
+	// BeforeRemoval, if set, is called for each member just before its removal is proposed.
+	BeforeRemoval func(context.Context, group.MemberID)
 	// Promoted is called after each automatic promotion.
 	Promoted func()
 	// Tick is the polling interval of Reconcile and WaitVoter.
@@ -88,6 +90,7 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	if err != nil {
 		return store.MemberTable{}, err
 	}
+	k.announceRemovals(ctx, c)
 	for {
 		result, err := k.Reconfigure(ctx, change)
 		if err == nil {
@@ -107,6 +110,22 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 		case <-ctx.Done():
 			return store.MemberTable{}, fmt.Errorf("%w: %w", replica.ErrNotSent, err)
 		}
+	}
+}
+
+// announceRemovals calls BeforeRemoval, unless c will be rejected as outdated or for leaving no
+// voter.
+func (k Manager) announceRemovals(ctx context.Context, c Change) {
+	table := k.MemberTable()
+	votesAfter := func(m store.Member) bool {
+		return slices.Contains(c.Promote, m.ID) || !m.IsLearner && !slices.Contains(c.Remove, m.ID)
+	}
+	if k.BeforeRemoval == nil || c.If != 0 && c.If != table.ConfigIndex ||
+		!slices.ContainsFunc(table.Rows, votesAfter) {
+		return
+	}
+	for _, id := range c.Remove {
+		k.BeforeRemoval(ctx, id)
 	}
 }
 

@@ -1,0 +1,50 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// A member cannot learn the outcome of its clients' writes once it has been removed. The member
+// that proposes a removal therefore first has those clients redirected. The redirection expires, so
+// a removal that fails needs no cleanup.
+const (
+	redirectMethod = "RedirectClients"
+	// redirectTimeouts is the number of election timeouts after which a redirection expires.
+	redirectTimeouts = 3
+)
+
+// Redirector sends a member's clients to the other members for a period. It returns when their
+// requests in flight have finished, or ctx is done.
+type Redirector func(ctx context.Context, period time.Duration)
+
+// ServeRedirects sets the function that is called before this member is removed.
+func (s *Server) ServeRedirects(r Redirector) { s.redirector.Store(&r) }
+
+func (s *Server) peerRedirect(ctx context.Context, _ *emptypb.Empty) (*emptypb.Empty, error) {
+	if r := s.redirector.Load(); r != nil {
+		s.cfg.Logger.Info("redirecting clients before this member's removal")
+		(*r)(ctx, redirectTimeouts*s.cfg.electionTimeout())
+	}
+	return new(emptypb.Empty), nil
+}
+
+// redirectClients implements membership.Manager.BeforeRemoval. A member that does not respond, or
+// runs a release without the method, is removed all the same.
+func (c cluster) redirectClients(ctx context.Context, id group.MemberID) {
+	if c.member.Leadership().Leader == 0 {
+		return // the removal is unlikely to succeed
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.electionTimeout())
+	defer cancel()
+	if id == c.id {
+		_, _ = c.peerRedirect(ctx, nil)
+	} else if conn, err := c.peers.Conn(id); err == nil && !c.ConnectedSince(id).IsZero() {
+		_ = conn.Invoke(ctx, "/"+memberService+"/"+redirectMethod, new(emptypb.Empty),
+			new(emptypb.Empty))
+	}
+}
