@@ -1,4 +1,5 @@
-# Run "make" to list the targets. Upper-case words in their descriptions are variables:
+# "make" lists the everyday targets, and "make help-all" lists all of them. Upper-case words in
+# their descriptions are variables:
 #   make sim SEEDS=100
 
 GO ?= go
@@ -44,7 +45,13 @@ IMAGE_PLATFORMS = $(or $(filter linux/%,$(subst $(comma), ,$(PLATFORMS))),$(erro
 
 ##@ Build and run
 
-help: ## list the targets
+EVERYDAY = build up test-quick test test-e2e lint docs sim drills bench-quick ci help-all
+
+help: ## list the everyday targets
+	@for target in $(EVERYDAY); do awk -F ':.*## ' -v target=$$target \
+	  '$$1 == target { printf "  %-14s %s\n", $$1, $$2 }' Makefile; done
+
+help-all: ## list all targets, including the long suites and the release steps
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } \
 	  /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
@@ -354,24 +361,11 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 
 ##@ Benchmarks (need an idle machine)
 
-BENCH_ROWS = leader1000,serial1000,txnmixed,grants,one1000,stub,t4
-BENCH_PARTS = bigidle,watchermemory,watchers,leases,clients16000,compaction,archive,library,path
-BENCH_GROWTH = growth-keys,growth-members,growth-clients,growth-values,growth-watchers
-
 bench-production: ## compare with etcd under production conditions; ARGS=--write publishes
 	cd bench && $(GO) run . production $(ARGS)
 
-bench: ## run the additional workloads of bench/README.md; ARGS=--write publishes
-	cd bench && $(GO) run . production --runs 5 --only $(BENCH_ROWS),$(BENCH_PARTS) $(ARGS)
-
 bench-quick: ## run a short comparison with etcd
 	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000,txnput,pages,events
-
-bench-witness: build ## compare two members with and without a witness
-	cd bench && $(GO) run ./witness
-
-bench-growth: ## chart cost by keys, members, clients, value size and watchers
-	cd bench && $(GO) run . production --runs 3 --only $(BENCH_GROWTH) $(ARGS)
 
 bench-snapshot: ## measure put latency during a 2 GB snapshot transfer
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./lagging -args -data=2048 -phase=10s -bounds

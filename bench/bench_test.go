@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,35 +50,10 @@ func TestParseReport(t *testing.T) {
 	}
 }
 
-func TestParseHammer(t *testing.T) {
-	text := `{"runs":[{"all":{"done":7,"refused":0,"unknown":0,"throughput_per_second":3.5,` +
-		`"latency":{"p50_ns":1000,"p99_ns":2000},"answered":{"p50_ns":900,"p99_ns":1500}}}]}`
-	want := toolSample{sample{Throughput: 3.5, P50: 1000, P99: 2000}, 900, 1500}
-	if got, err := parseHammer([]byte(text)); err != nil || got != want {
-		t.Errorf("got %+v, %v", got, err)
-	}
-	for _, bad := range []string{"", "{}", strings.Replace(text, `"refused":0`, `"refused":1`, 1)} {
-		if _, err := parseHammer([]byte(bad)); err == nil {
-			t.Errorf("%q was accepted", bad)
-		}
-	}
-}
-
-func TestParseReportOfTwoKinds(t *testing.T) {
-	slower := strings.NewReplacer("20000.25", "1000", "0.0025", "0.5", "0.1 secs",
-		"0.9 secs").Replace(toolOutput)
-	got, done, err := parseReport("Total Read Ops: 5\nDetails:" + toolOutput +
-		"Total Write Ops: 5\nDetails:" + slower)
-	want := sample{Throughput: 21000.25, P50: 500 * time.Millisecond, P99: 900 * time.Millisecond}
-	if err != nil || got != want || done != 10500 {
-		t.Errorf("got %+v, %d requests, %v", got, done, err)
-	}
-}
-
 func TestCountingCodec(t *testing.T) {
 	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 300)}}
 	data, err := countingCodec{}.Marshal(&pb.WatchResponse{
-		Header: stubHeader(), WatchId: 5, Events: []*mvccpb.Event{event, event, event},
+		Header: &pb.ResponseHeader{Revision: 1}, WatchId: 5, Events: []*mvccpb.Event{event, event, event},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -90,21 +64,6 @@ func TestCountingCodec(t *testing.T) {
 	}
 	if err := (countingCodec{}).Unmarshal(mem.BufferSlice{mem.SliceBuffer{0xff}}, &n); err == nil {
 		t.Error("a malformed response was accepted")
-	}
-}
-
-func TestParseLibrary(t *testing.T) {
-	text := `BenchmarkCommands/counter-2         	 2774596	       718.4 ns/op	   1391931 commands/s
-BenchmarkCommands/counter-2         	 1000000	      1561 ns/op	    640724 commands/s	     429 B/op	       1 allocs/op
-BenchmarkCommands/store-2           	   96856	     11778 ns/op	     84903 commands/s
-`
-	got, err := parseLibrary(text)
-	if err != nil || !slices.Equal(got[0].Values["kvorum"], []float64{1391931, 640724}) ||
-		!slices.Equal(got[1].Values["kvorum"], []float64{84903}) {
-		t.Errorf("got %v, %v", got, err)
-	}
-	if _, err := parseLibrary("PASS"); err == nil {
-		t.Error("output without results was accepted")
 	}
 }
 
@@ -121,12 +80,6 @@ func TestSpread(t *testing.T) {
 		if got := spreadOf(c.in, id); got != c.want {
 			t.Errorf("%v: got %v, want %v", c.in, got, c.want)
 		}
-	}
-	if got := ratio(spread{Median: 3}, spread{Median: 2}); got != 1.5 {
-		t.Errorf("ratio %v", got)
-	}
-	if got := ratio(spread{Median: 3}, spread{}); got != 0 {
-		t.Errorf("ratio with a zero divisor is %v", got)
 	}
 }
 
@@ -199,25 +152,6 @@ func TestRowsAreBounded(t *testing.T) {
 			!reflect.DeepEqual(quick[i].name, full[i].name) {
 			t.Errorf("row %s: %d and %d requests", full[i].name, quick[i].load.total,
 				full[i].load.total)
-		}
-	}
-}
-
-func TestHammerLines(t *testing.T) {
-	at := func(d time.Duration) []toolSample {
-		return []toolSample{{sample: sample{P50: d, P99: d}}}
-	}
-	c := comparison{rate: 200, samples: map[string][]toolSample{
-		etcdsTool: at(10 * ms), ownTool: at(11 * ms), etcdsToolAgain: at(9 * ms),
-	}}
-	got := lineTable(c.lines(), false)
-	for _, want := range []string{
-		"p50, hammer relative to etcd's tool | 1.10 |  |  | 0.95 to 1.05: **missed**",
-		"p99, hammer relative to etcd's tool | 1.10 |  |  | 0.85 to 1.15: met",
-		"p50, etcd's tool relative to itself | 0.90",
-	} {
-		if !strings.Contains(got, want) {
-			t.Errorf("no %q in %s", want, got)
 		}
 	}
 }

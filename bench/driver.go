@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -75,29 +74,6 @@ func closeAll(conns []*grpc.ClientConn) {
 
 // grantTTL, in seconds, is long enough that no lease expires during a benchmark.
 const grantTTL = 24 * 60 * 60
-
-// grants is a workload of lease grants.
-func grants(total int) load {
-	return load{
-		clients: manyClients, conns: manyConns, total: total,
-		drive: func(
-			ctx context.Context, endpoints []string, l load, _ func() error,
-		) (sample, int, error) {
-			conns, err := dialAll(endpoints, l.conns)
-			defer closeAll(conns)
-			if err != nil {
-				return sample{}, 0, err
-			}
-			return hammered(ctx, l, func(n int) hammer.ClientFunc {
-				leases := pb.NewLeaseClient(conns[n%len(conns)])
-				return func(ctx context.Context) (string, error) {
-					_, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: grantTTL})
-					return "grant", err
-				}
-			})
-		},
-	}
-}
 
 // Parameters of the pagination workload.
 const (

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,16 +30,12 @@ const (
 // watchEvents is a workload that updates one key as fast as all watchers receive the events. Each
 // event counts as a request, and latency runs from a put to its last event.
 func watchEvents(total int) load {
-	return watchEventsOf(total, watchStreams, watchersPerStream)
-}
-
-func watchEventsOf(total, streams, each int) load {
 	return load{
-		clients: streams, conns: streams, total: total,
+		clients: watchStreams, conns: watchStreams, total: total,
 		drive: func(
 			ctx context.Context, endpoints []string, l load, begin func() error,
 		) (sample, int, error) {
-			return driveEvents(ctx, endpoints, l, each, begin)
+			return driveEvents(ctx, endpoints, l, watchersPerStream, begin)
 		},
 	}
 }
@@ -224,52 +219,4 @@ func (countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 		b = b[n:]
 	}
 	return nil
-}
-
-// measureWatcherMemory measures how much memory a fresh member of each system needs for
-// watchersInAll watchers of one key.
-func measureWatcherMemory(ctx context.Context, s *session) error {
-	return s.compare(ctx, []line{{
-		Condition: fmt.Sprintf("%d watchers on %d streams", watchersInAll, watchStreams),
-		Metric:    "RSS per watcher, bytes", Format: "%.0f", AtMost: 0.33,
-	}}, func(sub subject) ([]float64, error) {
-		defer os.RemoveAll(s.partDir())
-		bytes, err := watcherBytes(ctx, s.partDir(), sub, s.progress)
-		return []float64{bytes}, err
-	})
-}
-
-func watcherBytes(ctx context.Context, dir string, s subject, progress *progress) (float64, error) {
-	f, err := startFleet(ctx, dir, 1, []subject{s}, progress)
-	if err != nil {
-		return 0, err
-	}
-	defer f.stop()
-	c := f.clusters[s.name]
-	if err := putOne(ctx, c.Endpoints()[0]); err != nil {
-		return 0, err
-	}
-	conns, err := dialAll(c.Endpoints(), manyConns)
-	defer closeAll(conns)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := f.settle(ctx); err != nil {
-		return 0, err
-	}
-	before, err := c.Usage()
-	if err != nil {
-		return 0, err
-	}
-	_, cancel, err := openWatchers(ctx, conns, watchStreams, watchersPerStream,
-		func(int, int) string { return watchedKey })
-	defer cancel()
-	if err != nil {
-		return 0, err
-	}
-	if _, err := f.settle(ctx); err != nil {
-		return 0, err
-	}
-	after, err := c.Usage()
-	return float64(after.ResidentBytes-before.ResidentBytes) / watchersInAll, err
 }

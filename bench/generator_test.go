@@ -68,7 +68,7 @@ func TestRequestEncoding(t *testing.T) {
 
 // collector is a stub that records puts, and holds its responses until it has received hold puts.
 type collector struct {
-	stub
+	pb.UnimplementedKVServer
 	hold         int
 	released     chan struct{}
 	mu           sync.Mutex
@@ -84,6 +84,10 @@ func (c *collector) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, e
 	c.mu.Unlock()
 	<-c.released
 	return &pb.PutResponse{}, nil
+}
+
+func (c *collector) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return &pb.RangeResponse{}, nil
 }
 
 func startCollector(t *testing.T, hold int) (*collector, generator) {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -21,9 +20,6 @@ const (
 	kubernetesQuota = "--quota-backend-bytes=8589934592"
 	// saturatedNodes and saturatedPods are the nodes and the pods per node at saturation.
 	saturatedNodes, saturatedPods = 1000, 5
-	// The search for the largest cluster tries these percentages of the size that the throughput at
-	// saturation would allow.
-	firstPercent, stepPercent, lastPercent = 10, 10, 120
 )
 
 // kubernetesRun is the part of a run in the output of kvorum hammer that the benchmarks use.
@@ -112,59 +108,4 @@ func measureKubernetes(ctx context.Context, s *session) error {
 		}
 	}
 	return s.record(l, peak)
-}
-
-// measureNodes records the largest number of nodes that each system sustains. Each node has one
-// pod: stored pods do not change the request rate, and writing more would take most of the time.
-func measureNodes(ctx context.Context, s *session) error {
-	l := line{
-		Condition: "Kubernetes profile, one pod per node", Metric: nodesMetric,
-		Format: "%.0f", Values: map[string][]float64{},
-	}
-	for _, sub := range s.subjects {
-		saturated, err := s.saturateKubernetes(ctx, sub, 4*time.Second)
-		if err != nil {
-			return err
-		}
-		sizes := nodeSteps(saturated.All.Throughput)
-		s.progress.step("%s: %s: trying %s nodes, for 9 s each", s.part, sub.name, sizes)
-		runs, err := s.runKubernetes(ctx, sub, "--nodes="+sizes, "--pods-per-node=1",
-			"--warm-up=1s", "--duration=8s")
-		if err != nil {
-			return err
-		}
-		for _, r := range runs {
-			k := r.Kubernetes
-			s.progress.step("%s: %s: %d nodes: write p99 %v, watch lag p99 %v %s", s.part, sub.name,
-				k.Nodes, k.Writes.P99, k.WatchLag.P99, strings.Join(k.Problems, "; "))
-		}
-		largest, err := largestSustained(runs)
-		if err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
-		}
-		l.Values[sub.name] = []float64{float64(largest)}
-	}
-	return s.record(l)
-}
-
-// nodeSteps returns the value of --nodes for a system with the given throughput at saturation.
-func nodeSteps(throughput float64) string {
-	const roundTo = 100
-	var sizes []string
-	for percent := firstPercent; percent <= lastPercent; percent += stepPercent {
-		nodes := int(throughput / kubeload.Rate(1) * float64(percent) / 100)
-		sizes = append(sizes, strconv.Itoa(max(nodes/roundTo, 1)*roundTo))
-	}
-	return strings.Join(slices.Compact(sizes), ",")
-}
-
-// largestSustained returns the last size before the first that was not sustained. It fails unless
-// the runs include sizes on both sides of the limit.
-func largestSustained(runs []kubernetesRun) (int, error) {
-	i := slices.IndexFunc(runs, func(r kubernetesRun) bool { return r.Kubernetes.Problems != nil })
-	if i < 1 {
-		return 0, errors.New("the limit is outside the sizes that were tried: repeat the " +
-			"benchmark on an idle machine")
-	}
-	return runs[i-1].Kubernetes.Nodes, nil
 }

@@ -43,13 +43,11 @@ const largeValueKeys = 1000
 // rangeKey is the key that the range benchmarks read. It is written before they start.
 const rangeKey = "bench"
 
-// ranges is a workload that reads rangeKey. consistency is "l" or "s".
-func ranges(clients, conns, total int, consistency string) load {
+// ranges is a workload of linearizable reads of rangeKey.
+func ranges(total int) load {
 	return load{
-		clients: clients, conns: conns, total: total,
-		args: []string{"range", rangeKey, "--consistency=" + consistency},
-		drive: generate(getRequests(func(int) []byte { return []byte(rangeKey) }, valueSize,
-			consistency == "s")),
+		clients: manyClients, conns: manyConns, total: total, args: []string{"range", rangeKey},
+		drive: generate(getRequests(func(int) []byte { return []byte(rangeKey) }, valueSize, false)),
 	}
 }
 
@@ -59,19 +57,6 @@ func txnPuts(total int) load {
 		"--key-size=" + strconv.Itoa(keySize), "--key-space-size=" + strconv.Itoa(keySpace),
 		"--val-size=" + strconv.Itoa(valueSize)},
 		drive: generate(inTxn(putRequests(binaryKeys(keySize, keySpace), valueSize))),
-	}
-}
-
-// txnMixed is a workload of transactions that either put one key or read the first ten. With the
-// tool's default limit of 1000 keys, it would mostly measure the tool's decoding speed.
-func txnMixed(total int) load {
-	return load{
-		clients: manyConns, conns: manyConns, total: total,
-		args: []string{"txn-mixed", rangeKey, "--limit=10",
-			"--key-size=" + strconv.Itoa(keySize), "--key-space-size=" + strconv.Itoa(keySpace),
-			"--val-size=" + strconv.Itoa(valueSize)},
-		drive: generate(inTxn(alternating(putRequests(binaryKeys(keySize, keySpace), valueSize),
-			firstKeysRequests(10)))),
 	}
 }
 
@@ -112,10 +97,8 @@ type sample struct {
 	P99 time.Duration
 	// CPU is the total for all members per cpuUnit requests.
 	CPU time.Duration
-	// Resident is the sum of the members' resident memory after the run. Peak is the sum of their
-	// peaks since they started.
-	Resident int64
-	Peak     int64
+	// Peak is the sum of the members' peak resident memory since they started.
+	Peak int64
 }
 
 // cpuUnit is the number of requests for which CPU time is reported.
@@ -152,7 +135,7 @@ func (l load) run(
 		return sample{}, err
 	}
 	s.CPU = (after.CPU - before.CPU) * cpuUnit / time.Duration(done)
-	s.Resident, s.Peak = after.ResidentBytes, after.PeakBytes
+	s.Peak = after.PeakBytes
 	return s, nil
 }
 
@@ -196,28 +179,11 @@ var (
 	reportLatency = regexp.MustCompile(`(?m)^\s*(50|99)% in ([0-9.e+-]+) secs`)
 )
 
-// parseReport parses the load tool's output and returns the number of completed requests. For a
-// mixed workload, it sums the throughputs and takes the higher latencies.
+// parseReport parses the load tool's output and returns the number of completed requests.
 func parseReport(text string) (s sample, done int, err error) {
 	if _, failures, found := strings.Cut(text, "Error distribution:"); found {
 		return s, 0, fmt.Errorf("%w: %s", errFailedRequests, strings.TrimSpace(failures))
 	}
-	kinds := strings.Split(text, "Summary:")
-	if len(kinds) == 1 {
-		return s, 0, fmt.Errorf("unexpected output of the load tool: %q", text)
-	}
-	for _, kind := range kinds[1:] {
-		one, n, err := parseKind(kind)
-		if err != nil {
-			return s, 0, err
-		}
-		s.Throughput, s.P50, s.P99, done = s.Throughput+
-			one.Throughput, max(s.P50, one.P50), max(s.P99, one.P99), done+n
-	}
-	return s, done, nil
-}
-
-func parseKind(text string) (s sample, done int, err error) {
 	rate, total := reportRate.FindStringSubmatch(text), reportTotal.FindStringSubmatch(text)
 	if rate == nil || total == nil {
 		return s, 0, fmt.Errorf("unexpected output of the load tool: %q", text)

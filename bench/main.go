@@ -16,9 +16,6 @@ import (
 var errUsage = errors.New("usage")
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == stubCommand {
-		os.Exit(runStub(os.Args[2:]))
-	}
 	if len(os.Args) > 1 && os.Args[1] == delay.Command {
 		os.Exit(delay.Main(os.Args[2:]))
 	}

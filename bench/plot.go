@@ -8,7 +8,6 @@ import (
 	"os"
 
 	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 	"gonum.org/v1/plot/vg/vgimg"
@@ -21,8 +20,6 @@ const (
 	// headHeight is the height of the title and legend above both plots.
 	headHeight = 0.5 * vg.Inch
 	headIndent = 2 * vg.Millimeter
-	// axisTitleHeight is the space above a y axis for its title.
-	axisTitleHeight = 0.3 * vg.Inch
 )
 
 // lineStyle distinguishes a system's line by color, marker and dash pattern.
@@ -40,43 +37,6 @@ var lineStyles = []lineStyle{
 	},
 }
 
-// draw writes a chart of server CPU per request and throughput.
-func (g growthResult) draw(file string, names ...string) error {
-	cost, err := g.plot("server CPU per request, µs", microseconds, names, true)
-	if err != nil {
-		return err
-	}
-	rate, err := g.plot("throughput, 1/s", func(s sample) float64 { return s.Throughput }, names,
-		false)
-	if err != nil {
-		return err
-	}
-	img := vgimg.New(pictureWidth, pictureHeight)
-	whole := draw.New(img)
-	head := draw.Crop(whole, headIndent, -5*vg.Millimeter, pictureHeight-headHeight,
-		-2*vg.Millimeter)
-	title := cost.Title.TextStyle
-	title.XAlign, title.YAlign = draw.XLeft, draw.YTop
-	head.FillText(title, vg.Point{X: head.Min.X, Y: head.Max.Y}, g.title)
-	legend := cost.Legend
-	cost.Legend = plot.NewLegend()
-	legend.Draw(head)
-	body := draw.Crop(whole, 0, 0, 0, -headHeight)
-	tiles := draw.Tiles{
-		Rows: 1, Cols: 2, PadX: 8 * vg.Millimeter, PadBottom: 2 * vg.Millimeter,
-		PadLeft: 2 * vg.Millimeter, PadRight: 5 * vg.Millimeter,
-	}
-	for i, p := range []*plot.Plot{cost, rate} {
-		c := tiles.At(body, i, 0)
-		// Draw the y axis title above the axis. With a logarithmic axis, the plot library reserves
-		// space for it in the wrong place.
-		c.FillText(title, vg.Point{X: c.Min.X, Y: c.Max.Y}, p.Y.Label.Text)
-		p.Y.Label.Text = ""
-		p.Draw(draw.Crop(c, 0, 0, 0, -axisTitleHeight))
-	}
-	return writePNG(file, img)
-}
-
 func writePNG(file string, img *vgimg.Canvas) (err error) {
 	f, err := os.Create(file)
 	if err != nil {
@@ -85,52 +45,6 @@ func writePNG(file string, img *vgimg.Canvas) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	_, err = vgimg.PngCanvas{Canvas: img}.WriteTo(f)
 	return err
-}
-
-// plot draws each system's medians on logarithmic axes, optionally with a legend.
-func (g growthResult) plot(
-	title string, value func(sample) float64, names []string, legend bool,
-) (*plot.Plot, error) {
-	p := plot.New()
-	p.X.Label.Text, p.Y.Label.Text = g.x, title
-	p.X.Scale, p.Y.Scale = plot.LogScale{}, plot.LogScale{}
-	p.X.Padding, p.Y.Padding = 0, 0
-	p.Legend.Top = true
-	least, most := math.Inf(1), 0.0
-	var ticks plot.ConstantTicks
-	for _, point := range g.points {
-		ticks = append(ticks, plot.Tick{Value: float64(point.x), Label: short(float64(point.x))})
-	}
-	p.X.Tick.Marker = ticks
-	p.Add(plotter.NewGrid())
-	for n, name := range names {
-		var line plotter.XYs
-		for i, point := range g.points {
-			if len(g.samples[i][name]) == 0 {
-				continue // the system rejected requests
-			}
-			y := spreadOf(g.samples[i][name], value).Median
-			if y <= 0 {
-				continue // below the resolution of the kernel's CPU accounting
-			}
-			line = append(line, plotter.XY{X: float64(point.x), Y: y})
-			least, most = min(least, y), max(most, y)
-		}
-		l, s, err := plotter.NewLinePoints(line)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		l.Color, l.Width, l.Dashes = lineStyles[n].colour, vg.Points(1.5), lineStyles[n].dashes
-		s.Color, s.Shape, s.Radius = lineStyles[n].colour, lineStyles[n].shape, vg.Points(3)
-		p.Add(unpaddedPlotter{l}, unpaddedPlotter{s})
-		if legend {
-			p.Legend.Add(name, l, s)
-		}
-	}
-	p.X.Min, p.X.Max = float64(g.points[0].x), float64(g.points[len(g.points)-1].x)
-	p.Y.Min, p.Y.Max = step(least, math.Floor), step(most, math.Ceil)
-	p.Y.Tick.Marker = plot.TickerFunc(decades)
-	return p, nil
 }
 
 // unpaddedPlotter hides a line's glyph sizes from the plot, which would otherwise pad the axes to

@@ -45,12 +45,7 @@ func parts() []part {
 		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
 	}
 	for _, r := range saturationRows {
-		all = append(all, part{
-			name: r.name, help: r.row(false).title, measure: r.measure, optional: r.optional,
-		})
-	}
-	optional := func(name, help string, measure func(context.Context, *session) error) part {
-		return part{name: name, help: help, measure: measure, optional: true}
+		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
 	}
 	return append(all,
 		part{name: "bigstore", help: "one member with a million keys", measure: measureMillion},
@@ -63,7 +58,6 @@ func parts() []part {
 			name: "incident", help: "--recovery-gb under load: compaction, leader kill, replacement",
 			measure: measureIncident, optional: true,
 		},
-		part{name: "nodes", help: "the largest Kubernetes cluster", measure: measureNodes},
 		part{
 			name: "clusters", help: "idle logical clusters against as many etcd clusters",
 			measure: measureClusters, optional: true,
@@ -73,30 +67,12 @@ func parts() []part {
 			measure: measureTenants, optional: true,
 		},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
-		optional("stub", "puts and ranges relative to a server that stores nothing", measureStub),
-		optional("t4", "puts to one member relative to t4", measureT4),
-		optional("bigidle", "a million keys: idle memory and crash recovery", measureIdleMillion),
-		optional("watchermemory", "memory per watcher", measureWatcherMemory),
-		optional("watchers", "puts with 10,000 watchers of other keys", measureWithWatchers),
-		optional("leases", "puts while 100,000 leases expire", measureWithLeaseExpiry),
-		optional("clients16000", "puts from 16,000 clients", measureWithManyClients),
-		optional("compaction", "puts during a compaction", measureWithCompaction),
-		optional("archive", "puts with continuous backup", measureWithArchive),
-		optional("library", "the Raft library without a server", measureLibrary),
-		optional("path", "goroutine wake-ups and functions in a put", measurePath),
-		optional("hammers", "kvorum hammer compared with etcd's benchmark tool", measureHammers),
-		growthPart("charts of puts and pages by number of keys", "keys", "pages-of-keys"),
-		growthPart("chart of puts by cluster size", "members"),
-		growthPart("chart of puts by number of clients", "clients"),
-		growthPart("chart of puts by value size", "values"),
-		growthPart("chart of events by number of watchers", "watchers"),
 	)
 }
 
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
-	"budget", "kubernetes", "incident", "nodes", "clusters", "tenants", "large", "archive",
-	"library", "hammers",
+	"budget", "kubernetes", "incident", "clusters", "tenants", "large",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
@@ -126,8 +102,6 @@ type productionOptions struct {
 	steady, patience      time.Duration
 	quick, write, discard bool
 	self, etcdTool        bool
-	growthKeys            int
-	hammerRate            int
 	parent                string
 }
 
@@ -258,9 +232,6 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
 	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
 		"saturation rows: use etcd's benchmark tool, which repeats one value and uses more CPU")
-	flags.IntVar(&o.growthKeys, "growth-keys", growthKeys, "growth-keys: maximum number of keys")
-	flags.IntVar(&o.hammerRate, "hammer-rate", fixedRate,
-		"hammers: requests per second at which latencies are compared")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
 	flags.BoolVar(&o.write, "write", false, "after each part, merge its results into "+
@@ -301,10 +272,6 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case !(o.recoveryGB > 0 && o.recoveryGB <= maxLargeGB):
 		err = fmt.Errorf("--recovery-gb %g: must be positive and at most %d", o.recoveryGB,
 			maxLargeGB)
-	case o.growthKeys < 10_000 || o.growthKeys > growthKeysMax:
-		err = fmt.Errorf("--growth-keys must be between 10000 and %d", growthKeysMax)
-	case o.hammerRate < 1 || o.hammerRate > maxRate:
-		err = fmt.Errorf("--hammer-rate must be between 1 and %d", maxRate)
 	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
 		err = fmt.Errorf("--self runs only etcd: omit --kvorum-flag and the parts %s",
 			strings.Join(kvorumParts, ", "))

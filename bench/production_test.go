@@ -28,8 +28,8 @@ func TestProductionOptions(t *testing.T) {
 		"--only x", "--rtt 2", "--rtt 1s", "--sync -1ms", "--rates 0", "--rates 100001",
 		"--ops del",
 		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
-		"--recovery-gb 0", "--mix-rates 0", "--growth-keys 1", "--hammer-rate 0",
-		"--self --write", "--etcd-tool --write", "--self --only archive",
+		"--recovery-gb 0", "--mix-rates 0",
+		"--self --write", "--etcd-tool --write", "--self --only budget",
 		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
 	} {
 		stderr.Reset()
@@ -168,11 +168,7 @@ func TestPublishMergesParts(t *testing.T) {
 	page, _ := os.ReadFile(filepath.Join(repo, "docs/concepts/performance.md"))
 	_, table, _ := strings.Cut(string(page), "---|\n")
 	want := `| 30 ms round trip, 1000 puts/s at all members | p50, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
-|  | p99, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
-|  | median at the slowest member, ms | 32.0 | 64.0 | **0.50** | ≤ 37.5: met |
-| 30 ms round trip, 5000 puts/s at all members | median at the slowest member, ms | 40.0 | 64.0 | **0.62** | ≤ 37.5: **missed** |
-| objects | MiB | 30 | 10 | **3.00** | ≤ 1×: **missed** |
-| light | MiB | 5 | 10 | **0.50** | ≤ 1×: met |
+| **Worst:** objects | MiB | 30 | 10 | **3.00** | ≤ 1×: **missed** |
 `
 	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit old and new") ||
 		!strings.Contains(string(page), "9 of 11 targets") {
@@ -207,8 +203,6 @@ func TestHeadlineEndsWithTheWorstResult(t *testing.T) {
 		{line{Metric: rateMetric}, 1, 4, "x | " + rateMetric + " | 0.25×"},
 		{line{Metric: rateMetric}, 1, 2, cellRow},
 		{line{Metric: "requests/s"}, 9, 1, cellRow},
-		{line{Metric: "throughput relative to t4"}, 9, 1, cellRow},
-		{line{Metric: nodesMetric}, 9, 1, cellRow},
 		{line{Metric: "score", AtLeast: 1}, 9, 1, cellRow},
 		{line{Metric: "disk, MB/s", AtMost: 1}, 1, 9, cellRow},
 	} {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -18,4 +19,12 @@ type progress struct {
 // step prints one line with the time since the start.
 func (p *progress) step(format string, args ...any) {
 	fmt.Fprintf(p.out, "%6.0fs  %s\n", time.Since(p.start).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// pause waits for a duration, or until ctx is done.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
 }

@@ -24,6 +24,9 @@ func TestPublishedResults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if got := len(production.featuredLines(false)) - 1; got != len(featured) {
+		t.Errorf("only %d of the %d featured results exist", got, len(featured))
+	}
 	for _, s := range production.sections() {
 		checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
 	}

@@ -46,8 +46,6 @@ type line struct {
 	Absolute bool    `json:"absolute,omitempty"`
 	// Overloaded lists the systems that did not sustain the workload.
 	Overloaded []string `json:"overloaded,omitempty"`
-	// Chart names the image that plots the line, if any. The file is next to productionFile.
-	Chart string `json:"chart,omitempty"`
 }
 
 // median returns a system's median, if the system was measured.
@@ -65,17 +63,13 @@ func (l line) ratio() (float64, bool) {
 	return kvorum / etcd, measured && etcd != 0
 }
 
-// nodesMetric is the size of the largest Kubernetes cluster that a system sustains.
-const nodesMetric = "largest sustained --nodes"
-
 // higherIsBetter reports the direction of a line's metric. A target determines it. Without one,
-// higher is better only for rates and capacity.
+// higher is better only for rates.
 func (l line) higherIsBetter() bool {
 	if l.AtLeast != 0 || l.AtMost != 0 {
 		return l.AtMost == 0
 	}
-	return strings.HasSuffix(l.Metric, "/s") || strings.HasPrefix(l.Metric, "throughput") ||
-		l.Metric == nodesMetric
+	return strings.HasSuffix(l.Metric, "/s") || strings.HasPrefix(l.Metric, "throughput")
 }
 
 // check compares a line with its target. checked is false without a target, or if a required value

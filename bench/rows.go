@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -17,14 +16,10 @@ type row struct {
 	title string
 	// load is the measured workload, and warm is the warm-up before the first run.
 	load, warm load
-	// single selects clusters of one member.
-	single bool
 	// at is the member that gets the first connection; the rest are assigned round-robin.
 	at role
 	// filled requires the whole key space to exist before the first run.
 	filled bool
-	// mayRefuse omits a system that rejects requests instead of aborting the benchmark.
-	mayRefuse bool
 }
 
 // role selects the member that a workload connects to. It matters for a single client, because a
@@ -68,32 +63,14 @@ func rows(quick bool) []row {
 			return puts(clients, conns, total, keySize, keySpace, valueSize)
 		}
 	}
-	get := func(consistency string) func(int) load {
-		return func(total int) load { return ranges(manyClients, manyConns, total, consistency) }
-	}
-	// This member is fresh and needs a longer warm-up. Until its heap has grown, each put faults in
-	// new pages, which costs more than the put itself on a virtual machine.
-	one1000 := both(row{name: "one1000", title: "puts to one member, 1000 clients", single: true},
-		put(manyClients, manyConns), many)
-	one1000.warm = put(manyClients, manyConns)(3 * many)
 	return []row{
 		both(row{name: "puts1", title: "puts, 1 client at the leader"}, put(1, 1), one),
 		both(row{name: "puts1f", title: "puts, 1 client at a follower", at: atFollower}, put(1, 1),
 			one),
 		both(row{name: "puts1000", title: "puts, 1000 clients"},
 			put(manyClients, manyConns), many),
-		both(row{
-			name: "leader1000", title: "puts, 1000 clients, all at the leader", at: onlyLeader,
-		}, put(manyClients, manyConns), many),
-		both(row{name: "ranges1000", title: "linearizable ranges, 1000 clients"},
-			get("l"), 2*many),
-		both(row{name: "serial1000", title: "serializable ranges, 1000 clients"}, get("s"), 2*many),
+		both(row{name: "ranges1000", title: "linearizable ranges, 1000 clients"}, ranges, 2*many),
 		both(row{name: "txnput", title: "transactions of one put, 1000 clients"}, txnPuts, many),
-		both(row{
-			name:   "txnmixed",
-			title:  "transactions, half puts and half 10-key ranges over 100,000 keys, 100 clients",
-			filled: true,
-		}, txnMixed, 4000/scale),
 		both(row{
 			name: "pages", title: "pages of 500 through 100,000 keys, with count, 4 clients",
 			filled: true,
@@ -103,12 +80,10 @@ func rows(quick bool) []row {
 			at: onlyLeader,
 		}, watchEvents, 4_000_000/scale),
 		both(row{name: "keepalives", title: "lease keep-alives, 1000 clients"}, keepAlives, many),
-		both(row{name: "grants", title: "lease grants, 1000 clients"}, grants, many/2),
 		both(row{name: "values64k", title: "puts of 64 KiB, 100 clients"},
 			func(total int) load {
 				return puts(manyConns, manyConns, total, keySize, largeValueKeys, largeValue)
 			}, 3000/scale),
-		one1000,
 	}
 }
 
@@ -122,12 +97,8 @@ func rowNamed(name string, quick bool) row {
 func (s *session) measureRow(
 	ctx context.Context, r row, subjects []subject,
 ) (map[string][]sample, error) {
-	size := members
-	if r.single {
-		size = 1
-	}
 	defer os.RemoveAll(s.partDir())
-	f, err := startFleet(ctx, s.partDir(), size, subjects, s.progress)
+	f, err := startFleet(ctx, s.partDir(), members, subjects, s.progress)
 	if err != nil {
 		return nil, err
 	}
@@ -150,12 +121,8 @@ func (r row) measure(
 	ctx context.Context, f *fleet, t *tools, runs int, progress *progress,
 ) (map[string][]sample, error) {
 	samples := map[string][]sample{}
-	refused := map[string]bool{}
 	for n := range runs + 1 { // run 0 is the warm-up
 		for _, name := range runOrder(f.names, n) {
-			if refused[name] {
-				continue
-			}
 			var s sample
 			what := fmt.Sprintf("%-34s %-10s", r.title, name)
 			quiet, err := f.whenQuiet(ctx, what, n > 0, func() (err error) {
@@ -164,12 +131,6 @@ func (r row) measure(
 			})
 			if !quiet {
 				progress.step("%s run %d/%d was disturbed by other activity", what, n, runs)
-			}
-			if r.mayRefuse && errors.Is(err, errFailedRequests) {
-				progress.step("%-34s %-10s run %d/%d: omitted: %v", r.title, name, n, runs, err)
-				refused[name] = true
-				delete(samples, name)
-				continue
 			}
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s, run %d: %w", r.title, name, n, err)
@@ -191,15 +152,11 @@ func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (
 		l = r.warm
 	}
 	c := f.clusters[name]
-	endpoints := c.Endpoints()
-	if name != stubCommand && len(endpoints) > 1 {
-		first, err := findLeader(ctx, endpoints)
-		if err != nil {
-			return sample{}, err
-		}
-		endpoints = r.at.of(rotate(endpoints, first))
+	leader, err := findLeader(ctx, c.Endpoints())
+	if err != nil {
+		return sample{}, err
 	}
-	return l.run(ctx, t.load, c, endpoints)
+	return l.run(ctx, t.load, c, r.at.of(rotate(c.Endpoints(), leader)))
 }
 
 // of returns the endpoints for a workload, given all endpoints with the leader first.

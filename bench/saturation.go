@@ -3,11 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
-
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
 
 // saturationRow is a part that measures a row. It runs on fresh clusters, so that the peak memory
@@ -16,10 +12,8 @@ type saturationRow struct {
 	name string
 	// divisor shortens the row's runs.
 	divisor int
-	// minRate, maxCPU and maxP99 bound the ratios to etcd, unless they are zero.
-	minRate, maxCPU, maxP99 float64
-	// optional rows run only if --only names them, and also report latency.
-	optional bool
+	// minRate and maxCPU bound the ratios to etcd, unless they are zero.
+	minRate, maxCPU float64
 }
 
 // Targets for puts at saturation, as ratios to etcd.
@@ -35,11 +29,6 @@ var saturationRows = []saturationRow{
 	{name: "events", divisor: 4},
 	{name: "keepalives", divisor: 2},
 	{name: "values64k", divisor: 2},
-	{name: "leader1000", divisor: 1, minRate: 3.3, maxCPU: 0.25, maxP99: 0.4, optional: true},
-	{name: "serial1000", divisor: 1, minRate: 1.9, maxCPU: 0.25, optional: true},
-	{name: "txnmixed", divisor: 1, minRate: 10, maxCPU: 0.33, optional: true},
-	{name: "grants", divisor: 1, minRate: 2.5, maxCPU: 0.33, optional: true},
-	{name: "one1000", divisor: 1, minRate: 2.5, maxCPU: 0.25, optional: true},
 }
 
 // Metrics of the saturation rows.
@@ -63,13 +52,7 @@ func (r saturationRow) measure(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	lines := r.lines(row.title, samples)
-	if r.optional {
-		p99 := p99Column.line(row.title, samples)
-		p99.AtMost = r.maxP99
-		lines = append(lines, p50Column.line(row.title, samples), p99)
-	}
-	return s.record(lines...)
+	return s.record(r.lines(row.title, samples)...)
 }
 
 // lines returns the throughput, the CPU time and the peak memory. The peak is that of all runs.
@@ -91,8 +74,6 @@ type column struct {
 
 var (
 	rateColumn = column{rateMetric, "%.0f", func(s sample) float64 { return s.Throughput }}
-	p50Column  = column{p50Metric, "%.2f", func(s sample) float64 { return millis(s.P50) }}
-	p99Column  = column{p99Metric, "%.2f", func(s sample) float64 { return millis(s.P99) }}
 	cpuColumn  = column{cpuMetric, "%.2f", func(s sample) float64 { return s.CPU.Seconds() }}
 	peakColumn = column{peakMetric, "%.0f", func(s sample) float64 { return mib(s.Peak) }}
 )
@@ -103,20 +84,6 @@ func (c column) line(condition string, samples map[string][]sample) line {
 		Condition: condition, Metric: c.metric, Format: c.format,
 		Values: valuesOf(samples, c.value),
 	}
-}
-
-// relative returns the ratio of each system's median in samples to its median in base. A target
-// applies to Kvorum's ratio.
-func (c column) relative(condition, baseName string, samples, base map[string][]sample) line {
-	metric, _, _ := strings.Cut(c.metric, ",")
-	l := line{
-		Condition: condition, Metric: metric + " relative to " + baseName, Format: "%.2f",
-		Absolute: true, Values: map[string][]float64{},
-	}
-	for name, runs := range base {
-		l.Values[name] = []float64{ratio(spreadOf(samples[name], c.value), spreadOf(runs, c.value))}
-	}
-	return l
 }
 
 func valuesOf[T any](runs map[string][]T, value func(T) float64) map[string][]float64 {
@@ -162,7 +129,7 @@ func measureMillion(ctx context.Context, s *session) error {
 	if s.quick {
 		keys = bigKeysQuick
 	}
-	round, err := bigRound(ctx, s.partDir(), s.tools, s.subjects, keys, 0, 0, s.progress)
+	round, err := bigRound(ctx, s.partDir(), s.tools, s.subjects, keys, s.progress)
 	if err != nil {
 		return err
 	}
@@ -183,50 +150,6 @@ func measureMillion(ctx context.Context, s *session) error {
 			return mib(r.StateBytes + r.LogBytes)
 		}),
 		of("restart to first read, s", "%.2f", 0, func(r *bigRun) float64 {
-			return r.Clean.FirstRead.Seconds()
+			return r.Restart.Seconds()
 		}))
-}
-
-// measureStub compares both systems with the stub, which shows the limit imposed by grpc-go.
-func measureStub(ctx context.Context, s *session) error {
-	exe, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("failed to find the benchmark's executable: %w", err)
-	}
-	system := procs.System{Name: stubCommand, Command: []string{exe, stubCommand}}
-	if err := s.measureAgainst(ctx, system, "puts1000", 0); err != nil {
-		return err
-	}
-	return s.measureAgainst(ctx, system, "ranges1000", 0)
-}
-
-// measureT4 compares one member of each system with t4.
-func measureT4(ctx context.Context, s *session) error {
-	s.progress.step("building t4")
-	binary, err := s.tools.builder.Build(ctx, "bench/t4", "t4", t4Package)
-	if err != nil {
-		return err
-	}
-	return s.measureAgainst(ctx, t4(binary), "one1000", 1)
-}
-
-// measureAgainst records the results of a row relative to those of a third system.
-func (s *session) measureAgainst(
-	ctx context.Context, other procs.System, rowName string, minRate float64,
-) error {
-	r := rowNamed(rowName, s.quick)
-	samples, err := s.measureRow(ctx, r, slices.Concat(s.subjects, []subject{{other.Name, other}}))
-	if err != nil {
-		return err
-	}
-	base := map[string][]sample{}
-	for _, name := range s.names() {
-		base[name] = samples[other.Name]
-	}
-	var lines []line
-	for _, c := range []column{rateColumn, p50Column, p99Column, cpuColumn, peakColumn} {
-		lines = append(lines, c.relative(r.title, other.Name, samples, base))
-	}
-	lines[0].AtLeast = minRate
-	return s.record(lines...)
 }

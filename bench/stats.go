@@ -23,12 +23,4 @@ func spreadOf[T any](samples []T, value func(T) float64) spread {
 	return spread{Median: (xs[(n-1)/2] + xs[n/2]) / 2, Min: xs[0], Max: xs[n-1]}
 }
 
-// ratio divides two medians. It returns 0 if the divisor is 0.
-func ratio(a, b spread) float64 {
-	if b.Median == 0 {
-		return 0
-	}
-	return a.Median / b.Median
-}
-
 func mib(bytes int64) float64 { return float64(bytes) / (1 << 20) }

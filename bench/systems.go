@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -38,23 +37,6 @@ type tools struct {
 
 // etcdBenchmark is the package of the load tool; bench/tool/go.mod has its version.
 const etcdBenchmark = "go.etcd.io/etcd/v3/tools/benchmark"
-
-// t4Package is the server of another store with etcd's API; bench/t4/go.mod has its
-// version.
-const t4Package = "github.com/t4db/t4/cmd/t4"
-
-// t4 returns a single-member t4 system, which has its own flags. It serves metrics on the peer
-// address.
-func t4(binary string) procs.System {
-	return procs.System{
-		Name: "t4", Command: []string{binary, "run"}, Ready: "etcd gRPC server listening",
-		Flags: func(m *procs.Member) []string {
-			return []string{
-				"--data-dir=" + m.Dir, "--listen=" + m.Client, "--metrics-addr=" + m.Peer,
-			}
-		},
-	}
-}
 
 // prepare builds both systems. With self, the subject is etcd too.
 func prepare(ctx context.Context, self bool, progress *progress) (*tools, error) {
@@ -163,15 +145,6 @@ func (f *fleet) fill(ctx context.Context, t *tools, keys int, progress *progress
 		}
 	}
 	return nil
-}
-
-// drop kills one system and removes it from the fleet.
-func (f *fleet) drop(name string) {
-	if c := f.clusters[name]; c != nil {
-		c.Kill()
-		delete(f.clusters, name)
-		f.names = slices.DeleteFunc(f.names, func(n string) bool { return n == name })
-	}
 }
 
 // Limits for the wait for an idle machine.

@@ -17,14 +17,22 @@ const (
 	memberMetric = "median at the slowest member, ms"
 )
 
-// featuredCells are the cells that the summary shows even if they meet their targets.
-var featuredCells = []cellKey{
-	{0, 0, opPut, placeLeader, 1000},
-	{2 * time.Millisecond, 0, opPut, placeLeader, 1000},
-	{2 * time.Millisecond, 2 * time.Millisecond, opPut, placeEach, 1000},
-	{wideRTT, 0, opPut, placeLeader, 1000},
-	{wideRTT, 0, opPut, placeEach, 1000},
-	{wideRTT, 0, opGet, placeLeader, 1000},
+// featured lists the condition and the metric of each result on the performance page.
+var featured = []struct {
+	condition, metric string
+	inREADME          bool
+}{
+	{cellKey{2 * time.Millisecond, 0, opPut, placeLeader, 1000}.String(), p50Metric, true},
+	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
+	{"leader killed 100 times", "median time without a write, ms", true},
+	{"puts, 1000 clients", rateMetric, true},
+	{"linearizable ranges, 1000 clients", rateMetric, true},
+	{"Kubernetes mix, 12 KB pods, saturated", rateMetric, false},
+	{"Kubernetes mix, 12 KB pods, 500 requests/s", "server CPU, µs per request", false},
+	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", false},
+	{"three members, 1.2 GB of 12 KB pods", "restart a member after a kill, s", false},
+	{objectsFootprint.title, anonMetric, true},
+	{lightFootprint.title, anonMetric, true},
 }
 
 // lines returns a cell's metrics with their targets.
@@ -62,23 +70,27 @@ func (r results) allLines() (all []line) {
 	return append(all, r.Lines...)
 }
 
-// summaryLines returns the featured cells, every missed target of the other cells, and all parts
-// except the scaling charts.
-func (r results) summaryLines() (lines []line) {
-	for _, c := range r.Cells {
-		for _, l := range c.lines() {
-			met, checked := l.check()
-			if checked && !met || slices.Contains(featuredCells, c.cellKey) {
-				lines = append(lines, l)
-			}
+// featuredLines returns the featured results that were measured, and then the worst of all.
+func (r results) featuredLines(forREADME bool) (lines []line) {
+	all := r.allLines()
+	for _, f := range featured {
+		i := slices.IndexFunc(all, func(l line) bool {
+			return l.Condition == f.condition && l.Metric == f.metric
+		})
+		if i >= 0 && (f.inREADME || !forREADME) {
+			lines = append(lines, all[i])
 		}
 	}
-	return slices.DeleteFunc(append(lines, r.Lines...), func(l line) bool { return l.Chart != "" })
+	if worst := r.worst(); worst.Condition != "" {
+		worst.Condition = "**Worst:** " + worst.Condition
+		lines = append(lines, worst)
+	}
+	return lines
 }
 
 // summary renders the generated section of the performance page.
 func (r results) summary() string {
-	text := r.preamble() + lineTable(r.summaryLines(), false)
+	text := r.preamble() + lineTable(r.featuredLines(false), false)
 	if len(r.chartRoundTrips()) > 0 {
 		text += "\n![Latency by request rate](../../" + latencyChart + ")\n"
 	}
@@ -90,19 +102,7 @@ func (r results) full() string {
 	if r.empty() {
 		return ""
 	}
-	return r.preamble() + lineTable(r.Lines, true) + r.matrixTable() + r.delayAccuracy() +
-		r.chartLinks()
-}
-
-// chartLinks renders one image for each chart of the lines.
-func (r results) chartLinks() string {
-	var b strings.Builder
-	for i, l := range r.Lines {
-		if l.Chart != "" && (i == 0 || l.Chart != r.Lines[i-1].Chart) {
-			fmt.Fprintf(&b, "\n![%s](results/%s)\n", strings.TrimSuffix(l.Chart, ".png"), l.Chart)
-		}
-	}
-	return b.String()
+	return r.preamble() + lineTable(r.Lines, true) + r.matrixTable() + r.delayAccuracy()
 }
 
 // preamble states the origin of the results and counts the targets.
@@ -310,23 +310,12 @@ func (r results) worst() (worst line) {
 
 // headline renders the README's table: a fixed selection of ratios, and the worst of all results.
 func (r results) headline() string {
-	shown := [][2]string{
-		{featuredCells[1].String(), p50Metric}, {featuredCells[4].String(), p50Metric},
-		{"puts, 1000 clients", rateMetric}, {"linearizable ranges, 1000 clients", rateMetric},
-		{objectsFootprint.title, anonMetric}, {lightFootprint.title, anonMetric},
-	}
 	var b strings.Builder
 	b.WriteString("| Workload | Metric | Kvorum relative to etcd |\n|---|---|--:|\n")
-	for _, l := range r.summaryLines() {
-		value, known := l.ratio()
-		if known && (l.Part == "failover" && l.AtMost != 0 ||
-			slices.Contains(shown, [2]string{l.Condition, l.Metric})) {
+	for _, l := range r.featuredLines(true) {
+		if value, known := l.ratio(); known {
 			fmt.Fprintf(&b, "| %s | %s | %.2f× |\n", l.Condition, l.Metric, value)
 		}
-	}
-	worst := r.worst()
-	if value, known := worst.ratio(); known {
-		fmt.Fprintf(&b, "| **Worst:** %s | %s | %.2f× |\n", worst.Condition, worst.Metric, value)
 	}
 	return b.String()
 }
