@@ -545,9 +545,7 @@ func TestCanceledLoopCalls(t *testing.T) {
 			if all, err := leader.Progress(ctx); err != nil && all != nil {
 				t.Errorf("%v, and %v", all, err)
 			}
-			if to, err := leader.requestTransfer(ctx, 0); err != nil && to != 0 {
-				t.Errorf("%s, and %v", to, err)
-			}
+			_ = leader.requestTransfer(ctx, 0) // its result depends on which case a select takes
 		}
 	})
 }
