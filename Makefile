@@ -364,6 +364,9 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 bench-production: ## compare with etcd under production conditions; ARGS=--write publishes
 	cd bench && $(GO) run . production $(ARGS)
 
+bench-kube: $(KUBE) ## compare with etcd through a real API server; ARGS=--write publishes
+	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver $(ARGS)
+
 bench-quick: ## run a short comparison with etcd
 	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000,txnput,pages,events
 

@@ -30,6 +30,10 @@ type part struct {
 // parts lists the parts in the order of the published table.
 func parts() []part {
 	all := []part{
+		{
+			name: "apiserver", help: "requests through a real Kubernetes API server",
+			measure: measureAPIServer, optional: true,
+		},
 		{name: latencyName, help: "the latency matrix", measure: measureLatency},
 		{
 			name: "objects", help: "memory: " + objectsFootprint.title,
