@@ -56,7 +56,7 @@ there are at most warnings: the cluster and each of its logical clusters then ha
 copies, and their backups and the witness work. A tenant's full quota is only a warning.
 
 With --can-stop, the exit status is 0 if the cluster and each logical cluster would keep a quorum
-without the member's machine, and the machine's data directories are in place. Other findings do
+without the member's machine, and the machine's data directories are intact. Other findings do
 not matter. Stop one machine at a time: the result is not a reservation.
 
 With --bundle, the exit status is 0 if the file was saved.`,
@@ -120,7 +120,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	checker.Bundle = c.bundle != ""
+	checker.Bundle, checker.BeforeStop = c.bundle != "", c.canStop != ""
 	o, err := c.repeat(cmd, checker)
 	if err != nil {
 		return err

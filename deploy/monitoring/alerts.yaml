@@ -1,42 +1,99 @@
 # Prometheus alert rules. Scrape each cluster as a separate job. For the runbooks, see
 # docs/operations/troubleshooting.md and docs/operations/disaster-recovery.md.
 #
-# Kvorum exports etcd's metric names, so rules on those names are joined with kvorum_build_info.
-# They then stay silent for etcd clusters that the same Prometheus scrapes.
+# The members decide what is wrong, and the alerts select their findings by code; see
+# docs/reference/health.md. Keep the rules in one group, because their order matters.
 groups:
   - name: kvorum
     rules:
-      # These three rules report every health finding that has no rule of its own below. A new
-      # finding needs no new rule.
-      - alert: KvorumHealthCritical
+      # Releases up to 0.3.0 export no findings. These rules derive some from their other metrics.
+      - record: kvorum:legacy_finding
+        labels: {code: no_leader, local: "true"}
+        expr: etcd_server_has_leader == 0
+      - record: kvorum:legacy_finding
+        labels: {code: quorum_lost, local: "true"}
+        expr: etcd_server_has_leader == 0 or kvorum_logical_is_leader == 0
+      - record: kvorum:legacy_finding
+        labels: {code: frequent_elections, local: "true"}
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
+      - record: kvorum:legacy_finding
+        labels: {code: peer_disconnected, local: "true"}
+        expr: etcd_network_active_peers == 0
+      - record: kvorum:legacy_finding
+        labels: {code: read_failed, local: "true"}
         expr: >-
-          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="critical",code!="quorum_lost"}
-          unless kvorum_health_finding{logical_cluster="",code=~"history_conflict|data_inconsistent|quota_exceeded|memory_exceeded|audit_log_rejecting|single_copy"})
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
-          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
-      - alert: KvorumHealthError
+          etcd_server_proposals_applied_total
+          < on (job) group_left () max by (job) (etcd_server_proposals_committed_total offset 2m)
+      - record: kvorum:legacy_finding
+        labels: {code: disk_slow, local: "true"}
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.25
+      - record: kvorum:legacy_finding
+        labels: {code: quota_nearly_full, local: "true"}
         expr: >-
-          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="error"}
-          unless kvorum_health_finding{logical_cluster="",code=~"unknown_alarm|member_unreachable|no_leader|force_new_cluster|witness_unusable|audit_log_failing"})
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
-          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
-      - alert: KvorumHealthWarning
+          etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+          or kvorum_logical_db_size_bytes / (kvorum_logical_quota_bytes > 0) > 0.8
+      - record: kvorum:legacy_finding
+        labels: {code: memory_low, local: "true"}
+        expr: kvorum_memory_used_bytes / (kvorum_memory_write_limit_bytes > 0) > 0.8
+      - record: kvorum:legacy_finding
+        labels: {code: memory_exceeded, local: "true"}
+        expr: increase(kvorum_memory_rejected_writes_total[5m]) > 0
+      - record: kvorum:legacy_finding
+        labels: {code: unknown_alarm, local: "true"}
+        expr: etcd_debugging_server_alarms > 0
+      - record: kvorum:legacy_finding
+        labels: {code: backup_failing, local: "true"}
         expr: >-
-          max by (job, code, logical_cluster, member) (kvorum_health_finding{severity="warning",code!="quota_nearly_full"}
-          unless kvorum_health_finding{logical_cluster="",code=~"disk_slow"})
-        for: 30m
-        labels: {severity: info}
-        annotations:
-          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
-          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
+          kvorum_archive_lag_seconds > 300
+          or (kvorum_archive_age_seconds unless on (job) kvorum_archive_age_seconds <= 300)
+      - record: kvorum:legacy_finding
+        labels: {code: backup_empty, local: "true"}
+        expr: kvorum_archive_restorable unless on (job) kvorum_archive_restorable == 1
+      - record: kvorum:legacy_finding
+        labels: {code: backup_untested, local: "true"}
+        expr: >-
+          kvorum_archive_tried_age_seconds
+          unless on (job) kvorum_archive_tried_age_seconds <= 2 * 86400
+      - record: kvorum:legacy_finding
+        labels: {code: witness_unusable, local: "true"}
+        expr: kvorum_witness_failing == 1
+      - record: kvorum:legacy_finding
+        labels: {code: single_copy, local: "true"}
+        expr: kvorum_witness_single_copy == 1
+      - record: kvorum:legacy_finding
+        labels: {code: history_conflict, local: "true"}
+        expr: kvorum_history_conflicts > 0
+      - record: kvorum:legacy_finding
+        labels: {code: audit_log_failing, local: "true"}
+        expr: kvorum_audit_log_failing == 1
+      - record: kvorum:legacy_finding
+        labels: {code: audit_log_gap, local: "true"}
+        expr: increase(kvorum_audit_log_dropped_total[1h]) > 0
+      - record: kvorum:legacy_finding
+        labels: {code: file_descriptors_low, local: "true"}
+        expr: os_fd_used / os_fd_limit > 0.8
+      - record: kvorum:legacy_finding
+        labels: {code: force_new_cluster, local: "true"}
+        expr: kvorum_force_new_cluster == 1
+      - record: kvorum:legacy_finding
+        labels: {code: copy_failing, local: "true"}
+        expr: kvorum_logical_member_up == 0 or kvorum_logical_problems > 0
 
-      # The remaining rules also work for releases before 0.4.0, which export no findings.
+      # The findings of each member, of any release, but not of etcd. Two codes that come and go
+      # are held for five minutes.
+      - record: kvorum:reported_finding
+        expr: >-
+          kvorum_health_finding
+          or max_over_time(kvorum_health_finding{code=~"disk_slow|memory_exceeded"}[5m])
+          or (kvorum:legacy_finding and on (job, instance) kvorum_build_info
+          unless on (job, instance) kvorum_healthy)
+      # A partitioned member reports the loss of a quorum that the other members still have.
+      - record: kvorum:finding
+        expr: >-
+          kvorum:reported_finding unless (kvorum:reported_finding{code="quorum_lost"}
+          and on (job, logical_cluster) (etcd_server_has_leader == 1 or kvorum_logical_is_leader == 1))
+
+      # A member cannot report that it is not being scraped.
       - alert: KvorumAllMembersDown
         # The first operand covers targets that fail; the second, targets that have disappeared
         # from service discovery, such as deleted pods.
@@ -56,28 +113,66 @@ groups:
         annotations:
           summary: "member {{ $labels.instance }} of {{ $labels.job }} is down or cannot be scraped"
           description: "Restart the member. If it is permanently lost, replace it with 'kvorum member replace OLD NEW-URL'."
+
+      # These three alerts report every finding that has no alert of its own below. A new finding
+      # needs no new rule.
+      - alert: KvorumHealthCritical
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum:finding{severity="critical",code!="quorum_lost"}
+          unless kvorum:finding{logical_cluster="",code=~"history_conflict|data_inconsistent|quota_exceeded|memory_exceeded|audit_log_rejecting|single_copy"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
+          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
+      - alert: KvorumHealthError
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum:finding{severity="error"}
+          unless kvorum:finding{logical_cluster="",code=~"unknown_alarm|member_unreachable|no_leader|force_new_cluster|witness_unusable|witness_pending|audit_log_failing|backup_failing|backup_stopped|read_failed|copy_catching_up"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
+          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
+      - alert: KvorumHealthWarning
+        expr: >-
+          max by (job, code, logical_cluster, member) (kvorum:finding{severity="warning",code!="quota_nearly_full"}
+          unless kvorum:finding{logical_cluster="",code=~"disk_slow|frequent_elections|memory_low|file_descriptors_low|backup_empty|backup_untested|audit_log_gap"})
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "cluster {{ $labels.job }} reports {{ $labels.code }} {{ $labels.logical_cluster }} {{ $labels.member }}"
+          description: "Run 'kvorum status' for the details and the remedy, or look up the code in docs/reference/health.md."
+
       - alert: KvorumNoQuorumLeft
-        expr: sum by (job) (etcd_server_has_leader and on (job, instance) kvorum_build_info) == 0
+        expr: max by (job) (kvorum:finding{code="quorum_lost",logical_cluster=""})
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "cluster {{ $labels.job }} has no leader and cannot accept writes"
           description: "Quorum is lost: a majority of the members is down or partitioned. Run 'kvorum status' to find the unreachable members."
       - alert: KvorumMemberWithoutLeader
-        expr: etcd_server_has_leader == 0 and on (job, instance) kvorum_build_info
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="no_leader",logical_cluster="",local="true"})
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} has no leader"
           description: "The member rejects writes and linearizable reads. Check its connections to its peers with 'kvorum check network ADDRESSES'."
       - alert: KvorumLeaderChangesOften
-        expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4 and on (job, instance) kvorum_build_info
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="frequent_elections",logical_cluster="",local="true"})
         labels: {severity: warning}
         annotations:
-          summary: "cluster {{ $labels.job }} had {{ $value | humanize }} leader changes in 15 minutes"
+          summary: "cluster {{ $labels.job }} has frequent leader changes"
           description: "Disk or network latency may exceed the election timeout. Run 'kvorum check disk DIRECTORY' and 'kvorum check network ADDRESSES'."
       - alert: KvorumPeerUnreachable
-        expr: etcd_network_active_peers == 0 and on (job, instance) kvorum_build_info
+        # The first operand supplies the label Remote.
+        expr: >-
+          etcd_network_active_peers == 0 and on (job, instance)
+          kvorum:finding{code=~"member_unreachable|member_not_started|peer_disconnected|history_conflict",logical_cluster=""}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -85,130 +180,156 @@ groups:
           description: "The cluster tolerates fewer failures while a peer is unreachable. Check that the peer is running, then run 'kvorum check network ADDRESSES'."
       - alert: KvorumMemberBehind
         expr: >-
-          etcd_server_proposals_applied_total
-          < on (job) group_left () max by (job) (etcd_server_proposals_committed_total offset 2m)
-          and on (job, instance) kvorum_build_info
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code=~"read_failed|copy_catching_up",logical_cluster="",local="true"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "member {{ $labels.instance }} is more than two minutes behind its cluster"
+          summary: "member {{ $labels.instance }} is behind its cluster"
           description: "The member is running, but may not be able to take over from another. Run 'kvorum status', and check the member's disk."
       - alert: KvorumLogSyncsSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25 and on (job, instance) kvorum_build_info
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="disk_slow",logical_cluster="",local="true"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "p99 Raft log fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          summary: "Raft log fsyncs on {{ $labels.instance }} are slow"
           description: "Every write waits for an fsync on a majority of the members. Move the Raft log to a dedicated disk with --wal-dir."
       - alert: KvorumStoreFillsUp
-        expr: etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8 and on (job, instance) kvorum_build_info
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code=~"quota_nearly_full|quota_exceeded",logical_cluster="",local="true"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the database of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its quota"
+          summary: "the database of {{ $labels.job }} uses more than 80% of its quota"
           description: "Writes are rejected when the database reaches its quota. Compact the history, delete keys, or raise --quota-backend-bytes."
       - alert: KvorumMemoryBudgetShort
-        expr: kvorum_memory_used_bytes / (kvorum_memory_write_limit_bytes > 0) > 0.8
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="memory_low",logical_cluster="",local="true"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "member {{ $labels.instance }} is using {{ $value | humanizePercentage }} of the memory at which it rejects writes"
+          summary: "member {{ $labels.instance }} uses more than 80% of the memory at which it rejects writes"
           description: "See kvorum_memory_component_bytes for the cause. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
       - alert: KvorumMemoryBudgetExceeded
-        expr: increase(kvorum_memory_rejected_writes_total[5m]) > 0
+        expr: >-
+          max without (code, severity, scope, member, local, logical_cluster)
+          (kvorum:finding{code="memory_exceeded",local="true"})
         labels: {severity: critical}
         annotations:
           summary: "member {{ $labels.instance }} is rejecting writes because its memory budget is exceeded"
           description: "Reads, deletes and compactions still work. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
       - alert: KvorumAlarm
-        expr: sum by (job) (etcd_debugging_server_alarms and on (job, instance) kvorum_build_info) > 0
+        expr: >-
+          max by (job) (kvorum:finding{code=~"quota_exceeded|data_inconsistent|unknown_alarm",logical_cluster=""})
         labels: {severity: critical}
         annotations:
           summary: "cluster {{ $labels.job }} has an active alarm"
           description: "Run 'kvorum alarm list'. With NOSPACE, writes are rejected. With CORRUPT, the affected member stops serving."
       - alert: KvorumArchiveBehind
-        expr: min by (job) (kvorum_archive_age_seconds) > 300 or max by (job) (kvorum_archive_lag_seconds) > 300
+        expr: >-
+          max by (job) (kvorum:finding{code=~"backup_failing|backup_stopped",logical_cluster=""})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the latest restorable point of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          summary: "the continuous backup of {{ $labels.job }} is lagging or failing"
           description: "Continuous backup is lagging. Run 'kvorum status' for the cause. Members retain up to 1 GiB of Raft log for the archive; beyond that, the archive misses changes."
       - alert: KvorumArchiveEmpty
-        expr: max by (job) (kvorum_archive_restorable) == 0
+        expr: max by (job) (kvorum:finding{code="backup_empty",logical_cluster=""})
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "the archive of {{ $labels.job }} has no restorable backup"
           description: "The archive has no complete base snapshot, so its recorded changes cannot be restored. Run 'kvorum status' for the cause."
       - alert: KvorumArchiveNotTried
-        expr: min by (job) (kvorum_archive_tried_age_seconds) > 2 * 86400
+        expr: max by (job) (kvorum:finding{code="backup_untested",logical_cluster=""})
         labels: {severity: warning}
         annotations:
-          summary: "no restore test of {{ $labels.job }} has succeeded for {{ $value | humanizeDuration }}"
+          summary: "the restore test of {{ $labels.job }} is overdue"
           description: "A restore test runs every day. Run 'kvorum status' for the last error, and 'kvorum archive verify URL' to list corrupt objects."
       - alert: KvorumWitnessFailing
-        expr: kvorum_witness_failing == 1
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="witness_unusable",logical_cluster="",local="true"}
+          or kvorum:finding{code="witness_pending",logical_cluster=""})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} cannot use the witness"
           description: "The cluster may not survive the loss of a member. Run 'kvorum witness status' for the cause."
       - alert: KvorumWritesOnOneDisk
-        expr: max by (job) (kvorum_witness_single_copy) == 1
+        expr: max by (job) (kvorum:finding{code="single_copy",logical_cluster=""})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "cluster {{ $labels.job }} acknowledges writes that are on one disk only"
           description: "One of two members is down or behind, and the loss of the other's disk would lose acknowledged writes. Run 'kvorum status', then start or replace the member."
       - alert: KvorumHistoryConflict
-        expr: kvorum_history_conflicts > 0
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="history_conflict",logical_cluster="",local="true"})
         labels: {severity: critical}
         annotations:
           summary: "member {{ $labels.instance }} has a peer with a conflicting history"
           description: "The cluster may be serving the wrong data. Both sides keep their files. Run 'kvorum conflict' to compare them and choose one."
       - alert: KvorumAuditLogFailing
-        expr: kvorum_audit_log_failing == 1
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code=~"audit_log_failing|audit_log_rejecting",logical_cluster="",local="true"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "member {{ $labels.instance }} cannot write its audit log"
           description: "Free space on the disk of --audit-log. Until then, the member drops events once its buffer is full, or rejects writes with --audit-log-on-failure reject."
       - alert: KvorumAuditLogGap
-        expr: increase(kvorum_audit_log_dropped_total[1h]) > 0
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="audit_log_gap",logical_cluster="",local="true"})
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} has dropped audit events"
           description: "The audit log's disk was full or too slow. Records of type gap mark the missing events."
       - alert: KvorumFileDescriptorsShort
-        expr: os_fd_used / os_fd_limit > 0.8 and on (job, instance) kvorum_build_info
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="file_descriptors_low",logical_cluster="",local="true"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "member {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit"
+          summary: "member {{ $labels.instance }} is close to its file descriptor limit"
           description: "The member rejects new connections as it approaches the limit. Raise the limit, for example with LimitNOFILE in the systemd unit."
       - alert: KvorumForcedNewCluster
-        expr: kvorum_force_new_cluster == 1
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{code="force_new_cluster",logical_cluster="",local="true"})
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} is still running with --force-new-cluster"
           description: "Restart the member without the flag. Otherwise, its next restart would force a new single-member cluster again."
       - alert: KvorumLogicalClusterNoLeader
-        expr: max by (job, logical_cluster) (kvorum_logical_is_leader) == 0
+        expr: max by (job, logical_cluster) (kvorum:finding{code="quorum_lost",logical_cluster!=""})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "logical cluster {{ $labels.logical_cluster }} has no leader"
           description: "It serves no writes. Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
       - alert: KvorumLogicalMemberFailing
-        expr: kvorum_logical_member_up == 0 or kvorum_logical_problems > 0
+        expr: >-
+          max without (code, severity, scope, member, local)
+          (kvorum:finding{severity!="warning",logical_cluster!="",local="true"}
+          or kvorum:finding{code=~"quota_exceeded|unknown_alarm",logical_cluster!="",local="true"})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the member of logical cluster {{ $labels.logical_cluster }} on {{ $labels.instance }} is stopped or has a problem"
           description: "Run 'kvorum cluster status {{ $labels.logical_cluster }}'."
       - alert: KvorumLogicalClusterFillsUp
-        expr: max by (job, logical_cluster) (kvorum_logical_db_size_bytes / (kvorum_logical_quota_bytes > 0)) > 0.8
+        expr: >-
+          max by (job, logical_cluster) (kvorum:finding{code=~"quota_nearly_full|quota_exceeded",logical_cluster!=""})
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -33,6 +33,8 @@ tests:
   - name: memory alerts fire only for members that have a budget
     interval: 1m
     input_series:
+      - {series: 'kvorum_build_info{instance="full"}', values: "1x30"}
+      - {series: 'kvorum_build_info{instance="unlimited"}', values: "1x30"}
       - {series: 'kvorum_memory_used_bytes{instance="full"}', values: "90x30"}
       - {series: 'kvorum_memory_write_limit_bytes{instance="full"}', values: "100x30"}
       - {series: 'kvorum_memory_rejected_writes_total{instance="full"}', values: "0+1x30"}
@@ -48,6 +50,7 @@ tests:
   - name: a failing audit log and dropped events are reported
     interval: 1m
     input_series:
+      - {series: 'kvorum_build_info{job="kvorum",instance="a"}', values: "1x30"}
       - {series: 'kvorum_audit_log_failing{job="kvorum",instance="a"}', values: "0x4 1x10"}
       - {series: 'kvorum_audit_log_dropped_total{job="kvorum",instance="a"}', values: "0x6 9x8"}
     promql_expr_test:
@@ -59,6 +62,8 @@ tests:
   - name: a failing witness and writes on one disk are reported
     interval: 1m
     input_series:
+      - {series: 'kvorum_build_info{job="bad",instance="a"}', values: "1x30"}
+      - {series: 'kvorum_build_info{job="restart",instance="b"}', values: "1x30"}
       - {series: 'kvorum_witness_failing{job="bad",instance="a"}', values: "1x15"}
       - {series: 'kvorum_witness_single_copy{job="bad",instance="a"}', values: "1x15"}
       - {series: 'kvorum_witness_failing{job="restart",instance="b"}', values: "0x15"}
@@ -84,6 +89,8 @@ tests:
   - name: a history conflict is reported at once
     interval: 1m
     input_series:
+      - {series: 'kvorum_build_info{job="k",instance="a"}', values: "1x30"}
+      - {series: 'kvorum_build_info{job="k",instance="b"}', values: "1x30"}
       - {series: 'kvorum_history_conflicts{job="k",instance="a"}', values: "0 1"}
       - {series: 'kvorum_history_conflicts{job="k",instance="b"}', values: "0 0"}
     promql_expr_test:
@@ -105,3 +112,16 @@ tests:
           - {labels: '{code="x",alertname="KvorumHealthCritical"}', value: 1}
           - {labels: '{code="y",alertname="KvorumHealthError"}', value: 1}
           - {labels: '{code="z",alertname="KvorumHealthWarning"}', value: 1}
+          - {labels: '{alertname="KvorumWritesOnOneDisk"}', value: 1}
+  - name: a partitioned member raises an alert for itself, but not for its peers or the quorum
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="k",instance="b"}', values: "1x9"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="quorum_lost",severity="critical"}', values: "1x9"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="no_leader",member="a",local="true"}', values: "1x9"}
+      - {series: 'kvorum_health_finding{job="k",instance="b",code="no_leader",member="a",local="false"}', values: "1x9"}
+    promql_expr_test:
+      - expr: count without (alertstate) (ALERTS)
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="KvorumMemberWithoutLeader",job="k",instance="a",severity="warning"}', value: 1}

@@ -25,7 +25,7 @@ import (
 const (
 	// BundleReport is the kind of report with a member's part of "kvorum status --bundle".
 	BundleReport = "bundle"
-	// nearlyFull is the fraction of the quota above which the database needs attention.
+	// nearlyFull is the fraction of a limit above which its use needs attention.
 	nearlyFull = 0.8
 )
 
@@ -34,6 +34,9 @@ type LogicalFacts func(context.Context) ([]health.Store, []health.Observation)
 
 // ServeLogicalFacts includes logical clusters in the health of this cluster.
 func (s *Server) ServeLogicalFacts(f LogicalFacts) { s.logicalFacts.Store(&f) }
+
+// Name returns the name of the member and of its machine.
+func (s *Server) Name() string { return s.cfg.Name }
 
 // Describe returns this member's facts without waiting for anything. The result is not Confirmed.
 func (s *Server) Describe() health.Member {
@@ -66,7 +69,7 @@ func (s *Server) Describe() health.Member {
 		m.Disconnected = append(m.Disconnected, fmt.Sprintf("%x", id))
 	}
 	m.Observe(slices.Concat(s.observeProcess(), s.audit.Observe(), s.autopilot.Observe(st.Leader),
-		s.selfTest.observed(), s.observeSpace())...)
+		s.selfTest.observed(), s.observeSpace(), s.archiver.Observe())...)
 	return m
 }
 
@@ -113,7 +116,7 @@ func (s *Server) observeSpace() (all []health.Observation) {
 		all = append(all, o)
 	}
 	size, quota := s.store.SizeBytes(), s.Quota()
-	if all == nil && quota > 0 && float64(size) > nearlyFull*float64(quota) {
+	if all == nil && isNearlyFull(size, quota) {
 		all = append(all, health.Observation{
 			Code: health.QuotaLow, Command: compact,
 			Detail: terminal.Size(size) + " of its quota of " + terminal.Size(quota),
@@ -209,22 +212,42 @@ func (v MemberView) facts() health.Member {
 // Health assesses the cluster and its logical clusters. It performs no authorization and needs no
 // quorum.
 func (s *Server) Health(ctx context.Context) health.Report {
+	return health.Assess(s.gatherFacts(ctx, false))
+}
+
+// StopObstacles returns the reasons not to stop this member's machine now.
+func (s *Server) StopObstacles(ctx context.Context) []health.Obstacle {
+	facts := s.gatherFacts(ctx, true)
+	return health.CanStop(facts, *facts.Root.Member(s.id.String()))
+}
+
+// gatherFacts queries all machines. The periodic checks of the witness are seconds apart, so it is
+// also tested before a stop, after which the quorum may depend on it.
+func (s *Server) gatherFacts(ctx context.Context, beforeStop bool) health.Facts {
+	var witnessErr error
+	if beforeStop {
+		witnessErr = s.witness.Verify(ctx)
+	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	_, facts := s.survey(ctx)
-	return health.Assess(facts)
+	if witnessErr != nil {
+		facts.Root.Observed = append(facts.Root.Observed, health.Observation{
+			Code: health.WitnessUnusable, Subject: s.id.String(), Detail: witnessErr.Error(),
+		})
+	}
+	return facts
 }
 
 // extendStatus adds what the caller has requested with health.RequestKey, if anything.
 func (s *Server) extendStatus(ctx context.Context, resp *pb.StatusResponse) error {
 	var e health.Extension
-	switch health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...)) {
+	request := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
+	switch request {
 	case health.RequestMember:
 		e.Member = new(s.SelfTest(ctx))
-	case health.RequestFacts:
-		within, cancel := context.WithTimeout(ctx, reportTimeout)
-		defer cancel()
-		_, facts := s.survey(within)
+	case health.RequestFacts, health.RequestStop:
+		facts := s.gatherFacts(ctx, request == health.RequestStop)
 		if s.authorizer.RequireAdmin(ctx) != nil {
 			facts.Redact()
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -25,11 +24,6 @@ const (
 	selfTestWait    = 400 * time.Millisecond
 	selfTestMaxAge  = time.Second
 
-	// slowSync is the fsync time, and 1/slowRoundTrips the fraction of the election timeout, that
-	// count as slow once slowSamples consecutive samples have exceeded them.
-	slowSync       = 300 * time.Millisecond
-	slowRoundTrips = 5
-	slowSamples    = 3
 	// minFreeBytes is the disk space that a member without a quota should have.
 	minFreeBytes = 4 << 30
 )
@@ -45,18 +39,20 @@ type selfTest struct {
 	running      chan struct{}
 	began, ended time.Time
 	err          error
-	disk, slow   []health.Observation
+	// The results of checkDisk, checkLimits and watchResources.
+	disk, limits, trends []health.Observation
 }
 
 func (t *selfTest) observed() []health.Observation {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Concat(t.disk, t.slow)
+	return slices.Concat(t.disk, t.limits, t.trends)
 }
 
 // SelfTest is like Describe, but first checks the member's files and performs a linearizable read.
 func (s *Server) SelfTest(ctx context.Context) health.Member {
 	passed, err := s.selfTest.run(ctx, func(ctx context.Context) error {
+		s.checkLimits()
 		if s.checkDisk(); !s.HasLeader() {
 			return errNotTested
 		}
@@ -150,35 +146,4 @@ func (s *Server) checkFiles() error {
 		return err
 	}
 	return gone
-}
-
-// watchResources returns the periodic task that checks the disk and the latencies.
-func (s *Server) watchResources() func(context.Context) {
-	var streaks map[group.MemberID]int // of slow samples, by peer; the member's own is its disk's
-	return func(context.Context) {
-		if s.checkDisk(); s.cfg.Logical != nil {
-			return
-		}
-		var slow []health.Observation
-		next := make(map[group.MemberID]int)
-		for _, m := range s.store.Members() {
-			o := health.Observation{Code: health.NetworkSlow, Detail: m.Name + ": "}
-			took, limit := s.roundTrips.last(m.ID), s.cfg.electionTimeout()/slowRoundTrips
-			if m.ID == s.id {
-				o = health.Observation{Code: health.DiskSlow}
-				took, limit = s.syncs.record(0), slowSync
-			} else if !(internals{s}).Connected(m.ID) {
-				continue
-			}
-			if took > limit {
-				next[m.ID] = streaks[m.ID] + 1
-			}
-			if o.Detail += took.Round(time.Millisecond).String(); next[m.ID] >= slowSamples {
-				slow = append(slow, o)
-			}
-		}
-		s.selfTest.mu.Lock()
-		defer s.selfTest.mu.Unlock()
-		s.selfTest.slow, streaks = slow, next
-	}
 }

@@ -37,8 +37,8 @@ type Checker struct {
 	Timeout time.Duration
 	// Probe returns why a member runs at an endpoint but serves no request, or the zero value.
 	Probe func(ctx context.Context, endpoint string) health.Observation
-	// Bundle requests Assessment.Bundle.
-	Bundle bool
+	// Bundle requests Assessment.Bundle. BeforeStop has the members test the witness.
+	Bundle, BeforeStop bool
 }
 
 // Assessment is the health of a cluster.
@@ -199,6 +199,8 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 		root.Observed = append(root.Observed, health.Observation{Code: code, Detail: detail})
 	}
 	switch known := root.Member(v.facts.ID); {
+	case v.probed.Code == health.Waiting && r.listsWaiting(v.probed.Detail):
+		// The endpoint is another address of that member.
 	case v.probed.Code != "", entry == nil:
 		row := Status{Endpoint: v.address, Role: "unknown", Errors: []string{}}
 		facts := row.fillProbed(v.address, cmp.Or(v.probed, health.Observation{
@@ -220,6 +222,14 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 	}
 }
 
+// listsWaiting reports whether a member of the cluster is waiting to start for the given reason.
+func (r *Assessment) listsWaiting(reason string) bool {
+	return slices.ContainsFunc(r.Facts.Root.Members, func(m health.Member) bool {
+		return m.ID != "" && slices.ContainsFunc(m.Observed,
+			func(o health.Observation) bool { return o.Detail == reason })
+	})
+}
+
 // relay returns the facts that the best informed member gathers over the peer network.
 func (s *survey) relay(reached []*visit) (facts health.Facts) {
 	// A member that has not caught up may not know all logical clusters.
@@ -235,7 +245,11 @@ func (s *survey) relay(reached []*visit) (facts health.Facts) {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.Timeout)
 	defer cancel()
-	facts, err := from.gather(ctx)
+	request := health.RequestFacts
+	if s.BeforeStop {
+		request = health.RequestStop
+	}
+	facts, err := from.gather(ctx, request)
 	if err != nil && status.Code(errhint.Status(err)) != codes.Unimplemented {
 		o := health.Observation{Code: health.Incomplete, Detail: errhint.OneLine(err.Error())}
 		if IsDenied(err) {
@@ -253,9 +267,9 @@ func IsDenied(err error) bool {
 		code == codes.Unauthenticated
 }
 
-func (v *visit) gather(ctx context.Context) (facts health.Facts, err error) {
+func (v *visit) gather(ctx context.Context, what health.Request) (facts health.Facts, err error) {
 	if v.extended() {
-		resp, err := v.request(ctx, health.RequestFacts)
+		resp, err := v.request(ctx, what)
 		if err != nil {
 			return facts, err
 		}

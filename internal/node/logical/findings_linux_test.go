@@ -26,13 +26,15 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/testutil/divergetest"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // The tests in this file cause the condition of each finding, see it in all views, follow its
-// remedy, and see it clear. Those of the findings that only a client can see are in cmd/kvorum.
+// remedy, and see it clear. Those of the findings that need real processes or other releases
+// are in interop/drills.
 
 // faultyDisk is a file system that can be full, and whose writes can be slow.
 type faultyDisk struct {
@@ -192,11 +194,9 @@ func TestFindingsOfOneMember(t *testing.T) {
 	added := send(f, clientPort, (*client.Client).MemberAdd, &pb.MemberAddRequest{
 		PeerURLs: []string{"http://" + f.address(2, peerPort)}, IsLearner: true,
 	})
-	for _, kind := range []pb.AlarmType{7, pb.AlarmType_CORRUPT} {
-		send(f, clientPort, (*client.Client).Alarm, &pb.AlarmRequest{
-			Action: pb.AlarmRequest_ACTIVATE, MemberID: f.nodes[1].ID(), Alarm: kind,
-		})
-	}
+	send(f, clientPort, (*client.Client).Alarm, &pb.AlarmRequest{
+		Action: pb.AlarmRequest_ACTIVATE, MemberID: f.nodes[1].ID(), Alarm: 7,
+	})
 	memory.Store(256 << 20)
 	disk.full.Store(true)
 	f.shows(func() {
@@ -204,12 +204,32 @@ func TestFindingsOfOneMember(t *testing.T) {
 		disk.full.Store(false)
 		f.disarm(clientPort)
 		send(f, clientPort, (*client.Client).MemberRemove, added.Member.ID)
-	}, health.MemoryExceeded, health.DiskLow, health.Corrupt, health.UnknownAlarm,
-		health.NotStarted)
+	}, health.MemoryExceeded, health.DiskLow, health.UnknownAlarm,
+		health.NotStarted, health.MemoryLow)
 
 	f.shows(f.restartWith(1, func(_ int, cfg *node.Config) { cfg.Server.ForceNewCluster = true }),
 		health.WitnessSetting)
 	f.shows(f.restartWith(1, nil), health.ForcedNewCluster)
+}
+
+func TestFindingsOfDivergedData(t *testing.T) {
+	fulltest.Require(t)
+	f := startTuned(t, 3, func(_ int, cfg *node.Config) {
+		cfg.Server.Tuning.CorruptCheckTime = time.Second
+	})
+	f.put(clientPort, "k", "the original value", 3)
+	f.stop(3)
+	f.must(divergetest.Change(f.dataDir(3), "the original value"))
+	f.start(3)
+	f.shows(func() {
+		f.awaitProbe(3, "[-]data_corruption failed")
+		id := f.nodes[3].ID()
+		f.stop(3)
+		send(f, clientPort, (*client.Client).MemberRemove, id)
+		f.disarm(clientPort)
+		f.start(4)
+		f.expect(clientPort, "k", "the original value")
+	}, health.Corrupt)
 }
 
 func TestFindingsOfFiles(t *testing.T) {
@@ -288,6 +308,56 @@ func TestFindingsOfSafeguards(t *testing.T) {
 		health.BackupFailing, health.AuditFailing, health.AuditRejecting)
 }
 
+func TestFindingsOfANewArchive(t *testing.T) {
+	fulltest.Require(t)
+	dir, err := archive.OpenDirectory(t.TempDir(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup, disk := &brokenOutput{Store: dir}, newFaultyDisk()
+	backup.broken.Store(true)
+	disk.full.Store(true)
+	f := startTuned(t, 1, func(_ int, cfg *node.Config) {
+		cfg.Server.Archive, cfg.Server.FS = &archive.Config{Store: backup}, disk
+		cfg.Server.Tuning.ArchiveTryInterval = time.Second
+	})
+	f.shows(backup.repair, health.BackupEmpty)
+	f.shows(func() { disk.full.Store(false) }, health.BackupUntested)
+}
+
+func TestFindingsOfAnAuditGap(t *testing.T) {
+	fulltest.Require(t)
+	logTo := func(log *brokenOutput) func(int, *node.Config) {
+		return func(_ int, cfg *node.Config) { cfg.Server.Audit = &audit.Config{Stream: log} }
+	}
+	full, txn := new(brokenOutput), new(pb.TxnRequest)
+	f := startTuned(t, 1, logTo(full))
+	full.broken.Store(true)
+	for i := range 128 {
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
+			RequestPut: &pb.PutRequest{Key: fmt.Appendf(nil, "%01000d", i)},
+		}})
+	}
+	for range 80 { // the keys exceed the log's buffer
+		send(f, clientPort, (*client.Client).Txn, txn)
+	}
+	f.shows(f.restartWith(1, logTo(new(brokenOutput))), health.AuditGap)
+}
+
+func TestFindingsOfElections(t *testing.T) {
+	fulltest.Require(t)
+	f, next := startFleet(t, 3), 0
+	f.eventually(func(ctx context.Context) error {
+		next++
+		f.lead(1 + next%3)
+		if all, _ := f.views(ctx, false); !strings.Contains(all["status"], "elections") {
+			return errors.New("no member has noticed the elections")
+		}
+		return nil
+	})
+	f.shows(func() { f.stopAll(); f.startAll() }, health.Elections)
+}
+
 func TestFindingsOfStoppedMachines(t *testing.T) {
 	f := startFleet(t, 3)
 	f.create(f.request("a"))
@@ -348,7 +418,11 @@ func TestFindingsOfAWitness(t *testing.T) {
 		f.shows(func() { f.start(1) }, health.CannotLead)
 	}, health.SingleCopy)
 	f.awaitCanStop(1)
-	f.shows(f.hide(dir), health.WitnessUnusable)
+	putBack := f.hide(dir)
+	if f.obstacles(t.Context(), 1) == nil {
+		t.Error("m1 can stop right after the loss of the witness")
+	}
+	f.shows(putBack, health.WitnessUnusable)
 }
 
 func TestFindingsOfAWitnessOfFour(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -120,25 +119,24 @@ func (m *Readiness) CheckReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readinessTimeout)
 	defer cancel()
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true}, nil)
-	var names, slow []string
+	var slow []string
 	for _, s := range machines {
 		if s.err != nil && m.root.Load().Connected(s.id) {
 			slow = append(slow, s.name)
 		}
 	}
-	for _, e := range pending {
-		if factsOf(e, machines).DelaysReadiness(m.name, slow, stalled) {
-			names = append(names, e.Name)
-		}
-	}
-	if names == nil {
+	pending = slices.DeleteFunc(pending, func(e *Entry) bool {
+		return !factsOf(e, machines).DelaysReadiness(m.name, slow, stalled)
+	})
+	if len(pending) == 0 {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		clear(m.pending)
 		return nil
 	}
-	return fmt.Errorf("%s: waiting for %s: %s", health.CatchingUp,
-		textutil.Pluralize(len(names), "logical cluster"), strings.Join(names, ", "))
+	// Probes need no credentials, so the error has no names.
+	return fmt.Errorf("%s: waiting for %s", health.CatchingUp,
+		textutil.Pluralize(len(pending), "logical cluster"))
 }
 
 // pendingCopies returns the clusters whose copy on this machine has not caught up since the start,

@@ -28,6 +28,10 @@ import (
 
 // status does what "kvorum status" does, through the first running machine.
 func (f *fleet) status(ctx context.Context) (*memberops.Assessment, error) {
+	return f.checker().Check(ctx)
+}
+
+func (f *fleet) checker() memberops.Checker {
 	return memberops.Checker{
 		Open: func(endpoints []string) (*client.Client, error) {
 			return client.Open(client.Config{Endpoints: endpoints})
@@ -35,7 +39,7 @@ func (f *fleet) status(ctx context.Context) (*memberops.Assessment, error) {
 		Endpoints: []string{f.address(f.running()[0], clientPort)},
 		Timeout:   5 * time.Second,
 		Probe:     func(context.Context, string) (none health.Observation) { return none },
-	}.Check(ctx)
+	}
 }
 
 func (f *fleet) page(ctx context.Context, i int, path string) (string, error) {
@@ -112,7 +116,9 @@ func (f *fleet) tenantShows(remedy func(), codes ...health.Code) {
 }
 
 func (f *fleet) obstacles(ctx context.Context, i int) error {
-	r, err := f.status(ctx)
+	checker := f.checker()
+	checker.BeforeStop = true
+	r, err := checker.Check(ctx)
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func (s Store) Findings() Findings {
 		}
 		return all.Where(func(f Finding) bool { return !f.has(transient) })
 	}
-	add(Member{}, s.Observed, s.checkQuorum(), s.checkWitness(), s.checkVersions(),
+	add(Member{}, s.Observed, s.checkQuorum(), s.checkWitness(), s.checkVersions(), s.checkBackup(),
 		when(s.Changing && s.hasLeader(), Changing,
 			"moved, or one of its members is being replaced"))
 	for _, m := range s.Members {
@@ -176,6 +176,13 @@ func (s Store) checkSettings(m Member) []Observation {
 		all = append(all, Observation{Code: AuditMissing})
 	}
 	return all
+}
+
+// checkBackup accepts any member's restorable point, because a new leader may not have read it yet.
+func (s Store) checkBackup() []Observation {
+	archives := s.any(func(m Member) bool { return m.Leads && m.Archive != nil })
+	restorable := s.any(func(m Member) bool { return m.Archive != nil && !m.Archive.To.IsZero() })
+	return when(archives && !restorable, BackupEmpty, "")
 }
 
 func (s Store) checkVersions() []Observation {

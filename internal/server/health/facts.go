@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"github.com/kvorum/kvorum/client/memberspb"
 )
@@ -109,17 +110,25 @@ func Absent(name string, why Code, detail string) Member {
 	return m
 }
 
-// Redact removes the details that only an administrator may see: those of logical clusters.
+// anonymous precedes the number that replaces the name of a logical cluster.
+const anonymous = "#"
+
+// Redact removes what only an administrator may see: the names and details of logical clusters.
 func (f Facts) Redact() {
 	const hidden = "details require the root role"
-	for i := range f.Root.Observed {
-		f.Root.Observed[i].Detail = hidden
+	hide := func(all []Observation) {
+		for i := range all {
+			all[i].Detail, all[i].Command = hidden, ""
+		}
 	}
-	for _, s := range f.Logical {
+	hide(f.Root.Observed)
+	for n, s := range f.Logical {
+		f.Logical[n].Name = anonymous + strconv.Itoa(n+1)
+		hide(s.Observed)
 		for i := range s.Members {
 			m := &s.Members[i]
-			for j := range m.Observed {
-				m.Observed[j].Detail, m.Observed[j].Command = hidden, ""
+			if hide(m.Observed); m.ReadError != "" {
+				m.ReadError = hidden
 			}
 			if m.Archive != nil && m.Archive.Problem != "" {
 				m.Archive.Problem = hidden

@@ -66,6 +66,9 @@ func (s Store) finding(m Member, o Observation) Finding {
 	f.Message, f.Remedy = f.expand(r.message), f.expand(r.remedy)
 	if s.Name != "" {
 		f.Command = "kvorum cluster status " + s.Name
+		if strings.HasPrefix(s.Name, anonymous) {
+			f.Command = "kvorum status --user root"
+		}
 		if f.has(tenantsOwn) {
 			f.Severity = Warning
 		}

@@ -113,7 +113,7 @@ func TestRoot(t *testing.T) {
 		},
 		"upgrade with a late backup": {"abc", func(m []Member) {
 			m[0].Archive, m[1].Version = &memberspb.Archive{Writes: true, LagSeconds: 301}, "0.3.0"
-		}, "[backup_failing mixed_versions] true 1 abc"},
+		}, "[backup_failing backup_empty mixed_versions] true 1 abc"},
 	} {
 		facts := Facts{Root: healthyStore("", c.members)}
 		c.change(facts.Root.Members)
@@ -126,6 +126,27 @@ func TestRoot(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestTemporaryObstacles(t *testing.T) {
+	for _, c := range []struct {
+		members string
+		at      int
+		code    Code
+		want    bool
+	}{
+		{"abc", 1, CatchingUp, true},
+		{"abc", 1, DataLost, true},
+		{"abc", 0, DataLost, false},
+		{"abc", 1, HistoryConflict, false},
+		{"ab", 1, CatchingUp, false},
+	} {
+		s := healthyStore("", c.members)
+		s.Members[c.at].Observe(Observation{Code: c.code})
+		if got := CanStop(Facts{Root: s}, s.Members[0]); got[0].Temporary != c.want {
+			t.Errorf("%+v: Temporary is %t", c, !c.want)
 		}
 	}
 }
@@ -202,8 +223,9 @@ func TestFoldAndRedact(t *testing.T) {
 		facts.Logical = append(facts.Logical, s)
 	}
 	facts.Redact()
+	sent, _ := json.Marshal(facts)
 	got := Assess(facts).Findings.Fold()
-	if len(got) != maxRepeats || strings.Contains(fmt.Sprint(got), "private") ||
+	if len(got) != maxRepeats || regexp.MustCompile(`private|s\d`).Match(sent) ||
 		!strings.HasSuffix(got[2].Message, "(also in 2 other logical clusters)") {
 		t.Error(got)
 	}
@@ -261,20 +283,5 @@ func TestFindingsAreDocumented(t *testing.T) {
 		}
 	} else if page != want {
 		t.Error("docs/reference/health.md is out of date: run make docs")
-	}
-}
-
-func TestAlertsUseKnownCodes(t *testing.T) {
-	rules, err := os.ReadFile("../../../deploy/monitoring/alerts.yaml")
-	selectors := regexp.MustCompile(`\bcode[=!~]+"(.*?)"`).FindAllStringSubmatch(string(rules), -1)
-	if err != nil || selectors == nil {
-		t.Fatal("found no selectors:", err)
-	}
-	for _, selector := range selectors {
-		for code := range strings.SplitSeq(selector[1], "|") {
-			if _, known := rows[Code(code)]; !known {
-				t.Errorf("an alert selects the unknown code %s", code)
-			}
-		}
 	}
 }

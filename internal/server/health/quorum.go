@@ -14,6 +14,9 @@ type Obstacle struct {
 	Reason  string `json:"reason"`
 	// Findings are the causes. There are none if the store is healthy but too small.
 	Findings Findings `json:"findings,omitempty"`
+	// Temporary is set if the store is serving, and can do without the machine once the other
+	// members have recovered.
+	Temporary bool `json:"-"`
 }
 
 // String returns the reason, preceded by the logical cluster if there is one.
@@ -32,7 +35,7 @@ func CanStop(f Facts, member Member) (all []Obstacle) {
 			}
 		}
 		if reason, causes := s.obstacle(stops); reason != "" {
-			all = append(all, Obstacle{s.Name, reason, causes})
+			all = append(all, Obstacle{s.Name, reason, causes, s.mayRecover(member, causes)})
 		}
 		if !member.Running {
 			break // its logical clusters would only repeat that
@@ -87,6 +90,16 @@ func (s Store) obstacle(stops func(Member) bool) (reason string, causes Findings
 		return reason, causes
 	}
 	return "", nil
+}
+
+// mayRecover reports whether an obstacle to stopping a member is Temporary.
+func (s Store) mayRecover(stopping Member, causes Findings) bool {
+	voters := len(s.intendedVoters())
+	needsOperator := slices.ContainsFunc(causes, func(f Finding) bool {
+		return f.has(blocksAll) && !f.has(transient) ||
+			f.has(noRestart) && f.Member == stopping.label()
+	})
+	return s.hasLeader() && !needsOperator && (voters > 2 || voters == 2 && s.Witness() != nil)
 }
 
 // key identifies a voter. The ID of a logical cluster's member is unknown while it does not run.

@@ -44,6 +44,8 @@ const (
 	OtherError       Code = "member_error"
 	Incomplete       Code = "status_incomplete"
 	BackupDisabled   Code = "backup_disabled"
+	BackupEmpty      Code = "backup_empty"
+	BackupUntested   Code = "backup_untested"
 	Rehearsal        Code = "rehearsal"
 	EndpointDown     Code = "endpoint_unreachable"
 	Changing         Code = "cluster_changing"
@@ -52,8 +54,12 @@ const (
 	DiskLow          Code = "disk_space_low"
 	DiskSlow         Code = "disk_slow"
 	NetworkSlow      Code = "network_slow"
+	Elections        Code = "frequent_elections"
+	MemoryLow        Code = "memory_low"
+	DescriptorsLow   Code = "file_descriptors_low"
 	StrayFiles       Code = "machine_files"
 	AuditMissing     Code = "audit_log_missing"
+	AuditGap         Code = "audit_log_gap"
 	WitnessSetting   Code = "witness_setting"
 	MixedVersions    Code = "mixed_versions"
 	Migrating        Code = "migration_in_progress"
@@ -225,7 +231,7 @@ var table = []row{
 		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} is waiting to start: {detail}",
 		remedy:  "follow the advice in the message; the member's log has details",
-		texts:   texts{RowErrors: "waiting: {detail}"},
+		texts:   texts{RowErrors: "waiting to start"},
 	},
 	{
 		code: Unreachable, severity: Error, scope: ScopeMachine, effects: unsound,
@@ -387,6 +393,16 @@ var table = []row{
 		remedy:  "restart the member with --archive or, if this is intended, once more without it",
 	},
 	{
+		code: BackupEmpty, severity: Warning, scope: ScopeBackup,
+		message: "the archive has no restorable backup yet",
+		remedy:  "wait for the first base snapshot; if it fails, repair the backup location",
+	},
+	{
+		code: BackupUntested, severity: Warning, scope: ScopeBackup,
+		message: "no restore test has succeeded for {detail}",
+		remedy:  "resolve the cause in the leader's log, such as a lack of disk space or memory",
+	},
+	{
 		code: Rehearsal, severity: Warning, scope: ScopeBackup,
 		message: "the cluster was restored as a rehearsal, so it has no backup and no witness",
 		remedy:  "to use the data in production, restore it again without --rehearsal",
@@ -430,6 +446,22 @@ var table = []row{
 			"members",
 	},
 	{
+		code: Elections, severity: Warning, scope: ScopeMember,
+		message: "{member} has seen {detail}",
+		remedy: "check the disks and the network for stalls, or restart the members with a " +
+			"higher --election-timeout",
+	},
+	{
+		code: MemoryLow, severity: Warning, scope: ScopeMachine,
+		message: "{member} is short of memory: {detail}",
+		remedy:  "delete keys and compact the history, or raise --memory-budget",
+	},
+	{
+		code: DescriptorsLow, severity: Warning, scope: ScopeMachine,
+		message: "{member} is short of file descriptors: {detail}",
+		remedy:  "close idle client connections, or raise the limit of open files",
+	},
+	{
 		code: StrayFiles, severity: Warning, scope: ScopeMachine,
 		message: "{member} has a problem with the files of logical clusters: {detail}",
 		remedy:  "repair the file, or delete it if it is not needed",
@@ -440,6 +472,11 @@ var table = []row{
 		message: "{member} has no audit log{detail}, so its requests are not recorded",
 		remedy:  "start every member with --audit-log",
 		texts:   texts{Unaudited: "{member}{detail}"},
+	},
+	{
+		code: AuditGap, severity: Warning, scope: ScopeMember,
+		message: "{member} has dropped {detail}",
+		remedy:  "restart the member with --audit-log on a larger or faster disk",
 	},
 	{
 		code: WitnessSetting, severity: Warning, scope: ScopeMember,

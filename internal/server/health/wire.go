@@ -14,10 +14,12 @@ const RequestKey = "kvorum-health"
 // Request selects the field of an Extension.
 type Request string
 
-// The requests. RequestBundle requires the root role.
+// The requests. RequestStop is like RequestFacts, but also tests the witness. RequestBundle
+// requires the root role.
 const (
 	RequestMember Request = "member"
 	RequestFacts  Request = "facts"
+	RequestStop   Request = "stop"
 	RequestBundle Request = "bundle"
 )
 

@@ -56,8 +56,9 @@ func (c *healthCache) runAssessment(member *server.Server) {
 	c.findings, c.at, c.running = report.Findings, time.Now(), nil
 }
 
-// findings sends the findings of the whole cluster, if they are known.
-func (s sender) findings(all health.Findings) {
+// findings sends the findings of the whole cluster, if they are known. Those about the machine
+// named self are labeled as local.
+func (s sender) findings(all health.Findings, self string) {
 	if all == nil {
 		return
 	}
@@ -78,7 +79,8 @@ func (s sender) findings(all health.Findings) {
 		s.gauge(findingMetric, "Number of health findings in the cluster and its logical "+
 			"clusters.", n,
 			"code", string(f.Code), "severity", string(f.Severity), "scope", string(f.Scope),
-			"logical_cluster", f.Cluster, "member", strings.ToValidUTF8(f.Member, "?"))
+			"logical_cluster", f.Cluster, "member", strings.ToValidUTF8(f.Member, "?"),
+			"local", fmt.Sprint(f.Member == self))
 	}
 }
 

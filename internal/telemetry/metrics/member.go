@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"os"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server"
@@ -217,11 +216,11 @@ func collectFiles(s sender) {
 	if !s.wants("os_fd_used") && !s.wants("os_fd_limit") {
 		return
 	}
-	entries, err := os.ReadDir("/proc/self/fd")
-	if err != nil {
+	used, ok := fdlimit.Used()
+	if !ok {
 		return
 	}
-	s.gauge("os_fd_used", "Number of open file descriptors.", float64(len(entries)))
+	s.gauge("os_fd_used", "Number of open file descriptors.", float64(used))
 	if limit, ok := fdlimit.Limit(); ok {
 		s.gauge("os_fd_limit", "Maximum number of open file descriptors.", float64(limit))
 	}
