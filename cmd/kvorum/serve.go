@@ -31,7 +31,8 @@ The client URLs serve both gRPC and the REST API (/kv/, see docs/reference/http-
 standard error.
 
 On SIGTERM, the member transfers leadership, redirects its clients, completes in-flight requests,
-and exits within 1.5 s. A second signal, at least one second later, exits immediately.
+and exits within 1.5 s. Slow requests that can still succeed, and logical clusters, get up to 5 s
+more. A second signal, at least one second later, exits immediately.
 
 The exit status is 2 if an address or the data directory cannot be used.`,
 		Example: `  kvorum serve

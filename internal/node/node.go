@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
@@ -16,13 +16,6 @@ import (
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/util/usage"
-)
-
-const (
-	// transferTimeout limits the leadership transfer during shutdown. drainDeadline is the time
-	// from the start of the shutdown until in-flight requests are canceled.
-	transferTimeout = 600 * time.Millisecond
-	drainDeadline   = 1100 * time.Millisecond
 )
 
 // Node is a running member with its listeners and API servers. Its methods are safe for concurrent
@@ -37,6 +30,8 @@ type Node struct {
 	stop  context.CancelFunc
 	ready chan struct{}
 	done  chan struct{}
+	// extended is set once requests in flight have extended the shutdown.
+	extended atomic.Bool
 	// err is the reason why the node stopped on its own, and closeErr is the error from the
 	// shutdown. Both are valid once done is closed.
 	err, closeErr error
@@ -234,55 +229,4 @@ func (n *Node) stopReason() error {
 	}
 	return fmt.Errorf("the member stopped: %w: check its data directory with \"kvorum inspect "+
 		"%s\", and the other members with \"kvorum status\"", err, n.cfg.Server.DataDir)
-}
-
-// transferLeadership transfers leadership if this member is the leader. A failure is harmless, and
-// is expected when the whole cluster is being stopped. Any remaining members elect a new leader.
-func (n *Node) transferLeadership(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
-	defer cancel()
-	if err := n.member.HandOver(ctx); err != nil {
-		n.cfg.Server.Logger.Info("failed to transfer leadership; the remaining members will "+
-			"elect a leader", "error", err)
-	}
-}
-
-// shutdown transfers leadership and stops the servers and the member.
-func (n *Node) shutdown() error {
-	began := time.Now()
-	n.member.BeginShutdown()
-	n.servers.notServing()
-	n.transferLeadership(context.Background())
-	n.servers.close(drainDeadline - time.Since(began))
-	return n.member.Close()
-}
-
-// withMachine calls stop, and stops the logical clusters at the same time. Giving up after StopMax
-// is safe, because the Raft logs on disk hold everything that a restart needs.
-func (n *Node) withMachine(stop func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		var stopping sync.WaitGroup
-		if n.machine != nil {
-			stopping.Go(n.machine.Close)
-		}
-		err := stop()
-		stopping.Wait()
-		done <- err
-	}()
-	var timeout <-chan time.Time
-	if n.cfg.StopMax > 0 {
-		timer := time.NewTimer(n.cfg.StopMax)
-		defer timer.Stop()
-		timeout = timer.C
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-timeout:
-		n.cfg.Server.Logger.Warn("graceful shutdown timed out; exiting (acknowledged writes are "+
-			"safe in the Raft log)",
-			"after", n.cfg.StopMax)
-		return nil
-	}
 }

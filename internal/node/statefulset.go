@@ -91,7 +91,7 @@ func (s *starter) observeOtherPods(
 
 // leave removes the member from the cluster if its pod is being removed by a scale-down, and
 // reports whether it did. It disconnects the clients first; the member keeps voting until it has
-// been removed.
+// been removed. Any other pod waits until it can stop.
 func (n *Node) leave() bool {
 	if n.cfg.Set == nil {
 		return false
@@ -106,12 +106,13 @@ func (n *Node) leave() bool {
 		return false
 	}
 	if !pods.Gone(n.cfg.Server.Name) {
+		n.awaitCanStop(pods)
 		return false
 	}
 	log.Info("this pod is being removed by a scale-down; leaving the cluster")
 	n.servers.notServing()
 	n.transferLeadership(ctx)
-	n.servers.stopClients(drainDeadline)
+	n.drainClients(drainDeadline)
 	if err := n.member.Leave(ctx); err != nil {
 		log.Warn("failed to leave the cluster; the leader will remove this member once its pod "+
 			"is gone", "error", err)

@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/internal/api/portmux"
 )
 
 // longLived lists the methods that can run until their context is canceled. All other methods
@@ -71,11 +73,13 @@ func (d *Draining) Stream(
 // errDraining is the cancellation cause of a drained call.
 var errDraining = errors.New("the member is shutting down")
 
-// withDrain returns a copy of ctx that is also canceled when draining begins.
+// withDrain returns a copy of ctx that is also canceled when draining begins, here or on a
+// machine that forwards the connection.
 func (d *Draining) withDrain(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(d.ctx, func() { cancel(errDraining) })
-	return ctx, func() { stop(); cancel(nil) }
+	stopProxy := portmux.OnDrain(ctx, func() { cancel(errDraining) })
+	return ctx, func() { stop(); stopProxy(); cancel(nil) }
 }
 
 // drainError returns etcd's "server stopped" error if ctx was canceled by draining, and err

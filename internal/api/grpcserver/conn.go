@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -56,13 +57,14 @@ type conn struct {
 	mu sync.Mutex
 	writer
 	usage
-	gate        *Gate // nil once the server is ready
-	inliner     inliner
-	streams     map[uint32]*stream
-	active      uint32 // calls whose handler is running or has not started yet
-	lastID      uint32 // highest stream ID that the client has used
-	gotSettings bool   // the client's initial SETTINGS frame has arrived
-	err         error  // why the connection was closed
+	gate         *Gate // nil once the server is ready
+	inliner      inliner
+	streams      map[uint32]*stream
+	active       uint32 // calls whose handler is running or has not started yet
+	lastID       uint32 // highest stream ID that the client has used
+	gotSettings  bool   // the client's initial SETTINGS frame has arrived
+	sentSettings bool   // the server has sent its own, so a request may be on its way
+	err          error  // why the connection was closed
 	// closing is set during a graceful close: buffered frames are still written, and runConn then
 	// waits for the client to close its side.
 	closing  bool
@@ -118,7 +120,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	if !c.shared {
 		c.gate, c.client = s.cfg.Gate, budget.NewClient(nc.RemoteAddr())
 	}
-	c.ctx, c.cancel = context.WithCancelCause(peer.NewContext(s.ctx, p))
+	c.ctx, c.cancel = context.WithCancelCause(peer.NewContext(portmux.WithDrain(s.ctx, nc), p))
 	c.fr = http2.NewFramer(&c.writer, bufferedReader{c})
 	c.fr.SetReuseFrames()
 	c.fr.SetMaxReadFrameSize(maxFrameBytes)
@@ -150,6 +152,7 @@ const (
 func (c *conn) runConn() {
 	defer c.s.running.Done()
 	defer c.s.removeConn(c)
+	defer portmux.OnDrain(c.ctx, c.drain)()
 	err := c.handshake()
 	if err == nil {
 		c.mu.Lock()
@@ -175,6 +178,7 @@ func (c *conn) handshake() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.sentSettings = true
 	_ = c.fr.WriteSettings(
 		http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: c.s.cfg.MaxStreams},
 		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.s.cfg.StreamWindowBytes)},
@@ -511,7 +515,7 @@ func (c *conn) drain() {
 	if c.err != nil {
 		return
 	}
-	if !c.gotSettings { // the client has sent no request yet and can connect elsewhere
+	if !c.sentSettings { // the client is still connecting, and can connect elsewhere
 		c.failLocked(errStopped)
 		return
 	}

@@ -27,21 +27,6 @@ func State(conn net.Conn) *tls.ConnectionState {
 	}
 }
 
-// Forwarded returns a connection that reports the address and the TLS state of the client on whose
-// behalf another process has opened conn.
-func Forwarded(conn net.Conn, client net.Addr, state *tls.ConnectionState) net.Conn {
-	return &forwardedConn{replayConn{Conn: conn}, client, state}
-}
-
-type forwardedConn struct {
-	replayConn
-	client net.Addr
-	state  *tls.ConnectionState
-}
-
-// RemoteAddr returns the address of the client.
-func (c *forwardedConn) RemoteAddr() net.Addr { return c.client }
-
 // Credentials returns transport credentials for a gRPC server behind a Port. The Port has already
 // performed the TLS handshake, so they only report its result.
 func Credentials() credentials.TransportCredentials { return passthroughCreds{} }

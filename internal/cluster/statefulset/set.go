@@ -24,6 +24,8 @@ const (
 	// requestTimeout and maxResponseBytes limit one API request.
 	requestTimeout   = 3 * time.Second
 	maxResponseBytes = 4 << 20
+	// canStopAnnotation of the StatefulSet sets Pods.CanStopTimeout.
+	canStopAnnotation = "kvorum/can-stop-timeout"
 )
 
 // Set is the StatefulSet that runs this member. Its methods are safe for concurrent use.
@@ -73,6 +75,22 @@ type Pods struct {
 	ordered bool
 	// claim is the name of the first volume claim template, or empty.
 	claim string
+	// canStop is the value of canStopAnnotation.
+	canStop string
+}
+
+// CanStopTimeout returns how long a terminating pod may wait until the cluster can do without it.
+// It is 0 if all pods are being stopped.
+func (p Pods) CanStopTimeout() (time.Duration, error) {
+	if p.count == 0 || p.canStop == "" {
+		return 0, nil
+	}
+	timeout, err := time.ParseDuration(p.canStop)
+	if err != nil {
+		return 0, fmt.Errorf("invalid annotation %s: %w: specify a duration such as 60s",
+			canStopAnnotation, err)
+	}
+	return timeout, nil
 }
 
 // First returns the ordinal of the first pod.
@@ -99,7 +117,8 @@ func (p Pods) Gone(name string) bool {
 // object holds the fields of the StatefulSet that this package reads.
 type object struct {
 	Metadata struct {
-		DeletionTimestamp string `json:"deletionTimestamp"`
+		DeletionTimestamp string            `json:"deletionTimestamp"`
+		Annotations       map[string]string `json:"annotations"`
 	} `json:"metadata"`
 	Spec struct {
 		Replicas *int `json:"replicas"`
@@ -133,6 +152,7 @@ func (s *Set) Pods(ctx context.Context) (Pods, error) {
 			s.name)
 	}
 	pods := Pods{set: s, first: a.Spec.Ordinals.Start, count: *a.Spec.Replicas}
+	pods.canStop = a.Metadata.Annotations[canStopAnnotation]
 	if pods.ordered = a.Spec.Policy == "OrderedReady"; len(a.Spec.Claims) > 0 {
 		pods.claim = a.Spec.Claims[0].Metadata.Name
 	}

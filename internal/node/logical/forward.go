@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -17,6 +18,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
@@ -32,6 +34,9 @@ import (
 //
 // The receiver of a forwardHeader closes the connection, or sends forwardAccepted. The connection
 // then carries the client's decrypted bytes in both directions.
+//
+// Only the member can tell a client to reconnect without failing a request. A machine that stops
+// therefore sends a header with Drain, on a new connection. Release 0.3.0 closes that connection.
 const (
 	// PeerMark is the portmux.Config.Mark of the root's peer ports.
 	PeerMark        = "\x00kvorum-logical\n"
@@ -39,6 +44,10 @@ const (
 	forwardAccepted = 1
 	// forwardTimeout limits the attempt to reach one machine.
 	forwardTimeout = 1500 * time.Millisecond
+	// forwardDrainTimeout limits how long a stopping machine keeps forwarding, and
+	// forwardCloseTimeout how long a client may take to close its side after the member has.
+	forwardDrainTimeout = 5 * time.Second
+	forwardCloseTimeout = time.Second
 	// forwardBufferBytes is the buffer of each direction of a forwarded connection.
 	forwardBufferBytes = 16 << 10
 )
@@ -49,12 +58,18 @@ type forwardHeader struct {
 	Client     netip.AddrPort `json:"client"`
 	TLS        bool           `json:"tls,omitempty"`
 	CommonName string         `json:"commonName,omitempty"`
+	// Machine is the sender. With Drain, it requests a graceful close of all connections that it
+	// has forwarded, and the other fields are zero.
+	Machine string `json:"machine,omitempty"`
+	Drain   bool   `json:"drain,omitempty"`
 }
 
 // forward connects a client to a member on another machine, and returns when either side has closed
 // the connection. If it returns an error, the caller closes conn.
 func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) error {
-	header := forwardHeader{Cluster: e.ID, TLS: state != nil, CommonName: auth.CommonNameOf(state)}
+	header := forwardHeader{
+		Cluster: e.ID, TLS: state != nil, CommonName: auth.CommonNameOf(state), Machine: m.name,
+	}
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		header.Client = tcp.AddrPort()
 	}
@@ -65,8 +80,8 @@ func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) e
 	delete(urls, m.name)
 	for _, name := range m.connectedFirst(machines) {
 		for _, u := range urls[name] {
-			if peer, err := m.dialForward(u, header); err == nil {
-				m.pipe(conn, peer)
+			if peer, err := m.dialForward(m.ctx, u, header); err == nil {
+				m.pipe(conn, peer, u)
 				return nil
 			}
 		}
@@ -90,7 +105,9 @@ func (m *Machine) connectedFirst(machines []string) []string {
 	return machines
 }
 
-func (m *Machine) dialForward(peerURL string, header forwardHeader) (net.Conn, error) {
+func (m *Machine) dialForward(
+	ctx context.Context, peerURL string, header forwardHeader,
+) (net.Conn, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
 		return nil, err
@@ -99,7 +116,7 @@ func (m *Machine) dialForward(peerURL string, header forwardHeader) (net.Conn, e
 	if len(text) > math.MaxUint16 {
 		return nil, errors.New("the client's name is too long")
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, forwardTimeout)
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	raw, err := dialMarked(ctx, m.cfg.Root.PeerDialer, u.Host)
 	if err != nil {
@@ -135,40 +152,66 @@ func dialMarked(ctx context.Context, dialer net.Dialer, address string) (net.Con
 	return conn, nil
 }
 
-// pipe copies in both directions until the member or the machine closes the connection.
-func (m *Machine) pipe(client, member net.Conn) {
+// pipe copies in both directions until the member at peerURL closes the connection.
+func (m *Machine) pipe(client, member net.Conn, peerURL string) {
 	closeBoth := func() { _, _ = client.Close(), member.Close() }
-	defer context.AfterFunc(m.ctx, closeBoth)()
-	copyTo := func(to io.Writer, from io.Reader) error {
-		_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from},
-			make([]byte, forwardBufferBytes))
-		return err
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	defer closeBoth()
+	defer context.AfterFunc(m.ctx, func() {
+		time.AfterFunc(m.requestDrain(peerURL), closeBoth)
+	})()
+	var sending sync.WaitGroup
+	sending.Go(func() {
 		// A client may close its side and still wait for the response.
-		half, ok := member.(interface{ CloseWrite() error })
-		if copyTo(member, client) != nil || !ok || half.CloseWrite() != nil {
+		if copyAndCloseWrite(member, client) != nil {
 			closeBoth()
 		}
-	}()
-	_ = copyTo(client, member)
-	closeBoth()
-	<-done
+	})
+	// Closing a socket with unread data resets it, which would discard the last responses.
+	if copyAndCloseWrite(client, member) != nil {
+		closeBoth()
+	}
+	defer time.AfterFunc(forwardCloseTimeout, closeBoth).Stop()
+	sending.Wait()
+}
+
+func copyAndCloseWrite(to io.Writer, from io.Reader) error {
+	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from},
+		make([]byte, forwardBufferBytes))
+	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {
+		return half.CloseWrite()
+	}
+	return cmp.Or(err, errors.ErrUnsupported)
+}
+
+// requestDrain requests a peer, once, to drain the connections that this machine has forwarded to
+// it. It returns how long to wait for that.
+func (m *Machine) requestDrain(peerURL string) time.Duration {
+	request, _ := m.drains.LoadOrStore(peerURL, sync.OnceValue(func() time.Duration {
+		conn, err := m.dialForward(context.Background(), peerURL,
+			forwardHeader{Machine: m.name, Drain: true})
+		if err != nil {
+			m.log.Info("failed to drain forwarded connections; closing them", "peer", peerURL,
+				"error", err)
+			return 0
+		}
+		_ = conn.Close()
+		return forwardDrainTimeout
+	}))
+	return request.(func() time.Duration)()
 }
 
 // runPeerPort serves the connections of one peer port that began with PeerMark.
 func (m *Machine) runPeerPort(l net.Listener) {
 	port := portmux.Split(l, portmux.Config{Protocols: portmux.OnlyGRPC, Mark: forwardMark})
 	defer port.Close()
+	forwards := new(portmux.Forwards)
 	m.spawn(func() {
 		for {
 			conn, err := port.Marked().Accept()
 			if err != nil {
 				return
 			}
-			if !m.spawn(func() { m.acceptForward(conn) }) {
+			if !m.spawn(func() { m.acceptForward(conn, forwards) }) {
 				_ = conn.Close()
 			}
 		}
@@ -178,27 +221,38 @@ func (m *Machine) runPeerPort(l net.Listener) {
 	}
 }
 
-func (m *Machine) acceptForward(conn net.Conn) {
+func (m *Machine) acceptForward(conn net.Conn, forwards *portmux.Forwards) {
 	err := conn.SetDeadline(time.Now().Add(forwardTimeout))
 	header, readErr := readForwardHeader(conn)
-	in := m.serving(header.Cluster)
-	if err == nil && readErr == nil && in != nil {
+	switch in := m.serving(header.Cluster); {
+	case err != nil || readErr != nil:
+	case header.Drain:
+		forwards.Drain(header.Machine)
+		_, _ = conn.Write([]byte{forwardAccepted})
+	case in != nil:
+		// The sender may request a drain as soon as it has the response.
+		conn = forwards.Add(conn, header.Machine, net.TCPAddrFromAddrPort(header.Client),
+			header.tlsState())
 		_, err = conn.Write([]byte{forwardAccepted})
-	}
-	if in == nil || errors.Join(err, readErr, conn.SetDeadline(time.Time{})) != nil {
-		_ = conn.Close()
-		return
-	}
-	var state *tls.ConnectionState
-	if header.TLS {
-		state = &tls.ConnectionState{HandshakeComplete: true}
-	}
-	if header.TLS && header.CommonName != "" {
-		state.VerifiedChains = [][]*x509.Certificate{
-			{{Subject: pkix.Name{CommonName: header.CommonName}}},
+		if err == nil && conn.SetDeadline(time.Time{}) == nil {
+			in.node.Serve(conn)
+			return
 		}
 	}
-	in.node.Serve(portmux.Forwarded(conn, net.TCPAddrFromAddrPort(header.Client), state))
+	_ = conn.Close()
+}
+
+// tlsState returns the part of the client's TLS state that a member uses, or nil without TLS.
+func (h forwardHeader) tlsState() *tls.ConnectionState {
+	if !h.TLS {
+		return nil
+	}
+	state := &tls.ConnectionState{HandshakeComplete: true}
+	if h.CommonName != "" {
+		leaf := &x509.Certificate{Subject: pkix.Name{CommonName: h.CommonName}}
+		state.VerifiedChains = [][]*x509.Certificate{{leaf}}
+	}
+	return state
 }
 
 func readForwardHeader(r io.Reader) (h forwardHeader, err error) {

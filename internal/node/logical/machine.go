@@ -77,6 +77,8 @@ type Machine struct {
 	view atomic.Pointer[view]
 	// runners maps a cluster's ID to its *runner.
 	runners sync.Map
+	// drains holds the requests of requestDrain, by peer URL.
+	drains  sync.Map
 	catalog follower
 	atRoot  rootConns
 	ready   chan struct{}

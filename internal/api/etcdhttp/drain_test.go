@@ -1,0 +1,42 @@
+package etcdhttp
+
+import (
+	"bufio"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/api/portmux"
+)
+
+func TestForwardedConnectionIsDrained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
+		defer server.Close()
+		inbox, forwards := portmux.NewInbox(new(net.TCPAddr)), new(portmux.Forwards)
+		go func() { _ = server.Serve(inbox) }()
+		connect := func(proxy string) net.Conn {
+			client, conn := net.Pipe()
+			inbox.Deliver(forwards.Add(conn, proxy, new(net.TCPAddr), nil))
+			return client
+		}
+		busy, idle, other := connect("a"), connect("a"), connect("b")
+		forwards.Drain("a")
+		for conn, want := range map[net.Conn]bool{busy: true, other: false} {
+			_, _ = io.WriteString(conn, "GET /any-path HTTP/1.1\r\nHost: a\r\n\r\n")
+			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil || resp.Close != want {
+				t.Fatalf("got %+v and %v, want Close to be %t", resp, err, want)
+			}
+			_ = resp.Body.Close()
+		}
+		_ = idle.SetDeadline(time.Now().Add(2 * drainTimeout))
+		if _, err := idle.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("the idle connection returned %v", err)
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/cluster/statefulset"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// canStopInterval is the delay between two checks of a terminating pod.
+const canStopInterval = 500 * time.Millisecond
+
+// awaitCanStop keeps a terminating pod in service until "kvorum status --can-stop" would succeed
+// for it. Kubernetes cannot cancel a termination, so the pod also stops after a timeout, or if
+// waiting cannot help.
+func (n *Node) awaitCanStop(pods statefulset.Pods) {
+	log, logged := n.cfg.Server.Logger, ""
+	timeout, err := pods.CanStopTimeout()
+	if err != nil {
+		log.Warn("failed to check whether this pod can stop", "error", err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	for ctx.Err() == nil && n.member.Err() == nil {
+		all := n.member.StopObstacles(context.Background())
+		if len(all) == 0 {
+			return
+		}
+		i := slices.IndexFunc(all, func(o health.Obstacle) bool { return o.Temporary })
+		reason := all[max(i, 0)].String()
+		if i >= 0 && reason != logged {
+			logged = reason
+			log.Info("delaying the shutdown until this pod can stop", "reason", reason,
+				"timeout", timeout.String())
+		}
+		if i < 0 || !retry.For(ctx, canStopInterval) {
+			log.Warn("this pod cannot stop safely; stopping anyway", "reason", reason)
+			return
+		}
+	}
+}

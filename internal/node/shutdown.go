@@ -1,0 +1,118 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/api/etcd"
+)
+
+const (
+	// transferTimeout limits the leadership transfer during shutdown. drainDeadline is the time
+	// from the start of the shutdown until the remaining clients are disconnected.
+	transferTimeout = 600 * time.Millisecond
+	drainDeadline   = 1100 * time.Millisecond
+	// While requests can still complete, a deadline is extended in steps of extensionStep, by up to
+	// maxExtension. The total stays below the 10 s that the systemd unit and Docker allow.
+	extensionStep = 250 * time.Millisecond
+	maxExtension  = 5 * time.Second
+)
+
+// transferLeadership transfers leadership if this member is the leader. A failure is harmless, and
+// is expected when the whole cluster is being stopped. Any remaining members elect a new leader.
+func (n *Node) transferLeadership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	if err := n.member.HandOver(ctx); err != nil {
+		n.cfg.Server.Logger.Info("failed to transfer leadership; the remaining members will "+
+			"elect a leader", "error", err)
+	}
+}
+
+// shutdown transfers leadership and stops the servers and the member.
+func (n *Node) shutdown() error {
+	began := time.Now()
+	n.member.BeginShutdown()
+	n.servers.notServing()
+	n.transferLeadership(context.Background())
+	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout))
+	n.servers.close(0)
+	return n.member.Close()
+}
+
+// drainClients disconnects the clients. A slow client has until the timeout, but a request does not
+// fail only because the cluster is slow.
+func (n *Node) drainClients(timeout time.Duration) {
+	drained := make(chan struct{})
+	go func() {
+		defer close(drained)
+		n.servers.stopClients(timeout + 2*maxExtension)
+	}()
+	busy := func() bool {
+		completing := n.isCompletingRequests()
+		n.extended.CompareAndSwap(false, completing)
+		return completing
+	}
+	if !awaitExtended(drained, timeout, busy) {
+		n.cfg.Server.Logger.Warn("timed out draining in-flight requests; canceling them")
+		n.servers.grpc.Stop()
+		<-drained
+	}
+}
+
+// isCompletingRequests reports whether requests are in flight, and a quorum may still serve them.
+func (n *Node) isCompletingRequests() bool {
+	peers := n.member.PeerStatuses()
+	connected := len(peers) == 0
+	for _, p := range peers {
+		connected = connected || p.Active()
+	}
+	return connected && n.member.HasLeader() && n.servers.grpc.IsExecuting(etcd.OutlastsRedirect)
+}
+
+// withMachine calls stop, and stops the logical clusters at the same time. Giving up after StopMax
+// is safe, because the Raft logs on disk hold everything that a restart needs.
+func (n *Node) withMachine(stop func() error) error {
+	var err error
+	var closing sync.WaitGroup
+	var tenants atomic.Bool // set while they stop; they apply their own deadlines
+	if n.machine != nil {
+		tenants.Store(n.machine.HasTenants())
+		closing.Go(func() { n.machine.Close(); tenants.Store(false) })
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		err = stop()
+		closing.Wait()
+	}()
+	busy := func() bool { return tenants.Load() || n.extended.Load() }
+	if n.cfg.StopMax > 0 && !awaitExtended(done, n.cfg.StopMax, busy) {
+		n.cfg.Server.Logger.Warn("graceful shutdown timed out; exiting (acknowledged writes are "+
+			"safe in the Raft log)", "after", n.cfg.StopMax)
+		return nil
+	}
+	<-done
+	return err
+}
+
+// awaitExtended reports whether done is closed in time. If busy holds after the timeout, the wait
+// continues until one step after busy has ceased to hold, so that the last responses can be sent.
+func awaitExtended(done <-chan struct{}, timeout time.Duration, busy func() bool) bool {
+	wasBusy := false
+	for range 1 + maxExtension/extensionStep {
+		select {
+		case <-done:
+			return true
+		case <-time.After(timeout):
+		}
+		isBusy := busy()
+		if !isBusy && !wasBusy {
+			break
+		}
+		timeout, wasBusy = extensionStep, isBusy
+	}
+	return false
+}
