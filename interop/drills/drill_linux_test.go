@@ -51,6 +51,8 @@ type drill struct {
 	// enabled has the last start of each member that its supervisor restarts.
 	enabled  map[*harness.Member]time.Time
 	replicas atomic.Int32 // of the StatefulSet
+	// podsWait gives it the annotation with which a terminating pod waits until it can stop.
+	podsWait atomic.Bool
 }
 
 // newDrill configures the machines. A procedure may adjust them before it calls install.
@@ -107,10 +109,15 @@ func (d *drill) must(err error) { harness.Must(d.T, err) }
 
 // try runs a command of kvorum, and returns its standard output.
 func (d *drill) try(args ...string) (string, error) {
+	out, err := d.execute(args...)
+	return out.Stdout, err
+}
+
+func (d *drill) execute(args ...string) (harness.Output, error) {
 	d.transcript.Println("$ kvorum", strings.Join(args, " "))
 	out, err := d.Run(append([]string{d.binary}, args...)...)
 	d.transcript.Printf("succeeded: %t\n%s%s", err == nil, out.Stdout, out.Stderr)
-	return out.Stdout, err
+	return out, err
 }
 
 // run runs a command that must succeed at the first attempt.

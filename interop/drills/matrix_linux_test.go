@@ -93,18 +93,12 @@ func allCells() (cells []cell) {
 
 func (c cell) run(t *testing.T, env environment) result {
 	var logs string
-	attempt := func(t testing.TB) {
+	err := harness.Try(t, func(t testing.TB) {
 		d := newDrill(t, env, c.installation)
 		logs = d.Dir
 		c.procedure.run(d)
 		d.verify()
-	}
-	err := harness.Try(t, attempt)
-	if errors.Is(err, errSlowShutdown) {
-		t.Logf("%s: %v\nlogs: %s\nrunning it again, because a busy machine can cause that", c, err,
-			logs)
-		err = harness.Try(t, attempt)
-	}
+	})
 	r := classify(err, knownFailures()[c.String()])
 	switch {
 	case r == failed:

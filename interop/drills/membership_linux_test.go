@@ -41,25 +41,47 @@ func replaceMachine(d *drill) {
 
 // replaceManually follows disaster-recovery.md#replace-a-member-manually for an empty machine.
 func (d *drill) replaceManually(m *harness.Member) {
-	healthy := d.Others(m)[0]
 	if isLearner(m) { // as in the help of "member replace"
 		d.admin("member", "remove", m.Name)
-		d.join(m, healthy.ClientURL())
+		d.join(m, d.Others(m)[0].ClientURL())
 		return
 	}
-	done := d.begin(d.at(d.root, "member", "replace", m.Name, m.PeerURL())...)
-	d.await("the new member is added", func(ctx context.Context) error {
-		if len(done) > 0 {
-			d.T.Fatalf("member replace did not wait for the new member: %v", <-done)
-		}
-		list, err := d.root.client.MemberList(ctx)
-		if err == nil && len(list.Members) == len(d.Members) {
-			return errors.New("the member list is unchanged")
-		}
-		return err
-	})
-	d.join(m, healthy.PeerURL())
+	out, done := d.beginUntil("kvorum serve",
+		d.at(d.root, "member", "replace", m.Name, m.PeerURL())...)
+	d.startAsPrinted(m, out)
 	d.finish(done)
+}
+
+// startAsPrinted starts a new member with the settings of the others, and with the flags that
+// "member add" or "member replace" has printed. The arguments of a pod cannot be changed.
+func (d *drill) startAsPrinted(m *harness.Member, output string) {
+	if !d.has(pods) {
+		output = strings.ReplaceAll(output, "HOST:2379", m.Client)
+		m.Flags = append(m.Flags, d.printed(output, "kvorum serve")[1:]...)
+	}
+	d.start(m)
+}
+
+// replaceLeader follows clustering.md#replace-or-remove-a-member for the running leader, to which
+// the clients stay connected.
+func replaceLeader(d *drill) {
+	d.install()
+	d.startClients()
+	old, next := d.Leader(), d.newMachine()
+	next.Name = old.Name
+	delete(d.enabled, old)
+	d.setMembers(append(d.Others(), next)...)
+	d.replaceManually(next)
+	d.awaitRemoval(old)
+}
+
+// awaitRemoval waits until a removed member has exited, and only then drops it from the endpoints.
+func (d *drill) awaitRemoval(m *harness.Member) {
+	if status := m.AwaitExit(); status != 0 {
+		d.T.Fatalf("%s has exited with status %d: %s", m.Name, status, m.LastLine())
+	}
+	d.awaitClients("after the removal of " + m.Name)
+	d.setMembers(d.Others(m)...)
 }
 
 // addAndRemoveMachine follows clustering.md#add-a-member and removes the first machine, or follows
@@ -70,7 +92,12 @@ func addAndRemoveMachine(d *drill) {
 	added, removed := d.newMachine(), d.Members[0]
 	d.setMembers(append(d.Others(), added)...)
 	d.replicas.Add(1)
-	d.join(added, removed.ClientURL())
+	if d.has(secured) && !d.has(pods) { // this keeps root's password off the new machine
+		out := d.admin("member", "add", added.Name, "--peer-urls="+added.PeerURL())
+		d.startAsPrinted(added, out)
+	} else {
+		d.join(added, removed.ClientURL())
+	}
 	d.await(added.Name+" is a follower", func(ctx context.Context) error {
 		status, err := added.Status(ctx)
 		if err == nil && status.IsLearner {
@@ -90,12 +117,14 @@ func addAndRemoveMachine(d *drill) {
 		d.admin("cluster", "move", "shop", "--to="+strings.Join(to, ","))
 		d.admin("cluster", "drain", removed.Name)
 	}
-	d.setMembers(d.Others(removed)...)
-	if d.replicas.Add(-1); !d.has(pods) {
+	delete(d.enabled, removed)
+	if d.replicas.Add(-1); d.has(pods) {
+		d.stop(removed)
+	} else {
 		// As in etcd, the added member counts only after 5 s. The error advises a retry.
 		d.awaitCommand(d.at(d.root, "member", "remove", removed.Name)...)
 	}
-	d.stop(removed)
+	d.awaitRemoval(removed)
 }
 
 // newAddresses follows clustering.md#move-a-member for every machine.

@@ -129,6 +129,10 @@ func (d *drill) checkWrites(s *store, m *harness.Member) {
 	defer cancel()
 	client := d.connect(s.admin, d.endpoint(s, m))
 	defer client.Close()
+	writes := s.writes
+	if s.load != nil {
+		writes = slices.Concat(writes, s.load.Acked())
+	}
 	resp, err := client.Get(ctx, loadPrefix, clientv3.WithPrefix())
 	if err != nil {
 		d.T.Fatalf("%s serves no reads on %s: %v", s.name, m.Name, err)
@@ -137,7 +141,7 @@ func (d *drill) checkWrites(s *store, m *harness.Member) {
 	for _, kv := range resp.Kvs {
 		values[string(kv.Key)] = string(kv.Value)
 	}
-	for _, w := range s.writes {
+	for _, w := range writes {
 		if values[w.Key] != w.Value {
 			d.T.Fatalf("%s on %s has lost the write of revision %d", s.name, m.Name, w.Revision)
 		}
@@ -159,7 +163,7 @@ func (d *drill) checkAccess() {
 					want, m.Name, err)
 			}
 		}
-		if expect("reader", "root"); d.has(logical) {
+		if expect("reader", "root"); d.has(logical) && d.tenants()[0].admin == "shop" {
 			expect("shop", "shop")
 		}
 	}

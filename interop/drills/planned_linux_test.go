@@ -1,9 +1,11 @@
 package drills
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/interop/harness"
@@ -20,6 +22,15 @@ func maintenance(d *drill) {
 		d.run(d.at(s, "compact", fmt.Sprint(s.revision))...)
 		d.run(d.at(s, "defrag")...)
 		d.run(d.at(s, "hashkv")...)
+		d.run(d.at(s, "quota", "set", "--prefix=public/", "--max-keys=100")...)
+	}
+	for _, s := range d.tenants() {
+		d.admin("cluster", "update", s.name, "--quota=1GiB")
+		d.admin("cluster", "status", s.name)
+		d.admin("cluster", "update", s.name, "--quota="+d.tenantQuota)
+	}
+	if !d.oldManual {
+		d.admin("status", "--bundle="+d.path("bundle.json"))
 	}
 	if d.voters > 1 {
 		d.admin("leader", "transfer", "--any")
@@ -36,28 +47,57 @@ func rollingRestart(d *drill) {
 // restartEach restarts one machine at a time, and changes it while it is stopped.
 func (d *drill) restartEach(change func(*harness.Member)) {
 	for _, m := range d.Members {
-		downtime := !d.stopIfSafe(m)
-		if downtime {
-			d.stopClients()
-			d.stop(m)
-		}
-		change(m)
-		if d.start(m); downtime {
-			d.awaitWritable()
-			d.startClients()
-		}
+		d.restart(m, change)
 	}
 }
 
-// stopIfSafe stops a machine as soon as the manual allows, and checks that every store still has a
-// quorum. It returns false if the installation cannot spare the machine.
+func (d *drill) restart(m *harness.Member, change func(*harness.Member)) {
+	downtime := d.stopForMaintenance(m)
+	change(m)
+	if d.start(m); downtime {
+		d.awaitWritable()
+		d.startClients()
+	}
+}
+
+// stopForMaintenance is like stopIfSafe, but accepts downtime, before which it stops the clients.
+func (d *drill) stopForMaintenance(m *harness.Member) (downtime bool) {
+	if d.stopIfSafe(m) {
+		return false
+	}
+	d.stopClients()
+	d.stop(m)
+	return true
+}
+
+// stopIfSafe stops a machine as soon as the manual allows. It returns false if the installation
+// cannot spare the machine.
 func (d *drill) stopIfSafe(m *harness.Member) bool {
 	if !d.canStop(m) {
 		return false
 	}
 	d.stop(m)
-	d.awaitClients("after it was reported safe to stop " + m.Name)
+	d.checkStop(m)
 	return true
+}
+
+// checkStop checks that every store has a quorum and a full copy without a machine that was allowed
+// to stop.
+func (d *drill) checkStop(m *harness.Member) {
+	if d.root.load != nil {
+		d.awaitClients("after it was reported safe to stop " + m.Name)
+	}
+	ctx, cancel := context.WithTimeout(d.Ctx, *patience)
+	defer cancel()
+	for _, s := range d.stores {
+		d.checkWrites(s, d.Others(m)[0])
+		now := d.keysAndLeases(ctx, s)
+		for _, item := range s.contents {
+			if strings.HasPrefix(item, "key ") && !slices.Contains(now, item) {
+				d.T.Fatalf("without %s, %s lacks the %s", m.Name, s.name, item)
+			}
+		}
+	}
 }
 
 func (d *drill) canStop(m *harness.Member) bool {
@@ -73,6 +113,23 @@ func (d *drill) canStop(m *harness.Member) bool {
 	return err == nil
 }
 
+// changeSettings follows audit-log.md#enable-the-audit-log, memory.md#set-the-budget,
+// autopilot.md#defaults and clustering.md#preferred-leader in one rolling restart.
+func changeSettings(d *drill) {
+	d.install()
+	d.startClients()
+	d.features |= autopilot | budget
+	preferred := d.Members[d.voters-1]
+	preferred.Flags = append(preferred.Flags, "--leader-priority=1")
+	d.restartEach(func(m *harness.Member) {
+		m.Flags = append(m.Flags, "--audit-log="+d.path(m.Name+".audit"))
+	})
+	d.UntilTrue(preferred.Name+" leads, and records writes", func() bool {
+		records, _ := os.ReadFile(d.path(preferred.Name + ".audit"))
+		return strings.Contains(string(records), loadPrefix) && d.Leader() == preferred
+	})
+}
+
 // rollingUpgrade follows upgrades.md: it upgrades with a held feature level, rolls back, and
 // upgrades permanently.
 func rollingUpgrade(d *drill) {
@@ -81,6 +138,10 @@ func rollingUpgrade(d *drill) {
 		m.Program[0] = previous
 	}
 	d.install()
+	// Release 0.3.0 does not drain forwarded connections, so the clients avoid them.
+	for i, s := range d.tenants() {
+		s.client.SetEndpoints(d.endpoints(s)[i*d.learners:][:d.voters]...)
+	}
 	d.startClients()
 	d.admin("snapshot", "save", d.path("before-upgrade.db"))
 	hold := append(slices.Clone(d.Env), "KVORUM_HOLD_UPGRADE=true")
@@ -107,7 +168,7 @@ func rotateCertificates(d *drill) {
 		s.client = d.connect(s.admin, d.endpoints(s)...)
 	}
 	d.startClients()
-	next.Issue("member", "member", "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4")
+	next.Issue("member", "member", machineHosts...)
 	certtest.Replace(d.T, trusted, nextCA)
 	d.checkAccess() // new connections use the new files without a restart
 	for _, s := range d.stores {
@@ -133,7 +194,12 @@ func replaceWitness(d *drill) {
 	d.startClients()
 	d.must(os.Rename(d.path("witness"), d.path("lost-witness")))
 	d.must(os.MkdirAll(d.path("witness"), 0o700))
+	if _, err := d.try(d.at(d.root, "status", "--can-stop="+d.Members[0].Name)...); err == nil {
+		d.T.Fatal("a member can stop right after the loss of the witness")
+	}
 	d.admin("witness", "replace", d.path("witness"))
+	d.admin("witness", "remove")
+	d.admin("witness", "add", d.path("witness"))
 	d.restartEach(func(*harness.Member) {})
 }
 

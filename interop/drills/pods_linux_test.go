@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/interop/harness"
@@ -31,7 +32,7 @@ func mountServiceAccount(t *testing.T) certtest.Pair {
 	return certtest.NewAuthority(t, dir, "ca").Issue("api", "api", "127.0.0.1")
 }
 
-// serveStatefulSet starts an API server that has only the replica count, and returns the variables
+// serveStatefulSet starts an API server that has only the StatefulSet, and returns the variables
 // with which pods find it.
 func (d *drill) serveStatefulSet(t testing.TB) (env []string) {
 	if !harness.CanMount() {
@@ -40,7 +41,12 @@ func (d *drill) serveStatefulSet(t testing.TB) (env []string) {
 	d.replicas.Store(int32(d.voters))
 	api := httptest.NewUnstartedServer(http.HandlerFunc(
 		func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, `{"spec": {"replicas": %d}}`, d.replicas.Load())
+			var timeout time.Duration
+			if d.podsWait.Load() {
+				timeout = *patience
+			}
+			fmt.Fprintf(w, `{"metadata": {"annotations": {"kvorum/can-stop-timeout": "%v"}}, `+
+				`"spec": {"replicas": %d}}`, timeout, d.replicas.Load())
 		}))
 	pair, err := tls.LoadX509KeyPair(d.apiServer.Cert, d.apiServer.Key)
 	harness.Must(t, err)
@@ -67,4 +73,36 @@ func (d *drill) podArgs() []string {
 		args = append(args, "--join-user=root:"+rootPassword)
 	}
 	return args
+}
+
+// deletePods deletes a pod while another is down, as a rollout or a drain of two nodes can, and
+// then suspends the cluster. Only the first of these may be delayed.
+func deletePods(d *drill) {
+	const delaying = "delaying the shutdown"
+	d.install()
+	d.podsWait.Store(true)
+	if d.redundant() {
+		d.startClients()
+		down, deleted, exited := d.Members[0], d.Members[1], make(chan error, 1)
+		d.stop(down)
+		delete(d.enabled, deleted)
+		go func() { exited <- deleted.Stop(*patience) }()
+		deleted.AwaitLog(delaying)
+		d.awaitClients("while " + deleted.Name + " is terminating")
+		d.start(down)
+		d.finish(exited)
+		d.checkStop(deleted)
+		d.start(deleted)
+		d.stopClients()
+		d.replicas.Store(0)
+	}
+	for _, m := range d.Members {
+		m.MarkLog()
+		if d.stop(m); strings.Contains(m.Logged(), delaying) {
+			d.T.Fatalf("%s has delayed its shutdown in vain", m.Name)
+		}
+		d.replicas.Store(0)
+	}
+	d.replicas.Store(int32(d.voters))
+	d.start(d.Members...)
 }

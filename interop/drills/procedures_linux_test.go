@@ -12,12 +12,21 @@ var procedures = []procedure{
 	{"maintenance", maintenance, always},
 	{"rolling-restart", rollingRestart, always},
 	{"rolling-upgrade", rollingUpgrade, always},
+	{"change-settings", changeSettings, without(autopilot)},
+	{"delete-pods", deletePods, with(pods)},
+	{"enable-tls", enableTLS, func(i installation) bool {
+		return !i.has(secured) && !i.has(pods) // the chart's TLS is chosen at the installation
+	}},
 	{"rotate-certificates", rotateCertificates, with(secured)},
+	{"revoke-certificates", revokeCertificates, with(secured)},
 	{"enable-archive", enableArchive, without(archive)},
+	{"rotate-archive-key", rotateArchiveKey, with(archive)},
+	{"lost-archive", lostArchive, with(archive)},
 	{"new-disks", newDisks, always},
 	{"replace-machine", replaceMachine, func(i installation) bool {
 		return i.redundant() && !i.has(pods) // a pod keeps its address, as in new-disks
 	}},
+	{"replace-leader", replaceLeader, without(pods)},
 	{"add-remove-machine", addAndRemoveMachine, always},
 	{"new-addresses", newAddresses, without(pods)},
 	{"replace-witness", replaceWitness, func(i installation) bool { return i.voters == 2 }},
@@ -30,6 +39,8 @@ var procedures = []procedure{
 	{"machine-images", machineImages, always},
 	{"quorum-loss", quorumLoss, replicated},
 	{"history-conflict", historyConflict, replicated},
+	{"merge-keys", mergeKeys, replicated},
+	{"corrupt-alarm", corruptAlarm, replicated},
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},
 }

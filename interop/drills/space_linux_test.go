@@ -73,9 +73,13 @@ func fullQuota(d *drill) {
 			d.put(s, fillerPrefix, "")
 			continue
 		}
-		d.run(d.at(s, "compact", fmt.Sprint(deleted.Header.Revision))...)
+		advice := fmt.Sprint("kvorum compact ", deleted.Header.Revision, " && kvorum alarm disarm")
+		if !d.oldManual {
+			d.awaitAdvice(s, advice)
+		}
+		d.run(d.at(s, d.printed(advice, "kvorum compact")...)...)
 		d.await("the alarm of "+s.name+" is cleared", func(ctx context.Context) error {
-			d.run(d.at(s, "alarm", "disarm")...)
+			d.run(d.at(s, d.printed(advice, "kvorum alarm")...)...)
 			_, err := s.client.Put(ctx, fillerPrefix, "")
 			return err
 		})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"net"
 	"path/filepath"
 	"slices"
@@ -26,10 +25,6 @@ const (
 	// ownerKey has the name of its store.
 	ownerKey = "public/owner"
 )
-
-// errSlowShutdown marks the one failure that a busy machine can cause: a member that stops gives
-// its requests only about a second.
-var errSlowShutdown = errors.New("a member timed out draining its requests")
 
 // store is the root or a logical cluster, with what the oracle expects of it.
 type store struct {
@@ -161,11 +156,6 @@ func (d *drill) stopClients() {
 		}
 		s.load.Stop()
 		if err := s.load.Err(); err != nil {
-			if slices.ContainsFunc(d.Created, func(m *harness.Member) bool {
-				return strings.Contains(m.Logged(), "timed out draining in-flight requests")
-			}) {
-				d.T.Error(errSlowShutdown)
-			}
 			d.T.Fatalf("planned work has failed requests to %s: %v", s.name, err)
 		}
 		s.writes = append(s.writes, s.load.Acked()...)
