@@ -8,6 +8,8 @@ import (
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/membership"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -28,12 +30,12 @@ func (a admin) Table() raftadmin.Table {
 	if a.m.replicaOrNil() == nil {
 		return raftadmin.Table{}
 	}
-	index, all := a.m.table()
+	index, all := a.m.state.Peers()
 	t := raftadmin.Table{ConfigIndex: index}
 	for _, p := range all {
 		t.Rows = append(t.Rows, raftadmin.Row{
-			ID: p.ID, Name: p.Name, PeerURLs: a.m.urls(p.Address), IsLearner: p.Learner,
-			AutoPromote: p.Promote,
+			ID: p.ID, Name: p.Name, PeerURLs: []string{a.m.client.URL(p.Address)},
+			IsLearner: p.Learner, AutoPromote: p.Promote,
 		})
 	}
 	return t
@@ -132,23 +134,27 @@ func (a admin) change(ctx context.Context, c raftadmin.Change) error {
 			return err
 		}
 	}
-	b := a.m.state.records().members()
+	if _, err := a.m.await(ctx); err != nil {
+		return err
+	}
+	b := a.m.state.Members()
 	for _, r := range c.Set {
-		p, known := b.find(r.ID)
+		p, known := b.Find(r.ID)
 		if !known {
 			return replica.ErrConfigChanged
 		}
 		p.Address, p.Promote = plainAddress(r), r.AutoPromote
-		if err := a.m.reconfigure(ctx, c.If, replica.Reconfiguration{}, []Peer{p}); err != nil {
+		update := membership.Change{Set: []hoststate.Peer{p}}
+		if err := a.m.membership.Reconfigure(ctx, c.If, update); err != nil {
 			return err
 		}
 	}
 	if len(c.Learn)+len(c.Remove) == 0 {
 		return nil
 	}
-	return a.m.reconfigure(ctx, c.If, replica.Reconfiguration{
+	return a.m.membership.Reconfigure(ctx, c.If, membership.Change{
 		Learn: c.Learn, Remove: c.Remove,
-	}, nil)
+	})
 }
 
 // plainAddress returns the peer URL of member r without its scheme, as host:port.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/host/internal/recovery"
+	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/util/tempfs"
 	"github.com/kvorum/kvorum/replica"
@@ -34,7 +36,7 @@ func (m *Member) Archive() *archive.Recorder {
 // flushArchive uploads the entries that are not archived yet.
 func (m *Member) flushArchive() {
 	if r := m.Archive(); r != nil {
-		m.lastCheckpoint()
+		m.divergence.Settle(m.ctx)
 		ctx, cancel := context.WithTimeout(context.Background(), archiveFlushTimeout)
 		defer cancel()
 		r.Flush(ctx)
@@ -97,24 +99,25 @@ func recall(
 		return nil, err
 	}
 	var fs vfs.FS = vfs.NewMem()
-	dir, log := "state", slog.New(slog.DiscardHandler)
+	const dir = "state"
 	_, isDisk := into.(*Disk)
 	if isDisk {
 		fs = tempfs.New()
 	}
 	cleanUp := func() error { return fs.RemoveAll(dir) }
-	state, err := into.open(fs, dir, nil, log)
+	o := offlineOptions(fs, dir)
+	o.Host.SkipCheck = !compare
+	state, err := into.open(o)
 	if err != nil {
 		return nil, errors.Join(err, cleanUp())
 	}
-	state.records().skipCheck.Store(!compare)
 	done, err := replayArchive(state, restore)
 	switch {
 	case err != nil:
 		err = errors.Join(err, state.Close())
 	case isDisk: // reopen the database to free its memtables and its cache
 		if err = errors.Join(state.Flush(), state.Close()); err == nil {
-			state, err = into.open(fs, dir, nil, log)
+			state, err = into.open(o)
 		}
 	default: // free the copy of the base snapshot
 		err = cleanUp()
@@ -122,27 +125,22 @@ func recall(
 	if err != nil {
 		return nil, errors.Join(err, cleanUp())
 	}
-	*into.origin() = ancestry{recalled: restoredFromArchive(state, done), cleanUp: cleanUp}
+	*into.origin() = ancestry{recalled: recovery.FromArchive(state, done), cleanUp: cleanUp}
 	return done, nil
 }
 
 // replayArchive lets restore fill an empty state, and reports a divergence from the group.
 func replayArchive(
-	state machine, restore func(archive.State) (*archive.Restored, error),
+	state storage.Machine, restore func(archive.State) (*archive.Restored, error),
 ) (*archive.Restored, error) {
 	done, err := restore(replica.NewReplay(state))
-	err = cmp.Or(state.records().haltError(), err)
-	if d := state.records().mismatch.Load(); d != nil && err == nil {
+	err = cmp.Or(state.Host().HaltError(), err)
+	if d := state.Host().Mismatch(); d != nil && err == nil {
 		done.Diverged = d
 		slog.Warn("the restored state may differ from the group's: check that this is the "+
 			"program that the group ran", "error", d)
 	}
 	return done, err
-}
-
-func restoredFromArchive(state machine, done *archive.Restored) *restored {
-	id, _ := strconv.ParseUint(done.Group, 16, 64) // as written by startArchiver
-	return &restored{state: state, group: id, highest: done.HighestIndex}
 }
 
 // startArchiver starts continuous backup, if an archive is configured. The leader writes the
@@ -162,7 +160,7 @@ func (m *Member) startArchiver(r *replica.Member) {
 		"archived state, start one member with an empty data directory and "+restore)
 	cfg.DescendsFrom = func(group string) bool {
 		id, err := strconv.ParseUint(group, 16, 64)
-		return err == nil && slices.Contains(m.state.records().members().RestoredFrom, id)
+		return err == nil && slices.Contains(m.state.Members().RestoredFrom, id)
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = m.cfg.Logger

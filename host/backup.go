@@ -42,17 +42,6 @@ func (m *Member) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	return pos.Index, nil
 }
 
-// kindOf returns the name of the function that created s.
-func kindOf(s State) string {
-	switch s.(type) {
-	case *Disk:
-		return "OnDisk"
-	case *engineState:
-		return "OnEngine"
-	}
-	return "InMemory"
-}
-
 // cancelableWriter fails once the call is canceled or the member stops.
 type cancelableWriter struct {
 	to           io.Writer

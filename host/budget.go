@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 
+	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -25,7 +26,7 @@ func (c *Config) memoryLimits() memoryLimits {
 	return memoryLimits{
 		queueBytes: l.QueueBytes, snapshotSends: l.SnapshotSends,
 		// Two databases are open while a snapshot is installed.
-		cacheBytes: l.UsableBytes / 4, memTableBytes: min(l.UsableBytes/16, memTableBytes),
+		cacheBytes: l.UsableBytes / 4, memTableBytes: min(l.UsableBytes/16, storage.MemTableBytes),
 	}
 }
 

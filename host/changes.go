@@ -1,7 +1,5 @@
 package host
 
-import "sync/atomic"
-
 // Changed returns a channel that is closed when this member's state may have changed: after Applied
 // has advanced, also because a snapshot has replaced the state (see LastRestore). One notification
 // can cover many commands. Get the channel before reading, so that no change is missed:
@@ -17,43 +15,9 @@ import "sync/atomic"
 //		case <-ctx.Done():
 //		}
 //	}
-func (m *Member) Changed() <-chan struct{} { return m.changes.next() }
+func (m *Member) Changed() <-chan struct{} { return m.changes.Next() }
 
 // LastRestore returns the index of the latest snapshot from another member that replaced this
 // member's state, or 0 if there has been none since Open. Apply was not called for the commands
 // that such a snapshot covers, so anything derived from them outside the state must be rebuilt.
-func (m *Member) LastRestore() Index { return Index(m.changes.restored.Load()) }
-
-// changeNotifier signals changes of the application's state. It allocates only if a caller waits.
-// A nil changeNotifier discards notifications.
-type changeNotifier struct {
-	waiting  atomic.Pointer[chan struct{}]
-	restored atomic.Uint64
-}
-
-func (n *changeNotifier) next() <-chan struct{} {
-	for {
-		if c := n.waiting.Load(); c != nil {
-			return *c
-		}
-		if c := make(chan struct{}); n.waiting.CompareAndSwap(nil, &c) {
-			return c
-		}
-	}
-}
-
-func (n *changeNotifier) notify() {
-	if n == nil {
-		return
-	}
-	if c := n.waiting.Swap(nil); c != nil {
-		close(*c)
-	}
-}
-
-func (n *changeNotifier) notifyRestored(at Index) {
-	if n != nil {
-		n.restored.Store(uint64(at))
-		n.notify()
-	}
-}
+func (m *Member) LastRestore() Index { return m.changes.LastRestore() }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -37,25 +39,24 @@ func (m *Member) Propose(ctx context.Context, command []byte) ([]byte, error) {
 func (m *Member) ProposeIndexed(
 	ctx context.Context, command []byte,
 ) (result []byte, at Index, err error) {
-	call, numbered := ctx.Value(callKey{}).(*request)
+	call, numbered := session.FromContext(ctx)
 	if limit := m.cfg.commandBytes(); len(command) > limit {
 		return nil, 0, &outcome{fmt.Errorf("%w: %d bytes, the maximum is %d", ErrTooLarge,
 			len(command), limit), numbered}
 	}
 	size := framingBytes + len(command)
 	if !numbered {
-		size -= maxNumberBytes
+		size -= session.MaxHeaderBytes
 	}
 	stamp, err := m.stamp(ctx, make([]byte, 0, size))
 	if err != nil {
 		return nil, 0, &outcome{err, numbered}
 	}
-	var answer *reply
+	var answer *session.Reply
 	if numbered {
 		answer, err = m.proposeNumbered(ctx, call, stamp, command)
-		call.recordError(err)
 	} else {
-		answer, err = m.replicate(ctx, append(append(stamp, kindCommand), command...))
+		answer, err = m.replicate(ctx, hoststate.AppendCommand(stamp, command))
 	}
 	result, at, err = resultOf(answer, err, numbered)
 	recordEffect(ctx, err)
@@ -64,7 +65,7 @@ func (m *Member) ProposeIndexed(
 
 // ErrLeadershipLost is returned for a proposal that is valid only in one leader's term and did not
 // reach the Raft log in that term. The command was not and will not be applied.
-var ErrLeadershipLost = errors.New("leadership was lost before the command was replicated")
+var ErrLeadershipLost = hoststate.ErrLeadershipLost
 
 // termsKey is the context key of a groupTerms. It has no fields, so a lookup does not allocate.
 type termsKey struct{}
@@ -88,24 +89,24 @@ func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := m.state.records()
-	if l.features().Level == 0 && m.state.Position().Index == 0 {
+	l := m.state.Host()
+	if l.Versions().Level == 0 && m.state.Position().Index == 0 {
 		// A new member does not have the group's feature level before its first snapshot.
 		if _, err := r.Read(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.checkServing(); err != nil {
+	if err := l.CheckServing(); err != nil {
 		return nil, err
 	}
 	terms, _ := ctx.Value(termsKey{}).(groupTerms)
 	term := terms[m.identity.Cluster]
 	switch {
-	case l.features().Level > 0:
-		if err := m.awaitClockCheck(ctx); err != nil {
+	case l.Versions().Level > 0:
+		if err := m.clock.AwaitCheck(ctx); err != nil {
 			return nil, err
 		}
-		return appendStamp(b, m.clock.now(), uint64(term)), nil
+		return hoststate.AppendStamp(b, m.clock.Now(), uint64(term)), nil
 	case term != 0:
 		return nil, ErrUpgradePending
 	}
@@ -120,7 +121,7 @@ func (m *Member) propose(
 }
 
 // replicate returns the state machine's reply to a command, or the reason why there is none.
-func (m *Member) replicate(ctx context.Context, framed []byte) (*reply, error) {
+func (m *Member) replicate(ctx context.Context, framed []byte) (*session.Reply, error) {
 	r, err := m.await(ctx)
 	if err != nil {
 		return nil, err
@@ -132,33 +133,26 @@ func (m *Member) replicate(ctx context.Context, framed []byte) (*reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer, ok := result.(*reply)
+	answer, ok := result.(*session.Reply)
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("%w: unexpected result of type %T", ErrUnknown, result)
-	case answer.err != nil && isRefusal(answer.err):
-		return nil, answer.err
+	case answer.Err != nil &&
+		(session.IsRefusal(answer.Err) || errors.Is(answer.Err, ErrLeadershipLost)):
+		return nil, answer.Err
 	}
 	return answer, nil
 }
 
-// isRefusal reports whether a reply's error means that the application did not get the command.
-func isRefusal(err error) bool {
-	_, unexamined := err.(*unexaminedParts)
-	return unexamined || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrAnswered) ||
-		errors.Is(err, ErrTooManyCalls) || errors.Is(err, errBadNumber) ||
-		errors.Is(err, ErrLeadershipLost) || errors.Is(err, ErrCommandMismatch)
-}
-
 // resultOf converts the results of replicate to those of ProposeIndexed.
-func resultOf(answer *reply, err error, numbered bool) ([]byte, Index, error) {
+func resultOf(answer *session.Reply, err error, numbered bool) ([]byte, Index, error) {
 	switch {
 	case err != nil:
 		return nil, 0, &outcome{err, numbered}
-	case answer.err != nil:
-		return nil, answer.at, rejection(answer.err)
+	case answer.Err != nil:
+		return nil, answer.Index, rejection(answer.Err)
 	}
-	return answer.result, answer.at, nil
+	return answer.Result, answer.Index, nil
 }
 
 // Read performs a linearizable read: it calls read once the local state includes every write that
@@ -166,11 +160,11 @@ func resultOf(answer *reply, err error, numbered bool) ([]byte, Index, error) {
 // so read should return quickly, and must not call Propose, Read, ReadStale or Query. If read
 // panics, the panic is logged and Read returns a *Rejected with codes.Internal.
 func (m *Member) Read(ctx context.Context, read func()) (err error) {
-	defer m.containPanic(ctx, "read callback", &err)
+	defer m.panics.contain(ctx, "read callback", &err)
 	err = m.readBarrier(ctx)
 	if err == nil {
-		m.state.read(func() {
-			if err = m.state.records().checkServing(); err == nil {
+		m.state.Read(func() {
+			if err = m.state.Host().CheckServing(); err == nil {
 				read()
 			}
 		})
@@ -183,13 +177,13 @@ func (m *Member) Read(ctx context.Context, read func()) (err error) {
 
 // readBarrier waits until the local state includes every acknowledged write and may be served.
 func (m *Member) readBarrier(ctx context.Context) error {
-	recordRead(ctx)
+	session.RecordRead(ctx)
 	r, err := m.await(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = r.Read(ctx)
-	return cmp.Or(m.state.records().checkServing(), err)
+	return cmp.Or(m.state.Host().CheckServing(), err)
 }
 
 // ReadStale calls read on the local state, which may lag behind other members, and returns the
@@ -199,10 +193,10 @@ func (m *Member) ReadStale(read func()) Index {
 	if m.replicaOrNil() == nil {
 		return 0
 	}
-	untracedReads.Add(1)
+	session.RecordUntracedRead()
 	var at Index
-	m.state.read(func() {
-		if m.state.records().checkServing() == nil {
+	m.state.Read(func() {
+		if m.state.Host().CheckServing() == nil {
 			at = m.state.Position().Index
 			read()
 		}

@@ -15,6 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -317,7 +319,7 @@ func (c Config) withDefaults() Config {
 }
 
 // framingBytes is the most that the host adds to an application's command.
-const framingBytes = stampBytes + 1 + maxNumberBytes
+const framingBytes = hoststate.StampBytes + 1 + session.MaxHeaderBytes
 
 // commandBytes returns the size limit of an application's command.
 func (c *Config) commandBytes() int {
@@ -341,14 +343,15 @@ func (c Config) validate() error {
 		return errors.New("flag --raft_id is required: give this member a unique name, such as " +
 			"--raft_id a (in a program, set Config.ID)")
 	}
-	if err := (&memberTable{Peers: []Peer{{Name: c.ID, Address: c.Address}}}).check(); err != nil {
+	alone := hoststate.MemberTable{Peers: []hoststate.Peer{{Name: c.ID, Address: c.Address}}}
+	if err := alone.Check(); err != nil {
 		return fmt.Errorf("host: %w", err)
 	}
-	if err := checkAddress(c.Address); err != nil {
+	if err := hoststate.CheckAddress(c.Address); err != nil {
 		return fmt.Errorf("--address: %w", err)
 	}
 	for _, a := range c.Join {
-		if err := checkAddress(a); err != nil {
+		if err := hoststate.CheckAddress(a); err != nil {
 			return fmt.Errorf("--join: %w", err)
 		}
 	}
@@ -361,16 +364,43 @@ func (c Config) validate() error {
 		c.TLS.validatePeers())
 }
 
-// checkAddress requires a host:port that other members can dial.
-func checkAddress(address string) error {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || port == "" || strings.ContainsAny(address, "/ ") {
-		return fmt.Errorf("invalid address %q: expected host:port, such as localhost:50051",
-			address)
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("%s is a wildcard address that other members cannot dial: use it only "+
-			"with --listen", address)
+// maxExpectedMembers limits Config.BootstrapExpect.
+const maxExpectedMembers = 15
+
+func (c Config) validateExpect() error {
+	switch {
+	case c.BootstrapExpect == 0:
+		return nil
+	case c.BootstrapExpect < 0 || c.BootstrapExpect > maxExpectedMembers:
+		return fmt.Errorf("invalid --bootstrap-expect %d: use a number from 1 to %d, such as 3",
+			c.BootstrapExpect, maxExpectedMembers)
+	case c.Bootstrap:
+		return errors.New("--raft_bootstrap and --bootstrap-expect are mutually exclusive: " +
+			"remove --raft_bootstrap")
+	case len(c.Join) == 0:
+		return errors.New("--bootstrap-expect requires --join: list the addresses of all members")
+	case c.State.origin().recalled != nil:
+		return errors.New("host: a state restored by Recall exists on one member only: start " +
+			"that member with Bootstrap instead of BootstrapExpect and Join")
 	}
 	return nil
+}
+
+// expectedMembers returns the size of the group that this member may bootstrap, or 0.
+func (c *Config) expectedMembers() int {
+	if c.Learner {
+		return 0
+	}
+	return c.BootstrapExpect
+}
+
+// minStallTimeout is the lower bound of the stall timeout, which is otherwise the election timeout.
+const minStallTimeout = time.Second
+
+// stallTimeout returns how long a member may apply nothing before it counts as stalled.
+func (c *Config) stallTimeout() time.Duration { return max(minStallTimeout, c.electionTimeout()) }
+
+func (c *Config) electionTimeout() time.Duration {
+	return cmp.Or(c.TickInterval, replica.DefaultTickInterval) *
+		time.Duration(cmp.Or(c.ElectionTicks, replica.DefaultElectionTicks))
 }

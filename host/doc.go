@@ -47,17 +47,18 @@
 //
 // # Goroutines
 //
-//	runJoin           sends join requests until the member has a group
+//	join              sends join requests until the member has a group
+//	membership        invites and promotes new members while this member is the leader
+//	discovery         finds members that have moved, and commits their addresses
+//	divergence        compares this member's results and writes with those of the voters
+//	upgrade           raises the group's version while this member is the leader
+//	clock             compares the system clock with those of the voters
+//	availability      moves leadership and clients away from a member that cannot apply
+//	witness           adds and suspends the witness as the number of voters changes
+//	watchdog          warns if Apply does not return
 //	runLeaderWatch    signals LeaderChanged
-//	runAnnounce       announces a changed address, and records the start in the Raft log
-//	runLearnerManager invites and promotes new members while this member is the leader
-//	runCheckpoints    compares this member's results and writes with those of the voters
-//	runUpgrades       raises the group's version while this member is the leader
-//	runClockChecks    compares the system clock with those of the voters
-//	witness.Run       adds and suspends the witness as the number of voters changes
+//	runAnnounce       records the start in the Raft log
 //	runWhileLeader    calls Config.WhileLeader in each term in which this member leads
-//	runAvailability   moves leadership and clients away from a member that cannot apply
-//	runWatchdog       warns if Apply does not return
 //	runShutdown       waits for the replica to stop, then stops everything else
 //
 // Close stops all of them. The gRPC and HTTP servers have their own goroutines.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -39,7 +39,7 @@ func RecallEngine(ctx context.Context, from archive.Store, p archive.Point, e En
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-		state, err := into.open(vfs.Default, work, nil, slog.New(slog.DiscardHandler))
+		state, err := into.open(offlineOptions(vfs.Default, work))
 		if err != nil {
 			return nil, err
 		}
@@ -49,7 +49,7 @@ func RecallEngine(ctx context.Context, from archive.Store, p archive.Point, e En
 		if err == nil {
 			err = state.Flush()
 		}
-		database := filepath.Join(work, state.(*onEngine).current)
+		database := state.(*storage.EngineState).Database()
 		if err := errors.Join(err, state.Close()); err != nil {
 			return nil, err
 		}

@@ -3,12 +3,13 @@ package host
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -32,16 +33,6 @@ var (
 	ErrBadChange = replica.ErrBadChange
 )
 
-// badChange returns an error that matches ErrBadChange but has only the given message.
-func badChange(format string, args ...any) error {
-	return &changeError{fmt.Errorf(format, args...)}
-}
-
-type changeError struct{ error }
-
-// Unwrap returns ErrBadChange and the formatted error.
-func (e *changeError) Unwrap() []error { return []error{ErrBadChange, e.error} }
-
 // flagError wraps an error whose message mentions flags of "kvorum serve".
 type flagError struct{ error }
 
@@ -64,7 +55,7 @@ var ErrUnknown = replica.ErrUnknown
 //
 // The member stops with that error and stores nothing of the command, whose proposer receives
 // ErrUnknown. The other members apply the command, and so does this member after a restart.
-var ErrLocalFailure = errors.New("local failure")
+var ErrLocalFailure = hoststate.ErrLocalFailure
 
 // ErrRemoved is the stop reason of a member that was removed from its group.
 var ErrRemoved = replica.ErrRemoved
@@ -88,16 +79,15 @@ func (r *Rejected) Error() string { return r.Text }
 // GRPCStatus returns the status that a client receives if a handler returns r.
 func (r *Rejected) GRPCStatus() *status.Status { return status.New(r.Code, r.Text) }
 
-// rejection converts a state machine error to a form that can be stored, so that all members and
-// all retries return the same error.
-func rejection(err error) *Rejected {
+// rejection converts an error of the state machine to the one that the caller receives.
+func rejection(err error) *Rejected { return (*Rejected)(session.Reject(storable(err))) }
+
+// storable converts a *Rejected to its internal form, and returns any other error unchanged.
+func storable(err error) error {
 	if r, ok := err.(*Rejected); ok {
-		return r
+		return (*session.Rejection)(r)
 	}
-	if s, ok := status.FromError(err); ok && s.Code() != codes.OK {
-		return &Rejected{Code: s.Code(), Text: s.Message()}
-	}
-	return &Rejected{Code: codes.FailedPrecondition, Text: err.Error()}
+	return err
 }
 
 // outcome wraps an error of Propose or Read with the gRPC status code that tells a client whether
@@ -122,7 +112,8 @@ func codeOf(err error, numbered bool) codes.Code {
 		return codes.Unknown
 	case errors.Is(err, ErrOverloaded), errors.Is(err, ErrTooManyCalls):
 		return codes.ResourceExhausted
-	case errors.Is(err, ErrTooLarge), errors.Is(err, errBadNumber), errors.Is(err, ErrBadChange):
+	case errors.Is(err, ErrTooLarge), errors.Is(err, session.ErrBadHeader),
+		errors.Is(err, ErrBadChange):
 		return codes.InvalidArgument
 	case errors.Is(err, ErrSessionExpired):
 		return codes.Aborted

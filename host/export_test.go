@@ -1,9 +1,13 @@
 package host
 
-import "time"
+import (
+	"time"
+
+	"github.com/kvorum/kvorum/host/internal/session"
+)
 
 // SkewClock shifts the member's system clock.
-func (m *Member) SkewClock(by time.Duration) { m.clock.skew.Store(int64(by)) }
+func (m *Member) SkewClock(by time.Duration) { m.clock.SetSkew(by) }
 
-// CallSite is callSite.
-var CallSite = callSite
+// CallSite is session.CallSite.
+var CallSite = session.CallSite

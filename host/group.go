@@ -15,13 +15,6 @@ import (
 	"github.com/kvorum/kvorum/host/hostpb"
 )
 
-// maxAncestors bounds the chain of restores that a group remembers.
-const maxAncestors = 16
-
-// firstSession returns the ID after which a new group numbers its sessions. It is derived from
-// the random group ID, so a session of one group is never valid in another.
-func firstSession(group uint64) uint64 { return group >> 2 }
-
 // errOtherGroup is returned for a call that is addressed to another group.
 var errOtherGroup = errors.New("the member does not belong to the client's group")
 
@@ -42,7 +35,7 @@ func (m *Member) checkGroup(ctx context.Context) (restored bool, err error) {
 	case want == m.identity.Cluster:
 		return false, nil
 	}
-	return slices.Contains(m.state.records().members().RestoredFrom, want), &outcome{
+	return slices.Contains(m.state.Members().RestoredFrom, want), &outcome{
 		fmt.Errorf("%w: %q at %s is in group %x, not %x", errOtherGroup, m.cfg.ID, m.cfg.Address,
 			m.identity.Cluster, want), false}
 }

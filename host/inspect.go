@@ -1,18 +1,13 @@
 package host
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"math"
-	"os"
-	"path/filepath"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/host/internal/divergence"
+	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
@@ -70,136 +65,22 @@ func inspect(dir string, e Engine, visit func(key, value []byte) error) (*Inspec
 		return nil, fmt.Errorf("%s: %w: stop the member first", dir, err)
 	}
 	defer lock.Close()
-	in, states := new(Inspection), datadir.StatePath(vfs.Default, dir)
-	if err := checkPresent(vfs.Default, states); err != nil {
-		return nil, err
+	var engine storage.Engine
+	if e != nil {
+		engine = engineAdapter{e}
 	}
-	if in.Diverged, err = durable.Exists(vfs.Default,
-		filepath.Join(dir, divergedFile)); err != nil {
-		return nil, err
-	}
-	isEngine, err := durable.Exists(vfs.Default, filepath.Join(states, engineFile))
+	s, err := storage.Inspect(dir, engine, visit)
 	if err != nil {
 		return nil, err
 	}
-	switch _, err = os.Stat(filepath.Join(states, memoryFile)); {
-	case isEngine:
-		err = in.readEngine(states, e)
-	case e != nil:
-		err = fmt.Errorf("%s was not created with host.OnEngine: use host.Inspect", dir)
-	case err == nil:
-		err = in.readMemory(states)
-	case errors.Is(err, os.ErrNotExist):
-		err = in.readDisk(states, visit)
-	}
+	diverged, err := durable.Exists(vfs.Default, divergence.MarkerPath(vfs.Default, dir))
 	if err != nil {
 		return nil, err
 	}
-	return in, nil
+	return &Inspection{
+		Kind: s.Kind, Index: s.Position.Index, Term: uint64(s.Position.Term),
+		Members: publicPeers(s.Members), RestoredFrom: s.RestoredFrom, Version: s.Version,
+		Sessions: s.Sessions, Keys: s.Keys, Bytes: s.Bytes, Database: s.Database,
+		Diverged: diverged,
+	}, nil
 }
-
-func (in *Inspection) describe(kind string, state machine) {
-	pos, l := state.Position(), state.records()
-	in.Kind, in.Index, in.Term = kind, pos.Index, uint64(pos.Term)
-	in.Version, in.Sessions = l.features().Version, len(l.sessions.byID)
-	in.RestoredFrom = l.members().RestoredFrom
-	for _, p := range l.members().Peers {
-		p.Learner = !pos.Config.IsVoter(p.ID)
-		in.Members = append(in.Members, p)
-	}
-}
-
-func (in *Inspection) readMemory(dir string) error {
-	state, err := InMemory(sizeOnly{&in.Bytes}).open(vfs.Default, dir, nil,
-		slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
-	in.describe("InMemory", state)
-	return state.Close()
-}
-
-// sizeOnly is a StateMachine that only measures the snapshot of an unknown application.
-type sizeOnly struct{ bytes *int64 }
-
-func (sizeOnly) MaxVersion() uint64           { return math.MaxUint64 }
-func (sizeOnly) Apply([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }
-func (sizeOnly) Snapshot(io.Writer) error     { return errors.ErrUnsupported }
-
-func (s sizeOnly) Restore(r io.Reader) (err error) {
-	*s.bytes, err = io.Copy(io.Discard, r)
-	return err
-}
-
-func (in *Inspection) readDisk(dir string, visit func(key, value []byte) error) (err error) {
-	m := &onDisk{stateDir: stateDir{vfs.Default, dir}, host: newHostState(&memberTable{})}
-	m.host.maxVersion = math.MaxUint64
-	name, _, err := m.readPointer(currentFile)
-	if err != nil {
-		return err
-	}
-	db, err := pebble.Open(m.join(name), &pebble.Options{
-		FS: unlockedFS{m.fs}, ReadOnly: true, DisableWAL: true,
-		Logger:        pebbleLogger{slog.New(slog.DiscardHandler)},
-		EventListener: &pebble.EventListener{DataCorruption: m.onCorruption},
-	})
-	if err != nil {
-		return fmt.Errorf("open database in %s: %w", m.join(name), err)
-	}
-	// The recorded corruption names the file.
-	defer func() { err = errors.Join(cmp.Or(m.failure(), err), db.Close()) }()
-	if err := m.loadMetadata(db); err != nil {
-		return fmt.Errorf("%s: %w", m.join(name), err)
-	}
-	in.describe("OnDisk", m)
-	r := &Reader{from: db}
-	for key, value := range r.Scan(nil, nil) {
-		in.Keys++
-		in.Bytes += int64(len(key) + len(value))
-		if visit != nil {
-			if err := visit(key, value); err != nil {
-				return err
-			}
-		}
-	}
-	return r.err
-}
-
-// readEngine measures the files of an Engine, and reads their metadata unless e is nil.
-func (in *Inspection) readEngine(dir string, e Engine) error {
-	m := &onEngine{stateDir: stateDir{vfs.Default, dir}, host: newHostState(&memberTable{})}
-	m.host.maxVersion = math.MaxUint64
-	name, _, err := m.readPointer(engineFile)
-	if err != nil {
-		return err
-	}
-	in.Kind, in.Database = "OnEngine", m.join(name)
-	err = filepath.Walk(in.Database, func(_ string, info os.FileInfo, err error) error {
-		if err == nil && !info.IsDir() {
-			in.Bytes += info.Size()
-		}
-		return err
-	})
-	switch {
-	case err != nil:
-		return err
-	case in.Bytes == 0: // Open would create a database
-		return fmt.Errorf("the database in %s is missing", in.Database)
-	case e == nil:
-		return nil
-	}
-	metadata, err := e.Open(in.Database)
-	if err != nil {
-		return fmt.Errorf("open the database in %s: %w", in.Database, err)
-	}
-	if err := errors.Join(m.loadMetadata(metadata), e.Close()); err != nil {
-		return fmt.Errorf("%s: %w", in.Database, err)
-	}
-	in.describe(in.Kind, m)
-	return nil
-}
-
-// unlockedFS keeps Pebble from writing its lock file. Inspect holds the directory's lock instead.
-type unlockedFS struct{ vfs.FS }
-
-func (unlockedFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }

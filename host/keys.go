@@ -1,166 +1,51 @@
 package host
 
 import (
-	"errors"
 	"iter"
-	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/kvorum/kvorum/host/internal/storage"
 )
 
 // Reader reads the keys of an on-disk state. It is valid only inside the function that received it,
 // and is not safe for concurrent use. After a disk error the affected keys appear to be missing,
 // and the error is reported by the code that provided the Reader, such as Disk.View.
-type Reader struct {
-	from pebble.Reader
-	err  error
-}
-
-func appKey(key []byte) []byte {
-	out := make([]byte, 0, 1+len(key))
-	return append(append(out, appPrefix), key...)
-}
+type Reader struct{ keys *storage.Reader }
 
 // Get returns the value of key, or nil if the key does not exist.
-func (r *Reader) Get(key []byte) []byte { return r.get(appKey(key)) }
-
-func (r *Reader) get(key []byte) []byte {
-	value, closer, err := r.from.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		r.err = errors.Join(r.err, err)
-		return nil
-	}
-	out := append([]byte{}, value...) // an empty value must not be nil
-	r.err = errors.Join(r.err, closer.Close())
-	return out
-}
+func (r *Reader) Get(key []byte) []byte { return r.keys.Get(key) }
 
 // Scan yields the keys in [from, to) and their values in ascending order. A nil from or to leaves
 // that end unbounded. The caller may retain the keys and values.
-func (r *Reader) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
-	return r.strip(r.scan(bounds(from, to)))
-}
+func (r *Reader) Scan(from, to []byte) iter.Seq2[[]byte, []byte] { return r.keys.Scan(from, to) }
 
 // ScanBack is like Scan, in descending order.
 func (r *Reader) ScanBack(from, to []byte) iter.Seq2[[]byte, []byte] {
-	low, high := bounds(from, to)
-	return r.strip(r.walk(low, high, (*pebble.Iterator).Last, (*pebble.Iterator).Prev))
-}
-
-func bounds(from, to []byte) (low, high []byte) {
-	if to == nil {
-		return appKey(from), []byte{appPrefix + 1}
-	}
-	return appKey(from), appKey(to)
-}
-
-func (r *Reader) strip(all iter.Seq2[[]byte, []byte]) iter.Seq2[[]byte, []byte] {
-	return func(yield func([]byte, []byte) bool) {
-		for key, value := range all {
-			// Pebble reuses both buffers, also for other goroutines once the loop has ended.
-			n := len(key) - 1
-			both := slices.Concat(key[1:], value)
-			if !yield(both[:n:n], both[n:]) {
-				return
-			}
-		}
-	}
-}
-
-func (r *Reader) scan(low, high []byte) iter.Seq2[[]byte, []byte] {
-	return r.walk(low, high, (*pebble.Iterator).First, (*pebble.Iterator).Next)
-}
-
-func (r *Reader) walk(
-	low, high []byte, first, next func(*pebble.Iterator) bool,
-) iter.Seq2[[]byte, []byte] {
-	return func(yield func([]byte, []byte) bool) {
-		it, err := r.from.NewIter(&pebble.IterOptions{LowerBound: low, UpperBound: high})
-		if err != nil {
-			r.err = errors.Join(r.err, err)
-			return
-		}
-		defer func() { r.err = errors.Join(r.err, it.Close()) }()
-		for ok := first(it); ok; ok = next(it) {
-			value, err := it.ValueAndErr()
-			if err != nil {
-				r.err = errors.Join(r.err, err)
-				return
-			}
-			if !yield(it.Key(), value) {
-				return
-			}
-		}
-	}
+	return r.keys.ScanBack(from, to)
 }
 
 // Batch holds the reads and writes of one command. Its writes are applied atomically and are
 // visible to its own reads. All members must make the same writes, in any order; see ErrDiverged.
 type Batch struct {
 	Reader
-	batch *pebble.Batch
-	info  CommandInfo
-	// writes is the sum of hashWrite over all writes.
-	writes uint64
+	batch *storage.Batch
 }
 
 // Index returns the index of the Raft entry that holds the command. Concurrent commands can share
 // an index; see Indexed.
-func (b *Batch) Index() Index { return b.info.Index }
+func (b *Batch) Index() Index { return b.batch.Info.Index }
 
 // Time returns the command's replicated timestamp; see CommandInfo.
-func (b *Batch) Time() time.Time { return b.info.Time }
+func (b *Batch) Time() time.Time { return b.batch.Info.Time }
 
 // Version returns the group's application version at this command; see Versioned.
-func (b *Batch) Version() uint64 { return b.info.Version }
+func (b *Batch) Version() uint64 { return b.batch.Info.Version }
 
 // Set sets the value of a key.
-func (b *Batch) Set(key, value []byte) {
-	b.writes += hashWrite(1, key, value)
-	b.err = errors.Join(b.err, b.batch.Set(appKey(key), value, nil))
-}
+func (b *Batch) Set(key, value []byte) { b.batch.Set(key, value) }
 
 // Delete deletes a key if it exists.
-func (b *Batch) Delete(key []byte) {
-	b.writes += hashWrite(2, key, nil)
-	b.err = errors.Join(b.err, b.batch.Delete(appKey(key), nil))
-}
+func (b *Batch) Delete(key []byte) { b.batch.Delete(key) }
 
 // DeleteRange deletes the keys in [from, to), with the same bounds as Scan.
-func (b *Batch) DeleteRange(from, to []byte) {
-	low, high := bounds(from, to)
-	b.writes += hashWrite(3, low, high)
-	b.err = errors.Join(b.err, b.batch.DeleteRange(low, high, nil))
-}
-
-// changes collects the host records that a command has modified.
-type changes []change
-
-type change struct {
-	key, value []byte // a nil value deletes the record
-}
-
-func (c *changes) set(key, value []byte) {
-	*c = append(*c, change{hostKey(key), slices.Clip(value)})
-}
-
-func (c *changes) remove(key []byte) { *c = append(*c, change{hostKey(key), nil}) }
-
-func (c changes) write(b *pebble.Batch) error {
-	for _, one := range c {
-		var err error
-		if one.value == nil {
-			err = b.Delete(one.key, nil)
-		} else {
-			err = b.Set(one.key, one.value, nil)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (b *Batch) DeleteRange(from, to []byte) { b.batch.DeleteRange(from, to) }

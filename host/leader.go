@@ -21,7 +21,8 @@ func (m *Member) Leader() (Peer, bool) {
 	if r == nil || m.ctx.Err() != nil {
 		return Peer{}, false
 	}
-	return m.state.records().members().find(r.Leadership().Leader)
+	p, known := m.state.Members().Find(r.Leadership().Leader)
+	return Peer(p), known
 }
 
 // LeaderChanged returns a channel that is closed when the result of Leader or IsLeader may have
@@ -74,7 +75,6 @@ func (t *leaderNotifier) notify() {
 
 // runLeaderWatch forwards leader and membership changes to LeaderChanged, and logs each new leader.
 func (m *Member) runLeaderWatch() {
-	defer m.running.Done()
 	var logged MemberID
 	for {
 		_, changed := m.replica.LeaderChanged() // subscribe first, so that no change is missed

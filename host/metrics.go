@@ -62,7 +62,7 @@ func newMetrics(m *Member) *metrics {
 			func() bool { return m.Status().Leader != 0 }),
 		flag("kvorum_host_apply_stalled",
 			"1 if this member has stopped applying committed entries, 0 otherwise.",
-			m.availability.stalled.Load),
+			m.availability.Stalled),
 		gauge("kvorum_host_history_conflicts", "Number of peers whose data has another history.",
 			func() float64 { return float64(len(m.Conflicts())) }),
 		flag("kvorum_host_diverged",
@@ -75,7 +75,7 @@ func newMetrics(m *Member) *metrics {
 				if m.replicaOrNil() == nil {
 					return 0
 				}
-				return float64(m.state.records().features().Level)
+				return float64(m.state.Versions().Level)
 			}),
 		gauge("kvorum_host_members", "Number of members in the group, including learners.",
 			func() float64 { return float64(len(m.Members())) }),

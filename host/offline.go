@@ -3,12 +3,14 @@ package host
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/raft/offline"
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/offline"
+	"github.com/kvorum/kvorum/host/internal/session"
+	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -26,7 +28,7 @@ func applicationOf(state any) any {
 
 // offlineState implements offline.State.
 type offlineState struct {
-	machine
+	storage.Machine
 	state State
 }
 
@@ -38,11 +40,12 @@ func openOffline(state any, fs vfs.FS, dir string) (offline.State, error) {
 	if err := s.claim(); err != nil {
 		return nil, err
 	}
-	first := &memberTable{
-		Peers:    []Peer{{Name: "a", ID: 1, Address: "a:1"}},
-		versions: versions{featureLevel, s.maxVersion()},
+	o := offlineOptions(fs, dir)
+	o.First = hoststate.Initial{
+		Peers:    []hoststate.Peer{{Name: "a", ID: 1, Address: "a:1"}},
+		Versions: hoststate.Versions{Level: hoststate.FeatureLevel, Version: s.maxVersion()},
 	}
-	m, err := s.open(fs, dir, first, slog.New(slog.DiscardHandler))
+	m, err := s.open(o)
 	if err != nil {
 		s.free()
 		return nil, err
@@ -55,7 +58,7 @@ func (s offlineState) entries(commands ...offline.Command) (all []group.Entry, p
 	pos = s.Position()
 	for _, c := range commands {
 		pos.Index++
-		framed := append(append(appendStamp(nil, c.Time, 0), kindCommand), c.Data...)
+		framed := hoststate.AppendCommand(hoststate.AppendStamp(nil, c.Time, 0), c.Data)
 		all = append(all, group.Entry{
 			Index: pos.Index, Term: pos.Term, Local: true, Commands: [][]byte{framed},
 		})
@@ -66,40 +69,40 @@ func (s offlineState) entries(commands ...offline.Command) (all []group.Entry, p
 func (s offlineState) Execute(
 	commands ...offline.Command,
 ) (results []string, writes string, err error) {
-	l := s.records()
-	l.running.hash = firstHash
+	s.Host().TakeHash()
 	entries, pos := s.entries(commands...)
 	if err := s.Apply(entries, pos); err != nil {
 		return nil, "", err
 	}
 	for _, e := range entries {
-		if r := e.Results[0].(*reply); r.err != nil {
+		if r := e.Results[0].(*session.Reply); r.Err != nil {
 			results = append(results, offline.Rejection)
 		} else {
-			results = append(results, fmt.Sprintf("result %q", r.result))
+			results = append(results, fmt.Sprintf("result %q", r.Result))
 		}
 	}
 	if _, isDisk := s.state.(*Disk); isDisk {
-		writes = fmt.Sprintf("writes %016x", l.running.hash)
+		writes = fmt.Sprintf("writes %016x", s.Host().TakeHash())
 	}
 	return results, writes, nil
 }
 
 func (s offlineState) Interrupt(c offline.Command) {
 	entries, pos := s.entries(c)
-	unsupported := upgradeCommand(versions{Level: featureLevel + 1}, pos.ConfigIndex, c.Time)
+	future := hoststate.Versions{Level: hoststate.FeatureLevel + 1}
+	unsupported := hoststate.UpgradeCommand(future, pos.ConfigIndex, c.Time)
 	entries[0].Commands = append(entries[0].Commands, unsupported)
 	_ = s.Apply(entries, pos) // halts the state
 }
 
 func (s offlineState) Describe(queries [][]byte) (string, error) {
 	var parts []string
-	if l := s.records(); l.hasher != nil {
-		hash := l.hasher.StateHash(l.features().Version)
+	if hasher, ok := applicationOf(s.state).(StateHasher); ok {
+		hash := hasher.StateHash(s.Versions().Version)
 		parts = append(parts, fmt.Sprintf("state hash %x", hash))
 	}
 	for _, q := range queries {
-		answer, err := s.query(q)
+		answer, err := s.state.query(s.Machine, q)
 		switch {
 		case errors.Is(err, errNoQueries):
 			return "", err
@@ -114,5 +117,5 @@ func (s offlineState) Describe(queries [][]byte) (string, error) {
 
 func (s offlineState) Close() error {
 	defer s.state.free()
-	return s.machine.Close()
+	return s.Machine.Close()
 }

@@ -3,10 +3,14 @@ package host
 import (
 	"context"
 	"encoding/binary"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/host/internal/discovery"
 )
 
 // The service kvorum.host.v1.Peer is served only on Raft connections. Its requests are a
@@ -23,16 +27,14 @@ const (
 )
 
 func (m *Member) registerPeerServices(r grpc.ServiceRegistrar) {
-	m.registerAddressService(r)
+	hostpb.RegisterHostServer(r, addressService{addresses: m.addresses})
+	m.witness.Register(r)
 	r.RegisterService(&grpc.ServiceDesc{ServiceName: peerService, Methods: []grpc.MethodDesc{
 		peerMethod(clockMethod, func(uint64) []uint64 {
-			return []uint64{uint64(m.clock.system().UnixNano())}
+			return []uint64{uint64(m.clock.System().UnixNano())}
 		}),
-		peerMethod(trailMethod, func(checkpoint uint64) (out []uint64) {
-			for _, c := range m.state.records().trail.before(Index(checkpoint)) {
-				out = append(out, uint64(c.index), c.effects)
-			}
-			return out
+		peerMethod(trailMethod, func(checkpoint uint64) []uint64 {
+			return m.state.Host().Trail(Index(checkpoint))
 		}),
 	}}, nil)
 }
@@ -73,4 +75,45 @@ func (m *Member) queryPeer(id MemberID, method string, argument uint64) (out []u
 		out = append(out, binary.BigEndian.Uint64(b))
 	}
 	return out
+}
+
+// voterClocks returns the system time of the connected voters.
+func (m *Member) voterClocks() []time.Time {
+	var (
+		mu    sync.Mutex
+		all   sync.WaitGroup
+		peers []time.Time
+	)
+	for _, id := range m.state.Position().Config.Voters {
+		if id == m.id || id.IsWitness() || !m.contacts.recent(id, m.cfg.stallTimeout()) &&
+			!m.transport.PeerStatus(id).Active() {
+			continue
+		}
+		all.Go(func() {
+			if resp := m.queryPeer(id, clockMethod, 0); len(resp) == 1 {
+				mu.Lock()
+				defer mu.Unlock()
+				peers = append(peers, time.Unix(0, int64(resp[0])))
+			}
+		})
+	}
+	all.Wait()
+	return peers
+}
+
+// addressService serves Members on the Raft connections. It returns the latest addresses, committed
+// or not, so that two members that have both moved find each other through a third.
+type addressService struct {
+	hostpb.UnimplementedHostServer
+	addresses *discovery.Tracker
+}
+
+func (s addressService) Members(
+	context.Context, *hostpb.MembersRequest,
+) (*hostpb.MembersResponse, error) {
+	resp := &hostpb.MembersResponse{}
+	for id, address := range s.addresses.Latest() {
+		resp.Members = append(resp.Members, &hostpb.Member{Id: uint64(id), Address: address})
+	}
+	return resp, nil
 }

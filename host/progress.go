@@ -40,11 +40,11 @@ func (m *Member) Progress(ctx context.Context) (out []PeerProgress) {
 	committed := r.Leadership().Committed
 	all, _ := r.Progress(ctx) // nil after an error
 	for _, p := range all {
-		if peer, known := m.state.records().members().find(p.Member); known && p.Member != m.id {
+		if peer, known := m.state.Members().Find(p.Member); known && p.Member != m.id {
 			peer.Learner = p.Learner
 			last := m.contacts.last(p.Member)
 			out = append(out, PeerProgress{
-				Peer: peer, Active: p.Active, LastContact: last,
+				Peer: Peer(peer), Active: p.Active, LastContact: last,
 				Lag: uint64(committed - min(committed, p.Match)),
 			})
 		}

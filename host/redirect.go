@@ -16,7 +16,8 @@ import (
 // errUnavailable is returned for a call that the client should retry on another member.
 var errUnavailable = errors.New("this member cannot serve the call")
 
-// errNoProgress is the errUnavailable of a member that runAvailability has found unavailable.
+// errNoProgress is the errUnavailable of a member that its availability.Monitor has found
+// unavailable.
 var errNoProgress = fmt.Errorf("%w because it has no leader or its state machine is stalled: "+
 	"check that a majority of the members are running", errUnavailable)
 
@@ -64,7 +65,7 @@ func (m *Member) redirectCall(
 	if !isRedirectable(ctx, info.FullMethod) {
 		return handle(ctx, req)
 	}
-	period := m.availability.period.Load().ctx
+	period := m.availability.Period()
 	if period.Err() != nil {
 		if !m.IsLeader() {
 			return nil, &outcome{errNoProgress, false}

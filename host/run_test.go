@@ -9,11 +9,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/kvorum/kvorum/host/internal/storage"
 )
 
 // hangingLog is a state machine whose Apply blocks until released is closed.
 type hangingLog struct {
-	appendLog
+	echo
 	released chan struct{}
 }
 
@@ -62,11 +64,11 @@ func TestSecondSignalEndsRun(t *testing.T) {
 
 func TestFatalPanicIsNotContained(t *testing.T) {
 	defer func() {
-		if _, ok := recover().(fatalPanic); !ok {
+		if _, ok := recover().(storage.FatalPanic); !ok {
 			t.Error("a disk error during a query did not end the process")
 		}
 	}()
 	var err error
-	defer new(Member).containPanic(t.Context(), "query", &err)
-	fatal(errors.New("corrupt file"))
+	defer new(panicGuard).contain(t.Context(), "query", &err)
+	panic(storage.FatalPanic("corrupt file"))
 }

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
@@ -42,17 +42,16 @@ type servers struct {
 	grpc *grpc.Server
 	http *http.Server
 	// admin also publishes leadership in the health service.
-	admin     *raftadmin.Service
-	wait      sync.WaitGroup
-	calls     gate
-	responses recentResponses
+	admin *raftadmin.Service
+	wait  sync.WaitGroup
+	calls gate
 	// hasHandlers is set if the HTTP server has handlers of the application.
 	hasHandlers bool
 }
 
 // serve starts the servers.
 func (m *Member) serve() error {
-	meter := m.metrics
+	meter, sessions := m.metrics, &session.Interceptor{Origin: m.groupIDs}
 	opts := append([]grpc.ServerOption{
 		grpc.Creds(portmux.Credentials()),
 		grpc.MaxRecvMsgSize(cmp.Or(m.cfg.Limits.CommandBytes, replica.DefaultCommandBytes) +
@@ -60,12 +59,13 @@ func (m *Member) serve() error {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 			MinTime: 5 * time.Second, PermitWithoutStream: true,
 		}),
-		grpc.ChainUnaryInterceptor(meter.unary, reportOutcome, m.servers.admitCall, m.authorizeCall,
-			m.checkGroupOfCall, m.redirectCall, m.numberCalls, m.containCall),
-		grpc.ChainStreamInterceptor(m.checkGroupOfStream, m.redirectStream, m.containStream),
+		// The number of these interceptors affects session.CallSite.
+		grpc.ChainUnaryInterceptor(meter.unary, reportOutcome, m.servers.admitCall,
+			m.cfg.authorizeCall, m.checkGroupOfCall, m.redirectCall, sessions.Intercept,
+			m.panics.containCall),
+		grpc.ChainStreamInterceptor(m.checkGroupOfStream, m.redirectStream, m.panics.containStream),
 	}, m.cfg.ServerOptions...)
 	m.servers.grpc = grpc.NewServer(opts...)
-	m.health = health.NewServer()
 	leaderHealth{m}.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	healthpb.RegisterHealthServer(m.servers.grpc, m.health)
 	hostpb.RegisterHostServer(m.servers.grpc, service{m: m})
@@ -82,7 +82,8 @@ func (m *Member) serve() error {
 	if m.servers.hasHandlers = m.cfg.HTTPHandlers != nil; m.servers.hasHandlers {
 		m.cfg.HTTPHandlers(m, mux)
 	}
-	m.servers.http = newHTTPServer(allowOrigins(m.cfg.AllowedOrigins, m.containRequests(mux)))
+	handler := allowOrigins(m.cfg.AllowedOrigins, m.panics.containRequests(mux))
+	m.servers.http = newHTTPServer(handler)
 	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
 	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
 	return nil

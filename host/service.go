@@ -3,18 +3,17 @@ package host
 import (
 	"context"
 	"encoding/binary"
-	"net"
 	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/membership"
+	"github.com/kvorum/kvorum/host/internal/probe"
 )
 
 // service implements the built-in hostpb.Host service.
@@ -30,10 +29,10 @@ var unauthorizedMethods = []string{hostpb.Host_Hello_FullMethodName,
 
 func (s service) Hello(ctx context.Context, _ *hostpb.HelloRequest) (*hostpb.HelloResponse, error) {
 	resp := &hostpb.HelloResponse{Name: s.m.cfg.ID, Id: uint64(s.m.id), Address: s.m.cfg.Address}
-	if expect := s.m.expectedMembers(); expect > 0 {
-		first := s.m.firstVersions()
+	if expect := s.m.cfg.expectedMembers(); expect > 0 {
+		first := s.m.cfg.firstVersions()
 		resp.Expect, resp.Level, resp.Version = uint32(expect), first.Level, first.Version
-		_ = grpc.SetHeader(ctx, metadata.Pairs(initialDataKey, *s.m.initialData.Load()))
+		_ = grpc.SetHeader(ctx, metadata.Pairs(probe.InitialDataKey, s.m.joiner.InitialData()))
 	}
 	if s.m.replicaOrNil() != nil {
 		resp.Cluster = s.m.identity.Cluster
@@ -46,8 +45,8 @@ func (s service) Members(
 ) (*hostpb.MembersResponse, error) {
 	leader, _ := s.m.Leader()
 	return &hostpb.MembersResponse{
-		Members: peersToProto(s.m.Members()), Leader: uint64(leader.ID),
-		Founders: s.m.savedFounders(),
+		Members: membership.ToProto(s.m.peers()), Leader: uint64(leader.ID),
+		Founders: s.m.joiner.Founders(),
 	}, nil
 }
 
@@ -72,7 +71,7 @@ func (s service) OpenSession(
 	ctx context.Context, _ *hostpb.OpenSessionRequest,
 ) (*hostpb.OpenSessionResponse, error) {
 	// safe to retry: an extra session is harmless
-	result, _, err := s.m.propose(ctx, []byte{kindOpen}, true)
+	result, _, err := s.m.propose(ctx, hoststate.OpenCommand(), true)
 	if err != nil {
 		return nil, err
 	}
@@ -98,11 +97,11 @@ func (s service) Query(
 // Query set. If the query panics, the panic is logged and Query returns a *Rejected with
 // codes.Internal.
 func (m *Member) Query(ctx context.Context, query []byte) (_ []byte, err error) {
-	defer m.containPanic(ctx, "query", &err)
+	defer m.panics.contain(ctx, "query", &err)
 	if err := m.readBarrier(ctx); err != nil {
 		return nil, &outcome{err, true}
 	}
-	answer, err := m.state.query(query)
+	answer, err := m.cfg.State.query(m.state, query)
 	if err != nil {
 		return nil, rejection(err)
 	}
@@ -121,8 +120,8 @@ func asStatus(err error) error {
 }
 
 // authorize calls Config.Authorize for the methods of the built-in services.
-func (m *Member) authorize(ctx context.Context, method string) error {
-	if m.cfg.Authorize == nil || !isOwn(method) {
+func (c *Config) authorize(ctx context.Context, method string) error {
+	if c.Authorize == nil || !isOwn(method) {
 		return nil
 	}
 	for _, o := range unauthorizedMethods {
@@ -130,7 +129,7 @@ func (m *Member) authorize(ctx context.Context, method string) error {
 			return nil
 		}
 	}
-	return m.cfg.Authorize(ctx, method)
+	return c.Authorize(ctx, method)
 }
 
 func isOwn(method string) bool {
@@ -138,72 +137,14 @@ func isOwn(method string) bool {
 		strings.HasPrefix(method, "/"+hostpb.Host_ServiceDesc.ServiceName+"/")
 }
 
-func (m *Member) authorizeCall(
+func (c *Config) authorizeCall(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
-	if err := m.cfg.TLS.checkCaller(ctx, info.FullMethod); err != nil {
+	if err := c.TLS.checkCaller(ctx, info.FullMethod); err != nil {
 		return nil, err
 	}
-	if err := m.authorize(ctx, info.FullMethod); err != nil {
+	if err := c.authorize(ctx, info.FullMethod); err != nil {
 		return nil, err
 	}
 	return handle(ctx, req)
-}
-
-// waitForHello calls Hello at address until it gets a response or ctx is done.
-func (m *Member) waitForHello(
-	ctx context.Context, address string,
-) (there *hostpb.HelloResponse, err error) {
-	for {
-		try, cancel := context.WithTimeout(ctx, peerCallTimeout)
-		err = m.call(try, address, func(c hostpb.HostClient) (err error) {
-			there, err = c.Hello(try, &hostpb.HelloRequest{})
-			return err
-		})
-		cancel()
-		switch code := status.Code(err); {
-		case err == nil:
-			return there, nil
-		case m.ctx.Err() != nil:
-			return nil, m.stoppedError(nil)
-		case code == codes.Unimplemented:
-			return nil, badChange("the server at %s is not a group member: it does not implement "+
-				"kvorum.host.v1.Host", address)
-		}
-		if !retry.For(ctx, pollInterval) {
-			return nil, badChange("no response from %s: start the member before adding it (%s)",
-				address, status.Convert(err).Message())
-		}
-	}
-}
-
-// call runs f on a temporary connection to another member.
-func (m *Member) call(
-	ctx context.Context, address string, f func(hostpb.HostClient) error,
-) error {
-	return m.callEndpoint(ctx, endpoint{address, address}, f)
-}
-
-func (m *Member) callEndpoint(
-	ctx context.Context, at endpoint, f func(hostpb.HostClient) error,
-) error {
-	return m.connect(at, func(c *grpc.ClientConn) error { return f(hostpb.NewHostClient(c)) })
-}
-
-// connect is like callEndpoint, for any service.
-func (m *Member) connect(at endpoint, f func(*grpc.ClientConn) error) error {
-	creds := insecure.NewCredentials()
-	if m.clientTLS != nil {
-		creds = credentials.NewTLS(m.clientTLS())
-	}
-	conn, err := grpc.NewClient("passthrough:///"+at.address, grpc.WithTransportCredentials(creds),
-		grpc.WithNoProxy(), grpc.WithDisableServiceConfig(),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return m.cfg.Dial(ctx, at.dial)
-		}))
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	return f(conn) // not wrapped, to preserve its gRPC status
 }

@@ -1,8 +1,10 @@
 package host
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -15,6 +17,23 @@ import (
 
 	"github.com/kvorum/kvorum/replica"
 )
+
+// echo is a stateless state machine that returns its commands.
+type echo struct{}
+
+func (echo) Apply(command []byte) ([]byte, error) {
+	if len(command) > 0 && command[0] == '!' {
+		return nil, errors.New("no")
+	}
+	return bytes.Clone(command), nil
+}
+func (echo) Snapshot(w io.Writer) error { _, err := w.Write([]byte("state")); return err }
+func (echo) Restore(r io.Reader) error {
+	if b, err := io.ReadAll(r); err != nil || string(b) != "state" {
+		return fmt.Errorf("%q, %v", b, err)
+	}
+	return nil
+}
 
 // openAndClose bootstraps or restarts a single-member group and closes it.
 func openAndClose(fs vfs.FS, state State) error {
@@ -34,7 +53,8 @@ func openAndClose(fs vfs.FS, state State) error {
 // that restoring the file recovers the member.
 func TestMissingStateIsNotRecreated(t *testing.T) {
 	for file, state := range map[string]State{
-		memoryFile: InMemory(echo{}), currentFile: OnDisk(appendTo),
+		"state":   InMemory(echo{}),
+		"CURRENT": OnDisk(func(*Batch, []byte) ([]byte, error) { return nil, nil }),
 	} {
 		fs, path := vfs.NewMem(), "data/a/state/"+file
 		if err := errors.Join(openAndClose(fs, state), fs.Rename(path, "aside")); err != nil {
@@ -84,3 +104,25 @@ func (r *renames) Rename(from, to string) error {
 }
 
 func (r *renames) Unwrap() vfs.FS { return r.FS }
+
+// filesBelow returns the contents of all files, by path.
+func filesBelow(t *testing.T, fs vfs.FS, dirs ...string) map[string][]byte {
+	files := map[string][]byte{}
+	for ; len(dirs) > 0; dirs = dirs[1:] {
+		if names, err := fs.List(dirs[0]); err == nil { // otherwise it is a file
+			for _, name := range names {
+				dirs = append(dirs, fs.PathJoin(dirs[0], name))
+			}
+			continue
+		}
+		f, err := fs.Open(dirs[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[dirs[0]], err = io.ReadAll(f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return files
+}

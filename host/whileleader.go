@@ -45,6 +45,6 @@ func (m *Member) lead(ctx context.Context, term replica.Term) (err error) {
 	if now.Role != replica.Leader || now.Term != term || ctx.Err() != nil {
 		return nil
 	}
-	defer m.containPanic(ctx, "Config.WhileLeader", &err)
+	defer m.panics.contain(ctx, "Config.WhileLeader", &err)
 	return m.cfg.WhileLeader(ctx, m)
 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -95,24 +95,23 @@ func (m *Member) newWitnessController() *witnessctl.Controller {
 
 func (g witnessGroup) State() witnessctl.State {
 	// The position is read first: a newer table then fails the precondition of a change.
-	pos, records := g.m.state.Position(), g.m.state.records()
+	pos, records := g.m.state.Position(), g.m.state.Host()
 	return witnessctl.State{
-		Config: pos.Config, ConfigIndex: pos.ConfigIndex, Setting: records.members().Witness,
-		Supported: records.features().Level >= 1,
+		Config: pos.Config, ConfigIndex: pos.ConfigIndex, Setting: records.Members().Witness,
+		Supported: records.Versions().Level >= 1,
 	}
 }
 
 func (g witnessGroup) Replica() *replica.Member { return g.m.replicaOrNil() }
 
 func (g witnessGroup) Context(s witnessctl.Setting) []byte {
-	out, _ := json.Marshal(memberChange{Witness: &s}) // cannot fail for strings and integers
+	out, _ := json.Marshal(hoststate.MemberChange{Witness: &s}) // cannot fail
 	return out
 }
 
 func (g witnessGroup) Peer(id MemberID) (string, grpc.ClientConnInterface, error) {
-	p, _ := g.m.state.records().members().find(id)
 	conn, err := g.m.transport.Conn(id)
-	return cmp.Or(p.Name, id.String()), conn, err
+	return g.m.state.Members().NameOf(id), conn, err
 }
 
 // witnessCollector exports the status of the witness, if there is one.

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/host"
-	"github.com/kvorum/kvorum/internal/raft/offline"
+	"github.com/kvorum/kvorum/host/internal/offline"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/host"
-	"github.com/kvorum/kvorum/internal/raft/offline"
+	"github.com/kvorum/kvorum/host/internal/offline"
 )
 
 const (

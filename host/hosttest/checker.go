@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/raft/offline"
+	"github.com/kvorum/kvorum/host/internal/offline"
 )
 
 // checker runs a workload several times, on one state at a time.

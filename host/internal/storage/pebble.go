@@ -1,0 +1,86 @@
+package storage
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+const (
+	// MemTableBytes is the size of Pebble's memtable without a memory budget.
+	MemTableBytes = 16 << 20
+	// cacheBytes is the size of Pebble's block cache without a memory budget.
+	cacheBytes = 64 << 20
+	// databaseFormat is pinned. Pebble raises the format of a database when it opens it, so a
+	// newer Pebble in the application's go.mod would otherwise prevent a rollback.
+	databaseFormat = pebble.FormatValueSeparation
+)
+
+func (m *Disk) openDB(name string, mustExist bool) (*pebble.DB, error) {
+	cache := pebble.NewCache(cmp.Or(m.opts.CacheBytes, cacheBytes))
+	defer cache.Unref() // the database has its own reference
+	db, err := pebble.Open(m.join(name), &pebble.Options{
+		FS: durable.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
+		Cache: cache, MemTableSize: uint64(cmp.Or(m.opts.MemTableBytes, MemTableBytes)),
+		FormatMajorVersion: databaseFormat, Logger: pebbleLogger{m.log},
+		EventListener: &pebble.EventListener{
+			FlushEnd: func(i pebble.FlushInfo) {
+				if i.Err == nil {
+					m.flushed.Store(true)
+				}
+			},
+			DataCorruption: m.onCorruption,
+			BackgroundError: func(err error) {
+				err = fmt.Errorf("database in %s: %w", m.join(name), err)
+				m.broken.CompareAndSwap(nil, &err)
+			},
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("open database in %s: %w", m.join(name), err)
+	}
+	return db, nil
+}
+
+// onCorruption handles a corrupt database file. While a database is being loaded, the error is
+// returned. After that it is fatal, because a reader could mistake an unreadable key for a missing
+// one.
+func (m *Disk) onCorruption(i pebble.DataCorruptionInfo) {
+	err := fmt.Errorf("%s is corrupt: %w", i.Path, i.Details)
+	m.broken.CompareAndSwap(nil, &err)
+	if m.serving.Load() {
+		m.opts.fatal(err)
+	}
+}
+
+// failure returns the first background error, if any.
+func (m *Disk) failure() error {
+	if err := m.broken.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// FatalPanic is the value of a panic that must end the process, because the state is unusable.
+type FatalPanic string
+
+// fatal terminates the process.
+func fatal(err error) {
+	panic(FatalPanic("host: unrecoverable disk error in the state machine: " + err.Error()))
+}
+
+// pebbleLogger forwards Pebble's errors and drops its informational messages.
+type pebbleLogger struct{ log *slog.Logger }
+
+func (l pebbleLogger) Infof(string, ...any) {}
+
+func (l pebbleLogger) Errorf(format string, args ...any) {
+	l.log.Error("storage engine error", "error", fmt.Sprintf(format, args...))
+}
+
+// Fatalf must not return: Pebble cannot continue after a failed sync.
+func (l pebbleLogger) Fatalf(format string, args ...any) { fatal(fmt.Errorf(format, args...)) }

@@ -1,0 +1,277 @@
+package host
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/host/internal/hoststate"
+	"github.com/kvorum/kvorum/host/internal/join"
+	"github.com/kvorum/kvorum/host/internal/membership"
+	"github.com/kvorum/kvorum/host/internal/probe"
+	"github.com/kvorum/kvorum/host/internal/storage"
+	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica"
+)
+
+func (m *Member) open() error {
+	serverTLS, err := m.loadTLS()
+	if err != nil {
+		return err
+	}
+	if err := m.openDirectory(); err != nil {
+		return err
+	}
+	m.createComponents()
+	if err := m.prepareData(); err != nil {
+		return err
+	}
+	if m.cfg.expectedMembers() > 1 && !m.identity.Complete && !m.cfg.SkipDivergenceCheck {
+		m.joiner.CompareInitialData()
+	}
+	listener := m.cfg.Listener
+	if listener == nil {
+		if listener, err = net.Listen("tcp", m.cfg.Listen); err != nil {
+			return fmt.Errorf("%w: choose a different --address, or set the listen address with "+
+				"--listen",
+				err)
+		}
+	}
+	m.port = portmux.Split(listener, portmux.Config{
+		TLS: serverTLS, Mark: peerMark,
+		Rejected: func(conn *tls.Conn, err error) {
+			m.cfg.Logger.Warn("rejected connection", "remote-addr", conn.RemoteAddr().String(),
+				"error", err)
+		},
+	})
+	switch {
+	case m.identity.Complete:
+		err = m.start(hoststate.Initial{})
+	case m.cfg.Bootstrap:
+		err = m.bootstrap()
+	case len(m.cfg.Join) > 0:
+		m.running.Go(m.joiner.Run)
+	default:
+		m.cfg.Logger.Info("waiting to be added to a group", "id", m.cfg.ID,
+			"address", m.cfg.Address,
+			"how", "kvorum raftadmin MEMBER add_voter "+m.cfg.ID+" "+m.cfg.Address)
+	}
+	if err != nil {
+		return err
+	}
+	return m.serve()
+}
+
+func (m *Member) loadTLS() (*tls.Config, error) {
+	o := m.cfg.TLS.options(m.cfg.Logger)
+	if !o.HasCertificate() {
+		if o.TrustedCAFile != "" {
+			return nil, errors.New("a trusted CA is set, but this member has no certificate: set " +
+				"--cert-file and --key-file")
+		}
+		return nil, nil
+	}
+	var err error
+	if m.client.TLS, err = o.Client(); err != nil {
+		return nil, err
+	}
+	m.client.TLS = m.cfg.TLS.requirePeer(m.client.TLS)
+	o.PreferHTTP1 = m.cfg.HTTPHandlers != nil // gRPC clients offer only HTTP/2
+	return o.Server()
+}
+
+// openDirectory locks the member's data directory, and generates a member ID on the first start.
+func (m *Member) openDirectory() error {
+	var err error
+	if err := durable.MakeDir(m.cfg.FS, m.cfg.DataDir); err != nil {
+		return fmt.Errorf("--raft_data_dir: %w", err)
+	}
+	m.dir, err = datadir.Open(m.cfg.FS, m.cfg.FS.PathJoin(m.cfg.DataDir, m.cfg.ID))
+	if err != nil {
+		return &flagError{err}
+	}
+	m.cfg.FS = m.dir.Pin()
+	m.identity, err = m.dir.Read()
+	if errors.Is(err, os.ErrNotExist) {
+		m.identity = datadir.Identity{Name: m.cfg.ID, Member: MemberID(hoststate.RandomID())}
+		err = m.dir.Write(m.identity)
+	}
+	switch {
+	case err != nil:
+		return &flagError{fmt.Errorf("%s: %w", m.dir.Path(), err)}
+	case m.identity.Removed && m.identity.InitialState == secondGroupMark:
+		return m.secondGroupError()
+	case m.identity.Removed:
+		return fmt.Errorf("%w: to add it again, delete %s and restart it", ErrRemoved,
+			m.dir.Path())
+	case m.identity.Name != m.cfg.ID:
+		return fmt.Errorf("%s belongs to member %q, not %q", m.dir.Path(), m.identity.Name,
+			m.cfg.ID)
+	}
+	m.id = m.identity.Member
+	return nil
+}
+
+func (m *Member) bootstrap() error {
+	if m.identity.Cluster == 0 { // otherwise an interrupted start has already chosen one
+		m.identity.Cluster = hoststate.RandomID()
+		if err := m.dir.Write(m.identity); err != nil {
+			return err
+		}
+	}
+	m.cfg.Logger.Info("bootstrapping a new group", "id", m.cfg.ID)
+	m.bootstrapped = true
+	return m.start(hoststate.Initial{
+		Group: m.identity.Cluster, Peers: []hoststate.Peer{m.self()},
+		Versions: m.cfg.firstVersions(),
+	})
+}
+
+// startFounder starts this member as one of the first voters of a group. If that fails, the member
+// stops, as Open would have failed.
+func (m *Member) startFounder(f join.Founders) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ctx.Err() != nil || m.replicaOrNil() != nil {
+		return nil
+	}
+	text := f.Encode()
+	m.identity.Cluster, m.identity.InitialState = f.GroupID(), text
+	err := m.dir.Write(m.identity)
+	if err == nil {
+		m.joiner.Publish(text)
+		m.cfg.Logger.Info("bootstrapping a new group", "id", m.cfg.ID, "members", f.Names())
+		m.bootstrapped = len(f.Peers) == 1
+		err = m.start(hoststate.Initial{
+			Peers: f.Peers, Group: m.identity.Cluster,
+			Versions: hoststate.Versions{Level: f.Level, Version: f.Version},
+		})
+	}
+	if err != nil {
+		m.err = fmt.Errorf("bootstrap a new group: %w", err)
+		m.cancel()
+	}
+	return err
+}
+
+// accept joins the group that sent the invitation.
+func (m *Member) accept(req *hostpb.InviteRequest) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case m.ctx.Err() != nil:
+		return status.Error(codes.Unavailable, "this member is shutting down")
+	case MemberID(req.GetId()) != m.id:
+		return status.Errorf(codes.FailedPrecondition, "this is member %s, not %s", m.id,
+			MemberID(req.GetId()))
+	case req.GetCluster() == 0 || len(req.GetMembers()) == 0:
+		return status.Error(codes.InvalidArgument, "the invitation has no group ID or no members")
+	case m.identity.Cluster != 0 && m.identity.Cluster != req.GetCluster():
+		return status.Error(codes.FailedPrecondition,
+			"this member already belongs to another group")
+	case m.replicaOrNil() != nil:
+		if len(m.state.Members().Peers) == 0 { // restarted before its first snapshot
+			for _, p := range req.GetMembers() {
+				m.addresses.Learn(MemberID(p.GetId()), p.GetAddress())
+			}
+		}
+		return nil
+	}
+	m.identity.Cluster, m.identity.Joined = req.GetCluster(), true
+	if err := m.dir.Write(m.identity); err != nil {
+		return err
+	}
+	m.invited = append(m.invited, req.GetMembers()...)
+	m.cfg.Logger.Info("joined a group", "id", m.cfg.ID, "members", len(m.invited))
+	return m.start(hoststate.Initial{})
+}
+
+// start opens the replica of a member that has a group. first is zero unless the member
+// bootstraps it. It is called once, with mu held or before the member is shared.
+func (m *Member) start(first hoststate.Initial) error {
+	if m.identity.Complete {
+		if err := storage.CheckPresent(m.cfg.FS, m.dir.StatePath()); err != nil {
+			return err
+		}
+	}
+	o := m.stateOptions()
+	o.First, o.Host.Notifier = first, &m.changes
+	o.Host.PeerTrail = func(id MemberID, checkpoint Index) []uint64 {
+		return m.queryPeer(id, trailMethod, uint64(checkpoint))
+	}
+	state, err := m.cfg.State.open(o)
+	if err != nil {
+		return err
+	}
+	m.state = state
+	if err := m.checkNotCopy(); err != nil {
+		return errors.Join(err, state.Close())
+	}
+	if err := m.createGroupComponents(); err != nil {
+		return errors.Join(err, state.Close())
+	}
+	for _, p := range m.invited {
+		m.addresses.Learn(MemberID(p.GetId()), p.GetAddress())
+	}
+	state.Host().WatchMembers(m.addresses.Update)
+	r, err := replica.Open(replica.Config{
+		ID: m.id, Cluster: m.identity.Cluster, FS: m.cfg.FS, Dir: m.dir.LogPath(),
+		Create: !m.identity.Complete, StateMachine: state, Transport: m.transport,
+		TickInterval: m.cfg.TickInterval, ElectionTicks: m.cfg.ElectionTicks,
+		HeartbeatTicks: m.cfg.HeartbeatTicks, Limits: m.cfg.replicaLimits(), Logger: m.cfg.Logger,
+		Pipelining: func() bool { return state.Versions().Level >= 1 },
+		Witness:    m.witness.Store,
+		StallTicks: -1, // availability.Monitor also checks the successor
+	})
+	if err != nil {
+		return err
+	}
+	m.replica, m.replayEnd = r, r.LogStatus().Last
+	if !m.identity.Complete {
+		m.identity.Complete = true
+		if err := m.dir.Write(m.identity); err != nil {
+			return errors.Join(err, r.Close())
+		}
+	}
+	m.membership = membership.NewManager(m.ctx, membership.Config{
+		Self: m.self(), Group: m.identity.Cluster, State: state, Replica: r,
+		Addresses: m.addresses, Client: &m.client, Logger: m.cfg.Logger,
+		StoppedError: func() error { return m.stoppedError(nil) },
+	})
+	m.startArchiver(r)
+	close(m.started)
+	m.changes.Notify() // Applied and ReadStale did not show earlier changes
+	m.startTasks()
+	return nil
+}
+
+// stateOptions returns the options for the state in the member's data directory.
+func (m *Member) stateOptions() storage.Options {
+	return storage.Options{
+		FS: m.cfg.FS, Dir: m.dir.StatePath(), Logger: m.cfg.Logger,
+		Host: hoststate.Options{
+			SkipCheck: m.cfg.SkipDivergenceCheck, StopOnDivergence: m.cfg.StopOnDivergence,
+		},
+	}
+}
+
+// runAnnounce records in the Raft log that the member has started, which is a precondition for its
+// promotion.
+func (m *Member) runAnnounce() {
+	for {
+		_, _, err := m.propose(m.ctx, hoststate.StartedCommand(), false)
+		if err == nil || errors.Is(err, replica.ErrStopped) ||
+			!retry.For(m.ctx, probe.PollInterval) {
+			return
+		}
+	}
+}
