@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"os"
 	"strconv"
 	"strings"
 
@@ -59,10 +60,14 @@ reads, and returns 503 if it cannot do so. See docs/reference/raftexample.md.`,
 		Args: suggest.Exact(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags, member, err := c.member()
-			if err == nil {
-				err = runMember(cmd, flags, member)
+			if err != nil {
+				return c.translate(err)
 			}
-			return c.translate(err)
+			if _, err := os.Stat(member.Server.DataDir); err == nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "Resuming with the members recorded in %s; %s.\n",
+					member.Server.DataDir, raftexampleStartOver)
+			}
+			return c.translate(runMember(cmd, flags, member))
 		},
 	}
 	cmd.Flags().IntVar(&c.id, "id", 1, "ID of this member: its position in --cluster, starting at 1")

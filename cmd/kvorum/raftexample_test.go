@@ -240,6 +240,22 @@ func TestRaftexampleWalkthrough(t *testing.T) {
 	}
 }
 
+// The original's walkthrough starts a cluster in the directory of the single member.
+func TestRaftexampleClusterAfterSingleMember(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	const one, two = "http://127.0.0.1:12379", "http://127.0.0.1:12379,http://127.0.0.1:22379"
+	s := newShell(t)
+	s.start("1", "raftexample --id 1 --port 12380 --cluster "+one)
+	s.stop("1", os.Interrupt)
+	s.start("1", "raftexample --id 1 --port 12380 --cluster "+two)
+	s.launch("2", "raftexample --id 2 --port 22380 --cluster "+two)
+	for _, name := range []string{"1", "2"} {
+		s.procs[name].log.await(t, "rm -r raftexample-")
+	}
+}
+
 func TestRaftexampleFlags(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for line, want := range map[string]string{

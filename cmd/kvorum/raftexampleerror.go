@@ -17,6 +17,11 @@ var raftexampleFlags = strings.NewReplacer(
 	"specify another directory with --data-dir", "start in another working directory",
 )
 
+// raftexampleStartOver is the step that the original's walkthrough omits between its single member
+// and its cluster.
+const raftexampleStartOver = "to start a new cluster instead, stop all members and delete their " +
+	"data with \"rm -r raftexample-*/\""
+
 // rewordedError replaces the message of an error and still wraps it.
 type rewordedError struct {
 	error
@@ -41,7 +46,7 @@ func (c *raftexampleCommand) translate(err error) error {
 	case errors.Is(err, node.ErrOtherCluster):
 		text = fmt.Sprintf("the cluster is running and has no member at the URL of --id %d: "+
 			"correct --cluster, or POST the URL to /%[1]d on a running member and start with "+
-			"--join", c.id)
+			"--join; %s", c.id, raftexampleStartOver)
 	case errors.Is(err, server.ErrRemoved):
 		text = fmt.Sprintf("member %d was removed from the cluster, and its ID cannot be "+
 			"reused: %s", c.id, rejoin)
