@@ -279,3 +279,14 @@ func TestDuplicateNameIsRejected(t *testing.T) {
 		t.Errorf("a second c: %v", err)
 	}
 }
+
+func TestPromotingAVoterChangesNothing(t *testing.T) {
+	t.Parallel()
+	a := newGroup(t).start("a", host.Config{Bootstrap: true})
+	if err := a.Promote(within(t), "a"); err != nil || a.Members()[0].Promote {
+		t.Fatalf("the members are %+v: %v", a.Members(), err)
+	}
+	if err := a.WaitReady(within(t)); err != nil {
+		t.Error(err)
+	}
+}

@@ -75,12 +75,13 @@ type Change struct {
 // Promote implements host.Member.Promote.
 func (m *Manager) Promote(ctx context.Context, name string) error {
 	var id group.MemberID
-	err := m.change(ctx, func(b *hoststate.MemberTable, _ []hoststate.Peer) (Change, error) {
+	err := m.change(ctx, func(b *hoststate.MemberTable, all []hoststate.Peer) (Change, error) {
 		p, known := b.Named(name)
 		if !known {
 			return Change{}, fmt.Errorf("%w: %q", ErrNoSuchMember, name)
 		}
-		id, p.Promote = p.ID, true
+		// The flag of a voter would never be cleared. Earlier releases may have set it.
+		id, p.Promote = p.ID, hoststate.IsLearner(all, p.ID)
 		return Change{Set: []hoststate.Peer{p}}, nil
 	})
 	if err != nil {

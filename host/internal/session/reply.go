@@ -31,7 +31,7 @@ func (r *Rejection) Error() string { return r.Text }
 // Reject converts a state machine error to a form that can be stored, so that all members and
 // all retries return the same error.
 func Reject(err error) *Rejection {
-	if r, ok := err.(*Rejection); ok {
+	if r, ok := err.(*Rejection); ok && r.Code != codes.OK { // OK is stored for a success
 		return r
 	}
 	if s, ok := status.FromError(err); ok && s.Code() != codes.OK {
