@@ -53,7 +53,8 @@ func TestParseReport(t *testing.T) {
 func TestCountingCodec(t *testing.T) {
 	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 300)}}
 	data, err := countingCodec{}.Marshal(&pb.WatchResponse{
-		Header: &pb.ResponseHeader{Revision: 1}, WatchId: 5, Events: []*mvccpb.Event{event, event, event},
+		Header:  &pb.ResponseHeader{Revision: 1},
+		WatchId: 5, Events: []*mvccpb.Event{event, event, event},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -45,9 +45,10 @@ const rangeKey = "bench"
 
 // ranges is a workload of linearizable reads of rangeKey.
 func ranges(total int) load {
+	key := func(int) []byte { return []byte(rangeKey) }
 	return load{
 		clients: manyClients, conns: manyConns, total: total, args: []string{"range", rangeKey},
-		drive: generate(getRequests(func(int) []byte { return []byte(rangeKey) }, valueSize, false)),
+		drive: generate(getRequests(key, valueSize, false)),
 	}
 }
 

@@ -13,7 +13,9 @@ import (
 func TestRedirect(t *testing.T) {
 	started, release := make(chan struct{}, 3), make(chan struct{})
 	s, c := serve(t, Config{Unary: []grpc.UnaryServerInterceptor{
-		func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
+		func(
+			ctx context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
+		) (any, error) {
 			started <- struct{}{}
 			select {
 			case <-release:
