@@ -90,8 +90,8 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	if err != nil {
 		return store.MemberTable{}, err
 	}
-	k.announceRemovals(ctx, c)
 	for {
+		k.announceRemovals(ctx, c)
 		result, err := k.Reconfigure(ctx, change)
 		if err == nil {
 			table, ok := result.(store.MemberTable)
@@ -113,14 +113,14 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	}
 }
 
-// announceRemovals calls BeforeRemoval, unless c will be rejected as outdated or for leaving no
-// voter.
+// announceRemovals calls BeforeRemoval, unless c will be rejected: during another change, as
+// outdated, or for leaving no voter.
 func (k Manager) announceRemovals(ctx context.Context, c Change) {
 	table := k.MemberTable()
 	votesAfter := func(m store.Member) bool {
 		return slices.Contains(c.Promote, m.ID) || !m.IsLearner && !slices.Contains(c.Remove, m.ID)
 	}
-	if k.BeforeRemoval == nil || c.If != 0 && c.If != table.ConfigIndex ||
+	if k.BeforeRemoval == nil || table.Config.IsJoint() || c.If != 0 && c.If != table.ConfigIndex ||
 		!slices.ContainsFunc(table.Rows, votesAfter) {
 		return
 	}
