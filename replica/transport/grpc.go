@@ -52,6 +52,10 @@ type Config struct {
 	Listeners []net.Listener
 	// Port, if set, replaces Listeners with a port that the members of several groups share.
 	Port *SharedPort
+	// IdleTicks, if greater than 1, slows the member's clock by this factor while its group has no
+	// writes and misses no heartbeat. It has no effect without Port. The member must send a
+	// heartbeat at every tick, and its election timeout must be at least twice IdleTicks.
+	IdleTicks int
 	// ClientTLS returns the TLS configuration for dialing an https or unixs peer URL. It may be nil
 	// if there are no such URLs. For incoming TLS, wrap the Listeners.
 	ClientTLS func() *tls.Config
@@ -154,6 +158,7 @@ type GRPC struct {
 	limiter     rateLimiter   // shared by all outgoing snapshots
 	incoming    incomingSnapshot
 	detector    detector
+	pace        *pace // nil unless Config.IdleTicks applies
 
 	mu       sync.Mutex
 	peers    map[group.MemberID]*peer
@@ -188,6 +193,9 @@ func NewGRPC(cfg Config) *GRPC {
 		boot: rand.Uint64(), sendSlots: make(chan struct{}, cfg.StateSends),
 	}
 	t.detector = detector{self: t, peers: make(map[group.MemberID]*liveness)}
+	if cfg.Port != nil && cfg.IdleTicks > 1 {
+		t.pace = &pace{factor: cfg.IdleTicks}
+	}
 	t.limiter.perSecond = func() int64 { return cfg.StateRate(len(t.sendSlots)) }
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t
@@ -356,6 +364,7 @@ func (t *GRPC) peer(id group.MemberID) *peer {
 
 // Send implements Transport.
 func (t *GRPC) Send(to group.MemberID, msgs []*raftpb.Message) {
+	t.pace.observe(to, msgs, true)
 	if p := t.peer(to); p != nil {
 		p.enqueue(msgs)
 		return
@@ -574,6 +583,7 @@ func (t *GRPC) serveMessages(s grpc.ServerStream) error {
 		if err := t.admit(Greeting{From: from, Again: true}); err != nil {
 			return err
 		}
+		t.pace.observe(from, msgs, false)
 		t.handler.HandleMessages(from, msgs)
 	}
 }

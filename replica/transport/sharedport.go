@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/util/ticker"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -31,7 +30,7 @@ import (
 // A SharedPort is safe for concurrent use.
 type SharedPort struct {
 	server *grpc.Server
-	epoch  time.Time
+	clocks clocks
 
 	mu      sync.Mutex
 	members map[portKey]*portMember
@@ -52,8 +51,9 @@ var errNotHere = status.Error(codes.Unavailable, "the member is not running on t
 // NewSharedPort returns a SharedPort. Call Serve with each of its listeners.
 func NewSharedPort() *SharedPort {
 	p := &SharedPort{
-		epoch: time.Now(), members: make(map[portKey]*portMember),
-		conns: make(map[string]*sharedConn),
+		members: make(map[portKey]*portMember),
+		conns:   make(map[string]*sharedConn),
+		clocks:  clocks{byInterval: make(map[time.Duration]*clock)},
 	}
 	p.server = grpc.NewServer(append(serverOptions(), grpc.UnknownServiceHandler(p.dispatch))...)
 	return p
@@ -238,17 +238,6 @@ func (p *peer) connect(try int, outcome *attempt) (*connRef, error) {
 // refused reports whether err, from opening a stream, shows that the member is not running.
 func (l *connRef) refused(err error) bool {
 	return l.outcome.refused() || errors.Is(err, errNotHere)
-}
-
-// Ticks returns the clock of the member that uses this transport, and a function that stops it.
-// The members of a SharedPort tick together.
-func (t *GRPC) Ticks(interval time.Duration) (ticks <-chan time.Time, stop func()) {
-	if t.cfg.Port == nil {
-		own := time.NewTicker(interval)
-		return own.C, own.Stop
-	}
-	aligned := ticker.Since(t.cfg.Port.epoch, interval)
-	return aligned.C, aligned.Stop
 }
 
 // withCancelOnClose returns the context for an RPC. On a shared connection, it is also canceled
