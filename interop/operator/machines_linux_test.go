@@ -37,7 +37,7 @@ type site struct {
 	dir       string
 	machines  []*harness.Member
 	paths     map[*Disk]string // the current location of each disk
-	bucket    *bucket          // nil unless the witness is in one
+	bucket    *harness.Bucket  // nil unless the witness is in one
 	fillers   []string         // the files that fill disks
 	asideLast int
 }
@@ -51,15 +51,14 @@ func newSite(t testing.TB, cfg Config, programs binaries) *site {
 		program = []string{programs.hostapp}
 	}
 	s.cluster = harness.NewCluster(t, harness.Config{
-		Size: 2 * cfg.Size, Program: program, Env: bucketCredentials, MayExit: true,
+		Size: 2 * cfg.Size, Program: program, Env: harness.BucketCredentials, MayExit: true,
 		Args: func(m *harness.Member) []string { return s.flags(slices.Index(s.machines, m)) },
 	})
 	s.cluster.KeepDir = true
 	s.dir, s.machines = filepath.Join(s.cluster.Dir, "files"), s.cluster.Members
 	check(os.Mkdir(s.dir, 0o700))
 	if cfg.Bucket != "" {
-		s.bucket = newBucket(cfg.Bucket)
-		t.Cleanup(s.bucket.server.Close)
+		s.bucket = harness.NewBucket(t, cfg.Bucket == SlowBucket, cfg.Bucket == ThrottledBucket)
 	}
 	t.Cleanup(func() {
 		s.cluster.Kill(s.machines...)
@@ -111,7 +110,7 @@ func (s *site) flags(m int) (flags []string) {
 
 func (s *site) witnessLocation() string {
 	if s.bucket != nil {
-		return s.bucket.location()
+		return s.bucket.Location()
 	}
 	return shareLocation
 }
@@ -252,7 +251,7 @@ func (s *site) records(m int) map[string]record {
 	current := make(map[string]record)
 	var texts [][]byte
 	if s.bucket != nil {
-		texts = s.bucket.contents()
+		texts = s.bucket.Contents()
 	}
 	paths, _ := filepath.Glob(filepath.Join(s.share(m), "kvorum/kvorum-witness-*/*/record"))
 	for _, path := range paths {

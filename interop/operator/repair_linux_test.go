@@ -83,7 +83,7 @@ func (r *runner) recoverFrom(m int) {
 		// An earlier recovery may have fenced the witness. Its cluster is given up.
 		r.mountShare(r.production(), r.newAside(""))
 		if r.bucket != nil {
-			r.bucket.empty()
+			r.bucket.Empty()
 		}
 		flags = []string{"--force-new-cluster"}
 	} else {

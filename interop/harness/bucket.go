@@ -1,4 +1,4 @@
-package operator
+package harness
 
 import (
 	"crypto/sha256"
@@ -10,50 +10,58 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
-// slowBucketDelay is the round trip of a SlowBucket.
+// slowBucketDelay is the round trip of a slow Bucket.
 const slowBucketDelay = 300 * time.Millisecond
 
-// bucketCredentials are accepted like any others. They keep members from searching for real ones.
-var bucketCredentials = []string{"AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=none"}
+// BucketCredentials are accepted like any others. They keep members from searching for real ones.
+var BucketCredentials = []string{"AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=none"}
 
-// bucket implements the requests of S3 that a witness uses, with conditional writes.
-type bucket struct {
-	kind   Bucket
-	server *httptest.Server
+// Bucket implements the requests of S3 that a witness and an archive use, with conditional writes.
+type Bucket struct {
+	slow, throttled bool
+	server          *httptest.Server
 
 	mu      sync.Mutex
 	objects map[string][]byte
 	written map[string]time.Time
 }
 
-func newBucket(kind Bucket) *bucket {
-	b := &bucket{kind: kind, objects: map[string][]byte{}, written: map[string]time.Time{}}
+// NewBucket starts a Bucket on loopback. A throttled one accepts one write a second to each object.
+func NewBucket(t testing.TB, slow, throttled bool) *Bucket {
+	b := &Bucket{slow: slow, throttled: throttled}
+	b.objects, b.written = map[string][]byte{}, map[string]time.Time{}
 	b.server = httptest.NewServer(b)
+	t.Cleanup(b.server.Close)
 	return b
 }
 
-func (b *bucket) location() string { return "s3://site/kvorum?endpoint=" + b.server.URL }
+// Location returns a value for --witness or --archive.
+func (b *Bucket) Location() string { return "s3://site/kvorum?endpoint=" + b.server.URL }
 
-func (b *bucket) contents() [][]byte {
+// Contents returns all objects.
+func (b *Bucket) Contents() [][]byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Collect(maps.Values(b.objects))
 }
 
-func (b *bucket) empty() {
+// Empty deletes all objects.
+func (b *Bucket) Empty() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	clear(b.objects)
 }
 
-func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP implements http.Handler.
+func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
-	if err != nil || b.kind == SlowBucket && !retry.For(r.Context(), slowBucketDelay) {
+	if err != nil || b.slow && !retry.For(r.Context(), slowBucketDelay) {
 		panic(http.ErrAbortHandler)
 	}
 	b.mu.Lock()
@@ -83,7 +91,7 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(object) // the member may have been killed
 	case exists && r.Header.Get("If-None-Match") != "", match != "" && match != entityTag(object):
 		fail(http.StatusPreconditionFailed, "PreconditionFailed")
-	case b.kind == ThrottledBucket && time.Since(b.written[key]) < time.Second:
+	case b.throttled && time.Since(b.written[key]) < time.Second:
 		fail(http.StatusTooManyRequests, "TooManyRequests")
 	default:
 		b.objects[key], b.written[key] = body, time.Now()
