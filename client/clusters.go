@@ -5,9 +5,13 @@ import (
 	"fmt"
 	"io"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/client/memberspb"
 )
 
 // The methods in this file manage logical clusters, and require a client of the root cluster. etcd
@@ -30,6 +34,11 @@ func (c *Client) ClusterCreate(
 		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
+			if req.RootPassword != "" || req.Settings.GetAutopilot() {
+				if err := checkSettingsSupport(ctx, conn); err != nil {
+					return nil, err
+				}
+			}
 			stream, err := clusterspb.NewClustersClient(conn).Create(ctx)
 			if err != nil {
 				return nil, err
@@ -74,11 +83,33 @@ func (c *Client) ClusterList(
 	return invokeClusters(ctx, c, read, clusterspb.ClustersClient.List, req)
 }
 
-// ClusterUpdate changes the quota or the retention of a logical cluster.
+// ClusterUpdate changes the settings of a logical cluster.
 func (c *Client) ClusterUpdate(
 	ctx context.Context, req *clusterspb.ClusterUpdateRequest,
 ) (*clusterspb.LogicalCluster, error) {
-	return invokeClusters(ctx, c, write, clusterspb.ClustersClient.Update, req)
+	return invoke(ctx, c, write,
+		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
+			if req.Autopilot != nil || req.ServerNames != nil || req.ClientNames != nil ||
+				req.ReleaseNames || req.Replicas != 0 {
+				if err := checkSettingsSupport(ctx, conn); err != nil {
+					return nil, err
+				}
+			}
+			return clusterspb.NewClustersClient(conn).Update(ctx, req)
+		})
+}
+
+// checkSettingsSupport rejects a member that would silently ignore the settings of feature level 3.
+func checkSettingsSupport(ctx context.Context, conn *grpc.ClientConn) error {
+	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, new(pb.StatusRequest))
+	if err != nil {
+		return err
+	}
+	if features, _ := memberspb.FeaturesOf(resp); features.Supported < 3 {
+		return status.Error(codes.FailedPrecondition, "the member does not support this setting "+
+			"of logical clusters: upgrade all members to Kvorum 0.4.0 or later")
+	}
+	return nil
 }
 
 // ClusterDelete stops a logical cluster. Its data is kept for the time in the request.
@@ -107,6 +138,39 @@ func (c *Client) ClusterDrain(
 	ctx context.Context, req *clusterspb.ClusterDrainRequest,
 ) (*clusterspb.ClusterDrainResponse, error) {
 	return invokeClusters(ctx, c, write, clusterspb.ClustersClient.Drain, req)
+}
+
+// ClusterAlarms lists or clears the alarms of a logical cluster.
+func (c *Client) ClusterAlarms(
+	ctx context.Context, req *clusterspb.ClusterAlarmsRequest,
+) (*clusterspb.ClusterAlarmsResponse, error) {
+	return invoke(ctx, c, write, func(
+		ctx context.Context, conn *grpc.ClientConn,
+	) (*clusterspb.ClusterAlarmsResponse, error) {
+		return clusterspb.NewClusterMaintenanceClient(conn).Alarms(ctx, req)
+	})
+}
+
+// ClusterCompact discards the history of a logical cluster.
+func (c *Client) ClusterCompact(
+	ctx context.Context, req *clusterspb.ClusterCompactRequest,
+) (*clusterspb.ClusterCompactResponse, error) {
+	return invoke(ctx, c, write, func(
+		ctx context.Context, conn *grpc.ClientConn,
+	) (*clusterspb.ClusterCompactResponse, error) {
+		return clusterspb.NewClusterMaintenanceClient(conn).Compact(ctx, req)
+	})
+}
+
+// ClusterMetrics returns the metrics of one member of a logical cluster.
+func (c *Client) ClusterMetrics(
+	ctx context.Context, req *clusterspb.ClusterMetricsRequest,
+) (*clusterspb.ClusterMetricsResponse, error) {
+	return invoke(ctx, c, read, func(
+		ctx context.Context, conn *grpc.ClientConn,
+	) (*clusterspb.ClusterMetricsResponse, error) {
+		return clusterspb.NewClusterMaintenanceClient(conn).Metrics(ctx, req)
+	})
 }
 
 func invokeClusters[Req, Resp any](

@@ -113,6 +113,7 @@ func TestMetricsHaveEtcdsNames(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(served[p.etcd])) {
 		want, got := served[p.etcd][name], served[p.subject][name]
 		switch {
+		case p.subject.isLogical() && processMetric.MatchString(name): // hidden from tenants
 		case got == "" && !left[name]:
 			t.Errorf("%s is not served; in etcd it is a %s", name, want)
 		case got != "" && got != want:
@@ -120,3 +121,5 @@ func TestMetricsHaveEtcdsNames(t *testing.T) {
 		}
 	}
 }
+
+var processMetric = regexp.MustCompile(`^(go|process|os)_`)

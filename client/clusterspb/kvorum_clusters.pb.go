@@ -36,8 +36,10 @@ type ClusterSettings struct {
 	QuotaBytes int64 `protobuf:"varint,5,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	// The age at which history is compacted. 0 selects the setting of the machine's flags.
 	CompactionSeconds int64 `protobuf:"varint,6,opt,name=compaction_seconds,json=compactionSeconds,proto3" json:"compaction_seconds,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Compacts the history as the database nears its quota. It requires feature level 3.
+	Autopilot     bool `protobuf:"varint,7,opt,name=autopilot,proto3" json:"autopilot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterSettings) Reset() {
@@ -112,12 +114,19 @@ func (x *ClusterSettings) GetCompactionSeconds() int64 {
 	return 0
 }
 
+func (x *ClusterSettings) GetAutopilot() bool {
+	if x != nil {
+		return x.Autopilot
+	}
+	return false
+}
+
 type ClusterCreateRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *ClusterSettings       `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The names of the machines. If there are none, replicas machines are chosen.
 	Machines []string `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"`
-	// 0 selects 3, or 1 if the root has a single member.
+	// 0 selects 3, or 1 if the root has a single member, or 2 if it has two and a witness.
 	Replicas uint32 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// The size of the snapshot file that follows, or 0 for none.
 	SnapshotBytes int64 `protobuf:"varint,4,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"`
@@ -128,7 +137,13 @@ type ClusterCreateRequest struct {
 	// The cluster whose continuous backup is restored, if any.
 	Restore *ClusterRestorePoint `protobuf:"bytes,7,opt,name=restore,proto3" json:"restore,omitempty"`
 	// The next part of the snapshot file.
-	Snapshot      []byte `protobuf:"bytes,8,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Snapshot []byte `protobuf:"bytes,8,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// Takes the place of settings in a request that ends after the plan of its restore. Release 0.3.0
+	// therefore rejects such a request, instead of creating the cluster.
+	DryRun *ClusterSettings `protobuf:"bytes,9,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Unless empty, authentication is enabled with this password for the user root before the first
+	// client is admitted. It requires feature level 3. Release 0.3.0 ignores it.
+	RootPassword  string `protobuf:"bytes,10,opt,name=root_password,json=rootPassword,proto3" json:"root_password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +234,20 @@ func (x *ClusterCreateRequest) GetSnapshot() []byte {
 	return nil
 }
 
+func (x *ClusterCreateRequest) GetDryRun() *ClusterSettings {
+	if x != nil {
+		return x.DryRun
+	}
+	return nil
+}
+
+func (x *ClusterCreateRequest) GetRootPassword() string {
+	if x != nil {
+		return x.RootPassword
+	}
+	return ""
+}
+
 type ClusterRestorePoint struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -283,8 +312,10 @@ func (x *ClusterRestorePoint) GetUnixNanos() int64 {
 type ClusterCreateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The step that is in progress. It is empty in the last message, which holds the cluster.
-	Progress      string          `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
-	Cluster       *LogicalCluster `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Progress string          `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Cluster  *LogicalCluster `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The plan of the restore, as JSON. It is sent once, before anything is changed.
+	Plan          []byte `protobuf:"bytes,3,opt,name=plan,proto3" json:"plan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +360,13 @@ func (x *ClusterCreateResponse) GetProgress() string {
 func (x *ClusterCreateResponse) GetCluster() *LogicalCluster {
 	if x != nil {
 		return x.Cluster
+	}
+	return nil
+}
+
+func (x *ClusterCreateResponse) GetPlan() []byte {
+	if x != nil {
+		return x.Plan
 	}
 	return nil
 }
@@ -457,8 +495,10 @@ type LogicalCluster struct {
 	KeepUntilUnix int64 `protobuf:"varint,8,opt,name=keep_until_unix,json=keepUntilUnix,proto3" json:"keep_until_unix,omitempty"`
 	// The location of the continuous backup, if there is one.
 	Archive string `protobuf:"bytes,9,opt,name=archive,proto3" json:"archive,omitempty"`
-	// In the response to Create, what a restore has left out.
-	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// In the responses to Create and Update, what needs the operator's attention.
+	Warnings []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Set if the cluster is known to have neither authentication nor client names.
+	Open          bool `protobuf:"varint,11,opt,name=open,proto3" json:"open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -561,6 +601,13 @@ func (x *LogicalCluster) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *LogicalCluster) GetOpen() bool {
+	if x != nil {
+		return x.Open
+	}
+	return false
 }
 
 type LogicalMember struct {
@@ -727,7 +774,9 @@ type ClusterMachine struct {
 	Members uint32 `protobuf:"varint,5,opt,name=members,proto3" json:"members,omitempty"`
 	Leaders uint32 `protobuf:"varint,6,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	// Why the machine did not respond, or what is wrong with its files.
-	Problems      []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Not set if the machine did not respond, or runs release 0.3.0.
+	Capacity      *MachineCapacity `protobuf:"bytes,8,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -811,19 +860,98 @@ func (x *ClusterMachine) GetProblems() []string {
 	return nil
 }
 
+func (x *ClusterMachine) GetCapacity() *MachineCapacity {
+	if x != nil {
+		return x.Capacity
+	}
+	return nil
+}
+
+// MachineCapacity is what a machine has left for further members. A field is not set if the
+// resource is unknown or has no limit.
+type MachineCapacity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MemoryBytes   *int64                 `protobuf:"varint,1,opt,name=memory_bytes,json=memoryBytes,proto3,oneof" json:"memory_bytes,omitempty"`
+	DiskBytes     *int64                 `protobuf:"varint,2,opt,name=disk_bytes,json=diskBytes,proto3,oneof" json:"disk_bytes,omitempty"`
+	Files         *int64                 `protobuf:"varint,3,opt,name=files,proto3,oneof" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MachineCapacity) Reset() {
+	*x = MachineCapacity{}
+	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MachineCapacity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MachineCapacity) ProtoMessage() {}
+
+func (x *MachineCapacity) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MachineCapacity.ProtoReflect.Descriptor instead.
+func (*MachineCapacity) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *MachineCapacity) GetMemoryBytes() int64 {
+	if x != nil && x.MemoryBytes != nil {
+		return *x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *MachineCapacity) GetDiskBytes() int64 {
+	if x != nil && x.DiskBytes != nil {
+		return *x.DiskBytes
+	}
+	return 0
+}
+
+func (x *MachineCapacity) GetFiles() int64 {
+	if x != nil && x.Files != nil {
+		return *x.Files
+	}
+	return 0
+}
+
 type ClusterUpdateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// As in ClusterSettings. A field that is not set keeps its value.
 	QuotaBytes        *int64 `protobuf:"varint,2,opt,name=quota_bytes,json=quotaBytes,proto3,oneof" json:"quota_bytes,omitempty"`
 	CompactionSeconds *int64 `protobuf:"varint,3,opt,name=compaction_seconds,json=compactionSeconds,proto3,oneof" json:"compaction_seconds,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The following fields require feature level 3. Release 0.3.0 ignores them.
+	Autopilot *bool `protobuf:"varint,4,opt,name=autopilot,proto3,oneof" json:"autopilot,omitempty"`
+	// These replace all names of their kind. A name that is removed selects no cluster afterward, and
+	// does not reach the root either.
+	ServerNames *ClusterNames `protobuf:"bytes,5,opt,name=server_names,json=serverNames,proto3" json:"server_names,omitempty"`
+	ClientNames *ClusterNames `protobuf:"bytes,6,opt,name=client_names,json=clientNames,proto3" json:"client_names,omitempty"`
+	// Lets the names that have been removed reach the root again.
+	ReleaseNames bool `protobuf:"varint,7,opt,name=release_names,json=releaseNames,proto3" json:"release_names,omitempty"`
+	// Unless 0, the new number of members. They are added and removed in the background.
+	Replicas      uint32 `protobuf:"varint,8,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterUpdateRequest) Reset() {
 	*x = ClusterUpdateRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	mi := &file_kvorum_clusters_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +963,7 @@ func (x *ClusterUpdateRequest) String() string {
 func (*ClusterUpdateRequest) ProtoMessage() {}
 
 func (x *ClusterUpdateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[9]
+	mi := &file_kvorum_clusters_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +976,7 @@ func (x *ClusterUpdateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUpdateRequest.ProtoReflect.Descriptor instead.
 func (*ClusterUpdateRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{9}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterUpdateRequest) GetName() string {
@@ -872,6 +1000,85 @@ func (x *ClusterUpdateRequest) GetCompactionSeconds() int64 {
 	return 0
 }
 
+func (x *ClusterUpdateRequest) GetAutopilot() bool {
+	if x != nil && x.Autopilot != nil {
+		return *x.Autopilot
+	}
+	return false
+}
+
+func (x *ClusterUpdateRequest) GetServerNames() *ClusterNames {
+	if x != nil {
+		return x.ServerNames
+	}
+	return nil
+}
+
+func (x *ClusterUpdateRequest) GetClientNames() *ClusterNames {
+	if x != nil {
+		return x.ClientNames
+	}
+	return nil
+}
+
+func (x *ClusterUpdateRequest) GetReleaseNames() bool {
+	if x != nil {
+		return x.ReleaseNames
+	}
+	return false
+}
+
+func (x *ClusterUpdateRequest) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+type ClusterNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterNames) Reset() {
+	*x = ClusterNames{}
+	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterNames) ProtoMessage() {}
+
+func (x *ClusterNames) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterNames.ProtoReflect.Descriptor instead.
+func (*ClusterNames) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ClusterNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 type ClusterDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -886,7 +1093,7 @@ type ClusterDeleteRequest struct {
 
 func (x *ClusterDeleteRequest) Reset() {
 	*x = ClusterDeleteRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[10]
+	mi := &file_kvorum_clusters_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1105,7 @@ func (x *ClusterDeleteRequest) String() string {
 func (*ClusterDeleteRequest) ProtoMessage() {}
 
 func (x *ClusterDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[10]
+	mi := &file_kvorum_clusters_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1118,7 @@ func (x *ClusterDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDeleteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{10}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterDeleteRequest) GetName() string {
@@ -944,7 +1151,7 @@ type ClusterUndeleteRequest struct {
 
 func (x *ClusterUndeleteRequest) Reset() {
 	*x = ClusterUndeleteRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	mi := &file_kvorum_clusters_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1163,7 @@ func (x *ClusterUndeleteRequest) String() string {
 func (*ClusterUndeleteRequest) ProtoMessage() {}
 
 func (x *ClusterUndeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[11]
+	mi := &file_kvorum_clusters_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1176,7 @@ func (x *ClusterUndeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUndeleteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterUndeleteRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{11}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterUndeleteRequest) GetName() string {
@@ -989,7 +1196,7 @@ type ClusterMoveRequest struct {
 
 func (x *ClusterMoveRequest) Reset() {
 	*x = ClusterMoveRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[12]
+	mi := &file_kvorum_clusters_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1208,7 @@ func (x *ClusterMoveRequest) String() string {
 func (*ClusterMoveRequest) ProtoMessage() {}
 
 func (x *ClusterMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[12]
+	mi := &file_kvorum_clusters_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1221,7 @@ func (x *ClusterMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMoveRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{12}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterMoveRequest) GetName() string {
@@ -1042,7 +1249,7 @@ type ClusterDrainRequest struct {
 
 func (x *ClusterDrainRequest) Reset() {
 	*x = ClusterDrainRequest{}
-	mi := &file_kvorum_clusters_proto_msgTypes[13]
+	mi := &file_kvorum_clusters_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1261,7 @@ func (x *ClusterDrainRequest) String() string {
 func (*ClusterDrainRequest) ProtoMessage() {}
 
 func (x *ClusterDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[13]
+	mi := &file_kvorum_clusters_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1274,7 @@ func (x *ClusterDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDrainRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDrainRequest) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{13}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterDrainRequest) GetMachine() string {
@@ -1092,7 +1299,7 @@ type ClusterDrainResponse struct {
 
 func (x *ClusterDrainResponse) Reset() {
 	*x = ClusterDrainResponse{}
-	mi := &file_kvorum_clusters_proto_msgTypes[14]
+	mi := &file_kvorum_clusters_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1311,7 @@ func (x *ClusterDrainResponse) String() string {
 func (*ClusterDrainResponse) ProtoMessage() {}
 
 func (x *ClusterDrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvorum_clusters_proto_msgTypes[14]
+	mi := &file_kvorum_clusters_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,14 +1324,367 @@ func (x *ClusterDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDrainResponse.ProtoReflect.Descriptor instead.
 func (*ClusterDrainResponse) Descriptor() ([]byte, []int) {
-	return file_kvorum_clusters_proto_rawDescGZIP(), []int{14}
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{16}
+}
+
+type ClusterAlarmsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Clears the alarms that the response lists.
+	Disarm        bool `protobuf:"varint,2,opt,name=disarm,proto3" json:"disarm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterAlarmsRequest) Reset() {
+	*x = ClusterAlarmsRequest{}
+	mi := &file_kvorum_clusters_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterAlarmsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterAlarmsRequest) ProtoMessage() {}
+
+func (x *ClusterAlarmsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterAlarmsRequest.ProtoReflect.Descriptor instead.
+func (*ClusterAlarmsRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ClusterAlarmsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterAlarmsRequest) GetDisarm() bool {
+	if x != nil {
+		return x.Disarm
+	}
+	return false
+}
+
+type ClusterAlarmsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Alarms        []*ClusterAlarm        `protobuf:"bytes,1,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterAlarmsResponse) Reset() {
+	*x = ClusterAlarmsResponse{}
+	mi := &file_kvorum_clusters_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterAlarmsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterAlarmsResponse) ProtoMessage() {}
+
+func (x *ClusterAlarmsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterAlarmsResponse.ProtoReflect.Descriptor instead.
+func (*ClusterAlarmsResponse) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ClusterAlarmsResponse) GetAlarms() []*ClusterAlarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+type ClusterAlarm struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// NOSPACE or CORRUPT.
+	Alarm         string `protobuf:"bytes,2,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterAlarm) Reset() {
+	*x = ClusterAlarm{}
+	mi := &file_kvorum_clusters_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterAlarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterAlarm) ProtoMessage() {}
+
+func (x *ClusterAlarm) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterAlarm.ProtoReflect.Descriptor instead.
+func (*ClusterAlarm) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ClusterAlarm) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *ClusterAlarm) GetAlarm() string {
+	if x != nil {
+		return x.Alarm
+	}
+	return ""
+}
+
+type ClusterCompactRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterCompactRequest) Reset() {
+	*x = ClusterCompactRequest{}
+	mi := &file_kvorum_clusters_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterCompactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterCompactRequest) ProtoMessage() {}
+
+func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterCompactRequest.ProtoReflect.Descriptor instead.
+func (*ClusterCompactRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ClusterCompactRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterCompactRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ClusterCompactResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current revision.
+	Revision      int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterCompactResponse) Reset() {
+	*x = ClusterCompactResponse{}
+	mi := &file_kvorum_clusters_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterCompactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterCompactResponse) ProtoMessage() {}
+
+func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterCompactResponse.ProtoReflect.Descriptor instead.
+func (*ClusterCompactResponse) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ClusterCompactResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ClusterMetricsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The machine whose member reports. The default is that of the leader, if there is one.
+	Machine       string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterMetricsRequest) Reset() {
+	*x = ClusterMetricsRequest{}
+	mi := &file_kvorum_clusters_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterMetricsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterMetricsRequest) ProtoMessage() {}
+
+func (x *ClusterMetricsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterMetricsRequest.ProtoReflect.Descriptor instead.
+func (*ClusterMetricsRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ClusterMetricsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterMetricsRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+type ClusterMetricsResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	// The metrics in the text format of Prometheus.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterMetricsResponse) Reset() {
+	*x = ClusterMetricsResponse{}
+	mi := &file_kvorum_clusters_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterMetricsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterMetricsResponse) ProtoMessage() {}
+
+func (x *ClusterMetricsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_clusters_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterMetricsResponse.ProtoReflect.Descriptor instead.
+func (*ClusterMetricsResponse) Descriptor() ([]byte, []int) {
+	return file_kvorum_clusters_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ClusterMetricsResponse) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *ClusterMetricsResponse) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
 }
 
 var File_kvorum_clusters_proto protoreflect.FileDescriptor
 
 const file_kvorum_clusters_proto_rawDesc = "" +
 	"\n" +
-	"\x15kvorum_clusters.proto\x12\tkvorum.v1\"\xcf\x01\n" +
+	"\x15kvorum_clusters.proto\x12\tkvorum.v1\"\xed\x01\n" +
 	"\x0fClusterSettings\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\x12!\n" +
@@ -1132,7 +1692,8 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\fclient_names\x18\x04 \x03(\tR\vclientNames\x12\x1f\n" +
 	"\vquota_bytes\x18\x05 \x01(\x03R\n" +
 	"quotaBytes\x12-\n" +
-	"\x12compaction_seconds\x18\x06 \x01(\x03R\x11compactionSeconds\"\xd0\x02\n" +
+	"\x12compaction_seconds\x18\x06 \x01(\x03R\x11compactionSeconds\x12\x1c\n" +
+	"\tautopilot\x18\a \x01(\bR\tautopilot\"\xaa\x03\n" +
 	"\x14ClusterCreateRequest\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\bsettings\x12\x1a\n" +
 	"\bmachines\x18\x02 \x03(\tR\bmachines\x12\x1a\n" +
@@ -1141,21 +1702,25 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\x0fskip_hash_check\x18\x05 \x01(\bR\rskipHashCheck\x12#\n" +
 	"\rbump_revision\x18\x06 \x01(\x03R\fbumpRevision\x128\n" +
 	"\arestore\x18\a \x01(\v2\x1e.kvorum.v1.ClusterRestorePointR\arestore\x12\x1a\n" +
-	"\bsnapshot\x18\b \x01(\fR\bsnapshot\"j\n" +
+	"\bsnapshot\x18\b \x01(\fR\bsnapshot\x123\n" +
+	"\adry_run\x18\t \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\x06dryRun\x12#\n" +
+	"\rroot_password\x18\n" +
+	" \x01(\tR\frootPassword\"j\n" +
 	"\x13ClusterRestorePoint\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
-	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\"h\n" +
+	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\"|\n" +
 	"\x15ClusterCreateResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x123\n" +
-	"\acluster\x18\x02 \x01(\v2\x19.kvorum.v1.LogicalClusterR\acluster\"B\n" +
+	"\acluster\x18\x02 \x01(\v2\x19.kvorum.v1.LogicalClusterR\acluster\x12\x12\n" +
+	"\x04plan\x18\x03 \x01(\fR\x04plan\"B\n" +
 	"\x12ClusterListRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x83\x01\n" +
 	"\x13ClusterListResponse\x125\n" +
 	"\bclusters\x18\x01 \x03(\v2\x19.kvorum.v1.LogicalClusterR\bclusters\x125\n" +
-	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\xd6\x02\n" +
+	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\xea\x02\n" +
 	"\x0eLogicalCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -1167,7 +1732,8 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\x0fkeep_until_unix\x18\b \x01(\x03R\rkeepUntilUnix\x12\x18\n" +
 	"\aarchive\x18\t \x01(\tR\aarchive\x12\x1a\n" +
 	"\bwarnings\x18\n" +
-	" \x03(\tR\bwarnings\"\x82\x03\n" +
+	" \x03(\tR\bwarnings\x12\x12\n" +
+	"\x04open\x18\v \x01(\bR\x04open\"\x82\x03\n" +
 	"\rLogicalMember\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x12\n" +
@@ -1186,7 +1752,7 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\asettled\x18\v \x01(\bR\asettled\x12\x1a\n" +
 	"\bproblems\x18\f \x03(\tR\bproblems\x12\x19\n" +
 	"\bdata_dir\x18\r \x01(\tR\adataDir\x12\x18\n" +
-	"\ahistory\x18\x0e \x01(\fR\ahistory\"\xbc\x01\n" +
+	"\ahistory\x18\x0e \x01(\fR\ahistory\"\xf4\x01\n" +
 	"\x0eClusterMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x18\n" +
@@ -1194,14 +1760,32 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\adrained\x18\x04 \x01(\bR\adrained\x12\x18\n" +
 	"\amembers\x18\x05 \x01(\rR\amembers\x12\x18\n" +
 	"\aleaders\x18\x06 \x01(\rR\aleaders\x12\x1a\n" +
-	"\bproblems\x18\a \x03(\tR\bproblems\"\xab\x01\n" +
+	"\bproblems\x18\a \x03(\tR\bproblems\x126\n" +
+	"\bcapacity\x18\b \x01(\v2\x1a.kvorum.v1.MachineCapacityR\bcapacity\"\xa2\x01\n" +
+	"\x0fMachineCapacity\x12&\n" +
+	"\fmemory_bytes\x18\x01 \x01(\x03H\x00R\vmemoryBytes\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"disk_bytes\x18\x02 \x01(\x03H\x01R\tdiskBytes\x88\x01\x01\x12\x19\n" +
+	"\x05files\x18\x03 \x01(\x03H\x02R\x05files\x88\x01\x01B\x0f\n" +
+	"\r_memory_bytesB\r\n" +
+	"\v_disk_bytesB\b\n" +
+	"\x06_files\"\x95\x03\n" +
 	"\x14ClusterUpdateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\vquota_bytes\x18\x02 \x01(\x03H\x00R\n" +
 	"quotaBytes\x88\x01\x01\x122\n" +
-	"\x12compaction_seconds\x18\x03 \x01(\x03H\x01R\x11compactionSeconds\x88\x01\x01B\x0e\n" +
+	"\x12compaction_seconds\x18\x03 \x01(\x03H\x01R\x11compactionSeconds\x88\x01\x01\x12!\n" +
+	"\tautopilot\x18\x04 \x01(\bH\x02R\tautopilot\x88\x01\x01\x12:\n" +
+	"\fserver_names\x18\x05 \x01(\v2\x17.kvorum.v1.ClusterNamesR\vserverNames\x12:\n" +
+	"\fclient_names\x18\x06 \x01(\v2\x17.kvorum.v1.ClusterNamesR\vclientNames\x12#\n" +
+	"\rrelease_names\x18\a \x01(\bR\freleaseNames\x12\x1a\n" +
+	"\breplicas\x18\b \x01(\rR\breplicasB\x0e\n" +
 	"\f_quota_bytesB\x15\n" +
-	"\x13_compaction_seconds\"r\n" +
+	"\x13_compaction_secondsB\f\n" +
+	"\n" +
+	"_autopilot\"$\n" +
+	"\fClusterNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"r\n" +
 	"\x14ClusterDeleteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fkeep_seconds\x18\x02 \x01(\x03R\vkeepSeconds\x12#\n" +
@@ -1214,7 +1798,26 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\x13ClusterDrainRequest\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x12\n" +
 	"\x04undo\x18\x02 \x01(\bR\x04undo\"\x16\n" +
-	"\x14ClusterDrainResponse2\x92\x04\n" +
+	"\x14ClusterDrainResponse\"B\n" +
+	"\x14ClusterAlarmsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"H\n" +
+	"\x15ClusterAlarmsResponse\x12/\n" +
+	"\x06alarms\x18\x01 \x03(\v2\x17.kvorum.v1.ClusterAlarmR\x06alarms\"A\n" +
+	"\fClusterAlarm\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x14\n" +
+	"\x05alarm\x18\x02 \x01(\tR\x05alarm\"G\n" +
+	"\x15ClusterCompactRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\"4\n" +
+	"\x16ClusterCompactResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\"E\n" +
+	"\x15ClusterMetricsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\amachine\x18\x02 \x01(\tR\amachine\"F\n" +
+	"\x16ClusterMetricsResponse\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text2\x92\x04\n" +
 	"\bClusters\x12Q\n" +
 	"\x06Create\x12\x1f.kvorum.v1.ClusterCreateRequest\x1a .kvorum.v1.ClusterCreateResponse\"\x00(\x010\x01\x12G\n" +
 	"\x04List\x12\x1d.kvorum.v1.ClusterListRequest\x1a\x1e.kvorum.v1.ClusterListResponse\"\x00\x12F\n" +
@@ -1222,7 +1825,11 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\x06Delete\x12\x1f.kvorum.v1.ClusterDeleteRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12J\n" +
 	"\bUndelete\x12!.kvorum.v1.ClusterUndeleteRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12B\n" +
 	"\x04Move\x12\x1d.kvorum.v1.ClusterMoveRequest\x1a\x19.kvorum.v1.LogicalCluster\"\x00\x12J\n" +
-	"\x05Drain\x12\x1e.kvorum.v1.ClusterDrainRequest\x1a\x1f.kvorum.v1.ClusterDrainResponse\"\x00B,Z*github.com/kvorum/kvorum/client/clusterspbb\x06proto3"
+	"\x05Drain\x12\x1e.kvorum.v1.ClusterDrainRequest\x1a\x1f.kvorum.v1.ClusterDrainResponse\"\x002\x87\x02\n" +
+	"\x12ClusterMaintenance\x12M\n" +
+	"\x06Alarms\x12\x1f.kvorum.v1.ClusterAlarmsRequest\x1a .kvorum.v1.ClusterAlarmsResponse\"\x00\x12P\n" +
+	"\aCompact\x12 .kvorum.v1.ClusterCompactRequest\x1a!.kvorum.v1.ClusterCompactResponse\"\x00\x12P\n" +
+	"\aMetrics\x12 .kvorum.v1.ClusterMetricsRequest\x1a!.kvorum.v1.ClusterMetricsResponse\"\x00B,Z*github.com/kvorum/kvorum/client/clusterspbb\x06proto3"
 
 var (
 	file_kvorum_clusters_proto_rawDescOnce sync.Once
@@ -1236,7 +1843,7 @@ func file_kvorum_clusters_proto_rawDescGZIP() []byte {
 	return file_kvorum_clusters_proto_rawDescData
 }
 
-var file_kvorum_clusters_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_kvorum_clusters_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_kvorum_clusters_proto_goTypes = []any{
 	(*ClusterSettings)(nil),        // 0: kvorum.v1.ClusterSettings
 	(*ClusterCreateRequest)(nil),   // 1: kvorum.v1.ClusterCreateRequest
@@ -1247,40 +1854,60 @@ var file_kvorum_clusters_proto_goTypes = []any{
 	(*LogicalCluster)(nil),         // 6: kvorum.v1.LogicalCluster
 	(*LogicalMember)(nil),          // 7: kvorum.v1.LogicalMember
 	(*ClusterMachine)(nil),         // 8: kvorum.v1.ClusterMachine
-	(*ClusterUpdateRequest)(nil),   // 9: kvorum.v1.ClusterUpdateRequest
-	(*ClusterDeleteRequest)(nil),   // 10: kvorum.v1.ClusterDeleteRequest
-	(*ClusterUndeleteRequest)(nil), // 11: kvorum.v1.ClusterUndeleteRequest
-	(*ClusterMoveRequest)(nil),     // 12: kvorum.v1.ClusterMoveRequest
-	(*ClusterDrainRequest)(nil),    // 13: kvorum.v1.ClusterDrainRequest
-	(*ClusterDrainResponse)(nil),   // 14: kvorum.v1.ClusterDrainResponse
+	(*MachineCapacity)(nil),        // 9: kvorum.v1.MachineCapacity
+	(*ClusterUpdateRequest)(nil),   // 10: kvorum.v1.ClusterUpdateRequest
+	(*ClusterNames)(nil),           // 11: kvorum.v1.ClusterNames
+	(*ClusterDeleteRequest)(nil),   // 12: kvorum.v1.ClusterDeleteRequest
+	(*ClusterUndeleteRequest)(nil), // 13: kvorum.v1.ClusterUndeleteRequest
+	(*ClusterMoveRequest)(nil),     // 14: kvorum.v1.ClusterMoveRequest
+	(*ClusterDrainRequest)(nil),    // 15: kvorum.v1.ClusterDrainRequest
+	(*ClusterDrainResponse)(nil),   // 16: kvorum.v1.ClusterDrainResponse
+	(*ClusterAlarmsRequest)(nil),   // 17: kvorum.v1.ClusterAlarmsRequest
+	(*ClusterAlarmsResponse)(nil),  // 18: kvorum.v1.ClusterAlarmsResponse
+	(*ClusterAlarm)(nil),           // 19: kvorum.v1.ClusterAlarm
+	(*ClusterCompactRequest)(nil),  // 20: kvorum.v1.ClusterCompactRequest
+	(*ClusterCompactResponse)(nil), // 21: kvorum.v1.ClusterCompactResponse
+	(*ClusterMetricsRequest)(nil),  // 22: kvorum.v1.ClusterMetricsRequest
+	(*ClusterMetricsResponse)(nil), // 23: kvorum.v1.ClusterMetricsResponse
 }
 var file_kvorum_clusters_proto_depIdxs = []int32{
 	0,  // 0: kvorum.v1.ClusterCreateRequest.settings:type_name -> kvorum.v1.ClusterSettings
 	2,  // 1: kvorum.v1.ClusterCreateRequest.restore:type_name -> kvorum.v1.ClusterRestorePoint
-	6,  // 2: kvorum.v1.ClusterCreateResponse.cluster:type_name -> kvorum.v1.LogicalCluster
-	6,  // 3: kvorum.v1.ClusterListResponse.clusters:type_name -> kvorum.v1.LogicalCluster
-	8,  // 4: kvorum.v1.ClusterListResponse.machines:type_name -> kvorum.v1.ClusterMachine
-	0,  // 5: kvorum.v1.LogicalCluster.settings:type_name -> kvorum.v1.ClusterSettings
-	7,  // 6: kvorum.v1.LogicalCluster.members:type_name -> kvorum.v1.LogicalMember
-	1,  // 7: kvorum.v1.Clusters.Create:input_type -> kvorum.v1.ClusterCreateRequest
-	4,  // 8: kvorum.v1.Clusters.List:input_type -> kvorum.v1.ClusterListRequest
-	9,  // 9: kvorum.v1.Clusters.Update:input_type -> kvorum.v1.ClusterUpdateRequest
-	10, // 10: kvorum.v1.Clusters.Delete:input_type -> kvorum.v1.ClusterDeleteRequest
-	11, // 11: kvorum.v1.Clusters.Undelete:input_type -> kvorum.v1.ClusterUndeleteRequest
-	12, // 12: kvorum.v1.Clusters.Move:input_type -> kvorum.v1.ClusterMoveRequest
-	13, // 13: kvorum.v1.Clusters.Drain:input_type -> kvorum.v1.ClusterDrainRequest
-	3,  // 14: kvorum.v1.Clusters.Create:output_type -> kvorum.v1.ClusterCreateResponse
-	5,  // 15: kvorum.v1.Clusters.List:output_type -> kvorum.v1.ClusterListResponse
-	6,  // 16: kvorum.v1.Clusters.Update:output_type -> kvorum.v1.LogicalCluster
-	6,  // 17: kvorum.v1.Clusters.Delete:output_type -> kvorum.v1.LogicalCluster
-	6,  // 18: kvorum.v1.Clusters.Undelete:output_type -> kvorum.v1.LogicalCluster
-	6,  // 19: kvorum.v1.Clusters.Move:output_type -> kvorum.v1.LogicalCluster
-	14, // 20: kvorum.v1.Clusters.Drain:output_type -> kvorum.v1.ClusterDrainResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	0,  // 2: kvorum.v1.ClusterCreateRequest.dry_run:type_name -> kvorum.v1.ClusterSettings
+	6,  // 3: kvorum.v1.ClusterCreateResponse.cluster:type_name -> kvorum.v1.LogicalCluster
+	6,  // 4: kvorum.v1.ClusterListResponse.clusters:type_name -> kvorum.v1.LogicalCluster
+	8,  // 5: kvorum.v1.ClusterListResponse.machines:type_name -> kvorum.v1.ClusterMachine
+	0,  // 6: kvorum.v1.LogicalCluster.settings:type_name -> kvorum.v1.ClusterSettings
+	7,  // 7: kvorum.v1.LogicalCluster.members:type_name -> kvorum.v1.LogicalMember
+	9,  // 8: kvorum.v1.ClusterMachine.capacity:type_name -> kvorum.v1.MachineCapacity
+	11, // 9: kvorum.v1.ClusterUpdateRequest.server_names:type_name -> kvorum.v1.ClusterNames
+	11, // 10: kvorum.v1.ClusterUpdateRequest.client_names:type_name -> kvorum.v1.ClusterNames
+	19, // 11: kvorum.v1.ClusterAlarmsResponse.alarms:type_name -> kvorum.v1.ClusterAlarm
+	1,  // 12: kvorum.v1.Clusters.Create:input_type -> kvorum.v1.ClusterCreateRequest
+	4,  // 13: kvorum.v1.Clusters.List:input_type -> kvorum.v1.ClusterListRequest
+	10, // 14: kvorum.v1.Clusters.Update:input_type -> kvorum.v1.ClusterUpdateRequest
+	12, // 15: kvorum.v1.Clusters.Delete:input_type -> kvorum.v1.ClusterDeleteRequest
+	13, // 16: kvorum.v1.Clusters.Undelete:input_type -> kvorum.v1.ClusterUndeleteRequest
+	14, // 17: kvorum.v1.Clusters.Move:input_type -> kvorum.v1.ClusterMoveRequest
+	15, // 18: kvorum.v1.Clusters.Drain:input_type -> kvorum.v1.ClusterDrainRequest
+	17, // 19: kvorum.v1.ClusterMaintenance.Alarms:input_type -> kvorum.v1.ClusterAlarmsRequest
+	20, // 20: kvorum.v1.ClusterMaintenance.Compact:input_type -> kvorum.v1.ClusterCompactRequest
+	22, // 21: kvorum.v1.ClusterMaintenance.Metrics:input_type -> kvorum.v1.ClusterMetricsRequest
+	3,  // 22: kvorum.v1.Clusters.Create:output_type -> kvorum.v1.ClusterCreateResponse
+	5,  // 23: kvorum.v1.Clusters.List:output_type -> kvorum.v1.ClusterListResponse
+	6,  // 24: kvorum.v1.Clusters.Update:output_type -> kvorum.v1.LogicalCluster
+	6,  // 25: kvorum.v1.Clusters.Delete:output_type -> kvorum.v1.LogicalCluster
+	6,  // 26: kvorum.v1.Clusters.Undelete:output_type -> kvorum.v1.LogicalCluster
+	6,  // 27: kvorum.v1.Clusters.Move:output_type -> kvorum.v1.LogicalCluster
+	16, // 28: kvorum.v1.Clusters.Drain:output_type -> kvorum.v1.ClusterDrainResponse
+	18, // 29: kvorum.v1.ClusterMaintenance.Alarms:output_type -> kvorum.v1.ClusterAlarmsResponse
+	21, // 30: kvorum.v1.ClusterMaintenance.Compact:output_type -> kvorum.v1.ClusterCompactResponse
+	23, // 31: kvorum.v1.ClusterMaintenance.Metrics:output_type -> kvorum.v1.ClusterMetricsResponse
+	22, // [22:32] is the sub-list for method output_type
+	12, // [12:22] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_kvorum_clusters_proto_init() }
@@ -1289,15 +1916,16 @@ func file_kvorum_clusters_proto_init() {
 		return
 	}
 	file_kvorum_clusters_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kvorum_clusters_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_clusters_proto_rawDesc), len(file_kvorum_clusters_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   24,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_kvorum_clusters_proto_goTypes,
 		DependencyIndexes: file_kvorum_clusters_proto_depIdxs,

@@ -40,7 +40,7 @@ type ClustersClient interface {
 	Create(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ClusterCreateRequest, ClusterCreateResponse], error)
 	// List reports the clusters and the machines. It needs no quorum.
 	List(ctx context.Context, in *ClusterListRequest, opts ...grpc.CallOption) (*ClusterListResponse, error)
-	// Update changes the quota or the retention of a cluster, without a restart.
+	// Update changes the settings of a cluster, without a restart.
 	Update(ctx context.Context, in *ClusterUpdateRequest, opts ...grpc.CallOption) (*LogicalCluster, error)
 	// Delete stops a cluster. Its data is kept for the given time.
 	Delete(ctx context.Context, in *ClusterDeleteRequest, opts ...grpc.CallOption) (*LogicalCluster, error)
@@ -145,7 +145,7 @@ type ClustersServer interface {
 	Create(grpc.BidiStreamingServer[ClusterCreateRequest, ClusterCreateResponse]) error
 	// List reports the clusters and the machines. It needs no quorum.
 	List(context.Context, *ClusterListRequest) (*ClusterListResponse, error)
-	// Update changes the quota or the retention of a cluster, without a restart.
+	// Update changes the settings of a cluster, without a restart.
 	Update(context.Context, *ClusterUpdateRequest) (*LogicalCluster, error)
 	// Delete stops a cluster. Its data is kept for the given time.
 	Delete(context.Context, *ClusterDeleteRequest) (*LogicalCluster, error)
@@ -362,5 +362,195 @@ var Clusters_ServiceDesc = grpc.ServiceDesc{
 			ClientStreams: true,
 		},
 	},
+	Metadata: "kvorum_clusters.proto",
+}
+
+const (
+	ClusterMaintenance_Alarms_FullMethodName  = "/kvorum.v1.ClusterMaintenance/Alarms"
+	ClusterMaintenance_Compact_FullMethodName = "/kvorum.v1.ClusterMaintenance/Compact"
+	ClusterMaintenance_Metrics_FullMethodName = "/kvorum.v1.ClusterMaintenance/Metrics"
+)
+
+// ClusterMaintenanceClient is the client API for ClusterMaintenance service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// ClusterMaintenance lets an administrator of the root maintain a logical cluster without that
+// cluster's credentials. The root audits every call.
+type ClusterMaintenanceClient interface {
+	// Alarms lists or clears the alarms of a cluster.
+	Alarms(ctx context.Context, in *ClusterAlarmsRequest, opts ...grpc.CallOption) (*ClusterAlarmsResponse, error)
+	// Compact discards the history of a cluster before a revision.
+	Compact(ctx context.Context, in *ClusterCompactRequest, opts ...grpc.CallOption) (*ClusterCompactResponse, error)
+	// Metrics returns the metrics of one member of a cluster.
+	Metrics(ctx context.Context, in *ClusterMetricsRequest, opts ...grpc.CallOption) (*ClusterMetricsResponse, error)
+}
+
+type clusterMaintenanceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewClusterMaintenanceClient(cc grpc.ClientConnInterface) ClusterMaintenanceClient {
+	return &clusterMaintenanceClient{cc}
+}
+
+func (c *clusterMaintenanceClient) Alarms(ctx context.Context, in *ClusterAlarmsRequest, opts ...grpc.CallOption) (*ClusterAlarmsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterAlarmsResponse)
+	err := c.cc.Invoke(ctx, ClusterMaintenance_Alarms_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterMaintenanceClient) Compact(ctx context.Context, in *ClusterCompactRequest, opts ...grpc.CallOption) (*ClusterCompactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterCompactResponse)
+	err := c.cc.Invoke(ctx, ClusterMaintenance_Compact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterMaintenanceClient) Metrics(ctx context.Context, in *ClusterMetricsRequest, opts ...grpc.CallOption) (*ClusterMetricsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterMetricsResponse)
+	err := c.cc.Invoke(ctx, ClusterMaintenance_Metrics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// ClusterMaintenanceServer is the server API for ClusterMaintenance service.
+// All implementations must embed UnimplementedClusterMaintenanceServer
+// for forward compatibility.
+//
+// ClusterMaintenance lets an administrator of the root maintain a logical cluster without that
+// cluster's credentials. The root audits every call.
+type ClusterMaintenanceServer interface {
+	// Alarms lists or clears the alarms of a cluster.
+	Alarms(context.Context, *ClusterAlarmsRequest) (*ClusterAlarmsResponse, error)
+	// Compact discards the history of a cluster before a revision.
+	Compact(context.Context, *ClusterCompactRequest) (*ClusterCompactResponse, error)
+	// Metrics returns the metrics of one member of a cluster.
+	Metrics(context.Context, *ClusterMetricsRequest) (*ClusterMetricsResponse, error)
+	mustEmbedUnimplementedClusterMaintenanceServer()
+}
+
+// UnimplementedClusterMaintenanceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedClusterMaintenanceServer struct{}
+
+func (UnimplementedClusterMaintenanceServer) Alarms(context.Context, *ClusterAlarmsRequest) (*ClusterAlarmsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Alarms not implemented")
+}
+func (UnimplementedClusterMaintenanceServer) Compact(context.Context, *ClusterCompactRequest) (*ClusterCompactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Compact not implemented")
+}
+func (UnimplementedClusterMaintenanceServer) Metrics(context.Context, *ClusterMetricsRequest) (*ClusterMetricsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Metrics not implemented")
+}
+func (UnimplementedClusterMaintenanceServer) mustEmbedUnimplementedClusterMaintenanceServer() {}
+func (UnimplementedClusterMaintenanceServer) testEmbeddedByValue()                            {}
+
+// UnsafeClusterMaintenanceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ClusterMaintenanceServer will
+// result in compilation errors.
+type UnsafeClusterMaintenanceServer interface {
+	mustEmbedUnimplementedClusterMaintenanceServer()
+}
+
+func RegisterClusterMaintenanceServer(s grpc.ServiceRegistrar, srv ClusterMaintenanceServer) {
+	// If the following call panics, it indicates UnimplementedClusterMaintenanceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&ClusterMaintenance_ServiceDesc, srv)
+}
+
+func _ClusterMaintenance_Alarms_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterAlarmsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterMaintenanceServer).Alarms(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterMaintenance_Alarms_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterMaintenanceServer).Alarms(ctx, req.(*ClusterAlarmsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterMaintenance_Compact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterCompactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterMaintenanceServer).Compact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterMaintenance_Compact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterMaintenanceServer).Compact(ctx, req.(*ClusterCompactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterMaintenance_Metrics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClusterMetricsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterMaintenanceServer).Metrics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterMaintenance_Metrics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterMaintenanceServer).Metrics(ctx, req.(*ClusterMetricsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// ClusterMaintenance_ServiceDesc is the grpc.ServiceDesc for ClusterMaintenance service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var ClusterMaintenance_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvorum.v1.ClusterMaintenance",
+	HandlerType: (*ClusterMaintenanceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Alarms",
+			Handler:    _ClusterMaintenance_Alarms_Handler,
+		},
+		{
+			MethodName: "Compact",
+			Handler:    _ClusterMaintenance_Compact_Handler,
+		},
+		{
+			MethodName: "Metrics",
+			Handler:    _ClusterMaintenance_Metrics_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "kvorum_clusters.proto",
 }

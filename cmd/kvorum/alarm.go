@@ -36,15 +36,15 @@ is active. Alarms are cleared automatically only if the members run with --autop
 	}
 	disarm := &simpleCommand{do: disarmAll}
 	cmd.AddCommand(
-		list.command("list", "List active alarms",
+		withClusterAlarms(list, list.command("list", "List active alarms",
 			"List the active alarms and the members they apply to. If there are none, nothing is "+
 				"printed.",
-			"  kvorum alarm list\n  kvorum alarm list -o json"),
-		disarm.command("disarm", "Clear all alarms",
+			"  kvorum alarm list\n  kvorum alarm list -o json")),
+		withClusterAlarms(disarm, disarm.command("disarm", "Clear all alarms",
 			`Clear all alarms and print them. An alarm is raised again if its cause remains. Before you clear
 NOSPACE, delete keys or raise --quota-backend-bytes, and then compact the history. For a logical
-cluster, raise the quota with "kvorum cluster update".`,
-			"  kvorum compact 1000\n  kvorum alarm disarm"),
+cluster, raise the quota with "kvorum cluster update", which also clears NOSPACE.`,
+			"  kvorum compact 1000\n  kvorum alarm disarm\n  kvorum alarm disarm --cluster a")),
 	)
 	return cmd
 }

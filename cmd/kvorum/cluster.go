@@ -16,7 +16,8 @@ import (
 func newClusterCommand() *cobra.Command {
 	return newParentCommand("cluster", "Examine and recover a cluster, and manage logical clusters",
 		`Manage logical clusters: complete stores, each with its own revisions, users, quota and backup, that
-share the machines of this cluster, the root. These commands require the root role.
+share the machines of this cluster, the root. These commands require the root role. To maintain a
+logical cluster without its credentials, pass --cluster to alarm, compact or snapshot save.
 
 The commands conflict, hashkv, leader, recover, top and witness examine and repair a cluster, and
 also work without "cluster". See also "kvorum status" and "kvorum member".`,
@@ -25,7 +26,8 @@ also work without "cluster". See also "kvorum status" and "kvorum member".`,
   kvorum cluster top`,
 		newClusterCreateCommand(), newClusterListCommand(), newClusterStatusCommand(),
 		newClusterUpdateCommand(), newClusterDeleteCommand(), newClusterUndeleteCommand(),
-		newClusterMachinesCommand(), newClusterMoveCommand(), newClusterDrainCommand())
+		newClusterMachinesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
+		newClusterMetricsCommand())
 }
 
 // clusterListing returns a command that prints a part of the response to a list request.
@@ -91,8 +93,9 @@ func newClusterMachinesCommand() *cobra.Command {
 				table:  clusterops.MachineTable(resp.Machines),
 			}
 		}).command("machines", "List the machines that host logical clusters",
-		`List the members of the root, with the number of logical clusters that each hosts and leads. Add a
-machine with "kvorum serve --join URL --learner".`,
+		`List the members of the root, with the number of logical clusters that each hosts and
+leads, and the memory, disk space and open files that it has left for further clusters. Memory is
+shown only with a memory budget. Add a machine with "kvorum serve --join URL --learner".`,
 		"  kvorum cluster machines")
 }
 

@@ -35,16 +35,17 @@ func newClusterCreateCommand() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a logical cluster",
 		Long: `Create a logical cluster, and wait until it serves clients. Every machine accepts them on the
-cluster's port, with the hosts and the TLS settings of the root's client URLs. A new cluster has no
-users: anyone who can connect has full access until you enable authentication in it, unless it has a
---client-name.
+cluster's port, with the hosts and the TLS settings of the root's client URLs. Without
+--root-password or --client-name, anyone who can connect has full access until you enable
+authentication in it.
 
-The members are placed on the least loaded machines, in different zones. The cluster starts empty,
-with the contents of a snapshot file, or as another logical cluster was at a point in time.
+The members are placed on the least loaded machines that have enough memory, disk space and files
+left, in different zones; see "kvorum cluster machines". The cluster starts empty, with the contents
+of a snapshot file, or as another logical cluster was at a point in time.
 
 --timeout limits the wait for the first response. An interrupted creation completes in the
 background, provided that its data has arrived.`,
-		Example: `  kvorum cluster create a --port 24001
+		Example: `  kvorum cluster create a --port 24001 --root-password - --autopilot
   kvorum cluster create b --server-name b.kv.example.com --client-name tenant-b --quota 4GiB
   kvorum cluster create c --from-snapshot backup.db
   kvorum cluster create a-restored --from-archive a --at 2026-12-20T14:03:07Z`,
@@ -59,9 +60,12 @@ background, provided that its data has arrived.`,
 		"TLS server names that select the cluster on the root's client port")
 	f.StringArrayVar(&s.ClientNames, "client-name", nil, "common name of a client certificate "+
 		"that reaches only this cluster; other clients are rejected (repeatable)")
+	f.StringVar(&c.req.RootPassword, "root-password", "", "enable authentication with this "+
+		"password for the user root; - reads it from the terminal or standard input")
 	c.space.add(cmd)
 	f.Uint32Var(&c.req.Replicas, "replicas", 0,
-		"number of members (0: three, or one if the root has a single member)")
+		"number of members (0: three, but one on a single machine, and two on a pair with a "+
+			"witness)")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the root's members that host the cluster, the preferred leader first")
 	f.StringVar(&c.snapshot, "from-snapshot", "",
@@ -92,6 +96,16 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 			return usageErrorf("--%s is empty: specify a value, or omit the flag", name)
 		}
 	}
+	if c.req.RootPassword == "-" {
+		c.req.RootPassword, err = clientflags.AskPassword(cmd, "Root password for "+name+": ",
+			"root-password")
+		if err != nil {
+			return err
+		}
+	}
+	if cmd.Flags().Changed("root-password") && c.req.RootPassword == "" {
+		return usageErrorf("--root-password is empty: specify a value, or omit the flag")
+	}
 	if c.snapshot != "" && c.restore != "" {
 		return usageErrorf("--from-snapshot and --from-archive are mutually exclusive: specify " +
 			"only one of them")
@@ -102,7 +116,7 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 	}
 	s := c.req.Settings
 	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
-	s.CompactionSeconds = space.GetCompactionSeconds()
+	s.CompactionSeconds, s.Autopilot = space.GetCompactionSeconds(), space.GetAutopilot()
 	c.req.SkipHashCheck = *c.skipHash
 	if c.restore == "" {
 		return nil

@@ -80,6 +80,7 @@ type jsonCompact struct {
 }
 
 func newCompactCommand() *cobra.Command {
+	var cluster clusterFlag
 	c := &simpleCommand{
 		do: func(
 			_ *simpleCommand, ctx context.Context, conn *client.Client, args []string,
@@ -88,7 +89,7 @@ func newCompactCommand() *cobra.Command {
 			if err != nil {
 				return nil, usageErrorf("invalid REVISION %q: expected an integer", args[0])
 			}
-			resp, err := conn.Compact(ctx, revision)
+			current, err := cluster.compact(ctx, conn, revision)
 			if err != nil {
 				failure := fmt.Errorf("compact %d: %w", revision, err)
 				if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
@@ -97,17 +98,17 @@ func newCompactCommand() *cobra.Command {
 				return nil, failure
 			}
 			return &commandResult{
-				object: jsonCompact{Revision: resp.GetHeader().GetRevision(), Compacted: revision},
+				object: jsonCompact{Revision: current, Compacted: revision},
 				lines:  []string{fmt.Sprintf("compacted revision %d", revision)},
 			}, nil
 		},
 	}
-	return c.command("compact REVISION", "Compact the history before a revision",
+	return cluster.add(c.command("compact REVISION", "Compact the history before a revision",
 		`Discard the history before REVISION. Older revisions can no longer be read; the current value of
 every key is kept. "kvorum status" shows the reduced database size immediately.
 
 To find the current revision, run "kvorum status -o json".`,
-		"  kvorum compact 1000", "REVISION")
+		"  kvorum compact 1000\n  kvorum compact 1000 --cluster a", "REVISION"))
 }
 
 func newDefragCommand() *cobra.Command {

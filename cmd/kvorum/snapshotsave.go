@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
+	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/daemon"
@@ -29,6 +30,7 @@ type snapshotSaveCommand struct {
 	connect clientflags.Flags
 	output  terminal.OutputFlag
 	all     bool
+	cluster clusterFlag
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
@@ -52,6 +54,7 @@ it is replaced. If the process is killed, it leaves a FILE.part-... file, which 
 --timeout limits the wait for the member's first response, not the whole transfer.`,
 		Example: `  kvorum snapshot save backup.db
   kvorum snapshot save --endpoints 10.0.0.1:2379 backup.db -o json
+  kvorum snapshot save --cluster a a.db
   kvorum snapshot save --all backup-2026-12-20`,
 		Args: suggest.Exact("FILE"),
 		RunE: c.run,
@@ -60,7 +63,7 @@ it is replaced. If the process is killed, it leaves a FILE.part-... file, which 
 	c.output.Add(cmd)
 	cmd.Flags().BoolVar(&c.all, "all", false,
 		"save the root and every logical cluster into a new directory")
-	return cmd
+	return c.cluster.add(cmd)
 }
 
 var errNothingSaved = errors.New("snapshot save: interrupted; nothing was saved")
@@ -75,6 +78,9 @@ type savedSnapshot struct {
 }
 
 func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
+	if c.all && c.cluster != "" {
+		return usageErrorf("snapshot save: --all and --cluster are mutually exclusive")
+	}
 	conn, err := c.connect.Client()
 	if err != nil {
 		return err
@@ -82,7 +88,8 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	defer conn.Close()
 	ctx, stop := daemon.NotifyHangup(cmd.Context()) // remove the temporary file on a hangup, too
 	defer stop()
-	if err := c.reach(ctx, conn); status.Code(err) == codes.Unimplemented && !c.all {
+	if err := c.reach(ctx, conn); status.Code(err) == codes.Unimplemented && !c.all &&
+		c.cluster == "" {
 		return c.saveHost(ctx, cmd, args[0])
 	} else if ctx.Err() != nil {
 		return errNothingSaved
@@ -101,6 +108,10 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	save := s.saveRoot
 	if c.all {
 		save = s.saveAll
+	} else if c.cluster != "" {
+		save = func(ctx context.Context, path string) ([]savedSnapshot, error) {
+			return s.saveNamed(ctx, path, c.cluster.String(), c.connect.Timeout)
+		}
 	}
 	saved, err := save(ctx, args[0])
 	if s.bar.End(); len(saved) > 0 {
@@ -238,6 +249,23 @@ func (s *snapshotSaver) saveAll(ctx context.Context, dir string) (all []savedSna
 
 var errNoClusterSnapshots = errors.New("the member cannot send logical clusters: upgrade it, or " +
 	"save a snapshot from the port of each cluster")
+
+// saveNamed saves one logical cluster through the root.
+func (s *snapshotSaver) saveNamed(
+	ctx context.Context, path, name string, timeout time.Duration,
+) ([]savedSnapshot, error) {
+	lookup, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	list, err := s.conn.ClusterList(lookup, &clusterspb.ClusterListRequest{Name: name})
+	if err != nil {
+		return nil, clusterops.Error("--cluster", err)
+	}
+	saved, err := s.saveCluster(ctx, path, list.Clusters[0].Id)
+	if err != nil {
+		return nil, err
+	}
+	return []savedSnapshot{saved}, nil
+}
 
 func (s *snapshotSaver) saveCluster(
 	ctx context.Context, path string, id uint64,

@@ -16,7 +16,7 @@ type bundlePart struct {
 	Version       string            `json:"version"`
 	Commit        string            `json:"commit,omitempty"`
 	Platform      string            `json:"platform"`
-	CPUs          int               `json:"cpus"`
+	CPUs          int               `json:"cpus,omitempty"`
 	Started       time.Time         `json:"started"`
 	Configuration map[string]string `json:"configuration"`
 	Events        []bundleEvent     `json:"events"`
@@ -39,9 +39,12 @@ func (d *servers) bundleReporter(cfg *Config, member *server.Server) server.Repo
 	return func([]byte) (_ any, err error) {
 		part := bundlePart{
 			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,
-			Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
-			CPUs:     runtime.NumCPU(), Started: d.diagnostics.Began.UTC(),
+			Platform:      runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
+			Started:       d.diagnostics.Began.UTC(),
 			Configuration: cfg.Flags, Autopilot: member.Autopilot().View(), Events: []bundleEvent{},
+		}
+		if cfg.Server.Logical == nil {
+			part.CPUs = runtime.NumCPU()
 		}
 		for _, e := range d.diagnostics.Events() {
 			event := bundleEvent{

@@ -65,6 +65,9 @@ type Config struct {
 
 	// Zone is the failure domain over which the members of a logical cluster are spread, or "".
 	Zone string
+	// ForbidOpenClusters and RebuildAfter are logical.Config.ForbidOpen and RebuildAfter.
+	ForbidOpenClusters bool
+	RebuildAfter       time.Duration
 
 	// Removed, if set, replaces the message that is logged when the member is removed from the
 	// cluster.

@@ -60,6 +60,7 @@ func (l *listeners) split(divert logical.Divert) (peers, logicalPeers []net.List
 		clients.Protocols = portmux.OnlyGRPC
 	}
 	httpClients := portmux.Config{Protocols: portmux.OnlyHTTP, Divert: divert}
+	monitoring := portmux.Config{Protocols: portmux.OnlyHTTP, Divert: rejectTenants(divert)}
 	for _, group := range []struct {
 		listeners []net.Listener
 		cfg       portmux.Config
@@ -67,7 +68,7 @@ func (l *listeners) split(divert logical.Divert) (peers, logicalPeers []net.List
 	}{
 		{l.client, clients, &l.clientPorts},
 		{l.httpClient, httpClients, &l.clientPorts},
-		{l.metrics, portmux.Config{Protocols: portmux.OnlyHTTP}, &l.metricsPorts},
+		{l.metrics, monitoring, &l.metricsPorts},
 		{l.rest, httpClients, &l.restPorts},
 		{l.peer, portmux.Config{Protocols: portmux.Both, Mark: logical.PeerMark}, &l.peerPorts},
 	} {

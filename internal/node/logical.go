@@ -32,6 +32,7 @@ func openMachine(
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
 		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical,
+		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, open, divert)
@@ -97,6 +98,17 @@ func (c *Config) listenLogical(
 	return all, nil
 }
 
+// rejectTenants returns a portmux.Config.Divert that closes the connections which divert would
+// take. The metrics port describes the machine and all of its logical clusters.
+func rejectTenants(divert logical.Divert) logical.Divert {
+	return func(conn net.Conn) func(net.Conn) {
+		if divert(conn) == nil {
+			return nil
+		}
+		return func(conn net.Conn) { _ = conn.Close() }
+	}
+}
+
 // logicalMember implements logical.Member.
 type logicalMember struct {
 	*Node
@@ -111,6 +123,7 @@ func (c *Config) openLogical(ctx context.Context, member server.Config) (logical
 	}
 	// Profiles show the memory of all clusters, and the archive's URL is the root's.
 	cfg.HTTP.Pprof, cfg.HTTP.ArchiveURL = false, ""
+	cfg.Program.Shared = true
 	inbox := portmux.NewInbox(new(net.TCPAddr))
 	l := &listeners{client: []net.Listener{inbox}}
 	l.split(nil)
@@ -124,6 +137,8 @@ func (c *Config) openLogical(ctx context.Context, member server.Config) (logical
 func (m logicalMember) Server() *server.Server { return m.member }
 
 func (m logicalMember) Serve(conn net.Conn) { m.inbox.Deliver(conn) }
+
+func (m logicalMember) Metrics() (string, error) { return m.servers.metrics.Text() }
 
 func (m logicalMember) StopClients() {
 	m.servers.notServing()

@@ -89,12 +89,14 @@ func startServers(
 	})
 	if machine != nil {
 		clusterspb.RegisterClustersServer(d.grpc, machine.Service())
+		clusterspb.RegisterClusterMaintenanceServer(d.grpc, machine.Maintenance())
 		member.ServeLogicalFacts(machine.Facts)
 		meter.WatchClusters(machine.LocalMembers)
 	}
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)
 	meter.RecordHistory(member)
+	diag.Shared = machine == nil
 	diag.Follow(member)
 	member.ServeReport(server.BundleReport, d.bundleReporter(cfg, member))
 	d.inProcess = bufconn.Listen(inProcessBytes)
@@ -175,16 +177,16 @@ func (c *Config) webConfig(
 	diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
-	page.Logger = c.Server.Logger
+	page.Logger, page.Logical = c.Server.Logger, member.LogicalName()
 	if machine != nil {
-		page.Clusters = machine.Status
+		page.Clusters, page.Maintenance = machine.Status, machine.Maintenance()
 	}
 	if c.Server.Archive != nil {
 		page.Archive = c.Server.Archive.Store
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
+		MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof, Shared: machine == nil,
 		Other:   rest.New(member, c.Server.Logger),
 		Console: console.New(member, page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,

@@ -30,7 +30,7 @@ func (s *Server) start() {
 	)
 }
 
-// startWitness does nothing in a logical cluster, which cannot have a witness.
+// startWitness does nothing in a logical cluster, whose machine calls witness.Manager.Follow.
 func (s *Server) startWitness(tasks *supervisor.Supervisor) {
 	if s.cfg.Logical == nil {
 		s.witness.Start(tasks)
@@ -57,12 +57,12 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	}
 	tasks.Go(s.runCompactor)
 	tasks.Go(s.runStopWatcher)
-	tasks.GoEvery(pingInterval, s.watchResources())
+	tasks.GoEvery(s.sampleInterval(), s.watchResources())
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
 	}
 	if observer := s.cfg.Observer; observer != nil {
-		tasks.GoEvery(pingInterval, func(ctx context.Context) {
+		tasks.GoEvery(s.sampleInterval(), func(ctx context.Context) {
 			s.roundTrips.measure(ctx, internals{s}, observer)
 		})
 	}
@@ -134,7 +134,8 @@ func (s *Server) Autopilot() *autopilot.Pilot { return s.autopilot }
 func (s *Server) newAutopilot() *autopilot.Pilot {
 	c := s.cfg
 	return autopilot.New(autopilot.Config{
-		Enabled: c.Autopilot, IfNew: c.AutopilotIfNew, FixedQuota: c.Tuning.QuotaBytes != 0,
+		Enabled: c.Autopilot, IfNew: c.AutopilotIfNew, Scope: s.logical().Autopilot,
+		FixedQuota:      c.Tuning.QuotaBytes != 0 || c.Logical != nil,
 		ReplaceInterval: c.Tuning.ReplaceInterval, ElectionTimeout: c.electionTimeout(),
 		Cluster: s.cluster, ID: s.id, Name: c.Name, Disk: s.disk, Since: s.since,
 		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Histories: &s.histories, Logger: c.Logger,

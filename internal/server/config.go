@@ -112,7 +112,7 @@ type Config struct {
 	// CheckRemoval, if set, can reject the removal of the member with a name.
 	CheckRemoval func(ctx context.Context, name string, running bool) error
 	// CheckReplacement is membership.Manager.CheckReplacement.
-	CheckReplacement func(ctx context.Context, name string) error
+	CheckReplacement func(ctx context.Context, leaving store.Member, now bool) error
 	// PeerURLsOf, if set, returns further peer URLs at which the named member may be running.
 	PeerURLsOf func(name string) []string
 

@@ -56,7 +56,8 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 			t.Errorf("%s: handshake of an older release: %v", step.name, err)
 		}
 	}
-	if err := s.newHandshaker().admit(transport.Greeting{From: 0xb, Level: 2}); err != nil {
+	current := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel}
+	if err := s.newHandshaker().admit(current); err != nil {
 		t.Errorf("handshake of this release: %v", err)
 	}
 }

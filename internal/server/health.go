@@ -245,7 +245,7 @@ func (s *Server) extendStatus(ctx context.Context, resp *pb.StatusResponse) erro
 	request := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
 	switch request {
 	case health.RequestMember:
-		e.Member = new(s.SelfTest(ctx))
+		e.Member = new(s.forClients(s.SelfTest(ctx)))
 	case health.RequestFacts, health.RequestStop:
 		facts := s.gatherFacts(ctx, request == health.RequestStop)
 		if s.authorizer.RequireAdmin(ctx) != nil {

@@ -1,16 +1,21 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -31,6 +36,90 @@ type Logical struct {
 	Rehearsal func() bool
 	// RestoreSlot is archiver.Config.RestoreSlot, and is shared by all clusters of the machine.
 	RestoreSlot chan struct{}
+	// Autopilot replaces Config.Autopilot, and may change.
+	Autopilot func() autopilot.Scope
+	// WitnessPath is the machine's --witness, which is an alternative path to the record.
+	WitnessPath string
+	// CheckOpen can reject that authentication is disabled.
+	CheckOpen func(context.Context) error
+	// StoreFS wraps the file system of the database.
+	StoreFS func(vfs.FS) vfs.FS
+}
+
+// logical returns Config.Logical, or the zero value.
+func (s *Server) logical() *Logical { return cmp.Or(s.cfg.Logical, new(Logical)) }
+
+// LogicalName returns the name of the member's logical cluster, or "".
+func (s *Server) LogicalName() string { return s.logical().Name }
+
+// logicalSampleInterval replaces pingInterval in a logical cluster. A machine can have hundreds of
+// them, and the root's member samples the same disk and network.
+const logicalSampleInterval = time.Minute
+
+func (s *Server) sampleInterval() time.Duration {
+	if s.cfg.Logical != nil {
+		return logicalSampleInterval
+	}
+	return pingInterval
+}
+
+// AuthDisable disables authentication, unless Logical.CheckOpen rejects that.
+func (s *Server) AuthDisable(
+	ctx context.Context, req *pb.AuthDisableRequest,
+) (*pb.AuthDisableResponse, error) {
+	if l := s.cfg.Logical; l != nil {
+		if refusal := l.CheckOpen(ctx); refusal != nil {
+			end, err := s.beginAdmin(ctx, "AuthDisable")
+			if err == nil {
+				end(&refusal)
+			}
+			return nil, cmp.Or(err, refusal)
+		}
+	}
+	return s.Accounts.AuthDisable(ctx, req)
+}
+
+// Withheld replaces a text that could show the machine's paths or resources to a tenant.
+const Withheld = "the operator of the root has the details"
+
+// forClients returns the facts that the member's own clients may see.
+func (s *Server) forClients(m health.Member) health.Member {
+	if s.cfg.Logical == nil {
+		return m
+	}
+	withhold := func(texts ...*string) {
+		for _, text := range texts {
+			if *text != "" {
+				*text = Withheld
+			}
+		}
+	}
+	for i := range m.Observed {
+		o := &m.Observed[i]
+		if isAlarm := o.Subject != ""; !isAlarm && o.Code != health.QuotaLow &&
+			o.Code != health.PrefixQuota {
+			withhold(&o.Detail)
+		}
+	}
+	if m.Archive != nil {
+		withhold(&m.Archive.Problem)
+	}
+	if w := m.Witness; w != nil {
+		w.Location = "the root's witness location"
+		withhold(&w.Problem, &w.Note)
+	}
+	return m
+}
+
+// hideMachine removes from a view what a tenant may not see.
+func (s *Server) hideMachine(v MemberView) MemberView {
+	if s.cfg.Logical != nil {
+		v.DataDir, v.Disk.FreeBytes, v.Disk.TotalBytes = "", 0, 0
+		if v.Archive != nil && v.Archive.Problem != "" {
+			v.Archive.Problem = Withheld
+		}
+	}
+	return v
 }
 
 // ErrManaged is returned for a client's request to change the members or the witness of a logical
@@ -107,6 +196,15 @@ func (m Unchecked) Report(
 ) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
+	return m.Call(ctx, from, kind, query)
+}
+
+// Call is like Report, for a Reporter that waits for a quorum.
+func (m Unchecked) Call(
+	ctx context.Context, from group.MemberID, kind, query string,
+) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*m.RequestTimeout())
+	defer cancel()
 	return m.fetchReport(ctx, from, wrapperspb.Bytes([]byte(kind+"?"+query)))
 }
 
@@ -119,4 +217,20 @@ func (m Unchecked) ConnectedSince(id group.MemberID) time.Time {
 func (m Unchecked) CaughtUp(ctx context.Context, id group.MemberID) bool {
 	leader, all, err := m.Progress(ctx)
 	return err == nil && core.CaughtUp(all, leader, id)
+}
+
+// ElectionTimeout returns the minimum time before followers replace an unresponsive leader.
+func (m Unchecked) ElectionTimeout() time.Duration { return m.cfg.electionTimeout() }
+
+// Witness returns the controller of the cluster's witness.
+func (m Unchecked) Witness() *witnessctl.Controller { return m.witness.Controller }
+
+// HashPassword returns the hash that UserAdd would store.
+func (m Unchecked) HashPassword(ctx context.Context, password string) ([]byte, error) {
+	return m.authorizer.HashPassword(ctx, password)
+}
+
+// LearnAddress makes the member try a peer URL before those in its member table.
+func (m Unchecked) LearnAddress(id group.MemberID, peerURL string) {
+	m.book.book.Learn(id, peerURL)
 }

@@ -73,7 +73,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if err := s.extendStatus(ctx, resp); err != nil {
 		return nil, err
 	}
-	own := s.Describe()
+	own := s.forClients(s.Describe())
 	if own.Archive != nil {
 		memberspb.SetArchive(resp, *own.Archive)
 	}

@@ -190,7 +190,7 @@ func (s *Server) open() error {
 		return err
 	}
 	s.cluster, s.id, s.cfg.FS = have.Cluster, have.Member, s.dir.Pin()
-	if s.witness, err = witness.New(internals{s}, s.cfg.Witness, s.cfg.Logger); err != nil {
+	if s.witness, err = s.newWitness(); err != nil {
 		return err
 	}
 	s.migrator.Open(migrator.Directory{FS: s.cfg.FS, Dir: s.dir, IdentityLock: &s.identityMu},
@@ -199,7 +199,7 @@ func (s *Server) open() error {
 	if err != nil {
 		return err
 	}
-	if s.autopilot = s.newAutopilot(); s.cfg.Autopilot {
+	if s.autopilot = s.newAutopilot(); s.cfg.Autopilot || s.cfg.Logical != nil {
 		s.space = s.autopilot
 	}
 	if err := s.autopilot.Adopt(fresh && s.cfg.Join == nil); err != nil {
@@ -268,6 +268,9 @@ func (s *Server) open() error {
 func (s *Server) storeOptions() store.Options {
 	opts := s.cfg.Store
 	opts.FS, opts.Dir, opts.Logger = s.cfg.FS, s.dir.StatePath(), s.cfg.Logger
+	if l := s.cfg.Logical; l != nil {
+		opts.FS = l.StoreFS(opts.FS)
+	}
 	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
 	limitStore(&opts, s.memory.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
@@ -302,7 +305,7 @@ func (s *Server) openReplica(
 		SnapshotBytes: s.estimateSnapshot,
 		StateSent:     s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
 		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
-		Port:       peering.Port, Dial: peering.Dial,
+		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks / 2,
 	})
 	s.book.start(t, s.store.MemberTable())
 	limits := s.cfg.Limits.WithQueueBytes(s.memory.Limits.QueueBytes)

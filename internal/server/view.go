@@ -298,9 +298,9 @@ func (s *Server) peerView(
 
 func (s *Server) ownView(ctx context.Context, withFacts bool) MemberView {
 	if !withFacts {
-		return s.memberView(s.Describe())
+		return s.memberView(s.forClients(s.Describe()))
 	}
-	own := s.SelfTest(ctx)
+	own := s.forClients(s.SelfTest(ctx))
 	v := s.memberView(own)
 	v.Facts = &own
 	return v
@@ -341,7 +341,7 @@ func (s *Server) memberView(own health.Member) MemberView {
 			RoundTripMillis: float64(s.roundTrips.last(p.ID).Microseconds()) / 1000,
 		})
 	}
-	return v
+	return s.hideMachine(v)
 }
 
 func (s *Server) diskView(n Measurements) DiskView {

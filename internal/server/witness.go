@@ -22,6 +22,13 @@ func (c Config) validateWitness() error {
 	return nil
 }
 
+func (s *Server) newWitness() (*witness.Manager, error) {
+	if l := s.cfg.Logical; l != nil {
+		return witness.NewFollower(internals{s}, l.WitnessPath, s.cfg.Logger)
+	}
+	return witness.New(internals{s}, s.cfg.Witness, s.cfg.Logger)
+}
+
 // ChangeWitness adds, replaces or removes the witness. It requires the root role.
 func (s *Server) ChangeWitness(
 	ctx context.Context, req *memberspb.WitnessChangeRequest,

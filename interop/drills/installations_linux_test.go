@@ -49,9 +49,8 @@ var installations = []installation{
 	{"learner-etcd", topology{3, 1}, migrated},
 }
 
-// redundant reports whether every store survives the loss of a machine. A witness protects only the
-// root.
-func (i installation) redundant() bool { return i.voters > 2 || i.voters == 2 && !i.has(logical) }
+// redundant reports whether every store survives the loss of a machine.
+func (i installation) redundant() bool { return i.voters > 1 }
 
 func (i installation) describe() string {
 	parts := []string{[]string{"one voter", "two voters, witness", "three voters"}[i.voters-1]}

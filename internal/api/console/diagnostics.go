@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -117,6 +118,9 @@ func (h *handler) serveMember(w http.ResponseWriter, r *http.Request) {
 	}
 	if h.cfg.Notes != nil {
 		out.read(h.cfg.Notes)
+	}
+	for i := range out.Works {
+		out.Works[i].Error = h.withhold(out.Works[i].Error)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = encode(w, out)
@@ -237,6 +241,15 @@ func (h *handler) serveArchive(w http.ResponseWriter, r *http.Request) {
 	}
 	found := h.archiveCache.get(r.Context(), h.cfg.Archive)
 	found.URL, found.Sealed = h.cfg.ArchiveURL, h.cfg.ArchiveSealed
+	found.Place, found.Error = h.withhold(found.Place), h.withhold(found.Error)
 	w.Header().Set("Content-Type", "application/json")
 	_ = encode(w, found)
+}
+
+// withhold replaces a text that could show the machine's paths to a tenant.
+func (h *handler) withhold(text string) string {
+	if h.cfg.Logical != "" && text != "" {
+		return server.Withheld
+	}
+	return text
 }

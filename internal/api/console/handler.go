@@ -88,12 +88,22 @@ type Config struct {
 	// need its key.
 	ArchiveURL    string
 	ArchiveSealed bool
+	// Logical is the name of the member's logical cluster, or "".
+	Logical string
 	// Clusters reports the logical clusters, without authorization. It is nil in one of them.
 	Clusters func(
 		context.Context, *clusterspb.ClusterListRequest,
 	) (*clusterspb.ClusterListResponse, error)
+	// Maintenance authorizes its callers. It is nil in a logical cluster.
+	Maintenance clusterspb.ClusterMaintenanceServer
 	// Logger receives warnings about refused streams. It may be nil.
 	Logger *slog.Logger
+}
+
+// settings is the response of settingsPath, which is public.
+type settings struct {
+	ReadOnly bool   `json:"read_only"`
+	Logical  string `json:"logical_cluster,omitempty"`
 }
 
 type handler struct {
@@ -127,6 +137,9 @@ func New(m Member, cfg Config) http.Handler {
 	adminMux.HandleFunc(entriesPath, h.serveEntries)
 	adminMux.HandleFunc(archivePath, h.serveArchive)
 	adminMux.Handle(clustersPath, jsonHandler(h.clusters))
+	if cfg.Maintenance != nil {
+		adminMux.HandleFunc(clustersPath+"/{name}/metrics", h.serveClusterMetrics)
+	}
 	adminMux.HandleFunc(dataPath, func(w http.ResponseWriter, _ *http.Request) {
 		fail(w, http.StatusNotFound, "not_found",
 			"no such path: expected "+clusterPath+", "+eventsPath+", "+memberPath+", "+entriesPath+
@@ -154,7 +167,7 @@ func New(m Member, cfg Config) http.Handler {
 	mux.HandleFunc(snapshotPath, h.serveSnapshot)
 	mux.HandleFunc(settingsPath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = encode(w, map[string]bool{"read_only": cfg.ReadOnly})
+		_ = encode(w, settings{cfg.ReadOnly, cfg.Logical})
 	})
 	mux.Handle(Path, newPage(m))
 	all := http.NewServeMux()
@@ -240,6 +253,8 @@ type clusterSummary struct {
 	Rejecting int `json:"rejecting_members,omitempty"`
 	// RejectingQuotas holds the readable prefixes of the quotas that are rejecting writes.
 	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
+	// LogicalClusters is set if the cluster has ever been a root.
+	LogicalClusters bool `json:"logical_clusters,omitempty"`
 }
 
 type memberAddress struct {
@@ -259,6 +274,7 @@ func (h *handler) summary(q *query) (any, error) {
 	out := clusterSummary{
 		Asked: view.Asked, Majority: view.Health.Serving, Members: []memberAddress{},
 		Alarms: append([]server.AlarmView{}, view.Alarms...), Revision: h.member.Revision(),
+		LogicalClusters: view.LogicalClusters,
 	}
 	for _, m := range view.Members {
 		out.Members = append(out.Members, memberAddress{m.ID, m.Name, m.ClientURLs})

@@ -86,7 +86,9 @@ type Config struct {
 	// Embedded is set when the member runs inside another program. That program's command line and
 	// expvar variables may contain secrets, so /debug/vars omits them.
 	Embedded bool
-	Logger   *slog.Logger
+	// Shared is set if the process also serves other tenants. /debug/vars is then empty.
+	Shared bool
+	Logger *slog.Logger
 }
 
 func (c Config) withDefaults() Config {
@@ -223,6 +225,10 @@ func (c Config) serveMigration(w http.ResponseWriter, _ *http.Request) {
 // secrets from the command line of the kvorum binary.
 func (c Config) serveVars(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
+	if c.Shared {
+		fmt.Fprintln(w, "{}")
+		return
+	}
 	separator := "{\n"
 	expvar.Do(func(v expvar.KeyValue) {
 		if c.Embedded && v.Key != "memstats" {

@@ -24,7 +24,7 @@ func Error(command string, err error) error {
 	switch s := status.Convert(errhint.Status(err)); s.Code() {
 	case codes.Unimplemented:
 		return fmt.Errorf("%s: this endpoint does not manage logical clusters: set --endpoints "+
-			"to the client port of the root, which must run Kvorum 0.3.0 or later", command)
+			"to the client port of the root, and upgrade it if it lacks this command", command)
 	case codes.InvalidArgument:
 		if !strings.HasPrefix(s.Message(), "etcdserver: ") {
 			return usage.Errorf("%s: %s", command, s.Message())
@@ -95,6 +95,12 @@ func Details(c *clusterspb.LogicalCluster) []string {
 	if seconds := c.Settings.CompactionSeconds; seconds > 0 {
 		add("auto-compaction retention", (time.Duration(seconds) * time.Second).String())
 	}
+	if c.Settings.Autopilot {
+		add("autopilot", "compacts the history near the quota")
+	}
+	if c.Open {
+		add("access", "open to any client that can connect")
+	}
 	add("archive", c.Archive)
 	for _, problem := range c.Problems {
 		add("problem", errhint.OneLine(problem))
@@ -127,7 +133,8 @@ func MemberTable(c *clusterspb.LogicalCluster) (t terminal.Table) {
 
 // MachineTable lists machines.
 func MachineTable(machines []*clusterspb.ClusterMachine) (t terminal.Table) {
-	t.Add("NAME", "ZONE", "ROOT ROLE", "PLACEMENT", "CLUSTERS", "LEADERS", "PROBLEMS")
+	t.Add("NAME", "ZONE", "ROOT ROLE", "PLACEMENT", "CLUSTERS", "LEADERS", "MEMORY LEFT",
+		"DISK LEFT", "FILES LEFT", "PROBLEMS")
 	for _, m := range machines {
 		role, placement := "voter", "available"
 		if m.Learner {
@@ -136,10 +143,21 @@ func MachineTable(machines []*clusterspb.ClusterMachine) (t terminal.Table) {
 		if m.Drained {
 			placement = "drained"
 		}
+		c := cmp.Or(m.Capacity, new(clusterspb.MachineCapacity))
 		t.Add(m.Name, cmp.Or(m.Zone, "-"), role, placement, fmt.Sprint(m.Members),
-			fmt.Sprint(m.Leaders), strings.Join(m.Problems, "; "))
+			fmt.Sprint(m.Leaders), amount(c.MemoryBytes, terminal.Size),
+			amount(c.DiskBytes, terminal.Size),
+			amount(c.Files, func(n int64) string { return fmt.Sprint(n) }),
+			strings.Join(m.Problems, "; "))
 	}
 	return t
+}
+
+func amount(left *int64, format func(int64) string) string {
+	if left == nil {
+		return "-"
+	}
+	return format(*left)
 }
 
 // maxNamed limits the clusters that Summary names for each state.

@@ -22,6 +22,8 @@ type Cluster struct {
 	Problems          []string  `json:"problems,omitempty"`
 	Archive           string    `json:"archive,omitempty"`
 	KeptUntil         time.Time `json:"kept_until,omitzero"`
+	Autopilot         bool      `json:"autopilot,omitempty"`
+	Open              bool      `json:"open,omitempty"`
 
 	Findings health.Findings `json:"findings,omitempty"`
 }
@@ -48,6 +50,8 @@ type Machine struct {
 	Clusters uint32   `json:"clusters"`
 	Leaders  uint32   `json:"leaders"`
 	Problems []string `json:"problems,omitempty"`
+
+	Left *clusterspb.MachineCapacity `json:"left,omitempty"`
 }
 
 // JSON converts a cluster.
@@ -57,7 +61,8 @@ func JSON(c *clusterspb.LogicalCluster) Cluster {
 		Name: s.Name, ID: id(c.Id), State: c.State, Port: s.Port, Endpoints: c.Endpoints,
 		ServerNames: s.ServerNames, ClientNames: s.ClientNames, Machines: c.Machines,
 		CompactionSeconds: s.CompactionSeconds, Problems: c.Problems, Archive: c.Archive,
-		KeptUntil: keptUntil(c), Findings: health.Attached(c).Findings,
+		KeptUntil: keptUntil(c), Findings: health.Attached(c).Findings, Autopilot: s.Autopilot,
+		Open: c.Open,
 	}
 	for _, m := range c.Members {
 		out.Members = append(out.Members, Member{
@@ -82,7 +87,7 @@ func JSONMachines(machines []*clusterspb.ClusterMachine) []Machine {
 	out := []Machine{}
 	for _, m := range machines {
 		out = append(out, Machine{
-			m.Name, m.Zone, m.Learner, m.Drained, m.Members, m.Leaders, m.Problems,
+			m.Name, m.Zone, m.Learner, m.Drained, m.Members, m.Leaders, m.Problems, m.Capacity,
 		})
 	}
 	return out

@@ -126,15 +126,17 @@ func (c Clusters) distribute(ctx context.Context, e *logical.Entry, from restore
 	}
 	seed := e.Seed(slices.Collect(maps.Keys(c.Member.InitialCluster)))
 	if seed == c.Member.Name {
-		c.restoreHere(ctx, e, from, restore.Highest{})
+		c.restoreHere(ctx, e, from, restore.Highest{}, nil)
 	} else {
 		c.note(e, restore.Elsewhere, "restored by this command on member "+seed)
 	}
 }
 
-// restoreHere plans the restore of a cluster on this machine.
+// restoreHere plans the restore of a cluster on this machine. witnesses is nil unless a survey has
+// looked for those of the cluster.
 func (c Clusters) restoreHere(
 	ctx context.Context, e *logical.Entry, from restore.Source, highest restore.Highest,
+	witnesses *restore.Fencing,
 ) {
 	whole, s := c.Job.Plan, c.note(e, restore.Restore, "")
 	highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
@@ -142,8 +144,11 @@ func (c Clusters) restoreHere(
 		Plan:   &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal},
 		Source: from, Revisions: c.Job.Revisions, Highest: highest,
 	}
+	if f := c.Job.Fencing; f != nil {
+		job.Fencing = cmp.Or(witnesses, &restore.Fencing{By: f.By, WitnessPath: f.WitnessPath})
+	}
 	if f := c.Job.Fencing; f != nil && f.Archive != nil {
-		job.Fencing = &restore.Fencing{Archive: e.Archive(f.Archive)}
+		job.Fencing.Archive = e.Archive(f.Archive)
 		if whole.Stores[0].Action != restore.Restore { // otherwise the root's fence includes it
 			whole.Fences = append(whole.Fences, "the archive of "+e.Name)
 		}

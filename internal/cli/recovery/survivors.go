@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,10 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 		c.note(e, restore.Fail, strings.Join(append(s.problems(),
 			err.Error()+" and --cluster "+e.Name), "; "))
 	default:
-		c.restoreHere(ctx, e, s.Data(source, nil), s.Highest)
+		c.restoreHere(ctx, e, s.Data(source, nil), s.Highest, s.Fencing(false))
+		if loss := s.witnessLoss(source); loss != "" {
+			c.Job.Plan.Losses = append(c.Job.Plan.Losses, e.Name+": "+loss)
+		}
 		for _, loss := range s.lostWrites(source) {
 			c.Job.Plan.Losses = append(c.Job.Plan.Losses, e.Name+": "+loss)
 		}
@@ -113,10 +117,13 @@ func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchiv
 		out.addCopy(machine, e)
 	}
 	for _, source := range out.Sources {
-		source.ID = source.Name // a machine has one member
+		source.ID = cmp.Or(source.ID, source.Name) // a machine has one member
 		source.voter = slices.ContainsFunc(out.members, func(m memberops.Member) bool {
 			return m.Name == source.Name && !m.Learner
 		})
+	}
+	if !s.Rehearsal {
+		out.addWitness(ctx)
 	}
 	if s.options.Archive != nil && withArchive {
 		out.options.Archive = e.Archive(s.options.Archive)

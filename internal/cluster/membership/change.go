@@ -49,11 +49,12 @@ type Manager struct {
 	// CheckRemoval, if set, can reject any removal of a member that has started, unless a member
 	// with the same name takes its place.
 	CheckRemoval func(context.Context, store.Member) error
-	// CheckReplacement, if set, can reject that a running member is replaced by one with the same
-	// name at other peer URLs.
-	CheckReplacement func(ctx context.Context, name string) error
 	// BeforeRemoval, if set, is called for each member just before its removal is proposed.
 	BeforeRemoval func(context.Context, group.MemberID)
+	// CheckReplacement, if set, can reject that a running member is replaced at other peer URLs.
+	// If the new member has the same name, it is called again with now set before either of the
+	// two is removed.
+	CheckReplacement func(ctx context.Context, leaving store.Member, now bool) error
 	// Promoted is called after each automatic promotion.
 	Promoted func()
 	// Tick is the polling interval of Reconcile and WaitVoter.
@@ -152,24 +153,28 @@ func (k Manager) checkRemovals(ctx context.Context, c Change) error {
 	return nil
 }
 
-// checkReplacements applies CheckReplacement to the replacements that c begins or completes.
-func (k Manager) checkReplacements(ctx context.Context, c Change) error {
+// checkReplacements applies CheckReplacement to the replacements that c begins, completes or
+// cancels.
+func (k Manager) checkReplacements(ctx context.Context, c Change) (err error) {
 	if k.CheckReplacement == nil {
 		return nil
 	}
-	table, learners := k.MemberTable(), slices.Clone(c.New)
-	for _, id := range c.Promote {
-		m, _ := table.Lookup(id)
-		learners = append(learners, m)
-	}
-	for _, m := range learners {
+	table := k.MemberTable()
+	for i, m := range slices.Concat(c.New, table.Rows) {
 		old, found := table.Lookup(m.Replaces)
-		if !found || cmp.Or(m.Name, old.Name) != old.Name ||
-			slices.Equal(m.PeerURLs, old.PeerURLs) ||
-			old.ID != k.ID() && k.ConnectedSince(old.ID).IsZero() {
+		if !found || slices.Equal(m.PeerURLs, old.PeerURLs) {
 			continue
 		}
-		if err := k.CheckReplacement(ctx, old.Name); err != nil {
+		switch begins, running := i < len(c.New), k.isRunning(old.ID); {
+		case begins && running:
+			err = k.CheckReplacement(ctx, old, false)
+		case begins || m.Name != old.Name:
+		case running && slices.Contains(c.Remove, old.ID):
+			err = k.CheckReplacement(ctx, old, true)
+		case !m.Pending() && slices.Contains(c.Remove, m.ID):
+			err = k.CheckReplacement(ctx, m, true)
+		}
+		if err != nil {
 			return err
 		}
 	}

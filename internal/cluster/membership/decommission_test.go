@@ -86,9 +86,9 @@ func TestCheckRemovalCoversEveryChange(t *testing.T) {
 			t.Errorf("remove %v: %v, want %v", c.remove, err, c.want)
 		}
 	}
-	for name, want := range map[string]error{"a": nil, "c": hosts} {
-		if _, _, err := k.Replace(t.Context(), 1, urls, name); !errors.Is(err, want) {
-			t.Errorf("replace a with %s: %v, want %v", name, err, want)
+	for name, want := range map[string]error{"b": nil, "c": hosts} {
+		if _, _, err := k.Replace(t.Context(), 2, urls, name); !errors.Is(err, want) {
+			t.Errorf("replace the stopped b with %s: %v, want %v", name, err, want)
 		}
 	}
 }

@@ -86,7 +86,8 @@ func (k Manager) Replace(
 		return store.Member{}, store.MemberTable{}, store.ErrMemberNotFound
 	}
 	urls, err := sortedURLs(peerURLs)
-	if err == nil && name != "" { // otherwise only the swap is checked
+	// A running member hands its work over first, so only the swap is checked.
+	if err == nil && name != "" && !k.isRunning(old) {
 		err = k.checkRemovals(ctx,
 			Change{New: []store.Member{{Name: name}}, Remove: []group.MemberID{old}})
 	}
@@ -99,6 +100,10 @@ func (k Manager) Replace(
 			Replaces: old,
 		},
 	}})
+}
+
+func (k Manager) isRunning(id group.MemberID) bool {
+	return id == k.ID() || !k.ConnectedSince(id).IsZero()
 }
 
 // WaitVoter waits until a member is a voter or ctx is done, and returns the member table. It

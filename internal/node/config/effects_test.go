@@ -50,6 +50,14 @@ var effects = map[string]struct {
 		"--audit-log=a --audit-log-on-failure=reject", auditConfig, "<nil>",
 		"&{a 104857600 10 <nil> [] true}",
 	},
+	"forbid-open-clusters": {
+		"--forbid-open-clusters", func(s *node.Config) any { return s.ForbidOpenClusters }, "false",
+		"true",
+	},
+	"autopilot-rebuild-after": {
+		"--autopilot --autopilot-rebuild-after=1h",
+		func(s *node.Config) any { return s.RebuildAfter }, "0s", "1h0m0s",
+	},
 	"wal-dir": {
 		"--wal-dir=/w", func(s *node.Config) any { return filepath.ToSlash(s.Server.LogDir) }, "",
 		"/w",

@@ -2,17 +2,30 @@ package config
 
 import (
 	"regexp"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 var validZone = regexp.MustCompile(`^[\w./:-]{0,63}$`)
 
+// minRebuildAfter keeps a restart from counting as the loss of a machine.
+const minRebuildAfter = 10 * time.Second
+
 // addMachine reads the flags that concern logical clusters.
 func (s *builder) addMachine() error {
 	if s.Zone = s.flags.Text("zone"); !validZone.MatchString(s.Zone) {
 		return usage.Errorf("invalid --zone %.80q: use at most 63 letters, digits, dashes, "+
 			"underscores, dots, colons and slashes", s.Zone)
+	}
+	s.ForbidOpenClusters = s.flags.Bool("forbid-open-clusters")
+	switch s.RebuildAfter = s.flags.Duration("autopilot-rebuild-after"); {
+	case s.RebuildAfter == 0:
+	case s.RebuildAfter < minRebuildAfter:
+		return usage.Errorf("invalid --autopilot-rebuild-after %v: use at least %v, or 0s",
+			s.RebuildAfter, minRebuildAfter)
+	case !s.flags.Given("autopilot") && !s.flags.Bool("autopilot-if-new"):
+		return usage.Errorf("--autopilot-rebuild-after requires --autopilot")
 	}
 	s.Entry.Join.Learner = s.flags.Bool("learner")
 	if s.Entry.Join.Learner && !s.started && s.flags.Text("join") == "" {

@@ -514,6 +514,9 @@ var table = []Flag{
 	{Name: "zone", Group: Own, NoEtcdVariable: true,
 		Help: "Failure domain of this machine, such as a rack or an availability zone. The " +
 			"members of a logical cluster are spread over zones"},
+	{Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "Reject any request that would leave a logical cluster with neither " +
+			"authentication nor a client name; set it on all members"},
 	{Name: "discover", Group: Own, Common: true,
 		Help: "Source of peer addresses for discovery: dns:NAME for all addresses of a DNS name, " +
 			"dns-srv:NAME for SRV records, or a list of peer addresses"},
@@ -607,6 +610,10 @@ var table = []Flag{
 	{Name: "autopilot-replace-interval", Kind: Duration, Group: Own, Default: "5s",
 		Help: "Minimum time between two replacements by --autopilot; it doubles for a member " +
 			"that is replaced more than three times in a row"},
+	{Name: "autopilot-rebuild-after", Kind: Duration, Group: Own, Default: "0s",
+		NoEtcdVariable: true,
+		Help: "With --autopilot, rebuild the copies of logical clusters on other machines once " +
+			"their machine has been down for this long; at least 10s (0s: only after its removal)"},
 	{Name: "remove-dead-after", Kind: Duration, Group: Own, Default: "0s",
 		Help: "Automatically remove a voting member that has been unreachable from the leader " +
 			"for this long, provided that all other members are reachable; at least 10s (0s: " +

@@ -63,7 +63,7 @@ func (m *Machine) publishLocked() {
 	}
 	v := newView(entries, m.catalog.drained)
 	m.view.Store(v)
-	m.atRoot.closeMisrouted(v)
+	m.routed.closeMisrouted(v)
 }
 
 // CatalogChanged is the root's store.Options.CatalogChanged.
@@ -78,15 +78,18 @@ func signal(c chan<- struct{}) {
 
 // runCatalog follows the catalog. Without logical clusters, it never wakes up.
 func (m *Machine) runCatalog() {
-	root := m.root.Load()
+	root, j, logged := m.root.Load(), janitor{Machine: m}, time.Time{}
 	for chores := time.Now(); ; {
 		_, ahead := m.follow()
 		if time.Since(chores) >= catalogInterval {
 			err := m.restoreEntries(ahead)
-			if err == nil && root.Leadership().Role == replica.Leader {
-				err = m.runJanitor()
+			if root.Leadership().Role != replica.Leader {
+				j = janitor{Machine: m}
+			} else if err == nil {
+				err = j.step()
 			}
-			if err != nil && m.ctx.Err() == nil && m.rejected.allow() {
+			if err != nil && m.ctx.Err() == nil && time.Since(logged) >= time.Minute {
+				logged = time.Now()
 				m.log.Warn("failed to update the catalog of logical clusters; retrying",
 					"error", err)
 			}

@@ -6,18 +6,15 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -28,6 +25,11 @@ const (
 	createTimeout = 15 * time.Second
 	// maxPortProbes limits the ports that are tried for a cluster that names none.
 	maxPortProbes = 32
+	// witnessTimeout limits the wait for the witness of a new cluster.
+	witnessTimeout = 10 * time.Second
+
+	pairWarning = "two replicas without a witness do not survive the failure of either machine: " +
+		"use three replicas, or check the root's witness"
 )
 
 // creation is a Create request in progress.
@@ -51,7 +53,8 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	}
 	end, err := s.begin(ctx, "ClusterCreate", "name", req.Settings.GetName(),
 		"port", req.Settings.GetPort(), "server_names", req.Settings.GetServerNames(),
-		"client_names", req.Settings.GetClientNames(), "restore", req.Restore.GetCluster())
+		"client_names", req.Settings.GetClientNames(), "restore", req.Restore.GetCluster(),
+		"authentication", req.RootPassword != "")
 	if err != nil {
 		return err
 	}
@@ -63,6 +66,9 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	if err := c.checkRequest(ctx); err != nil {
 		return err
 	}
+	if err := c.planAccess(ctx); err != nil {
+		return err
+	}
 	e, err := c.register(ctx)
 	if err != nil {
 		return err
@@ -72,7 +78,26 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 		return err
 	}
 	cluster.Warnings = c.warnings
+	if cluster.Open {
+		cluster.Warnings = append(cluster.Warnings, openWarning(e))
+	}
+	if !c.awaitWitness(ctx, e) && len(e.Machines) == 2 {
+		cluster.Warnings = append(cluster.Warnings, pairWarning)
+	}
 	return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: cluster})
+}
+
+// awaitWitness reports whether a new cluster has a witness that all members can use.
+func (c *creation) awaitWitness(ctx context.Context, e *Entry) (ok bool) {
+	if root := c.root.Load(); witnessctl.IsUseful(len(e.Machines)) && root.Witness().Exists() &&
+		root.FeatureLevel() >= settingsLevel {
+		_, ok = c.await(ctx, e, witnessTimeout, func(e *Entry, machines []*machineStatus) bool {
+			return !slices.ContainsFunc(machines, func(s *machineStatus) bool {
+				return e.usesAny(s.name) && !s.Clusters[e.ID].Witnessed
+			})
+		})
+	}
+	return ok
 }
 
 // show reports progress to the client, at most once a second.
@@ -82,24 +107,13 @@ func (c *creation) show(format string, args ...any) {
 	}
 }
 
-// checkRequest rejects settings that cannot work on this root, or that would take a name from its
-// own clients.
+// checkRequest rejects settings that cannot work on this root.
 func (c *creation) checkRequest(ctx context.Context) error {
-	e, req := c.draft, c.req
-	switch {
-	case req.Replicas > MaxReplicas:
-		return invalid("too many replicas: use 1 to %d", MaxReplicas)
-	case req.Replicas != 0 && len(req.Machines) > 0 && int(req.Replicas) != len(req.Machines):
+	req := c.req
+	if req.Replicas != 0 && len(req.Machines) > 0 && int(req.Replicas) != len(req.Machines) {
 		return invalid("%d replicas do not match %d machines: specify only the machines",
 			req.Replicas, len(req.Machines))
-	case len(e.ServerNames) > 0 && !c.cfg.TLS:
-		return rejected("a server name requires TLS: give the members https client URLs, or " +
-			"select the cluster by its port")
-	case len(e.ClientNames) > 0 && !c.cfg.ClientCerts:
-		return rejected("a client name requires client certificates: start the members with " +
-			"--client-cert-auth, or select the cluster by its port")
 	}
-	var hosts []string
 	for _, row := range c.root.Load().Members() {
 		if slices.ContainsFunc(row.PeerURLs, func(u string) bool {
 			return strings.HasPrefix(u, "unix")
@@ -107,25 +121,16 @@ func (c *creation) checkRequest(ctx context.Context) error {
 			return rejected("logical clusters require http or https peer URLs, but member %s "+
 				"has %s", row.Name, strings.Join(row.PeerURLs, ","))
 		}
-		for _, text := range row.ClientURLs {
-			if u, err := url.Parse(text); err == nil {
-				hosts = append(hosts, strings.ToLower(u.Hostname()))
-			}
-		}
 	}
-	if p, ok := peer.FromContext(ctx); ok {
-		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			hosts = append(hosts, strings.ToLower(info.State.ServerName))
-			if name := auth.CommonNameOf(&info.State); slices.Contains(e.ClientNames, name) {
-				return rejected("%q is your own certificate, which would no longer reach the "+
-					"root: issue another one for the tenant", name)
-			}
-		}
+	if err := c.requireSettingsLevel("--autopilot"); err != nil && c.draft.Autopilot {
+		return err
 	}
-	for _, name := range e.ServerNames {
-		if slices.Contains(hosts, name) {
-			return rejected("%s is a name of the root: choose another server name", name)
-		}
+	return cmp.Or(checkReplicas(req.Replicas), c.checkNames(ctx, c.draft))
+}
+
+func checkReplicas(count uint32) error {
+	if count > MaxReplicas {
+		return invalid("too many replicas: use 1 to %d", MaxReplicas)
 	}
 	return nil
 }
@@ -178,16 +183,16 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, replicas := newPlanner(v, machines, 0), int(c.req.Replicas)
+	p := newPlanner(v, machines, &e, c.req.SnapshotBytes)
 	if e.Machines = c.req.Machines; len(e.Machines) > 0 {
 		return &e, p.check(e.Machines, nil)
 	}
-	if replicas == 0 {
-		if replicas = DefaultReplicas; len(c.root.Load().Members()) == 1 {
-			replicas = 1
-		}
+	replicas, root := DefaultReplicas, c.root.Load()
+	if n := len(root.Members()); n == 1 || n == 2 && root.Witness().Exists() {
+		replicas = n
 	}
-	e.Machines, err = p.choose(nil, replicas)
+	e.Placed = true
+	e.Machines, err = p.choose(nil, cmp.Or(int(c.req.Replicas), replicas))
 	return &e, err
 }
 
@@ -200,7 +205,7 @@ func (c *creation) reservePort(ctx context.Context, v *view, e *Entry) ([]*machi
 				return nil, rejected("all ports from %d on have been used: specify one", FirstPort)
 			}
 		}
-		machines := c.survey(ctx, statusQuery{Port: e.Port}, nil)
+		machines := c.survey(ctx, statusQuery{Port: e.Port, Capacity: true}, nil)
 		i := slices.IndexFunc(machines, func(s *machineStatus) bool { return s.PortError != "" })
 		if i < 0 {
 			return machines, nil
@@ -223,6 +228,9 @@ func (c *creation) activate(ctx context.Context, e *Entry) (*clusterspb.LogicalC
 		machines := c.survey(ctx, statusQuery{Cluster: e.ID}, e.Machines)
 		if isReady(e, machines) {
 			break
+		}
+		if e.MustBeClosed && isOpen(e, machines) {
+			return nil, c.rollBack(ctx, e, message(errOpen))
 		}
 		c.show("starting the members on %s", strings.Join(e.Machines, ", "))
 		if problem := firstFault(e, machines); problem == "" {

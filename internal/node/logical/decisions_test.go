@@ -24,7 +24,7 @@ func TestPlacementSpreadsZonesMembersAndLeaders(t *testing.T) {
 	machines[6].err = errors.New("down")
 	entries, members, leaders := map[uint64]*Entry{}, map[string]int{}, map[string]int{}
 	for id := range uint64(12) {
-		p := newPlanner(newView(entries, []string{"m7"}), machines, 0)
+		p := newPlanner(newView(entries, []string{"m7"}), machines, new(Entry), 0)
 		chosen, err := p.choose(nil, 3)
 		if err != nil {
 			t.Fatal(err)
@@ -44,7 +44,7 @@ func TestPlacementSpreadsZonesMembersAndLeaders(t *testing.T) {
 			t.Errorf("members %v, leaders %v", members, leaders)
 		}
 	}
-	_, err := newPlanner(newView(entries, []string{"m7"}), machines, 0).choose(nil, 7)
+	_, err := newPlanner(newView(entries, []string{"m7"}), machines, new(Entry), 0).choose(nil, 7)
 	if !strings.Contains(fmt.Sprint(err), "m6 does not respond; m7 is drained") {
 		t.Errorf("seven replicas: %v", err)
 	}
@@ -57,7 +57,7 @@ func TestMachineWithoutTheArchive(t *testing.T) {
 	machines := []*machineStatus{
 		{name: "m1", Archives: true}, {name: "m2", Clusters: map[uint64]clusterStatus{1: leader}},
 	}
-	err := newPlanner(newView(nil, nil), machines, 0).check([]string{"m2"}, nil)
+	err := newPlanner(newView(nil, nil), machines, new(Entry), 0).check([]string{"m2"}, nil)
 	if !strings.Contains(fmt.Sprint(err), "m2 runs without the --archive") {
 		t.Errorf("a move to the machine: %v", err)
 	}

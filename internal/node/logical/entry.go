@@ -22,15 +22,20 @@ const (
 	MaxClusters = 1000
 	// MaxReplicas limits the members of a logical cluster.
 	MaxReplicas = 7
-	// DefaultReplicas applies unless the root has a single member.
+	// DefaultReplicas applies unless the root has a single member, or two and a witness.
 	DefaultReplicas = 3
 	// FirstPort is the lowest port that is assigned automatically.
 	FirstPort = 24001
 	// DefaultKeep is how long the data of a deleted cluster is kept.
 	DefaultKeep = 7 * 24 * time.Hour
 
+	// settingsLevel is the feature level of the fields of Entry that release 0.3.0 would drop, and
+	// of the automatic changes that it would not follow.
+	settingsLevel = 3
+
 	maxSelectors     = 16 // of each kind
 	maxSelectorBytes = 253
+	maxFormerNames   = 32 // of each kind
 	maxPort          = 65535
 	minQuotaBytes    = 1 << 20
 	maxSeconds       = 10 * 365 * 24 * 60 * 60
@@ -63,15 +68,29 @@ type Entry struct {
 	ServerNames []string `json:"serverNames,omitempty"`
 	ClientNames []string `json:"clientNames,omitempty"`
 	Released    bool     `json:"released,omitempty"`
+	// FormerServerNames and FormerClientNames have been removed by an update. They are rejected,
+	// so that their clients do not reach the root.
+	FormerServerNames []string `json:"formerServerNames,omitempty"`
+	FormerClientNames []string `json:"formerClientNames,omitempty"`
+	// RootHash is the hash of the initial root password. MustBeClosed fails the creation of a
+	// cluster that turns out to be open. Both are set only while the cluster is being created.
+	RootHash     []byte `json:"rootHash,omitempty"`
+	MustBeClosed bool   `json:"mustBeClosed,omitempty"`
 
 	QuotaBytes int64         `json:"quotaBytes,omitempty"`
 	Compaction time.Duration `json:"compaction,omitempty"`
+	// Autopilot is set if the history is compacted as the database nears its quota.
+	Autopilot bool `json:"autopilot,omitempty"`
 
 	// Machines lists where the members should run. The first is the preferred leader.
 	Machines []string `json:"machines,omitempty"`
 	// MovingFrom lists the earlier Machines until a move has finished. Any machine in either list
 	// may then be needed for a quorum.
 	MovingFrom []string `json:"movingFrom,omitempty"`
+	// Placed is set if no operator has named the Machines, so that autopilot may improve on them.
+	Placed bool `json:"placed,omitempty"`
+	// Lost lists the last machines whose copies autopilot has rebuilt.
+	Lost []string `json:"lost,omitempty"`
 	// Token and Founders are the initial cluster token and the initial members' peer URLs.
 	// They are set only while the cluster is being created empty.
 	Token    string              `json:"token,omitempty"`
@@ -122,31 +141,45 @@ func newEntry(s *clusterspb.ClusterSettings) (*Entry, error) {
 			"dashes, with no dash at the start or the end", s.GetName())
 	case s.Port > maxPort:
 		return nil, invalid("invalid port %d: use 1 to %d", s.Port, maxPort)
-	case max(len(s.ServerNames), len(s.ClientNames)) > maxSelectors:
-		return nil, invalid("too many names: specify at most %d of each kind", maxSelectors)
 	}
 	e := &Entry{
 		Name: s.Name, Phase: creating, Created: time.Now().UTC(), Port: int(s.Port),
-		ClientNames: s.ClientNames,
+		Autopilot: s.Autopilot,
 	}
-	if err := e.setSpace(&s.QuotaBytes, &s.CompactionSeconds); err != nil {
-		return nil, err
+	return e, cmp.Or(e.setSpace(&s.QuotaBytes, &s.CompactionSeconds),
+		e.setNames(s.ServerNames, s.ClientNames))
+}
+
+// setNames validates and replaces the names that select the cluster.
+func (e *Entry) setNames(servers, clients []string) error {
+	if max(len(servers), len(clients)) > maxSelectors {
+		return invalid("too many names: specify at most %d of each kind", maxSelectors)
 	}
-	for _, given := range s.ServerNames {
-		name := strings.ToLower(strings.TrimSuffix(given, "."))
-		if len(name) > maxSelectorBytes || !validServerName.MatchString(name) {
-			return nil, invalid("invalid server name %.80q: expected a DNS name without a "+
+	servers = slices.Clone(servers)
+	for i, given := range servers {
+		servers[i] = strings.ToLower(strings.TrimSuffix(given, "."))
+		if len(servers[i]) > maxSelectorBytes || !validServerName.MatchString(servers[i]) {
+			return invalid("invalid server name %.80q: expected a DNS name without a "+
 				"wildcard or a port", given)
 		}
-		e.ServerNames = append(e.ServerNames, name)
 	}
-	for _, name := range s.ClientNames {
+	for _, name := range clients {
 		if name == "" || name == auth.Root || len(name) > maxSelectorBytes {
-			return nil, invalid("invalid client name %.80q: expected the common name of the "+
+			return invalid("invalid client name %.80q: expected the common name of the "+
 				"tenant's certificate, which must not be %s", name, auth.Root)
 		}
 	}
-	return e, nil
+	e.FormerServerNames = without(slices.Concat(e.FormerServerNames, e.ServerNames), servers...)
+	e.FormerClientNames = without(slices.Concat(e.FormerClientNames, e.ClientNames), clients...)
+	e.ServerNames, e.ClientNames = servers, clients
+	return nil
+}
+
+// without returns a copy of names that lacks the given ones.
+func without(names []string, removed ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.Contains(removed, name)
+	})
 }
 
 // setSpace validates and sets those of the quota and the retention that are not nil.
@@ -170,6 +203,7 @@ func (e *Entry) settings() *clusterspb.ClusterSettings {
 	return &clusterspb.ClusterSettings{
 		Name: e.Name, Port: uint32(e.Port), ServerNames: e.ServerNames, ClientNames: e.ClientNames,
 		QuotaBytes: e.QuotaBytes, CompactionSeconds: int64(e.Compaction / time.Second),
+		Autopilot: e.Autopilot,
 	}
 }
 
@@ -188,6 +222,7 @@ func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
 func (e *Entry) in(p phase) *Entry {
 	next := *e
 	next.Phase, next.Token, next.Founders = p, "", nil
+	next.RootHash, next.MustBeClosed = nil, false
 	switch {
 	case p == active:
 		next.Keep, next.KeepUntil, next.Released = 0, time.Time{}, false
@@ -237,18 +272,25 @@ func newView(entries map[uint64]*Entry, drained []string) *view {
 		}
 		return -older
 	})
+	for _, e := range v.sorted { // any current name takes precedence over a former one
+		v.index(e, e.FormerServerNames, e.FormerClientNames)
+	}
 	for _, e := range slices.Backward(v.sorted) {
-		if e.Released {
-			continue
-		}
-		for _, name := range e.ServerNames {
-			v.byServerName[name] = e
-		}
-		for _, name := range e.ClientNames {
-			v.byClientName[name] = e
-		}
+		v.index(e, e.ServerNames, e.ClientNames)
 	}
 	return v
+}
+
+func (v *view) index(e *Entry, servers, clients []string) {
+	if e.Released {
+		return
+	}
+	for _, name := range servers {
+		v.byServerName[name] = e
+	}
+	for _, name := range clients {
+		v.byClientName[name] = e
+	}
 }
 
 // find returns the entry in one of the phases that has the given name or ID. A live cluster takes
@@ -294,31 +336,43 @@ func (v *view) overlap(a, b uint64) bool {
 	return first == nil || second == nil || first.usesAny(second.Machines...)
 }
 
-// checkFree returns an error unless e may become live next to the other entries.
-func (v *view) checkFree(e *Entry) error {
-	live := 0
+// rival returns a live cluster that has the name, the port or a TLS name of e, and an error that
+// states which.
+func (v *view) rival(e *Entry) (*Entry, error) {
 	for _, other := range v.sorted {
-		if !other.live() || other.ID == e.ID {
+		switch {
+		case !other.live() || other.ID == e.ID:
 			continue
-		}
-		live++
-		if other.Name == e.Name {
-			return exists("logical cluster %s already exists: see \"kvorum cluster status "+
+		case other.Name == e.Name:
+			return other, exists("logical cluster %s already exists: see \"kvorum cluster status "+
 				"%[1]s\", or choose another name", e.Name)
-		}
-		if other.Port == e.Port {
-			return exists("port %d belongs to logical cluster %s: choose another port", e.Port,
-				other.Name)
+		case other.Port == e.Port:
+			return other, exists("port %d belongs to logical cluster %s: choose another port",
+				e.Port, other.Name)
 		}
 		for _, names := range [][2][]string{
 			{e.ServerNames, other.ServerNames}, {e.ClientNames, other.ClientNames},
 		} {
 			for _, name := range names[0] {
 				if slices.Contains(names[1], name) {
-					return exists("the name %q selects logical cluster %s: choose another one",
-						name, other.Name)
+					return other, exists("the name %q selects logical cluster %s: choose another "+
+						"one", name, other.Name)
 				}
 			}
+		}
+	}
+	return nil, nil
+}
+
+// checkFree returns an error unless e may be live next to the other entries.
+func (v *view) checkFree(e *Entry) error {
+	if _, err := v.rival(e); err != nil {
+		return err
+	}
+	live := 0
+	for _, other := range v.sorted {
+		if other.live() && other.ID != e.ID {
+			live++
 		}
 	}
 	if live >= MaxClusters {

@@ -73,11 +73,10 @@ func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) e
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		header.Client = tcp.AddrPort()
 	}
-	urls := m.peerURLs()
+	urls := m.otherMachines()
 	// During a move, the members are not yet on the machines that the entry lists.
 	machines := slices.Concat(e.Machines[rand.IntN(len(e.Machines)):], e.Machines,
 		slices.Sorted(maps.Keys(urls)))
-	delete(urls, m.name)
 	for _, name := range m.connectedFirst(machines) {
 		for _, u := range urls[name] {
 			if peer, err := m.dialForward(m.ctx, u, header); err == nil {

@@ -1,41 +1,73 @@
 package logical
 
 import (
-	"errors"
+	"cmp"
 	"slices"
+	"sync"
 	"time"
 )
 
 // abandonedTime is the age at which the janitor takes over a creation from its request.
 const abandonedTime = 2 * time.Second
 
-// runJanitor makes the changes of the catalog that no request waits for. It runs on the root's
-// leader, but would be safe on any machine.
-func (m *Machine) runJanitor() (err error) {
-	v := m.view.Load()
+// janitor makes the changes of the catalog that no request waits for. It runs on the root's leader,
+// but would be safe on any machine. Each term as the leader starts with a new one.
+type janitor struct {
+	*Machine
+	// absentSince has the time from which the root has had no connection to a machine.
+	absentSince map[string]time.Time
+	// zonesChecked is the last time at which all clusters were spread as well as possible.
+	zonesChecked time.Time
+}
+
+// step makes the changes that are due. It queries the machines at most once.
+func (j *janitor) step() (err error) {
+	v := j.view.Load()
+	survey := sync.OnceValue(func() []*machineStatus {
+		return j.survey(j.ctx, statusQuery{All: true, Capacity: true}, nil)
+	})
+	causes := j.observe(v)
 	for _, e := range v.sorted {
+		var next *Entry
 		switch {
-		case m.ctx.Err() != nil:
+		case j.ctx.Err() != nil:
 		case e.Phase == creating && time.Since(e.Created).Abs() > abandonedTime:
-			if isReady(e, m.survey(m.ctx, statusQuery{Cluster: e.ID}, e.Machines)) {
-				err = errors.Join(err, m.advance(e, e.in(active)))
+			if isReady(e, survey()) {
+				next = e.in(active)
 			}
-		case e.Phase == active && e.usesAny(v.drained...):
-			err = errors.Join(err, m.evacuate(e))
-		case e.Phase == active && e.MovingFrom != nil:
-			if hasMoved(e, m.survey(m.ctx, statusQuery{Cluster: e.ID}, e.Machines)) {
-				next := *e
-				next.MovingFrom = nil
-				err = errors.Join(err, m.advance(e, &next))
-			}
+		case e.Phase == active && (e.MovingFrom != nil || causes.concern(e)):
+			var failed error
+			next, failed = j.relocate(e, survey(), &causes)
+			err = cmp.Or(err, failed)
 		case e.Phase == deleted && time.Now().After(e.KeepUntil):
-			if mayPurge(e, m.survey(m.ctx, statusQuery{Cluster: e.ID}, nil), v.drained) {
-				m.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
-				err = errors.Join(err, m.advance(e, e.in(purged)))
+			if mayPurge(e, survey(), v.drained) {
+				j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
+				next = e.in(purged)
 			}
 		}
+		if next != nil {
+			err = cmp.Or(j.advance(e, next), err)
+		}
+	}
+	if causes.spreads > 0 {
+		j.zonesChecked = time.Now()
 	}
 	return err
+}
+
+// relocate returns the entry that begins or ends a move, or nil.
+func (j *janitor) relocate(e *Entry, machines []*machineStatus, c *moveCauses) (*Entry, error) {
+	next, why, err := c.plan(j.view.Load(), e, machines)
+	switch {
+	case next != nil:
+		j.log.Info("moving a logical cluster", "cluster", e.Name, "from", e.Machines,
+			"to", next.Machines, "reason", why)
+		reserveMove(e, next.Machines, machines)
+	case e.MovingFrom != nil && hasMoved(e, machines):
+		next = new(*e)
+		next.MovingFrom = nil
+	}
+	return next, err
 }
 
 // advance replaces an entry, unless it has changed in the meantime.
@@ -55,7 +87,8 @@ func isReady(e *Entry, machines []*machineStatus) bool {
 	for _, s := range machines {
 		c := s.Clusters[e.ID]
 		if c.Member.GetReady() && c.Member.Settled && c.Version == e.Version &&
-			(c.Problem == "" || c.Waiting) {
+			(c.Problem == "" || c.Waiting) && slices.Contains(e.Machines, s.name) &&
+			(e.RootHash == nil || c.HasRootPassword) && !(e.MustBeClosed && c.Anonymous) {
 			ready++
 		}
 	}
@@ -82,11 +115,18 @@ func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
 	return true
 }
 
-func hasLeader(e *Entry, machines []*machineStatus) bool {
-	return slices.ContainsFunc(machines, func(s *machineStatus) bool {
-		return s.Clusters[e.ID].Member.GetRole() == roleLeader
-	})
+// leaderOf returns the machine whose member leads the cluster in the highest term, or nil.
+func leaderOf(e *Entry, machines []*machineStatus) (leader *machineStatus) {
+	var term uint64
+	for _, s := range machines {
+		if m := s.Clusters[e.ID].Member; m.GetRole() == roleLeader && m.Term >= term {
+			leader, term = s, m.Term
+		}
+	}
+	return leader
 }
+
+func hasLeader(e *Entry, machines []*machineStatus) bool { return leaderOf(e, machines) != nil }
 
 // hasMoved reports whether the leader confirms that the cluster's members match its entry.
 func hasMoved(e *Entry, machines []*machineStatus) bool {
@@ -94,18 +134,4 @@ func hasMoved(e *Entry, machines []*machineStatus) bool {
 		c := s.Clusters[e.ID]
 		return c.Version == e.Version && c.Member.GetRole() == roleLeader && c.Member.Settled
 	})
-}
-
-// evacuate moves a cluster off the drained machines, once it has a leader.
-func (m *Machine) evacuate(e *Entry) error {
-	v := m.view.Load()
-	all := m.survey(m.ctx, statusQuery{Cluster: e.ID}, nil)
-	if !hasLeader(e, all) { // the entry must keep naming the machines that have the data
-		return nil
-	}
-	machines, err := newPlanner(v, all, e.ID).evacuate(e, v.drained)
-	if err != nil {
-		return err
-	}
-	return m.advance(e, e.movedTo(machines))
 }

@@ -35,6 +35,10 @@ type joinRequest struct {
 	Failed bool
 	// Token stays the same until the machine has received a membership.
 	Token string
+
+	// succeeds holds the peer URLs of a machine with the same name that the requester replaces.
+	// The receiver sets it.
+	succeeds []string
 }
 
 // admissions makes a leader's responses repeatable. A configuration change can outlast the request,
@@ -83,9 +87,15 @@ func (r *runner) join(e *Entry, dir string, discard func() error) error {
 func (r *runner) requestMembership(e *Entry, dir string, failed bool) (server.Config, error) {
 	cfg := r.memberConfig(e, dir)
 	r.joinToken = cmp.Or(r.joinToken, rand.Text())
-	request := joinRequest{e.ID, r.name, r.peerURLs()[r.name], failed, r.joinToken}
+	request := joinRequest{
+		Cluster: e.ID, Machine: r.name, PeerURLs: r.peerURLs()[r.name], Failed: failed,
+		Token: r.joinToken,
+	}
 	if request.PeerURLs == nil {
 		return cfg, waiting{errors.New("waiting for the root's member to join its cluster")}
+	}
+	if _, replaced := r.currentURLs(); slices.Equal(replaced[r.name], request.PeerURLs) {
+		return cfg, waiting{errors.New("this machine is being replaced")}
 	}
 	why := "the cluster has no leader"
 	reports := r.root.Load().CollectReports(r.ctx, joinReport, []byte(encode(request)))
@@ -123,6 +133,11 @@ func (m *Machine) serveJoin(query []byte) (any, error) {
 	if in == nil || in.Leadership().Role != replica.Leader {
 		return joinResponse{}, nil
 	}
+	current, replaced := m.currentURLs()
+	if slices.Equal(current[request.Machine], request.PeerURLs) &&
+		m.root.Load().FeatureLevel() >= settingsLevel {
+		request.succeeds = replaced[request.Machine]
+	}
 	join, err := addLearner(m.ctx, in, r.entry.Load().Entry, request)
 	if err != nil {
 		return joinResponse{Refusal: err.Error()}, nil
@@ -152,6 +167,7 @@ func addLearner(
 	for _, row := range table.Rows {
 		switch {
 		case row.Name != request.Machine:
+		case in.reachable(row.ID) && slices.Equal(row.PeerURLs, request.succeeds): // it will leave
 		case row.ID == in.ID() || in.Connected(row.ID) && !request.Failed:
 			return nil, errors.New("another process runs a member under this machine's name")
 		case row.IsLearner:
@@ -162,7 +178,7 @@ func addLearner(
 			if err != nil {
 				return nil, fmt.Errorf("an earlier learner could not be removed: %w", err)
 			}
-		default:
+		case learner.Replaces == 0 || slices.Equal(row.PeerURLs, request.PeerURLs):
 			learner.Replaces = row.ID
 		}
 	}
@@ -190,27 +206,4 @@ func (in *instance) joinAs(id group.MemberID, table store.MemberTable) *server.J
 		})
 	}
 	return join
-}
-
-// CheckReplacement is the root's server.Config.CheckReplacement. The new machine has the same name
-// and no data, so it can join only those clusters that have a quorum without the old one.
-func (m *Machine) CheckReplacement(ctx context.Context, machine string) error {
-	v := m.view.Load()
-	if len(v.entries) == 0 {
-		return nil
-	}
-	machines := m.survey(ctx, statusQuery{All: true}, nil)
-	for _, e := range v.sorted {
-		holders, others := e.holders(), 0
-		for _, s := range machines {
-			if s.name != machine && s.Clusters[e.ID].Member.GetReady() {
-				others++
-			}
-		}
-		if e.Phase == active && slices.Contains(holders, machine) && others <= len(e.Machines)/2 {
-			return rejected("logical cluster %s has no quorum without member %s: run \"kvorum "+
-				"cluster drain %[2]s\" first", e.Name, machine)
-		}
-	}
-	return m.checkKept(v, machine)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
@@ -27,6 +28,11 @@ type Config struct {
 	Zone string
 	// TLS is set if a client URL uses TLS, and ClientCerts if client certificates are verified.
 	TLS, ClientCerts bool
+	// ForbidOpen rejects requests that would leave a cluster open to any client.
+	ForbidOpen bool
+	// RebuildAfter, unless it is 0, is how long a machine may be down before autopilot rebuilds its
+	// copies on other machines.
+	RebuildAfter time.Duration
 
 	// Listen opens a client port on the hosts of the root's client URLs. It passes each connection
 	// to divert, as portmux.Config.Divert does.
@@ -45,6 +51,8 @@ type Member interface {
 	Serve(net.Conn)
 	// StopClients lets requests in flight complete, and makes all clients reconnect.
 	StopClients()
+	// Metrics returns the member's metrics in the text format of Prometheus.
+	Metrics() (string, error)
 	// Done is closed once the member has stopped. Err then returns the reason.
 	Done() <-chan struct{}
 	Err() error
@@ -80,7 +88,7 @@ type Machine struct {
 	// drains holds the requests of requestDrain, by peer URL.
 	drains  sync.Map
 	catalog follower
-	atRoot  rootConns
+	routed  routedConns
 	ready   chan struct{}
 
 	ctx     context.Context // canceled by Close
@@ -135,6 +143,7 @@ func (m *Machine) Attach(root *server.Server) {
 	root.ServeReport(statusReport, m.serveStatus)
 	root.ServeReport(joinReport, m.serveJoin)
 	root.ServeReport(historyReport, m.serveHistory)
+	root.ServeReport(maintenanceReport, m.serveMaintenance)
 	m.root.Store(new(root.Unchecked()))
 	m.spawn(m.runCatalog)
 	m.spawn(func() {
@@ -195,23 +204,4 @@ func (m *Machine) sharesAddress(port int) bool {
 		func(row store.Member) bool {
 			return row.Name != m.name && slices.Equal(atPort(row.ClientURLs, port), own)
 		})
-}
-
-// peerURLs returns the peer URLs of each machine that has started. It returns nil before Attach.
-func (m *Machine) peerURLs() map[string][]string {
-	root := m.root.Load()
-	if root == nil {
-		return nil
-	}
-	urls := make(map[string][]string)
-	for _, row := range root.Members() {
-		// While a member of the root is being replaced, two have its name.
-		if row.Name == m.name && row.ID != root.ID() {
-			continue
-		}
-		if !row.Pending() && (urls[row.Name] == nil || row.Replaces == 0) {
-			urls[row.Name] = row.PeerURLs
-		}
-	}
-	return urls
 }

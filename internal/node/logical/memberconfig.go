@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -9,7 +10,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -29,7 +33,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
-			Rehearsal: m.rehearsal, RestoreSlot: m.restores,
+			Rehearsal: m.rehearsal, RestoreSlot: m.restores, WitnessPath: root.Witness,
 		},
 		Name: m.name, DataDir: dir, FS: root.FS, Logger: m.log.With("cluster", e.Name),
 		// Like the root's member, it announces a change of the machine's address.
@@ -43,7 +47,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 		WatchProgressInterval: root.WatchProgressInterval, Tuning: root.Tuning, Limits: root.Limits,
 		Store: store.Options{MemTableBytes: memTableBytes}, PeerURLsOf: root.PeerURLsOf,
 	}
-	cfg.Limits.SegmentBytes = segmentBytes
+	limitLog(&cfg.Limits, m.spaceOf(e).QuotaBytes)
 	// A token that is signed with the root's key would be valid in every cluster.
 	cfg.Tuning.AuthToken, cfg.Tuning.RemoveDeadAfter = "", 0
 	if root.Archive != nil {
@@ -52,9 +56,30 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 	}
 	if root.Audit != nil {
 		cfg.Audit = new(*root.Audit)
-		cfg.Audit.Path += "." + e.dirName()
+		cfg.Audit.Path = audit.Beside(cfg.Audit.Path, e.dirName())
 	}
 	return cfg
+}
+
+// limitLog keeps the Raft log small in relation to the quota. A snapshot of a small database
+// serves a lagging member as well as a long log.
+func limitLog(l *replica.Limits, quotaBytes int64) {
+	if l.SegmentBytes = segmentBytes; quotaBytes > 0 {
+		keep := max(quotaBytes/8, segmentBytes)
+		l.LogKeepBytes = min(cmp.Or(l.LogKeepBytes, replica.DefaultLogKeepBytes), keep)
+		l.LogFlushBytes = min(cmp.Or(l.LogFlushBytes, replica.DefaultLogFlushBytes), 4*keep)
+	}
+}
+
+// autopilot implements server.Logical.Autopilot.
+func (r *runner) autopilot() autopilot.Scope {
+	switch root := r.root.Load(); {
+	case r.entry.Load().Autopilot:
+		return autopilot.AlarmsAndHistory
+	case root != nil && root.Autopilot().Active():
+		return autopilot.Alarms
+	}
+	return autopilot.Off
 }
 
 // spaceOf returns a cluster's quota and retention. Those that it omits are the machine's.

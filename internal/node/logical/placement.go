@@ -2,44 +2,55 @@ package logical
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 )
 
-// planner places clusters on machines. It does no I/O.
+// planner places one cluster on machines. It does no I/O.
 type planner struct {
-	// zones has an element for each machine that may receive members, and excluded the reason for
-	// each other machine.
-	zones, excluded map[string]string
-	// members and leaders count the live clusters that list a machine, and that list it first.
+	// zones has an element for each machine that responds.
+	zones map[string]string
+	// excluded has the reason for each machine that may receive no member.
+	excluded map[string]string
+	// tight is set for the machines on which the cluster fits, but has little room to grow.
+	tight map[string]bool
+	// members and leaders count the other live clusters that list a machine, and that list it
+	// first.
 	members, leaders map[string]int
 }
 
-// newPlanner counts the load of all clusters but the one with the ID except.
-func newPlanner(v *view, machines []*machineStatus, except uint64) *planner {
+// newPlanner returns the planner for e, whose database has the given size.
+func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *planner {
 	p := &planner{
-		zones: map[string]string{}, excluded: map[string]string{},
+		zones: map[string]string{}, excluded: map[string]string{}, tight: map[string]bool{},
 		members: map[string]int{}, leaders: map[string]int{},
 	}
 	for i, s := range machines {
+		if s.err == nil {
+			p.zones[s.name], p.tight[s.name] = s.Zone, isTight(s.Capacity, e)
+		}
+		why := shortage(s.Capacity, sizeBytes)
 		switch {
+		case s.outgoing:
+			why = "is being replaced"
 		case i > 0 && machines[i-1].name == s.name:
-			delete(p.zones, s.name)
-			p.excluded[s.name] = "is the name of several members of the root"
+			why = cmp.Or(p.excluded[s.name], "is the name of several members of the root")
 		case slices.Contains(v.drained, s.name):
-			p.excluded[s.name] = "is drained"
+			why = "is drained"
 		case s.err != nil:
-			p.excluded[s.name] = "does not respond"
+			why = "does not respond"
 		case s.lacksArchive(machines):
-			p.excluded[s.name] = "runs without the --archive of the other machines"
-		default:
-			p.zones[s.name] = s.Zone
+			why = "runs without the --archive of the other machines"
+		}
+		if why != "" {
+			p.excluded[s.name] = why
 		}
 	}
-	for _, e := range v.sorted {
-		if e.live() && e.ID != except {
-			p.leaders[e.Machines[0]]++
-			for _, name := range e.Machines {
+	for _, other := range v.sorted {
+		if other.live() && other.ID != e.ID {
+			p.leaders[other.Machines[0]]++
+			for _, name := range other.Machines {
 				p.members[name]++
 			}
 		}
@@ -47,30 +58,81 @@ func newPlanner(v *view, machines []*machineStatus, except uint64) *planner {
 	return p
 }
 
-// choose adds machines to keep until there are count, and returns them with the preferred leader
-// first. It spreads the members over zones, and otherwise takes the machines with the fewest.
+func (p *planner) usable(name string) bool {
+	_, responds := p.zones[name]
+	return responds && p.excluded[name] == ""
+}
+
+// inZone counts the machines that are known to be in the zone of the named one.
+func (p *planner) inZone(machines []string, name string) (count int) {
+	for _, other := range machines {
+		if zone, responds := p.zones[other]; responds && zone == p.zones[name] {
+			count++
+		}
+	}
+	return count
+}
+
+// rank orders machines from the best to the worst for a cluster that has the given ones.
+func (p *planner) rank(machines []string) func(a, b string) int {
+	key := func(name string) []int {
+		_, responds := p.zones[name]
+		penalty := map[bool]int{true: 1}
+		return []int{
+			penalty[!responds], p.inZone(machines, name), penalty[!p.usable(name)],
+			penalty[p.tight[name]], p.members[name],
+		}
+	}
+	return func(a, b string) int {
+		return cmp.Or(slices.Compare(key(a), key(b)), strings.Compare(a, b))
+	}
+}
+
+// free returns the usable machines other than the given ones.
+func (p *planner) free(machines []string) []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(p.zones)), func(name string) bool {
+		return !p.usable(name) || slices.Contains(machines, name)
+	})
+}
+
+// choose adds machines to keep, or removes some, until there are count. It returns them with the
+// preferred leader first.
 func (p *planner) choose(keep []string, count int) ([]string, error) {
 	chosen := slices.Clone(keep)
+	for len(chosen) > count {
+		chosen = without(chosen, slices.MaxFunc(chosen, p.rank(chosen)))
+	}
 	for len(chosen) < count {
-		inZone := make(map[string]int)
-		var free []string
-		for name, zone := range p.zones {
-			if slices.Contains(chosen, name) {
-				inZone[zone]++
-			} else {
-				free = append(free, name)
-			}
-		}
+		free := p.free(chosen)
 		if len(free) == 0 {
 			return nil, p.tooFew(count, len(chosen))
 		}
-		chosen = append(chosen, slices.MinFunc(free, func(a, b string) int {
-			return cmp.Or(cmp.Compare(inZone[p.zones[a]], inZone[p.zones[b]]),
-				cmp.Compare(p.members[a], p.members[b]), strings.Compare(a, b))
-		}))
+		chosen = append(chosen, slices.MinFunc(free, p.rank(chosen)))
 	}
 	slices.SortStableFunc(chosen, func(a, b string) int { return p.leaders[a] - p.leaders[b] })
 	return chosen, nil
+}
+
+// spread returns the machines with one of them exchanged for a machine in a less crowded zone, or
+// nil if that is impossible. A machine whose zone is unknown may be in any.
+func (p *planner) spread(machines []string) []string {
+	unknown := func(name string) bool { return p.zones[name] == "" }
+	free := slices.DeleteFunc(p.free(machines), unknown)
+	if len(free) == 0 || slices.ContainsFunc(machines, unknown) {
+		return nil
+	}
+	from, to := slices.MaxFunc(machines, p.rank(machines)), slices.MinFunc(free, p.rank(machines))
+	if p.inZone(machines, from)-p.inZone(machines, to) < 2 {
+		return nil
+	}
+	return exchange(machines, from, to)
+}
+
+// exchange returns a copy of machines in which to has the position of from.
+func exchange(machines []string, from, to string) []string {
+	machines = slices.Clone(machines)
+	machines[slices.Index(machines, from)] = to
+	return machines
 }
 
 func (p *planner) tooFew(need, have int) error {
@@ -90,11 +152,10 @@ func (p *planner) check(machines, current []string) error {
 		return invalid("specify 1 to %d machines", MaxReplicas)
 	}
 	for i, name := range machines {
-		_, usable := p.zones[name]
 		switch {
 		case slices.Contains(machines[:i], name):
 			return invalid("machine %s is listed twice", name)
-		case usable || slices.Contains(current, name):
+		case p.usable(name) || slices.Contains(current, name):
 		case p.excluded[name] != "":
 			return rejected("machine %s %s: choose another one", name, p.excluded[name])
 		default:
@@ -103,14 +164,6 @@ func (p *planner) check(machines, current []string) error {
 		}
 	}
 	return nil
-}
-
-// evacuate returns a cluster's machines with the drained ones replaced.
-func (p *planner) evacuate(e *Entry, drained []string) ([]string, error) {
-	keep := slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
-		return slices.Contains(drained, name)
-	})
-	return p.choose(keep, len(e.Machines))
 }
 
 // usesAny reports whether a live cluster is placed on one of the machines.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
@@ -37,6 +38,8 @@ type statusQuery struct {
 	Facts, SelfTest bool `json:",omitempty"`
 	// Port, if not 0, is tested for being free.
 	Port int `json:",omitempty"`
+	// Capacity requests machineStatus.Capacity.
+	Capacity bool `json:",omitempty"`
 }
 
 // machineStatus is a machine's response to a statusQuery.
@@ -45,16 +48,21 @@ type machineStatus struct {
 	Now  time.Time
 	// Archives is set if the machine runs with --archive.
 	Archives bool `json:",omitempty"`
+	// ForbidsOpen is Config.ForbidOpen.
+	ForbidsOpen bool `json:",omitempty"`
+	// Capacity is nil unless it was requested from release 0.4.0 or later.
+	Capacity *clusterspb.MachineCapacity `json:",omitempty"`
 	// PortError is why the machine cannot listen on the port of the query.
 	PortError string                   `json:",omitempty"`
 	Problems  []string                 `json:",omitempty"`
 	Clusters  map[uint64]clusterStatus `json:",omitempty"`
 
 	// The receiver sets these. Unless err is nil, the fields above are zero.
-	id      group.MemberID
-	name    string
-	learner bool
-	err     error
+	id       group.MemberID
+	name     string
+	learner  bool
+	outgoing bool // its successor has started
+	err      error
 }
 
 // lacksArchive reports whether s runs without --archive although another machine has it. Only a
@@ -82,6 +90,13 @@ type clusterStatus struct {
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
+	// Reachable names the machines of the members to which a leader is connected.
+	Reachable []string `json:",omitempty"`
+	// Anonymous is set if the member has data, and authentication is disabled. HasRootPassword is
+	// set once the member has applied Entry.RootHash.
+	Anonymous, HasRootPassword bool `json:",omitempty"`
+	// Witnessed is set if the member could use the cluster's witness.
+	Witnessed bool `json:",omitempty"`
 }
 
 // serveStatus is the Reporter of statusReport.
@@ -91,7 +106,10 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 		return nil, err
 	}
 	s := machineStatus{Zone: m.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
-	s.Archives = m.cfg.Root.Archive != nil
+	s.Archives, s.ForbidsOpen = m.cfg.Root.Archive != nil, m.cfg.ForbidOpen
+	if q.Capacity {
+		s.Capacity = m.capacity()
+	}
 	if q.Port != 0 {
 		if err := m.testPort(q.Port); err != nil {
 			s.PortError = err.Error()
@@ -190,11 +208,16 @@ func (r *runner) status() clusterStatus {
 	}
 	switch {
 	case in != nil:
-		if s.Member = in.describe(e.Entry); s.Member.Role == roleLeader {
-			table := in.MemberTable()
+		table := r.memberTable(in)
+		s.Member = in.describe(e.Entry, table)
+		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) && !in.AuthEnabled()
+		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.Witness().Healthy()
+		if s.Member.Role == roleLeader {
 			s.ConfigIndex = uint64(table.ConfigIndex)
 			for _, row := range table.Rows {
-				s.Members = append(s.Members, row.ID)
+				if s.Members = append(s.Members, row.ID); in.reachable(row.ID) {
+					s.Reachable = append(s.Reachable, row.Name)
+				}
 			}
 		}
 	case !e.live() || !slices.Contains(e.Machines, r.name):
@@ -216,8 +239,8 @@ func onlyError(err error) error {
 	return err
 }
 
-func (in *instance) describe(e *Entry) *clusterspb.LogicalMember {
-	status, table, state := in.Leadership(), in.MemberTable(), in.Store()
+func (in *instance) describe(e *Entry, table store.MemberTable) *clusterspb.LogicalMember {
+	status, state := in.Leadership(), in.Store()
 	out := &clusterspb.LogicalMember{
 		Id: uint64(in.ID()), Role: status.Role.String(), HasLeader: status.Leader != 0,
 		Term: uint64(status.Term), AppliedIndex: uint64(state.Position().Index),
@@ -255,12 +278,13 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 	root := m.root.Load()
 	var all []*machineStatus
 	var wait sync.WaitGroup
-	for _, row := range root.Members() {
-		if row.Pending() || row.Replaces != 0 && row.IsLearner ||
-			names != nil && !slices.Contains(names, row.Name) {
+	rows := root.Members()
+	for _, row := range rows {
+		if !isMachine(rows, row) || names != nil && !slices.Contains(names, row.Name) {
 			continue
 		}
 		s := &machineStatus{id: row.ID, name: row.Name, learner: row.IsLearner}
+		_, s.outgoing = successor(rows, row)
 		all = append(all, s)
 		wait.Go(func() {
 			ctx := ctx

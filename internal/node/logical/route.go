@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,15 +14,24 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 )
 
-// route returns the logical cluster that a client selects, or nil for the root. port is the cluster
-// to whose port the client has connected, or nil. state is nil without TLS.
-func (v *view) route(port *Entry, state *tls.ConnectionState) (*Entry, error) {
+// selection returns the logical cluster that a client selects, or nil for the root. port is the
+// cluster to whose port the client has connected, or nil. state is nil without TLS.
+func (v *view) selection(port *Entry, state *tls.ConnectionState) (*Entry, error) {
 	selected := port
 	if selected == nil && state != nil {
-		selected = v.byServerName[strings.ToLower(state.ServerName)]
+		host := strings.ToLower(state.ServerName)
+		selected = v.byServerName[host]
+		if selected != nil && !slices.Contains(selected.ServerNames, host) {
+			return nil, fmt.Errorf("%s is no longer a name of logical cluster %s", host,
+				selected.Name)
+		}
 	}
 	name := auth.CommonNameOf(state)
 	switch owner := v.byClientName[name]; {
+	case owner != nil && !slices.Contains(owner.ClientNames, name) &&
+		(owner != selected || len(owner.ClientNames) > 0):
+		return nil, fmt.Errorf("certificate %q no longer belongs to logical cluster %s", name,
+			owner.Name)
 	case owner != nil && selected != nil && owner != selected:
 		return nil, fmt.Errorf("certificate %q belongs to logical cluster %s, not to %s", name,
 			owner.Name, selected.Name)
@@ -31,9 +41,15 @@ func (v *view) route(port *Entry, state *tls.ConnectionState) (*Entry, error) {
 		return nil, fmt.Errorf("logical cluster %s admits only the certificates %q, but the "+
 			"client presented %q", selected.Name, selected.ClientNames, name)
 	}
+	return selected, nil
+}
+
+// route is like selection, but rejects a cluster that does not admit clients.
+func (v *view) route(port *Entry, state *tls.ConnectionState) (*Entry, error) {
+	selected, err := v.selection(port, state)
 	switch {
 	case selected == nil || selected.Phase == active:
-		return selected, nil
+		return selected, err
 	case selected.Phase == creating:
 		return nil, fmt.Errorf("logical cluster %s is still being created", selected.Name)
 	}
@@ -42,23 +58,16 @@ func (v *view) route(port *Entry, state *tls.ConnectionState) (*Entry, error) {
 
 // Divert is the portmux.Config.Divert of the root's client ports.
 func (m *Machine) Divert(conn net.Conn) func(net.Conn) {
-	secure, ok := conn.(*tls.Conn)
-	if !ok {
+	if _, secure := conn.(*tls.Conn); !secure {
 		return nil
 	}
-	m.atRoot.mu.Lock() // so that a newer view finds the connection
-	defer m.atRoot.mu.Unlock()
-	take := m.divert(m.view.Load(), nil, portmux.State(conn))
-	if take == nil {
-		m.atRoot.addLocked(secure)
-	}
-	return take
+	return m.divertFrom(0)(conn)
 }
 
 // divertFrom returns the portmux.Config.Divert of a cluster's own port.
 func (m *Machine) divertFrom(id uint64) Divert {
 	return func(conn net.Conn) func(net.Conn) {
-		v := m.view.Load()
+		v := m.routed.add(conn, id, &m.view)
 		return m.divert(v, v.entries[id], portmux.State(conn))
 	}
 }

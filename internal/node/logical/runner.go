@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -68,8 +69,12 @@ type instance struct {
 	dir  string
 	// serving is set while the member takes new client connections.
 	serving atomic.Bool
+	// hasRootPassword is clusterStatus.HasRootPassword.
+	hasRootPassword atomic.Bool
 	// fatal is canceled, with the cause, if the database fails.
 	fatal context.Context
+	// stalled is canceled, with the cause, if the database fails or finds the disk full.
+	stalled context.Context
 
 	admissions admissions
 }
@@ -115,7 +120,7 @@ func (r *runner) run() {
 		var again <-chan time.Time
 		var stopped, failed <-chan struct{}
 		if in := r.current.Load(); in != nil {
-			again, stopped, failed = idle.C, in.node.Done(), in.fatal.Done()
+			again, stopped, failed = idle.C, in.node.Done(), in.stalled.Done()
 		} else if s.live() && r.port == nil {
 			again = idle.C
 		}
@@ -177,12 +182,22 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 	}
 	err = r.reap()
 	if err == nil && r.current.Load() == nil {
-		err = r.start(s.Entry)
+		err = r.start(r.unlessSuccessor(s.Entry))
 	}
 	if in := r.current.Load(); in != nil {
 		busy, err = r.steer(in, s.Entry)
 	}
 	return busy, errors.Join(err, r.openPort(s.Entry))
+}
+
+// unlessSuccessor returns e, but without its founders if this machine has taken over the name of
+// one. Two machines would otherwise bootstrap the same member.
+func (r *runner) unlessSuccessor(e *Entry) *Entry {
+	if e.Founders != nil && !slices.Equal(e.Founders[r.name], r.peerURLs()[r.name]) {
+		e = new(*e)
+		e.Founders = nil
+	}
+	return e
 }
 
 // openPort opens the cluster's client port. Of several machines with one address, as under "kvorum
@@ -212,7 +227,7 @@ func (r *runner) reap() error {
 	}
 	select {
 	case <-in.node.Done():
-	case <-in.fatal.Done():
+	case <-in.stalled.Done():
 	default:
 		return nil
 	}
@@ -263,33 +278,6 @@ func (r *runner) stop() {
 	}
 }
 
-// unlessFatal calls f, and reports false without waiting for it once fatal is canceled.
-func unlessFatal(fatal context.Context, f func()) bool {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-		return fatal.Err() == nil
-	case <-fatal.Done():
-		return false
-	}
-}
-
-// confineFailure sets store.Options.Fatal so that a failure of the database cancels the returned
-// context instead of ending the process. The failing goroutine blocks forever, because Pebble must
-// not continue.
-func confineFailure(cfg *server.Config) context.Context {
-	fatal, fail := context.WithCancelCause(context.Background())
-	cfg.Store.Fatal = func(err error) {
-		fail(err)
-		select {}
-	}
-	return fatal
-}
-
 func (r *runner) open(cfg server.Config) error {
 	if err := cfg.FS.MkdirAll(cfg.DataDir, 0o700); err != nil { // datadir.Open syncs it
 		return err
@@ -297,7 +285,9 @@ func (r *runner) open(cfg server.Config) error {
 	r.failure, r.superseded = startup.Failure{}, ""
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
+	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
+	in.stalled = r.outlastFullDisk(in.fatal, &cfg)
 	in.admissions.last = make(map[string]admission)
 	var err error
 	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {

@@ -10,10 +10,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -25,17 +22,21 @@ const (
 	spreadTimeout = 3 * time.Second
 )
 
-// service implements kvorum.v1.Clusters.
+// service implements kvorum.v1.Clusters and kvorum.v1.ClusterMaintenance.
 type service struct {
 	clusterspb.UnimplementedClustersServer
+	clusterspb.UnimplementedClusterMaintenanceServer
 	*Machine
 }
 
 // Service returns the gRPC service for the root's client port. It must not be called before Attach.
 func (m *Machine) Service() clusterspb.ClustersServer { return service{Machine: m} }
 
-// begin authorizes and audits a request that changes the catalog. Unless it returns an error, the
-// caller must defer end with the address of its own error.
+// Maintenance is like Service for the maintenance of clusters.
+func (m *Machine) Maintenance() clusterspb.ClusterMaintenanceServer { return service{Machine: m} }
+
+// begin authorizes and audits a request. Unless it returns an error, the caller must defer end with
+// the address of its own error.
 func (s service) begin(
 	ctx context.Context, operation string, arguments ...any,
 ) (end func(*error), err error) {
@@ -52,64 +53,18 @@ func (s service) begin(
 // List implements clusterspb.ClustersServer.
 func (s service) List(
 	ctx context.Context, req *clusterspb.ClusterListRequest,
-) (*clusterspb.ClusterListResponse, error) {
-	if err := s.root.Load().RequireAdmin(ctx); err != nil {
+) (_ *clusterspb.ClusterListResponse, err error) {
+	root := s.root.Load()
+	if err := root.RequireAdmin(ctx); err != nil {
 		return nil, etcd.Status(err)
 	}
+	if req.Name != "" { // a failure of the audit log must not hide the status
+		end, failed := root.Audit().Begin(ctx, "ClusterStatus", "name", req.Name)
+		if failed == nil {
+			defer end(&err)
+		}
+	}
 	return s.Status(ctx, req)
-}
-
-// Update implements clusterspb.ClustersServer.
-func (s service) Update(
-	ctx context.Context, req *clusterspb.ClusterUpdateRequest,
-) (_ *clusterspb.LogicalCluster, err error) {
-	arguments := []any{"name", req.Name}
-	if req.QuotaBytes != nil {
-		arguments = append(arguments, "quota_bytes", *req.QuotaBytes)
-	}
-	if req.CompactionSeconds != nil {
-		arguments = append(arguments, "compaction_seconds", *req.CompactionSeconds)
-	}
-	end, err := s.begin(ctx, "ClusterUpdate", arguments...)
-	if err != nil {
-		return nil, err
-	}
-	defer end(&err)
-	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		e, err := v.find(req.Name, active)
-		if err != nil {
-			return nil, err
-		}
-		next := *e
-		if err := next.setSpace(req.QuotaBytes, req.CompactionSeconds); err != nil {
-			return nil, err
-		}
-		return &next, s.checkQuota(ctx, e, &next)
-	})
-}
-
-// checkQuota rejects a lower quota that would stop the cluster's writes at once.
-func (m *Machine) checkQuota(ctx context.Context, e, next *Entry) error {
-	quotaOf := func(e *Entry) int64 {
-		return cmp.Or(m.spaceOf(e).QuotaBytes, server.DefaultQuotaBytes)
-	}
-	old, quota := quotaOf(e), quotaOf(next)
-	if quota < 0 || old >= 0 && quota >= old {
-		return nil
-	}
-	machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-	if !hasLeader(e, machines) {
-		return rejected("logical cluster %s has no leader, so its size is unknown: lower the "+
-			"quota once it is available", e.Name)
-	}
-	for _, s := range machines {
-		if size := s.Clusters[e.ID].Member.GetSizeBytes(); size >= quota {
-			return rejected("logical cluster %s holds %s, which a quota of %s does not allow: "+
-				"delete keys and compact first", e.Name, budget.FormatSize(size),
-				budget.FormatSize(quota))
-		}
-	}
-	return nil
 }
 
 // Delete implements clusterspb.ClustersServer.
@@ -175,10 +130,12 @@ func (s service) Undelete(
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
 		e, err := v.find(req.Name, deleted)
 		if err == nil {
+			if other, _ := v.rival(e); other != nil {
+				return nil, rejected("its name, port or TLS names are in use again: delete "+
+					"logical cluster %s (%x) first", other.Name, other.ID)
+			}
 			if err := v.checkFree(e); err != nil {
-				problem, _, _ := strings.Cut(message(err), ": ") // the remedy is for a creation
-				return nil, rejected("its name, port or TLS names are in use again; delete the "+
-					"other cluster first (%s)", problem)
+				return nil, err
 			}
 			if gone := s.removedMachines(e); 2*len(gone) >= len(e.Machines) {
 				return nil, rejected("its data is on machines that have been removed (%s): add "+
@@ -203,37 +160,55 @@ func (s service) Move(
 		return nil, err
 	}
 	defer end(&err)
-	machines := s.survey(ctx, statusQuery{}, nil)
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
 		e, err := v.find(req.Name, active)
 		if err != nil {
 			return nil, err
 		}
-		next := e.movedTo(req.Machines)
-		if err := newPlanner(v, machines, e.ID).check(req.Machines, e.Machines); err != nil {
+		if err := s.planner(ctx, v, e).check(req.Machines, e.Machines); err != nil {
 			return nil, err
 		}
-		// The entry must keep naming the machines that have the data.
-		if slices.ContainsFunc(e.Machines, func(name string) bool { return !next.usesAny(name) }) &&
-			!s.awaitLeader(ctx, e) {
-			return nil, rejected("logical cluster %s has no leader, so its data cannot be copied: "+
-				"start its machines (%s) or, if their data is lost, delete the cluster and "+
-				"restore it", e.Name, strings.Join(e.Machines, ", "))
-		}
-		return next, nil
+		next := e.movedTo(req.Machines)
+		next.Placed = false
+		return next, s.checkMove(ctx, e, next)
 	})
+}
+
+// planner returns the planner for a running cluster.
+func (m *Machine) planner(ctx context.Context, v *view, e *Entry) *planner {
+	machines := m.survey(ctx, statusQuery{Cluster: e.ID, Capacity: true}, nil)
+	return newPlanner(v, machines, e, sizeOf(e, machines))
+}
+
+// checkMove rejects a move that cannot begin, because the entry must keep naming the machines that
+// have the data.
+func (m *Machine) checkMove(ctx context.Context, e, next *Entry) error {
+	if len(without(e.Machines, next.Machines...)) > 0 && !m.awaitLeader(ctx, e) {
+		return rejected("logical cluster %s has no leader, so its data cannot be copied: "+
+			"start its machines (%s) or, if their data is lost, delete the cluster and "+
+			"restore it", e.Name, strings.Join(e.Machines, ", "))
+	}
+	return nil
 }
 
 // awaitLeader reports whether a cluster has a leader, or elects one within spreadTimeout.
 func (m *Machine) awaitLeader(ctx context.Context, e *Entry) bool {
-	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
-	giveUp := time.Now().Add(spreadTimeout)
-	for !hasLeader(e, m.survey(ctx, statusQuery{Cluster: e.ID}, nil)) {
-		if time.Now().After(giveUp) || !backoff.Wait(ctx) {
-			return false
+	_, ok := m.await(ctx, e, spreadTimeout, hasLeader)
+	return ok
+}
+
+// await queries the machines about a cluster until a condition holds, or until the timeout. It
+// returns their last responses.
+func (m *Machine) await(
+	ctx context.Context, e *Entry, timeout time.Duration, holds func(*Entry, []*machineStatus) bool,
+) (machines []*machineStatus, ok bool) {
+	backoff := retry.Backoff{Min: pollInterval, Max: 4 * pollInterval}
+	for giveUp := time.Now().Add(timeout); ; {
+		machines = m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+		if ok = holds(e, machines); ok || time.Now().After(giveUp) || !backoff.Wait(ctx) {
+			return machines, ok
 		}
 	}
-	return true
 }
 
 // Drain implements clusterspb.ClustersServer.
@@ -245,8 +220,8 @@ func (s service) Drain(
 		return nil, err
 	}
 	defer end(&err)
-	machines := s.survey(ctx, statusQuery{}, nil)
 	err = s.changeRecord(ctx, func(v *view) (uint64, any, error) {
+		machines := s.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
 		drained, err := planDrain(v, machines, req)
 		return drainedRecord, drained, err
 	})
@@ -264,7 +239,7 @@ func planDrain(
 	known := len(drained) < len(v.drained) ||
 		slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) ||
 		slices.ContainsFunc(v.sorted, func(e *Entry) bool {
-			return e.Phase != purged && slices.Contains(e.Machines, name)
+			return e.Phase != purged && slices.Contains(slices.Concat(e.Machines, e.Lost), name)
 		})
 	if !known {
 		return nil, invalid("machine %.80q is not a member of the root: run \"kvorum cluster "+
@@ -274,15 +249,17 @@ func planDrain(
 		return drained, nil
 	}
 	drained = append(drained, name)
-	p := newPlanner(newView(v.entries, drained), machines, 0)
-	p.excluded[name] = "would be drained"
 	for _, e := range v.sorted {
 		if !e.usesAny(name) {
 			continue
 		}
-		if _, err := p.evacuate(e, drained); err != nil {
+		p := newPlanner(v, machines, e, sizeOf(e, machines))
+		p.excluded[name] = "would be drained"
+		to, err := p.choose(without(e.Machines, drained...), len(e.Machines))
+		if err != nil {
 			return nil, rejected("logical cluster %s cannot be moved: %s", e.Name, message(err))
 		}
+		reserveMove(e, to, machines)
 	}
 	return drained, nil
 }
@@ -296,81 +273,21 @@ func (m *Machine) changeAndSpread(
 	if err != nil {
 		return nil, err
 	}
-	backoff := retry.Backoff{Min: pollInterval, Max: 4 * pollInterval}
-	for giveUp := time.Now().Add(spreadTimeout); ; {
-		machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-		behind := slices.ContainsFunc(machines, func(s *machineStatus) bool {
-			return s.err == nil && s.Clusters[e.ID].Version < e.Version
-		})
-		if !behind || time.Now().After(giveUp) || !backoff.Wait(ctx) {
-			return m.describe(e, machines), nil
-		}
-	}
+	machines, _ := m.await(ctx, e, spreadTimeout, hasSpread)
+	return m.describe(e, machines), nil
 }
 
-// checkLost rejects the removal of a stopped machine whose data a cluster without a leader may
-// need.
-func checkLost(v *view, machines []*machineStatus, machine string) error {
-	for _, e := range v.sorted {
-		if e.Phase == active && !hasLeader(e, machines) && slices.Contains(e.holders(), machine) {
-			return rejected("logical cluster %s has no leader, and may need the data of member "+
-				"%s: start the member or, if its data is lost, run \"kvorum cluster delete %[1]s\" "+
-				"and restore the cluster", e.Name, machine)
-		}
-	}
-	return nil
-}
-
-// checkKept rejects the removal of a machine without which a cluster could not be undeleted. That
-// lasts until the data is erased, which can be after KeepUntil, or is given up with "--keep 1s".
-func (m *Machine) checkKept(v *view, machine string) error {
-	for _, e := range v.sorted {
-		if e.Phase == deleted && e.Keep != time.Second && slices.Contains(e.holders(), machine) &&
-			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
-			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
-				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
-				"with \"kvorum cluster delete %[3]x --keep 1s\"", e.Name, machine, e.ID)
-		}
-	}
-	return nil
-}
-
-// removedMachines returns the machines of a cluster that are no longer members of the root.
-func (m *Machine) removedMachines(e *Entry) []string {
-	known := m.peerURLs()
-	return slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
-		return known[name] != nil
+func hasSpread(e *Entry, machines []*machineStatus) bool {
+	return !slices.ContainsFunc(machines, func(s *machineStatus) bool {
+		return s.err == nil && s.Clusters[e.ID].Version < e.Version
 	})
 }
 
-// CheckRemoval is the root's server.Config.CheckRemoval.
-func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool) error {
-	v := m.view.Load()
-	if len(v.entries) == 0 {
-		return nil
+// requireSettingsLevel rejects a setting that a machine with release 0.3.0 would ignore.
+func (m *Machine) requireSettingsLevel(setting string) error {
+	if m.root.Load().FeatureLevel() < settingsLevel {
+		return rejected("%s requires feature level %d: upgrade and start all members, and run "+
+			"them without --hold-upgrade", setting, settingsLevel)
 	}
-	if !running {
-		return cmp.Or(checkLost(v, m.survey(ctx, statusQuery{All: true}, nil), machine),
-			m.checkKept(v, machine))
-	}
-	// During a move, the machine has members that the entries no longer list.
-	var hosted map[uint64]clusterStatus
-	for _, s := range m.survey(ctx, statusQuery{All: true}, []string{machine}) {
-		if hosted = s.Clusters; s.err != nil {
-			return rejected("member %s did not report its logical clusters (%v): retry, or stop "+
-				"it first", machine, s.err)
-		}
-	}
-	var names []string
-	for _, e := range v.sorted {
-		if e.usesAny(machine) || hosted[e.ID].Member != nil {
-			names = append(names, e.Name)
-		}
-	}
-	if len(names) == 0 {
-		return m.checkKept(v, machine)
-	}
-	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
-		textutil.Pluralize(len(names), "logical cluster"),
-		command.Shorten(strings.Join(names, ", ")), machine)
+	return nil
 }

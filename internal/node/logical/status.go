@@ -21,7 +21,7 @@ func (m *Machine) Status(
 		}
 		entries, query = []*Entry{e}, statusQuery{Cluster: e.ID}
 	}
-	query.Facts, query.SelfTest = true, true
+	query.Facts, query.SelfTest, query.Capacity = true, true, true
 	machines := m.survey(ctx, query, nil)
 	resp := new(clusterspb.ClusterListResponse)
 	for _, e := range entries {
@@ -58,6 +58,7 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 			c.Members = append(c.Members, member)
 		}
 	}
+	c.Open = isOpen(e, machines)
 	factsOf(e, machines).Describe(c)
 	return c
 }
@@ -67,7 +68,7 @@ func describeMachine(
 ) *clusterspb.ClusterMachine {
 	out := &clusterspb.ClusterMachine{
 		Name: s.name, Zone: s.Zone, Learner: s.learner, Problems: s.Problems,
-		Drained: slices.Contains(v.drained, s.name),
+		Drained: slices.Contains(v.drained, s.name), Capacity: s.Capacity,
 	}
 	if s.err != nil {
 		out.Problems = []string{s.err.Error()}

@@ -89,10 +89,15 @@ func (in *instance) reachable(id group.MemberID) bool { return id == in.ID() || 
 
 // steer takes a running member one step toward its entry.
 func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
-	table, status := in.MemberTable(), in.Leadership()
+	table, status := r.memberTable(in), in.Leadership()
 	p := compare(table, e.Machines, in.reachable)
 	self, found := table.Lookup(in.ID())
-	voter, listed := found && !self.IsLearner, slices.Contains(e.Machines, r.name)
+	voter := found && !self.IsLearner
+	listed := slices.Contains(e.Machines, r.name) && (!voter || self.Name != "")
+	// Only a leader can record a new address, and its election may depend on that address.
+	for _, row := range r.located(table) {
+		in.LearnAddress(row.ID, row.PeerURLs[0])
+	}
 	if voter && r.releaseSlot != nil {
 		r.releaseSlot()
 	}
@@ -134,7 +139,13 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		status.Role == replica.Follower && p.complete && p.connected {
 		err = in.Replica().Campaign(r.ctx) // a new cluster need not wait for an election timeout
 	}
-	return !p.settled() || e.Phase == creating, err
+	if err == nil && e.RootHash != nil {
+		err = r.setRootPassword(in, e)
+	}
+	if err == nil && p.settled() {
+		busy, err = r.followWitness(in, p.connected)
+	}
+	return busy || !p.settled() || e.Phase == creating, err
 }
 
 // leave sends the clients away, which reconnect through the same endpoints, and removes the member.
@@ -187,21 +198,19 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 			})
 		}
 	}
+	for _, row := range r.located(table) {
+		// A connection outlasts a change of the URLs, so it does not show that they are right.
+		if old, _ := table.Lookup(row.ID); !slices.Equal(old.PeerURLs, row.PeerURLs) &&
+			p.settled() && (!in.reachable(row.ID) || r.root.Load().HasLeader()) {
+			return r.reconfigure(in, membership.Change{
+				If: table.ConfigIndex, Set: []store.Member{row},
+			})
+		}
+	}
 	var preferred store.Member
 	for _, row := range table.Rows {
 		if row.Name == r.preferred && !row.IsLearner {
 			preferred = row
-		}
-		// A connection outlasts a change of the URLs, so it does not show that they are right.
-		if root := r.root.Load(); in.reachable(row.ID) && (root == nil || !root.HasLeader()) {
-			continue
-		}
-		if urls := r.peerURLs()[row.Name]; urls != nil && !slices.Equal(urls, row.PeerURLs) &&
-			p.settled() {
-			row.PeerURLs = urls
-			return r.reconfigure(in, membership.Change{
-				If: table.ConfigIndex, Set: []store.Member{row},
-			})
 		}
 	}
 	since := in.ConnectedSince(preferred.ID) // zero for this member and for none
@@ -210,6 +219,20 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 		return nil
 	}
 	return r.transfer(in, table)
+}
+
+// followWitness gives the cluster a witness wherever the root has one. busy is set while the result
+// is expected soon.
+func (r *runner) followWitness(in *instance, connected bool) (busy bool, err error) {
+	root := r.root.Load()
+	if root == nil || root.ServedFor() == 0 || in.FeatureLevel() < settingsLevel {
+		return false, nil
+	}
+	pending, err := in.Witness().Follow(r.ctx, root.Witness(), connected)
+	if err != nil { // the member's findings report it, and the cluster works without a witness
+		return false, waiting{err}
+	}
+	return pending && in.ServedFor() < witnessTimeout, nil
 }
 
 // transfer hands leadership to the preferred machine.

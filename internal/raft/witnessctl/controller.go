@@ -1,12 +1,14 @@
 package witnessctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -69,14 +71,20 @@ type Config struct {
 	// Location is this member's --witness, resolved, or "". It becomes the Setting of a group that
 	// has none. Afterward it is only this member's alternative path to the record.
 	Location string
-	Logger   *slog.Logger
+	// Alternative is like Location, but never becomes the Setting; see Controller.Follow.
+	Alternative string
+	Logger      *slog.Logger
 }
+
+func (c Config) alternative() string { return cmp.Or(c.Location, c.Alternative) }
 
 // Controller manages the witness on behalf of one member. It is safe for concurrent use.
 type Controller struct {
 	cfg Config
 	// changing holds an element while this member changes the witness.
 	changing chan struct{}
+	// expected is set if Follow has found that the group should have a witness.
+	expected atomic.Bool
 
 	mu     sync.Mutex
 	stores map[group.MemberID]group.WitnessStore // of the witnesses in the Setting
@@ -113,7 +121,7 @@ func (c *Controller) Store(id group.MemberID) (group.WitnessStore, error) {
 		maps.DeleteFunc(c.stores, func(old group.MemberID, _ group.WitnessStore) bool {
 			return old != s.ID && old != s.PreviousID
 		})
-		c.stores[id] = c.cfg.Provider.Open(c.cfg.Cluster, id, location, c.cfg.Location)
+		c.stores[id] = c.cfg.Provider.Open(c.cfg.Cluster, id, location, c.cfg.alternative())
 	}
 	return c.stores[id], nil
 }

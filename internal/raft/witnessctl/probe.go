@@ -108,7 +108,7 @@ func (c *Controller) readRecord(ctx context.Context, request []byte) error {
 	defer cancel()
 	// The test of conditional writes covers only the member that created the record. Writing the
 	// record back shows that this member has write access too.
-	store := c.cfg.Provider.Open(c.cfg.Cluster, s.ID, s.Location, c.cfg.Location)
+	store := c.cfg.Provider.Open(c.cfg.Cluster, s.ID, s.Location, c.cfg.alternative())
 	data, version, err := store.Load(ctx)
 	if err != nil {
 		return err

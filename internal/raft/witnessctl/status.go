@@ -34,7 +34,7 @@ type Status struct {
 func (c *Controller) Status() (st Status, ok bool) {
 	s := c.cfg.Group.State()
 	has := s.Setting != nil && s.Setting.ID != 0
-	if !has && c.cfg.Location == "" {
+	if !has && c.cfg.Location == "" && !c.expected.Load() {
 		return st, false
 	}
 	st.Location, st.Note = c.cfg.Location, c.note()
@@ -57,7 +57,7 @@ func (c *Controller) Status() (st Status, ok bool) {
 	c.mu.Unlock()
 	st.State = Pending
 	switch voters := len(s.Config.Voters); {
-	case s.Setting != nil && !has:
+	case s.Setting != nil && !has && !c.expected.Load():
 		st.State = Removed
 	case !IsUseful(voters):
 		st.State = Suspended

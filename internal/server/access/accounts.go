@@ -198,6 +198,11 @@ func (a *Accounts) hash(ctx context.Context, password string) (string, error) {
 	return base64.StdEncoding.EncodeToString(b), nil
 }
 
+// HashPassword returns the hash that UserAdd would store.
+func (a *Authorizer) HashPassword(ctx context.Context, password string) ([]byte, error) {
+	return a.passwords.Hash(ctx, password)
+}
+
 // precheck returns the errors of a check for the root role that are final. The write that follows
 // repeats the check and reports a denial.
 func (a *Accounts) precheck(ctx context.Context) error {

@@ -113,6 +113,16 @@ func (f *file) follow() (size int64, err error) {
 	return f.info.Size(), nil
 }
 
+// Beside returns the path of another member's log in the same process. A pipe, a device or a file
+// descriptor is shared, because nothing would read a file next to it.
+func Beside(path, suffix string) string {
+	info, err := os.Stat(path)
+	if _, named := durable.FollowLinks(path); !named || err == nil && !info.Mode().IsRegular() {
+		return path
+	}
+	return path + "." + suffix
+}
+
 // errDescriptor is the reason why a path such as /dev/stdout is not rotated.
 var errDescriptor = errors.New("the path names a file descriptor")
 

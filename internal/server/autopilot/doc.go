@@ -2,6 +2,7 @@
 // quota, and compacts the history. A Pilot runs on each member. Package node has the side of a
 // process that waits without usable data, and therefore has no member.
 // docs/internals/decisions/0023-autopilot.md explains the design.
+// In a logical cluster, a Pilot is limited to a Scope.
 //
 // A member without usable data cannot authenticate as a member, so it never sends a request to the
 // cluster. It waits on its peer address, and the other members poll that address:

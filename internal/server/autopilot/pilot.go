@@ -73,11 +73,24 @@ type Histories interface {
 	Compare(id group.MemberID, theirs *history.History)
 }
 
+// Scope is what autopilot manages in a logical cluster. The cluster's root replaces its members and
+// sets its quota.
+type Scope int
+
+// The values of Scope.
+const (
+	Off              Scope = iota
+	Alarms                 // clears the alarms whose cause has ended
+	AlarmsAndHistory       // also compacts the history near the quota
+)
+
 // Config configures a Pilot.
 type Config struct {
 	// Enabled is --autopilot. IfNew limits it to a cluster that this member bootstraps, or in which
 	// a member has run with autopilot.
 	Enabled, IfNew bool
+	// Scope replaces Enabled in a logical cluster, and is nil elsewhere. Its result may change.
+	Scope func() Scope
 	// FixedQuota is set if the member does not follow the automatic quota.
 	FixedQuota bool
 	// ReplaceInterval is the minimum time between two replacements. 0 means DefaultReplaceInterval.
@@ -126,6 +139,16 @@ func New(cfg Config, member Member) *Pilot {
 // delay a compaction.
 func (p *Pilot) Start(tasks *supervisor.Supervisor) {
 	p.member.ServeReport(reportKind, func([]byte) (any, error) { return p.ownReport(), nil })
+	if p.cfg.Scope != nil {
+		space, journal := &spaceManager{Pilot: p}, &journalLogger{Pilot: p}
+		tasks.GoEvery(quotaInterval, func(ctx context.Context) {
+			if p.disarms() {
+				space.reviewed = time.Time{} // every step includes a review
+				space.step(ctx)
+				journal.step(ctx)
+			}
+		})
+	}
 	if !p.cfg.Enabled {
 		return
 	}
@@ -164,8 +187,17 @@ func (p *Pilot) Active() bool {
 	return p.enabled() && p.store().FeatureLevel() >= 1
 }
 
+// disarms is like Active, but also holds if autopilot only clears alarms.
+func (p *Pilot) disarms() bool {
+	return p.Active() ||
+		p.cfg.Scope != nil && p.cfg.Scope() == Alarms && p.store().FeatureLevel() >= 1
+}
+
 // enabled reports whether this member runs with autopilot; see Config.IfNew.
 func (p *Pilot) enabled() bool {
+	if p.cfg.Scope != nil {
+		return p.cfg.Scope() == AlarmsAndHistory
+	}
 	return p.cfg.Enabled && (!p.cfg.IfNew || p.adopted.Load() || p.store().Autopilot().HasRun())
 }
 

@@ -126,8 +126,10 @@ func (u Usage) liveBytes() int64 { return u.SizeBytes - u.HistoryBytes }
 
 // String describes the usage for the reason of an action.
 func (u Usage) String() string {
-	text := fmt.Sprintf("the database holds %s, of which %s is history",
-		budget.FormatSize(u.SizeBytes), budget.FormatSize(u.HistoryBytes))
+	text := "the database holds " + budget.FormatSize(u.SizeBytes)
+	if u.HistoryBytes > 0 {
+		text += ", of which " + budget.FormatSize(u.HistoryBytes) + " is history"
+	}
 	if u.QuotaBytes < 0 {
 		return text + ", and there is no quota"
 	}

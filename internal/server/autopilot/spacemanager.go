@@ -47,7 +47,9 @@ func (m *spaceManager) step(ctx context.Context) {
 		m.hadSpace = false
 		return
 	}
-	if time.Since(m.reviewed) >= quotaInterval {
+	if m.cfg.Scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
+		m.hadSpace = false // a review would have no effect
+	} else if time.Since(m.reviewed) >= quotaInterval {
 		m.reviewed = time.Now()
 		reports := m.reports(ctx)
 		m.adjustQuota(ctx, reports)
@@ -58,25 +60,27 @@ func (m *spaceManager) step(ctx context.Context) {
 	_, _ = m.compactNearQuota(ctx, 0) // act has logged the error, and the next step retries
 }
 
-// usage returns the size of the database after a write that costs costBytes.
+// usage returns the size of the database after a write that costs costBytes. History that autopilot
+// must not discard counts as current keys.
 func (p *Pilot) usage(costBytes int64) Usage {
-	return Usage{
-		QuotaBytes: p.member.Quota(), SizeBytes: p.store().SizeBytes() + costBytes,
-		HistoryBytes: p.store().HistoryBytes(),
+	u := Usage{QuotaBytes: p.member.Quota(), SizeBytes: p.store().SizeBytes() + costBytes}
+	if p.enabled() {
+		u.HistoryBytes = p.store().HistoryBytes()
 	}
+	return u
 }
 
 // AutomaticQuota returns the quota that the leader has set, or 0 if there is none or this member
 // runs without autopilot.
 func (p *Pilot) AutomaticQuota() int64 {
-	if !p.enabled() {
+	if !p.enabled() || p.cfg.FixedQuota {
 		return 0
 	}
 	return p.store().Autopilot().QuotaBytes
 }
 
 // WouldDisarm reports whether a NOSPACE alarm would be cleared again at once.
-func (p *Pilot) WouldDisarm() bool { return p.Active() && p.usage(0).HasSpace() }
+func (p *Pilot) WouldDisarm() bool { return p.disarms() && p.usage(0).HasSpace() }
 
 // compactNearQuota compacts the history if that is due, and reports whether the database shrank.
 // The caller holds p.compacting.

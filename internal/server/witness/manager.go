@@ -39,6 +39,15 @@ type Manager struct {
 
 // New returns the Manager of a member whose IDs are known. location is its --witness, or "".
 func New(member Member, location string, logger *slog.Logger) (*Manager, error) {
+	return open(member, location, false, logger)
+}
+
+// NewFollower is like New for the member of a logical cluster, whose witness is managed by Follow.
+func NewFollower(member Member, location string, logger *slog.Logger) (*Manager, error) {
+	return open(member, location, true, logger)
+}
+
+func open(member Member, location string, follows bool, logger *slog.Logger) (*Manager, error) {
 	if location != "" {
 		var err error
 		if location, err = (record.Provider{}).Resolve(location); err != nil {
@@ -49,6 +58,9 @@ func New(member Member, location string, logger *slog.Logger) (*Manager, error) 
 	config := witnessctl.Config{
 		Cluster: member.ClusterID(), Self: member.ID(), Group: g, Provider: record.Provider{},
 		Location: location, Logger: logger,
+	}
+	if follows {
+		config.Location, config.Alternative = "", location
 	}
 	return &Manager{witnessctl.New(config), config, g}, nil
 }

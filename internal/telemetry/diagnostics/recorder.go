@@ -29,8 +29,9 @@ const (
 	minLeaderless = time.Microsecond
 	// peerPollInterval is how often peer connections are checked. A check that runs at least
 	// minStall late is recorded as a stall of this member.
-	peerPollInterval = 250 * time.Millisecond
-	minStall         = 2 * time.Second
+	peerPollInterval   = 250 * time.Millisecond
+	sharedPollInterval = 2 * time.Second
+	minStall           = 2 * time.Second
 )
 
 // Kind is the type of an Event.
@@ -74,6 +75,8 @@ type Event struct {
 
 // Recorder holds the diagnostics of one member. Its methods are safe for concurrent use.
 type Recorder struct {
+	// Shared makes Follow poll less often, for a process that may have hundreds of members.
+	Shared          bool
 	server.Observer // receives every call
 	// Timeline maps times to revisions.
 	Timeline Timeline
@@ -270,9 +273,13 @@ func (n *Recorder) observeLeader(leader group.MemberID, term group.Term) {
 
 // runPeerWatch polls the peer connections of m and detects stalls.
 func (n *Recorder) runPeerWatch(m Member) {
-	tick := ticker.New(peerPollInterval)
+	interval := peerPollInterval
+	if n.Shared {
+		interval = sharedPollInterval
+	}
+	tick := ticker.New(interval)
 	defer tick.Stop()
-	for last := time.Now(); ; {
+	for last := time.Now().Add(interval / 2); ; { // the first tick may take that much longer
 		select {
 		case <-tick.C:
 		case <-m.Done():
@@ -281,7 +288,7 @@ func (n *Recorder) runPeerWatch(m Member) {
 			return
 		}
 		now := time.Now()
-		if late := now.Sub(last) - peerPollInterval; late >= minStall {
+		if late := now.Sub(last) - interval; late >= minStall {
 			n.record(Event{Kind: Stalled, Took: late})
 		}
 		last = now

@@ -138,7 +138,9 @@ func (m *Metrics) read(member *server.Server) *reading {
 		}
 	}
 	m.syncTimes.addTo(r.syncs[:])
-	r.cpuSeconds, r.memoryBytes = m.processUsage()
+	if !m.cfg.Shared {
+		r.cpuSeconds, r.memoryBytes = m.processUsage()
+	}
 	return r
 }
 

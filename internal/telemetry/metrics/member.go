@@ -20,14 +20,16 @@ func (c *memberCollector) collect(s sender) {
 	c.collectServer(s, n)
 	c.collectStore(s, n)
 	c.collectPeers(s, n)
-	c.collectMemory(s)
 	collectArchive(s, n.Archive)
 	collectWitness(s, n.Witness)
 	c.collectTenants(s)
 	s.gauge("kvorum_build_info", "Kvorum version and build information. The value is always 1.", 1,
 		"version", c.metrics.cfg.Version,
 		"commit", c.metrics.cfg.Commit, "go_version", c.goVersion)
-	collectFiles(s)
+	if !c.metrics.cfg.Shared {
+		c.collectMemory(s)
+		collectFiles(s)
+	}
 }
 
 func (c *memberCollector) collectServer(s sender, n server.Measurements) {

@@ -22,6 +22,8 @@ type Config struct {
 	Features []Feature
 	// Extensive adds a latency histogram for every RPC method, at a small cost per call.
 	Extensive bool
+	// Shared omits the metrics of the process, which also serves other tenants.
+	Shared bool
 }
 
 // Feature is a feature gate with etcd's labels.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/prometheus/common/expfmt"
 )
 
 // Handler serves all metrics, or only those selected with ?name[]=. A filtered scrape is cheap:
@@ -22,6 +23,18 @@ func (m *Metrics) Handler() http.Handler {
 			all := m.gatherer(names, names.wants(findingMetric) || names.wants(healthyMetric))
 			promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 		}))
+}
+
+// Text returns all metrics in the text format of Prometheus.
+func (m *Metrics) Text() (string, error) {
+	families, err := m.gatherer(nameFilter{}, true).Gather()
+	var text strings.Builder
+	for _, family := range families {
+		if _, err := expfmt.MetricFamilyToText(&text, family); err != nil {
+			return "", err
+		}
+	}
+	return text.String(), err
 }
 
 // methodPrefixes are the name prefixes of the metrics that rpcs.collectMethods emits.
@@ -50,6 +63,9 @@ func (m *Metrics) gatherer(names nameFilter, withHealth bool) prometheus.Gathere
 		}
 	}))
 	all := prometheus.Gatherers{own, m.registry}
+	if m.cfg.Shared {
+		return all
+	}
 	if names.wantsSome("go_") {
 		all = append(all, m.goRuntime)
 	}

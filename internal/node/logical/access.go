@@ -1,0 +1,178 @@
+package logical
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/replica"
+)
+
+// A cluster is open if it has neither client names nor authentication. This file decides who may
+// change that.
+
+const forbidden = "--forbid-open-clusters requires authentication or a client name in every " +
+	"logical cluster"
+
+var errOpen = rejected(forbidden + ": specify --root-password or --client-name")
+
+// errOpenRoot rejects a request with which any client could bypass a cluster's access control.
+var errOpenRoot = status.Error(codes.PermissionDenied, "the logical cluster restricts access, but "+
+	"the root does not: enable authentication in the root")
+
+// isOpen reports whether the leader, or else any member, confirms that any client has full access.
+func isOpen(e *Entry, machines []*machineStatus) bool {
+	leader := leaderOf(e, machines)
+	return len(e.ClientNames) == 0 && slices.ContainsFunc(machines, func(s *machineStatus) bool {
+		return s.Clusters[e.ID].Anonymous && (leader == nil || leader == s)
+	})
+}
+
+func openWarning(e *Entry) string {
+	return fmt.Sprintf("anyone who can connect to port %d has full access to logical cluster %s: "+
+		"enable authentication in it, or create it with --root-password or --client-name", e.Port,
+		e.Name)
+}
+
+// forbidsOpen reports whether any machine that responds has Config.ForbidOpen.
+func (m *Machine) forbidsOpen(ctx context.Context) bool {
+	return m.cfg.ForbidOpen || m.root.Load() != nil && slices.ContainsFunc(
+		m.survey(ctx, statusQuery{}, nil), func(s *machineStatus) bool { return s.ForbidsOpen })
+}
+
+// checkOpen implements server.Logical.CheckOpen.
+func (r *runner) checkOpen(ctx context.Context) error {
+	if len(r.entry.Load().ClientNames) == 0 && r.forbidsOpen(ctx) {
+		return rejected("authentication cannot be disabled, because " + forbidden)
+	}
+	return nil
+}
+
+// checkNames rejects names that cannot work on this root, or that its own clients use.
+func (m *Machine) checkNames(ctx context.Context, e *Entry) error {
+	switch {
+	case len(e.ServerNames) > 0 && !m.cfg.TLS:
+		return rejected("a server name requires TLS: give the members https client URLs, or " +
+			"select the cluster by its port")
+	case len(e.ClientNames) > 0 && !m.cfg.ClientCerts:
+		return rejected("a client name requires client certificates: start the members with " +
+			"--client-cert-auth, or select the cluster by its port")
+	}
+	var hosts []string
+	for _, row := range m.root.Load().Members() {
+		for _, text := range row.ClientURLs {
+			if u, err := url.Parse(text); err == nil {
+				hosts = append(hosts, strings.ToLower(u.Hostname()))
+			}
+		}
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			hosts = append(hosts, strings.ToLower(info.State.ServerName))
+			if name := auth.CommonNameOf(&info.State); slices.Contains(e.ClientNames, name) {
+				return rejected("%q is your own certificate, which would no longer reach the "+
+					"root: issue another one for the tenant", name)
+			}
+		}
+	}
+	for _, name := range e.ServerNames {
+		if slices.Contains(hosts, name) {
+			return rejected("%s is a name of the root: choose another server name", name)
+		}
+	}
+	return nil
+}
+
+// checkClientNames decides on a change of the certificates that a cluster admits.
+func (m *Machine) checkClientNames(ctx context.Context, e, next *Entry) error {
+	admitsAll := len(next.ClientNames) == 0
+	switch {
+	case len(e.ClientNames) == 0:
+		return nil
+	case !admitsAll && len(without(next.ClientNames, e.ClientNames...)) == 0:
+		return nil
+	case !m.root.Load().AuthEnabled():
+		return errOpenRoot
+	case !admitsAll || !m.forbidsOpen(ctx):
+		return nil
+	}
+	if machines, ok := m.await(ctx, e, spreadTimeout, hasLeader); !ok || isOpen(next, machines) {
+		return rejected(forbidden+": enable authentication in %s first", e.Name)
+	}
+	return nil
+}
+
+// planAccess records in the draft how the cluster is closed before it admits clients.
+func (c *creation) planAccess(ctx context.Context) (err error) {
+	root, e := c.root.Load(), c.draft
+	switch password := c.req.RootPassword; {
+	case len(password) > maxPasswordBytes:
+		return invalid("the root password is too long: use at most %d bytes", maxPasswordBytes)
+	case password != "" && c.req.Restore != nil && !root.AuthEnabled():
+		return rejected("a new root password would give any client of the root access to the " +
+			"archived data: enable authentication in the root, or omit the password")
+	case password != "":
+		if err = c.requireSettingsLevel("--root-password"); err == nil {
+			e.RootHash, err = root.HashPassword(ctx, password)
+		}
+		return err
+	case len(e.ClientNames) > 0 || !c.forbidsOpen(ctx):
+		return nil
+	case c.req.SnapshotBytes == 0 && c.req.Restore == nil:
+		return errOpen
+	}
+	e.MustBeClosed = true // the data may have authentication enabled
+	return c.requireSettingsLevel("--forbid-open-clusters")
+}
+
+// maxPasswordBytes is the limit of bcrypt.
+const maxPasswordBytes = 72
+
+// setRootPassword enables authentication in a cluster that is being created. That takes several
+// writes, but no client is admitted until every member has returned from here with the result.
+func (r *runner) setRootPassword(in *instance, e *Entry) error {
+	accounts := in.Store().Auth()
+	hash, _ := accounts.PasswordHash(auth.Root) // nil without such a user
+	if accounts.Enabled() && bytes.Equal(hash, e.RootHash) {
+		in.hasRootPassword.Store(true)
+	}
+	if in.hasRootPassword.Load() || in.Leadership().Role != replica.Leader ||
+		in.ServedFor() == 0 || r.root.Load() == nil {
+		return nil
+	}
+	// With an outdated entry, the writes would undo a later change by the tenant.
+	if why := r.confirmEntry(e); why != "" {
+		return waiting{errors.New(why)}
+	}
+	var writes []*pb.InternalRaftRequest
+	if slices.Contains(accounts.Users(), auth.Root) { // it may be a user without a password
+		writes = []*pb.InternalRaftRequest{
+			{AuthDisable: new(pb.AuthDisableRequest)},
+			{AuthUserDelete: &pb.AuthUserDeleteRequest{Name: auth.Root}},
+		}
+	}
+	for _, req := range append(writes, []*pb.InternalRaftRequest{
+		{AuthUserAdd: &pb.AuthUserAddRequest{
+			Name: auth.Root, HashedPassword: base64.StdEncoding.EncodeToString(e.RootHash),
+		}},
+		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root}},
+		{AuthEnable: new(pb.AuthEnableRequest)},
+	}...) {
+		if err := in.Propose(r.ctx, req); err != nil {
+			return fmt.Errorf("failed to set the root password: %w", err)
+		}
+	}
+	return nil
+}

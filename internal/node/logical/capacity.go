@@ -1,0 +1,100 @@
+package logical
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+// What one member needs in addition to its data. Quotas are not reserved, because most clusters
+// stay far below theirs.
+const (
+	// idleMemoryBytes is the memory of an idle member. growthMemoryBytes is held back for each
+	// member, whose buffers grow with its first clients.
+	idleMemoryBytes, growthMemoryBytes = 2 << 20, 4 << 20
+	memberMemoryBytes                  = idleMemoryBytes + growthMemoryBytes
+	memberDiskBytes                    = 16 << 20
+	memberFiles                        = 32
+	// A machine with room for fewer than tightMembers further members is chosen last.
+	tightMembers = 4
+)
+
+// capacity returns what this machine has left once all members that it should have are running.
+func (m *Machine) capacity() *clusterspb.MachineCapacity {
+	c := new(clusterspb.MachineCapacity)
+	// CONTROLLER
+	if disk, err := m.files.fs.GetDiskUsage(m.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
+		c.DiskBytes = new(int64(disk.AvailBytes))
+	}
+	for _, e := range m.view.Load().sorted {
+		if m.instance(e.ID) != nil {
+			deduct(c.MemoryBytes, growthMemoryBytes)
+		} else if e.usesAny(m.name) {
+			reserve(c, 0)
+		}
+	}
+	return c
+}
+
+// reserve deducts a member whose database has the given size. c may be nil.
+func reserve(c *clusterspb.MachineCapacity, sizeBytes int64) {
+	if c != nil {
+		deduct(c.MemoryBytes, memberMemoryBytes)
+		deduct(c.DiskBytes, memberDiskBytes+sizeBytes)
+		deduct(c.Files, memberFiles)
+	}
+}
+
+func deduct(left *int64, amount int64) {
+	if left != nil {
+		*left = max(*left-amount, 0)
+	}
+}
+
+// reserveMove deducts the members that e gains on other machines from the responses of a survey, so
+// that several moves can be planned with it.
+func reserveMove(e *Entry, to []string, machines []*machineStatus) {
+	for _, s := range machines {
+		if slices.Contains(to, s.name) && !e.usesAny(s.name) {
+			reserve(s.Capacity, sizeOf(e, machines))
+		}
+	}
+}
+
+func lacks(left *int64, amount int64) bool { return left != nil && *left < amount }
+
+// shortage returns why a member whose database has the given size does not fit, or "".
+func shortage(c *clusterspb.MachineCapacity, sizeBytes int64) string {
+	switch size := budget.FormatSize; {
+	case c == nil:
+	case lacks(c.MemoryBytes, memberMemoryBytes):
+		return fmt.Sprintf("has %s of memory left, but a member requires %s",
+			size(*c.MemoryBytes), size(memberMemoryBytes))
+	case lacks(c.DiskBytes, memberDiskBytes+sizeBytes):
+		return fmt.Sprintf("has %s of disk space left, but the member requires %s",
+			size(*c.DiskBytes), size(memberDiskBytes+sizeBytes))
+	case lacks(c.Files, memberFiles):
+		return fmt.Sprintf("can open %d more files (ulimit -n), but a member requires %d",
+			*c.Files, memberFiles)
+	}
+	return ""
+}
+
+// isTight reports whether a machine is nearly full, or could not hold the quota of e.
+func isTight(c *clusterspb.MachineCapacity, e *Entry) bool {
+	return c != nil && (lacks(c.MemoryBytes, tightMembers*memberMemoryBytes) ||
+		lacks(c.Files, tightMembers*memberFiles) ||
+		lacks(c.DiskBytes, cmp.Or(e.QuotaBytes, server.DefaultQuotaBytes)))
+}
+
+// sizeOf returns the largest size that a member of the cluster reports for its database.
+func sizeOf(e *Entry, machines []*machineStatus) (sizeBytes int64) {
+	for _, s := range machines {
+		sizeBytes = max(sizeBytes, s.Clusters[e.ID].Member.GetSizeBytes())
+	}
+	return sizeBytes
+}

@@ -1,0 +1,114 @@
+package logical
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// An ordinary member exits if its database fails, and a supervisor starts it again. This file does
+// the equivalent for a member that shares its process.
+
+// unlessFatal calls f, and reports false without waiting for it once fatal is canceled.
+func unlessFatal(fatal context.Context, f func()) bool {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+		return fatal.Err() == nil
+	case <-fatal.Done():
+		return false
+	}
+}
+
+// confineFailure sets store.Options.Fatal so that a failure of the database cancels the returned
+// context instead of ending the process. The failing goroutine blocks forever, because Pebble must
+// not continue.
+func confineFailure(cfg *server.Config) context.Context {
+	fatal, fail := context.WithCancelCause(context.Background())
+	cfg.Store.Fatal = func(err error) {
+		fail(err)
+		select {}
+	}
+	return fatal
+}
+
+// outlastFullDisk follows confineFailure. A goroutine of the database that finds the disk full
+// blocks only until there is space again, so that the member can be closed and then reopened. The
+// returned context is canceled at once, and also with fatal.
+func (r *runner) outlastFullDisk(fatal context.Context, cfg *server.Config) context.Context {
+	stalled, stall := context.WithCancelCause(fatal)
+	abandon := cfg.Store.Fatal
+	await := func(err error) {
+		if !errors.Is(err, syscall.ENOSPC) {
+			abandon(err)
+		}
+		for stall(err); ; {
+			r.record(r.entry.Load(), fmt.Errorf("waiting for free disk space: %w", err))
+			// The runner waits for the member, and must not miss a deletion that frees space.
+			if !retry.For(r.ctx, spaceInterval) || !r.entry.Load().live() {
+				abandon(err)
+			}
+			disk, unknown := r.files.fs.GetDiskUsage(r.files.dir)
+			if unknown != nil || disk.AvailBytes >= memberDiskBytes {
+				return
+			}
+		}
+	}
+	cfg.Store.Fatal = await
+	cfg.Logical.StoreFS = func(fs vfs.FS) vfs.FS { return manifestFS{fs, await} }
+	return stalled
+}
+
+// spaceInterval is the time between two checks of a full disk.
+const spaceInterval = 500 * time.Millisecond
+
+// manifestFS retries the writes to Pebble's MANIFEST that find the disk full. Pebble itself retries
+// a flush or a compaction, but can never be closed after such a write has failed.
+type manifestFS struct {
+	vfs.FS
+	await func(error)
+}
+
+func (fs manifestFS) Unwrap() vfs.FS { return fs.FS }
+
+func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	for {
+		file, err := fs.FS.Create(name, category)
+		switch {
+		case !strings.Contains(fs.PathBase(name), "MANIFEST"): // its marker file matches too
+			return file, err
+		case err == nil:
+			return manifestFile{file, fs.await}, nil
+		case !errors.Is(err, syscall.ENOSPC):
+			return nil, err
+		}
+		fs.await(err)
+	}
+}
+
+type manifestFile struct {
+	vfs.File
+	await func(error)
+}
+
+func (f manifestFile) Write(p []byte) (written int, err error) {
+	for {
+		n, err := f.File.Write(p[written:])
+		if written += n; !errors.Is(err, syscall.ENOSPC) {
+			return written, err
+		}
+		f.await(err)
+	}
+}

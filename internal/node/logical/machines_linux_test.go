@@ -1,0 +1,245 @@
+package logical_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+
+	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+)
+
+// These tests check that logical clusters survive what the root survives.
+
+func (f *fleet) peerURL(i int) string { return "http://" + f.address(i, peerPort) }
+
+// awaitLevel waits until all running machines accept every setting.
+func (f *fleet) awaitLevel() {
+	for _, i := range f.running() {
+		f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+			resp, err := root.Status(ctx)
+			if err != nil {
+				return err
+			}
+			if features, _ := memberspb.FeaturesOf(resp); features.Level < features.Supported {
+				return errors.New("the feature level has not risen")
+			}
+			return nil
+		}, i)
+	}
+}
+
+// awaitMachines waits until a cluster is healthy on the given machines, which are sorted.
+func (f *fleet) awaitMachines(cluster string, want ...string) {
+	f.t.Helper()
+	f.eventually(func(context.Context) error {
+		got := f.await(cluster, clusterspb.StateHealthy).Machines
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("%s is on %v, want %v", cluster, got, want)
+		}
+		return nil
+	})
+}
+
+func TestReplacedMachineHandsOverItsClusters(t *testing.T) {
+	fulltest.Require(t)
+	t.Parallel()
+	for _, successor := range []string{"m3", "m4"} {
+		t.Run(successor, func(t *testing.T) {
+			f := startTuned(t, 3, func(i int, cfg *node.Config) {
+				if s := &cfg.Server; i == 4 {
+					s.InitialCluster = map[string][]string{successor: s.InitialCluster[s.Name]}
+					s.Name, cfg.Entry.Join.Learner = successor, false
+				}
+			})
+			f.awaitLevel()
+			all, ports := []string{"m1", "m2", "m3"}, make([]int, 3)
+			for i := range ports {
+				ports[i] = f.create(f.request(fmt.Sprint("c", i), all[i:]...))
+				f.put(ports[i], "k", "v")
+			}
+			old := f.nodes[3]
+			f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+				_, err := root.MemberReplaceAs(ctx, old.ID(), []string{f.peerURL(4)}, successor)
+				return err
+			})
+			// A file in the place of its directory keeps one cluster from moving.
+			blocked := strings.Replace(filepath.Dir(f.memberDirs(3, "c0")[0]), f.dataDir(3),
+				f.dataDir(4), 1)
+			f.must(os.MkdirAll(filepath.Dir(blocked), 0o700))
+			f.must(os.WriteFile(blocked, nil, 0o600))
+			f.start(4)
+			f.awaitDirs(4, "c2", 1)
+			f.with(ports[2], func(ctx context.Context, c *client.Client) error {
+				list, err := c.MemberList(ctx, true)
+				if m := list.GetMembers(); len(m) != 1 || m[0].PeerURLs[0] != f.peerURL(4) {
+					return errors.Join(errors.New("the only copy has not moved"), err)
+				}
+				return err
+			})
+			for _, i := range []int{3, 4} {
+				f.rejects(clientPort, codes.FailedPrecondition, "logical cluster",
+					func(ctx context.Context, root *client.Client) error {
+						_, err := root.MemberRemove(ctx, f.nodes[i].ID())
+						return err
+					})
+			}
+			f.must(os.Remove(blocked))
+			f.eventually(func(context.Context) error {
+				f.expect(ports[2], "k", "v", 1)
+				if !errors.Is(old.Err(), server.ErrRemoved) {
+					return errors.New("the old machine has not been removed")
+				}
+				return nil
+			})
+			f.stop(3)
+			all[2] = successor
+			for i, port := range ports {
+				f.awaitMachines(fmt.Sprint("c", i), all[i:]...)
+				f.expect(port, "k", "v", 4)
+			}
+		})
+	}
+}
+
+// awaitWitness returns the ID of a witness other than old, once it is healthy on all machines.
+func (f *fleet) awaitWitness(port int, old string) (id string) {
+	for _, i := range f.running() {
+		f.with(port, func(ctx context.Context, c *client.Client) error {
+			resp, err := c.Status(ctx)
+			if err != nil {
+				return err
+			}
+			w, _ := memberspb.WitnessOf(resp)
+			if id = w.ID; id == old || w.State != "healthy" {
+				return fmt.Errorf("the witness is %+v", w)
+			}
+			return nil
+		}, i)
+	}
+	return id
+}
+
+func TestPairSurvivesWithTheRootsWitness(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	f := startTuned(t, 2, func(_ int, cfg *node.Config) { cfg.Server.Witness = first })
+	port := f.create(f.request("a"))
+	f.put(port, "k", "before")
+	old := f.awaitWitness(port, "")
+	send(f, clientPort, (*client.Client).WitnessChange, &memberspb.WitnessChangeRequest{
+		Action: memberspb.WitnessChangeRequest_REPLACE, Location: second,
+	})
+	f.awaitWitness(port, old)
+	f.must(os.RemoveAll(first))
+	f.awaitCanStop(1)
+	f.stop(1)
+	f.expect(port, "k", "before")
+	f.put(port, "k", "after")
+}
+
+// TestNewAddressWithoutALeader moves a machine without which a cluster has no quorum.
+func TestNewAddressWithoutALeader(t *testing.T) {
+	fulltest.Require(t)
+	f := startFleet(t, 3)
+	port := f.create(f.request("a", "m2", "m3"))
+	f.put(port, "k", "v")
+	f.restartWith(3, func(_ int, cfg *node.Config) {
+		cfg.Peers[0].Host = f.address(9, peerPort)
+		cfg.Server.InitialCluster["m3"], cfg.Server.InitialClusterSet = []string{f.peerURL(9)}, true
+	})()
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		_, err := root.MemberUpdate(ctx, f.nodes[3].ID(), []string{f.peerURL(9)})
+		return err
+	}, 1)
+	f.expect(port, "k", "v")
+}
+
+func TestClusterReturnsAfterAFullDisk(t *testing.T) {
+	t.Parallel()
+	for _, file := range []string{".sst", "MANIFEST"} {
+		t.Run(file, func(t *testing.T) {
+			disk := new(faultyDisk)
+			var failed atomic.Bool
+			disk.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if disk.full.Load() && op.Kind == errorfs.OpFileWrite &&
+					strings.Contains(op.Path, "/clusters/") &&
+					strings.Contains(filepath.Base(op.Path), file) {
+					failed.Store(true)
+					return syscall.ENOSPC
+				}
+				return nil
+			}))
+			f := startTuned(t, 1, func(_ int, cfg *node.Config) { cfg.Server.FS = disk })
+			port := f.create(f.request("a"))
+			f.put(port, "k", "v")
+			disk.full.Store(true)
+			f.rejects(clientPort, codes.FailedPrecondition, "of disk space left",
+				creation(f.request("b")))
+			f.with(port, func(ctx context.Context, c *client.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				_, err := c.Put(ctx, &pb.PutRequest{Key: []byte("big"), Value: noise(1 << 20)})
+				if !failed.Load() {
+					return errors.Join(errors.New("the database has not been flushed"), err)
+				}
+				return nil
+			})
+			f.await("a", clusterspb.StateUnavailable)
+			disk.full.Store(false)
+			f.await("a", clusterspb.StateHealthy)
+			f.expect(port, "k", "v")
+		})
+	}
+}
+
+func TestAutopilotRebuildsAndSpreadsCopies(t *testing.T) {
+	fulltest.Require(t)
+	zones, after := "-123333", time.Duration(0)
+	f := startTuned(t, 1, func(i int, cfg *node.Config) {
+		cfg.Server.Autopilot, cfg.Zone, cfg.RebuildAfter = true, zones[i:i+1], after
+	})
+	f.start(2, 3)
+	f.awaitReady(2, 3)
+	port := f.create(f.request("a"))
+	f.put(port, "k", "v")
+	f.start(4)
+	removed := f.nodes[2].ID()
+	f.stop(2)
+	send(f, clientPort, (*client.Client).MemberRemove, removed)
+	f.awaitMachines("a", "m1", "m3", "m4")
+	// Scripts drain a machine after its removal.
+	send(f, clientPort, (*client.Client).ClusterDrain,
+		&clusterspb.ClusterDrainRequest{Machine: "m2"})
+
+	zones = "-123323"
+	f.start(5)
+	f.awaitMachines("a", "m1", "m3", "m5")
+
+	after = 5 * time.Second
+	f.restartWith(1, f.tune)()
+	f.stop(3)
+	f.awaitMachines("a", "m1", "m4", "m5")
+
+	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", Replicas: 1})
+	f.awaitMachines("a", "m1")
+	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", Replicas: 3})
+	f.awaitMachines("a", "m1", "m4", "m5")
+	f.expect(port, "k", "v")
+}

@@ -1,0 +1,135 @@
+package logical
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// This file keeps the root from removing a member whose machine a logical cluster still needs.
+
+// checkLost rejects the removal of a stopped machine whose data a cluster without a leader may
+// need.
+func checkLost(v *view, machines []*machineStatus, machine string) error {
+	for _, e := range v.sorted {
+		if e.Phase == active && !hasLeader(e, machines) && slices.Contains(e.holders(), machine) {
+			return rejected("logical cluster %s has no leader, and may need the data of member "+
+				"%s: start the member or, if its data is lost, run \"kvorum cluster delete "+
+				"%[1]s\" and restore the cluster", e.Name, machine)
+		}
+	}
+	return nil
+}
+
+// checkKept rejects the removal of a machine without which a cluster could not be undeleted. That
+// lasts until the data is erased, which can be after KeepUntil, or is given up with "--keep 1s".
+func (m *Machine) checkKept(v *view, machine string) error {
+	for _, e := range v.sorted {
+		if e.Phase == deleted && e.Keep != time.Second && slices.Contains(e.holders(), machine) &&
+			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
+			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
+				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
+				"with \"kvorum cluster delete %[3]x --keep 1s\"", e.Name, machine, e.ID)
+		}
+	}
+	return nil
+}
+
+// removedMachines returns the machines of a cluster that are no longer members of the root.
+func (m *Machine) removedMachines(e *Entry) []string {
+	known := m.peerURLs()
+	return slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
+		return known[name] != nil
+	})
+}
+
+// CheckRemoval is the root's server.Config.CheckRemoval.
+func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool) error {
+	v := m.view.Load()
+	if len(v.entries) == 0 {
+		return nil
+	}
+	if !running {
+		return cmp.Or(checkLost(v, m.survey(ctx, statusQuery{All: true}, nil), machine),
+			m.checkKept(v, machine))
+	}
+	// During a move, the machine has members that the entries no longer list.
+	var hosted map[uint64]clusterStatus
+	for _, s := range m.survey(ctx, statusQuery{All: true}, []string{machine}) {
+		if hosted = s.Clusters; s.err != nil {
+			return rejected("member %s did not report its logical clusters (%v): retry, or stop "+
+				"it first", machine, s.err)
+		}
+	}
+	var names []string
+	for _, e := range v.sorted {
+		if e.usesAny(machine) || hosted[e.ID].Member != nil {
+			names = append(names, e.Name)
+		}
+	}
+	if len(names) == 0 {
+		return m.checkKept(v, machine)
+	}
+	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
+		textutil.Pluralize(len(names), "logical cluster"),
+		command.Shorten(strings.Join(names, ", ")), machine)
+}
+
+// CheckReplacement is the root's server.Config.CheckReplacement.
+func (m *Machine) CheckReplacement(ctx context.Context, leaving store.Member, now bool) error {
+	v, root := m.view.Load(), m.root.Load()
+	if len(v.entries) == 0 {
+		return nil
+	}
+	canceled := leaving.IsLearner && leaving.Replaces != 0
+	handsOver := !canceled && root.FeatureLevel() >= settingsLevel
+	if handsOver && !now {
+		return m.checkKept(v, leaving.Name)
+	}
+	machines := m.survey(ctx, statusQuery{All: true}, nil)
+	for _, e := range v.sorted {
+		if e.Phase != active || !slices.Contains(e.holders(), leaving.Name) {
+			continue
+		}
+		switch hosts, needed := dependence(e, machines, leaving.ID); {
+		case handsOver && (hosts || needed):
+			return rejected("logical cluster %s has not moved to the new machine yet: see "+
+				"\"kvorum cluster status %[1]s\"", e.Name)
+		case needed && canceled:
+			return rejected("logical cluster %s has no quorum without the new machine %s: keep it "+
+				"running until the replacement completes", e.Name, leaving.Name)
+		case needed:
+			return rejected("logical cluster %s has no quorum without member %s: run \"kvorum "+
+				"cluster drain %[2]s\" first", e.Name, leaving.Name)
+		}
+	}
+	if canceled {
+		return nil
+	}
+	return m.checkKept(v, leaving.Name)
+}
+
+// dependence reports whether a machine may run a member of a cluster, and whether the cluster may
+// lack a quorum without that machine.
+func dependence(e *Entry, machines []*machineStatus, id group.MemberID) (hosts, needed bool) {
+	voters, others := 0, 0
+	for _, s := range machines {
+		member := s.Clusters[e.ID].Member
+		if s.id == id {
+			hosts = s.err != nil || member.GetId() != 0
+		}
+		if member.GetReady() && member.Role != roleLearner {
+			if voters++; s.id != id && member.HasLeader {
+				others++
+			}
+		}
+	}
+	return hosts, others <= max(voters, len(e.Machines))/2
+}

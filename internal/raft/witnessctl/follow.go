@@ -1,0 +1,53 @@
+package witnessctl
+
+import (
+	"context"
+
+	"github.com/kvorum/kvorum/replica"
+)
+
+// Exists reports whether the group has a witness, which may be suspended.
+func (c *Controller) Exists() bool {
+	s := c.cfg.Group.State().Setting
+	return s != nil && s.ID != 0
+}
+
+// Healthy reports whether the witness could vote for this member.
+func (c *Controller) Healthy() bool {
+	st, _ := c.Status()
+	return st.Health == replica.WitnessHealthy
+}
+
+// Follow replaces Run for a group whose witness is kept next to that of another group in the same
+// process. All members call it periodically. Each call on the leader makes at most one change, and
+// only if all voters are connected. pending is set while a witness is expected but not healthy.
+//
+// The operator changes only the model's witness. A lost record is therefore replaced once the
+// model's is healthy, which shows that the location works.
+func (c *Controller) Follow(
+	ctx context.Context, model *Controller, connected bool,
+) (pending bool, err error) {
+	r, s, theirs := c.cfg.Group.Replica(), c.cfg.Group.State(), model.cfg.Group.State().Setting
+	c.flush(ctx, r, s)
+	if theirs == nil { // a restored model may not have added its witness yet
+		return false, nil
+	}
+	expected := theirs.ID != 0 && IsUseful(len(s.Config.Voters))
+	c.expected.Store(expected)
+	if !connected || s.Config.IsJoint() || r.Leadership().Role != replica.Leader {
+		return expected && !c.Healthy(), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	own, _ := c.Status()
+	lost := own.Health == replica.WitnessMissing || own.Health == replica.WitnessInvalid
+	switch {
+	case !expected && c.Exists():
+		_, err = c.remove(ctx, s)
+	case !expected:
+	case s.Config.Witness == 0, s.Setting.Location != theirs.Location, lost && model.Healthy():
+		_, err = c.install(ctx, s, theirs.Location, model.localLocation(*theirs))
+	}
+	c.setSetupErr(err)
+	return expected && !c.Healthy(), err
+}
