@@ -68,6 +68,7 @@ func TestCheckRemovalCoversEveryChange(t *testing.T) {
 	q := &quiet{pair: pair{rows: []store.Member{
 		{ID: 1, Name: "a", ClientURLs: urls}, {ID: 2, Name: "b", ClientURLs: urls},
 		{ID: 3, Name: "b", ClientURLs: urls, IsLearner: true, Replaces: 2},
+		{ID: 4, Name: "d", ClientURLs: urls},
 	}}}
 	k := Manager{
 		Cluster: q, Logger: slog.New(slog.DiscardHandler),
@@ -86,9 +87,9 @@ func TestCheckRemovalCoversEveryChange(t *testing.T) {
 			t.Errorf("remove %v: %v, want %v", c.remove, err, c.want)
 		}
 	}
-	for name, want := range map[string]error{"b": nil, "c": hosts} {
-		if _, _, err := k.Replace(t.Context(), 2, urls, name); !errors.Is(err, want) {
-			t.Errorf("replace the stopped b with %s: %v, want %v", name, err, want)
+	for name, want := range map[string]error{"d": nil, "c": hosts} {
+		if _, _, err := k.Replace(t.Context(), 4, urls, name); !errors.Is(err, want) {
+			t.Errorf("replace the stopped d with %s: %v, want %v", name, err, want)
 		}
 	}
 }
