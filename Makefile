@@ -19,7 +19,7 @@ QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport
 	./internal/node/...
 # The packages and, in the larger ones, the tests in which most goroutines share state.
 RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./internal/kv/watch \
-	./internal/api/grpcserver ./internal/server/fairness ./internal/util/budget
+	./internal/api/grpcserver ./internal/server/admission ./internal/util/budget
 RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/server ./internal/api/etcd
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|TestR2[15]
 # The concurrent packages.

@@ -38,31 +38,21 @@ func measureFairness(ctx context.Context, s *session) error {
 	const condition = "one user at 200 requests/s while another floods writes and large ranges"
 	lines := []line{
 		{Metric: "p99 before the flood, ms", Format: "%.2f"},
-		{Metric: "p99 during the flood, ms", Format: "%.2f"},
-		{Metric: "ratio of the two", Format: "%.1f", AtMost: 3, Absolute: true},
+		{Metric: "p99 during the flood, ms", Format: "%.2f", AtMost: 0.1},
 		{
 			Metric: "expired leases of 1,000 with a 5 s TTL", Format: "%.0f", AtMost: 0.5,
 			Absolute: true,
 		},
-		{Metric: "flooder's requests/s", Format: "%.0f"},
+		{Metric: "flooder's requests/s", Format: "%.0f", AtLeast: 1},
 	}
 	for i := range lines {
-		lines[i].Condition, lines[i].Values = condition, map[string][]float64{}
+		lines[i].Condition = condition
 	}
-	for _, sub := range s.subjects {
+	return s.compare(ctx, lines, func(sub subject) ([]float64, error) {
 		s.progress.step("%s: measuring one user, then adding a flood", sub.name)
 		r, err := s.flood(ctx, sub)
-		if err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
-		}
-		for i, value := range []float64{
-			millis(r.quiet), millis(r.flooded), float64(r.flooded) / float64(r.quiet), r.expired,
-			r.served,
-		} {
-			lines[i].Values[sub.name] = []float64{value}
-		}
-	}
-	return s.record(lines...)
+		return []float64{millis(r.quiet), millis(r.flooded), r.expired, r.served}, err
+	})
 }
 
 func (s *session) flood(ctx context.Context, sub subject) (r fairnessResult, err error) {

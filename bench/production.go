@@ -70,13 +70,21 @@ func parts() []part {
 			name: "tenants", help: "logical clusters during a flood and a kill",
 			measure: measureTenants, optional: true,
 		},
+		part{
+			name: "harmless", help: "generated mixes of applications, also without protections",
+			measure: measureMixes, optional: true,
+		},
+		part{
+			name: "bursts", help: "large bursts and lock queues next to a light client",
+			measure: measureBursts, optional: true,
+		},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
 	)
 }
 
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
-	"budget", "kubernetes", "incident", "clusters", "tenants", "large",
+	"budget", "kubernetes", "incident", "clusters", "tenants", "large", "harmless", "bursts",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
@@ -106,6 +114,7 @@ type productionOptions struct {
 	steady, patience      time.Duration
 	quick, write, discard bool
 	self, etcdTool        bool
+	mixes, firstSeed      int
 	parent                string
 }
 
@@ -236,6 +245,8 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
 	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
 		"saturation rows: use etcd's benchmark tool, which repeats one value and uses more CPU")
+	flags.IntVar(&o.mixes, "mixes", 200, "harmless: number of mixes")
+	flags.IntVar(&o.firstSeed, "seed", 0, "harmless: seed of the first mix")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
 	flags.BoolVar(&o.write, "write", false, "after each part, merge its results into "+
@@ -276,6 +287,8 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case !(o.recoveryGB > 0 && o.recoveryGB <= maxLargeGB):
 		err = fmt.Errorf("--recovery-gb %g: must be positive and at most %d", o.recoveryGB,
 			maxLargeGB)
+	case o.mixes < 1 || o.firstSeed < 0:
+		err = errors.New("--mixes must be positive, and --seed must not be negative")
 	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
 		err = fmt.Errorf("--self runs only etcd: omit --kvorum-flag and the parts %s",
 			strings.Join(kvorumParts, ", "))

@@ -64,6 +64,7 @@ type Conn struct {
 type call struct {
 	method string
 	body   []byte // the part that has not been sent
+	onData func() // may be nil
 	done   Done
 	id     uint32 // 0 until the stream is open
 	// used is the part of the stream's initial send window that is used up.
@@ -72,15 +73,23 @@ type call struct {
 
 // Dial connects to address, with TLS unless config is nil.
 func Dial(ctx context.Context, address string, config *tls.Config) (*Conn, error) {
+	return DialFrom(ctx, nil, address, config)
+}
+
+// DialFrom is like Dial with a source address.
+func DialFrom(
+	ctx context.Context, from net.Addr, address string, config *tls.Config,
+) (*Conn, error) {
 	c := &Conn{
 		address: address, scheme: "http", stopped: make(chan struct{}), calls: map[uint32]*call{},
 		nextID: 1, window: defaultWindow, streamWindow: defaultWindow, maxStreams: math.MaxInt32,
 	}
-	dial := new(net.Dialer).DialContext
+	dialer := &net.Dialer{LocalAddr: from}
+	dial := dialer.DialContext
 	if config != nil {
 		config = config.Clone()
 		config.NextProtos = []string{http2.NextProtoTLS}
-		dial, c.scheme = (&tls.Dialer{Config: config}).DialContext, "https"
+		dial, c.scheme = (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext, "https"
 	}
 	var err error
 	if c.conn, err = dial(ctx, "tcp", address); err != nil {
@@ -109,6 +118,11 @@ func (c *Conn) Close() {
 // Go starts a call of a method such as "/etcdserverpb.KV/Put". It copies the encoded message. If it
 // returns nil, done is called exactly once, on the connection's goroutine.
 func (c *Conn) Go(method string, message []byte, done Done) error {
+	return c.Stream(method, message, nil, done)
+}
+
+// Stream is like Go, and calls onData whenever response data arrives. onData must not use c.
+func (c *Conn) Stream(method string, message []byte, onData func(), done Done) error {
 	body := make([]byte, 1, 5+len(message)) // The first byte means "not compressed".
 	body = append(binary.BigEndian.AppendUint32(body, uint32(len(message))), message...)
 	c.mu.Lock()
@@ -116,7 +130,7 @@ func (c *Conn) Go(method string, message []byte, done Done) error {
 	if c.err != nil {
 		return c.err
 	}
-	c.unsent = append(c.unsent, &call{method: method, body: body, done: done})
+	c.unsent = append(c.unsent, &call{method: method, body: body, onData: onData, done: done})
 	if !c.reading {
 		_ = c.flushLocked() // runReader reports a broken connection.
 	}
@@ -209,7 +223,9 @@ func (c *Conn) handle(frame http2.Frame) (ended *call, err error) {
 	switch f := frame.(type) {
 	case *http2.DataFrame:
 		if r != nil {
-			r.received += len(f.Data())
+			if r.received += len(f.Data()); r.onData != nil {
+				r.onData()
+			}
 		}
 		if c.unacknowledged += int(f.Length); c.unacknowledged > receiveWindow/2 {
 			_ = c.framer.WriteWindowUpdate(0, uint32(c.unacknowledged))

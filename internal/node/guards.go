@@ -6,21 +6,18 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // guards are the checks that all client APIs of a member share: its memory budgets, and
 // whether it has joined its cluster.
 type guards struct {
-	requests *budget.Budget
-	http     etcdhttp.Memory
-	join     *etcdhttp.JoinGate
+	http etcdhttp.Memory
+	join *etcdhttp.JoinGate
 }
 
 func newGuards(member *server.Server, joined <-chan struct{}) guards {
-	memory := member.Memory()
+	memory := member.Admission().Budgets
 	return guards{
-		requests: memory.Requests,
 		http: etcdhttp.Memory{
 			Bodies: memory.Bodies, Responses: memory.Responses,
 			MaxRequestBytes: member.MaxRequestBytes(),

@@ -17,8 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -27,8 +27,8 @@ import (
 // listeners are the open sockets of a member.
 type listeners struct {
 	client, httpClient, peer, metrics, rest []net.Listener
-	// open counts the client connections.
-	open *budget.Connections
+	// hasSockets is false in a logical cluster, whose machine accepts the connections.
+	hasSockets bool
 	// The ports wrap the sockets above, and are created once all sockets are open.
 	clientPorts, peerPorts, metricsPorts, restPorts []*portmux.Port
 	// If not nil, these handlers are already serving HTTP on their ports.
@@ -102,35 +102,34 @@ func closeListeners(groups ...[]net.Listener) {
 // listen opens all sockets. If one fails, it closes the others, including the listeners passed in
 // cfg.
 func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
-	open := budget.NewConnections(cfg.Server.MemoryLimits().Connections, cfg.Server.Logger)
-	l := &listeners{open: open}
+	l := &listeners{hasSockets: true}
+	// Clients must not lock out the peers and the metrics, so those have only a limit on files.
+	ofClients := cfg.clientLimit(admission.Root)
+	ofPeers, ofMetrics := cfg.fileLimit(fdlimit.Peers), cfg.fileLimit(fdlimit.LightClients)
 	for _, given := range cfg.ClientListeners {
-		given = open.Listen(fdlimit.Listen(given, fdlimit.Clients, cfg.Server.Logger))
-		l.client = append(l.client, clients.secure(given))
+		l.client = append(l.client, clients.secure(ofClients(given)))
 	}
 	for _, given := range cfg.PeerListeners {
-		given = fdlimit.Listen(given, fdlimit.Peers, cfg.Server.Logger)
-		l.peer = append(l.peer, peers.secure(given))
+		l.peer = append(l.peer, peers.secure(ofPeers(given)))
 	}
 	for _, group := range []struct {
-		flag string
-		urls []*url.URL
-		tls  *certificates
-		who  fdlimit.Kind
-		open *budget.Connections // nil for peers and metrics, which clients must not lock out
-		into *[]net.Listener
+		flag  string
+		urls  []*url.URL
+		tls   *certificates
+		limit connectionLimit
+		into  *[]net.Listener
 	}{
-		{"listen-client-urls", cfg.Clients, clients, fdlimit.Clients, open, &l.client},
-		{"listen-client-http-urls", cfg.HTTPClients, clients, fdlimit.Clients, open, &l.httpClient},
-		{"listen-peer-urls", cfg.Peers, peers, fdlimit.Peers, nil, &l.peer},
-		{"listen-metrics-urls", cfg.Metrics, clients, fdlimit.Clients, nil, &l.metrics},
-		{"listen-rest-urls", cfg.REST, clients, fdlimit.Clients, open, &l.rest},
+		{"listen-client-urls", cfg.Clients, clients, ofClients, &l.client},
+		{"listen-client-http-urls", cfg.HTTPClients, clients, ofClients, &l.httpClient},
+		{"listen-peer-urls", cfg.Peers, peers, ofPeers, &l.peer},
+		{"listen-metrics-urls", cfg.Metrics, clients, ofMetrics, &l.metrics},
+		{"listen-rest-urls", cfg.REST, clients, ofClients, &l.rest},
 	} {
 		for i, u := range group.urls {
 			if slices.ContainsFunc(group.urls[:i], otherScheme(u)) {
 				continue
 			}
-			listener, err := cfg.listenAt(u, group.tls, group.who, group.open,
+			listener, err := cfg.listenAt(u, group.tls, group.limit,
 				slices.ContainsFunc(group.urls[i:], otherScheme(u)))
 			if err != nil {
 				l.close()
@@ -141,6 +140,17 @@ func listen(cfg *Config, clients, peers *certificates) (*listeners, error) {
 		}
 	}
 	return l, nil
+}
+
+// connectionLimit returns a listener that closes the connections beyond a limit.
+type connectionLimit func(net.Listener) net.Listener
+
+func (c *Config) clientLimit(cluster uint64) connectionLimit {
+	return func(l net.Listener) net.Listener { return c.Server.Controller.Listen(l, cluster) }
+}
+
+func (c *Config) fileLimit(kind fdlimit.Kind) connectionLimit {
+	return func(l net.Listener) net.Listener { return fdlimit.Listen(l, kind, c.Server.Logger) }
 }
 
 // plainAndTLS is a listener that accepts both plaintext and TLS connections. A portmux.Port tells
@@ -166,13 +176,13 @@ func otherScheme(u *url.URL) func(*url.URL) bool {
 // listenAt listens on u, with TLS if its scheme requires it. If both is set, the listener accepts
 // plaintext and TLS.
 func (c *Config) listenAt(
-	u *url.URL, t *certificates, kind fdlimit.Kind, open *budget.Connections, both bool,
+	u *url.URL, t *certificates, limit connectionLimit, both bool,
 ) (net.Listener, error) {
 	listener, err := c.listenRaw(u)
 	if err != nil {
 		return nil, err
 	}
-	listener = open.Listen(fdlimit.Listen(listener, kind, c.Server.Logger))
+	listener = limit(listener)
 	rejected := tlsconfig.LogRejected(c.Server.Logger, t.rejected)
 	switch {
 	case both:

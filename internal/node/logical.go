@@ -15,16 +15,12 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/fdlimit"
 )
 
-// openMachine prepares the process's part in logical clusters, and connects cfg to it. Their client
-// connections count toward open.
-func openMachine(
-	cfg *Config, clients *certificates, open *budget.Connections,
-) (*logical.Machine, error) {
+// openMachine prepares the process's part in logical clusters, and connects cfg to it.
+func openMachine(cfg *Config, clients *certificates) (*logical.Machine, error) {
 	root := *cfg // Open changes cfg
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	root.Server.Name = cmp.Or(cfg.Server.Name, server.DefaultName)
@@ -35,14 +31,14 @@ func openMachine(
 		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
-			return root.listenLogical(urls, port, clients, open, divert)
+			return root.listenLogical(urls, port, clients, divert)
 		},
 	})
 	if err != nil {
 		return nil, openError(cfg.Server.DataDir, err)
 	}
 	cfg.Server.Store.CatalogChanged, cfg.Server.CheckRemoval = m.CatalogChanged, m.CheckRemoval
-	cfg.Server.Scheduler, cfg.Server.CheckReplacement = m.Scheduler(), m.CheckReplacement
+	cfg.Server.CheckReplacement = m.CheckReplacement
 	cfg.Server.Hosted = m
 	return m, nil
 }
@@ -72,7 +68,7 @@ func (all ports) Close() (err error) {
 
 // listenLogical implements logical.Config.Listen.
 func (c *Config) listenLogical(
-	urls []*url.URL, port int, t *certificates, open *budget.Connections, divert logical.Divert,
+	urls []*url.URL, port int, t *certificates, divert logical.Divert,
 ) (io.Closer, error) {
 	var all ports
 	for i, u := range urls {
@@ -85,7 +81,7 @@ func (c *Config) listenLogical(
 		})
 		at := &url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(u.Hostname(), strconv.Itoa(port))}
 		exclusive := Config{Server: c.Server} // SO_REUSEPORT would hide a conflict
-		listener, err := exclusive.listenAt(at, t, fdlimit.Clients, open, both)
+		listener, err := exclusive.listenAt(at, t, c.clientLimit(admission.Unrouted), both)
 		if err != nil {
 			_ = all.Close()
 			return nil, fmt.Errorf("failed to open the client port: %w", err)
@@ -136,7 +132,11 @@ func (c *Config) openLogical(ctx context.Context, member server.Config) (logical
 
 func (m logicalMember) Server() *server.Server { return m.member }
 
-func (m logicalMember) Serve(conn net.Conn) { m.inbox.Deliver(conn) }
+func (m logicalMember) Serve(conn net.Conn) {
+	if conn, ok := m.cfg.Server.Controller.Assign(conn, m.cfg.Server.Logical.ID); ok {
+		m.inbox.Deliver(conn)
+	}
+}
 
 func (m logicalMember) Metrics() (string, error) { return m.servers.metrics.Text() }
 

@@ -53,11 +53,12 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (*Node, error
 		closeListeners(cfg.ClientListeners, cfg.PeerListeners)
 		return nil, err
 	}
+	cfg.Server.Controller = cfg.Server.NewController()
 	listeners, err := listen(&cfg, clientTLS, peerTLS)
 	if err != nil {
 		return nil, err
 	}
-	machine, err := openMachine(&cfg, clientTLS, listeners.open)
+	machine, err := openMachine(&cfg, clientTLS)
 	if err != nil {
 		listeners.close()
 		closeListeners(listeners.peer)

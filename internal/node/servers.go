@@ -165,9 +165,8 @@ func (d *servers) newGRPCServer(
 		Stats: traced, Log: etcd.NewRequestLog(d.log, cfg.Server.Tuning.WarnRequest,
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
-		Logger:   d.log,
-		Requests: d.guards.requests, Responses: d.guards.http.Responses,
-		Handlers: member.Memory().Streams, Joined: d.guards.join.Joined,
+		Logger:    d.log,
+		Admission: member.Admission(), Joined: d.guards.join.Joined,
 	})
 }
 
@@ -210,7 +209,7 @@ func (d *servers) serve(listener net.Listener, serve func(net.Listener) error) {
 
 // logServing logs the client and metrics addresses. It is called once the member is ready.
 func (d *servers) logServing() {
-	if d.listeners.open == nil {
+	if !d.listeners.hasSockets {
 		return // a logical cluster has no sockets of its own
 	}
 	for _, p := range d.listeners.clientPorts {

@@ -72,6 +72,11 @@ func (s *Server) ChangesOf(
 func (s *Server) keyHistory(
 	ctx context.Context, q mvcc.HistoryRequest, stale bool,
 ) (changes []mvcc.KeyChange, more bool, err error) {
+	scan, err := s.trackScan(ctx, nil)
+	defer scan.endScan()
+	if err != nil {
+		return nil, false, err
+	}
 	access, err := s.browse(ctx, q.Key, false, stale)
 	if err != nil {
 		return nil, false, err

@@ -20,6 +20,7 @@ func (s *Server) start() {
 	s.archiver, s.preference = s.newArchiver(), s.newPreference()
 	s.tasks.Start(
 		s.migrator.Start,
+		s.startAdmission,
 		s.startOwnTasks,
 		s.handshaker.Start,
 		s.startWitness,
@@ -42,9 +43,6 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	tasks.Go(s.runPublish)
 	tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.store, &s.counts) })
 	tasks.Go(s.lessor.Run)
-	tasks.Go(s.scheduler.Run)
-	tasks.Go(s.runFairnessReports)
-	tasks.Go(s.runMemory)
 	// Leases must expire under any leader, even one that still uses etcd's protocol.
 	tasks.Go(func(ctx context.Context) { leadertask.Run(ctx, s.member, s.lessor.RunExpiry) })
 	tasks.GoWhileLeader(s.monitorVersions)
@@ -122,7 +120,7 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		Cluster: s.cluster, Name: s.cfg.Name, Disk: s.disk, Following: s.migrator.Following,
 		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
 		Home: home, HasLeader: s.HasLeader, Rehearsal: s.Rehearsal,
-		Memory: s.memory, RestoreSlot: slot,
+		ShortOfMemory: s.admission.IsShortOfMemory, RestoreSlot: slot,
 		Scratch: store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
 	})
 }

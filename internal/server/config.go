@@ -17,8 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -153,12 +153,12 @@ type Config struct {
 	// Tuning holds the settings of individual subsystems.
 	Tuning Tuning
 
-	// MaxLeases, if positive, limits the leases in the cluster; see leaseShares.
+	// MaxLeases, if positive, limits the leases in the cluster.
 	MaxLeases int
-	// Fairness configures fair scheduling and rate limits. Scheduler, if set, implements them for
-	// this member and others in the process.
-	Fairness  fairness.Config
-	Scheduler *fairness.Scheduler
+	// Fairness configures fair scheduling and rate limits.
+	Fairness admission.Fairness
+	// Controller admits the requests of all members in the process. The default is NewController.
+	Controller *admission.Controller
 	// Audit, if set, enables the audit log.
 	Audit *audit.Config
 

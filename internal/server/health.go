@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -88,11 +87,8 @@ func (s *Server) observeProcess() (all []health.Observation) {
 			all = append(all, health.Observation{Code: code})
 		}
 	}
-	streams, maxStreams, _ := s.memory.Streams.Usage()
 	observe(health.ForcedNewCluster, s.cfg.ForceNewCluster)
-	observe(health.MemoryExceeded, s.memory.Pressure() == budget.Rejecting)
-	observe(health.StreamsExhausted, streams >= maxStreams)
-	observe(health.LeasesExhausted, s.cfg.MaxLeases > 0 && s.store.LeaseCount() >= s.cfg.MaxLeases)
+	all = append(all, s.admission.Observe()...)
 	observe(health.BackupDisabled, s.FormerArchive() != "")
 	observe(health.Rehearsal, s.cfg.Logical == nil && s.Rehearsal())
 	observe(health.Migrating, s.migrator.Following())

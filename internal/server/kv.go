@@ -66,12 +66,12 @@ func (s *Server) RangeStream(
 		(req.SortTarget != pb.RangeRequest_KEY || req.SortOrder != pb.RangeRequest_ASCEND) {
 		return ErrStreamSorted
 	}
-	done, err := s.admitStream(ctx, req)
+	var sent traffic.Size
+	scan, err := s.trackScan(ctx, req)
+	defer func() { scan.count(nil, &sent, err) }()
 	if err != nil {
 		return err
 	}
-	var sent traffic.Size
-	defer func() { done(sent, err) }()
 	if err := s.readBarrier(ctx, req.Serializable); err != nil {
 		return err
 	}
@@ -89,6 +89,7 @@ func (s *Server) RangeStream(
 			return err
 		}
 		sent.Add(traffic.OfResponse(resp.GetRangeResponse()))
+		scan.Yield()
 		return send(resp)
 	})
 }
@@ -97,6 +98,11 @@ func (s *Server) RangeStream(
 // prefix. If stale is set, the read needs no quorum and may return stale data.
 func (s *Server) Children(ctx context.Context, b mvcc.ListRequest, stale bool) (*mvcc.Listing,
 	error) {
+	scan, err := s.trackScan(ctx, nil)
+	defer scan.endScan()
+	if err != nil {
+		return nil, err
+	}
 	access, err := s.browse(ctx, b.Prefix, true, stale)
 	if err != nil {
 		return nil, err
@@ -118,6 +124,11 @@ func (s *Server) CompactRevision() int64 { return s.store.CompactRevision() }
 // Since compares the keys under a prefix with their state at an earlier revision. The caller must
 // be allowed to read the whole prefix.
 func (s *Server) Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error) {
+	scan, err := s.trackScan(ctx, nil)
+	defer scan.endScan()
+	if err != nil {
+		return nil, err
+	}
 	access, err := s.browse(ctx, q.Prefix, true, stale)
 	if err != nil {
 		return nil, err

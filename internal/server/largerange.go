@@ -34,6 +34,7 @@ func (r *pendingRead) readRange(
 			return err
 		}
 		s.header(resp.Header)
+		r.ticket.Yield()
 		err := send(resp, scan)
 		streamed := traffic.OfPairs(scan.VisitedKeys, scan.VisitedBytes)
 		r.streamed = &streamed

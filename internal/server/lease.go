@@ -63,12 +63,16 @@ func (s *Server) LeaseRevoke(
 func (s *Server) LeaseLeases(
 	ctx context.Context, _ *pb.LeaseLeasesRequest,
 ) (*pb.LeaseLeasesResponse, error) {
+	scan, err := s.trackScan(ctx, nil)
+	defer scan.endScan()
+	if err != nil {
+		return nil, err
+	}
 	if err := s.barrier(ctx, false); err != nil {
 		return nil, err
 	}
 	var allowed access.Access
 	if !s.unguarded().Basic {
-		var err error
 		if allowed, err = s.authorizer.Allow(ctx, s.authorizer.MayReadLeases); err != nil {
 			return nil, err
 		}
@@ -88,6 +92,11 @@ const maxLockKeys = 100
 // NAME/ID, where ID is the lease ID in hexadecimal. It reads local state and returns up to limit
 // leases, sorted by ID.
 func (s *Server) LockLeases(ctx context.Context, limit int) ([]lease.ID, error) {
+	scan, err := s.trackScan(ctx, nil)
+	defer scan.endScan()
+	if err != nil {
+		return nil, err
+	}
 	access, err := s.authorizer.Allow(ctx, func(table *auth.State, who auth.Identity) error {
 		return s.authorizer.MayReadLeases(table, who)
 	})
@@ -289,7 +298,8 @@ func (l lessorMember) Within(ctx context.Context) (context.Context, context.Canc
 func (s *Server) newLessor() *lessor.Lessor {
 	cfg := lessor.Config{
 		Member: lessorMember{s}, Grace: s.cfg.electionTimeout(), Logger: s.cfg.Logger,
-		BeginTerm: s.migrator.ClearEtcdCheckpoints, Revoked: s.leaseShares.release,
+		BeginTerm: s.migrator.ClearEtcdCheckpoints,
+		Revoked:   func(id lease.ID) { s.admission.LeaseRevoked(id) },
 	}
 	if s.cfg.Audit != nil {
 		cfg.Expired = func(id lease.ID, keys []string) { s.audit.RecordExpiry(id, keys) }

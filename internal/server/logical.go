@@ -23,7 +23,8 @@ import (
 
 // Logical makes a member part of a logical cluster; see package logical.
 type Logical struct {
-	// Name is the name of the cluster.
+	// ID and Name identify the cluster.
+	ID   uint64
 	Name string
 	// Port and Dial replace Config.PeerListeners and Config.PeerDialer.
 	Port *transport.SharedPort

@@ -13,18 +13,20 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 func TestStalledDownloadLosesItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newTestServer(t)
 		ctx, stop := context.WithCancel(t.Context())
+		const maxSnapshots = 4
 		ended := make(chan error, maxSnapshots)
 		for range maxSnapshots {
 			ctx, abort := context.WithCancel(ctx)
 			go func() {
-				ended <- s.Snapshot(WithAbort(ctx, abort), func(*pb.SnapshotResponse) error {
+				ctx := admission.WithAbort(ctx, abort)
+				ended <- s.Snapshot(ctx, func(*pb.SnapshotResponse) error {
 					<-ctx.Done()
 					return ctx.Err()
 				})
@@ -32,10 +34,14 @@ func TestStalledDownloadLosesItsSlot(t *testing.T) {
 		}
 		synctest.Wait()
 		discard := func(*pb.SnapshotResponse) error { return nil }
-		if err := s.Snapshot(ctx, discard); !errors.Is(err, replica.ErrOverloaded) {
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if err := s.Snapshot(auth.WithCaller(soon, remoteCaller), discard); err != nil {
+			t.Errorf("from another host: %v", err)
+		}
+		if err := s.Snapshot(soon, discard); !errors.Is(err, admission.ErrThrottled) {
 			t.Errorf("before the downloads count as stalled: %v", err)
 		}
-		time.Sleep(snapshotStall)
 		err := s.Snapshot(ctx, discard)
 		if synctest.Wait(); err != nil || len(ended) != 1 {
 			t.Errorf("got %v, and %d downloads were aborted", err, len(ended))
@@ -79,22 +85,10 @@ func TestTenantsHistoryCannotFillTheDatabase(t *testing.T) {
 	s.mustPut(t, "/a/k", "v")
 }
 
-func TestOneHostCannotHoldAllSnapshotSlots(t *testing.T) {
-	var all snapshotSlots
-	admitted := ""
-	for _, host := range "aaaaabbc" {
-		if _, holders := all.take(&snapshotSlot{host: string(host)}); holders == nil {
-			admitted += string(host)
-		}
-	}
-	if admitted != "aaaab" {
-		t.Errorf("admitted the downloads of %s", admitted)
-	}
-}
-
 func TestLeakedLeasesLeaveAShare(t *testing.T) {
 	s, _ := newTestServer(t)
-	s.leaseShares.limit, s.leaseShares.log = 90, s.cfg.Logger
+	s.cfg.MaxLeases = 90
+	s.admission = newAdmission(s)
 	// grant requests the leases from first to first+99, and returns how many were granted.
 	grant := func(host string, first int64) (granted int) {
 		who := auth.Caller{Client: auth.NewClient(auth.GRPC, host+":1", "")}
@@ -103,14 +97,15 @@ func TestLeakedLeasesLeaveAShare(t *testing.T) {
 			_, err := s.Wait(t.Context(), s.Begin(who, req, nil))
 			if err == nil {
 				granted++
-			} else if !errors.Is(err, ErrTooManyLeases) && !errors.Is(err, store.ErrLeaseExists) {
+			} else if !errors.Is(err, admission.ErrTooManyLeases) &&
+				!errors.Is(err, store.ErrLeaseExists) {
 				t.Fatal(err)
 			}
 		}
 		return granted
 	}
-	if n := grant("10.0.0.1", 1); n != 80 || s.RefusedLeases() != 20 {
-		t.Errorf("one client got %d of 90 leases, and %d were refused", n, s.RefusedLeases())
+	if n, stats := grant("10.0.0.1", 1), s.admission.Stats(); n != 80 || stats.RefusedLeases != 20 {
+		t.Errorf("one client got %d of 90 leases, and %d were refused", n, stats.RefusedLeases)
 	}
 	if n := grant("10.0.0.2", 1); n != 9 { // its requests for existing leases do not count
 		t.Errorf("another client got %d of 10 leases", n)
@@ -120,7 +115,7 @@ func TestLeakedLeasesLeaveAShare(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := grant("10.0.0.1", 1); n != 80 || len(s.leaseShares.clients) != 1 {
-		t.Errorf("after the revocations, got %d leases; clients: %v", n, s.leaseShares.clients)
+	if n := grant("10.0.0.1", 1); n != 80 {
+		t.Errorf("after the revocations, got %d leases", n)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -20,6 +21,7 @@ type pendingRead struct {
 	server  *Server
 	who     auth.Caller
 	req     proto.Message
+	ticket  *admission.Ticket
 	reading *replica.Reading // nil for a serializable read, and after the quorum wait
 	began   time.Time
 	// resp and err are the result, valid if ended is set.
@@ -76,7 +78,8 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 		return nil, cause
 	}
 	get, ok := r.req.(*pb.RangeRequest)
-	if !ok || r.interrupted {
+	// Unlike this path, Resume can wait for the memory of the response.
+	if !ok || r.interrupted || s.admission.Budgets.Responses.NearlyFull() {
 		return nil, ErrSlow
 	}
 	access, err := s.authorizer.AllowNow(r.who, s.authorizer.MayExecute(get))

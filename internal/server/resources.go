@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -32,8 +32,8 @@ func (s *Server) checkLimits() {
 		return
 	}
 	var found []health.Observation
-	used, _ := s.MemoryUse()
-	if limit := s.memory.Limits.Threshold(budget.Rejecting); isNearlyFull(used, limit) {
+	used, _ := s.admission.MemoryUse()
+	if limit := admission.Rejecting.Threshold(s.admission.Limits); isNearlyFull(used, limit) {
 		found = append(found, health.Observation{Code: health.MemoryLow, Detail: fmt.Sprintf(
 			"it uses %s, and rejects writes at %s", terminal.Size(used), terminal.Size(limit))})
 	}

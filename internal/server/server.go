@@ -18,10 +18,10 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/migrator"
 	"github.com/kvorum/kvorum/internal/server/preference"
@@ -29,7 +29,6 @@ import (
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/server/witness"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
@@ -58,21 +57,17 @@ type Server struct {
 	newPeerURLs []string   // new peer URLs to announce, or nil
 	versionMu   sync.Mutex // serializes updates of the cluster version
 
-	// The request path. scheduler and traffic see every client request; see tracked.go.
+	// The request path. admission and traffic see every client request; see tracked.go.
 	*access.Accounts
-	authorizer    *access.Authorizer
-	scheduler     *fairness.Scheduler
-	traffic       traffic.History
-	memory        *budget.Governor
-	hub           *watch.Hub
-	lessor        *lessor.Lessor
-	setup         setupGate
-	space         spaceManager
-	snapshots     snapshotSlots
-	sendRate      snapshotPacer
-	historyShares historyShares
-	leaseShares   leaseShares
-	noSpaceMu     sync.Mutex // held while the NOSPACE alarm is being raised
+	authorizer *access.Authorizer
+	admission  *admission.Cluster
+	traffic    traffic.History
+	hub        *watch.Hub
+	lessor     *lessor.Lessor
+	setup      setupGate
+	space      spaceManager
+	sendRate   snapshotPacer
+	noSpaceMu  sync.Mutex // held while the NOSPACE alarm is being raised
 	// quotaWarned is the Unix time of the last warning that a prefix quota rejects writes.
 	quotaWarned atomic.Int64
 
@@ -142,14 +137,12 @@ func newServer(cfg Config) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		cfg: cfg, ready: make(chan struct{}), ended: make(chan struct{}), since: time.Now(),
-		memory: budget.NewGovernor(cfg.MemoryLimits()), space: manualSpace{},
+		space: manualSpace{},
 	}
 	s.tasks, s.histories.replica = supervisor.New(internals{s}), &s.replica
-	s.leaseShares.limit, s.leaseShares.log = cfg.MaxLeases, cfg.Logger
+	s.admission = newAdmission(s)
 	s.migrator = s.newMigrator()
-	if s.lessor, s.scheduler = s.newLessor(), cfg.Scheduler; s.scheduler == nil {
-		s.scheduler = fairness.New(cfg.Fairness)
-	}
+	s.lessor = s.newLessor()
 	s.ServeReport(topReport, s.reportTop)
 	return s
 }
@@ -229,7 +222,7 @@ func (s *Server) open() error {
 		s.setup.close()
 	}
 	s.hub = watch.NewHub(s.store, s.watchOptions())
-	s.store.Observe(storeObserver{s.hub, &s.leaseShares})
+	s.store.Observe(storeObserver{s.hub, s.admission})
 	s.store.ObserveTokens(s.authorizer.Tokens())
 	if s.cfg.InitialClusterSet && started {
 		s.book.fallback = s.cfg.fallbackURLs
@@ -272,7 +265,7 @@ func (s *Server) storeOptions() store.Options {
 		opts.FS = l.StoreFS(opts.FS)
 	}
 	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
-	limitStore(&opts, s.memory.Limits)
+	limitStore(&opts, s.admission.Limits)
 	opts.Leases, opts.Members, opts.OnIndexBuild = s.lessor, s.book.update, growInHugePages
 	opts.Pruned, opts.Applied = s.observer().Pruned, s.observer().Applied
 	opts.PruneUrgently = s.space.PruneUrgently
@@ -303,12 +296,12 @@ func (s *Server) openReplica(
 		Sought: h.checkOwnDisk, Refused: h.handleRejection,
 		Register: s.registerPeerServices, StateRate: s.snapshotRate,
 		SnapshotBytes: s.estimateSnapshot,
-		StateSent:     s.observer().StateSent, StateSends: s.memory.Limits.SnapshotSends,
-		QueueBytes: int(min(s.memory.Limits.QueueBytes, transport.DefaultQueueBytes)),
+		StateSent:     s.observer().StateSent, StateSends: s.admission.Limits.SnapshotSends,
+		QueueBytes: int(min(s.admission.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks / 2,
 	})
 	s.book.start(t, s.store.MemberTable())
-	limits := s.cfg.Limits.WithQueueBytes(s.memory.Limits.QueueBytes)
+	limits := s.cfg.Limits.WithQueueBytes(s.admission.Limits.QueueBytes)
 	limits.CommandBytes = s.cfg.MaxRequestBytes + requestOverheadBytes
 	limits.WaitTicks = int(s.RequestTimeout() / s.cfg.TickInterval)
 	state := &timedStore{Store: s.store, server: s}

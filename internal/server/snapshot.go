@@ -19,8 +19,8 @@ var ErrJoining = errors.New("this member has not received the cluster's data yet
 	"member, or retry when it has joined")
 
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
-// by its SHA-256. It does not block writes and creates no temporary files. More than maxSnapshots
-// concurrent calls are rejected with replica.ErrOverloaded, unless one has stalled; see WithAbort.
+// by its SHA-256. It does not block writes and creates no temporary files. It waits while too
+// many downloads are in progress; see admission.Cluster.BeginDownload.
 // send must not retain a response's Blob.
 func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) (err error) {
 	var arguments []any
@@ -37,18 +37,16 @@ func (s *Server) Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) e
 	if err := access.Allow((*auth.State).RequireAdmin); err != nil {
 		return err
 	}
-	slot, err := s.takeSnapshotSlot(ctx)
+	download, err := s.admission.BeginDownload(ctx)
 	if err != nil {
 		return err
 	}
-	defer s.snapshots.release(slot)
+	defer download.End()
 	checked := func(piece *pb.SnapshotResponse) error {
 		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {
 			return err
 		}
-		s.snapshots.setSending(slot, time.Now())
-		defer s.snapshots.setSending(slot, time.Time{})
-		return send(piece)
+		return download.Send(func() error { return send(piece) })
 	}
 	if len(logical) > 0 {
 		return s.logicalSnapshot(ctx, logical[0], checked)

@@ -108,31 +108,6 @@ func TestSnapshotEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestConcurrentSnapshotLimit checks the maxSnapshots limit.
-func TestConcurrentSnapshotLimit(t *testing.T) {
-	s, _ := newTestServer(t)
-	var nest func(depth int) error
-	nest = func(depth int) error {
-		err := error(nil)
-		once := false
-		return errors.Join(s.Snapshot(t.Context(), func(*pb.SnapshotResponse) error {
-			if !once {
-				once = true
-				err = nest(depth + 1)
-				if depth < maxSnapshots && err != nil || depth == maxSnapshots && !errors.Is(err,
-					replica.ErrOverloaded) {
-					t.Errorf("snapshot %d inside %d others: %v", depth+1, depth, err)
-				}
-			}
-			return nil
-		}))
-	}
-	if err := nest(1); err != nil {
-		t.Error(err)
-	}
-	snapshotOf(t, s) // all slots have been released
-}
-
 func importConfig(fs vfs.FS) Config {
 	return Config{
 		FS: fs, DataDir: "data", Store: store.Options{Deterministic: true},

@@ -1,22 +1,19 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"net/netip"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/server/snapshotrate"
 	"github.com/kvorum/kvorum/internal/server/traffic"
-	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/replica"
 )
 
 // operation is a PendingRequest that does nothing until start is called.
@@ -25,22 +22,16 @@ type operation interface {
 	start()
 }
 
-// tracked is a client's request. It starts its operation when the scheduler admits it, and reports
-// the result to the scheduler, the traffic history and the audit log.
+// tracked is a client's request. It starts its operation once it is admitted, and reports the
+// result to the admission controller, the traffic history and the audit log.
 type tracked struct {
+	admission.Ticket
 	server *Server
 	op     operation
-	who    *auth.Caller
-	req    proto.Message
-	user   string // "" if the caller has not been authenticated
-	size   traffic.Size
-	ticket fairness.Ticket
-	claim  *leaseClaim // nil unless the request is a lease grant
-	// err is ErrSlow while the request is queued, or the reason why it was rejected. It is nil once
-	// the operation has started.
-	err             error
-	queuedFor       time.Duration
-	write, finished bool
+	// err is ErrSlow while the request waits for admission, or the reason why it was rejected. It
+	// is nil once the operation has started.
+	err      error
+	finished bool
 }
 
 // trackWrite, trackRead and trackKeepAlive allocate the operation together with its tracked.
@@ -50,7 +41,7 @@ func (s *Server) trackWrite(who auth.Caller, req proto.Message, sent []byte) *tr
 		tracked
 		op pendingWrite
 	}{op: pendingWrite{server: s, who: who, req: req, sent: sent}}
-	return r.begin(s, &r.op, &r.op.who, req, fairness.Write)
+	return r.begin(s, &r.op, &r.op.who, req, admission.Write)
 }
 
 func (s *Server) trackRead(who auth.Caller, req proto.Message, serializable bool) *tracked {
@@ -58,11 +49,12 @@ func (s *Server) trackRead(who auth.Caller, req proto.Message, serializable bool
 		tracked
 		op pendingRead
 	}{op: pendingRead{server: s, who: who, req: req, serializable: serializable}}
-	class := fairness.Read
+	r.op.ticket = &r.Ticket
+	kind := admission.Read
 	if serializable {
-		class = fairness.LocalRead
+		kind = admission.LocalRead
 	}
-	return r.begin(s, &r.op, &r.op.who, req, class)
+	return r.begin(s, &r.op, &r.op.who, req, kind)
 }
 
 func (s *Server) trackKeepAlive(who auth.Caller, req *pb.LeaseKeepAliveRequest) *tracked {
@@ -70,39 +62,44 @@ func (s *Server) trackKeepAlive(who auth.Caller, req *pb.LeaseKeepAliveRequest) 
 		tracked
 		op pendingKeepAlive
 	}{op: pendingKeepAlive{server: s, who: who, resp: &pb.LeaseKeepAliveResponse{ID: req.ID}}}
-	return r.begin(s, &r.op, &r.op.who, req, fairness.Renewal)
+	return r.begin(s, &r.op, &r.op.who, req, admission.Renewal)
 }
 
 func (t *tracked) begin(
-	s *Server, op operation, who *auth.Caller, req proto.Message, class fairness.Class,
+	s *Server, op operation, who *auth.Caller, req proto.Message, kind admission.Kind,
 ) *tracked {
-	t.server, t.op, t.who, t.req, t.write = s, op, who, req, class == fairness.Write
-	if who.Client.API == auth.NoAPI { // the member itself
-		t.finished = true
+	t.server, t.op = s, op
+	if t.err = t.admit(who, req, kind); t.err == nil {
 		op.start()
-		return t
-	}
-	t.user = s.authorizer.UserOf(*who)
-	r := fairness.Request{Class: class, Exempt: isExempt(req)}
-	t.size, r.Scan = traffic.OfRequest(req)
-	r.Cost, r.Bytes = t.size.Cost, t.size.Bytes
-	t.err = s.audit.Admit(req, t.write)
-	flow := s.flowOf(t.user, who.Client)
-	if grant, ok := req.(*pb.LeaseGrantRequest); ok && t.err == nil {
-		t.claim, t.err = s.leaseShares.acquire(flow, lease.ID(grant.ID), s.store.LeaseCount())
-	}
-	if t.err == nil {
-		t.err = s.scheduler.Admit(s.schedulerNow(), flow, r, &t.ticket)
-	}
-	switch {
-	case t.err != nil:
-	case t.ticket.Queued():
+	} else if errors.Is(t.err, admission.ErrWait) {
 		t.err = ErrSlow
-	default:
-		op.start()
 	}
 	return t
 }
+
+func (t *tracked) admit(who *auth.Caller, req proto.Message, kind admission.Kind) error {
+	t.Request = admission.Request{Caller: who, Message: req, Kind: kind, Exempt: isExempt(req)}
+	if who.Client.API != auth.NoAPI {
+		t.User = t.server.authorizer.UserOf(*who)
+	}
+	t.Size, t.Scan = traffic.OfRequest(req)
+	t.Scan = t.Scan || req == nil
+	return t.server.admission.Admit(&t.Ticket)
+}
+
+// trackScan waits for the admission of a read that does not pass through Begin. req is nil if
+// etcd's API has no such request. endScan or count must follow, even after an error.
+func (s *Server) trackScan(ctx context.Context, req proto.Message) (*tracked, error) {
+	t := &tracked{server: s}
+	err := t.admit(new(auth.CallerFrom(ctx)), req, admission.LocalRead)
+	if errors.Is(err, admission.ErrWait) {
+		err = t.Wait(ctx)
+	}
+	return t, err
+}
+
+// endScan ends a scan whose cost is not known.
+func (t *tracked) endScan() { t.Ticket.Done(admission.Outcome{At: time.Now()}) }
 
 // Done implements PendingRequest.
 func (t *tracked) Done() <-chan struct{} {
@@ -133,93 +130,76 @@ func (t *tracked) Resume(ctx context.Context) {
 		t.op.Resume(ctx)
 		return
 	}
-	began := time.Now()
-	if t.err = t.server.scheduler.Wait(ctx, &t.ticket); t.err == nil {
+	if t.err = t.Wait(ctx); t.err == nil {
 		t.op.start()
 	}
-	t.queuedFor = time.Since(began)
 }
 
-// QueuedFor returns the time for which fair scheduling or a rate limit has delayed a request.
-func QueuedFor(r PendingRequest) time.Duration {
+// QueuedFor returns the time for which a request has waited for admission.
+func QueuedFor(r PendingRequest) (waited time.Duration) {
 	if t, ok := r.(*tracked); ok {
-		return t.queuedFor
+		waited, _ = t.Waited()
 	}
-	return 0
+	return waited
 }
 
 func (t *tracked) report(resp proto.Message, err error) {
-	s, now := t.server, time.Now()
-	if t.claim != nil {
-		s.leaseShares.finish(t.claim, err == nil)
+	var streamed *traffic.Size
+	if read, ok := t.op.(*pendingRead); ok {
+		streamed = read.streamed
 	}
-	if t.user == "" && (t.who.HasToken || t.who.HasPassword) {
-		t.user = s.authorizer.UserOf(*t.who) // the slow path may have verified the credentials
-	}
-	r := traffic.Request{
-		Client: t.who.Client, User: t.user, Request: t.req, Size: t.size, Write: t.write,
-		Throttled: t.ticket.Queued() || err != nil && errors.Is(err, fairness.ErrThrottled),
-		Failed:    err != nil,
-	}
-	if r.User == "" {
-		r.User = r.Client.Certificate
-	}
-	var outcome fairness.Outcome
-	if err == nil {
-		r.Response = resp
-		r.Size.Add(traffic.OfResponse(resp))
-		outcome = fairness.Outcome{Served: true, Cost: r.Size.Cost}
-	} else {
-		outcome.Overloaded = errors.Is(err, replica.ErrOverloaded) ||
-			errors.Is(err, budget.ErrExhausted)
-	}
-	if read, ok := t.op.(*pendingRead); ok && read.streamed != nil {
-		r.Size.Add(*read.streamed)
-		outcome = fairness.Outcome{Cost: r.Size.Cost} // the latency depends on the client's pace
-	}
-	if s.sendRate.Observing() && outcome.Served {
-		t.observeLatency(now)
-	}
-	s.scheduler.Done(s.scheduler.Clock(now), &t.ticket, outcome)
-	if !isProbe(t.req) {
-		s.traffic.Count(now, &r)
-	}
-	if s.audit != nil {
-		call := audit.Request{Caller: *t.who, User: t.user, Message: t.req, Write: t.write}
+	t.count(resp, streamed, err)
+	if t.server.audit != nil && t.Caller.Client.API != auth.NoAPI {
+		call := audit.Request{
+			Caller: *t.Caller, User: t.User, Message: t.Message, Write: t.Kind == admission.Write,
+		}
 		if w, ok := t.op.(*pendingWrite); ok && w.revoked != nil {
 			call.Revoked = *w.revoked
 		}
-		s.audit.RecordRequest(call, resp, err)
+		t.server.audit.RecordRequest(call, resp, err)
+	}
+}
+
+// count charges a finished request to its client. streamed, if not nil, is the size of the pairs
+// that were sent without being put in resp.
+func (t *tracked) count(resp proto.Message, streamed *traffic.Size, err error) {
+	s, who, outcome := t.server, t.Caller, admission.Outcome{At: time.Now()}
+	_, delayed := t.Waited()
+	r := traffic.Request{
+		Client: who.Client, Request: t.Message, Size: t.Size, Write: t.Kind == admission.Write,
+		Throttled: delayed || err != nil && errors.Is(err, admission.ErrThrottled),
+		Failed:    err != nil,
+	}
+	if err == nil {
+		r.Response = resp
+		r.Size.Add(traffic.OfResponse(resp))
+		outcome.Cost = r.Size.Cost
+	}
+	if streamed != nil {
+		r.Size.Add(*streamed)
+		outcome.Cost = r.Size.Cost
+	} else if err == nil && s.sendRate.Observing() {
+		t.observeLatency(outcome.At)
+	}
+	t.Ticket.Done(outcome)
+	if t.User == "" && (who.HasToken || who.HasPassword) {
+		t.User = s.authorizer.UserOf(*who) // the slow path may have verified the credentials
+	}
+	if who.Client.API != auth.NoAPI && !isProbe(t.Message) {
+		r.User = cmp.Or(t.User, who.Client.Certificate)
+		s.traffic.Count(outcome.At, &r)
 	}
 }
 
 // observeLatency passes the latency of a served request to the rate control of snapshots.
 func (t *tracked) observeLatency(now time.Time) {
 	signal := snapshotrate.Read
-	if t.write {
+	if t.Kind == admission.Write {
 		signal = snapshotrate.Write
 	}
-	if took, ok := t.ticket.Latency(t.server.scheduler.Clock(now)); ok {
+	if took, ok := t.Latency(now); ok {
 		t.server.sendRate.Observe(now, signal, took)
 	}
-}
-
-// flowOf returns the flow that a request is charged to: its user, or else its certificate name, or
-// else its host. A connection is not a flow, because one application can load its connections very
-// unequally: kube-apiserver would have its pod writes throttled for the sake of its own events.
-func (s *Server) flowOf(user string, c auth.Client) fairness.Key {
-	key := fairness.Key{Cluster: s.flowCluster()}
-	switch {
-	case user != "":
-		key.User = user
-	case c.Certificate != "":
-		key.User = c.Certificate
-	case c.API == auth.Embedded:
-		key.API = uint8(c.API)
-	default:
-		key.Addr = netip.AddrPortFrom(c.Addr.Addr(), 0)
-	}
-	return key
 }
 
 // isExempt reports whether a request is administration or a health check, which is never queued.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -27,7 +27,8 @@ var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000
 // minute to pay for.
 func TestThrottledClientKeepsEssentials(t *testing.T) {
 	s, _ := newTestServer(t)
-	s.scheduler = fairness.New(fairness.Config{DefaultLimit: 1})
+	s.cfg.Fairness.DefaultLimit = 1
+	s.admission = newAdmission(s)
 	ctx := auth.WithCaller(t.Context(), remoteCaller)
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
 	if _, err := s.Put(ctx, put); err != nil {
@@ -44,14 +45,14 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 		{&pb.CompactionRequest{Revision: 1}, false},
 	} {
 		r := s.Begin(remoteCaller, c.req, nil)
-		if queued := s.SchedulerStats().Queued == 1; queued != c.queued {
+		if queued := s.admission.Stats().Queued == 1; queued != c.queued {
 			t.Errorf("%T: queued is %t", c.req, queued)
 		}
 		if c.queued {
 			canceled, cancel := context.WithCancel(ctx)
 			cancel()
 			r.Resume(canceled)
-			if _, err := r.Finish(nil); !errors.Is(err, fairness.ErrThrottled) {
+			if _, err := r.Finish(nil); !errors.Is(err, admission.ErrThrottled) {
 				t.Errorf("%T: %v", c.req, err)
 			}
 		}
@@ -136,7 +137,7 @@ func TestAuditOutcomes(t *testing.T) {
 	for err, want := range map[error]audit.Outcome{
 		ErrResponseOmitted:       audit.OK,
 		auth.ErrPermissionDenied: audit.Denied,
-		fairness.ErrThrottled:    audit.Failed,
+		admission.ErrThrottled:   audit.Failed,
 		fmt.Errorf("%w: %w", replica.ErrNotSent, context.Canceled): audit.Failed,
 		fmt.Errorf("%w: %w", replica.ErrUnknown, context.Canceled): audit.Unknown,
 	} {

@@ -9,7 +9,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // fragmentOverheadBytes plus the maximum request size is the size above which a watch response is
@@ -35,7 +34,7 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 	stream := s.hub.NewRecheckedStream(permit, func(key, end []byte) error {
 		return access.Recheck(mayRead(key, end))
 	})
-	stream.Client = budget.ClientAt(auth.CallerFrom(ctx).Client.Address())
+	stream.Slots = s.admission.Watchers(auth.CallerFrom(ctx).Client)
 	return stream
 }
 

@@ -54,11 +54,7 @@ func (w *pendingWrite) start() {
 	if w.err = command.Check(req); w.err != nil {
 		return
 	}
-	if store.MayHaveLargeResponse(req) || s.needsMemoryCheck(req) || s.needsHistoryCheck(req) {
-		w.err = ErrSlow // Resume reserves memory for the response, or runs the check
-		return
-	}
-	if s.setup.delays(w.who) {
+	if store.MayHaveLargeResponse(req) || s.setup.delays(w.who) {
 		w.err = ErrSlow
 		return
 	}
@@ -160,12 +156,6 @@ func (w *pendingWrite) Resume(ctx context.Context) {
 		return
 	}
 	by, err := w.server.authorizer.Sign(ctx, w.who, w.req)
-	if err == nil && w.server.needsMemoryCheck(w.req) {
-		err = w.server.admitToMemory(ctx, w.req)
-	}
-	if err == nil && w.server.needsHistoryCheck(w.req) {
-		err = w.server.checkHistoryShare(w.req)
-	}
 	if err == nil && store.MayHaveLargeResponse(w.req) {
 		err = w.server.store.ReserveResponse(ctx, w.req)
 	}

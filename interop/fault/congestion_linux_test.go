@@ -3,7 +3,6 @@ package fault
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"flag"
 	"fmt"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -122,9 +120,6 @@ func TestManyLeases(t *testing.T) {
 // holdLease grants a lease and keeps it alive. It increments lost when the client gives it up.
 func holdLease(ctx context.Context, lessor clientv3.Lease, ttl int64, lost *atomic.Int64) error {
 	granted, err := lessor.Grant(ctx, ttl)
-	for errors.Is(err, rpctypes.ErrTooManyRequests) { // throttled while renewals are slow
-		granted, err = lessor.Grant(ctx, ttl)
-	}
 	if err != nil {
 		return err
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -115,7 +115,7 @@ type handler struct {
 	tickets      tickets
 	// streams counts the open cluster status streams (see serveEvents), and changes counts the open
 	// streams of key changes.
-	streams, changes *budget.Pool
+	streams, changes *admission.Pool
 	// subtreeSlot is held while a subtree request runs.
 	subtreeSlot chan struct{}
 }
@@ -124,8 +124,8 @@ type handler struct {
 // enabled, each API endpoint checks the caller's permissions.
 func New(m Member, cfg Config) http.Handler {
 	h := &handler{member: m, cfg: cfg, views: newViewCache(m.View)}
-	h.streams = budget.NewFixedPool("console event streams", maxStreams)
-	h.changes = budget.NewFixedPool("console change streams", maxStreams)
+	h.streams = admission.NewPool("console event streams", maxStreams)
+	h.changes = admission.NewPool("console change streams", maxStreams)
 	h.subtreeSlot = make(chan struct{}, 1)
 	if cfg.History != nil {
 		m.ServeReport(metricsReport, h.reportMetrics)

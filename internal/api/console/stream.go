@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 const (
@@ -30,13 +30,13 @@ type sender struct {
 
 // serveStream runs an event stream, unless maxStreams of its kind are already open.
 func (h *handler) serveStream(
-	w http.ResponseWriter, r *http.Request, streams *budget.Pool, run func(*sender),
+	w http.ResponseWriter, r *http.Request, streams *admission.Pool, run func(*sender),
 ) {
 	if r.Method == http.MethodHead {
 		w.Header().Set("Content-Type", "text/event-stream")
 		return
 	}
-	client := budget.ClientAt(r.RemoteAddr)
+	client := admission.HostAt(r.RemoteAddr)
 	if !streams.Acquire(client, h.cfg.Logger) {
 		w.Header().Set("Retry-After", "1")
 		fail(w, http.StatusTooManyRequests, "overloaded",

@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -153,7 +153,7 @@ var table = []struct {
 	{auth.ErrInvalidManagement, rpctypes.ErrGRPCInvalidAuthMgmt},
 
 	// Size and rate limits.
-	{fairness.ErrThrottled, rpctypes.ErrGRPCRequestTooManyRequests},
+	{admission.ErrThrottled, rpctypes.ErrGRPCRequestTooManyRequests},
 	{audit.ErrUnavailable, rpctypes.ErrGRPCRequestTooManyRequests},
 	{auth.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{server.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},
@@ -162,14 +162,17 @@ var table = []struct {
 	{replica.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{replica.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrExhausted, rpctypes.ErrGRPCRequestTooManyRequests},
-	{budget.ErrOutOfMemory, status.Error(codes.ResourceExhausted, budget.ErrOutOfMemory.Error())},
 	{
-		budget.ErrDeleteTooLarge,
-		status.Error(codes.ResourceExhausted, budget.ErrDeleteTooLarge.Error()),
+		admission.ErrOutOfMemory,
+		status.Error(codes.ResourceExhausted, admission.ErrOutOfMemory.Error()),
 	},
 	{
-		server.ErrTooManyLeases,
-		status.Error(codes.ResourceExhausted, server.ErrTooManyLeases.Error()),
+		admission.ErrDeleteTooLarge,
+		status.Error(codes.ResourceExhausted, admission.ErrDeleteTooLarge.Error()),
+	},
+	{
+		admission.ErrTooManyLeases,
+		status.Error(codes.ResourceExhausted, admission.ErrTooManyLeases.Error()),
 	},
 	{budget.ErrTooLarge, status.Error(codes.ResourceExhausted, budget.ErrTooLarge.Error())},
 

@@ -138,7 +138,7 @@ func (c *inlineCall) end(resp proto.Message, err error) (proto.Message, error) {
 		c.options.Observer.CallEnded(c.method, c.began, err)
 	}
 	if c.options.Log != nil {
-		// Leave out the time in the scheduler's queue, or a throttled client would flood the log.
+		// Leave out the wait for admission, or a throttled client would flood the log.
 		began := c.began.Add(server.QueuedFor(c.PendingRequest))
 		c.options.Log.record(c.ctx,
 			completedRequest{c.method, began, c.consensusTime, c.req, resp, err},

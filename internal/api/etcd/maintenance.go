@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 // maintenance implements the etcdserverpb.Maintenance service.
@@ -60,5 +60,5 @@ func (s *maintenance) Snapshot(
 ) error {
 	ctx := stream.Context()
 	abort := func() { grpcserver.Abort(ctx) }
-	return toStatus(s.member.Snapshot(server.WithAbort(ctx, abort), stream.Send))
+	return toStatus(s.member.Snapshot(admission.WithAbort(ctx, abort), stream.Send))
 }

@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -107,6 +108,7 @@ func pump(
 	ctx context.Context, stream *watch.Stream,
 	visit func(e mvcc.Event, revision int64) (more bool, err error),
 ) error {
+	grpcserver.Park(ctx)
 	for {
 		for r := stream.Next(); r != nil; r = stream.Next() {
 			switch {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -31,10 +32,8 @@ type Options struct {
 	// PingIdle disables them.
 	PingIdle    time.Duration
 	PingTimeout time.Duration
-	// Requests, Responses and Handlers limit the memory of all connections together; see
-	// grpcserver.Config.
-	Requests, Responses *budget.Budget
-	Handlers            *budget.Pool
+	// Admission limits the memory and the streams of all connections together.
+	Admission *admission.Cluster
 	// Joined is closed once the member has joined its cluster. Until then, clients that have other
 	// endpoints are redirected to them. If Joined is nil, all clients are served from the start.
 	Joined <-chan struct{}
@@ -104,11 +103,15 @@ func NewServer(m Member, o Options) *grpcserver.Server {
 		PingTimeout: o.PingTimeout,
 		Shared:      func(conn net.Conn) bool { return conn.RemoteAddr().Network() == inProcess },
 		Unary:       o.Unary, Stream: o.Stream, Inline: o.inline(m), Stats: o.Stats, Count: o.Count,
-		Logger:   o.Logger,
-		Requests: o.Requests, Responses: o.Responses, Handlers: o.Handlers,
+		Logger:         o.Logger,
 		ResponseFactor: responseFactor,
 		ErrBusy:        rpctypes.ErrGRPCRequestTooManyRequests,
 		ErrTooComplex:  rpctypes.ErrGRPCTooManyOps,
+	}
+	if a := o.Admission; a != nil {
+		b := a.Budgets
+		cfg.Requests, cfg.Responses, cfg.Backlog = b.Requests, b.Responses, b.Backlog
+		cfg.Handlers = func(remote net.Addr) budget.Slots { return a.Streams(remote.String()) }
 	}
 	if o.Joined != nil {
 		cfg.Gate = &grpcserver.Gate{Ready: o.Joined, Admit: admitBeforeJoin}

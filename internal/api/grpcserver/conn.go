@@ -85,8 +85,8 @@ type conn struct {
 	// and of the headers of all calls.
 	unread int
 
-	client          budget.Client // the zero value if shared is set
-	shared          bool          // the connection carries many clients; see Config.Shared
+	handlers        budget.Slots // nil if there is no limit
+	shared          bool         // the connection carries many clients; see Config.Shared
 	resets          int
 	resetsDecayedAt time.Time // time up to which resets has decayed
 	freePings       bool      // the ping rate is not limited
@@ -118,7 +118,10 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.freePings = secure && s.handler != nil
 	c.shared = s.cfg.Shared != nil && s.cfg.Shared(nc)
 	if !c.shared {
-		c.gate, c.client = s.cfg.Gate, budget.NewClient(nc.RemoteAddr())
+		c.gate = s.cfg.Gate
+	}
+	if s.cfg.Handlers != nil {
+		c.handlers = s.cfg.Handlers(nc.RemoteAddr())
 	}
 	c.ctx, c.cancel = context.WithCancelCause(peer.NewContext(portmux.WithDrain(s.ctx, nc), p))
 	c.fr = http2.NewFramer(&c.writer, bufferedReader{c})
@@ -204,6 +207,7 @@ func (c *conn) readAll() error {
 			}
 		}
 		if err == nil {
+			c.pushBack()
 			err = c.err
 		}
 		if err == nil && len(c.out) > maxOutBytes+maxControlBytes {

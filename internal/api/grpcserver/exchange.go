@@ -69,7 +69,7 @@ func (c *conn) onHTTPRequest(st *stream) {
 // runExchange runs the HTTP handler and completes the response.
 func (c *conn) runExchange(x *exchange) {
 	defer c.s.running.Done()
-	defer c.s.cfg.Handlers.Release(c.client)
+	defer c.removeHandler()
 	var err error
 	x.request, err = x.newRequest()
 	x.response = newResponse(x)

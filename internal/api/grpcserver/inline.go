@@ -254,7 +254,7 @@ func (c *conn) sendResult(p pendingCall, a callResult) {
 		return
 	default:
 		st.openContext()
-		c.addWorking(st, goroutineBytes)
+		c.addGoroutine(st)
 		c.s.running.Add(1)
 		go c.runSlow(p)
 		return

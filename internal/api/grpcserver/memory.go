@@ -28,8 +28,10 @@ const (
 
 // usage is a connection's share of the server's budgets. conn.mu guards it.
 type usage struct {
-	working         int // bytes of open calls and of the requests that handlers hold
-	retained        int // bytes of responses that wait for the client
+	working         int  // bytes of open calls and of the requests that handlers hold
+	retained        int  // bytes of responses that wait for the client
+	executing       int  // the part of working from unary calls that end without further input
+	stuck           bool // none of those calls has ended since pushBack timed out
 	requestsCharged int
 	backlogCharged  int
 	reclaimedAt     time.Time
@@ -122,7 +124,7 @@ func (c *conn) addRetained(st *stream, n int) {
 // chargeBacklog updates the connection's charge to Config.Responses. mu is held.
 func (c *conn) chargeBacklog() {
 	if want := c.retained &^ (chargeStep - 1); want != c.backlogCharged {
-		c.s.backlog.Add(int64(want - c.backlogCharged))
+		c.s.cfg.Backlog.Add(int64(want - c.backlogCharged))
 		c.s.cfg.Responses.Add(int64(want - c.backlogCharged))
 		c.backlogCharged = want
 	}
@@ -159,14 +161,82 @@ func (s *Server) reclaim() {
 }
 
 // addHandler counts a new handler of a stream or HTTP request, if Config.Handlers allows one.
-func (c *conn) addHandler() bool { return c.s.cfg.Handlers.Acquire(c.client, c.s.cfg.Logger) }
+func (c *conn) addHandler() bool { return c.handlers == nil || c.handlers.Acquire() }
+
+func (c *conn) removeHandler() {
+	if c.handlers != nil {
+		c.handlers.Release()
+	}
+}
+
+// Park declares that the call of ctx is about to block for an unlimited time, and no longer uses
+// the results that it has read. The call releases their memory, and from then on counts as a stream
+// instead of a request. Park does nothing unless ctx belongs to a call of a Server.
+func Park(ctx context.Context) {
+	t, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream)
+	if !ok {
+		return
+	}
+	st, c := (*stream)(t), t.c
+	st.response.Release()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.setExecuting(st, 0)
+	c.writable.Broadcast()
+	if !st.isStreaming() && !st.parked && !st.closed && c.addHandler() {
+		st.parked = true
+		c.addWorking(st, -goroutineBytes-callBytes)
+	}
+}
+
+// addGoroutine charges the goroutine of a unary call. mu is held.
+func (c *conn) addGoroutine(st *stream) {
+	if c.addWorking(st, goroutineBytes); !st.closed {
+		c.setExecuting(st, st.executing+goroutineBytes)
+	}
+}
+
+// setExecuting sets a call's part of usage.executing. mu is held.
+func (c *conn) setExecuting(st *stream, n int) {
+	c.stuck = c.stuck && n >= st.executing
+	c.executing += n - st.executing
+	st.executing = n
+}
+
+// pushBack stops reading a connection while the request budget is nearly full and the connection's
+// own calls are about to free some of it. The client then waits instead of being rejected. Pings
+// and cancellations wait too, so the pause ends if the calls do not. mu is held, and released while
+// waiting.
+func (c *conn) pushBack() {
+	if !c.mustPushBack() {
+		return
+	}
+	c.flushSoon()
+	defer time.AfterFunc(c.s.cfg.StallTimeout/5, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.stuck = true
+		c.writable.Broadcast()
+	}).Stop()
+	for c.mustPushBack() {
+		c.writable.Wait()
+	}
+}
+
+// mustPushBack is false while a response waits, because that requires the client's WINDOW_UPDATE.
+// It is also false if other servers that share the budget hold nearly all of it.
+func (c *conn) mustPushBack() bool {
+	b := c.s.cfg.Requests
+	return c.executing > budget.SmallBytes && b.NearlyFull() && b.Held() > b.Used()/16 &&
+		!c.stuck && c.queued == 0 && !c.shared && c.err == nil
+}
 
 // admitsBacklog reports whether st may keep n bytes that wait for its client. Clients that have
 // stopped reading must bear the shortage that they cause. Their streams are therefore reset before
 // the budget is full, and a stream that has recently caught up may exceed it by a quarter. mu is
 // held.
 func (c *conn) admitsBacklog(st *stream, n int) bool {
-	b := c.s.backlog
+	b := c.s.cfg.Backlog
 	c.s.evictSoon()
 	if time.Since(st.resumedAt) < c.s.cfg.StallTimeout {
 		return b.Admits(int64(n)) || b.Used() <= b.Limit()/4*5
@@ -182,14 +252,14 @@ func (st *stream) isStreaming() bool { return st.method != nil && st.method.stre
 // other clients' writes to be rejected.
 func (s *Server) stalledLimit() int64 {
 	if s.cfg.Responses.UnderPressure() {
-		return s.backlog.Limit() / pressureShare
+		return s.cfg.Backlog.Limit() / pressureShare
 	}
-	return s.backlog.Limit()
+	return s.cfg.Backlog.Limit()
 }
 
 // evictSoon starts evictStalled if the unsent responses are close to their limit.
 func (s *Server) evictSoon() {
-	if s.backlog.Used() > s.stalledLimit()/4*3 && s.evicting.CompareAndSwap(false, true) {
+	if s.cfg.Backlog.Used() > s.stalledLimit()/4*3 && s.evicting.CompareAndSwap(false, true) {
 		go s.evictStalled()
 	}
 }
@@ -199,7 +269,7 @@ func (s *Server) evictSoon() {
 // time too, and are then reset without waiting for another client to need the memory.
 func (s *Server) evictStalled() {
 	defer s.evicting.Store(false)
-	if s.resetStalledStreams(); s.backlog.Used() <= s.stalledLimit()/4*3 {
+	if s.resetStalledStreams(); s.cfg.Backlog.Used() <= s.stalledLimit()/4*3 {
 		return
 	}
 	select {
@@ -215,7 +285,7 @@ func (s *Server) resetStalledStreams() {
 		for _, st := range c.streams {
 			if st.isStreaming() && len(st.waiting) > 0 &&
 				time.Since(st.progressAt) >= s.cfg.StallTimeout/5 &&
-				s.backlog.Used() > s.stalledLimit()/2 {
+				s.cfg.Backlog.Used() > s.stalledLimit()/2 {
 				c.reset(st.id, http2.ErrCodeInternal)
 				c.flushSoon()
 			}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -207,7 +209,7 @@ func TestExpansionIsChargedBeforeDecoding(t *testing.T) {
 
 func TestHandlersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := dialInMemory(t, serveInMemory(t, Config{Handlers: budget.NewPool("streams", 1)}))
+		c := dialInMemory(t, serveInMemory(t, Config{Handlers: new(oneSlot).of}))
 		echo := func(ctx context.Context) error {
 			st, err := c.NewStream(ctx, &echoDesc.Streams[0], "/test.Echo/Stream")
 			if err != nil {
@@ -253,4 +255,65 @@ func nestedMessages(m protoreflect.Message) (n int) {
 		}
 	}
 	return n
+}
+
+// oneSlot implements budget.Slots.
+type oneSlot struct{ taken atomic.Bool }
+
+func (s *oneSlot) Acquire() bool { return !s.taken.Swap(true) }
+func (s *oneSlot) Release()      { s.taken.Store(false) }
+
+func (s *oneSlot) of(net.Addr) budget.Slots { return s }
+
+// before returns interceptors that call f before each unary handler.
+func before(f func(context.Context)) []grpc.UnaryServerInterceptor {
+	return []grpc.UnaryServerInterceptor{func(
+		ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+	) (any, error) {
+		f(ctx)
+		return handle(ctx, req)
+	}}
+}
+
+func TestBurstWaitsForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialInMemory(t, serveInMemory(t, Config{
+			Requests: budget.New(2 << 20),
+			Unary:    before(func(context.Context) { <-time.After(100 * time.Millisecond) }),
+		}))
+		var calls sync.WaitGroup
+		var failed atomic.Int32
+		for range 1000 {
+			calls.Go(func() {
+				if _, err := call(t.Context(), c, "small"); err != nil {
+					failed.Add(1)
+				}
+			})
+		}
+		if calls.Wait(); failed.Load() > 0 {
+			t.Errorf("%d calls failed", failed.Load())
+		}
+	})
+}
+
+func TestParkedCallsHoldNoReservation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests, responses, parked := budget.New(1<<20), budget.New(1<<20), new(atomic.Int32)
+		c := dialInMemory(t, serveInMemory(t, Config{
+			Requests: requests, Responses: responses, Unary: before(func(ctx context.Context) {
+				if budget.FromContext(ctx).Use(ctx, 500<<10) == nil {
+					Park(ctx)
+					parked.Add(1)
+				}
+			}),
+		}))
+		for range 300 {
+			go func() { _, _ = call(t.Context(), c, "wait") }() // ends with the test
+			synctest.Wait()
+		}
+		if parked.Load() != 300 || responses.Used() != 0 || requests.NearlyFull() {
+			t.Errorf("%d calls hold %d and %d bytes", parked.Load(), requests.Used(),
+				responses.Used())
+		}
+	})
 }

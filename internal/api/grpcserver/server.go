@@ -46,7 +46,8 @@ type Config struct {
 	MaxUnreadBytes int
 
 	// Requests is charged for the requests of all connections, including their decompressed and
-	// decoded forms. When it is exhausted, calls fail with ErrBusy.
+	// decoded forms. When it is nearly full, busy connections are not read, and when it is
+	// exhausted, calls fail with ErrBusy.
 	Requests *budget.Budget
 	// Responses is charged for unsent responses. The context of a gRPC handler carries a
 	// budget.Reservation, which is released when the handler's response is queued.
@@ -54,8 +55,13 @@ type Config struct {
 	// ResponseFactor returns, given a call's metadata, the factor by which the call's charges to
 	// Responses are multiplied. If ResponseFactor is nil, the factor is 1.
 	ResponseFactor func(metadata.MD) int64
-	// Handlers limits the running handlers of streams and HTTP requests on all connections.
-	Handlers *budget.Pool
+	// Backlog counts only the unsent responses in Responses. Memory for the response to a write
+	// cannot be reserved in advance, so responses are dropped when the unsent ones alone fill that
+	// budget.
+	Backlog *budget.Budget
+	// Handlers, if not nil, returns the slots of a new connection. Each running handler of a stream
+	// or an HTTP request takes one, as does a call after Park.
+	Handlers func(remote net.Addr) budget.Slots
 	// ErrBusy is the status returned when a memory budget is exhausted, and ErrTooComplex the
 	// status for a request with more than MaxElements.
 	ErrBusy, ErrTooComplex error
@@ -143,7 +149,7 @@ func (c Config) withDefaults() Config {
 	limits := budget.LimitsFor(0, c.MaxRequestBytes)
 	set(&c.Requests, budget.New(limits.RequestBytes))
 	set(&c.Responses, budget.New(limits.ResponseBytes))
-	set(&c.Handlers, budget.NewPool("streams", limits.Streams))
+	set(&c.Backlog, budget.New(c.Responses.Limit()))
 	set(&c.ErrBusy, status.Error(codes.ResourceExhausted, budget.ErrExhausted.Error()))
 	set(&c.ErrTooComplex, status.Error(codes.InvalidArgument,
 		"the request has too many elements or is nested too deeply: split it"))
@@ -186,10 +192,6 @@ type Server struct {
 	running  sync.WaitGroup // connections and handlers
 	handler  http.Handler   // serves non-gRPC requests; may be nil
 	evicting atomic.Bool    // evictStalled is running
-	// backlog counts only the unsent responses in Config.Responses. Memory for the response to a
-	// write cannot be reserved in advance, so responses are dropped when the unsent ones alone fill
-	// that budget.
-	backlog *budget.Budget
 
 	mu        sync.Mutex
 	services  map[string]grpc.ServiceInfo
@@ -212,9 +214,8 @@ func NewServer(cfg Config) *Server {
 		conns:     make(map[*conn]struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.backlog = budget.New(s.cfg.Responses.Limit())
-	for _, b := range []*budget.Budget{s.cfg.Requests, s.cfg.Responses, s.backlog} {
-		b.OnShortage(s.reclaim)
+	for _, b := range []*budget.Budget{s.cfg.Requests, s.cfg.Responses, s.cfg.Backlog} {
+		b.OnShortage(s.ctx, s.reclaim)
 	}
 	return s
 }

@@ -47,6 +47,8 @@ type stream struct {
 	// Memory accounting; see memory.go.
 	working    int
 	retained   int
+	executing  int
+	parked     bool
 	resumedAt  time.Time           // when the client last read everything that had been waiting
 	progressAt time.Time           // when data last arrived or was sent
 	response   *budget.Reservation // nil until openContext is called
@@ -493,6 +495,7 @@ func (c *conn) startUnary(st *stream) error {
 	st.inbox, st.first[0] = nil, nil
 	c.consume(st, len(message))
 	c.addWorking(st, len(message))
+	c.setExecuting(st, len(message)+callBytes)
 	if c.passGate(st, message) && !c.beginInline(st, message) {
 		c.startHandler(st, message)
 	}
@@ -508,7 +511,7 @@ func (c *conn) startHandler(st *stream, message []byte) {
 	}
 	st.openContext()
 	st.started = true
-	c.addWorking(st, goroutineBytes)
+	c.addGoroutine(st)
 	c.s.running.Add(1)
 	go c.runCall(st, message)
 }
@@ -552,7 +555,7 @@ func (c *conn) finishUnary(st *stream, resp any, err error) {
 // runStream runs the handler of a stream.
 func (c *conn) runStream(st *stream) {
 	defer c.s.running.Done()
-	defer c.s.cfg.Handlers.Release(c.client)
+	defer c.removeHandler()
 	var err error
 	if d, handler := st.method.stream, st.method.stream.Handler; c.s.cfg.stream != nil {
 		info := &grpc.StreamServerInfo{
@@ -581,6 +584,9 @@ func (c *conn) handlerDone(st *stream) {
 	}
 	st.cancel(nil)
 	st.response.Release()
+	if st.parked {
+		c.removeHandler()
+	}
 }
 
 // sendStatus completes a call with a gRPC status. mu is held.

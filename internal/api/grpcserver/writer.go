@@ -415,6 +415,7 @@ func (c *conn) remove(st *stream) {
 	st.closed = true
 	c.unread -= st.buffered
 	c.working -= st.working
+	c.setExecuting(st, 0)
 	st.held, st.buffered, st.working = 0, 0, 0
 	c.chargeRequests()
 	st.inbox, st.part = nil, nil

@@ -59,8 +59,8 @@ func WithDrain(ctx context.Context, conn net.Conn) context.Context {
 		switch c := conn.(type) {
 		case *forwardedConn:
 			return context.WithValue(ctx, drainKey{}, c.draining)
-		case interface{ unwrap() net.Conn }:
-			conn = c.unwrap()
+		case interface{ NetConn() net.Conn }:
+			conn = c.NetConn()
 		default:
 			return ctx
 		}

@@ -406,5 +406,5 @@ func (c *replayConn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// unwrap returns the underlying connection.
-func (c *replayConn) unwrap() net.Conn { return c.Conn }
+// NetConn returns the underlying connection.
+func (c *replayConn) NetConn() net.Conn { return c.Conn }

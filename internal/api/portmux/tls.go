@@ -19,8 +19,8 @@ func State(conn net.Conn) *tls.ConnectionState {
 			return &state
 		case *forwardedConn:
 			return c.state
-		case interface{ unwrap() net.Conn }:
-			conn = c.unwrap()
+		case interface{ NetConn() net.Conn }:
+			conn = c.NetConn()
 		default:
 			return nil
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -63,7 +63,7 @@ var table = []struct {
 		},
 	},
 	{
-		fairness.ErrThrottled,
+		admission.ErrThrottled,
 		apiError{
 			http.StatusTooManyRequests, "throttled",
 			"this client exceeds its rate limit or its fair share of an overloaded cluster: " +
@@ -75,20 +75,20 @@ var table = []struct {
 		apiError{http.StatusServiceUnavailable, "audit_log", audit.ErrUnavailable.Error()},
 	},
 	{
-		server.ErrTooManyLeases,
-		apiError{http.StatusTooManyRequests, "overloaded", server.ErrTooManyLeases.Error()},
+		admission.ErrTooManyLeases,
+		apiError{http.StatusTooManyRequests, "overloaded", admission.ErrTooManyLeases.Error()},
 	},
 	{
 		budget.ErrExhausted,
 		apiError{http.StatusTooManyRequests, "overloaded", budget.ErrExhausted.Error()},
 	},
 	{
-		budget.ErrOutOfMemory,
-		apiError{http.StatusInsufficientStorage, "no_memory", budget.ErrOutOfMemory.Error()},
+		admission.ErrOutOfMemory,
+		apiError{http.StatusInsufficientStorage, "no_memory", admission.ErrOutOfMemory.Error()},
 	},
 	{
-		budget.ErrDeleteTooLarge,
-		apiError{http.StatusInsufficientStorage, "no_memory", budget.ErrDeleteTooLarge.Error()},
+		admission.ErrDeleteTooLarge,
+		apiError{http.StatusInsufficientStorage, "no_memory", admission.ErrDeleteTooLarge.Error()},
 	},
 	{
 		budget.ErrTooLarge,

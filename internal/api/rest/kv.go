@@ -15,13 +15,13 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -60,7 +60,7 @@ const (
 // kvHandler serves /kv/.
 type kvHandler struct {
 	member  Member
-	watches *budget.Pool
+	watches *admission.Pool
 	log     *slog.Logger
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 // Watch limits.
@@ -52,7 +52,7 @@ func (c *call) watch(h *kvHandler) error {
 	if c.limit != 0 || c.stale || c.ifMatch.given || c.ifNone.given {
 		return badRequest("watch does not accept limit, stale, If-Match or If-None-Match")
 	}
-	client := budget.ClientAt(c.request.RemoteAddr)
+	client := admission.HostAt(c.request.RemoteAddr)
 	if !h.watches.Acquire(client, h.log) {
 		return &apiError{
 			http.StatusTooManyRequests, "overloaded",

@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 // follow opens a watch. It returns a function that reads the next event as one line, and the
@@ -155,17 +155,17 @@ func TestWatchIsAuthorized(t *testing.T) {
 
 // TestWatchLimit checks that the limit is enforced and that a closed watch frees its slot.
 func TestWatchLimit(t *testing.T) {
-	h := &kvHandler{member: newFakeMember(t), watches: budget.NewFixedPool("watches", 1)}
-	h.watches.Acquire(budget.Client{}, nil)
+	h := &kvHandler{member: newFakeMember(t), watches: admission.NewPool("watches", 1)}
+	h.watches.Acquire(admission.HostAt("192.0.2.1:1"), nil)
 	if w := send(t, h, http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusTooManyRequests {
 		t.Errorf("a watch above the limit: %d %s", w.Code, w.Body)
 	}
-	h.watches.Release(budget.Client{})
+	h.watches.Release(admission.HostAt("192.0.2.1:1"))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
-	if n, _, _ := h.watches.Usage(); w.Code != http.StatusOK || n != 0 {
+	if n := h.watches.Usage(admission.Root).Used; w.Code != http.StatusOK || n != 0 {
 		t.Errorf("the last allowed watch: status %d, and %d watches afterward", w.Code, n)
 	}
 }

@@ -79,6 +79,13 @@ func (s *Store) MemoryUse() MemoryUse {
 	}
 }
 
+// IndexBytes is MemoryUse.Index. Unlike MemoryUse, it never waits for the disk.
+func (s *Store) IndexBytes() int64 {
+	g := s.generation()
+	defer s.release(g)
+	return g.state.IndexBytes()
+}
+
 // IndexPressureBytes returns the memory of the key index that can justify a compaction. Once the
 // index of the history can move to disk, a compaction frees only what has stayed in memory.
 func (s *Store) IndexPressureBytes() int64 {

@@ -154,6 +154,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		FormatMajorVersion:    o.formats[0].format, // a database that has a newer format keeps it
 		MemTableSize:          o.MemTableBytes,
 		MaxOpenFiles:          o.OpenTables,
+		FileCache:             o.FileCache,
 		ErrorIfNotExists:      mustExist,
 		ErrorIfExists:         !mustExist,
 		L0CompactionThreshold: 4,

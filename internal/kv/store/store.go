@@ -44,6 +44,8 @@ type Options struct {
 	// OpenTables is the approximate limit on the number of open database files. 0 selects Pebble's
 	// default.
 	OpenTables int
+	// FileCache, if set, holds the open files of several databases, and replaces OpenTables.
+	FileCache *pebble.FileCache
 	// ValueCacheBytes is the size of the value cache; see mvcc.Options.
 	ValueCacheBytes int64
 	// LongKeys is the approximate number of keys that one Apply call may touch while it blocks

@@ -9,12 +9,18 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
+// oneSlot implements budget.Slots.
+type oneSlot struct{ taken atomic.Bool }
+
+func (s *oneSlot) Acquire() bool { return !s.taken.Swap(true) }
+func (s *oneSlot) Release()      { s.taken.Store(false) }
+
 func TestStreamsShareTheWatcherLimit(t *testing.T) {
-	w := newWorld(Options{Watchers: budget.NewPool("watchers", 1)})
+	w, slots := newWorld(Options{}), new(oneSlot)
 	first, second := w.hub.NewStream(), w.hub.NewStream()
+	first.Slots, second.Slots = slots, slots
 	first.Create(Spec{Key: []byte("a")})
 	second.Create(Spec{Key: []byte("a")})
 	if r := second.Next(); !errors.Is(r.Reason, ErrMemberFull) {
@@ -125,19 +131,5 @@ func TestDeliveredHistoryIsReleased(t *testing.T) {
 	s.Next() // the confirmation
 	if r := s.Next(); r.EventCount() != 1 || len(s.behind) != 1 || s.chunk.events != nil {
 		t.Errorf("after %s, the stream holds %d events", show(r), len(s.chunk.events))
-	}
-}
-
-func TestOneClientLeavesWatchersForOthers(t *testing.T) {
-	w := newWorld(Options{Watchers: budget.NewPool("watchers", 18)})
-	for range 18 {
-		leaking := w.hub.NewStream()
-		leaking.Client = budget.ClientAt("10.0.0.1:1")
-		leaking.Create(Spec{Key: []byte("a")})
-	}
-	other := w.hub.NewStream()
-	other.Create(Spec{Key: []byte("a")})
-	if r := other.Next(); r.Reason != nil {
-		t.Errorf("another stream: %s", show(r))
 	}
 }

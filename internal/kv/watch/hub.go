@@ -2,7 +2,6 @@ package watch
 
 import (
 	"errors"
-	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // Source provides the data that a hub does not have in memory. Its methods must be safe for
@@ -40,9 +38,6 @@ type Options struct {
 	FragmentBytes int
 	// StreamWatchers limits the number of watchers on one stream.
 	StreamWatchers int
-	// Watchers, if set, limits the watchers of all streams. Logger receives its warnings.
-	Watchers *budget.Pool
-	Logger   *slog.Logger
 	// RevisionBytes limits the events of one revision that a watcher receives, including previous
 	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
 	// limit.
@@ -239,8 +234,8 @@ func (h *Hub) forget(w *watcher) {
 	if w.prevAfter != noPrev {
 		h.prevWatchers.Add(-1)
 	}
-	if pool := h.opts.Watchers; pool != nil {
-		pool.Release(w.stream.Client)
+	if slots := w.stream.Slots; slots != nil {
+		slots.Release()
 	}
 	if !w.singleKey {
 		h.ranges.remove(w)

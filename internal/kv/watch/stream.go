@@ -18,8 +18,8 @@ const closeBatch = 1024
 // Stream holds the watchers of one client. Only one goroutine may call Next and NotifyAdvance. The
 // other methods are safe for concurrent use.
 type Stream struct {
-	// Client is charged for the watchers. Set it before the first Create.
-	Client budget.Client
+	// Slots, if not nil, limits the watchers. Set it before the first Create.
+	Slots budget.Slots
 
 	hub *Hub
 	// permit, if not nil, returns an error for a watcher that must not be created. It is called
@@ -262,7 +262,7 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	} else if s.watchers[w.id] != nil {
 		return nil, ErrDuplicateID
 	}
-	if o := &s.hub.opts; o.Watchers != nil && !o.Watchers.Acquire(s.Client, o.Logger) {
+	if s.Slots != nil && !s.Slots.Acquire() {
 		return nil, ErrMemberFull
 	}
 	if w.next = spec.Start; w.next == 0 {

@@ -32,7 +32,7 @@ var effects = map[string]struct {
 	},
 	"user-rate-limits": {
 		"--user-rate-limits=a=b=5,*=9", func(s *node.Config) any { return s.Server.Fairness },
-		"{false map[] 0 <nil>}", "{false map[a=b:5 root:0] 9 <nil>}",
+		"{false map[] 0}", "{false map[a=b:5 root:0] 9}",
 	},
 	"audit-log": {"--audit-log=a", auditConfig, "<nil>", "&{a 104857600 10 <nil> [] false}"},
 	"audit-log-reads": {

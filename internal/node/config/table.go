@@ -568,7 +568,7 @@ var table = []Flag{
 			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +
 			"the container's memory limit, if any; off: no budget)"},
 	{Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
-		Help: "Under overload, throttle the heaviest users (without authentication, " +
+		Help: "While CPU time is short, queue the heaviest users (without authentication, " +
 			"certificate names or hosts) so that lighter ones keep their latency"},
 	{Name: "user-rate-limits", Kind: List, Group: Own, Common: true,
 		Help: "Maximum request cost per second on this member, by user, such as " +

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -23,7 +23,7 @@ const everyone = "*"
 
 // addFairness converts --fair-scheduling and --user-rate-limits.
 func (s *builder) addFairness() error {
-	c := fairness.Config{Disabled: !s.flags.Bool("fair-scheduling")}
+	c := admission.Fairness{Disabled: !s.flags.Bool("fair-scheduling")}
 	limits := make(map[string]float64)
 	for _, item := range s.flags.List("user-rate-limits") {
 		i := strings.LastIndexByte(item, '=')

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -56,7 +57,7 @@ func TestEarlyCollectionRespectsLimits(t *testing.T) {
 		if now.overhead = now.goal - now.objects; m.update(now) || m.limit > limits.UsableBytes {
 			t.Errorf("GOMEMLIMIT=%d: a limit of %d at the real goal", gomemlimit, m.limit)
 		}
-		m.used.Store(limits.Threshold(budget.Throttling))
+		m.used.Store(admission.Throttling.Threshold(limits))
 		if m.update(now) {
 			t.Error("a collection started early although writes are throttled")
 		}

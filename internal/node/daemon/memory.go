@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -204,7 +205,7 @@ const (
 // isStale reports whether the size of the live heap must be measured again. A member that rejects
 // writes allocates little, so the runtime would not notice for minutes that memory was freed.
 func (m *memoryManager) isStale() bool {
-	return m.limits.TotalBytes != 0 && m.used.Load() >= m.limits.Threshold(budget.Shrinking) &&
+	return m.limits.TotalBytes != 0 && m.used.Load() >= admission.Shrinking.Threshold(m.limits) &&
 		time.Since(m.collectedAt) >= minStaleAge+time.Duration(m.last.scannable/staleScanRate)*
 			time.Second
 }
@@ -218,7 +219,7 @@ func (m *memoryManager) update(now heapUse) (collect bool) {
 	m.rate, m.last = max(rate, m.rate-m.rate/16), now
 	// An early collection takes longer, so more garbage counts as in use. Under pressure, that
 	// could make the member reject writes.
-	pressed := m.limits.TotalBytes != 0 && m.used.Load() >= m.limits.Threshold(budget.Throttling)
+	pressed := m.limits.TotalBytes != 0 && m.used.Load() >= admission.Throttling.Threshold(m.limits)
 	collect = m.tuneGC && !m.loading && !pressed && m.early.begin(now, rate)
 	m.adjust(now)
 	return collect

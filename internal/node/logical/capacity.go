@@ -26,7 +26,13 @@ const (
 // capacity returns what this machine has left once all members that it should have are running.
 func (m *Machine) capacity() *clusterspb.MachineCapacity {
 	c := new(clusterspb.MachineCapacity)
-	// CONTROLLER
+	left := m.cfg.Root.Controller.Capacity()
+	if left.MemoryBytes != 0 {
+		c.MemoryBytes = &left.FreeMemoryBytes
+	}
+	if left.Files != 0 {
+		c.Files = &left.FreeFiles
+	}
 	if disk, err := m.files.fs.GetDiskUsage(m.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}

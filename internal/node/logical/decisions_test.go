@@ -68,14 +68,6 @@ func TestMachineWithoutTheArchive(t *testing.T) {
 	}
 }
 
-func TestOverlap(t *testing.T) {
-	on := func(machines ...string) *Entry { return &Entry{Phase: active, Machines: machines} }
-	v := newView(map[uint64]*Entry{1: on("a", "b"), 2: on("b", "c"), 3: on("c", "d")}, nil)
-	if !v.overlap(1, 2) || v.overlap(1, 3) || !v.overlap(0, 3) || !v.overlap(3, 0) {
-		t.Error("only clusters with a common machine, and the root, must overlap")
-	}
-}
-
 func TestTooManyClusters(t *testing.T) {
 	entries := make(map[uint64]*Entry)
 	for id := range uint64(MaxClusters) {

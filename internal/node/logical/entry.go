@@ -330,12 +330,6 @@ func onlyMatch(name string, found []*Entry) (*Entry, error) {
 		"instead (%s)", name, strings.Join(ids, "; "))
 }
 
-// overlap reports whether two clusters may have a machine in common. The root is on all machines.
-func (v *view) overlap(a, b uint64) bool {
-	first, second := v.entries[a], v.entries[b]
-	return first == nil || second == nil || first.usesAny(second.Machines...)
-}
-
 // rival returns a live cluster that has the name, the port or a TLS name of e, and an error that
 // states which.
 func (v *view) rival(e *Entry) (*Entry, error) {

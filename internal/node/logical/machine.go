@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/fairness"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -77,8 +76,7 @@ type Machine struct {
 	joins    chan struct{} // semaphore
 	restores chan struct{} // semaphore of the restore tests
 	rejected rateLimit     // of warnings about connections
-	// scheduler admits the requests of all members, including the root's.
-	scheduler *fairness.Scheduler
+	tables   sharedTables
 
 	// root is nil until Attach. Members that have data run without it.
 	root atomic.Pointer[server.Unchecked]
@@ -111,14 +109,9 @@ func Open(cfg Config) (*Machine, error) {
 		m.port.Close()
 		return nil, fmt.Errorf("failed to list the logical clusters in %s: %w", m.files.dir, err)
 	}
-	root.Fairness.Overlap = func(a, b uint64) bool { return m.view.Load().overlap(a, b) }
-	m.scheduler = fairness.New(root.Fairness)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
 }
-
-// Scheduler returns the root's server.Config.Scheduler.
-func (m *Machine) Scheduler() *fairness.Scheduler { return m.scheduler }
 
 // Start starts the members that have data. peers yield the connections of the peer ports that began
 // with PeerMark; the machine closes them.
@@ -177,6 +170,7 @@ func (m *Machine) Close() {
 	})
 	m.port.Close()
 	m.running.Wait()
+	m.tables.close()
 }
 
 // spawn runs f in a goroutine for which Close waits. It reports false if the machine is closed.

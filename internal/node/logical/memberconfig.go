@@ -29,7 +29,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 	root, dialer := &m.cfg.Root, m.cfg.Root.PeerDialer
 	cfg := server.Config{
 		Logical: &server.Logical{
-			Name: e.Name, Port: m.port,
+			ID: e.ID, Name: e.Name, Port: m.port,
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
@@ -42,7 +42,7 @@ func (m *Machine) memberConfig(e *Entry, dir string) server.Config {
 		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port), PeerTLS: root.PeerTLS,
 		HoldUpgrade: root.HoldUpgrade, TickInterval: root.TickInterval,
 		ElectionTicks: root.ElectionTicks, MaxRequestBytes: root.MaxRequestBytes,
-		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Scheduler: m.scheduler,
+		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Controller: root.Controller,
 		MemoryBudgetBytes: root.MemoryBudgetBytes, ProcessMemory: root.ProcessMemory,
 		WatchProgressInterval: root.WatchProgressInterval, Tuning: root.Tuning, Limits: root.Limits,
 		Store: store.Options{MemTableBytes: memTableBytes}, PeerURLsOf: root.PeerURLsOf,

@@ -106,8 +106,10 @@ func (m *Machine) lacksEntries(v *view) (lacks bool) {
 func (m *Machine) deliver(e *Entry, conn net.Conn, state *tls.ConnectionState) {
 	if in := m.serving(e.ID); in != nil {
 		in.node.Serve(conn)
-	} else if err := m.forward(e, conn, state); err != nil {
-		m.reject(conn, err)
+	} else if conn, ok := m.cfg.Root.Controller.Assign(conn, e.ID); ok {
+		if err := m.forward(e, conn, state); err != nil {
+			m.reject(conn, err)
+		}
 	}
 }
 

@@ -285,6 +285,7 @@ func (r *runner) open(cfg server.Config) error {
 	r.failure, r.superseded = startup.Failure{}, ""
 	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
+	cfg.Store.FileCache = r.tables.get()
 	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
 	in.stalled = r.outlastFullDisk(in.fatal, &cfg)

@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -63,8 +62,8 @@ type Config struct {
 	// restore tests. New sets its logger and its cache sizes.
 	TryInterval time.Duration
 	Scratch     store.Options
-	// Memory ends a restore test that would exceed the budget.
-	Memory *budget.Governor
+	// ShortOfMemory ends a restore test that would exceed the budget.
+	ShortOfMemory func() bool
 	// RestoreSlot, if not nil, is a semaphore that a restore test holds.
 	RestoreSlot chan struct{}
 }

@@ -161,7 +161,7 @@ func (a *Archiver) restoreAndCompare(ctx context.Context) (at archive.Mark, err 
 	}
 	ctx, failed := context.WithCancelCause(ctx)
 	defer failed(nil)
-	defer restore.WatchMemory(a.cfg.Memory, failed)()
+	defer restore.WatchMemory(a.cfg.ShortOfMemory, failed)()
 	scratchFS := newScratch(disk, opts.Dir, failed)
 	opts.FS, opts.Fatal = scratchFS, scratchFS.fail
 	state := restore.NewLeanState(opts)

@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -39,7 +40,7 @@ const (
 // Member is the member on which a Pilot runs. Its methods must be safe for concurrent use.
 type Member interface {
 	Store() *store.Store
-	Memory() *budget.Governor
+	Admission() *admission.Cluster
 	Ready() <-chan struct{}
 	// VerifyFiles checks the data directory; see datadir.Verify.
 	VerifyFiles() (datadir.Identity, error)
@@ -262,7 +263,7 @@ func (p *Pilot) act(ctx context.Context, req *pb.InternalRaftRequest, c command.
 // ownReport verifies this member's files and measures its resources.
 func (p *Pilot) ownReport() Report {
 	r := Report{
-		Damage: p.damage(), BudgetBytes: p.member.Memory().Limits.TotalBytes,
+		Damage: p.damage(), BudgetBytes: p.member.Admission().Limits.TotalBytes,
 		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
 		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
 	}

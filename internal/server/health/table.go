@@ -1,6 +1,7 @@
 package health
 
-import "github.com/kvorum/kvorum/internal/util/budget"
+// MemoryExceededStatus is the error in the status of a member that has MemoryExceeded.
+const MemoryExceededStatus = "memory budget exceeded: writes that add data are rejected"
 
 // Code identifies a kind of finding. Scripts and alerts match codes, so they never change.
 type Code string
@@ -51,6 +52,7 @@ const (
 	Changing         Code = "cluster_changing"
 	PrefixQuota      Code = "prefix_quota_full"
 	QuotaLow         Code = "quota_nearly_full"
+	ClientThrottled  Code = "client_throttled"
 	DiskLow          Code = "disk_space_low"
 	DiskSlow         Code = "disk_slow"
 	NetworkSlow      Code = "network_slow"
@@ -177,7 +179,7 @@ var table = []row{
 		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects,
 		message: "{member} rejects writes, because its memory budget is exceeded",
 		remedy:  "delete keys and compact the history, or raise --memory-budget",
-		texts:   texts{StatusErrors: budget.RejectingStatus, Rejecting: budget.RejectingStatus},
+		texts:   texts{StatusErrors: MemoryExceededStatus, Rejecting: MemoryExceededStatus},
 	},
 	{
 		code: AuditRejecting, severity: Critical, scope: ScopeMember, effects: rejects,
@@ -427,6 +429,12 @@ var table = []row{
 		code: QuotaLow, severity: Warning, scope: ScopeStore,
 		message: "{member} has used {detail}",
 		remedy:  "compact the history, delete keys, or raise the quota",
+	},
+	{
+		code: ClientThrottled, severity: Warning, scope: ScopeMember,
+		message: "{member} delays the requests of {detail}",
+		remedy:  "reduce that client's load, or raise the limit or the member's resources",
+		command: "kvorum top",
 	},
 	{
 		code: DiskLow, severity: Warning, scope: ScopeMachine,

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -35,7 +35,7 @@ type Member interface {
 	ID() group.MemberID
 	Ready() <-chan struct{}
 	Store() *store.Store
-	Memory() *budget.Governor
+	Admission() *admission.Cluster
 	// SyncTime returns the duration of the longest recent sync of the Raft log.
 	SyncTime() time.Duration
 	// Connected reports whether a peer is reachable.
@@ -115,7 +115,7 @@ func (a *Agent) runOffers(ctx context.Context) {
 // voting members.
 func (a *Agent) fitToLead() bool {
 	self, state := a.Member.ID(), a.Member.Store()
-	if a.Member.Memory().Pressure() >= budget.Throttling ||
+	if a.Member.Admission().IsShortOfMemory() ||
 		state.AlarmActive(pb.AlarmType_CORRUPT, self) ||
 		a.Member.SyncTime() > a.ElectionTimeout/2 {
 		return false

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -87,11 +86,11 @@ const memoryInterval = 100 * time.Millisecond
 
 // WatchMemory cancels a restore inside a running member as soon as that member has to delay writes
 // for lack of memory. The caller must call stop.
-func WatchMemory(g *budget.Governor, cancel context.CancelCauseFunc) (stop func()) {
+func WatchMemory(isShort func() bool, cancel context.CancelCauseFunc) (stop func()) {
 	ctx, end := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for g.Pressure() < budget.Throttling {
+		for !isShort() {
 			if !retry.For(ctx, memoryInterval) {
 				return
 			}

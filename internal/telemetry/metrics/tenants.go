@@ -2,7 +2,7 @@ package metrics
 
 // collectTenants sends the metrics of fair scheduling and of the audit log.
 func (c *memberCollector) collectTenants(s sender) {
-	n := c.member.SchedulerStats()
+	n := c.member.Admission().Stats()
 	s.counter("kvorum_throttled_requests_total",
 		"Number of requests that fair scheduling or a rate limit delayed.", n.Delayed)
 	s.counter("kvorum_throttled_rejections_total",

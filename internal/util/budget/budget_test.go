@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -12,7 +13,7 @@ const mib = 1 << 20
 func TestReservations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, ctx, shortages := New(4*mib), t.Context(), 0
-		b.OnShortage(func() { shortages++ })
+		b.OnShortage(t.Context(), func() { shortages++ })
 		first, second := b.NewReservation(1), b.NewReservation(2)
 		expect := func(what string, err, want error) {
 			t.Helper()
@@ -44,6 +45,24 @@ func TestReservations(t *testing.T) {
 		second.Release()
 		if b.Used() != 0 {
 			t.Errorf("%d bytes were not released", b.Used())
+		}
+	})
+}
+
+func TestLargestAccountIsLimitedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		large := New(16 * mib)
+		small, reclaimed := large.NewAccount(), false
+		small.OnShortage(t.Context(), func() { reclaimed = true })
+		large.Add(20 * mib)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := small.NewReservation(1).Use(ctx, mib); err != nil || small.Held() != mib {
+			t.Errorf("the small account holds %d bytes: %v", small.Held(), err)
+		}
+		err := large.NewReservation(1).Use(ctx, 1)
+		if !errors.Is(err, context.DeadlineExceeded) || !reclaimed {
+			t.Errorf("got %v, want a wait until the deadline; reclaimed: %t", err, reclaimed)
 		}
 	})
 }

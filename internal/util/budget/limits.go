@@ -13,7 +13,7 @@ import (
 const MinBytes = 64 << 20
 
 // Limits divides a member's memory. The limits are ceilings that are rarely reached together, so
-// their sum may exceed the budget; a Governor keeps the total within it.
+// their sum may exceed the budget; the user of the limits must watch the total.
 type Limits struct {
 	// TotalBytes is the memory budget, or 0 if there is none.
 	TotalBytes int64

@@ -11,7 +11,7 @@ func TestLimitsLeaveMemoryForTheIndex(t *testing.T) {
 	for total := int64(MinBytes); total <= 1<<40; total += total / 2 {
 		l := LimitsFor(total, 1536<<10)
 		full := l.ValueCacheBytes + l.BlockCacheBytes + l.WatchCacheBytes + l.WriteBufferBytes
-		if full >= l.Threshold(Shrinking) || l.UsableBytes > total-16*mib ||
+		if full >= l.UsableBytes/2 || l.UsableBytes > total-16*mib ||
 			l.WriteBufferBytes < 2*l.MemTableBytes || l.QueueBytes < 4*mib || l.SnapshotSends < 1 {
 			t.Errorf("%s: %+v", FormatSize(total), l)
 		}
@@ -21,8 +21,7 @@ func TestLimitsLeaveMemoryForTheIndex(t *testing.T) {
 func TestLimitsWithoutABudgetFollowGOMEMLIMIT(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(960 * mib))
 	l := LimitsFor(0, mib)
-	if l.RequestBytes != 120*mib || l.ResponseBytes != 320*mib || l.Connections != 0 ||
-		NewGovernor(l).Update(1<<40) != Normal {
+	if l.RequestBytes != 120*mib || l.ResponseBytes != 320*mib || l.Connections != 0 {
 		t.Errorf("got %+v", l)
 	}
 	if got := LimitsFor(0, 100*mib); got.RequestBytes < 400*mib {

@@ -10,14 +10,12 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
-// fakeKV holds sorted keys, and rejects the deletes that its governor rejects.
+// fakeKV holds sorted keys, and rejects the deletes of more than maxKeys.
 type fakeKV struct {
 	keys     []string
-	memory   *budget.Governor
+	maxKeys  int
 	revision int64
 }
 
@@ -39,8 +37,8 @@ func (f *fakeKV) DeleteRange(
 	_ context.Context, r *pb.DeleteRangeRequest,
 ) (*pb.DeleteRangeResponse, error) {
 	from, to := f.index(r.Key), f.index(r.RangeEnd)
-	if err := f.memory.AdmitDelete(int64(to - from)); err != nil {
-		return nil, status.Error(codes.ResourceExhausted, err.Error())
+	if to-from > f.maxKeys {
+		return nil, status.Error(codes.ResourceExhausted, "too many keys to delete at once")
 	}
 	f.keys = slices.Delete(f.keys, from, to)
 	f.revision++
@@ -48,18 +46,15 @@ func (f *fakeKV) DeleteRange(
 }
 
 func TestDeleteRangeUsesPagesUnderMemoryPressure(t *testing.T) {
-	for used, deletes := range map[int64]int64{0: 1, budget.MinBytes: 3} {
-		kv := &fakeKV{
-			keys: []string{"a"}, memory: budget.NewGovernor(budget.LimitsFor(budget.MinBytes, 0)),
-		}
-		kv.memory.Update(used)
+	for maxKeys, deletes := range map[int]int64{1e6: 1, 1000: 3} {
+		kv := &fakeKV{keys: []string{"a"}, maxKeys: maxKeys}
 		for i := range 2*pageKeys + 1 {
 			kv.keys = append(kv.keys, fmt.Sprintf("k%04d", i))
 		}
 		kv.keys = append(kv.keys, "l")
 		revision, err := DeleteRange(t.Context(), kv, []byte("k"), []byte("l"))
 		if err != nil || revision != deletes || !slices.Equal(kv.keys, []string{"a", "l"}) {
-			t.Errorf("with %d bytes in use: %d keys are left at revision %d (%v)", used,
+			t.Errorf("with a limit of %d: %d keys are left at revision %d (%v)", maxKeys,
 				len(kv.keys), revision, err)
 		}
 	}

@@ -25,6 +25,8 @@ type Kind int
 const (
 	// Clients cannot use the reserve.
 	Clients Kind = iota
+	// LightClients can use an eighth of the reserve.
+	LightClients
 	// Peers can use a quarter of the reserve.
 	Peers
 )
@@ -35,7 +37,10 @@ func reserve(limit int) int { return min(limit/4, maxReserve) }
 // below returns the lowest descriptor number at which a connection of this kind is rejected.
 func (k Kind) below(limit int) int {
 	kept := reserve(limit)
-	if k == Peers {
+	switch k {
+	case LightClients:
+		kept -= kept / 8
+	case Peers:
 		kept -= kept / 4
 	}
 	return limit - kept
@@ -48,6 +53,28 @@ func Tables() int {
 		return maxTables
 	}
 	return min(reserve(limit)/2, maxTables)
+}
+
+// SharedTables returns the number of SSTables that the members of all logical clusters should keep
+// open together.
+func SharedTables() int {
+	limit, ok := Limit()
+	if !ok {
+		return maxTables
+	}
+	return min(reserve(limit)/4+max(limit/8-maxReserve/2, 0), 16*maxTables)
+}
+
+// Depth returns how far a connection's descriptor reaches into the part of the reserve that is open
+// to LightClients: 0 at its start, and 1 at its end. It is negative outside of the reserve.
+func Depth(conn net.Conn) float64 {
+	limit, limited := Limit()
+	number, ok := descriptor(conn)
+	if !limited || !ok {
+		return -1
+	}
+	start := Clients.below(limit)
+	return float64(number-start) / float64(max(LightClients.below(limit)-start, 1))
 }
 
 // Listen returns a listener that closes new connections when only reserved descriptors are left.

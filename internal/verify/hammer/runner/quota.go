@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
@@ -196,7 +196,7 @@ func (s target) reportGrowth(ctx context.Context, errOut io.Writer) {
 	noSpace := slices.ContainsFunc(st.Errors, func(text string) bool {
 		return strings.Contains(text, pb.AlarmType_NOSPACE.String())
 	})
-	noMemory := slices.Contains(st.Errors, budget.RejectingStatus)
+	noMemory := slices.Contains(st.Errors, health.MemoryExceededStatus)
 	more := st.DbSize - s.before.sizeBytes
 	if more < minReportedGrowth && !noSpace && !noMemory {
 		return

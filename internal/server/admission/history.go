@@ -1,6 +1,7 @@
-package server
+package admission
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +9,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -30,27 +30,35 @@ const (
 var errHistoryShare = fmt.Errorf("%w: the database is nearly full, largely with old revisions of "+
 	"keys under that prefix: compact the history, and write less often", store.ErrQuotaExceeded)
 
-// historyShares caches the prefixes that exceed their share.
-type historyShares struct {
-	mu                sync.Mutex
-	exceeded          []string
-	estimated, warned time.Time
+// history caches the prefixes that exceed their share.
+type history struct {
+	mu        sync.Mutex
+	exceeded  []string
+	estimated time.Time
+	warning   warning
 }
 
-// needsHistoryCheck reports whether a write must pass checkHistoryShare, which may block. An active
-// spaceManager compacts the history instead.
-func (s *Server) needsHistoryCheck(req proto.Message) bool {
-	quota := s.Quota()
-	return quota > 0 && s.store.SizeBytes() >= quota/10*9 && command.Cost(req) > 0 &&
-		!s.space.Active() && len(s.store.Quotas()) > 0
+func (c *Cluster) admitHistory(t *Ticket) error {
+	if t.Kind != Write {
+		return nil
+	}
+	s, quota := c.member.Store(), c.member.Quota()
+	if quota > 0 && s.SizeBytes() >= quota/10*9 && command.Cost(t.Message) > 0 &&
+		!c.member.Compacts() && len(s.Quotas()) > 0 {
+		return ErrWait
+	}
+	return nil
 }
 
-// checkHistoryShare rejects a write that puts a key under a prefix that exceeds its share. The
-// steps of a deletion in Kubernetes, which any client can forge, may use half of the last tenth.
-func (s *Server) checkHistoryShare(req proto.Message) (err error) {
-	exceeded := s.prefixesOverShare()
-	allowsDeletion := s.store.SizeBytes() < s.Quota()/20*19
-	traffic.Walk(req, nil, func(op, _ any) {
+// checkHistory rejects a write that puts a key under a prefix that exceeds its share. The steps of
+// a deletion in Kubernetes, which any client can forge, may use half of the last tenth.
+func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) (err error) {
+	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
+		return err
+	}
+	exceeded := c.prefixesOverShare()
+	allowsDeletion := c.member.Store().SizeBytes() < c.member.Quota()/20*19
+	traffic.Walk(t.Message, nil, func(op, _ any) {
 		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
 			return strings.HasPrefix(string(put.Key), p)
 		}) && !(allowsDeletion && store.MayPrepareDeletion(put.Value)) {
@@ -63,17 +71,18 @@ func (s *Server) checkHistoryShare(req proto.Message) (err error) {
 // prefixesOverShare returns the prefixes whose history exceeds both their own limit and an equal
 // share of the storage quota. The keys without a quota count as one more tenant. The history under
 // nested quotas belongs to the innermost one.
-func (s *Server) prefixesOverShare() []string {
-	h := &s.historyShares
+func (c *Cluster) prefixesOverShare() []string {
+	h := &c.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if time.Since(h.estimated) < historyInterval {
 		return h.exceeded
 	}
-	quotas := s.store.Quotas()
-	keys, bytesEach, err := s.store.SampleHistory(historySamples)
+	quotas := c.member.Store().Quotas()
+	keys, bytesEach, err := c.member.Store().SampleHistory(historySamples)
 	if h.estimated = time.Now(); err != nil {
-		s.cfg.Logger.Warn("failed to sample the history; using the previous estimate", "error", err)
+		c.member.Logger.Warn("failed to sample the history; using the previous estimate",
+			"error", err)
 		return h.exceeded
 	}
 	h.exceeded = nil
@@ -85,14 +94,13 @@ func (s *Server) prefixesOverShare() []string {
 			to++
 		}
 		keys = slices.Delete(keys, from, to)
-		if int64(to-from)*bytesEach > max(q.MaxBytes, s.Quota()/int64(len(quotas)+1)) {
+		if int64(to-from)*bytesEach > max(q.MaxBytes, c.member.Quota()/int64(len(quotas)+1)) {
 			h.exceeded = append(h.exceeded, q.Prefix)
 		}
 	}
-	if len(h.exceeded) > 0 && time.Since(h.warned) >= time.Minute {
-		h.warned = time.Now()
-		s.cfg.Logger.Warn("database is nearly full; rejecting writes under the prefixes with the "+
-			"most history", "prefixes", h.exceeded, "advice", "compact the history")
+	if len(h.exceeded) > 0 && h.warning.isDue() {
+		c.member.Logger.Warn("database is nearly full; rejecting writes under the prefixes with "+
+			"the most history", "prefixes", h.exceeded, "advice", "compact the history")
 	}
 	return h.exceeded
 }

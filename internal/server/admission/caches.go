@@ -1,0 +1,87 @@
+package admission
+
+import "math"
+
+const (
+	// MinCacheBytes is the initial and the minimum size of each cache.
+	MinCacheBytes = 2 << 20
+	// manyValueMisses is the number of misses per sampleInterval at which the value cache grows.
+	// That many reads from Pebble take about 3% of a core.
+	manyValueMisses = 500
+	// blockCacheShare is the fraction of the database's logical size that the block cache uses
+	// while reads from disk are rare.
+	// The operating system caches the files too, so a miss costs little more than decompression.
+	blockCacheShare = 64
+	// cacheDecay is the fraction of its size that a cache loses per sampleInterval while it is
+	// large enough. The size halves in 90 seconds.
+	cacheDecay = 512
+)
+
+// caches holds the sizes of a member's caches, and their miss counters as of the last sample.
+type caches struct {
+	valueBytes, blockBytes, watchBytes int64
+	valueMisses, watchMisses           uint64
+}
+
+// grownBytes returns the amount by which the caches exceed their minimum.
+func (c *caches) grownBytes() int64 {
+	return max(c.valueBytes+c.blockBytes+c.watchBytes-3*MinCacheBytes, 0)
+}
+
+// resizeCachesLocked makes each cache follow its working set. Under a budget, the caches of all
+// members together may grow by a quarter of the usable memory, which is what one member's can.
+func (c *Controller) resizeCachesLocked() {
+	s := cacheSizer{c.Pressure(), math.MaxInt64}
+	if c.Limits.TotalBytes != 0 {
+		s.freeBytes = c.Limits.UsableBytes / 4
+		for m := range c.members {
+			s.freeBytes -= m.caches.grownBytes()
+		}
+	}
+	for m := range c.members {
+		m.resizeCaches(&s)
+	}
+}
+
+func (c *Cluster) resizeCaches(s *cacheSizer) {
+	l, store, hub, sizes := &c.Limits, c.member.Store(), c.member.Hub(), &c.caches
+	valueMisses, watchMisses := store.ValueCacheMisses(), hub.RingMisses()
+	missing := valueMisses >= sizes.valueMisses+manyValueMisses
+	sizes.valueBytes = s.next(sizes.valueBytes, l.ValueCacheBytes, missing)
+	sizes.watchBytes = s.next(sizes.watchBytes, l.WatchCacheBytes, watchMisses > sizes.watchMisses)
+	// A block holds many small values. Without the block cache, the first list of such keys would
+	// decompress a block for each of them.
+	dbBytes := store.LogicalBytes()
+	usual := min(max(dbBytes/blockCacheShare, MinCacheBytes), l.BlockCacheBytes)
+	sizes.blockBytes = s.next(sizes.blockBytes,
+		max(usual, min(dbBytes, l.ValueCacheBytes, l.BlockCacheBytes)),
+		missing || sizes.blockBytes < usual/2)
+	sizes.valueMisses, sizes.watchMisses = valueMisses, watchMisses
+	store.ResizeCaches(sizes.valueBytes, sizes.blockBytes)
+	hub.ResizeRing(int(sizes.watchBytes))
+	if s.pressure == Rejecting {
+		// Cached values keep their keys in memory after a compaction, and no write evicts them.
+		store.DropValueCache()
+	}
+}
+
+// cacheSizer distributes freeBytes among the caches.
+type cacheSizer struct {
+	pressure  Pressure
+	freeBytes int64
+}
+
+// next returns the next size of a cache. It doubles if it is too small, shrinks slowly otherwise,
+// and halves under pressure.
+func (s *cacheSizer) next(sizeBytes, maxBytes int64, tooSmall bool) int64 {
+	switch growth := min(sizeBytes, maxBytes-sizeBytes); {
+	case s.pressure >= Shrinking:
+		sizeBytes /= 2
+	case tooSmall && growth <= s.freeBytes:
+		sizeBytes += growth
+		s.freeBytes -= max(growth, 0)
+	default:
+		sizeBytes -= sizeBytes / cacheDecay
+	}
+	return min(max(sizeBytes, MinCacheBytes), maxBytes)
+}

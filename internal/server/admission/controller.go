@@ -1,0 +1,168 @@
+package admission
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+// Config configures a Controller.
+type Config struct {
+	Limits budget.Limits
+	// ProcessMemory, if set, returns the memory that the process uses, not counting garbage.
+	// Otherwise the controller adds up the components of the members.
+	ProcessMemory func() int64
+	Fairness      Fairness
+	Logger        *slog.Logger
+}
+
+// Fairness configures fair scheduling and rate limits.
+type Fairness struct {
+	// Disabled turns off fair scheduling. Rate limits still apply.
+	Disabled bool
+	// Limits maps user names to their maximum cost per second, where 0 means no limit.
+	// DefaultLimit applies to all other clients.
+	Limits       map[string]float64
+	DefaultLimit float64
+}
+
+// Controller shares the resources of a process. It is safe for concurrent use.
+type Controller struct {
+	governor
+	cfg                            Config
+	connections, streams, watchers *Pool
+	unnamedConns                   atomic.Uint64 // numbers the connections that have no port
+	lastResort                     lastResort
+	filesWarning                   warning
+
+	running   chan struct{} // full while a call of Cluster.Run runs the goroutines
+	membersMu sync.Mutex    // held while the members are sampled, so that none closes
+	members   map[*Cluster]struct{}
+
+	allowance        atomic.Int64 // see nextAllowance
+	shared           atomic.Bool  // several clients were active at the last tick
+	lateTicks        uint8        // belongs to runScheduler
+	wake, queryPeers chan struct{}
+
+	mu            sync.Mutex // guards the fields below
+	scheduled     map[*Cluster]struct{}
+	local, remote activeClients
+	queriedAt     time.Time
+}
+
+// New returns a Controller without members.
+func New(cfg Config) *Controller {
+	l := cfg.Limits
+	c := &Controller{
+		cfg: cfg, connections: newMemoryPool("connections", l.Connections),
+		streams:  newMemoryPool("streams", l.Streams),
+		watchers: newMemoryPool("watchers", l.Watchers),
+		running:  make(chan struct{}, 1), members: map[*Cluster]struct{}{},
+		wake: make(chan struct{}, 1), queryPeers: make(chan struct{}, 1),
+		scheduled: map[*Cluster]struct{}{},
+	}
+	c.init(l)
+	return c
+}
+
+// Member holds the parts of a member that admission uses. The functions must be safe for concurrent
+// use, and are not called before the member's first request or Cluster.Run.
+type Member struct {
+	Store func() *store.Store
+	Hub   func() *watch.Hub
+	// Audit returns an error if the audit log must record a request but cannot.
+	Audit func(req proto.Message, write bool) error
+	// Authorize checks the permissions for a write. It may block.
+	Authorize func(context.Context, auth.Caller, proto.Message) error
+	// Quota returns the storage quota, and Compacts reports whether the history is compacted
+	// automatically as the database nears it.
+	Quota    func() int64
+	Compacts func() bool
+	// MaxLeases, if positive, limits the leases of the cluster.
+	MaxLeases int
+	Logger    *slog.Logger
+}
+
+// Cluster admits the requests of one member. It is safe for concurrent use.
+type Cluster struct {
+	*Controller
+	// Budgets holds the cluster's accounts in the budgets of the process.
+	Budgets Budgets
+	id      uint64
+	member  Member
+
+	caches                        caches      // belongs to runSampler
+	spared                        atomic.Bool // from memory pressure; see spareSmallClusters
+	delayedWrites, rejectedWrites atomic.Uint64
+	history                       history
+	downloads                     downloads
+	delayWarning                  warning
+
+	mu                sync.Mutex // guards the fields below
+	flows             map[Principal]*flow
+	overflow          flow               // see maxFlows
+	backlogged        map[*flow]struct{} // flows that may have queued requests
+	isScheduled       bool
+	busyAt, renewedAt time.Time
+	limitedBytes      int // of the requests that wait for a rate limit
+	windows           [classes]window
+	proposals         proposals
+	leases            leases
+	stats             Stats
+}
+
+// NewCluster returns the admission of a member. id is Root or the ID of a logical cluster.
+func (c *Controller) NewCluster(id uint64, m Member) *Cluster {
+	all := c.budgets
+	cluster := &Cluster{
+		Controller: c, id: id, member: m,
+		Budgets: Budgets{
+			all.Requests.NewAccount(), all.Bodies.NewAccount(), all.Responses.NewAccount(),
+			all.Backlog.NewAccount(),
+		},
+		flows: map[Principal]*flow{}, backlogged: map[*flow]struct{}{},
+		proposals: proposals{maxBytes: maxProposedBytes},
+		downloads: downloads{pool: NewPool("snapshot downloads", maxDownloads)},
+	}
+	if queue := c.Limits.QueueBytes; queue > 0 {
+		cluster.proposals.maxBytes = min(maxProposedBytes, queue/2)
+	}
+	return cluster
+}
+
+// Run includes the member in the controller's measurements until ctx is done. Members may start and
+// stop in any order.
+func (c *Cluster) Run(ctx context.Context) {
+	c.membersMu.Lock()
+	c.members[c] = struct{}{}
+	c.membersMu.Unlock()
+	select {
+	case c.running <- struct{}{}:
+		var scheduler sync.WaitGroup
+		scheduler.Go(func() { c.runScheduler(ctx) })
+		c.runSampler(ctx)
+		scheduler.Wait()
+		<-c.running
+	case <-ctx.Done():
+	}
+	c.membersMu.Lock()
+	delete(c.members, c)
+	c.membersMu.Unlock()
+}
+
+// warning limits a log message to one per minute. It is safe for concurrent use.
+type warning struct{ loggedAt atomic.Int64 }
+
+func (w *warning) isDue() bool {
+	last, now := w.loggedAt.Load(), time.Now().UnixNano()
+	return time.Duration(now-last).Abs() >= time.Minute && w.loggedAt.CompareAndSwap(last, now)
+}

@@ -1,0 +1,131 @@
+package admission
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+// Pressure is the stage of the response to a memory shortage. Each stage includes the
+// measures of the stages before it.
+type Pressure int32
+
+// The stages of memory pressure.
+const (
+	Normal     Pressure = iota
+	Shrinking           // caches shrink to their minimum, and stalled streams are reset
+	Throttling          // writes that add data are delayed
+	Rejecting           // writes that add data are rejected
+)
+
+func (p Pressure) String() string {
+	return [...]string{"normal", "shrinking", "throttling", "rejecting"}[p]
+}
+
+// thresholds holds the percentage of Limits.UsableBytes at which each stage begins. The garbage
+// collector needs the rest: it runs more often the less is left.
+var thresholds = [...]int64{Shrinking: 62, Throttling: 74, Rejecting: 84}
+
+const (
+	// hysteresis is how many percentage points below its threshold a stage ends.
+	hysteresis = 4
+	// reclaimUpdates is how many calls of update it may take to reset stalled streams, and for a
+	// garbage collection to measure the result. There are four calls per second.
+	reclaimUpdates = 12
+	// maxWriteDelay is the delay of a write at the end of the Throttling stage.
+	maxWriteDelay = 100 * time.Millisecond
+	// deleteBytes is the memory needed to delete a key: its tombstone, its record in the batch, and
+	// its watch event. smallDeleteKeys keys can always be deleted at once.
+	deleteBytes     = 500
+	smallDeleteKeys = 1000
+)
+
+// Budgets holds the memory of the requests in flight. The sizes are those of budget.Limits.
+type Budgets struct {
+	Requests, Bodies, Responses *budget.Budget
+	// Backlog counts only the part of Responses that waits for the clients to read it.
+	Backlog *budget.Budget
+}
+
+func (b Budgets) used() int64 { return b.Requests.Used() + b.Bodies.Used() + b.Responses.Used() }
+
+// governor keeps a process within its memory budget. The key index has no limit of its own, because
+// it must grow with the data, so the governor watches the total. Its methods are safe for
+// concurrent use, but only one goroutine may call update.
+type governor struct {
+	Limits  budget.Limits
+	budgets Budgets
+
+	excessUpdates    int // consecutive calls of update above the threshold of Rejecting
+	pressure         atomic.Int32
+	used, writeDelay atomic.Int64
+}
+
+func (g *governor) init(l budget.Limits) {
+	g.Limits, g.budgets = l, Budgets{
+		Requests: budget.New(l.RequestBytes), Bodies: budget.New(l.BodyBytes),
+		Responses: budget.NewWithSpare(l.ResponseBytes), Backlog: budget.New(l.ResponseBytes),
+	}
+}
+
+// Pressure returns the current stage. It is always Normal without a budget.
+func (g *governor) Pressure() Pressure { return Pressure(g.pressure.Load()) }
+
+// IsShortOfMemory reports whether the writes of any cluster are delayed or rejected.
+func (g *governor) IsShortOfMemory() bool { return g.Pressure() >= Throttling }
+
+// Threshold returns the memory use at which a stage begins.
+func (p Pressure) Threshold(l budget.Limits) int64 { return l.UsableBytes / 100 * thresholds[p] }
+
+// update sets the stage from the memory in use, not counting garbage, and returns it. The stage
+// rises by at most one per call, so that a milder measure can take effect before the next.
+func (g *governor) update(usedBytes int64) Pressure {
+	l, p := g.Limits, g.Pressure()
+	highest := Rejecting
+	if g.awaitsReclaim(usedBytes) {
+		highest = Throttling
+	}
+	if p < highest && usedBytes >= (p+1).Threshold(l) {
+		p++
+	}
+	for p > Normal && usedBytes < p.Threshold(l)-l.UsableBytes/100*hysteresis {
+		p--
+	}
+	// The delay grows from 0 at the lower end of the stage to maxWriteDelay at its upper end.
+	from := Throttling.Threshold(l) - l.UsableBytes/100*hysteresis
+	share := float64(usedBytes-from) / float64(Rejecting.Threshold(l)-from)
+	g.writeDelay.Store(int64(min(max(share, 0), 1) * float64(maxWriteDelay)))
+	free := Throttling.Threshold(l) - usedBytes - l.ResponseBytes/2
+	g.budgets.Responses.SetSpare(min(max(free, 0), l.UsableBytes/2))
+	g.used.Store(usedBytes)
+	g.pressure.Store(int32(p))
+	g.budgets.Responses.SetPressure(p >= Shrinking)
+	return p
+}
+
+// awaitsReclaim reports whether it is too early to reject writes, because the excess is memory of
+// requests and responses. That memory is freed when they end or their stalled streams are reset.
+func (g *governor) awaitsReclaim(usedBytes int64) bool {
+	excess := usedBytes - Rejecting.Threshold(g.Limits)
+	if excess < 0 {
+		g.excessUpdates = 0
+		return false
+	}
+	g.excessUpdates++
+	return g.excessUpdates <= reclaimUpdates && usedBytes < g.Limits.UsableBytes &&
+		excess < g.budgets.used()
+}
+
+// reserveDelete returns ErrDeleteTooLarge unless there is memory to delete that many keys at once.
+func (g *governor) reserveDelete(keys int64) error {
+	if keys <= smallDeleteKeys {
+		return nil
+	}
+	// Concurrent deletes share the free memory. The next update measures what they have used.
+	if g.used.Add(keys*deleteBytes) > g.Limits.UsableBytes {
+		g.used.Add(-keys * deleteBytes)
+		return ErrDeleteTooLarge
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package admission
+
+import "time"
+
+// A light client is slow during a flood because of the work that is in flight ahead of it: in the
+// kernel, in the Go scheduler and on the other members. While CPU time is short, a window limits
+// that work. It does not limit any rate. Each completed request starts the next, so the member
+// stays busy, and the flood waits here, where it delays no other client.
+
+const (
+	// minWindow is the smallest window, in units of cost. It keeps batches large enough to share
+	// their syncs and messages.
+	minWindow = 256
+	// A request's window grows by its own size for each agingTime that the request has waited. A
+	// window that is too small for a workload thus causes a bounded delay, never a growing backlog.
+	agingTime = 500 * time.Millisecond
+	// rateInterval is the time over which the completed cost is measured.
+	rateInterval = 50 * time.Millisecond
+)
+
+// class is a group of requests with a common window. A unit of cost stays in flight for a different
+// time in each class.
+type class uint8
+
+const (
+	writes class = iota
+	gets
+	scans
+	classes
+)
+
+func (t *Ticket) class() class {
+	switch {
+	case t.Kind == Write:
+		return writes
+	case t.Scan:
+		return scans
+	}
+	return gets
+}
+
+// window holds the requests in flight of one class in a cluster. Cluster.mu guards it.
+type window struct {
+	inFlight int // cost
+	flows    int // with requests in flight
+	// rate is the moving average of the completed cost per second. It excludes completed, the cost
+	// since measuredAt.
+	rate       float64
+	completed  int
+	measuredAt time.Time
+	// floor is the latency without queuing: a round trip and, for a write, a sync. It is the lowest
+	// latency so far, or 0, and expires only while CPU time is not short.
+	floor   time.Duration
+	floorAt time.Time
+}
+
+// share is a flow's part of a window.
+type share struct {
+	inFlight int
+	queue    queue
+}
+
+func (c *Cluster) admitCPU(t *Ticket) error {
+	if t.flow == nil || !t.mayQueue() || c.cfg.Fairness.Disabled {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	k := t.class()
+	if c.windows[k].inFlight >= minWindow {
+		c.busyAt = t.at
+		c.scheduleLocked()
+	}
+	// A waiting request takes more memory than a running one, which must not cause rejections.
+	s, memory := &t.flow.shares[k], c.Budgets.Requests
+	if (s.queue.head() != nil || !c.fitsLocked(s, k, 0)) && memory.Used() < memory.Limit() {
+		c.backlogged[t.flow] = struct{}{}
+		return c.enqueueLocked(&s.queue, t)
+	}
+	c.enterLocked(t)
+	return nil
+}
+
+// fitsLocked reports whether a flow may start a request: if the window is not full, or if the flow
+// has less than an equal share of it. A flow with no request in flight therefore never waits.
+func (c *Cluster) fitsLocked(s *share, k class, waited time.Duration) bool {
+	w, size := &c.windows[k], float64(c.allowance.Load())
+	if size == 0 {
+		return true
+	}
+	// Requests that wait for the network or the disk use no CPU, so they extend the window. A
+	// request may wait for the previous batch and then for its own.
+	size += 2 * w.rate * c.windows[min(k, gets)].floor.Seconds()
+	size *= 1 + max(waited, 0).Seconds()/agingTime.Seconds()
+	return float64(min(w.inFlight, s.inFlight*w.flows)) < size
+}
+
+func (c *Cluster) enterLocked(t *Ticket) {
+	w, s := &c.windows[t.class()], &t.flow.shares[t.class()]
+	if s.inFlight == 0 {
+		w.flows++
+	}
+	t.inWindow = min(max(int(t.cost), 1), 2*minWindow)
+	w.inFlight += t.inWindow
+	s.inFlight += t.inWindow
+}
+
+func (c *Cluster) releaseCPULocked(t *Ticket, o Outcome) {
+	if t.inWindow == 0 {
+		return
+	}
+	k := t.class()
+	w, s := &c.windows[k], &t.flow.shares[k]
+	if s.inFlight -= t.inWindow; s.inFlight == 0 {
+		w.flows--
+	}
+	w.inFlight -= t.inWindow
+	w.complete(t.inWindow, o.At)
+	t.inWindow = 0
+	if o.Cost > 0 && t.Kind != LocalRead {
+		// Every such request takes at least the round trip that a get needs.
+		expires := c.allowance.Load() == 0
+		w.observe(o.At.Sub(t.at), o.At, expires)
+		c.windows[gets].observe(o.At.Sub(t.at), o.At, expires)
+	}
+	c.dispatchCPULocked(s, k, o.At)
+}
+
+// Yield takes a request out of its window. A request calls it before it waits for its client.
+func (t *Ticket) Yield() {
+	if c := t.cluster; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.releaseCPULocked(t, Outcome{At: time.Now()})
+	}
+}
+
+func (c *Cluster) dispatchCPULocked(s *share, k class, now time.Time) {
+	for w := s.queue.head(); w != nil && c.fitsLocked(s, k, now.Sub(w.since)); w = s.queue.head() {
+		c.enterLocked(w.ticket)
+		c.startLocked(w)
+	}
+}
+
+func (w *window) complete(cost int, now time.Time) {
+	w.completed += cost
+	if took := now.Sub(w.measuredAt); took >= rateInterval {
+		weight := min(smoothing*took.Seconds()/rateInterval.Seconds(), 1)
+		w.rate += weight * (float64(w.completed)/took.Seconds() - w.rate)
+		w.completed, w.measuredAt = 0, now
+	}
+}
+
+func (w *window) observe(latency time.Duration, now time.Time, expires bool) {
+	switch {
+	case w.floor == 0 || latency <= w.floor:
+		w.floor, w.floorAt = latency, now
+	case expires && now.Sub(w.floorAt) >= activeTime: // the sample may be the start of a flood
+		w.floor, w.floorAt = min(latency, 2*w.floor), now
+	}
+}
