@@ -9,10 +9,11 @@ import (
 )
 
 // guards are the checks that all client APIs of a member share: its memory budgets, and
-// whether it has joined its cluster.
+// whether it has joined its cluster or is leaving it.
 type guards struct {
-	http etcdhttp.Memory
-	join *etcdhttp.JoinGate
+	http    etcdhttp.Memory
+	join    *etcdhttp.JoinGate
+	removal *etcdhttp.RemovalGate
 }
 
 func newGuards(member *server.Server, joined <-chan struct{}) guards {
@@ -22,6 +23,7 @@ func newGuards(member *server.Server, joined <-chan struct{}) guards {
 			Bodies: memory.Bodies, Responses: memory.Responses,
 			MaxRequestBytes: member.MaxRequestBytes(),
 		},
+		removal: new(etcdhttp.RemovalGate),
 		join: &etcdhttp.JoinGate{
 			Joined: joined, Expected: time.Now().Add(member.RequestTimeout()),
 		},
@@ -38,5 +40,5 @@ func (g guards) clientHandler(cfg etcdhttp.Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g.http.Limit(handler), nil
+	return g.removal.Handler(g.http.Limit(handler)), nil
 }

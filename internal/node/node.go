@@ -121,6 +121,7 @@ func start(
 	}
 	member.ServeRedirects(func(ctx context.Context, period time.Duration) {
 		n.servers.grpc.Redirect(ctx, period, etcd.OutlastsRedirect)
+		n.servers.guards.removal.Close(ctx, period)
 	})
 	go n.runNode(running)
 	return n, nil

@@ -36,14 +36,16 @@ func (s *Server) peerRedirect(ctx context.Context, _ *emptypb.Empty) (*emptypb.E
 // redirectClients implements membership.Manager.BeforeRemoval. A member that does not respond, or
 // runs a release without the method, is removed all the same.
 func (c cluster) redirectClients(ctx context.Context, id group.MemberID) {
-	if c.member.Leadership().Leader == 0 {
-		return // the removal is unlikely to succeed
+	if c.member.Leadership().Leader == 0 || id != c.id && c.ConnectedSince(id).IsZero() {
+		return // the removal is unlikely to succeed, or the member is down
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.electionTimeout())
 	defer cancel()
 	if id == c.id {
 		_, _ = c.peerRedirect(ctx, nil)
-	} else if conn, err := c.peers.Conn(id); err == nil && !c.ConnectedSince(id).IsZero() {
+		return
+	}
+	if conn, err := c.peers.Conn(id); err == nil {
 		_ = conn.Invoke(ctx, "/"+memberService+"/"+redirectMethod, new(emptypb.Empty),
 			new(emptypb.Empty))
 	}
