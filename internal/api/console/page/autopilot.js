@@ -1,4 +1,5 @@
 /** The Autopilot panel: the latest actions of all members, and the repairs that are blocked. */
+import { connection } from './connection.js';
 import { h } from './element.js';
 import { bytes } from './format.js';
 
@@ -52,6 +53,8 @@ export function renderAutopilot(autopilot) {
 
 /** @param {AutopilotView} autopilot */
 function describe({ enabled, active, quota_bytes: quota }) {
+  if (connection.logicalCluster)
+    return `Autopilot ${enabled ? 'compacts' : 'does not compact'} the history near the quota.`;
   if (!enabled) return 'This member runs without --autopilot.';
   if (!active) return 'Autopilot starts once the upgrade or the migration from etcd is complete.';
   return (

@@ -191,7 +191,9 @@ function renderMembers(members, alarms) {
         null,
         h('th', { scope: 'col' }, 'Member'),
         h('th', { scope: 'col' }, 'Role'),
-        columns.map(([name, kind, title]) => h('th', { scope: 'col', class: kind, title }, name)),
+        shownColumns().map(([name, kind, title]) =>
+          h('th', { scope: 'col', class: kind, title }, name),
+        ),
       ),
     ),
     h(
@@ -220,10 +222,10 @@ function renderMembers(members, alarms) {
           !hasFigures(m)
             ? h(
                 'td',
-                { colspan: columns.length, class: 'why', title: m.error },
+                { colspan: shownColumns().length, class: 'why', title: m.error },
                 m.partial ? describePartial(m) : shortError(m.error ?? ''),
               )
-            : columns.map(([name, kind, , value]) =>
+            : shownColumns().map(([name, kind, , value]) =>
                 h('td', { class: kind, 'data-name': name }, value(m)),
               ),
         ),
@@ -256,6 +258,10 @@ function share(used, all, of) {
     ),
   );
 }
+
+/** A logical cluster does not report the disks of its machines. */
+const shownColumns = () =>
+  columns.filter(([, , , value]) => value !== free || !connection.logicalCluster);
 
 /** @param {MemberView} m */
 function free(m) {

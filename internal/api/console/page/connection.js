@@ -67,6 +67,7 @@ import { countVotes, votingWitness } from './witness.js';
  * @property {{id: string, name: string, client_urls: string[]}[]} members
  * @property {{alarm: string}[]} [alarms] not reported by older releases
  * @property {number} [rejecting_members]
+ * @property {boolean} [logical_clusters]
  * @property {string[]} [rejecting_quotas] the prefixes, in base64
  */
 
@@ -161,6 +162,8 @@ export class Connection extends EventTarget {
   /** Whether the console may not modify data. It is true until the member has reported otherwise. */
   readOnly = true;
   hasSettings = false;
+  /** The name of the logical cluster that this console shows, or ''. */
+  logicalCluster = '';
   user = sessionStorage.getItem('user') ?? '';
   #token = sessionStorage.getItem('token') ?? '';
   /**
@@ -243,6 +246,12 @@ export class Connection extends EventTarget {
     }
   }
 
+  /** Names the store if its machines also have others, and is '' otherwise. */
+  get storeName() {
+    if (this.logicalCluster) return `logical cluster ${this.logicalCluster}`;
+    return (this.view ?? this.summary)?.logical_clusters ? 'root cluster' : '';
+  }
+
   /** Loads the console's settings, and retries until it has a valid response. */
   async #loadSettings() {
     for (;;) {
@@ -251,6 +260,7 @@ export class Connection extends EventTarget {
         .catch(() => null);
       if (typeof settings?.read_only === 'boolean') {
         [this.readOnly, this.hasSettings] = [settings.read_only, true];
+        this.logicalCluster = settings.logical_cluster ?? '';
         return this.#changed();
       }
       await pause(healthInterval);

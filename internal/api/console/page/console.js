@@ -3,7 +3,7 @@ import './cluster.js';
 import { connection } from './connection.js';
 import { describeQuotas, problemsOf, verdict } from './diagnosis.js';
 import { h } from './element.js';
-import { View, command, failure, focus } from './parts.js';
+import { View, command, failure, focus, storeBadge } from './parts.js';
 
 /** The views, by the first URL segment after #/. All but the first are loaded lazily. */
 const views = /** @type {Record<string, [string, () => Promise<any>]>} */ ({
@@ -58,7 +58,6 @@ class Console extends View {
 
   async #open() {
     const name = this.#name;
-    document.title = `${views[name][0]} · Kvorum`;
     this.update();
     if (this.#loaded.has(name)) return;
     try {
@@ -77,6 +76,8 @@ class Console extends View {
     const { view, warning, locked } = connection;
     const problems = view ? problemsOf(view) : [];
     const [level, state] = stateOf(problems);
+    const title = [views[this.#name][0], connection.storeName, 'Kvorum'];
+    document.title = title.filter(Boolean).join(' · ');
     return [
       h(
         'header',
@@ -87,6 +88,7 @@ class Console extends View {
           h('img', { src: 'icon.svg', alt: '', width: 18, height: 18 }),
           'Kvorum',
         ),
+        storeBadge(),
         h(
           'p',
           { class: `state ${level}`, role: 'status' },

@@ -63,7 +63,7 @@ export function renderSlow(all, more) {
             `${number(count)} ${count === 1 ? 'request was' : 'requests were'} slow in the last ten minutes. ` +
               `${count === 1 ? 'It' : 'Most'} waited for ${most}.`,
           ),
-          remedy && command(remedy()),
+          remedy && !connection.logicalCluster && command(remedy()),
         )
       : h(
           'p',
@@ -187,8 +187,12 @@ export class Archive {
           ? `Restorable from ${day(found.from_time)} ${writer?.time ? `to ${day(writer.time)}` : 'onward'}.`
           : 'The archive has no base snapshot yet.',
       ),
-      command(`kvorum archive ls ${place}${key}`),
-      command(`kvorum restore --from ${place}${key} --data-dir DIR --at TIME`),
+      connection.logicalCluster
+        ? h('p', { class: 'note' }, 'The operator of the root cluster can restore it.')
+        : [
+            command(`kvorum archive ls ${place}${key}`),
+            command(`kvorum restore --from ${place}${key} --data-dir DIR --at TIME`),
+          ],
     );
   }
 }

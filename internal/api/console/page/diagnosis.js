@@ -1,4 +1,5 @@
 /** Presents the findings that the members report, and adapts their commands to the deployment. */
+import { connection } from './connection.js';
 import { show } from './keytext.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
 
@@ -97,7 +98,7 @@ function commandOf(f, members) {
     const steps = f.command.split(' && ');
     return steps.map((step) => memberCommand(reachable, step)).join(' && ');
   }
-  if (!m) return '';
+  if (!m || connection.logicalCluster) return ''; // the other commands run on the machine
   switch (f.code) {
     case 'member_unreachable':
       return startCommand(m, reachable);
@@ -149,7 +150,9 @@ function runAt(m, text) {
  * @param {string} text
  */
 const memberCommand = (m, text) =>
-  podOf(m) ? runAt(m, text + userFlag()) : withClusterFlags(text, '', m?.client_urls[0]);
+  podOf(m) && !connection.logicalCluster // in the pod, the command would reach the root
+    ? runAt(m, text + userFlag())
+    : withClusterFlags(text, '', m?.client_urls[0]);
 
 /**
  * The command that restarts a member. A member on localhost is assumed to belong to `kvorum up`,

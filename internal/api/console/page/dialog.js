@@ -16,7 +16,7 @@
  */
 import { connection } from './connection.js';
 import { h } from './element.js';
-import { View, command, failure } from './parts.js';
+import { View, command, failure, storeBadge } from './parts.js';
 
 /** @typedef {Record<string, any>} Values the state of the dialog's fields, by name */
 /**
@@ -148,6 +148,7 @@ class Dialog extends View {
           },
         },
         h('h2', { id: 'dialog-title' }, this.#action.title),
+        storeBadge(),
         this.#result ? this.#renderResult(this.#result.value) : this.#renderForm(),
       ),
     );

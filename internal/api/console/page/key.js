@@ -21,7 +21,7 @@ import { highlight } from './highlight.js';
 import { fromText, rangeEnd, show, toQuery, toText } from './keytext.js';
 import { isKubernetes, readKubernetes } from './kubernetes.js';
 import { shown, timesOf } from './moments.js';
-import { CommandElement, command, failure } from './parts.js';
+import { CommandElement, command, failure, storeBadge } from './parts.js';
 import { format, formats, fromEdit, possible, problemOf, toEdit, toHex } from './value.js';
 
 /**
@@ -895,6 +895,7 @@ class KeyPanel extends CommandElement {
           if (sure) void (this.folder ? this.#deleteAll() : this.#delete());
         },
       },
+      storeBadge(),
       this.folder
         ? h(
             'label',

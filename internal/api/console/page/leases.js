@@ -5,7 +5,7 @@ import { RequestError, connection } from './connection.js';
 import { KvElement, h } from './element.js';
 import { duration, number } from './format.js';
 import { parse, show, toQuery } from './keytext.js';
-import { withClusterFlags, command, failure, focus } from './parts.js';
+import { withClusterFlags, command, failure, focus, storeBadge } from './parts.js';
 
 /**
  * @typedef {object} Lease
@@ -637,6 +637,7 @@ class Leases extends KvElement {
     return h(
       'div',
       { class: 'bar sure' },
+      storeBadge(),
       h(
         'button',
         { class: 'danger', onclick: () => this.#revoke(id) },

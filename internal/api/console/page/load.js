@@ -73,7 +73,9 @@ class Load extends KvElement {
       { axis: x, empty } = metrics,
       marks = metrics.leaderChanges();
     if (period) marks.push({ at: period.from, to: period.to, text: 'selected', quiet: true });
-    const panels = charts().map(([title, unit, series]) =>
+    const hidden = connection.logicalCluster ? ['CPU', 'Memory'] : []; // they are the machine's
+    const shown = charts().filter(([title]) => !hidden.includes(title));
+    const panels = shown.map(([title, unit, series]) =>
       h(
         'section',
         { class: 'panel', key: title },

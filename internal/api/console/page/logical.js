@@ -17,6 +17,8 @@ import { Polled } from './polled.js';
  * @property {number} size_bytes
  * @property {number} quota_bytes
  * @property {string[]} [problems]
+ * @property {boolean} [open] whether any client has full access
+ * @property {string[]} [client_names] the only certificates that it admits
  */
 
 class LogicalClusters extends Polled {
@@ -45,10 +47,10 @@ export function renderLogicalClusters() {
   if (all.length === 0 && !error) return null;
   return h(
     'section',
-    { class: 'panel wide', key: 'logical' },
+    { class: 'panel logical', key: 'logical' },
     h('h2', null, 'Logical clusters'),
     failure(error),
-    table(['Name', 'State', 'Port', 'Machines', 'Leader', 'Size'], all.map(rowOf)),
+    table(['Name', 'State', 'Access', 'Port', 'Machines', 'Leader', 'Size'], all.map(rowOf)),
     command(withClusterFlags('kvorum cluster list')),
   );
 }
@@ -58,15 +60,29 @@ function rowOf(c) {
   return {
     key: c.id,
     cells: [
-      c.name,
+      c.state === 'creating' ? c.name : h('a', { href: consoleOf(c) }, c.name),
       [
         h('span', { class: levels[c.state] ?? '' }, c.state),
         c.problems?.map((problem) => h('p', { class: 'note' }, problem)),
       ],
+      accessOf(c),
       String(c.port),
       c.machines.join(', '),
       c.leader ?? 'none',
       c.leader && bytes(c.size_bytes) + (c.quota_bytes > 0 ? ` of ${bytes(c.quota_bytes)}` : ''),
     ],
   };
+}
+
+/** Every machine serves a cluster's port, so this page's host works. @param {LogicalCluster} c */
+function consoleOf(c) {
+  const url = new URL('/console/', location.href);
+  url.port = String(c.port);
+  return url.href;
+}
+
+/** @param {LogicalCluster} c */
+function accessOf(c) {
+  if (c.client_names) return `certificate of ${c.client_names.join(', ')}`;
+  return c.open ? h('span', { class: 'warn' }, 'open to anyone') : '–';
 }

@@ -31,6 +31,7 @@ export const renderMaintenance = () =>
       'p',
       { class: 'note' },
       'A snapshot is a backup of the whole database. Compaction frees space by discarding old revisions.',
+      connection.view?.logical_clusters && ' Neither includes the logical clusters.',
     ),
   );
 

@@ -21,11 +21,13 @@ const isMigrating = () => members().some((m) => m.partial);
 const current = (m) => members().find(({ id }) => id === m.id) ?? m;
 
 export function renderMembership() {
-  const isAdmin = mayAdminister();
+  const isAdmin = mayAdminister(),
+    isManaged = Boolean(connection.logicalCluster);
   return h(
     'section',
     { class: 'panel', key: 'membership' },
-    heading('Membership', isAdmin && h('button', { onclick: add }, 'Add member')),
+    heading('Membership', isAdmin && !isManaged && h('button', { onclick: add }, 'Add member')),
+    isManaged && h('p', { class: 'note' }, 'The root cluster manages these members.'),
     table(
       ['Member', 'Peer URLs', 'Status', ...(isAdmin ? [''] : [])],
       members().map((m) => ({
@@ -56,8 +58,11 @@ function statusOf(m) {
 function renderActions(m) {
   const name = nameOf(m),
     isReplaced = members().some((other) => other.replaces === m.id);
+  const lead =
+    m.role === 'follower' && !m.learner && rowButton('Make leader', name, () => transfer(m));
+  if (connection.logicalCluster) return [lead];
   return [
-    m.role === 'follower' && !m.learner && rowButton('Make leader', name, () => transfer(m)),
+    lead,
     m.learner && !m.auto_promote && rowButton('Promote', name, () => promote(m)),
     !m.learner && !isReplaced && !isMigrating() && rowButton('Replace', name, () => replace(m)),
     members().length > 1 && rowButton('Remove', name, () => remove(m), true),

@@ -127,3 +127,7 @@ async function copy(text, button) {
 export function failure(error) {
   return error && h('p', { class: 'failure', role: 'alert' }, error.message ?? String(error));
 }
+
+/** Names the store in the header or in a confirmation, if it could be mistaken for another. */
+export const storeBadge = () =>
+  connection.storeName && h('span', { class: 'role store', key: 'store' }, connection.storeName);

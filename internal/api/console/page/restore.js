@@ -11,7 +11,7 @@ import { addressOf } from './keys.js';
 import { show, toQuery } from './keytext.js';
 import { stale } from './keytree.js';
 import { shown, timesOf } from './moments.js';
-import { CommandElement, command, failure } from './parts.js';
+import { CommandElement, command, failure, storeBadge } from './parts.js';
 
 /** @typedef {{name: string, then?: number, now: number, deleted?: boolean}} Difference */
 
@@ -399,6 +399,7 @@ class PrefixRestore extends CommandElement {
             void restore.run({ prefix: this.#name, revision: this.#revision, counted, all });
         },
       },
+      storeBadge(),
       h(
         'label',
         null,

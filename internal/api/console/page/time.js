@@ -490,7 +490,9 @@ function renderArchive() {
     'span',
     { class: 'note' },
     `Point-in-time recovery is possible up to ${clock(Date.parse(archive.time))}: `,
-    command('kvorum restore --from PLACE --data-dir DIR --at TIME'),
+    connection.logicalCluster
+      ? 'contact the operator of the root cluster.'
+      : command('kvorum restore --from PLACE --data-dir DIR --at TIME'),
   );
 }
 
