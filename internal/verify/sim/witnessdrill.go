@@ -156,6 +156,7 @@ func (d *witnessDrill) restoreOldDisk() {
 func (d *witnessDrill) rollBack() {
 	r := d.record()
 	r.WitnessRecord, d.witnesses.rolledBack = d.oldRecord, true
+	r.relied = entryID{} // a write in transit can now succeed, and protects no more than the copy
 	if !d.runWhile(d.now+healTime, func() bool { return !r.Invalid }) {
 		d.fail("a rollback of the witness record was not detected within %v", healTime)
 		return
