@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -10,7 +11,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
-// canStopInterval is the delay between two checks of a terminating pod.
+// canStopInterval is the minimum delay between two checks of a terminating pod. A random addition
+// lets one of two such pods go first.
 const canStopInterval = 500 * time.Millisecond
 
 // awaitCanStop keeps a terminating pod in service until "kvorum status --can-stop" would succeed
@@ -25,7 +27,7 @@ func (n *Node) awaitCanStop(pods statefulset.Pods) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for ctx.Err() == nil && n.member.Err() == nil {
-		all := n.member.StopObstacles(context.Background())
+		all := n.member.AnnounceStop(context.Background())
 		if len(all) == 0 {
 			return
 		}
@@ -36,7 +38,7 @@ func (n *Node) awaitCanStop(pods statefulset.Pods) {
 			log.Info("delaying the shutdown until this pod can stop", "reason", reason,
 				"timeout", timeout.String())
 		}
-		if i < 0 || !retry.For(ctx, canStopInterval) {
+		if i < 0 || !retry.For(ctx, canStopInterval+rand.N(canStopInterval)) {
 			log.Warn("this pod cannot stop safely; stopping anyway", "reason", reason)
 			return
 		}

@@ -211,10 +211,15 @@ func (s *Server) Health(ctx context.Context) health.Report {
 	return health.Assess(s.gatherFacts(ctx, false))
 }
 
-// StopObstacles returns the reasons not to stop this member's machine now.
-func (s *Server) StopObstacles(ctx context.Context) []health.Obstacle {
+// AnnounceStop returns the reasons not to stop this member's machine now. If there are none, the
+// caller must stop it. The other machines do not count on this one from before the check, so two
+// that check at the same time cannot rely on each other.
+func (s *Server) AnnounceStop(ctx context.Context) []health.Obstacle {
+	s.selfTest.stopping.Store(true)
 	facts := s.gatherFacts(ctx, true)
-	return health.CanStop(facts, *facts.Root.Member(s.id.String()))
+	obstacles := health.CanStop(facts, *facts.Root.Member(s.id.String()))
+	s.selfTest.stopping.Store(len(obstacles) == 0)
+	return obstacles
 }
 
 // gatherFacts queries all machines. The periodic checks of the witness are seconds apart, so it is
@@ -222,7 +227,7 @@ func (s *Server) StopObstacles(ctx context.Context) []health.Obstacle {
 func (s *Server) gatherFacts(ctx context.Context, beforeStop bool) health.Facts {
 	var witnessErr error
 	if beforeStop {
-		witnessErr = s.witness.Verify(ctx)
+		witnessErr = s.witness.Verify()
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()

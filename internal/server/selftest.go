@@ -60,7 +60,8 @@ func (s *Server) SelfTest(ctx context.Context) health.Member {
 		return err
 	})
 	m := s.Describe()
-	if m.Confirmed = passed && !s.selfTest.stopping.Load(); err != nil && err != errNotTested {
+	m.Confirmed, m.Stopping = passed, s.selfTest.stopping.Load()
+	if err != nil && err != errNotTested {
 		m.ReadError = err.Error()
 	}
 	return m

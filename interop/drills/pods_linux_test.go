@@ -75,24 +75,28 @@ func (d *drill) podArgs() []string {
 	return args
 }
 
-// deletePods deletes a pod while another is down, as a rollout or a drain of two nodes can, and
-// then suspends the cluster. Only the first of these may be delayed.
+// deletePods deletes two pods at once, which must stop one after the other. It then suspends the
+// cluster, which must not be delayed.
 func deletePods(d *drill) {
 	const delaying = "delaying the shutdown"
 	d.install()
 	d.podsWait.Store(true)
 	if d.redundant() {
 		d.startClients()
-		down, deleted, exited := d.Members[0], d.Members[1], make(chan error, 1)
-		d.stop(down)
-		delete(d.enabled, deleted)
-		go func() { exited <- deleted.Stop(*patience) }()
-		deleted.AwaitLog(delaying)
-		d.awaitClients("while " + deleted.Name + " is terminating")
-		d.start(down)
-		d.finish(exited)
-		d.checkStop(deleted)
-		d.start(deleted)
+		exited := make(chan *harness.Member, 2)
+		for _, m := range d.Members[:2] {
+			delete(d.enabled, m)
+			go func() {
+				_ = m.Stop(*patience) // after a timeout, the clients have failed
+				exited <- m
+			}()
+		}
+		for range 2 {
+			m := <-exited
+			d.checkStop(m)
+			d.boot(m)
+		}
+		d.awaitReady(d.Members...)
 		d.stopClients()
 		d.replicas.Store(0)
 	}

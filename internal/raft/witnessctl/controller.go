@@ -85,6 +85,7 @@ type Controller struct {
 	changing chan struct{}
 	// expected is set if Follow has found that the group should have a witness.
 	expected atomic.Bool
+	verified verification
 
 	mu     sync.Mutex
 	stores map[group.MemberID]group.WitnessStore // of the witnesses in the Setting

@@ -3,29 +3,47 @@ package witnessctl
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 )
 
-// verifyTimeout limits Verify. It outlasts pingTimeout.
-const verifyTimeout = 3 * time.Second
+// verifyTimeout limits a test, and outlasts pingTimeout. cleanupTimeout limits the deletion of its
+// scratch record.
+const verifyTimeout, cleanupTimeout = 3 * time.Second, time.Second
+
+// verification is the state of Verify.
+type verification struct {
+	begun atomic.Uint64 // the number of tests
+	mu    sync.Mutex    // held during a test
+	err   error         // the result of the last test
+}
 
 // Verify tests that a witness that Status reports as healthy still is: its record is in place, and
 // all reachable voters can write to its location. They write a scratch record, because a write to
 // the real one could compete with an election.
-func (c *Controller) Verify(ctx context.Context) error {
+//
+// Callers share a test if it began after their calls, so at most one runs at a time.
+func (c *Controller) Verify() error {
+	v, seen := &c.verified, c.verified.begun.Load()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.begun.CompareAndSwap(seen, seen+1) {
+		v.err = c.verify()
+	}
+	return v.err
+}
+
+func (c *Controller) verify() error {
 	status, _ := c.Status()
 	if status.Health != replica.WitnessHealthy {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)
 	defer cancel()
-	if err := c.lock(ctx); err != nil {
-		return err
-	}
-	defer c.unlock()
 	store, err := c.Store(status.ID)
 	if err != nil {
 		return err
@@ -49,7 +67,9 @@ func (c *Controller) verifyWrites(ctx context.Context, local string) error {
 	}
 	results := c.probeVoters(ctx, state, scratch)
 	expired := ctx.Err() // a voter whose access hangs looks unreachable
-	_ = provider.Delete(context.WithoutCancel(ctx), c.cfg.Cluster, scratch.ID, local)
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	_ = provider.Delete(ctx, c.cfg.Cluster, scratch.ID, local) // a leftover is harmless
 	for _, p := range results {
 		if p.problem != "" {
 			return fmt.Errorf("member %s cannot write to the same location: %s", p.name, p.problem)

@@ -48,10 +48,12 @@ type Member struct {
 	// Starting is set until the member has every write that was acknowledged before it started.
 	// Receiving is set while it receives a snapshot.
 	Starting, Receiving bool `json:",omitempty"`
-	// Confirmed is set if the member has just served a linearizable read, and is not shutting down.
+	// Confirmed is set if the member has just served a linearizable read.
 	// ReadError is why that read failed. Both are zero if there is no result yet.
 	Confirmed bool   `json:",omitempty"`
 	ReadError string `json:",omitempty"`
+	// Stopping is set if the member is shutting down, or is about to.
+	Stopping bool `json:",omitempty"`
 	// Voters is the member's Raft configuration, or nil if it reports none. Joint is set while that
 	// changes.
 	Voters []string `json:",omitempty"`

@@ -130,6 +130,14 @@ func TestRoot(t *testing.T) {
 	}
 }
 
+func TestStoppingMachineCountsForNoStore(t *testing.T) {
+	facts := Facts{healthyStore("", "abcde"), []Store{healthyStore("shop", "abc")}}
+	facts.Root.Members[1].Stopping = true
+	if got := CanStop(facts, facts.Root.Members[0]); len(got) != 1 || got[0].Cluster != "shop" {
+		t.Errorf("obstacles %v", got)
+	}
+}
+
 func TestTemporaryObstacles(t *testing.T) {
 	for _, c := range []struct {
 		members string

@@ -26,6 +26,10 @@ func (o Obstacle) String() string { return Finding{Cluster: o.Cluster, Message: 
 // every store keeps a quorum of confirmed copies on other machines, and the machine's members can
 // restart from their files. An unknown fact counts against the stop.
 func CanStop(f Facts, member Member) (all []Obstacle) {
+	stays := func(m Member) bool {
+		return m.Confirmed && !m.Stopping &&
+			!f.Root.any(func(root Member) bool { return root.Stopping && root.Name == m.Name })
+	}
 	for i, s := range f.stores() {
 		stops := func(m Member) bool { return m.ID == member.ID }
 		if i > 0 {
@@ -34,7 +38,7 @@ func CanStop(f Facts, member Member) (all []Obstacle) {
 				continue // the machine contributes nothing, so even a broken store loses nothing
 			}
 		}
-		if reason, causes := s.obstacle(stops); reason != "" {
+		if reason, causes := s.obstacle(stops, stays); reason != "" {
 			all = append(all, Obstacle{s.Name, reason, causes, s.mayRecover(member, causes)})
 		}
 		if !member.Running {
@@ -44,7 +48,7 @@ func CanStop(f Facts, member Member) (all []Obstacle) {
 	return all
 }
 
-func (s Store) obstacle(stops func(Member) bool) (reason string, causes Findings) {
+func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes Findings) {
 	all := s.Findings()
 	if causes := all.with(blocksAll); len(causes) > 0 {
 		return "the quorum cannot be determined", causes
@@ -70,7 +74,7 @@ func (s Store) obstacle(stops func(Member) bool) (reason string, causes Findings
 	}
 	for _, voters := range configurations {
 		have, need := s.reliableVotes(voters, all, func(m Member) bool {
-			return m.Confirmed && !stops(m)
+			return stays(m) && !stops(m)
 		})
 		if have >= need {
 			continue
@@ -84,7 +88,7 @@ func (s Store) obstacle(stops func(Member) bool) (reason string, causes Findings
 		case len(causes) > 0:
 		case len(voters) < 3 && s.Witness() == nil:
 			reason += ": grow the cluster to three voters, or accept an outage"
-		case s.any(func(m Member) bool { return m.votes() && !m.Confirmed }):
+		case s.any(func(m Member) bool { return m.votes() && !stays(m) }):
 			reason += ": another voter is shutting down, or has not confirmed a read"
 		}
 		return reason, causes
