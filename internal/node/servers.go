@@ -50,6 +50,7 @@ type servers struct {
 	draining    *etcd.Draining
 	admin       *raftadmin.Service
 	https       []*http.Server
+	writes      etcdhttp.Writes
 	inProcess   *bufconn.Listener // for the gateway and Node.DialInside
 	gateway     *grpc.ClientConn  // nil if the gateway is disabled
 	metrics     *metrics.Metrics
@@ -115,6 +116,7 @@ func startServers(
 	if err != nil {
 		return nil, err
 	}
+	handler = d.writes.Track(handler)
 	if len(listeners.httpClient) == 0 { // otherwise the client URLs serve only gRPC
 		d.grpc.HandleHTTP(handler)
 	}
@@ -126,6 +128,7 @@ func startServers(
 			withAutopilot(member.Autopilot(), etcdhttp.NewPeer(pages))), log)
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
 		log)
+	plain.Handler = d.writes.Track(plain.Handler)
 	d.https = []*http.Server{client, monitoring, peer, plain}
 	for _, p := range listeners.clientPorts {
 		d.serve(p.GRPC(), d.grpc.Serve)

@@ -36,8 +36,12 @@ func (n *Node) shutdown() error {
 	began := time.Now()
 	n.member.BeginShutdown()
 	n.servers.notServing()
+	leader, _ := n.member.LeaderChanged()
 	n.transferLeadership(context.Background())
 	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout))
+	if leader != n.member.ID() { // it may have been elected in the meantime
+		n.transferLeadership(context.Background())
+	}
 	n.servers.close(0)
 	return n.member.Close()
 }
@@ -45,10 +49,13 @@ func (n *Node) shutdown() error {
 // drainClients disconnects the clients. A slow client has until the timeout, but a request does not
 // fail only because the cluster is slow.
 func (n *Node) drainClients(timeout time.Duration) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
 		n.servers.stopClients(timeout + 2*maxExtension)
+		n.servers.writes.Wait(ctx)
 	}()
 	busy := func() bool {
 		completing := n.isCompletingRequests()
@@ -57,6 +64,7 @@ func (n *Node) drainClients(timeout time.Duration) {
 	}
 	if !awaitExtended(drained, timeout, busy) {
 		n.cfg.Server.Logger.Warn("timed out draining in-flight requests; canceling them")
+		cancel()
 		n.servers.grpc.Stop()
 		<-drained
 	}
@@ -69,7 +77,8 @@ func (n *Node) isCompletingRequests() bool {
 	for _, p := range peers {
 		connected = connected || p.Active()
 	}
-	return connected && n.member.HasLeader() && n.servers.grpc.IsExecuting(etcd.OutlastsRedirect)
+	return connected && n.member.HasLeader() &&
+		(n.servers.writes.Active() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect))
 }
 
 // withMachine calls stop, and stops the logical clusters at the same time. Giving up after StopMax

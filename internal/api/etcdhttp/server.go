@@ -42,27 +42,9 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 		},
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // these are client errors
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			ctx = portmux.WithDrain(ctx, conn)
-			portmux.OnDrain(ctx, func() {
-				time.AfterFunc(drainTimeout, func() { _ = conn.Close() })
-			})
-			return context.WithValue(ctx, stateKey{}, portmux.State(conn))
+			return context.WithValue(closeOnDrain(ctx, conn), stateKey{}, portmux.State(conn))
 		},
 	}
-}
-
-// drainTimeout is how long a forwarded connection that is idle or streaming stays open once its
-// proxy is stopping.
-const drainTimeout = time.Second
-
-// withDrain makes a client reconnect after its response if the connection's proxy is stopping.
-func withDrain(handler http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if portmux.IsDraining(r.Context()) {
-			w.Header().Set("Connection", "close")
-		}
-		handler.ServeHTTP(w, r)
-	})
 }
 
 // stateKey is the context key for the *tls.ConnectionState of a request's connection.

@@ -252,12 +252,12 @@ func (d *deadline) stop() {
 	}
 }
 
-// cancelExchanges cancels the contexts of all HTTP handlers on the connection.
+// cancelExchanges cancels the contexts of the connection's HTTP handlers, except pending writes.
 func (c *conn) cancelExchanges() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, st := range c.streams {
-		if st.plain != nil {
+		if st.plain != nil && !st.isPendingWrite() {
 			st.cancel(errStopped)
 		}
 	}

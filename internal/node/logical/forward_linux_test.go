@@ -2,6 +2,8 @@ package logical_test
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -21,7 +23,9 @@ import (
 func TestStoppingMachineCompletesRequests(t *testing.T) {
 	fulltest.Require(t)
 	t.Parallel()
-	for kind, via := range map[string]int{"local": 1, "forwarded": 2} {
+	for kind, via := range map[string]int{
+		"local": 1, "forwarded": 2, "local HTTP": 1, "forwarded HTTP": 2, "local HTTP2": 1,
+	} {
 		t.Run(kind, func(t *testing.T) {
 			disk := newFaultyDisk()
 			f := startTuned(t, via, func(_ int, cfg *node.Config) { cfg.Server.FS = disk })
@@ -46,6 +50,10 @@ func TestStoppingMachineCompletesRequests(t *testing.T) {
 			var putErr, watchErr error
 			requests.Go(func() {
 				defer reached()
+				if strings.Contains(kind, "HTTP") {
+					putErr = deleteOverHTTP(f.address(via, port), strings.HasSuffix(kind, "2"))
+					return
+				}
 				_, putErr = pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 			})
 			requests.Go(func() {
@@ -61,4 +69,21 @@ func TestStoppingMachineCompletesRequests(t *testing.T) {
 			}
 		})
 	}
+}
+
+func deleteOverHTTP(address string, http2 bool) error {
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetHTTP1(!http2)
+	transport.Protocols.SetUnencryptedHTTP2(http2)
+	defer transport.CloseIdleConnections()
+	req, _ := http.NewRequest(http.MethodDelete, "http://"+address+"/kv/k", nil)
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode >= http.StatusBadRequest {
+		return errors.New(resp.Status)
+	}
+	return nil
 }

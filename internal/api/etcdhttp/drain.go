@@ -1,0 +1,80 @@
+package etcdhttp
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+const (
+	// drainTimeout is how long a forwarded connection without a write stays open once its proxy is
+	// stopping.
+	drainTimeout = time.Second
+	// flushDelay is the time that the server gets to send the response of a handler that returned.
+	flushDelay = 50 * time.Millisecond
+)
+
+// Writes counts the requests in flight that a client cannot safely retry, so that a shutdown can
+// wait for them. The zero value is ready, and safe for concurrent use.
+type Writes struct{ active atomic.Int64 }
+
+// Track returns a handler whose writes are counted.
+func (c *Writes) Track(handler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			c.active.Add(1)
+			defer c.active.Add(-1)
+		}
+		handler.ServeHTTP(w, r)
+	})
+}
+
+// Active reports whether a write is in flight.
+func (c *Writes) Active() bool { return c.active.Load() > 0 }
+
+// Wait returns once the writes have their responses, or ctx is done.
+func (c *Writes) Wait(ctx context.Context) {
+	for active := c.Active(); active && ctx.Err() == nil; retry.For(ctx, flushDelay) {
+		active = c.Active()
+	}
+}
+
+// writesKey is the context key for the *Writes of a forwarded connection.
+type writesKey struct{}
+
+// closeOnDrain closes a forwarded connection once its proxy is stopping. It returns the context for
+// the connection's requests.
+func closeOnDrain(ctx context.Context, conn net.Conn) context.Context {
+	forwarded := portmux.WithDrain(ctx, conn)
+	if forwarded == ctx {
+		return ctx
+	}
+	writes := new(Writes)
+	portmux.OnDrain(forwarded, func() {
+		time.AfterFunc(drainTimeout, func() {
+			writes.Wait(ctx)
+			_ = conn.Close()
+		})
+	})
+	return context.WithValue(forwarded, writesKey{}, writes)
+}
+
+// withDrain makes a client reconnect after its response if the connection's proxy is stopping.
+func withDrain(handler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		writes, forwarded := r.Context().Value(writesKey{}).(*Writes)
+		if !forwarded {
+			handler.ServeHTTP(w, r)
+			return
+		}
+		if portmux.IsDraining(r.Context()) {
+			w.Header().Set("Connection", "close")
+		}
+		writes.Track(handler).ServeHTTP(w, r)
+	})
+}
