@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,12 +59,13 @@ func (d *drill) clientShows(remedy func(), codes ...health.Code) {
 }
 
 func (d *drill) awaitViews(inStatus, inMembers bool, codes []health.Code) {
-	d.await(fmt.Sprint("status has ", codes, ": ", inStatus), func(ctx context.Context) error {
-		text, err := d.execute(d.at(d.root, "status", "--bundle="+d.path("bundle.json"))...)
-		rows, _ := d.try(d.at(d.root, "status", "-o=json")...) // it fails for most findings
+	d.await(fmt.Sprint("status has ", codes, ": ", inStatus), func(context.Context) error {
+		status := slices.Clip(d.at(d.root, "status", "--timeout=2s"))
+		text, err := d.execute(append(status, "--bundle="+d.path("bundle.json"))...)
+		rows, _ := d.try(append(status, "-o=json")...) // it fails for most findings
 		bundle, _ := os.ReadFile(d.path("bundle.json"))
-		console, consoleErr := d.Members[0].Get(ctx, "/console/v1/cluster")
-		metrics, metricsErr := d.Members[0].Get(ctx, "/metrics?name[]=kvorum_health_finding")
+		console, consoleErr := d.Members[0].Get(d.Ctx, "/console/v1/cluster")
+		metrics, metricsErr := d.Members[0].Get(d.Ctx, "/metrics?name[]=kvorum_health_finding")
 		err = errors.Join(err, consoleErr, metricsErr)
 		for _, code := range codes {
 			check := func(view, output string, want bool) {

@@ -59,7 +59,8 @@ func (d *drill) startAsPrinted(m *harness.Member, output string) {
 		output = strings.ReplaceAll(output, "HOST:2379", m.Client)
 		m.Flags = append(m.Flags, d.printed(output, "kvorum serve")[1:]...)
 	}
-	d.start(m)
+	d.boot(m)
+	d.await(m.Name+" has caught up", m.Ready) // /readyz would also wait for a CORRUPT alarm
 }
 
 // replaceLeader follows clustering.md#replace-or-remove-a-member for the running leader, to which

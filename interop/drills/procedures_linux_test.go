@@ -43,6 +43,7 @@ var procedures = []procedure{
 	{"corrupt-alarm", corruptAlarm, replicated},
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},
+	{"full-memory", fullMemory, with(budget)},
 }
 
 // shortCells run with -short, and on every commit.

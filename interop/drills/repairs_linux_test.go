@@ -21,38 +21,38 @@ func corruptAlarm(d *drill) {
 	d.recordContents()
 	d.checkWrites(d.root, wrong)
 	before := wrong.Header().MemberId
-	d.admin("defrag") // it flushes the database
 	d.stop(wrong)
 	d.must(divergetest.Change(wrong.Dir, value))
 	d.boot(wrong)
-	if d.has(autopilot) && d.voters > 2 {
-		d.await("autopilot has repaired "+wrong.Name, func(ctx context.Context) error {
-			resp, err := wrong.Etcd().Get(ctx, "diverges")
-			if err == nil && string(resp.Kvs[0].Value) != value {
-				return fmt.Errorf("it serves %q", resp.Kvs[0].Value)
-			}
-			return err
-		})
-		return
-	}
 	hashkv := d.printed(d.awaitAdvice(d.root, "kvorum hashkv"), "kvorum hashkv")
 	if list := d.admin("alarm", "list"); d.voters > 2 &&
 		!strings.Contains(list, fmt.Sprintf("%x", before)) {
 		d.T.Fatalf("the alarm does not name %s:\n%s", wrong.Name, list)
 	}
-	compare := append(d.at(d.root, hashkv...), fmt.Sprint("--rev=", revision))
-	if out, err := d.try(compare...); err == nil {
-		d.T.Fatalf("the hashes match:\n%s", out)
+	expectHashes := func(want int) {
+		var rows []struct{ Hash uint32 }
+		d.runJSON(&rows, append(d.at(d.root, hashkv...), fmt.Sprint("--rev=", revision))...)
+		distinct := make(map[uint32]bool)
+		for _, row := range rows {
+			distinct[row.Hash] = true
+		}
+		if len(distinct) != want {
+			d.T.Fatalf("expected %d different hashes, got %v", want, rows)
+		}
 	}
+	expectHashes(2)
 	for _, m := range d.voting() {
 		file := d.path(m.Name + ".db")
 		d.run(append(d.at(d.root, "snapshot", "save", file), "--endpoints="+m.ClientURL())...)
 		d.run("snapshot", "status", file)
 	}
 	d.stop(wrong)
-	d.Wipe(wrong)
+	d.must(os.Rename(wrong.Dir, wrong.Dir+".failed"))
+	if d.must(os.Mkdir(wrong.Dir, 0o700)); d.has(logical) {
+		d.must(os.Rename(wrong.Dir+".failed/clusters", wrong.Dir+"/clusters"))
+	}
 	d.replaceManually(wrong)
-	d.admin(hashkv...)
+	expectHashes(1)
 	d.admin("alarm", "disarm")
 }
 
@@ -87,9 +87,8 @@ func mergeKeys(d *drill) {
 	d.admin("del", ownerKey)
 	d.startClients()
 	other := d.newMachine()
-	out := d.output("import", "etcd-snapshot", d.path("other.db"), "--data-dir="+other.Dir,
-		bumpRevision)
-	other.Command = append([]string{d.binary}, d.printed(out, "kvorum serve")...)
+	d.run("import", "etcd-snapshot", d.path("other.db"), "--data-dir="+other.Dir, bumpRevision)
+	other.Command = []string{d.binary, "serve", "--data-dir=" + other.Dir}
 	d.must(other.Member.Start("--listen-client-urls=http://"+other.Client,
 		"--listen-peer-urls=http://"+other.Peer))
 	other.AwaitReady()

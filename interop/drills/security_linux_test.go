@@ -73,7 +73,7 @@ func (d *drill) enableAuthentication() {
 // revokeCertificates follows tls.md#certificate-revocation for a client and for a former member.
 func revokeCertificates(d *drill) {
 	for _, m := range d.Members {
-		list := d.CA.Revoke("revoked.crl", true)
+		list := d.CA.Revoke("revoked.crl", false)
 		m.Flags = append(m.Flags, "--client-crl-file="+list, "--peer-crl-file="+list)
 	}
 	d.install()
@@ -85,7 +85,7 @@ func revokeCertificates(d *drill) {
 		d.must(err)
 	}
 	d.must(d.connectAsPeer("stolen-peer", d.Members[0]))
-	d.CA.Revoke("revoked.crl", true, serials...)
+	d.CA.Revoke("revoked.crl", false, serials...)
 	for _, s := range d.stores {
 		d.checkRejected("stolen-"+s.name, s)
 	}

@@ -85,3 +85,34 @@ func fullQuota(d *drill) {
 		})
 	}
 }
+
+// fullMemory follows memory.md#memory-pressure after long keys have filled the root's index.
+func fullMemory(d *drill) {
+	for _, m := range d.Members {
+		m.Flags = append(m.Flags, "--memory-budget=96MiB")
+	}
+	d.install()
+	batches, padding := 0, strings.Repeat("k", 8<<10)
+	prefix := func(batch int) string { return fmt.Sprint(fillerPrefix, batch, "/") }
+	poll := harness.Poll{Timeout: *patience, Interval: 20 * time.Millisecond}
+	d.must(poll.Until(d.Ctx, "the memory budget is exceeded", func(ctx context.Context) error {
+		var puts []clientv3.Op
+		for i := range 64 {
+			puts = append(puts, clientv3.OpPut(fmt.Sprint(prefix(batches), i, padding), ""))
+		}
+		batches++
+		_, err := d.root.client.Txn(ctx).Then(puts...).Commit()
+		if !strings.Contains(fmt.Sprint(err), "memory budget exceeded") {
+			return fmt.Errorf("batch %d returned %v", batches, err)
+		}
+		return nil
+	}))
+	for batch, compacted := 0, int64(0); batch < batches; batch++ {
+		deleted, err := d.root.client.Delete(d.Ctx, prefix(batch), clientv3.WithPrefix())
+		if d.must(err); deleted.Header.Revision > compacted+10 {
+			compacted = deleted.Header.Revision
+			d.admin("compact", fmt.Sprint(compacted))
+		}
+	}
+	d.awaitWritable()
+}

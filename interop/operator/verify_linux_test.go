@@ -73,8 +73,7 @@ func (r *runner) verify() {
 
 // canStop returns the view of a machine for which "kvorum status --can-stop" succeeds, or nil.
 func (r *runner) canStop(machines Machines) *View {
-	// Members take up to 15 s to notice a change to the witness's share.
-	if r.Host || machines.count() != 1 || r.oracle.WitnessTouched() {
+	if r.Host || machines.count() != 1 {
 		return nil
 	}
 	v := r.observe(machines)[0]

@@ -103,15 +103,18 @@ func (m *mistakes) act() string {
 		m.tenants[gone[0]].deleted = false
 		return "undelete " + gone[0]
 	case n <= 5 && len(gone) == 0: // a deleted cluster is not repaired, so it would lose a copy
-		m.settle()
-		m.stop(machine)
+		m.awaitCanStop(machine)
+		m.stopAndCheck(machine)
 		m.must(os.RemoveAll(filepath.Join(m.dataDir(machine), "clusters")))
 		m.start(machine)
 		m.awaitReady(machine)
-		m.settle()
 		return "lose the clusters of " + name(machine)
 	case n <= 6:
-		m.stop(machine)
+		if m.obstacles(m.t.Context(), machine) == nil {
+			m.stopAndCheck(machine)
+		} else {
+			m.stop(machine) // a mistake that may cost a quorum, but no data
+		}
 		m.start(machine)
 		m.awaitReady(machine)
 		return "restart " + name(machine)
@@ -126,6 +129,20 @@ func (m *mistakes) act() string {
 	label := append(m.backups, "")[m.rng.IntN(len(m.backups)+1)]
 	m.replaceRoot(label)
 	return fmt.Sprintf("replace the root with %q", label)
+}
+
+// stopAndCheck stops a machine that was just reported safe to stop. Without it, every store must
+// accept writes and have all its keys.
+func (m *mistakes) stopAndCheck(machine int) {
+	m.stop(machine)
+	m.put(clientPort, "probe", "")
+	for _, cluster := range m.names(false) {
+		t := m.tenants[cluster]
+		m.put(t.port, "probe", "")
+		for key, value := range t.keys {
+			m.expect(t.port, key, value)
+		}
+	}
 }
 
 // check reads all earlier writes of the live clusters, and adds one to each.

@@ -19,7 +19,8 @@ func Change(dataDir, value string) (err error) {
 	if len(manifests) == 0 {
 		return fmt.Errorf("no file matches %s", pattern)
 	}
-	db, err := pebble.Open(filepath.Dir(manifests[0]), &pebble.Options{DisableWAL: true})
+	options := &pebble.Options{DisableWAL: true, Logger: quiet{pebble.DefaultLogger}}
+	db, err := pebble.Open(filepath.Dir(manifests[0]), options)
 	if err != nil {
 		return err
 	}
@@ -38,3 +39,7 @@ func Change(dataDir, value string) (err error) {
 	}
 	return fmt.Errorf("the database in %s does not contain %q", dataDir, value)
 }
+
+type quiet struct{ pebble.Logger }
+
+func (quiet) Infof(string, ...any) {}
