@@ -20,6 +20,8 @@ type Applier struct {
 	boot     uint64
 	state    group.StateMachine
 	keepSelf bool // skip changes that would remove this member; see BeginAlone
+	// repairable is state, or nil if that does not implement the interface.
+	repairable Repairable
 
 	flushing sync.Mutex // held by Flush and install; acquired before mu
 
@@ -58,15 +60,18 @@ type configChange struct {
 // snapshot that was accepted but not installed before a crash, NewApplier installs it.
 func NewApplier(self group.MemberID, log Log, state group.StateMachine) (*Applier, error) {
 	a := &Applier{self: self, boot: log.Boot(), state: state}
+	a.repairable, _ = state.(Repairable)
 	pos := state.Position()
 	a.pos.Store(&pos)
-	snap := log.Snapshot()
-	if snap.Index <= pos.Index {
-		return a, nil
+	var err error
+	if snap := log.Snapshot(); snap.Index > pos.Index {
+		_, err = a.install(&raftpb.SnapshotMetadata{
+			Index: new(uint64(snap.Index)), Term: new(uint64(snap.Term)),
+		})
 	}
-	_, err := a.install(&raftpb.SnapshotMetadata{
-		Index: new(uint64(snap.Index)), Term: new(uint64(snap.Term)),
-	})
+	if a.Failure() != nil { // the failed state may have included the snapshot
+		err = a.skipToLog(log)
+	}
 	return a, err
 }
 
@@ -82,7 +87,7 @@ func (a *Applier) Flush() error {
 func (a *Applier) Position() group.Position { return *a.pos.Load() }
 
 // Apply applies the entries in applies, combining them into as few state machine writes as their
-// size allows. An error is fatal to the member.
+// size allows. An error other than ErrStateFailed is fatal to the member.
 func (a *Applier) Apply(applies []Apply) (Outcome, error) { return a.run(applies, false) }
 
 // ApplyQuick is like Apply for a few small entries that contain no configuration change. It applies
@@ -191,8 +196,12 @@ func (r *applyRun) end() error {
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("%w: apply entries %d-%d: %w", ErrBroken, r.entries[0].Index,
-			r.next.Index, err)
+		kind := ErrBroken
+		if r.Failure() != nil {
+			kind = ErrStateFailed
+		}
+		return fmt.Errorf("%w: apply entries %d-%d: %w", kind,
+			r.entries[0].Index, r.next.Index, err)
 	}
 	pos := r.next
 	r.pos.Store(&pos)

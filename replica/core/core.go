@@ -144,6 +144,7 @@ type Core struct {
 	// installed, earlier configuration changes may still be applied.
 	snapshotIndex group.Index
 	blank         bool // started without state and has not yet received a snapshot
+	suspended     bool // the state machine has failed; see repair.go
 	// newestChange is the index of the latest configuration change appended since the leader or
 	// term last changed.
 	newestChange group.Index
@@ -269,7 +270,9 @@ func isSnapshot(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgSnap }
 // state.
 func (c *Core) guarded(f func() error) (err error) {
 	defer func() {
-		if p := recover(); p != nil && c.blank {
+		if p := recover(); p != nil && c.storage.readErr != nil { // Raft may have formatted it
+			err = fmt.Errorf("%w: %w", ErrBroken, c.storage.readErr)
+		} else if p != nil && c.blank {
 			err = fmt.Errorf("%w (%v)", ErrWiped, p)
 		} else if p != nil && c.inHeartbeat { // its commit index is beyond the end of the log
 			err = fmt.Errorf("%w: this member lacks entries that it has acknowledged, so its disk "+
@@ -286,7 +289,7 @@ func (c *Core) handle(e Event) error {
 	switch e := e.(type) {
 	case Tick:
 		if !c.witnesses.awaitsVote(c) {
-			c.node.Tick()
+			c.tickRaft()
 		}
 		c.ticks++
 		c.change.ticks++
@@ -299,6 +302,9 @@ func (c *Core) handle(e Event) error {
 	case Receive:
 		for _, m := range e.Messages {
 			if c.misdirected(m) || c.electsOutdated(m) || c.failover.intercept(c, m) {
+				continue
+			}
+			if c.suspended && m.GetType() == raftpb.MsgTimeoutNow {
 				continue
 			}
 			if drop, err := c.checkBlank(m); err != nil {
@@ -321,7 +327,10 @@ func (c *Core) handle(e Event) error {
 				continue
 			}
 			if m.GetType() == raftpb.MsgTransferLeader {
-				c.transfer.request(c, group.MemberID(m.GetFrom()))
+				// A delayed request of an earlier term must not move the leadership.
+				if m.GetTerm() == 0 || m.GetTerm() == c.node.BasicStatus().GetTerm() {
+					c.transfer.request(c, group.MemberID(m.GetFrom()))
+				}
 				continue
 			}
 			c.forwarding.noteStamp(m)
@@ -356,6 +365,10 @@ func (c *Core) handle(e Event) error {
 		}
 	case Applied:
 		return c.applied(e)
+	case Suspend:
+		c.suspended = true
+	case Repaired:
+		return c.repaired(e.Position)
 	case Unreachable:
 		c.node.ReportUnreachable(uint64(e.Member))
 	case PeerDown:
@@ -380,7 +393,7 @@ func (c *Core) handle(e Event) error {
 	case KnownCommitted:
 		c.handleKnownCommitted(e)
 	case Campaign:
-		_ = c.node.Campaign()
+		c.campaign()
 	case Reconfigure:
 		return c.change.start(c, e.Change)
 	case ForgetChange:
@@ -445,7 +458,7 @@ func (c *Core) installed(p group.Position) error {
 	if _, known := p.Sessions[c.id]; known && c.blank {
 		return fmt.Errorf("%w (snapshot at index %d)", ErrWiped, p.Index)
 	}
-	c.blank, c.config = false, p.Config
+	c.blank, c.suspended, c.config = false, false, p.Config
 	c.witnesses.configure(c.config)
 	if p.ConfigIndex > c.change.expectedIndex {
 		c.change.data = nil // already applied or rejected within the snapshot

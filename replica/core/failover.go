@@ -72,7 +72,7 @@ func (f *failover) peerDown(c *Core, id group.MemberID) {
 	}
 	f.isolated = f.isolated || !c.config.IsQuorum(f.survivors(c)...)
 	if begins && !f.isolated {
-		_ = c.node.Campaign()
+		c.campaign()
 	}
 }
 
@@ -107,13 +107,13 @@ func (f *failover) tick(c *Core) {
 		f.leader = 0
 	}
 	if f.ranking(c) && !f.isolated {
-		_ = c.node.Campaign()
+		c.campaign()
 	}
 	// Survivors that need a witness campaign once the leader has had time to reconnect.
 	if f.leader != 0 && f.isolated && c.ticks-f.began == c.electionTicks/2+1 &&
 		c.node.BasicStatus().GetTerm() == f.term && c.node.BasicStatus().Lead == raft.None &&
 		len(c.witnesses.list) > 0 {
-		_ = c.node.Campaign()
+		c.campaign()
 	}
 }
 

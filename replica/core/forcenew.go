@@ -61,16 +61,7 @@ func (a *Applier) applyAll(log Log) (last uint64, err error) {
 	if last, err = log.LastIndex(); err != nil {
 		return 0, err
 	}
-	for at := uint64(a.Position().Index) + 1; at <= last; at = uint64(a.Position().Index) + 1 {
-		entries, err := log.Entries(at, last+1, scanBytes)
-		if err != nil {
-			return 0, fmt.Errorf("failed to read entries from index %d: %w", at, err)
-		}
-		if _, err := a.Apply([]Apply{{&raftpb.Message{Entries: entries}}}); err != nil {
-			return 0, err
-		}
-	}
-	return last, nil
+	return last, a.applyThrough(log, last)
 }
 
 // applyAlone applies e as the entry that makes this member the only voter.

@@ -282,7 +282,7 @@ func TestAnnouncementSchedule(t *testing.T) {
 }
 
 func TestOtherPanicsAreNoLogMismatch(t *testing.T) {
-	err := new(Core).guarded(func() error { panic("bug") })
+	err := newWorld(t, 1).members[0].core.guarded(func() error { panic("bug") })
 	if !errors.Is(err, ErrBroken) || errors.Is(err, ErrLogMismatch) {
 		t.Errorf("got %v", err)
 	}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -23,6 +24,8 @@ type storage struct {
 	// follower a thousand times per second. Full-size appends resume once the follower
 	// acknowledges.
 	singleEntry bool
+	// readErr is the error of a failed read from the disk, on which Raft panics.
+	readErr error
 }
 
 // check verifies that the log and the state machine are consistent (invariant R3).
@@ -102,7 +105,7 @@ func (s *storage) committedChanges() (uint64, error) {
 	}
 	var newest, before uint64
 	for at := uint64(s.position.Index) + 1; at <= last; {
-		entries, err := s.log.Entries(at, last+1, scanBytes)
+		entries, err := s.Entries(at, last+1, scanBytes)
 		if err != nil {
 			return 0, fmt.Errorf("failed to read entries from index %d: %w", at, err)
 		}
@@ -120,7 +123,11 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if s.singleEntry {
 		maxSize = 0 // one entry
 	}
-	return s.log.Entries(lo, hi, maxSize)
+	entries, err := s.log.Entries(lo, hi, maxSize)
+	if err != nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
+		s.readErr = err
+	}
+	return entries, err
 }
 func (s *storage) Term(i uint64) (uint64, error) { return s.log.Term(i) }
 func (s *storage) FirstIndex() (uint64, error)   { return s.log.FirstIndex() }

@@ -132,7 +132,7 @@ func (ws *witnesses) repeatPreVote(c *Core) {
 	if v.request.GetType() == raftpb.MsgPreVote && waited%ws.patience == 0 &&
 		(!ws.hadLeader || waited == ws.patience && !ws.completeQuorum(c, v.granted...)) &&
 		c.node.BasicStatus().RaftState == raft.StatePreCandidate {
-		_ = c.node.Campaign()
+		c.campaign()
 	}
 }
 

@@ -63,7 +63,7 @@ func (l *Log) Term(i uint64) (uint64, error) {
 // modify the entries.
 //
 // Entries returns raft.ErrCompacted if lo < FirstIndex, raft.ErrUnavailable if hi > LastIndex+1,
-// and ErrDamaged if an entry is corrupt on disk.
+// and ErrDamaged if an entry is corrupt or unreadable.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	l.files.RLock()
 	defer l.files.RUnlock()
@@ -168,7 +168,7 @@ func (w *window) fill(files []*segment, locs []location) error {
 	w.seg, w.from, w.buf = s, int64(first.offset), make([]byte, end-first.offset)
 	w.entries = make([]storedEntry, n)
 	if n, err := s.file.ReadAt(w.buf, w.from); err != nil && (err != io.EOF || n < len(w.buf)) { //nolint:errorlint // ReadAt's contract
-		return fmt.Errorf("read %s at offset %d: %w", s.path, w.from, err)
+		return fmt.Errorf("%w: read %s at offset %d: %w", ErrDamaged, s.path, w.from, err)
 	}
 	return nil
 }

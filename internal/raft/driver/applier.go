@@ -6,7 +6,8 @@ import "github.com/kvorum/kvorum/replica/core"
 // the small ones that the loop applies inline. Its methods must be called from one goroutine.
 type Applier struct {
 	*Member
-	applies []core.Apply
+	applies []core.Apply // not yet reported; they accumulate while the member is suspended
+	spare   []core.Apply
 	out     core.Outcome
 }
 
@@ -16,12 +17,20 @@ func (m *Member) NewApplier() *Applier { return &Applier{Member: m} }
 // Apply applies the queued entries and completes the proposals among them. If it reports that there
 // were any, the caller must call Applied next. An error is fatal to the member.
 func (a *Applier) Apply() (any bool, err error) {
-	a.applies = a.Applies.take(a.applies)
-	if len(a.applies) == 0 {
+	a.runRepair()
+	a.spare = a.Applies.take(a.spare)
+	if a.applies = append(a.applies, a.spare...); len(a.applies) == 0 {
 		return false, nil
 	}
-	a.out, err = a.apply(a.applies)
-	return true, err
+	if !a.isSuspended() {
+		if a.out, err = a.apply(a.applies); !a.survives(err) {
+			return true, err
+		}
+	}
+	if !a.repairs.holding.Swap(true) {
+		a.Inbox.poke() // see checkSuspended
+	}
+	return false, nil
 }
 
 // Applied reports the result of Apply to the loop.
@@ -29,6 +38,8 @@ func (a *Applier) Applied() {
 	out := a.out
 	a.out = core.Outcome{}
 	a.Inbox.put(Item{event: out.Applied, applied: len(a.applies)})
+	clear(a.applies)
+	a.applies = a.applies[:0]
 	// Notify the caller of a configuration change only after queuing the Applied event. That caller
 	// may propose the next change, which must not reach the Core before the event.
 	a.noteConfig(out)

@@ -20,6 +20,7 @@ func TestResultWaitsUntilTheCommandIsCopied(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &Member{proposals: proposals{limits: testLimits, wake: func() {}}}
+			m.applier = new(core.Applier)
 			p, err := m.Submit([]byte("x"))
 			if err != nil {
 				t.Fatal(err)
@@ -42,7 +43,7 @@ func TestResultWaitsUntilTheCommandIsCopied(t *testing.T) {
 
 // Without WaitTicks, reads that wait for a stalled state machine must not accumulate.
 func TestAbandonedReadsAreDiscarded(t *testing.T) {
-	m := &Member{reads: reads{limit: 10, wake: func() {}}}
+	m := &Member{reads: reads{limit: 10, wake: func() {}}, applier: new(core.Applier)}
 	var q readQueue
 	var all [2]Reading
 	for i := range all {

@@ -21,6 +21,8 @@ type Loop struct {
 	removedTicks int       // ticks since this member learned of its removal
 	settle       func()    // called when the incoming snapshot is installed; may be nil
 	isReady      bool      // ready has been closed
+	suspended    bool      // the Core has received core.Suspend
+	repair       *repair   // waits for the log; may be nil
 	items        []Item
 	events       []core.Event
 	outgoing     outbox
@@ -69,6 +71,7 @@ func (l *Loop) Tick() error {
 	l.tickDisk()
 	l.tickIdle()
 	l.tickApply()
+	l.tickRepair()
 	leaderless := l.Leaderless()
 	l.proposals.tick(leaderless)
 	waitTicks := l.tickOutage(leaderless)
@@ -153,6 +156,7 @@ func (l *Loop) Alarm() {
 // that batches grow with the load, and then starts the next proposal and read batches. It returns
 // the time at which to call Alarm, or zero if none is needed. An error is fatal to the member.
 func (l *Loop) RunOnce() (alarm time.Time, err error) {
+	l.checkSuspended()
 	l.items = l.Inbox.take(l.items)
 	l.events = l.proposals.appendWithdrawals(l.events) // before any item causes a retransmission
 	for _, item := range l.items {
@@ -173,6 +177,7 @@ func (l *Loop) RunOnce() (alarm time.Time, err error) {
 	if err != nil {
 		return alarm, err
 	}
+	l.stepRepair()
 	l.observeLatency()
 	l.queue.release(l.applier.Position().Index)
 	l.publish()
@@ -227,6 +232,9 @@ func (l *Loop) accept(item Item) error {
 	case item.event != nil:
 		if item.written > 0 {
 			l.writing, l.stalledTicks = l.writing-item.written, 0
+			if l.repair != nil {
+				l.repair.writes -= item.written
+			}
 		}
 		if item.synced > 0 {
 			l.floor.sync.add(item.synced)
@@ -244,6 +252,10 @@ func (l *Loop) accept(item Item) error {
 		l.events = append(l.events, item.call(l.core)...)
 	case item.received != nil:
 		return l.stepSnapshot(item)
+	case item.staged != nil:
+		l.repair = item.staged
+	case item.repaired != nil:
+		l.noteRepaired(item.repaired)
 	}
 	return nil
 }
@@ -307,7 +319,7 @@ func (l *Loop) dispatch(fx core.Effects) error {
 			// Apply small entries inline. The handoff to the applier would take longer than the
 			// work itself.
 			out, quick, err := l.applier.ApplyQuick(a)
-			if err != nil {
+			if err != nil && !l.survives(err) {
 				return err
 			}
 			if applied = quick; applied {

@@ -129,6 +129,7 @@ type Member struct {
 	removal    removal
 	flushing   flushState
 	sends      snapshotSends
+	repairs    repairs
 	contact    contact
 	idle       atomic.Bool   // the log writer should save the commit index
 	keepFrom   atomic.Uint64 // lowest index needed by active followers, or 0
@@ -216,6 +217,8 @@ type Item struct {
 	// installed, or immediately if Raft rejects it.
 	received *raftpb.Message
 	settle   func()
+	// staged and repaired are a repair before and after the applier's part.
+	staged, repaired *repair
 }
 
 // Do runs f on the event loop and passes the events that f returns to the Core. The returned

@@ -20,6 +20,9 @@ type Proposal struct {
 // Submit queues a command to be proposed. The caller must call Result or GiveUp once, and must not
 // modify command until then.
 func (m *Member) Submit(command []byte) (Proposal, error) {
+	if err := m.applier.Failure(); err != nil {
+		return Proposal{}, err
+	}
 	b, i, err := m.proposals.add(command)
 	return Proposal{m, b, i}, err
 }
@@ -409,27 +412,52 @@ func (p *proposals) expireLimited(ticks int, leaderless bool) {
 
 // expireLocked fails the selected batches that are older than ticks.
 func (p *proposals) expireLocked(ticks int, leaderless bool, selected func(*batch) bool) {
-	for _, b := range p.inflight {
-		if !b.completed && p.now-b.createdAt > ticks && selected(b) {
-			for slot := range b.size {
-				p.abandonLocked(b, slot)
-			}
-			b.fail(fmt.Errorf("%w: not applied after %d ticks", ErrUnknown, ticks))
-		}
-	}
 	refusal := ErrNotSent
 	if leaderless {
 		refusal = ErrNoLeader
 	}
+	p.failLocked(func(b *batch) error {
+		switch {
+		case p.now-b.createdAt <= ticks || !selected(b):
+			return nil
+		case b.taken:
+			return fmt.Errorf("not applied after %d ticks", ticks)
+		}
+		return fmt.Errorf("%w: timed out after %d ticks", refusal, ticks)
+	})
+}
+
+// reject is like stop, but accepts later commands.
+func (p *proposals) reject(cause error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failLocked(func(*batch) error { return cause })
+}
+
+// failLocked fails the batches for which cause returns an error, and adds ErrUnknown to the error
+// of those in flight.
+func (p *proposals) failLocked(cause func(*batch) error) {
+	for _, b := range p.inflight {
+		if b.completed {
+			continue
+		}
+		if err := cause(b); err != nil {
+			for slot := range b.size {
+				p.abandonLocked(b, slot)
+			}
+			b.fail(fmt.Errorf("%w: %w", ErrUnknown, err))
+		}
+	}
 	p.queue = slices.DeleteFunc(p.queue, func(b *batch) bool {
-		if p.now-b.createdAt <= ticks || !selected(b) {
+		err := cause(b)
+		if err == nil {
 			return false
 		}
 		p.commands -= len(b.commands)
 		for _, c := range b.live() {
 			p.bytes -= len(c)
 		}
-		b.fail(fmt.Errorf("%w: timed out after %d ticks", refusal, ticks))
+		b.fail(err)
 		return true
 	})
 }

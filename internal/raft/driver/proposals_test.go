@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -109,8 +110,9 @@ func TestLargeCommandIsQueued(t *testing.T) {
 // TestInboxLimit floods a member whose loop is not running.
 func TestInboxLimit(t *testing.T) {
 	m := &Member{
-		cfg:   Config{ID: 1, Limits: Limits{InboxBytes: 10_000}, Now: time.Now},
-		Inbox: newMailbox[Item](),
+		applier: new(core.Applier),
+		cfg:     Config{ID: 1, Limits: Limits{InboxBytes: 10_000}, Now: time.Now},
+		Inbox:   newMailbox[Item](),
 	}
 	m.status.Store(&statusChange{})
 	const from group.MemberID = 2

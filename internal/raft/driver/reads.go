@@ -27,6 +27,9 @@ func (m *Member) BeginRead(r *Reading) error { return r.begin(m, &m.reads) }
 func (m *Member) BeginReadIndex(r *Reading) error { return r.begin(m, &m.indexReads) }
 
 func (r *Reading) begin(m *Member, all *reads) error {
+	if err := m.applier.Failure(); err != nil {
+		return err
+	}
 	b, err := all.join()
 	if err != nil {
 		return err
@@ -172,6 +175,14 @@ func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
 	q.waiting = slices.DeleteFunc(q.waiting, expire)
 }
 
+// reject fails all reads in r and in q. It must be called on the loop.
+func (r *reads) reject(q *readQueue, cause error) {
+	if b := r.take(); b != nil {
+		b.finish(cause)
+	}
+	q.stop(cause)
+}
+
 func (r *reads) stop(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -240,5 +251,5 @@ func (q *readQueue) stop(cause error) {
 	for _, b := range slices.Concat(q.waiting, q.requested) {
 		b.finish(cause)
 	}
-	*q = readQueue{}
+	*q = readQueue{id: q.id}
 }

@@ -23,7 +23,8 @@ func (m *Member) Receive(from group.MemberID, msgs []*raftpb.Message) {
 				"error", err)
 			continue
 		}
-		if msg.GetType() != raftpb.MsgSnap { // snapshots must arrive through ReceiveSnapshot
+		// Snapshots must arrive through ReceiveSnapshot.
+		if msg.GetType() != raftpb.MsgSnap && !m.exceedsBacklog(msg) {
 			good = append(good, msg)
 		}
 	}
@@ -117,12 +118,19 @@ func (l *Loop) stepSnapshot(item Item) error {
 func (l *Loop) noteInstalled(e core.Event) {
 	if w, ok := e.(core.LogWritten); ok && w.Installed != nil {
 		l.cfg.Logger.Info("applied snapshot", "index", w.Installed.Index, "term", w.Installed.Term)
-		if s := w.Installed.Sessions[l.cfg.ID]; s.Boot == l.cfg.Log.Boot() {
-			l.proposals.lost(s.Seq)
-		}
-		l.changes.installed(*w.Installed)
+		l.noteReplaced(*w.Installed)
 		l.settled()
 	}
+}
+
+// noteReplaced resolves the pending requests that a new state at pos includes, and ends a
+// suspension.
+func (l *Loop) noteReplaced(pos group.Position) {
+	if s := pos.Sessions[l.cfg.ID]; s.Boot == l.cfg.Log.Boot() {
+		l.proposals.lost(s.Seq)
+	}
+	l.changes.installed(pos)
+	l.suspended = false
 }
 
 func (l *Loop) settled() {

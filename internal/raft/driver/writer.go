@@ -72,6 +72,9 @@ func (w *Writer) truncate() error {
 	if size <= limits.LogKeepBytes+limits.SegmentBytes { // only whole segments are freed
 		return nil
 	}
+	if w.repairs.active.Load() || w.isSuspended() { // a peer's state may be older than this one
+		return nil
+	}
 	first, err := log.FirstIndex()
 	if err != nil {
 		return err

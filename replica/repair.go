@@ -1,0 +1,24 @@
+package replica
+
+import (
+	"io"
+
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// ScrubLog verifies the member's log on disk; see raftlog.Log.Scrub. It never stops the member.
+func (m *Member) ScrubLog(pace func(bytes int) error) error { return m.log.Scrub(pace) }
+
+// Repair replaces a state machine that implements core.Repairable with a copy from any other member
+// of the group. r holds the output of that member's View, which is at pos. The member keeps its ID,
+// its log and its vote, and no quorum is required. After an error, it continues as before.
+func (m *Member) Repair(pos group.Position, r io.Reader) error {
+	m.receiving.Lock()
+	defer m.receiving.Unlock()
+	select {
+	case err := <-m.driver.Repair(pos, r):
+		return err
+	case <-m.stop:
+		return ErrStopped
+	}
+}
