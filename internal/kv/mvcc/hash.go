@@ -1,10 +1,12 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
@@ -36,7 +38,7 @@ const (
 // HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
 // is 0. The result depends neither on attribution nor on how far pruning has progressed. HashAt
 // reads a snapshot, so it does not block writes. It needs memory for one record, plus a small
-// amount per key if the index is partial. It is safe for concurrent use.
+// amount per key if the index is partial or on disk. It is safe for concurrent use.
 func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
 	c, snapshot := s.pin()
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
@@ -60,6 +62,10 @@ func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash
 	keeps := keys.keeps
 	if s.unindexed != nil {
 		if keeps, err = keepsOf(ctx, snapshot, c.meta.compacted); err != nil {
+			return h, err
+		}
+	} else if keys.disk != nil && keys.at > 0 {
+		if keeps, err = keys.listKept(ctx); err != nil {
 			return h, err
 		}
 	}
@@ -130,6 +136,32 @@ func (c *cursor) keeps(rev Revision, r record) bool {
 	}
 	needed, exists := e.at(at)
 	return exists && needed == rev
+}
+
+// listKept returns the equivalent of keeps for records in ascending order. It passes over the disk
+// index once, in key order, whereas keeps would search it for every record.
+func (c *cursor) listKept(ctx context.Context) (keeps func(Revision, record) bool, err error) {
+	var needed []Revision
+	visited := 0
+	c.ascend(interval{unbounded: true}, func(e *entry) bool {
+		if rev, exists := e.at(c.at); exists {
+			needed = append(needed, rev)
+		}
+		visited++
+		return visited%cancelEvery != 0 || ctx.Err() == nil
+	})
+	slices.SortFunc(needed, func(a, b Revision) int {
+		return cmp.Or(cmp.Compare(a.Main, b.Main), cmp.Compare(a.Sub, b.Sub))
+	})
+	return func(rev Revision, r record) bool {
+		if rev.Main > c.at || r.tombstone {
+			return rev.Main >= c.at
+		}
+		for len(needed) > 0 && needed[0].less(rev) {
+			needed = needed[1:]
+		}
+		return len(needed) > 0 && needed[0] == rev
+	}, context.Cause(ctx)
 }
 
 // keepsOf is the equivalent of cursor.keeps for a partial index. It scans the records up to the

@@ -128,6 +128,10 @@ func (w *spillWriter) set(key, value []byte) {
 	if w.key, w.value = key, value; w.err == nil {
 		w.err = w.batch.Set(key, value, nil)
 	}
+	w.commitIfFull()
+}
+
+func (w *spillWriter) commitIfFull() {
 	if w.err == nil && int64(w.batch.Len()) > w.stepBytes {
 		w.err = w.batch.Commit(pebble.NoSync)
 		w.batch.Reset()

@@ -27,7 +27,9 @@ type Writer struct {
 	latest *uint32
 	// written is the latest revision in Pebble. Later revisions are in batch.
 	written int64
-	err     error
+	// compacted and freed are the values of meta.compacted and diskIndex.freed in Pebble.
+	compacted, freed int64
+	err              error
 	// record is true if changes are recorded as events.
 	record         bool
 	events         []Event
@@ -50,7 +52,10 @@ func (s *State) Begin(batch *pebble.Batch) *Writer {
 }
 
 func (s *State) writer(batch *pebble.Batch) *Writer {
-	return &Writer{s: s, batch: batch, base: s.meta.revision, written: s.meta.revision}
+	return &Writer{
+		s: s, batch: batch, base: s.meta.revision, written: s.meta.revision,
+		compacted: s.meta.compacted, freed: s.disk.freed,
+	}
 }
 
 // Record makes the Writer record its changes for Events.
@@ -120,9 +125,14 @@ func (w *Writer) end() {
 	}
 }
 
+// Err returns the error with which Commit would fail because of an earlier call, or nil.
+func (w *Writer) Err() error { return w.err }
+
 // Abort unblocks readers after an error. The batch is not written, so the index is ahead of the
 // database, and the State must not be used afterwards.
 func (w *Writer) Abort() error {
+	// A waiting Prune must not delete records for a compaction that was never written.
+	w.s.meta.compacted, w.s.disk.freed = w.compacted, w.freed
 	w.end()
 	return nil
 }

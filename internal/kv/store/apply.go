@@ -175,7 +175,9 @@ func (a *applier) execute(c *command.Command, needResponse bool) (proto.Message,
 		return a.changeQuota(r)
 	case *pb.RangeRequest:
 		res, err := a.Range(r)
-		if err != nil {
+		if isDamage(err) {
+			return nil, fatal(err)
+		} else if err != nil {
 			return nil, err
 		}
 		return rangeResponse(res), nil
@@ -410,6 +412,9 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	g := s.generation()
 	defer s.release(g)
+	if err := s.checkWritable(g); err != nil {
+		return err
+	}
 	batch := newBatch(g.db, entries)
 	defer batch.Close()
 	recording := s.observer != nil && s.observer.Recording()
@@ -439,7 +444,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	a.leases = newLeaseWriter(g.leases, a.Writer, batch, s.opts.Leases)
 	for i := range entries {
 		if err := a.entry(&entries[i]); err != nil {
-			return errors.Join(err, a.Abort())
+			return errors.Join(s.checkApply(g, err), a.Abort()) // before Abort admits readers
 		}
 		if entries[i].Index%checkpointEvery == 0 {
 			a.passed = append(a.passed, Checkpoint{entries[i].Index, a.Hash()})
@@ -447,6 +452,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	now := Checkpoint{pos.Index, a.Hash()}
 	err := errors.Join(
+		a.Err(),
 		batch.Set([]byte(metaPosition), pos.Encode(), nil),
 		a.members.write(batch),
 		a.alarms.write(batch),
@@ -459,7 +465,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		a.writeAuth(batch),
 	)
 	if err != nil {
-		return errors.Join(err, a.Abort())
+		return errors.Join(s.checkApply(g, err), a.Abort())
 	}
 	revision := a.Revision()
 	if err := g.auth.commit(a.auth, a.Commit); err != nil {
@@ -493,6 +499,9 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		g.catalog.copyFrom(&a.catalog)
 		s.opts.CatalogChanged()
 	}
+	if a.changedSettings() {
+		s.triggerMetadataCopy()
+	}
 	if a.hashReset.changed {
 		g.checkpoints.reset()
 	}
@@ -512,6 +521,12 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	s.triggerSummary(g)
 	return nil
+}
+
+// changedSettings reports whether the copy of the metadata has become outdated.
+func (a *applier) changedSettings() bool {
+	return a.members.changed || a.auth.Changed() || a.catalog.changed || a.level.changed ||
+		a.version.changed || a.autopilot.changed || a.alarms.changed
 }
 
 // measure reports the duration of an Apply call, and logs a warning if the call was slow.

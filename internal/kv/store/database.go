@@ -7,11 +7,13 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // pebbleLogger logs Pebble's informational messages at debug level and its errors as warnings. It
@@ -42,6 +44,14 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 type diskMonitor struct {
 	fatal   func(error)
 	flushed func() // called when more data has become durable
+	// damaged, if set, receives corruption, which is then no failure.
+	damaged       func(error)
+	tablesChanged chan<- struct{} // may be nil
+	manifest      manifest        // as it was before the database was opened
+	// compactionFailed is set once corruption has failed a compaction, and retrying until the pause
+	// that follows each such failure.
+	compactionFailed, retrying atomic.Bool
+
 	serving atomic.Bool
 	failure atomic.Pointer[error] // the first failure
 	// pruning is the compaction revision up to which records are being deleted, or 0.
@@ -54,9 +64,26 @@ type diskMonitor struct {
 // failed records corruption or a failed write. A failure is returned as an error while the database
 // is being opened, and is fatal afterwards.
 func (w *diskMonitor) failed(err error) {
+	if w.damaged != nil && isDamage(err) {
+		w.damaged(err)
+		return
+	}
 	w.failure.CompareAndSwap(nil, &err)
 	if w.serving.Load() {
 		w.fatal(err)
+	}
+}
+
+// retryPause follows background work that has failed on corruption, which Pebble would repeat at
+// once and forever. Closing the database waits for at most retryPauseStep.
+const retryPause, retryPauseStep = 2 * time.Second, 20 * time.Millisecond
+
+func (w *diskMonitor) pause(sleep func(time.Duration)) {
+	for range retryPause / retryPauseStep {
+		if sleep == nil || w.damaged == nil || w.pacer.stopped.Load() {
+			return
+		}
+		sleep(retryPauseStep)
 	}
 }
 
@@ -76,9 +103,9 @@ func (o Options) newDiskMonitor() *diskMonitor {
 	return w
 }
 
-// listener reports to the monitor the events that must stop the member: failed writes and
-// corruption. Other background failures, such as checking free space, loading table statistics or
-// deleting an obsolete file, are only logged, because Pebble retries them or can do without them.
+// listener reports to the monitor failed writes and corruption. Other background failures, such as
+// checking free space or deleting an obsolete file, are only logged, because Pebble retries them or
+// can do without them.
 func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 	failed := func(what string, err error) {
 		monitor.failed(fmt.Errorf("database in %s: %s failed: %w", o.Dir, what, oneLine{err}))
@@ -96,9 +123,14 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 				monitor.pacer.flushEnded(i.InputBytes, o.Now())
 			}
 			monitor.flushed()
+			wake(monitor.tablesChanged)
 		},
 		CompactionEnd: func(i pebble.CompactionInfo) {
 			monitor.pacer.compactionEnded()
+			if wake(monitor.tablesChanged); isDamage(i.Err) {
+				monitor.compactionFailed.Store(true)
+				monitor.retrying.Store(true)
+			}
 			if i.Err != nil && !errors.Is(i.Err, pebble.ErrCancelledCompaction) {
 				failed("compact", i.Err)
 			}
@@ -109,17 +141,18 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 			case last != nil && errors.Is(err, *last):
 				monitor.serving.Store(true) // a load that writes the disk index would stall forever
 				failed("flush", err)
-			case pebble.IsCorruptionError(err):
-				failed("read", err)
+			case isDamage(err):
+				// A compaction holds Pebble's mutex here. The collector of statistics does not.
+				if failed("read", err); !monitor.retrying.Load() {
+					monitor.pause(o.Sleep)
+				}
 			default:
 				o.Logger.Warn("pebble: background operation failed", "directory", o.Dir,
 					"error", oneLine{err})
 			}
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
-			monitor.failed(fmt.Errorf("%w: file %s: %w: restore the file from a backup, or remove "+
-				"this member from the cluster and add it back with an empty data directory",
-				ErrDamaged, i.Path, i.Details))
+			monitor.failed(corruptFile(i.Path, i.Details))
 		},
 	}
 }
@@ -134,6 +167,9 @@ const (
 // with Pebble's default of 4 KiB. Larger blocks slow down point reads from disk.
 const blockBytes = 16 << 10
 
+// maxSublevels is the depth of L0 at which Pebble blocks writes.
+const maxSublevels = 64
+
 // setBlockSize sets the block size of all levels to blockBytes.
 func setBlockSize(opts *pebble.Options) {
 	for i := range opts.Levels {
@@ -147,18 +183,19 @@ func setBlockSize(opts *pebble.Options) {
 // openPebble opens or creates the database in the named subdirectory of o.Dir.
 func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (*pebble.DB, error) {
 	opts := &pebble.Options{
-		FS:                    durable.ForPebble(&tableFS{o.FS, o.Now}),
-		Logger:                pebbleLogger{o},
-		DisableWAL:            true,
-		ReadOnly:              o.readOnly,
-		FormatMajorVersion:    o.formats[0].format, // a database that has a newer format keeps it
-		MemTableSize:          o.MemTableBytes,
-		MaxOpenFiles:          o.OpenTables,
-		FileCache:             o.FileCache,
-		ErrorIfNotExists:      mustExist,
-		ErrorIfExists:         !mustExist,
-		L0CompactionThreshold: 4,
-		L0StopWritesThreshold: 64,
+		FS:                      durable.ForPebble(&tableFS{o.FS, o.Now}),
+		Logger:                  pebbleLogger{o},
+		DisableWAL:              true,
+		ReadOnly:                o.readOnly,
+		FormatMajorVersion:      o.formats[0].format, // a database that has a newer format keeps it
+		MemTableSize:            o.MemTableBytes,
+		MaxOpenFiles:            o.OpenTables,
+		FileCache:               o.FileCache,
+		DisableConsistencyCheck: o.salvaging,
+		ErrorIfNotExists:        mustExist,
+		ErrorIfExists:           !mustExist,
+		L0CompactionThreshold:   4,
+		L0StopWritesThreshold:   maxSublevels,
 		// Large values can fill a memtable before the previous one is flushed. Allow several
 		// memtables, because a stalled write also blocks all reads.
 		MemTableStopWritesThreshold: int(max(o.WriteBufferBytes/o.MemTableBytes, 2)),
@@ -175,7 +212,11 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 	opts.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{}, monitor.tableEnd(key), nil
 	}
-	opts.Experimental.CompactionScheduler = newCompactionScheduler()
+	opts.Experimental.CompactionScheduler = newCompactionScheduler(func() {
+		if monitor.retrying.Swap(false) {
+			monitor.pause(o.Sleep)
+		}
+	})
 	setBlockSize(opts)
 	if o.Deterministic {
 		opts.DisableAutomaticCompactions = true
@@ -189,6 +230,13 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		defer o.blocks.Unref() // the database holds its own reference
 	}
 	opts.Cache = o.blocks.Cache
+	if mustExist && !o.hasNewerFormat(name) {
+		var err error
+		monitor.manifest, err = o.verifyManifest(&uncached.Reader{FS: o.FS}, name, func() {})
+		if err != nil {
+			return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name), err)
+		}
+	}
 	db, err := pebble.Open(o.join(name), opts)
 	if err != nil {
 		switch err = (oneLine{err}); {

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/statedir"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/uncached"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -95,14 +98,14 @@ func (o Options) readStaged() (pointer, error) {
 
 func (o Options) readPointer(name string) (pointer, error) {
 	b, err := o.files().ReadPointer(name)
-	if err != nil {
+	if uncached.IsLost(err) && !errors.Is(err, fs.ErrNotExist) {
+		return pointer{}, asDamage(err)
+	} else if err != nil {
 		return pointer{}, err
 	}
 	p, err := decodePointer(b)
 	if err != nil {
-		return p, fmt.Errorf("%s: %w: restore the directory from a backup, or remove this member "+
-			"from the cluster and add it back with an empty data directory",
-			o.join(name), err)
+		return p, fmt.Errorf("%s: %w", o.join(name), err)
 	}
 	return p, nil
 }
@@ -127,10 +130,7 @@ func Create(opts Options, pos group.Position, members []Member) error {
 	}
 	b := db.NewBatch()
 	err = errors.Join(
-		b.Set([]byte(metaFormat), formatRecord(0), nil),
-		b.Set([]byte(metaPosition), pos.Encode(), nil),
-		writeMembers(b, members),
-		mvcc.Create(b),
+		writeInitial(b, pos, members),
 		b.Commit(pebble.NoSync),
 		db.Flush(),
 		db.Close(),
@@ -140,6 +140,16 @@ func Create(opts Options, pos group.Position, members []Member) error {
 		return fmt.Errorf("failed to create the database: %w", err)
 	}
 	return opts.writePointer(currentFile, pointer{name: name})
+}
+
+// writeInitial adds the records of a database without keys to a batch.
+func writeInitial(b *pebble.Batch, pos group.Position, members []Member) error {
+	return errors.Join(
+		b.Set([]byte(metaFormat), formatRecord(0), nil),
+		b.Set([]byte(metaPosition), pos.Encode(), nil),
+		writeMembers(b, members),
+		mvcc.Create(b),
+	)
 }
 
 // makeDir prepares the directory for a new database.
@@ -159,45 +169,68 @@ func (o Options) makeDir() error {
 // Open opens the database in opts.Dir and removes the remains of any interrupted Install or Stage.
 func Open(opts Options) (*Store, error) {
 	opts = opts.withDefaults()
-	p, err := opts.readPointer(currentFile)
-	if err != nil {
-		return nil, err
-	}
-	if err := opts.removeObsolete(p.name); err != nil {
-		return nil, err
-	}
-	marked, err := durable.Exists(opts.FS, opts.join(verifyFile))
-	if err != nil {
-		return nil, err
-	}
-	opts.verify = opts.verify || marked
 	s := &Store{
 		opts: opts, prune: make(chan struct{}, 1), hashing: make(chan struct{}, maxHashes),
 		stop: make(chan struct{}), reader: command.NewReader(), summarize: make(chan struct{}, 1),
+		metadataChanged: make(chan struct{}, 1), tablesChanged: make(chan struct{}, 1),
 	}
-	g, pos, err := s.openGeneration(p.name, nil)
+	g, pos, err := s.openCurrent()
+	if isDamage(err) && opts.OnCorruptOpen != nil {
+		g, pos, err = s.openPlaceholder(opts.currentName(), err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	s.opts.OnLoadProgress = nil // progress is reported only for Open, not for later snapshots
 	s.opts.verify = false
-	s.current = g
-	s.position.Store(&pos)
-	s.level.Store(g.level.load())
+	s.setCurrent(g, pos)
 	s.rejections.since = pos.Index + 1
-	if marked {
-		if err := opts.verified(); err != nil {
-			return nil, errors.Join(err, s.Close())
-		}
-	}
 	if !opts.Deterministic {
 		s.running.Go(s.runSummaries)
 		s.triggerSummary(g)
 		s.running.Add(1)
 		go s.runPrune(s.CompactRevision())
 		s.triggerPrune(g)
+		if opts.OnDamage != nil {
+			s.running.Go(s.runUpkeep)
+			s.triggerMetadataCopy()
+		}
 	}
 	return s, nil
+}
+
+func (s *Store) openCurrent() (*generation, group.Position, error) {
+	p, err := s.opts.readPointer(currentFile)
+	if err == nil {
+		err = s.opts.removeObsolete(p.name)
+	}
+	if err == nil && s.opts.LogTruncated != nil && !s.opts.hasNewerFormat(p.name) {
+		err = s.opts.checkLastRecord(p.name)
+	}
+	if err != nil {
+		return nil, group.Position{}, err
+	}
+	return s.openGeneration(s.opts, p.name, nil)
+}
+
+// currentName returns the name in CURRENT. If that file is corrupt, it returns the oldest database,
+// because a later one may be an incomplete snapshot.
+func (o Options) currentName() string {
+	if p, err := o.readPointer(currentFile); err == nil {
+		return p.name
+	}
+	names, _ := o.databases() // the caller fails to read the result too
+	return append(names, dbName(1))[0]
+}
+
+// databases returns the names of all databases in ascending order.
+func (o Options) databases() ([]string, error) {
+	names, err := o.FS.List(o.Dir)
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool {
+		_, err := dbNumber(name)
+		return err != nil
+	}), err
 }
 
 // removeObsolete removes all databases except the current and the staged one.
@@ -212,35 +245,43 @@ func (o Options) removeObsolete(current string) error {
 				err)
 		}
 	}
-	return o.files().RemoveObsolete(func(name string) bool {
-		_, err := dbNumber(name)
-		return err == nil && name != current && name != staged.name
-	})
+	names, err := o.databases()
+	for _, name := range names {
+		if name == current || name == staged.name {
+			continue
+		}
+		if err := o.discard(name); err != nil {
+			return fmt.Errorf("failed to remove an obsolete database: %w", err)
+		}
+	}
+	return err
 }
 
 // openGeneration opens the named database and loads its key index and metadata. keys holds the
 // records of the database, or is nil if they must be read from disk.
 func (s *Store) openGeneration(
-	name string, keys *mvcc.Collector,
+	opts Options, name string, keys *mvcc.Collector,
 ) (*generation, group.Position, error) {
 	var none group.Position
-	g := &generation{name: name, blocks: s.opts.newBlockCache()}
+	g := &generation{name: name, blocks: s.opts.newBlockCache(), damage: new(damage)}
 	defer g.blocks.Unref() // the database holds its own reference
 	g.refs.Store(1)
-	monitor := &diskMonitor{fatal: s.fatal, flushed: func() { g.flushed.Store(true) }}
+	monitor := s.monitorOf(g)
 	g.monitor = monitor
-	opts := s.opts
 	opts.blocks = g.blocks
 	db, err := opts.openPebble(name, true, monitor)
 	if err != nil {
 		return nil, none, err
 	}
 	g.db = db
-	pos, err := g.load(s.opts, keys)
-	if corruption := monitor.serve(); corruption != nil {
-		err = corruption // this error names the corrupt file
+	pos, err := g.load(opts, keys)
+	if failure := monitor.serve(); failure != nil {
+		err = failure
+	} else if isDamage(err) {
+		err = cmp.Or(g.damage.load().Err, asDamage(err)) // the former names the file
 	}
 	if err != nil {
+		monitor.pacer.stop()
 		if closing := db.Close(); closing != nil {
 			s.opts.Logger.Warn("failed to close the database after a load error", "error", closing)
 		}
@@ -251,6 +292,18 @@ func (s *Store) openGeneration(
 	g.upgradeFormat(s.opts)
 	s.open.add()
 	return g, pos, nil
+}
+
+// monitorOf returns the monitor for a database that is being opened.
+func (s *Store) monitorOf(g *generation) *diskMonitor {
+	w := &diskMonitor{fatal: s.opts.Fatal, tablesChanged: s.tablesChanged, flushed: func() {
+		g.flushed.Store(true)
+		g.grown.Store(true)
+	}}
+	if s.opts.OnDamage != nil {
+		w.damaged = func(err error) { _ = s.checkRead(g, err) }
+	}
+	return w
 }
 
 func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, error) {

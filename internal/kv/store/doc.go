@@ -12,12 +12,12 @@
 //	CURRENT      names the active db- directory; replaced by an atomic rename
 //	STAGED       names the db- directory that holds a complete, verified snapshot
 //	             from another member, and gives the snapshot's index and term
-//	VERIFY       makes Open read every value; created when corruption is detected
-//	db-000001/   a Pebble database
+//	db-000001/   a Pebble database, and a copy of its metadata
+//	corrupt-*/   a corrupt database that has been replaced; see damage.go
 //
 // # Goroutines
 //
 // Between Open and Close, runPrune deletes compacted revisions and runSummaries writes key
 // summaries. With Options.Deterministic, neither is started and Apply does their work in steps.
-// Pebble runs its own goroutines.
+// runUpkeep runs if Options.OnDamage is set. Pebble runs its own goroutines.
 package store

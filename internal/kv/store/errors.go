@@ -73,6 +73,6 @@ var ErrClosed = errors.New("database is closed: the member has stopped")
 var (
 	// ErrNewerFormat means that a newer Kvorum version wrote the database.
 	ErrNewerFormat = errors.New("database was written by a newer version")
-	// ErrDamaged means that the database is corrupt on disk.
+	// ErrDamaged means that the database is corrupt on disk, or cannot be read.
 	ErrDamaged = errors.New("database is corrupt")
 )

@@ -51,7 +51,7 @@ func (s *Store) Export() (*Export, error) {
 	level, err5 := readFeatureLevel(e.view.snap)
 	quotas, err6 := readQuotas(e.view.snap)
 	catalog, err7 := readCatalog(e.view.snap)
-	if err := errors.Join(err1, err2, err3, err4, err5, err6, err7); err != nil {
+	if err := e.view.check(errors.Join(err1, err2, err3, err4, err5, err6, err7)); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), e.Close())
 	}
 	e.auth, e.level, e.quotas, e.catalog = users, level.load(), quotas.list(), catalog.load()
@@ -89,7 +89,7 @@ func (e *Export) Catalog() Catalog { return e.catalog }
 
 // Attributions calls visit for every revision that has an attribution; see mvcc.Attributions.
 func (e *Export) Attributions(visit func(mvcc.Revision, []byte) error) error {
-	return mvcc.Attributions(e.view.snap, visit)
+	return e.view.check(mvcc.Attributions(e.view.snap, visit))
 }
 
 // Compacted returns the compaction revision, and whether all compacted revisions have been pruned,
@@ -98,18 +98,18 @@ func (e *Export) Compacted() (revision int64, pruned bool) { return e.compact, e
 
 // Changes calls visit for every stored revision; see mvcc.Changes.
 func (e *Export) Changes(visit func(mvcc.Change) error) error {
-	return mvcc.Changes(e.view.snap, visit)
+	return e.view.check(mvcc.Changes(e.view.snap, visit))
 }
 
 // ChangeSizes is like Changes, without the content of the values; see mvcc.ChangeSizes.
 func (e *Export) ChangeSizes(visit func(mvcc.Change) error) error {
-	return mvcc.ChangeSizes(e.view.snap, visit)
+	return e.view.check(mvcc.ChangeSizes(e.view.snap, visit))
 }
 
 // Leases calls visit for every lease, in ascending order of unsigned ID. Attached keys are not
 // included: each key records its own lease.
 func (e *Export) Leases(visit func(lease.Lease) error) error {
-	return lease.Each(e.view.snap, visit)
+	return e.view.check(lease.Each(e.view.snap, visit))
 }
 
 // Close releases the view.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/uncached"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -51,7 +52,7 @@ type Inspection struct {
 	monitor *diskMonitor
 }
 
-// Inspect opens the database in opts.Dir, reads all of it and validates every record. Like Open, it
+// Inspect opens the database in opts.Dir, scrubs it and validates every record. Like Open, it
 // reports corruption with the file name. The directory must not be open elsewhere. The caller must
 // close the Inspection.
 func Inspect(opts Options) (*Inspection, error) {
@@ -70,18 +71,27 @@ func Inspect(opts Options) (*Inspection, error) {
 	if in.db, err = opts.openPebble(p.name, true, in.monitor); err != nil {
 		return nil, err
 	}
-	if err := in.load(opts); err != nil {
+	if err := in.load(opts, p.name); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to load the database in %s: %w", in.Database,
 			err), in.db.Close())
 	}
 	return in, nil
 }
 
-func (in *Inspection) load(opts Options) error {
+func (in *Inspection) load(opts Options, name string) error {
+	tables, err := opts.tablesOf(in.db, name)
+	for r := (&uncached.Reader{FS: opts.FS}); err == nil && len(tables) > 0; tables = tables[1:] {
+		err = verifyTable(r, tables[0].path)
+	}
+	if err != nil {
+		return err
+	}
 	g := &generation{db: in.db}
 	pos, err := g.load(opts, nil)
 	if corruption := in.monitor.failure.Load(); corruption != nil {
 		return *corruption // this error names the corrupt file
+	} else if isDamage(err) {
+		return asDamage(err)
 	}
 	if err != nil {
 		return err
@@ -100,6 +110,34 @@ func (in *Inspection) load(opts Options) error {
 		in.Leases++
 		return nil
 	})
+}
+
+// InspectCorrupt is like Inspect for a corrupt database. It reads only the metadata, or else its
+// copy, and sets Position, Members, Witness, Rehearsal and Revision. The result needs no Close.
+func InspectCorrupt(opts Options) (*Inspection, error) {
+	opts = opts.withDefaults()
+	opts.salvaging = true
+	in := new(Inspection)
+	read := func(db *pebble.DB, err error) error {
+		if err != nil {
+			return err
+		}
+		g := &generation{db: db}
+		if in.Position, err = g.loadMetadata(); err == nil {
+			table := g.members.load()
+			in.Members, in.Witness, in.Rehearsal = table.Rows, table.Witness, table.IsRehearsal()
+			in.Revision, err = mvcc.Newest(db)
+		}
+		return errors.Join(err, db.Close())
+	}
+	if read(opts.openReadOnly()) == nil {
+		return in, nil
+	}
+	memory, err := opts.loadMetadataCopy(opts.currentName())
+	if err != nil {
+		return nil, err
+	}
+	return in, read(memory.openPebble(opts.currentName(), true, memory.newDiskMonitor()))
 }
 
 // Changes calls visit for every stored revision; see mvcc.Changes.

@@ -57,7 +57,7 @@ func (s *Store) ResetAsNewCluster(
 	if err := w.Commit(); err != nil {
 		return err
 	}
-	return s.Flush()
+	return errors.Join(s.opts.FS.RemoveAll(s.opts.metadataPath(g.name)), s.Flush())
 }
 
 func deleteAll(b *pebble.Batch, keys ...string) (err error) {

@@ -49,15 +49,22 @@ type PruneStep struct {
 // triggerPrune wakes the pruning goroutine or, in deterministic mode, runs one step directly.
 func (s *Store) triggerPrune(g *generation) {
 	if s.opts.Deterministic {
-		if _, err := g.state.Prune(pruneStepSize); err != nil {
-			s.opts.Fatal(err)
-		}
-		return
+		s.pruneStep(g)
+	} else {
+		wake(s.prune)
 	}
-	select {
-	case s.prune <- struct{}{}:
-	default:
+}
+
+// pruneStep runs one step, and reports whether another one is due.
+func (s *Store) pruneStep(g *generation) (more bool) {
+	if g.damage.halted.Load() != nil {
+		return false
 	}
+	more, err := g.state.Prune(pruneStepSize)
+	if err != nil {
+		s.backgroundFailed(g, err)
+	}
+	return more
 }
 
 // runPrune removes compacted revisions in small steps, so that writes can proceed in between.
@@ -82,8 +89,7 @@ func (s *Store) runPrune(reported int64) {
 			g := s.generation()
 			began, pruned := time.Now(), g.state.Counts().Pruned
 			g.monitor.pruning.Store(max(g.state.CompactRevision(), 0))
-			var err error
-			more, err = g.state.Prune(pruneStepSize)
+			more = s.pruneStep(g)
 			took := time.Since(began)
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
@@ -91,9 +97,8 @@ func (s *Store) runPrune(reported int64) {
 				s.triggerSummary(g) // pruning postpones mvcc.State.Spill
 			}
 			s.release(g)
-			if err != nil {
-				s.opts.Fatal(err)
-				return
+			if g.damage.halted.Load() != nil {
+				break
 			}
 			if removed = removed || step.Revisions > 0; removed && !more {
 				reclaim = time.After(reclaimDelay)
@@ -155,6 +160,9 @@ func (s *Store) AwaitPruning(ctx context.Context) error {
 	check := time.NewTicker(pruneCheckInterval)
 	defer check.Stop()
 	for s.Pruning() {
+		if err := s.damage.Load().halted.Load(); err != nil {
+			return *err
+		}
 		select {
 		case <-check.C:
 		case <-ctx.Done():
@@ -182,7 +190,7 @@ func (s *Store) Reclaim(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	g.monitor.pacer.addWaiters(1)
 	defer g.monitor.pacer.addWaiters(-1)
 	from, to := mvcc.DerivedRecords()
@@ -264,6 +272,6 @@ func (s *Store) SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	if err != nil {
 		return nil, 0, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.SampleHistory(n)
 }

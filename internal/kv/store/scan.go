@@ -25,7 +25,7 @@ type RangeSender func(resp *pb.RangeResponse, scan *mvcc.Scan) error
 // without the key-value pairs. A range that does not satisfy mvcc.CanScan is never passed to send.
 func (s *Store) RangeOrSend(
 	ctx context.Context, req *pb.RangeRequest, send RangeSender,
-) (*pb.RangeResponse, error) {
+) (_ *pb.RangeResponse, err error) {
 	if !mvcc.CanScan(req) {
 		return s.Range(ctx, req)
 	}
@@ -33,7 +33,7 @@ func (s *Store) RangeOrSend(
 	if err != nil {
 		return nil, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	memory := budget.FromContext(ctx)
 	large := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
 	if g.state.RangeBytes(req, large) <= large {
@@ -49,6 +49,9 @@ func (s *Store) RangeOrSend(
 		return nil, err
 	}
 	defer scan.Close()
+	if err := g.damage.failed(); err != nil {
+		return nil, err
+	}
 	resp := rangeResponse(&scan.Result)
 	if err := send(resp, scan); err != nil {
 		return nil, err

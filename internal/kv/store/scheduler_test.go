@@ -11,7 +11,7 @@ import (
 
 // TestCancelQueuedCompaction cancels a manual compaction that Pebble has chosen to run next.
 func TestCancelQueuedCompaction(t *testing.T) {
-	scheduler := newCompactionScheduler()
+	scheduler := newCompactionScheduler(func() {})
 	opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
 	opts.Experimental.CompactionScheduler = scheduler
 	db, err := pebble.Open("", opts)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -51,7 +50,7 @@ func (s *Store) View() (group.View, error) {
 	value, closer, err := snap.Get([]byte(metaPosition))
 	if err != nil {
 		err = errors.Join(fmt.Errorf("failed to read the applied index: %w", err), snap.Close())
-		s.release(g)
+		s.endRead(g, &err)
 		return nil, err
 	}
 	pos, err := group.DecodePosition(value)
@@ -98,6 +97,8 @@ func (v *stateView) Close() error {
 	return err
 }
 
+func (v *stateView) check(err error) error { return v.s.checkRead(v.g, err) }
+
 // WriteTo writes the snapshot stream.
 func (v *stateView) WriteTo(to io.Writer) (int64, error) {
 	w := &streamWriter{to: to}
@@ -109,12 +110,12 @@ func (v *stateView) WriteTo(to io.Writer) (int64, error) {
 	for ok := it.First(); ok && w.err == nil; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return w.written, errors.Join(err, it.Close())
+			return w.written, v.check(errors.Join(err, it.Close()))
 		}
 		w.record(it.Key(), value)
 	}
 	if err := it.Close(); err != nil {
-		return w.written, err
+		return w.written, v.check(err)
 	}
 	w.end()
 	return w.written, w.err
@@ -325,69 +326,4 @@ func (r *streamReader) each(chunk []byte, visit func(key, value []byte) error) e
 		}
 	}
 	return nil
-}
-
-// Install implements group.StateMachine.
-func (s *Store) Install(pos group.Position) error {
-	s.staging.Lock()
-	defer s.staging.Unlock()
-	p, err := s.opts.readStaged()
-	if err != nil {
-		return err
-	}
-	if p.name == "" {
-		return fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
-	}
-	if p.index != pos.Index || p.term != pos.Term {
-		return fmt.Errorf("%w %d of term %d: the staged snapshot is at index %d of term %d",
-			group.ErrNotStaged, pos.Index, pos.Term, p.index, p.term)
-	}
-	var keys *mvcc.Collector
-	if last := s.staged.Swap(nil); last != nil && last.name == p.name {
-		keys = last.keys
-	}
-	replaced := s.unloadIndex(keys)
-	old, next, err := s.switchTo(p.name, keys)
-	if replaced != nil {
-		if close(replaced); err != nil {
-			s.opts.Fatal(err) // without its index, the old database cannot apply entries
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if s.tokens != nil {
-		s.tokens.DropAll()
-	}
-	if s.observer != nil {
-		s.observer.Installed(next.state.Revision())
-	}
-	if s.opts.Members != nil {
-		s.opts.Members(next.members.load())
-	}
-	s.opts.CatalogChanged()
-	old.retired.Store(true)
-	s.release(old)
-	s.triggerPrune(next)
-	s.triggerSummary(next)
-	return s.opts.files().Unstage()
-}
-
-// switchTo opens the named database and makes it the current one.
-func (s *Store) switchTo(name string, keys *mvcc.Collector) (old, next *generation, err error) {
-	next, pos, err := s.openGeneration(name, keys)
-	if err != nil {
-		return nil, nil, err
-	}
-	// Once CURRENT is replaced, a restart opens the new database.
-	if err := s.opts.writePointer(currentFile, pointer{name: name}); err != nil {
-		defer s.open.remove()
-		return nil, nil, errors.Join(err, next.db.Close())
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	old, s.current = s.current, next
-	s.level.Store(next.level.load())
-	s.position.Store(&pos)
-	return old, next, nil
 }

@@ -97,14 +97,23 @@ type Options struct {
 	// PruneUrgently, if set, reports whether pruning should shorten its pauses to free memory.
 	PruneUrgently func() bool
 	// Fatal is called when the disk fails. The process must then exit promptly (invariant R6).
-	// Fatal may be
-	// called more than once, and from Pebble's goroutines. The default panics.
+	// Fatal may be called more than once, and from Pebble's goroutines. The default panics.
 	Fatal func(error)
+	// OnDamage, if set, is called instead of Fatal for corruption and read errors, when Damage or
+	// Failure has changed. It must not block or call the Store.
+	OnDamage func()
+	// OnCorruptOpen, if set, is called if Open finds corruption, with the last known configuration,
+	// which may be empty. If it returns nil, Open succeeds, and Failure returns the cause.
+	OnCorruptOpen func(cause error, last group.Configuration) error
+	// LogTruncated, if set, returns the last entry that the Raft log has dropped. Open calls it
+	// only to tell a torn write from corruption.
+	LogTruncated func() group.Index
 
-	verify   bool             // see mvcc.Options.Verify
-	readOnly bool             // set by Inspect and OpenDryRun
-	formats  []databaseFormat // databaseFormats, except in tests
-	blocks   *blockCache      // if nil, openPebble creates one
+	verify    bool             // see mvcc.Options.Verify
+	readOnly  bool             // set by Inspect and OpenDryRun
+	salvaging bool             // tables may be missing
+	formats   []databaseFormat // databaseFormats, except in tests
+	blocks    *blockCache      // if nil, openPebble creates one
 }
 
 // Default values for Options.
@@ -164,7 +173,8 @@ type Store struct {
 	closed   bool
 	current  *generation
 	position atomic.Pointer[group.Position]
-	level    atomic.Uint64 // the feature level of current
+	level    atomic.Uint64          // the feature level of current
+	damage   atomic.Pointer[damage] // that of current
 
 	observer Observer
 	tokens   Tokens
@@ -178,8 +188,9 @@ type Store struct {
 	hashing chan struct{} // semaphore for HashAt
 	prune   chan struct{} // wakes the pruning goroutine
 	// summarize wakes the goroutine that writes key summaries and the disk index.
-	summarize   chan struct{}
-	markCorrupt sync.Once // creates verifyFile
+	summarize chan struct{}
+	// metadataChanged and tablesChanged wake runUpkeep.
+	metadataChanged, tablesChanged chan struct{}
 	// pruneWaiters counts the calls of AwaitPruning.
 	pruneWaiters atomic.Int32
 	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
@@ -242,6 +253,10 @@ type generation struct {
 	unloaded atomic.Pointer[chan struct{}]
 	// durableMu makes callers of DurableIndex wait for the one that reads durable again.
 	durableMu sync.Mutex
+
+	damage       *damage
+	grown        atomic.Bool              // a flush has completed; see checkWritable
+	openedTables map[pebble.TableNum]bool // belongs to runUpkeep
 }
 
 // generation returns the current open database, which the caller must release. After Close, its
@@ -327,10 +342,11 @@ func (s *Store) closeGeneration(g *generation) {
 	g.monitor.pacer.stop()
 	err := g.db.Close()
 	if g.retired.Load() {
-		err = errors.Join(err, s.opts.FS.RemoveAll(s.opts.join(g.name)))
+		err = errors.Join(err, s.opts.discard(g.name))
 	}
 	if err != nil {
-		s.opts.Logger.Warn("failed to close or remove a database that is no longer in use", "error", err)
+		s.opts.Logger.Warn("failed to close or remove a database that is no longer in use",
+			"error", err)
 	}
 }
 
@@ -346,7 +362,7 @@ func (s *Store) DurableIndex() group.Index {
 	if !s.isClosed() && g.flushed.CompareAndSwap(true, false) {
 		if index, err := statedir.DurableIndex(g.db, []byte(metaPosition)); err != nil {
 			s.opts.Logger.Warn("failed to read the last durable index from the database", "error", err)
-			g.flushed.Store(true)
+			g.flushed.Store(!isDamage(s.checkRead(g, err))) // if corrupt, await the next flush
 		} else {
 			g.durable.Store(max(g.durable.Load(), uint64(index)))
 		}
@@ -400,12 +416,12 @@ func (s *Store) Close() error {
 
 // Range reads keys as of this member's applied index. Only the revision is set in the response
 // header.
-func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (_ *pb.RangeResponse, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	// Drop any earlier reservation: a request holds one result at a time.
 	budget.FromContext(ctx).Release()
 	res, err := g.state.Range(ctx, req)
@@ -426,7 +442,7 @@ func (s *Store) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
 	if g.unloaded.Load() != nil {
 		return nil
 	}
-	if res := g.state.RangeInMemory(req); res != nil {
+	if res := g.state.RangeInMemory(req); res != nil && g.damage.failed() == nil {
 		return rangeResponse(res)
 	}
 	return nil
@@ -436,14 +452,17 @@ func (s *Store) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
 // last chunk has Header, Count and More set. send must copy the values that it retains.
 func (s *Store) RangeStream(
 	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-) error {
+) (err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.Stream(ctx, req, rangeStreamChunkBytes,
 		func(chunk *mvcc.Result, last bool) error {
+			if err := g.damage.failed(); err != nil {
+				return err
+			}
 			resp := &pb.RangeResponse{Kvs: chunk.KVs}
 			if last {
 				resp = rangeResponse(chunk)
@@ -453,37 +472,37 @@ func (s *Store) RangeStream(
 }
 
 // Children lists the immediate children of a key prefix; see mvcc.State.Children.
-func (s *Store) Children(b mvcc.ListRequest) (*mvcc.Listing, error) {
+func (s *Store) Children(b mvcc.ListRequest) (_ *mvcc.Listing, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.Children(b)
 }
 
 // KeyHistory returns the retained changes of a key; see mvcc.State.KeyHistory.
-func (s *Store) KeyHistory(q mvcc.HistoryRequest) ([]mvcc.KeyChange, bool, error) {
+func (s *Store) KeyHistory(q mvcc.HistoryRequest) (_ []mvcc.KeyChange, _ bool, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, false, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.KeyHistory(q)
 }
 
 // Since compares keys with their values at an earlier revision; see mvcc.State.Since.
-func (s *Store) Since(ctx context.Context, q mvcc.DiffRequest) (*mvcc.Diff, error) {
+func (s *Store) Since(ctx context.Context, q mvcc.DiffRequest) (_ *mvcc.Diff, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.Since(ctx, q)
 }
 
 // ReadTxn executes a read-only transaction. All of its operations see the same revision.
-func (s *Store) ReadTxn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
+func (s *Store) ReadTxn(ctx context.Context, req *pb.TxnRequest) (_ *pb.TxnResponse, err error) {
 	if !command.IsReadOnly(req) {
 		return nil, fmt.Errorf("%w: transaction is not read-only", ErrInvalidRequest)
 	}
@@ -491,7 +510,7 @@ func (s *Store) ReadTxn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnRespons
 	if err != nil {
 		return nil, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	for {
 		budget.FromContext(ctx).Release()
 		v := &revisionView{ctx: ctx, state: g.state, revision: g.state.Revision()}
@@ -625,7 +644,7 @@ func (s *Store) History(
 	if err != nil {
 		return nil, 0, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	return g.state.History(from, to, maxBytes)
 }
 
@@ -696,12 +715,14 @@ func (s *Store) Hash() uint64 {
 // HashAt returns the checksum of the revisions up to rev, or up to the latest revision if rev is 0;
 // see mvcc.State.HashAt. It does not block writes. At most maxHashes calls run at a time, and
 // further calls wait.
-func (s *Store) HashAt(ctx context.Context, rev int64, of mvcc.HashScope) (mvcc.KeysHash, error) {
+func (s *Store) HashAt(
+	ctx context.Context, rev int64, of mvcc.HashScope,
+) (_ mvcc.KeysHash, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return mvcc.KeysHash{}, err
 	}
-	defer s.release(g)
+	defer s.endRead(g, &err)
 	select {
 	case s.hashing <- struct{}{}:
 		defer func() { <-s.hashing }()

@@ -1,13 +1,6 @@
 package store
 
-import (
-	"errors"
-	"fmt"
-	"strings"
-	"time"
-
-	"github.com/kvorum/kvorum/internal/util/durable"
-)
+import "time"
 
 const (
 	// summaryLevel is the feature level from which the store writes key summaries and the disk
@@ -19,10 +12,6 @@ const (
 	// summaries lag behind new writes, which would have to be read from disk later.
 	summaryPauseFactor = 4
 	maxSummaryPause    = 50 * time.Millisecond
-	// verifyFile exists from the detection of corruption until Open has read the whole database
-	// without finding any. Otherwise, Open would skip the corrupt value, and the member would start
-	// and fail again and again.
-	verifyFile = "VERIFY"
 )
 
 // triggerSummary wakes the goroutine that writes summaries and the disk index if either is due. In
@@ -31,14 +20,9 @@ func (s *Store) triggerSummary(g *generation) {
 	switch spill, _ := g.state.SpillDue(); {
 	case s.level.Load() < summaryLevel || !spill && !g.state.SummaryDue():
 	case s.opts.Deterministic:
-		if _, _, err := s.writeSummary(); err != nil {
-			s.opts.Fatal(err)
-		}
+		s.writeSummary()
 	default:
-		select {
-		case s.summarize <- struct{}{}:
-		default:
-		}
+		wake(s.summarize)
 	}
 }
 
@@ -53,11 +37,7 @@ func (s *Store) runSummaries() {
 			return
 		}
 		began := time.Now()
-		wrote, lag, err := s.writeSummary()
-		if err != nil {
-			s.opts.Fatal(err)
-			return
-		}
+		wrote, lag := s.writeSummary()
 		if wake, pause = s.summarize, nil; wrote {
 			var wait time.Duration
 			if !lag {
@@ -68,42 +48,26 @@ func (s *Store) runSummaries() {
 	}
 }
 
-func (s *Store) writeSummary() (wrote, lag bool, err error) {
+func (s *Store) writeSummary() (wrote, lag bool) {
 	g := s.generation()
 	defer s.release(g)
 	// A snapshot may have replaced the database since the trigger. The level is read second, so it
 	// belongs to g unless g is already obsolete.
-	if s.level.Load() < summaryLevel {
-		return false, false, nil
+	if s.level.Load() < summaryLevel || g.damage.halted.Load() != nil {
+		return false, false
 	}
+	var spilled bool
+	var err error
 	if g.state.SummaryDue() {
-		if wrote, err = g.state.Summarize(); err != nil {
-			return false, false, err
-		}
+		wrote, err = g.state.Summarize()
 	}
-	spilled, err := g.state.Spill()
+	if err == nil {
+		spilled, err = g.state.Spill()
+	}
+	if err != nil {
+		s.backgroundFailed(g, err)
+		return false, false
+	}
 	_, urgent := g.state.SpillDue()
-	return wrote || spilled, urgent || g.state.SummariesLag(), err
-}
-
-// fatal is Options.Fatal for an open database. After corruption, it first creates verifyFile.
-func (s *Store) fatal(err error) {
-	if errors.Is(err, ErrDamaged) && s.level.Load() >= summaryLevel {
-		s.markCorrupt.Do(func() {
-			path := s.opts.join(verifyFile)
-			if err := durable.Replace(s.opts.FS, path, strings.NewReader("")); err != nil {
-				s.opts.Logger.Warn("failed to schedule a check of the database for the next start",
-					"error", err)
-			}
-		})
-	}
-	s.opts.Fatal(err)
-}
-
-// verified removes verifyFile.
-func (o Options) verified() error {
-	if err := o.FS.Remove(o.join(verifyFile)); err != nil {
-		return fmt.Errorf("failed to record that the database is intact: %w", err)
-	}
-	return nil
+	return wrote || spilled, urgent || g.state.SummariesLag()
 }

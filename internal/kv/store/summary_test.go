@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -89,43 +88,6 @@ func TestSnapshotIncludesSummaries(t *testing.T) {
 	defer mustClose(t, to)
 	if n := countDerived(t, to); n == 0 || dump(t, to) != dump(t, from) {
 		t.Errorf("the receiver has %d summaries, or different data", n)
-	}
-}
-
-// TestCorruptValueFailsTheNextOpen corrupts a value that Open does not read.
-func TestCorruptValueFailsTheNextOpen(t *testing.T) {
-	var failed atomic.Bool
-	opts := testOptions(vfs.NewMem())
-	opts.MemTableBytes, opts.Fatal = 8<<20, func(error) { failed.Store(true) }
-	s := mustCreate(t, opts)
-	mustApply(t, s, upgradeTo(s, summaryLevel))
-	putLargeValues(t, s)
-	mustFlush(t, s)
-	mustClose(t, s)
-	files := allFiles(t, opts.FS, opts.Dir)
-	path := files[slices.IndexFunc(files, func(name string) bool {
-		return strings.HasSuffix(name, ".sst") && len(readFile(t, opts.FS, name)) > 1<<20
-	})]
-	intact := readFile(t, opts.FS, path)
-	corrupt := slices.Clone(intact)
-	corrupt[100<<10] ^= 1
-	writeFile(t, opts.FS, path, corrupt)
-	if _, err := Inspect(opts); !errors.Is(err, ErrDamaged) {
-		t.Errorf("Inspect returned %v", err)
-	}
-
-	s = mustOpen(t, opts)
-	_, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
-	if mustClose(t, s); err == nil || !failed.Load() {
-		t.Fatalf("reading the corrupt value returned %v", err)
-	}
-	if _, err := Open(opts); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
-		t.Fatalf("the next Open returned %v", err)
-	}
-	writeFile(t, opts.FS, path, intact)
-	mustClose(t, mustOpen(t, opts))
-	if _, err := opts.FS.Stat(opts.join(verifyFile)); err == nil {
-		t.Error("the marker remains after the database was found intact")
 	}
 }
 

@@ -3,10 +3,14 @@ package store
 import (
 	"bufio"
 	"errors"
+	"fmt"
+	"io"
 	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 const (
@@ -17,7 +21,8 @@ const (
 	minWritebackInterval = 1500 * time.Microsecond
 )
 
-// tableFS creates Pebble's SSTables as tableFiles. Like pacedFS, it must be a pointer.
+// tableFS creates Pebble's SSTables as tableFiles, and opens them as checkedFiles. Like pacedFS, it
+// must be a pointer.
 type tableFS struct {
 	vfs.FS
 	now func() time.Time
@@ -31,6 +36,46 @@ func (fs *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 	}
 	return newTableFile(f, fs.now), nil
 }
+
+// Open implements vfs.FS.
+func (fs *tableFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, opts...)
+	switch isTable := strings.HasSuffix(name, ".sst"); {
+	case isTable && err == nil:
+		return &checkedFile{f, name}, nil
+	case isTable && uncached.IsLost(err):
+		return nil, corruptFile(name, err)
+	case err == nil && strings.HasPrefix(fs.PathBase(name), "OPTIONS-"):
+		return ignoredFile{f}, nil
+	}
+	return f, err
+}
+
+// checkedFile returns every failed read as ErrDamaged. Pebble reports only checksum mismatches as
+// corruption.
+type checkedFile struct {
+	vfs.File
+	path string
+}
+
+// ReadAt implements vfs.File.
+func (f *checkedFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	switch {
+	case n == len(b):
+		return n, nil
+	case err == nil || errors.Is(err, io.EOF):
+		err = errors.New("the file is truncated")
+	}
+	return n, corruptFile(f.path, fmt.Errorf("failed to read at offset %d: %w", offset, err))
+}
+
+// ignoredFile appears to be empty. Pebble's OPTIONS file has no checksum, and is read only to
+// compare settings that the store never changes. Corruption in it must not prevent a start.
+type ignoredFile struct{ vfs.File }
+
+// Read implements vfs.File.
+func (ignoredFile) Read([]byte) (int, error) { return 0, io.EOF }
 
 // Unwrap implements vfs.FS.
 func (fs *tableFS) Unwrap() vfs.FS { return fs.FS }

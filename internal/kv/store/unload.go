@@ -19,12 +19,17 @@ const (
 	unloadPause   = time.Millisecond
 )
 
-// acquireOpen is like acquireDatabase, but waits while the key index is unloaded.
+// acquireOpen is like acquireDatabase, but waits while the key index is unloaded, and rejects a
+// database that has failed.
 func (s *Store) acquireOpen() (*generation, error) {
 	var awaited *chan struct{}
 	for {
 		g, err := s.acquireDatabase()
 		if err != nil {
+			return nil, err
+		}
+		if err := g.damage.failed(); err != nil {
+			s.release(g)
 			return nil, err
 		}
 		replaced := g.unloaded.Load()

@@ -30,6 +30,8 @@ const (
 	TornTails
 	BitsFlipped
 	DamageRefused
+	Suspensions
+	Repairs
 	Pauses
 	Partitions
 	OneWayCuts
@@ -138,6 +140,8 @@ var counterKeys = [counters]string{
 	TornTails:                 "torn tails of a log repaired",
 	BitsFlipped:               "bits of a log or state flipped",
 	DamageRefused:             "flipped bits refused (the others were in no use)",
+	Suspensions:               "members that kept voting without a database",
+	Repairs:                   "corrupt databases repaired",
 	Pauses:                    "pauses",
 	Partitions:                "partitions",
 	OneWayCuts:                "one-way cuts",

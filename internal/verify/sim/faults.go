@@ -32,6 +32,8 @@ const (
 	faultWipe
 	// faultLostAppends is enabled separately, by drawCongestion.
 	faultLostAppends
+	// faultCorrupt is enabled separately, by drawCorruption.
+	faultCorrupt
 )
 
 // repairMean is the mean duration of a transient fault.
@@ -119,6 +121,8 @@ func (m *member) injectFault(f fault) {
 		m.whenRunning(func() { m.step(core.Campaign{}) })
 	case faultLostAppends:
 		m.loseAppends()
+	case faultCorrupt:
+		m.corrupt()
 	case faultSyncError:
 		m.failSync()
 	case faultDiskFull:

@@ -175,6 +175,9 @@ func (l *invariants) applied(m *member) {
 	if m.captured != nil {
 		return // the member is about to crash, and its disk is no longer consistent
 	}
+	if m.failure() != nil {
+		return
+	}
 	l.checkPosition(m)
 	index := m.driver.Position().Index
 	now := stateAt{m.state.Fingerprint(), m.state.Revision(), m.id}

@@ -52,7 +52,8 @@ type member struct {
 	// effect when the task ends.
 	captured *disk.FS
 	// mayFail is true if an injected fault may legitimately stop this incarnation with an error.
-	mayFail bool
+	mayFail    bool
+	corruption corruption
 
 	log     *raftlog.Log
 	state   statemachine.Machine
@@ -162,6 +163,7 @@ func (m *member) open() error {
 		m.openKeeper()); err != nil {
 		return fmt.Errorf("failed to open the state machine: %w", err)
 	}
+	m.reopenedCorrupt()
 	m.table, _ = m.state.(memberTable)
 	m.openHub()
 	m.attachAuthModel()

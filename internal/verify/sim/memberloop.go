@@ -29,6 +29,7 @@ func (m *member) tick() {
 	m.checkNoConflict()
 	m.keeper.tick()
 	m.hello()
+	m.tickRepair()
 	if m.runLoop(); !m.up {
 		return
 	}

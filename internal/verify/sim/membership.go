@@ -442,6 +442,9 @@ type observedState struct {
 
 // Apply implements group.StateMachine.
 func (s observedState) Apply(entries []group.Entry, pos group.Position) error {
+	if err := s.m.checkApply(); err != nil {
+		return err
+	}
 	err := s.StateMachine.Apply(entries, pos)
 	if err == nil {
 		s.check(entries, pos)
@@ -468,6 +471,9 @@ func (s observedState) check(entries []group.Entry, pos group.Position) {
 // ApplyQuick implements group.QuickApplier, so that the loop applies some entries inline.
 func (s observedState) ApplyQuick(entries []group.Entry, pos group.Position) (bool, error) {
 	if st, ok := s.m.state.(statemachine.StoreMachine); ok {
+		if err := s.m.checkApply(); err != nil {
+			return true, err
+		}
 		applied, err := st.ApplyQuick(entries, pos)
 		if err == nil && applied {
 			s.check(entries, pos)

@@ -42,6 +42,7 @@ type profile struct {
 	autopilot    bool // autopilot replaces wiped members; requires tenants
 	tenants      bool // exercise the feature level, attribution and quotas; real store only
 	locks        bool // clients compete for a lock; real store only
+	corrupts     bool // databases become corrupt; real store only
 	crowded      bool // enable bursts of concurrent writes
 	thinkMean    time.Duration
 	keys         int

@@ -177,7 +177,7 @@ func (m *member) serve(r *request) {
 	if r.finished {
 		return
 	}
-	if m.w.deniesRead(m, r) {
+	if m.failure() != nil || m.w.deniesRead(m, r) {
 		r.finish(m.w, history.Refused)
 		return
 	}

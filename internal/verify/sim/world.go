@@ -137,6 +137,7 @@ func newWorld(seed uint64, o Options) *world {
 	}
 	if w.mutant == nil {
 		drawCongestion(rand.New(rand.NewPCG(seed, 0x636f6e67657374)), &w.profile)
+		drawCorruption(rand.New(rand.NewPCG(seed, 0x636f7272757074)), &w.profile, o)
 	}
 	if w.mutant != nil && w.mutant.tune != nil {
 		w.mutant.tune(&w.profile)
@@ -144,13 +145,14 @@ func newWorld(seed uint64, o Options) *world {
 	w.profile.tenants = w.profile.tenants && w.profile.realStore
 	// A forced new cluster can lose a lock, and a witness does not affect the protocol.
 	w.profile.locks = w.profile.realStore && w.mutant == nil && w.profile.lossAt == 0 &&
-		!w.profile.witness.enabled && rand.New(rand.NewPCG(seed, 0x6c6f636b73)).IntN(2) == 1
+		!w.profile.corrupts && !w.profile.witness.enabled &&
+		rand.New(rand.NewPCG(seed, 0x6c6f636b73)).IntN(2) == 1
 	if o.control {
 		w.mutant = nil
 	}
 	w.driver = statemachine.Memory{}
 	if w.profile.realStore {
-		w.driver = statemachine.Store{}
+		w.driver = statemachine.Store{Repairable: w.profile.corrupts}
 		w.counts[RealStores]++
 	}
 	if o.Verbose != nil {
@@ -343,7 +345,7 @@ func (w *world) current() []*member {
 func (w *world) converged() bool {
 	for _, m := range w.current() {
 		if !m.up || uint64(m.driver.Position().Index) != w.invariants.lastCommitted ||
-			m.applierDue ||
+			m.applierDue || m.corruption.present ||
 			m.driver.Applies.Len() > 0 {
 			return false
 		}

@@ -71,14 +71,20 @@ func storeOptions(fs vfs.FS) store.Options {
 }
 
 // Store is the Driver of the production store.
-type Store struct{}
+type Store struct {
+	// Repairable lets a corrupt database open as one that has failed.
+	Repairable bool
+}
 
 // Open implements Driver.
-func (Store) Open(
+func (d Store) Open(
 	fs vfs.FS, voters []group.MemberID, create bool, leases lease.Observer,
 ) (Machine, error) {
 	opts := storeOptions(fs)
-	opts.Leases = leases
+	if opts.Leases = leases; d.Repairable {
+		opts.OnDamage = func() {}
+		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
+	}
 	if exists, err := store.Exists(fs, Dir); err != nil {
 		return nil, err
 	} else if create && !exists {
