@@ -123,10 +123,10 @@ func TestInspectReportsCorruption(t *testing.T) {
 		at      int // offset
 		want    []string
 	}{
-		{"log/*.log", 200, []string{"offset"}},
-		{"state/CURRENT", 5, []string{"CURRENT"}},
-		{"state/db-*/*.sst", 40, []string{".sst"}},
-		{"state/db-*/MANIFEST-*", 40, []string{"MANIFEST"}},
+		{"log/*.log", 200, []string{"offset", "kvorum status"}},
+		{"state/CURRENT", 5, []string{"CURRENT", "member repair"}},
+		{"state/db-*/*.sst", 40, []string{".sst", "member repair"}},
+		{"state/db-*/MANIFEST-*", 40, []string{"MANIFEST", "member repair"}},
 	} {
 		files, err := filepath.Glob(filepath.Join(dir, c.pattern))
 		if err != nil || len(files) == 0 {
@@ -144,8 +144,7 @@ func TestInspectReportsCorruption(t *testing.T) {
 		}
 		before := treeSum(t, dir)
 		r := runLine(t, "", "inspect", dir)
-		if r.status != exitFailure || !strings.Contains(r.out, "CORRUPT: ") ||
-			!strings.Contains(r.out, "kvorum status") {
+		if r.status != exitFailure || !strings.Contains(r.out, "CORRUPT: ") {
 			t.Errorf("%s: %v", c.pattern, r)
 		}
 		for _, text := range append(c.want, filepath.Base(file)) {

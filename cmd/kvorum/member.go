@@ -28,7 +28,8 @@ func newMemberCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newMemberListCommand(), newMemberAddCommand(), newMemberRemoveCommand(),
-		newMemberUpdateCommand(), newMemberPromoteCommand(), newMemberReplaceCommand())
+		newMemberUpdateCommand(), newMemberPromoteCommand(), newMemberReplaceCommand(),
+		newMemberRepairCommand())
 	return cmd
 }
 

@@ -48,6 +48,9 @@ With --all, the logical clusters that have lost their quorum are recovered too, 
 needs no recovery. With --fence, the archive is fenced too. To test a recovery on a copy of a data
 directory, pass --rehearsal, which fences nothing.
 
+If the only remaining copy has a corrupt database, --salvage recovers the values that are readable,
+and lists the keys that are lost or may be outdated. Add --dry-run to see only that list.
+
 In a pod, pass --pid 1 and --at-restart while the member is running, and then delete the pod.
 
 If no data directory survives, run the command with an empty one to restore the archive.`,
@@ -68,6 +71,8 @@ If no data directory survives, run the command with an empty one to restore the 
 	c.addFlags(cmd)
 	f.BoolVar(&c.All, "all", false, "also recover every logical cluster that has lost its quorum")
 	f.BoolVar(&c.Fence, "fence", false, "also keep the former members from writing to the archive")
+	f.BoolVar(&c.Salvage, "salvage", false,
+		"recover what is readable from a corrupt database if there is no intact copy")
 	f.StringVar(&c.Cluster, "cluster", "", "recover only the logical cluster with this name")
 	f.IntVar(&c.pid, "pid", 0, "take the flags of kvorum serve from this process in a container")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member recover when it next starts")
@@ -116,6 +121,8 @@ type recoverCommand struct {
 
 	// confirmed, if set, is the result of sources for the plan that the operator has confirmed.
 	confirmed []string
+	// previews is set if the source must be read before the plan is complete.
+	previews bool
 
 	out    io.Writer // for everything but JSON
 	result recoverResult
@@ -125,6 +132,7 @@ type recoverCommand struct {
 type recoverChoices struct {
 	All         bool     `json:"all"`
 	Fence       bool     `json:"fence"`
+	Salvage     bool     `json:"salvage"`
 	Cluster     string   `json:"cluster"`
 	From        string   `json:"from"`
 	IgnoreFence bool     `json:"ignoreFence"`

@@ -73,7 +73,7 @@ func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, 
 	o := recovery.Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Survivors: c.Survivors, Members: cfg.InitialCluster,
 		Witness: cfg.Witness, IgnoreFence: c.IgnoreFence, Cluster: c.Cluster, From: c.From,
-		MayRun: c.dryRun || c.atRestart, Rehearsal: c.rehearsal,
+		MayRun: c.dryRun || c.atRestart, Rehearsal: c.rehearsal, Salvage: c.Salvage,
 	}
 	if o.Peers, err = member.PeerClient(); err != nil {
 		return nil, err
@@ -109,6 +109,7 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 		return refused
 	default:
 		job.Source = survey.Data(source, byteProgress(c.bar, "restored"))
+		c.previews = source.PreviewsSalvage() && !c.atRestart
 		job.Plan.Losses = survey.Losses(source)
 		c.result.From, c.result.Losses = source.Name, job.Plan.Losses
 		if err := job.Estimate(c.cmd.Context()); err != nil {
@@ -161,18 +162,26 @@ func (c *recoverCommand) approve() error {
 }
 
 func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
-	if err := c.approve(); err != nil || c.dryRun || c.atRestart {
-		return err
+	if !c.previews {
+		if err := c.approve(); err != nil || c.dryRun || c.atRestart {
+			return err
+		}
 	}
 	// The recovered catalog can have logical clusters that this machine has never seen.
 	c.job.Review = func(l *restore.Loaded) error {
 		planned := len(c.job.Plan.Stores)
 		err := c.planClusters(survey, l)
+		if err == nil && c.previews {
+			return c.approve()
+		}
 		if len(c.job.Plan.Stores) > planned {
 			fmt.Fprintln(c.out, "\nThe recovered data lists further logical clusters:")
 			c.printPlan(c.out)
 		}
 		return err
+	}
+	if c.dryRun {
+		return c.create(restore.Member{Store: c.cfg.RestoreOptions()})
 	}
 	c.bar.Show("recovering the data")
 	c.result.Kept, err = restore.Survivor{
@@ -220,6 +229,9 @@ func (c *recoverCommand) printResult() {
 	}
 	if n := len(plan.Names(restore.Restore)); n > 0 {
 		fmt.Fprintf(c.out, "Recovered %s.\n", textutil.Pluralize(n, "logical cluster"))
+	}
+	for _, s := range plan.Stores[1:] { // they are read after the confirmation
+		s.Salvaged.Print(c.out, s.Name)
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(c.out, "The previous data is in %s; delete it when the cluster is healthy.\n",

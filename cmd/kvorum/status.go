@@ -238,7 +238,7 @@ func printStatus(out io.Writer, r *memberops.Assessment) {
 		r.WitnessLines(), memberops.SnapshotTransferLines(rows),
 		[]string{
 			memberops.QuotaLine(rows), r.AuditLine(), r.ArchiveLine(time.Now()),
-			clusterops.Summary(r.Facts.Logical),
+			r.ScrubLine(time.Now()), clusterops.Summary(r.Facts.Logical),
 		})
 	for _, line := range lines {
 		if line != "" {

@@ -91,6 +91,7 @@ func start(
 	cfg.Server.Observer = diag
 	history := startLoadProgress(listeners, cfg.Server.Logger)
 	cfg.Server.Store.OnLoadProgress = history.callback(ctx)
+	cfg.Server.DecideCorrupt = decideCorrupt(cfg.Server.Logger)
 	member, err := server.Open(cfg.Server)
 	history.end()
 	if err != nil {

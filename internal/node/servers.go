@@ -169,7 +169,7 @@ func (d *servers) newGRPCServer(
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger:    d.log,
-		Admission: member.Admission(), Joined: d.guards.join.Joined,
+		Admission: member.Admission(), Joined: d.guards.join.Joined, Outage: member.Outage,
 	})
 }
 

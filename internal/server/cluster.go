@@ -51,6 +51,9 @@ func (s *Server) Healthy(ctx context.Context, serializable bool) error {
 	default:
 	}
 	if !serializable {
+		if s.integrity.Unfit() { // but a liveness probe must not interrupt the repair
+			return store.ErrDamaged
+		}
 		within, cancel := s.bounded(ctx)
 		defer cancel()
 		if err := s.setup.await(within, auth.Caller{}); err != nil {

@@ -23,6 +23,7 @@ func (s *Server) start() {
 		s.startAdmission,
 		s.startOwnTasks,
 		s.handshaker.Start,
+		s.integrity.Start,
 		s.startWitness,
 		s.archiver.Start,
 		s.autopilot.Start,

@@ -83,6 +83,9 @@ type Config struct {
 	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
 	// member has run with autopilot. Autopilot must be set too.
 	AutopilotIfNew bool
+	// DecideCorrupt, if set, is called if the database is too corrupt to be opened. If it returns
+	// nil, which requires hasPeers, the member votes without a database until it is repaired.
+	DecideCorrupt func(cause error, hasPeers bool) error
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package preference.
 	LeaderPriority uint32

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/corruptcheck"
+	"github.com/kvorum/kvorum/internal/server/integrity"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -47,7 +48,7 @@ func (a checkerCluster) IsCorrupt(id group.MemberID) bool {
 	return a.store.AlarmActive(pb.AlarmType_CORRUPT, id)
 }
 
-// statePeerService is the peer RPC service for state hashes and peer URL announcements.
+// statePeerService is the peer RPC service for state hashes, repairs and peer URL announcements.
 func (s *Server) statePeerService() *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{
 		ServiceName: corruptcheck.Service, HandlerType: (*any)(nil),
@@ -55,6 +56,11 @@ func (s *Server) statePeerService() *grpc.ServiceDesc {
 			{MethodName: "Checkpoints", Handler: peerMethod((*Server).peerCheckpoints)},
 			{MethodName: "HashKV", Handler: peerMethod((*Server).hashKV)},
 			{MethodName: "Moved", Handler: peerMethod((*Server).peerMoved)},
+			{MethodName: integrity.ConditionMethod, Handler: peerMethod((*Server).peerCondition)},
+			{MethodName: repairMethod, Handler: peerMethod((*Server).peerRepair)},
+		},
+		Streams: []grpc.StreamDesc{
+			{StreamName: integrity.DatabaseMethod, Handler: s.peerDatabase, ServerStreams: true},
 		},
 	}
 }

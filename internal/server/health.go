@@ -54,6 +54,8 @@ func (s *Server) Describe() health.Member {
 			SizeBytes: s.store.SizeBytes(), Features: s.features(),
 		},
 	}
+	m.Scrubbed = s.integrity.Scrubbed()
+	m.Observe(s.integrity.Observe()...)
 	select {
 	case <-s.ready:
 	default:

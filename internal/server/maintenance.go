@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -92,10 +93,13 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 }
 
 // Defragment waits until this member's database files no longer hold compacted revisions. Unlike in
-// etcd, it does not block other requests.
+// etcd, it does not block other requests. See also RepairKey.
 func (s *Server) Defragment(
 	ctx context.Context, _ *pb.DefragmentRequest,
 ) (_ *pb.DefragmentResponse, err error) {
+	if id := metadata.ValueFromIncomingContext(ctx, RepairKey); len(id) > 0 {
+		return s.repairMember(ctx, id[0])
+	}
 	end, err := s.beginAdmin(ctx, "Defragment")
 	if err != nil {
 		return nil, err

@@ -111,6 +111,8 @@ func (s *Server) checkDisk() {
 		found = append(found, health.Observation{Code: health.DataLost, Detail: err.Error()})
 	} else if err != nil {
 		found = append(found, health.Observation{Code: health.DataUnreadable, Detail: err.Error()})
+	} else {
+		_ = s.store.CheckFiles() // package integrity reports the result
 	}
 	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.

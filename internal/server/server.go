@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/integrity"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/migrator"
 	"github.com/kvorum/kvorum/internal/server/preference"
@@ -87,6 +88,7 @@ type Server struct {
 	// The components, whose goroutines belong to tasks; see components.go.
 	tasks      *supervisor.Supervisor
 	handshaker *handshaker
+	integrity  *integrity.Monitor
 	migrator   *migrator.Migrator
 	witness    *witness.Manager
 	archiver   *archiver.Archiver // nil if no archive is configured
@@ -144,6 +146,7 @@ func newServer(cfg Config) *Server {
 	s.migrator = s.newMigrator()
 	s.lessor = s.newLessor()
 	s.ServeReport(topReport, s.reportTop)
+	s.integrity = s.newIntegrity()
 	return s
 }
 
@@ -210,7 +213,8 @@ func (s *Server) open() error {
 	if err := s.openAudit(); err != nil {
 		return err
 	}
-	if s.store, err = store.Open(s.storeOptions()); err != nil {
+	forced := s.cfg.ForceNewCluster || have.ForceNew == datadir.ForceNewStarted
+	if err := s.openStore(following || forced); err != nil {
 		return err
 	}
 	s.handshaker = s.newHandshaker()
@@ -348,7 +352,7 @@ func (s *Server) publish(ctx context.Context) bool {
 		if s.counts.receiving.Load() != 0 {
 			s.cfg.Logger.Info("waiting for a snapshot transfer to complete",
 				"hint", `"kvorum status" shows its progress; a restart would repeat it`)
-		} else {
+		} else if !errors.Is(err, store.ErrDamaged) { // package integrity reports that
 			s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
 				"peer-urls", s.cfg.InitialCluster[s.cfg.Name],
 				"hint", "start a majority of the members. If this member's address has changed, "+

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -23,6 +24,9 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 		if s.store.AlarmActive(pb.AlarmType_CORRUPT, s.id) {
 			return store.ErrCorrupt // never serve corrupt data (invariant R30)
 		}
+		if err := s.store.Failure(); err != nil {
+			return err
+		}
 		key := spec.Key
 		if len(key) == 0 {
 			key = []byte{0} // an empty key watches "\x00"
@@ -32,7 +36,7 @@ func (s *Server) NewWatch(ctx context.Context) *watch.Stream {
 		})
 	}
 	stream := s.hub.NewRecheckedStream(permit, func(key, end []byte) error {
-		return access.Recheck(mayRead(key, end))
+		return cmp.Or(s.store.Failure(), access.Recheck(mayRead(key, end)))
 	})
 	stream.Slots = s.admission.Watchers(auth.CallerFrom(ctx).Client)
 	return stream

@@ -28,11 +28,19 @@ var (
 
 // fault damages a member's files, and leaves the member running.
 type fault struct {
-	name string
-	// keeps is set if files remain that the member must keep.
-	keeps  bool
-	inject func(*member)
+	name    string
+	outcome outcome
+	inject  func(*member)
 }
+
+// outcome is what autopilot does about a fault.
+type outcome int
+
+const (
+	replaced outcome = iota
+	setAside         // the member is replaced, and keeps its old files
+	repaired         // the member keeps its ID and its old files, and fetches a database
+)
 
 // stopped returns a fault that is injected between a kill and a restart.
 func stopped(damage func(*member)) func(*member) {
@@ -49,20 +57,20 @@ func onFiles(damage func(*member, []string), pattern string) func(*member) {
 }
 
 var faults = []fault{
-	{"empty the directory", false, stopped(wipe)},
-	{"corrupt the tables while running", true, corruptLiveTables},
-	{"restore a copy of the same member", true, restoreOwnCopy},
-	{"corrupt the Raft log", true, stopped(func(m *member) { corrupt(m, logFiles(m)) })},
-	{"corrupt the tables", true, onFiles(corrupt, "state/*/*.sst")},
-	{"corrupt the manifest", true, onFiles(corrupt, "state/*/MANI*")},
-	{"corrupt the identity", true, onFiles(corrupt, "IDENTITY")},
-	{"delete the identity", true, onFiles(remove, "IDENTITY")},
-	{"delete the database", true, onFiles(remove, "state")},
-	{"delete the tables", true, onFiles(remove, "state/*/*.sst")},
-	{"delete the Raft log", true, stopped(func(m *member) { remove(m, logFiles(m)) })},
-	{"empty the directory while running", false, wipe},
-	{"delete the Raft log while running", true, func(m *member) { remove(m, logFiles(m)) }},
-	{"restore a copy of an earlier member", true, restoreEarlierCopy},
+	{"empty the directory", replaced, stopped(wipe)},
+	{"corrupt the tables while running", repaired, corruptLiveTables},
+	{"restore a copy of the same member", setAside, restoreOwnCopy},
+	{"corrupt the Raft log", setAside, stopped(func(m *member) { corrupt(m, logFiles(m)) })},
+	{"corrupt the tables", repaired, onFiles(corrupt, "state/*/*.sst")},
+	{"corrupt the manifest", repaired, onFiles(corrupt, "state/*/MANI*")},
+	{"corrupt the identity", setAside, onFiles(corrupt, "IDENTITY")},
+	{"delete the identity", setAside, onFiles(remove, "IDENTITY")},
+	{"delete the database", setAside, onFiles(remove, "state")},
+	{"delete the tables", repaired, onFiles(remove, "state/*/*.sst")},
+	{"delete the Raft log", setAside, stopped(func(m *member) { remove(m, logFiles(m)) })},
+	{"empty the directory while running", replaced, wipe},
+	{"delete the Raft log while running", setAside, func(m *member) { remove(m, logFiles(m)) }},
+	{"restore a copy of an earlier member", setAside, restoreEarlierCopy},
 }
 
 func glob(m *member, pattern string) []string {
@@ -128,11 +136,12 @@ func corruptLiveTables(m *member) {
 	for range 12 {
 		eventually(t, func() error { return fill(t.Context()) })
 	}
+	database := glob(m, "state/db-*")[0] // the repaired one has another name
 	eventually(t, func() error {
-		if strings.Contains(m.Logged(), "waiting to be replaced") {
+		if strings.Contains(m.Logged(), "found corruption on disk") {
 			return nil
 		}
-		tables, _ := filepath.Glob(filepath.Join(m.Dir, "state/*/*.sst"))
+		tables, _ := filepath.Glob(filepath.Join(database, "*.sst"))
 		corrupt(m, tables)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -206,6 +215,7 @@ func TestRepairsUnderLoad(t *testing.T) {
 		return !strings.Contains(f.name, *only)
 	})
 	var kept []string
+	replacements := 0
 	for round := range *rounds {
 		must(t, load.Await(c.Ctx, patience, 5*writers))
 		m, f := c.Members[random.IntN(len(c.Members))], faults[random.IntN(len(faults))]
@@ -220,7 +230,15 @@ func TestRepairsUnderLoad(t *testing.T) {
 		if strings.HasPrefix(f.name, "restore a copy") { // it replaces the whole directory
 			kept = nil
 		}
-		f.inject(m)
+		if f.inject(m); f.outcome == repaired {
+			m.AwaitLog("repaired the database")
+			if id := awaitHealthy(c).idOf(m.Name); id != old {
+				t.Fatalf("member %s was replaced by %s", old, id)
+			}
+			remove(m, glob(m, "state/corrupt-db-*"))
+			continue
+		}
+		replacements++
 		began := time.Now()
 		v := awaitReplaced(m, old)
 		for _, a := range slices.Backward(v.Autopilot.Actions) {
@@ -233,14 +251,14 @@ func TestRepairsUnderLoad(t *testing.T) {
 		for _, each := range c.Members {
 			each.AwaitLog("(" + v.idOf(m.Name) + ") has replaced member")
 		}
-		if f.keeps {
+		if f.outcome == setAside {
 			kept = append(kept, glob(m, ".autopilot/"+v.idOf(m.Name)+"/*")...)
 		}
 		for _, path := range kept {
 			_, err := os.Stat(path) // no repair deletes them
 			must(t, err)
 		}
-		if round%4 == 3 { // delete them as an operator would, before they reach their limit
+		if replacements%4 == 0 { // delete them as an operator would, before they reach their limit
 			for _, each := range c.Members {
 				remove(each, []string{each.Dir + "/.autopilot"})
 			}
@@ -250,8 +268,8 @@ func TestRepairsUnderLoad(t *testing.T) {
 	must(t, load.Await(c.Ctx, patience, 5*writers))
 	must(t, load.Verify("load/", c.Members...))
 	for _, m := range c.Members {
-		if n := actions(m, "replace"); n < *rounds {
-			t.Errorf("member %s counts %d replacements in %d rounds", m.Name, n, *rounds)
+		if n := actions(m, "replace"); n < replacements {
+			t.Errorf("member %s counts %d of %d replacements", m.Name, n, replacements)
 		}
 	}
 }

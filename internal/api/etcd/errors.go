@@ -183,6 +183,8 @@ var table = []struct {
 	// The cluster is unavailable. The request was rejected, or its outcome is unknown.
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{replica.ErrUnknown, rpctypes.ErrGRPCTimeout},
+	{store.ErrDamaged, status.Error(codes.Unavailable,
+		"this member's database is corrupt or unreadable: use another member")},
 	{server.ErrJoining, status.Error(codes.Unavailable, server.ErrJoining.Error())},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 	{store.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},

@@ -54,7 +54,7 @@ func TestErrorTable(t *testing.T) {
 // withoutRow lists the errors that are never returned to an etcd client. Most occur at startup or
 // stop the member.
 var withoutRow = map[string]bool{
-	"store.ErrNewerFormat": true, "store.ErrDamaged": true, "store.ErrUnknownCommand": true,
+	"store.ErrNewerFormat": true, "store.ErrUnknownCommand": true,
 	"store.ErrVersionDecrease": true, "server.ErrTooOld": true,
 	// Internal, or reported by RaftAdmin with its own messages.
 	"server.ErrNothingNew": true, "server.ErrAgain": true, "server.ErrSlow": true,

@@ -37,6 +37,8 @@ type Options struct {
 	// Joined is closed once the member has joined its cluster. Until then, clients that have other
 	// endpoints are redirected to them. If Joined is nil, all clients are served from the start.
 	Joined <-chan struct{}
+	// Outage redirects clients again later. See grpcserver.Gate.
+	Outage func() <-chan struct{}
 	// Unary and Stream are the interceptors, outermost first.
 	Unary  []grpc.UnaryServerInterceptor
 	Stream []grpc.StreamServerInterceptor
@@ -114,7 +116,7 @@ func NewServer(m Member, o Options) *grpcserver.Server {
 		cfg.Handlers = func(remote net.Addr) budget.Slots { return a.Streams(remote.String()) }
 	}
 	if o.Joined != nil {
-		cfg.Gate = &grpcserver.Gate{Ready: o.Joined, Admit: admitBeforeJoin}
+		cfg.Gate = &grpcserver.Gate{Ready: o.Joined, Outage: o.Outage, Admit: admitBeforeJoin}
 	}
 	if creds := o.Credentials; creds != nil {
 		cfg.AuthInfo = func(conn net.Conn) credentials.AuthInfo {

@@ -86,7 +86,7 @@ var errAuthEnabled = status.Error(codes.Unavailable,
 // and the client should open another one.
 func endsStream(r *watch.Response) error {
 	switch {
-	case errors.Is(r.Reason, store.ErrClosed):
+	case errors.Is(r.Reason, store.ErrClosed), errors.Is(r.Reason, store.ErrDamaged):
 		return toStatus(r.Reason)
 	case errors.Is(r.Reason, auth.ErrUserEmpty) && !r.Created:
 		return errAuthEnabled

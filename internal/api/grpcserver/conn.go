@@ -57,7 +57,7 @@ type conn struct {
 	mu sync.Mutex
 	writer
 	usage
-	gate         *Gate // nil once the server is ready
+	gate         *Gate // may be nil
 	inliner      inliner
 	streams      map[uint32]*stream
 	active       uint32 // calls whose handler is running or has not started yet

@@ -28,8 +28,11 @@ import (
 //  3. Such a client reconnects at once. That connection gets no SETTINGS until the server is
 //     ready, so the retry goes to another server, or waits if there is no other.
 type Gate struct {
-	// Ready is closed when the server is ready. The gate has no effect from then on.
+	// Ready is closed when the server first becomes ready.
 	Ready <-chan struct{}
+	// Outage is optional. While a server is no longer ready, it returns a channel that is closed
+	// when the server is ready again. Otherwise it returns nil. It must not block.
+	Outage func() <-chan struct{}
 	// Admit returns nil to serve a call, ErrRedirect to redirect it, or the status to respond with.
 	// message is nil for a stream and for a compressed request. Admit must not block.
 	Admit func(method string, md metadata.MD, message []byte) error
@@ -92,35 +95,38 @@ func (g *Gate) handshakeDelay(host string) time.Duration {
 	return minHandshakeDelay + rand.N(maxHandshakeDelay-minHandshakeDelay)
 }
 
-// isGated reports whether the gate still applies to the connection. mu is held.
-func (c *conn) isGated() bool {
-	if c.gate == nil {
-		return false
+// pending returns a channel that is closed when the server becomes ready, or nil if it is ready.
+func (g *Gate) pending() <-chan struct{} {
+	if g == nil {
+		return nil
 	}
 	select {
-	case <-c.gate.Ready:
-		c.gate = nil
-		return false
+	case <-g.Ready:
 	default:
-		return true
+		return g.Ready
 	}
+	if g.Outage == nil {
+		return nil
+	}
+	return g.Outage()
 }
+
+// isGated reports whether the gate currently applies to the connection.
+func (c *conn) isGated() bool { return c.gate.pending() != nil }
 
 // delayHandshake returns when the delay has passed, the server is ready, or the client
 // sends a request without waiting for the handshake.
 func (c *conn) delayHandshake() error {
-	c.mu.Lock()
-	gate, gated := c.gate, c.isGated()
-	c.mu.Unlock()
-	if !gated {
+	ready := c.gate.pending()
+	if ready == nil {
 		return nil
 	}
-	_ = c.nc.SetReadDeadline(time.Now().Add(gate.handshakeDelay(hostOf(c.nc))))
+	_ = c.nc.SetReadDeadline(time.Now().Add(c.gate.handshakeDelay(hostOf(c.nc))))
 	peeked := make(chan struct{})
 	var waker sync.WaitGroup
 	waker.Go(func() {
 		select {
-		case <-gate.Ready:
+		case <-ready:
 			_ = c.nc.SetReadDeadline(time.Now())
 		case <-peeked:
 		}

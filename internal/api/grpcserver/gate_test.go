@@ -90,6 +90,33 @@ func TestOnlyServerIsWaitedFor(t *testing.T) {
 	})
 }
 
+func TestOutageRedirectsAnOpenConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ready, ended := make(chan struct{}), make(chan struct{})
+		close(ready)
+		var down atomic.Bool
+		c := dialInMemory(t, serveInMemory(t, Config{Gate: &Gate{
+			Ready: ready, Admit: func(string, metadata.MD, []byte) error { return ErrRedirect },
+			Outage: func() <-chan struct{} {
+				if down.Load() {
+					return ended
+				}
+				return nil
+			},
+		}}))
+		if _, err := call(t.Context(), c, "x"); err != nil {
+			t.Fatal(err)
+		}
+		down.Store(true)
+		began := time.Now()
+		time.AfterFunc(10*time.Second, func() { down.Store(false); close(ended) })
+		_, err := call(t.Context(), c, "x")
+		if took := time.Since(began); err != nil || took != 10*time.Second {
+			t.Errorf("the call returned after %v: %v", took, err)
+		}
+	})
+}
+
 func TestHTTPClientsAreNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _, _ := serveUnready(t)

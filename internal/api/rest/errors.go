@@ -284,6 +284,13 @@ var table = []struct {
 		},
 	},
 	{
+		store.ErrDamaged,
+		apiError{
+			http.StatusServiceUnavailable, "unreadable",
+			"this member's database is corrupt or unreadable: use another member",
+		},
+	},
+	{
 		server.ErrJoining,
 		apiError{http.StatusServiceUnavailable, "no_leader", server.ErrJoining.Error()},
 	},

@@ -193,7 +193,7 @@ func (w *watcher) sendNext() (more bool, err error) {
 	case r.CompactRevision != 0:
 		_ = w.send("", "compacted", map[string]int64{"compact_revision": r.CompactRevision})
 		return false, errEnded
-	case errors.Is(r.Reason, store.ErrClosed):
+	case errors.Is(r.Reason, store.ErrClosed), errors.Is(r.Reason, store.ErrDamaged):
 		return false, errEnded // the client reconnects to another member
 	case r.Canceled:
 		f := toAPIError(r.Reason)

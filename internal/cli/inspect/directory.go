@@ -68,17 +68,21 @@ func OpenStopped(path string) (*Directory, error) {
 func (d *Directory) Close() error { return d.lock.Close() }
 
 // State opens and verifies the database; see store.Inspect. The caller must close the result.
-func (d *Directory) State() (*store.Inspection, error) {
-	return store.Inspect(store.Options{
+func (d *Directory) State() (*store.Inspection, error) { return store.Inspect(d.storeOptions()) }
+
+func (d *Directory) storeOptions() store.Options {
+	return store.Options{
 		FS: d.fs, Dir: datadir.StatePath(d.fs, d.Path),
 		IndexBuildBytes: debug.SetMemoryLimit(-1) / 2,
-	})
+	}
 }
 
 // Log summarizes a Raft log.
 type Log struct {
 	// First and Last are the indexes of the first and last entries, or 0 if the log is empty.
 	First, Last uint64
+	// Truncated is the last entry that a truncation in these segments has discarded, or 0.
+	Truncated uint64
 	// LastTerm is the term of the last entry. Of two logs, the one with the higher LastTerm is more
 	// up to date; if the terms are equal, the longer one is.
 	LastTerm uint64
@@ -137,7 +141,7 @@ func (l *Log) add(r raftlog.Record) {
 			l.Last, l.LastTerm = r.Index, r.Term
 		}
 	case "truncate":
-		if l.First != 0 {
+		if l.Truncated = r.Index; l.First != 0 {
 			l.First = max(l.First, r.Index+1)
 		}
 	}

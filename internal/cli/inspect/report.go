@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -26,6 +27,8 @@ type Report struct {
 	State     *StateReport `json:"state,omitempty"`
 	Host      *HostReport  `json:"host_state,omitempty"` // replaces State for package host
 	Damage    []string     `json:"damage"`
+	// Salvageable is set if only the database is corrupt. It has what is known of the metadata.
+	Salvageable *StateReport `json:"-"`
 
 	isHost bool
 }
@@ -97,6 +100,11 @@ func (r *Report) read(dir *Directory) {
 		return
 	}
 	state, err := dir.State()
+	if errors.Is(err, store.ErrDamaged) && len(r.Damage) == 0 {
+		if known, err := store.InspectCorrupt(dir.storeOptions()); err == nil {
+			r.Salvageable = stateReportOf(known)
+		}
+	}
 	r.damage(err)
 	if err != nil {
 		return
@@ -104,6 +112,13 @@ func (r *Report) read(dir *Directory) {
 	r.damage(state.Changes(func(mvcc.Change) error { return nil }))
 	r.State = stateReportOf(state)
 	r.checkLogCovers(log, uint64(state.Position.Index))
+	if at := uint64(state.Position.Index); at < log.Truncated && state.Staged == 0 {
+		if len(r.Damage) == 0 {
+			r.Salvageable = r.State
+		}
+		r.damage(fmt.Errorf("the database has lost its newest files: it ends at entry %d, but the "+
+			"Raft log starts after entry %d", at, log.Truncated))
+	}
 	r.damage(state.Close())
 }
 
@@ -170,6 +185,11 @@ func (r *Report) Print(out io.Writer) {
 	if r.isHost {
 		fmt.Fprintln(out, "Do not start a member on this directory. Move it away, and start the "+
 			"member with --join.")
+		return
+	}
+	if r.Salvageable != nil {
+		fmt.Fprintln(out, "The Raft log is intact. Start the member and run \"kvorum member "+
+			"repair\" or, if this is the only copy, run \"kvorum recover --salvage\".")
 		return
 	}
 	fmt.Fprintln(out,

@@ -326,6 +326,9 @@ func (r *Assessment) fillRows() {
 			row.Errors = append(row.Errors, health.Findings{f}.Texts(health.RowErrors)...)
 		}
 	}
+	for i, m := range members {
+		r.Rows[i].Scrubbed = m.Scrubbed
+	}
 	FillLag(r.Rows)
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -46,6 +47,8 @@ type Status struct {
 	Archive *memberspb.Archive `json:"archive,omitempty"`
 	// Witness is nil if the member reports no witness.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
+	// Scrubbed is when a scrub last verified all files of the member, or zero if that is unknown.
+	Scrubbed time.Time `json:"last_scrub,omitzero"`
 	// Audited is nil if the member does not report whether it writes an audit log.
 	Audited *bool `json:"audit_log,omitempty"`
 	// SnapshotTransfers lists the snapshots that the member is sending.

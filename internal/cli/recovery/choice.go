@@ -60,7 +60,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 				"recovery: start a member that is down, or replace it with \"kvorum member "+
 				"replace\" if its data is lost", source.Name)
 		}
-		if source.voter && source.usable() && !seen[source.ID] {
+		if s.votes(source) && !seen[source.ID] {
 			seen[source.ID] = true
 			alive = append(alive, source)
 		}
@@ -104,12 +104,14 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	case len(unknown) > 0:
 		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix that "+
 			"problem, or select a source with --from", strings.Join(unknown, " and "))
+	case chosen == nil && s.newestCorrupt() != nil:
+		chosen = s.newestCorrupt()
 	case chosen == nil:
 		return nil, refuse(RestoreSnapshot,
 			"no source has usable data: run this command on another member, "+
 				"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
 	}
-	return chosen, s.checkFeasible(chosen)
+	return chosen, cmp.Or(s.checkSalvage(chosen), s.checkFeasible(chosen))
 }
 
 // conflicting returns the names of the usable sources whose history conflicts with that of source.

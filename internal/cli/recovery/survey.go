@@ -104,6 +104,8 @@ type Options struct {
 	Witness string
 	// IgnoreFence allows a recovery although the witness shows an earlier one.
 	IgnoreFence bool
+	// Salvage allows a source with a corrupt database.
+	Salvage bool
 	// MayRun allows the member to be running. Rehearsal ignores all running members and the
 	// witness.
 	MayRun, Rehearsal bool
@@ -186,7 +188,11 @@ func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source 
 	if source.State == Restorable {
 		return &restore.Archive{Store: s.options.Archive, Progress: progress}
 	}
-	return restore.Directory{Path: source.Location, Revision: source.Revision}
+	dir := restore.Directory{Path: source.Location, Revision: source.Revision}
+	if source.isCorrupt() {
+		return restore.Salvage{Directory: dir, Progress: progress}
+	}
+	return dir
 }
 
 // Self returns the name and the peer URLs under which the cluster knows the member to recover, so
@@ -287,6 +293,9 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 		return nil
 	}
 	switch {
+	case r.Salvageable != nil && !dir.Identity.Removed:
+		r.State = r.Salvageable
+		source.setCorrupt(errors.New(r.Damage[0]))
 	case len(r.Damage) > 0:
 		source.fail(Unusable, errors.New(r.Damage[0]))
 	case r.State == nil || r.State.Index == 0:
@@ -380,6 +389,8 @@ func (s *Source) query(
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
 			if p.Corrupt {
 				s.setMark(Unknown, errCorruptAlarm)
+			} else if p.Damaged {
+				s.setCorrupt(errCorruptDatabase)
 			} else if p.Index == 0 {
 				s.fail(Unusable, errors.New("the member has not received any data yet"))
 			}

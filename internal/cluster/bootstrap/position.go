@@ -23,6 +23,8 @@ type LogPosition struct {
 	Revision int64 `json:"revision"`
 	// Corrupt is set if a CORRUPT alarm names the member.
 	Corrupt bool `json:"corrupt,omitempty"`
+	// Damaged is set if the member has found corruption in its database.
+	Damaged bool `json:"damaged,omitempty"`
 	// History is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
 	// Clusters describes the logical clusters of which the machine has data, by ID. It is nil for

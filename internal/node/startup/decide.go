@@ -21,6 +21,8 @@ const (
 // Decide returns what a starting member does next.
 func Decide(f Facts) Plan {
 	switch state := f.Disk.State; {
+	case state == Repairable:
+		return f.decideCorruptDatabase()
 	case f.Superseded != "" && state != Empty && state != Damaged && state != Unusable:
 		return Plan{
 			Action: Retire, Reason: f.Superseded + "; keeping the old files", disposal: setAside,
@@ -121,6 +123,19 @@ func (f Facts) decideRepair() Plan {
 			"removed, start it with --join and an empty --data-dir (%s)", ErrNotRepaired, d.Reason))
 	}
 	return f.awaitReplacement()
+}
+
+// decideCorruptDatabase keeps the vote of a member, which rests on its Raft log alone. If that is
+// corrupt too, opening it fails.
+func (f Facts) decideCorruptDatabase() Plan {
+	if f.Alone {
+		return refuse(fmt.Errorf("%w: replace the member or, if it has the only copy, restore a "+
+			"backup or run \"kvorum recover --salvage\"", f.Disk.Err))
+	}
+	return Plan{
+		Action: Repair, Reason: "the database is corrupt; voting without it until it is repaired",
+		Remedy: "run \"kvorum member repair\" unless autopilot is on",
+	}
 }
 
 func (f Facts) replace() Plan {

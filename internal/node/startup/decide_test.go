@@ -198,3 +198,14 @@ func TestSupersededCopyIsKept(t *testing.T) {
 		}
 	})
 }
+
+func TestCorruptDatabaseKeepsTheVote(t *testing.T) {
+	cause := errors.New("checksum mismatch")
+	facts := Facts{Disk: Disk{State: Repairable, Err: cause}}
+	if plan := Decide(facts); plan.Action != Repair || plan.Err != nil {
+		t.Errorf("with peers: %+v", plan)
+	}
+	if facts.Alone = true; !errors.Is(Decide(facts).Err, cause) {
+		t.Errorf("without peers: %+v", Decide(facts))
+	}
+}

@@ -41,6 +41,9 @@ const (
 	Removed               // intact, but its member was removed from the cluster
 	Damaged               // files are corrupt or missing
 	Unusable              // a new member would fail too, for example because of an I/O error
+
+	// Repairable is a directory that seemed usable, until its database turned out to be corrupt.
+	Repairable
 )
 
 // Failure describes how the previous run of a member ended. The zero value means that it did not

@@ -19,6 +19,7 @@ const (
 	Bootstrap Action = "bootstrap" // start as an initial member
 	Join      Action = "join"      // start as a new member of a running cluster
 	Replace   Action = "replace"   // obtain a new membership, call Discard, and join
+	Repair    Action = "repair"    // vote without a database, until a peer has supplied one
 	Retire    Action = "retire"    // call Discard, and start no member
 	Wait      Action = "wait"      // change nothing, and observe again
 	Refuse    Action = "refuse"    // change nothing, and fail with Plan.Err

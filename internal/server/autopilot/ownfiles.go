@@ -14,6 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
+// Enabled reports whether this member runs with autopilot, and therefore repairs its own files.
+func (p *Pilot) Enabled() bool { return p.enabled() }
+
 // ownFiles watches this member's data directory. It belongs to one goroutine.
 type ownFiles struct {
 	*Pilot

@@ -58,6 +58,10 @@ func (s Store) Findings() Findings {
 			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.hasLeader() {
 				o.Code = CopyMissing // there is no source for a transfer, so waiting does not help
 			}
+			if (o.Code == ReadFailed || o.Code == BadEndpoint) && slices.ContainsFunc(m.Observed,
+				func(cause Observation) bool { return cause.Code == DatabaseUnreadable }) {
+				continue // a symptom, whose remedy would mislead
+			}
 			// Every member reports the alarms and the other replicated conditions.
 			f := s.finding(m, o)
 			if !slices.ContainsFunc(all, func(g Finding) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
 )
@@ -69,6 +70,8 @@ type Member struct {
 	Audited *bool              `json:",omitempty"`
 	// Version is the Kvorum version, or "" if it is unknown.
 	Version string `json:",omitempty"`
+	// Scrubbed is when a scrub last verified all files, or zero if none has since the start.
+	Scrubbed time.Time `json:",omitzero"`
 	// Logical is set for a member of a logical cluster.
 	Logical bool `json:",omitempty"`
 	// Disk tells apart two processes with one member ID. It is "" if the member reports none.

@@ -67,6 +67,16 @@ const (
 	Migrating        Code = "migration_in_progress"
 )
 
+// The codes for corruption on disk.
+const (
+	DatabaseUnreadable Code = "database_unreadable"
+	DatabaseCorrupt    Code = "database_corrupt"
+	LogCorrupt         Code = "raft_log_corrupt"
+)
+
+const repairRemedy = "run \"kvorum member repair {member}\" unless autopilot is on, and check " +
+	"the disk; without another intact copy, restore a backup or run \"kvorum recover --salvage\""
+
 // effect is a set of consequences of a finding.
 type effect uint
 
@@ -140,6 +150,24 @@ var table = []row{
 		message: "{member} can no longer write to its data directory: {detail}",
 		remedy:  "mount the volume that has the member's files, and restart the member",
 		texts:   texts{StatusErrors: "{detail}"},
+	},
+	{
+		code: DatabaseUnreadable, severity: Critical, scope: ScopeMember,
+		effects: unsound | noRestart,
+		message: "{member} fails requests, but still votes: {detail}",
+		remedy:  repairRemedy,
+		texts:   texts{StatusErrors: "the database is corrupt or unreadable"},
+	},
+	{
+		code: DatabaseCorrupt, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		message: "{member} cannot read a part of its data: {detail}",
+		remedy:  repairRemedy,
+	},
+	{
+		code: LogCorrupt, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		message: "{member} cannot restart: {detail}",
+		remedy: "run \"kvorum snapshot save\", check the disk, and replace the member, for which " +
+			"autopilot needs only a restart; restore a single member from the snapshot",
 	},
 	{
 		code: Corrupt, severity: Critical, scope: ScopeMember, effects: unsound | rejects,

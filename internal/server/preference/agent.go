@@ -38,6 +38,8 @@ type Member interface {
 	Admission() *admission.Cluster
 	// SyncTime returns the duration of the longest recent sync of the Raft log.
 	SyncTime() time.Duration
+	// Damage returns the known corruption of the member's files, or nil.
+	Damage() error
 	// Connected reports whether a peer is reachable.
 	Connected(id group.MemberID) bool
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
@@ -117,7 +119,7 @@ func (a *Agent) fitToLead() bool {
 	self, state := a.Member.ID(), a.Member.Store()
 	if a.Member.Admission().IsShortOfMemory() ||
 		state.AlarmActive(pb.AlarmType_CORRUPT, self) ||
-		a.Member.SyncTime() > a.ElectionTimeout/2 {
+		a.Member.SyncTime() > a.ElectionTimeout/2 || a.Member.Damage() != nil {
 		return false
 	}
 	voters, connected := 0, 0

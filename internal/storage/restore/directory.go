@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"go.etcd.io/raft/v3/raftpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -39,16 +39,15 @@ func (d Directory) Describe(context.Context) (Extent, error) {
 // Load implements Source. It applies the entire Raft log to a copy. That includes entries that are
 // not known to be committed, because any of them may have been acknowledged.
 func (d Directory) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
-	fs := opts.FS
-	scratch := fs.PathJoin(fs.PathDir(opts.Dir), datadir.RecoveryScratch)
-	defer func() { _ = fs.RemoveAll(scratch) }() // otherwise the next recovery deletes it
-	if err := errors.Join(fs.RemoveAll(scratch), fs.RemoveAll(opts.Dir)); err != nil {
+	scratch, remove, err := d.copyBeside(opts)
+	if err != nil {
 		return nil, err
 	}
-	if err := datadir.Copy(fs, d.Path, scratch); err != nil {
+	defer remove()
+	if err := opts.FS.RemoveAll(opts.Dir); err != nil {
 		return nil, err
 	}
-	if err := durable.Rename(fs, datadir.StatePath(fs, scratch), opts.Dir); err != nil {
+	if err := durable.Rename(opts.FS, datadir.StatePath(opts.FS, scratch), opts.Dir); err != nil {
 		return nil, err
 	}
 	source, err := openStopped(opts, scratch)
@@ -56,21 +55,21 @@ func (d Directory) Load(ctx context.Context, opts store.Options, _ bool) (*Loade
 		return nil, err
 	}
 	l := &Loaded{Store: source.store, Cluster: source.id.Cluster}
-	replay := core.NewReplay(source.store)
-	last, err := source.log.LastIndex()
-	l.Highest = Highest{Index: group.Index(last), Term: source.term()}
-	for err == nil && uint64(replay.Position().Index) < last {
-		var entries []*raftpb.Entry
-		entries, err = source.log.Entries(uint64(replay.Position().Index)+1, last+1, replayBytes)
-		if err == nil {
-			err = errors.Join(replay.Replay(entries), context.Cause(ctx))
-		}
-	}
-	if err = errors.Join(err, source.log.Close()); err != nil {
-		return nil, errors.Join(fmt.Errorf("failed to replay the Raft log: %w", err),
-			source.store.Close())
+	l.Highest = source.highest()
+	if err := errors.Join(source.replay(ctx), source.log.Close()); err != nil {
+		return nil, errors.Join(err, source.store.Close())
 	}
 	return l, nil
+}
+
+// copyBeside copies the data directory to a temporary one next to opts.Dir.
+func (d Directory) copyBeside(opts store.Options) (scratch string, remove func(), err error) {
+	fs := opts.FS
+	scratch = fs.PathJoin(fs.PathDir(opts.Dir), datadir.RecoveryScratch)
+	if err = fs.RemoveAll(scratch); err == nil {
+		err = datadir.Copy(fs, d.Path, scratch)
+	}
+	return scratch, func() { _ = fs.RemoveAll(scratch) }, err // or the next recovery deletes it
 }
 
 // stopped is the database and the Raft log of a member that is not running.
@@ -83,23 +82,50 @@ type stopped struct {
 // openStopped opens the database in opts.Dir with the Raft log of a data directory, and completes
 // the installation of a snapshot if one was interrupted.
 func openStopped(opts store.Options, dir string) (m stopped, err error) {
-	if m.id, err = datadir.ReadIdentity(opts.FS, dir); err != nil {
-		return m, err
-	}
-	if m.store, err = store.Open(opts); err != nil {
-		return m, err
-	}
-	m.log, err = raftlog.Open(raftlog.Options{
-		FS: opts.FS, Dir: m.id.LogPath(opts.FS, dir),
-		Identity: raftlog.Identity{Cluster: m.id.Cluster, Member: m.id.Member},
-	})
+	database, err := store.Open(opts)
 	if err != nil {
-		return m, errors.Join(err, m.store.Close())
+		return m, err
 	}
+	if m, err = openLog(opts.FS, dir); err != nil {
+		return m, errors.Join(err, database.Close())
+	}
+	m.store = database
 	if _, err := core.NewApplier(m.id.Member, m.log, m.store); err != nil {
 		return m, errors.Join(err, m.close())
 	}
 	return m, nil
+}
+
+// openLog is like openStopped, without the database.
+func openLog(fs vfs.FS, dir string) (m stopped, err error) {
+	if m.id, err = datadir.ReadIdentity(fs, dir); err != nil {
+		return m, err
+	}
+	m.log, err = raftlog.Open(raftlog.Options{
+		FS: fs, Dir: m.id.LogPath(fs, dir),
+		Identity: raftlog.Identity{Cluster: m.id.Cluster, Member: m.id.Member},
+	})
+	return m, err
+}
+
+// replay applies the rest of the Raft log to the database.
+func (m stopped) replay(ctx context.Context) error {
+	replay, last := core.NewReplay(m.store), m.highest().Index
+	for at := replay.Position().Index; at < last; at = replay.Position().Index {
+		entries, err := m.log.Entries(uint64(at)+1, uint64(last)+1, replayBytes)
+		if err == nil {
+			err = errors.Join(replay.Replay(entries), context.Cause(ctx))
+		}
+		if err != nil {
+			return fmt.Errorf("failed to replay the Raft log: %w", err)
+		}
+	}
+	return nil
+}
+
+func (m stopped) highest() Highest {
+	last, _ := m.log.LastIndex() // never fails
+	return Highest{Index: group.Index(last), Term: m.term()}
 }
 
 func (m stopped) term() group.Term { return group.Term(m.log.HardState().GetTerm()) }

@@ -57,6 +57,8 @@ type Loaded struct {
 	// as those of a later point in time.
 	Outside  Settings
 	Warnings []string
+	// Salvaged is nil unless the source is corrupt.
+	Salvaged *Salvaged
 }
 
 // Job is the recovery of one store.
@@ -129,6 +131,7 @@ func (j *Job) assess(l *Loaded) error {
 	if err := j.decide(l.Extent); err != nil {
 		return err
 	}
+	s.Salvaged = l.Salvaged
 	s.Contents = &Contents{
 		Keys: l.Store.Keys(), Leases: l.Store.LeaseCount(), Users: len(own.Auth.Users),
 		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,

@@ -62,6 +62,8 @@ type Store struct {
 	NextRevision int64     `json:"next_revision,omitempty"`
 	// Contents is nil until the source has been read.
 	Contents *Contents `json:"contents,omitempty"`
+	// Salvaged is set together with Contents if the source is a Salvage.
+	Salvaged *Salvaged `json:"salvaged,omitempty"`
 
 	// Create restores a logical cluster below a machine's clusters directory.
 	Create func(ctx context.Context, clustersDir string) error `json:"-"`
@@ -151,6 +153,9 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	for _, reason := range reasons {
 		fmt.Fprintf(out, "- %s: %s.\n", strings.Join(names[reason], ", "), reason)
+	}
+	for _, s := range p.Stores {
+		s.Salvaged.Print(out, s.Name)
 	}
 	for _, loss := range p.Losses {
 		fmt.Fprintf(out, "- %s\n", loss)

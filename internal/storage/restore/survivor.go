@@ -55,6 +55,10 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	}
 	own, built := s.Store, s.Store
 	own.Dir, built.Dir = dir.StatePath(), datadir.StatePath(fs, scratch)
+	// The member's own database is only replaced, so it may be corrupt.
+	own.OnDamage = func() {}
+	own.LogTruncated = func() group.Index { return raftlog.LastTruncated(fs, dir.LogPath()) }
+	own.OnCorruptOpen = func(error, group.Configuration) error { return nil }
 	pos, err := s.build(ctx, j, own, built, dir.ClustersPath())
 	if err != nil {
 		return "", errors.Join(err, fs.RemoveAll(kept)) // the original is unchanged

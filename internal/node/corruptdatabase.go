@@ -1,0 +1,21 @@
+package node
+
+import (
+	"log/slog"
+
+	"github.com/kvorum/kvorum/internal/node/startup"
+)
+
+// decideCorrupt implements server.Config.DecideCorrupt. Corruption of the database shows only while
+// the member is being opened, which is after its first startup plan.
+func decideCorrupt(log *slog.Logger) func(cause error, hasPeers bool) error {
+	return func(cause error, hasPeers bool) error {
+		plan := startup.Decide(startup.Facts{
+			Disk: startup.Disk{State: startup.Repairable, Err: cause}, Alone: !hasPeers,
+		})
+		if plan.Err == nil {
+			plan.Log(log)
+		}
+		return plan.Err
+	}
+}

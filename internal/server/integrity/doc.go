@@ -1,0 +1,10 @@
+// Package integrity finds corruption in a member's own files, and repairs its database. Package
+// corruptcheck compares the contents of different members instead.
+//
+//	runScrubs    reads every file soon after the start, and then daily
+//	runReports   logs corruption, and transfers leadership to a member that has none
+//	runRepairs   with autopilot, replaces a corrupt database with a peer's copy
+//
+// A repair is no membership change and needs no quorum, because every member's database holds only
+// committed entries. docs/internals/decisions/0032-corruption.md explains the design.
+package integrity

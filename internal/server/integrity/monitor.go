@@ -1,0 +1,203 @@
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Member is the member on which a Monitor runs. Its methods must be safe for concurrent use.
+type Member interface {
+	ID() group.MemberID
+	Store() *store.Store
+	// Replica returns nil while the member follows an etcd leader.
+	Replica() *replica.Member
+	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
+	// CheckDirectory returns an error if the data directory as a whole is lost.
+	CheckDirectory() error
+	// RecheckWatches ends the watches of a database that has failed.
+	RecheckWatches()
+	// SnapshotPacer returns a function that reports the bytes per second for a new transfer.
+	SnapshotPacer() func() int64
+	Fail(reason error)
+}
+
+// Config configures a Monitor.
+type Config struct {
+	// Automatic reports whether a corrupt database is repaired without a request.
+	Automatic func() bool
+	// ScrubInterval, if positive, shortens the interval between scrubs.
+	ScrubInterval   time.Duration
+	ElectionTimeout time.Duration
+	// Service is the name of the peer RPC service that has the methods of this package.
+	Service string
+	Logger  *slog.Logger
+}
+
+// Monitor watches the files of one member. Its methods are safe for concurrent use.
+type Monitor struct {
+	cfg    Config
+	member Member
+
+	reportDue, repairDue chan struct{}
+	repairing            chan struct{} // holds a token during a repair
+
+	scrubbed  atomic.Pointer[time.Time] // the end of the last complete scrub
+	logDamage atomic.Pointer[error]
+	// hasIntactPeer is set if the clients of this corrupt member have an alternative.
+	hasIntactPeer atomic.Bool
+	progress      atomic.Pointer[string]        // of the current or the failed repair
+	outage        atomic.Pointer[chan struct{}] // written only by runReports
+}
+
+// New returns the Monitor of a member that may not be open yet.
+func New(cfg Config, member Member) *Monitor {
+	return &Monitor{
+		cfg: cfg, member: member, reportDue: make(chan struct{}, 1),
+		repairDue: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
+	}
+}
+
+// Start is the Monitor's supervisor.Component.
+func (m *Monitor) Start(tasks *supervisor.Supervisor) {
+	m.Notify() // the database may have failed to open
+	tasks.Go(m.runScrubs)
+	tasks.Go(m.runReports)
+	tasks.GoAfterCutover(m.runRepairs)
+}
+
+// Notify implements store.Options.OnDamage.
+func (m *Monitor) Notify() {
+	for _, due := range []chan struct{}{m.reportDue, m.repairDue} {
+		select {
+		case due <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Damage returns the known corruption of the database or else of the Raft log, or nil.
+func (m *Monitor) Damage() error {
+	return cmp.Or(m.member.Store().Damage().Err, valueOf(&m.logDamage))
+}
+
+// Scrubbed returns when a scrub last verified all files, or zero if none has since the start.
+func (m *Monitor) Scrubbed() time.Time { return valueOf(&m.scrubbed) }
+
+// Unfit reports whether clients should use another member. The last copy stays in service for as
+// long as it can serve any key.
+func (m *Monitor) Unfit() bool {
+	state := m.member.Store()
+	return state.Failure() != nil || m.hasIntactPeer.Load() && state.Damage().Encountered
+}
+
+// Outage returns nil unless the database has failed and another voter can serve instead. The
+// channel is closed when that has ended. The clients of the last copy get an error instead.
+func (m *Monitor) Outage() <-chan struct{} {
+	if ended := m.outage.Load(); ended != nil && m.member.Store().Failure() != nil {
+		return *ended
+	}
+	return nil
+}
+
+func (m *Monitor) setOutage(active bool) {
+	if active {
+		m.outage.CompareAndSwap(nil, new(make(chan struct{})))
+	} else if ended := m.outage.Swap(nil); ended != nil {
+		close(*ended)
+	}
+}
+
+// Observe returns the known corruption. It does not block.
+func (m *Monitor) Observe() (all []health.Observation) {
+	if d := m.member.Store().Damage(); d.Err != nil {
+		if errors.Is(d.Err, mvcc.ErrMalformed) { // the details may include a key
+			d.Err = mvcc.ErrMalformed
+		}
+		o := health.Observation{
+			Code: health.DatabaseCorrupt, Detail: errhint.OneLine(d.Err.Error()),
+		}
+		if m.Unfit() {
+			o.Code = health.DatabaseUnreadable
+		}
+		if progress := valueOf(&m.progress); progress != "" {
+			o.Detail += " (" + progress + ")"
+		}
+		all = append(all, o)
+	}
+	if err := valueOf(&m.logDamage); err != nil {
+		all = append(all, health.Observation{Code: health.LogCorrupt, Detail: err.Error()})
+	}
+	return all
+}
+
+// runReports logs corruption, and keeps leadership away from this member while it lasts.
+func (m *Monitor) runReports(ctx context.Context) {
+	for await(ctx, m.reportDue) {
+		logged, failed := "", false
+		for cause := m.Damage(); cause != nil && ctx.Err() == nil; cause = m.Damage() {
+			if cause.Error() != logged {
+				logged = cause.Error()
+				m.cfg.Logger.Error("found corruption on disk", "error", cause, "hint",
+					`see "kvorum status"; if this is the last copy, see "kvorum recover --salvage"`)
+			}
+			was := failed
+			if failed = m.member.Store().Failure() != nil; failed && !was {
+				m.cfg.Logger.Error("the database has failed; rejecting requests until a repair")
+				m.member.RecheckWatches()
+			}
+			m.handOver(ctx)
+			retry.For(ctx, m.cfg.ElectionTimeout/2)
+		}
+		m.hasIntactPeer.Store(false)
+		m.progress.Store(nil)
+		m.setOutage(false)
+	}
+}
+
+// handOver looks for a voter without corruption, and transfers leadership to it if this member is
+// the leader. A leader that cannot serve at all also accepts a voter that still can.
+func (m *Monitor) handOver(ctx context.Context) {
+	r := m.member.Replica()
+	if r == nil {
+		return
+	}
+	to, state := m.bestVoter(ctx)
+	m.hasIntactPeer.Store(state == intact)
+	m.setOutage(state > unusable)
+	if state <= m.condition() || r.Leadership().Role != replica.Leader {
+		return
+	}
+	m.cfg.Logger.Warn("this member's files are corrupt; transferring leadership", "to", to.String())
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.ElectionTimeout)
+	defer cancel()
+	if err := r.TransferLeadership(ctx, to); err != nil {
+		m.cfg.Logger.Warn("failed to transfer leadership; retrying", "error", err)
+	}
+}
+
+// await waits for a signal, and returns false if ctx ends first.
+func await(ctx context.Context, signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func valueOf[T any](p *atomic.Pointer[T]) T { return *cmp.Or(p.Load(), new(T)) }

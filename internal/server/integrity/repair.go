@@ -1,0 +1,126 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+const (
+	// maxKeptDatabases ends automatic repairs, whose kept files would fill a failing disk.
+	maxKeptDatabases = 3
+	maxRepairBackoff = 15 * time.Second
+	// leaderlessTimeouts is the number of election timeouts without a leader after which a failed
+	// database is repaired even without autopilot.
+	leaderlessTimeouts = 20
+)
+
+var (
+	errNoSource    = errors.New("no other member has supplied an intact copy")
+	errUnsupported = errors.New("the other members run a release without repairs: upgrade them, " +
+		"or replace this member")
+)
+
+// runRepairs repairs the database whenever it is corrupt, if that is automatic.
+func (m *Monitor) runRepairs(ctx context.Context) {
+	for state := m.member.Store(); await(ctx, m.repairDue); {
+		backoff, logged := retry.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
+		hadLeader := time.Now()
+		for ; state.Damage().Err != nil && ctx.Err() == nil; backoff.Wait(ctx) {
+			if m.member.Replica().Leadership().Leader != 0 {
+				hadLeader = time.Now()
+			}
+			// The quorum may depend on this repair, and an operator cannot log in without one.
+			urgent := state.Failure() != nil &&
+				time.Since(hadLeader) > leaderlessTimeouts*m.cfg.ElectionTimeout
+			if !m.cfg.Automatic() && !urgent || len(state.Members()) < 2 {
+				continue
+			}
+			err := m.checkKept()
+			if err == nil {
+				_, err = m.Repair(ctx)
+			}
+			if err == nil || ctx.Err() != nil {
+				break
+			}
+			if failure := state.Failure(); failure != nil && errors.Is(err, errUnsupported) {
+				m.member.Fail(failure) // it is then replaced under a new ID
+				return
+			}
+			if m.setFailed(err); err.Error() != logged {
+				logged = err.Error()
+				m.cfg.Logger.Warn("failed to repair the database; retrying", "error", err)
+			}
+		}
+	}
+}
+
+func (m *Monitor) setFailed(err error) {
+	m.progress.Store(new("the repair failed: " + errhint.OneLine(err.Error())))
+}
+
+func (m *Monitor) checkKept() error {
+	kept, err := m.member.Store().KeptDatabases()
+	if len(kept) >= maxKeptDatabases {
+		return fmt.Errorf("it has been repaired %d times, so the disk is probably failing: "+
+			"replace the disk, or delete %s and the directories like it", len(kept), kept[0])
+	}
+	return err
+}
+
+// Repair replaces a corrupt database with the copy of a peer, and keeps the old files. It returns
+// the peer's name, or "" if the database has no known corruption.
+func (m *Monitor) Repair(ctx context.Context) (source string, err error) {
+	select {
+	case m.repairing <- struct{}{}:
+		defer func() { <-m.repairing }()
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	cause, began := m.member.Store().Damage().Err, time.Now()
+	if cause == nil {
+		return "", valueOf(&m.logDamage)
+	}
+	if source, err = m.repairFromAny(ctx); err != nil {
+		m.setFailed(err)
+		return "", err
+	}
+	kept, _ := m.member.Store().KeptDatabases() // only for the log
+	m.cfg.Logger.Warn("repaired the database; check the disk, and then delete the old files",
+		"from", source, "took", time.Since(began), "old-files", kept, "cause", cause)
+	return source, nil
+}
+
+func (m *Monitor) repairFromAny(ctx context.Context) (source string, _ error) {
+	if err := m.member.CheckDirectory(); err != nil {
+		return "", err
+	}
+	peers := m.peers()
+	// A transfer from a follower affects clients less.
+	leader := m.member.Replica().Leadership().Leader
+	if i := slices.IndexFunc(peers, func(p store.Member) bool { return p.ID == leader }); i >= 0 {
+		peers[i], peers[len(peers)-1] = peers[len(peers)-1], peers[i]
+	}
+	failures, unsupported := errNoSource, len(peers) > 0
+	for _, p := range peers {
+		err := m.fetch(ctx, p)
+		if err == nil {
+			return p.Name, nil
+		}
+		unsupported = unsupported && status.Code(err) == codes.Unimplemented
+		failures = fmt.Errorf("%w; %s: %s", failures, p.Name, status.Convert(err).Message())
+	}
+	if unsupported {
+		return "", errUnsupported
+	}
+	return "", failures
+}

@@ -1,0 +1,90 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica/raftlog"
+)
+
+const (
+	// firstScrubDelay leaves the disk to a member that is starting.
+	firstScrubDelay = 5 * time.Second
+	scrubInterval   = 24 * time.Hour
+	// recheckInterval follows a scrub that has failed. Corruption disappears with its file, for
+	// example when the Raft log is truncated. A large database waits longer.
+	recheckInterval = time.Minute
+
+	// All scrubs of a process together read at most scrubBytesPerSecond, and work for at most
+	// 1/scrubShare of the time. The second limit slows them down if the disk or the CPU is busy.
+	scrubBytesPerSecond = 32 << 20
+	scrubShare          = 10
+	// maxScrubPause bounds the effect of a read during which the process was not running.
+	maxScrubPause = time.Second
+)
+
+// scrubs counts the scrubs in progress in this process, whose members usually share a disk.
+var scrubs atomic.Int64
+
+func (m *Monitor) runScrubs(ctx context.Context) {
+	// The jitter keeps the members of a cluster from scrubbing at the same time every day.
+	interval := scrubInterval - rand.N(scrubInterval/10)
+	if m.cfg.ScrubInterval > 0 {
+		interval = min(interval, m.cfg.ScrubInterval)
+	}
+	for pause := firstScrubDelay; retry.For(ctx, min(pause, interval)); {
+		began := time.Now()
+		if pause = interval; m.Scrub(ctx) != nil {
+			pause = max(recheckInterval, 10*time.Since(began))
+		}
+	}
+}
+
+// Scrub verifies the Raft log and the database. It only reports what it finds.
+func (m *Monitor) Scrub(ctx context.Context) error {
+	if err := m.member.CheckDirectory(); err != nil {
+		return err // it has a finding of its own
+	}
+	scrubs.Add(1)
+	defer scrubs.Add(-1)
+	began := time.Now()
+	resumed, readBytes := began, int64(0)
+	pace := func(bytes int) error {
+		retry.For(ctx, scrubPause(bytes, time.Since(resumed), scrubs.Load()))
+		resumed, readBytes = time.Now(), readBytes+int64(bytes)
+		return context.Cause(ctx)
+	}
+	err := errors.Join(m.scrubLog(pace), m.member.Store().Scrub(pace))
+	switch {
+	case err == nil:
+		m.scrubbed.Store(new(time.Now()))
+		m.cfg.Logger.Info("scrub completed", "read-bytes", readBytes, "took", time.Since(began))
+	case ctx.Err() == nil && m.Damage() == nil && !errors.Is(err, store.ErrClosed):
+		m.cfg.Logger.Warn("scrub failed; retrying", "error", err)
+	}
+	return err
+}
+
+func (m *Monitor) scrubLog(pace func(int) error) error {
+	r := m.member.Replica()
+	if r == nil {
+		return nil
+	}
+	err := r.ScrubLog(pace)
+	if err == nil || errors.Is(err, raftlog.ErrDamaged) {
+		m.logDamage.Store(&err)
+		m.Notify()
+	}
+	return err
+}
+
+// scrubPause returns the pause after a read, for one of several concurrent scrubs.
+func scrubPause(bytes int, worked time.Duration, concurrent int64) time.Duration {
+	period := max(time.Duration(bytes)*time.Second/scrubBytesPerSecond, scrubShare*worked)
+	return min(period, maxScrubPause+worked)*time.Duration(concurrent) - worked
+}

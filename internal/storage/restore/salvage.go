@@ -1,0 +1,141 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// Salvage is like Directory, for a member with a corrupt database and an intact Raft log. It brings
+// back the current values that are readable, and no history.
+type Salvage struct {
+	Directory
+	// Progress, if set, receives the number of bytes read and their total.
+	Progress func(done, all int64)
+}
+
+// Salvaged lists what a Salvage has lost or may have lost. Keys are quoted as in Go, because they
+// need not be text.
+type Salvaged struct {
+	Files []string `json:"corrupt_files"`
+	// Lost lists the keys whose current values are unreadable. They are absent from the result.
+	Lost []string `json:"lost_keys"`
+	// Uncertain is the last revision at which a key of unknown name may have changed, or 0.
+	// Doubtful lists the keys that have not been written since.
+	Uncertain int64    `json:"uncertain_revision,omitempty"`
+	Doubtful  []string `json:"possibly_outdated_keys"`
+	Notes     []string `json:"notes,omitempty"`
+}
+
+// Load implements Source.
+func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
+	if err := opts.FS.RemoveAll(opts.Dir); err != nil {
+		return nil, err
+	}
+	found, err := store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
+	if err != nil {
+		return nil, err
+	}
+	l := &Loaded{Salvaged: &Salvaged{Files: found.Files}}
+	if l.Store, err = store.Open(opts); err != nil {
+		return nil, err
+	}
+	if err = s.replay(ctx, opts, l, found); err == nil {
+		err = found.Finish(ctx, l.Store)
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Store.Close())
+	}
+	r := l.Salvaged
+	r.Lost, r.Doubtful = quoteAll(found.Lost), quoteAll(found.Doubtful)
+	r.Uncertain = found.Uncertain
+	return l, nil
+}
+
+// replay applies the Raft log to the salvaged database, if it is known where to begin.
+func (s Salvage) replay(
+	ctx context.Context, opts store.Options, l *Loaded, found *store.Salvaged,
+) error {
+	scratch, remove, err := s.copyBeside(opts)
+	if err != nil {
+		return err
+	}
+	defer remove()
+	m, err := openLog(opts.FS, scratch)
+	if err != nil {
+		return err
+	}
+	defer m.log.Close()
+	m.store, l.Cluster, l.Highest = l.Store, m.id.Cluster, m.highest()
+	note := func(format string, args ...any) {
+		l.Salvaged.Notes = append(l.Salvaged.Notes, fmt.Sprintf(format, args...))
+	}
+	if found.OldMetadata {
+		note("Users, roles and quotas may come from an older copy, so check them. Leases may be " +
+			"lost, together with their keys.")
+	}
+	at, revision := l.Store.Position().Index, l.Store.Revision()
+	if first, _ := m.log.FirstIndex(); found.OldPosition || uint64(at)+1 < first {
+		note("The Raft log cannot be applied, so any writes after revision %d are lost.", revision)
+		found.Uncertain = revision
+		return nil
+	}
+	if at < l.Highest.Index && (found.Uncertain > 0 || len(found.Lost) > 0) {
+		note("The writes after revision %d were applied again to incomplete data. A transaction "+
+			"that depends on a lost value, or on such a transaction, may have had another result.",
+			revision)
+	}
+	return m.replay(ctx)
+}
+
+func quoteAll(keys []string) []string {
+	quoted := make([]string, len(keys))
+	for i, key := range keys {
+		quoted[i] = strconv.Quote(key)
+	}
+	return quoted
+}
+
+// maxPrintedKeys limits each list of keys in a printed plan.
+const maxPrintedKeys = 50
+
+// Print prints the losses of the named store. It prints nothing if s is nil.
+func (s *Salvaged) Print(out io.Writer, name string) {
+	if s == nil {
+		return
+	}
+	list := func(keys []string) {
+		for _, key := range keys[:min(len(keys), maxPrintedKeys)] {
+			fmt.Fprintf(out, "    %s\n", key)
+		}
+		if more := len(keys) - maxPrintedKeys; more > 0 {
+			fmt.Fprintf(out, "    and %d more, which -o json lists\n", more)
+		}
+	}
+	fmt.Fprintf(out, "- %s is salvaged from a corrupt database.\n", name)
+	if len(s.Files) > 0 {
+		fmt.Fprintf(out, "- Unreadable in part or in full: %s.\n", strings.Join(s.Files, ", "))
+	}
+	if len(s.Lost) > 0 {
+		fmt.Fprintf(out, "- LOST, and left out: %s.\n", textutil.Pluralize(len(s.Lost), "key"))
+		list(s.Lost)
+	}
+	if s.Uncertain > 0 {
+		fmt.Fprintf(out, "- MAY BE LOST: changes up to revision %d, to unknown keys. Keys may be "+
+			"missing, and %s with a mod revision up to then may be outdated or deleted.\n",
+			s.Uncertain, textutil.Pluralize(len(s.Doubtful), "key"))
+		list(s.Doubtful)
+	} else if len(s.Lost) == 0 {
+		fmt.Fprintln(out, "- No current value is lost.")
+	}
+	for _, note := range s.Notes {
+		fmt.Fprintf(out, "- %s\n", note)
+	}
+}
