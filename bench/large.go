@@ -50,6 +50,13 @@ type largeStore struct {
 // measureLarge loads pods into one Kvorum member with a memory budget, measures latency before and
 // during a compaction, and restarts the member.
 func measureLarge(ctx context.Context, s *session) error {
+	return runLarge(ctx, s, largeStore.load, largeStore.compact, largeStore.restart)
+}
+
+// runLarge starts an empty member, and runs the phases on it.
+func runLarge(
+	ctx context.Context, s *session, phases ...func(largeStore, context.Context) error,
+) error {
 	dir, err := os.MkdirTemp(s.dir, "large-")
 	if err != nil {
 		return err
@@ -74,8 +81,8 @@ func measureLarge(ctx context.Context, s *session) error {
 		session: s, member: c.Members[0], kv: pb.NewKVClient(conn),
 		pods: int(s.largeGB*1e9/((kubeload.MinPodBytes+kubeload.MaxPodBytes)/2)) + 1,
 	}
-	for _, phase := range []func(context.Context) error{l.load, l.compact, l.restart} {
-		if err := phase(ctx); err != nil {
+	for _, phase := range phases {
+		if err := phase(l, ctx); err != nil {
 			return fmt.Errorf("%w; the log ends with:\n%s", err, l.member.LogTail())
 		}
 	}
@@ -222,11 +229,17 @@ func (l largeStore) p99(ctx context.Context, done func() bool) (float64, error) 
 	return res.All.Latency.P99.Seconds() * 1e3, nil
 }
 
-func (l largeStore) compact(ctx context.Context) error {
-	l.progress.step("%s: measuring latency before the compaction", l.part)
+// settle waits for the end of flushes, which would inflate the latency.
+func (l largeStore) settle(ctx context.Context) error {
 	f := fleet{names: []string{kvorumName}, progress: l.progress}
 	f.clusters = map[string]*procs.Cluster{kvorumName: {Members: []*procs.Member{l.member}}}
-	if _, err := f.settle(ctx); err != nil { // flushes would inflate the baseline
+	_, err := f.settle(ctx)
+	return err
+}
+
+func (l largeStore) compact(ctx context.Context) error {
+	l.progress.step("%s: measuring latency before the compaction", l.part)
+	if err := l.settle(ctx); err != nil {
 		return err
 	}
 	before, err := l.repeat(ctx, fmt.Sprintf("p99 at %d requests/s, ms", largeRate), 50,

@@ -79,12 +79,14 @@ func parts() []part {
 			measure: measureBursts, optional: true,
 		},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
+		part{name: "scrub", help: "a scrub of --large-gb", measure: measureScrub, optional: true},
 	)
 }
 
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
 	"budget", "kubernetes", "incident", "clusters", "tenants", "large", "harmless", "bursts",
+	"scrub",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
@@ -239,7 +241,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
 		"recovery and incident: gigabytes of pods on each member")
 	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
-		"large: gigabytes of pods; about half as much disk space is required")
+		"large, scrub: gigabytes of pods; about half as much disk space is required")
 	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; incident runs once")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
