@@ -28,7 +28,7 @@ func TestComposeFile(t *testing.T) {
 		Services map[string]struct {
 			Hostname string
 			Command  []string
-			Volumes  []string
+			Volumes  []struct{ Source, Target string }
 		}
 		Volumes map[string]any
 	}
@@ -58,7 +58,7 @@ func TestComposeFile(t *testing.T) {
 		} else {
 			cluster = described
 		}
-		volume, path, _ := strings.Cut(service.Volumes[0], ":")
+		volume, path := service.Volumes[0].Source, service.Volumes[0].Target
 		if _, ok := file.Volumes[volume]; !ok || path != "/data" {
 			t.Errorf("%s keeps its data in %s", name, service.Volumes)
 		}

@@ -225,8 +225,8 @@ func TestPackageScripts(t *testing.T) {
 			must(t)(nil, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755))
 		}
 		words := strings.Fields(line)
-		script := strings.ReplaceAll(deployFile(t, "packages/"+words[0]), "/run/systemd/system",
-			dir)
+		script := strings.NewReplacer("/run/systemd/system", dir, "$DPKG_ROOT/", dir+"/").
+			Replace(deployFile(t, "packages/"+words[0]))
 		cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "sh"},
 			words[1:]...)...)
 		cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}

@@ -2,11 +2,13 @@
 # Runs after the package is installed or upgraded. A running member is restarted with the new
 # version; a stopped member is not started.
 set -e
-# Autopilot is on only in new installations. The setting cannot be in kvorum.yaml, because an upgrade
-# replaces that file unless it has been edited.
+# Autopilot is on in new installations, and after a purge if the marker shows that it was on. The
+# setting cannot be in kvorum.yaml, because an upgrade replaces that file unless it has been edited.
 case "$1$2" in
 configure | 1) # first installation with dpkg or rpm
-	if [ ! -e "$DPKG_ROOT/etc/kvorum/kvorum.env" ] && [ ! -e "$DPKG_ROOT/var/lib/kvorum/data" ]; then
+	if [ ! -e "$DPKG_ROOT/etc/kvorum/kvorum.env" ] && {
+		[ ! -e "$DPKG_ROOT/var/lib/kvorum/data" ] || [ -e "$DPKG_ROOT/var/lib/kvorum-marker/had-data" ]
+	}; then
 		mkdir -p "$DPKG_ROOT/etc/kvorum"
 		echo KVORUM_AUTOPILOT=true >"$DPKG_ROOT/etc/kvorum/kvorum.env"
 	fi

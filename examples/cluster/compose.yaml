@@ -11,15 +11,15 @@ x-member: &member
 services:
   node-1:
     <<: *member
-    ports: ["2001:2379"]
+    ports: ["127.0.0.1:2001:2379"]
     volumes: ["node-1:/data", "./conf/node-1.yaml:/etc/etcd.conf:ro"]
   node-2:
     <<: *member
-    ports: ["2002:2379"]
+    ports: ["127.0.0.1:2002:2379"]
     volumes: ["node-2:/data", "./conf/node-2.yaml:/etc/etcd.conf:ro"]
   node-3:
     <<: *member
-    ports: ["2003:2379"]
+    ports: ["127.0.0.1:2003:2379"]
     volumes: ["node-3:/data", "./conf/node-3.yaml:/etc/etcd.conf:ro"]
 
   # Used by the scripts to run commands on the members' network. "docker compose up" skips it.

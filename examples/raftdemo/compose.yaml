@@ -11,17 +11,17 @@ services:
   node0:
     <<: *member
     command: ["-id=node0", "-port=:11000", "-raft=node0:12000", "-hjoin=:13000", "-dir=/data"]
-    ports: ["11000:11000", "12000:12000", "13000:13000"]
+    ports: ["127.0.0.1:11000:11000", "127.0.0.1:12000:12000", "127.0.0.1:13000:13000"]
     volumes: ["node0:/data"]
   node1:
     <<: *member
     command: ["-id=node1", "-port=:11001", "-raft=node1:12001", "-join=node0:13000", "-dir=/data"]
-    ports: ["11001:11001", "12001:12001"]
+    ports: ["127.0.0.1:11001:11001", "127.0.0.1:12001:12001"]
     volumes: ["node1:/data"]
   node2:
     <<: *member
     command: ["-id=node2", "-port=:11002", "-raft=node2:12002", "-join=node0:13000", "-dir=/data"]
-    ports: ["11002:11002", "12002:12002"]
+    ports: ["127.0.0.1:11002:11002", "127.0.0.1:12002:12002"]
     volumes: ["node2:/data"]
 
   client:
