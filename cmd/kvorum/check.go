@@ -24,7 +24,8 @@ not require a running member.`,
 		Args: suggest.Commands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand())
+	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
+		newCheckContainerCommand())
 	return cmd
 }
 

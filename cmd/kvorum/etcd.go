@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -25,9 +26,16 @@ import (
 // command when it is invoked under this name.
 const etcdName = "etcd"
 
-// k0sVariable is set in the processes that k0s supervises. k0s repeats the join procedure at every
-// start unless member/snap/db exists and is not a directory.
-const k0sVariable = "_K0S_MANAGED"
+// Some installers remove a member, or join it again, unless member/snap/db is a regular file. k0s
+// sets k0sVariable in the processes that it supervises. The others use scripts, so the image
+// etcd-shell sets fileGuardVariable.
+const (
+	k0sVariable       = "_K0S_MANAGED"
+	fileGuardVariable = "KVORUM_DB_PLACEHOLDER_FILE"
+)
+
+// proxyVariable names a real etcd, which runs "etcd grpc-proxy".
+const proxyVariable = "KVORUM_GRPC_PROXY_PROGRAM"
 
 func newEtcdCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -61,6 +69,10 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 		return runGateway(cmd.Context(), args[1:], std)
 	}
 	if len(args) > 0 && args[0] == "grpc-proxy" {
+		if etcd := os.Getenv(proxyVariable); etcd != "" {
+			err := procgroup.Exec(etcd, append([]string{etcdName}, args...), os.Environ())
+			return fmt.Errorf("failed to run %s=%s: %w", proxyVariable, etcd, err)
+		}
 		return usageErrorf("Kvorum does not include etcd grpc-proxy: run etcd's own grpc-proxy, " +
 			"which " +
 			"works with Kvorum members")
@@ -80,9 +92,9 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return logFatal(std.ErrOut, "failed to verify flags", flags.Explain(err))
 	}
-	if os.Getenv(k0sVariable) == "yes" {
+	if os.Getenv(k0sVariable) == "yes" || os.Getenv(fileGuardVariable) == "true" {
 		if err := datadir.UseFileGuard(vfs.Default, member.Server.DataDir); err != nil {
-			return logFatal(std.ErrOut, "failed to prepare the data directory for k0s", err)
+			return logFatal(std.ErrOut, "failed to prepare the data directory", err)
 		}
 	}
 	if err := runMember(cmd, flags, member); err != nil {

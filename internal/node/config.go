@@ -63,6 +63,10 @@ type Config struct {
 	// removed by a scale-down leaves the cluster, and rejoins as a new member when the pod returns.
 	Set *statefulset.Set
 
+	// RootPassword, if set, makes the member enable authentication before it serves clients, unless
+	// it is enabled already.
+	RootPassword string
+
 	// Zone is the failure domain over which the members of a logical cluster are spread, or "".
 	Zone string
 	// ForbidOpenClusters and RebuildAfter are logical.Config.ForbidOpen and RebuildAfter.
@@ -118,6 +122,10 @@ type HTTP struct {
 type Entry struct {
 	// Existing is set if the cluster in Server.InitialCluster is already running.
 	Existing bool
+	// AutoJoin makes the member add itself if that cluster is running and does not list it.
+	AutoJoin bool
+	// Snapshot is a file with the initial data of a cluster that the member bootstraps, or empty.
+	Snapshot string
 	// ListsRemoved is set if Server.InitialCluster may include members that have been removed.
 	ListsRemoved bool
 	// Expect is the number of members that must discover each other through Source before they

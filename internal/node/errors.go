@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"syscall"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
@@ -53,12 +54,29 @@ func openError(dir string, err error) error {
 		if errors.Is(err, target) && errors.Is(err, datadir.ErrUnusable) { // already has a remedy
 			return &usage.Error{Err: err}
 		}
+		if errors.Is(err, target) && isOutside(dir, err) {
+			return usage.Errorf("%w: make that path writable for this user, or change the flag "+
+				"that selects it, such as --wal-dir", err)
+		}
 		if errors.Is(err, target) {
 			return usage.Errorf("the data directory %s cannot be used (%w): make it writable, or "+
 				"specify another directory with --data-dir", dir, err)
 		}
 	}
 	return err
+}
+
+// isOutside reports whether err concerns a path that is neither in dir nor one of its parents.
+func isOutside(dir string, err error) bool {
+	failed, ok := errors.AsType[*fs.PathError](err)
+	if !ok {
+		return false
+	}
+	dir, _ = filepath.Abs(dir) // on failure, the paths count as related
+	path, _ := filepath.Abs(failed.Path)
+	down, err1 := filepath.Rel(dir, path)
+	up, err2 := filepath.Rel(path, dir)
+	return err1 == nil && err2 == nil && !filepath.IsLocal(down) && !filepath.IsLocal(up)
 }
 
 // withQuorumAdvice completes the remedy for lost data, which is a membership change, for the case

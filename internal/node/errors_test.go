@@ -3,6 +3,9 @@ package node
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/server"
@@ -15,5 +18,16 @@ func TestSharedURLIsUsageError(t *testing.T) {
 	err := openError("d", fmt.Errorf("open: %w", server.ErrSharedURL))
 	if !errors.As(err, new(*usage.Error)) {
 		t.Errorf("%v is not a usage error", err)
+	}
+}
+
+func TestReadOnlyPathNamesItsFlag(t *testing.T) {
+	for path, flag := range map[string]string{
+		"/var/data/log": "--data-dir", "/var": "--data-dir", "/var/data-wal/log": "--wal-dir",
+	} {
+		err := openError("/var/data", &fs.PathError{Op: "mkdir", Path: path, Err: syscall.EROFS})
+		if !strings.HasSuffix(err.Error(), flag) {
+			t.Errorf("%s: %v", path, err)
+		}
 	}
 }

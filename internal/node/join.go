@@ -37,7 +37,9 @@ const (
 type joiner struct{ *Config }
 
 // addsItself reports whether the flags let the member add itself to a running cluster.
-func (e joiner) addsItself() bool { return len(e.Entry.Join.At) > 0 || e.Entry.Source != nil }
+func (e joiner) addsItself() bool {
+	return len(e.Entry.Join.At) > 0 || e.Entry.Source != nil || e.Entry.AutoJoin
+}
 
 // isRetryable distinguishes transient errors from those that an operator must fix.
 func isRetryable(err error) bool {
@@ -88,7 +90,10 @@ func (e joiner) claimMembership(
 	}
 	etcd, err := e.usesEtcdProtocol(ctx, cluster)
 	if err == nil && slot.ID == 0 {
-		cluster, slot.ID, err = e.addSelf(ctx, cluster, own, etcd)
+		cluster, slot.ID, err = e.addSelf(ctx, cluster, own, etcd && !e.Entry.AutoJoin)
+		if err == nil && etcd { // the cutover may have come first
+			etcd, err = e.usesEtcdProtocol(ctx, cluster)
+		}
 	}
 	if err != nil {
 		return member, err
@@ -139,9 +144,10 @@ func hasInitialMembers(cluster *bootstrap.Cluster) bool {
 // member in the member list and does not add it again.
 //
 // etcd would count a new voter toward the quorum before it has caught up, and cannot promote a
-// learner automatically. In an etcd cluster, the member therefore stays a learner.
+// learner automatically. In an etcd cluster, the member therefore stays a learner, except with
+// --auto-join, where no operator would promote it.
 func (e joiner) addSelf(
-	ctx context.Context, cluster *bootstrap.Cluster, own []string, etcd bool,
+	ctx context.Context, cluster *bootstrap.Cluster, own []string, etcdLearner bool,
 ) (*bootstrap.Cluster, uint64, error) {
 	var at []string
 	for _, m := range cluster.Members {
@@ -159,7 +165,7 @@ func (e joiner) addSelf(
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
-	req := &pb.MemberAddRequest{PeerURLs: own, IsLearner: etcd || e.Entry.Join.Learner}
+	req := &pb.MemberAddRequest{PeerURLs: own, IsLearner: etcdLearner || e.Entry.Join.Learner}
 	if e.Entry.Join.Learner {
 		memberspb.SetAddsMachine(req)
 	}
@@ -173,7 +179,7 @@ func (e joiner) addSelf(
 	if err != nil {
 		return nil, 0, errhint.Member(fmt.Sprintf("add this member to cluster %x", cluster.ID), err)
 	}
-	if etcd {
+	if etcdLearner {
 		e.Server.Logger.Info("added this member to the etcd cluster as a learner; to make it a " +
 			"voter, run: kvorum member promote " + idText(resp.Member.GetID()))
 	}

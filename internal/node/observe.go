@@ -66,7 +66,7 @@ func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, er
 	switch err := server.PrepareDataDir(*c); {
 	case err != nil:
 		return disk, err
-	case disk.State == startup.Removed && s.Set != nil && !c.ForceNewCluster:
+	case disk.State == startup.Removed && s.rejoins() && !c.ForceNewCluster:
 	case c.ForceNewCluster || Started(c.FS, c.DataDir):
 		return startup.Disk{State: startup.Usable}, nil
 	case !repairs:
@@ -94,8 +94,10 @@ func (s *starter) observe(ctx context.Context) observation {
 	}
 	if s.Set != nil {
 		o.Kind, o.Unwanted = startup.Pod, s.observePods(ctx).Gone(s.Server.Name)
+	} else if s.Entry.AutoJoin {
+		o.Kind = startup.Pod
 	}
-	switch rejoins := s.disk.State == startup.Removed && s.Set != nil; {
+	switch rejoins := s.disk.State == startup.Removed && s.rejoins(); {
 	case s.disk.State != startup.Empty && !rejoins:
 		if o.Waited >= startup.PollWindow { // usually, a poll brings the grant before that
 			cluster, _ := s.findCluster(ctx)
@@ -151,6 +153,10 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 	if s.Entry.Existing {
 		s.adoptPeerURLs(ctx, cluster)
 	}
+	if s.Entry.AutoJoin {
+		s.observeAutoJoin(ctx, o, cluster)
+		return
+	}
 	s.observeSlot(ctx, o, cluster)
 	switch slot := o.Cluster.Slot; {
 	case slot == startup.Used && o.Repairs:
@@ -183,7 +189,7 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 	case err != nil:
 	case slot.ID != 0:
 		c.Slot = startup.Unused
-	case s.confirmedUsed && s.Set == nil && s.disk.State == startup.Empty:
+	case s.confirmedUsed && !s.rejoins() && s.disk.State == startup.Empty:
 		c.Err = server.ErrRemoved // by an operator, whose next step is to add the member again
 	default:
 		c.Slot = startup.Unlisted

@@ -51,6 +51,7 @@ type servers struct {
 	admin       *raftadmin.Service
 	https       []*http.Server
 	writes      etcdhttp.Writes
+	monitoring  http.Handler
 	inProcess   *bufconn.Listener // for the gateway and Node.DialInside
 	gateway     *grpc.ClientConn  // nil if the gateway is disabled
 	metrics     *metrics.Metrics
@@ -73,6 +74,7 @@ func startServers(
 	if machine != nil {
 		joined = machine.Ready()
 	}
+	gate, joined := startAuthGate(cfg, member, joined)
 	d := &servers{
 		log: log, listeners: listeners, metrics: meter, diagnostics: diag,
 		draining: etcd.NewDraining(), failed: make(chan error, 1),
@@ -117,6 +119,7 @@ func startServers(
 		return nil, err
 	}
 	handler = d.writes.Track(handler)
+	handler = gate.handler(handler)
 	if len(listeners.httpClient) == 0 { // otherwise the client URLs serve only gRPC
 		d.grpc.HandleHTTP(handler)
 	}
@@ -129,9 +132,10 @@ func startServers(
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
 		log)
 	plain.Handler = d.writes.Track(plain.Handler)
+	plain.Handler, d.monitoring = gate.handler(plain.Handler), monitoring.Handler
 	d.https = []*http.Server{client, monitoring, peer, plain}
 	for _, p := range listeners.clientPorts {
-		d.serve(p.GRPC(), d.grpc.Serve)
+		d.serve(gate.listener(p.GRPC()), d.grpc.Serve)
 	}
 	d.serveHTTP(listeners.clientPorts, listeners.clientStartup, client)
 	d.serveHTTP(listeners.metricsPorts, listeners.metricsStartup, monitoring)

@@ -38,6 +38,7 @@ type starter struct {
 	// The directory is observed once. A volume that is mounted later requires a restart.
 	disk     startup.Disk
 	identity datadir.Identity
+	etcd     bool // the directory has the files of a removed etcd member
 
 	polls    *pollServer       // nil unless the member can be replaced
 	expect   *bootstrap.Expect // nil without --discover
@@ -65,7 +66,9 @@ func prepareMember(
 	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	s := &starter{joiner: joiner{&cfg}, listeners: l}
 	s.Server.HasQuorum = s.hasQuorum
-	s.observeDisk(last)
+	if s.etcd = s.observeRemovedEtcd(ctx); !s.etcd {
+		s.observeDisk(last)
+	}
 	defer func() { s.polls.close() }()
 	if s.polls != nil || s.addsItself() && s.disk.State != startup.Usable {
 		s.serveHosted()
@@ -80,7 +83,7 @@ func prepareMember(
 		plan := startup.Decide(seen.Facts)
 		s.report(plan)
 		if member, err := s.execute(ctx, plan, seen); !errors.Is(err, errObserveAgain) {
-			return member, err
+			return s.withInitialSnapshot(ctx, member), err
 		}
 		backoff.Wait(ctx)
 	}
@@ -179,7 +182,7 @@ func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (server.
 func (s *starter) replace(
 	ctx context.Context, plan startup.Plan, seen observation,
 ) (member server.Config, err error) {
-	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String()}
+	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String(), s.etcd}
 	if poll := seen.grant; poll.Grant != nil {
 		old.keptName = autopilot.KeptName(poll.Grant.ID, poll.Lineage)
 		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {
@@ -213,12 +216,18 @@ type oldFiles struct {
 	server.Config
 	cluster  uint64
 	keptName string
+	etcd     bool
 }
 
 func (o oldFiles) Erase() error { return datadir.Forget(o.FS, o.DataDir, o.cluster) }
 
-func (o oldFiles) SetAside() error {
-	kept, err := datadir.Keep(o.FS, o.DataDir, o.LogDir, o.keptName)
+func (o oldFiles) SetAside() (err error) {
+	var kept string
+	if o.etcd {
+		kept, err = datadir.KeepEtcd(o.FS, o.DataDir, o.keptName)
+	} else {
+		kept, err = datadir.Keep(o.FS, o.DataDir, o.LogDir, o.keptName)
+	}
 	if kept != "" {
 		o.Logger.Info("moved the old files aside", "old-files", kept)
 	}

@@ -86,7 +86,13 @@ func (s *Server) bootstrap(members []store.Member) error {
 	if err := s.dir.Reset(); err != nil {
 		return err
 	}
-	if err := store.Create(s.storeOptions(), firstPosition(members), members); err != nil {
+	var err error
+	if create := s.cfg.CreateDatabase; create != nil {
+		err = create(s.dir.StatePath(), firstPosition(members), members)
+	} else {
+		err = store.Create(s.storeOptions(), firstPosition(members), members)
+	}
+	if err != nil {
 		return fmt.Errorf("failed to create database: %w", err)
 	}
 	s.cfg.Logger.Info("bootstrapping a new cluster", "cluster-id", fmt.Sprintf("%x", s.cluster),

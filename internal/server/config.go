@@ -86,6 +86,8 @@ type Config struct {
 	// DecideCorrupt, if set, is called if the database is too corrupt to be opened. If it returns
 	// nil, which requires hasPeers, the member votes without a database until it is repaired.
 	DecideCorrupt func(cause error, hasPeers bool) error
+	// CreateDatabase, if set, creates the database of a new cluster instead of an empty one.
+	CreateDatabase func(dir string, pos group.Position, members []store.Member) error
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package preference.
 	LeaderPriority uint32

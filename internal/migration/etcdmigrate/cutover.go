@@ -111,15 +111,15 @@ func (c *Cutover) Commit(s *store.Store, wal *etcddir.Writer, rules Rules) error
 	if err := errors.Join(err, flushErr, closeErr); err != nil {
 		return err
 	}
-	if err := liveFiles(p.FS, p.DataDir, p.LogDir).blockDatabase(); err != nil {
+	if err := liveFiles(p.FS, p.DataDir, p.LogDir).blockDatabase(p.DataDir); err != nil {
 		return fmt.Errorf("failed to move etcd's database: %w", err)
 	}
 	return nil
 }
 
-// blockDatabase durably replaces etcd's database with an empty directory, which is the part of the
+// blockDatabase durably replaces etcd's database with a placeholder, which is the part of the
 // guard that keeps etcd from starting. The directory for the retained files must exist.
-func (f etcdFiles) blockDatabase() error {
+func (f etcdFiles) blockDatabase(dataDir string) error {
 	lock, err := etcddir.Lock(f.fs, f.database())
 	if err != nil {
 		return err
@@ -128,10 +128,7 @@ func (f etcdFiles) blockDatabase() error {
 	if err := durable.Rename(f.fs, f.database(), f.retained().database()); err != nil {
 		return err
 	}
-	if err := f.fs.MkdirAll(f.database(), 0o700); err != nil {
-		return err
-	}
-	return durable.SyncDir(f.fs, f.snap)
+	return datadir.BlockDatabase(f.fs, dataDir)
 }
 
 // hasCutOver reports whether Cutover.Commit has taken effect. l lists etcd's files.

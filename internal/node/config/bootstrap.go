@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/url"
@@ -19,7 +20,9 @@ import (
 // addEntry reads the bootstrap, discovery and join flags, unless the member already has data.
 func (s *builder) addEntry() error {
 	f := s.flags
-	if s.started {
+	s.RootPassword, s.Entry.Snapshot = f.Text("initial-root-password"), f.Text("initial-snapshot")
+	// With --auto-join, a member that has data may find that it was removed.
+	if s.Entry.AutoJoin = f.Bool("auto-join"); s.started && !s.Entry.AutoJoin {
 		return nil
 	}
 	var given []string
@@ -122,17 +125,26 @@ func (s *builder) addJoin() error {
 	case len(j.At) == 0 && f.Text("join") != "":
 		return usage.Errorf("invalid --join %q: expected the client or peer URL of a member",
 			f.Text("join"))
-	case len(j.At) == 0 && f.Text("join-user") != "" && f.Text("discover") == "":
-		return usage.Errorf("--join-user requires --join or --discover")
+	case len(j.At) == 0 && f.Text("join-user") != "" && f.Text("discover") == "" &&
+		!s.Entry.AutoJoin:
+		return usage.Errorf("--join-user requires --join or --discover, or --auto-join")
 	}
 	j.User, j.Password, _ = strings.Cut(f.Text("join-user"), ":")
 	if f.Text("join-user") != "" && (j.User == "" || j.Password == "") {
 		return usage.Errorf("invalid --join-user: expected NAME:PASSWORD")
 	}
+	if j.User == "" && s.RootPassword != "" {
+		j.User, j.Password = "root", s.RootPassword
+	}
 	// Members that do not require client certificates have no --trusted-ca-file, so also trust the
 	// peer CA.
 	j.Options = s.ClientTLS.Options
 	j.Options.AddedCAFile = s.PeerTLS.Options.TrustedCAFile
+	if s.Entry.AutoJoin {
+		// Members without a CA share one certificate, or generate ones that nobody can verify.
+		j.Options.AddedCAFile = cmp.Or(j.Options.AddedCAFile, j.Options.CertFile)
+		j.Options.InsecureSkipVerify = s.ClientTLS.Auto && !j.Options.HasCertificate()
+	}
 	j.Options.ClientCertFile, j.Options.ClientKeyFile = f.Text("client-cert-file"),
 		f.Text("client-key-file")
 	return nil

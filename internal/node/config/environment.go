@@ -30,6 +30,7 @@ func (s *settings) eachVariable(
 			}
 			name := strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
 			switch {
+			case s.warnOfBitnami(variable, text):
 			case prefix == etcdPrefix && Lookup(name) != nil && Lookup(name).NoEtcdVariable:
 				s.warn("unrecognized environment variable", "environment-variable", variable)
 			case s.exists(name) && name != "version" && name != "help":

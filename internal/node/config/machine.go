@@ -31,5 +31,15 @@ func (s *builder) addMachine() error {
 	if s.Entry.Join.Learner && !s.started && s.flags.Text("join") == "" {
 		return usage.Errorf("--learner requires --join: set it to the URL of a running member")
 	}
+	switch voters := s.flags.Int("statefulset-voters"); {
+	case voters == 0:
+	case s.Set == nil:
+		return usage.Errorf("--statefulset-voters requires --statefulset")
+	case voters < s.flags.Int("bootstrap-expect"):
+		return usage.Errorf("invalid --statefulset-voters %d: must be at least --bootstrap-expect",
+			voters)
+	case s.Set.Ordinal() >= voters:
+		s.Entry.Join.Learner = true
+	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 )
@@ -16,5 +17,20 @@ func TestNewFlagsIgnoreEtcdVariables(t *testing.T) {
 		})
 	if err != nil || !slices.Equal(used, []string{"KVORUM_ZONE"}) {
 		t.Errorf("used %v, %v", used, err)
+	}
+}
+
+func TestStatefulSetVoters(t *testing.T) {
+	t.Setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+	t.Setenv("KUBERNETES_SERVICE_PORT", "1")
+	for _, c := range []struct {
+		pod, voters    int
+		learner, fails bool
+	}{{3, 0, false, false}, {2, 3, false, false}, {3, 3, true, false}, {0, 2, false, true}} {
+		cfg, err := parseAs(Serve, "--statefulset=kv", "--discover=dns:kv", "--bootstrap-expect=3",
+			fmt.Sprint("--name=kv-", c.pod), fmt.Sprint("--statefulset-voters=", c.voters))
+		if (err != nil) != c.fails || err == nil && cfg.Entry.Join.Learner != c.learner {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }

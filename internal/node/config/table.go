@@ -563,6 +563,18 @@ var table = []Flag{
 		Help: "Name of the Kubernetes StatefulSet whose pods are the members. On a scale-down, a " +
 			"member leaves the cluster; if its pod returns, it rejoins as a new member on its " +
 			"old volume"},
+	{Name: "statefulset-voters", Kind: Uint, Group: Own, Default: "0", NoEtcdVariable: true,
+		Help: "Pods of --statefulset with this ordinal or a higher one join as permanent " +
+			"learners, which host logical clusters (0: all pods vote)"},
+	{Name: "auto-join", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "If the other members of --initial-cluster are running without this member, add it " +
+			"to their cluster at startup, even if it was removed before"},
+	{Name: "initial-snapshot", Group: Own, NoEtcdVariable: true,
+		Help: "Snapshot file to restore if this member bootstraps a new cluster; use the same " +
+			"file on all initial members. A member that has data or joins a cluster ignores it"},
+	{Name: "initial-root-password", Group: Own, NoEtcdVariable: true,
+		Help: "If authentication is disabled at startup, give root this password and enable " +
+			"authentication before serving clients. It does not apply to logical clusters"},
 	{Name: "memory-budget", Group: Own, Default: "auto", Common: true,
 		Help: "Memory that the member may use, such as 512MiB or 2GiB, at least 64MiB; near the " +
 			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +

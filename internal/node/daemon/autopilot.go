@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node"
@@ -15,10 +16,15 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // damageVariable passes the reason for a repair to the program that restartForRepair executes.
 const damageVariable = "KVORUM_FOUND_DAMAGE"
+
+// removedExitDelay is the time that an installer has between removing a member with --auto-join and
+// deleting its container.
+const removedExitDelay = 2 * time.Minute
 
 // runMembers runs the member until it stops. With autopilot, a member that stops because of damage
 // is opened again, with that failure among its facts. Each open member is sent on opened.
@@ -28,6 +34,8 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		last.Err = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
 	}
+	var probes probeServer
+	defer probes.start(cfg.Server.Logger)()
 	for removed := false; ; {
 		member, err := openMember(ctx, cfg, last)
 		// A member that was stopped while it waited for its cluster or loaded its history has not
@@ -38,10 +46,17 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		cause := err
 		if err == nil {
 			opened <- member
+			probes.member.Store(member)
 			err = serveUntilDone(ctx, member, cfg.Server.Logger)
+			probes.member.Store(nil)
 			cause = member.Err()
 		}
 		served := member != nil && isClosed(member.Ready())
+		if served && cfg.Entry.AutoJoin && errors.Is(cause, server.ErrRemoved) {
+			cfg.Server.Logger.Info("delaying the exit, because a restart would add this member "+
+				"to the cluster again", "delay", removedExitDelay)
+			retry.For(ctx, removedExitDelay)
+		}
 		// A member that is rejected as removed before it is ready may run on an old copy of its
 		// directory. In a StatefulSet, it rejoins after the restart of its container.
 		oldCopy := errors.Is(cause, server.ErrRemoved) && cfg.Set == nil && !served &&

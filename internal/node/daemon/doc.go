@@ -5,5 +5,5 @@
 //
 // Run starts one goroutine to manage memory and one to manage scheduling, both of which exit before
 // it returns. It starts another to open the member and, with --stop-with-stdin, one that reads
-// standard input.
+// standard input. In a container, one more serves health probes.
 package daemon

@@ -35,6 +35,9 @@ type Streams struct {
 // Run runs a member until ctx is canceled or the member stops. flags supplies the process-level
 // settings, such as logging.
 func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Streams) error {
+	// Log rotation and certificate renewal send SIGHUP, often to all members at the same time.
+	ctx, stopSignals := notifyTerminalClosed(ctx, syscall.SIGHUP)
+	defer stopSignals()
 	logger, closeLogs, err := openLogs(flags, std)
 	if err != nil {
 		return err
@@ -55,17 +58,11 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
-	switch a := cfg.Server.Audit; {
-	case a == nil:
-	case a.Path == "stdout" || a.Path == "-" || a.Path == "/dev/stdout": // never rotate that link
+	if a := cfg.Server.Audit; a != nil &&
+		(a.Path == "stdout" || a.Path == "-" || a.Path == "/dev/stdout") { // never rotate that link
 		a.Stream = std.Out
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
-	default:
-		// Many logrotate configurations send SIGHUP, and do so on all members at the same time.
-		var stop context.CancelFunc
-		ctx, stop = notifyTerminalClosed(ctx, syscall.SIGHUP)
-		defer stop()
 	}
 	cfg.Server.Store.Fatal = func(err error) {
 		// The disk has failed, and the caller may hold locks that will never be released, so a
@@ -91,7 +88,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	if flags.Bool("kernel-tuning") {
 		defer manageScheduling(logger)()
 	}
-	return runMembers(ctx, *cfg, opened)
+	return explainSandbox(runMembers(ctx, *cfg, opened))
 }
 
 // openMember opens a member. If ctx is canceled and the member does not stop within
@@ -135,6 +132,9 @@ func serveUntilDone(ctx context.Context, member *node.Node, log *slog.Logger) er
 	case <-member.Done():
 	}
 	err := member.Close()
+	if errors.Is(err, server.ErrRemoved) { // the signal to stop closely followed the removal
+		return nil
+	}
 	// removal is intentional, not a failure
 	if why := member.Err(); !errors.Is(why, server.ErrRemoved) {
 		return errors.Join(why, err)

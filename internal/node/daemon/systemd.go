@@ -1,9 +1,12 @@
 package daemon
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
+	"syscall"
 )
 
 // notifyVariable holds the socket on which systemd expects the readiness notification from a
@@ -27,4 +30,13 @@ func notifyReady(log *slog.Logger) {
 		return
 	}
 	log.Info("successfully notified init daemon")
+}
+
+// explainSandbox adds the remedy for a path that is read-only because of a unit's ProtectSystem.
+func explainSandbox(err error) error {
+	if !errors.Is(err, syscall.EROFS) || os.Getenv(notifyVariable) == "" {
+		return err
+	}
+	return fmt.Errorf("%w. If the systemd unit makes it read-only, create the directory and add "+
+		"ReadWritePaths=DIRECTORY under [Service] with \"systemctl edit\"", err)
 }

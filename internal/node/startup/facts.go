@@ -39,7 +39,7 @@ type Kind int
 // The kinds of members.
 const (
 	Server Kind = iota // an operator
-	Pod                // the replica count of a StatefulSet
+	Pod                // an orchestrator, such as the replica count of a StatefulSet
 	Tenant             // the catalog of logical clusters
 )
 

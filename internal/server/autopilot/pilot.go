@@ -120,7 +120,7 @@ type Pilot struct {
 	member Member
 	// compacting is held while this member proposes a compaction.
 	compacting sync.Mutex
-	// adopted is set if the data directory has adoptedFile.
+	// adopted is set if the data directory has datadir.AutopilotFile.
 	adopted atomic.Bool
 
 	mu sync.Mutex
@@ -202,17 +202,13 @@ func (p *Pilot) enabled() bool {
 	return p.cfg.Enabled && (!p.cfg.IfNew || p.adopted.Load() || p.store().Autopilot().HasRun())
 }
 
-// adoptedFile marks a data directory whose cluster has autopilot. The replicated state shows that
-// only from feature level 1 on, and not after a recovery.
-const adoptedFile = ".autopilot-on"
-
 // Adopt reads from the data directory whether the cluster has autopilot. If create is set, it first
 // records that it has.
 func (p *Pilot) Adopt(create bool) error {
 	if !p.cfg.IfNew || p.adopted.Load() {
 		return nil
 	}
-	path := p.cfg.FS.PathJoin(p.cfg.DataDir, adoptedFile)
+	path := p.cfg.FS.PathJoin(p.cfg.DataDir, datadir.AutopilotFile)
 	exists, err := durable.Exists(p.cfg.FS, path)
 	if err == nil && !exists && create {
 		exists, err = true, durable.Replace(p.cfg.FS, path, strings.NewReader(""))

@@ -58,6 +58,19 @@ func UseFileGuard(fs vfs.FS, path string) error {
 	return nil
 }
 
+// BlockDatabase durably puts a placeholder at the free path of etcd's database, with fewer writes
+// than Guard.
+func BlockDatabase(fs vfs.FS, path string) error {
+	db := DatabasePath(fs, path)
+	if !absent(fs, fileGuardPath(fs, path)) {
+		return durable.Replace(fs, db, strings.NewReader(guardText))
+	}
+	if err := fs.MkdirAll(db, 0o700); err != nil {
+		return err
+	}
+	return durable.SyncDir(fs, SnapDir(fs, path))
+}
+
 func fileGuardPath(fs vfs.FS, path string) string {
 	return fs.PathJoin(path, "member", fileGuardMarker)
 }

@@ -59,6 +59,16 @@ func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
 	return "", nil
 }
 
+// KeepEtcd is like Keep, for an etcd member without --wal-dir. It moves all files in one step.
+func KeepEtcd(fs vfs.FS, path, name string) (kept string, err error) {
+	kept, fileGuard := fs.PathJoin(path, keptDir, name), !absent(fs, fileGuardPath(fs, path))
+	err = Move(fs, fs.PathJoin(path, "member"), fs.PathJoin(kept, "member"))
+	if err == nil && fileGuard {
+		err = UseFileGuard(fs, path)
+	}
+	return kept, err
+}
+
 // keepIdentity moves the identity file. The kept one names the kept Raft log instead of the
 // --wal-dir, which the next member uses.
 func (d *Dir) keepIdentity(kept, name string) error {

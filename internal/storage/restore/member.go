@@ -56,7 +56,7 @@ func (m Member) Create(ctx context.Context, j *Job) error {
 		if err != nil {
 			return err
 		}
-		pos, lineage := m.Position, ""
+		pos, lineage, autopilot := m.Position, "", loaded.Store.Autopilot().HasRun()
 		if m.Continues != 0 {
 			pos, lineage = j.continuation(id.Member)
 		}
@@ -65,6 +65,11 @@ func (m Member) Create(ctx context.Context, j *Job) error {
 		}
 		if err := m.createLog(dir.LogPath(), id, pos); err != nil {
 			return fmt.Errorf("failed to create the Raft log: %w", err)
+		}
+		if autopilot {
+			if err := dir.MarkAutopilot(); err != nil {
+				return err
+			}
 		}
 		id.Complete = true
 		return dir.Write(id)

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+)
+
+// TestInitialSnapshotAndPassword restores an open store behind a password, and lets a second member
+// with the same flags add itself.
+func TestInitialSnapshotAndPassword(t *testing.T) {
+	dir := t.TempDir()
+	snapshot := filepath.Join(dir, "snapshot.db")
+	old, _ := newMember(t, dir, "old")
+	old.start(t)
+	mustRun(t, []string{"--endpoints=" + old.client}, "put k saved")
+	mustRun(t, []string{"--endpoints=" + old.client}, "snapshot save "+snapshot)
+	old.halt()
+
+	flags := []string{
+		"--auto-join", "--initial-snapshot=" + snapshot, "--initial-root-password=secret",
+		"--bcrypt-cost=4",
+	}
+	a, peerA := newMember(t, dir, "a", flags...)
+	a.start(t)
+	must(t)(nil, os.Remove(snapshot)) // a joining member does not need it
+	b, peerB := newMember(t, dir, "b", flags...)
+	b.args = append(b.args, "--initial-cluster-state=existing",
+		"--initial-cluster=a="+peerA+",b="+peerB)
+	b.start(t)
+	for _, s := range []*served{a, b} {
+		got := runLine(t, "", "get", "k", "--user=root:secret", "--endpoints="+s.client,
+			"--timeout=1m")
+		status, _ := httpDo(t, http.MethodGet, "http://"+s.client+"/kv/k?stale", "")
+		if got.out != "saved" || status != http.StatusUnauthorized {
+			t.Errorf("root got %v, and an anonymous client the status %d", got, status)
+		}
+	}
+}
+
+// TestClosedUntilAuthIsEnabled starts a member that lacks the quorum to enable it.
+func TestClosedUntilAuthIsEnabled(t *testing.T) {
+	s, peer := newMember(t, t.TempDir(), "a", "--initial-root-password=secret")
+	s.args = append(s.args, "--initial-cluster=a="+peer+",b=http://"+freeAddress(t))
+	s.run(t)
+	s.log.await(t, "bootstrapping a new cluster")
+	for _, url := range []string{s.rest + "/k", s.client + "/kv/k?stale"} {
+		if _, body := httpDo(t, http.MethodGet, "http://"+url, ""); !strings.Contains(body,
+			"until authentication is enabled") {
+			t.Errorf("%s: %s", url, body)
+		}
+	}
+	if status, body := httpDo(t, http.MethodGet, "http://"+s.client+"/livez", ""); status != 200 {
+		t.Errorf("/livez: %s", body)
+	}
+	r := runLine(t, "", "member", "list", "--stale", "--timeout=500ms", "--endpoints="+s.client)
+	if r.status == 0 {
+		t.Errorf("gRPC is open: %v", r)
+	}
+}
+
+// TestRestoreKeepsAutopilot restores into an existing directory, like a volume, and into a new one.
+func TestRestoreKeepsAutopilot(t *testing.T) {
+	for flag, want := range map[string]bool{"--autopilot": true, "--autopilot=false": false} {
+		dir := t.TempDir()
+		archive := filepath.Join(dir, "archive")
+		s, _ := newMember(t, dir, "a", flag)
+		if s.start(t); want {
+			s.log.await(t, "autopilot: set the quota")
+		}
+		s.halt()
+		s.args = append(s.args, "--archive="+archive)
+		s.start(t)
+		s.log.await(t, "wrote a base snapshot")
+		s.halt()
+		for _, to := range []string{t.TempDir(), filepath.Join(dir, "new")} {
+			mustRun(t, nil, "restore --from="+archive+" --data-dir="+to)
+			if _, err := os.Stat(filepath.Join(to, datadir.AutopilotFile)); (err == nil) != want {
+				t.Errorf("%s: %v", flag, err)
+			}
+		}
+	}
+}

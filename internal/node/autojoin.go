@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/node/startup"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// This file has the observations for --auto-join.
+
+// rejoins reports whether a member that was removed joins its cluster again when it starts.
+func (c *Config) rejoins() bool { return c.Set != nil || c.Entry.AutoJoin }
+
+// observeAutoJoin looks this member up in a cluster whose members may differ from those in
+// --initial-cluster.
+func (s *starter) observeAutoJoin(ctx context.Context, o *observation, cluster *bootstrap.Cluster) {
+	cluster = s.confirmWithEtcd(ctx, cluster)
+	s.observeSlot(ctx, o, cluster)
+	if o.Cluster.Slot == startup.Unused && s.disk.State == startup.Empty {
+		if slot, _ := s.founderSlot(ctx, cluster); slot == startup.Initial {
+			o.Cluster.Slot = slot
+		}
+	}
+}
+
+// confirmWithEtcd is like bootstrap.PeerClient.Confirm, for a cluster that may still run etcd.
+func (e joiner) confirmWithEtcd(ctx context.Context, c *bootstrap.Cluster) *bootstrap.Cluster {
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	if c.Quorum || !c.IsUsed() || !e.hasQuorum(ctx, []string{c.At}) {
+		return c
+	}
+	current, err := e.peerClient().Probe(ctx, c.Address())
+	if err != nil || current.Cluster == nil {
+		return c
+	}
+	current.Cluster.Quorum = true
+	return current.Cluster
+}
+
+// observeRemovedEtcd replaces observeDisk, and returns true, if the directory belongs to an etcd
+// member that a quorum of its cluster no longer lists. Some installers remove a member whenever its
+// container stops, and etcd's files need not record that.
+func (s *starter) observeRemovedEtcd(ctx context.Context) bool {
+	c := &s.Server
+	if !s.Entry.AutoJoin || c.ForceNewCluster || c.LogDir != "" ||
+		!etcdmigrate.HasEtcdData(c.FS, c.DataDir) {
+		return false
+	}
+	cluster, _ := s.findCluster(ctx)
+	if cluster == nil {
+		return false
+	}
+	files, err := etcddir.Open(c.FS, c.DataDir, "")
+	if err != nil {
+		return false // observeDisk reports the error
+	}
+	defer files.Close()
+	isOwn := func(m bootstrap.Member) bool { return m.ID == files.Log.Member }
+	cluster = s.confirmWithEtcd(ctx, cluster)
+	if !cluster.Quorum || cluster.ID != files.Log.Cluster ||
+		slices.ContainsFunc(cluster.Members, isOwn) {
+		return false
+	}
+	s.identity = datadir.Identity{Cluster: cluster.ID, Member: group.MemberID(files.Log.Member)}
+	if id, err := datadir.ReadIdentity(c.FS, c.DataDir); err == nil {
+		s.identity.Disk = id.Disk
+	}
+	s.disk = startup.Disk{
+		State: startup.Removed, Err: server.ErrRemoved,
+		Reason: "the etcd member in the data directory was removed from the cluster",
+	}
+	return true
+}

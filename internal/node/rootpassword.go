@@ -1,0 +1,137 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/server"
+)
+
+const (
+	authPollInterval = 100 * time.Millisecond
+	// authFollowerDelay is how long a follower leaves it to the leader to enable authentication.
+	// The leader may run etcd, or lack the flag.
+	authFollowerDelay = 10 * time.Second
+	authRetryInterval = time.Second
+)
+
+// authGate implements --initial-root-password. It enables authentication, and keeps all clients out
+// until then. The join gate is not sufficient, because some clients may pass it. A nil authGate
+// admits everyone.
+type authGate struct {
+	member *server.Server
+	// passed is set once the start is complete. An administrator can then disable authentication.
+	passed atomic.Bool
+}
+
+// startAuthGate returns a gate, and a channel that is closed after joined, once the gate is open.
+// Its goroutine exits when the member stops, at the latest.
+func startAuthGate(
+	cfg *Config, member *server.Server, joined <-chan struct{},
+) (*authGate, <-chan struct{}) {
+	if cfg.RootPassword == "" {
+		return nil, joined
+	}
+	g, secured := &authGate{member: member}, make(chan struct{})
+	go func() {
+		select {
+		case <-joined:
+			if g.awaitAuth(cfg) {
+				g.passed.Store(true)
+				close(secured)
+			}
+		case <-member.Done():
+		}
+	}()
+	return g, secured
+}
+
+// awaitAuth returns true once authentication is enabled, or false if the member stops first.
+func (g *authGate) awaitAuth(cfg *Config) bool {
+	for began := time.Now(); !g.member.AuthEnabled(); {
+		pause := authPollInterval
+		if leader, _ := g.member.LeaderChanged(); leader == g.member.ID() ||
+			time.Since(began) > authFollowerDelay {
+			err := g.enableAuth(cfg.RootPassword)
+			if err == nil {
+				cfg.Server.Logger.Info("set the root password and enabled authentication")
+				continue
+			}
+			cfg.Server.Logger.Warn("failed to enable authentication; retrying", "error", err)
+			pause = authRetryInterval
+		}
+		select {
+		case <-time.After(pause):
+		case <-g.member.Done():
+			return false
+		}
+	}
+	return true
+}
+
+func (g *authGate) enableAuth(password string) error {
+	ctx, m := auth.Internal(context.Background()), g.member // each request has its own timeout
+	_, err := m.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: password})
+	if m.AuthEnabled() { // by another member
+		return nil
+	}
+	if errors.Is(err, auth.ErrUserAlreadyExist) { // anyone could have created that user
+		_, err = m.UserChangePassword(ctx,
+			&pb.AuthUserChangePasswordRequest{Name: auth.Root, Password: password})
+	}
+	if err == nil {
+		_, err = m.UserGrantRole(ctx,
+			&pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
+	}
+	if err == nil {
+		_, err = m.AuthEnable(ctx, &pb.AuthEnableRequest{})
+	}
+	return err
+}
+
+func (g *authGate) isOpen() bool { return g.passed.Load() || g.member.AuthEnabled() }
+
+// handler rejects all requests but liveness probes while the gate is closed.
+func (g *authGate) handler(next http.Handler) http.Handler {
+	if g == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if g.isOpen() || r.URL.Path == "/livez" && r.Method == http.MethodGet {
+			next.ServeHTTP(w, r)
+			return
+		}
+		http.Error(w, "the member serves no clients until authentication is enabled",
+			http.StatusServiceUnavailable)
+	})
+}
+
+// listener closes new connections while the gate is closed, so that clients use another member.
+func (g *authGate) listener(l net.Listener) net.Listener {
+	if g == nil {
+		return l
+	}
+	return gatedListener{l, g}
+}
+
+type gatedListener struct {
+	net.Listener
+	gate *authGate
+}
+
+func (l gatedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil || l.gate.isOpen() {
+			return conn, err
+		}
+		_ = conn.Close()
+	}
+}
