@@ -9,6 +9,20 @@ imagePullSecrets: [] # such as [{name: registry}]
 # A count set with kubectl scale is preserved until you change this value.
 replicas: 3
 
+# If set, only the first pods vote, and further ones join as learners that host logical clusters.
+# It does not change the role of existing members. 0 means that all pods vote.
+voters: 0
+
+# The pod label with the zone over which logical clusters are spread. Kubernetes 1.35 and later copy
+# topology.kubernetes.io/zone from the node to the pod.
+zoneLabel: ""
+
+# How long a terminating pod keeps serving while a store would lose its quorum without it.
+canStopTimeoutSeconds: 60
+
+# The user and group ID of the pods, or auto where the platform assigns them, as OpenShift does.
+userID: 65532
+
 # Creates several identically configured clusters in one release. For example, [alpha, beta] creates
 # RELEASE-alpha and RELEASE-beta.
 groups: []

@@ -73,8 +73,11 @@ kind: StatefulSet
 metadata:
   name: kvorum
   labels: {app: kvorum}
-  # The replica count last set through Helm. While it is unchanged, upgrades preserve kubectl scale.
-  annotations: {helm-replicas: "3"}
+  annotations:
+    # The replica count last set through Helm. While it is unchanged, upgrades keep kubectl scale.
+    helm-replicas: "3"
+    # A terminating member waits this long for the decision of "kvorum status --can-stop".
+    kvorum/can-stop-timeout: "60s"
 spec:
   serviceName: kvorum-members
   replicas: 3
@@ -88,8 +91,8 @@ spec:
     spec:
       serviceAccountName: kvorum
       automountServiceAccountToken: true
-      # On scale-down, a member first leaves the cluster, which can take 20 s.
-      terminationGracePeriodSeconds: 30
+      # Covers can-stop-timeout, and 20 s for leaving the cluster on a scale-down.
+      terminationGracePeriodSeconds: 90
       securityContext:
         {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
@@ -101,6 +104,13 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: kvorum}}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: {matchExpressions: [{key: app, operator: In, values: ["kvorum"]}]}
       containers:
         - name: kvorum
           image: kvorum

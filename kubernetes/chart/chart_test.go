@@ -200,6 +200,16 @@ extraVolumeMounts: [{name: ca, mountPath: /ca}], flags: {archive-key: /ca/key}}`
 		"serviceAccount: {annotations: {eks.amazonaws.com/role-arn: role}}": {
 			"role-arn: role\nautomountServiceAccountToken",
 		},
+		"{replicas: 5, voters: 1, zoneLabel: a/zone}": {
+			"--bootstrap-expect=1", "--statefulset-voters=1", "/readyz?exclude=non_learner",
+			"metadata.labels['a/zone']",
+		},
+		"{userID: auto, canStopTimeoutSeconds: 0}": {
+			"{runAsNonRoot: true, seccompProfile", `can-stop-timeout: "0s"`, "PeriodSeconds: 30",
+		},
+		"{userID: null, canStopTimeoutSeconds: null, voters: null, zoneLabel: null}": {
+			"fsGroup: 65532", `can-stop-timeout: "60s"`, "PeriodSeconds: 90",
+		},
 		"serviceAccount: {name: existing}": {"serviceAccountName: existing"},
 		"metrics: {podMonitor: true, rules: true, dashboard: true, labels: {release: stack}}": {
 			"alert: KvorumMemberDown", "kind: PodMonitor", `"panels"`,
@@ -416,7 +426,7 @@ func TestEveryValueIsUsed(t *testing.T) {
 	schema.compare(t, "", chart.Values)
 	var templates strings.Builder
 	for _, f := range chart.Templates {
-		templates.Write(f.Data)
+		templates.WriteString(strings.ReplaceAll(string(f.Data), `get .Values "`, ".Values."))
 	}
 	var look func(path string, values map[string]any)
 	look = func(path string, values map[string]any) {

@@ -57,6 +57,8 @@ as under helm template, only the members can tell whether their cluster is new. 
 {{- fail "serviceAccount.annotations has no effect with serviceAccount.name: annotate the existing account instead" }}
 {{- else if and .Values.tls.clientSecret (not (include "kvorum.secret" .)) }}
 {{- fail "tls.clientSecret requires TLS: set tls.secret or tls.certManager.issuer" }}
+{{- else if and (get .Values "voters") (eq .Values.storage.whenScaled "Delete") }}
+{{- fail "a scale-down would delete members of logical clusters: set storage.whenScaled to Retain" }}
 {{- else if hasKey .Values.podLabels "app" }}
 {{- fail "podLabels.app is reserved for the chart's pod selectors: use another label name" }}
 {{- end }}
@@ -69,7 +71,8 @@ as under helm template, only the members can tell whether their cluster is new. 
 {{- end }}
 {{- define "kvorum.witness" -}}{{ if .Values.witness.existingClaim }}/witness{{ else }}{{ .Values.witness.location }}{{ end }}{{- end }}
 {{- define "kvorum.scheme" -}}{{ if include "kvorum.secret" . }}https{{ else }}http{{ end }}{{- end }}
-{{- /* Prefers the nodes with the fewest members of any group, because any member may become a leader. */ -}}
+{{- /* Prefers the nodes with the fewest members of any group, because any member may become a leader.
+The spread constraints are not enough: the scheduler does not score them on nodes without a zone. */ -}}
 {{- define "kvorum.apart" -}}
 {{- $release := include "kvorum.release" . }}
 {{- $names := list }}
@@ -83,7 +86,8 @@ podAntiAffinity:
 {{- end }}
 {{- /* The pod security context. The restricted Pod Security Standard requires all but the numeric IDs. */ -}}
 {{- define "kvorum.user" -}}
-{runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+{{- $id := hasKey .Values "userID" | ternary (get .Values "userID") 65532 -}}
+{runAsNonRoot: true, {{ if ne (toString $id) "auto" }}{{ range list "runAsUser" "runAsGroup" "fsGroup" }}{{ . }}: {{ int $id }}, {{ end }}{{ end }}seccompProfile: {type: RuntimeDefault}}
 {{- end }}
 {{- /* Formats a command-line flag from a name and a value. */ -}}
 {{- define "kvorum.flag" -}}

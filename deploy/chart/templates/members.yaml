@@ -6,14 +6,20 @@
 {{- $scheme := include "kvorum.scheme" . }}
 {{- $secret := include "kvorum.secret" . }}
 {{- $witness := include "kvorum.witness" . }}
+{{- /* With --reuse-values, the values that an earlier chart did not have are missing. */}}
+{{- $voters := get .Values "voters" | int }}
+{{- $canStop := hasKey .Values "canStopTimeoutSeconds" | ternary (get .Values "canStopTimeoutSeconds") 60 | int }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {app: {{ $name }}}
-  # The replica count last set through Helm. While it is unchanged, upgrades preserve kubectl scale.
-  annotations: {helm-replicas: "{{ int .Values.replicas }}"}
+  annotations:
+    # The replica count last set through Helm. While it is unchanged, upgrades keep kubectl scale.
+    helm-replicas: "{{ int .Values.replicas }}"
+    # A terminating member waits this long for the decision of "kvorum status --can-stop".
+    kvorum/can-stop-timeout: "{{ $canStop }}s"
 spec:
   serviceName: {{ include "kvorum.members" . }}
   replicas: {{ include "kvorum.replicas" . }}
@@ -33,8 +39,8 @@ spec:
     spec:
       serviceAccountName: {{ include "kvorum.account" . }}
       automountServiceAccountToken: true
-      # On scale-down, a member first leaves the cluster, which can take 20 s.
-      terminationGracePeriodSeconds: 30
+      # Covers can-stop-timeout, and 20 s for leaving the cluster on a scale-down.
+      terminationGracePeriodSeconds: {{ add 30 $canStop }}
       securityContext:
         {{ include "kvorum.user" . }}
       {{- with .Values.imagePullSecrets }}
@@ -58,9 +64,7 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: {{ $name }}}}
-      {{- if .Values.groups }}
       affinity: {{- include "kvorum.apart" . | nindent 8 }}
-      {{- end }}
       containers:
         - name: kvorum
           image: {{ .Values.image }}
@@ -68,6 +72,9 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- with get .Values "zoneLabel" }}
+            - {name: KVORUM_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}}
+            {{- end }}
             {{- if eq (include "kvorum.autopilot" .) "if-new" }}
             - {name: KVORUM_AUTOPILOT_IF_NEW, value: "true"}
             {{- end }}
@@ -99,9 +106,12 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster-token={{ $name }}
             # Members beyond this number join the existing cluster.
-            - --bootstrap-expect={{ max 1 (min (empty $witness | ternary 3 2) (int .Values.replicas)) }}
+            - --bootstrap-expect={{ max 1 (min (empty $witness | ternary 3 2) (int .Values.replicas) ($voters | default 3)) }}
             - --discover=dns:{{ include "kvorum.members" . }}
             - --statefulset={{ $name }}
+            {{- with $voters }}
+            - --statefulset-voters={{ . }}
+            {{- end }}
             {{- if eq (include "kvorum.autopilot" .) "true" }}
             - --autopilot
             {{- end }}
@@ -137,7 +147,7 @@ spec:
             - {name: metrics, containerPort: 2381}
           startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2}
+          readinessProbe: {httpGet: {path: {{ if $voters }}"/readyz?exclude=non_learner"{{ else }}/readyz{{ end }}, port: metrics}, periodSeconds: 2}
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
