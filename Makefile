@@ -104,6 +104,12 @@ images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
 	rm -rf dist/images
 	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)"
 
+images-all: images ## add the images with a shell, such as the one for Bitnami's charts; needs mmdebstrap
+	for p in $(IMAGE_PLATFORMS); do tools/debian-root.sh shell dist/shell-linux-$${p#*/} $${p#*/} && \
+	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C interop/programs/etcd -trimpath -buildvcs=false \
+	    -o $(CURDIR)/dist/etcd-linux-$${p#*/} go.etcd.io/etcd/server/v3 || exit 1; done
+	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)" -only all
+
 publish: ## push the images and the chart to REGISTRY, and collect dist/release/
 	tools/publish.sh "$(REGISTRY)"
 
@@ -239,6 +245,23 @@ test-upgrade-host: ## run the released programs on their releases, and upgrade h
 
 test-installers: ## replay installers on the images; KUBEADM=DIR also runs DIR/kubeadm
 	cd interop && $(GO) test -count=1 -v ./installers -args -kubeadm=$(abspath $(KUBEADM))
+
+test-deploy: test-deploy-shell test-deploy-systemd test-deploy-compose $(if $(KUBEADM),test-deploy-kubeadm) ## run the next three, and with KUBEADM=DIR the fourth
+
+test-deploy-%: PLATFORMS = linux/amd64
+
+test-deploy-shell: images-all ## replay Bitnami's charts, k0smotron and HyperShift on the images with a shell
+	cd interop && $(GO) test -count=1 -v ./installers -run 'TestBitnami|TestInitScripts' -args -images=$(CURDIR)/dist/images
+
+test-deploy-systemd: packages ## install the package, or upgrade OLD_DEB, under systemd-nspawn; needs root
+	interop/deployments/run.sh systemd dist $(OLD_DEB)
+
+test-deploy-compose: images-all ## run the compose files under Docker in a QEMU guest; needs root
+	CGO_ENABLED=0 $(GO) build -o dist/examples/ ./examples/colour ./examples/raftdemo/kvstore ./examples/raftdemo/client
+	interop/deployments/run.sh compose dist
+
+test-deploy-kubeadm: images bin/helm ## run kubeadm, a kubelet and the chart in that guest, from KUBEADM=DIR
+	PATH="$(CURDIR)/bin:$$PATH" interop/deployments/run.sh kubeadm dist $(KUBEADM)
 
 test-autopilot: ## damage a member's files ROUNDS (50) times under load, and overwrite keys for a minute
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)

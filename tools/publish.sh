@@ -27,12 +27,12 @@ fi
 
 # Prepare all files before anything is pushed. Binaries of an earlier build must not be packaged.
 out=dist/release
-rm -rf "$out" dist/chart dist/kvorum-* dist/etcdctl-* dist/etcdutl-*
-make packages images bin/helm bin/crane bin/cyclonedx-gomod
+rm -rf "$out" dist/chart dist/kvorum-* dist/etcd* dist/shell-*
+make packages images-all bin/helm bin/crane bin/cyclonedx-gomod
 echo "$notes" >dist/release-notes.md
 cp -r dist/packages "$out"
 rm "$out/SHA256SUMS"
-for program in dist/kvorum-* dist/etcdctl-* dist/etcdutl-*; do
+for program in dist/kvorum-* dist/etcd*; do
   name=$(basename "$program" .exe)
   own=()
   [[ $name != kvorum-* ]] || own=(-version "v$version")
@@ -49,13 +49,15 @@ bin/helm package dist/chart --version "$version" --destination "$out"
 
 # Each tag is an index of the image's architectures. crane compresses the layers, and converts the
 # manifests to Docker's format, so the index has that format too.
-for image in kvorum kvorum-etcd kvorum-elector; do
+for image in kvorum kvorum-etcd kvorum-etcd-shell kvorum-bitnami-etcd kvorum-elector; do
   manifests=()
   for archive in "$PWD/dist/images/$image-$version"-*.tar; do
-    name=$(tar -xOf "$archive" manifest.json | sed 's|.*"RepoTags":\["localhost/\([^"]*\)".*|\1|')
+    names=$(tar -xOf "$archive" manifest.json | grep -o '"localhost/[^"]*' | cut -d / -f 2-)
     manifests+=(--manifest "$archive")
   done
-  bin/crane index append --docker-empty-base "${manifests[@]}" --tag "$registry/$name"
+  for name in $names; do
+    bin/crane index append --docker-empty-base "${manifests[@]}" --tag "$registry/$name"
+  done
 done
 plain=false
 case $registry in localhost:* | 127.0.0.1:*) plain=true ;; esac

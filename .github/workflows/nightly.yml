@@ -32,9 +32,32 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
+      - name: Install promtool, which tests the alerts
+        if: matrix.target == 'ci-full'
+        run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus
       - uses: ./.github/actions/make
         with:
           args: ${{ matrix.target }}
+
+  deploy:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [shell, systemd, compose, kubeadm]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - run: >-
+          sudo apt-get update && sudo apt-get install -y mmdebstrap debian-archive-keyring
+          systemd-container qemu-system-x86
+      - if: matrix.part == 'kubeadm'
+        run: >-
+          "$CONDA/bin/conda" create -y -p /tmp/kube --override-channels -c conda-forge
+          kubernetes-{server,node,client}=1.34.3 coredns
+      - uses: ./.github/actions/make
+        with:
+          args: test-deploy-${{ matrix.part }} KUBEADM=/tmp/kube/bin
 
   robustness:
     runs-on: ubuntu-24.04

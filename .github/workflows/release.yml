@@ -44,6 +44,7 @@ jobs:
         run: docker login "${REGISTRY%%/*}" --username "$NAME" --password-stdin <<<"$PASSWORD"
       - name: Allow the user namespace in which the Debian package is tested
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo apt-get update && sudo apt-get install -y mmdebstrap debian-archive-keyring
       - run: make publish
       - name: Publish the files, with this version's section of the changelog
         env:

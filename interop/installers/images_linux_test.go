@@ -34,6 +34,10 @@ var archivesFlag = flag.String("images", "",
 const (
 	nativeImage = "kvorum"
 	kvorumImage = "kvorum-etcd"
+	// These two are available only with -images, from "make images-all".
+	shellImage   = "kvorum-etcd-shell"
+	bitnamiImage = "kvorum-bitnami-etcd"
+
 	etcd35Image = "etcd-3.5"
 	etcd36Image = "etcd-3.6"
 	etcd37Image = "etcd-3.7"
@@ -80,6 +84,27 @@ type imageConfig struct {
 	Healthcheck          struct{ Test []string }
 }
 
+func findArchives(dir, image string) []string {
+	found, _ := filepath.Glob(filepath.Join(dir, image+"-[0-9]*-"+runtime.GOARCH+".tar"))
+	return found
+}
+
+// ownImages lists the available images of Kvorum.
+func ownImages() []string {
+	if len(findArchives(*archivesFlag, shellImage)) > 0 {
+		return []string{nativeImage, kvorumImage, shellImage, bitnamiImage}
+	}
+	return []string{nativeImage, kvorumImage}
+}
+
+// isolatedWithShell is like isolated, for a test of the images that have a shell.
+func isolatedWithShell(t *testing.T) bool {
+	if !slices.Contains(ownImages(), shellImage) {
+		t.Skip(`run "make test-deploy-shell"`)
+	}
+	return isolated(t)
+}
+
 // unpackImages creates a root file system dir/NAME and a configuration dir/NAME.json per image.
 func unpackImages(dir string) error {
 	b, err := programs.Default()
@@ -94,8 +119,8 @@ func unpackImages(dir string) error {
 		}
 		defer os.RemoveAll(archives)
 	}
-	for _, name := range []string{nativeImage, kvorumImage} {
-		found, _ := filepath.Glob(filepath.Join(archives, name+"-[0-9]*-"+runtime.GOARCH+".tar"))
+	for _, name := range ownImages() {
+		found := findArchives(archives, name)
 		if len(found) != 1 {
 			return fmt.Errorf("expected one archive of %s in %s, found %q", name, archives, found)
 		}
@@ -266,13 +291,22 @@ func TestImages(t *testing.T) {
 	m := newSite(t).machines[0]
 	_, native := loadImage(t, nativeImage)
 	m.makeDir("/data", 65532)
-	m.start(container{image: nativeImage, mounts: []string{"/data"}})
+	m.start(container{image: nativeImage, mounts: []string{"/data"}, env: []string{
+		// The health check knows none of these.
+		"KVORUM_LISTEN_CLIENT_URLS=https://127.0.0.1:3379", "KVORUM_AUTO_TLS=true",
+		"KVORUM_INITIAL_ROOT_PASSWORD=secret",
+	}})
 	m.site.Until("the health check", func(context.Context) error {
 		_, err := m.tryRun(container{image: nativeImage, command: native.Healthcheck.Test[1:]})
 		return err
 	})
 	if !m.exists("/data/IDENTITY") {
 		t.Error("the member does not keep its data in /data")
+	}
+	m.stop()
+	check := container{image: nativeImage, command: native.Healthcheck.Test[1:]}
+	if _, err := m.tryRun(check); err == nil {
+		t.Error("the health check passes without a member")
 	}
 
 	image, config := loadImage(t, kvorumImage)

@@ -32,7 +32,7 @@ const (
 	keyPrefix    = "/test/"
 )
 
-// site is three machines. Their members run in containers, which the installers define, so the
+// site is a few machines. Their members run in containers, which the installers define, so the
 // harness provides only the clients, their credentials and the waits.
 type site struct {
 	*harness.Cluster
@@ -48,19 +48,22 @@ type site struct {
 	keys int
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T) *site { return newSiteOf(t, 1, 3) }
+
+// newSiteOf returns a site whose machines are numbered from first.
+func newSiteOf(t *testing.T, first, count int) *site {
 	c := &site{configs: map[string]imageConfig{}}
 	c.Cluster = harness.NewCluster(t, harness.Config{Program: []string{}, Poll: poll})
 	images := map[string]fakekubelet.Image{}
-	for _, name := range []string{nativeImage, kvorumImage, etcd35Image, etcd36Image, etcd37Image} {
+	for _, name := range append(ownImages(), etcd35Image, etcd36Image, etcd37Image) {
 		images[name], c.configs[name] = loadImage(t, name)
 	}
 	var err error
 	c.node, err = fakekubelet.NewNode(filepath.Join(c.Dir, "pods"), images)
 	must(t, err)
 	addresses := map[string][]netip.Addr{}
-	for i := range 3 {
-		m := &machine{t: t, site: c, name: fmt.Sprintf("node-%d", i+1)}
+	for i := range count {
+		m := &machine{t: t, site: c, name: fmt.Sprintf("node-%d", first+i)}
 		m.host, err = c.node.NewHost()
 		must(t, err)
 		m.ip, m.root = m.host.Address.String(), filepath.Join(c.Dir, m.name)

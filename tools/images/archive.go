@@ -78,7 +78,8 @@ func (img image) writeArchive(w io.Writer) error {
 		{path: blobPath(manifest.Config.Digest), data: config},
 	}
 	docker := tarball.Descriptor{
-		Config: blobPath(manifest.Config.Digest), RepoTags: []string{img.reference},
+		Config:   blobPath(manifest.Config.Digest),
+		RepoTags: append([]string{img.reference}, img.aliases...),
 	}
 	for _, l := range manifest.Layers {
 		data, err := img.readLayer(l.Digest)

@@ -31,11 +31,20 @@ type inputs struct{ root, dist, version, arch string }
 type image struct {
 	v1.Image
 	reference string
+	// aliases are further names. Only manifest.json has them: Podman loads no index with several.
+	aliases []string
 }
 
 // build assembles an image of two layers: the base files, which all images share, and the programs.
 func (d definition) build(in inputs) (image, error) {
 	files := slices.Clone(d.files)
+	if d.shell != nil {
+		shell, err := d.shell(in)
+		if err != nil {
+			return image{}, err
+		}
+		files = append(files, shell...)
+	}
 	var built []*buildinfo.BuildInfo
 	for _, p := range d.programs {
 		data, info, err := readProgram(filepath.Join(in.dist, p.name+"-linux-"+in.arch), in.arch)
@@ -59,11 +68,12 @@ func (d definition) build(in inputs) (image, error) {
 		return image{}, err
 	}
 	img, err := assemble(config, base, files)
-	tag := in.version
-	if d.etcdTag {
-		tag = etcdTag(built[len(built)-1].Main.Version, in.version)
+	name := d.repository + ":"
+	if !d.etcdTag {
+		return image{Image: img, reference: name + in.version}, err
 	}
-	return image{img, d.repository + ":" + tag}, err
+	etcd := built[len(built)-1].Main.Version
+	return image{img, name + etcdTag(etcd, in.version), []string{name + etcd}}, err
 }
 
 // etcdTag returns a semantic version such as 3.7.3-kvorum.0.2.0. It sorts after Kubernetes' builds

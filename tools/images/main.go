@@ -19,7 +19,8 @@ func main() {
 	dist := flag.String("dist", "../dist", "input directory with NAME-linux-ARCH for kvorum, "+
 		"kvorum-elector, etcdctl and etcdutl; output goes to its images/ subdirectory")
 	platforms := flag.String("platforms", "linux/amd64", "space-separated platforms")
-	only := flag.String("only", "", "comma-separated images to build (default all)")
+	only := flag.String("only", "",
+		"comma-separated images to build, or all (default those without a shell)")
 	flag.Parse()
 	if err := run(*root, *dist, strings.Fields(*platforms), *only); err != nil {
 		fmt.Fprintln(os.Stderr, "images:", err)
@@ -65,14 +66,16 @@ func run(root, dist string, platforms []string, only string) error {
 }
 
 func selectImages(only string) (selected []definition, err error) {
-	if only == "" {
-		return definitions, nil
+	if only == "" || only == "all" {
+		return slices.DeleteFunc(slices.Clone(definitions), func(d definition) bool {
+			return d.shell != nil && only == ""
+		}), nil
 	}
 	for name := range strings.SplitSeq(only, ",") {
 		i := slices.IndexFunc(definitions, func(d definition) bool { return d.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("unknown image %q: expected kvorum, kvorum-etcd or "+
-				"kvorum-elector", name)
+			return nil, fmt.Errorf("unknown image %q: expected kvorum, kvorum-etcd, "+
+				"kvorum-etcd-shell, kvorum-bitnami-etcd or kvorum-elector", name)
 		}
 		selected = append(selected, definitions[i])
 	}

@@ -1,0 +1,3 @@
+#!/bin/sh
+# The probe of the charts and of compose files.
+exec kvorum check container --ready

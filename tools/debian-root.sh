@@ -1,0 +1,37 @@
+#!/bin/sh
+# Creates a Debian root file system with mmdebstrap, unless DIRECTORY exists.
+#
+#   debian-root.sh shell DIRECTORY ARCH   static Bash and BusyBox, for the images with a shell
+#   debian-root.sh systemd DIRECTORY      a machine for systemd-nspawn; needs root
+#   debian-root.sh guest DIRECTORY        disk, kernel and initrd of a guest with Docker; needs root
+set -eu
+kind=$1 dir=$2
+[ ! -e "$dir" ] || exit 0
+command -v mmdebstrap >/dev/null ||
+	{ echo 'mmdebstrap is missing: run "apt install mmdebstrap debian-archive-keyring"' >&2; exit 1; }
+mkdir -p "$(dirname "$dir")"
+work=$(mktemp -d "$dir.XXXXXX")
+trap 'rm -rf --one-file-system "$work"' EXIT
+
+case $kind in
+shell)
+	mmdebstrap --mode=chrootless --variant=extract --arch="$3" --skip=check/qemu \
+		--include=bash-static,busybox-static trixie "$work/out"
+	;;
+systemd) # later releases do not boot on a host with cgroup v1
+	mmdebstrap --variant=essential --include=systemd-sysv,dbus bookworm "$work/out"
+	;;
+guest)
+	mmdebstrap --variant=essential --include=systemd-sysv,dbus,udev,linux-image-cloud-amd64 \
+		--include=docker.io,docker-cli,docker-compose,containernetworking-plugins \
+		--include=curl,iproute2,conntrack,busybox-static trixie "$work/root"
+	mkdir "$work/out"
+	cp -L "$work/root/vmlinuz" "$work/root/initrd.img" "$work/out"
+	mkfs.ext4 -q -d "$work/root" "$work/out/disk" 16G
+	;;
+*)
+	echo "unknown kind $kind: expected shell, systemd or guest" >&2
+	exit 2
+	;;
+esac
+mv "$work/out" "$dir"
