@@ -296,6 +296,10 @@ test-kube-quota: build $(KUBE) ## fill the quota of a custom resource, and delet
 	cd kubernetes && $(GO) test ./cluster -run TestFullQuota -count=1 -v -args \
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin
 
+test-tenants: $(KUBE) ## take TENANTS (100) logical clusters through an upgrade, new disks and a lost machine
+	cd interop && $(GO) test ./tenants -run TestFleet -count=1 -timeout 60m -v -args \
+	  -tenants=$(or $(TENANTS),100) -kube-apiserver=$(KUBE)/kube-apiserver
+
 test-kube-logical: build $(KUBE) ## run two API servers on logical clusters, and move one under load
 	cd kubernetes && $(GO) test ./cluster -run TestLogicalClusters -count=1 -v -args \
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin

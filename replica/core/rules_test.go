@@ -435,8 +435,8 @@ func TestChangeOutlastsAFailedTransfer(t *testing.T) {
 	w := ledByOne(t, 3)
 	leader := w.members[0]
 	w.cut[2] = true
-	w.step(leader, TransferLeadership{To: 2},
-		Reconfigure{Change: group.Reconfiguration{If: 1, Learn: ids{4}}})
+	leader.core.node.TransferLeader(2) // the target has responded just before
+	w.step(leader, Reconfigure{Change: group.Reconfiguration{If: 1, Learn: ids{4}}})
 	if _, sent := leader.core.OwnChange(); sent {
 		t.Error("a change that Raft dropped counts as sent")
 	}
