@@ -19,6 +19,7 @@ type historyState struct {
 	// beforeOwn is the end of the leader's log at a time when this boot had proposed nothing.
 	beforeOwn history.Point
 	atStart   history.Point // the end of the local log when this boot began
+	backfill  backfillState
 }
 
 // History returns the tracker of the member's history.
@@ -58,7 +59,13 @@ func (l *Loop) receive(from group.MemberID, messages []*raftpb.Message) error {
 			}
 			accepted = messages[i:i]
 		}
-		if l.screen(from, m) {
+		switch {
+		case !l.screen(from, m):
+		case history.IsBackfillRequest(m):
+			l.serveBackfill(from, m)
+		case history.IsBackfill(m):
+			l.events = append(l.events, core.Receive{Messages: forRaft(m)})
+		default:
 			accepted = append(accepted, m)
 		}
 	}
@@ -68,6 +75,9 @@ func (l *Loop) receive(from group.MemberID, messages []*raftpb.Message) error {
 
 // screen reports whether m may be passed to the Core.
 func (l *Loop) screen(from group.MemberID, m *raftpb.Message) bool {
+	if history.IsBackfill(m) && l.core.Status().Leader != 0 {
+		return false
+	}
 	var term group.Term
 	if history.HasHistory(m) {
 		term = l.core.Status().Term
@@ -82,7 +92,8 @@ func (l *Loop) screen(from group.MemberID, m *raftpb.Message) bool {
 			l.histories.beforeOwn = l.history.LeadersLast()
 		}
 	}
-	return accept
+	wins := m.GetType() == raftpb.MsgPreVoteResp && !m.GetReject()
+	return accept && (!wins || l.awaitedMember() == 0)
 }
 
 // reportCommitted passes an entry that is known to be committed to the Core, in the two cases in
@@ -114,6 +125,7 @@ func (l *Loop) tickHistory() {
 		l.cfg.Logger.Warn("a peer has committed entries that this member lacks; waiting for a "+
 			"leader that has them", "term", h.reported.Term, "index", h.reported.Index)
 	}
+	l.tickBackfill()
 }
 
 // trackLog updates the history with the effects of a step. The error wraps core.ErrWiped.

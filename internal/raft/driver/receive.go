@@ -99,7 +99,7 @@ func (l *Loop) stepSnapshot(item Item) error {
 		item.settle()
 		return nil
 	}
-	fx, err := l.core.Step(core.Receive{Messages: []*raftpb.Message{item.received}})
+	fx, err := l.core.Step(core.Receive{Messages: forRaft(item.received)})
 	if err != nil {
 		return err
 	}

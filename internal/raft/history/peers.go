@@ -32,13 +32,16 @@ const ConflictTimeout = 5 * time.Second
 type peer struct {
 	stamp uint64 // of its latest message
 	older bool   // its latest message had no stamp, so it runs an older release
-	// committed is the last entry that it has committed, if its history does not conflict.
-	committed Point
-	helloSent bool // since the last tick
+	heard uint64 // Tracker.received as of its latest message or handshake, or 0
+	// These are the last entries that it has committed and logged, unless its history conflicts.
+	committed, last Point
+	helloSent       bool // since the last tick
 
 	conflict *Conflict
 	heardAt  time.Time // when conflict was last confirmed
 }
+
+func (p *peer) record(h History) { p.committed, p.last = h.LastCommitted(), h.Last() }
 
 // Conflict describes a peer whose history conflicts with that of this member.
 type Conflict struct {
@@ -78,7 +81,7 @@ func (t *Tracker) Stamp(to group.MemberID, messages ...*raftpb.Message) {
 	agreed := p.stamp == *t.stamp && p.stamp != unknownStamp
 	for _, m := range messages {
 		m.Vote = t.stamp
-		if needsHistory(m.GetType()) || !agreed && !p.older {
+		if needsHistory(m) || !agreed && !p.older {
 			if t.attachment == nil {
 				t.attachment = []*raftpb.Message{{Context: t.own.Encode()}}
 			}
@@ -89,13 +92,13 @@ func (t *Tracker) Stamp(to group.MemberID, messages ...*raftpb.Message) {
 
 // needsHistory reports whether a message always carries its sender's History. A voter needs the
 // commit index of its peers, and the receiver of a snapshot needs the epochs that it covers.
-func needsHistory(t raftpb.MessageType) bool {
-	switch t {
+func needsHistory(m *raftpb.Message) bool {
+	switch m.GetType() {
 	case raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgVote, raftpb.MsgVoteResp,
 		raftpb.MsgSnap, hello:
 		return true
 	}
-	return false
+	return IsBackfill(m)
 }
 
 // HasHistory reports whether m carries a History. Raft must have processed all earlier messages
@@ -109,7 +112,7 @@ func (t *Tracker) Screen(
 ) (accept bool, reply *raftpb.Message) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.peerLocked(from)
+	p := t.senderLocked(from)
 	p.stamp, p.older = m.GetVote(), m.GetVote() == 0
 	switch {
 	case HasHistory(m):
@@ -143,7 +146,7 @@ func (t *Tracker) screenHistoryLocked(
 	if t.compareLocked(from, theirs, leads) != nil {
 		return false
 	}
-	if t.peers[from].committed = theirs.LastCommitted(); leads {
+	if t.peers[from].record(theirs); leads {
 		if t.leader = theirs; t.learnLocked() {
 			t.saveLocked()
 		}
@@ -190,7 +193,8 @@ func (t *Tracker) compareLocked(from group.MemberID, theirs History, leads bool)
 			"peer", from.String(), "local", c.Local.String(), "remote", theirs.String(),
 			"cause", c.Cause())
 	}
-	p.conflict, p.heardAt, p.committed = c, t.cfg.Now(), Point{}
+	p.conflict, p.heardAt = c, t.cfg.Now()
+	t.senderLocked(from).record(History{})
 	return c
 }
 
@@ -198,7 +202,7 @@ func (t *Tracker) compareLocked(from group.MemberID, theirs History, leads bool)
 func (t *Tracker) Admitted(from group.MemberID, theirs History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.peerLocked(from).committed = theirs.LastCommitted()
+	t.senderLocked(from).record(theirs)
 }
 
 // Conflicts returns the current conflicts, sorted by peer.
@@ -241,6 +245,14 @@ func (t *Tracker) Tick(config group.Configuration) {
 			delete(t.peers, id)
 		}
 	}
+}
+
+// senderLocked returns a peer that has just been heard from.
+func (t *Tracker) senderLocked(id group.MemberID) *peer {
+	p := t.peerLocked(id)
+	t.received++
+	p.heard = t.received
+	return p
 }
 
 func (t *Tracker) peerLocked(id group.MemberID) *peer {

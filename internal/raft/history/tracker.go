@@ -41,6 +41,7 @@ type Tracker struct {
 	// attachment is own as it is attached to messages, or nil if own has changed since.
 	attachment []*raftpb.Message
 	peers      map[group.MemberID]*peer
+	received   uint64 // counts messages and handshakes
 }
 
 // NewTracker returns a Tracker. It does not save the initial History.

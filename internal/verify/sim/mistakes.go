@@ -37,12 +37,14 @@ const (
 	mistakeForce
 	mistakeRevertWitness
 	mistakeKinds
+	// mistakeDemote prepares a run, and is never drawn.
+	mistakeDemote = mistakeKinds
 )
 
-var mistakeNames = [mistakeKinds]string{
+var mistakeNames = [...]string{
 	"start", "stop", "kill", "cut the power of", "isolate", "reconnect", "copy the disk of",
 	"restart with a copy", "restart with an empty disk", "restart with the previous disk",
-	"swap the disks of", "force a new cluster on", "revert the witness to a copy from",
+	"swap the disks of", "force a new cluster on", "revert the witness to a copy from", "demote",
 }
 
 // mistake is one step of a sequence.
@@ -112,12 +114,21 @@ func runMistakes(seed uint64, o Options) RunResult {
 	}
 	realStore := (rng.IntN(16) == 0 && o.Store == StoreDrawn || o.Store == StoreReal) && !witness
 	steps := drawMistakes(rng, members, witness)
+	images := seed%scenarioPeriod == imagesScenario && members > 2 && !witness
+	if images {
+		steps = drawImages(rng, members)
+	}
+	if images && rng.IntN(3) != 0 || seed%scenarioPeriod == learnerScenario && members > 2 {
+		steps = slices.Insert(steps, 0,
+			mistake{kind: mistakeDemote, machines: []group.MemberID{1}, then: 5 * time.Second})
+	}
 	run := func(steps []mistake, log *slog.Logger) *site {
 		defer seedProcess(seed)()
 		s := newSite(seed, members, witness && members > 1, realStore)
 		if log != nil {
 			s.log = log
 		}
+		s.oracle.images = images
 		s.run(steps)
 		return s
 	}
@@ -141,7 +152,7 @@ func runMistakes(seed uint64, o Options) RunResult {
 	if s.err == nil {
 		return r
 	}
-	for i := len(steps) - 1; i >= 0; i-- {
+	for i := len(steps) - 1; i >= 0 && !images; i-- { // a partial restore may conflict
 		shorter := slices.Delete(slices.Clone(steps), i, i+1)
 		if again := run(shorter, nil); again.err != nil {
 			steps, s = shorter, again
@@ -236,7 +247,7 @@ func (s *site) run(steps []mistake) {
 
 // commit executes a step.
 func (s *site) commit(step mistake) {
-	if step.kind >= mistakeRevert {
+	if step.kind >= mistakeRevert && step.kind != mistakeDemote {
 		s.counts[Mistakes]++
 		s.oracle.note(step.kind)
 	}
@@ -302,6 +313,8 @@ func (s *site) commitOn(m *machine, step mistake) {
 			m.previous = m.previous[:n-1]
 			replace(next)
 		}
+	case mistakeDemote:
+		s.demote(m)
 	case mistakeForce:
 		s.halt(m, disk.KeepAll)
 		m.mounted.force = m.mounted.used

@@ -21,6 +21,7 @@ import (
 //     forked from that member's in an earlier election. Rules 1 and 5 then cover the conflict.
 //  4. Autopilot would replace only data that the leader has.
 //  5. In the end, either a conflict is reported, or a quorum serves every member's keys.
+//  6. Machine images of one history that boot within a few seconds do not conflict.
 //
 // A disk is known to have committed an entry once its process has had commitSaveTime to record
 // that. docs/concepts/guarantees.md lists this exception.
@@ -30,6 +31,8 @@ type oracle struct {
 	before map[string]string
 	// changedAt is the time of the last start, stop or change of the network.
 	changedAt time.Duration
+	// images is set if the steps are those of drawImages.
+	images bool
 	// The mistakes so far.
 	diskChanged, forced, witnessChanged bool
 	lastAcknowledged                    time.Duration
@@ -236,7 +239,9 @@ func (o *oracle) checkReplacement(p, other *process) {
 func (o *oracle) checkOutcome() {
 	s, running := o.s, o.running()
 	if o.anyConflict() {
-		s.counts[Conflicts]++
+		if s.counts[Conflicts]++; o.images {
+			s.fail("members that were restored from images of one history are in conflict")
+		}
 		return
 	}
 	if o.forced {
