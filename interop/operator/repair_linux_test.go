@@ -134,7 +134,8 @@ func (r *runner) rejoin(m, kept int) {
 		if len(done) > 0 {
 			mustRepair(fmt.Errorf("member replace did not wait for the member: %v", <-done))
 		}
-		if r.observe(only(kept))[0].learners == 0 {
+		// etcd's member list shows a learner that is promoted automatically as a voter.
+		if len(r.observe(only(kept))[0].names) <= len(view.names) {
 			return errors.New("member replace has not added a learner")
 		}
 		return nil
