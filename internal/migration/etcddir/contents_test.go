@@ -200,6 +200,18 @@ func TestCorruptSnapshotFile(t *testing.T) {
 	}
 }
 
+func TestOversizedSnapshotFile(t *testing.T) {
+	d := newTestDirectory(t)
+	d.snapshot("")
+	err := os.Truncate(filepath.Join(d.path, memberDir, snapshotName), maxV2SnapshotBytes+1)
+	if err == nil {
+		_, err = d.open()
+	}
+	if !errors.Is(err, ErrUnsupported) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func FuzzV2(f *testing.F) {
 	f.Add(append(text(2, "PUT"), text(3, "/0/members/7/attributes")...))
 	f.Add([]byte(`{"Root":{"Children":{"0":{"Children":{"members":{"Children":{"7":null}}}}}}}`))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"os"
 	"path"
 	"slices"
@@ -17,7 +16,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/bounded"
 )
+
+// maxV2SnapshotBytes limits a *.snap file, which is decoded in memory. Without keys of the v2 API,
+// it has a few kilobytes.
+const maxV2SnapshotBytes = 128 << 20
 
 // v2Snapshot is a *.snap file: etcd's v2 store and Raft configuration at one log entry.
 type v2Snapshot struct {
@@ -59,14 +63,14 @@ func (d *Directory) readV2Snapshot() (*v2Snapshot, error) {
 			break
 		}
 		name := d.fs.PathJoin(d.snap, snapRecord.fileName())
-		f, err := d.fs.Open(name)
-		if errors.Is(err, os.ErrNotExist) {
+		data, err := d.readSnapshotFile(name)
+		switch {
+		case errors.Is(err, os.ErrNotExist):
 			continue
-		} else if err != nil {
-			return nil, err
-		}
-		data, err := io.ReadAll(f)
-		if err := errors.Join(err, f.Close()); err != nil {
+		case errors.Is(err, ErrUnsupported):
+			corruption = err
+			continue
+		case err != nil:
 			return nil, fmt.Errorf("failed to read %s: %w", name, err)
 		}
 		s, err := decodeV2Snapshot(data)
@@ -82,6 +86,20 @@ func (d *Directory) readV2Snapshot() (*v2Snapshot, error) {
 		return nil, nil
 	}
 	return nil, corruption
+}
+
+func (d *Directory) readSnapshotFile(name string) ([]byte, error) {
+	f, err := d.fs.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.Size() > maxV2SnapshotBytes {
+		return nil, fmt.Errorf("%w: %s is larger than %d MiB, so it holds v2 keys or is corrupt: "+
+			"delete the v2 keys, run etcd with --snapshot-count 1 until it has written a new "+
+			"file, and retry", ErrUnsupported, name, maxV2SnapshotBytes>>20)
+	}
+	return bounded.ReadAll(f, maxV2SnapshotBytes)
 }
 
 func decodeV2Snapshot(file []byte) (*v2Snapshot, error) {
