@@ -9,23 +9,27 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
 )
 
 // verboseTLSCredentials adds detail to TLS handshake errors. On a hostname mismatch it lists the
 // names in the member's certificate, which crypto/tls omits when dialing an IP address. It also
 // identifies connections that were closed during the handshake.
 //
-// Package errhint matches the texts of these errors.
+// gRPC passes on only the text of these errors, so the last one is also kept in failure.
 type verboseTLSCredentials struct {
 	credentials.TransportCredentials
+	failure *atomic.Pointer[error]
 }
 
 func (c verboseTLSCredentials) ClientHandshake(
 	ctx context.Context, authority string, conn net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	secured, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, conn)
+	c.failure.Store(new(err))
 	if wrong := (x509.HostnameError{}); errors.As(err, &wrong) {
 		err = hostnameError(wrong)
 	} else if isConnClosed(err) {
@@ -35,8 +39,17 @@ func (c verboseTLSCredentials) ClientHandshake(
 }
 
 func (c verboseTLSCredentials) Clone() credentials.TransportCredentials {
-	return verboseTLSCredentials{c.TransportCredentials.Clone()}
+	return verboseTLSCredentials{c.TransportCredentials.Clone(), c.failure}
 }
+
+// handshakeError is the status of a request, and unwraps to the error of the TLS handshake too.
+type handshakeError struct {
+	error
+	handshake error
+}
+
+func (e handshakeError) GRPCStatus() *status.Status { return status.Convert(e.error) }
+func (e handshakeError) Unwrap() []error            { return []error{e.error, e.handshake} }
 
 // isConnClosed reports whether the peer closed the connection without sending a TLS alert.
 func isConnClosed(err error) bool {

@@ -81,10 +81,17 @@ type member struct {
 	endpoint string
 	tls      bool
 	conn     *grpc.ClientConn
+	// handshake is the result of the TLS handshake in the last attempt to connect, or nil.
+	handshake *atomic.Pointer[error]
 }
 
 // cause returns err as the reason why m could not be reached.
-func (m member) cause(err error) Cause { return Cause{Endpoint: m.endpoint, TLS: m.tls, Err: err} }
+func (m member) cause(err error) Cause {
+	if last := m.handshake.Load(); last != nil && *last != nil {
+		err = handshakeError{err, *last}
+	}
+	return Cause{Endpoint: m.endpoint, TLS: m.tls, Err: err}
+}
 
 // Open validates cfg and returns a client. It does not block: connections are established on first
 // use.
@@ -102,18 +109,19 @@ func Open(cfg Config) (*Client, error) {
 	}
 	c := &Client{hasUser: cfg.credentials != nil}
 	for _, endpoint := range cfg.Endpoints {
-		conn, err := dial(endpoint, cfg)
+		handshake := new(atomic.Pointer[error])
+		conn, err := dial(endpoint, cfg, handshake)
 		if err != nil {
 			_ = c.Close()
 			return nil, fmt.Errorf("open client: %w", err)
 		}
 		t, _ := parseTarget(endpoint) // already validated by dial
-		c.members = append(c.members, member{endpoint: endpoint, tls: t.tls(cfg), conn: conn})
+		c.members = append(c.members, member{endpoint, t.tls(cfg), conn, handshake})
 	}
 	return c, nil
 }
 
-func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
+func dial(endpoint string, cfg Config, handshake *atomic.Pointer[error]) (*grpc.ClientConn, error) {
 	t, err := parseTarget(endpoint)
 	if err != nil {
 		return nil, err
@@ -124,7 +132,7 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 		return nil, fmt.Errorf("endpoint %q requires TLS, but no TLS configuration is set",
 			endpoint)
 	case t.tls(cfg):
-		creds = verboseTLSCredentials{credentials.NewTLS(cfg.TLS)}
+		creds = verboseTLSCredentials{credentials.NewTLS(cfg.TLS), handshake}
 	}
 	agent := memberspb.UserAgentDirect
 	if len(cfg.Endpoints) > 1 {
@@ -153,7 +161,9 @@ func dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dnscache.Dial(ctx, new(net.Dialer), t.network, address)
-			if err == nil && cfg.OnTraffic != nil {
+			if err != nil {
+				handshake.Store(nil)
+			} else if cfg.OnTraffic != nil {
 				conn = &observedConn{Conn: conn, onTraffic: cfg.OnTraffic}
 			}
 			return conn, err

@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 )
@@ -16,7 +17,7 @@ func Dial(endpoint string, cfg Config) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
-	conn, err := dial(endpoint, cfg)
+	conn, err := dial(endpoint, cfg, new(atomic.Pointer[error]))
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}

@@ -27,6 +27,7 @@ type Cause struct {
 	Endpoint string
 	// TLS reports whether the connection attempt used TLS.
 	TLS bool
+	// Err is a gRPC status. If a TLS handshake has failed, errors.As also finds that error.
 	Err error
 }
 

@@ -1,7 +1,11 @@
 package errhint
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"io"
+	"net"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -10,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
 // requestHints maps etcd errors that any request can return to remedies. The hints for membership
@@ -103,38 +108,54 @@ var requestHints = []struct {
 		"send the request to a voting member: see kvorum member list"},
 }
 
-// transportHints maps connection errors to remedies, by a substring of the error and by whether the
-// connection used TLS. The first match applies.
+// handshakeHints maps the errors of a TLS handshake to remedies. The first match applies.
+var handshakeHints = []struct {
+	matches func(error) bool
+	hint    string
+}{
+	{is(tlsconfig.ErrExpired), "renew the certificate, or pass a valid one with --cert and --key"},
+	{
+		as(func(e x509.HostnameError) bool {
+			return len(e.Certificate.DNSNames)+len(e.Certificate.IPAddresses) == 0
+		}),
+		"the member's certificate must list its address as a SAN (--insecure-skip-tls-verify " +
+			"disables verification)",
+	},
+	{as[x509.HostnameError](nil), "use a name from the member's certificate in --endpoints"},
+	{
+		as(func(e x509.CertificateInvalidError) bool { return e.Reason == x509.Expired }),
+		"renew the member's certificate, or correct this machine's clock",
+	},
+	{
+		as[*tls.CertificateVerificationError](nil),
+		"pass the CA certificate with --cacert FILE; it must be the CA that signed the member's " +
+			"certificate (--insecure-skip-tls-verify disables verification)",
+	},
+	{as(net.Error.Timeout), unresponsiveHint},
+	{is(net.ErrClosed), unresponsiveHint},
+	{as[tls.RecordHeaderError](nil), plaintextHint},
+	{is(io.EOF), plaintextHint},
+	{as(func(e *net.OpError) bool { return e.Op == "read" || e.Op == "write" }), plaintextHint},
+}
+
+func is(target error) func(error) bool {
+	return func(err error) bool { return errors.Is(err, target) }
+}
+
+// as matches the errors of one type that meet a condition, which may be nil.
+func as[E error](condition func(E) bool) func(error) bool {
+	return func(err error) bool {
+		e, found := errors.AsType[E](err)
+		return found && (condition == nil || condition(e))
+	}
+}
+
+// transportHints is like handshakeHints for later errors, of which gRPC passes on only the text.
 var transportHints = []struct {
 	tls        bool
 	part, hint string
 }{
-	{
-		true, "first record does not look like a TLS handshake",
-		"this endpoint does not use TLS: use http://",
-	},
-	{true, "the client certificate ", "renew the certificate, or pass a valid one with --cert " +
-		"and --key"},
-	{true, "connection closed during the TLS handshake",
-		"this endpoint does not use TLS: use http://"},
-	{
-		true, "the server certificate has no subject alternative names",
-		"the member's certificate must list its address as a SAN (--insecure-skip-tls-verify " +
-			"disables verification)",
-	},
-	{true, "the server certificate is valid for",
-		"use a name from the member's certificate in --endpoints"},
-	{
-		true, "certificate has expired or is not yet valid",
-		"renew the member's certificate, or correct this machine's clock",
-	},
-	{
-		true, "failed to verify certificate",
-		"pass the CA certificate with --cacert FILE; it must be the CA that signed the member's " +
-			"certificate (--insecure-skip-tls-verify disables verification)",
-	},
 	{true, closedLocally, unresponsiveHint},
-	{true, "handshake failed: context deadline exceeded", unresponsiveHint},
 	{false, closedLocally, unresponsiveHint},
 	// A member rejects a client certificate only after the client has completed its part of the
 	// handshake and started to write. The client may therefore see only a broken connection.
@@ -148,6 +169,7 @@ var transportHints = []struct {
 }
 
 const (
+	plaintextHint  = "this endpoint does not use TLS: use http://"
 	clientCertHint = "the member may have rejected the client certificate: pass one from a CA " +
 		"that it trusts with --cert FILE and --key FILE; if this is a peer URL, use one of the " +
 		"member's --listen-client-urls instead. A trusted certificate is also rejected if its " +
@@ -179,6 +201,11 @@ func For(err error) string {
 	}
 	if unreachable := (*client.UnreachableError)(nil); errors.As(err, &unreachable) {
 		for _, c := range unreachable.Causes {
+			for _, a := range handshakeHints {
+				if c.TLS && a.matches(c.Err) {
+					return ": " + a.hint
+				}
+			}
 			for _, a := range transportHints {
 				if a.tls == c.TLS && strings.Contains(status.Convert(c.Err).Message(), a.part) {
 					return ": " + a.hint
@@ -251,6 +278,9 @@ func OneLine(text string) string {
 func Texts() []string {
 	out := []string{timeoutHint, quotaHint}
 	for _, a := range requestHints {
+		out = append(out, a.hint)
+	}
+	for _, a := range handshakeHints {
 		out = append(out, a.hint)
 	}
 	for _, a := range transportHints {

@@ -1,6 +1,7 @@
 package errhint
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -33,8 +34,7 @@ func TestEachErrorHasItsHint(t *testing.T) {
 		}
 	}
 	silent := &client.UnreachableError{Causes: []client.Cause{{
-		TLS: true, Err: errors.New("transport: authentication handshake failed: context deadline " +
-			"exceeded"),
+		TLS: true, Err: fmt.Errorf("handshake failed: %w", context.DeadlineExceeded),
 	}}}
 	if got := For(silent); got != ": "+unresponsiveHint ||
 		!strings.Contains(silent.Error(), "(timed out)") {

@@ -4,9 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"time"
 )
+
+// ErrExpired is returned, wrapped, by a handshake for which the client certificate is too old.
+var ErrExpired = errors.New("expired")
 
 // Client returns a function that provides the TLS configuration for each new outgoing connection.
 // It reads all files up front, and its errors name the file.
@@ -32,8 +36,8 @@ func (o Options) Client() (func() *tls.Config, error) {
 			// handshake, and the client would often see only a broken pipe.
 			if err == nil && certificate.Leaf != nil &&
 				time.Now().After(certificate.Leaf.NotAfter) {
-				return nil, fmt.Errorf("the client certificate %s expired at %s: renew it",
-					certFile, certificate.Leaf.NotAfter.Format(time.RFC3339))
+				return nil, fmt.Errorf("the client certificate %s %w at %s: renew it",
+					certFile, ErrExpired, certificate.Leaf.NotAfter.Format(time.RFC3339))
 			}
 			return certificate, err
 		}
