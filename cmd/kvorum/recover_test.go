@@ -202,9 +202,6 @@ func TestRecoverWithWaitingMembers(t *testing.T) {
 	}
 	dir := t.TempDir()
 	a, b, c := startThree(t, dir, func(string) []string { return []string{"--autopilot"} })
-	peerURL := func(s *served) string {
-		return strings.TrimPrefix(s.args[4], "--listen-peer-urls=")
-	}
 	expect(t, 0, c.command("put", "key", "value"))
 	for _, s := range []*served{a, b, c} {
 		s.halt()
@@ -213,7 +210,7 @@ func TestRecoverWithWaitingMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Instead of --join, which fails without a running member, b lists a member that is down.
-	b.args[len(b.args)-1] = fmt.Sprintf("--initial-cluster=b=%s,a=%s", peerURL(b), peerURL(a))
+	b.args[len(b.args)-1] = fmt.Sprintf("--initial-cluster=b=%s,a=%s", b.peerURL(), a.peerURL())
 	b.run(t)
 	for !strings.Contains(runLine(t, "", c.recoverWith("--dry-run")...).out, "for autopilot") {
 		if len(b.result) > 0 || !retry.For(t.Context(), 10*time.Millisecond) {

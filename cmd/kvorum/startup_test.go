@@ -3,8 +3,11 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // newFounders configures members that have each other in --initial-cluster.
@@ -69,6 +72,60 @@ func TestLeftoversDoNotBlockAJoin(t *testing.T) {
 	awaitResult(t, 0, restored.command("put", "key", "restored"), "OK")
 	awaitResult(t, 0, b.command("get", "key"), "restored")
 }
+
+// TestFirstMemberOfAGrownCluster wipes a member whose flags name no peers, without autopilot.
+func TestFirstMemberOfAGrownCluster(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("requires the address 127.0.0.2")
+	}
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, _ := newMember(t, dir, "a")
+	a.args[4] = strings.Replace(a.args[4], "127.0.0.1", "127.0.0.2", 1)
+	a.start(t)
+	b, _ := newMember(t, dir, "b", "--join="+a.client)
+	b.start(t)
+	awaitVoters(t, a.client, 2)
+	a.halt()
+	for attempt := 1; ; attempt++ { // a starved peer can miss the window
+		must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
+		a.run(t)
+		if <-a.result == exitUsage && strings.Contains(a.log.String(), "members are running") {
+			break
+		}
+		if attempt == 5 {
+			t.Fatalf("the member bootstrapped a second cluster:\n%s", a.log)
+		}
+	}
+	a.args = append(a.args, "--initial-cluster-token=another")
+	a.start(t)
+}
+
+// TestJoinIsRetried starts a member while its cluster is down, and then while it has no quorum.
+func TestJoinIsRetried(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	members := newFounders(t, dir, []string{"a", "b"})
+	a, b := members[0], members[1]
+	startFounders(t, a, b)
+	a.halt()
+	b.halt()
+	c, _ := newMember(t, dir, "c", "--join="+a.peerURL())
+	c.run(t)
+	c.log.await(t, "waiting to join a cluster")
+	a.run(t)
+	c.log.await(t, "failed to join the cluster; retrying")
+	b.run(t)
+	awaitVoters(t, a.client, 3)
+}
+
+func (s *served) peerURL() string { return strings.TrimPrefix(s.args[4], "--listen-peer-urls=") }
 
 func TestMemberWithoutDataServesNoStaleRead(t *testing.T) {
 	members := newFounders(t, t.TempDir(), []string{"a", "b"})

@@ -35,7 +35,6 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	if err != nil {
 		failed = slices.Insert(failed, 0, err)
 	}
-	found = s.peerClient().PreferQuorum(ctx, found)
 	running := slices.ContainsFunc(found, func(r bootstrap.ProbeResult) bool {
 		return r.Cluster != nil
 	})
@@ -43,9 +42,9 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 		if f.Evidence = s.observeEvidence(ctx, 0); !running {
 			s.observeOtherPods(ctx, f, found)
 		}
-		if !running && (f.Evidence != "" || f.Silent != "" || s.isClaimed()) {
-			return
-		}
+	}
+	if f.Allowed && !running && (f.Evidence != "" || f.Silent != "" || s.isClaimed()) {
+		return
 	}
 	out, pending, err := s.expect.Step(found, failed)
 	switch {
@@ -78,7 +77,7 @@ func (s *starter) serveCandidate(founder bool) (err error) {
 		OnlyJoins: !founder, HasData: s.disk.Holdings.Intact,
 	})
 	if err == nil {
-		s.listeners.serveCandidate(s.expect, s.Server.Logger)
+		s.listeners.peerStartupMux(s.Server.Logger).Handle("GET "+bootstrap.CandidatePath, s.expect)
 	}
 	return err
 }
@@ -130,8 +129,8 @@ func (e joiner) resolveByDiscovery(ctx context.Context) error {
 			"--discovery-endpoints %s: %w",
 			strings.Join(cfg.Endpoints, ","), err))
 	}
-	e.Server.Logger.Info("discovered the initial members through the discovery service", "discovery-token", d.Token,
-		"initial-cluster", members.String())
+	e.Server.Logger.Info("discovered the initial members through the discovery service",
+		"discovery-token", d.Token, "initial-cluster", members.String())
 	e.Server.InitialCluster = members
 	return nil
 }
@@ -146,8 +145,7 @@ func (e joiner) resolveBySRV(ctx context.Context) error {
 			e.Entry.SRV.Domain, err)
 	}
 	e.Server.Logger.Info("discovered the initial members through DNS SRV records", "domain",
-		e.Entry.SRV.Domain,
-		"initial-cluster", members.String())
+		e.Entry.SRV.Domain, "initial-cluster", members.String())
 	e.Server.InitialCluster, e.Server.NamesUnknown = members, true
 	return nil
 }

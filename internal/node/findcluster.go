@@ -42,9 +42,11 @@ func (e joiner) findCluster(ctx context.Context) (*bootstrap.Cluster, error) {
 		ctx, cancel = context.WithTimeout(ctx, e.Entry.AskMax)
 		defer cancel()
 	}
-	cluster, failed := e.peerClient().FindCluster(ctx, at)
-	if cluster != nil {
-		return cluster, nil
+	found, failed := e.peerClient().ProbeAll(ctx, at)
+	for _, r := range found {
+		if r.Cluster != nil {
+			return r.Cluster, nil
+		}
 	}
 	return nil, cmp.Or(errors.Join(failed...), errors.New("no other member is listed"))
 }

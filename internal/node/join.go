@@ -194,15 +194,8 @@ func (e joiner) ownURLs() []string {
 
 // asJoiner configures the server to join the cluster as the member with the given ID.
 func (e joiner) asJoiner(cluster *bootstrap.Cluster, id uint64, etcd bool) server.Config {
-	j := &server.Join{Cluster: cluster.ID, ID: id, Etcd: etcd}
-	for _, m := range cluster.Members {
-		j.Members = append(j.Members, server.JoinMember{
-			ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
-			IsLearner: m.IsLearner,
-		})
-	}
 	member := e.Server
-	member.Join = j
+	member.Join = &server.Join{Cluster: cluster.ID, ID: id, Members: cluster.Members, Etcd: etcd}
 	return member
 }
 

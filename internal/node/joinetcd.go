@@ -37,9 +37,10 @@ func (e joiner) usesEtcdProtocol(
 	ctx context.Context, cluster *bootstrap.Cluster,
 ) (etcd bool, err error) {
 	var urls []string
+	var members []etcdpeer.Member
 	for _, m := range cluster.Members {
 		if !m.IsAt(e.ownURLs()) {
-			urls = append(urls, m.PeerURLs...)
+			urls, members = append(urls, m.PeerURLs...), append(members, etcdpeer.Member(m))
 		}
 	}
 	client := etcdpeer.NewClient(e.Server.PeerTLS, e.Server.PeerDialer)
@@ -54,15 +55,6 @@ func (e joiner) usesEtcdProtocol(
 	}
 	if !etcd {
 		return false, nil
-	}
-	var members []etcdpeer.Member
-	for _, m := range cluster.Members {
-		if !m.IsAt(e.ownURLs()) {
-			members = append(members, etcdpeer.Member{
-				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
-				IsLearner: m.IsLearner,
-			})
-		}
 	}
 	if err := e.Server.Preflight().CheckJoin(ctx, members); err != nil {
 		return false, &usage.Error{Err: err}

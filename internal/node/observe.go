@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +117,7 @@ func (s *starter) observe(ctx context.Context) observation {
 	default:
 		s.observeListed(ctx, &o)
 	}
-	if s.polls != nil {
+	if o.Replacement.Claimed = s.isClaimed(); s.polls != nil {
 		s.observeReplacement(ctx, &o)
 	}
 	return o
@@ -135,6 +136,12 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 		return
 	}
 	o.Alone, o.Founding.Allowed = len(s.Server.InitialCluster) < 2, !s.Entry.Existing
+	if o.Founding.Allowed && o.Alone && !o.Repairs {
+		if err := s.listenForPeers(ctx); err != nil {
+			o.Cluster = startup.Cluster{Slot: startup.Used, Err: err}
+			return
+		}
+	}
 	if o.Founding.Allowed && o.Repairs {
 		o.Founding.Evidence = s.observeEvidence(ctx, s.initialClusterID())
 		s.polls.setEarlier(s.isClaimed() || o.Founding.Evidence != "")
@@ -197,6 +204,7 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 	if s.disk.State == startup.Removed {
 		position, err := s.peerClient().Position(ctx, cluster.Address())
 		c.History, c.Quorum = position.History, c.Quorum && err == nil
+		c.Dismissed = slices.Contains(position.Removed, s.identity.Member)
 		c.Foreign = cluster.ID != s.identity.Cluster
 	}
 	o.cluster, o.Cluster = cluster, c
@@ -204,14 +212,13 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 
 // isClaimed implements startup.Replacement.Claimed.
 func (s *starter) isClaimed() bool {
-	return s.polls != nil &&
-		(s.polls.claimed.Err() != nil || s.sawUsed && s.disk.State == startup.Empty)
+	return s.sawUsed && s.disk.State == startup.Empty ||
+		s.polls != nil && s.polls.claimed.Err() != nil
 }
 
 // observeReplacement adds what autopilot's polls have reported.
 func (s *starter) observeReplacement(ctx context.Context, o *observation) {
 	r, poll := &o.Replacement, s.polls.decision()
-	r.Claimed = s.isClaimed()
 	s.polls.setEarlier(r.Claimed || o.Founding.Evidence != "")
 	// A leftover of the cluster from before a recovery keeps polling the old addresses.
 	leftover := poll.NoQuorum && o.Cluster.Quorum && o.Cluster.Slot != startup.Used

@@ -89,13 +89,14 @@ func prepareMember(
 	}
 }
 
-// serveHosted reports the logical clusters, which run while this member waits, to "kvorum recover".
-// Without a member ID, the rest of the position is ignored.
+// serveHosted reports to "kvorum recover" whether this member has files, and the logical clusters,
+// which run while it waits.
 func (s *starter) serveHosted() {
-	hosted := s.Server.Hosted
+	hosted, empty := s.Server.Hosted, s.disk.State == startup.Empty
 	s.listeners.peerStartupMux(s.Server.Logger).HandleFunc("GET "+bootstrap.PositionPath,
 		func(w http.ResponseWriter, _ *http.Request) {
-			_ = json.NewEncoder(w).Encode(bootstrap.LogPosition{Clusters: hosted.Positions()})
+			p := bootstrap.LogPosition{Empty: empty, Clusters: hosted.Positions()}
+			_ = json.NewEncoder(w).Encode(p)
 		})
 }
 

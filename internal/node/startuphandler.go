@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
-	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/util/origin"
 )
 
@@ -70,12 +69,6 @@ func (d *startupHandler) close() {
 
 func notRunning(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "the member has not started yet", http.StatusServiceUnavailable)
-}
-
-// serveCandidate serves the discovery endpoint on the peer ports while the member waits for its
-// cluster.
-func (l *listeners) serveCandidate(waiting http.Handler, log *slog.Logger) {
-	l.peerStartupMux(log).Handle("GET "+bootstrap.CandidatePath, waiting)
 }
 
 // peerStartupMux returns the routes that the peer ports serve until the member is running.

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
@@ -23,13 +25,8 @@ type Join struct {
 	Etcd bool
 }
 
-// JoinMember is an entry of the member list. Its fields are those of etcd's Member.
-type JoinMember struct {
-	ID                   uint64
-	Name                 string
-	PeerURLs, ClientURLs []string
-	IsLearner            bool
-}
+// JoinMember is an entry of the member list.
+type JoinMember = bootstrap.Member
 
 // rows returns the members sorted by ID.
 func (j *Join) rows() []store.Member {
@@ -40,12 +37,7 @@ func (j *Join) rows() []store.Member {
 			IsLearner: m.IsLearner,
 		})
 	}
-	slices.SortFunc(out, func(a, b store.Member) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(out, func(a, b store.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return out
 }
 

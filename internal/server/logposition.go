@@ -4,7 +4,7 @@ import "github.com/kvorum/kvorum/internal/cluster/bootstrap"
 
 // LogPosition reports how recent this member's data is. It needs no quorum.
 func (s *Server) LogPosition() bootstrap.LogPosition {
-	log := s.member.LogStatus()
+	log, table := s.member.LogStatus(), s.store.MemberTable()
 	var hosted map[uint64]bootstrap.ClusterPosition
 	if s.cfg.Hosted != nil {
 		hosted = s.cfg.Hosted.Positions()
@@ -14,5 +14,6 @@ func (s *Server) LogPosition() bootstrap.LogPosition {
 		Term: uint64(log.LastTerm), Revision: s.store.Revision(), Clusters: hosted,
 		Corrupt: checkerCluster{s}.IsCorrupt(s.id), History: s.histories.Own(),
 		Damaged: s.store.Damage().Err != nil,
+		Removed: table.RemovedIDs(), Lineage: table.Lineage,
 	}
 }

@@ -58,28 +58,20 @@ func (d *drill) recoverOn(m *harness.Member, flags ...string) {
 // recoverPod follows disaster-recovery.md#recover-pods. The kubelet has already restarted the pods
 // that have lost their volumes.
 func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
-	if !survivor.Running() {
-		d.boot(survivor)
-	}
-	d.await(survivor.Name+" is live", func(ctx context.Context) error {
-		_, err := survivor.Get(ctx, "/livez")
-		return err
-	})
-	for _, m := range d.Others(survivor) {
-		if d.has(autopilot) {
+	for _, m := range append([]*harness.Member{survivor}, d.Others(survivor)...) {
+		if !m.Running() {
 			d.boot(m)
-		} else {
-			m.RunToExit() // it stays in CrashLoopBackOff during the recovery
 		}
+		d.await(m.Name+" is live", func(ctx context.Context) error {
+			_, err := m.Get(ctx, "/livez")
+			return err
+		})
 	}
 	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID()), "--all"}, flags...)
-	d.awaitCommand(append(command, "--dry-run")...) // a former leader first has to step down
+	d.run(append(command, "--dry-run")...)
 	d.run(append(command, "--fence", "--at-restart", "--yes")...)
 	d.stop(survivor)
 	d.start(survivor)
-	if !d.has(autopilot) {
-		d.boot(d.Others(survivor)...)
-	}
 	d.awaitReady(d.Members...)
 }
 

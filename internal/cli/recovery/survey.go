@@ -405,6 +405,10 @@ func (s *Source) query(
 				s.fail(Unusable, fmt.Errorf("waiting for autopilot: %s", waiting.Reason))
 				return ""
 			}
+			if p.Empty {
+				s.fail(Unusable, errors.New("the member is starting with an empty data directory"))
+				return ""
+			}
 		}
 	}
 	s.hasQuorum = s.State == Unknown && hasQuorum(ctx, peers, m)

@@ -141,7 +141,7 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 	p, hosted := machine.clusters[e.ID]
 	switch {
 	case hosted && p.Index != 0:
-		source.State, source.hasQuorum = Running, p.Leader
+		source.State, source.hasQuorum = Running, p.Quorum
 		source.Index, source.Term, source.Revision = p.Index, p.Term, p.Revision
 	case hosted:
 		source.fail(Unknown, errors.New("its member of the logical cluster does not run"))

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // PositionPath is the HTTP path on a peer address that serves the member's LogPosition as JSON.
@@ -27,6 +28,12 @@ type LogPosition struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// History is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
+	// Removed lists the former members, and Lineage identifies the last recovery. Releases up to
+	// 0.3.0 report neither.
+	Removed []group.MemberID `json:"removed,omitempty"`
+	Lineage string           `json:"lineage,omitempty"`
+	// Empty is set, instead of the fields above, by a starting member that has no data.
+	Empty bool `json:"empty,omitempty"`
 	// Clusters describes the logical clusters of which the machine has data, by ID. It is nil for
 	// releases up to 0.3.0.
 	Clusters map[uint64]ClusterPosition `json:"clusters"`
@@ -38,7 +45,8 @@ type ClusterPosition struct {
 	Index    uint64 `json:"index"`
 	Term     uint64 `json:"term"`
 	Revision int64  `json:"revision"`
-	Leader   bool   `json:"leader,omitempty"`
+	// Quorum is set for a leader that a quorum has just confirmed.
+	Quorum bool `json:"quorum,omitempty"`
 }
 
 // Position queries the member at an address. It takes at most ProbeTimeout.

@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -13,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/dnscache"
@@ -25,7 +23,7 @@ const (
 	ProbeTimeout = 2 * time.Second
 	// MaxResponseBytes limits the size of a response.
 	MaxResponseBytes = 1 << 20
-	// stragglerTimeout limits the wait for further members once one without a quorum has responded.
+	// stragglerTimeout limits the wait for further members once a running one has responded.
 	stragglerTimeout = 500 * time.Millisecond
 	// maxConcurrentProbes limits the number of probes in flight.
 	maxConcurrentProbes = 16
@@ -156,13 +154,6 @@ func (c *Candidate) check() error {
 	return nil
 }
 
-// ProbeAll probes all addresses with limited concurrency. It returns the results and the errors in
-// the order of the addresses.
-func (a PeerClient) ProbeAll(ctx context.Context, at []Address) (found []ProbeResult,
-	failed []error) {
-	return a.probeAll(ctx, at, func(ProbeResult) {})
-}
-
 // Confirm returns the current member list if the member that reported c has a quorum, and otherwise
 // c. A member without one may be a leftover of a cluster that has since been recovered.
 func (a PeerClient) Confirm(ctx context.Context, c *Cluster) *Cluster {
@@ -177,68 +168,34 @@ func (a PeerClient) Confirm(ctx context.Context, c *Cluster) *Cluster {
 	return current.Cluster
 }
 
-// PreferQuorum confirms the clusters in found. If any has a quorum, it drops all other results.
-func (a PeerClient) PreferQuorum(ctx context.Context, found []ProbeResult) []ProbeResult {
-	var wait sync.WaitGroup
-	for i, r := range found {
-		if r.Cluster != nil {
-			wait.Go(func() { found[i].Cluster = a.Confirm(ctx, r.Cluster) })
-		}
-	}
-	wait.Wait()
-	confirmed := slices.DeleteFunc(slices.Clone(found), func(r ProbeResult) bool {
-		return r.Cluster == nil || !r.Cluster.Quorum
-	})
-	if len(confirmed) > 0 {
-		return confirmed
-	}
-	return found
-}
-
-// FindCluster is like ProbeAll, but stops at the first member with a quorum. Without one, it
-// returns the first cluster that was reported, or nil and the errors.
-func (a PeerClient) FindCluster(ctx context.Context, at []Address) (*Cluster, []error) {
-	ctx, stop := context.WithCancel(ctx)
+// ProbeAll probes all addresses with limited concurrency, and confirms the clusters that they
+// report. It returns the results and the errors in the order of the addresses. If any member has a
+// quorum, the results of all others are dropped.
+func (a PeerClient) ProbeAll(ctx context.Context, at []Address) (found []ProbeResult,
+	failed []error) {
+	probing, stop := context.WithCancel(ctx)
 	defer stop()
-	probing, stopProbing := context.WithCancel(ctx)
-	defer stopProbing()
-	var first, confirmed atomic.Pointer[Cluster]
-	_, failed := a.probeAll(probing, at, func(answer ProbeResult) {
-		if answer.Cluster == nil {
-			return
-		}
-		if first.CompareAndSwap(nil, answer.Cluster) {
-			time.AfterFunc(stragglerTimeout, stopProbing)
-		}
-		if c := a.Confirm(ctx, answer.Cluster); c.Quorum && confirmed.CompareAndSwap(nil, c) {
-			stop()
-		}
-	})
-	return cmp.Or(confirmed.Load(), first.Load()), failed
-}
-
-// probeAll calls onResult for each result as it arrives, from any goroutine.
-func (a PeerClient) probeAll(
-	ctx context.Context, at []Address, onResult func(ProbeResult),
-) (found []ProbeResult, failed []error) {
-	answers, errs := make([]ProbeResult, len(at)), make([]error, len(at))
+	results, errs := make([]ProbeResult, len(at)), make([]error, len(at))
 	slots := make(chan struct{}, maxConcurrentProbes)
 	var wait sync.WaitGroup
 	for i := range at {
 		wait.Go(func() {
 			slots <- struct{}{}
-			defer func() { <-slots }()
-			if answers[i], errs[i] = a.Probe(ctx, at[i]); errs[i] == nil {
-				onResult(answers[i])
+			results[i], errs[i] = a.Probe(probing, at[i])
+			if <-slots; results[i].Cluster != nil {
+				time.AfterFunc(stragglerTimeout, stop)
+				results[i].Cluster = a.Confirm(ctx, results[i].Cluster)
 			}
 		})
 	}
 	wait.Wait()
-	for i := range at {
+	hasQuorum := func(r ProbeResult) bool { return r.Cluster != nil && r.Cluster.Quorum }
+	confirmed := slices.ContainsFunc(results, hasQuorum)
+	for i, r := range results {
 		if errs[i] != nil {
 			failed = append(failed, fmt.Errorf("%s: %w", at[i].URL, errs[i]))
-		} else {
-			found = append(found, answers[i])
+		} else if !confirmed || hasQuorum(r) {
+			found = append(found, r)
 		}
 	}
 	return found, failed

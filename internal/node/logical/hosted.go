@@ -1,6 +1,9 @@
 package logical
 
 import (
+	"context"
+	"sync"
+
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica"
@@ -17,9 +20,11 @@ func (m *Machine) Member(cluster uint64) (member *server.Server, restricted bool
 	return in.node.Server(), len(e.ClientNames) > 0
 }
 
-// Positions implements server.Hosted.
+// Positions implements server.Hosted. A leader stays in its role for a while after it has lost its
+// quorum, so each has to confirm a read.
 func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 	all := make(map[uint64]bootstrap.ClusterPosition)
+	leaders := make(map[uint64]*instance)
 	for _, e := range m.view.Load().sorted {
 		var in *instance
 		if r := m.runner(e.ID); r != nil {
@@ -32,10 +37,27 @@ func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 		} else if p := in.node.Server().LogPosition(); p.Index != 0 {
 			all[e.ID] = bootstrap.ClusterPosition{
 				Index: p.Index, Term: p.Term, Revision: p.Revision,
-				Leader: in.Leadership().Role == replica.Leader,
+			}
+			if in.Leadership().Role == replica.Leader {
+				leaders[e.ID] = in
 			}
 		}
 	}
+	ctx, cancel := context.WithTimeout(m.ctx, bootstrap.ProbeTimeout/3)
+	defer cancel()
+	var mu sync.Mutex
+	var reads sync.WaitGroup
+	for id, in := range leaders {
+		reads.Go(func() {
+			err := in.Barrier(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			p := all[id]
+			p.Quorum = err == nil
+			all[id] = p
+		})
+	}
+	reads.Wait()
 	return all
 }
 

@@ -7,15 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file takes the member of a logical cluster through the steps of package startup.
 
 const (
-	// historyReport is the kind of the root's report that returns the history of a member.
+	// historyReport is the kind of the root's report that returns the log position of a member.
 	historyReport = "logical-history"
 	// maxOldDirectories limits the directories of failed members that are kept for one cluster.
 	// Further members are not replaced.
@@ -32,18 +34,18 @@ func (r *runner) start(e *Entry) error {
 	}
 	number := slices.Max(append(numbers, 1))
 	dir := r.files.dataDir(e, number)
-	disk, _ := startup.ObserveDisk(r.files.fs, dir, "", r.failure)
+	disk, id := startup.ObserveDisk(r.files.fs, dir, "", r.failure)
 	if disk.State == startup.Damaged && r.failure.Err == nil {
 		r.fail(disk.Err, false)
 	}
-	facts := r.observe(e, disk, len(numbers))
+	facts := r.observe(e, disk, id.Member, len(numbers))
 	plan := startup.Decide(facts)
 	old := oldFiles{r, dir, plan.Action == startup.Replace && disk.State != startup.Removed}
 	switch {
 	case plan.Action == startup.Refuse:
 		return fmt.Errorf("the member stopped: %w: check the disk, then restart this machine",
 			plan.Err)
-	case plan.Routine && facts.Unwanted && disk.State != startup.Removed:
+	case plan.Routine && facts.Unwanted && disk.State != startup.Removed && facts.Superseded == "":
 		return nil // only a new entry ends this wait
 	case plan.Routine:
 		return waiting{errors.New(plan.String())}
@@ -74,7 +76,9 @@ func (r *runner) start(e *Entry) error {
 }
 
 // observe gathers the facts. directories is the number of the cluster's data directories.
-func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.Facts {
+func (r *runner) observe(
+	e *Entry, disk startup.Disk, id group.MemberID, directories int,
+) startup.Facts {
 	f := startup.Facts{
 		Kind: startup.Tenant, Repairs: true, Unwanted: !slices.Contains(e.Machines, r.name),
 		Disk: disk, Timeout: startup.NoTimeout, Superseded: r.superseded,
@@ -83,7 +87,8 @@ func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.F
 		f.Waited = time.Since(r.failedAt)
 	}
 	switch empty := disk.State == startup.Empty; {
-	case disk.State == startup.Usable, disk.State == startup.Unusable, empty && f.Unwanted:
+	case disk.State == startup.Usable && f.Superseded == "", disk.State == startup.Unusable,
+		empty && f.Unwanted:
 	case r.root.Load() == nil:
 		f.Cluster.Err = errors.New("the root's member has not started yet")
 	case empty && e.Founders[r.name] != nil:
@@ -91,12 +96,21 @@ func (r *runner) observe(e *Entry, disk startup.Disk, directories int) startup.F
 	case empty:
 		f.Cluster.Slot = startup.Unlisted // the leader gives every request a new ID
 	default:
-		f.Cluster = r.observeLeader(e)
+		leader, found := r.observeLeader(e)
+		if found {
+			f.Cluster = startup.Cluster{
+				Slot: startup.Unlisted, Quorum: true, History: leader.History,
+			}
+		}
 		// A copy that cannot run does not show its lineage, but a recovery also starts a new log.
 		own, theirs := disk.Holdings.History, f.Cluster.History
 		if e.Lineage != "" && own != nil && theirs != nil && theirs.Shared(*own) == 0 {
 			f.Superseded = recovered
 		}
+		// A leader of release 0.3.0 lists no removals, but the member may just have seen its own.
+		f.Cluster.Dismissed = slices.Contains(leader.Removed, id) ||
+			r.failure.Ran && errors.Is(r.failure.Err, server.ErrRemoved) ||
+			f.Superseded == recovered && leader.Lineage == e.Lineage
 		switch {
 		case !f.Cluster.Quorum:
 			f.Replacement.Refusal = "the cluster has no leader: start its other machines"
@@ -125,27 +139,26 @@ func (r *runner) confirmEntry(e *Entry) string {
 	return ""
 }
 
-// observeLeader returns what the cluster's leader reports, or the zero value if there is none.
-func (r *runner) observeLeader(e *Entry) (c startup.Cluster) {
+// observeLeader returns what the cluster's leader reports, if there is one.
+func (r *runner) observeLeader(e *Entry) (p bootstrap.LogPosition, found bool) {
 	machines := r.survey(r.ctx, statusQuery{Cluster: e.ID}, nil)
 	leader := slices.IndexFunc(machines, func(s *machineStatus) bool {
 		return s.Clusters[e.ID].Member.GetRole() == roleLeader
 	})
 	if leader < 0 {
-		return c
+		return p, false
 	}
-	c = startup.Cluster{Slot: startup.Unlisted, Quorum: true}
 	query := []byte(encode(e.ID))
 	for _, report := range r.root.Load().CollectReports(r.ctx, historyReport, query) {
 		switch {
 		case report.Name != machines[leader].name:
 		case errors.Is(report.Err, server.ErrNoReport): // release 0.3.0
-			return c
-		case json.Unmarshal(report.Data, &c.History) == nil && c.History != nil:
-			return c
+			return p, true
+		case json.Unmarshal(report.Data, &p) == nil && p.History != nil:
+			return p, true
 		}
 	}
-	return startup.Cluster{}
+	return p, false
 }
 
 // serveHistory is the Reporter of historyReport. The query is the ID of an entry.
@@ -156,7 +169,7 @@ func (m *Machine) serveHistory(query []byte) (any, error) {
 	}
 	if r := m.runner(id); r != nil {
 		if in := r.current.Load(); in != nil {
-			return in.LogPosition().History, nil
+			return in.LogPosition(), nil
 		}
 	}
 	return nil, nil

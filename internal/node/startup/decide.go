@@ -16,6 +16,8 @@ const (
 	PollWindow = 6 * autopilot.PollInterval
 	// quorumWindow is how long a reverted member waits for a quorum that could replace it.
 	quorumWindow = 10 * time.Second
+
+	lostQuorumRemedy = "start the other members or, if their data is lost, run \"kvorum recover\""
 )
 
 // Decide returns what a starting member does next.
@@ -24,9 +26,7 @@ func Decide(f Facts) Plan {
 	case state == Repairable:
 		return f.decideCorruptDatabase()
 	case f.Superseded != "" && state != Empty && state != Damaged && state != Unusable:
-		return Plan{
-			Action: Retire, Reason: f.Superseded + "; keeping the old files", disposal: setAside,
-		}
+		return f.decideSuperseded()
 	case state == Usable:
 		reason := cmp.Or(f.Disk.Reason, "the data directory holds this member's data")
 		return Plan{Action: Resume, Reason: reason}
@@ -53,8 +53,12 @@ func (f Facts) decideEmpty() Plan {
 	switch {
 	case r.Granted:
 		return f.replace()
+	case !f.Repairs && f.Kind == Pod && r.Claimed && !c.Quorum:
+		// Nothing can replace it now. After an exit, it would forget that there is a cluster.
+		return wait("this pod has lost its data, and its cluster has no quorum", lostQuorumRemedy)
 	case c.Slot == Used && !f.Repairs:
 		return refuse(c.Err)
+	case !f.Repairs: // only autopilot acts on a claim
 	case c.Slot == Used, r.Claimed && (!c.Quorum || c.Slot == Mismatch):
 		return f.awaitReplacement()
 	}
@@ -103,8 +107,9 @@ func (f Founding) hold() (_ Plan, held bool) {
 func (f Facts) decideRepair() Plan {
 	d, c, r := f.Disk, f.Cluster, f.Replacement
 	unclaimed := f.Kind != Tenant && !r.Claimed && f.Waited >= 2*PollWindow
+	proven := f.Superseded != "" && c.Dismissed || d.Holdings.Check(c.History) == nil
 	switch {
-	case r.Granted && !c.Foreign && (f.Superseded != "" || d.Holdings.Check(c.History) == nil):
+	case r.Granted && !c.Foreign && proven:
 		return f.replace()
 	case d.State == Reverted && !c.Quorum:
 		// A replacement is better, because the member has forgotten its votes. But if most disks
@@ -179,21 +184,23 @@ func (f Facts) awaitReplacement() Plan {
 func (f Facts) decideRemoved() Plan {
 	c, own := f.Cluster, f.Disk.Holdings.History
 	plan := Plan{Action: Replace, Reason: f.Disk.Reason}
-	switch identified := own != nil && own.ID() != 0; {
-	case c.Slot == NotFound, identified && !c.Quorum:
+	switch {
+	case !c.Quorum:
 		plan = expect(plan.Reason + "; keeping its data until a member with a quorum responds")
-		plan.Remedy = "start the other members or, if their data is lost, run \"kvorum recover\""
+		plan.Remedy = lostQuorumRemedy
 		return plan
 	case c.Foreign || mayLack(c.History, own):
 		return wait(plan.Reason+", but the running cluster lacks its data, so this may be the "+
 			"last copy", "to bring this data back, run \"kvorum recover\" on it; if it is no "+
 			"longer needed, delete the data directory or the pod's volume")
-	case c.Quorum && own != nil && c.History != nil && c.History.Contains(*own):
+	case own != nil && c.History != nil && c.History.Contains(*own):
 		plan.disposal = erase
 		plan.Reason += ", which has all of its data; deleting the old files"
-	default:
+	case c.Dismissed: // it has applied the entry with which this member's log ends
 		plan.disposal = setAside
-		plan.Reason += ", and their histories cannot be compared; keeping the old files"
+		plan.Reason += ", which has recorded that; keeping the old files"
+	default:
+		return unconfirmed(plan.Reason)
 	}
 	switch {
 	case f.Unwanted:
@@ -205,6 +212,25 @@ func (f Facts) decideRemoved() Plan {
 		return refuse(c.Err)
 	}
 	return plan
+}
+
+// decideSuperseded handles a copy that must not run again. It stays in place, where "kvorum
+// recover" finds it, until the cluster that succeeds it works.
+func (f Facts) decideSuperseded() Plan {
+	switch {
+	case !f.Cluster.Quorum:
+		return expect(f.Superseded + "; keeping its data until a member with a quorum responds")
+	case !f.Cluster.Dismissed:
+		return unconfirmed(f.Superseded)
+	}
+	reason := f.Superseded + "; keeping the old files"
+	return Plan{Action: Retire, Reason: reason, disposal: setAside}
+}
+
+func unconfirmed(reason string) Plan {
+	return wait(reason+", but the running cluster does not confirm that", "upgrade the other "+
+		"members if they run an older release; if this data is no longer needed, delete the data "+
+		"directory or the pod's volume")
 }
 
 // mayLack reports whether anything indicates that a cluster lacks a member's entries. If nothing

@@ -44,6 +44,8 @@ func (s *situation) SetAside() error { s.setAside = true; return nil }
 
 func (s *situation) discards() bool { return s.erased || s.setAside }
 
+func (s *situation) superseded() bool { return s.Superseded != "" }
+
 // vary returns a function that calls next with each of the values in *field.
 func vary[T any](next func(), field *T, values ...T) func() {
 	return func() {
@@ -60,7 +62,9 @@ func enumerate(visit func(*situation)) {
 	d.Reason, d.Err, c.Err = "a reason", errors.New("bad disk"), errors.New("bad cluster")
 	each := func() {
 		if c.Quorum && c.Slot == NotFound || r.Granted && !c.Quorum ||
-			!s.Repairs && *r != (Replacement{}) || s.Unwanted && s.Kind == Server ||
+			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
+			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
+			c.Dismissed && !s.superseded() && d.State != Removed || s.Unwanted && s.Kind == Server ||
 			d.State == Empty && s.own != nil || d.State != Empty && s.Founding.Allowed ||
 			d.State != Removed && c.Foreign || d.State != Reverted && d.Retried {
 			return
@@ -73,6 +77,7 @@ func enumerate(visit func(*situation)) {
 	}
 	for _, flag := range []*bool{
 		&s.Repairs, &s.Unwanted, &s.Alone, &d.Retried, &c.Quorum, &c.Foreign, &r.Claimed,
+		&c.Dismissed,
 	} {
 		each = vary(each, flag, false, true)
 	}
@@ -81,6 +86,7 @@ func enumerate(visit func(*situation)) {
 	each = vary(each, &s.Founding, Founding{}, Founding{Allowed: true},
 		Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
 		Founding{Allowed: true, Pending: "b"})
+	each = vary(each, &s.Superseded, "", "recovered")
 	each = vary(each, &s.relation, relations...)
 	each = vary(each, &s.Kind, Server, Pod, Tenant)
 	each = vary(each, &d.State, Empty, Usable, Reverted, Outdated, Removed, Damaged, Unusable)
@@ -95,16 +101,17 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		return s.erased, s.contains && !s.Cluster.Foreign && s.Disk.State == Removed
 	},
 	"1: data that the cluster lacks stays in place": func(s *situation) (bool, bool) {
-		return s.lacks || s.Cluster.Foreign, !s.discards()
+		return s.lacks && !(s.superseded() && s.Cluster.Dismissed) || s.Cluster.Foreign,
+			!s.discards()
 	},
 	"1: a member's intact data is replaced only with proof": func(s *situation) (bool, bool) {
-		return s.discards() && s.Disk.Holdings.Intact && s.Disk.State != Removed, s.contains
+		return s.discards() && s.Disk.Holdings.Intact, s.contains || s.Cluster.Dismissed
 	},
 	"1: no new member starts over files": func(s *situation) (bool, bool) {
 		return s.plan.Action == Join || s.plan.Action == Bootstrap, s.Disk.State == Empty
 	},
 	"2: no peer stops a member with usable data": func(s *situation) (bool, bool) {
-		return s.Disk.State == Usable, s.plan.Action == Resume
+		return s.Disk.State == Usable && !s.superseded(), s.plan.Action == Resume
 	},
 	"3: a minority does not block a join to a quorum": func(s *situation) (bool, bool) {
 		c := s.Cluster
@@ -134,8 +141,8 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		return s.plan.Action == Replace, s.Disk.State != Unusable && !s.Unwanted &&
 			(s.Replacement.Granted || slot == Unlisted || slot == Unused)
 	},
-	"5: a deletion requires a quorum": func(s *situation) (bool, bool) {
-		return s.erased, s.Cluster.Quorum
+	"5: discarding requires a quorum": func(s *situation) (bool, bool) {
+		return s.discards(), s.Cluster.Quorum
 	},
 	"6: a new cluster bootstraps": func(s *situation) (bool, bool) {
 		return s.Founding == Founding{Allowed: true} && s.Cluster.Slot == NotFound && !s.Unwanted &&
@@ -144,12 +151,17 @@ var rules = map[string]func(*situation) (applies, holds bool){
 	"6: a scale-up reuses a volume": func(s *situation) (bool, bool) {
 		c := s.Cluster
 		return s.Kind == Pod && s.Disk.State == Removed && !s.Unwanted && !s.lacks && c.Quorum &&
-			!c.Foreign && c.Slot == Unlisted, s.plan.Action == Replace
+				!c.Foreign && c.Slot == Unlisted && (s.contains || c.Dismissed),
+			s.plan.Action == Replace
+	},
+	"6: a superseded copy makes way, and is kept": func(s *situation) (bool, bool) {
+		return s.superseded() && s.Cluster.Quorum && s.Cluster.Dismissed &&
+			s.Disk.Holdings.Intact && s.Disk.State != Unusable, s.setAside
 	},
 	// With rule 2, every copy that can vote resumes whatever the others do, so no quorum of them
 	// waits for each other.
 	"6: an old copy resumes if there is no quorum": func(s *situation) (bool, bool) {
-		return s.Disk.State == Reverted && s.Repairs && !s.Cluster.Quorum &&
+		return s.Disk.State == Reverted && s.Repairs && !s.Cluster.Quorum && !s.superseded() &&
 			s.Waited == time.Hour && !(s.Unwanted && s.Kind == Pod), s.plan.Action == Resume
 	},
 	"no other failed member resumes": func(s *situation) (bool, bool) {
@@ -183,20 +195,6 @@ func TestR65EveryPlanFollowsTheRules(t *testing.T) {
 			t.Errorf("rule %q is broken by\n%s", name, broken[name])
 		}
 	}
-}
-
-func TestSupersededCopyIsKept(t *testing.T) {
-	enumerate(func(each *situation) {
-		s := situation{Facts: each.Facts}
-		s.Superseded = "recovered"
-		_ = Decide(s.Facts).Discard(&s)
-		state := s.Disk.State
-		due := state != Empty && state != Unusable &&
-			(state != Damaged || s.Replacement.Granted && !s.Unwanted)
-		if s.erased || due && !s.setAside {
-			t.Fatalf("%+v", s)
-		}
-	})
 }
 
 func TestCorruptDatabaseKeepsTheVote(t *testing.T) {

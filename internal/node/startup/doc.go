@@ -10,8 +10,8 @@
 //
 // # Invariants
 //
-//  1. Readable data is replaced only with proof that the cluster's history contains it. The files
-//     of a removed member that cannot be compared, and superseded ones, are set aside instead.
+//  1. Readable data is replaced only with proof that the cluster's history contains it. If a
+//     quorum proves only that it has dismissed the member, the files are set aside.
 //  2. No peer keeps a member with usable data from starting.
 //  3. The member list of a quorum overrides the claims of all other peers.
 //  4. Evidence of an earlier cluster prevents a bootstrap.

@@ -52,6 +52,9 @@ type Cluster struct {
 	Quorum bool
 	// Foreign is set if the data directory has another cluster ID.
 	Foreign bool
+	// Dismissed is set if the cluster's own state records the end of this membership: it has
+	// applied the member's removal, or stems from the recovery in which an operator gave it up.
+	Dismissed bool
 	// History is nil if it is unknown.
 	History *history.History
 }
