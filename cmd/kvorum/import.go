@@ -19,6 +19,8 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 func newImportCommand() *cobra.Command {
@@ -65,7 +67,10 @@ member by passing the same flags to "kvorum serve".
 If the old cluster accepted writes after the snapshot, pass --bump-revision, with the same
 value for every member. Without it, revisions go backward: watches and caches can miss
 changes, and fencing tokens are issued twice. The bump must exceed the number of writes
-since the snapshot. It also compacts the history, so that watching clients read again.`,
+since the snapshot. It also compacts the history, so that watching clients read again.
+
+If the new cluster replaces the old one, pass --fence, so that old members can no longer use the
+witness that the snapshot names, or the archive in --archive. For a test, pass --rehearsal instead.`,
 		Example: `  kvorum import etcd-snapshot backup.db --data-dir /var/lib/kvorum/data
   kvorum import etcd-snapshot backup.db --data-dir /var/lib/kvorum/data --bump-revision 1000000000
   kvorum import etcd-snapshot backup.db --name a --data-dir /var/lib/kvorum/data --initial-cluster-token moved \
@@ -75,7 +80,7 @@ since the snapshot. It also compacts the history, so that watching clients read 
 	run := new(restoreRun)
 	run.addFlags(cmd)
 	member, skipHash := addNewMemberFlags(cmd), snapshotfile.AddSkipHash(cmd.Flags())
-	readBump := addBumpFlags(cmd.Flags())
+	readBump, readFence := addBumpFlags(cmd.Flags()), addFenceFlags(cmd, run)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		bump, err := readBump()
 		if err != nil {
@@ -86,12 +91,37 @@ since the snapshot. It also compacts the history, so that watching clients read 
 			return err
 		}
 		defer run.begin(cmd, flags, cfg)()
+		if run.job.Fencing, err = readFence(); err != nil {
+			return err
+		}
 		if err := importSnapshot(run, args[0], *skipHash, bump); err != nil {
 			return fmt.Errorf("import: %w", err)
 		}
 		return nil
 	}
 	return cmd
+}
+
+// addFenceFlags returns a function that reads what an import fences, which may be nil.
+func addFenceFlags(cmd *cobra.Command, run *restoreRun) func() (*restore.Fencing, error) {
+	fence := cmd.Flags().Bool("fence", false,
+		"permanently keep the old cluster from using its witness and its --archive")
+	location := cmd.Flags().String("archive", "", "with --fence, the archive of the old cluster")
+	open := addArchiveKeyFlag(cmd)
+	return func() (f *restore.Fencing, err error) {
+		switch {
+		case *fence && run.rehearsal:
+			return nil, usage.Errorf("import: --fence and --rehearsal are mutually exclusive")
+		case !*fence && *location != "":
+			return nil, usage.Errorf("import: --archive requires --fence")
+		case !*fence:
+			return nil, nil
+		}
+		if f = (&restore.Fencing{WitnessPath: run.cfg.Witness}); *location != "" {
+			f.Archive, err = open(*location)
+		}
+		return f, err
+	}
 }
 
 // addBumpFlags adds the revision flags of etcdutl snapshot restore, and returns a
@@ -140,6 +170,18 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 	}
 	job, root := run.job, run.job.Plan.Stores[0]
 	job.Source, job.Revisions = file, restore.Revisions{Exact: true, Bump: bump}
+	var archived archive.Mark
+	if f := job.Fencing; f != nil {
+		if f.By = group.MemberID(target.Identity().Cluster); f.Archive != nil {
+			catalog, err := archive.Load(run.cmd.Context(), f.Archive)
+			if err != nil {
+				return fmt.Errorf("--archive: %w; omit the flag if the archive is lost", err)
+			}
+			if archived, _ = catalog.Newest(); len(catalog.Histories) == 0 {
+				job.Plan.Warn("%s holds no backup to fence: check that it is mounted", f.Archive)
+			}
+		}
+	}
 	job.Review = func(l *restore.Loaded) error {
 		if bump == 0 {
 			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
@@ -150,9 +192,14 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
 			"users. The next revision must exceed all that clients have seen, including those " +
 			"of an earlier restore."}
-		err := run.clusters(isSet).FromSnapshots(run.cmd.Context(), l, path)
-		run.printPlan(run.planOutput())
-		return err
+		if int64(archived.Label) > root.Revision {
+			job.Plan.Warn("the archive has newer data, up to revision %d: \"kvorum restore\" "+
+				"brings it back", archived.Label)
+		}
+		if err := run.clusters(isSet).FromSnapshots(run.cmd.Context(), l, path); err != nil {
+			return err
+		}
+		return run.approveFence(target, l.Cluster, archived.Time)
 	}
 	if err := run.create(target); err != nil {
 		return err

@@ -45,8 +45,8 @@ former members cannot form a quorum with it. If the witness shows that another m
 been recovered, the command fails: join that member's cluster instead.
 
 With --all, the logical clusters that have lost their quorum are recovered too, even if the root
-needs no recovery. With --fence, the archive is fenced too. To test a recovery on a copy of a data
-directory, pass --rehearsal, which fences nothing.
+needs no recovery. With --fence, which --all, --cluster and --at-restart imply, the archive is fenced
+too. To test a recovery on a copy of a data directory, pass --rehearsal, which fences nothing.
 
 If the only remaining copy has a corrupt database, --salvage recovers the values that are readable,
 and lists the keys that are lost or may be outdated. Add --dry-run to see only that list.
@@ -174,6 +174,9 @@ func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {
 			return usageErrorf("recover: %w", err)
 		}
 		c.args = append(args, c.args...)
+	}
+	if !cmd.Flags().Changed("fence") { // scripts for releases up to 0.3.0 pass none of these
+		c.Fence = c.All || c.Cluster != "" || c.atRestart
 	}
 	flags, err := loadFlags(config.Serve, c.args)
 	if err != nil {

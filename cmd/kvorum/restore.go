@@ -15,9 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -65,6 +63,7 @@ there, and needs space for the root's database in $TMPDIR.
 
 The command only reads the archive. If the new cluster replaces the old one, pass --fence, so that
 old members can no longer use the archive or the witness. For a test, pass --rehearsal instead.
+--all requires one of the two, or --fence=false.
 
 The data directory must be empty or not exist, and becomes usable only when the restore is complete
 and synced to disk. Then start the member with "kvorum serve". If the restore fails or is
@@ -75,7 +74,7 @@ such as Kubernetes, detect the restore and read their keys again. --keep-revisio
 
 For a cluster of several members, run the command once per member, with the same --revision or
 --at, --initial-cluster and --initial-cluster-token, and with that member's --name.`,
-		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all
+		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all --fence
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --at 2026-12-20T14:03:07Z
   kvorum restore --from s3://backups/kvorum --data-dir /var/lib/kvorum/data --revision 4711 --name a \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
@@ -113,6 +112,9 @@ func (c *restoreCommand) run(cmd *cobra.Command, _ []string) error {
 	case c.fence && (c.rehearsal || c.keep):
 		return usage.Errorf("restore: --fence is for a cluster that replaces the old one: omit " +
 			"it, or omit --rehearsal and --keep-revisions")
+	case c.all && !c.rehearsal && !c.dryRun && !c.keep && !cmd.Flags().Changed("fence"):
+		return usage.Errorf("restore: --all requires --fence if the new cluster replaces the old " +
+			"one, --rehearsal for a test, or --fence=false for a separate cluster")
 	}
 	p, err := restorePoint(c.revision, c.at)
 	if err != nil {
@@ -180,30 +182,17 @@ func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 }
 
 func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) error {
-	if c.fence && len(source.Target.Members) > 1 && l.Cluster == source.Target.Identity().Cluster {
-		return usage.Errorf("the new cluster would have the ID of the one that it fences: choose " +
-			"a new --initial-cluster-token or, if the other members have already been restored " +
-			"and started, pass the --at that their restore printed")
-	}
 	c.job.Plan.Losses = []string{
 		fmt.Sprintf("Writes after %s do not come back.", formatTime(l.Time)),
 	}
-	err := c.clusters(c.all).FromArchive(c.cmd.Context(), l, source)
-	age := time.Since(source.End).Round(time.Second)
-	mayRun := c.fence && age < maxArchiveIdle
-	if mayRun {
-		c.job.Plan.Warn("the old cluster wrote to the archive %v ago. If it is still running, "+
-			"--fence ends its backup", age)
+	if c.job.Fencing == nil && !c.rehearsal {
+		c.job.Plan.Losses = append(c.job.Plan.Losses, "If this cluster replaces the old one, pass "+
+			"--fence. Otherwise, old members that return can use its archive and its witness.")
 	}
-	c.printPlan(c.planOutput())
-	in, isFile := c.cmd.InOrStdin().(*os.File)
-	if err == nil && mayRun && !c.dryRun && isFile && terminal.Is(in) &&
-		terminal.Is(c.cmd.ErrOrStderr()) {
-		if err := confirm(c.cmd, false, "Make sure that the old cluster is stopped."); err != nil {
-			return datadir.Declined{Err: err}
-		}
+	if err := c.clusters(c.all).FromArchive(c.cmd.Context(), l, source); err != nil {
+		return err
 	}
-	return err
+	return c.approveFence(source.Target, l.Cluster, source.End)
 }
 
 // restoreSummary describes the result of a restore and the next steps.

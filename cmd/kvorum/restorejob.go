@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -88,6 +89,30 @@ func (r *restoreRun) printPlan(out io.Writer) {
 	r.bar.End()
 	r.job.Plan.Print(out)
 	r.shown = len(r.job.Plan.Warnings)
+}
+
+// approveFence prints the plan of a new cluster, and prompts on a terminal if that would fence one
+// that may be running. former is that cluster's ID, and lastWrite the end of its archive.
+func (r *restoreRun) approveFence(target restore.Member, former uint64, lastWrite time.Time) error {
+	fences, age := r.job.Fencing != nil, time.Since(lastWrite).Round(time.Second)
+	if fences && len(target.Members) > 1 && former == target.Identity().Cluster {
+		return usage.Errorf("the new cluster would have the ID of the one that it fences: choose " +
+			"a new --initial-cluster-token or, if the other members have already been restored " +
+			"and started, pass the --at that their restore printed")
+	}
+	mayRun := fences && age < maxArchiveIdle
+	if mayRun {
+		r.job.Plan.Warn("the old cluster wrote to the archive %v ago. If it is still running, "+
+			"--fence ends its backup", age)
+	}
+	r.printPlan(r.planOutput())
+	in, isFile := r.cmd.InOrStdin().(*os.File)
+	if mayRun && !r.dryRun && isFile && terminal.Is(in) && terminal.Is(r.cmd.ErrOrStderr()) {
+		if err := confirm(r.cmd, false, "Make sure that the old cluster is stopped."); err != nil {
+			return datadir.Declined{Err: err}
+		}
+	}
+	return nil
 }
 
 // printWarnings prints the warnings that arose after the plan was printed.

@@ -40,7 +40,7 @@ spec:
             - --from=s3://BUCKET/PREFIX/default/kvorum # EDIT
             # - --at=2026-12-20T14:03:07Z              # defaults to the latest point in time
             - --all
-            # - --fence                                # if the old cluster is given up
+            - --fence=false                            # true if the old cluster is given up
             # - --rehearsal                            # for a test
             - --data-dir=/data
             - --name=kvorum-0

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -45,6 +47,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 		if err := s.cfg.checkForceNewCluster(s.id, s.store.Members()); err != nil {
 			return nil, err
 		}
+		s.logForcedPlan()
 		if err := s.witness.FenceFirst(); err != nil {
 			return nil, err
 		}
@@ -71,6 +74,26 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 	return &replica.Alone{
 		Note: note, Context: store.EncodeMemberChange(store.MemberChange{Lineage: lineage}),
 	}, nil
+}
+
+// logForcedPlan logs what --force-new-cluster brings back. The rest of the Raft log is applied
+// later, so the revisions are lower bounds.
+func (s *Server) logForcedPlan() {
+	plan, revision := restore.NewPlan(), s.store.Revision()
+	root := plan.Stores[0]
+	root.Source, root.Revision, root.NextRevision = s.cfg.DataDir, revision, revision
+	plan.Losses = []string{"Writes that this member has not received do not come back."}
+	plan.Warn("the revisions of lost writes are issued again, and no archive is fenced: restart " +
+		"all clients, and keep the former members down")
+	if w := s.store.MemberTable().Witness; w != nil && w.ID != 0 {
+		plan.Fences = []string{"the witness at " + w.Location}
+	}
+	if s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0 {
+		plan.Warn("logical clusters are left out: run \"kvorum recover --all\" for those that " +
+			"have lost their quorum")
+	}
+	encoded, _ := json.Marshal(plan) // it has only strings and numbers
+	s.cfg.Logger.Warn("recovery plan of --force-new-cluster", "plan", json.RawMessage(encoded))
 }
 
 // checkForceNewCluster rejects --force-new-cluster if self is not a member, or if another member

@@ -75,7 +75,13 @@ func (s *Server) sendSnapshot(
 	if !kept {
 		cluster, storage = s.supportedVersion().MajorMinor().String(), storageVersion
 	}
-	w, err := etcdsnap.Prepare(etcdmigrate.Snapshot(ctx, view, cluster, storage))
+	state := etcdmigrate.Snapshot(ctx, view, cluster, storage)
+	if w := s.store.MemberTable().Witness; w != nil && w.ID != 0 {
+		state.Features.Witness = &etcdsnap.Witness{
+			Cluster: s.cluster, ID: uint64(w.ID), Location: w.Location,
+		}
+	}
+	w, err := etcdsnap.Prepare(state)
 	if err != nil {
 		return err
 	}

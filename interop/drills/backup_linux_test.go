@@ -17,6 +17,8 @@ const (
 	bumpRevision = "--bump-revision=1000000000"
 	// pointMargin is twice the documented accuracy of a point in time.
 	pointMargin = 500 * time.Millisecond
+	// bootInterval is the longest election timeout.
+	bootInterval = 2 * time.Second
 )
 
 // restoreSnapshot follows backup-and-restore.md#restore-from-a-snapshot after a total loss.
@@ -31,7 +33,11 @@ func restoreSnapshot(d *drill) {
 		d.admin("snapshot", "save", "--all", backup)
 		d.run("snapshot", "status", backup)
 	})
-	d.restoreAll("import", "etcd-snapshot", backup, bumpRevision)
+	command := []string{"import", "etcd-snapshot", backup, bumpRevision, "--fence"}
+	if d.has(archive) {
+		command = append(command, "--archive="+d.path("archive"))
+	}
+	d.restoreAll(command...)
 }
 
 // backUpUnderLoad takes a backup while clients write, and then makes changes that a restore must
@@ -215,12 +221,9 @@ func machineImages(d *drill) {
 	for _, revert := range reverts {
 		revert()
 	}
-	for _, m := range slices.Backward(d.Members) { // newest first, as autopilot.md requires
+	for _, m := range d.Members { // the oldest images have a quorum before the newest one boots
 		d.boot(m)
-		d.await(m.Name+" is alive", func(ctx context.Context) error {
-			_, err := m.Get(ctx, "/livez")
-			return err
-		})
+		retry.For(d.Ctx, bootInterval)
 	}
 	d.awaitWritable()
 	if d.has(archive) {

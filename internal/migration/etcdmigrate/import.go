@@ -94,6 +94,12 @@ func (f *SnapshotFile) Load(
 		opts.NeededKeys = command.NewKeySet()
 	}
 	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
+	if w := features.Witness; w != nil {
+		l.Cluster, l.Outside.Witness = w.Cluster, restore.Witness{
+			Cluster: w.Cluster,
+			Setting: &store.WitnessSetting{ID: group.MemberID(w.ID), Location: w.Location},
+		}
+	}
 	if l.Store, err = store.Open(opts); err != nil {
 		return nil, err
 	}

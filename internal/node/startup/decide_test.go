@@ -65,7 +65,8 @@ func enumerate(visit func(*situation)) {
 			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
 			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
 			c.Dismissed && !s.superseded() && d.State != Removed || s.Unwanted && s.Kind == Server ||
-			d.State == Empty && s.own != nil || d.State != Empty && s.Founding.Allowed ||
+			d.State == Empty && s.own != nil ||
+			d.State != Empty && (s.Founding.Allowed || s.Timeout == 0) ||
 			d.State != Removed && c.Foreign || d.State != Reverted && d.Retried {
 			return
 		}

@@ -19,6 +19,15 @@ type Features struct {
 	Quotas []Quota `json:"quotas,omitempty"`
 	// Catalog holds the records of the logical clusters, but none of their data.
 	Catalog map[uint64]string `json:"catalog,omitempty"`
+	// Witness is nil if the cluster has none. An import never adopts it, but can fence it.
+	Witness *Witness `json:"witness,omitempty"`
+}
+
+// Witness identifies the record of a cluster's witness.
+type Witness struct {
+	Cluster  uint64 `json:"cluster"`
+	ID       uint64 `json:"id"`
+	Location string `json:"location"`
 }
 
 // Quota is a prefix quota. Its usage is not stored, because etcd may change the keys.

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/witness"
@@ -63,6 +65,27 @@ func (f *Fencing) describe() (fences []string) {
 		fences = append(fences, "the archive at "+f.Archive.String())
 	}
 	return fences
+}
+
+// checkRevision rejects a next revision that the former cluster has reached, because a fence in the
+// archive stops only writers with a lower one.
+func (f *Fencing) checkRevision(ctx context.Context, s *Store) error {
+	if f == nil || f.Archive == nil {
+		return nil
+	}
+	c, err := archive.Load(ctx, f.Archive)
+	if err != nil {
+		return err
+	}
+	highest := new(Archive).locate(c).Highest.Revision
+	if s.NextRevision > highest {
+		return nil
+	}
+	next, err := Revisions{}.next(s.Revision, highest)
+	return cmp.Or(err, usage.Errorf("the archive has reached revision %d, so a cluster that "+
+		"resumes at %d cannot fence it: pass --bump-revision %d or, if the other members have "+
+		"already been restored and started, omit --fence", highest, s.NextRevision,
+		next-s.Revision))
 }
 
 func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {

@@ -114,7 +114,10 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = j.assess(l); err == nil && j.Review != nil {
+	if err = j.assess(l); err == nil && j.Revisions.Exact {
+		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0])
+	}
+	if err == nil && j.Review != nil {
 		err = j.Review(l)
 	}
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // Plan describes a recovery: what comes back, what does not, and what is fenced. A Job updates it,
 // so that it describes the result afterward.
 type Plan struct {
-	// Stores has the root, followed by the logical clusters.
+	// Stores has the root, followed by the logical clusters, or only one logical cluster.
 	Stores []*Store `json:"stores"`
 	// Fences lists the witnesses and archives that the former cluster can no longer use.
 	Fences []string `json:"fences,omitempty"`
@@ -149,7 +149,11 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	t.Print(out)
 	if c := p.Stores[0].Contents; c != nil {
-		fmt.Fprintf(out, "- The root has %s.\n", c)
+		name := p.Stores[0].Name
+		if name == RootName {
+			name = "The root"
+		}
+		fmt.Fprintf(out, "- %s has %s.\n", name, c)
 	}
 	for _, reason := range reasons {
 		fmt.Fprintf(out, "- %s: %s.\n", strings.Join(names[reason], ", "), reason)

@@ -2,7 +2,6 @@ package errhint
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"

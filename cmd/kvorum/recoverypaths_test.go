@@ -1,0 +1,153 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+)
+
+// TestRestoresFence restores next to a running cluster, which only --fence may affect.
+func TestRestoresFence(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	for _, command := range []string{"restore", "import"} {
+		t.Run(command, func(t *testing.T) {
+			dir := t.TempDir()
+			place, file := filepath.Join(dir, "archive"), filepath.Join(dir, "backup.db")
+			members := newFounders(t, dir, []string{"a", "b"}, "--archive="+place,
+				"--witness="+filepath.Join(dir, "witness"), stableLeader)
+			a := members[0]
+			startFounders(t, members...)
+			awaitResult(t, 0, a.command("witness", "status"), "healthy")
+			expect(t, 0, a.command("snapshot", "save", file))
+			expect(t, 0, a.command("put", "key", "value"))
+			awaitArchived(t, place, 2)
+			args, fence := []string{"restore", "--from=" + place, "--all"}, []string{"--fence"}
+			with := func(flags ...string) []string {
+				return append(append(args, "--data-dir="+t.TempDir()), flags...)
+			}
+			if command == "import" {
+				args = []string{"import", "etcd-snapshot", file}
+				fence = append(fence, "--archive="+place)
+				expect(t, exitUsage, with(fence...), "--bump-revision 1000000000")
+				fence = append(fence, "--mark-compacted")
+			} else {
+				expect(t, exitUsage, with(), "--all requires --fence")
+			}
+			expect(t, 0, with("--rehearsal"), "This is a rehearsal")
+			expect(t, 0, with("--fence=false"), "No witness or archive is fenced")
+			expect(t, 0, with(append(fence, "--dry-run")...), "the witness at", "the archive at")
+			expect(t, 0, a.command("put", "key", "later"))
+			awaitArchived(t, place, 3)
+			awaitResult(t, 0, a.command("witness", "status"), "healthy")
+
+			expect(t, 0, with(fence...), "ends its backup")
+			expect(t, 0, a.command("put", "key", "fenced"))
+			awaitResult(t, 1, a.command("witness", "status"), "invalid")
+			awaitResult(t, 1, a.command("status"), "fenced its archive")
+		})
+	}
+}
+
+func TestMissingArchiveMount(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	a.halt()
+	a.start(t)
+	awaitResult(t, 0, a.command("status"), "leader")
+	a.halt()
+	must(t)(nil, os.Rename(place, place+".unmounted"))
+	a.start(t)
+	awaitArchived(t, place, 1)
+	awaitResult(t, 1, a.command("status"), "archive accept")
+	expect(t, 0, []string{"archive", "accept", place})
+	awaitResult(t, 0, a.command("status"), "leader")
+}
+
+func TestRecoverRemovedMember(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	members := newFounders(t, t.TempDir(), []string{"a", "b"}, stableLeader)
+	a, b := members[0], members[1]
+	startFounders(t, a, b)
+	awaitResult(t, 0, b.command("put", "key", "value"), "OK")
+	expect(t, 0, a.command("member", "remove", "b"))
+	<-b.result
+	a.halt()
+	expect(t, 1, b.recoverWith("--yes"), "pass --from b")
+	expect(t, 0, b.recoverWith("--yes", "--from=b"), "Recovered 1 key")
+	b.start(t)
+	expect(t, 0, b.command("get", "key"), "value")
+
+	a.args = append(a.args, "--force-new-cluster")
+	a.start(t)
+	a.log.await(t, "recovery plan", "next_revision")
+}
+
+// TestTenantConflict reverts two of a logical cluster's three copies, and keeps each side in turn.
+func TestTenantConflict(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	for _, kept := range []string{"a", "c"} {
+		t.Run(kept, func(t *testing.T) {
+			a, c, shop := forkTenant(t)
+			awaitResult(t, 1, a.command("conflict"), "kvorum recover --cluster shop --from c")
+			if c.halt(); kept == "a" {
+				awaitResult(t, 0, a.command("conflict", "--keep=a", c.args[2], "--yes"), "shop")
+			} else {
+				expect(t, 1, c.recoverWith("--cluster=shop", "--from=a", "--yes"), "elsewhere")
+				expect(t, 0, c.recoverWith("--cluster=shop", "--from=c", "--yes"),
+					"Recovered 1 logical cluster")
+			}
+			c.start(t)
+			awaitResult(t, 0, c.command("cluster", "status", "shop"), "healthy")
+			awaitResult(t, 0, shop.command("get", "side"), kept)
+			awaitResult(t, 0, a.command("conflict"), "No conflict")
+		})
+	}
+}
+
+// forkTenant returns two machines on which the key "side" of a logical cluster holds their name.
+func forkTenant(t *testing.T) (a, c, shop *served) {
+	dir := t.TempDir()
+	all := newFounders(t, dir, []string{"a", "b", "c"}, stableLeader)
+	a, c = all[0], all[2]
+	whileStopped := func(change func(clusters string), restarted ...*served) {
+		for _, m := range all {
+			m.halt()
+		}
+		change(filepath.Join(dir, "a", "clusters"))
+		change(filepath.Join(dir, "b", "clusters"))
+		for _, m := range restarted {
+			m.run(t)
+		}
+	}
+	startFounders(t, all...)
+	shop = createTenant(t, a, "shop", "--machines=c,a,b")
+	whileStopped(func(path string) { must(t)(nil, os.CopyFS(path+".image", os.DirFS(path))) },
+		a, c)
+	awaitResult(t, 0, shop.command("put", "side", "c"), "OK")
+	all[1].start(t)
+	awaitResult(t, 0, c.command("cluster", "status", "shop"), "healthy")
+	whileStopped(func(path string) {
+		must(t)(nil, os.RemoveAll(path))
+		must(t)(nil, os.Rename(path+".image", path))
+	}, all[:2]...)
+	awaitResult(t, 0, shop.command("put", "side", "a"), "OK")
+	c.start(t)
+	return a, c, shop
+}
