@@ -211,8 +211,7 @@ func machineImages(d *drill) {
 		if d.voters > 1 && !isLearner(m) && d.Leader() != m {
 			d.admin("leader", "transfer", m.Name) // each image is then from another term
 		}
-		d.canStop(m) // without clients, downtime is acceptable
-		d.stop(m)
+		d.stopForMaintenance(m)
 		reverts = append(reverts, d.saveImage(disk(m)))
 		d.start(m)
 		d.awaitHealthy()

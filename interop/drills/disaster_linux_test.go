@@ -112,14 +112,16 @@ func historyConflict(d *drill) {
 	}
 	d.boot(kept)
 	d.awaitConflict()
+	advice, _ := d.try(d.at(d.root, "conflict")...) // it fails during a conflict
+	source := d.printed(advice, "kvorum recover --from "+kept.Name)[1:]
 
 	if d.has(pods) && !d.oldManual {
 		d.lose(d.Others(kept)...)
-		d.recoverPod(kept, "--from="+kept.Name)
+		d.recoverPod(kept, source...)
 		return
 	}
 	d.stop(d.Members...)
-	d.recoverOn(kept, "--from="+kept.Name, "--yes")
+	d.recoverOn(kept, append(source, "--yes")...)
 	d.start(kept)
 	for _, m := range d.Others(kept) {
 		d.giveUp(m, kept)
