@@ -87,8 +87,10 @@ type member struct {
 
 // cause returns err as the reason why m could not be reached.
 func (m member) cause(err error) Cause {
-	if last := m.handshake.Load(); last != nil && *last != nil {
-		err = handshakeError{err, *last}
+	if m.tls {
+		if last := m.handshake.Load(); last != nil && *last != nil {
+			err = handshakeError{err, *last}
+		}
 	}
 	return Cause{Endpoint: m.endpoint, TLS: m.tls, Err: err}
 }

@@ -27,6 +27,15 @@ func (c *Client) ClusterCreate(
 	ctx context.Context, req *clusterspb.ClusterCreateRequest, snapshot io.ReaderAt,
 	progress func(step string),
 ) (*clusterspb.LogicalCluster, error) {
+	return c.ClusterCreateWithPlan(ctx, req, snapshot, progress, func([]byte) {})
+}
+
+// ClusterCreateWithPlan is like ClusterCreate. If the cluster starts from a backup, plan receives
+// a description of the restore as JSON, before the cluster is created. Release 0.3.0 sends none.
+func (c *Client) ClusterCreateWithPlan(
+	ctx context.Context, req *clusterspb.ClusterCreateRequest, snapshot io.ReaderAt,
+	progress func(step string), plan func([]byte),
+) (*clusterspb.LogicalCluster, error) {
 	if progress == nil {
 		progress = func(string) {}
 	}
@@ -34,7 +43,7 @@ func (c *Client) ClusterCreate(
 		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			if req.RootPassword != "" || req.Settings.GetAutopilot() {
+			if req.RootPassword != "" || req.Settings.GetAutopilot() || req.DryRun != nil {
 				if err := checkSettingsSupport(ctx, conn); err != nil {
 					return nil, err
 				}
@@ -52,7 +61,9 @@ func (c *Client) ClusterCreate(
 				if err != nil || resp.Cluster != nil {
 					return resp.GetCluster(), err
 				}
-				progress(resp.Progress)
+				if progress(resp.Progress); resp.Plan != nil {
+					plan(resp.Plan)
+				}
 			}
 		})
 }

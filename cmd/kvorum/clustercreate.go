@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -25,6 +27,7 @@ type clusterCreateCommand struct {
 	snapshot, restore, at string
 	revision              uint64
 	skipHash              *bool
+	dryRun                bool
 }
 
 func newClusterCreateCommand() *cobra.Command {
@@ -41,7 +44,8 @@ authentication in it.
 
 The members are placed on the least loaded machines that have enough memory, disk space and files
 left, in different zones; see "kvorum cluster machines". The cluster starts empty, with the contents
-of a snapshot file, or as another logical cluster was at a point in time.
+of a snapshot file, or as another logical cluster was at a point in time. The plan
+of such a restore is printed first; --dry-run stops there.
 
 --timeout limits the wait for the first response. An interrupted creation completes in the
 background, provided that its data has arrived.`,
@@ -77,6 +81,7 @@ background, provided that its data has arrived.`,
 		"deleted, whose continuous backup to restore; the revision is increased")
 	f.StringVar(&c.at, "at", "", "with --from-archive, the point in time (default: the latest)")
 	f.Uint64Var(&c.revision, "revision", 0, "with --from-archive, the revision (0: the latest)")
+	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan of the restore, but change nothing")
 	return cmd
 }
 
@@ -118,6 +123,9 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
 	s.CompactionSeconds, s.Autopilot = space.GetCompactionSeconds(), space.GetAutopilot()
 	c.req.SkipHashCheck = *c.skipHash
+	if c.dryRun {
+		c.req.DryRun, c.req.Settings = s, new(clusterspb.ClusterSettings)
+	}
 	if c.restore == "" {
 		return nil
 	}
@@ -148,26 +156,54 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 		return clusterops.Error("cluster create", err)
 	}
 	p := terminal.NewProgress(cmd.ErrOrStderr())
-	created, err := conn.ClusterCreate(cmd.Context(), c.req, file, func(step string) {
-		p.Show("%s", step)
-	})
-	p.End()
-	if err != nil {
-		return clusterops.Error("cluster create", err)
+	planOutput := cmd.ErrOrStderr()
+	if c.dryRun && !c.output.JSON() {
+		planOutput = cmd.OutOrStdout()
 	}
+	var plan *restore.Plan
+	created, err := conn.ClusterCreateWithPlan(cmd.Context(), c.req, file,
+		func(step string) { p.Show("%s", step) },
+		func(encoded []byte) {
+			if plan = new(restore.Plan); json.Unmarshal(encoded, plan) == nil &&
+				len(plan.Stores) == 1 && plan.Stores[0] != nil {
+				p.End()
+				plan.Print(planOutput)
+			}
+		})
+	switch p.End(); {
+	case err != nil:
+		return clusterops.Error("cluster create", err)
+	case c.dryRun && c.output.JSON():
+		return terminal.PrintJSON(cmd.OutOrStdout(), map[string]any{"plan": plan})
+	case c.dryRun:
+		return nil
+	}
+	return c.report(cmd, created, plan)
+}
+
+// report prints the result. plan is nil for an empty cluster.
+func (c *clusterCreateCommand) report(
+	cmd *cobra.Command, created *clusterspb.LogicalCluster, plan *restore.Plan,
+) error {
+	name := c.req.Settings.Name
 	if slices.ContainsFunc(created.Members, func(m *clusterspb.LogicalMember) bool {
 		return m.QuotaBytes > 0 && m.SizeBytes >= m.QuotaBytes
 	}) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the data exceeds the quota, so writes will be "+
-			"rejected: run \"kvorum cluster update %s --quota SIZE\"\n", args[0])
+			"rejected: run \"kvorum cluster update %s --quota SIZE\"\n", name)
 	}
 	for _, warning := range created.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+		if plan == nil || !slices.Contains(plan.Warnings, warning) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+		}
 	}
 	if c.output.JSON() {
-		return terminal.PrintJSON(cmd.OutOrStdout(), clusterops.JSON(created))
+		return terminal.PrintJSON(cmd.OutOrStdout(), struct {
+			clusterops.Cluster
+			Plan *restore.Plan `json:"plan,omitempty"`
+		}{clusterops.JSON(created), plan})
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "created logical cluster %s on %s\nendpoints: %s\n", args[0],
+	fmt.Fprintf(cmd.OutOrStdout(), "created logical cluster %s on %s\nendpoints: %s\n", name,
 		strings.Join(created.Machines, ", "), strings.Join(created.Endpoints, ","))
 	return nil
 }

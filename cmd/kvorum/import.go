@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -170,18 +172,6 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 	}
 	job, root := run.job, run.job.Plan.Stores[0]
 	job.Source, job.Revisions = file, restore.Revisions{Exact: true, Bump: bump}
-	var archived archive.Mark
-	if f := job.Fencing; f != nil {
-		if f.By = group.MemberID(target.Identity().Cluster); f.Archive != nil {
-			catalog, err := archive.Load(run.cmd.Context(), f.Archive)
-			if err != nil {
-				return fmt.Errorf("--archive: %w; omit the flag if the archive is lost", err)
-			}
-			if archived, _ = catalog.Newest(); len(catalog.Histories) == 0 {
-				job.Plan.Warn("%s holds no backup to fence: check that it is mounted", f.Archive)
-			}
-		}
-	}
 	job.Review = func(l *restore.Loaded) error {
 		if bump == 0 {
 			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
@@ -192,14 +182,14 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
 			"users. The next revision must exceed all that clients have seen, including those " +
 			"of an earlier restore."}
-		if int64(archived.Label) > root.Revision {
-			job.Plan.Warn("the archive has newer data, up to revision %d: \"kvorum restore\" "+
-				"brings it back", archived.Label)
+		lastWrite, err := reviewImportFence(run, l, target)
+		if err != nil {
+			return err
 		}
 		if err := run.clusters(isSet).FromSnapshots(run.cmd.Context(), l, path); err != nil {
 			return err
 		}
-		return run.approveFence(target, l.Cluster, archived.Time)
+		return run.approveFence(target, l.Cluster, lastWrite)
 	}
 	if err := run.create(target); err != nil {
 		return err
@@ -219,4 +209,44 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 		textutil.Pluralize(out.Revisions, "revision"), textutil.Pluralize(out.Leases, "lease"),
 		textutil.Pluralize(out.Users, "user"), textutil.Pluralize(out.Roles, "role"), out.DataDir,
 		out.Revision, out.CompactRevision))
+}
+
+// reviewImportFence completes the fencing, if there is one, and checks that it hits the snapshot's
+// cluster. It returns the end of the archive.
+func reviewImportFence(
+	run *restoreRun, l *restore.Loaded, target restore.Member,
+) (lastWrite time.Time, _ error) {
+	f, plan := run.job.Fencing, run.job.Plan
+	if f == nil {
+		return lastWrite, nil
+	}
+	if f.By = group.MemberID(target.Identity().Cluster); len(f.Witnesses) > 0 {
+		f.WitnessPath = cmp.Or(f.WitnessPath, f.Witnesses[0].Setting.Location)
+	} else {
+		plan.Warn("the snapshot names no witness, so none is fenced. If the old cluster had one, " +
+			"keep its members down")
+	}
+	if f.Archive == nil {
+		return lastWrite, nil
+	}
+	catalog, err := archive.Load(run.cmd.Context(), f.Archive)
+	if err != nil {
+		return lastWrite, err
+	}
+	isOwn := func(h *archive.History) bool { return h.Group == fmt.Sprintf("%x", l.Cluster) }
+	switch {
+	case len(catalog.Histories) == 0:
+		plan.Warn("%s holds no backup to fence: check that it is mounted", f.Archive)
+	case l.Cluster == 0:
+		plan.Warn("the snapshot has no cluster ID: check that %s is its archive", f.Archive)
+	case !slices.ContainsFunc(catalog.Histories, isOwn):
+		return lastWrite, usage.Errorf("%s has no backup of the snapshot's cluster %x: correct "+
+			"--archive", f.Archive, l.Cluster)
+	}
+	newest, _ := catalog.Newest()
+	if int64(newest.Label) > l.Revision {
+		plan.Warn("the archive has newer data, up to revision %d: \"kvorum restore\" brings it "+
+			"back", newest.Label)
+	}
+	return newest.Time, nil
 }

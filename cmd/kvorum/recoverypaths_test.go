@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
@@ -150,4 +151,31 @@ func forkTenant(t *testing.T) (a, c, shop *served) {
 	awaitResult(t, 0, shop.command("put", "side", "a"), "OK")
 	c.start(t)
 	return a, c, shop
+}
+
+func TestClusterCreatePrintsPlan(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, "shop.db")
+	a, _ := newMember(t, dir, "a", "--archive="+filepath.Join(dir, "archive"))
+	a.start(t)
+	awaitArchived(t, filepath.Join(dir, "archive"), 1)
+	expect(t, 0, createTenant(t, a, "shop").command("snapshot", "save", file))
+	_, port, _ := strings.Cut(freeAddress(t), ":")
+	create := func(flags ...string) []string {
+		return append(a.command("cluster", "create", "copy", "--port="+port), flags...)
+	}
+	expect(t, exitUsage, create("--dry-run"), "requires a snapshot or an archive")
+	awaitResult(t, 0, create("--dry-run", "--from-archive=shop", "-o=json"), "1000000002")
+	expect(t, 0, create("--dry-run", "--from-snapshot="+file), "copy has 1 key", "issued again")
+	if left, _ := filepath.Glob(filepath.Join(dir, "a", "clusters", "copy-*")); len(left) > 0 {
+		t.Errorf("a dry run has left %v", left)
+	}
+	expect(t, 0, create("--from-snapshot="+file, "-o=json"), "NEXT REVISION", `"next_revision"`)
+	expect(t, exitUsage, []string{
+		"import", "etcd-snapshot", file, "--dry-run", "--mark-compacted", "--fence",
+		"--archive=" + filepath.Join(dir, "archive"),
+	}, "no backup of the snapshot's cluster")
 }

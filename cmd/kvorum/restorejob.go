@@ -98,7 +98,7 @@ func (r *restoreRun) approveFence(target restore.Member, former uint64, lastWrit
 	if fences && len(target.Members) > 1 && former == target.Identity().Cluster {
 		return usage.Errorf("the new cluster would have the ID of the one that it fences: choose " +
 			"a new --initial-cluster-token or, if the other members have already been restored " +
-			"and started, pass the --at that their restore printed")
+			"from an archive and started, pass the --at that their restore printed")
 	}
 	mayRun := fences && age < maxArchiveIdle
 	if mayRun {

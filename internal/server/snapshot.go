@@ -76,9 +76,11 @@ func (s *Server) sendSnapshot(
 		cluster, storage = s.supportedVersion().MajorMinor().String(), storageVersion
 	}
 	state := etcdmigrate.Snapshot(ctx, view, cluster, storage)
+	state.Features.Cluster = s.cluster
 	if w := s.store.MemberTable().Witness; w != nil && w.ID != 0 {
-		state.Features.Witness = &etcdsnap.Witness{
-			Cluster: s.cluster, ID: uint64(w.ID), Location: w.Location,
+		state.Features.Witness = &etcdsnap.Witness{ID: uint64(w.ID)}
+		if s.cfg.Logical == nil { // a tenant must not see the operator's storage
+			state.Features.Witness.Location = w.Location
 		}
 	}
 	w, err := etcdsnap.Prepare(state)

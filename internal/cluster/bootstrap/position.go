@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -54,9 +55,13 @@ func (a PeerClient) Position(ctx context.Context, at Address) (p LogPosition, er
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
 	status, _, err := get(ctx, a.client(at), at.URL+PositionPath, &p)
+	if status == http.StatusNotFound {
+		return p, fmt.Errorf("%w: the member runs an older release, and reports no log position",
+			errors.ErrUnsupported)
+	}
 	if err == nil && (status != http.StatusOK || p.Member == 0) {
 		err = fmt.Errorf("no log position in the response (status %d): the member is still "+
-			"starting, or runs an older release", status)
+			"starting", status)
 	}
 	return p, err
 }

@@ -94,9 +94,10 @@ func (f *SnapshotFile) Load(
 		opts.NeededKeys = command.NewKeySet()
 	}
 	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
+	l.Cluster = features.Cluster
 	if w := features.Witness; w != nil {
-		l.Cluster, l.Outside.Witness = w.Cluster, restore.Witness{
-			Cluster: w.Cluster,
+		l.Outside.Witness = restore.Witness{
+			Cluster: l.Cluster,
 			Setting: &store.WitnessSetting{ID: group.MemberID(w.ID), Location: w.Location},
 		}
 	}

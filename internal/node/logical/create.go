@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -40,8 +41,8 @@ type creation struct {
 	// draft is the entry without a placement, and without a port unless the request has one.
 	draft *Entry
 	shown rateLimit
-	// warnings are those of the restore, if there is one.
-	warnings []string
+	// plan is that of the restore, if there is one.
+	plan restore.Plan
 }
 
 // Create implements clusterspb.ClustersServer.
@@ -51,7 +52,11 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	if err != nil {
 		return err
 	}
-	end, err := s.begin(ctx, "ClusterCreate", "name", req.Settings.GetName(),
+	operation := "ClusterCreate"
+	if req.DryRun != nil {
+		operation, req.Settings = "ClusterCreateDryRun", req.DryRun
+	}
+	end, err := s.begin(ctx, operation, "name", req.Settings.GetName(),
 		"port", req.Settings.GetPort(), "server_names", req.Settings.GetServerNames(),
 		"client_names", req.Settings.GetClientNames(), "restore", req.Restore.GetCluster(),
 		"authentication", req.RootPassword != "")
@@ -73,11 +78,15 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	if err != nil {
 		return err
 	}
+	if req.DryRun != nil {
+		planned := &clusterspb.LogicalCluster{Settings: req.Settings}
+		return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: planned})
+	}
 	cluster, err := c.activate(ctx, e)
 	if err != nil {
 		return err
 	}
-	cluster.Warnings = c.warnings
+	cluster.Warnings = c.plan.Warnings
 	if cluster.Open {
 		cluster.Warnings = append(cluster.Warnings, openWarning(e))
 	}
@@ -110,6 +119,9 @@ func (c *creation) show(format string, args ...any) {
 // checkRequest rejects settings that cannot work on this root.
 func (c *creation) checkRequest(ctx context.Context) error {
 	req := c.req
+	if req.DryRun != nil && req.SnapshotBytes == 0 && req.Restore == nil {
+		return invalid("a dry run requires a snapshot or an archive")
+	}
 	if req.Replicas != 0 && len(req.Machines) > 0 && int(req.Replicas) != len(req.Machines) {
 		return invalid("%d replicas do not match %d machines: specify only the machines",
 			req.Replicas, len(req.Machines))
@@ -135,7 +147,8 @@ func checkReplicas(count uint32) error {
 	return nil
 }
 
-// register adds the cluster to the catalog, after it has imported its data if it has any.
+// register adds the cluster to the catalog, after it has imported its data if it has any. A dry
+// run returns no entry.
 func (c *creation) register(ctx context.Context) (*Entry, error) {
 	if c.req.SnapshotBytes == 0 && c.req.Restore == nil {
 		return c.change(ctx, func(v *view) (*Entry, error) {
@@ -159,7 +172,7 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 	if err == nil {
 		err = c.importData(ctx)
 	}
-	if err != nil {
+	if err != nil || c.req.DryRun != nil {
 		return nil, err
 	}
 	// The data has arrived, so an interrupt must not leave it without an entry.

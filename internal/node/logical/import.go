@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
@@ -23,7 +24,8 @@ import (
 // A cluster with initial data begins with one member on the machine that serves the request. The
 // other members join it, and it leaves again if the placement does not include its machine.
 
-// importData creates the data directory of the first member, and sets the ID of the draft.
+// importData creates the data directory of the first member, and sets the ID of the draft. It
+// sends the plan while the data is still in a temporary directory.
 func (c *creation) importData(ctx context.Context) error {
 	temp, err := c.files.newTemp()
 	if err != nil {
@@ -54,6 +56,12 @@ func (c *creation) importData(ctx context.Context) error {
 	}
 	if failed != nil {
 		return failed
+	}
+	err = c.stream.Send(&clusterspb.ClusterCreateResponse{
+		Progress: "the backup has been read", Plan: []byte(encode(c.plan)),
+	})
+	if err != nil || c.req.DryRun != nil {
+		return err
 	}
 	if err := durable.MakeDir(fs, c.files.clusterDir(c.draft)); err != nil {
 		return err
@@ -142,7 +150,7 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 	if err := c.receive(cfg.FS, path); err != nil {
 		return err
 	}
-	_, err := c.run(ctx, cfg, &restore.Job{
+	result, err := c.run(ctx, cfg, &restore.Job{
 		Revisions: restore.Revisions{Exact: true, Bump: req.BumpRevision},
 		Source: &etcdmigrate.SnapshotFile{
 			FS: cfg.FS, Path: path, SkipHash: req.SkipHashCheck, Show: c.show,
@@ -153,7 +161,14 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 			return invalid("%s", strings.ReplaceAll(err.Error(), path, "the snapshot"))
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if result.Source = "the snapshot"; req.BumpRevision == 0 {
+		c.plan.Losses = append(c.plan.Losses, "The revisions of later writes are issued again, "+
+			"unless you pass --bump-revision.")
+	}
+	return nil
 }
 
 // run creates the data directory of the first member.
@@ -164,10 +179,10 @@ func (c *creation) run(
 	if err != nil {
 		return nil, err
 	}
-	job.Plan = restore.NewPlan()
-	err = member.Create(ctx, job)
-	c.warnings = job.Plan.Warnings
-	return job.Plan.Stores[0], err
+	result := &restore.Store{Name: c.draft.Name, Action: restore.Restore}
+	job.Plan, c.plan.Stores = &c.plan, []*restore.Store{result}
+	c.plan.Losses = []string{"Later writes, and later changes of users, do not come back."}
+	return result, member.Create(ctx, job)
 }
 
 // receive writes the rest of the request's stream to a file.

@@ -107,9 +107,8 @@ func (r *runner) observe(
 		if e.Lineage != "" && own != nil && theirs != nil && theirs.Shared(*own) == 0 {
 			f.Superseded = recovered
 		}
-		// A leader of release 0.3.0 lists no removals, but the member may just have seen its own.
-		f.Cluster.Dismissed = slices.Contains(leader.Removed, id) ||
-			r.failure.Ran && errors.Is(r.failure.Err, server.ErrRemoved) ||
+		older := found && leader.History == nil // release 0.3.0
+		f.Cluster.Dismissed = slices.Contains(leader.Removed, id) || older ||
 			f.Superseded == recovered && leader.Lineage == e.Lineage
 		switch {
 		case !f.Cluster.Quorum:

@@ -18,6 +18,8 @@ const (
 	quorumWindow = 10 * time.Second
 
 	lostQuorumRemedy = "start the other members or, if their data is lost, run \"kvorum recover\""
+	lastCopyRemedy   = "to bring this data back, run \"kvorum recover\" on it; if it is no " +
+		"longer needed, delete the data directory or the pod's volume"
 )
 
 // Decide returns what a starting member does next.
@@ -191,8 +193,7 @@ func (f Facts) decideRemoved() Plan {
 		return plan
 	case c.Foreign || mayLack(c.History, own):
 		return wait(plan.Reason+", but the running cluster lacks its data, so this may be the "+
-			"last copy", "to bring this data back, run \"kvorum recover\" on it; if it is no "+
-			"longer needed, delete the data directory or the pod's volume")
+			"last copy", lastCopyRemedy)
 	case own != nil && c.History != nil && c.History.Contains(*own):
 		plan.disposal = erase
 		plan.Reason += ", which has all of its data; deleting the old files"
@@ -228,9 +229,7 @@ func (f Facts) decideSuperseded() Plan {
 }
 
 func unconfirmed(reason string) Plan {
-	return wait(reason+", but the running cluster does not confirm that", "upgrade the other "+
-		"members if they run an older release; if this data is no longer needed, delete the data "+
-		"directory or the pod's volume")
+	return wait(reason+", but the running cluster has no record of that", lastCopyRemedy)
 }
 
 // mayLack reports whether anything indicates that a cluster lacks a member's entries. If nothing

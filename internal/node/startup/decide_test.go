@@ -64,8 +64,8 @@ func enumerate(visit func(*situation)) {
 		if c.Quorum && c.Slot == NotFound || r.Granted && !c.Quorum ||
 			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
 			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
-			c.Dismissed && !s.superseded() && d.State != Removed || s.Unwanted && s.Kind == Server ||
-			d.State == Empty && s.own != nil ||
+			c.Dismissed && !s.superseded() && d.State != Removed ||
+			s.Unwanted && s.Kind == Server || d.State == Empty && s.own != nil ||
 			d.State != Empty && (s.Founding.Allowed || s.Timeout == 0) ||
 			d.State != Removed && c.Foreign || d.State != Reverted && d.Retried {
 			return

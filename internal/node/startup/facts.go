@@ -54,6 +54,7 @@ type Cluster struct {
 	Foreign bool
 	// Dismissed is set if the cluster's own state records the end of this membership: it has
 	// applied the member's removal, or stems from the recovery in which an operator gave it up.
+	// Releases up to 0.3.0 report only that the member is no longer listed.
 	Dismissed bool
 	// History is nil if it is unknown.
 	History *history.History

@@ -19,14 +19,16 @@ type Features struct {
 	Quotas []Quota `json:"quotas,omitempty"`
 	// Catalog holds the records of the logical clusters, but none of their data.
 	Catalog map[uint64]string `json:"catalog,omitempty"`
+	// Cluster is the cluster ID, which releases up to 0.3.0 omit.
+	Cluster uint64 `json:"cluster,omitempty"`
 	// Witness is nil if the cluster has none. An import never adopts it, but can fence it.
 	Witness *Witness `json:"witness,omitempty"`
 }
 
 // Witness identifies the record of a cluster's witness.
 type Witness struct {
-	Cluster  uint64 `json:"cluster"`
-	ID       uint64 `json:"id"`
+	ID uint64 `json:"id"`
+	// Location is empty for a logical cluster, which uses that of its root.
 	Location string `json:"location"`
 }
 

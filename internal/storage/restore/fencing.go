@@ -34,6 +34,7 @@ type Fencing struct {
 	// Exclusive fails the job with witnessctl.ErrFenced if another recovery was first.
 	Exclusive bool
 	// WitnessPath is the member's --witness, which is an alternative path to the record.
+	// It is also the location for the snapshot of a logical cluster, which names none.
 	WitnessPath string
 
 	// Witnesses lists the witnesses to fence, and WitnessFenced is set once none of them votes.
@@ -44,6 +45,9 @@ type Fencing struct {
 // AddWitness adds to f.Witnesses.
 func (f *Fencing) AddWitness(all ...Witness) {
 	for _, w := range all {
+		if s := w.Setting; f != nil && s != nil && s.ID != 0 && s.Location == "" {
+			w.Setting = &store.WitnessSetting{ID: s.ID, Location: f.WitnessPath}
+		}
 		if f != nil && w.Setting != nil && !slices.ContainsFunc(f.Witnesses, func(o Witness) bool {
 			return *o.Setting == *w.Setting
 		}) {
