@@ -56,12 +56,12 @@ func (s *site) put(ctx context.Context, m int, key string, value []byte) error {
 // reading is a view with what only the runner needs.
 type reading struct {
 	View
-	voters    int
-	names     []string // of the members
-	id        string
-	isLearner bool
-	conflict  bool  // see Oracle.Observe
-	err       error // why the machine does not serve
+	voters, learners int
+	names            []string // of the members
+	id               string
+	isLearner        bool
+	conflict         bool  // see Oracle.Observe
+	err              error // why the machine does not serve
 }
 
 // read returns which of the writes up to last a machine has. If the machine has no quorum, the read
@@ -93,7 +93,9 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 		}
 	}
 	for _, member := range list.Members {
-		if r.names = append(r.names, member.Name); !member.IsLearner {
+		if r.names = append(r.names, member.Name); member.IsLearner {
+			r.learners++
+		} else {
 			r.voters++
 		}
 		for i, machine := range s.machines {
