@@ -56,12 +56,12 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	}
 	tasks.Go(s.runCompactor)
 	tasks.Go(s.runStopWatcher)
-	tasks.GoEvery(s.sampleInterval(), s.watchResources())
+	s.goSampling(tasks, s.watchResources())
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
 	}
 	if observer := s.cfg.Observer; observer != nil {
-		tasks.GoEvery(s.sampleInterval(), func(ctx context.Context) {
+		s.goSampling(tasks, func(ctx context.Context) {
 			s.roundTrips.measure(ctx, internals{s}, observer)
 		})
 	}

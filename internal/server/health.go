@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -234,6 +235,9 @@ func (s *Server) gatherFacts(ctx context.Context, beforeStop bool) health.Facts 
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	_, facts := s.survey(ctx)
+	if witnessErr != nil && s.cfg.Logical != nil {
+		witnessErr = errors.New(Withheld)
+	}
 	if witnessErr != nil {
 		facts.Root.Observed = append(facts.Root.Observed, health.Observation{
 			Code: health.WitnessUnusable, Subject: s.id.String(), Detail: witnessErr.Error(),

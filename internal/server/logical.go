@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -57,11 +58,15 @@ func (s *Server) LogicalName() string { return s.logical().Name }
 // them, and the root's member samples the same disk and network.
 const logicalSampleInterval = time.Minute
 
-func (s *Server) sampleInterval() time.Duration {
-	if s.cfg.Logical != nil {
-		return logicalSampleInterval
-	}
-	return pingInterval
+// goSampling runs a periodic measurement of the machine.
+func (s *Server) goSampling(tasks *supervisor.Supervisor, task supervisor.Task) {
+	var last time.Time
+	tasks.GoEvery(pingInterval, func(ctx context.Context) {
+		if s.cfg.Logical == nil || time.Since(last) >= logicalSampleInterval {
+			last = time.Now()
+			task(ctx)
+		}
+	})
 }
 
 // AuthDisable disables authentication, unless Logical.CheckOpen rejects that.
@@ -69,6 +74,9 @@ func (s *Server) AuthDisable(
 	ctx context.Context, req *pb.AuthDisableRequest,
 ) (*pb.AuthDisableResponse, error) {
 	if l := s.cfg.Logical; l != nil {
+		if err := s.RequireAdmin(ctx); err != nil {
+			return nil, err
+		}
 		if refusal := l.CheckOpen(ctx); refusal != nil {
 			end, err := s.beginAdmin(ctx, "AuthDisable")
 			if err == nil {

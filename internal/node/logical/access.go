@@ -143,33 +143,34 @@ const maxPasswordBytes = 72
 // setRootPassword enables authentication in a cluster that is being created. That takes several
 // writes, but no client is admitted until every member has returned from here with the result.
 func (r *runner) setRootPassword(in *instance, e *Entry) error {
+	leads := in.Leadership().Role == replica.Leader && in.Barrier(r.ctx) == nil
 	accounts := in.Store().Auth()
 	hash, _ := accounts.PasswordHash(auth.Root) // nil without such a user
-	if accounts.Enabled() && bytes.Equal(hash, e.RootHash) {
-		in.hasRootPassword.Store(true)
-	}
-	if in.hasRootPassword.Load() || in.Leadership().Role != replica.Leader ||
-		in.ServedFor() == 0 || r.root.Load() == nil {
+	added := bytes.Equal(hash, e.RootHash)
+	in.hasRootPassword.Store(added && accounts.Enabled())
+	if in.hasRootPassword.Load() || !leads || r.root.Load() == nil {
 		return nil
 	}
 	// With an outdated entry, the writes would undo a later change by the tenant.
 	if why := r.confirmEntry(e); why != "" {
 		return waiting{errors.New(why)}
 	}
-	var writes []*pb.InternalRaftRequest
-	if slices.Contains(accounts.Users(), auth.Root) { // it may be a user without a password
-		writes = []*pb.InternalRaftRequest{
-			{AuthDisable: new(pb.AuthDisableRequest)},
-			{AuthUserDelete: &pb.AuthUserDeleteRequest{Name: auth.Root}},
-		}
-	}
-	for _, req := range append(writes, []*pb.InternalRaftRequest{
+	writes := []*pb.InternalRaftRequest{
+		{AuthDisable: new(pb.AuthDisableRequest)},
+		{AuthUserDelete: &pb.AuthUserDeleteRequest{Name: auth.Root}}, // it may have no password
 		{AuthUserAdd: &pb.AuthUserAddRequest{
 			Name: auth.Root, HashedPassword: base64.StdEncoding.EncodeToString(e.RootHash),
 		}},
 		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root}},
 		{AuthEnable: new(pb.AuthEnableRequest)},
-	}...) {
+	}
+	switch {
+	case added: // a retry must not undo a write whose outcome is unknown
+		writes = writes[3:]
+	case !slices.Contains(accounts.Users(), auth.Root):
+		writes = writes[2:]
+	}
+	for _, req := range writes {
 		if err := in.Propose(r.ctx, req); err != nil {
 			return fmt.Errorf("failed to set the root password: %w", err)
 		}

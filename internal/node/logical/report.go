@@ -93,7 +93,7 @@ type clusterStatus struct {
 	// Reachable names the machines of the members to which a leader is connected.
 	Reachable []string `json:",omitempty"`
 	// Anonymous is set if the member has data, and authentication is disabled. HasRootPassword is
-	// set once the member has applied Entry.RootHash.
+	// set if it is enabled with Entry.RootHash.
 	Anonymous, HasRootPassword bool `json:",omitempty"`
 	// Witnessed is set if the member could use the cluster's witness.
 	Witnessed bool `json:",omitempty"`
