@@ -24,7 +24,7 @@ import (
 // Each cluster gets the traffic of an idle control plane.
 const (
 	idleWrites, idleWatches, idleValueSize = 5, 100, 1024
-	// comparedClusters is the number of clusters of each system. Only Kvorum runs manyClusters.
+	// comparedClusters is the number of clusters of each system. Only Kvorum runs the others.
 	comparedClusters, manyClusters, killedClusters = 30, 300, 100
 	clustersWarmUp                                 = 5 * time.Second
 )
@@ -110,44 +110,30 @@ func (t *tenancy) usage() (sum procs.Usage, err error) {
 	return sum, err
 }
 
-// measureClusters compares the cost of idle clusters.
+// measureClusters compares the cost of lightly used clusters.
 func measureClusters(ctx context.Context, s *session) error {
-	for _, count := range []int{comparedClusters, manyClusters} {
-		lines := []line{
-			{Metric: "resident memory of all processes, MiB", Format: "%.0f", AtMost: 0.25},
-			{Metric: "CPU, % of a core", Format: "%.0f", AtMost: 0.5},
-			{Metric: "acknowledged writes/s", Format: "%.0f"},
-			{Metric: "watch events/s", Format: "%.0f"},
-			{Metric: "p99 of a creation, ms", Format: "%.0f", AtMost: 1000, Absolute: true},
+	lines := []line{
+		{Metric: "resident memory of all processes, MiB", Format: "%.0f", AtMost: 0.25},
+		{Metric: "CPU, % of a core", Format: "%.0f", AtMost: 0.5},
+		{Metric: "acknowledged writes/s", Format: "%.0f"},
+		{Metric: "watch events/s", Format: "%.0f"},
+		{Metric: "p99 of a creation, ms", Format: "%.0f", AtMost: 1000, Absolute: true},
+	}
+	for i := range lines {
+		lines[i].Values = map[string][]float64{}
+		lines[i].Condition = fmt.Sprintf("%d clusters, each with %d writes/s and %d watches",
+			comparedClusters, idleWrites, idleWatches)
+	}
+	for _, sub := range s.subjects {
+		values, err := s.idleCost(ctx, sub, comparedClusters)
+		if err != nil {
+			return fmt.Errorf("%s: %w", sub.name, err)
 		}
-		for i := range lines {
-			lines[i].Values = map[string][]float64{}
-			lines[i].Condition = fmt.Sprintf("%d clusters, each with %d writes/s and %d watches",
-				count, idleWrites, idleWatches)
-		}
-		if count == manyClusters {
-			lines[0].AtMost, lines[1].AtMost = 0, 0
-		}
-		for _, sub := range s.subjects {
-			if count == manyClusters && (sub.name != kvorumName || s.quick) {
-				continue
-			}
-			values, err := s.idleCost(ctx, sub, count)
-			if err != nil {
-				return fmt.Errorf("%s: %w", sub.name, err)
-			}
-			for i, value := range values {
-				lines[i].Values[sub.name] = []float64{value}
-			}
-		}
-		if len(lines[0].Values) == 0 {
-			continue
-		}
-		if err := s.record(lines...); err != nil {
-			return err
+		for i, value := range values {
+			lines[i].Values[sub.name] = []float64{value}
 		}
 	}
-	return nil
+	return s.record(lines...)
 }
 
 // idleCost returns the values of measureClusters' lines.

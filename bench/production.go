@@ -67,6 +67,10 @@ func parts() []part {
 			measure: measureClusters, optional: true,
 		},
 		part{
+			name: "density", help: "300 idle logical clusters, and how many keep up with writes",
+			measure: measureDensity, optional: true,
+		},
+		part{
 			name: "tenants", help: "logical clusters during a flood and a kill",
 			measure: measureTenants, optional: true,
 		},
@@ -87,6 +91,7 @@ func parts() []part {
 var kvorumParts = []string{
 	"budget", "kubernetes", "incident", "clusters", "tenants", "large", "harmless", "bursts",
 	"scrub",
+	"density",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
