@@ -179,3 +179,26 @@ func TestClusterCreatePrintsPlan(t *testing.T) {
 		"--archive=" + filepath.Join(dir, "archive"),
 	}, "no backup of the snapshot's cluster")
 }
+
+func TestTenantReportsWritesThatOnlyItsArchiveHas(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place, clusters := filepath.Join(dir, "archive"), filepath.Join(dir, "a", "clusters")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	shop := createTenant(t, a, "shop")
+	a.halt()
+	must(t)(nil, os.CopyFS(filepath.Join(dir, "image"), os.DirFS(clusters)))
+	a.start(t)
+	awaitResult(t, 0, shop.command("put", "lost", "value"), "OK")
+	dirs, _ := filepath.Glob(filepath.Join(clusters, "shop-*"))
+	awaitArchived(t, filepath.Join(place, "clusters", filepath.Base(dirs[0])), 3)
+	a.halt()
+	must(t)(nil, os.RemoveAll(clusters))
+	must(t)(nil, os.Rename(filepath.Join(dir, "image"), clusters))
+	a.start(t)
+	awaitResult(t, 1, a.command("status"), "it has acknowledged writes")
+}

@@ -21,12 +21,16 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 	if err != nil || h.Until.Label <= now.Label && !r.lacks(last, now.Index) {
 		return err
 	}
-	ahead := fmt.Errorf("the archive is ahead of this cluster: it has acknowledged writes up to "+
-		"%s (%s) that the cluster has lost, for example through --force-new-cluster on a lagging "+
-		"member: to recover them, stop the cluster and run kvorum restore --from %s --at %s "+
-		"--data-dir NEW-DIRECTORY; to accept the loss, restart this member once the archive has "+
-		"a new base snapshot", h.Until.state(), formatTime(h.Until.Time), r.cfg.Store,
-		formatTime(h.Until.Time))
+	lost := "acknowledged writes"
+	if h.Until.Label <= now.Label {
+		lost = "log entries, which may be writes or only restarts,"
+	}
+	ahead := fmt.Errorf("the archive is ahead of this cluster: it has %s up to %s (%s) that the "+
+		"cluster has lost, for example through --force-new-cluster or restored disks: to recover "+
+		"them, stop the cluster and run kvorum restore --from %s --at %[3]s --data-dir "+
+		"NEW-DIRECTORY; with logical clusters, use the root's archive and add --all and --fence; "+
+		"to accept the loss, restart this member once the archive has a new base snapshot", lost,
+		h.Until.state(), formatTime(h.Until.Time), r.cfg.Store)
 	known := false
 	r.change(func(s *Status) { s.Base, known, r.ahead = Mark{}, r.ahead != nil, ahead })
 	if !known {

@@ -105,8 +105,9 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	a := cfg.Archive
 	a.Source = source{cfg.Member, cfg.State}
-	if !cfg.UniqueCluster {
-		a.Signs = cfg.disks
+	if a.Signs = cfg.disks; cfg.UniqueCluster {
+		// Lost writes are reported only with signs. The empty one has the same fingerprint as none.
+		a.Signs = func() []string { return []string{""} }
 	}
 	a.Group, a.Writer = fmt.Sprintf("%x", cfg.Cluster), cfg.Name
 	a.Logger = cmp.Or(a.Logger, cfg.Logger)
