@@ -266,6 +266,13 @@ test-deploy-kubeadm: images bin/helm ## run kubeadm, a kubelet and the chart in 
 test-autopilot: ## damage a member's files ROUNDS (50) times under load, and overwrite keys for a minute
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
 
+test-corruption: ## corrupt databases in TRIALS (1000) clusters, and run the storage model test
+	$(GO) test ./internal/server -count=1 -timeout 0 -parallel 16 -run TestR80CorruptionTrials -corruption-trials $(or $(TRIALS),1000)
+	$(GO) test ./internal/kv/store -count=1 -timeout 0 -run TestProductionStorage -storage-seeds 32
+
+test-restore-tenants: ## restore a secured root with TENANTS (50) logical clusters from its archive
+	cd interop/drills && $(GO) test -v -timeout 30m -run TestRestoreManyTenants -tenants=$(or $(TENANTS),50)
+
 test-http2: ## run the h2spec conformance tests against the gRPC server
 	cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec
 	$(GO) test ./internal/api/grpcserver -run TestH2spec -count=1 -v -args -h2spec=$(CURDIR)/bin/h2spec
