@@ -90,8 +90,7 @@ func parts() []part {
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
 	"budget", "kubernetes", "incident", "clusters", "tenants", "large", "harmless", "bursts",
-	"scrub",
-	"density",
+	"scrub", "density",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }

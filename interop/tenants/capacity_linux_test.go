@@ -28,7 +28,7 @@ func TestFullMachineRejectsTheNextCluster(t *testing.T) {
 		ports = append(ports, port)
 	}
 	t.Logf("%d clusters fit:\n%s", len(ports), r.succeeds("cluster machines", "MEMORY LEFT"))
-	if len(ports) < 15 || len(ports) == 100 {
+	if len(ports) < 12 || len(ports) == 100 {
 		t.Fatal("the memory of a cluster is misjudged")
 	}
 	for _, port := range ports {

@@ -14,8 +14,8 @@ import (
 // stay far below theirs.
 const (
 	// idleMemoryBytes is the memory of an idle member. growthMemoryBytes is held back for each
-	// member, whose buffers grow with its first clients.
-	idleMemoryBytes, growthMemoryBytes = 2 << 20, 4 << 20
+	// member until its first writes have filled its memtables and caches.
+	idleMemoryBytes, growthMemoryBytes = 2 << 20, 7 << 20
 	memberMemoryBytes                  = idleMemoryBytes + growthMemoryBytes
 	memberDiskBytes                    = 16 << 20
 	memberFiles                        = 32
@@ -37,8 +37,9 @@ func (m *Machine) capacity() *clusterspb.MachineCapacity {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}
 	for _, e := range m.view.Load().sorted {
-		if m.instance(e.ID) != nil {
-			deduct(c.MemoryBytes, growthMemoryBytes)
+		if in := m.instance(e.ID); in != nil {
+			written := int64(in.Store().Counts().PutBytes)
+			deduct(c.MemoryBytes, max(growthMemoryBytes-written, 0))
 		} else if e.usesAny(m.name) {
 			reserve(c, 0)
 		}
