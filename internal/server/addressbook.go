@@ -30,7 +30,8 @@ func (b *addressBook) update(t store.MemberTable) {
 	for _, m := range t.Rows {
 		urls := slices.Clone(m.PeerURLs)
 		var more []string
-		if b.fallback != nil {
+		// The flags refer to the member that is being replaced, which may still run at those URLs.
+		if old, found := t.Lookup(m.Replaces); b.fallback != nil && (!found || old.Name != m.Name) {
 			more = b.fallback(m.Name)
 		}
 		for _, u := range more {

@@ -39,7 +39,7 @@ func (c peerConn) Invoke(
 	ctx, cancel := c.p.withCancelOnClose(ctx)
 	defer cancel()
 	err = conn.Invoke(c.outgoing(ctx), method, args, reply, opts...)
-	if status.Code(err) == codes.Unavailable {
+	if missedPeer(err) {
 		c.p.closeRPCConn(conn)
 	}
 	return err
@@ -54,10 +54,18 @@ func (c peerConn) NewStream(
 		return nil, err
 	}
 	s, err := conn.NewStream(c.outgoing(ctx), desc, method, opts...)
-	if status.Code(err) == codes.Unavailable {
+	if missedPeer(err) {
 		c.p.closeRPCConn(conn)
 	}
 	return s, err
+}
+
+// missedPeer reports whether an RPC has reached no member, or another one than the peer. Released
+// peers mark the latter only by the text of their handshake's error.
+func missedPeer(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.Unavailable ||
+		s.Code() == codes.FailedPrecondition && strings.Contains(s.Message(), " ID mismatch: ")
 }
 
 // outgoing adds the handshake metadata to ctx.

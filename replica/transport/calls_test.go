@@ -69,13 +69,20 @@ func testCallsGoToRegisteredServices(t *testing.T) {
 	}
 	two := serve()
 	one := member(t, w, Config{Self: 1, Cluster: 9}, newRecorder())
-	one.SetPeer(2, []string{"http://nobody:1", "http://two:1"})
+	one.SetPeer(2, []string{"http://nobody:1", "http://four:1", "http://two:1"})
+	defer member(t, w, Config{
+		Self: 4, Cluster: 9, Register: register,
+		Listeners: []net.Listener{w.listen("four:1")},
+	}, newRecorder()).Close()
 	foreign := member(t, w, Config{Self: 3, Cluster: 8}, newRecorder())
 	defer foreign.Close()
 	foreign.SetPeer(2, []string{"http://two:1"})
 
 	if _, err := callDouble(t, one, 2); status.Code(err) != codes.Unavailable {
 		t.Errorf("call to an unreachable URL: %v", err)
+	}
+	if _, err := callDouble(t, one, 2); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("call to the URL of another member: %v", err)
 	}
 	if n, err := callDouble(t, one, 2); n != 42 || err != nil {
 		t.Errorf("at the next URL: %d, %v", n, err)
