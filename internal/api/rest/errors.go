@@ -245,7 +245,8 @@ var table = []struct {
 			http.StatusInsufficientStorage, "no_space",
 			"database space quota exceeded; nothing was written: delete keys or raise " +
 				"--quota-backend-bytes, then run \"kvorum compact REVISION\" (\"kvorum status -o " +
-				"json\" shows the current revision) and \"kvorum alarm disarm\"",
+				"json\" shows the current revision) and \"kvorum alarm disarm\"; " +
+				"\"kvorum cluster update\" raises the quota of a logical cluster",
 		},
 	},
 	{
