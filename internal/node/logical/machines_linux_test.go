@@ -154,6 +154,24 @@ func TestPairSurvivesWithTheRootsWitness(t *testing.T) {
 	f.put(port, "k", "after")
 }
 
+func TestNoWitnessIsCreatedInAnEmptyMountPoint(t *testing.T) {
+	fulltest.Require(t)
+	share := t.TempDir()
+	f := startTuned(t, 2, func(_ int, cfg *node.Config) { cfg.Server.Witness = share })
+	f.awaitWitness(clientPort, "")
+	f.must(errors.Join(os.Rename(share, share+".away"), os.Mkdir(share, 0o700)))
+	req := f.request("a")
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		c, err := root.ClusterCreate(ctx, req, nil, nil)
+		if err == nil && !strings.Contains(fmt.Sprint(c.Warnings), "without a witness") {
+			t.Errorf("the warnings are %q", c.Warnings)
+		}
+		return err
+	})
+	f.must(errors.Join(os.RemoveAll(share), os.Rename(share+".away", share)))
+	f.awaitWitness(int(req.Settings.Port), "")
+}
+
 // TestNewAddressWithoutALeader moves a machine without which a cluster has no quorum.
 func TestNewAddressWithoutALeader(t *testing.T) {
 	fulltest.Require(t)

@@ -2,8 +2,10 @@ package witnessctl
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Exists reports whether the group has a witness, which may be suspended.
@@ -22,8 +24,8 @@ func (c *Controller) Healthy() bool {
 // process. All members call it periodically. Each call on the leader makes at most one change, and
 // only if all voters are connected. pending is set while a witness is expected but not healthy.
 //
-// The operator changes only the model's witness. A lost record is therefore replaced once the
-// model's is healthy, which shows that the location works.
+// The operator changes only the model's witness. A lost record is therefore replaced, but
+// only next to a valid record of the model.
 func (c *Controller) Follow(
 	ctx context.Context, model *Controller, connected bool,
 ) (pending bool, err error) {
@@ -45,9 +47,27 @@ func (c *Controller) Follow(
 	case !expected && c.Exists():
 		_, err = c.remove(ctx, s)
 	case !expected:
-	case s.Config.Witness == 0, s.Setting.Location != theirs.Location, lost && model.Healthy():
-		_, err = c.install(ctx, s, theirs.Location, model.localLocation(*theirs))
+	case s.Config.Witness == 0, s.Setting.Location != theirs.Location, lost:
+		if err = model.checkRecord(ctx, theirs.ID); err == nil {
+			_, err = c.install(ctx, s, theirs.Location, model.localLocation(*theirs))
+		}
 	}
 	c.setSetupErr(err)
 	return expected && !c.Healthy(), err
+}
+
+// checkRecord reads a record now. The last periodic check may predate an unmount, which leaves an
+// empty directory at the location.
+func (c *Controller) checkRecord(ctx context.Context, id group.MemberID) error {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	from, err := c.Store(id)
+	if err != nil {
+		return err
+	}
+	record, _, err := Load(ctx, from, id)
+	if err == nil && record.Invalid {
+		return fmt.Errorf("the record of witness %s is invalid: replace that witness", id)
+	}
+	return err
 }
