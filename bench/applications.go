@@ -169,8 +169,8 @@ func lockWaiters(count int) application {
 			for lease := holder + 1; lease <= holder+count; lease++ {
 				r.send(c, lock(lease), func() { r.send(c, revoke(lease), waiting.Done) })
 			}
-			// Each waiter first reads the queue, which takes less than a millisecond.
-			retry.For(r.ctx, time.Duration(count)*time.Millisecond)
+			// Each waiter first joins the queue and reads all of it.
+			retry.For(r.ctx, time.Duration(count*(1000+4*count))*time.Microsecond)
 			if other := r.connect(otherHost); other != nil {
 				took = r.pace(other, 100, pacedTime/4, listRequests)
 			}
