@@ -155,12 +155,13 @@ func (c *Controller) isContended(now time.Time) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ids := c.local.appendTo(make([]uint64, 0, 2*len(c.local)), now)
+	// Look ahead, so that the response arrives before a local client becomes inactive.
+	ids := c.local.appendTo(make([]uint64, 0, 2*len(c.local)), now.Add(activeTime/2))
 	if countClients(ids) < 2 && now.Sub(c.queriedAt) >= peerInterval {
 		c.queriedAt = now
 		signal(c.queryPeers)
 	}
-	ids = c.remote.appendTo(ids, now)
+	ids = c.remote.appendTo(c.local.appendTo(ids, now), now)
 	c.shared.Store(countClients(ids) > 1)
 	return len(ids) > 1
 }

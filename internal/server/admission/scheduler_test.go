@@ -246,6 +246,40 @@ func TestStalledRequestsDoNotBlockAWindow(t *testing.T) {
 	})
 }
 
+func TestOnlyABacklogPausesAfterALargeScan(t *testing.T) {
+	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
+		contend(c)
+		const took = 10 * time.Millisecond
+		list := Request{Kind: LocalRead, Scan: true, Size: put(3 * minWindow).Size}
+		all := send(c, hostA, list, 2)
+		<-time.After(took)
+		all[:1].done()
+		c.tick(time.Now().Add(took), late)
+		paused := all.queued()
+		if c.tick(time.Now().Add(2*took), late); paused != 1 || all.queued() != 0 {
+			t.Errorf("%d scans wait during the pause, and %d after it", paused, all.queued())
+		}
+		if all.done(); send(c, hostA, list, 1).queued() != 0 {
+			t.Error("the next page of a list waits")
+		}
+	})
+}
+
+func TestPeersAreQueriedBeforeALocalClientBecomesInactive(t *testing.T) {
+	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
+		queries := 0
+		go c.RunPeerQueries(t.Context(), func() []uint64 { queries++; return []uint64{7} })
+		contend(c)
+		for range 2 * activeTime / peerInterval {
+			<-time.After(peerInterval)
+			overload(c, late)
+			if synctest.Wait(); c.allowance.Load() == 0 {
+				t.Fatalf("the windows were lifted after %d queries", queries)
+			}
+		}
+	})
+}
+
 func TestRateLimits(t *testing.T) {
 	limits := Fairness{
 		Disabled: true, Limits: map[string]float64{"small": 5, "free": 0}, DefaultLimit: 10,

@@ -1,6 +1,9 @@
 package admission
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // A light client is slow during a flood because of the work that is in flight ahead of it: in the
 // kernel, in the Go scheduler and on the other members. While CPU time is short, a window limits
@@ -10,10 +13,10 @@ import "time"
 const (
 	// minWindow is the smallest window, in units of cost. It keeps batches large enough to share
 	// their syncs and messages.
-	minWindow = 256
+	minWindow = 128
 	// A request's window grows by its own size for each agingTime that the request has waited. A
 	// window that is too small for a workload thus causes a bounded delay, never a growing backlog.
-	agingTime = 500 * time.Millisecond
+	agingTime = time.Second
 	// rateInterval is the time over which the completed cost is measured.
 	rateInterval = 50 * time.Millisecond
 )
@@ -28,6 +31,10 @@ const (
 	scans
 	classes
 )
+
+// maxCosts limits what one request counts for. Large writes can thus still overlap their syncs, and
+// the pause after a scan is at most three times its duration.
+var maxCosts = [classes]int{writes: minWindow / 2, gets: minWindow / 2, scans: 4 * minWindow}
 
 func (t *Ticket) class() class {
 	switch {
@@ -58,6 +65,10 @@ type window struct {
 type share struct {
 	inFlight int
 	queue    queue
+	// lastCost, lastTook and lastEnd describe the last scan that ended while others were queued.
+	lastCost float64
+	lastTook time.Duration
+	lastEnd  time.Time
 }
 
 func (c *Cluster) admitCPU(t *Ticket) error {
@@ -73,7 +84,8 @@ func (c *Cluster) admitCPU(t *Ticket) error {
 	}
 	// A waiting request takes more memory than a running one, which must not cause rejections.
 	s, memory := &t.flow.shares[k], c.Budgets.Requests
-	if (s.queue.head() != nil || !c.fitsLocked(s, k, 0)) && memory.Used() < memory.Limit() {
+	if (s.queue.head() != nil || !c.windows[k].fits(s, c.sizeLocked(k, 0))) &&
+		memory.Used() < memory.Limit() {
 		c.backlogged[t.flow] = struct{}{}
 		return c.enqueueLocked(&s.queue, t)
 	}
@@ -81,18 +93,29 @@ func (c *Cluster) admitCPU(t *Ticket) error {
 	return nil
 }
 
-// fitsLocked reports whether a flow may start a request: if the window is not full, or if the flow
-// has less than an equal share of it. A flow with no request in flight therefore never waits.
-func (c *Cluster) fitsLocked(s *share, k class, waited time.Duration) bool {
+// sizeLocked returns the size of a window for a request that has waited for some time.
+func (c *Cluster) sizeLocked(k class, waited time.Duration) float64 {
 	w, size := &c.windows[k], float64(c.allowance.Load())
 	if size == 0 {
-		return true
+		return math.Inf(1)
 	}
 	// Requests that wait for the network or the disk use no CPU, so they extend the window. A
 	// request may wait for the previous batch and then for its own.
 	size += 2 * w.rate * c.windows[min(k, gets)].floor.Seconds()
-	size *= 1 + max(waited, 0).Seconds()/agingTime.Seconds()
+	return size * (1 + max(waited, 0).Seconds()/agingTime.Seconds())
+}
+
+// fits reports whether a flow may start a request: if the window is not full, or if the flow has
+// less than an equal share of it. A flow with one request at a time therefore never waits.
+func (w *window) fits(s *share, size float64) bool {
 	return float64(min(w.inFlight, s.inFlight*w.flows)) < size
+}
+
+// isPaused reports whether a backlog must wait after a scan that was larger than the window. One
+// such scan after another would take a whole CPU. With the pause, they fit the window on average.
+func (s *share) isPaused(size float64, now time.Time) bool {
+	return s.lastCost > size &&
+		now.Sub(s.lastEnd).Seconds() < s.lastTook.Seconds()*(s.lastCost/size-1)
 }
 
 func (c *Cluster) enterLocked(t *Ticket) {
@@ -100,7 +123,7 @@ func (c *Cluster) enterLocked(t *Ticket) {
 	if s.inFlight == 0 {
 		w.flows++
 	}
-	t.inWindow = min(max(int(t.cost), 1), 2*minWindow)
+	t.inWindow = min(max(int(t.cost), 1), maxCosts[t.class()])
 	w.inFlight += t.inWindow
 	s.inFlight += t.inWindow
 }
@@ -116,6 +139,9 @@ func (c *Cluster) releaseCPULocked(t *Ticket, o Outcome) {
 	}
 	w.inFlight -= t.inWindow
 	w.complete(t.inWindow, o.At)
+	if k == scans && o.Cost > 0 && s.queue.head() != nil {
+		s.lastCost, s.lastTook, s.lastEnd = min(o.Cost, float64(maxCosts[k])), o.At.Sub(t.at), o.At
+	}
 	t.inWindow = 0
 	if o.Cost > 0 && t.Kind != LocalRead {
 		// Every such request takes at least the round trip that a get needs.
@@ -136,7 +162,11 @@ func (t *Ticket) Yield() {
 }
 
 func (c *Cluster) dispatchCPULocked(s *share, k class, now time.Time) {
-	for w := s.queue.head(); w != nil && c.fitsLocked(s, k, now.Sub(w.since)); w = s.queue.head() {
+	for w := s.queue.head(); w != nil; w = s.queue.head() {
+		size := c.sizeLocked(k, now.Sub(w.since))
+		if !c.windows[k].fits(s, size) || s.isPaused(size, now) {
+			return
+		}
 		c.enterLocked(w.ticket)
 		c.startLocked(w)
 	}
