@@ -100,8 +100,9 @@ type Cluster struct {
 	id      uint64
 	member  Member
 
-	caches                        caches      // belongs to runSampler
-	spared                        atomic.Bool // from memory pressure; see spareSmallClusters
+	caches                        caches       // belongs to runSampler
+	componentBytes                atomic.Int64 // see runMeter
+	spared                        atomic.Bool  // from memory pressure; see spareSmallClusters
 	delayedWrites, rejectedWrites atomic.Uint64
 	history                       history
 	downloads                     downloads
@@ -142,6 +143,11 @@ func (c *Controller) NewCluster(id uint64, m Member) *Cluster {
 // Run includes the member in the controller's measurements until ctx is done. Members may start and
 // stop in any order.
 func (c *Cluster) Run(ctx context.Context) {
+	if c.Limits.TotalBytes != 0 && c.cfg.ProcessMemory == nil {
+		var meter sync.WaitGroup
+		meter.Go(func() { c.runMeter(ctx) })
+		defer meter.Wait()
+	}
 	c.membersMu.Lock()
 	c.members[c] = struct{}{}
 	c.membersMu.Unlock()

@@ -22,5 +22,7 @@
 //	runSampler    measures the memory four times a second, and adjusts the limits and caches
 //	runScheduler  measures the CPU and starts queued requests; sleeps unless a cluster is busy
 //
+// An embedded member with a budget also has its own runMeter.
+//
 // The lock order is Controller.membersMu, Cluster.mu, Controller.mu.
 package admission

@@ -149,11 +149,7 @@ func (c *Controller) Capacity() Capacity {
 	defer c.membersMu.Unlock()
 	used := c.usedMemoryLocked() - c.budgets.used()
 	for m := range c.members {
-		if m.caches.grownBytes() > 0 {
-			db := m.member.Store().MemoryUse()
-			used -= max(db.ValueCache-MinCacheBytes, 0) + max(db.BlockCache-MinCacheBytes, 0) +
-				max(int64(m.member.Hub().RingBytes())-MinCacheBytes, 0)
-		}
+		used -= m.caches.grownBytes()
 	}
 	left.FreeMemoryBytes = max(Throttling.Threshold(c.Limits)-max(used, 0), 0)
 	return left

@@ -15,11 +15,22 @@ const (
 	leaseBytes = 300
 )
 
-func (c *Controller) runSampler(ctx context.Context) {
+func (c *Controller) runSampler(ctx context.Context) { everySample(ctx, c.sample) }
+
+// runMeter adds up a member's components. That can wait for the member's disk, so it is not part of
+// runSampler.
+func (c *Cluster) runMeter(ctx context.Context) {
+	everySample(ctx, func() {
+		used, _ := c.MemoryUse()
+		c.componentBytes.Store(used)
+	})
+}
+
+func everySample(ctx context.Context, f func()) {
 	tick := ticker.New(sampleInterval)
 	defer tick.Stop()
 	for {
-		c.sample()
+		f()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -52,8 +63,7 @@ func (c *Controller) usedMemoryLocked() (bytes int64) {
 		return c.cfg.ProcessMemory()
 	}
 	for m := range c.members {
-		used, _ := m.MemoryUse()
-		bytes += used
+		bytes += m.componentBytes.Load()
 	}
 	return bytes
 }

@@ -15,10 +15,13 @@ const (
 	// maxSchedulingDelay is the longest that a goroutine waits for a CPU if CPU time is not short.
 	// Timers alone account for up to 2 ms.
 	maxSchedulingDelay = 3 * time.Millisecond
+	// A process that uses less than minCores is not the cause of a delay, so holding back its
+	// clients would not help.
+	minCores = 0.2
 	// The allowance halves after a longer delay, and otherwise grows by 1/allowanceGrowth. Above
 	// maxAllowance, the windows are lifted.
 	allowanceGrowth = 32
-	maxAllowance    = 64 * minWindow
+	maxAllowance    = 256 * minWindow
 	// peerInterval is how often a busy process with one client looks for clients on its peers.
 	peerInterval = 500 * time.Millisecond
 	// renewalsID stands for all lease renewals in the list of active clients.
@@ -28,16 +31,18 @@ const (
 // runScheduler calls tick while any cluster is busy. Its own lateness is the scheduling delay,
 // which includes the waits in the kernel, under a container's CPU limit, and in the Go scheduler.
 func (c *Controller) runScheduler(ctx context.Context) {
+	var own cpuMeter
 	for busy := c.tick(time.Now(), 0); ; {
 		if !busy {
 			select {
 			case <-c.wake:
+				own = cpuMeter{}
 				c.isContended(time.Now()) // query the peers during the first measurement
 			case <-ctx.Done():
 				return
 			}
 		}
-		due := time.Now().Add(tickInterval)
+		began, before := time.Now(), cpuTime()
 		select {
 		case <-time.After(tickInterval):
 		case <-ctx.Done():
@@ -45,8 +50,21 @@ func (c *Controller) runScheduler(ctx context.Context) {
 		}
 		runtime.Gosched() // a timer's goroutine runs ahead of those that are already waiting
 		now := time.Now()
-		busy = c.tick(now, now.Sub(due))
+		busy = c.tick(now, own.delay(now.Sub(began), cpuTime()-before))
 	}
+}
+
+// cpuMeter holds the decaying sums of the recent ticks' durations and CPU times, in seconds.
+type cpuMeter struct{ elapsed, used float64 }
+
+// delay adds a tick. It returns how late the tick was, or 0 if other programs are the cause.
+func (m *cpuMeter) delay(elapsed, used time.Duration) time.Duration {
+	const kept = 1 - smoothing/4
+	m.elapsed, m.used = kept*m.elapsed+elapsed.Seconds(), kept*m.used+used.Seconds()
+	if m.used < minCores*m.elapsed {
+		return 0
+	}
+	return elapsed - tickInterval
 }
 
 // tick adjusts the allowance to a scheduling delay, and starts the queued requests that fit. It
@@ -114,7 +132,7 @@ func (c *Cluster) dispatch(now time.Time) {
 			delete(c.backlogged, f)
 		}
 	}
-	if len(c.backlogged) == 0 && now.Sub(c.busyAt) >= agingTime {
+	if len(c.backlogged) == 0 && now.Sub(c.busyAt) >= peerInterval {
 		c.isScheduled = false
 		c.setScheduled(c, false)
 	}

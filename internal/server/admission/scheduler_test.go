@@ -127,7 +127,7 @@ func TestRequestsWaitOnlyIfAnotherClientNeedsScarceCPU(t *testing.T) {
 		"disabled":             {other, short, true, false},
 		"idle CPU":             {other, []time.Duration{0, 0}, false, false},
 		"one stall":            {other, []time.Duration{time.Second, 0}, false, false},
-		"recovered":            {other, append(short, make([]time.Duration, 150)...), false, false},
+		"recovered":            {other, append(short, make([]time.Duration, 200)...), false, false},
 		"own connection":       {from(otherConnOfA, put(1)), short, false, false},
 		"health check":         {from(hostB, Request{Exempt: true}), short, false, false},
 		"own lease":            {from(hostA, Request{Kind: Renewal}), short, false, true},
@@ -143,10 +143,22 @@ func TestRequestsWaitOnlyIfAnotherClientNeedsScarceCPU(t *testing.T) {
 		inBubble(t, Fairness{Disabled: test.disabled}, func(t *testing.T, c *Cluster) {
 			test.also(c)
 			overload(c, test.delays...)
-			if n := send(c, hostA, put(1), 2*maxAllowance).queued(); n > 0 != test.waits {
+			if n := send(c, hostA, put(1), maxAllowance).queued(); n > 0 != test.waits {
 				t.Errorf("%s: %d requests wait", name, n)
 			}
 		})
+	}
+}
+
+func TestAnotherProgramsLoadIsNoShortage(t *testing.T) {
+	const took = tickInterval + late
+	for used, want := range map[time.Duration]time.Duration{took / 10: 0, took / 2: late} {
+		if got := new(cpuMeter).delay(took, used); got != want {
+			t.Errorf("with %v of CPU time: got %v, want %v", used, got, want)
+		}
+	}
+	if cpuTime() <= 0 {
+		t.Error("the CPU time is not measured")
 	}
 }
 
@@ -214,7 +226,7 @@ func TestWindowCoversTheRoundTrip(t *testing.T) {
 			batch.done()
 		}
 		c.allowance.Store(minWindow)
-		if n := send(c, hostA, put(1), 3000).queued(); n == 0 || n > 1000 {
+		if n := send(c, hostA, put(1), 3000).queued(); n == 0 || n > 1500 {
 			t.Errorf("%d requests wait", n)
 		}
 	})

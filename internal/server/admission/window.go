@@ -13,10 +13,10 @@ import (
 const (
 	// minWindow is the smallest window, in units of cost. It keeps batches large enough to share
 	// their syncs and messages.
-	minWindow = 128
+	minWindow = 64
 	// A request's window grows by its own size for each agingTime that the request has waited. A
 	// window that is too small for a workload thus causes a bounded delay, never a growing backlog.
-	agingTime = time.Second
+	agingTime = 2 * time.Second
 	// rateInterval is the time over which the completed cost is measured.
 	rateInterval = 50 * time.Millisecond
 )
@@ -33,8 +33,8 @@ const (
 )
 
 // maxCosts limits what one request counts for. Large writes can thus still overlap their syncs, and
-// the pause after a scan is at most three times its duration.
-var maxCosts = [classes]int{writes: minWindow / 2, gets: minWindow / 2, scans: 4 * minWindow}
+// the pause after a scan is at most seven times its duration.
+var maxCosts = [classes]int{writes: minWindow / 2, gets: minWindow / 2, scans: 8 * minWindow}
 
 func (t *Ticket) class() class {
 	switch {
