@@ -30,7 +30,8 @@ const (
 )
 
 // LogicalFacts describes the logical clusters of a root, and the conditions of their machines.
-type LogicalFacts func(context.Context) ([]health.Store, []health.Observation)
+// With beforeStop, their members run TestBeforeStop instead of SelfTest.
+type LogicalFacts func(ctx context.Context, beforeStop bool) ([]health.Store, []health.Observation)
 
 // ServeLogicalFacts includes logical clusters in the health of this cluster.
 func (s *Server) ServeLogicalFacts(f LogicalFacts) { s.logicalFacts.Store(&f) }
@@ -137,13 +138,15 @@ func (s *Server) observeSpace() (all []health.Observation) {
 }
 
 // survey queries all members and machines. The views are sorted by ID.
-func (s *Server) survey(ctx context.Context) (views []MemberView, facts health.Facts) {
+func (s *Server) survey(
+	ctx context.Context, beforeStop bool,
+) (views []MemberView, facts health.Facts) {
 	before := s.member.Status()
 	var own MemberView
 	var wait sync.WaitGroup
 	wait.Go(func() { own = s.ownView(ctx, true) })
 	if logical := s.logicalFacts.Load(); logical != nil {
-		wait.Go(func() { facts.Logical, facts.Root.Observed = (*logical)(ctx) })
+		wait.Go(func() { facts.Logical, facts.Root.Observed = (*logical)(ctx, beforeStop) })
 	}
 	views = s.queryViews(ctx, true)
 	wait.Wait()
@@ -234,16 +237,26 @@ func (s *Server) gatherFacts(ctx context.Context, beforeStop bool) health.Facts 
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	_, facts := s.survey(ctx)
+	_, facts := s.survey(ctx, beforeStop)
 	if witnessErr != nil && s.cfg.Logical != nil {
 		witnessErr = errors.New(Withheld)
 	}
 	if witnessErr != nil {
-		facts.Root.Observed = append(facts.Root.Observed, health.Observation{
-			Code: health.WitnessUnusable, Subject: s.id.String(), Detail: witnessErr.Error(),
-		})
+		facts.ObserveWitness(witnessErr.Error())
 	}
 	return facts
+}
+
+// TestBeforeStop is like SelfTest, but also reads the record of the witness, if there is one.
+func (s *Server) TestBeforeStop(ctx context.Context) health.Member {
+	within, cancel := context.WithTimeout(ctx, reportTimeout/2)
+	defer cancel()
+	err := s.witness.VerifyRecord(within)
+	m := s.SelfTest(ctx)
+	if err != nil {
+		m.Observe(health.Observation{Code: health.WitnessUnusable, Detail: err.Error()})
+	}
+	return m
 }
 
 // extendStatus adds what the caller has requested with health.RequestKey, if anything.

@@ -170,7 +170,7 @@ type AlarmView struct {
 func (s *Server) View(ctx context.Context) ClusterView {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
-	members, facts := s.survey(ctx)
+	members, facts := s.survey(ctx, false)
 	view := ClusterView{
 		ClusterID: fmt.Sprintf("%x", s.cluster), Version: s.ClusterVersion(), Asked: s.id.String(),
 		Alarms: []AlarmView{}, Members: members, Health: health.Assess(facts),

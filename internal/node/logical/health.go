@@ -14,7 +14,9 @@ import (
 )
 
 // Facts implements server.LogicalFacts.
-func (m *Machine) Facts(ctx context.Context) (all []health.Store, observed []health.Observation) {
+func (m *Machine) Facts(
+	ctx context.Context, beforeStop bool,
+) (all []health.Store, observed []health.Observation) {
 	// On a new disk, the root's member serves reads before the machine has saved all entries.
 	records, v := m.root.Load().Store().Catalog().Records, m.view.Load()
 	for id := range records {
@@ -27,7 +29,8 @@ func (m *Machine) Facts(ctx context.Context) (all []health.Store, observed []hea
 	if len(v.sorted) == 0 {
 		return nil, observed
 	}
-	machines := m.survey(ctx, statusQuery{All: true, Facts: true, SelfTest: true}, nil)
+	query := statusQuery{All: true, Facts: true, SelfTest: true, BeforeStop: beforeStop}
+	machines := m.survey(ctx, query, nil)
 	for _, e := range v.sorted {
 		if e.live() {
 			all = append(all, factsOf(e, machines))

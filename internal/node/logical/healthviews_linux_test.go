@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -173,6 +175,24 @@ func TestNextMachineWaitsForACopy(t *testing.T) {
 		f.stop(2)
 		f.put(port, "k", "after")
 	}, health.CatchingUp, health.Changing)
+}
+
+func TestLostWitnessOfATenantPreventsAStop(t *testing.T) {
+	fulltest.Require(t)
+	dir := t.TempDir()
+	f := startTuned(t, 2, func(_ int, cfg *node.Config) { cfg.Server.Witness = dir })
+	port := f.create(f.request("a", "m1", "m2"))
+	f.awaitCanStop(1)
+	cluster := send(f, port, (*client.Client).MemberList, true).Header.ClusterId
+	records, _ := filepath.Glob(fmt.Sprintf("%s/kvorum-witness-%x-*", dir, cluster))
+	// Unlike a missing record, an unreadable one is not replaced.
+	for _, record := range records {
+		f.hide(record)
+		f.must(os.Symlink(record, record))
+	}
+	if f.obstacles(t.Context(), 1) == nil {
+		t.Errorf("m1 can stop right after the loss of %v", records)
+	}
 }
 
 func TestBrokenTenantLeavesMachinesReady(t *testing.T) {

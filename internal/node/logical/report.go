@@ -35,7 +35,8 @@ type statusQuery struct {
 	All     bool   `json:",omitempty"`
 	Cluster uint64 `json:",omitempty"`
 	// Facts requests clusterStatus.Facts. With SelfTest, the members test themselves first.
-	Facts, SelfTest bool `json:",omitempty"`
+	// With BeforeStop, they also test their witnesses.
+	Facts, SelfTest, BeforeStop bool `json:",omitempty"`
 	// Port, if not 0, is tested for being free.
 	Port int `json:",omitempty"`
 	// Capacity requests machineStatus.Capacity.
@@ -128,12 +129,12 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 		s.Problems = m.problems()
 	}
 	if q.Facts {
-		m.addFacts(s.Clusters, q.SelfTest)
+		m.addFacts(s.Clusters, q)
 	}
 	return s, nil
 }
 
-func (m *Machine) addFacts(clusters map[uint64]clusterStatus, selfTest bool) {
+func (m *Machine) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
 	var wait sync.WaitGroup
 	for id, s := range clusters {
 		in := m.instance(id)
@@ -141,7 +142,9 @@ func (m *Machine) addFacts(clusters map[uint64]clusterStatus, selfTest bool) {
 			continue
 		}
 		s.Facts = new(health.Member)
-		if clusters[id] = s; selfTest {
+		if clusters[id] = s; q.BeforeStop {
+			wait.Go(func() { *s.Facts = in.TestBeforeStop(m.ctx) })
+		} else if q.SelfTest {
 			wait.Go(func() { *s.Facts = in.SelfTest(m.ctx) })
 		} else {
 			*s.Facts = in.Describe()

@@ -38,22 +38,34 @@ func (c *Controller) Verify() error {
 }
 
 func (c *Controller) verify() error {
+	// The location of a suspended witness may still hold those of other groups; see Follow.
 	status, _ := c.Status()
-	if status.Health != replica.WitnessHealthy {
+	if status.Health != replica.WitnessHealthy && (status.State != Suspended || !c.Exists()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)
 	defer cancel()
+	if err := c.VerifyRecord(ctx); err != nil {
+		return err
+	}
+	return c.verifyWrites(ctx, status.Location)
+}
+
+// VerifyRecord is the part of Verify that only reads.
+func (c *Controller) VerifyRecord(ctx context.Context) error {
+	status, _ := c.Status()
+	if status.Health != replica.WitnessHealthy {
+		return nil
+	}
 	store, err := c.Store(status.ID)
 	if err != nil {
 		return err
 	}
-	if record, _, err := Load(ctx, store, status.ID); err != nil {
-		return err
-	} else if record.Invalid || record.Sequence < status.Record.Sequence {
+	record, _, err := Load(ctx, store, status.ID)
+	if err == nil && (record.Invalid || record.Sequence < status.Record.Sequence) {
 		return core.ErrWitnessRolledBack
 	}
-	return c.verifyWrites(ctx, status.Location)
+	return err
 }
 
 // verifyWrites creates a scratch record at this member's path to the location, and has the other

@@ -115,6 +115,22 @@ func Absent(name string, why Code, detail string) Member {
 	return m
 }
 
+// ObserveWitness records a problem with the location that all witnesses share.
+func (f *Facts) ObserveWitness(problem string) {
+	observe := func(s *Store) {
+		for _, m := range s.Members {
+			if m.Witness != nil && m.Witness.ID != "" {
+				s.Observed = append(s.Observed,
+					Observation{Code: WitnessUnusable, Subject: m.ID, Detail: problem})
+			}
+		}
+	}
+	observe(&f.Root)
+	for i := range f.Logical {
+		observe(&f.Logical[i])
+	}
+}
+
 // anonymous precedes the number that replaces the name of a logical cluster.
 const anonymous = "#"
 
