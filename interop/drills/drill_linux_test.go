@@ -47,6 +47,8 @@ type drill struct {
 	// ballastBytes is the size of the value with which each store starts.
 	ballastBytes int
 	tenantQuota  string
+	// upgrading is set if the drill starts with previousRelease.
+	upgrading bool
 
 	// enabled has the last start of each member that its supervisor restarts.
 	enabled  map[*harness.Member]time.Time
@@ -100,6 +102,14 @@ func newDrill(t testing.TB, env environment, i installation) *drill {
 		}
 	}
 	return d
+}
+
+// redundant is like installation.redundant. In release 0.3.0, a witness protects only the root.
+func (d *drill) redundant() bool {
+	if d.has(logical) && (d.oldManual || d.upgrading) {
+		return d.voters > 2
+	}
+	return d.installation.redundant()
 }
 
 // path returns the location of a disk or a backup. Unlike the logs, those are always deleted.

@@ -31,6 +31,12 @@ func maintenance(d *drill) {
 	}
 	if !d.oldManual {
 		d.admin("status", "--bundle="+d.path("bundle.json"))
+		for _, s := range d.tenants() {
+			d.admin("alarm", "disarm", "--cluster="+s.name)
+			d.admin("compact", fmt.Sprint(d.put(s, loadPrefix+"probe", "")), "--cluster="+s.name)
+			d.admin("snapshot", "save", d.path(s.name+".db"), "--cluster="+s.name)
+			d.admin("cluster", "metrics", s.name)
+		}
 	}
 	if d.voters > 1 {
 		d.admin("leader", "transfer", "--any")
@@ -134,6 +140,7 @@ func changeSettings(d *drill) {
 // upgrades permanently.
 func rollingUpgrade(d *drill) {
 	previous := harness.Release(d.T, previousRelease)
+	d.upgrading = true
 	for _, m := range d.Members {
 		m.Program[0] = previous
 	}

@@ -40,6 +40,7 @@ var procedures = []procedure{
 	{"quorum-loss", quorumLoss, replicated},
 	{"history-conflict", historyConflict, replicated},
 	{"merge-keys", mergeKeys, replicated},
+	{"repair-database", repairDatabase, replicated},
 	{"corrupt-alarm", corruptAlarm, replicated},
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},

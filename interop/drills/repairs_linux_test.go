@@ -2,10 +2,15 @@ package drills
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
 )
 
@@ -54,6 +59,38 @@ func corruptAlarm(d *drill) {
 	d.replaceManually(wrong)
 	expectHashes(1)
 	d.admin("alarm", "disarm")
+}
+
+// repairDatabase follows disaster-recovery.md#repair-a-corrupt-database for a running member.
+func repairDatabase(d *drill) {
+	m := d.Members[d.voters-1]
+	m.Flags = append(m.Flags, "--corrupt-check-time=1s")
+	d.install()
+	id, state := m.Header().MemberId, datadir.StatePath(vfs.Default, m.Dir)
+	manifests, _ := filepath.Glob(filepath.Join(state, "db-*", "MANIFEST-*"))
+	for _, path := range manifests {
+		file, err := os.OpenFile(path, os.O_WRONLY, 0)
+		d.must(err)
+		_, err = file.WriteString("rot!")
+		d.must(errors.Join(err, file.Close()))
+	}
+	if !d.has(autopilot) {
+		advice := d.awaitAdvice(d.root, "kvorum member repair")
+		for _, voter := range d.voting() {
+			if _, err := d.try(d.at(d.root, "status", "--can-stop="+voter.Name)...); err == nil {
+				d.T.Fatalf("%s can stop, although %s is corrupt", voter.Name, m.Name)
+			}
+		}
+		d.admin(d.printed(advice, "kvorum member repair")...)
+	}
+	d.UntilTrue("the corrupt database is set aside", func() bool {
+		kept, _ := filepath.Glob(filepath.Join(state, "corrupt-db-*"))
+		return len(kept) > 0
+	})
+	d.stopForMaintenance(m)
+	if d.start(m); m.Header().MemberId != id {
+		d.T.Fatalf("%s was replaced instead of repaired", m.Name)
+	}
 }
 
 // lostArchive follows backup-and-restore.md#the-archive-was-emptied-or-replaced.
