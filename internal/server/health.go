@@ -266,6 +266,8 @@ func (s *Server) extendStatus(ctx context.Context, resp *pb.StatusResponse) erro
 	switch request {
 	case health.RequestMember:
 		e.Member = new(s.forClients(s.SelfTest(ctx)))
+	case health.RequestMemberStop:
+		e.Member = new(s.forClients(s.TestBeforeStop(ctx)))
 	case health.RequestFacts, health.RequestStop:
 		facts := s.gatherFacts(ctx, request == health.RequestStop)
 		if s.authorizer.RequireAdmin(ctx) != nil {

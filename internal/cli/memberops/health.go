@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -211,6 +212,9 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 		if entry == nil && v.probed.Code == health.NoLeader {
 			observe(health.QuorumLost, "no endpoint has a leader, so users cannot sign in")
 		}
+	case v.err != nil && slices.ContainsFunc(r.Rows, func(row Status) bool {
+		return row.Role == "unknown" && strings.Contains(row.Endpoint+",", "//"+v.address+",")
+	}): // it lacks only the scheme of a member that is reported already
 	case v.err != nil || len(v.members) == 0:
 		observe(health.EndpointDown, v.address)
 	case v.cluster != entry.cluster:

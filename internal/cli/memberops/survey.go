@@ -115,7 +115,11 @@ func (s *survey) query(v *visit, urls []string, given bool) (err error) {
 			}
 		}
 	}
-	if v.status, err = v.request(ctx, health.RequestMember); err != nil {
+	request := health.RequestMember
+	if s.BeforeStop {
+		request = health.RequestMemberStop
+	}
+	if v.status, err = v.request(ctx, request); err != nil {
 		return err
 	}
 	v.cluster = v.status.Header.GetClusterId()

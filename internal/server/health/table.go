@@ -376,7 +376,8 @@ var table = []row{
 	{
 		code: BackupFailing, severity: Error, scope: ScopeBackup,
 		message: "{member} reports a problem with the backup archive: {detail}",
-		remedy:  "run \"kvorum snapshot save\", and repair the backup location",
+		remedy: "run \"kvorum snapshot save\"; then follow the advice in the message, or else " +
+			"repair the backup location",
 		texts: texts{
 			ArchiveProblem: "member {member}: {detail}",
 			MemberProblems: "archive: {detail}",
@@ -424,8 +425,8 @@ var table = []row{
 	},
 	{
 		code: BackupEmpty, severity: Warning, scope: ScopeBackup,
-		message: "the archive has no restorable backup yet",
-		remedy:  "wait for the first base snapshot; if it fails, repair the backup location",
+		message: "the archive has no base snapshot of the cluster's current data yet",
+		remedy:  "wait for the snapshot; if it fails, repair the backup location",
 	},
 	{
 		code: BackupUntested, severity: Warning, scope: ScopeBackup,

@@ -14,13 +14,14 @@ const RequestKey = "kvorum-health"
 // Request selects the field of an Extension.
 type Request string
 
-// The requests. RequestStop is like RequestFacts, but also tests the witness. RequestBundle
-// requires the root role.
+// The requests. RequestMemberStop and RequestStop are like RequestMember and RequestFacts, but
+// also test the witnesses. RequestBundle requires the root role.
 const (
-	RequestMember Request = "member"
-	RequestFacts  Request = "facts"
-	RequestStop   Request = "stop"
-	RequestBundle Request = "bundle"
+	RequestMember     Request = "member"
+	RequestMemberStop Request = "member-stop"
+	RequestFacts      Request = "facts"
+	RequestStop       Request = "stop"
+	RequestBundle     Request = "bundle"
 )
 
 // WaitingHeader is set on the response to /health while a member has not started.
