@@ -40,7 +40,7 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "handshake-only", rule: "R60", seeds: 6000, mistakes: true,
 		bug:  "histories are compared only when a peer connects",
-		file: "history.go", old: "\treturn accept\n", new: "\treturn accept || BUG\n",
+		file: "history.go", old: "\treturn accept && ", new: "\treturn BUG || accept && ",
 	},
 	{
 		name: "unsaved-commit", rule: "R60", seeds: 1000, mistakes: true,
