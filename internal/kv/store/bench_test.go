@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -96,21 +97,24 @@ func BenchmarkRangePoint(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen1M opens a database with a million 32-byte keys and 256-byte values, and reads one
-// key.
+// BenchmarkOpen1M opens a database with a million 32-byte keys and 256-byte values, with each
+// method of building the index.
 func BenchmarkOpen1M(b *testing.B) {
-	opts := benchOptions(b)
-	s := mustCreate(b, opts)
+	parallel := benchOptions(b)
+	s := mustCreate(b, parallel)
 	load(b, s, 1_000_000)
 	mustFlush(b, s)
 	mustClose(b, s)
-	b.ReportAllocs()
-	b.ResetTimer()
-	for range b.N {
-		s := mustOpen(b, opts)
-		if _, ok := get(b, s, benchKey(1234), 0); !ok {
-			b.Fatal("a key is missing")
-		}
-		mustClose(b, s)
+	inPlace, partial := parallel, parallel
+	inPlace.IndexBuildBytes, partial.NeededKeys = 64<<20, command.NewKeySet()
+	for name, opts := range map[string]Options{
+		"parallel": parallel, "in-place": inPlace, "partial": partial,
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				mustClose(b, mustOpen(b, opts))
+			}
+		})
 	}
 }

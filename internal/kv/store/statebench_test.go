@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -64,12 +65,20 @@ func BenchmarkViewOfState(b *testing.B) {
 func BenchmarkStageOfState(b *testing.B) {
 	benchSizes(b, func(b *testing.B, s *Store) {
 		pos, state := viewBytes(b, s)
-		b.SetBytes(int64(len(state)))
-		b.ResetTimer()
-		for range b.N {
-			if err := s.Stage(pos, bytes.NewReader(state)); err != nil {
-				b.Fatal(err)
-			}
+		// Without a clock, SSTables are written without a tableFile.
+		for name, now := range map[string]func() time.Time{"merged": time.Now, "direct": nil} {
+			opts := benchOptions(b)
+			opts.Now = now
+			receiver := mustCreate(b, opts)
+			b.Run(name, func(b *testing.B) {
+				b.SetBytes(int64(len(state)))
+				for b.Loop() {
+					if err := receiver.Stage(pos, bytes.NewReader(state)); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+			mustClose(b, receiver)
 		}
 	})
 }
