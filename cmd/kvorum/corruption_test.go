@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// corruptFiles flips a bit in each matching file of a member's database: in the given text, or in
+// corruptFiles flips a bit in each matching file of a data directory: in the given text, or in
 // the first byte if that is empty.
 func corruptFiles(t *testing.T, dataDir, pattern, text string) {
 	t.Helper()
-	paths, _ := filepath.Glob(filepath.Join(dataDir, "state", "db-*", pattern))
+	paths, _ := filepath.Glob(filepath.Join(dataDir, pattern))
 	found := false
 	for _, path := range paths {
 		b, err := os.ReadFile(path)
@@ -48,7 +48,7 @@ func TestSalvage(t *testing.T) {
 	}
 	a.halt()
 	data := filepath.Join(dir, "a")
-	corruptFiles(t, data, "*.sst", values["lost"][1000:1012])
+	corruptFiles(t, data, "state/db-*/*.sst", values["lost"][1000:1012])
 
 	expect(t, 1, []string{"inspect", data}, "--salvage")
 	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
@@ -58,6 +58,17 @@ func TestSalvage(t *testing.T) {
 	a.start(t)
 	expect(t, 0, a.command("get", "before"), values["before"])
 	expect(t, 0, a.command("get", "after"), values["after"])
+
+	expect(t, 0, a.command("put", "logged", "a value in the log"))
+	expect(t, 0, a.command("put", "last", "the last value"))
+	a.halt()
+	corruptFiles(t, data, "log/*.log", "a value in the log")
+	expect(t, 1, []string{"inspect", data}, "--salvage")
+	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
+	expect(t, 0, a.recoverWith("--salvage", "--yes"), "The Raft log is corrupt")
+	a.start(t)
+	expect(t, 0, a.command("get", "last"), "the last value")
+	expect(t, 0, a.command("put", "later", "1"))
 }
 
 func TestMemberRepair(t *testing.T) {
@@ -69,7 +80,7 @@ func TestMemberRepair(t *testing.T) {
 	expect(t, 0, c.command("put", "key", "value"))
 	expect(t, 0, a.command("member", "repair", "c"), "nothing was changed")
 	c.halt()
-	corruptFiles(t, filepath.Join(dir, "c"), "MANIFEST-*", "")
+	corruptFiles(t, filepath.Join(dir, "c"), "state/db-*/MANIFEST-*", "")
 	c.run(t)
 	expect(t, 0, []string{"put", "key", "newer", "--endpoints=" + c.client + "," + a.client})
 	awaitOutput(t, "member c is repaired", a.command("member", "repair", "c")...)

@@ -48,7 +48,7 @@ With --all, the logical clusters that have lost their quorum are recovered too, 
 needs no recovery. With --fence, which --all, --cluster and --at-restart imply, the archive is fenced
 too. To test a recovery on a copy of a data directory, pass --rehearsal, which fences nothing.
 
-If the only remaining copy has a corrupt database, --salvage recovers the values that are readable,
+If the only remaining copy has corrupt files, --salvage recovers the values that are readable,
 and lists the keys that are lost or may be outdated. Add --dry-run to see only that list.
 
 In a pod, pass --pid 1 and --at-restart while the member is running, and then delete the pod.
@@ -72,7 +72,7 @@ If no data directory survives, run the command with an empty one to restore the 
 	f.BoolVar(&c.All, "all", false, "also recover every logical cluster that has lost its quorum")
 	f.BoolVar(&c.Fence, "fence", false, "also keep the former members from writing to the archive")
 	f.BoolVar(&c.Salvage, "salvage", false,
-		"recover what is readable from a corrupt database if there is no intact copy")
+		"recover what is readable from corrupt files if there is no intact copy")
 	f.StringVar(&c.Cluster, "cluster", "", "recover only the logical cluster with this name")
 	f.IntVar(&c.pid, "pid", 0, "take the flags of kvorum serve from this process in a container")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member recover when it next starts")

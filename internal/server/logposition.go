@@ -13,7 +13,7 @@ func (s *Server) LogPosition() bootstrap.LogPosition {
 		Cluster: s.cluster, Member: uint64(s.id), Index: uint64(log.Last),
 		Term: uint64(log.LastTerm), Revision: s.store.Revision(), Clusters: hosted,
 		Corrupt: checkerCluster{s}.IsCorrupt(s.id), History: s.histories.Own(),
-		Damaged: s.store.Damage().Err != nil,
+		Damaged: s.store.Damage().Err != nil, LogDamaged: s.integrity.LogDamage() != nil,
 		Removed: table.RemovedIDs(), Lineage: table.Lineage,
 	}
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -52,6 +54,14 @@ func (s *Server) openStore(needsDatabase bool) (err error) {
 	}
 	s.store, err = store.Open(opts)
 	return err
+}
+
+// adviseSalvage completes the error of a corrupt Raft log, whose advice assumes that peers exist.
+func adviseSalvage(err error) error {
+	if !errors.Is(err, raftlog.ErrDamaged) {
+		return err
+	}
+	return fmt.Errorf(`%w; if this is the only copy, run "kvorum recover --salvage" instead`, err)
 }
 
 // Outage returns nil unless the database has failed and another member can serve instead. The

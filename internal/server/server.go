@@ -246,7 +246,7 @@ func (s *Server) open() error {
 	}
 	m, t, err := s.openReplica(s.cfg.PeerListeners, fresh, alone)
 	if err != nil {
-		return err
+		return adviseSalvage(err)
 	}
 	s.member, s.peers, s.transport = replicaEngine{m}, t, t
 	if !have.Complete || alone != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Report is the result of inspecting a data directory. Log and State are filled in as far as they
@@ -29,6 +30,8 @@ type Report struct {
 	Damage    []string     `json:"damage"`
 	// Salvageable is set if only the database is corrupt. It has what is known of the metadata.
 	Salvageable *StateReport `json:"-"`
+	// OnlyLogCorrupt is set if the Raft log is corrupt, and the database is intact and has data.
+	OnlyLogCorrupt bool `json:"-"`
 
 	isHost bool
 }
@@ -99,6 +102,7 @@ func (r *Report) read(dir *Directory) {
 		r.checkLogCovers(log, r.readHost(dir))
 		return
 	}
+	logCorrupt := errors.Is(err, raftlog.ErrDamaged)
 	state, err := dir.State()
 	if errors.Is(err, store.ErrDamaged) && len(r.Damage) == 0 {
 		if known, err := store.InspectCorrupt(dir.storeOptions()); err == nil {
@@ -120,6 +124,7 @@ func (r *Report) read(dir *Directory) {
 			"Raft log starts after entry %d", at, log.Truncated))
 	}
 	r.damage(state.Close())
+	r.OnlyLogCorrupt = logCorrupt && len(r.Damage) == 1 && r.State.Index > 0
 }
 
 // checkLogCovers checks that the log reaches the applied index at.
@@ -195,6 +200,10 @@ func (r *Report) Print(out io.Writer) {
 	fmt.Fprintln(out,
 		"Do not start a member on this directory. Keep a copy of it, and check the other members "+
 			"with \"kvorum status\".")
+	if r.OnlyLogCorrupt {
+		fmt.Fprintln(out, "The database is intact. If this is the only copy, do not empty the "+
+			"directory: run \"kvorum recover --salvage\".")
+	}
 }
 
 func printMemberRows(out io.Writer, members []memberops.Member) {

@@ -54,6 +54,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	var unknown []string
 	seen := make(map[string]bool)
 	for _, source := range s.Sources {
+		if source.hasQuorum && source.cannotRestart {
+			return nil, refuse(NoRecovery, "member %s has a quorum, but its Raft log is corrupt: "+
+				"run \"kvorum snapshot save\" before it stops, and see \"kvorum status\"",
+				source.Name)
+		}
 		// The operator may choose a side of a logical cluster's conflict while the other one runs.
 		if source.hasQuorum && !(s.logical && from != "") {
 			return nil, refuse(NoRecovery, "member %s has a quorum, so the cluster needs no "+
@@ -133,7 +138,8 @@ func (s *Survey) checkFeasible(source *Source) error {
 		return refuse(RecoverElsewhere,
 			"the data to recover is on member %s: stop that member and run \"kvorum "+
 				"recover\" there", source.Name)
-	case s.logical, local.State != Unusable, local.mark != nil,
+	case s.logical, local.State != Unusable, local == source,
+		local.mark != nil && local.mark != errCorruptLog,
 		s.Empty && source.State == Restorable:
 		return nil
 	case source.State == Restorable:

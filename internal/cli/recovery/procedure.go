@@ -51,7 +51,9 @@ func (s *Survey) Diagnose(chosen error) Procedure {
 		return p
 	case has(func(m *Source) bool { return len(s.conflicting(m)) > 0 }):
 		return ResolveConflict
-	case has(func(m *Source) bool { return m.mark == errCorruptAlarm || m.isCorrupt() }):
+	case has(func(m *Source) bool {
+		return m.mark == errCorruptAlarm || m.isCorrupt() || m.cannotRestart
+	}):
 		return ResolveCorruption
 	case has(func(m *Source) bool { return m.voter && m.State == Unusable }):
 		return ReplaceMember

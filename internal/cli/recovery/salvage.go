@@ -10,6 +10,11 @@ var errCorruptDatabase = errors.New("its database is corrupt")
 
 func (s *Source) isCorrupt() bool { return s.mark == errCorruptDatabase }
 
+// errCorruptLog marks a stopped member that has only its database.
+var errCorruptLog = errors.New("its Raft log is corrupt")
+
+func (s *Source) needsSalvage() bool { return s.isCorrupt() || s.mark == errCorruptLog }
+
 // setCorrupt records the error of a database.
 func (s *Source) setCorrupt(cause error) {
 	s.mark = errCorruptDatabase
@@ -18,7 +23,9 @@ func (s *Source) setCorrupt(cause error) {
 
 // PreviewsSalvage reports whether the losses of a recovery from s must and can be determined before
 // it is confirmed. That requires a stopped member.
-func (s *Source) PreviewsSalvage() bool { return s.isCorrupt() && s.starts > 0 }
+func (s *Source) PreviewsSalvage() bool {
+	return s.isCorrupt() && s.starts > 0 || s.mark == errCorruptLog
+}
 
 // votes reports whether a member counts toward a quorum that has the data.
 func (s *Survey) votes(member *Source) bool {
@@ -29,7 +36,7 @@ func (s *Survey) votes(member *Source) bool {
 // newestCorrupt returns the best source for a salvage, or nil.
 func (s *Survey) newestCorrupt() (newest *Source) {
 	for _, source := range s.Sources {
-		if source.isCorrupt() && (newest == nil || compare(source, newest) > 0) {
+		if source.needsSalvage() && (newest == nil || compare(source, newest) > 0) {
 			newest = source
 		}
 	}
@@ -38,7 +45,7 @@ func (s *Survey) newestCorrupt() (newest *Source) {
 
 // checkSalvage rejects a corrupt source unless a salvage was requested.
 func (s *Survey) checkSalvage(source *Source) error {
-	if !source.isCorrupt() || s.options.Salvage {
+	if !source.needsSalvage() || s.options.Salvage {
 		return nil
 	}
 	return refuse(ResolveCorruption, "pass --salvage to recover what is readable on %s, or "+

@@ -65,7 +65,9 @@ type Source struct {
 	Time time.Time `json:"time,omitzero"`
 
 	voter, remote, hasQuorum bool
-	history                  *history.History // nil if unknown
+	// cannotRestart is set if a running member has found corruption in its Raft log.
+	cannotRestart bool
+	history       *history.History // nil if unknown
 	// mark is why an intact copy is used only if the operator selects it, or nil.
 	mark error
 	// clusters is nil unless a running machine has reported its logical clusters.
@@ -189,7 +191,7 @@ func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source 
 		return &restore.Archive{Store: s.options.Archive, Progress: progress}
 	}
 	dir := restore.Directory{Path: source.Location, Revision: source.Revision}
-	if source.isCorrupt() {
+	if source.needsSalvage() {
 		return restore.Salvage{Directory: dir, Progress: progress}
 	}
 	return dir
@@ -296,6 +298,9 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	case r.Salvageable != nil && !dir.Identity.Removed:
 		r.State = r.Salvageable
 		source.setCorrupt(errors.New(r.Damage[0]))
+	case r.OnlyLogCorrupt && !dir.Identity.Removed:
+		source.setMark(Unusable, errCorruptLog)
+		r.Log.Last, r.Log.LastTerm = r.State.Index, r.State.Term
 	case len(r.Damage) > 0:
 		source.fail(Unusable, errors.New(r.Damage[0]))
 	case r.State == nil || r.State.Index == 0:
@@ -387,7 +392,7 @@ func (s *Source) query(
 		case err == nil:
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
-			if p.Corrupt {
+			if s.cannotRestart = p.LogDamaged; p.Corrupt {
 				s.setMark(Unknown, errCorruptAlarm)
 			} else if p.Damaged {
 				s.setCorrupt(errCorruptDatabase)

@@ -27,6 +27,8 @@ type LogPosition struct {
 	Corrupt bool `json:"corrupt,omitempty"`
 	// Damaged is set if the member has found corruption in its database.
 	Damaged bool `json:"damaged,omitempty"`
+	// LogDamaged is the same for the Raft log.
+	LogDamaged bool `json:"logDamaged,omitempty"`
 	// History is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
 	// Removed lists the former members, and Lineage identifies the last recovery. Releases up to

@@ -92,8 +92,11 @@ func (m *Monitor) Notify() {
 
 // Damage returns the known corruption of the database or else of the Raft log, or nil.
 func (m *Monitor) Damage() error {
-	return cmp.Or(m.member.Store().Damage().Err, valueOf(&m.logDamage))
+	return cmp.Or(m.member.Store().Damage().Err, m.LogDamage())
 }
+
+// LogDamage returns the known corruption of the Raft log, or nil.
+func (m *Monitor) LogDamage() error { return valueOf(&m.logDamage) }
 
 // Scrubbed returns when a scrub last verified all files, or zero if none has since the start.
 func (m *Monitor) Scrubbed() time.Time { return valueOf(&m.scrubbed) }
@@ -139,7 +142,7 @@ func (m *Monitor) Observe() (all []health.Observation) {
 		}
 		all = append(all, o)
 	}
-	if err := valueOf(&m.logDamage); err != nil {
+	if err := m.LogDamage(); err != nil {
 		all = append(all, health.Observation{Code: health.LogCorrupt, Detail: err.Error()})
 	}
 	return all

@@ -87,8 +87,11 @@ func (m *Monitor) Repair(ctx context.Context) (source string, err error) {
 		return "", context.Cause(ctx)
 	}
 	cause, began := m.member.Store().Damage().Err, time.Now()
-	if cause == nil {
-		return "", valueOf(&m.logDamage)
+	if err := m.LogDamage(); cause == nil && err != nil {
+		return "", fmt.Errorf("%w; a Raft log cannot be repaired: run \"kvorum snapshot save\" "+
+			"before the member stops, and see \"kvorum status\"", err)
+	} else if cause == nil {
+		return "", nil
 	}
 	if source, err = m.repairFromAny(ctx); err != nil {
 		m.setFailed(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -76,8 +77,12 @@ func (m *Monitor) scrubLog(pace func(int) error) error {
 		return nil
 	}
 	err := r.ScrubLog(pace)
-	if err == nil || errors.Is(err, raftlog.ErrDamaged) {
-		m.logDamage.Store(&err)
+	if err == nil {
+		m.logDamage.Store(nil)
+	} else if errors.Is(err, raftlog.ErrDamaged) {
+		// The error ends in advice for a stopped member, which would destroy the last copy.
+		what, _, _ := strings.Cut(err.Error(), "; ")
+		m.logDamage.Store(new(errors.New(what)))
 		m.Notify()
 	}
 	return err

@@ -76,7 +76,7 @@ func (d Directory) copyBeside(opts store.Options) (scratch string, remove func()
 type stopped struct {
 	id    datadir.Identity
 	store *store.Store
-	log   *raftlog.Log
+	log   *raftlog.Log // nil if it is corrupt
 }
 
 // openStopped opens the database in opts.Dir with the Raft log of a data directory, and completes
@@ -128,6 +128,20 @@ func (m stopped) highest() Highest {
 	return Highest{Index: group.Index(last), Term: m.term()}
 }
 
-func (m stopped) term() group.Term { return group.Term(m.log.HardState().GetTerm()) }
+// maxLostTerms exceeds the number of elections that only a corrupt Raft log knows of.
+const maxLostTerms = 1_000_000
 
-func (m stopped) close() error { return errors.Join(m.log.Close(), m.store.Close()) }
+// term returns a term that the member has not exceeded.
+func (m stopped) term() group.Term {
+	if m.log == nil {
+		return m.store.Position().Term + maxLostTerms
+	}
+	return group.Term(m.log.HardState().GetTerm())
+}
+
+func (m stopped) close() error {
+	if m.log == nil {
+		return m.store.Close()
+	}
+	return errors.Join(m.log.Close(), m.store.Close())
+}

@@ -11,9 +11,10 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// Salvage is like Directory, for a member with a corrupt database and an intact Raft log. It brings
+// Salvage is like Directory, for a member with a corrupt database or a corrupt Raft log. It brings
 // back the current values that are readable, and no history.
 type Salvage struct {
 	Directory
@@ -69,19 +70,24 @@ func (s Salvage) replay(
 	}
 	defer remove()
 	m, err := openLog(opts.FS, scratch)
-	if err != nil {
-		return err
-	}
-	defer m.log.Close()
-	m.store, l.Cluster, l.Highest = l.Store, m.id.Cluster, m.highest()
+	m.store, l.Cluster = l.Store, m.id.Cluster
 	note := func(format string, args ...any) {
 		l.Salvaged.Notes = append(l.Salvaged.Notes, fmt.Sprintf(format, args...))
 	}
-	if found.OldMetadata {
+	at, revision := l.Store.Position().Index, l.Store.Revision()
+	if errors.Is(err, raftlog.ErrDamaged) {
+		note("The Raft log is corrupt, so any writes after revision %d are lost. A single member "+
+			"that was stopped cleanly has none.", revision)
+		l.Highest, found.Uncertain = Highest{Index: at, Term: m.term()}, revision
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer m.log.Close()
+	if l.Highest = m.highest(); found.OldMetadata {
 		note("Users, roles and quotas may come from an older copy, so check them. Leases may be " +
 			"lost, together with their keys.")
 	}
-	at, revision := l.Store.Position().Index, l.Store.Revision()
 	if first, _ := m.log.FirstIndex(); found.OldPosition || uint64(at)+1 < first {
 		note("The Raft log cannot be applied, so any writes after revision %d are lost.", revision)
 		found.Uncertain = revision
@@ -119,7 +125,7 @@ func (s *Salvaged) Print(out io.Writer, name string) {
 			fmt.Fprintf(out, "    and %d more, which -o json lists\n", more)
 		}
 	}
-	fmt.Fprintf(out, "- %s is salvaged from a corrupt database.\n", name)
+	fmt.Fprintf(out, "- %s is salvaged from corrupt files.\n", name)
 	if len(s.Files) > 0 {
 		fmt.Fprintf(out, "- Unreadable in part or in full: %s.\n", strings.Join(s.Files, ", "))
 	}
@@ -128,9 +134,9 @@ func (s *Salvaged) Print(out io.Writer, name string) {
 		list(s.Lost)
 	}
 	if s.Uncertain > 0 {
-		fmt.Fprintf(out, "- MAY BE LOST: changes up to revision %d, to unknown keys. Keys may be "+
-			"missing, and %s with a mod revision up to then may be outdated or deleted.\n",
-			s.Uncertain, textutil.Pluralize(len(s.Doubtful), "key"))
+		fmt.Fprintf(out, "- MAY BE LOST: changes to unknown keys. Keys may be missing, and %s "+
+			"with a mod revision up to %d may be outdated or deleted.\n",
+			textutil.Pluralize(len(s.Doubtful), "key"), s.Uncertain)
 		list(s.Doubtful)
 	} else if len(s.Lost) == 0 {
 		fmt.Fprintln(out, "- No current value is lost.")

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -63,21 +65,52 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	if err != nil {
 		return "", errors.Join(err, fs.RemoveAll(kept)) // the original is unchanged
 	}
-	member, err := openStopped(own, s.DataDir)
+	member, err := s.open(own)
 	if err != nil {
 		return kept, err
 	}
 	if err := errors.Join(member.install(built, pos), member.close()); err != nil {
 		return kept, err
 	}
+	if member.log == nil {
+		if err := s.replaceLog(dir.LogPath(), id, pos); err != nil {
+			return kept, err
+		}
+	}
 	return kept, dir.ClearMarks()
+}
+
+// open opens the member, without its Raft log if that is corrupt.
+func (s Survivor) open(own store.Options) (stopped, error) {
+	m, err := openStopped(own, s.DataDir)
+	if errors.Is(err, raftlog.ErrDamaged) {
+		m.log = nil
+		m.store, err = store.Open(own)
+	}
+	return m, err
+}
+
+// replaceLog replaces a corrupt Raft log with an empty one at pos. It is the last step, because the
+// corrupt log keeps the member from starting with its old database and without its votes.
+func (s Survivor) replaceLog(dir string, id datadir.Identity, pos group.Position) error {
+	fs := s.Store.FS
+	names, err := fs.List(dir)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if err == nil && strings.HasSuffix(name, ".log") {
+			err = fs.Remove(fs.PathJoin(dir, name))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return Member{Store: s.Store, Continues: id.Cluster}.createLog(dir, id, pos)
 }
 
 // build creates the recovered database in built.Dir, and returns its position.
 func (s Survivor) build(
 	ctx context.Context, j *Job, own, built store.Options, clustersDir string,
 ) (pos group.Position, err error) {
-	member, err := openStopped(own, s.DataDir)
+	member, err := s.open(own)
 	if err != nil {
 		return pos, err
 	}
@@ -121,6 +154,9 @@ func (m stopped) install(from store.Options, pos group.Position) (err error) {
 	<-written
 	if err = errors.Join(err, view.Close()); err != nil {
 		return err
+	}
+	if m.log == nil {
+		return m.store.Install(pos)
 	}
 	if err := m.log.Append(raftlog.Batch{
 		HardState: hardStateAt(pos),
