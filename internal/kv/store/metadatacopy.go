@@ -37,6 +37,8 @@ func (s *Store) triggerMetadataCopy() {
 
 // CopyMetadata writes the copy of the metadata. Only a deterministic store needs the call.
 func (s *Store) CopyMetadata() (err error) {
+	s.copyingMetadata.Lock()
+	defer s.copyingMetadata.Unlock()
 	g, err := s.acquireOpen()
 	if err != nil {
 		return err

@@ -191,6 +191,8 @@ type Store struct {
 	summarize chan struct{}
 	// metadataChanged and tablesChanged wake runUpkeep.
 	metadataChanged, tablesChanged chan struct{}
+	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
+	copyingMetadata sync.Mutex
 	// pruneWaiters counts the calls of AwaitPruning.
 	pruneWaiters atomic.Int32
 	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
