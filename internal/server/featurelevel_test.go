@@ -44,7 +44,8 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"this member holds", &memberspb.Features{Supported: 1}, true, 0},
 		{"peer at level 1", &memberspb.Features{Supported: 1}, false, 1},
 		{"hold after the rise", &memberspb.Features{Supported: 1, Hold: true}, true, 1},
-		{"newer peer", &memberspb.Features{Supported: 7}, false, 2},
+		{"peer at level 2", &memberspb.Features{Supported: 2}, false, 2},
+		{"newer peer", &memberspb.Features{Supported: 7}, false, 3},
 	} {
 		s.peers, s.cfg.HoldUpgrade = peerWithFeatures(step.peer), step.hold
 		s.raiseFeatureLevel(t.Context())
