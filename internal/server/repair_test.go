@@ -10,6 +10,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -210,36 +212,45 @@ func (c *trial) checkAll() {
 // stopped. The seed determines the faults and the requests, but not their timing.
 func TestR80CorruptionTrials(t *testing.T) {
 	t.Parallel()
-	for seed := range *corruptionTrials {
-		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
-			t.Parallel()
-			c := startTrial(t, seed, func(cfg *Config) {
-				cfg.Autopilot, cfg.Tuning.CorruptCheckTime = true, 300*time.Millisecond
-			})
-			victims, stopped := c.rng.Perm(3)[:1+seed%2], map[int]bool{}
-			for _, i := range victims {
-				m := c.members[i]
-				if c.rng.IntN(2) == 0 {
-					stopped[i] = true
-					mustSucceed(t)(nil, m.Close())
-				}
-				c.corrupt(m)
-			}
-			for i := range stopped {
-				c.members[i] = c.reopen(c.members[i])
-			}
-			for range 30 {
-				request := []func(*liveMember, int) error{c.read, c.write}[c.rng.IntN(2)]
-				_ = request(c.members[c.rng.IntN(3)], c.rng.IntN(trialKeys))
-			}
-			c.awaitHealth()
-			c.checkAll()
-			for _, i := range victims {
-				if kept, _ := c.members[i].store.KeptDatabases(); len(kept) > 0 {
-					t.Log("repaired", c.members[i].cfg.Name)
-				}
+	// Parallel subtests would keep their simulated disks in memory until all have ended.
+	var next atomic.Uint64
+	var workers sync.WaitGroup
+	for range 8 {
+		workers.Go(func() {
+			for seed := next.Add(1); seed <= *corruptionTrials; seed = next.Add(1) {
+				t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) { runTrial(t, seed) })
 			}
 		})
+	}
+	workers.Wait()
+}
+
+func runTrial(t *testing.T, seed uint64) {
+	c := startTrial(t, seed, func(cfg *Config) {
+		cfg.Autopilot, cfg.Tuning.CorruptCheckTime = true, 300*time.Millisecond
+	})
+	victims, stopped := c.rng.Perm(3)[:1+seed%2], map[int]bool{}
+	for _, i := range victims {
+		m := c.members[i]
+		if c.rng.IntN(2) == 0 {
+			stopped[i] = true
+			mustSucceed(t)(nil, m.Close())
+		}
+		c.corrupt(m)
+	}
+	for i := range stopped {
+		c.members[i] = c.reopen(c.members[i])
+	}
+	for range 30 {
+		request := []func(*liveMember, int) error{c.read, c.write}[c.rng.IntN(2)]
+		_ = request(c.members[c.rng.IntN(3)], c.rng.IntN(trialKeys))
+	}
+	c.awaitHealth()
+	c.checkAll()
+	for _, i := range victims {
+		if kept, _ := c.members[i].store.KeptDatabases(); len(kept) > 0 {
+			t.Log("repaired", c.members[i].cfg.Name)
+		}
 	}
 }
 

@@ -34,14 +34,16 @@ var (
 func (m *Monitor) runRepairs(ctx context.Context) {
 	for state := m.member.Store(); await(ctx, m.repairDue); {
 		backoff, logged := retry.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
-		hadLeader := time.Now()
+		var leaderless time.Time // the first of the consecutive samples without a leader
 		for ; state.Damage().Err != nil && ctx.Err() == nil; backoff.Wait(ctx) {
 			if m.member.Replica().Leadership().Leader != 0 {
-				hadLeader = time.Now()
+				leaderless = time.Time{}
+			} else if leaderless.IsZero() {
+				leaderless = time.Now()
 			}
 			// The quorum may depend on this repair, and an operator cannot log in without one.
-			urgent := state.Failure() != nil &&
-				time.Since(hadLeader) > leaderlessTimeouts*m.cfg.ElectionTimeout
+			urgent := state.Failure() != nil && !leaderless.IsZero() &&
+				time.Since(leaderless) > leaderlessTimeouts*m.cfg.ElectionTimeout
 			if !m.cfg.Automatic() && !urgent || len(state.Members()) < 2 {
 				continue
 			}
@@ -97,9 +99,9 @@ func (m *Monitor) Repair(ctx context.Context) (source string, err error) {
 		m.setFailed(err)
 		return "", err
 	}
-	kept, _ := m.member.Store().KeptDatabases() // only for the log
 	m.cfg.Logger.Warn("repaired the database; check the disk, and then delete the old files",
-		"from", source, "took", time.Since(began), "old-files", kept, "cause", cause)
+		"from", source, "took", time.Since(began), "old-files", "state/corrupt-db-*",
+		"cause", cause)
 	return source, nil
 }
 

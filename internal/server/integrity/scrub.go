@@ -26,7 +26,7 @@ const (
 	scrubBytesPerSecond = 32 << 20
 	scrubShare          = 10
 	// maxScrubPause bounds the effect of a read during which the process was not running.
-	maxScrubPause = time.Second
+	maxScrubPause = 3 * time.Second
 )
 
 // scrubs counts the scrubs in progress in this process, whose members usually share a disk.
@@ -90,6 +90,7 @@ func (m *Monitor) scrubLog(pace func(int) error) error {
 
 // scrubPause returns the pause after a read, for one of several concurrent scrubs.
 func scrubPause(bytes int, worked time.Duration, concurrent int64) time.Duration {
-	period := max(time.Duration(bytes)*time.Second/scrubBytesPerSecond, scrubShare*worked)
-	return min(period, maxScrubPause+worked)*time.Duration(concurrent) - worked
+	n := time.Duration(concurrent)
+	return max(n*time.Duration(bytes)*time.Second/scrubBytesPerSecond-worked,
+		min(n*scrubShare*worked-worked, maxScrubPause))
 }
