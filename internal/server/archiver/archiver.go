@@ -90,8 +90,9 @@ func (s Status) Latest() archive.Mark {
 // Archiver runs continuous backup on one member. A nil Archiver has no tasks and no status.
 type Archiver struct {
 	*archive.Recorder
-	cfg Config
-	log *slog.Logger
+	cfg   Config
+	log   *slog.Logger
+	disks *disks
 
 	mu      sync.Mutex
 	tried   archive.Tried
@@ -105,7 +106,8 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	a := cfg.Archive
 	a.Source = source{cfg.Member, cfg.State}
-	if a.Signs = cfg.disks; cfg.UniqueCluster {
+	disks := &disks{own: cfg.Disk, members: cfg.State.Members}
+	if a.Signs = disks.signs; cfg.UniqueCluster {
 		// Lost writes are reported only with signs. The empty one has the same fingerprint as none.
 		a.Signs = func() []string { return []string{""} }
 	}
@@ -117,6 +119,7 @@ func New(cfg Config) *Archiver {
 	cfg.Scratch.WriteBufferBytes = 2 * scratchCacheBytes
 	return &Archiver{
 		Recorder: archive.New(a), cfg: cfg, log: a.Logger, known: make(chan struct{}),
+		disks: disks,
 	}
 }
 
@@ -132,6 +135,7 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	if a.cfg.Following() {
 		a.cfg.Logger.Warn(paused)
 	}
+	tasks.GoAfterCutover(a.disks.runJoin)
 	tasks.GoAfterCutover(a.Follow)
 	if a.cfg.Home != "" {
 		tasks.GoAfterCutover(a.runLocationChecks)
@@ -198,18 +202,6 @@ func (a *Archiver) View() *memberspb.Archive {
 		Writes: s.Recording, To: s.Latest().Time, LagSeconds: s.Lag.Seconds(),
 		Tried: s.Tried.On, Problem: s.Problem,
 	}
-}
-
-// disks returns the members' disk IDs, this member's first. A re-created cluster can have the same
-// cluster ID and member names as its predecessor, but not the same disk IDs.
-func (c Config) disks() []string {
-	out := []string{c.Disk}
-	for _, m := range c.State.Members() {
-		if m.Disk != "" && m.Disk != c.Disk {
-			out = append(out, m.Disk)
-		}
-	}
-	return out
 }
 
 // source adapts a member to archive.Source, using the revision as the label.

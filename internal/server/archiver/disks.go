@@ -1,0 +1,51 @@
+package archiver
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// joinInterval is how often a member that is joining reads the member list.
+const joinInterval = 5 * time.Millisecond
+
+// disks identifies a cluster to its archive. A re-created cluster can have the same cluster ID and
+// member names as its predecessor, but not the same disk IDs. It is safe for concurrent use.
+type disks struct {
+	own     string
+	members func() []store.Member
+	// joined is the disk of the single member that this one has joined. That member can be removed
+	// before it has recorded this one's disk in the archive.
+	joined atomic.Pointer[string]
+}
+
+// signs returns the members' disk IDs, this member's first.
+func (d *disks) signs() []string {
+	out := []string{d.own}
+	for _, m := range d.members() {
+		if m.Disk != "" && m.Disk != d.own {
+			out = append(out, m.Disk)
+		}
+	}
+	if joined := d.joined.Load(); joined != nil && len(out) == 1 {
+		out = append(out, *joined)
+	}
+	return out
+}
+
+// runJoin sets joined. It returns once this member has published its disk.
+func (d *disks) runJoin(ctx context.Context) {
+	isOwn := func(m store.Member) bool { return m.Disk == d.own }
+	for all := d.members(); !slices.ContainsFunc(all, isOwn) && retry.For(ctx, joinInterval); {
+		all = d.members()
+		for _, m := range all {
+			if len(all) <= 2 && m.Disk != "" && !isOwn(m) {
+				d.joined.Store(&m.Disk)
+			}
+		}
+	}
+}
