@@ -47,6 +47,7 @@ type drill struct {
 	// ballastBytes is the size of the value with which each store starts.
 	ballastBytes int
 	tenantQuota  string
+	memoryBudget string
 	// upgrading is set if the drill starts with previousRelease.
 	upgrading bool
 
@@ -60,6 +61,7 @@ type drill struct {
 // newDrill configures the machines. A procedure may adjust them before it calls install.
 func newDrill(t testing.TB, env environment, i installation) *drill {
 	d := &drill{environment: env, installation: i, ballastBytes: 4 << 10, tenantQuota: "256MiB"}
+	d.memoryBudget = "256MiB"
 	d.enabled = make(map[*harness.Member]time.Time)
 	cfg := harness.Config{
 		Program: []string{env.binary, "serve"}, Args: d.args, SeparateHosts: true, MayExit: true,
@@ -169,12 +171,13 @@ func (d *drill) await(what string, attempt func(context.Context) error) {
 	})
 }
 
-// awaitCommand repeats a command until it succeeds.
-func (d *drill) awaitCommand(args ...string) {
-	d.await("kvorum "+args[0]+" succeeds", func(context.Context) error {
-		_, err := d.try(args...)
+// awaitCommand repeats a command until it succeeds, and returns its standard output.
+func (d *drill) awaitCommand(args ...string) (out string) {
+	d.await("kvorum "+args[0]+" succeeds", func(context.Context) (err error) {
+		out, err = d.try(args...)
 		return err
 	})
+	return out
 }
 
 // awaitHealthy is the last step of every runbook.

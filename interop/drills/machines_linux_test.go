@@ -54,7 +54,7 @@ func (d *drill) args(m *harness.Member) []string {
 		args = append(args, "--archive="+d.path("archive"))
 	}
 	if d.has(budget) {
-		args = append(args, "--memory-budget=256MiB")
+		args = append(args, "--memory-budget="+d.memoryBudget)
 	}
 	if d.has(pods) {
 		args = append(args, d.podArgs()...)

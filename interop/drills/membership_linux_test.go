@@ -94,8 +94,8 @@ func addAndRemoveMachine(d *drill) {
 	d.setMembers(append(d.Others(), added)...)
 	d.replicas.Add(1)
 	if d.has(secured) && !d.has(pods) { // this keeps root's password off the new machine
-		out := d.admin("member", "add", added.Name, "--peer-urls="+added.PeerURL())
-		d.startAsPrinted(added, out)
+		add := d.at(d.root, "member", "add", added.Name, "--peer-urls="+added.PeerURL())
+		d.startAsPrinted(added, d.awaitCommand(add...)) // as in etcd, peers count only after 5 s
 	} else {
 		d.join(added, removed.ClientURL())
 	}

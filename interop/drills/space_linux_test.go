@@ -74,7 +74,7 @@ func fullQuota(d *drill) {
 			continue
 		}
 		advice := fmt.Sprint("kvorum compact ", deleted.Header.Revision, " && kvorum alarm disarm")
-		if !d.oldManual {
+		if !d.oldManual && !d.has(autopilot) { // autopilot may have cleared the alarm
 			d.awaitAdvice(s, advice)
 		}
 		d.run(d.at(s, d.printed(advice, "kvorum compact")...)...)
@@ -88,9 +88,7 @@ func fullQuota(d *drill) {
 
 // fullMemory follows memory.md#memory-pressure after long keys have filled the root's index.
 func fullMemory(d *drill) {
-	for _, m := range d.Members {
-		m.Flags = append(m.Flags, "--memory-budget=96MiB")
-	}
+	d.memoryBudget = "96MiB"
 	d.install()
 	batches, padding := 0, strings.Repeat("k", 8<<10)
 	prefix := func(batch int) string { return fmt.Sprint(fillerPrefix, batch, "/") }
