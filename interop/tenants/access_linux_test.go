@@ -1,6 +1,7 @@
 package tenants
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -27,6 +28,8 @@ type root struct{ *harness.Cluster }
 
 func newRoot(t *testing.T, cfg harness.Config) root {
 	cfg.SeparateHosts, cfg.Flags = true, append(cfg.Flags, "--bcrypt-cost=4")
+	cfg.Poll = cmp.Or(cfg.Poll, harness.DefaultPoll)
+	cfg.Poll.Attempt = cfg.Poll.Timeout / 2 // an attempt may include a handshake and a full scrape
 	return root{harness.NewCluster(t, cfg)}
 }
 

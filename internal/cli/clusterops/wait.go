@@ -77,7 +77,7 @@ func hasLeader(c *clusterspb.LogicalCluster) bool { return leaderOf(c) != nil }
 
 func noLeader(c *clusterspb.LogicalCluster) error {
 	return fmt.Errorf("logical cluster %s has no leader: check \"kvorum cluster status %[1]s\", "+
-		"and start its machines (%s) or, if their data is lost, delete the cluster and restore it",
+		"and start its machines (%s) or, if their data is lost, run \"kvorum recover --all\"",
 		c.Settings.Name, strings.Join(c.Machines, ", "))
 }
 

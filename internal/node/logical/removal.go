@@ -21,8 +21,9 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 	for _, e := range v.sorted {
 		if e.Phase == active && !hasLeader(e, machines) && slices.Contains(e.holders(), machine) {
 			return rejected("logical cluster %s has no leader, and may need the data of member "+
-				"%s: start the member or, if its data is lost, run \"kvorum cluster delete "+
-				"%[1]s\" and restore the cluster", e.Name, machine)
+				"%s: start the member or, if its data is lost, run \"kvorum recover --all\" on a "+
+				"stopped machine, or give up the cluster with \"kvorum cluster delete %[1]s\"",
+				e.Name, machine)
 		}
 	}
 	return nil

@@ -185,8 +185,8 @@ func (m *Machine) planner(ctx context.Context, v *view, e *Entry) *planner {
 func (m *Machine) checkMove(ctx context.Context, e, next *Entry) error {
 	if len(without(e.Machines, next.Machines...)) > 0 && !m.awaitLeader(ctx, e) {
 		return rejected("logical cluster %s has no leader, so its data cannot be copied: "+
-			"start its machines (%s) or, if their data is lost, delete the cluster and "+
-			"restore it", e.Name, strings.Join(e.Machines, ", "))
+			"start its machines (%s) or, if their data is lost, run \"kvorum recover --all\"",
+			e.Name, strings.Join(e.Machines, ", "))
 	}
 	return nil
 }
