@@ -88,7 +88,7 @@ func (s *bitnamiSet) runContract(etcdImage string) {
 	must(s.T, syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage))
 	s.T.Logf("%d writes kept, %d failed; %d anonymous writes failed; peak memory %d MiB",
 		len(load.Acked()), load.Failed(), anonymous.Failed(), usage.Maxrss>>10)
-	if n := anonymous.Succeeded()[0]; n > 0 || usage.Maxrss<<10 > bitnamiMemoryBytes {
+	if n := anonymous.Succeeded(); slices.Max(n) > 0 || usage.Maxrss<<10 > bitnamiMemoryBytes {
 		s.T.Errorf("%d anonymous writes succeeded, or a process exceeded the memory limit", n)
 	}
 }
@@ -107,13 +107,13 @@ func (s *bitnamiSet) fill() {
 
 const loadPrefix = "/load/"
 
-// startWriter writes through the first three pods in turn, whether they are up or not.
+// startWriter writes through each of the first three pods, whether it is up or not.
 func (s *bitnamiSet) startWriter() *harness.Load {
 	return harness.StartLoad(s.Ctx, s.T, harness.LoadConfig{
-		Writers: 1, Interval: 200 * time.Millisecond, Timeout: 2 * time.Second, Overlap: true,
-		Write: func(ctx context.Context, _, n int) (w harness.Write, err error) {
-			err = s.machines[n%3].tryCall(ctx, func(ctx context.Context, cl *client) error {
-				w, err = harness.Puts(loadPrefix, cl)(ctx, 0, n)
+		Writers: 3, Interval: 300 * time.Millisecond, Timeout: 2 * time.Second,
+		Write: func(ctx context.Context, pod, n int) (w harness.Write, err error) {
+			err = s.machines[pod].tryCall(ctx, func(ctx context.Context, cl *client) error {
+				w, err = harness.Puts(loadPrefix, cl)(ctx, pod, n)
 				return err
 			})
 			return w, err
@@ -125,9 +125,9 @@ func (s *bitnamiSet) startWriter() *harness.Load {
 // has joined, so some of them arrive at the earliest possible moment.
 func (s *bitnamiSet) startAnonymousWriter() *harness.Load {
 	return harness.StartLoad(s.Ctx, s.T, harness.LoadConfig{
-		Writers: 1, Interval: 50 * time.Millisecond, Timeout: 5 * time.Second, Overlap: true,
-		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
-			_, err := s.machines[n%5].request(ctx, "http://127.0.0.1:2379/v3/kv/put",
+		Writers: 5, Interval: 200 * time.Millisecond, Timeout: 5 * time.Second,
+		Write: func(ctx context.Context, pod, _ int) (harness.Write, error) {
+			_, err := s.machines[pod].request(ctx, "http://127.0.0.1:2379/v3/kv/put",
 				`{"key":"YQ=="}`)
 			return harness.Write{}, err
 		},
