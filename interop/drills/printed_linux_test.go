@@ -13,13 +13,6 @@ import (
 // shellWord matches a word of a printed command line, which may be in single quotes.
 var shellWord = regexp.MustCompile(`(?:'[^']*'|[^\s'])+`)
 
-// output is like run, but returns standard error too.
-func (d *drill) output(args ...string) string {
-	out, err := d.execute(args...)
-	d.must(err)
-	return out.Stdout + out.Stderr
-}
-
 // printed returns the arguments of the first command in an output that starts with a prefix such as
 // "kvorum serve". The command ends with its line, with "&&" or with a double quote.
 func (d *drill) printed(output, prefix string) (args []string) {
