@@ -5,9 +5,6 @@ import (
 	"testing"
 )
 
-// pictureBytesMax keeps the charts small enough to commit.
-const pictureBytesMax = 200 << 10
-
 func TestAxis(t *testing.T) {
 	for x, want := range map[float64]string{
 		1: "1", 0.1: "0.1", 1000: "1 k", 16000: "16 k", 4096: "4 Ki", 65536: "64 Ki",
