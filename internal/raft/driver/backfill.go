@@ -84,6 +84,10 @@ func (l *Loop) tickBackfill() {
 
 // serveBackfill responds with committed entries, or with a snapshot if they have been truncated.
 func (l *Loop) serveBackfill(to group.MemberID, request *raftpb.Message) {
+	// The log of a forced new cluster does not reproduce its state on the members that it has left.
+	if !l.applier.Position().Config.Contains(to) {
+		return
+	}
 	above, committed := request.GetRejectHint(), uint64(l.history.History().Committed)
 	if above >= committed || l.writing > 0 { // a pending write may replace entries in the log
 		return
