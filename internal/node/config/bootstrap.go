@@ -141,7 +141,7 @@ func (s *builder) addJoin() error {
 	j.Options = s.ClientTLS.Options
 	j.Options.AddedCAFile = s.PeerTLS.Options.TrustedCAFile
 	if s.Entry.AutoJoin {
-		// Members without a CA share one certificate, or generate ones that nobody can verify.
+		// Members without a CA share one certificate, or use self-signed certificates.
 		j.Options.AddedCAFile = cmp.Or(j.Options.AddedCAFile, j.Options.CertFile)
 		j.Options.InsecureSkipVerify = s.ClientTLS.Auto && !j.Options.HasCertificate()
 	}
