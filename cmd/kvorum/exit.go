@@ -7,9 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -70,4 +71,4 @@ func report(errOut io.Writer, err error) int {
 	return exitFailure
 }
 
-func oneLine(text string) string { return errhint.OneLine(text) }
+func oneLine(text string) string { return textutil.OneLine(text) }

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )

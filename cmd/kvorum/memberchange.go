@@ -10,8 +10,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 )
 
 // jsonMemberChange is the -o json output of member remove, update and promote.

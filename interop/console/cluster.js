@@ -15,7 +15,7 @@ import { until } from './wait.js';
 
 const here = (/** @type {string} */ path) => fileURLToPath(new URL(path, import.meta.url));
 const binary = resolve(process.env.KVORUM_BIN ?? here('../../bin/kvorum'));
-const folders = [here('../../internal/api/console/page'), here('../../internal/util/webui')];
+const folders = [here('../../internal/api/console/page'), here('../../internal/api/console/webui')];
 
 /**
  * Each cluster has a block of ports to itself, so that test files can run concurrently. The blocks

@@ -10,7 +10,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/webui"
+	"github.com/kvorum/kvorum/internal/api/console/webui"
 )
 
 //go:embed page

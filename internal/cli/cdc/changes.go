@@ -15,9 +15,9 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -172,7 +172,7 @@ func (d *delivery) note(format string, args ...any) {
 	d.showMu.Lock()
 	defer d.showMu.Unlock()
 	d.shown.End()
-	fmt.Fprintln(d.errOut, "kvorum: "+errhint.OneLine(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(d.errOut, "kvorum: "+textutil.OneLine(fmt.Sprintf(format, args...)))
 }
 
 // clear erases the progress line printed by show.

@@ -13,9 +13,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -103,10 +104,10 @@ func Details(c *clusterspb.LogicalCluster) []string {
 	}
 	add("archive", c.Archive)
 	for _, problem := range c.Problems {
-		add("problem", errhint.OneLine(problem))
+		add("problem", textutil.OneLine(problem))
 	}
 	for _, f := range health.Attached(c).Findings {
-		add(string(f.Severity)+" "+string(f.Code), errhint.OneLine(f.Message)+"; "+f.Remedy)
+		add(string(f.Severity)+" "+string(f.Code), textutil.OneLine(f.Message)+"; "+f.Remedy)
 	}
 	return lines
 }

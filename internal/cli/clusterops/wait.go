@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -105,7 +105,7 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 				terminal.Size(m.SizeBytes), terminal.Size(leaderOf(c).GetSizeBytes())))
 		}
 	}
-	return errhint.OneLine(strings.Join(append(parts, c.Problems...), "; "))
+	return textutil.OneLine(strings.Join(append(parts, c.Problems...), "; "))
 }
 
 // Drain waits until no cluster has a member on a machine. A machine that is down does not report

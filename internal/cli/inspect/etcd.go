@@ -10,7 +10,6 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -60,7 +59,7 @@ func CheckEtcd(path, walDir string) (*EtcdReport, error) {
 		err = r.read(dir)
 	}
 	if err != nil {
-		r.Damage = append(r.Damage, errhint.OneLine(err.Error()))
+		r.Damage = append(r.Damage, textutil.OneLine(err.Error()))
 	}
 	if errors.Is(err, etcddir.ErrUnsupported) {
 		r.Unsupported = r.Damage[0]

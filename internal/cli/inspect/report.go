@@ -10,7 +10,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -138,7 +137,7 @@ func (r *Report) checkLogCovers(log Log, at uint64) {
 
 func (r *Report) damage(err error) {
 	if err != nil {
-		r.Damage = append(r.Damage, errhint.OneLine(err.Error()))
+		r.Damage = append(r.Damage, textutil.OneLine(err.Error()))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Result is one member's response to a request that was sent to all members.
@@ -44,7 +44,7 @@ func (o Open) Each(
 			err = o.Do(ctx, m, func(one *client.Client) error { return request(one, &row) })
 		}
 		if err != nil {
-			row.Error, failed = errhint.OneLine(err.Error()), true
+			row.Error, failed = textutil.OneLine(err.Error()), true
 		}
 		out[i] = row
 	}

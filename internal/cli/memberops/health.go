@@ -18,9 +18,10 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -190,7 +191,7 @@ func (r *Assessment) addMember(
 func (v *visit) mismatch(m *pb.Member) string {
 	err := cmp.Or(v.err, checkIdentity(v.status, m),
 		errors.New("a member of another cluster responds at this endpoint"))
-	return errhint.OneLine(err.Error())
+	return textutil.OneLine(err.Error())
 }
 
 // addEndpoint accounts for a given endpoint from which no member's row was taken.
@@ -205,7 +206,7 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 	case v.probed.Code != "", entry == nil:
 		row := Status{Endpoint: v.address, Role: "unknown", Errors: []string{}}
 		facts := row.fillProbed(v.address, cmp.Or(v.probed, health.Observation{
-			Code: health.Unreachable, Detail: errhint.OneLine(failure([]*visit{v}).Error()),
+			Code: health.Unreachable, Detail: textutil.OneLine(failure([]*visit{v}).Error()),
 		}))
 		facts.Learner = true // it may belong to no cluster, or already have a row
 		r.Rows, root.Members = append(r.Rows, row), append(root.Members, facts)
@@ -255,7 +256,7 @@ func (s *survey) relay(reached []*visit) (facts health.Facts) {
 	}
 	facts, err := from.gather(ctx, request)
 	if err != nil && status.Code(errhint.Status(err)) != codes.Unimplemented {
-		o := health.Observation{Code: health.Incomplete, Detail: errhint.OneLine(err.Error())}
+		o := health.Observation{Code: health.Incomplete, Detail: textutil.OneLine(err.Error())}
 		if IsDenied(err) {
 			o.Severity = health.Warning
 		}

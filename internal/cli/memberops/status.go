@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -73,7 +73,7 @@ func (o Open) Statuses(ctx context.Context, members []*pb.Member) []Status {
 		wait.Go(func() {
 			rows[i] = newRow(m)
 			if s, err := o.status(ctx, m); err != nil {
-				rows[i].Errors = append(rows[i].Errors, errhint.OneLine(err.Error()))
+				rows[i].Errors = append(rows[i].Errors, textutil.OneLine(err.Error()))
 			} else {
 				rows[i].fill(s, m)
 			}

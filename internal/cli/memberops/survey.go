@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // probeTimeout limits Checker.Probe.
@@ -129,7 +129,7 @@ func (s *survey) query(v *visit, urls []string, given bool) (err error) {
 		_, err := v.conn.MemberList(ctx, true)
 		v.facts.Confirmed, v.facts.ReadError = err == nil && !v.extended(), ""
 		if err != nil {
-			v.facts.ReadError = errhint.OneLine(err.Error())
+			v.facts.ReadError = textutil.OneLine(err.Error())
 		}
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Cluster describes how to reach a cluster.
@@ -149,7 +149,7 @@ func (s *survey) describe(m *pb.Member, probes []probe) *Member {
 				}
 			}
 		}
-		row.Error = errhint.OneLine(err.Error())
+		row.Error = textutil.OneLine(err.Error())
 		return row
 	}
 	row.Endpoint, row.conn, row.status = p.endpoint, p.conn, p.status

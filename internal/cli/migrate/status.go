@@ -6,7 +6,7 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 )
 
 // fake is a member with fixed data. The real ones are tested in interop/rolling.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Load is one of the workloads of "etcdctl check perf": a target write rate, a number of clients
@@ -94,7 +94,7 @@ func (load Load) Check(
 		mu.Lock()
 		defer mu.Unlock()
 		if err != nil {
-			failures[errhint.OneLine(err.Error())]++
+			failures[textutil.OneLine(err.Error())]++
 		} else {
 			took = append(took, one)
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -88,7 +88,7 @@ func (n Network) measureOne(
 		one, err := n.roundTrip(ctx, address)
 		if err != nil {
 			a.Failed++
-			a.Error = errhint.OneLine(err.Error())
+			a.Error = textutil.OneLine(err.Error())
 		} else {
 			took = append(took, one)
 		}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -147,7 +147,7 @@ func (m *Members) missing(leader bool, lastErr map[*conn]error) string {
 	for _, c := range m.conns {
 		word := "no response yet"
 		if err := lastErr[c]; err != nil {
-			word = errhint.OneLine(status.Convert(err).Message())
+			word = textutil.OneLine(status.Convert(err).Message())
 			if strings.Contains(word, "server preface") && !strings.Contains(word, "tls: ") {
 				word += ": the member may require TLS: use an https:// address, or pass --cacert"
 			}

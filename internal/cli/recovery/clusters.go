@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -154,7 +154,7 @@ func (c Clusters) restoreHere(
 		}
 	}
 	if err := job.Estimate(ctx); err != nil {
-		s.Action, s.Reason = restore.Fail, errhint.OneLine(err.Error())
+		s.Action, s.Reason = restore.Fail, textutil.OneLine(err.Error())
 	}
 	s.Create = func(ctx context.Context, dir string) error {
 		c.Show("restoring logical cluster %s", e.Name)

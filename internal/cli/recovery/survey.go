@@ -23,7 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -83,7 +83,7 @@ func (s *Source) usable() bool {
 }
 
 func (s *Source) fail(state State, err error) {
-	s.State, s.Problem = state, errhint.OneLine(err.Error())
+	s.State, s.Problem = state, textutil.OneLine(err.Error())
 }
 
 func (s *Source) setMark(state State, mark error) {

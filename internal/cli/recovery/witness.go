@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 	"github.com/kvorum/kvorum/replica/witness"
@@ -54,7 +54,7 @@ func (s *Survey) addWitness(ctx context.Context) {
 	r, _, err := witnessctl.Load(ctx, from, at.ID)
 	switch {
 	case err != nil:
-		w.State, w.Problem = string(Unreachable), errhint.OneLine(err.Error())
+		w.State, w.Problem = string(Unreachable), textutil.OneLine(err.Error())
 		return
 	case r.Invalid:
 		w.State = "invalid"

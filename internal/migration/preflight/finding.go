@@ -5,8 +5,8 @@ import (
 	"io"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Result is the outcome of one check.
@@ -34,7 +34,7 @@ type Findings []Finding
 
 // Add appends a finding.
 func (f *Findings) Add(check string, r Result, format string, args ...any) {
-	*f = append(*f, Finding{check, r, errhint.OneLine(fmt.Sprintf(format, args...))})
+	*f = append(*f, Finding{check, r, textutil.OneLine(fmt.Sprintf(format, args...))})
 }
 
 // Worst returns the most severe result, or OK if there are no findings.

@@ -14,8 +14,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -132,7 +132,7 @@ func (m *Monitor) Observe() (all []health.Observation) {
 			d.Err = mvcc.ErrMalformed
 		}
 		o := health.Observation{
-			Code: health.DatabaseCorrupt, Detail: errhint.OneLine(d.Err.Error()),
+			Code: health.DatabaseCorrupt, Detail: textutil.OneLine(d.Err.Error()),
 		}
 		if m.Unfit() {
 			o.Code = health.DatabaseUnreadable

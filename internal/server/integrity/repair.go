@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -67,7 +67,7 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 }
 
 func (m *Monitor) setFailed(err error) {
-	m.progress.Store(new("the repair failed: " + errhint.OneLine(err.Error())))
+	m.progress.Store(new("the repair failed: " + textutil.OneLine(err.Error())))
 }
 
 func (m *Monitor) checkKept() error {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -138,7 +138,7 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 func unknownChanges(err error) string {
 	return fmt.Sprintf("the restore may leave out later changes of users, roles and logical "+
 		"clusters, because the latest state is not usable (%s): check them before you admit "+
-		"clients", errhint.OneLine(err.Error()))
+		"clients", textutil.OneLine(err.Error()))
 }
 
 // cluster returns the ID of the cluster whose state was last replayed, or 0 if it is unknown.

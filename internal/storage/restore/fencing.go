@@ -8,7 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/util/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -104,7 +104,7 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 		case f.Exclusive && errors.Is(err, witnessctl.ErrFenced):
 			return err
 		case err != nil:
-			p.Warn("%s", errhint.OneLine(err.Error()))
+			p.Warn("%s", textutil.OneLine(err.Error()))
 		}
 		fenced, failed = fenced || w.Setting.ID != 0, failed || err != nil
 	}
@@ -118,6 +118,6 @@ func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) {
 	}
 	if err := archive.Fence(ctx, f.Archive, uint64(p.Stores[0].NextRevision)); err != nil {
 		p.Warn("failed to fence the archive (%s): keep the former members down",
-			errhint.OneLine(err.Error()))
+			textutil.OneLine(err.Error()))
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -103,7 +102,7 @@ func (p *Plan) CreateClusters(ctx context.Context, clustersDir string) error {
 		if err := s.Create(ctx, clustersDir); ctx.Err() != nil {
 			return context.Cause(ctx)
 		} else if err != nil {
-			s.Action, s.Reason = Fail, errhint.OneLine(err.Error())
+			s.Action, s.Reason = Fail, textutil.OneLine(err.Error())
 		}
 	}
 	return nil

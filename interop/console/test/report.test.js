@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { collectErrors, launch, serve } from '../browser.js';
 import { timeout } from '../wait.js';
 
-const folder = fileURLToPath(new URL('../../../internal/util/webui', import.meta.url));
+const folder = fileURLToPath(new URL('../../../internal/api/console/webui', import.meta.url));
 const started = Date.parse('2026-03-01T12:00:00Z');
 const second = 1e9;
 

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { collectErrors, launch, serve } from '../browser.js';
 import { timeout } from '../wait.js';
 
-const folder = fileURLToPath(new URL('../../../internal/util/webui', import.meta.url));
+const folder = fileURLToPath(new URL('../../../internal/api/console/webui', import.meta.url));
 const blank = `<!doctype html><html lang="en"><title>Elements</title>
 <link rel="stylesheet" href="/theme.css"><script type="module" src="/chart.js"></script>
 <script type="module" src="/tree.js"></script><main></main></html>`;

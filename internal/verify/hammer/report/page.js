@@ -1,6 +1,6 @@
 /**
  * Renders the result of kvorum hammer, which is embedded in the page as JSON. h, draw and the
- * charts come from internal/util/webui. A result from hammer.Result.WriteReport has only a title
+ * charts come from package webui. A result from hammer.Result.WriteReport has only a title
  * and measurements.
  */
 /* global h, draw */
@@ -17,9 +17,9 @@
  * @typedef {import('./result.js').Reading} Reading
  * @typedef {import('./result.js').Fault} Fault
  * @typedef {import('./result.js').Evidence} Evidence
- * @typedef {import('../../../util/webui/chart.js').ChartData} ChartData
- * @typedef {import('../../../util/webui/chart.js').Point} Point
- * @typedef {import('../../../util/webui/element.js').Description} Description
+ * @typedef {import('../../../api/console/webui/chart.js').ChartData} ChartData
+ * @typedef {import('../../../api/console/webui/chart.js').Point} Point
+ * @typedef {import('../../../api/console/webui/element.js').Description} Description
  * @typedef {string | undefined | Description | Description[]} Cell
  * @typedef {Interval & {ended: boolean}} MergedInterval
  * @typedef {{from: number, to: number, rate: number, longest: number, errors: number}} SlowPeriod

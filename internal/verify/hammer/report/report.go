@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/webui"
+	"github.com/kvorum/kvorum/internal/api/console/webui"
 )
 
 //go:embed page.html

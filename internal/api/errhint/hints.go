@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -266,13 +267,7 @@ func forLost(err error) string {
 }
 
 // Line returns err and its remedy as one line.
-func Line(err error) string { return OneLine(err.Error() + For(err)) }
-
-// OneLine joins the lines of text with semicolons.
-func OneLine(text string) string {
-	return strings.Join(strings.FieldsFunc(text,
-		func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
-}
+func Line(err error) string { return textutil.OneLine(err.Error() + For(err)) }
 
 // Texts returns the remedies in the tables of For and Member, so that tests can check them.
 func Texts() []string {
