@@ -12,14 +12,15 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
 	"github.com/kvorum/kvorum/internal/cli/tcpproxy"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 )
 
 // etcdName is the name of the command that emulates etcd's command line. The program also runs that
@@ -128,7 +129,7 @@ func printEtcdVersion(out io.Writer) error {
 		commit = "Not provided (use ./build instead of go build)"
 	}
 	_, err := fmt.Fprintf(out, "etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
-		server.APIVersion, commit, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+		local.APIVersion, commit, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	return err
 }
 

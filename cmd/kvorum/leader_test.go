@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/cli/memberops"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 )
 
 // TestLeaderRequiresMajority checks that the reported leader is the one that a majority recognizes,
@@ -105,7 +105,7 @@ func TestLeaderTransfer(t *testing.T) {
 	}
 	for _, url := range strings.Split(u.summary.Endpoints, ",") {
 		_, body := httpDo(t, "GET", url+"/console/v1/cluster", "")
-		var view server.ClusterView
+		var view monitor.ClusterView
 		if err := json.Unmarshal([]byte(body), &view); err != nil || len(view.Members) != 3 ||
 			view.Leader != read().ID || !strings.HasPrefix(view.Version, "3.") {
 			t.Errorf("the console's data at %s: %v\n%s", url, err, body)

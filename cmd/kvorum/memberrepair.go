@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -58,7 +58,7 @@ The endpoints must include a working member. The repair continues if the command
 }
 
 func repairMember(ctx context.Context, conn *client.Client, r jsonRepair) (*commandResult, error) {
-	resp, err := conn.Defragment(metadata.AppendToOutgoingContext(ctx, server.RepairKey, r.ID))
+	resp, err := conn.Defragment(metadata.AppendToOutgoingContext(ctx, maintenance.RepairKey, r.ID))
 	if err == nil && resp.Header == nil {
 		err = errors.New("the endpoint does not support repairs: upgrade it, or replace the member")
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/daemon"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -270,10 +270,11 @@ func (s *snapshotSaver) saveNamed(
 func (s *snapshotSaver) saveCluster(
 	ctx context.Context, path string, id uint64,
 ) (saved savedSnapshot, err error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, server.SnapshotClusterKey, fmt.Sprintf("%x", id))
+	ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotClusterKey,
+		fmt.Sprintf("%x", id))
 	saved.Saved, err = s.download(ctx, path, id)
 	if saved.Stale = status.Code(err) == codes.FailedPrecondition; saved.Stale {
-		ctx = metadata.AppendToOutgoingContext(ctx, server.SnapshotStaleKey, "true")
+		ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotStaleKey, "true")
 		saved.Saved, err = s.download(ctx, path, id)
 	}
 	return saved, err

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 )
 
@@ -46,7 +46,7 @@ func TestTopNamesClientsOfEveryAPI(t *testing.T) {
 		"alice:alicepw": "[127.0.0.1 alice rest alice prefix a/] false",
 	} {
 		r := runLine(t, "", "top", "--last=1h", "-o", "json", at, "--user="+user)
-		var top server.Top
+		var top monitor.Top
 		if err := json.Unmarshal([]byte(r.out), &top); err != nil {
 			t.Fatal(r, err)
 		}
@@ -89,7 +89,7 @@ func TestTopCountsStreamedRanges(t *testing.T) {
 	}
 	mustRun(t, []string{"--endpoints=" + s.client}, "get big/ --prefix")
 	r := runLine(t, "", "top", "-o", "json", "--last=1h", "--endpoints="+s.client)
-	var top server.Top
+	var top monitor.Top
 	if err := json.Unmarshal([]byte(r.out), &top); err != nil {
 		t.Fatal(r, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -77,7 +77,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 	}
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	for {
-		var top server.Top
+		var top monitor.Top
 		if err := api.Get(ctx, "/console/v1/top?"+query.Encode(), &top); err != nil {
 			if c.watch && ctx.Err() != nil {
 				return nil
@@ -95,7 +95,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 	}
 }
 
-func (c *topCommand) print(out io.Writer, top server.Top) error {
+func (c *topCommand) print(out io.Writer, top monitor.Top) error {
 	if c.output.JSON() {
 		return terminal.PrintJSON(out, top)
 	}

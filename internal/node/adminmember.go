@@ -13,16 +13,35 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/keys"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/server/members"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 var errNotTxn = errors.New("data is not an etcdserverpb.TxnRequest")
 
-// adminMember adapts a server to the raftadmin.Member interface.
-type adminMember struct{ *server.Server }
+// adminMember adapts the services of a server to the raftadmin.Member interface.
+type adminMember struct {
+	*local.Member
+	auth        *request.Guard
+	keys        *keys.Service
+	cluster     *members.Service
+	maintenance *maintenance.Service
+}
 
 // newAdminMember returns s as a raftadmin.Member.
-func newAdminMember(s *server.Server) raftadmin.Member { return adminMember{s} }
+func newAdminMember(s *server.Server) raftadmin.Member {
+	return adminMember{s.Local, s.Auth, s.Keys, s.Cluster, s.Maintenance}
+}
+
+func (m adminMember) RequireAdmin(ctx context.Context) error { return m.auth.RequireAdmin(ctx) }
+
+func (m adminMember) Barrier(ctx context.Context) (group.Index, error) {
+	return m.maintenance.Barrier(ctx)
+}
 
 func (m adminMember) Table() raftadmin.Table { return toAdminTable(m.MemberTable()) }
 
@@ -38,18 +57,20 @@ func toAdminTable(t store.MemberTable) raftadmin.Table {
 }
 
 func (m adminMember) State(ctx context.Context) (raftadmin.State, error) {
-	s, err := m.RaftState(ctx)
+	s, err := m.maintenance.RaftState(ctx)
 	return raftadmin.State{Status: s.Status, LogStatus: s.LogStatus}, err
 }
 
 func (m adminMember) VerifyLeader(ctx context.Context) error {
-	return toAdminError(m.Server.VerifyLeader(ctx))
+	return toAdminError(m.cluster.VerifyLeader(ctx))
 }
 
-func (m adminMember) Flush(ctx context.Context) error { return toAdminError(m.Server.Flush(ctx)) }
+func (m adminMember) Flush(ctx context.Context) error {
+	return toAdminError(m.maintenance.Flush(ctx))
+}
 
 func (m adminMember) TransferLeadership(ctx context.Context, to group.MemberID) error {
-	return toAdminError(m.Server.TransferLeadership(ctx, to))
+	return toAdminError(m.cluster.TransferLeadership(ctx, to))
 }
 
 func (m adminMember) Status(err error) error { return etcd.Status(err) }
@@ -57,9 +78,9 @@ func (m adminMember) Status(err error) error { return etcd.Status(err) }
 // toAdminError wraps err in the corresponding raftadmin error, if there is one.
 func toAdminError(err error) error {
 	for ours, theirs := range map[error]error{
-		server.ErrNotLeader:       raftadmin.ErrNotLeader,
-		server.ErrTransferTimeout: raftadmin.ErrTransferTimeout,
-		server.ErrNothingNew:      raftadmin.ErrNothingNew,
+		members.ErrNotLeader:       raftadmin.ErrNotLeader,
+		members.ErrTransferTimeout: raftadmin.ErrTransferTimeout,
+		maintenance.ErrNothingNew:  raftadmin.ErrNothingNew,
 	} {
 		if errors.Is(err, ours) {
 			return fmt.Errorf("%w: %w", theirs, err)
@@ -78,10 +99,10 @@ func (m adminMember) ApplyLog(ctx context.Context, data []byte) (group.Index, er
 	if len(txn.GetSuccess())+len(txn.GetFailure()) == 0 {
 		return 0, fmt.Errorf("%w: it contains no operations", errNotTxn)
 	}
-	if _, err := m.Txn(ctx, txn); err != nil {
+	if _, err := m.keys.Txn(ctx, txn); err != nil {
 		return 0, err
 	}
-	state, err := m.RaftState(ctx)
+	state, err := m.maintenance.RaftState(ctx)
 	return state.Status.Applied, err
 }
 
@@ -98,6 +119,6 @@ func (m adminMember) Change(ctx context.Context, c raftadmin.Change) (raftadmin.
 		next.ID, next.PeerURLs, next.AutoPromote = r.ID, r.PeerURLs, r.AutoPromote
 		change.Set = append(change.Set, next)
 	}
-	t, err := m.ChangeMembers(ctx, change)
+	t, err := m.cluster.ChangeMembers(ctx, change)
 	return toAdminTable(t), err
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/members"
 )
 
 // TestApplyLogRejectsInvalidData checks that invalid data is rejected before it reaches the member,
@@ -24,8 +24,8 @@ func TestApplyLogRejectsInvalidData(t *testing.T) {
 }
 
 func TestToAdminError(t *testing.T) {
-	err := toAdminError(fmt.Errorf("x: %w", server.ErrNotLeader))
-	if !errors.Is(err, raftadmin.ErrNotLeader) || !errors.Is(err, server.ErrNotLeader) {
+	err := toAdminError(fmt.Errorf("x: %w", members.ErrNotLeader))
+	if !errors.Is(err, raftadmin.ErrNotLeader) || !errors.Is(err, members.ErrNotLeader) {
 		t.Errorf("got %v", err)
 	}
 	if other := errors.New("x"); toAdminError(other) != other || toAdminError(nil) != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 )
 
@@ -34,14 +35,14 @@ type bundleEvent struct {
 	Failed  bool             `json:"failed,omitempty"` // a storage error may quote a key
 }
 
-// bundleReporter returns the Reporter of server.BundleReport.
-func (d *servers) bundleReporter(cfg *Config, member *server.Server) server.Reporter {
+// bundleReporter returns the Reporter of monitor.BundleReport.
+func (d *servers) bundleReporter(cfg *Config, member *server.Server) peerrpc.Reporter {
 	return func([]byte) (_ any, err error) {
 		part := bundlePart{
 			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,
 			Platform:      runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
 			Started:       d.diagnostics.Began.UTC(),
-			Configuration: cfg.Flags, Autopilot: member.Autopilot().View(), Events: []bundleEvent{},
+			Configuration: cfg.Flags, Autopilot: member.Autopilot.View(), Events: []bundleEvent{},
 		}
 		if cfg.Server.Logical == nil {
 			part.CPUs = runtime.NumCPU()

@@ -17,15 +17,15 @@ type guards struct {
 }
 
 func newGuards(member *server.Server, joined <-chan struct{}) guards {
-	memory := member.Admission().Budgets
+	memory := member.Admission.Budgets
 	return guards{
 		http: etcdhttp.Memory{
 			Bodies: memory.Bodies, Responses: memory.Responses,
-			MaxRequestBytes: member.MaxRequestBytes(),
+			MaxRequestBytes: member.Local.MaxRequestBytes(),
 		},
 		removal: new(etcdhttp.RemovalGate),
 		join: &etcdhttp.JoinGate{
-			Joined: joined, Expected: time.Now().Add(member.RequestTimeout()),
+			Joined: joined, Expected: time.Now().Add(member.Local.RequestTimeout()),
 		},
 	}
 }

@@ -142,5 +142,5 @@ func (m logicalMember) Metrics() (string, error) { return m.servers.metrics.Text
 
 func (m logicalMember) StopClients() {
 	m.servers.notServing()
-	m.servers.stopClients(m.member.RequestTimeout())
+	m.servers.stopClients(m.member.Local.RequestTimeout())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -101,7 +102,7 @@ func start(
 		}
 		return nil, withQuorumAdvice(openError(cfg.Server.DataDir, err))
 	}
-	if err := cfg.writeMarker(member.ClusterID()); err != nil {
+	if err := cfg.writeMarker(member.Local.ClusterID()); err != nil {
 		listeners.close()
 		return nil, errors.Join(err, member.Close())
 	}
@@ -120,7 +121,7 @@ func start(
 		listeners.close()
 		return nil, errors.Join(err, member.Close())
 	}
-	member.ServeRedirects(func(ctx context.Context, period time.Duration) {
+	member.Cluster.ServeRedirects(func(ctx context.Context, period time.Duration) {
 		n.servers.grpc.Redirect(ctx, period, etcd.OutlastsRedirect)
 		n.servers.guards.removal.Close(ctx, period)
 	})
@@ -156,7 +157,7 @@ func (n *Node) Close() error {
 }
 
 // ID returns the member ID.
-func (n *Node) ID() uint64 { return uint64(n.member.ID()) }
+func (n *Node) ID() uint64 { return uint64(n.member.Local.ID()) }
 
 // ReleaseMemory makes the member free memory that it will not need soon.
 func (n *Node) ReleaseMemory() { n.member.ReleaseCaches() }
@@ -181,7 +182,7 @@ func (n *Node) runNode(ctx context.Context) {
 			// Scripts wait for this message, so it must follow the opening of the join gate.
 			n.cfg.Server.Logger.Info("ready to serve client requests",
 				"name", cmp.Or(n.cfg.Server.Name, server.DefaultName),
-				"member-id", n.member.ID().String())
+				"member-id", n.member.Local.ID().String())
 			n.servers.logServing()
 			close(n.ready)
 		case <-ctx.Done():
@@ -223,9 +224,9 @@ func (n *Node) stopReason() error {
 				"directory, which has logical clusters, until all of them are healthy elsewhere)"
 		}
 		n.cfg.Server.Logger.Info(message, "name", n.cfg.Server.Name, "member-id",
-			n.member.ID().String(), "data-dir", n.cfg.Server.DataDir)
+			n.member.Local.ID().String(), "data-dir", n.cfg.Server.DataDir)
 		return err
-	case errors.Is(err, server.ErrLeftBehind), errors.Is(err, server.ErrInitialStateMismatch):
+	case errors.Is(err, handshake.ErrLeftBehind), errors.Is(err, handshake.ErrInitialStateMismatch):
 		return &usage.Error{Err: err}
 	case err == nil:
 		err = errors.New("it was closed")

@@ -16,8 +16,8 @@ func (n *Node) ServeProbe(w http.ResponseWriter, r *http.Request) {
 }
 
 func (n *Node) isVoter() bool {
-	for _, m := range n.member.Members() {
-		if m.ID == n.member.ID() {
+	for _, m := range n.member.Local.Members() {
+		if m.ID == n.member.Local.ID() {
 			return !m.IsLearner
 		}
 	}

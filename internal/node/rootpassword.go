@@ -55,9 +55,9 @@ func startAuthGate(
 
 // awaitAuth returns true once authentication is enabled, or false if the member stops first.
 func (g *authGate) awaitAuth(cfg *Config) bool {
-	for began := time.Now(); !g.member.AuthEnabled(); {
+	for began := time.Now(); !g.member.Local.AuthEnabled(); {
 		pause := authPollInterval
-		if leader, _ := g.member.LeaderChanged(); leader == g.member.ID() ||
+		if leader, _ := g.member.Local.LeaderChanged(); leader == g.member.Local.ID() ||
 			time.Since(began) > authFollowerDelay {
 			err := g.enableAuth(cfg.RootPassword)
 			if err == nil {
@@ -78,25 +78,25 @@ func (g *authGate) awaitAuth(cfg *Config) bool {
 
 func (g *authGate) enableAuth(password string) error {
 	ctx, m := auth.Internal(context.Background()), g.member // each request has its own timeout
-	_, err := m.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: password})
-	if m.AuthEnabled() { // by another member
+	_, err := m.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: password})
+	if m.Local.AuthEnabled() { // by another member
 		return nil
 	}
 	if errors.Is(err, auth.ErrUserAlreadyExist) { // anyone could have created that user
-		_, err = m.UserChangePassword(ctx,
+		_, err = m.Accounts.UserChangePassword(ctx,
 			&pb.AuthUserChangePasswordRequest{Name: auth.Root, Password: password})
 	}
 	if err == nil {
-		_, err = m.UserGrantRole(ctx,
+		_, err = m.Accounts.UserGrantRole(ctx,
 			&pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
 	}
 	if err == nil {
-		_, err = m.AuthEnable(ctx, &pb.AuthEnableRequest{})
+		_, err = m.Accounts.AuthEnable(ctx, &pb.AuthEnableRequest{})
 	}
 	return err
 }
 
-func (g *authGate) isOpen() bool { return g.passed.Load() || g.member.AuthEnabled() }
+func (g *authGate) isOpen() bool { return g.passed.Load() || g.member.Local.AuthEnabled() }
 
 // handler rejects all requests but liveness probes while the gate is closed.
 func (g *authGate) handler(next http.Handler) http.Handler {

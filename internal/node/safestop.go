@@ -27,7 +27,7 @@ func (n *Node) awaitCanStop(pods statefulset.Pods) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	for ctx.Err() == nil && n.member.Err() == nil {
-		all := n.member.AnnounceStop(context.Background())
+		all := n.member.Monitor.AnnounceStop(context.Background())
 		if len(all) == 0 {
 			return
 		}

@@ -10,6 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/test/bufconn"
+
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/console"
 	"github.com/kvorum/kvorum/internal/api/etcd"
@@ -20,13 +24,11 @@ import (
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/stats"
-	"google.golang.org/grpc/test/bufconn"
 )
 
 // httpDrainTimeout is how long in-flight HTTP requests may take to complete during shutdown. A
@@ -85,26 +87,27 @@ func startServers(
 		return nil, err
 	}
 	d.grpc = d.newGRPCServer(cfg, member, traced)
-	d.services = etcd.Register(d.grpc, member)
+	d.services = etcd.Register(d.grpc, etcd.MemberOf(member))
 	d.admin = raftadmin.Register(d.grpc, raftadmin.Config{
 		Member: newAdminMember(member), Health: d.services.Health(), Stop: stop,
-		OnShutdown: member.Audit().RecordShutdown,
+		OnShutdown: member.Auth.Audit.RecordShutdown,
 	})
 	if machine != nil {
 		clusterspb.RegisterClustersServer(d.grpc, machine.Service())
 		clusterspb.RegisterClusterMaintenanceServer(d.grpc, machine.Maintenance())
-		member.ServeLogicalFacts(machine.Facts)
+		member.Monitor.ServeLogicalFacts(machine.Facts)
 		meter.WatchClusters(machine.LocalMembers)
 	}
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)
 	meter.RecordHistory(member)
 	diag.Shared = machine == nil
-	diag.Follow(member)
-	member.ServeReport(server.BundleReport, d.bundleReporter(cfg, member))
+	diag.Follow(member.Local)
+	member.Reports.ServeReport(monitor.BundleReport, d.bundleReporter(cfg, member))
 	d.inProcess = bufconn.Listen(inProcessBytes)
 	pages := cfg.webConfig(member, machine, meter, diag)
-	pages.Member, pages.LogPosition = d.guards.join.Member(member), member.LogPosition
+	pages.Member = d.guards.join.Member(member.Local)
+	pages.LogPosition = member.Monitor.LogPosition
 	if machine != nil {
 		pages.Machine = &logical.Readiness{Machine: machine}
 	}
@@ -128,9 +131,9 @@ func startServers(
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
 			log),
 		etcdhttp.NewServer(member.PeerHandler(
-			withAutopilot(member.Autopilot(), etcdhttp.NewPeer(pages))), log)
-	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(rest.NewRaftexample(member))),
-		log)
+			withAutopilot(member.Autopilot, etcdhttp.NewPeer(pages))), log)
+	example := rest.NewRaftexample(rest.MemberOf(member))
+	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(example)), log)
 	plain.Handler = d.writes.Track(plain.Handler)
 	plain.Handler, d.monitoring = gate.handler(plain.Handler), monitoring.Handler
 	d.https = []*http.Server{client, monitoring, peer, plain}
@@ -163,8 +166,8 @@ func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server
 func (d *servers) newGRPCServer(
 	cfg *Config, member *server.Server, traced stats.Handler,
 ) *grpcserver.Server {
-	return etcd.NewServer(member, etcd.Options{
-		MaxRequestBytes: member.MaxRequestBytes(), MaxStreams: cfg.GRPC.MaxStreams,
+	return etcd.NewServer(etcd.MemberOf(member), etcd.Options{
+		MaxRequestBytes: member.Local.MaxRequestBytes(), MaxStreams: cfg.GRPC.MaxStreams,
 		PingMin: cfg.GRPC.PingMin, PingIdle: cfg.GRPC.PingIdle, PingTimeout: cfg.GRPC.PingTimeout,
 		Unary: []grpc.UnaryServerInterceptor{d.metrics.Unary, d.draining.Unary},
 		Stream: []grpc.StreamServerInterceptor{d.metrics.Stream, d.draining.Stream,
@@ -173,7 +176,7 @@ func (d *servers) newGRPCServer(
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger:    d.log,
-		Admission: member.Admission(), Joined: d.guards.join.Joined, Outage: member.Outage,
+		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 	})
 }
 
@@ -183,7 +186,10 @@ func (c *Config) webConfig(
 	diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
-	page.Logger, page.Logical = c.Server.Logger, member.LogicalName()
+	page.Logger = c.Server.Logger
+	if l := c.Server.Logical; l != nil {
+		page.Logical = l.Name
+	}
 	if machine != nil {
 		page.Clusters, page.Maintenance = machine.Status, machine.Maintenance()
 	}
@@ -192,11 +198,12 @@ func (c *Config) webConfig(
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		MaxRequestBytes: member.MaxRequestBytes(), Pprof: c.HTTP.Pprof, Shared: machine == nil,
-		Other:   rest.New(member, c.Server.Logger),
-		Console: console.New(member, page),
+		MaxRequestBytes: member.Local.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
+		Shared: machine == nil, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
+		Console: console.New(console.MemberOf(member), page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,
-		Migration: member.Migration, Embedded: c.HTTP.Embedded, Logger: c.Server.Logger,
+		Migration: member.Monitor.Migration.Status, Embedded: c.HTTP.Embedded,
+		Logger: c.Server.Logger,
 	}
 }
 

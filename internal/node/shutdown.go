@@ -25,7 +25,7 @@ const (
 func (n *Node) transferLeadership(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if err := n.member.HandOver(ctx); err != nil {
+	if err := n.member.Cluster.HandOver(ctx); err != nil {
 		n.cfg.Server.Logger.Info("failed to transfer leadership; the remaining members will "+
 			"elect a leader", "error", err)
 	}
@@ -36,10 +36,10 @@ func (n *Node) shutdown() error {
 	began := time.Now()
 	n.member.BeginShutdown()
 	n.servers.notServing()
-	leader, _ := n.member.LeaderChanged()
+	leader, _ := n.member.Local.LeaderChanged()
 	n.transferLeadership(context.Background())
 	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout))
-	if leader != n.member.ID() { // it may have been elected in the meantime
+	if leader != n.member.Local.ID() { // it may have been elected in the meantime
 		n.transferLeadership(context.Background())
 	}
 	n.servers.close(0)
@@ -72,12 +72,12 @@ func (n *Node) drainClients(timeout time.Duration) {
 
 // isCompletingRequests reports whether requests are in flight, and a quorum may still serve them.
 func (n *Node) isCompletingRequests() bool {
-	peers := n.member.PeerStatuses()
+	peers := n.member.Local.PeerStatuses()
 	connected := len(peers) == 0
 	for _, p := range peers {
 		connected = connected || p.Active()
 	}
-	return connected && n.member.HasLeader() &&
+	return connected && n.member.Local.HasLeader() &&
 		(n.servers.writes.Active() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect))
 }
 

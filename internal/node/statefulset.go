@@ -113,7 +113,7 @@ func (n *Node) leave() bool {
 	n.servers.notServing()
 	n.transferLeadership(ctx)
 	n.drainClients(drainDeadline)
-	if err := n.member.Leave(ctx); err != nil {
+	if err := n.member.Cluster.Leave(ctx, n.member.Done()); err != nil {
 		log.Warn("failed to leave the cluster; the leader will remove this member once its pod "+
 			"is gone", "error", err)
 		return false

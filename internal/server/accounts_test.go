@@ -24,7 +24,7 @@ func TestKnownAccounts(t *testing.T) {
 		{auth.Caller{}, "true []", nil},
 		{auth.Caller{Token: "x", HasToken: true}, "false []", auth.ErrInvalidToken},
 	} {
-		got, err := s.KnownAccounts(auth.WithCaller(t.Context(), c.who))
+		got, err := s.Auth.KnownAccounts(auth.WithCaller(t.Context(), c.who))
 		text := fmt.Sprint(got.Enabled, " ", got.Users)
 		for _, r := range got.Roles {
 			text += " " + r.Name
@@ -33,16 +33,16 @@ func TestKnownAccounts(t *testing.T) {
 			t.Errorf("%+v got %s, %v, want %s, %v", c.who, text, err, c.want, c.err)
 		}
 	}
-	got, err := s.KnownAccounts(auth.Internal(t.Context()))
+	got, err := s.Auth.KnownAccounts(auth.Internal(t.Context()))
 	if len(got.Users) != 2 || len(got.Roles) != 2 || string(got.Roles[1].Permissions[0].Key) != "k" {
 		t.Errorf("root got %+v, %v", got, err)
 	}
 	ctx := auth.WithCaller(t.Context(), somebody)
 	all := []byte{0}
-	if err := s.RequireReader(ctx, all, all); !errors.Is(err, auth.ErrPermissionDenied) {
+	if err := s.Auth.RequireReader(ctx, all, all); !errors.Is(err, auth.ErrPermissionDenied) {
 		t.Errorf("reading all keys with permission for one: %v", err)
 	}
-	if err := s.RequireReader(ctx, []byte("k"), nil); err != nil {
+	if err := s.Auth.RequireReader(ctx, []byte("k"), nil); err != nil {
 		t.Errorf("reading a permitted key: %v", err)
 	}
 	for _, c := range []struct {
@@ -53,12 +53,12 @@ func TestKnownAccounts(t *testing.T) {
 		{auth.Internal(t.Context()), `{[{"\x00" "\x00"}] [{"\x00" "\x00"}]} <nil>`},
 		{t.Context(), fmt.Sprint("{[] []} ", auth.ErrUserEmpty)},
 	} {
-		allowed, err := s.AllowedKeys(c.ctx)
+		allowed, err := s.Auth.AllowedKeys(c.ctx)
 		if got := fmt.Sprintf("%q %v", allowed, err); got != c.want {
 			t.Errorf("allowed is %s, want %s", got, c.want)
 		}
 	}
-	if err := s.RequireUser(ctx); err != nil {
+	if err := s.Auth.RequireUser(ctx); err != nil {
 		t.Errorf("RequireUser for a valid user: %v", err)
 	}
 }

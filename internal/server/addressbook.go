@@ -61,3 +61,8 @@ func (c *Config) fallbackURLs(name string) []string {
 	}
 	return c.InitialCluster[name]
 }
+
+// LearnAddress makes the member try a peer URL before those in its member table.
+func (s *Server) LearnAddress(id group.MemberID, peerURL string) {
+	s.book.book.Learn(id, peerURL)
+}

@@ -49,13 +49,13 @@ func writeAtOnce(t *testing.T, s *Server, seed uint64) {
 				var err error
 				switch rng.IntN(5) {
 				case 0:
-					_, err = s.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: key()})
+					_, err = s.Keys.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: key()})
 				case 1:
 					var lease *pb.LeaseGrantResponse
-					lease, err = s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 1000})
+					lease, err = s.Leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 1000})
 					put.Lease = lease.GetID()
 				case 2:
-					_, err = s.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{
+					_, err = s.Keys.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{
 						{Request: &pb.RequestOp_RequestPut{RequestPut: put}},
 						{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{
 							Key: []byte("sum"), Value: put.Value,
@@ -63,7 +63,7 @@ func writeAtOnce(t *testing.T, s *Server, seed uint64) {
 					}})
 				}
 				if err == nil {
-					_, err = s.Put(t.Context(), put)
+					_, err = s.Keys.Put(t.Context(), put)
 				}
 				if err != nil {
 					t.Error(err)
@@ -84,13 +84,13 @@ func TestEveryRevisionIsRestored(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	if err := s.archiver.Wait(t.Context(), 1); err != nil {
+	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(3) {
 		writeAtOnce(t, s, seed)
 		if seed == 1 { // otherwise the next start uploads the rest
-			if err := s.archiver.Wait(t.Context(), s.member.Status().Applied); err != nil {
+			if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -100,7 +100,7 @@ func TestEveryRevisionIsRestored(t *testing.T) {
 		s = openArchived(t, fs, to)
 	}
 	defer s.Close()
-	if err := s.archiver.Wait(t.Context(), s.member.Status().Applied); err != nil {
+	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
 	if problems, err := archive.Verify(t.Context(), to, nil); err != nil || len(problems) > 0 {
@@ -178,10 +178,10 @@ func TestRestoreTestRuns(t *testing.T) {
 	s := openArchived(t, vfs.NewMem(), to)
 	defer s.Close()
 	s.mustPut(t, "a", "1")
-	if err := s.archiver.WaitTried(t.Context()); err != nil {
+	if err := s.Archiver.WaitTried(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := s.Status(t.Context(), &pb.StatusRequest{})
+	resp, err := s.Monitor.Status(t.Context(), &pb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +216,7 @@ func TestCompactionDuringRestoreTest(t *testing.T) {
 	slow := &compactingStore{Directory: to, what: "/whole", reading: func() {
 		s := <-opened
 		s.mustPut(t, "a", "2")
-		if _, err := s.Compact(t.Context(), &pb.CompactionRequest{Revision: 3}); err != nil {
+		if _, err := s.Keys.Compact(t.Context(), &pb.CompactionRequest{Revision: 3}); err != nil {
 			t.Error(err)
 		}
 	}}
@@ -224,10 +224,10 @@ func TestCompactionDuringRestoreTest(t *testing.T) {
 	defer s.Close()
 	s.mustPut(t, "a", "1")
 	opened <- s
-	if err := s.archiver.WaitTried(t.Context()); err != nil {
+	if err := s.Archiver.WaitTried(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.archiver.Status(); got.Problem != "" || got.Tried.On.IsZero() {
+	if got := s.Archiver.Status(); got.Problem != "" || got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -243,7 +243,7 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	err = errors.Join(s.archiver.WaitTried(ctx), s.Close(), to.Remove(ctx, "tried"))
+	err = errors.Join(s.Archiver.WaitTried(ctx), s.Close(), to.Remove(ctx, "tried"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,11 +263,11 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 	for {
 		tried, err := archive.ReadTried(ctx, to)
 		if err == nil && !tried.On.IsZero() && tried.Problem == "" &&
-			s.archiver.Status().Problem == "" {
+			s.Archiver.Status().Problem == "" {
 			return
 		}
 		if <-poll.C; ctx.Err() != nil {
-			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, s.archiver.Status())
+			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, s.Archiver.Status())
 		}
 	}
 }
@@ -381,8 +381,8 @@ func TestScratchThatFails(t *testing.T) {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
 	failed := make(map[string]bool)
-	for s.archiver.Status().Tried.On.IsZero() {
-		if problem := s.archiver.Status().Problem; problem != "" && !failed[problem] {
+	for s.Archiver.Status().Tried.On.IsZero() {
+		if problem := s.Archiver.Status().Problem; problem != "" && !failed[problem] {
 			failed[problem] = true
 			if !strings.Contains(problem, "no space left") {
 				t.Errorf("archive problem is %q", problem)
@@ -406,10 +406,10 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openArchived(t, &breaking{FS: fs, avail: 100 << 20}, to)
 	for range 2 { // the second start has enough disk space
-		if err := s.archiver.WaitTried(t.Context()); err != nil {
+		if err := s.Archiver.WaitTried(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.archiver.Status(); !strings.Contains(got.Problem, "not enough disk space") ||
+		if got := s.Archiver.Status(); !strings.Contains(got.Problem, "not enough disk space") ||
 			!got.Tried.On.IsZero() || got.Untried.IsZero() {
 			t.Errorf("%+v", got)
 		}
@@ -429,10 +429,10 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 	}
 	s = openArchived(t, fs, to)
 	defer s.Close()
-	if err := s.archiver.WaitTried(t.Context()); err != nil {
+	if err := s.Archiver.WaitTried(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.archiver.Status(); !got.Tried.On.IsZero() {
+	if got := s.Archiver.Status(); !got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -448,7 +448,7 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	s.mustPut(t, "a", "1")
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
-	for s.archiver.Status().Latest().Label < 2 { // wait for a restorable state
+	for s.Archiver.Status().Latest().Label < 2 { // wait for a restorable state
 		<-poll.C
 	}
 	if err := s.Close(); err != nil {
@@ -456,11 +456,11 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	}
 	s = openArchived(t, vfs.NewMem(), to)
 	defer s.Close()
-	for s.archiver.Status().Problem == "" {
+	for s.Archiver.Status().Problem == "" {
 		<-poll.C
 	}
 	s.mustPut(t, "b", "2")
-	if got := s.archiver.Status(); !strings.Contains(got.Problem, "kvorum restore --from "+
+	if got := s.Archiver.Status(); !strings.Contains(got.Problem, "kvorum restore --from "+
 		to.String()) ||
 		!got.Latest().Time.IsZero() {
 		t.Errorf("%+v", got)
@@ -490,7 +490,7 @@ func TestRestoredClusterContinues(t *testing.T) {
 	s := openArchived(t, vfs.NewMem(), to)
 	s.mustPut(t, "a", "1")
 	s.mustPut(t, "a", "2")
-	if err := s.archiver.Wait(t.Context(), s.member.Status().Applied); err != nil {
+	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -512,7 +512,7 @@ func TestRestoredClusterContinues(t *testing.T) {
 		t.Error("an old revision can be read")
 	}
 	s.mustPut(t, "b", "1")
-	got, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
+	got, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 	if err != nil || len(got.Kvs) != 2 || string(got.Kvs[0].Value) != "2" ||
 		got.Kvs[0].ModRevision != 3 || got.Kvs[1].ModRevision != 4+restore.RevisionBump {
 		t.Errorf("%v, %v", got, err)
@@ -542,12 +542,12 @@ func TestRestoreIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openArchived(t, vfs.NewMem(), to)
-	if err := s.archiver.Wait(t.Context(), 1); err != nil {
+	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	s.mustPut(t, "a", "1")
 	// Close waits for the upload only for archiveFlushTimeout.
-	err = errors.Join(s.archiver.Wait(t.Context(), s.member.Status().Applied), s.Close())
+	err = errors.Join(s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied), s.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -570,7 +570,7 @@ func TestRestoreIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if got, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("a")}); err != nil ||
+	if got, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("a")}); err != nil ||
 		len(got.Kvs) != 1 {
 		t.Errorf("%v, %v", got, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
@@ -50,8 +51,9 @@ func (s *Server) bootstrapJoin() error {
 	if err := store.Create(s.storeOptions(), group.Position{}, rows); err != nil {
 		return fmt.Errorf("failed to create empty database: %w", err)
 	}
-	s.cfg.Logger.Info("joining an existing cluster", "cluster-id", fmt.Sprintf("%x", s.cluster),
-		"member-id", s.id.String(), "members", len(rows))
+	s.cfg.Logger.Info("joining an existing cluster", "cluster-id",
+		fmt.Sprintf("%x", s.Local.ClusterID()),
+		"member-id", s.Local.ID().String(), "members", len(rows))
 	return nil
 }
 
@@ -65,7 +67,6 @@ func (s *Server) claimDisk(have *datadir.Identity) (fresh bool, err error) {
 			return false, err
 		}
 	}
-	s.disk = have.Disk
 	if have.Complete {
 		return false, nil
 	}
@@ -87,7 +88,8 @@ func (s *Server) bootstrap(members []store.Member) error {
 	if err != nil {
 		return fmt.Errorf("failed to create database: %w", err)
 	}
-	s.cfg.Logger.Info("bootstrapping a new cluster", "cluster-id", fmt.Sprintf("%x", s.cluster),
+	s.cfg.Logger.Info("bootstrapping a new cluster", "cluster-id",
+		fmt.Sprintf("%x", s.Local.ClusterID()),
 		"members", len(members))
 	return nil
 }
@@ -108,17 +110,11 @@ func newDiskID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// updateIdentity modifies the data directory's identity file while the member is running.
-func (s *Server) updateIdentity(change func(*datadir.Identity)) error {
-	s.identityMu.Lock()
-	defer s.identityMu.Unlock()
-	have, err := s.dir.Read()
-	if err != nil {
-		return err
+// ClusterIDOf returns the ID of a cluster that was bootstrapped with these members.
+func ClusterIDOf(memberIDs []uint64) uint64 {
+	var rows []store.Member
+	for _, id := range slices.Sorted(slices.Values(memberIDs)) {
+		rows = append(rows, store.Member{ID: group.MemberID(id)})
 	}
-	next := have
-	if change(&next); next == have {
-		return nil
-	}
-	return s.dir.Write(next)
+	return membership.ClusterID(rows)
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -22,7 +23,7 @@ func peerWithVersion(version string) fakePeers {
 		if version == "" {
 			return errors.New("away")
 		}
-		b, err := json.Marshal(MemberView{ID: "b", Version: version})
+		b, err := json.Marshal(monitor.MemberView{ID: "b", Version: version})
 		reply.(*wrapperspb.BytesValue).Value = b
 		return err
 	}}
@@ -32,8 +33,9 @@ func peerWithVersion(version string) fakePeers {
 // then upgraded.
 func TestClusterVersion(t *testing.T) {
 	s, m := newTestServer(t)
-	if s.ClusterVersion() != "not_decided" || s.StorageVersion() != "unknown" {
-		t.Errorf("before the first decision: %s, %s", s.ClusterVersion(), s.StorageVersion())
+	if s.Local.ClusterVersion() != "not_decided" || s.Local.StorageVersion() != "unknown" {
+		t.Errorf("before the first decision: %s, %s", s.Local.ClusterVersion(),
+			s.Local.StorageVersion())
 	}
 	for _, step := range []struct{ other, want string }{
 		{"", "3.0.0"},
@@ -46,17 +48,17 @@ func TestClusterVersion(t *testing.T) {
 		{"3.9.0", "3.7.0"},
 		{"3.6.1", "3.7.0"},
 	} {
-		s.peers = peerWithVersion(step.other)
-		s.raiseClusterVersion(t.Context())
+		s.Local.Peers = peerWithVersion(step.other)
+		s.upgrade.RaiseClusterVersion(t.Context())
 		before := m.proposed
-		s.raiseClusterVersion(t.Context())
-		if s.ClusterVersion() != step.want || m.proposed != before {
+		s.upgrade.RaiseClusterVersion(t.Context())
+		if s.Local.ClusterVersion() != step.want || m.proposed != before {
 			t.Errorf("peer version %q: %s, want %s; %d extra proposals", step.other,
-				s.ClusterVersion(), step.want, m.proposed-before)
+				s.Local.ClusterVersion(), step.want, m.proposed-before)
 		}
 	}
-	if s.StorageVersion() != "3.7.0" {
-		t.Errorf("storage version %s", s.StorageVersion())
+	if s.Local.StorageVersion() != "3.7.0" {
+		t.Errorf("storage version %s", s.Local.StorageVersion())
 	}
 }
 
@@ -64,16 +66,16 @@ func TestClusterVersion(t *testing.T) {
 // so immediately.
 func TestOnlyLeaderSetsVersion(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.peers = peerWithVersion("3.6.0")
+		s.Local.Peers = peerWithVersion("3.6.0")
 		m.lead(0xb, 4)
-		s.tasks.GoWhileLeader(s.monitorVersions)
+		s.upgrade.Start(s.tasks)
 		synctest.Wait()
-		if got := s.ClusterVersion(); got != undecidedVersion {
+		if got := s.Local.ClusterVersion(); got != "not_decided" {
 			t.Errorf("a follower has set %s", got)
 		}
 		m.lead(testMember, 5)
 		synctest.Wait()
-		if got := s.ClusterVersion(); got != "3.6.0" {
+		if got := s.Local.ClusterVersion(); got != "3.6.0" {
 			t.Errorf("the leader has set %s", got)
 		}
 	})
@@ -83,14 +85,14 @@ func TestOnlyLeaderSetsVersion(t *testing.T) {
 // has already set.
 func TestVersionInTheLog(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.peers = peerWithVersion("3.6.0")
+		s.Local.Peers = peerWithVersion("3.6.0")
 		m.read = func() error { // the read waits until the log is applied
-			return s.propose(t.Context(), &pb.InternalRaftRequest{
+			return s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 				ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.7.0"},
 			})
 		}
-		s.raiseClusterVersion(t.Context())
-		if got := s.ClusterVersion(); got != "3.7.0" || len(m.proposed) != 1 {
+		s.upgrade.RaiseClusterVersion(t.Context())
+		if got := s.Local.ClusterVersion(); got != "3.7.0" || len(m.proposed) != 1 {
 			t.Errorf("%s after %d proposals, want only the entry from the log", got,
 				len(m.proposed))
 		}
@@ -110,7 +112,7 @@ func TestOldBinaryIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-s.Ready()
-	err = s.propose(t.Context(), &pb.InternalRaftRequest{
+	err = s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.7.0"},
 	})
 	if err := errors.Join(err, s.Close()); err != nil {

@@ -1,151 +1,180 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
+	"google.golang.org/grpc"
+
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/raft/leadertask"
-	"github.com/kvorum/kvorum/internal/server/archiver"
-	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/server/migrator"
+	"github.com/kvorum/kvorum/internal/server/corruptcheck"
+	"github.com/kvorum/kvorum/internal/server/handshake"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/integrity"
+	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/server/preference"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/server/upgrade"
+	"github.com/kvorum/kvorum/internal/server/witness"
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica"
 )
 
-// start starts the components of a member that has been opened.
+// start starts the tasks of a member that has been opened.
 func (s *Server) start() {
-	s.archiver, s.preference = s.newArchiver(), s.newPreference()
+	s.clearArchiveFiles()
 	s.tasks.Start(
+		s.startOwnTasks, // before the cutover from etcd can happen
 		s.migrator.Start,
 		s.startAdmission,
-		s.startOwnTasks,
+		s.Leases.Start,
+		s.Cluster.Start,
+		s.Maintenance.Start,
+		s.Space.Start,
+		s.Monitor.Start,
+		s.Monitor.Meter.Start,
+		s.Monitor.Inspector.Start,
+		s.upgrade.Start,
 		s.handshaker.Start,
-		s.integrity.Start,
+		s.Integrity.Start,
 		s.startWitness,
-		s.archiver.Start,
-		s.autopilot.Start,
+		s.Archiver.Start,
+		s.Autopilot.Start,
 		s.preference.Start,
-		s.audit.Start,
+		s.Auth.Audit.Start,
 	)
+}
+
+// observers lists the sources of the member's health findings.
+func (s *Server) observers(inspector *monitor.Inspector) []func() []health.Observation {
+	return []func() []health.Observation{
+		s.Integrity.Observe,
+		s.observeProcess,
+		s.Auth.Audit.Observe,
+		func() []health.Observation { return s.Autopilot.Observe(s.Local.Leadership().Leader) },
+		inspector.ObserveResources,
+		s.Space.Observe,
+		s.Archiver.Observe,
+	}
+}
+
+// registerPeerServices registers the RPCs of the peer port. It is called before Open has finished;
+// handlers block until it has.
+func (s *Server) registerPeerServices(r grpc.ServiceRegistrar) {
+	mux := peerrpc.NewMux(s.tasks.Started())
+	s.Leases.Register(mux)
+	s.Cluster.Register(mux)
+	s.Maintenance.Register(mux)
+	s.Snapshots.Register(mux)
+	s.Monitor.Register(mux)
+	s.Reports.Register(mux)
+	peerrpc.Handle(mux, peerrpc.MemberService, preference.Method, s.preference.HandleOffer)
+	mux.Register(r)
+	monitor.RegisterPing(r)
+	s.Witness.Register(r)
+}
+
+// startOwnTasks starts the tasks that take the member from its start to its stop.
+func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
+	etcd := s.Local.Etcd()
+	tasks.Go(func(ctx context.Context) { s.runPublish(ctx, etcd) })
+	tasks.Go(s.runStopWatcher)
+	if s.newPeerURLs != nil {
+		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
+	}
+}
+
+func (s *Server) observeProcess() (all []health.Observation) {
+	observe := func(code health.Code, holds bool) {
+		if holds {
+			all = append(all, health.Observation{Code: code})
+		}
+	}
+	observe(health.ForcedNewCluster, s.cfg.ForceNewCluster)
+	all = append(all, s.Admission.Observe()...)
+	observe(health.BackupDisabled, s.formerArchive != "")
+	observe(health.Rehearsal, s.cfg.Logical == nil && s.Rehearsal())
+	observe(health.Migrating, s.Local.Etcd() != nil)
+	if err := durable.CheckPinned(s.cfg.FS); err != nil {
+		all = append(all, health.Observation{Code: health.DataHidden, Detail: err.Error()})
+	}
+	return all
+}
+
+func (s *Server) newWitness() (*witness.Manager, error) {
+	if l := s.cfg.Logical; l != nil {
+		return witness.NewFollower(s.Local, l.WitnessPath, s.cfg.Logger)
+	}
+	return witness.New(s.Local, s.cfg.Witness, s.cfg.Logger)
 }
 
 // startWitness does nothing in a logical cluster, whose machine calls witness.Manager.Follow.
 func (s *Server) startWitness(tasks *supervisor.Supervisor) {
 	if s.cfg.Logical == nil {
-		s.witness.Start(tasks)
+		s.Witness.Start(tasks)
 	}
 }
 
-// startOwnTasks starts the tasks that are not part of an optional feature.
-func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
-	tasks.Go(s.runPublish)
-	tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.store, &s.counts) })
-	tasks.Go(s.lessor.Run)
-	// Leases must expire under any leader, even one that still uses etcd's protocol.
-	tasks.Go(func(ctx context.Context) { leadertask.Run(ctx, s.member, s.lessor.RunExpiry) })
-	tasks.GoWhileLeader(s.monitorVersions)
-	tasks.GoWhileLeader(func(ctx context.Context) { s.memberManager().Reconcile(ctx) })
-	tasks.GoWhileLeader(func(ctx context.Context) { s.corruptionChecker().Run(ctx) })
-	if gone := s.cfg.Gone; gone != nil {
-		tasks.GoWhileLeader(func(ctx context.Context) {
-			s.memberManager().RemoveDecommissioned(ctx, gone)
-		})
-	}
-	tasks.Go(s.runCompactor)
-	tasks.Go(s.runStopWatcher)
-	s.goSampling(tasks, s.watchResources())
-	if s.newPeerURLs != nil {
-		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
-	}
-	if observer := s.cfg.Observer; observer != nil {
-		s.goSampling(tasks, func(ctx context.Context) {
-			s.roundTrips.measure(ctx, internals{s}, observer)
-		})
+func (s *Server) newHandshaker() *handshake.Handshaker {
+	return &handshake.Handshaker{
+		Local: s.Local, Store: s.store, Tasks: s.tasks, FS: s.cfg.FS, DataDir: s.cfg.DataDir,
+		Histories:           &handshake.Histories{Replica: s.Local.Replica},
+		AdvertiseClientURLs: s.cfg.AdvertiseClientURLs,
 	}
 }
 
-func (s *Server) newMigrator() *migrator.Migrator {
-	c := s.cfg
-	return migrator.New(migrator.Config{
-		DataDir: c.DataDir, EtcdVersion: c.EtcdVersion, StrictAuth: c.StrictAuth,
-		RaiseClusterVersion: c.RaiseClusterVersion, HoldUpgrade: c.HoldUpgrade,
-		InitialCorruptCheck: c.Tuning.InitialCorruptCheck, ElectionTimeout: c.electionTimeout(),
-		Logger: c.Logger, PollInterval: versionInterval, Hashed: s.observer().Hashed,
-	}, internals{s})
+func (s *Server) newUpgrade() *upgrade.Coordinator {
+	return &upgrade.Coordinator{
+		Local: s.Local, Requests: s.Requests, Store: s.store, Migration: s.migrator,
+		Peers: s.Monitor.PeerViews, Supported: s.cfg.supportedVersion(),
+		HoldUpgrade: s.cfg.HoldUpgrade,
+	}
 }
 
-// Audit returns the member's auditor, which is nil if there is no audit log.
-func (s *Server) Audit() *audit.Auditor { return s.audit }
-
-func (s *Server) openAudit() error {
-	if s.cfg.Audit == nil {
-		return nil
-	}
-	name := s.cfg.Name
-	if s.cfg.Logical != nil { // several clusters may write to one stream
-		name = s.cfg.Logical.Name + "/" + name
-	}
-	log, err := audit.Open(*s.cfg.Audit, name, s.cfg.Logger)
-	if err == nil {
-		s.audit = audit.NewAuditor(log, internals{s})
-	}
-	return err
-}
-
-// newArchiver returns nil if no archive is configured.
-func (s *Server) newArchiver() *archiver.Archiver {
-	fs, log := s.cfg.FS, s.cfg.Logger
-	home := datadir.Home(fs, s.cfg.DataDir)
-	scratch := fs.PathJoin(home, datadir.ArchiveScratch)
-	if err := fs.RemoveAll(scratch); err != nil { // left over after a crash
-		log.Warn("failed to remove the temporary directory of a restore test", "error", err)
-	}
-	if s.cfg.Archive == nil {
-		if s.formerArchive = archiver.Forget(fs, home, s.disk); s.formerArchive != "" {
-			log.Warn("started without --archive; the backup stops while this member is the leader",
-				"previous-archive", s.formerArchive)
-		}
-		return nil
-	}
-	var slot chan struct{}
-	if l := s.cfg.Logical; l != nil { // the root's member checks the location
-		home, slot = "", l.RestoreSlot
-	}
-	to := *s.cfg.Archive
-	to.Succeeds = s.mayContinueArchive
-	return archiver.New(archiver.Config{
-		Archive: to, Member: s.member, State: s.store, Logger: log,
-		Cluster: s.cluster, Name: s.cfg.Name, Disk: s.disk, Following: s.migrator.Following,
-		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
-		Home: home, HasLeader: s.HasLeader, Rehearsal: s.Rehearsal,
-		ShortOfMemory: s.admission.IsShortOfMemory, RestoreSlot: slot,
-		Scratch: store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
+func (s *Server) newIntegrity() *integrity.Monitor {
+	return integrity.New(integrity.Config{
+		Automatic:     func() bool { return s.Autopilot.Enabled() || s.cfg.Logical != nil },
+		ScrubInterval: s.cfg.Tuning.CorruptCheckTime, ElectionTimeout: s.cfg.electionTimeout(),
+		Service: corruptcheck.Service, Logger: s.cfg.Logger,
+	}, integrity.Member{
+		Local: s.Local, Store: func() integrity.Store { return s.store },
+		RecheckWatches: s.Watches.Recheck,
+		CheckDirectory: func() error { return s.Monitor.Inspector.CheckFiles() },
+		SnapshotPacer:  s.pacer.beginTransfer,
 	})
 }
 
-// Autopilot returns the member's autopilot, which exists even if it is disabled.
-func (s *Server) Autopilot() *autopilot.Pilot { return s.autopilot }
-
-// newAutopilot must be called once the data directory has been claimed.
 func (s *Server) newAutopilot() *autopilot.Pilot {
 	c := s.cfg
 	return autopilot.New(autopilot.Config{
-		Enabled: c.Autopilot, IfNew: c.AutopilotIfNew, Scope: s.logical().Autopilot,
+		Enabled: c.Autopilot, IfNew: c.AutopilotIfNew,
+		Scope:           cmp.Or(c.Logical, new(Logical)).Autopilot,
 		FixedQuota:      c.Tuning.QuotaBytes != 0 || c.Logical != nil,
 		ReplaceInterval: c.Tuning.ReplaceInterval, ElectionTimeout: c.electionTimeout(),
-		Cluster: s.cluster, ID: s.id, Name: c.Name, Disk: s.disk, Since: s.since,
-		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Histories: &s.histories, Logger: c.Logger,
+		Cluster: s.Local.ClusterID(), ID: s.Local.ID(), Name: c.Name, Disk: s.Local.Disk(),
+		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Histories: s.handshaker.Histories,
 		Client: bootstrap.PeerClient{TLS: c.PeerTLS, Dialer: c.PeerDialer},
-	}, internals{s})
+		Since:  s.since, Logger: c.Logger,
+	}, autopilot.Member{
+		Local: s.Local, Store: s.store, Admission: s.Admission, VerifyFiles: s.verifyFiles,
+		Quota: s.Space.Quota, OverQuota: s.Space.OverQuota, Propose: s.Requests.Propose,
+		ServeReport: s.Reports.ServeReport, Reports: s.Reports.Responses,
+		QuorumProgress: s.Cluster.QuorumProgress, Change: s.Cluster.Manager.Change,
+		HandOver: s.Cluster.HandOver,
+		UsesWitness: func() bool {
+			w := s.Witness.Status()
+			return w != nil && w.Engaged && s.Local.Leadership().Role == replica.Leader
+		},
+	})
 }
 
 func (s *Server) newPreference() *preference.Agent {
 	return &preference.Agent{
-		Member: internals{s}, Replica: s.member, Service: memberService,
+		Member: s.Local, Replica: s.Local, Service: peerrpc.MemberService,
+		ShortOfMemory: s.Admission.IsShortOfMemory, SyncTime: s.Monitor.Meter.SyncTime,
 		Priority: s.cfg.LeaderPriority, ElectionTimeout: s.cfg.electionTimeout(),
-		Logger: s.cfg.Logger,
+		Damage: s.Integrity.Damage, Logger: s.cfg.Logger,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -17,9 +18,13 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -168,7 +173,7 @@ type Config struct {
 	Audit *audit.Config
 
 	// Observer, if set, receives timing measurements.
-	Observer Observer
+	Observer local.Observer
 	// Limits limits the replica's queues.
 	Limits replica.Limits
 	// Store configures the state machine. The server overrides its FS, Dir and Logger.
@@ -212,7 +217,7 @@ type Tuning struct {
 	ClientCertAuth bool
 
 	// SnapshotSendRate limits the total bandwidth of snapshots sent to lagging members, in bytes
-	// per second. 0 selects the rate automatically; see snapshotRate.
+	// per second. 0 selects the rate automatically; see snapshotPacer.
 	SnapshotSendRate int64
 
 	// RemoveDeadAfter, if not 0, lets the leader remove a voter that has been unresponsive for this
@@ -234,6 +239,14 @@ type Tuning struct {
 	WarnRequest time.Duration
 }
 
+// Space returns the settings that limit the size of the database.
+func (t *Tuning) Space() space.Limits {
+	return space.Limits{
+		QuotaBytes: t.QuotaBytes, CompactionPeriod: t.CompactionPeriod,
+		CompactionRevisions: t.CompactionRevisions,
+	}
+}
+
 // Defaults of Config.
 const (
 	DefaultName            = "default"
@@ -249,8 +262,8 @@ const (
 	// requestOverheadBytes is the allowance for IDs, the user name and framing that a command may
 	// have on top of MaxRequestBytes.
 	requestOverheadBytes = 64 << 10
-	// baseRequestTimeout plus two election timeouts is the timeout of every request.
-	baseRequestTimeout = 5 * time.Second
+	// LargestRequestBytes is the largest valid Config.MaxRequestBytes.
+	LargestRequestBytes = replica.MaxCommandBytes - requestOverheadBytes
 )
 
 func (c Config) withDefaults() Config {
@@ -343,6 +356,37 @@ func (c Config) validate(first bool) error {
 		return budget.Check(c.MemoryBudgetBytes, c.MaxRequestBytes)
 	}
 	return nil
+}
+
+// validateWitness rejects a witness for a new cluster that could not use it. A single member is
+// accepted, because a cluster that grows by --join starts with one.
+func (c Config) validateWitness() error {
+	if n := len(c.InitialCluster); c.Witness != "" && c.Join == nil && n > 1 &&
+		!witnessctl.IsUseful(n) {
+		return usage.Errorf("a witness breaks ties between 2 or 4 members, but the initial "+
+			"cluster has %d: remove --witness, or change the number of members", n)
+	}
+	return nil
+}
+
+// minLeaseTTL returns the minimum lease TTL in seconds. As in etcd, it is 1.5 election timeouts, so
+// that a lease can survive a failover.
+func (c Config) minLeaseTTL() int64 {
+	ticks := 3 * c.ElectionTicks / 2
+	return int64(math.Ceil((time.Duration(ticks) * c.TickInterval).Seconds()))
+}
+
+// supportedVersion returns the etcd API version that this member supports.
+func (c Config) supportedVersion() store.Version {
+	text := c.apiVersion
+	if text == "" {
+		text = local.APIVersion
+	}
+	v, err := store.ParseVersion(text)
+	if err != nil {
+		panic(err) // text is a constant
+	}
+	return v
 }
 
 // electionTimeout is the minimum time before followers replace an unresponsive leader.

@@ -23,20 +23,20 @@ func TestRestoreWithCorruptBaseSnapshot(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	if err := s.archiver.Wait(t.Context(), 1); err != nil {
+	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	first := s.archiver.Status().Base
+	first := s.Archiver.Status().Base
 	writeAtOnce(t, s, 1)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	s = openArchived(t, fs, to)
-	for s.archiver.Status().Base.Index <= first.Index { // write until a new base snapshot is taken
+	for s.Archiver.Status().Base.Index <= first.Index { // write until a new base snapshot is taken
 		s.mustPut(t, "more", "1")
 	}
 	s.mustPut(t, "last", "1")
-	if err := s.archiver.Wait(t.Context(), s.member.Status().Applied); err != nil {
+	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
 	revision, keys := s.store.Revision(), s.store.Keys()

@@ -46,7 +46,8 @@ func TestR30ADivergedMemberIsFound(t *testing.T) {
 				case *wrapperspb.BytesValue:
 					r.Value = corruptcheck.EncodeCheckpoints(s.store.Checkpoints())
 				case *pb.HashKVResponse:
-					resp, err := s.hashKV(context.Background(), &pb.HashKVRequest{})
+					resp, err := s.Maintenance.Checker.Cluster.HashKV(context.Background(),
+						&pb.HashKVRequest{})
 					proto.Merge(r, resp)
 					return err
 				}
@@ -61,7 +62,8 @@ func TestR30ADivergedMemberIsFound(t *testing.T) {
 					list[len(list)-1].Hash++
 					r.Value = corruptcheck.EncodeCheckpoints(list)
 				case *pb.HashKVResponse:
-					resp, err := s.hashKV(context.Background(), &pb.HashKVRequest{})
+					resp, err := s.Maintenance.Checker.Cluster.HashKV(context.Background(),
+						&pb.HashKVRequest{})
 					proto.Merge(r, resp)
 					r.Hash++
 					return err
@@ -96,15 +98,15 @@ func TestR30ADivergedMemberIsFound(t *testing.T) {
 		for _, check := range []string{"rolling", "keys", "start"} {
 			s, _ := newTestServer(t)
 			s.mustPut(t, "k", "v")
-			s.peers = fakePeers{answer: c.answer(s)}
+			s.Local.Peers = fakePeers{answer: c.answer(s)}
 			var err error
 			switch check {
 			case "rolling":
-				s.corruptionChecker().CheckRolling(t.Context())
+				s.Maintenance.Checker.CheckRolling(t.Context())
 			case "keys":
-				s.corruptionChecker().CheckKeys(t.Context(), 0)
+				s.Maintenance.Checker.CheckKeys(t.Context(), 0)
 			default:
-				if err = s.corruptionChecker().CheckBeforeServing(t.Context()); errors.Is(err,
+				if err = s.Maintenance.Checker.CheckBeforeServing(t.Context()); errors.Is(err,
 					corruptcheck.ErrDiverged) != c.corrupt || err != nil && !c.corrupt {
 					t.Errorf("%s: at the start: %v", c.name, err)
 				}
@@ -122,41 +124,43 @@ func TestR30ADivergedMemberIsFound(t *testing.T) {
 func TestBackgroundWorkWithAuthentication(t *testing.T) {
 	s, _ := newTestServer(t)
 	s.cfg.Tuning.QuotaBytes = 25 << 10
-	s.peers = fakePeers{answer: func(string, any) error { return errors.New("gone") }}
+	s.Local.Peers = fakePeers{answer: func(string, any) error { return errors.New("gone") }}
 	ctx := auth.Internal(t.Context())
-	_, err1 := s.UserAdd(ctx, &pb.AuthUserAddRequest{
+	_, err1 := s.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{
 		Name: auth.Root, Options: &authpb.UserAddOptions{NoPassword: true},
 	})
-	_, err2 := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: auth.Root})
-	_, err3 := s.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
-	_, err4 := s.Put(ctx, &pb.PutRequest{Key: []byte("k")})
-	_, err5 := s.AuthEnable(ctx, &pb.AuthEnableRequest{})
+	_, err2 := s.Accounts.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: auth.Root})
+	_, err3 := s.Accounts.UserGrantRole(ctx,
+		&pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
+	_, err4 := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+	_, err5 := s.Accounts.AuthEnable(ctx, &pb.AuthEnableRequest{})
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.HashKV(t.Context(), &pb.HashKVRequest{}); err == nil {
+	if _, err := s.Maintenance.HashKV(t.Context(), &pb.HashKVRequest{}); err == nil {
 		t.Error("HashKV succeeded without credentials")
 	}
-	if err := (compactable{s}).Compact(t.Context(), 2); err != nil {
+	compact := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: 2}}
+	if err := s.Space.Propose(t.Context(), compact); err != nil {
 		t.Errorf("auto-compaction: %v", err)
 	}
-	s.peers = fakePeers{answer: func(_ string, reply any) error {
-		resp, err := s.hashKV(context.Background(), &pb.HashKVRequest{})
+	s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
+		resp, err := s.Maintenance.Checker.Cluster.HashKV(context.Background(), &pb.HashKVRequest{})
 		proto.Merge(reply.(*pb.HashKVResponse), resp)
 		reply.(*pb.HashKVResponse).Hash++
 		return err
 	}}
-	if !s.corruptionChecker().CheckKeys(t.Context(), 0) {
+	if !s.Maintenance.Checker.CheckKeys(t.Context(), 0) {
 		t.Error("the states are not compared")
 	}
 	if !s.store.AlarmActive(pb.AlarmType_CORRUPT, testMember) {
 		t.Error("the CORRUPT alarm is not raised")
 	}
-	if _, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
+	if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
 		25<<10)}); err == nil || s.store.AlarmActive(pb.AlarmType_NOSPACE, testMember) {
 		t.Errorf("a put without a user: %v", err)
 	}
-	if _, err := s.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
+	if _, err := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
 		25<<10)}); !errors.Is(err, store.ErrNoSpace) ||
 		!s.store.AlarmActive(pb.AlarmType_NOSPACE, testMember) {
 		t.Errorf("a put over the quota: %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/migrator"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -61,7 +62,7 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, native := newTestServer(t)
 		f := &stalledFollower{
-			fakeMember: &fakeMember{store: s.store, leader: 0xb, done: make(chan struct{})},
+			fakeMember: &fakeMember{store: native.store, leader: 0xb, done: make(chan struct{})},
 			outcomes: map[string]error{
 				"not applied": etcdfollow.ErrCutOver, "maybe applied": replica.ErrUnknown,
 			},
@@ -72,30 +73,30 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 			return &migrator.Native{Engine: native}, nil
 		}
 		m := migrator.NewEngine(migrator.EngineConfig{Follower: f, CutOver: open})
-		s.member = m
+		s.Local.Engine = m
 		go m.Run()
 		defer m.Close()
 
-		put := func(key string) PendingRequest {
-			return s.Begin(auth.Caller{}, &pb.PutRequest{Key: []byte(key)}, nil)
+		put := func(key string) request.Pending {
+			return s.Requests.Begin(auth.Caller{}, &pb.PutRequest{Key: []byte(key)}, nil)
 		}
-		get := func() PendingRequest {
-			return s.Begin(auth.Caller{}, &pb.RangeRequest{Key: []byte("k")}, nil)
+		get := func() request.Pending {
+			return s.Requests.Begin(auth.Caller{}, &pb.RangeRequest{Key: []byte("k")}, nil)
 		}
 		synctest.Wait()
-		unknown, requests := put("maybe applied"), []PendingRequest{put("not applied"), get()}
-		_, changed := s.LeaderChanged()
+		unknown, requests := put("maybe applied"), []request.Pending{put("not applied"), get()}
+		_, changed := s.Local.LeaderChanged()
 		f.cutOver()
 		deferred := put("during the cutover")
 		requests = append(requests, get())
 		expired, cancel := context.WithCancel(t.Context())
 		late := put("canceled")
 		cancel()
-		if !errors.Is(errorOf(s.Wait(expired, late)), replica.ErrNotSent) {
+		if !errors.Is(errorOf(s.Requests.Wait(expired, late)), replica.ErrNotSent) {
 			t.Error("a request that was canceled during the cutover is not reported as unsent")
 		}
 		for _, r := range requests {
-			if _, err := r.Finish(nil); !errors.Is(err, ErrSlow) {
+			if _, err := r.Finish(nil); !errors.Is(err, request.ErrSlow) {
 				t.Errorf("before the replica has opened: %v", err)
 			}
 		}
@@ -107,19 +108,19 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 		close(opened)
 		<-changed
 		synctest.Wait()
-		if native.leader = 0; !s.HasLeader() {
+		if native.leader = 0; !s.Local.HasLeader() {
 			t.Error("requests that require a leader fail before the first election")
 		}
 		for i, r := range requests {
 			r.Resume(t.Context())
-			if _, err := s.Wait(t.Context(), r); err != nil {
+			if _, err := s.Requests.Wait(t.Context(), r); err != nil {
 				t.Errorf("request %d: %v", i, err)
 			}
 		}
-		if _, err := s.Wait(t.Context(), deferred); err != nil {
+		if _, err := s.Requests.Wait(t.Context(), deferred); err != nil {
 			t.Errorf("a write during the cutover: %v", err)
 		}
-		if _, err := s.Wait(t.Context(), unknown); !errors.Is(err, replica.ErrUnknown) {
+		if _, err := s.Requests.Wait(t.Context(), unknown); !errors.Is(err, replica.ErrUnknown) {
 			t.Errorf("a request that may have been applied: %v", err)
 		}
 		if native.proposed != 2 || native.reads != 2 || s.store.Keys() != 2 {

@@ -84,7 +84,7 @@ func TestCorruptFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range corruptionKeys {
-		if _, err := s.Put(t.Context(), &pb.PutRequest{
+		if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{
 			Key: fmt.Appendf(nil, "k%03d", i), Value: []byte(value(i)),
 		}); err != nil {
 			t.Fatal(err)
@@ -163,7 +163,7 @@ func startAndRead(t *testing.T, cfg Config) (err error) {
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	resp, err := s.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	resp, err := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
 	if err != nil {
 		return err
 	}

@@ -1,17 +1,11 @@
-// Package server implements a running member of a Kvorum cluster: the replicated store and the
-// operations that the APIs call.
+// Package server opens, assembles and stops a member of a Kvorum cluster. It serves no request
+// itself: the APIs in internal/api call the services, which are the packages below this one.
 //
-// A Server owns the data directory (package datadir), the replica.Member and its transport. It
-// validates requests (size, number of operations, structure), proposes writes, puts a linearizable
-// read barrier before reads, and fills in response headers. The APIs in internal/api only translate
-// between a wire protocol and the Server.
+// Open claims the data directory, creates the services (services.go) and the optional components
+// (components.go), and opens the store and the engine (replica.go, or migration.go in an etcd
+// cluster). The member then publishes itself and becomes ready (ready.go).
 //
-//	Put:   API -> Server.Put -> replica.Member.Submit => store.Apply -> result -> API
-//	Range: API -> Server.Range -> replica.Member.BeginRead -> store.Range -> API
-//
-// # Components and goroutines
-//
-// Optional features are components in the packages below this one. components.go creates them, and
-// lists them together with the Server's own tasks. They see the member through internals. One
-// supervisor.Supervisor runs all tasks, and Close stops them.
+// No package below this one imports it. Each gets the core (packages local and request), and
+// declares the methods of the store that it uses. One supervisor.Supervisor runs all tasks, and
+// Close stops them.
 package server

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/membershippb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server/migrator"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -44,9 +44,10 @@ func openMigrated(t *testing.T, release, flag string) *Server {
 		}
 	}
 	// The data may already have this user.
-	_, _ = s.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: "p"})
-	_, err1 := s.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
-	_, err2 := s.AuthEnable(ctx, &pb.AuthEnableRequest{})
+	_, _ = s.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: "p"})
+	_, err1 := s.Accounts.UserGrantRole(ctx,
+		&pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root})
+	_, err2 := s.Accounts.AuthEnable(ctx, &pb.AuthEnableRequest{})
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
@@ -67,14 +68,15 @@ func TestMigrationKeepsEtcdsRelease(t *testing.T) {
 			t.Parallel()
 			s := openMigrated(t, c.release, c.flag)
 			root := auth.Internal(t.Context())
-			s.raiseClusterVersion(root)
+			s.upgrade.RaiseClusterVersion(root)
 			cluster, storage, _ := s.migrator.SnapshotVersions()
-			if s.ClusterVersion() != c.cluster || cluster != c.cluster || storage != c.storage {
+			if s.Local.ClusterVersion() != c.cluster || cluster != c.cluster ||
+				storage != c.storage {
 				t.Errorf("got the cluster version %s, and snapshots for %s with storage version %q",
-					s.ClusterVersion(), cluster, storage)
+					s.Local.ClusterVersion(), cluster, storage)
 			}
-			_, err1 := s.LeaseGrant(root, &pb.LeaseGrantRequest{ID: 900, TTL: 600})
-			_, err2 := s.Put(root, &pb.PutRequest{Key: []byte("leader"), Lease: 900})
+			_, err1 := s.Leases.LeaseGrant(root, &pb.LeaseGrantRequest{ID: 900, TTL: 600})
+			_, err2 := s.Keys.Put(root, &pb.PutRequest{Key: []byte("leader"), Lease: 900})
 			if err := errors.Join(err1, err2); err != nil {
 				t.Fatal(err)
 			}
@@ -88,7 +90,8 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 	ctx := t.Context()
 	stale := auth.WithCaller(ctx, auth.Caller{Token: "aaaaaaaaaaaaaaaa.1", HasToken: true})
 	ttl := func(keys bool) error {
-		return errorOf(s.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 900, Keys: keys}))
+		return errorOf(s.Leases.LeaseTimeToLive(ctx,
+			&pb.LeaseTimeToLiveRequest{ID: 900, Keys: keys}))
 	}
 	check := func(served bool, results ...error) {
 		t.Helper()
@@ -99,45 +102,44 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 			}
 		}
 	}
-	check(basic, errorOf(s.LeaseKeepAlive(stale, &pb.LeaseKeepAliveRequest{ID: 900})), ttl(false),
-		errorOf(s.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
-		errorOf(s.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
-		errorOf(s.MemberList(stale, &pb.MemberListRequest{})),
-		errorOf(s.Alarm(ctx, &pb.AlarmRequest{})),
-		errorOf(s.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
-		errorOf(s.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})))
-	check(maintenance, errorOf(s.Status(ctx, &pb.StatusRequest{})),
-		errorOf(s.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.id)})))
-	check(false, ttl(true), errorOf(s.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
-		errorOf(s.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),
-		errorOf(s.LeaseGrant(stale, &pb.LeaseGrantRequest{TTL: 600})),
-		errorOf(s.Put(ctx, &pb.PutRequest{Key: []byte("k")})),
-		errorOf(s.Range(ctx, &pb.RangeRequest{Key: []byte("leader")})))
+	check(basic, errorOf(s.Leases.LeaseKeepAlive(stale, &pb.LeaseKeepAliveRequest{ID: 900})),
+		ttl(false),
+		errorOf(s.Leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
+		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
+		errorOf(s.Cluster.MemberList(stale, &pb.MemberListRequest{})),
+		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{})),
+		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
+		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})))
+	check(maintenance, errorOf(s.Monitor.Status(ctx, &pb.StatusRequest{})),
+		errorOf(s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.Local.ID())})))
+	check(false, ttl(true), errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
+		errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),
+		errorOf(s.Leases.LeaseGrant(stale, &pb.LeaseGrantRequest{TTL: 600})),
+		errorOf(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})),
+		errorOf(s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("leader")})))
 }
 
 // TestMigrationWithoutAPinStaysStrict covers a cluster that release 93d1fead has migrated, and
 // whose version has not risen.
 func TestMigrationWithoutAPinStaysStrict(t *testing.T) {
 	s, _ := newTestServer(t)
-	err := s.propose(t.Context(), &pb.InternalRaftRequest{
+	err := s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.0"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, s.cfg.EtcdVersion = range []string{"", "3.5.21"} {
-		s.migrator = s.newMigrator()
-		s.migrator.Open(migrator.Directory{}, datadir.Etcd{Version: "3.5.21"})
-		if got := s.unguarded(); got.Basic || got.Maintenance {
+		m := s.newMigrator(datadir.Etcd{Version: "3.5.21"})
+		if got := m.Unguarded(); got.Basic || got.Maintenance {
 			t.Errorf("--etcd-version=%q: got %+v", s.cfg.EtcdVersion, got)
 		}
 	}
 }
 
 func TestOperatorEndsThePinnedRelease(t *testing.T) {
-	s, _ := newTestServer(t)
-	s.peers = peerWithVersion(APIVersion)
-	err := s.propose(t.Context(), &pb.InternalRaftRequest{
+	s, fake := newTestServer(t)
+	err := s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.21"},
 	})
 	if err != nil {
@@ -154,10 +156,11 @@ func TestOperatorEndsThePinnedRelease(t *testing.T) {
 		{want: "3.7.0"},
 	} {
 		s.cfg.StrictAuth, s.cfg.RaiseClusterVersion, s.cfg.HoldUpgrade = c.strict, c.raise, c.hold
-		s.migrator = s.newMigrator()
-		s.raiseClusterVersion(t.Context())
-		if s.ClusterVersion() != c.want || s.unguarded().Basic != c.unguarded {
-			t.Errorf("%+v: got %s and %+v", c, s.ClusterVersion(), s.unguarded())
+		s.reconfigure(t, fake, testMember)
+		s.Local.Peers = peerWithVersion(local.APIVersion)
+		s.upgrade.RaiseClusterVersion(t.Context())
+		if s.Local.ClusterVersion() != c.want || s.Auth.Unguarded().Basic != c.unguarded {
+			t.Errorf("%+v: got %s and %+v", c, s.Local.ClusterVersion(), s.Auth.Unguarded())
 		}
 	}
 }

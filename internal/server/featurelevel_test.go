@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -23,7 +24,7 @@ func peerWithFeatures(f *memberspb.Features) fakePeers {
 		if f == nil {
 			return errors.New("unreachable")
 		}
-		b, err := json.Marshal(MemberView{ID: "b", Role: "learner", Features: *f})
+		b, err := json.Marshal(monitor.MemberView{ID: "b", Role: "learner", Features: *f})
 		reply.(*wrapperspb.BytesValue).Value = b
 		return err
 	}}
@@ -31,6 +32,8 @@ func peerWithFeatures(f *memberspb.Features) fakePeers {
 
 func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 	s, m := newTestServer(t)
+	var peering transport.Config
+	s.handshaker.Configure(&peering)
 	old := transport.Greeting{From: 0xb}
 	for _, step := range []struct {
 		name string
@@ -47,18 +50,18 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"peer at level 2", &memberspb.Features{Supported: 2}, false, 2},
 		{"newer peer", &memberspb.Features{Supported: 7}, false, 3},
 	} {
-		s.peers, s.cfg.HoldUpgrade = peerWithFeatures(step.peer), step.hold
-		s.raiseFeatureLevel(t.Context())
-		if got := s.FeatureLevel(); got != step.want || m.proposed != int(step.want) {
+		s.Local.Peers, s.upgrade.HoldUpgrade = peerWithFeatures(step.peer), step.hold
+		s.upgrade.RaiseFeatureLevel(t.Context())
+		if got := s.Local.FeatureLevel(); got != step.want || m.proposed != int(step.want) {
 			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.proposed,
 				step.want)
 		}
-		if err := s.newHandshaker().admit(old); (err != nil) != (step.want > 0) {
+		if err := peering.Admit(old); (err != nil) != (step.want > 0) {
 			t.Errorf("%s: handshake of an older release: %v", step.name, err)
 		}
 	}
 	current := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel}
-	if err := s.newHandshaker().admit(current); err != nil {
+	if err := peering.Admit(current); err != nil {
 		t.Errorf("handshake of this release: %v", err)
 	}
 }
@@ -77,7 +80,7 @@ func TestFeatureLevelOfNewCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-s.Ready()
-			if got := s.FeatureLevel(); got != want {
+			if got := s.Local.FeatureLevel(); got != want {
 				t.Errorf("hold %t, forced %t: level %d, want %d", hold, cfg.ForceNewCluster, got,
 					want)
 			}
@@ -94,7 +97,7 @@ type slowMember struct{ *fakeMember }
 
 func (m slowMember) Submit(command []byte, _ *replica.Proposal) (engine.Proposal, error) {
 	p, end := replica.NewProposal()
-	time.AfterFunc(2*viewTimeout, func() {
+	time.AfterFunc(2*monitor.ViewTimeout, func() {
 		committed, _ := m.fakeMember.Submit(command, nil)
 		end(committed.Result())
 	})
@@ -106,15 +109,15 @@ func (m slowMember) Submit(command []byte, _ *replica.Proposal) (engine.Proposal
 func TestFirstFeatureLevelTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m := newTestServer(t)
-		s.member, s.peers = slowMember{m}, peerWithFeatures(nil)
+		s.Local.Engine, s.Local.Peers = slowMember{m}, peerWithFeatures(nil)
 		began := time.Now()
-		s.decideFirstLevel(t.Context())
-		if took := time.Since(began); took != viewTimeout || s.FeatureLevel() != 0 {
-			t.Errorf("unreachable member: level %d after %v", s.FeatureLevel(), took)
+		s.upgrade.DecideFirstLevel(t.Context())
+		if took := time.Since(began); took != monitor.ViewTimeout || s.Local.FeatureLevel() != 0 {
+			t.Errorf("unreachable member: level %d after %v", s.Local.FeatureLevel(), took)
 		}
-		s.peers = peerWithFeatures(&memberspb.Features{Supported: store.MaxFeatureLevel})
-		s.decideFirstLevel(t.Context())
-		if got := s.FeatureLevel(); got != store.MaxFeatureLevel {
+		s.Local.Peers = peerWithFeatures(&memberspb.Features{Supported: store.MaxFeatureLevel})
+		s.upgrade.DecideFirstLevel(t.Context())
+		if got := s.Local.FeatureLevel(); got != store.MaxFeatureLevel {
 			t.Errorf("slow disk: level %d", got)
 		}
 	})

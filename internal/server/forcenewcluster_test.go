@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -86,17 +86,20 @@ func TestForceNewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-a.Ready()
-	table := a.MemberTable()
-	if a.ID() != old[0].ID() || a.ClusterID() != old[0].ClusterID() || len(table.Rows) != 1 ||
-		!table.Removed(old[1].ID()) || !table.Removed(old[2].ID()) {
-		t.Errorf("member %s of cluster %x has the table %+v", a.ID(), a.ClusterID(), table)
+	table := a.Local.MemberTable()
+	if a.Local.ID() != old[0].Local.ID() || a.Local.ClusterID() != old[0].Local.ClusterID() ||
+		len(table.Rows) != 1 ||
+		!table.Removed(old[1].Local.ID()) || !table.Removed(old[2].Local.ID()) {
+		t.Errorf("member %s of cluster %x has the table %+v", a.Local.ID(), a.Local.ClusterID(),
+			table)
 	}
-	if got, err := a.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil ||
+	if got, err := a.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil ||
 		len(got.Kvs) != 1 {
 		t.Errorf("its data: %v, %v", got, err)
 	}
-	if s, err := a.Status(ctx, nil); err != nil ||
-		!strings.Contains(fmt.Sprint(s.Errors), "--force-new-cluster") || !a.Measure().Forced {
+	if s, err := a.Monitor.Status(ctx, nil); err != nil ||
+		!strings.Contains(fmt.Sprint(s.Errors), "--force-new-cluster") ||
+		!a.Monitor.Meter.Measure().Forced {
 		t.Errorf("the status does not show --force-new-cluster: %v, %v", s, err)
 	}
 	a.mustPut(t, "k", "2")
@@ -112,19 +115,19 @@ func TestForceNewCluster(t *testing.T) {
 		case <-ctx.Done():
 			t.Fatal("a member that was left behind is still running")
 		}
-		if err := b.Err(); !errors.Is(err, ErrLeftBehind) ||
+		if err := b.Err(); !errors.Is(err, handshake.ErrLeftBehind) ||
 			!strings.Contains(err.Error(), "--join") {
 			t.Errorf("a member that was left behind stopped with %v", err)
 		}
 	}
 
 	listener, url := l.listen()
-	added, err := a.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
+	added, err := a.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := l.join(a, group.MemberID(added.Member.ID), listener, url)
-	if _, err := a.WaitVoter(ctx, d.ID()); err != nil {
+	if _, err := a.Cluster.Manager.WaitVoter(ctx, d.Local.ID()); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Close(); err != nil {
@@ -134,13 +137,13 @@ func TestForceNewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-a.Ready()
-	if table := a.MemberTable(); len(table.Rows) != 2 {
+	if table := a.Local.MemberTable(); len(table.Rows) != 2 {
 		t.Errorf("after a restart with the flag, the table is %+v", table)
 	}
 	for _, m := range []*liveMember{a, d} {
-		if got, err := m.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil ||
+		if got, err := m.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil ||
 			len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "2" {
-			t.Errorf("at %s: %v, %v", m.ID(), got, err)
+			t.Errorf("at %s: %v, %v", m.Local.ID(), got, err)
 		}
 	}
 }
@@ -176,44 +179,8 @@ func TestForceNewClusterIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-a.Ready()
-	if rows := a.Members(); len(rows) != 3 {
+	if rows := a.Local.Members(); len(rows) != 3 {
 		t.Errorf("after the rejection, the members are %v", rows)
-	}
-}
-
-// TestLeftBehind checks that a member that was left behind stops unless it is serving with a
-// quorum.
-func TestLeftBehind(t *testing.T) {
-	start := time.Now()
-	const timeout = time.Second
-	for name, c := range map[string]struct {
-		served time.Duration
-		led    []bool // whether there is a leader, each second
-		ends   int    // reports until it stops; 0 for never
-	}{
-		"just restarted": {leftBehindTimeouts*timeout - 1, []bool{true}, 1},
-		"with a quorum":  {time.Hour, slices.Repeat([]bool{true}, 50), 0},
-		"with a quorum and elections": {
-			time.Hour, slices.Repeat([]bool{true, false, false, false}, 20), 0,
-		},
-		"without a quorum": {time.Hour, slices.Repeat([]bool{false}, 50), 11},
-	} {
-		var b leftBehindState
-		ended := 0
-		for i, hasLeader := range c.led {
-			stop, first := b.report(c.served, hasLeader, start.Add(time.Duration(i)*time.Second),
-				timeout)
-			if first != (i == 0) {
-				t.Errorf("%s: first at report %d is %v", name, i, first)
-			}
-			if stop {
-				ended = i + 1
-				break
-			}
-		}
-		if ended != c.ends {
-			t.Errorf("%s: stopped after %d, want %d", name, ended, c.ends)
-		}
 	}
 }
 
@@ -223,7 +190,7 @@ func addTail(t *testing.T, m *liveMember, leader group.MemberID) (last uint64) {
 	t.Helper()
 	log, err := raftlog.Open(raftlog.Options{
 		FS: m.cfg.FS, Dir: datadir.LogPath(m.cfg.FS, m.cfg.DataDir), SegmentSizeBytes: 64 << 10,
-		Identity: raftlog.Identity{Cluster: m.ClusterID(), Member: m.ID()},
+		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +202,7 @@ func addTail(t *testing.T, m *liveMember, leader group.MemberID) (last uint64) {
 	removal, err3 := group.ProposedChange{
 		Origin: group.Origin{Member: leader, Boot: 99, Seq: 1},
 		Reconfiguration: group.Reconfiguration{
-			If: m.MemberTable().ConfigIndex, Remove: []group.MemberID{m.ID()},
+			If: m.Local.MemberTable().ConfigIndex, Remove: []group.MemberID{m.Local.ID()},
 		},
 	}.Encode()
 	var entries []*raftpb.Entry
@@ -314,7 +281,7 @@ func TestForceNewClusterCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	last := addTail(t, old[0], old[1].ID())
+	last := addTail(t, old[0], old[1].Local.ID())
 	c.on = true
 	a, err := l.restart(old[0], func(cfg *Config) {
 		forced(cfg)
@@ -339,7 +306,7 @@ func TestForceNewClusterCrash(t *testing.T) {
 		if err != nil {
 			t.Fatalf("crash %d, before %s: %v", i, before, err)
 		}
-		members, keys := len(m.MemberTable().Rows), 1
+		members, keys := len(m.Local.MemberTable().Rows), 1
 		if members == 1 {
 			keys = 3
 			select {
@@ -348,14 +315,15 @@ func TestForceNewClusterCrash(t *testing.T) {
 				t.Fatalf("crash %d, before %s: the only member is not ready", i, before)
 			}
 		}
-		got, err := m.Range(ctx, &pb.RangeRequest{
+		got, err := m.Keys.Range(ctx, &pb.RangeRequest{
 			Key: []byte{0}, RangeEnd: []byte{0}, Serializable: true,
 		})
-		if err != nil || len(got.Kvs) != keys || len(m.MemberTable().Config.Voters) != members {
+		if err != nil || len(got.Kvs) != keys ||
+			len(m.Local.MemberTable().Config.Voters) != members {
 			t.Errorf("crash %d, before %s: %d members, %+v, keys %v, %v", i, before, members,
-				m.MemberTable().Config, got.GetKvs(), err)
+				m.Local.MemberTable().Config, got.GetKvs(), err)
 		}
-		if now := m.member.LogStatus().Last; members == 3 && uint64(now) != last {
+		if now := m.Local.Engine.LogStatus().Last; members == 3 && uint64(now) != last {
 			t.Errorf("crash %d, before %s: the old cluster's log ends at %d, want %d", i,
 				before, now, last)
 		}

@@ -24,12 +24,12 @@ func TestBumpedImportIsServed(t *testing.T) {
 	}
 	defer member.Close()
 	req := &pb.RangeRequest{Key: []byte("key"), Serializable: true}
-	got, err := member.Range(t.Context(), req)
+	got, err := member.Keys.Range(t.Context(), req)
 	if err != nil || got.Header.Revision != 1003 || string(got.Kvs[0].Value) != "new" {
 		t.Errorf("got %v, %v", got, err)
 	}
 	req.Revision = 1002
-	if _, err := member.Range(t.Context(), req); !errors.Is(err, store.ErrCompacted) {
+	if _, err := member.Keys.Range(t.Context(), req); !errors.Is(err, store.ErrCompacted) {
 		t.Errorf("read before the bumped revision: %v", err)
 	}
 }

@@ -6,16 +6,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/replica/transport"
 )
 
 // newCluster holds the configurations of three members that have not started yet, and a backup to
@@ -63,7 +60,7 @@ func (s *newCluster) start(member int) *liveMember {
 
 func (m *liveMember) value(t *testing.T) string {
 	t.Helper()
-	resp, err := m.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+	resp, err := m.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +73,7 @@ func (m *liveMember) value(t *testing.T) string {
 func (m *liveMember) mustStop(t *testing.T, says string) {
 	t.Helper()
 	<-m.Done() // relies on go test -timeout
-	if err := m.Err(); !errors.Is(err, ErrInitialStateMismatch) ||
+	if err := m.Err(); !errors.Is(err, handshake.ErrInitialStateMismatch) ||
 		!strings.Contains(err.Error(), says) {
 		t.Errorf("%s stopped with %v, want it to contain %q", m.cfg.Name, err, says)
 	}
@@ -104,7 +101,7 @@ func TestInitialStatesMustMatch(t *testing.T) {
 	}
 	members := []*liveMember{first}
 	for i, m := range []*liveMember{second, third} {
-		if err := m.Close(); err != nil && !errors.Is(err, ErrInitialStateMismatch) {
+		if err := m.Close(); err != nil && !errors.Is(err, handshake.ErrInitialStateMismatch) {
 			t.Error(err)
 		}
 		s.restore(i + 1)
@@ -169,7 +166,7 @@ func TestStartWithAFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !m.handshaker.initial.running {
+		if !strings.HasSuffix(m.handshaker.EncodeInitialState(), " true") {
 			t.Error("the cluster is not marked as running")
 		}
 		if err := m.Close(); err != nil {
@@ -177,77 +174,7 @@ func TestStartWithAFullDisk(t *testing.T) {
 		}
 	}
 	id, err := datadir.ReadIdentity(old.cfg.FS, old.cfg.DataDir)
-	if began, _ := parseInitialState(id.InitialState); err != nil || !began.running {
+	if err != nil || !strings.HasSuffix(id.InitialState, " true") {
 		t.Errorf("the flag was not saved with free disk space: %q, %v", id.InitialState, err)
-	}
-}
-
-// TestStartupBarrier checks that peers are rejected until all have arrived or the barrier is
-// opened.
-func TestStartupBarrier(t *testing.T) {
-	members := []store.Member{{ID: 1}, {ID: 2}, {ID: 3}}
-	var m startupBarrier
-	if err := m.markArrived(2); err != nil {
-		t.Errorf("the zero barrier is not open: %v", err)
-	}
-	m.begin(1, members)
-	for _, step := range []struct {
-		from group.MemberID
-		want error
-	}{{2, transport.ErrNotYet}, {2, transport.ErrNotYet}, {3, nil}, {2, nil}} {
-		if err := m.markArrived(step.from); !errors.Is(err, step.want) {
-			t.Errorf("member %s: %v, want %v", step.from, err, step.want)
-		}
-	}
-	m.begin(1, members)
-	m.open()
-	if err := m.markArrived(2); err != nil {
-		t.Errorf("after open: %v", err)
-	}
-}
-
-// TestAnyListens checks that an open peer port is distinguished from a closed one.
-func TestAnyListens(t *testing.T) {
-	l := &live{t: t}
-	listener, url := l.listen()
-	awaited := []store.Member{{ID: 2, PeerURLs: []string{"unix:///gone", url}}}
-	if !anyListens(t.Context(), awaited, time.Minute) {
-		t.Error("an open port was not detected")
-	}
-	if err := listener.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if anyListens(t.Context(), awaited, time.Minute) {
-		t.Error("a closed port was reported as open")
-	}
-}
-
-func TestInitialStateCompare(t *testing.T) {
-	empty := initialState{revision: 1}
-	runs := initialState{revision: 1, running: true}
-	old := initialState{revision: 9, keys: 4, hash: 1}
-	restored := initialState{revision: 30, keys: 2, hash: 2}
-	for _, c := range []struct {
-		a, b initialState
-		want int
-	}{
-		{empty, empty, 0}, {empty, runs, 0}, {empty, restored, -1}, {old, restored, -1},
-		{runs, restored, 1}, {runs, initialState{revision: 30, running: true}, 0},
-		{restored, initialState{revision: 30, keys: 2, hash: 3}, -1},
-	} {
-		if got := c.a.compare(c.b); got != c.want {
-			t.Errorf("%v to %v: %d, want %d", c.a, c.b, got, c.want)
-		}
-		if got := c.b.compare(c.a); got != -c.want {
-			t.Errorf("%v to %v: %d, want %d", c.b, c.a, got, -c.want)
-		}
-		if got, ok := parseInitialState(c.a.String()); !ok || got != c.a {
-			t.Errorf("%v came back as %v", c.a, got)
-		}
-	}
-	for _, bad := range []string{"", "1", "1 2 x true", "1 2 3"} {
-		if got, ok := parseInitialState(bad); ok {
-			t.Errorf("%q is read as %v", bad, got)
-		}
 	}
 }

@@ -15,9 +15,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/server/witness"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -33,6 +36,7 @@ const (
 // reads fail with it. If silent is set, they never complete.
 type fakeMember struct {
 	store       *store.Store
+	leases      *leaseObserver
 	leader      group.MemberID
 	role        core.Role
 	refuse      error
@@ -153,6 +157,9 @@ func (m *fakeMember) Progress(context.Context) ([]core.Progress, error) { return
 
 func (m *fakeMember) HandleRemoved(group.MemberID) {}
 
+func (*fakeMember) Etcd() engine.Etcd                 { return nil }
+func (*fakeMember) AwaitCutover(context.Context) bool { return true }
+
 func (m *fakeMember) Ready() <-chan struct{} { return nil }
 func (m *fakeMember) Done() <-chan struct{}  { return m.done }
 func (m *fakeMember) Err() error             { return nil }
@@ -161,12 +168,8 @@ func (m *fakeMember) Close() error           { return nil }
 // newTestServer returns a Server with a fakeMember and two members in its table.
 func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	t.Helper()
-	s := newServer(Config{})
-	s.id, s.cluster = testMember, testCluster
-	if err := s.openAuthorizer(); err != nil {
-		t.Fatal(err)
-	}
-	opts := store.Options{FS: vfs.NewMem(), Dir: "state", Leases: s.lessor}
+	observer := new(leaseObserver)
+	opts := store.Options{FS: vfs.NewMem(), Dir: "state", Leases: observer}
 	pos := group.Position{
 		Index: 1, Term: 1, Config: group.Configuration{Voters: []group.MemberID{testMember, 0xb}},
 	}
@@ -186,18 +189,33 @@ func newTestServer(t *testing.T) (*Server, *fakeMember) {
 	}
 	t.Cleanup(func() { _ = st.Close() })
 	m := &fakeMember{store: st, leader: testMember, role: replica.Leader, done: make(chan struct{})}
-	s.store, s.member, s.transport = st, m, connections{}
-	if s.witness, err = witness.New(internals{s}, "", s.cfg.Logger); err != nil {
+	m.leases = observer
+	s := newServer(Config{})
+	s.reconfigure(t, m, testMember)
+	return s, m
+}
+
+// leaseObserver lets a store outlive the lessor that it notifies.
+type leaseObserver struct{ lease.Observer }
+
+// reconfigure assembles a test server from its current configuration, as the member with an ID.
+func (s *Server) reconfigure(t *testing.T, m *fakeMember, id group.MemberID) {
+	t.Helper()
+	s.Admission = s.newAdmission()
+	if err := s.openAuthorizer(); err != nil {
 		t.Fatal(err)
 	}
-	s.autopilot = s.newAutopilot()
-	s.tasks.Start()
-	return s, m
+	if err := s.assemble(datadir.Identity{Cluster: testCluster, Member: id}); err != nil {
+		t.Fatal(err)
+	}
+	s.attachStore(m.store)
+	s.Local.Engine, s.Local.Transport, m.leases.Observer = m, connections{}, s.Leases.Lessor
+	s.tasks.Start(s.Monitor.Start)
 }
 
 func (s *Server) mustPut(t *testing.T, key, value string) *pb.PutResponse {
 	t.Helper()
-	resp, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+	resp, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -234,32 +252,32 @@ func TestResponsesHaveFullHeaders(t *testing.T) {
 		call     func() (interface{ GetHeader() *pb.ResponseHeader }, error)
 	}{
 		{"put", 3, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("2")})
+			return s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("2")})
 		}},
 		{"range", 3, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+			return s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 		}},
 		{"txn that writes", 4, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{opPut("t")}})
+			return s.Keys.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{opPut("t")}})
 		}},
 		{"txn that reads", 4, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.Txn(ctx, &pb.TxnRequest{
+			return s.Keys.Txn(ctx, &pb.TxnRequest{
 				Success: []*pb.RequestOp{opRange(&pb.RangeRequest{Key: []byte("k")})},
 			})
 		}},
 		{"delete", 5, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k")})
+			return s.Keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k")})
 		}},
 		{"compact", 5, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.Compact(ctx, &pb.CompactionRequest{Revision: 4, Physical: true})
+			return s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: 4, Physical: true})
 		}},
 		{"members", 0, func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-			return s.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+			return s.Cluster.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		}},
 		{
 			"status", 5,
 			func() (interface{ GetHeader() *pb.ResponseHeader }, error) {
-				return s.Status(ctx, nil)
+				return s.Monitor.Status(ctx, nil)
 			},
 		},
 	} {
@@ -279,7 +297,7 @@ func TestRangeStreamEndsWithAFullHeader(t *testing.T) {
 	s.mustPut(t, "k", "v")
 	var last *pb.RangeResponse
 	keys := 0
-	err := s.RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k")},
+	err := s.Keys.RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k")},
 		func(r *pb.RangeStreamResponse) error {
 			last = r.GetRangeResponse()
 			keys += len(last.GetKvs())
@@ -292,7 +310,7 @@ func TestRangeStreamEndsWithAFullHeader(t *testing.T) {
 	if m.reads != 1 {
 		t.Errorf("%d barriers, want 1", m.reads)
 	}
-	if err := s.RangeStream(t.Context(), &pb.RangeRequest{}, nil); !errors.Is(err,
+	if err := s.Keys.RangeStream(t.Context(), &pb.RangeRequest{}, nil); !errors.Is(err,
 		store.ErrEmptyKey) {
 		t.Errorf("no key: %v", err)
 	}
@@ -311,24 +329,24 @@ func TestWhatIsProposedAndWhatIsRead(t *testing.T) {
 		{
 			"put", 1, 0,
 			func(s *Server) error {
-				_, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
+				_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 				return err
 			},
 		},
 		{
 			"range", 0, 1,
-			func(s *Server) error { _, err := s.Range(t.Context(), linearizable); return err },
+			func(s *Server) error { _, err := s.Keys.Range(t.Context(), linearizable); return err },
 		},
 		{
 			"serializable range", 0, 0,
-			func(s *Server) error { _, err := s.Range(t.Context(), serializable); return err },
+			func(s *Server) error { _, err := s.Keys.Range(t.Context(), serializable); return err },
 		},
 		{"txn that writes", 1, 0, func(s *Server) error {
-			_, err := s.Txn(t.Context(), &pb.TxnRequest{Failure: []*pb.RequestOp{opPut("k")}})
+			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{Failure: []*pb.RequestOp{opPut("k")}})
 			return err
 		}},
 		{"txn that writes inside", 1, 0, func(s *Server) error {
-			_, err := s.Txn(t.Context(), &pb.TxnRequest{
+			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{
 					opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut("k")}}),
 				},
@@ -336,42 +354,42 @@ func TestWhatIsProposedAndWhatIsRead(t *testing.T) {
 			return err
 		}},
 		{"txn that reads", 0, 1, func(s *Server) error {
-			_, err := s.Txn(t.Context(), &pb.TxnRequest{
+			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{opRange(serializable), opRange(linearizable)},
 			})
 			return err
 		}},
 		{"serializable txn", 0, 0, func(s *Server) error {
-			_, err := s.Txn(t.Context(), &pb.TxnRequest{
+			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{opRange(serializable)},
 			})
 			return err
 		}},
 		{"serializable txn with a compare", 0, 1, func(s *Server) error {
-			_, err := s.Txn(t.Context(), &pb.TxnRequest{
+			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Compare: []*pb.Compare{compare}, Success: []*pb.RequestOp{opRange(serializable)},
 			})
 			return err
 		}},
 		{"members", 0, 1, func(s *Server) error {
-			_, err := s.MemberList(t.Context(), &pb.MemberListRequest{Linearizable: true})
+			_, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{Linearizable: true})
 			return err
 		}},
 		{
 			"serializable members", 0, 0,
 			func(s *Server) error {
-				_, err := s.MemberList(t.Context(), &pb.MemberListRequest{})
+				_, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 				return err
 			},
 		},
 		{"status", 0, 0, func(s *Server) error {
-			_, err := s.Status(t.Context(),
+			_, err := s.Monitor.Status(t.Context(),
 				nil)
 			return err
 		}},
-		{"healthy", 0, 1, func(s *Server) error { return s.Healthy(t.Context(), false) }},
+		{"healthy", 0, 1, func(s *Server) error { return s.Local.Healthy(t.Context(), false) }},
 		{"serializable health", 0, 0, func(s *Server) error {
-			return s.Healthy(t.Context(),
+			return s.Local.Healthy(t.Context(),
 				true)
 		}},
 	} {
@@ -395,10 +413,10 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 		return &pb.PutRequest{Key: []byte("k"), Value: make([]byte, n)}
 	}
 	put := func(r *pb.PutRequest) func(*Server) error {
-		return func(s *Server) error { _, err := s.Put(t.Context(), r); return err }
+		return func(s *Server) error { _, err := s.Keys.Put(t.Context(), r); return err }
 	}
 	txn := func(r *pb.TxnRequest) func(*Server) error {
-		return func(s *Server) error { _, err := s.Txn(t.Context(), r); return err }
+		return func(s *Server) error { _, err := s.Keys.Txn(t.Context(), r); return err }
 	}
 	for _, c := range []struct {
 		name string
@@ -407,18 +425,18 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 	}{
 		{"no key", store.ErrEmptyKey, put(&pb.PutRequest{})},
 		{"value as large as allowed", nil, put(value(DefaultMaxRequestBytes - 100))},
-		{"value too large", ErrRequestTooLarge, put(value(DefaultMaxRequestBytes))},
+		{"value too large", request.ErrRequestTooLarge, put(value(DefaultMaxRequestBytes))},
 		{"as many operations as allowed", nil, txn(&pb.TxnRequest{Success: many})},
 		{
-			"one operation too many", ErrTooManyOps,
+			"one operation too many", request.ErrTooManyOps,
 			txn(&pb.TxnRequest{Success: append(many[:len(many):len(many)], opPut("x"))}),
 		},
 		{
-			"one failure operation too many", ErrTooManyOps,
+			"one failure operation too many", request.ErrTooManyOps,
 			txn(&pb.TxnRequest{Failure: append(many[:len(many):len(many)], opPut("x"))}),
 		},
 		{
-			"one compare too many", ErrTooManyOps,
+			"one compare too many", request.ErrTooManyOps,
 			txn(&pb.TxnRequest{Compare: make([]*pb.Compare, len(many)+1)}),
 		},
 		{
@@ -426,7 +444,7 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 			txn(&pb.TxnRequest{Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Success: many[1:]})}}),
 		},
 		{
-			"nested operations over the limit", ErrTooManyOps,
+			"nested operations over the limit", request.ErrTooManyOps,
 			txn(&pb.TxnRequest{Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Success: many})}}),
 		},
 		{
@@ -434,7 +452,7 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 			txn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut("k"), opPut("k")}}),
 		},
 		{"sort", store.ErrInvalidSortOption, func(s *Server) error {
-			_, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), SortTarget: 9})
+			_, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), SortTarget: 9})
 			return err
 		}},
 		{"sort in a txn that reads", store.ErrInvalidSortOption, txn(&pb.TxnRequest{
@@ -454,15 +472,15 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 
 func TestStoreErrorsReachTheCaller(t *testing.T) {
 	s, _ := newTestServer(t)
-	_, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("none"), IgnoreValue: true})
+	_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("none"), IgnoreValue: true})
 	if !errors.Is(err, store.ErrKeyNotFound) {
 		t.Errorf("put: %v", err)
 	}
-	if _, err := s.Compact(t.Context(), &pb.CompactionRequest{Revision: 99}); !errors.Is(err,
+	if _, err := s.Keys.Compact(t.Context(), &pb.CompactionRequest{Revision: 99}); !errors.Is(err,
 		store.ErrFutureRev) {
 		t.Errorf("compact: %v", err)
 	}
-	if _, err := s.Range(t.Context(), &pb.RangeRequest{
+	if _, err := s.Keys.Range(t.Context(), &pb.RangeRequest{
 		Key: []byte("k"), Revision: 99,
 	}); !errors.Is(err, store.ErrFutureRev) {
 		t.Errorf("range: %v", err)
@@ -477,20 +495,20 @@ func TestErrorsOfTheReplicaReachTheCaller(t *testing.T) {
 		m.refuse = refuse
 		for name, call := range map[string]func() error{
 			"put": func() error {
-				_, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
+				_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 				return err
 			},
 			"range": func() error {
-				_, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
+				_, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 				return err
 			},
-			"healthy": func() error { return s.Healthy(t.Context(), false) },
+			"healthy": func() error { return s.Local.Healthy(t.Context(), false) },
 		} {
 			if err := call(); !errors.Is(err, refuse) {
 				t.Errorf("%s: %v, want %v", name, err, refuse)
 			}
 		}
-		if _, err := s.Range(t.Context(), &pb.RangeRequest{
+		if _, err := s.Keys.Range(t.Context(), &pb.RangeRequest{
 			Key: []byte("k"), Serializable: true,
 		}); err != nil {
 			t.Errorf("serializable range during %v: %v", refuse, err)
@@ -512,11 +530,11 @@ func TestDeadlines(t *testing.T) {
 		} {
 			for name, call := range map[string]func(context.Context) error{
 				"put": func(ctx context.Context) error {
-					_, err := s.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+					_, err := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
 					return err
 				},
 				"range": func(ctx context.Context) error {
-					_, err := s.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+					_, err := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 					return err
 				},
 			} {
@@ -538,10 +556,10 @@ func TestTimeoutHasItsCause(t *testing.T) {
 		s, _ := newTestServer(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		inner, cancelInner := s.bounded(ctx)
+		inner, cancelInner := s.Local.Bounded(ctx)
 		defer cancelInner()
 		<-inner.Done()
-		if err := context.Cause(inner); !errors.Is(err, ErrTimeout) || ctx.Err() != nil {
+		if err := context.Cause(inner); !errors.Is(err, local.ErrTimeout) || ctx.Err() != nil {
 			t.Errorf("cause %v, client context error %v", err, ctx.Err())
 		}
 	})
@@ -549,45 +567,45 @@ func TestTimeoutHasItsCause(t *testing.T) {
 
 func TestRequestTimeoutMatchesEtcd(t *testing.T) {
 	s, _ := newTestServer(t)
-	if got := s.RequestTimeout(); got != 7*time.Second {
+	if got := s.Local.RequestTimeout(); got != 7*time.Second {
 		t.Errorf("%v, want 5s and twice the election timeout of 1s", got)
 	}
 }
 
 func TestStatus(t *testing.T) {
 	s, m := newTestServer(t)
-	s.cfg.Version = "1.2.3"
+	s.Monitor.Version = "1.2.3"
 	s.mustPut(t, "k", "v")
-	st, err := s.Status(t.Context(), nil)
+	st, err := s.Monitor.Status(t.Context(), nil)
 	if err != nil || st.Leader != uint64(testMember) || st.RaftIndex != 2 ||
 		st.RaftAppliedIndex != 2 || st.RaftTerm != 3 || len(st.Errors) != 0 ||
-		st.Version != APIVersion || st.DbSizeInUse == 0 || st.IsLearner {
+		st.Version != local.APIVersion || st.DbSizeInUse == 0 || st.IsLearner {
 		t.Errorf("%v, %v", st, err)
 	}
 	if got := memberspb.VersionOf(st); got != "1.2.3" {
 		t.Errorf("Kvorum version is %q", got)
 	}
 	m.leader, m.role = 0, replica.Learner
-	if st, _ = s.Status(t.Context(), nil); strings.Join(st.Errors,
-		";") != "etcdserver: no leader" || !st.IsLearner || s.HasLeader() {
+	if st, _ = s.Monitor.Status(t.Context(), nil); strings.Join(st.Errors,
+		";") != "etcdserver: no leader" || !st.IsLearner || s.Local.HasLeader() {
 		t.Errorf("without a leader: %v", st)
 	}
 }
 
 func TestMembersAndLeader(t *testing.T) {
 	s, m := newTestServer(t)
-	resp, err := s.MemberList(t.Context(), &pb.MemberListRequest{})
+	resp, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 	if err != nil || len(resp.Members) != 2 || resp.Members[0].ID != 0xa ||
 		resp.Members[0].Name != "a" ||
 		strings.Join(resp.Members[0].PeerURLs, ",") != "http://h:1" ||
 		strings.Join(resp.Members[0].ClientURLs, ",") != "http://h:11" {
 		t.Errorf("%v, %v", resp, err)
 	}
-	if leader, ok := s.Leader(); !ok || leader.Name != "a" {
+	if leader, ok := s.Local.Leader(); !ok || leader.Name != "a" {
 		t.Errorf("leader %v, %v", leader, ok)
 	}
 	m.leader = 0
-	if leader, ok := s.Leader(); ok {
+	if leader, ok := s.Local.Leader(); ok {
 		t.Errorf("leader %v without a leader", leader)
 	}
 }
@@ -595,11 +613,11 @@ func TestMembersAndLeader(t *testing.T) {
 func TestHandOver(t *testing.T) {
 	s, m := newTestServer(t)
 	m.role = replica.Follower
-	if err := s.HandOver(t.Context()); err != nil || len(m.transferred) != 0 {
+	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.transferred) != 0 {
 		t.Errorf("a follower transferred leadership to %v, %v", m.transferred, err)
 	}
 	m.role = replica.Leader
-	if err := s.HandOver(t.Context()); err != nil || len(m.transferred) != 1 ||
+	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.transferred) != 1 ||
 		m.transferred[0] != 0 {
 		t.Errorf("the leader transferred leadership to %v, %v", m.transferred, err)
 	}
@@ -608,7 +626,7 @@ func TestHandOver(t *testing.T) {
 func TestStoppedMemberIsNotHealthy(t *testing.T) {
 	s, m := newTestServer(t)
 	close(m.done)
-	if err := s.Healthy(t.Context(), true); !errors.Is(err, replica.ErrStopped) {
+	if err := s.Local.Healthy(t.Context(), true); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("%v", err)
 	}
 }

@@ -148,7 +148,7 @@ func startTrio(t *testing.T) *trio {
 func (c *trio) put(t *testing.T, key, value string) {
 	t.Helper()
 	for {
-		_, err := c.servers[0].Put(t.Context(), &pb.PutRequest{
+		_, err := c.servers[0].Keys.Put(t.Context(), &pb.PutRequest{
 			Key: []byte(key), Value: []byte(value),
 		})
 		if err == nil {
@@ -165,8 +165,9 @@ func (c *trio) put(t *testing.T, key, value string) {
 func (c *trio) lag(t *testing.T, from int) int {
 	t.Helper()
 	// Move leadership away first, or the partition would cause an election.
-	for c.servers[2].member.Leadership().Role == replica.Leader {
-		if err := c.servers[2].member.TransferLeadership(t.Context(), c.servers[0].id); err != nil {
+	for c.servers[2].Local.Engine.Leadership().Role == replica.Leader {
+		if err := c.servers[2].Local.Engine.TransferLeadership(t.Context(),
+			c.servers[0].Local.ID()); err != nil {
 			t.Log(err)
 		}
 	}
@@ -184,11 +185,11 @@ func (c *trio) lag(t *testing.T, from int) int {
 	// A member truncates its log at the first write after a flush, which runs in the background.
 	for _, s := range c.servers[:2] {
 		waitFor(t, "the Raft log is truncated", func() bool {
-			_, err := s.member.Committed(c.servers[2].member.LogStatus().Last+1, 1)
+			_, err := s.Local.Engine.Committed(c.servers[2].Local.Engine.LogStatus().Last+1, 1)
 			if errors.Is(err, raft.ErrCompacted) {
 				return true
 			}
-			if err := s.member.Flush(t.Context()); err != nil {
+			if err := s.Local.Engine.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			put()
@@ -246,12 +247,12 @@ func TestR16WatchersAcrossASnapshot(t *testing.T) {
 	for i := range 10 {
 		c.put(t, fmt.Sprintf("k/%05d", i), "first")
 	}
-	header, err := last.Range(t.Context(), &pb.RangeRequest{Key: []byte("k/")})
+	header, err := last.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k/")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	from := header.Header.Revision + 1
-	live, past := last.NewWatch(t.Context()), last.NewWatch(t.Context())
+	live, past := last.Watches.NewWatch(t.Context()), last.Watches.NewWatch(t.Context())
 	defer live.Close()
 	defer past.Close()
 	live.Create(watch.Spec{Key: []byte("k/"), End: []byte("k0")})
@@ -285,7 +286,7 @@ func TestR16WatchersAcrossASnapshot(t *testing.T) {
 	}
 	t.Logf("transfers were resumed %d times", broken)
 	// linearizable
-	resp, err := last.Range(t.Context(), &pb.RangeRequest{
+	resp, err := last.Keys.Range(t.Context(), &pb.RangeRequest{
 		Key: []byte("k/"), RangeEnd: []byte("k0"), CountOnly: true,
 	})
 	if err != nil || resp.Count != int64(puts+10) {
@@ -297,7 +298,7 @@ func TestR16WatchersAcrossASnapshot(t *testing.T) {
 	if n := keysOf(t, after, want+1); n != 1 {
 		t.Errorf("afterward a watcher received %d events, want 1", n)
 	}
-	if _, err := last.Put(t.Context(), &pb.PutRequest{
+	if _, err := last.Keys.Put(t.Context(), &pb.PutRequest{
 		Key: []byte("by"), Value: []byte("itself"),
 	}); err != nil {
 		t.Errorf("a put at the member: %v", err)
@@ -310,21 +311,21 @@ func TestR17WatcherCompactedBySnapshot(t *testing.T) {
 	c := startTrio(t)
 	last := c.servers[2]
 	c.put(t, "k/", "first")
-	if _, err := last.Range(t.Context(), &pb.RangeRequest{Key: []byte("k/")}); err != nil {
+	if _, err := last.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k/")}); err != nil {
 		t.Fatal(err)
 	}
-	w := last.NewWatch(t.Context())
+	w := last.Watches.NewWatch(t.Context())
 	defer w.Close()
 	w.Create(watch.Spec{Key: []byte("k/"), End: []byte("k0")})
 	next(t, w, func(r *watch.Response) bool { return r.Created })
 	c.lag(t, 0)
 	compacted := c.servers[0].store.Revision() - 10
-	if _, err := c.servers[0].Compact(t.Context(),
+	if _, err := c.servers[0].Keys.Compact(t.Context(),
 		&pb.CompactionRequest{Revision: compacted}); err != nil {
 		t.Fatal(err)
 	}
 	// The second member may be the one that sends the snapshot.
-	if _, err := c.servers[1].Barrier(t.Context()); err != nil {
+	if _, err := c.servers[1].Maintenance.Barrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.gate.set(false, 0)

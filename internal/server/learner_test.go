@@ -18,14 +18,14 @@ import (
 func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 	for _, learner := range []bool{false, true} {
 		s, m := newTestServer(t)
-		added, err := s.MemberAdd(t.Context(), &pb.MemberAddRequest{
+		added, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
 			PeerURLs: []string{"http://h:3"}, IsLearner: learner,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id := group.MemberID(added.Member.ID)
-		list, err := s.MemberList(t.Context(), &pb.MemberListRequest{})
+		list, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 				}
 			}
 		}
-		if row, _ := s.lookUp(id); !row.IsLearner || row.AutoPromote == learner {
+		if row, _ := s.Local.LookUp(id); !row.IsLearner || row.AutoPromote == learner {
 			t.Errorf("added as a learner: %t; the table has %+v", learner, row)
 		}
 		m.progress = []core.Progress{
@@ -47,22 +47,23 @@ func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 		if learner {
 			want = nil
 		}
-		_, err = s.MemberPromote(t.Context(), &pb.MemberPromoteRequest{ID: uint64(id)})
+		_, err = s.Cluster.MemberPromote(t.Context(), &pb.MemberPromoteRequest{ID: uint64(id)})
 		if !errors.Is(err, want) {
 			t.Errorf("added as a learner: %t; promote: %v, want %v", learner, err, want)
 		}
 	}
 	for _, learner := range []bool{false, true} { // the new member itself
 		s, m := newTestServer(t)
-		added, err := s.MemberAdd(t.Context(), &pb.MemberAddRequest{
+		added, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
 			PeerURLs: []string{"http://h:3"}, IsLearner: learner,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.id, m.role = group.MemberID(added.Member.ID), replica.Learner
-		st, err := s.Status(t.Context(), nil)
-		if err != nil || st.IsLearner != learner || s.IsLearner() != learner {
+		s.reconfigure(t, m, group.MemberID(added.Member.ID))
+		m.role = replica.Learner
+		st, err := s.Monitor.Status(t.Context(), nil)
+		if err != nil || st.IsLearner != learner || s.Local.IsLearner() != learner {
 			t.Errorf("added as a learner: %t; status %v, %v", learner, st, err)
 		}
 	}

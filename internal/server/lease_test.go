@@ -20,8 +20,9 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/raft/leadertask"
+	"github.com/kvorum/kvorum/internal/server/leases"
 	"github.com/kvorum/kvorum/internal/server/lessor"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -116,9 +117,8 @@ func inLeases(t *testing.T, test func(t *testing.T, s *Server, m *leaseMember)) 
 		s, fake := newTestServer(t)
 		m := &leaseMember{fakeMember: fake, changed: make(chan struct{})}
 		m.lead(testMember, testTerm)
-		s.member = m
-		s.tasks.Go(func(ctx context.Context) { leadertask.Run(ctx, m, s.lessor.RunExpiry) })
-		s.tasks.Go(s.lessor.Run)
+		s.Local.Engine = m
+		s.Leases.Start(s.tasks)
 		synctest.Wait()
 		test(t, s, m)
 		_ = s.tasks.Stop(m.Close)
@@ -127,14 +127,15 @@ func inLeases(t *testing.T, test func(t *testing.T, s *Server, m *leaseMember)) 
 
 func (s *Server) mustGrant(t *testing.T, id, ttl int64) {
 	t.Helper()
-	if _, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
+	if _, err := s.Leases.LeaseGrant(t.Context(),
+		&pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func (s *Server) keepAlive(t *testing.T, id int64) (ttl int64, err error) {
 	t.Helper()
-	resp, err := s.LeaseKeepAlive(t.Context(), &pb.LeaseKeepAliveRequest{ID: id})
+	resp, err := s.Leases.LeaseKeepAlive(t.Context(), &pb.LeaseKeepAliveRequest{ID: id})
 	if err == nil && resp.ID != id {
 		t.Errorf("keep-alive of %d returned ID %d", id, resp.ID)
 	}
@@ -149,7 +150,8 @@ func (s *Server) has(id int64) bool {
 func TestLeaseExpiresOnTimeWithItsKeys(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 10)
-		if _, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Lease: 1}); err != nil {
+		if _, err := s.Keys.Put(t.Context(),
+			&pb.PutRequest{Key: []byte("k"), Lease: 1}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(9 * time.Second)
@@ -202,10 +204,10 @@ func TestR20KeepAliveIsConfirmedByAQuorum(t *testing.T) {
 			m.lead(0xb, testTerm+1) // the quorum has a new leader
 			return nil
 		})
-		s.peers = peersFunc(func(group.MemberID) (grpc.ClientConnInterface, error) {
+		s.Local.Peers = peersFunc(func(group.MemberID) (grpc.ClientConnInterface, error) {
 			return nil, errors.New("unreachable")
 		})
-		if ttl, err := s.keepAlive(t, 1); !errors.Is(err, ErrTimeout) {
+		if ttl, err := s.keepAlive(t, 1); !errors.Is(err, local.ErrTimeout) {
 			t.Errorf("got %d, %v although the leader changed before the confirmation", ttl,
 				err)
 		}
@@ -234,15 +236,16 @@ func TestR20SlowQuorumRenewsNothing(t *testing.T) {
 // the proposal.
 func TestR20BadLeasesAreNotProposed(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		_, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: lease.MaxTTL + 1})
+		_, err := s.Leases.LeaseGrant(t.Context(),
+			&pb.LeaseGrantRequest{ID: 1, TTL: lease.MaxTTL + 1})
 		if !errors.Is(err, store.ErrLeaseTTLTooLarge) || len(m.proposed) != 0 {
 			t.Errorf("too large a TTL: %v after %d proposals", err, len(m.proposed))
 		}
-		if _, err := s.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{}); !errors.Is(err,
+		if _, err := s.Leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{}); !errors.Is(err,
 			store.ErrLeaseNotFound) || len(m.proposed) != 0 {
 			t.Errorf("no id: %v after %d proposals", err, len(m.proposed))
 		}
-		resp, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: -5})
+		resp, err := s.Leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: -5})
 		// one and a half election timeouts of a second, rounded up
 		if err != nil || resp.ID <= 0 || resp.TTL != 2 {
 			t.Errorf("granted %v, %v, want a positive id and 2 seconds", resp, err)
@@ -268,7 +271,7 @@ func TestR20CheckpointsGoThroughTheLog(t *testing.T) {
 		synctest.Wait()
 		m.lead(testMember, testTerm+2)
 		synctest.Wait()
-		if left, _, err := s.lessor.Remaining(1); left != 3301*time.Second || err != nil {
+		if left, _, err := s.Leases.Lessor.Remaining(1); left != 3301*time.Second || err != nil {
 			t.Errorf("a new leader grants %v, %v, want the remaining TTL plus an election timeout",
 				left,
 				err)
@@ -294,13 +297,13 @@ func TestExpiryStartsAfterFirstEntryOfTerm(t *testing.T) {
 		m.answerReads(func() error { return replica.ErrTimedOut })
 		m.lead(testMember, testTerm+2)
 		synctest.Wait()
-		if left, _, err := s.lessor.Remaining(1); !errors.Is(err, lease.ErrNotLeader) {
+		if left, _, err := s.Leases.Lessor.Remaining(1); !errors.Is(err, lease.ErrNotLeader) {
 			t.Errorf("expiry is already running: %v left, %v", left, err)
 		}
 		m.answerReads(nil)
 		time.Sleep(lessor.OrderRetry)
 		synctest.Wait()
-		if left, _, err := s.lessor.Remaining(1); left != 11*time.Second || err != nil {
+		if left, _, err := s.Leases.Lessor.Remaining(1); left != 11*time.Second || err != nil {
 			t.Errorf("%v left, %v, want the full TTL plus an election timeout", left, err)
 		}
 	})
@@ -331,24 +334,26 @@ func TestTimeToLive(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 10)
 		for _, key := range []string{"b", "a"} {
-			if _, err := s.Put(t.Context(), &pb.PutRequest{
+			if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{
 				Key: []byte(key), Lease: 1,
 			}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(2500 * time.Millisecond)
-		resp, err := s.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
+		resp, err := s.Leases.LeaseTimeToLive(t.Context(),
+			&pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
 		if err != nil || resp.TTL != 7 || resp.GrantedTTL != 10 ||
 			fmt.Sprintf("%s", resp.Keys) != "[a b]" || resp.Header.MemberId != uint64(testMember) {
 			t.Errorf("%v, %v", resp, err)
 		}
-		resp, err = s.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 2, Keys: true})
+		resp, err = s.Leases.LeaseTimeToLive(t.Context(),
+			&pb.LeaseTimeToLiveRequest{ID: 2, Keys: true})
 		if err != nil || resp.TTL != -1 || resp.GrantedTTL != 0 || resp.ID != 2 {
 			t.Errorf("unknown lease: %v, %v", resp, err)
 		}
 		s.mustGrant(t, -4, 10)
-		list, err := s.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
+		list, err := s.Leases.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
 		if err != nil || len(list.Leases) != 2 || list.Leases[0].ID != -4 ||
 			list.Leases[1].ID != 1 {
 			t.Errorf("list: %v, %v", list, err)
@@ -357,12 +362,12 @@ func TestTimeToLive(t *testing.T) {
 }
 
 // TestLockLeases checks that a lock lease is one with a key ending in its ID and at most
-// maxLockKeys keys, and that KnownLeases lists those first.
+// leases.MaxLockKeys keys, and that KnownLeases lists those first.
 func TestLockLeases(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		put := func(key string, id int64) {
 			t.Helper()
-			_, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Lease: id})
+			_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Lease: id})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -375,21 +380,22 @@ func TestLockLeases(t *testing.T) {
 		put("lock/1f0", 0x20) // ends with a different ID
 		put("elect/ffffffffffffffff", -1)
 		put("many/21", 0x21)
-		for i := range maxLockKeys {
+		for i := range leases.MaxLockKeys {
 			put(fmt.Sprint("many/of/", i), 0x21)
 		}
 		for limit, want := range map[int]string{100: "[-1 31]", 1: "[-1]"} {
-			if got, err := s.LockLeases(t.Context(), limit); err != nil || fmt.Sprint(got) != want {
+			if got, err := s.Leases.LockLeases(t.Context(), limit); err != nil ||
+				fmt.Sprint(got) != want {
 				t.Errorf("at most %d: %v, %v, want %s", limit, got, err, want)
 			}
 		}
 		m.answerReads(func() error { return replica.ErrNoLeader })
-		known, all, err := s.KnownLeases(t.Context(), 4)
+		known, all, err := s.Leases.KnownLeases(t.Context(), 4)
 		var got []string
 		for _, l := range known {
 			got = append(got, fmt.Sprint(l.ID, l.TTL, len(l.Keys), l.KeyCount))
 		}
-		want := fmt.Sprintf("[-1 60 1 1 31 60 2 2 32 60 1 1 33 60 0 %d]", maxLockKeys+1)
+		want := fmt.Sprintf("[-1 60 1 1 31 60 2 2 32 60 1 1 33 60 0 %d]", leases.MaxLockKeys+1)
 		if fmt.Sprint(got) != want || all != 5 || err != nil {
 			t.Errorf("known are %v of %d, %v, want %s", got, all, err, want)
 		}
@@ -467,14 +473,15 @@ func TestFollowerForwardsToLeader(t *testing.T) {
 		follower, fake := newTestServer(t)
 		fm := &leaseMember{fakeMember: fake, changed: make(chan struct{})}
 		fm.lead(testMember, testTerm)
-		follower.id, follower.member = 0xb, fm
-		follower.peers = peersFunc(func(id group.MemberID) (grpc.ClientConnInterface, error) {
+		follower.reconfigure(t, fake, 0xb)
+		follower.Local.Engine = fm
+		follower.Local.Peers = peersFunc(func(id group.MemberID) (grpc.ClientConnInterface, error) {
 			if id != testMember {
 				t.Errorf("called member %s", id)
 			}
 			return way, nil
 		})
-		follower.tasks.Go(follower.lessor.Run)
+		follower.tasks.Go(follower.Leases.Lessor.Run)
 		defer func() { _ = follower.tasks.Stop(fm.Close) }()
 		time.Sleep(5 * time.Second)
 		if ttl, err := follower.keepAlive(t, 1); ttl != 10 || err != nil || len(way.calls) != 3 {
@@ -496,7 +503,7 @@ func TestFollowerForwardsToLeader(t *testing.T) {
 			t.Errorf("the leader was called %d times for 300 concurrent keep-alives",
 				len(way.calls))
 		}
-		resp, err := follower.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1})
+		resp, err := follower.Leases.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 1})
 		if err != nil || resp.TTL < 9 || resp.Header.MemberId != 0xb {
 			t.Errorf("time to live at a follower: %v, %v", resp, err)
 		}

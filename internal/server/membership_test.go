@@ -38,20 +38,20 @@ func (c connections) RemovePeer(id group.MemberID)             { delete(c.set, i
 // TestClusterMethods exercises etcd's Cluster service and its errors.
 func TestClusterMethods(t *testing.T) {
 	s, m := newTestServer(t)
-	s.cfg.MaxLearners = 1
+	s.Cluster.Manager.MaxLearners = 1
 	ctx := t.Context()
 	for _, urls := range [][]string{nil, {"h:1"}, {"http://h"}, {"http://h:1/path"}} {
-		if _, err := s.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls}); !errors.Is(err,
+		if _, err := s.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls}); !errors.Is(err,
 			membership.ErrBadURLs) {
 			t.Errorf("add %q: %v", urls, err)
 		}
 	}
-	if _, err := s.MemberAdd(ctx, &pb.MemberAddRequest{
+	if _, err := s.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{
 		PeerURLs: []string{"http://h:2"},
 	}); !errors.Is(err, store.ErrPeerURLExists) {
 		t.Errorf("add the URL of another: %v", err)
 	}
-	added, err := s.MemberAdd(ctx, &pb.MemberAddRequest{
+	added, err := s.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{
 		PeerURLs: []string{"http://h:4", "http://h:3"}, IsLearner: true,
 	})
 	if err != nil || !added.Member.IsLearner || len(added.Members) != 3 ||
@@ -62,7 +62,7 @@ func TestClusterMethods(t *testing.T) {
 		h.Revision != 0 {
 		t.Errorf("the header is %+v", h)
 	}
-	if _, err := s.MemberAdd(ctx, &pb.MemberAddRequest{
+	if _, err := s.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{
 		PeerURLs: []string{"http://h:5"}, IsLearner: true,
 	}); !errors.Is(err, store.ErrTooManyLearners) {
 		t.Errorf("one learner too many: %v", err)
@@ -76,44 +76,46 @@ func TestClusterMethods(t *testing.T) {
 		id: membership.ErrLearnerNotReady, 0xb: store.ErrMemberNotLearner,
 		0xdead: store.ErrMemberNotFound,
 	} {
-		if _, err := s.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(id)}); !errors.Is(err,
+		if _, err := s.Cluster.MemberPromote(ctx,
+			&pb.MemberPromoteRequest{ID: uint64(id)}); !errors.Is(err,
 			want) {
 			t.Errorf("promote %s: %v, want %v", id, err, want)
 		}
 	}
 	m.progress[2].Match = 90
-	if got, err := s.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(id)}); err != nil ||
+	if got, err := s.Cluster.MemberPromote(ctx,
+		&pb.MemberPromoteRequest{ID: uint64(id)}); err != nil ||
 		len(got.Members) != 3 {
 		t.Errorf("promote: %+v, %v", got, err)
 	}
-	if _, err := s.MemberUpdate(ctx, &pb.MemberUpdateRequest{
+	if _, err := s.Cluster.MemberUpdate(ctx, &pb.MemberUpdateRequest{
 		ID: 0xdead, PeerURLs: []string{"http://h:7"},
 	}); !errors.Is(err, store.ErrMemberNotFound) {
 		t.Errorf("update an unknown member: %v", err)
 	}
-	if _, err := s.MemberUpdate(ctx, &pb.MemberUpdateRequest{
+	if _, err := s.Cluster.MemberUpdate(ctx, &pb.MemberUpdateRequest{
 		ID: 0xb, PeerURLs: []string{"http://h:3"},
 	}); !errors.Is(err, store.ErrPeerURLExists) {
 		t.Errorf("update to the URL of another: %v", err)
 	}
-	if _, err := s.MemberUpdate(ctx, &pb.MemberUpdateRequest{
+	if _, err := s.Cluster.MemberUpdate(ctx, &pb.MemberUpdateRequest{
 		ID: 0xb, PeerURLs: []string{"http://h:7"},
 	}); err != nil {
 		t.Errorf("update: %v", err)
 	}
-	if b, _ := s.lookUp(0xb); b.Name != "b" || b.PeerURLs[0] != "http://h:7" {
+	if b, _ := s.Local.LookUp(0xb); b.Name != "b" || b.PeerURLs[0] != "http://h:7" {
 		t.Errorf("after the update: %+v", b)
 	}
-	if got, err := s.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 0xb}); err != nil ||
+	if got, err := s.Cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 0xb}); err != nil ||
 		len(got.Members) != 2 {
 		t.Errorf("remove: %+v, %v", got, err)
 	}
-	if _, err := s.ChangeMembers(ctx, membership.Change{
+	if _, err := s.Cluster.ChangeMembers(ctx, membership.Change{
 		New: []store.Member{{ID: 0xb, PeerURLs: []string{"http://h:8"}}},
 	}); !errors.Is(err, store.ErrMemberRemoved) {
 		t.Errorf("the same id again: %v", err)
 	}
-	if _, err := s.ChangeMembers(ctx, membership.Change{
+	if _, err := s.Cluster.ChangeMembers(ctx, membership.Change{
 		If: 1, Remove: []group.MemberID{id},
 	}); !errors.Is(err, replica.ErrConfigChanged) {
 		t.Errorf("a condition that does not hold: %v", err)
@@ -209,26 +211,26 @@ func (l *live) join(
 	l.t.Helper()
 	cfg := l.config(listener)
 	cfg.InitialCluster = map[string][]string{cfg.Name: {url}}
-	cfg.InitialIDs, cfg.ClusterID = map[string]uint64{cfg.Name: uint64(id)}, at.ClusterID()
+	cfg.InitialIDs, cfg.ClusterID = map[string]uint64{cfg.Name: uint64(id)}, at.Local.ClusterID()
 	dir, err := datadir.Open(cfg.FS, cfg.DataDir)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	if err := errors.Join(
 		store.Create(store.Options{FS: cfg.FS, Dir: datadir.StatePath(cfg.FS, cfg.DataDir)},
-			group.Position{}, at.Members()),
+			group.Position{}, at.Local.Members()),
 		func() error {
 			log, err := raftlog.Create(raftlog.Options{
 				FS: cfg.FS, Dir: datadir.LogPath(cfg.FS, cfg.DataDir), SegmentSizeBytes: 64 << 10,
 				Logger:   cfg.withDefaults().Logger,
-				Identity: raftlog.Identity{Cluster: at.ClusterID(), Member: id},
+				Identity: raftlog.Identity{Cluster: at.Local.ClusterID(), Member: id},
 			}, raftlog.Snapshot{})
 			if err != nil {
 				return err
 			}
 			return log.Close()
 		}(),
-		dir.Write(datadir.Identity{Cluster: at.ClusterID(), Member: id, Name: cfg.Name}),
+		dir.Write(datadir.Identity{Cluster: at.Local.ClusterID(), Member: id, Name: cfg.Name}),
 		dir.Close(),
 	); err != nil {
 		l.t.Fatal(err)
@@ -245,26 +247,27 @@ func TestR25ReplaceOverServers(t *testing.T) {
 	a := l.first()
 	a.mustPut(t, "k", "1")
 	listener, url := l.listen()
-	added, err := a.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
+	added, err := a.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	a.mustPut(t, "k", "2") // does not wait for the new member
 	b := l.join(a, group.MemberID(added.Member.ID), listener, url)
-	if _, err := a.WaitVoter(ctx, b.ID()); err != nil {
+	if _, err := a.Cluster.Manager.WaitVoter(ctx, b.Local.ID()); err != nil {
 		t.Fatal(err)
 	}
 	listener, url = l.listen()
-	row, _, err := a.MemberReplace(ctx, b.ID(), []string{url}, "")
+	row, _, err := a.Cluster.MemberReplace(ctx, b.Local.ID(), []string{url}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := l.join(a, row.ID, listener, url)
-	table, err := a.WaitVoter(ctx, c.ID())
+	table, err := a.Cluster.Manager.WaitVoter(ctx, c.Local.ID())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !table.Removed(b.ID()) || len(table.Config.Voters) != 2 || table.Config.Contains(b.ID()) {
+	if !table.Removed(b.Local.ID()) || len(table.Config.Voters) != 2 ||
+		table.Config.Contains(b.Local.ID()) {
 		t.Errorf("after the swap: %+v", table)
 	}
 	select {
@@ -282,7 +285,7 @@ func TestR25ReplaceOverServers(t *testing.T) {
 	if s, err := Open(b.cfg); !errors.Is(err, ErrRemoved) {
 		t.Errorf("restart of the replaced member: %v, %v", s, err)
 	}
-	got, err := c.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	got, err := c.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "2" {
 		t.Errorf("at the new member: %+v, %v", got, err)
 	}

@@ -9,6 +9,10 @@ import (
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
+// fragmentOverheadBytes plus the maximum request size is the size above which a watch response is
+// fragmented, if the watcher allows that. This matches etcd.
+const fragmentOverheadBytes = 512 << 10
+
 // historyReadCopies estimates the memory needed to read and encode a revision for a watcher, as a
 // multiple of the default maximum request size.
 const historyReadCopies = 8
@@ -32,7 +36,7 @@ func limitStore(opts *store.Options, l budget.Limits) {
 
 // watchOptions returns the limits of the watch hub.
 func (s *Server) watchOptions() watch.Options {
-	l := s.admission.Limits
+	l := s.Admission.Limits
 	return watch.Options{
 		FragmentBytes: s.cfg.MaxRequestBytes + fragmentOverheadBytes,
 		RingBytes:     admission.MinCacheBytes,

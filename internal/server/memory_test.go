@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -33,11 +32,10 @@ func newMachine(budgetBytes int64) *machine {
 }
 
 func (m *machine) addMember(t *testing.T) *Server {
-	s, _ := newTestServer(t)
+	s, fake := newTestServer(t)
 	s.cfg.Controller = m.Controller
-	s.admission = newAdmission(s)
-	s.hub = watch.NewHub(s.store, s.watchOptions())
-	go s.admission.Run(t.Context())
+	s.reconfigure(t, fake, testMember)
+	go s.Admission.Run(t.Context())
 	synctest.Wait()
 	return s
 }
@@ -66,9 +64,9 @@ func TestLargestTenantIsLimitedFirst(t *testing.T) {
 		} {
 			m.use(step.percent)
 			for i, s := range []*Server{large, small} {
-				_, err := s.Put(t.Context(), put)
-				_, cleanup := s.Put(auth.Internal(t.Context()), put)
-				found := s.admission.Observe()
+				_, err := s.Keys.Put(t.Context(), put)
+				_, cleanup := s.Keys.Put(auth.Internal(t.Context()), put)
+				found := s.Admission.Observe()
 				if !errors.Is(err, step.want[i]) || cleanup != nil ||
 					(found == nil) != (err == nil) {
 					t.Errorf("tenant %d at %d%%: %v; its own write: %v; %v", i, step.percent, err,
@@ -79,7 +77,7 @@ func TestLargestTenantIsLimitedFirst(t *testing.T) {
 				t.Errorf("%d bytes are free at %d%%", free, step.percent)
 			}
 		}
-		if l, s := large.admission.Stats(), small.admission.Stats(); l.DelayedWrites != 1 ||
+		if l, s := large.Admission.Stats(), small.Admission.Stats(); l.DelayedWrites != 1 ||
 			l.RejectedWrites != 2 || s.DelayedWrites != 0 {
 			t.Errorf("got %+v and %+v", l, s)
 		}
@@ -131,7 +129,7 @@ func testMemoryPressure(t *testing.T) {
 		{txn(put(kubernetesCompactionKey)), nil},
 		{&pb.CompactionRequest{Revision: 2}, nil},
 	} {
-		_, err := s.Wait(t.Context(), s.Begin(auth.Caller{}, c.req, nil))
+		_, err := s.Requests.Wait(t.Context(), s.Requests.Begin(auth.Caller{}, c.req, nil))
 		if !errors.Is(err, c.want) {
 			t.Errorf("%T %v: got %v, want %v", c.req, c.req, err, c.want)
 		}

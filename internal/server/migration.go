@@ -2,30 +2,38 @@ package server
 
 import (
 	"cmp"
-	"context"
-	"errors"
+	"net"
 	"net/http"
 
-	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/server/migrator"
+	"github.com/kvorum/kvorum/internal/server/space"
+	"github.com/kvorum/kvorum/internal/server/upgrade"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/transport"
 )
 
 // This file connects the Server to package migrator, and its Config to package etcdmigrate.
 
-// ErrAfterCutover is returned, wrapped, for an operation that etcd members cannot take part in. The
-// operation had no effect.
-var ErrAfterCutover = migrator.ErrAfterCutover
-
-// Migration returns the progress of the migration from etcd. ok is false if this member never
-// belonged to an etcd cluster. It performs no authorization.
-func (s *Server) Migration() (m memberspb.Migration, ok bool) { return s.migrator.Status() }
+func (s *Server) newMigrator(from datadir.Etcd) *migrator.Migrator {
+	c := &s.cfg
+	return migrator.New(migrator.Config{
+		FS: c.FS, DataDir: c.DataDir, EtcdVersion: c.EtcdVersion, StrictAuth: c.StrictAuth,
+		RaiseClusterVersion: c.RaiseClusterVersion, HoldUpgrade: c.HoldUpgrade,
+		InitialCorruptCheck: c.Tuning.InitialCorruptCheck, ElectionTimeout: c.electionTimeout(),
+		Logger: c.Logger, PollInterval: upgrade.Interval, Hashed: s.Local.Observer.Hashed,
+		Dir: s.dir, From: from, Store: s.store, Lessor: s.Leases.Lessor,
+		MemberPromote: s.Cluster.MemberPromote, PromoteLocally: s.Cluster.Manager.Promote,
+		OpenReplica: func(listeners []net.Listener) (*replica.Member, *transport.GRPC, error) {
+			return s.openReplica(listeners, false, nil)
+		},
+	}, s.Local)
+}
 
 // PeerHandler returns the HTTP handler of the peer port. It serves etcd's peer protocol, and passes
 // all other requests to next.
@@ -34,15 +42,15 @@ func (s *Server) PeerHandler(next http.Handler) http.Handler { return s.migrator
 // followEtcd starts the member in etcd's protocol. Like openReplica, it takes ownership of the
 // store.
 func (s *Server) followEtcd() error {
-	self, _ := s.lookUp(s.id)
+	self, _ := s.Local.LookUp(s.Local.ID())
 	cfg := etcdfollow.Config{
-		Target: s.cfg.migrationTarget(), Dir: s.dir, IdentityLock: &s.identityMu,
-		ID: s.id, Cluster: s.cluster, Store: s.store, Handshake: s.handshaker,
+		Target: s.cfg.migrationTarget(), Dir: s.dir, Handshake: s.handshaker,
+		ID: s.Local.ID(), Cluster: s.Local.ClusterID(), Store: s.store.Store,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks,
-		WaitTicks: int(s.RequestTimeout() / s.cfg.TickInterval), Hold: s.cfg.HoldUpgrade,
+		WaitTicks: int(s.Local.RequestTimeout() / s.cfg.TickInterval), Hold: s.cfg.HoldUpgrade,
 		Client: etcdpeer.NewClient(s.cfg.PeerTLS, s.cfg.PeerDialer), PeerURLs: self.PeerURLs,
 		MaxRequestBytes: s.cfg.MaxRequestBytes,
-		QuotaBytes:      cmp.Or(s.cfg.Tuning.QuotaBytes, DefaultQuotaBytes),
+		QuotaBytes:      cmp.Or(s.cfg.Tuning.QuotaBytes, space.DefaultQuotaBytes),
 	}
 	if cfg.PeerURLs == nil { // a joining member has no member table yet
 		cfg.PeerURLs = s.cfg.InitialCluster[s.cfg.Name]
@@ -52,26 +60,9 @@ func (s *Server) followEtcd() error {
 	}
 	e, err := s.migrator.Follow(cfg, s.cfg.PeerListeners)
 	if err == nil {
-		s.member, s.peers, s.transport = e, e, e
+		s.Local.Engine, s.Local.Peers, s.Local.Transport = e, e, e
 	}
 	return err
-}
-
-// etcdView replaces fetchView before the cutover, when members cannot query each other.
-func (s *Server) etcdView(_ context.Context, row store.Member) (MemberView, error) {
-	m := s.migrator.MemberStatus(row)
-	if m.Runs == memberspb.RunsUnknown {
-		return MemberView{}, errors.New("the member does not respond at its peer URLs")
-	}
-	v, role := rowOf(row), replica.Follower
-	if row.IsLearner {
-		role = replica.Learner
-	} else if s.member.Leadership().Leader == row.ID {
-		role = replica.Leader
-	}
-	v.Role, v.Version = role.String(), cmp.Or(m.Version, APIVersion)
-	v.Partial, v.Runs = true, m.Runs
-	return v, nil
 }
 
 // MigrateEtcdDir migrates cfg.DataDir in place if it belongs to etcd, without a phase in which the

@@ -81,7 +81,7 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 			t.Fatal(err)
 		}
 		// This probably runs before the migration is complete, when there are no hash checkpoints.
-		if _, err := s.Hash(auth.Internal(t.Context()), &pb.HashRequest{}); err != nil {
+		if _, err := s.Maintenance.Hash(auth.Internal(t.Context()), &pb.HashRequest{}); err != nil {
 			t.Error(err)
 		}
 		<-s.Ready()
@@ -97,7 +97,7 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 			if time.Now().After(deadline) {
 				t.Fatalf("not settled: %+v, %v", id, err)
 			}
-			_, changed := s.member.LeaderChanged()
+			_, changed := s.Local.Engine.LeaderChanged()
 			select {
 			case <-changed:
 			case <-time.After(10 * time.Millisecond):

@@ -63,13 +63,13 @@ func TestR9CorruptionOnAMinority(t *testing.T) {
 func (l *live) crashFollower() (victim, other *liveMember, left map[string][]byte) {
 	t := l.t
 	all := l.three(func() vfs.FS { return vfs.NewCrashableMem() })
-	if victim, other = all[0], all[1]; victim.Measure().IsLeader {
+	if victim, other = all[0], all[1]; victim.Monitor.Meter.Measure().IsLeader {
 		victim, other = other, victim
 	}
 	for i := range corruptionKeys {
 		put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%03d", i), Value: []byte(value(i))}
 		waitFor(t, "a put", func() bool {
-			_, err := victim.Put(t.Context(), put)
+			_, err := victim.Keys.Put(t.Context(), put)
 			return err == nil
 		})
 		if i == corruptionKeys/2 {
@@ -112,7 +112,7 @@ func (m *liveMember) hasAll(t *testing.T) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	resp, err := m.Range(ctx, &pb.RangeRequest{Key: []byte("k0"), RangeEnd: []byte("l")})
+	resp, err := m.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k0"), RangeEnd: []byte("l")})
 	if err != nil {
 		return false
 	}

@@ -25,7 +25,7 @@ func TestR4NewDirectoriesAreDurable(t *testing.T) {
 		if s, err = Open(Config{DataDir: dir, FS: left}); err != nil {
 			t.Fatalf("%s: %v", dir, err)
 		}
-		resp, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("key")})
+		resp, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("key")})
 		if err != nil || len(resp.Kvs) != 1 {
 			t.Errorf("%s: the acknowledged write is gone: %v, %v", dir, resp, err)
 		}

@@ -2,22 +2,11 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/corruptcheck"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Once a member has data, the replicated member table takes precedence over the cluster flags. The
@@ -30,8 +19,8 @@ const restoreDefaultURL = "http://localhost:2380"
 // compareFlags logs differences between the flags and the member table. It returns the peer URLs to
 // announce, or nil if there is nothing to announce.
 func (s *Server) compareFlags(have *datadir.Identity) ([]string, error) {
-	table, flags := s.store.MemberTable(), s.cfg.InitialCluster
-	own, found := table.Lookup(s.id)
+	table, flags := s.Local.MemberTable(), s.cfg.InitialCluster
+	own, found := table.Lookup(s.Local.ID())
 	if found && own.Name != "" && own.Name != s.cfg.Name && !s.cfg.ForceNewCluster &&
 		slices.ContainsFunc(table.Rows, func(m store.Member) bool { return m.Name == s.cfg.Name }) {
 		s.cfg.Logger.Error("the data directory belongs to another member than --name; if disks "+
@@ -73,7 +62,7 @@ func (s *Server) compareFlags(have *datadir.Identity) ([]string, error) {
 		return nil, nil
 	case (have.PeerURLs == "" || s.cfg.PeerURLsInferred) && len(table.Rows) > 1:
 		s.cfg.Logger.Warn("peer URLs in the cluster membership differ from this member's flags; "+
-			"if peers cannot reach this member, run: kvorum member update "+s.id.String()+
+			"if peers cannot reach this member, run: kvorum member update "+s.Local.ID().String()+
 			" --peer-urls "+text, "peer-urls", own.PeerURLs, "flags", urls)
 		return nil, nil
 	}
@@ -96,73 +85,15 @@ func sameURLs(list map[string][]string, rows []store.Member) bool {
 	return true
 }
 
-// runAnnouncePeerURLs announces this member's new peer URLs to the cluster, retrying until it
-// succeeds.
+// runAnnouncePeerURLs announces this member's new peer URLs, and records that it has.
 func (s *Server) runAnnouncePeerURLs(ctx context.Context) {
 	urls := s.newPeerURLs
-	req := &pb.MemberUpdateRequest{ID: uint64(s.id), PeerURLs: urls}
-	log := s.cfg.Logger.With("peer-urls", urls)
-	log.Info("peer URLs changed since the last start; announcing them to the cluster")
-	for tries := 1; ; tries++ {
-		err := s.announcePeerURLs(ctx, req)
-		if err == nil {
-			break
-		}
-		if ctx.Err() == nil && tries == 2 { // the first attempt usually precedes the election
-			log.Warn("failed to announce the new peer URLs; retrying. If this persists, run "+
-				"against another member: kvorum member update "+s.id.String()+" --peer-urls "+
-				strings.Join(urls, ","),
-				"error", err)
-		}
-		select {
-		case <-time.After(s.cfg.electionTimeout()):
-		case <-ctx.Done():
-			return
-		}
+	if !s.Cluster.AnnouncePeerURLs(ctx, urls) {
+		return
 	}
-	err := s.updateIdentity(func(id *datadir.Identity) { id.PeerURLs = strings.Join(urls, ",") })
+	err := s.dir.Update(func(id *datadir.Identity) { id.PeerURLs = strings.Join(urls, ",") })
 	if err != nil {
-		log.Warn("failed to record the new peer URLs in the data directory", "error", err)
+		s.cfg.Logger.Warn("failed to record the new peer URLs in the data directory",
+			"peer-urls", urls, "error", err)
 	}
-}
-
-// announcePeerURLs updates this member's entry in the member table. Without a known leader, it
-// forwards the update to another member: outgoing connections work, but peers still dial the old
-// address.
-func (s *Server) announcePeerURLs(ctx context.Context, req *pb.MemberUpdateRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
-	defer cancel()
-	if s.HasLeader() {
-		_, err := s.memberManager().UpdatePeerURLs(ctx, group.MemberID(req.ID), req.PeerURLs)
-		return err
-	}
-	failed := []error{errors.New("no known leader")}
-	for _, m := range s.store.Members() {
-		if m.ID == s.id {
-			continue
-		}
-		conn, err := s.peers.Conn(m.ID)
-		if err == nil {
-			err = conn.Invoke(ctx, "/"+corruptcheck.Service+"/Moved", req, &emptypb.Empty{})
-		}
-		if err == nil {
-			return nil
-		}
-		failed = append(failed, fmt.Errorf("member %s: %w", m.ID, err))
-	}
-	return errors.Join(failed...)
-}
-
-// peerMoved updates the peer URLs of a member that changed its address and that the leader
-// therefore cannot reach.
-func (s *Server) peerMoved(
-	ctx context.Context, req *pb.MemberUpdateRequest,
-) (*emptypb.Empty, error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	if from := md.Get("kvorum-from"); len(from) != 1 || from[0] != group.MemberID(req.ID).String() {
-		return nil, status.Error(codes.PermissionDenied,
-			"a member can only announce its own peer URLs")
-	}
-	_, err := s.memberManager().UpdatePeerURLs(ctx, group.MemberID(req.ID), req.PeerURLs)
-	return &emptypb.Empty{}, err
 }

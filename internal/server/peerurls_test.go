@@ -49,7 +49,7 @@ func (l *live) move(m *liveMember, change func(*Config)) *liveMember {
 
 // knowsOf reports whether m's member table has other's configured name and peer URLs.
 func (m *liveMember) knowsOf(other *liveMember) bool {
-	row, _ := m.MemberTable().Lookup(other.ID())
+	row, _ := m.Local.MemberTable().Lookup(other.Local.ID())
 	return row.Name == other.cfg.Name &&
 		slices.Equal(row.PeerURLs, other.cfg.InitialCluster[other.cfg.Name])
 }
@@ -162,10 +162,10 @@ func TestStaleFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-a.Ready()
-	row, _ := a.MemberTable().Lookup(a.ID())
+	row, _ := a.Local.MemberTable().Lookup(a.Local.ID())
 	before := row.PeerURLs
 	row.PeerURLs = append([]string{"http://127.0.0.1:1"}, before...)
-	if _, err := a.memberManager().Change(t.Context(), membership.Change{
+	if _, err := a.Cluster.Manager.Change(t.Context(), membership.Change{
 		Set: []store.Member{row},
 	}); err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func TestForcedEtcdDirectoryAnnouncesItsURL(t *testing.T) {
 	}
 	defer s.Close()
 	waitFor(t, "the new peer URL", func() bool {
-		own, _ := s.MemberTable().Lookup(s.ID())
+		own, _ := s.Local.MemberTable().Lookup(s.Local.ID())
 		return slices.Equal(own.PeerURLs, urls)
 	})
 }
@@ -252,11 +252,11 @@ func TestPlainRestoreAnnouncesItsURL(t *testing.T) {
 		}
 		<-s.Ready()
 		waitFor(t, "the peer URL of the flags", func() bool {
-			own, _ := s.MemberTable().Lookup(s.ID())
+			own, _ := s.Local.MemberTable().Lookup(s.Local.ID())
 			return slices.Equal(own.PeerURLs, urls)
 		})
 		if !restored {
-			_, err = s.memberManager().UpdatePeerURLs(t.Context(), s.ID(),
+			_, err = s.Cluster.Manager.UpdatePeerURLs(t.Context(), s.Local.ID(),
 				[]string{restoreDefaultURL})
 		}
 		if err = errors.Join(err, s.Close()); err != nil {

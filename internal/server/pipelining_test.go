@@ -42,13 +42,14 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 			var puts sync.WaitGroup
 			for range 3 {
 				puts.Go(func() {
-					if _, err := s.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil {
+					if _, err := s.Keys.Put(t.Context(),
+						&pb.PutRequest{Key: []byte("k")}); err != nil {
 						t.Error(err)
 					}
 				})
 				time.Sleep(10 * time.Millisecond)
 			}
-			if got := s.member.Status().Queued; got != wantQueued {
+			if got := s.Local.Engine.Status().Queued; got != wantQueued {
 				t.Errorf("hold %t: %d writes are queued, want %d", hold, got, wantQueued)
 			}
 			close(resume)

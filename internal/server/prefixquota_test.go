@@ -41,11 +41,11 @@ func openReady(t *testing.T, cfg Config) *Server {
 // tenantState describes the feature level, the quotas and the latest limit changes of the key a/1.
 func tenantState(t *testing.T, s *Server, limit int64) string {
 	t.Helper()
-	quotas, err1 := s.QuotaList(t.Context(), &keyspb.QuotaListRequest{})
-	history, err2 := s.KeyHistory(t.Context(),
+	quotas, err1 := s.Keys.QuotaList(t.Context(), &keyspb.QuotaListRequest{})
+	history, err2 := s.Keys.KeyHistory(t.Context(),
 		&keyspb.HistoryRequest{Key: []byte("a/1"), Limit: limit})
 	mustSucceed(t)(nil, errors.Join(err1, err2))
-	return fmt.Sprint(s.FeatureLevel(), quotas.Quotas, history.Changes)
+	return fmt.Sprint(s.Local.FeatureLevel(), quotas.Quotas, history.Changes)
 }
 
 // TestTenantStateSurvivesUpgradesAndRestores upgrades a held member, and then compares it with the
@@ -61,20 +61,20 @@ func TestTenantStateSurvivesUpgradesAndRestores(t *testing.T) {
 	cfg.Archive, cfg.HoldUpgrade = &archive.Config{Store: to, Interval: time.Millisecond}, true
 	s := openReady(t, cfg)
 	for _, key := range []string{"a/1", "a/2"} {
-		check(s.Put(ctx, &pb.PutRequest{Key: []byte(key)}))
+		check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte(key)}))
 	}
 	set := &keyspb.QuotaSetRequest{Prefix: []byte("a/"), MaxKeys: 2}
-	if _, err := s.QuotaSet(ctx, set); !errors.Is(err, ErrFeatureLevel) {
+	if _, err := s.Keys.QuotaSet(ctx, set); !errors.Is(err, store.ErrFeatureLevel) {
 		t.Fatalf("with --hold-upgrade: %v", err)
 	}
-	check(nil, errors.Join(s.archiver.Wait(ctx, s.member.Status().Applied), s.Close()))
+	check(nil, errors.Join(s.Archiver.Wait(ctx, s.Local.Engine.Status().Applied), s.Close()))
 
 	cfg.HoldUpgrade = false
 	s = openReady(t, cfg)
-	s.raiseFeatureLevel(ctx)
-	check(s.QuotaSet(ctx, set))
-	check(s.Put(ctx, &pb.PutRequest{Key: []byte("a/1")}))
-	check(nil, s.archiver.Wait(ctx, s.member.Status().Applied))
+	s.upgrade.RaiseFeatureLevel(ctx)
+	check(s.Keys.QuotaSet(ctx, set))
+	check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("a/1")}))
+	check(nil, s.Archiver.Wait(ctx, s.Local.Engine.Status().Applied))
 	if got := tenantState(t, s, 0); strings.Count(got, "10.0.0.7:5123") != 1 ||
 		!strings.Contains(got, `"shop"`) {
 		t.Fatalf("want one of two changes to be attributed: %s", got)
@@ -105,9 +105,9 @@ func TestTenantStateSurvivesUpgradesAndRestores(t *testing.T) {
 		if got, want := tenantState(t, restored, 0), tenantState(t, s, c.changes); got != want {
 			t.Errorf("%s: got %s, want %s", c.name, got, want)
 		}
-		_, err := restored.Put(ctx, &pb.PutRequest{Key: []byte("a/3")})
-		if !errors.Is(err, store.ErrQuotaExceeded) || len(restored.ActiveAlarms()) > 0 {
-			t.Errorf("%s: %v, alarms %v", c.name, err, restored.ActiveAlarms())
+		_, err := restored.Keys.Put(ctx, &pb.PutRequest{Key: []byte("a/3")})
+		if !errors.Is(err, store.ErrQuotaExceeded) || len(restored.Local.ActiveAlarms()) > 0 {
+			t.Errorf("%s: %v, alarms %v", c.name, err, restored.Local.ActiveAlarms())
 		}
 	}
 }
@@ -118,29 +118,29 @@ func TestUsersSeeOnlyReadableQuotas(t *testing.T) {
 	cfg.Tuning.BcryptCost = 4
 	s := openReady(t, cfg)
 	for _, name := range []string{"root", "ada"} {
-		check(s.UserAdd(ctx, &pb.AuthUserAddRequest{Name: name, Password: name}))
-		check(s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: name}))
-		check(s.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: name, Role: name}))
+		check(s.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{Name: name, Password: name}))
+		check(s.Accounts.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: name}))
+		check(s.Accounts.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: name, Role: name}))
 	}
-	check(s.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
+	check(s.Accounts.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
 		Name: "ada", Perm: &authpb.Permission{
 			PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte("a0"),
 		},
 	}))
 	for _, prefix := range []string{"", "a", "a/", "a/b/", "b/"} {
-		check(s.QuotaSet(ctx, &keyspb.QuotaSetRequest{Prefix: []byte(prefix), MaxKeys: 9}))
+		check(s.Keys.QuotaSet(ctx, &keyspb.QuotaSetRequest{Prefix: []byte(prefix), MaxKeys: 9}))
 	}
-	check(s.AuthEnable(ctx, &pb.AuthEnableRequest{}))
+	check(s.Accounts.AuthEnable(ctx, &pb.AuthEnableRequest{}))
 	for user, want := range map[string]string{"ada": "a/,a/b/,", "root": ",a,a/,a/b/,b/,"} {
 		ctx := auth.WithCaller(ctx, auth.Caller{User: user, Password: user, HasPassword: true})
-		list, err := s.QuotaList(ctx, &keyspb.QuotaListRequest{})
+		list, err := s.Keys.QuotaList(ctx, &keyspb.QuotaListRequest{})
 		check(nil, err)
 		got := ""
 		for _, q := range list.Quotas {
 			got += string(q.Prefix) + ","
 		}
-		check(s.Put(ctx, &pb.PutRequest{Key: []byte("a/1")}))
-		history, err := s.KeyHistory(ctx, &keyspb.HistoryRequest{Key: []byte("a/1")})
+		check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("a/1")}))
+		history, err := s.Keys.KeyHistory(ctx, &keyspb.HistoryRequest{Key: []byte("a/1")})
 		check(nil, err)
 		if by := history.Changes[0].Attribution.GetUser(); got != want || by != user {
 			t.Errorf("%s sees the quotas %q, want %q; the put is attributed to %q", user, got,

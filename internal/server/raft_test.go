@@ -39,8 +39,8 @@ func TestLastEntries(t *testing.T) {
 		{group.Index(last) - 2, 50, 1 << 20, 3},
 		{1, 50, 1 << 20, int(last)},
 	} {
-		s.member = logMember{fake, c.first}
-		entries, err := s.LastEntries(t.Context(), c.most, c.bytes)
+		s.Local.Engine = logMember{fake, c.first}
+		entries, err := s.Maintenance.LastEntries(t.Context(), c.most, c.bytes)
 		if err != nil || len(entries) != c.want || entries[0].GetIndex() != last {
 			t.Errorf("%+v: %v, %v", c, entries, err)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
 	"github.com/kvorum/kvorum/replica"
@@ -104,7 +105,7 @@ func (c *trial) write(m *liveMember, n int) error {
 			Key: []byte(key), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{},
 		}}
 	}
-	_, err := m.Txn(ctx, req)
+	_, err := m.Keys.Txn(ctx, req)
 	if err == nil {
 		c.values[key] = string(value)
 	} else if errors.Is(err, replica.ErrUnknown) {
@@ -117,7 +118,7 @@ func (c *trial) read(m *liveMember, n int) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
 	key := fmt.Sprint("key", n)
-	resp, err := m.Range(ctx, &pb.RangeRequest{Key: []byte(key)})
+	resp, err := m.Keys.Range(ctx, &pb.RangeRequest{Key: []byte(key)})
 	if err == nil && len(resp.Kvs) == 0 {
 		c.t.Fatalf("key %s is lost", key)
 	} else if err == nil {
@@ -189,11 +190,11 @@ func (c *trial) awaitHealth() {
 			if err := m.Err(); err != nil {
 				c.t.Fatalf("%s has stopped: %v", m.cfg.Name, err)
 			}
-			if m.cfg.Autopilot && m.integrity.Scrubbed().Before(began) {
+			if m.cfg.Autopilot && m.Integrity.Scrubbed().Before(began) {
 				return false
 			}
 		}
-		return c.members[0].Health(c.t.Context()).Findings.Healthy()
+		return c.members[0].Monitor.Health(c.t.Context()).Findings.Healthy()
 	})
 }
 
@@ -264,8 +265,8 @@ func TestR80TwoMembersVoteWithoutDatabases(t *testing.T) {
 	running = c.reopen(running) // empties its caches
 	c.members[1] = running
 	c.awaitHealth()
-	mustSucceed(t)(nil, running.member.TransferLeadership(t.Context(), running.id))
-	stream := running.NewWatch(t.Context())
+	mustSucceed(t)(nil, running.Local.Engine.TransferLeadership(t.Context(), running.Local.ID()))
+	stream := running.Watches.NewWatch(t.Context())
 	defer stream.Close()
 	stream.Create(watch.Spec{Key: []byte("unchanged")})
 
@@ -279,25 +280,27 @@ func TestR80TwoMembersVoteWithoutDatabases(t *testing.T) {
 	})
 	next(t, stream, func(r *watch.Response) bool { return errors.Is(r.Reason, store.ErrDamaged) })
 	waitFor(t, "the transfer", func() bool {
-		return intact.member.Leadership().Leader == intact.id
+		return intact.Local.Engine.Leadership().Leader == intact.Local.ID()
 	})
 
 	mustSucceed(t)(nil, intact.Close()) // only the votes of the other two can elect it again
 	c.members[0] = c.reopen(intact)
 	waitFor(t, "a write", func() bool { return c.write(c.members[0], 1) == nil })
 	for _, m := range c.members[1:] {
-		for _, err := range []error{c.read(m, 1), c.write(m, 1), m.Healthy(t.Context(), false)} {
+		for _, err := range []error{c.read(m, 1), c.write(m, 1),
+			m.Local.Healthy(t.Context(), false)} {
 			if !errors.Is(err, store.ErrDamaged) || errors.Is(err, replica.ErrUnknown) {
 				t.Errorf("%s returned %v", m.cfg.Name, err)
 			}
 		}
-		if o := m.integrity.Observe(); len(o) != 1 || o[0].Code != health.DatabaseUnreadable ||
-			m.Healthy(t.Context(), true) != nil {
+		if o := m.Integrity.Observe(); len(o) != 1 || o[0].Code != health.DatabaseUnreadable ||
+			m.Local.Healthy(t.Context(), true) != nil {
 			t.Errorf("%s reports %v, or fails its liveness probe", m.cfg.Name, o)
 		}
-		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(RepairKey, m.id.String()))
+		ctx := metadata.NewIncomingContext(t.Context(),
+			metadata.Pairs(maintenance.RepairKey, m.Local.ID().String()))
 		waitFor(t, "the repair", func() bool {
-			_, err := c.members[0].Defragment(ctx, nil)
+			_, err := c.members[0].Maintenance.Defragment(ctx, nil)
 			return err == nil
 		})
 	}

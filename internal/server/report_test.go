@@ -7,12 +7,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 )
 
 // TestCollectReports checks that a member without a valid report is listed with an error.
 func TestCollectReports(t *testing.T) {
 	s := newViewServer(t)
-	s.ServeReport("echo", func(query []byte) (any, error) { return string(query), nil })
+	s.Reports.ServeReport("echo", func(query []byte) (any, error) { return string(query), nil })
 	for _, c := range []struct {
 		data string
 		err  error
@@ -20,14 +22,15 @@ func TestCollectReports(t *testing.T) {
 	}{
 		{data: "1", want: "1"},
 		{data: "{", want: "the member's report is not valid JSON"},
-		{err: status.Error(codes.Unimplemented, "an older release"), want: ErrNoReport.Error()},
+		{err: status.Error(codes.Unimplemented, "an older release"),
+			want: peerrpc.ErrNoReport.Error()},
 		{err: errors.New("down"), want: "failed to reach the member: down"},
 	} {
-		s.peers = fakePeers{answer: func(_ string, reply any) error {
+		s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
 			reply.(*wrapperspb.BytesValue).Value = []byte(c.data)
 			return c.err
 		}}
-		all := s.CollectReports(t.Context(), "echo", []byte("a?b"))
+		all := s.Reports.CollectReports(t.Context(), "echo", []byte("a?b"))
 		if len(all) != 2 || string(all[0].Data) != `"a?b"` {
 			t.Fatalf("got %+v", all)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -31,7 +32,7 @@ func TestBegin(t *testing.T) {
 	<-s.Ready()
 	k, v := []byte("k"), []byte("v")
 	put := &pb.PutRequest{Key: k, Value: v}
-	var all []PendingRequest
+	var all []request.Pending
 	for _, req := range []proto.Message{
 		put, &pb.PutRequest{Key: k, Value: v, PrevKv: true}, &pb.DeleteRangeRequest{Key: k},
 		&pb.TxnRequest{
@@ -45,7 +46,7 @@ func TestBegin(t *testing.T) {
 		}
 		all = append(all, begun)
 	}
-	finish := func(b PendingRequest) (proto.Message, error) {
+	finish := func(b request.Pending) (proto.Message, error) {
 		<-b.Done()
 		return b.Finish(nil)
 	}
@@ -70,7 +71,7 @@ func TestBegin(t *testing.T) {
 	keepAlive := func(id int64) (proto.Message, error) {
 		for {
 			kept, err := finish(begin(s, &pb.LeaseKeepAliveRequest{ID: id}))
-			if !errors.Is(err, ErrSlow) {
+			if !errors.Is(err, request.ErrSlow) {
 				return kept, err
 			}
 		}
@@ -118,10 +119,10 @@ func TestBegin(t *testing.T) {
 		},
 	} {
 		slow := begin(s, c.req)
-		if resp, err := finish(slow); !errors.Is(err, ErrSlow) {
+		if resp, err := finish(slow); !errors.Is(err, request.ErrSlow) {
 			t.Errorf("%s: %v, %v", name, resp, err)
 		}
-		if resp, err := s.Wait(t.Context(), slow); err != nil || !c.want(resp) {
+		if resp, err := s.Requests.Wait(t.Context(), slow); err != nil || !c.want(resp) {
 			t.Errorf("%s: %v, %v", name, resp, err)
 		}
 	}
@@ -131,21 +132,23 @@ func TestBegin(t *testing.T) {
 	}{
 		"no key": {&pb.PutRequest{}, store.ErrEmptyKey},
 		"too large": {
-			&pb.PutRequest{Key: k, Value: make([]byte, s.MaxRequestBytes()+1)}, ErrRequestTooLarge,
+			&pb.PutRequest{Key: k, Value: make([]byte, s.Local.MaxRequestBytes()+1)},
+			request.ErrRequestTooLarge,
 		},
 		"a compaction": {&pb.CompactionRequest{Revision: 99}, store.ErrFutureRev},
 		"too many operations": {
-			&pb.TxnRequest{Success: make([]*pb.RequestOp, s.cfg.MaxTxnOps+1)}, ErrTooManyOps,
+			&pb.TxnRequest{Success: make([]*pb.RequestOp, s.cfg.MaxTxnOps+1)},
+			request.ErrTooManyOps,
 		},
 	} {
 		if _, err := finish(begin(s, c.req)); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	if s.Begin(auth.Caller{}, new(pb.PutRequest), []byte{0xff}) != nil {
+	if s.Requests.Begin(auth.Caller{}, new(pb.PutRequest), []byte{0xff}) != nil {
 		t.Error("Begin accepted a malformed request")
 	}
-	if s.Begin(auth.Caller{}, &pb.WatchRequest{}, nil) != nil {
+	if s.Requests.Begin(auth.Caller{}, &pb.WatchRequest{}, nil) != nil {
 		t.Error("Begin accepted a watch")
 	}
 	reading := begin(s, &pb.RangeRequest{Key: k})
@@ -165,10 +168,7 @@ func TestBegin(t *testing.T) {
 func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 	s, m := newTestServer(t)
 	s.cfg.Tuning.BcryptCost = 4
-	if err := s.openAuthorizer(); err != nil {
-		t.Fatal(err)
-	}
-	s.store.ObserveTokens(s.authorizer.Tokens())
+	s.reconfigure(t, m, testMember)
 	ctx := auth.Internal(t.Context())
 	for _, req := range []*pb.InternalRaftRequest{
 		{AuthUserAdd: &pb.AuthUserAddRequest{
@@ -188,12 +188,12 @@ func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 		}},
 		{AuthEnable: &pb.AuthEnableRequest{}},
 	} {
-		if err := s.propose(ctx, req); err != nil {
+		if err := s.Requests.ProposeAsCaller(ctx, req); err != nil {
 			t.Fatal(err)
 		}
 	}
 	const token = "abcdefghijklmnop.1"
-	s.authorizer.Tokens().Apply([]auth.TokenChange{{Token: token, User: "somebody"}})
+	s.Auth.Tokens().Apply([]auth.TokenChange{{Token: token, User: "somebody"}})
 	m.proposed, m.reads = 0, 0
 	return s, m, auth.Caller{Token: token, HasToken: true}
 }
@@ -207,7 +207,7 @@ func TestBeginWithUsers(t *testing.T) {
 		&pb.PutRequest{Key: k, Value: k}, &pb.RangeRequest{Key: k},
 		&pb.DeleteRangeRequest{Key: k}, &pb.LeaseGrantRequest{TTL: 100},
 	} {
-		b := s.Begin(somebody, req, nil)
+		b := s.Requests.Begin(somebody, req, nil)
 		<-b.Done()
 		if _, err := b.Finish(nil); err != nil {
 			t.Errorf("%T: %v", req, err)
@@ -228,17 +228,18 @@ func TestBeginWithUsers(t *testing.T) {
 		},
 	} {
 		m.proposed, m.reads = 0, 0
-		b := s.Begin(c.who, &pb.PutRequest{Key: []byte(c.key)}, nil)
-		if _, err := b.Finish(nil); !errors.Is(err, ErrSlow) || m.reads != 0 {
+		b := s.Requests.Begin(c.who, &pb.PutRequest{Key: []byte(c.key)}, nil)
+		if _, err := b.Finish(nil); !errors.Is(err, request.ErrSlow) || m.reads != 0 {
 			t.Errorf("%s: %v after %d reads", name, err, m.reads)
 		}
-		if _, err := s.Wait(t.Context(), b); !errors.Is(err, c.want) || m.proposed != c.proposed ||
+		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) ||
+			m.proposed != c.proposed ||
 			m.reads != c.reads {
 			t.Errorf("%s: %v, want %v; %d proposals, %d reads", name, err, c.want, m.proposed,
 				m.reads)
 		}
-		get := s.Begin(c.who, &pb.RangeRequest{Key: []byte(c.key)}, nil)
-		if _, err := s.Wait(t.Context(), get); !errors.Is(err, c.want) {
+		get := s.Requests.Begin(c.who, &pb.RangeRequest{Key: []byte(c.key)}, nil)
+		if _, err := s.Requests.Wait(t.Context(), get); !errors.Is(err, c.want) {
 			t.Errorf("%s reads: %v, want %v", name, err, c.want)
 		}
 	}
@@ -264,16 +265,16 @@ func TestR26UsersChangeUnderAWrite(t *testing.T) {
 	} {
 		s, m, somebody := withUsers(t)
 		m.first = func() {
-			if err := s.propose(auth.Internal(t.Context()), c.change); err != nil {
+			if err := s.Requests.ProposeAsCaller(auth.Internal(t.Context()), c.change); err != nil {
 				t.Error(err)
 			}
 		}
-		b := s.Begin(somebody, &pb.PutRequest{Key: []byte("k")}, nil)
+		b := s.Requests.Begin(somebody, &pb.PutRequest{Key: []byte("k")}, nil)
 		<-b.Done()
-		if _, err := b.Finish(nil); !errors.Is(err, ErrSlow) || s.store.Keys() != 0 {
+		if _, err := b.Finish(nil); !errors.Is(err, request.ErrSlow) || s.store.Keys() != 0 {
 			t.Errorf("%s: %v, and there are %d keys", name, err, s.store.Keys())
 		}
-		if _, err := s.Wait(t.Context(), b); !errors.Is(err, c.want) {
+		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if written := s.store.Keys() == 1; written != (c.want == nil) {
@@ -301,12 +302,12 @@ func TestAbandonWrite(t *testing.T) {
 }
 
 // begin starts a request from its wire encoding, as the gRPC server does.
-func begin(s *Server, req proto.Message) PendingRequest {
+func begin(s *Server, req proto.Message) request.Pending {
 	sent, err := proto.Marshal(req)
 	if err != nil {
 		return nil
 	}
-	return s.Begin(auth.Caller{}, req.ProtoReflect().New().Interface(), sent)
+	return s.Requests.Begin(auth.Caller{}, req.ProtoReflect().New().Interface(), sent)
 }
 
 // TestRequestsFitMessages checks that a request size limit too large to replicate is rejected, and

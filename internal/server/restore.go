@@ -2,9 +2,7 @@ package server
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // RestoreTarget returns the member of a new cluster that cfg describes.
@@ -35,24 +33,5 @@ func (c Config) RestoreOptions() store.Options {
 // neither an archive nor a witness, because the flags are likely those of the original.
 func (s *Server) Rehearsal() bool {
 	l := s.cfg.Logical
-	return s.store.MemberTable().IsRehearsal() || l != nil && l.Rehearsal != nil && l.Rehearsal()
-}
-
-// FormerArchive returns the archive that this member had before its last restart, if it now runs
-// without one, and otherwise "".
-func (s *Server) FormerArchive() string { return s.formerArchive }
-
-// mayContinueArchive reports whether this cluster may continue the archive of another cluster;
-// newest is the latest point in that archive. That is allowed only if this cluster was restored
-// from a backup, not if it started empty or was migrated from etcd.
-func (s *Server) mayContinueArchive(newest archive.Mark) bool {
-	have, err := s.dir.Read()
-	if err != nil || have.Etcd != (datadir.Etcd{}) {
-		return false
-	}
-	if began, known := parseInitialState(have.InitialState); known {
-		return began.describe() != "empty"
-	}
-	// This member joined later. Detect a restore by its revision bump.
-	return s.store.Revision() > int64(newest.Label)+restore.RevisionBump/2
+	return s.Local.MemberTable().IsRehearsal() || l != nil && l.Rehearsal != nil && l.Rehearsal()
 }

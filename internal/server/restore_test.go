@@ -7,11 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
-	"github.com/kvorum/kvorum/replica/transport"
 )
 
 type archiveResult struct {
@@ -67,13 +65,5 @@ func TestInterruptedImport(t *testing.T) {
 		if keys := openReady(t, cfg).store.Keys(); keys != 1 {
 			t.Errorf("%s: %d keys after the second import", existing, keys)
 		}
-	}
-}
-
-func TestRehearsalStopsNoRealMember(t *testing.T) {
-	table := store.MemberTable{ConfigIndex: 1, Lineage: store.RehearsalLineage}
-	err := new(handshaker).checkLineage(table, transport.Greeting{Knows: 1})
-	if err == nil || errors.Is(err, transport.ErrLeftBehind) {
-		t.Errorf("got %v, want a rejection that does not stop the peer", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica"
@@ -29,10 +30,10 @@ type savedSnapshot struct {
 func snapshotOf(t *testing.T, s *Server) savedSnapshot {
 	t.Helper()
 	var file []byte
-	err := s.Snapshot(t.Context(), func(r *pb.SnapshotResponse) error {
+	err := s.Snapshots.Snapshot(t.Context(), func(r *pb.SnapshotResponse) error {
 		file = append(file, r.Blob...)
-		if r.Version != storageVersion {
-			return fmt.Errorf("chunk has version %q, want %q", r.Version, storageVersion)
+		if r.Version != local.StorageVersion {
+			return fmt.Errorf("chunk has version %q, want %q", r.Version, local.StorageVersion)
 		}
 		return nil
 	})
@@ -102,7 +103,8 @@ func TestSnapshotEndsWithItsContext(t *testing.T) {
 	s.mustPut(t, "a", "b")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.Snapshot(ctx, func(*pb.SnapshotResponse) error { return nil }); !errors.Is(err,
+	if err := s.Snapshots.Snapshot(ctx,
+		func(*pb.SnapshotResponse) error { return nil }); !errors.Is(err,
 		context.Canceled) {
 		t.Errorf("got %v", err)
 	}
@@ -120,7 +122,7 @@ func TestImportedDirectoryIsServed(t *testing.T) {
 	for i := range 30 {
 		s.mustPut(t, fmt.Sprint("key", i%9), fmt.Sprint("value", i))
 	}
-	if _, err := s.Compact(t.Context(), &pb.CompactionRequest{Revision: 12}); err != nil {
+	if _, err := s.Keys.Compact(t.Context(), &pb.CompactionRequest{Revision: 12}); err != nil {
 		t.Fatal(err)
 	}
 	snap := snapshotOf(t, s)
@@ -142,14 +144,14 @@ func TestImportedDirectoryIsServed(t *testing.T) {
 			req := &pb.RangeRequest{
 				Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev, Serializable: true,
 			}
-			got, err1 := member.Range(t.Context(), req)
-			want, err2 := s.Range(t.Context(), req)
+			got, err1 := member.Keys.Range(t.Context(), req)
+			want, err2 := s.Keys.Range(t.Context(), req)
 			if err1 != nil || err2 != nil || fmt.Sprint(got.Kvs) != fmt.Sprint(want.Kvs) ||
 				got.Header.Revision != want.Header.Revision {
 				t.Errorf("at %d: %v, %v; want %v, %v", rev, got, err1, want, err2)
 			}
 		}
-		if _, err := member.Range(t.Context(), &pb.RangeRequest{
+		if _, err := member.Keys.Range(t.Context(), &pb.RangeRequest{
 			Key: []byte("key1"), Revision: 11, Serializable: true,
 		}); !errors.Is(err, store.ErrCompacted) {
 			t.Errorf("at 11: %v", err)
@@ -254,18 +256,18 @@ func TestImportRequiresDiskSpace(t *testing.T) {
 func TestANewMemberServesNoEmptySnapshot(t *testing.T) {
 	s, _ := newTestServer(t)
 	opts := store.Options{FS: vfs.NewMem(), Dir: "state"}
-	err := store.Create(opts, group.Position{}, s.Members()) // as when a member joins
+	err := store.Create(opts, group.Position{}, s.Local.Members()) // as when a member joins
 	if err == nil {
-		s.store, err = store.Open(opts)
+		s.store.Store, err = store.Open(opts)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.store.Close()
-	err = s.Snapshot(t.Context(), func(*pb.SnapshotResponse) error {
+	err = s.Snapshots.Snapshot(t.Context(), func(*pb.SnapshotResponse) error {
 		return errors.New("data was sent")
 	})
-	if !errors.Is(err, ErrJoining) {
-		t.Errorf("got %v, want %v", err, ErrJoining)
+	if !errors.Is(err, local.ErrJoining) {
+		t.Errorf("got %v, want %v", err, local.ErrJoining)
 	}
 }

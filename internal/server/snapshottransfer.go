@@ -1,13 +1,11 @@
 package server
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/snapshotrate"
-	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
 
@@ -29,32 +27,42 @@ const (
 // snapshotPacer limits the bandwidth of outgoing snapshots.
 type snapshotPacer struct {
 	snapshotrate.Controller
+	fixed    int64 // Tuning.SnapshotSendRate
+	logBytes int64 // size of the Raft log that is retained for lagging members
+	store    interface{ SnapshotBytes() int64 }
+	rates    func() monitor.RateView
+
 	sizeBytes atomic.Int64 // estimated when the latest transfer started
 }
 
-// estimateSnapshot returns the size of a snapshot that starts now.
-func (s *Server) estimateSnapshot() int64 {
-	size := s.store.SnapshotBytes()
-	s.sendRate.sizeBytes.Store(size)
+// estimate returns the size of a snapshot that starts now.
+func (p *snapshotPacer) estimate() int64 {
+	size := p.store.SnapshotBytes()
+	p.sizeBytes.Store(size)
 	return size
 }
 
-// snapshotRate returns the total bandwidth, in bytes per second, for the given number of concurrent
+// rate returns the total bandwidth, in bytes per second, for the given number of concurrent
 // snapshot transfers.
-func (s *Server) snapshotRate(states int) int64 {
-	if fixed := s.cfg.Tuning.SnapshotSendRate; fixed != 0 {
-		return fixed
+func (p *snapshotPacer) rate(states int) int64 {
+	if p.fixed != 0 {
+		return p.fixed
 	}
-	size := s.sendRate.sizeBytes.Load()
-	minRate := minSnapshotRate(s.rates.now(), int64(states)*size,
-		max(size, cmp.Or(s.cfg.Limits.LogCatchUpBytes, replica.DefaultLogCatchUpBytes)))
-	return s.sendRate.Rate(time.Now(), transport.SnapshotChunkBytes, minRate)
+	size := p.sizeBytes.Load()
+	minRate := minSnapshotRate(p.rates(), int64(states)*size, max(size, p.logBytes))
+	return p.Rate(time.Now(), transport.SnapshotChunkBytes, minRate)
+}
+
+// beginTransfer implements integrity.Member.SnapshotPacer.
+func (p *snapshotPacer) beginTransfer() func() int64 {
+	p.estimate()
+	return func() int64 { return p.rate(1) }
 }
 
 // minSnapshotRate returns a rate at which stateBytes arrive before new writes fill half of the
 // retained Raft log (logBytes). At a lower rate the receivers could need one snapshot after another
 // and never catch up.
-func minSnapshotRate(now RateView, stateBytes, logBytes int64) int64 {
+func minSnapshotRate(now monitor.RateView, stateBytes, logBytes int64) int64 {
 	rate := max(slowSnapshotRate, stateBytes/int64(maxSnapshotSendTime/time.Second),
 		int64(float64(stateBytes)*now.PutBytes/(float64(logBytes)/2)))
 	if stateBytes <= fastSnapshotRate || max(now.Applied, now.Puts+now.Deletes+
@@ -62,19 +70,4 @@ func minSnapshotRate(now RateView, stateBytes, logBytes int64) int64 {
 		return max(rate, fastSnapshotRate)
 	}
 	return rate
-}
-
-// snapshotTransfers returns the progress of the snapshots that this member is sending.
-func (s *Server) snapshotTransfers() (all []memberspb.SnapshotTransfer) {
-	for _, p := range s.PeerStatuses() {
-		if remaining, ok := p.Snapshot.Remaining(); ok {
-			all = append(all, memberspb.SnapshotTransfer{
-				To: p.ID.String(), SentBytes: p.Snapshot.SentBytes,
-				TotalBytes: p.Snapshot.TotalBytes, BytesPerSecond: p.Snapshot.BytesPerSecond,
-				RemainingSeconds: remaining.Seconds(),
-				IdleSeconds:      time.Since(p.Snapshot.SentAt).Seconds(),
-			})
-		}
-	}
-	return all
 }

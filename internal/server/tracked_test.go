@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -26,12 +27,12 @@ var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000
 // TestThrottledClientKeepsEssentials exhausts a rate limit with one large write, which takes a
 // minute to pay for.
 func TestThrottledClientKeepsEssentials(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, fake := newTestServer(t)
 	s.cfg.Fairness.DefaultLimit = 1
-	s.admission = newAdmission(s)
+	s.reconfigure(t, fake, testMember)
 	ctx := auth.WithCaller(t.Context(), remoteCaller)
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
-	if _, err := s.Put(ctx, put); err != nil {
+	if _, err := s.Keys.Put(ctx, put); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -44,8 +45,8 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 		{&pb.LeaseKeepAliveRequest{ID: 1}, false},
 		{&pb.CompactionRequest{Revision: 1}, false},
 	} {
-		r := s.Begin(remoteCaller, c.req, nil)
-		if queued := s.admission.Stats().Queued == 1; queued != c.queued {
+		r := s.Requests.Begin(remoteCaller, c.req, nil)
+		if queued := s.Admission.Stats().Queued == 1; queued != c.queued {
 			t.Errorf("%T: queued is %t", c.req, queued)
 		}
 		if c.queued {
@@ -57,9 +58,9 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 			}
 		}
 	}
-	if _, err := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}); err != nil ||
-		s.Revision() != 2 {
-		t.Errorf("administration: %v, revision %d", err, s.Revision())
+	if _, err := s.Accounts.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}); err != nil ||
+		s.Local.Revision() != 2 {
+		t.Errorf("administration: %v, revision %d", err, s.Local.Revision())
 	}
 }
 
@@ -68,42 +69,38 @@ type fullDisk struct{}
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
 func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, fake := newTestServer(t)
 	s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: true, ReadPrefixes: []string{"a"}}
 	synctest.Test(t, func(t *testing.T) {
 		ctx := auth.WithCaller(t.Context(), remoteCaller)
-		if err := s.openAudit(); err != nil {
-			t.Fatal(err)
-		}
+		s.reconfigure(t, fake, testMember)
 		synctest.Wait()
-		defer s.audit.Close()
-		_, put := s.Put(ctx, &pb.PutRequest{Key: []byte("k")})
-		_, read := s.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
-		_, role := s.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})
-		_, member := s.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 9})
+		defer s.Auth.Audit.Close()
+		_, put := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		_, read := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+		_, role := s.Accounts.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})
+		_, member := s.Cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 9})
 		for i, err := range []error{put, read, role, member} {
 			if !errors.Is(err, audit.ErrUnavailable) {
 				t.Errorf("request %d: %v", i, err)
 			}
 		}
-		_, err := s.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
-		if err != nil || s.Revision() != 1 {
-			t.Errorf("a read that is not audited: %v, revision %d", err, s.Revision())
+		_, err := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+		if err != nil || s.Local.Revision() != 1 {
+			t.Errorf("a read that is not audited: %v, revision %d", err, s.Local.Revision())
 		}
 	})
 }
 
 func TestStatusReportsFailingAuditLog(t *testing.T) {
 	for _, reject := range []bool{false, true} {
-		s, _ := newTestServer(t)
+		s, fake := newTestServer(t)
 		s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: reject}
 		synctest.Test(t, func(t *testing.T) {
-			if err := s.openAudit(); err != nil {
-				t.Fatal(err)
-			}
+			s.reconfigure(t, fake, testMember)
 			synctest.Wait()
-			defer s.audit.Close()
-			resp, err := s.Status(t.Context(), nil)
+			defer s.Auth.Audit.Close()
+			resp, err := s.Monitor.Status(t.Context(), nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -119,7 +116,7 @@ func TestStatusReportsFailingAuditLog(t *testing.T) {
 
 func TestRateLimitOfUnknownUserIsLogged(t *testing.T) {
 	s, _ := newTestServer(t)
-	if _, err := s.UserAdd(t.Context(), &pb.AuthUserAddRequest{
+	if _, err := s.Accounts.UserAdd(t.Context(), &pb.AuthUserAddRequest{
 		Name: "batch", Options: &authpb.UserAddOptions{NoPassword: true},
 	}); err != nil {
 		t.Fatal(err)
@@ -135,13 +132,13 @@ func TestRateLimitOfUnknownUserIsLogged(t *testing.T) {
 
 func TestAuditOutcomes(t *testing.T) {
 	for err, want := range map[error]audit.Outcome{
-		ErrResponseOmitted:       audit.OK,
-		auth.ErrPermissionDenied: audit.Denied,
-		admission.ErrThrottled:   audit.Failed,
+		request.ErrResponseOmitted:                                 audit.OK,
+		auth.ErrPermissionDenied:                                   audit.Denied,
+		admission.ErrThrottled:                                     audit.Failed,
 		fmt.Errorf("%w: %w", replica.ErrNotSent, context.Canceled): audit.Failed,
 		fmt.Errorf("%w: %w", replica.ErrUnknown, context.Canceled): audit.Unknown,
 	} {
-		if got := (internals{}).Outcome(audit.Write, err); got != want {
+		if got := (auditedMember{}).Outcome(audit.Write, err); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)
 		}
 	}

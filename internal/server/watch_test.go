@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -37,7 +38,8 @@ func (m *changing) lead(id group.MemberID) {
 func TestAwaitLeaderless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &changing{fakeMember: fakeMember{leader: 1}, next: make(chan struct{})}
-		s := &Server{cfg: Config{}.withDefaults(), member: m}
+		s := local.New(local.Config{ElectionTimeout: time.Second})
+		s.Engine = m
 		began := time.Now()
 		ended := make(chan error, 1)
 		ctx, cancel := context.WithCancelCause(t.Context())

@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
@@ -41,9 +42,9 @@ func (l *live) bootstrap(configure ...func(*Config)) (all []*liveMember) {
 func (m *liveMember) stopGracefully(t *testing.T) {
 	t.Helper()
 	waitFor(t, "another member is the leader", func() bool {
-		err := m.HandOver(t.Context())
-		leader := m.member.Leadership().Leader
-		return err == nil && leader != 0 && leader != m.ID()
+		err := m.Cluster.HandOver(t.Context())
+		leader := m.Local.Engine.Leadership().Leader
+		return err == nil && leader != 0 && leader != m.Local.ID()
 	})
 	_ = m.Close()
 }
@@ -78,9 +79,9 @@ func awaitWitness(t *testing.T, want string, members ...*liveMember) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, m := range members {
-		for !strings.Contains(fmt.Sprintf("%+v", m.witness.View()), want) {
+		for !strings.Contains(fmt.Sprintf("%+v", m.Witness.View()), want) {
 			if !retry.For(ctx, 10*time.Millisecond) {
-				t.Fatalf("%s reports %+v, want %q", m.cfg.Name, m.witness.View(), want)
+				t.Fatalf("%s reports %+v, want %q", m.cfg.Name, m.Witness.View(), want)
 			}
 		}
 	}
@@ -92,7 +93,7 @@ func (m *liveMember) changeWitness(
 	t *testing.T, action memberspb.WitnessChangeRequest_Action, location, rejection string,
 ) {
 	t.Helper()
-	_, err := m.ChangeWitness(t.Context(),
+	_, err := m.Cluster.ChangeWitness(t.Context(),
 		&memberspb.WitnessChangeRequest{Action: action, Location: location})
 	if rejection == "" && err != nil || rejection != "" &&
 		(!errors.Is(err, witnessctl.ErrRejected) || !strings.Contains(err.Error(), rejection)) {
@@ -107,18 +108,18 @@ func TestWitnessSurvivesEitherMember(t *testing.T) {
 	all := l.bootstrap(withWitness(witnessDir(t)), withWitness(""))
 	a, b := all[0], all[1]
 	awaitWitness(t, witnessAtRest, a, b)
-	list, err := b.MemberList(t.Context(), &pb.MemberListRequest{})
+	list, err := b.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 	if err != nil || len(list.Members) != 2 {
 		t.Fatalf("members: %v, %v", list, err)
 	}
 	a.stopGracefully(t)
 	awaitWitness(t, "SingleCopy:true", b)
 	b.mustPut(t, "k", "1")
-	if view := b.View(t.Context()); !view.Health.Serving || !view.Witness.SingleCopy {
+	if view := b.Monitor.View(t.Context()); !view.Health.Serving || !view.Witness.SingleCopy {
 		t.Errorf("with one member down: %+v", view)
 	}
 	waitFor(t, "the status shows the lost connection", func() bool {
-		status, err := b.Status(t.Context(), &pb.StatusRequest{})
+		status, err := b.Monitor.Status(t.Context(), &pb.StatusRequest{})
 		return err == nil && len(memberspb.DisconnectedOf(status)) == 1
 	})
 	b.changeWitness(t, memberspb.WitnessChangeRequest_REMOVE, "", "would lose its quorum")
@@ -184,7 +185,8 @@ func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
 	for range 2 {
 		awaitWitness(t, "State:suspended", a)
 		listener, url := l.listen()
-		added, err := a.MemberAdd(t.Context(), &pb.MemberAddRequest{PeerURLs: []string{url}})
+		added, err := a.Cluster.MemberAdd(t.Context(),
+			&pb.MemberAddRequest{PeerURLs: []string{url}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +194,7 @@ func TestWitnessFollowsTheNumberOfVoters(t *testing.T) {
 		awaitWitness(t, witnessAtRest, a, b)
 		b.stopGracefully(t)
 		awaitWitness(t, "SingleCopy:true", a)
-		table, err := a.memberManager().Remove(t.Context(), b.ID())
+		table, err := a.Cluster.Manager.Remove(t.Context(), b.Local.ID())
 		if err != nil || table.Config.Witness != 0 {
 			t.Fatalf("after the removal: %+v, %v", table.Config, err)
 		}
@@ -210,12 +212,12 @@ func TestWitnessPrecedesTheFirstWrite(t *testing.T) {
 	all := l.bootstrap(flag, flag)
 	a := all[0]
 	for put := (&pb.PutRequest{Key: []byte("k")}); ; {
-		if _, err := a.Put(t.Context(), put); err == nil {
+		if _, err := a.Keys.Put(t.Context(), put); err == nil {
 			break
 		}
 	}
-	if a.setup.closed.Load() {
-		t.Errorf("a write succeeded during the setup: %+v", a.witness.View())
+	if a.Local.Setup.Delays(auth.Caller{}) {
+		t.Errorf("a write succeeded during the setup: %+v", a.Witness.View())
 	}
 	awaitWitness(t, witnessAtRest, all...)
 	_, _ = a.Close(), all[1].Close()

@@ -69,9 +69,9 @@ var mutants = []mutant{
 	{
 		name: "stale-reads", rule: "R14",
 		mistake: "a member serves linearizable reads from its local state",
-		file:    "internal/server/request.go",
-		from:    "return s.trackRead(who, req, req.Serializable)",
-		to:      "return s.trackRead(who, req, true)",
+		file:    "internal/server/request/pipeline.go",
+		from:    "return p.trackRead(who, req, req.Serializable)",
+		to:      "return p.trackRead(who, req, true)",
 		pkg:     "internal/server", tests: "TestWhatIsProposedAndWhatIsRead", outside: hammer,
 	},
 	{

@@ -34,7 +34,7 @@ type permission struct {
 }
 
 func (h *handler) accounts(q *query) (any, error) {
-	known, err := h.member.KnownAccounts(q.r.Context())
+	known, err := h.member.Auth.KnownAccounts(q.r.Context())
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/members"
 )
 
 const (
@@ -136,8 +136,8 @@ var conflicts = []struct {
 	{store.ErrTooManyLearners, "too_many_learners",
 		"the cluster has the maximum number of learners: promote or remove one, or raise " +
 			"--max-learners"},
-	{server.ErrBadTransferee, "not_voter", "only a voting member can become the leader"},
-	{server.ErrTransferTimeout, "transfer_timeout",
+	{members.ErrBadTransferee, "not_voter", "only a voting member can become the leader"},
+	{members.ErrTransferTimeout, "transfer_timeout",
 		"the member did not become the leader in time: check that it is running and has caught up"},
 	{store.ErrCompacted, "compacted",
 		"the history up to this revision has already been compacted: choose a newer revision"},

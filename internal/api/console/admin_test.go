@@ -39,7 +39,7 @@ func TestInvalidActions(t *testing.T) {
 		{"admin/auth-enable", `{}`, 409, "no_root"},
 		{"admin/member-add", `{"name":"a=b"}`, 400, "invalid member name"},
 		{"admin/member-remove", `{"id":"node1"}`, 400, "cannot read the request"},
-		{"admin/member-remove", `{"id":"` + p.member.ID().String() + `"}`, 409, "no_voters"},
+		{"admin/member-remove", `{"id":"` + p.member.Local.ID().String() + `"}`, 409, "no_voters"},
 		{"admin/alarm-disarm", `{"member":"0"}`, 400, "expected NOSPACE or CORRUPT"},
 		{"admin/compact", `{}`, 400, "revision is required"},
 		{"admin/compact", `{"revision":99}`, 409, "future_revision"},
@@ -159,7 +159,7 @@ func TestLeaseQueries(t *testing.T) {
 		"sort=-ttl": "101 100 key/100", "sort=ttl": "101 100 key/0",
 		"text=key/9&sort=-ttl": "11 11 key/99",
 	} {
-		r := decoded[leases](t, p.expect("", "GET leases?"+query, "", 200))
+		r := decoded[leaseList](t, p.expect("", "GET leases?"+query, "", 200))
 		got := fmt.Sprintf("%d %d %s", r.Count, len(r.Leases), r.Leases[0].Keys[0])
 		if got != want {
 			t.Errorf("%s: got %q, want %q", query, got, want)

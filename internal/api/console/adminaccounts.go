@@ -8,31 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// AccountAdmin changes users and roles. Every method authorizes its caller.
-type AccountAdmin interface {
-	AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error)
-	AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error)
-	UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error)
-	UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error)
-	UserChangePassword(
-		context.Context, *pb.AuthUserChangePasswordRequest,
-	) (*pb.AuthUserChangePasswordResponse, error)
-	UserGrantRole(
-		context.Context, *pb.AuthUserGrantRoleRequest,
-	) (*pb.AuthUserGrantRoleResponse, error)
-	UserRevokeRole(
-		context.Context, *pb.AuthUserRevokeRoleRequest,
-	) (*pb.AuthUserRevokeRoleResponse, error)
-	RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error)
-	RoleDelete(context.Context, *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error)
-	RoleGrantPermission(
-		context.Context, *pb.AuthRoleGrantPermissionRequest,
-	) (*pb.AuthRoleGrantPermissionResponse, error)
-	RoleRevokePermission(
-		context.Context, *pb.AuthRoleRevokePermissionRequest,
-	) (*pb.AuthRoleRevokePermissionResponse, error)
-}
-
 // maxPasswordBytes is the longest password that bcrypt accepts.
 const maxPasswordBytes = 72
 
@@ -55,7 +30,7 @@ func (h *handler) addUser(ctx context.Context, req *passwordRequest) (done, erro
 	if err := req.validate(); err != nil {
 		return done{}, err
 	}
-	return doneAfter(h.member.UserAdd(ctx,
+	return doneAfter(h.member.Accounts.UserAdd(ctx,
 		&pb.AuthUserAddRequest{Name: req.User, Password: req.Password}))
 }
 
@@ -63,7 +38,7 @@ func (h *handler) changePassword(ctx context.Context, req *passwordRequest) (don
 	if err := req.validate(); err != nil {
 		return done{}, err
 	}
-	return doneAfter(h.member.UserChangePassword(ctx,
+	return doneAfter(h.member.Accounts.UserChangePassword(ctx,
 		&pb.AuthUserChangePasswordRequest{Name: req.User, Password: req.Password}))
 }
 
@@ -72,7 +47,7 @@ type userRequest struct {
 }
 
 func (h *handler) deleteUser(ctx context.Context, req *userRequest) (done, error) {
-	return doneAfter(h.member.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: req.User}))
+	return doneAfter(h.member.Accounts.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: req.User}))
 }
 
 type roleRequest struct {
@@ -83,11 +58,11 @@ func (h *handler) addRole(ctx context.Context, req *roleRequest) (done, error) {
 	if req.Role == "" {
 		return done{}, badRequest("role is required: specify the role's name")
 	}
-	return doneAfter(h.member.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: req.Role}))
+	return doneAfter(h.member.Accounts.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: req.Role}))
 }
 
 func (h *handler) deleteRole(ctx context.Context, req *roleRequest) (done, error) {
-	return doneAfter(h.member.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: req.Role}))
+	return doneAfter(h.member.Accounts.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: req.Role}))
 }
 
 type grantRequest struct {
@@ -96,12 +71,12 @@ type grantRequest struct {
 }
 
 func (h *handler) grantRole(ctx context.Context, req *grantRequest) (done, error) {
-	return doneAfter(h.member.UserGrantRole(ctx,
+	return doneAfter(h.member.Accounts.UserGrantRole(ctx,
 		&pb.AuthUserGrantRoleRequest{User: req.User, Role: req.Role}))
 }
 
 func (h *handler) revokeRole(ctx context.Context, req *grantRequest) (done, error) {
-	return doneAfter(h.member.UserRevokeRole(ctx,
+	return doneAfter(h.member.Accounts.UserRevokeRole(ctx,
 		&pb.AuthUserRevokeRoleRequest{Name: req.User, Role: req.Role}))
 }
 
@@ -116,7 +91,7 @@ func (h *handler) grantPermission(ctx context.Context, req *permissionRequest) (
 		return done{}, badRequest(fmt.Sprintf(
 			"unknown permType %q: expected READ, WRITE or READWRITE", req.Type))
 	}
-	return doneAfter(h.member.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
+	return doneAfter(h.member.Accounts.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
 		Name: req.Role, Perm: &authpb.Permission{
 			PermType: authpb.Permission_Type(kind), Key: req.Key, RangeEnd: req.End,
 		},
@@ -124,14 +99,14 @@ func (h *handler) grantPermission(ctx context.Context, req *permissionRequest) (
 }
 
 func (h *handler) revokePermission(ctx context.Context, req *permissionRequest) (done, error) {
-	return doneAfter(h.member.RoleRevokePermission(ctx,
+	return doneAfter(h.member.Accounts.RoleRevokePermission(ctx,
 		&pb.AuthRoleRevokePermissionRequest{Role: req.Role, Key: req.Key, RangeEnd: req.End}))
 }
 
 func (h *handler) enableAuth(ctx context.Context, _ *struct{}) (done, error) {
-	return doneAfter(h.member.AuthEnable(ctx, &pb.AuthEnableRequest{}))
+	return doneAfter(h.member.Accounts.AuthEnable(ctx, &pb.AuthEnableRequest{}))
 }
 
 func (h *handler) disableAuth(ctx context.Context, _ *struct{}) (done, error) {
-	return doneAfter(h.member.AuthDisable(ctx, &pb.AuthDisableRequest{}))
+	return doneAfter(h.member.Accounts.AuthDisable(ctx, &pb.AuthDisableRequest{}))
 }

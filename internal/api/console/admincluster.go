@@ -9,25 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-// ClusterAdmin changes the membership and maintains the database. Every method authorizes its
-// caller.
-type ClusterAdmin interface {
-	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
-	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
-	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
-	MemberReplace(
-		ctx context.Context, old group.MemberID, peerURLs []string, name string,
-	) (store.Member, store.MemberTable, error)
-	// RequestLeader transfers leadership to a voter. It works on any member.
-	RequestLeader(ctx context.Context, to group.MemberID) error
-	Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error)
-	Compact(context.Context, *pb.CompactionRequest) (*pb.CompactionResponse, error)
-	Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) error
-}
 
 // memberID is a member ID that is hexadecimal in JSON.
 type memberID group.MemberID
@@ -75,7 +58,7 @@ func (h *handler) addMember(ctx context.Context, req *addMemberRequest) (oneMemb
 	}
 	add := &pb.MemberAddRequest{PeerURLs: req.PeerURLs, IsLearner: req.Learner}
 	memberspb.SetAddedName(add, req.Name)
-	resp, err := h.member.MemberAdd(ctx, add)
+	resp, err := h.member.Cluster.MemberAdd(ctx, add)
 	return oneMember{memberID(resp.GetMember().GetID())}, err
 }
 
@@ -88,20 +71,23 @@ func (h *handler) replaceMember(ctx context.Context, req *replaceMemberRequest) 
 	if err := req.validate(); err != nil {
 		return oneMember{}, err
 	}
-	added, _, err := h.member.MemberReplace(ctx, group.MemberID(req.ID), req.PeerURLs, req.Name)
+	added, _, err := h.member.Cluster.MemberReplace(ctx, group.MemberID(req.ID), req.PeerURLs,
+		req.Name)
 	return oneMember{memberID(added.ID)}, err
 }
 
 func (h *handler) promoteMember(ctx context.Context, req *oneMember) (done, error) {
-	return doneAfter(h.member.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: uint64(req.ID)}))
+	return doneAfter(h.member.Cluster.MemberPromote(ctx,
+		&pb.MemberPromoteRequest{ID: uint64(req.ID)}))
 }
 
 func (h *handler) removeMember(ctx context.Context, req *oneMember) (done, error) {
-	return doneAfter(h.member.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(req.ID)}))
+	return doneAfter(h.member.Cluster.MemberRemove(ctx,
+		&pb.MemberRemoveRequest{ID: uint64(req.ID)}))
 }
 
 func (h *handler) transferLeadership(ctx context.Context, req *oneMember) (done, error) {
-	return done{}, h.member.RequestLeader(ctx, group.MemberID(req.ID))
+	return done{}, h.member.Cluster.RequestLeader(ctx, group.MemberID(req.ID))
 }
 
 type alarmRequest struct {
@@ -115,7 +101,7 @@ func (h *handler) disarmAlarm(ctx context.Context, req *alarmRequest) (done, err
 		return done{}, badRequest(fmt.Sprintf("unknown alarm %q: expected NOSPACE or CORRUPT",
 			req.Alarm))
 	}
-	resp, err := h.member.Alarm(ctx, &pb.AlarmRequest{
+	resp, err := h.member.Maintenance.Alarm(ctx, &pb.AlarmRequest{
 		Action: pb.AlarmRequest_DEACTIVATE, Alarm: kind, MemberID: uint64(req.Member),
 	})
 	if err == nil && len(resp.Alarms) == 0 {
@@ -132,5 +118,5 @@ func (h *handler) compact(ctx context.Context, req *compactRequest) (done, error
 	if req.Revision <= 0 {
 		return done{}, badRequest("revision is required: specify the oldest revision to keep")
 	}
-	return doneAfter(h.member.Compact(ctx, &pb.CompactionRequest{Revision: req.Revision}))
+	return doneAfter(h.member.Keys.Compact(ctx, &pb.CompactionRequest{Revision: req.Revision}))
 }

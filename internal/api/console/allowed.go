@@ -1,6 +1,6 @@
 package console
 
-import "github.com/kvorum/kvorum/internal/server"
+import "github.com/kvorum/kvorum/internal/server/access"
 
 const allowedPath = dataPath + "allowed"
 
@@ -22,13 +22,13 @@ type keyRange struct {
 }
 
 func (h *handler) allowed(q *query) (any, error) {
-	ranges, err := h.member.AllowedKeys(q.r.Context())
+	ranges, err := h.member.Auth.AllowedKeys(q.r.Context())
 	if err != nil {
 		return nil, err
 	}
-	of := func(r server.KeyRange) keyRange { return keyRange(r) }
+	of := func(r access.KeyRange) keyRange { return keyRange(r) }
 	return allowed{
-		Revision: h.member.Revision(), Compacted: max(h.member.CompactRevision(), 0),
+		Revision: h.member.Local.Revision(), Compacted: max(h.member.Keys.CompactRevision(), 0),
 		Read: list(ranges.Read, of), Write: list(ranges.Write, of),
 	}, nil
 }

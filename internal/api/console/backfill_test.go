@@ -46,7 +46,7 @@ func TestHungArchiveDoesNotBlockMoments(t *testing.T) {
 		place := hungEmptyArchive{hungArchive{back: make(chan struct{})}}
 		notes := diagnostics.New(nil)
 		notes.Timeline.Record(time.Now(), 7)
-		h := New(newFakeMember(), Config{Notes: notes, Archive: place})
+		h := New(allOf(newFakeMember()), Config{Notes: notes, Archive: place})
 		began := time.Now()
 		const old = "/console/v1/moments?time=1999-12-31T00:00:00Z"
 		for range 2 {

@@ -1,10 +1,7 @@
 package console
 
 import (
-	"context"
 	"errors"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/attribution"
@@ -23,24 +20,6 @@ const (
 	maxChanges      = 200
 	maxDifferences  = 1000
 )
-
-// Browser provides the key queries that the console needs beyond the etcd API.
-type Browser interface {
-	// Children lists the keys and subprefixes directly under a prefix.
-	Children(ctx context.Context, b mvcc.ListRequest, stale bool) (*mvcc.Listing, error)
-	// ChangesOf returns the revisions at which a key was modified.
-	ChangesOf(
-		ctx context.Context, key string, before int64, limit int, stale bool,
-	) ([]mvcc.KeyChange, bool, error)
-	// Since compares the current keys with the keys at an earlier revision.
-	Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error)
-	// Deleted finds the most recently deleted keys of a range.
-	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedKeys, error)
-	// RangeStream returns keys in chunks. Only the last chunk has a header.
-	RangeStream(
-		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-	) error
-}
 
 // level is the response of childrenPath. Names are base64-encoded, as in the JSON gateway.
 type level struct {
@@ -75,7 +54,7 @@ func (h *handler) children(q *query) (any, error) {
 	if q.err != nil {
 		return nil, nil
 	}
-	found, err := h.member.Children(q.r.Context(), below, q.stale())
+	found, err := h.member.Keys.Children(q.r.Context(), below, q.stale())
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +97,8 @@ func (h *handler) history(q *query) (any, error) {
 	if q.err != nil {
 		return nil, nil
 	}
-	changes, more, err := h.member.ChangesOf(q.r.Context(), q.text("key"), before, limit, q.stale())
+	changes, more, err := h.member.Keys.ChangesOf(q.r.Context(), q.text("key"), before, limit,
+		q.stale())
 	return history{Changes: list(changes, changeOf), More: more}, err
 }
 
@@ -153,7 +133,7 @@ func (h *handler) since(q *query) (any, error) {
 	if q.err != nil {
 		return nil, nil
 	}
-	past, err := h.member.Since(q.r.Context(), req, q.stale())
+	past, err := h.member.Keys.Since(q.r.Context(), req, q.stale())
 	if err != nil {
 		return nil, err
 	}

@@ -15,12 +15,12 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/access"
 )
 
 // fakeBrowser has the keys k0000, k0001 and so on. Each value contains the key's number.
 type fakeBrowser struct {
-	Browser
+	KeyService
 	keys  int
 	below mvcc.ListRequest
 	stale bool
@@ -105,9 +105,9 @@ func TestSearchDistinguishesNonASCIIBytes(t *testing.T) {
 
 func TestBrowse(t *testing.T) {
 	m, keys := newFakeMember(), &fakeBrowser{keys: 300}
-	m.Browser = keys
+	m.KeyService = keys
 	m.authErr = auth.ErrPermissionDenied // browsing keys does not require the root role
-	h := New(m, Config{})
+	h := New(allOf(m), Config{})
 	for _, c := range []struct{ target, want string }{
 		{
 			"children?prefix=a/&after=a/%ff/&from=a/0&rev=5&limit=2&stale=1",
@@ -155,12 +155,12 @@ func TestBrowse(t *testing.T) {
 // between them.
 func TestSearchCoversOnlyReadableKeys(t *testing.T) {
 	m := newFakeMember()
-	m.Browser = &fakeBrowser{keys: 300}
-	m.allowed.Read = []server.KeyRange{
+	m.KeyService = &fakeBrowser{keys: 300}
+	m.allowed.Read = []access.KeyRange{
 		{Key: []byte("a"), End: []byte("b")}, {Key: []byte("k0005"), End: []byte("k0006")},
 		{Key: []byte("k0010"), End: []byte("k0200")}, {Key: []byte("k0298"), End: []byte{0}},
 	}
-	h := New(m, Config{})
+	h := New(allOf(m), Config{})
 	for _, c := range []struct {
 		target        string
 		found, looked int
@@ -200,7 +200,7 @@ func TestSearchCoversOnlyReadableKeys(t *testing.T) {
 func TestPage(t *testing.T) {
 	m := newFakeMember()
 	m.authErr = auth.ErrUserEmpty
-	h := New(m, Config{ReadOnly: true})
+	h := New(allOf(m), Config{ReadOnly: true})
 	get := func(path string, header ...string) *httptest.ResponseRecorder {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", path, nil)
 		for i := 0; i < len(header); i += 2 {

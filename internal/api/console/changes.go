@@ -69,7 +69,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	if key := r.URL.Query().Get("key"); key != "" {
 		spec = watch.Spec{Key: []byte(key)}
 	}
-	if err := h.member.RequireReader(ctx, spec.Key, spec.End); err != nil {
+	if err := h.member.Auth.RequireReader(ctx, spec.Key, spec.End); err != nil {
 		rest.Fail(w, err)
 		return
 	}
@@ -94,20 +94,20 @@ type latestChanges struct {
 // latestChanges is the polled form of serveChanges: it returns the latest changes after a revision.
 // It reads at most maxReported revisions, and counts each earlier one as one change.
 func (h *handler) latestChanges(q *query) (any, error) {
-	ctx, now := q.r.Context(), h.member.Revision()
+	ctx, now := q.r.Context(), h.member.Local.Revision()
 	after := q.number("after", now, 0)
 	if q.err != nil {
 		return nil, nil
 	}
 	spec := watch.Spec{Key: []byte{0}, End: []byte{0}}
-	if err := h.member.RequireReader(ctx, spec.Key, spec.End); err != nil {
+	if err := h.member.Auth.RequireReader(ctx, spec.Key, spec.End); err != nil {
 		return nil, err
 	}
 	s := &changeStream{member: h.member, spec: spec, revision: after}
 	if after < now {
-		spec.Start = max(after+1, now-maxReported+1, h.member.CompactRevision())
+		spec.Start = max(after+1, now-maxReported+1, h.member.Keys.CompactRevision())
 		s.revision, s.pending = spec.Start-1, spec.Start-1-after
-		s.watch = h.member.NewWatch(ctx)
+		s.watch = h.member.Watches.NewWatch(ctx)
 		defer func() { s.watch.Close() }() // gather may replace s.watch
 		s.watch.Create(spec)
 		if created := s.watch.Next(); created.Canceled {
@@ -124,7 +124,7 @@ func (h *handler) latestChanges(q *query) (any, error) {
 // only a few changes and counts the rest.
 type changeStream struct {
 	*sender
-	member Member
+	member *Member
 	spec   watch.Spec // all keys, or a single key
 	watch  *watch.Stream
 	// revision is the revision up to which changes have been counted.
@@ -140,7 +140,7 @@ func (s *changeStream) begin(ctx context.Context) error {
 	if s.watch != nil {
 		s.watch.Close()
 	}
-	s.watch = s.member.NewWatch(ctx)
+	s.watch = s.member.Watches.NewWatch(ctx)
 	s.watch.Create(s.spec)
 	created := s.watch.Next()
 	if created.Canceled {
@@ -170,18 +170,18 @@ func (s *changeStream) run(ctx context.Context) {
 				err = s.pause(ctx)
 			}
 		case <-allow.C:
-			if s.member.RequireReader(ctx, s.spec.Key, s.spec.End) != nil {
+			if s.member.Auth.RequireReader(ctx, s.spec.Key, s.spec.End) != nil {
 				s.end()
 				return
 			}
 			err = s.heartbeat()
-		case <-s.member.Done():
+		case <-s.member.Local.Done():
 			return
 		case <-ctx.Done():
 			return
 		}
 	}
-	if s.member.RequireReader(ctx, s.spec.Key, s.spec.End) != nil {
+	if s.member.Auth.RequireReader(ctx, s.spec.Key, s.spec.End) != nil {
 		s.end() // report that the caller has lost read permission
 	}
 }

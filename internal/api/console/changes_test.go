@@ -41,7 +41,7 @@ func TestChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMember()
 		m.hub = watch.NewHub(&slowSource{}, watch.Options{})
-		l := openStream(t, New(m, Config{}), changesPath)
+		l := openStream(t, New(allOf(m), Config{}), changesPath)
 		expect := func(want string) {
 			t.Helper()
 			if got := l.next(); got != want {
@@ -87,7 +87,7 @@ func TestLateChangesAreSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, source := newFakeMember(), &slowSource{}
 		m.hub = watch.NewHub(source, watch.Options{RingBytes: 1})
-		l := openStream(t, New(m, Config{}), changesPath)
+		l := openStream(t, New(allOf(m), Config{}), changesPath)
 		l.next()
 		for i := range int64(1000) {
 			m.hub.Applied(2+i, []mvcc.Event{putAt(2+i, "a")}, true)
@@ -117,7 +117,7 @@ func TestChangesOfOneKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMember()
 		m.hub = watch.NewHub(&slowSource{}, watch.Options{})
-		l := openStream(t, New(m, Config{}), changesPath+"?key=a/%ff")
+		l := openStream(t, New(allOf(m), Config{}), changesPath+"?key=a/%ff")
 		l.next()
 		m.hub.Applied(2, []mvcc.Event{putAt(2, "a/"), putAt(2, "a/\xff"), putAt(2, "a/\xff/")}, true)
 		const want = `id: 2 event: changes data: {"changes":[{"revision":2,"key":"YS//",` +
@@ -134,7 +134,7 @@ func TestRejectedWatch(t *testing.T) {
 	m := newFakeMember()
 	m.hub = watch.NewHub(&slowSource{}, watch.Options{})
 	m.permit = func(watch.Spec) error { return errors.New("watch rejected") }
-	if got := do(New(m, Config{}), "GET", changesPath); !strings.HasPrefix(got, "500 ") ||
+	if got := do(New(allOf(m), Config{}), "GET", changesPath); !strings.HasPrefix(got, "500 ") ||
 		!strings.Contains(got, "watch rejected") {
 		t.Error(got)
 	}

@@ -17,46 +17,46 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-var _ Member = (*server.Server)(nil)
-
 // fakeMember returns a cluster view that tests can modify.
 type fakeMember struct {
-	Subtrees
-	Browser
-	Traffic
-	Log
+	Local
+	AccountService
+	KeyService
+	LeaseService
+	ClusterService
+	MaintenanceService
+	SnapshotService
+	MonitorService
 	Reports
-	ClusterAdmin
-	AccountAdmin
-	QuotaAdmin
-	LeasedWriter
 	mu        sync.Mutex
-	view      server.ClusterView
+	view      monitor.ClusterView
 	collected int
 	authErr   error
 	done      chan struct{}
 	hub       *watch.Hub
 	permit    func(watch.Spec) error
 
-	accounts server.KnownAccounts
-	allowed  server.AllowedKeys
+	accounts access.KnownAccounts
+	allowed  access.AllowedKeys
 }
 
 func newFakeMember() *fakeMember {
-	all := []server.KeyRange{{Key: []byte{0}, End: []byte{0}}}
+	all := []access.KeyRange{{Key: []byte{0}, End: []byte{0}}}
 	return &fakeMember{
-		done: make(chan struct{}), allowed: server.AllowedKeys{Read: all, Write: all},
-		view: server.ClusterView{
+		done: make(chan struct{}), allowed: access.AllowedKeys{Read: all, Write: all},
+		view: monitor.ClusterView{
 			Health:    health.Report{Serving: true},
 			ClusterID: "c", Version: "3.7.0", Asked: "a", Leader: "a", Term: 2,
-			Members: []server.MemberView{
+			Members: []monitor.MemberView{
 				{ID: "a", Name: "one", ClientURLs: []string{"http://h:1"}, Role: "leader"},
 				{ID: "b", Role: "follower"},
 			}},
@@ -79,8 +79,8 @@ func (m *fakeMember) Done() <-chan struct{} { return m.done }
 
 func (m *fakeMember) ID() group.MemberID { return 0xa }
 
-func (m *fakeMember) RaftState(context.Context) (server.RaftState, error) {
-	return server.RaftState{LogStatus: replica.LogStatus{Last: 90, Durable: 50}}, m.authErr
+func (m *fakeMember) RaftState(context.Context) (maintenance.RaftState, error) {
+	return maintenance.RaftState{LogStatus: replica.LogStatus{Last: 90, Durable: 50}}, m.authErr
 }
 
 func (m *fakeMember) RequireAdmin(context.Context) error {
@@ -99,7 +99,7 @@ func (m *fakeMember) SignOut(context.Context, string) error { return m.authErr }
 
 func (m *fakeMember) RequireUser(ctx context.Context) error { return m.RequireAdmin(ctx) }
 
-func (m *fakeMember) AllowedKeys(context.Context) (server.AllowedKeys, error) {
+func (m *fakeMember) AllowedKeys(context.Context) (access.AllowedKeys, error) {
 	return m.allowed, nil
 }
 
@@ -110,12 +110,12 @@ func (m *fakeMember) NewWatch(context.Context) *watch.Stream {
 	return m.hub.NewGuardedStream(m.permit)
 }
 
-func (m *fakeMember) View(context.Context) server.ClusterView {
+func (m *fakeMember) View(context.Context) monitor.ClusterView {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.collected++
 	view := m.view
-	view.Members = append([]server.MemberView{}, m.view.Members...)
+	view.Members = append([]monitor.MemberView{}, m.view.Members...)
 	return view
 }
 
@@ -134,7 +134,7 @@ func do(h http.Handler, method, target string) string {
 
 func TestPaths(t *testing.T) {
 	m := newFakeMember()
-	h := New(m, Config{})
+	h := New(allOf(m), Config{})
 	for _, c := range []struct{ method, target, want string }{
 		{
 			"GET", "/console/v1/cluster",
@@ -158,8 +158,8 @@ func TestPaths(t *testing.T) {
 			t.Errorf("%s %s:\n got %s\nwant %s", c.method, c.target, got, c.want)
 		}
 	}
-	m.view.Alarms = []server.AlarmView{{Member: "a", Alarm: "NOSPACE"}}
-	if got := do(New(m, Config{}), "GET", "/console/v1/members"); !strings.HasSuffix(got,
+	m.view.Alarms = []monitor.AlarmView{{Member: "a", Alarm: "NOSPACE"}}
+	if got := do(New(allOf(m), Config{}), "GET", "/console/v1/members"); !strings.HasSuffix(got,
 		`"alarms":[{"member":"a","alarm":"NOSPACE"}]}`) {
 		t.Errorf("the alarm is missing: %s", got)
 	}
@@ -192,9 +192,9 @@ func TestViewIsCollectedOncePerInterval(t *testing.T) {
 		if m.collected != 3 {
 			t.Errorf("collected %d times in three intervals", m.collected)
 		}
-		f.collect = func(context.Context) server.ClusterView {
+		f.collect = func(context.Context) monitor.ClusterView {
 			time.Sleep(time.Second) // a member hangs
-			return server.ClusterView{Leader: "b"}
+			return monitor.ClusterView{Leader: "b"}
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
@@ -264,7 +264,7 @@ func (l *streamClient) next() string {
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMember()
-		l := openEvents(t, New(m, Config{}))
+		l := openEvents(t, New(allOf(m), Config{}))
 		expect := func(start string, parts ...string) {
 			t.Helper()
 			got := l.next()
@@ -300,7 +300,7 @@ func TestEvents(t *testing.T) {
 func TestStreamsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMember()
-		h := New(m, Config{})
+		h := New(allOf(m), Config{})
 		var all []*streamClient
 		for range maxStreams {
 			l := openEvents(t, h)
@@ -324,4 +324,24 @@ func TestStreamsAreBounded(t *testing.T) {
 			}
 		}
 	})
+}
+
+// allOf returns a Member whose services are all served by one fake.
+func allOf(m interface {
+	Local
+	Authorizer
+	AccountService
+	KeyService
+	WatchService
+	LeaseService
+	ClusterService
+	MaintenanceService
+	SnapshotService
+	MonitorService
+	Reports
+}) *Member {
+	return &Member{
+		Local: m, Auth: m, Accounts: m, Keys: m, Watches: m, Leases: m, Cluster: m, Maintenance: m,
+		Snapshots: m, Monitor: m, Reports: m,
+	}
 }

@@ -54,7 +54,7 @@ func (h *handler) deleted(q *query) (any, error) {
 		if !isOpen(r.End) {
 			req.End = string(r.End)
 		}
-		found, err := h.member.Deleted(ctx, req, stale)
+		found, err := h.member.Keys.Deleted(ctx, req, stale)
 		if err != nil {
 			return nil, err
 		}
@@ -67,7 +67,7 @@ func (h *handler) deleted(q *query) (any, error) {
 	}
 	out.Keys = make([]deletedKey, 0, len(newest))
 	for _, k := range newest {
-		changes, _, err := h.member.ChangesOf(ctx, k.Key, k.Revision+1, 1, true)
+		changes, _, err := h.member.Keys.ChangesOf(ctx, k.Key, k.Revision+1, 1, true)
 		if err != nil {
 			return nil, err
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -99,18 +99,18 @@ type watchStream struct {
 }
 
 func (h *handler) serveMember(w http.ResponseWriter, r *http.Request) {
-	state, err := h.member.RaftState(r.Context())
+	state, err := h.member.Maintenance.RaftState(r.Context())
 	if err != nil {
 		rest.Fail(w, err)
 		return
 	}
 	out := memberDiagnostics{
-		ID: h.member.ID().String(), Now: time.Now().UTC(),
+		ID: h.member.Local.ID().String(), Now: time.Now().UTC(),
 		Last: uint64(state.Last), Durable: uint64(state.Durable),
 		Slow: []slowRequest{}, Works: []activity{}, Watches: []watchStream{},
 		Hot: []hotPrefix{},
 	}
-	top := h.member.LocalTop(out.Now.Add(-defaultTopRange), out.Now)
+	top := h.member.Monitor.LocalTop(out.Now.Add(-defaultTopRange), out.Now)
 	top.Trim(maxHot)
 	out.Clients = top.Clients
 	for _, p := range top.Prefixes {
@@ -249,7 +249,7 @@ func (h *handler) serveArchive(w http.ResponseWriter, r *http.Request) {
 // withhold replaces a text that could show the machine's paths to a tenant.
 func (h *handler) withhold(text string) string {
 	if h.cfg.Logical != "" && text != "" {
-		return server.Withheld
+		return monitor.Withheld
 	}
 	return text
 }

@@ -9,18 +9,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // noopObserver implements the Observer methods that these tests call.
-type noopObserver struct{ server.Observer }
+type noopObserver struct{ local.Observer }
 
 func (noopObserver) LogSynced(time.Duration)                        {}
 func (noopObserver) StateSent(group.MemberID, time.Duration, error) {}
@@ -46,7 +45,7 @@ func TestMemberDiagnostics(t *testing.T) {
 			Method: "Put", Key: []byte("k"), Client: "10.0.0.9:1", Began: began, Took: time.Second,
 			Agreed: time.Second,
 		})
-		h := New(newFakeMember(), Config{Notes: notes})
+		h := New(allOf(newFakeMember()), Config{Notes: notes})
 		info := &grpc.StreamServerInfo{FullMethod: pb.Watch_Watch_FullMethodName}
 		err := notes.Stream(nil, fakeWatchStream{ctx: t.Context()}, info,
 			func(_ any, stream grpc.ServerStream) error {
@@ -80,7 +79,8 @@ func TestMemberDiagnostics(t *testing.T) {
 }
 
 func TestArchiveStatus(t *testing.T) {
-	if got := do(New(newFakeMember(), Config{}), "GET", "/console/v1/archive"); !strings.HasPrefix(
+	if got := do(New(allOf(newFakeMember()), Config{}), "GET",
+		"/console/v1/archive"); !strings.HasPrefix(
 		got, `404 application/json {"error":"not_found","message":"this member was started without`) {
 		t.Errorf("without an archive: %s", got)
 	}
@@ -88,11 +88,11 @@ func TestArchiveStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := do(New(newFakeMember(), Config{Archive: place}), "GET", "/console/v1/archive")
+	got := do(New(allOf(newFakeMember()), Config{Archive: place}), "GET", "/console/v1/archive")
 	if want := `200 application/json {"place":"` + place.String() + `","from_revision":0}`; got != want {
 		t.Errorf("an empty archive: %s, want %s", got, want)
 	}
-	got = do(New(newFakeMember(), Config{
+	got = do(New(allOf(newFakeMember()), Config{
 		Archive: place, ArchiveURL: "s3://b/p?region=x", ArchiveSealed: true,
 	}), "GET", "/console/v1/archive")
 	if !strings.Contains(got, `,"url":"s3://b/p?region=x","sealed":true,`) {
@@ -118,7 +118,7 @@ func (s hungArchive) List(context.Context, string, string, func(archive.Object) 
 func TestHungArchiveDoesNotBlockRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		place := hungArchive{back: make(chan struct{})}
-		h := New(newFakeMember(), Config{Archive: place})
+		h := New(allOf(newFakeMember()), Config{Archive: place})
 		gone, leave := context.WithCancel(t.Context())
 		leave()
 		began := time.Now()
@@ -148,7 +148,7 @@ func TestMemberDiagnosticsError(t *testing.T) {
 	w := httptest.NewRecorder()
 	m := newFakeMember()
 	m.authErr = context.DeadlineExceeded
-	(&handler{member: m}).serveMember(w, httptest.NewRequest("GET", memberPath, nil))
+	(&handler{member: allOf(m)}).serveMember(w, httptest.NewRequest("GET", memberPath, nil))
 	if w.Code < 400 || w.Body.Len() == 0 {
 		t.Errorf("%d %q", w.Code, w.Body)
 	}

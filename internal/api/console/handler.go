@@ -11,14 +11,11 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/api/rest"
-	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/replica/archive"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Path is the URL prefix of the console and its API.
@@ -32,46 +29,6 @@ const (
 	// maxStreams limits a host's open cluster event streams and, separately, its change streams.
 	maxStreams = 64
 )
-
-// Member is the part of a running member that the console uses. *server.Server implements it.
-type Member interface {
-	Browser
-	Traffic
-	Subtrees
-	Log
-	Reports
-	ClusterAdmin
-	AccountAdmin
-	QuotaAdmin
-	LeasedWriter
-	// RequireAdmin requires the root role, RequireReader read permission on a key range, and
-	// RequireUser any authenticated user.
-	RequireAdmin(context.Context) error
-	RequireReader(ctx context.Context, key, end []byte) error
-	RequireUser(context.Context) error
-	// SignIn returns a token for a user, and SignOut revokes it on all members.
-	SignIn(ctx context.Context, user, password string) (token string, err error)
-	SignOut(ctx context.Context, token string) error
-	// AllowedKeys returns the key ranges that the caller may read and write.
-	AllowedKeys(context.Context) (server.AllowedKeys, error)
-	// Revision returns the member's current revision, and CompactRevision the oldest readable one.
-	Revision() int64
-	CompactRevision() int64
-	// KnownAccounts returns the users and roles that the caller may see.
-	KnownAccounts(context.Context) (server.KnownAccounts, error)
-	// NewWatch returns a watch stream for the caller.
-	NewWatch(context.Context) *watch.Stream
-	// View collects the status of all members.
-	View(context.Context) server.ClusterView
-	// ID returns this member's ID.
-	ID() group.MemberID
-	// RaftState returns this member's Raft status.
-	RaftState(context.Context) (server.RaftState, error)
-	// Members returns the members of the cluster.
-	Members() []store.Member
-	// Done is closed when the member has stopped.
-	Done() <-chan struct{}
-}
 
 // Config configures the console.
 type Config struct {
@@ -107,7 +64,7 @@ type settings struct {
 }
 
 type handler struct {
-	member       Member
+	member       *Member
 	cfg          Config
 	views        *viewCache
 	archiveCache archiveStatusCache
@@ -122,13 +79,13 @@ type handler struct {
 
 // New returns the handler for the paths under Path. The page is public. With authentication
 // enabled, each API endpoint checks the caller's permissions.
-func New(m Member, cfg Config) http.Handler {
-	h := &handler{member: m, cfg: cfg, views: newViewCache(m.View)}
+func New(m *Member, cfg Config) http.Handler {
+	h := &handler{member: m, cfg: cfg, views: newViewCache(m.Monitor.View)}
 	h.streams = admission.NewPool("console event streams", maxStreams)
 	h.changes = admission.NewPool("console change streams", maxStreams)
 	h.subtreeSlot = make(chan struct{}, 1)
 	if cfg.History != nil {
-		m.ServeReport(metricsReport, h.reportMetrics)
+		m.Reports.ServeReport(metricsReport, h.reportMetrics)
 	}
 	adminMux := http.NewServeMux()
 	adminMux.HandleFunc(clusterPath, h.serveCluster)
@@ -146,7 +103,7 @@ func New(m Member, cfg Config) http.Handler {
 				" or "+archivePath)
 	})
 	mux := http.NewServeMux()
-	mux.Handle(dataPath, rest.OnlyRoot(m, adminMux))
+	mux.Handle(dataPath, rest.OnlyRoot(m.Auth, adminMux))
 	mux.Handle(childrenPath, jsonHandler(h.children))
 	mux.Handle(searchPath, jsonHandler(h.search))
 	mux.Handle(historyPath, jsonHandler(h.history))
@@ -177,7 +134,7 @@ func New(m Member, cfg Config) http.Handler {
 	all.Handle("POST "+putTTLPath, rest.WithCaller(http.HandlerFunc(h.servePutTTL)))
 	for name, do := range h.actions() {
 		serve := h.serveAction(do, func() int64 { return maxActionBytes })
-		all.Handle("POST "+adminPath+name, rest.OnlyRoot(m, serve))
+		all.Handle("POST "+adminPath+name, rest.OnlyRoot(m.Auth, serve))
 	}
 	all.Handle("/", onlyRead(mux))
 	return withoutAuthChallenge(all)
@@ -232,7 +189,8 @@ func (h *handler) serveCluster(w http.ResponseWriter, r *http.Request) {
 func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
 	h.serveStream(w, r, h.streams, func(out *sender) {
 		s := &stream{
-			sender: out, views: h.views, allow: h.member.RequireAdmin, done: h.member.Done(),
+			sender: out, views: h.views, allow: h.member.Auth.RequireAdmin,
+			done: h.member.Local.Done(),
 		}
 		s.run(r.Context())
 	})
@@ -248,7 +206,7 @@ type clusterSummary struct {
 	Majority bool            `json:"majority"`
 	Members  []memberAddress `json:"members"`
 	// Alarms lists the active alarms. Writes are rejected while there are any.
-	Alarms []server.AlarmView `json:"alarms"`
+	Alarms []monitor.AlarmView `json:"alarms"`
 	// Rejecting is the number of members that reject writes for a reason of their own.
 	Rejecting int `json:"rejecting_members,omitempty"`
 	// RejectingQuotas holds the readable prefixes of the quotas that are rejecting writes.
@@ -264,7 +222,7 @@ type memberAddress struct {
 }
 
 func (h *handler) summary(q *query) (any, error) {
-	if err := h.member.RequireUser(q.r.Context()); err != nil {
+	if err := h.member.Auth.RequireUser(q.r.Context()); err != nil {
 		return nil, err
 	}
 	view, err := h.views.getPromptly(q.r.Context())
@@ -273,7 +231,7 @@ func (h *handler) summary(q *query) (any, error) {
 	}
 	out := clusterSummary{
 		Asked: view.Asked, Majority: view.Health.Serving, Members: []memberAddress{},
-		Alarms: append([]server.AlarmView{}, view.Alarms...), Revision: h.member.Revision(),
+		Alarms: append([]monitor.AlarmView{}, view.Alarms...), Revision: h.member.Local.Revision(),
 		LogicalClusters: view.LogicalClusters,
 	}
 	for _, m := range view.Members {
@@ -285,7 +243,8 @@ func (h *handler) summary(q *query) (any, error) {
 	if len(view.RejectingQuotas) == 0 {
 		return out, nil
 	}
-	readable, err := h.member.QuotaList(q.r.Context(), &keyspb.QuotaListRequest{Serializable: true})
+	readable, err := h.member.Keys.QuotaList(q.r.Context(),
+		&keyspb.QuotaListRequest{Serializable: true})
 	if err != nil {
 		return nil, err
 	}

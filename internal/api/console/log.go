@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,9 +9,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/leases"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -28,20 +26,6 @@ const (
 	maxRequests   = 5
 	maxLocks      = 100
 )
-
-// Log provides a member's recent Raft log entries and its leases.
-type Log interface {
-	// LastEntries returns the latest applied entries, newest first.
-	LastEntries(ctx context.Context, limit, maxBytes int) ([]*raftpb.Entry, error)
-	// LockLeases lists the leases of locks and elections.
-	LockLeases(ctx context.Context, limit int) ([]lease.ID, error)
-	// Refused returns the rejected requests of an entry, and reports whether they are known.
-	Refused(index group.Index) (store.Rejections, bool)
-	// KnownLeases returns leases from the member's local state, and their total number.
-	KnownLeases(ctx context.Context, limit int) ([]server.KnownLease, int, error)
-	// FindLeases is like KnownLeases for the leases that match a query.
-	FindLeases(ctx context.Context, q server.LeaseQuery) ([]server.KnownLease, int, error)
-}
 
 // entry is a human-readable description of a Raft log entry. It contains no values or passwords.
 type entry struct {
@@ -68,7 +52,7 @@ func (h *handler) serveEntries(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusBadRequest, "bad_request", q.err.Error())
 		return
 	}
-	entries, err := h.member.LastEntries(r.Context(), int(limit), maxEntryBytes)
+	entries, err := h.member.Maintenance.LastEntries(r.Context(), int(limit), maxEntryBytes)
 	if err != nil {
 		rest.Fail(w, err)
 		return
@@ -76,11 +60,11 @@ func (h *handler) serveEntries(w http.ResponseWriter, r *http.Request) {
 	out := struct {
 		ID      string  `json:"id"`
 		Entries []entry `json:"entries"`
-	}{h.member.ID().String(), make([]entry, len(entries))}
+	}{h.member.Local.ID().String(), make([]entry, len(entries))}
 	for i, e := range entries {
 		out.Entries[i] = describe(e)
 		if out.Entries[i].Count > 0 {
-			out.Entries[i].addRejections(h.member.Refused(group.Index(e.GetIndex())))
+			out.Entries[i].addRejections(h.member.Maintenance.Refused(group.Index(e.GetIndex())))
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -130,7 +114,7 @@ type locks struct {
 }
 
 func (h *handler) locks(q *query) (any, error) {
-	found, err := h.member.LockLeases(q.r.Context(), maxLocks+1)
+	found, err := h.member.Leases.LockLeases(q.r.Context(), maxLocks+1)
 	if err != nil {
 		return nil, err
 	}
@@ -141,14 +125,14 @@ func (h *handler) locks(q *query) (any, error) {
 	return out, nil
 }
 
-// leases is the response of leasesPath.
-type leases struct {
+// leaseList is the response of leasesPath.
+type leaseList struct {
 	// Count is the total number of leases, or of those that match the query.
 	Count  int          `json:"count"`
 	Leases []knownLease `json:"leases"`
 }
 
-// knownLease is the JSON form of a server.KnownLease. The ID is a decimal string, and the keys are
+// knownLease is the JSON form of a leases.KnownLease. The ID is a decimal string, and the keys are
 // base64-encoded.
 type knownLease struct {
 	ID       string   `json:"id"`
@@ -162,7 +146,7 @@ func (h *handler) leases(q *query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := leases{Count: all, Leases: make([]knownLease, len(found))}
+	out := leaseList{Count: all, Leases: make([]knownLease, len(found))}
 	for i, l := range found {
 		out.Leases[i] = knownLease{fmt.Sprint(int64(l.ID)), l.TTL, [][]byte{}, l.KeyCount}
 		for _, key := range l.Keys {
@@ -173,21 +157,21 @@ func (h *handler) leases(q *query) (any, error) {
 }
 
 // findLeases returns the leases that a query selects. Without a query, locks come first.
-func (h *handler) findLeases(q *query) ([]server.KnownLease, int, error) {
+func (h *handler) findLeases(q *query) ([]leases.KnownLease, int, error) {
 	order, descending := strings.CutPrefix(q.text("sort"), "-")
-	find := server.LeaseQuery{
-		Text: q.text("text"), Order: server.LeaseOrder(order), Descending: descending,
+	find := leases.LeaseQuery{
+		Text: q.text("text"), Order: leases.LeaseOrder(order), Descending: descending,
 		Limit: maxLocks,
 	}
 	switch find.Order {
-	case server.LeasesByID, server.LeasesByTTL, server.LeasesByKeys:
+	case leases.LeasesByID, leases.LeasesByTTL, leases.LeasesByKeys:
 	case "":
 		if find.Text == "" {
-			return h.member.KnownLeases(q.r.Context(), maxLocks)
+			return h.member.Leases.KnownLeases(q.r.Context(), maxLocks)
 		}
 	default:
 		q.err = fmt.Errorf("sort=%s: expected id, ttl or keys, with - for descending order", order)
 		return nil, 0, q.err
 	}
-	return h.member.FindLeases(q.r.Context(), find)
+	return h.member.Leases.FindLeases(q.r.Context(), find)
 }

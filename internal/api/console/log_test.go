@@ -11,12 +11,13 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/leases"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 type fakeLog struct {
-	Log
+	MaintenanceService
+	LeaseService
 	entries []*raftpb.Entry
 	limit   int
 	leases  []lease.ID
@@ -42,8 +43,8 @@ func (l *fakeLog) LockLeases(_ context.Context, limit int) ([]lease.ID, error) {
 	return l.leases[:min(limit, len(l.leases))], nil
 }
 
-func (l *fakeLog) KnownLeases(context.Context, int) ([]server.KnownLease, int, error) {
-	return []server.KnownLease{
+func (l *fakeLog) KnownLeases(context.Context, int) ([]leases.KnownLease, int, error) {
+	return []leases.KnownLease{
 		{Lease: lease.Lease{ID: -4, TTL: 60}, Keys: []string{"a"}, KeyCount: 200}, {},
 	}, 7, nil
 }
@@ -72,8 +73,8 @@ func TestEntries(t *testing.T) {
 	add(raftpb.EntryNormal, []byte{0xff, 1})
 	add(raftpb.EntryNormal, group.Batch{Commands: commands[:1]}.Encode())
 	m := newFakeMember()
-	m.Log = log
-	got := do(New(m, Config{}), "GET", "/console/v1/entries?limit=9")
+	m.MaintenanceService, m.LeaseService = log, log
+	got := do(New(allOf(m), Config{}), "GET", "/console/v1/entries?limit=9")
 	want := `200 application/json {"id":"a","entries":[{"index":1,"term":3,"kind":"leader"},` +
 		`{"index":2,"term":3,"kind":"members"},{"index":3,"term":3,"kind":"requests","requests":[` +
 		strings.Repeat(`"put \"k\", 6 bytes",`, maxRequests-1) + `"put \"k\", 6 bytes"],"count":7,` +
@@ -84,20 +85,21 @@ func TestEntries(t *testing.T) {
 	if got != want || log.limit != 9 {
 		t.Errorf("at most %d:\n got %s\nwant %s", log.limit, got, want)
 	}
-	if got := do(New(m, Config{}), "GET", "/console/v1/entries?limit=51"); !strings.HasPrefix(got, "400 ") {
+	if got := do(New(allOf(m), Config{}), "GET",
+		"/console/v1/entries?limit=51"); !strings.HasPrefix(got, "400 ") {
 		t.Error(got)
 	}
 }
 
 func TestLocks(t *testing.T) {
 	m, log := newFakeMember(), &fakeLog{leases: []lease.ID{-4, 31}}
-	m.Log = log
-	if got := do(New(m, Config{}), "GET", "/console/v1/locks"); got !=
+	m.MaintenanceService, m.LeaseService = log, log
+	if got := do(New(allOf(m), Config{}), "GET", "/console/v1/locks"); got !=
 		`200 application/json {"leases":["-4","31"],"more":false}` {
 		t.Error(got)
 	}
 	log.leases = make([]lease.ID, 2*maxLocks)
-	got := do(New(m, Config{}), "GET", "/console/v1/locks")
+	got := do(New(allOf(m), Config{}), "GET", "/console/v1/locks")
 	if strings.Count(got, `"0"`) != maxLocks || !strings.HasSuffix(got, `"more":true}`) {
 		t.Error(got)
 	}
@@ -105,8 +107,8 @@ func TestLocks(t *testing.T) {
 
 func TestLeases(t *testing.T) {
 	m := newFakeMember()
-	m.Log = &fakeLog{}
-	if got := do(New(m, Config{}), "GET", "/console/v1/leases"); got !=
+	m.LeaseService = &fakeLog{}
+	if got := do(New(allOf(m), Config{}), "GET", "/console/v1/leases"); got !=
 		`200 application/json {"count":7,"leases":[`+
 			`{"id":"-4","granted_seconds":60,"keys":["YQ=="],"key_count":200},`+
 			`{"id":"0","granted_seconds":0,"keys":[],"key_count":0}]}` {

@@ -1,13 +1,12 @@
 package console
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"strconv"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 )
 
@@ -16,13 +15,6 @@ const (
 	// metricsReport is the kind of the report that holds a member's samples.
 	metricsReport = "metrics"
 )
-
-// Reports collects diagnostics from all members over their peer connections. A browser may be able
-// to reach only one member, for example through a reverse proxy.
-type Reports interface {
-	ServeReport(kind string, report server.Reporter)
-	CollectReports(ctx context.Context, kind string, query []byte) []server.Report
-}
 
 // metricsResponse is the response of metricsPath.
 type metricsResponse struct {
@@ -57,20 +49,20 @@ func (h *handler) metrics(q *query) (any, error) {
 	if q.err != nil {
 		return nil, nil
 	}
-	if err := h.member.RequireUser(q.r.Context()); err != nil {
+	if err := h.member.Auth.RequireUser(q.r.Context()); err != nil {
 		return nil, err
 	}
-	reports := h.member.CollectReports(q.r.Context(), metricsReport,
+	reports := h.member.Reports.CollectReports(q.r.Context(), metricsReport,
 		strconv.AppendInt(nil, seconds, 10))
 	return metricsResponse{
 		Interval: metrics.SampleInterval.Seconds(),
-		Members: list(reports, func(r server.Report) memberMetrics {
+		Members: list(reports, func(r peerrpc.Report) memberMetrics {
 			return memberMetrics{r.ID.String(), r.Name, r.Data, textOf(r.Err)}
 		}),
 	}, nil
 }
 
-// reportMetrics is the server.Reporter of this member's samples. The query is a number of seconds.
+// reportMetrics is the peerrpc.Reporter of this member's samples. The query is a number of seconds.
 func (h *handler) reportMetrics(query []byte) (any, error) {
 	seconds, err := strconv.ParseInt(string(query), 10, 32)
 	if err != nil {

@@ -36,7 +36,7 @@ func (h *handler) moments(q *query) (any, error) {
 	if q.err != nil {
 		return nil, nil
 	}
-	if err := h.member.RequireUser(q.r.Context()); err != nil || h.cfg.Notes == nil {
+	if err := h.member.Auth.RequireUser(q.r.Context()); err != nil || h.cfg.Notes == nil {
 		return out, err
 	}
 	known := &h.cfg.Notes.Timeline

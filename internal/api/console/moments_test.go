@@ -15,7 +15,7 @@ func TestMoments(t *testing.T) {
 	for i := range int64(3) {
 		notes.Timeline.Record(began.Add(time.Duration(i)*time.Minute), 10+i)
 	}
-	h := New(m, Config{Notes: notes})
+	h := New(allOf(m), Config{Notes: notes})
 	const from = `200 application/json {"from":"2026-12-20T14:00:00Z","moments":[`
 	for _, c := range []struct{ target, want string }{
 		{
@@ -41,7 +41,7 @@ func TestMoments(t *testing.T) {
 	if got := do(h, "GET", "/console/v1/moments?rev=12"); !strings.HasPrefix(got, "401 ") {
 		t.Errorf("an anonymous request: %s", got)
 	}
-	if got := do(New(newFakeMember(), Config{}), "GET", "/console/v1/moments?rev=12"); got !=
+	if got := do(New(allOf(newFakeMember()), Config{}), "GET", "/console/v1/moments?rev=12"); got !=
 		`200 application/json {"moments":[]}` {
 		t.Errorf("a member without diagnostics: %s", got)
 	}

@@ -35,10 +35,10 @@ var mediaTypes = map[string]string{
 // merged into one directory. The files are public, because they contain no data.
 type page struct {
 	files  map[string]file
-	member Member
+	member *Member
 }
 
-func newPage(m Member) *page {
+func newPage(m *Member) *page {
 	p := &page{files: make(map[string]file), member: m}
 	own, err := fs.Sub(pageFiles, "page")
 	if err != nil {
@@ -85,7 +85,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // code, and connections only to cluster members.
 func (p *page) policy() string {
 	sources := []string{"'self'"}
-	for _, m := range p.member.Members() {
+	for _, m := range p.member.Local.Members() {
 		for _, text := range m.ClientURLs {
 			u, err := url.Parse(text)
 			if err == nil && (u.Scheme == "http" || u.Scheme == "https") &&

@@ -35,7 +35,7 @@ func newPort(t *testing.T, cfg Config) *port {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	<-s.Ready()
-	handler, err := etcdhttp.New(etcdhttp.Config{Member: s, Console: New(s, cfg)})
+	handler, err := etcdhttp.New(etcdhttp.Config{Member: s.Local, Console: New(MemberOf(s), cfg)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,9 +88,10 @@ func (p *port) enableAuth() {
 func (p *port) putAndDelete(keys ...string) {
 	p.t.Helper()
 	for _, key := range keys {
-		_, err := p.member.Put(p.t.Context(), &pb.PutRequest{Key: []byte(key)})
+		_, err := p.member.Keys.Put(p.t.Context(), &pb.PutRequest{Key: []byte(key)})
 		if err == nil {
-			_, err = p.member.DeleteRange(p.t.Context(), &pb.DeleteRangeRequest{Key: []byte(key)})
+			_, err = p.member.Keys.DeleteRange(p.t.Context(),
+				&pb.DeleteRangeRequest{Key: []byte(key)})
 		}
 		if err != nil {
 			p.t.Fatal(err)

@@ -11,18 +11,12 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica"
 )
 
 const putTTLPath = dataPath + "put-with-ttl"
-
-// LeasedWriter writes keys that are attached to leases. Every method authorizes its caller.
-type LeasedWriter interface {
-	LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error)
-	LeaseRevoke(context.Context, *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
-	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
-}
 
 type putTTLRequest struct {
 	Key   []byte `json:"key"`
@@ -43,12 +37,13 @@ var errKeyChanged = &rejection{http.StatusPreconditionFailed, "precondition_fail
 	"the key already exists or has changed: read the key, and pass its mod_revision"}
 
 func (h *handler) servePutTTL(w http.ResponseWriter, r *http.Request) {
-	if err := h.member.RequireUser(r.Context()); err != nil {
+	if err := h.member.Auth.RequireUser(r.Context()); err != nil {
 		rest.Fail(w, err)
 		return
 	}
 	h.serveAction(actionOf(h.putWithTTL), func() int64 {
-		return int64(base64.StdEncoding.EncodedLen(h.member.MaxRequestBytes())) + maxActionBytes
+		encoded := base64.StdEncoding.EncodedLen(h.member.Local.MaxRequestBytes())
+		return int64(encoded) + maxActionBytes
 	}).ServeHTTP(w, r)
 }
 
@@ -58,11 +53,11 @@ func (h *handler) putWithTTL(ctx context.Context, req *putTTLRequest) (*putTTLRe
 		return nil, badRequest(fmt.Sprintf("invalid TTL: expected 1 to %d seconds",
 			int64(lease.MaxTTL)))
 	}
-	granted, err := h.member.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: req.TTL})
+	granted, err := h.member.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: req.TTL})
 	if err != nil {
 		return nil, err
 	}
-	resp, err := h.member.Txn(ctx, &pb.TxnRequest{
+	resp, err := h.member.Keys.Txn(ctx, &pb.TxnRequest{
 		Compare: []*pb.Compare{{
 			Key: req.Key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
 			TargetUnion: &pb.Compare_ModRevision{ModRevision: req.ModRevision},
@@ -78,7 +73,7 @@ func (h *handler) putWithTTL(ctx context.Context, req *putTTLRequest) (*putTTLRe
 		// Revoke the lease unless the write may have been applied, because the revocation would
 		// then delete the key. A lease that is left behind expires after its TTL.
 		if ctx.Err() == nil && !isOutcomeUnknown(err) {
-			_, _ = h.member.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID})
+			_, _ = h.member.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID})
 		}
 		return nil, err
 	}
@@ -87,5 +82,5 @@ func (h *handler) putWithTTL(ctx context.Context, req *putTTLRequest) (*putTTLRe
 
 func isOutcomeUnknown(err error) bool {
 	return errors.Is(err, replica.ErrUnknown) || errors.Is(err, replica.ErrTimedOut) ||
-		errors.Is(err, server.ErrTimeout) || errors.Is(err, server.ErrResponseOmitted)
+		errors.Is(err, local.ErrTimeout) || errors.Is(err, request.ErrResponseOmitted)
 }

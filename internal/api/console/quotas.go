@@ -8,13 +8,6 @@ import (
 
 const quotasPath = dataPath + "quotas"
 
-// QuotaAdmin lists and changes the quotas by prefix. Every method authorizes its caller.
-type QuotaAdmin interface {
-	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
-	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
-	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
-}
-
 type quotaPrefix struct {
 	Prefix []byte `json:"prefix"`
 }
@@ -36,7 +29,7 @@ type quota struct {
 
 // quotas lists the quotas of the prefixes that the caller may read.
 func (h *handler) quotas(q *query) (any, error) {
-	resp, err := h.member.QuotaList(q.r.Context(),
+	resp, err := h.member.Keys.QuotaList(q.r.Context(),
 		&keyspb.QuotaListRequest{Serializable: q.stale()})
 	return map[string][]quota{"quotas": list(resp.GetQuotas(), func(q *keyspb.Quota) quota {
 		prefix := quotaPrefix{append([]byte{}, q.Prefix...)} // "" rather than null for all keys
@@ -45,10 +38,10 @@ func (h *handler) quotas(q *query) (any, error) {
 }
 
 func (h *handler) setQuota(ctx context.Context, req *quotaLimits) (done, error) {
-	return doneAfter(h.member.QuotaSet(ctx,
+	return doneAfter(h.member.Keys.QuotaSet(ctx,
 		&keyspb.QuotaSetRequest{Prefix: req.Prefix, MaxKeys: req.MaxKeys, MaxBytes: req.MaxBytes}))
 }
 
 func (h *handler) deleteQuota(ctx context.Context, req *quotaPrefix) (done, error) {
-	return doneAfter(h.member.QuotaDelete(ctx, &keyspb.QuotaDeleteRequest{Prefix: req.Prefix}))
+	return doneAfter(h.member.Keys.QuotaDelete(ctx, &keyspb.QuotaDeleteRequest{Prefix: req.Prefix}))
 }

@@ -74,7 +74,7 @@ func (h *handler) search(q *query) (any, error) {
 		if out.Next != nil && time.Now().After(until) {
 			return out, nil
 		}
-		if err := out.scan(ctx, h.member, req, text, until); errors.Is(err, errSearchLimit) {
+		if err := out.scan(ctx, h.member.Keys, req, text, until); errors.Is(err, errSearchLimit) {
 			return out, nil
 		} else if err != nil {
 			return nil, err
@@ -86,7 +86,7 @@ func (h *handler) search(q *query) (any, error) {
 
 // scan searches one range. It returns errSearchLimit if it stops before the end.
 func (f *searchResult) scan(
-	ctx context.Context, keys Browser, req *pb.RangeRequest, text []byte, until time.Time,
+	ctx context.Context, keys KeyService, req *pb.RangeRequest, text []byte, until time.Time,
 ) error {
 	for more := true; more; {
 		err := keys.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
@@ -117,7 +117,7 @@ func (f *searchResult) scan(
 
 // readable returns the sorted key ranges under prefix that the caller may read.
 func (h *handler) readable(ctx context.Context, prefix string) (out []keyRange, err error) {
-	allowed, err := h.member.AllowedKeys(ctx)
+	allowed, err := h.member.Auth.AllowedKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (h *handler) readable(ctx context.Context, prefix string) (out []keyRange, 
 		}
 	}
 	if len(out) == 0 {
-		return nil, h.member.RequireReader(ctx, key, end)
+		return nil, h.member.Auth.RequireReader(ctx, key, end)
 	}
 	return out, nil
 }

@@ -24,7 +24,7 @@ type sessionRequest struct{ Name, Password, Token string }
 
 // serveSignIn exchanges a password for a token that can be revoked.
 func (h *handler) serveSignIn(w http.ResponseWriter, r *http.Request, req sessionRequest) {
-	token, err := h.member.SignIn(r.Context(), req.Name, req.Password)
+	token, err := h.member.Accounts.SignIn(r.Context(), req.Name, req.Password)
 	switch {
 	case errors.Is(err, auth.ErrNotEnabled):
 		fail(w, http.StatusBadRequest, "bad_request",
@@ -38,7 +38,7 @@ func (h *handler) serveSignIn(w http.ResponseWriter, r *http.Request, req sessio
 
 // serveSignOut revokes a token on all members.
 func (h *handler) serveSignOut(w http.ResponseWriter, r *http.Request, req sessionRequest) {
-	err := h.member.SignOut(r.Context(), req.Token)
+	err := h.member.Accounts.SignOut(r.Context(), req.Token)
 	switch {
 	case errors.Is(err, access.ErrNotRevocable):
 		fail(w, http.StatusBadRequest, "bad_request",

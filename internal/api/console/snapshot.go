@@ -82,14 +82,14 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	ctx := auth.WithCaller(auth.WithRoute(r.Context(), r.Method+" "+snapshotPath), caller)
-	err := h.member.RequireAdmin(ctx)
+	err := h.member.Auth.RequireAdmin(ctx)
 	if err == nil && h.cfg.ReadOnly {
 		err = errReadOnly
 	}
 	started := false
 	if err == nil && r.Method != http.MethodHead {
 		control := http.NewResponseController(w)
-		err = h.member.Snapshot(ctx, func(chunk *pb.SnapshotResponse) error {
+		err = h.member.Snapshots.Snapshot(ctx, func(chunk *pb.SnapshotResponse) error {
 			if !started {
 				started = true
 				setDownloadHeaders(w.Header(), uint64(len(chunk.Blob))+chunk.RemainingBytes)

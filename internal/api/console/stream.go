@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 )
 
 const (
@@ -57,12 +57,12 @@ type stream struct {
 	views *viewCache
 	allow func(context.Context) error
 	done  <-chan struct{}
-	sent  server.ClusterView
+	sent  monitor.ClusterView
 }
 
 // membersEvent is the data of a "members" event.
 type membersEvent struct {
-	Members []server.MemberView `json:"members"`
+	Members []monitor.MemberView `json:"members"`
 }
 
 // run sends events until the client disconnects, the member stops, or the caller is no longer
@@ -90,7 +90,7 @@ func (s *stream) run(ctx context.Context) {
 }
 
 // send sends the parts of view that have changed.
-func (s *stream) send(view server.ClusterView) error {
+func (s *stream) send(view monitor.ClusterView) error {
 	changed, members := difference(s.sent, view)
 	first := s.count == 0
 	s.sent = view
@@ -105,7 +105,7 @@ func (s *stream) send(view server.ClusterView) error {
 
 // difference returns the members whose status has changed. If anything else has changed, it returns
 // changed = true instead.
-func difference(before, after server.ClusterView) (changed bool, members []server.MemberView) {
+func difference(before, after monitor.ClusterView) (changed bool, members []monitor.MemberView) {
 	was, is := before, after
 	was.Members, is.Members = nil, nil
 	if !reflect.DeepEqual(was, is) || len(before.Members) != len(after.Members) {

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
@@ -32,22 +31,13 @@ const (
 	subtreeReadTimeout = 30 * time.Second
 )
 
-// Subtrees provides what the console needs to export keys and to plan changes to them.
-type Subtrees interface {
-	subtree.Accounts
-	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
-	AuthEnabled() bool
-	MaxTxnOps() int
-	MaxRequestBytes() int
-}
-
 // errBadSubtreeRequest is wrapped by errors in the parameters or the body of a request.
 var errBadSubtreeRequest = errors.New("cannot read the request")
 
 // subtreeHandler runs serve while no other subtree request is running, and writes its result.
 func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Handler {
 	return rest.WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := h.member.RequireUser(r.Context()); err != nil {
+		if err := h.member.Auth.RequireUser(r.Context()); err != nil {
 			rest.Fail(w, err)
 			return
 		}
@@ -86,10 +76,13 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 
 func (h *handler) subtrees() subtree.Source {
 	return subtree.Source{
-		KV: h.member, Accounts: h.member, AuthEnabled: h.member.AuthEnabled,
-		MaxBytes: maxSubtreeBytes,
+		KV: h.member.Keys, AuthEnabled: h.member.Local.AuthEnabled, MaxBytes: maxSubtreeBytes,
+		Accounts: struct {
+			AccountService
+			KeyService
+		}{h.member.Accounts, h.member.Keys},
 		Limits: subtree.Limits{
-			TxnOps: h.member.MaxTxnOps(), RequestBytes: h.member.MaxRequestBytes(),
+			TxnOps: h.member.Local.MaxTxnOps(), RequestBytes: h.member.Local.MaxRequestBytes(),
 		},
 	}
 }

@@ -1,11 +1,9 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 )
 
@@ -15,14 +13,6 @@ const (
 	defaultTopRows  = 20
 	defaultTopRange = 30 * time.Second
 )
-
-// Traffic is the part of a member that reports the busiest clients, users and prefixes.
-type Traffic interface {
-	// Top sums all members and returns what the caller may see.
-	Top(ctx context.Context, from, to time.Time, limit int) (server.Top, error)
-	// LocalTop covers only this member, and performs no authorization.
-	LocalTop(from, to time.Time) traffic.Report
-}
 
 func (h *handler) top(q *query) (any, error) {
 	now := time.Now()
@@ -45,7 +35,7 @@ func (h *handler) top(q *query) (any, error) {
 		q.err = fmt.Errorf("the time range ends at %s, but members keep only the last hour: "+
 			"choose a later time", to.UTC().Format(time.RFC3339))
 	default:
-		return h.member.Top(q.r.Context(), from, to, limit)
+		return h.member.Monitor.Top(q.r.Context(), from, to, limit)
 	}
 	return nil, nil
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 )
 
 const (
@@ -20,31 +20,31 @@ const (
 
 // viewCache shares one cluster view among all clients. It is safe for concurrent use.
 type viewCache struct {
-	collect func(context.Context) server.ClusterView
+	collect func(context.Context) monitor.ClusterView
 
 	mu   sync.Mutex // guards the fields below
-	last server.ClusterView
+	last monitor.ClusterView
 	at   time.Time // when last was collected; zero if never
 	// collected is closed when the collection in progress ends. It is nil if there is none.
 	collected chan struct{}
 }
 
-func newViewCache(collect func(context.Context) server.ClusterView) *viewCache {
+func newViewCache(collect func(context.Context) monitor.ClusterView) *viewCache {
 	return &viewCache{collect: collect}
 }
 
 // get returns the cached view, or collects a new one if it is older than interval. Concurrent
 // callers wait for the same collection.
-func (f *viewCache) get(ctx context.Context) (server.ClusterView, error) { return f.wait(ctx, 0) }
+func (f *viewCache) get(ctx context.Context) (monitor.ClusterView, error) { return f.wait(ctx, 0) }
 
 // getPromptly is like get, but returns the previous view if a collection takes long, as it does
 // while a member hangs. All windows of a browser share six HTTP/1.1 connections to a member, which
 // their status requests must not occupy.
-func (f *viewCache) getPromptly(ctx context.Context) (server.ClusterView, error) {
+func (f *viewCache) getPromptly(ctx context.Context) (monitor.ClusterView, error) {
 	return f.wait(ctx, maxPromptAge)
 }
 
-func (f *viewCache) wait(ctx context.Context, maxAge time.Duration) (server.ClusterView, error) {
+func (f *viewCache) wait(ctx context.Context, maxAge time.Duration) (monitor.ClusterView, error) {
 	f.mu.Lock()
 	view, age := f.last, time.Since(f.at)
 	if age >= interval && f.collected == nil {
@@ -65,7 +65,7 @@ func (f *viewCache) wait(ctx context.Context, maxAge time.Duration) (server.Clus
 	case <-collected:
 	case <-fallback:
 	case <-ctx.Done():
-		return server.ClusterView{}, context.Cause(ctx)
+		return monitor.ClusterView{}, context.Cause(ctx)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

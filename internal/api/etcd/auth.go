@@ -6,41 +6,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Authenticator is the part of a running member that the Auth service uses.
-type Authenticator interface {
-	AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error)
-	AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error)
-	AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error)
-	Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error)
-	UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error)
-	UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error)
-	UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error)
-	UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error)
-	UserChangePassword(
-		context.Context, *pb.AuthUserChangePasswordRequest,
-	) (*pb.AuthUserChangePasswordResponse, error)
-	UserGrantRole(
-		context.Context, *pb.AuthUserGrantRoleRequest,
-	) (*pb.AuthUserGrantRoleResponse, error)
-	UserRevokeRole(
-		context.Context, *pb.AuthUserRevokeRoleRequest,
-	) (*pb.AuthUserRevokeRoleResponse, error)
-	RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error)
-	RoleGet(context.Context, *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error)
-	RoleList(context.Context, *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error)
-	RoleDelete(context.Context, *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error)
-	RoleGrantPermission(
-		context.Context, *pb.AuthRoleGrantPermissionRequest,
-	) (*pb.AuthRoleGrantPermissionResponse, error)
-	RoleRevokePermission(
-		context.Context, *pb.AuthRoleRevokePermissionRequest,
-	) (*pb.AuthRoleRevokePermissionResponse, error)
-}
-
 // authServer implements the etcdserverpb.Auth service.
 type authServer struct {
 	pb.UnimplementedAuthServer
-	member Authenticator
+	member AccountService
 }
 
 func (s *authServer) AuthEnable(

@@ -117,7 +117,8 @@ func authRows() []authRow {
 			kv + "Put", "lease of others' keys", &pb.PutRequest{Key: a, Lease: foreignLease},
 			onlyRoot, func(t *testing.T, s *server.Server) {
 				// Detach the key from the lease again.
-				if _, err := s.Put(auth.Internal(t.Context()), &pb.PutRequest{Key: a}); err != nil {
+				if _, err := s.Keys.Put(auth.Internal(t.Context()),
+					&pb.PutRequest{Key: a}); err != nil {
 					t.Fatal(err)
 				}
 			},
@@ -291,7 +292,8 @@ func authRows() []authRow {
 		{
 			authS + "AuthDisable", "plain", &pb.AuthDisableRequest{}, onlyRoot,
 			func(t *testing.T, s *server.Server) {
-				if _, err := s.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
+				if _, err := s.Accounts.AuthEnable(t.Context(),
+					&pb.AuthEnableRequest{}); err != nil {
 					t.Fatal(err)
 				}
 			},
@@ -367,7 +369,7 @@ func openAuthMember(t *testing.T) (
 	case <-t.Context().Done():
 		t.Fatal("not ready")
 	}
-	conn, g, _ := open(t, s)
+	conn, g, _ := open(t, MemberOf(s))
 	ctx := t.Context()
 	check := func(_ any, err error) {
 		t.Helper()
@@ -376,12 +378,12 @@ func openAuthMember(t *testing.T) (
 		}
 	}
 	for _, id := range []int64{foreignLease, ownLease, spareLease} {
-		check(s.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 1000}))
+		check(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 1000}))
 	}
-	check(s.Put(ctx, &pb.PutRequest{Key: []byte("z/1"), Lease: foreignLease}))
-	check(s.Put(ctx, &pb.PutRequest{Key: []byte("a/own"), Lease: ownLease}))
-	check(s.Put(ctx, &pb.PutRequest{Key: []byte("z/2"), Lease: spareLease}))
-	check(s.Put(ctx, &pb.PutRequest{Key: []byte("w"), Value: []byte("secret")}))
+	check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("z/1"), Lease: foreignLease}))
+	check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("a/own"), Lease: ownLease}))
+	check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("z/2"), Lease: spareLease}))
+	check(s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("w"), Value: []byte("secret")}))
 	rpc := pb.NewAuthClient(conn)
 	for user, role := range map[string]string{"root": "root", "user": "ra", "wrong": "rb"} {
 		check(rpc.UserAdd(ctx, &pb.AuthUserAddRequest{Name: user, Password: user}))

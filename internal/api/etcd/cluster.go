@@ -9,7 +9,7 @@ import (
 // cluster implements the etcdserverpb.Cluster service.
 type cluster struct {
 	pb.UnimplementedClusterServer
-	member Member
+	member ClusterService
 }
 
 func (s *cluster) MemberList(

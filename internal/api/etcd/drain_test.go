@@ -91,7 +91,7 @@ func TestDrainingCancelsLongLivedCalls(t *testing.T) {
 // TestLongLivedMethodsExist checks the names in longLived against the registered services.
 func TestLongLivedMethodsExist(t *testing.T) {
 	server := grpc.NewServer()
-	Register(server, nil)
+	Register(server, new(Member))
 	known := make(map[string]bool)
 	for service, info := range server.GetServiceInfo() {
 		for _, m := range info.Methods {

@@ -17,7 +17,7 @@ import (
 func earlyProgressScript(t *testing.T, opts watch.Options) (got []string) {
 	m := &fakeMember{}
 	m.hubOnce.Do(func() { m.hub = watch.NewHub(noHistory{}, opts) })
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	stream, err := pb.NewWatchClient(conn).Watch(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 // electionServer implements the v3electionpb.Election service with ordinary keys and leases.
 type electionServer struct {
 	v3electionpb.UnimplementedElectionServer
-	member Member
+	member *Member
 }
 
 // These errors have etcd's texts.
@@ -108,7 +108,7 @@ func (s *electionServer) elected(
 	ctx context.Context, name []byte,
 ) (*pb.ResponseHeader, *mvccpb.KeyValue, error) {
 	prefix, end := lockqueue.Range(name)
-	resp, err := s.member.Range(ctx, &pb.RangeRequest{
+	resp, err := s.member.Keys.Range(ctx, &pb.RangeRequest{
 		Key: prefix, RangeEnd: end, Limit: 1, SortTarget: pb.RangeRequest_CREATE,
 		SortOrder: pb.RangeRequest_ASCEND,
 	})
@@ -157,7 +157,7 @@ func (s *electionServer) observeOne(
 				return false, nil
 			}
 			return true, stream.Send(&v3electionpb.LeaderResponse{
-				Header: s.member.Header(revision), Kv: e.KV,
+				Header: s.member.Local.Header(revision), Kv: e.KV,
 			})
 		})
 }

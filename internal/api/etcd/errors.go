@@ -11,9 +11,14 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/keys"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/server/members"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -46,7 +51,7 @@ var table = []struct {
 	},
 
 	{
-		server.ErrStreamSorted,
+		keys.ErrStreamSorted,
 		status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders"),
 	},
 
@@ -94,7 +99,7 @@ var table = []struct {
 	},
 
 	// Specific to Kvorum.
-	{server.ErrManaged, status.Error(codes.FailedPrecondition, server.ErrManaged.Error())},
+	{members.ErrManaged, status.Error(codes.FailedPrecondition, members.ErrManaged.Error())},
 
 	// Prefix quotas are specific to Kvorum. toStatus handles the errors that have details.
 	{
@@ -122,13 +127,14 @@ var table = []struct {
 		store.ErrUnknownAction,
 		status.Error(codes.InvalidArgument, "etcdserver: unknown alarm action"),
 	},
-	{server.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
-	{server.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
-	{server.ErrTransferTimeout, status.Error(codes.Unknown, server.ErrTransferTimeout.Error())},
-	{server.ErrDowngradeFormat, rpctypes.ErrGRPCWrongDowngradeVersionFormat},
-	{server.ErrDowngradeTarget, rpctypes.ErrGRPCInvalidDowngradeTargetVersion},
-	{server.ErrDowngradeInProcess, rpctypes.ErrGRPCDowngradeInProcess},
-	{server.ErrUnknownMethod, status.Error(codes.Unknown, server.ErrUnknownMethod.Error())},
+	{members.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
+	{members.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
+	{members.ErrTransferTimeout, status.Error(codes.Unknown, members.ErrTransferTimeout.Error())},
+	{maintenance.ErrDowngradeFormat, rpctypes.ErrGRPCWrongDowngradeVersionFormat},
+	{maintenance.ErrDowngradeTarget, rpctypes.ErrGRPCInvalidDowngradeTargetVersion},
+	{maintenance.ErrDowngradeInProcess, rpctypes.ErrGRPCDowngradeInProcess},
+	{maintenance.ErrUnknownMethod,
+		status.Error(codes.Unknown, maintenance.ErrUnknownMethod.Error())},
 
 	// Authentication, authorization, and user and role management.
 	{auth.ErrRootUserNotExist, rpctypes.ErrGRPCRootUserNotExist},
@@ -156,9 +162,9 @@ var table = []struct {
 	{admission.ErrThrottled, rpctypes.ErrGRPCRequestTooManyRequests},
 	{audit.ErrUnavailable, rpctypes.ErrGRPCRequestTooManyRequests},
 	{auth.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
-	{server.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},
+	{request.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},
 	{store.ErrTooManyOps, rpctypes.ErrGRPCTooManyOps},
-	{server.ErrRequestTooLarge, rpctypes.ErrGRPCRequestTooLarge},
+	{request.ErrRequestTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{replica.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{replica.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrExhausted, rpctypes.ErrGRPCRequestTooManyRequests},
@@ -178,19 +184,19 @@ var table = []struct {
 
 	// The request was applied, but its response was omitted. The gRPC code Unknown is safe here,
 	// because no client treats it as a rejection or retries on it.
-	{server.ErrResponseOmitted, status.Error(codes.Unknown, server.ErrResponseOmitted.Error())},
+	{request.ErrResponseOmitted, status.Error(codes.Unknown, request.ErrResponseOmitted.Error())},
 
 	// The cluster is unavailable. The request was rejected, or its outcome is unknown.
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{replica.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{store.ErrDamaged, status.Error(codes.Unavailable,
 		"this member's database is corrupt or unreadable: use another member")},
-	{server.ErrJoining, status.Error(codes.Unavailable, server.ErrJoining.Error())},
+	{local.ErrJoining, status.Error(codes.Unavailable, local.ErrJoining.Error())},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 	{store.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},
 	{replica.ErrStopped, rpctypes.ErrGRPCStopped},
 	{store.ErrClosed, rpctypes.ErrGRPCStopped},
-	{server.ErrTimeout, rpctypes.ErrGRPCTimeout},
+	{local.ErrTimeout, rpctypes.ErrGRPCTimeout},
 	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
 	{replica.ErrTimedOut, rpctypes.ErrGRPCTimeout},
 	{replica.ErrNotSent, rpctypes.ErrGRPCTimeout},
@@ -216,7 +222,7 @@ func toStatus(err error) error {
 	if errors.Is(err, store.ErrInvalidQuota) {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	if errors.Is(err, server.ErrAfterCutover) {
+	if errors.Is(err, engine.ErrAfterCutover) {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if s, ok := status.FromError(err); ok {

@@ -10,6 +10,7 @@ import (
 	"go/parser"
 	"go/token"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -17,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -57,19 +58,17 @@ var withoutRow = map[string]bool{
 	"store.ErrNewerFormat": true, "store.ErrUnknownCommand": true,
 	"store.ErrVersionDecrease": true, "server.ErrTooOld": true,
 	// Internal, or reported by RaftAdmin with its own messages.
-	"server.ErrNothingNew": true, "server.ErrAgain": true, "server.ErrSlow": true,
+	"maintenance.ErrNothingNew": true, "request.ErrSlow": true,
 	"replica.ErrNoSuccessor": true, "store.ErrMembershipChanged": true,
 	// Handled by package logical, which makes all changes to the catalog.
 	"store.ErrCatalogChanged": true, "store.ErrCatalogFull": true,
 	// Returned only for requests to a peer.
-	"server.ErrNoReport": true,
-	// The same value as store.ErrFeatureLevel.
-	"server.ErrFeatureLevel": true,
-	"auth.ErrMalformed":      true, "auth.ErrOptions": true, "replica.ErrBroken": true,
+	"peerrpc.ErrNoReport": true,
+	"auth.ErrMalformed":   true, "auth.ErrOptions": true, "replica.ErrBroken": true,
 	"replica.ErrRemoved": true, "replica.ErrWiped": true, "server.ErrRemoved": true,
 	"server.ErrWiped": true, "store.ErrMemberWiped": true,
-	"server.ErrNoData": true, "server.ErrHasQuorum": true, "server.ErrLeftBehind": true,
-	"server.ErrInitialStateMismatch": true, "server.ErrSharedURL": true,
+	"server.ErrNoData": true, "server.ErrHasQuorum": true, "handshake.ErrLeftBehind": true,
+	"handshake.ErrInitialStateMismatch": true, "server.ErrSharedURL": true,
 	// Shown only in the console's log view. A transaction whose comparison fails gets a normal
 	// response.
 	"store.ErrCompareFailed": true,
@@ -89,10 +88,12 @@ func TestEveryErrorHasARow(t *testing.T) {
 		inTable[name] = true
 	}
 	found := 0
-	for pkg, dir := range map[string]string{
-		"auth": "../../kv/auth", "store": "../../kv/store", "server": "../../server",
-		"membership": "../../cluster/membership", "replica": "../../../replica",
+	for _, dir := range []string{
+		"kv/auth", "kv/store", "cluster/membership", "../replica", "server", "server/handshake",
+		"server/keys", "server/leases", "server/local", "server/maintenance", "server/members",
+		"server/monitor", "server/peerrpc", "server/request", "server/space", "server/upgrade",
 	} {
+		pkg, dir := filepath.Base(dir), "../../"+dir
 		files, err := os.ReadDir(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -161,7 +162,7 @@ func TestErrorsOutsideTheTable(t *testing.T) {
 			"etcdserver: request canceled",
 		},
 		{
-			fmt.Errorf("%w: %w", replica.ErrUnknown, server.ErrTimeout), codes.Unavailable,
+			fmt.Errorf("%w: %w", replica.ErrUnknown, local.ErrTimeout), codes.Unavailable,
 			"etcdserver: request timed out",
 		},
 		{&store.QuotaError{}, codes.ResourceExhausted, "etcdserver: mvcc: database space exceeded"},

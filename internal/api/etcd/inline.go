@@ -14,15 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
-
-// AsyncMember is the part of Member that starts a request without waiting for its result.
-type AsyncMember interface {
-	Begin(who auth.Caller, req proto.Message, sent []byte) server.PendingRequest
-	Wait(ctx context.Context, b server.PendingRequest) (proto.Message, error)
-}
 
 // Observer is notified of inline calls: calls that the transport starts without a goroutine. They
 // bypass the interceptors in Options.Unary.
@@ -34,7 +27,7 @@ type Observer interface {
 
 // inline returns the methods that the transport starts without a goroutine. It returns nil if
 // tracing or debug logging must see every request.
-func (o Options) inline(m Member) map[string]grpcserver.Inline {
+func (o Options) inline(m *Member) map[string]grpcserver.Inline {
 	if o.Stats != nil || o.Observer == nil || o.Log != nil && o.Log.all {
 		return nil
 	}
@@ -58,11 +51,11 @@ func (o Options) inline(m Member) map[string]grpcserver.Inline {
 // begin returns the inline handler of one method. Writes, reads and keep-alives use separate queues
 // (lanes), and the calls in each lane complete in order.
 func (o Options) begin(
-	m Member, method string, lane int, empty func() proto.Message,
+	m *Member, method string, lane int, empty func() proto.Message,
 ) grpcserver.Inline {
 	return func(ctx context.Context, md metadata.MD, message []byte) grpcserver.Call {
 		if len(md.Get(rpctypes.MetadataRequireLeaderKey)) > 0 &&
-			(!m.HasLeader() || method == pb.Lease_LeaseKeepAlive_FullMethodName) {
+			(!m.Local.HasLeader() || method == pb.Lease_LeaseKeepAlive_FullMethodName) {
 			// the regular handler cancels a require-leader stream when the leader is lost
 			return nil
 		}
@@ -71,12 +64,12 @@ func (o Options) begin(
 			return nil
 		}
 		req := empty()
-		begun := m.Begin(callerWith(ctx, md.Get), req, message)
+		begun := m.Requests.Begin(callerWith(ctx, md.Get), req, message)
 		if begun == nil {
 			return nil
 		}
 		return &inlineCall{
-			PendingRequest: begun, member: m, options: &o, ctx: ctx, md: md, method: method,
+			Pending: begun, member: m.Requests, options: &o, ctx: ctx, md: md, method: method,
 			lane:  lane,
 			req:   req,
 			began: time.Now(), observed: o.Observer.CallBegun(method, md),
@@ -86,8 +79,8 @@ func (o Options) begin(
 
 // inlineCall is an in-flight request that was started inline.
 type inlineCall struct {
-	server.PendingRequest
-	member  AsyncMember
+	request.Pending
+	member  Pipeline
 	options *Options
 	ctx     context.Context // the connection's context
 	md      metadata.MD
@@ -105,8 +98,8 @@ func (c *inlineCall) Lane() int { return c.lane }
 
 // Finish implements grpcserver.Call.
 func (c *inlineCall) Finish(cause error) (proto.Message, error) {
-	resp, err := c.PendingRequest.Finish(cause)
-	if !errors.Is(err, server.ErrSlow) {
+	resp, err := c.Pending.Finish(cause)
+	if !errors.Is(err, request.ErrSlow) {
 		return c.end(resp, err)
 	}
 	c.consensusTime = time.Since(c.began)
@@ -114,7 +107,7 @@ func (c *inlineCall) Finish(cause error) (proto.Message, error) {
 		return nil, grpcserver.ErrSlow
 	}
 	// The regular stream handler begins the request again, so end the inline call here.
-	_, _ = c.PendingRequest.Finish(context.Canceled)
+	_, _ = c.Pending.Finish(context.Canceled)
 	if c.observed {
 		c.options.Observer.CallEnded(c.method, c.began, status.Error(codes.Canceled, err.Error()))
 	}
@@ -126,7 +119,7 @@ func (c *inlineCall) Wait(ctx context.Context) (proto.Message, error) {
 	if req, ok := c.req.(*pb.RangeRequest); ok {
 		ctx = withLargeRanges(ctx, req)
 	}
-	return c.end(c.member.Wait(ctx, c.PendingRequest))
+	return c.end(c.member.Wait(ctx, c.Pending))
 }
 
 // end reports the result to the observer and the request log, and converts it for the client.
@@ -139,7 +132,7 @@ func (c *inlineCall) end(resp proto.Message, err error) (proto.Message, error) {
 	}
 	if c.options.Log != nil {
 		// Leave out the wait for admission, or a throttled client would flood the log.
-		began := c.began.Add(server.QueuedFor(c.PendingRequest))
+		began := c.began.Add(request.QueuedFor(c.Pending))
 		c.options.Log.record(c.ctx,
 			completedRequest{c.method, began, c.consensusTime, c.req, resp, err},
 			c.md.Get)

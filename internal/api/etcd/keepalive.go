@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
 
 const (
@@ -89,7 +89,7 @@ func runReceiveKeepAlives(
 
 // keepAlive is one request of a stream.
 type keepAlive struct {
-	pending server.PendingRequest
+	pending request.Pending
 	// slow is set while a goroutine owns resp and err.
 	slow, overtaken bool
 	// due is the time until which the response may be held back, or zero if there is no such limit.
@@ -105,7 +105,7 @@ type keepAlivePipeline struct {
 	stream keepAliveStream
 
 	inflight int64
-	begun    []*keepAlive // waiting for their PendingRequest, oldest first
+	begun    []*keepAlive // waiting for their Pending, oldest first
 	finished []*keepAlive // waiting for their turn to be sent, or for their goroutine
 	// overtake fires at overtakeAt, no later than any held response is due. It may be nil.
 	overtake   <-chan time.Time
@@ -119,7 +119,7 @@ type keepAlivePipeline struct {
 func (p *keepAlivePipeline) begin(who auth.Caller, req *pb.LeaseKeepAliveRequest) {
 	p.inflight++
 	p.pipelined.Add(1)
-	p.begun = append(p.begun, &keepAlive{pending: p.member.Begin(who, req, nil)})
+	p.begun = append(p.begun, &keepAlive{pending: p.member.Requests.Begin(who, req, nil)})
 }
 
 // oldestDone returns the channel after which finishOldest may be called, or nil.
@@ -134,7 +134,7 @@ func (p *keepAlivePipeline) finishOldest() {
 	k := p.begun[0]
 	p.begun[0], p.begun = nil, p.begun[1:]
 	p.finished = append(p.finished, k)
-	if k.resp, k.err = k.pending.Finish(nil); !errors.Is(k.err, server.ErrSlow) {
+	if k.resp, k.err = k.pending.Finish(nil); !errors.Is(k.err, request.ErrSlow) {
 		p.hold(k)
 		return
 	}
@@ -142,7 +142,7 @@ func (p *keepAlivePipeline) finishOldest() {
 	p.slowHere++
 	p.slow.Add(1)
 	p.running.Go(func() {
-		k.resp, k.err = p.member.Wait(p.ctx, k.pending)
+		k.resp, k.err = p.member.Requests.Wait(p.ctx, k.pending)
 		p.slow.Add(-1)
 		select {
 		case p.ended <- k:

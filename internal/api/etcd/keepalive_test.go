@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
 
 // distantLeases confirms each keep-alive after a round trip. Those in slow then take the slow path
@@ -25,7 +25,7 @@ type distantLeases struct {
 
 const roundTrip = 30 * time.Millisecond
 
-func (m *distantLeases) Begin(_ auth.Caller, req proto.Message, _ []byte) server.PendingRequest {
+func (m *distantLeases) Begin(_ auth.Caller, req proto.Message, _ []byte) request.Pending {
 	k := &fakeKeepAlive{id: req.(*pb.LeaseKeepAliveRequest).ID, done: make(chan struct{})}
 	time.AfterFunc(roundTrip, func() { close(k.done) })
 	if delay, ok := m.slow[k.id]; ok {
@@ -78,7 +78,7 @@ func (c *renewingClient) renew(t *testing.T, s *leaseServer) time.Duration {
 func TestKeepAlivesArePipelined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &renewingClient{ctx: t.Context(), count: 10_000}
-		took := c.renew(t, &leaseServer{member: &distantLeases{}})
+		took := c.renew(t, &leaseServer{member: allOf(&distantLeases{})})
 		if took != roundTrip || !slices.IsSorted(c.renewed) {
 			t.Errorf("took %v; in order: %v", took, slices.IsSorted(c.renewed))
 		}
@@ -90,7 +90,7 @@ func TestSlowKeepAliveIsOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &distantLeases{slow: map[int64]time.Duration{100: time.Second, 102: time.Hour}}
 		c := &renewingClient{ctx: t.Context(), count: 5}
-		c.renew(t, &leaseServer{member: m})
+		c.renew(t, &leaseServer{member: allOf(m)})
 		if want := []int64{100, 101, 103, 104, 102}; !slices.Equal(c.renewed, want) {
 			t.Errorf("responses in the order %v, want %v", c.renewed, want)
 		}
@@ -104,7 +104,7 @@ func TestSlowKeepAlivesWaitTogether(t *testing.T) {
 		for id := range c.count {
 			m.slow[100+id] = time.Second
 		}
-		if took := c.renew(t, &leaseServer{member: m}); took != roundTrip+time.Second {
+		if took := c.renew(t, &leaseServer{member: allOf(m)}); took != roundTrip+time.Second {
 			t.Errorf("took %v", took)
 		}
 	})
@@ -112,7 +112,7 @@ func TestSlowKeepAlivesWaitTogether(t *testing.T) {
 
 func TestUnreadKeepAliveStreamLeavesAShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &leaseServer{member: &distantLeases{}}
+		s := &leaseServer{member: allOf(&distantLeases{})}
 		ctx, cancel := context.WithCancel(t.Context())
 		frozen := &renewingClient{ctx: ctx, count: 2 * maxPipelined, frozen: true}
 		go func() { _ = s.LeaseKeepAlive(frozen) }()
@@ -135,7 +135,8 @@ func TestUnreadKeepAliveStreamLeavesAShare(t *testing.T) {
 func TestSlowKeepAlivesLeaveAShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &distantLeases{slow: map[int64]time.Duration{}}
-		s, c := &leaseServer{member: m}, &renewingClient{ctx: t.Context(), count: maxSlowKeepAlives}
+		s, c := &leaseServer{member: allOf(m)},
+			&renewingClient{ctx: t.Context(), count: maxSlowKeepAlives}
 		for id := range c.count {
 			m.slow[100+id] = time.Minute
 		}

@@ -12,18 +12,10 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
-// Keys is the part of a Member behind the services of package keyspb.
-type Keys interface {
-	KeyHistory(context.Context, *keyspb.HistoryRequest) (*keyspb.HistoryResponse, error)
-	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
-	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
-	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
-}
-
 // historyServer implements the kvorum.v1.History service.
 type historyServer struct {
 	keyspb.UnimplementedHistoryServer
-	member Keys
+	member KeyService
 }
 
 // Key lists the changes of a key.
@@ -36,7 +28,7 @@ func (s *historyServer) Key(
 // quotasServer implements the kvorum.v1.Quotas service.
 type quotasServer struct {
 	keyspb.UnimplementedQuotasServer
-	member Keys
+	member KeyService
 }
 
 // Set creates or changes a quota.

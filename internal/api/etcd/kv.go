@@ -10,7 +10,7 @@ import (
 // kv implements the etcdserverpb.KV service.
 type kv struct {
 	pb.UnimplementedKVServer
-	member Member
+	member KeyService
 }
 
 func (s *kv) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {

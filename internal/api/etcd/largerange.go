@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
 
 // rangePartBytes is how much of a large range's response is encoded before it is written.
@@ -25,7 +25,7 @@ func withLargeRanges(ctx context.Context, req *pb.RangeRequest) context.Context 
 		len(metadata.ValueFromIncomingContext(ctx, jsonKey)) > 0 {
 		return ctx
 	}
-	return server.WithRangeSender(ctx, func(resp *pb.RangeResponse, scan *mvcc.Scan) error {
+	return request.WithRangeSender(ctx, func(resp *pb.RangeResponse, scan *mvcc.Scan) error {
 		return sendRange(ctx, resp, scan)
 	})
 }

@@ -10,7 +10,7 @@ import (
 // leaseServer implements the etcdserverpb.Lease service.
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
-	member Member
+	member *Member
 	// pipelined counts the keep-alives in flight on all streams, and slow those that have a
 	// goroutine.
 	pipelined, slow atomic.Int64
@@ -19,23 +19,23 @@ type leaseServer struct {
 func (s *leaseServer) LeaseGrant(
 	ctx context.Context, req *pb.LeaseGrantRequest,
 ) (*pb.LeaseGrantResponse, error) {
-	return respond(s.member.LeaseGrant(ctx, req))
+	return respond(s.member.Leases.LeaseGrant(ctx, req))
 }
 
 func (s *leaseServer) LeaseRevoke(
 	ctx context.Context, req *pb.LeaseRevokeRequest,
 ) (*pb.LeaseRevokeResponse, error) {
-	return respond(s.member.LeaseRevoke(ctx, req))
+	return respond(s.member.Leases.LeaseRevoke(ctx, req))
 }
 
 func (s *leaseServer) LeaseTimeToLive(
 	ctx context.Context, req *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	return respond(s.member.LeaseTimeToLive(ctx, req))
+	return respond(s.member.Leases.LeaseTimeToLive(ctx, req))
 }
 
 func (s *leaseServer) LeaseLeases(
 	ctx context.Context, req *pb.LeaseLeasesRequest,
 ) (*pb.LeaseLeasesResponse, error) {
-	return respond(s.member.LeaseLeases(ctx, req))
+	return respond(s.member.Leases.LeaseLeases(ctx, req))
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
 
 // fakeLeases is a member with one lease, which has ID 7 and a TTL of 5 seconds.
@@ -41,7 +41,7 @@ func (fakeLeases) LeaseRevoke(
 }
 
 // Begin starts only keep-alives, so that other requests go to their regular handlers.
-func (fakeLeases) Begin(_ auth.Caller, req proto.Message, sent []byte) server.PendingRequest {
+func (fakeLeases) Begin(_ auth.Caller, req proto.Message, sent []byte) request.Pending {
 	r, ok := req.(*pb.LeaseKeepAliveRequest)
 	if !ok || sent != nil && proto.Unmarshal(sent, r) != nil {
 		return nil
@@ -51,7 +51,7 @@ func (fakeLeases) Begin(_ auth.Caller, req proto.Message, sent []byte) server.Pe
 	return k
 }
 
-func (fakeLeases) Wait(ctx context.Context, r server.PendingRequest) (proto.Message, error) {
+func (fakeLeases) Wait(ctx context.Context, r request.Pending) (proto.Message, error) {
 	r.Resume(ctx)
 	return r.Finish(ctx.Err())
 }
@@ -78,7 +78,7 @@ func (k *fakeKeepAlive) Finish(cause error) (proto.Message, error) {
 	case cause != nil:
 		return nil, cause
 	case k.slow != nil:
-		return nil, server.ErrSlow
+		return nil, request.ErrSlow
 	case k.id == 7, k.id >= 100:
 		return &pb.LeaseKeepAliveResponse{ID: k.id, TTL: 5}, nil
 	case k.id == 8:
@@ -100,7 +100,7 @@ func (fakeLeases) LeaseLeases(
 }
 
 func TestLeaseErrors(t *testing.T) {
-	conn, _, _ := open(t, &fakeMember{})
+	conn, _, _ := open(t, allOf(&fakeMember{}))
 	leases := pb.NewLeaseClient(conn)
 	_, exists := leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 7})
 	_, large := leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 1000})
@@ -126,7 +126,7 @@ func TestLeaseErrors(t *testing.T) {
 // TestKeepAliveStream checks that each request gets one response, in order. An error closes the
 // stream, but an unknown lease does not.
 func TestKeepAliveStream(t *testing.T) {
-	conn, _, _ := open(t, &fakeMember{})
+	conn, _, _ := open(t, allOf(&fakeMember{}))
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestKeepAliveStream(t *testing.T) {
 // TestKeepAliveStreamEndsWithoutLeader checks that the stream closes even if the client is idle.
 func TestKeepAliveStreamEndsWithoutLeader(t *testing.T) {
 	m := &fakeMember{leaderless: make(chan struct{})}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataRequireLeaderKey,
 		rpctypes.MetadataHasLeader)
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)

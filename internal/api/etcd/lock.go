@@ -13,7 +13,7 @@ import (
 // lockServer implements the v3lockpb.Lock service with ordinary keys and leases.
 type lockServer struct {
 	v3lockpb.UnimplementedLockServer
-	member Member
+	member *Member
 }
 
 // errSessionExpired is returned to a client whose lease expires while it waits for the lock. The
@@ -45,7 +45,7 @@ func (s *lockServer) Unlock(
 		}
 		header = resp.Header
 	} else {
-		resp, err := s.member.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: req.Key})
+		resp, err := s.member.Keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: req.Key})
 		if err != nil {
 			return nil, concurrencyStatus(err)
 		}

@@ -13,18 +13,18 @@ import (
 // membersServer implements memberspb.Members, Kvorum's extension of etcd's Cluster service.
 type membersServer struct {
 	memberspb.UnimplementedMembersServer
-	member Member
+	member *Member
 }
 
 // List returns the members. It requires the same permissions as MemberList.
 func (s *membersServer) List(
 	ctx context.Context, _ *memberspb.ListRequest,
 ) (*memberspb.ListResponse, error) {
-	listed, err := s.member.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+	listed, err := s.member.Cluster.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	table := s.member.MemberTable()
+	table := s.member.Local.MemberTable()
 	return &memberspb.ListResponse{
 		Header: listed.Header, Members: memberRows(table), ConfigIndex: uint64(table.ConfigIndex),
 	}, nil
@@ -34,13 +34,13 @@ func (s *membersServer) List(
 func (s *membersServer) Replace(
 	ctx context.Context, req *memberspb.ReplaceRequest,
 ) (*memberspb.ReplaceResponse, error) {
-	added, table, err := s.member.MemberReplace(ctx, group.MemberID(req.Old), req.PeerUrls,
+	added, table, err := s.member.Cluster.MemberReplace(ctx, group.MemberID(req.Old), req.PeerUrls,
 		memberspb.AddedName(req))
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	return &memberspb.ReplaceResponse{
-		Header: s.member.Header(0), Member: memberRow(added), Members: memberRows(table),
+		Header: s.member.Local.Header(0), Member: memberRow(added), Members: memberRows(table),
 	}, nil
 }
 

@@ -30,7 +30,7 @@ func (m *fakeMember) MemberReplace(
 
 func TestMembersService(t *testing.T) {
 	m := &fakeMember{}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	members := memberspb.NewMembersClient(conn)
 	list, err := members.List(t.Context(), &memberspb.ListRequest{})
 	if err != nil || list.ConfigIndex != 9 || len(list.Members) != 2 || list.GetHeader() == nil {

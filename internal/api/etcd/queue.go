@@ -24,11 +24,11 @@ const (
 )
 
 // leaseOf returns lease, or grants a new lease if it is 0.
-func leaseOf(ctx context.Context, m Member, lease int64) (int64, error) {
+func leaseOf(ctx context.Context, m *Member, lease int64) (int64, error) {
 	if lease != 0 {
 		return lease, nil
 	}
-	resp, err := m.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLeaseTTL})
+	resp, err := m.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLeaseTTL})
 	if err != nil {
 		return 0, err
 	}
@@ -38,7 +38,7 @@ func leaseOf(ctx context.Context, m Member, lease int64) (int64, error) {
 // acquire blocks until the lease is first in the named queue; see lockqueue.Waiter.Acquire. If it
 // fails, the member deletes the request's key, and any lease that it has granted for the request.
 func acquire(
-	ctx context.Context, m Member, name []byte, lease int64, value []byte, update bool,
+	ctx context.Context, m *Member, name []byte, lease int64, value []byte, update bool,
 ) (*lockqueue.Waiter, *pb.ResponseHeader, error) {
 	id, err := leaseOf(ctx, m, lease)
 	if err != nil {
@@ -52,11 +52,11 @@ func acquire(
 	// A response that follows the cleanup lets a shutdown complete it. But a write that has timed
 	// out would only delay the error beyond the client's deadline.
 	wait := w.Created != 0 || ctx.Err() != nil
-	done := m.Cleanup(func(ctx context.Context) error {
+	done := m.Requests.Cleanup(func(ctx context.Context) error {
 		if lease != 0 {
 			return w.Leave(ctx, queueMember{m})
 		}
-		_, err := m.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
+		_, err := m.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
 		if errors.Is(err, store.ErrLeaseNotFound) {
 			return nil
 		}
@@ -80,11 +80,15 @@ func queueStatus(err, lost error) error {
 }
 
 // queueMember implements lockqueue.Member.
-type queueMember struct{ Member }
+type queueMember struct{ *Member }
+
+func (m queueMember) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return m.Keys.Txn(ctx, req)
+}
 
 // AwaitDeletion also returns when compaction has discarded the events.
 func (m queueMember) AwaitDeletion(ctx context.Context, from int64, keys ...[]byte) error {
-	stream := m.NewWatch(ctx)
+	stream := m.Watches.NewWatch(ctx)
 	defer stream.Close()
 	for _, key := range keys {
 		stream.Create(watch.Spec{Key: key, Start: from, NoPut: true})
@@ -95,10 +99,10 @@ func (m queueMember) AwaitDeletion(ctx context.Context, from int64, keys ...[]by
 // follow calls visit for each event in a range, in order. It stops when visit returns false or an
 // error, or when events have been compacted.
 func follow(
-	ctx context.Context, m Member, spec watch.Spec,
+	ctx context.Context, m *Member, spec watch.Spec,
 	visit func(e mvcc.Event, revision int64) (more bool, err error),
 ) error {
-	stream := m.NewWatch(ctx)
+	stream := m.Watches.NewWatch(ctx)
 	defer stream.Close()
 	stream.Create(spec)
 	return pump(ctx, stream, visit)

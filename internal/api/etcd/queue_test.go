@@ -44,7 +44,7 @@ func openQueueFixture(t *testing.T) *queueFixture {
 	}
 	t.Cleanup(func() { _ = m.Close() })
 	<-m.Ready()
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, MemberOf(m))
 	return &queueFixture{
 		pb.NewKVClient(conn), pb.NewLeaseClient(conn), v3lockpb.NewLockClient(conn),
 		v3electionpb.NewElectionClient(conn), m,
@@ -77,7 +77,7 @@ func (r *queueFixture) awaitKeys(t *testing.T, prefix string, n int64) {
 			Key: []byte(prefix), End: []byte(prefix + "\xff"), Start: resp.Header.Revision + 1,
 		}
 		once := func(mvcc.Event, int64) (bool, error) { return false, nil }
-		if err := follow(t.Context(), r.member, spec, once); err != nil {
+		if err := follow(t.Context(), MemberOf(r.member), spec, once); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -207,13 +207,19 @@ func TestR21LeaseIsCheckedAfterWaiting(t *testing.T) {
 
 // waitHookMember is a member that calls a function when a request starts to wait for another key.
 type waitHookMember struct {
-	*server.Server
+	WatchService
 	hook func()
 }
 
 func (m waitHookMember) NewWatch(ctx context.Context) *watch.Stream {
 	defer m.hook()
-	return m.Server.NewWatch(ctx)
+	return m.WatchService.NewWatch(ctx)
+}
+
+func (r *queueFixture) withWaitHook(hook func()) *Member {
+	m := MemberOf(r.member)
+	m.Watches = waitHookMember{m.Watches, hook}
+	return m
 }
 
 func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
@@ -221,7 +227,7 @@ func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
 	mustLock(t, <-r.lockLater(t.Context(), "l", 0)) // the server grants the lease
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	conn, _, _ := open(t, waitHookMember{r.member, cancel})
+	conn, _, _ := open(t, r.withWaitHook(cancel))
 	resp, err := v3lockpb.NewLockClient(conn).Lock(ctx,
 		&v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)})
 	if status.Code(err) != codes.Canceled {
@@ -289,7 +295,7 @@ func (r *queueFixture) interruptedWaiter(t *testing.T, lease int64) *lockqueue.W
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	p := lockqueue.New([]byte("l"), lease)
-	_, err := p.Acquire(ctx, queueMember{waitHookMember{r.member, cancel}}, nil, false)
+	_, err := p.Acquire(ctx, queueMember{r.withWaitHook(cancel)}, nil, false)
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("wait returned %v", err)
 	}
@@ -298,7 +304,7 @@ func (r *queueFixture) interruptedWaiter(t *testing.T, lease int64) *lockqueue.W
 
 func (r *queueFixture) leave(t *testing.T, w *lockqueue.Waiter) {
 	t.Helper()
-	if err := w.Leave(t.Context(), queueMember{r.member}); err != nil {
+	if err := w.Leave(t.Context(), queueMember{MemberOf(r.member)}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -314,7 +320,7 @@ func (r *queueFixture) unlock(t *testing.T, held *v3lockpb.LockResponse) {
 func (r *queueFixture) lockWithHook(
 	ctx context.Context, lease int64, hook func(),
 ) (*v3lockpb.LockResponse, error) {
-	s := lockServer{member: waitHookMember{r.member, sync.OnceFunc(hook)}}
+	s := lockServer{member: r.withWaitHook(sync.OnceFunc(hook))}
 	return s.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l"), Lease: lease})
 }
 
@@ -334,13 +340,13 @@ func TestRetrySurvivesLateCleanup(t *testing.T) {
 
 // txnHookMember is a member that calls a function after each transaction.
 type txnHookMember struct {
-	*server.Server
+	KeyService
 	hook func()
 }
 
 func (m txnHookMember) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
 	defer m.hook()
-	return m.Server.Txn(ctx, req)
+	return m.KeyService.Txn(ctx, req)
 }
 
 // TestRetrySurvivesEarlyCleanup cleans up a failed request just after its retry has found the key.
@@ -349,7 +355,8 @@ func TestRetrySurvivesEarlyCleanup(t *testing.T) {
 	holder, lease := mustLock(t, <-r.lockLater(t.Context(), "l", 0)), r.grant(t)
 	failed := r.interruptedWaiter(t, lease)
 	r.unlock(t, holder)
-	s := lockServer{member: txnHookMember{r.member, sync.OnceFunc(func() { r.leave(t, failed) })}}
+	s := lockServer{member: MemberOf(r.member)}
+	s.member.Keys = txnHookMember{r.member.Keys, sync.OnceFunc(func() { r.leave(t, failed) })}
 	got, err := s.Lock(t.Context(), &v3lockpb.LockRequest{Name: []byte("l"), Lease: lease})
 	if err != nil || !r.exists(t, got.Key, got.CreateRevision) {
 		t.Errorf("got %v, %v", got, err)
@@ -374,7 +381,7 @@ func TestNoCleanupAfterClose(t *testing.T) {
 	if err := r.member.Close(); err != nil {
 		t.Fatal(err)
 	}
-	<-r.member.Cleanup(func(context.Context) error {
+	<-r.member.Requests.Cleanup(func(context.Context) error {
 		t.Error("a cleanup ran on a closed member")
 		return nil
 	})
@@ -390,14 +397,16 @@ func TestR21CleanupNeedsNoCredentials(t *testing.T) {
 		defer cancel()
 		grant := &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}
 		if err := errors.Join(
-			second(r.member.UserAdd(root, &pb.AuthUserAddRequest{Name: "root", Password: "p"})),
-			second(r.member.UserGrantRole(root, grant)),
-			second(r.member.AuthEnable(root, &pb.AuthEnableRequest{})),
+			second(r.member.Accounts.UserAdd(root,
+				&pb.AuthUserAddRequest{Name: "root", Password: "p"})),
+			second(r.member.Accounts.UserGrantRole(root, grant)),
+			second(r.member.Accounts.AuthEnable(root, &pb.AuthEnableRequest{})),
 		); err != nil {
 			t.Fatal(err)
 		}
 	})
-	resp, err := r.member.Range(root, &pb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
+	resp, err := r.member.Keys.Range(root,
+		&pb.RangeRequest{Key: []byte("l/"), RangeEnd: []byte("l0")})
 	if failure == nil || err != nil || len(resp.Kvs) != 1 {
 		t.Errorf("after the error %v, the queue is %v, %v", failure, resp, err)
 	}
@@ -405,7 +414,8 @@ func TestR21CleanupNeedsNoCredentials(t *testing.T) {
 
 func TestFailedRequestRevokesItsOwnLease(t *testing.T) {
 	r := openQueueFixture(t)
-	s := lockServer{member: readTimeoutMember{r.member}}
+	s := lockServer{member: MemberOf(r.member)}
+	s.member.Keys = readTimeoutMember{r.member.Keys}
 	_, failure := s.Lock(t.Context(), &v3lockpb.LockRequest{Name: []byte("l")})
 	list, err := r.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
 	if failure == nil || err != nil || len(list.Leases) > 0 {
@@ -414,13 +424,13 @@ func TestFailedRequestRevokesItsOwnLease(t *testing.T) {
 }
 
 // readTimeoutMember is a member on which read-only transactions time out.
-type readTimeoutMember struct{ *server.Server }
+type readTimeoutMember struct{ KeyService }
 
 func (m readTimeoutMember) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if len(req.Compare) == 0 {
 		return nil, replica.ErrTimedOut
 	}
-	return m.Server.Txn(ctx, req)
+	return m.KeyService.Txn(ctx, req)
 }
 
 // TestFailedRetryKeepsTheLock checks that a holder keeps its lock or leadership when a repeated
@@ -429,7 +439,9 @@ func TestFailedRetryKeepsTheLock(t *testing.T) {
 	r := openQueueFixture(t)
 	lock := &v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)}
 	held := mustLock(t, <-r.lockLater(t.Context(), "l", lock.Lease))
-	if _, err := (&lockServer{member: readTimeoutMember{r.member}}).Lock(t.Context(),
+	timingOut := MemberOf(r.member)
+	timingOut.Keys = readTimeoutMember{r.member.Keys}
+	if _, err := (&lockServer{member: timingOut}).Lock(t.Context(),
 		lock); err == nil {
 		t.Fatal("Lock succeeded, want a timeout")
 	}
@@ -441,7 +453,7 @@ func TestFailedRetryKeepsTheLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = (&electionServer{member: readTimeoutMember{r.member}}).Campaign(t.Context(), campaign)
+	_, err = (&electionServer{member: timingOut}).Campaign(t.Context(), campaign)
 	if err == nil || !r.exists(t, elected.Leader.Key, elected.Leader.Rev) {
 		t.Errorf("the leader lost its leadership: %v", err)
 	}

@@ -36,19 +36,19 @@ func TestWatchEndsWithPermission(t *testing.T) {
 			root := auth.Internal(t.Context())
 			switch change {
 			case "unrelated":
-				check(s.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "other"}))
+				check(s.Accounts.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "other"}))
 			case "revoke":
-				check(s.UserRevokeRole(root,
+				check(s.Accounts.UserRevokeRole(root,
 					&pb.AuthUserRevokeRoleRequest{Name: "user", Role: "ra"}))
 			case "delete":
-				check(s.UserDelete(root, &pb.AuthUserDeleteRequest{Name: "user"}))
+				check(s.Accounts.UserDelete(root, &pb.AuthUserDeleteRequest{Name: "user"}))
 			case "password":
-				check(s.UserChangePassword(root,
+				check(s.Accounts.UserChangePassword(root,
 					&pb.AuthUserChangePasswordRequest{Name: "user", Password: "new"}))
 			case "sign out":
-				check(nil, s.SignOut(root, tokens["user"]))
+				check(nil, s.Accounts.SignOut(root, tokens["user"]))
 			}
-			check(s.Put(root, &pb.PutRequest{Key: []byte("a/1")}))
+			check(s.Keys.Put(root, &pb.PutRequest{Key: []byte("a/1")}))
 			resp, err := stream.Recv()
 			check(nil, err)
 			if continues := want == ""; resp.Canceled == continues ||
@@ -64,15 +64,16 @@ func TestWatchEndsWithPermission(t *testing.T) {
 func TestSnapshotEndsWithPermission(t *testing.T) {
 	s, _, _, tokens := openAuthMember(t)
 	root := auth.Internal(t.Context())
-	_, err := s.UserGrantRole(root, &pb.AuthUserGrantRoleRequest{User: "user", Role: auth.Root})
+	_, err := s.Accounts.UserGrantRole(root,
+		&pb.AuthUserGrantRoleRequest{User: "user", Role: auth.Root})
 	if err != nil {
 		t.Fatal(err)
 	}
 	pieces := 0
 	user := auth.WithCaller(t.Context(), auth.Caller{Token: tokens["user"], HasToken: true})
-	err = s.Snapshot(user, func(*pb.SnapshotResponse) error {
+	err = s.Snapshots.Snapshot(user, func(*pb.SnapshotResponse) error {
 		pieces++
-		_, err := s.UserRevokeRole(root,
+		_, err := s.Accounts.UserRevokeRole(root,
 			&pb.AuthUserRevokeRoleRequest{Name: "user", Role: auth.Root})
 		return err
 	})

@@ -19,74 +19,26 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/replica/group"
 )
-
-// Member is the part of a running member that the services use. *server.Server implements it.
-type Member interface {
-	AsyncMember
-	Authenticator
-	Keys
-	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
-	RangeStream(context.Context, *pb.RangeRequest, func(*pb.RangeStreamResponse) error) error
-	Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error)
-	DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error)
-	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
-	Compact(context.Context, *pb.CompactionRequest) (*pb.CompactionResponse, error)
-	MemberTable() store.MemberTable
-	MemberReplace(
-		ctx context.Context, old group.MemberID, peerURLs []string, name string,
-	) (store.Member, store.MemberTable, error)
-	ChangeWitness(
-		context.Context, *memberspb.WitnessChangeRequest,
-	) (*memberspb.WitnessChangeResponse, error)
-	MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error)
-	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
-	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
-	MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error)
-	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
-	Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error)
-	Snapshot(context.Context, func(*pb.SnapshotResponse) error) error
-	LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error)
-	LeaseRevoke(context.Context, *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
-	LeaseTimeToLive(
-		context.Context, *pb.LeaseTimeToLiveRequest,
-	) (*pb.LeaseTimeToLiveResponse, error)
-	LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error)
-	Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error)
-	Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error)
-	Hash(context.Context, *pb.HashRequest) (*pb.HashResponse, error)
-	HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse, error)
-	MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error)
-	Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error)
-	Cleanup(undo func(context.Context) error) <-chan struct{}
-	HasLeader() bool
-	AwaitLeaderless(context.Context) error
-	NewWatch(context.Context) *watch.Stream
-	WatchProgressInterval() time.Duration
-	Header(revision int64) *pb.ResponseHeader
-}
 
 // Services are the registered services of one member.
 type Services struct{ health *health.Server }
 
 // Register registers etcd's services, the health service and reflection for m. Reflection is
 // omitted if r cannot list its services.
-func Register(r grpc.ServiceRegistrar, m Member) *Services {
-	pb.RegisterKVServer(r, &kv{member: m})
+func Register(r grpc.ServiceRegistrar, m *Member) *Services {
+	pb.RegisterKVServer(r, &kv{member: m.Keys})
 	pb.RegisterWatchServer(r, &watchServer{member: m})
 	pb.RegisterLeaseServer(r, &leaseServer{member: m})
 	v3lockpb.RegisterLockServer(r, &lockServer{member: m})
 	v3electionpb.RegisterElectionServer(r, &electionServer{member: m})
-	pb.RegisterClusterServer(r, &cluster{member: m})
+	pb.RegisterClusterServer(r, &cluster{member: m.Cluster})
 	memberspb.RegisterMembersServer(r, &membersServer{member: m})
-	memberspb.RegisterWitnessesServer(r, &witnessesServer{member: m})
-	keyspb.RegisterHistoryServer(r, &historyServer{member: m})
-	keyspb.RegisterQuotasServer(r, &quotasServer{member: m})
-	pb.RegisterMaintenanceServer(r, &maintenance{member: m})
-	pb.RegisterAuthServer(r, &authServer{member: m})
+	memberspb.RegisterWitnessesServer(r, &witnessesServer{member: m.Cluster})
+	keyspb.RegisterHistoryServer(r, &historyServer{member: m.Keys})
+	keyspb.RegisterQuotasServer(r, &quotasServer{member: m.Keys})
+	pb.RegisterMaintenanceServer(r, &maintenanceServer{member: m})
+	pb.RegisterAuthServer(r, &authServer{member: m.Accounts})
 	s := &Services{health: health.NewServer()}
 	healthpb.RegisterHealthServer(r, s.health)
 	if described, ok := r.(reflection.GRPCServer); ok {
@@ -125,8 +77,8 @@ const (
 )
 
 // requireLeader rejects a request with require-leader metadata if this member has no leader.
-func requireLeader(ctx context.Context, m Member) error {
-	if m.HasLeader() || !requiresLeader(ctx) {
+func requireLeader(ctx context.Context, m *Member) error {
+	if m.Local.HasLeader() || !requiresLeader(ctx) {
 		return nil
 	}
 	return rpctypes.ErrGRPCNoLeader
@@ -143,17 +95,17 @@ var errLeaderless = errors.New("no leader")
 
 // withLeader serves a stream. If the client requires a leader, it cancels the stream when this
 // member has none.
-func withLeader(srv any, stream grpc.ServerStream, handle grpc.StreamHandler, m Member) error {
+func withLeader(srv any, stream grpc.ServerStream, handle grpc.StreamHandler, m *Member) error {
 	if !requiresLeader(stream.Context()) {
 		return handle(srv, stream)
 	}
-	if !m.HasLeader() {
+	if !m.Local.HasLeader() {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	ctx, end := context.WithCancelCause(stream.Context())
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		if m.AwaitLeaderless(ctx) == nil {
+		if m.Local.AwaitLeaderless(ctx) == nil {
 			end(errLeaderless)
 		}
 	})

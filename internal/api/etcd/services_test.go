@@ -26,15 +26,13 @@ import (
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/request"
 )
-
-var _ Member = (*server.Server)(nil)
 
 // fakeMember records each call and responds with a revision that identifies the method, or with
 // err.
 type fakeMember struct {
-	Keys // nil; the tests of these services use a real member
+	KeyService // nil; the tests of history and quotas use a real member
 	fakeLeases
 	err      error
 	noLeader bool
@@ -181,7 +179,7 @@ func (noopObserver) CallBegun(string, metadata.MD) bool { return false }
 func (noopObserver) CallEnded(string, time.Time, error) {}
 
 // open serves m in memory and returns a connection to it.
-func open(t *testing.T, m Member) (*grpc.ClientConn, *grpcserver.Server, *Services) {
+func open(t *testing.T, m *Member) (*grpc.ClientConn, *grpcserver.Server, *Services) {
 	t.Helper()
 	o := Options{MaxRequestBytes: testMaxRequestBytes}
 	if inline {
@@ -256,7 +254,7 @@ func unary(ctx context.Context, conn *grpc.ClientConn) map[string]func() (withHe
 
 func TestMethodsReachTheMember(t *testing.T) {
 	m := &fakeMember{}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	revisions := map[string]int64{
 		"Range k": revRange, "Put k": revPut, "DeleteRange k": revDelete, "Txn": revTxn,
 		"Compact":    revCompact,
@@ -276,7 +274,7 @@ func TestMethodsReachTheMember(t *testing.T) {
 
 func TestErrorsAreTranslated(t *testing.T) {
 	m := &fakeMember{err: store.ErrCompacted}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	for name, call := range unary(t.Context(), conn) {
 		if _, err := call(); !sameStatus(err, rpctypes.ErrGRPCCompacted) {
 			t.Errorf("%s: %v", name, err)
@@ -291,7 +289,7 @@ func sameStatus(err, want error) bool {
 
 func TestRangeStream(t *testing.T) {
 	m := &fakeMember{err: store.ErrFutureRev}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	stream, err := pb.NewKVClient(conn).RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 	if err != nil {
 		t.Fatal(err)
@@ -320,7 +318,7 @@ func TestRangeStream(t *testing.T) {
 // Without a leader, require-leader requests fail immediately and other requests are served.
 func TestRequireLeader(t *testing.T) {
 	m := &fakeMember{noLeader: true}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	requiring := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataRequireLeaderKey,
 		rpctypes.MetadataHasLeader)
 	for name, call := range unary(requiring, conn) {
@@ -347,8 +345,8 @@ func TestRequireLeader(t *testing.T) {
 // A slightly oversized request reaches the member and gets etcd's error. A much larger one gets
 // gRPC's.
 func TestMessageSizes(t *testing.T) {
-	m := &fakeMember{err: server.ErrRequestTooLarge}
-	conn, _, _ := open(t, m)
+	m := &fakeMember{err: request.ErrRequestTooLarge}
+	conn, _, _ := open(t, allOf(m))
 	kv := pb.NewKVClient(conn)
 	put := func(n int) error {
 		_, err := kv.Put(t.Context(), &pb.PutRequest{Value: make([]byte, n)})
@@ -367,7 +365,7 @@ func TestMessageSizes(t *testing.T) {
 
 func TestMetadataIsBounded(t *testing.T) {
 	m := &fakeMember{}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "filler",
 		strings.Repeat("x", maxHeaderBytes))
 	if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{}); err == nil || len(m.called) != 0 {
@@ -376,7 +374,7 @@ func TestMetadataIsBounded(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
-	conn, _, services := open(t, &fakeMember{})
+	conn, _, services := open(t, allOf(&fakeMember{}))
 	check := func() healthpb.HealthCheckResponse_ServingStatus {
 		resp, err := healthpb.NewHealthClient(conn).Check(t.Context(),
 			&healthpb.HealthCheckRequest{})
@@ -395,7 +393,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestServices(t *testing.T) {
-	_, g, _ := open(t, &fakeMember{})
+	_, g, _ := open(t, allOf(&fakeMember{}))
 	var got []string
 	for name := range g.GetServiceInfo() {
 		got = append(got, name)
@@ -445,7 +443,7 @@ func (m *fakeMember) MemberPromote(
 // converted to etcd's.
 func TestClusterServiceForwards(t *testing.T) {
 	m := &fakeMember{err: store.ErrPeerURLExists}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	c := pb.NewClusterClient(conn)
 	calls := []func() error{
 		func() error { _, err := c.MemberAdd(t.Context(), &pb.MemberAddRequest{}); return err },
@@ -470,5 +468,24 @@ func TestClusterServiceForwards(t *testing.T) {
 	if got := strings.Join(m.called, " "); got != "MemberAdd MemberRemove MemberUpdate "+
 		"MemberPromote" {
 		t.Errorf("called %s", got)
+	}
+}
+
+// allOf returns a Member whose services are all served by one fake.
+func allOf(m interface {
+	Local
+	Pipeline
+	AccountService
+	KeyService
+	WatchService
+	LeaseService
+	ClusterService
+	MaintenanceService
+	SnapshotService
+	MonitorService
+}) *Member {
+	return &Member{
+		Local: m, Requests: m, Accounts: m, Keys: m, Watches: m, Leases: m, Cluster: m,
+		Maintenance: m, Snapshots: m, Monitor: m,
 	}
 }

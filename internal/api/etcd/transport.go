@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -58,7 +57,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-func (o Options) withDefaults(m Member) Options {
+func (o Options) withDefaults(m *Member) Options {
 	if o.MaxStreams == 0 {
 		o.MaxStreams = maxStreams
 	}
@@ -73,7 +72,7 @@ func (o Options) withDefaults(m Member) Options {
 	}
 	o.Unary = slices.Clone(o.Unary)
 	if o.Log != nil {
-		o.Log.users, _ = m.(interface{ UserOf(auth.Caller) string })
+		o.Log.users = m.Auth
 		o.Unary = append(o.Unary, o.Log.unary)
 	}
 	o.Unary = append(o.Unary,
@@ -95,7 +94,7 @@ func (o Options) withDefaults(m Member) Options {
 }
 
 // NewServer returns a gRPC server configured for the services of m.
-func NewServer(m Member, o Options) *grpcserver.Server {
+func NewServer(m *Member, o Options) *grpcserver.Server {
 	o = o.withDefaults(m)
 	cfg := grpcserver.Config{
 		MaxRequestBytes: o.MaxRequestBytes + messageOverheadBytes, MaxHeaderBytes: maxHeaderBytes,

@@ -25,7 +25,7 @@ import (
 // watchServer implements the etcdserverpb.Watch service.
 type watchServer struct {
 	pb.UnimplementedWatchServer
-	member Member
+	member *Member
 }
 
 // Watch sends the responses of a watch stream. A second goroutine receives the requests and exits
@@ -33,13 +33,13 @@ type watchServer struct {
 func (s *watchServer) Watch(
 	stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse],
 ) error {
-	w := s.member.NewWatch(stream.Context())
+	w := s.member.Watches.NewWatch(stream.Context())
 	defer w.Close()
 	ctx := stream.Context()
 	failed := make(chan error, 1)
 	early := earlyProgress{requested: make(chan struct{}, 1)}
 	go s.runReceive(stream, w, &early, failed)
-	interval := s.member.WatchProgressInterval()
+	interval := s.member.Watches.WatchProgressInterval()
 	// Add jitter so that streams opened together do not send progress notifications together.
 	notices := time.NewTicker(interval + rand.N(interval/10+1))
 	defer notices.Stop()
@@ -108,7 +108,7 @@ func (s *watchServer) message(r *watch.Response, header *encodedHeader) any {
 		return s.full(r)
 	}
 	if header.revision != r.Revision {
-		h := s.member.Header(r.Revision)
+		h := s.member.Local.Header(r.Revision)
 		b := protowire.AppendTag(nil, headerField, protowire.BytesType)
 		b = protowire.AppendVarint(b, uint64(proto.Size(h)))
 		b, err := proto.MarshalOptions{}.MarshalAppend(b, h)
@@ -122,7 +122,7 @@ func (s *watchServer) message(r *watch.Response, header *encodedHeader) any {
 
 func (s *watchServer) full(r *watch.Response) *pb.WatchResponse {
 	m := r.Message()
-	m.Header = s.member.Header(r.Revision)
+	m.Header = s.member.Local.Header(r.Revision)
 	if r.Reason != nil {
 		m.CancelReason = cancelReason(r.Reason)
 	}

@@ -67,7 +67,7 @@ func create(r *pb.WatchCreateRequest) *pb.WatchRequest {
 // messages, progress, cancellation and closing.
 func TestWatchStream(t *testing.T) {
 	m := &fakeMember{}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)
@@ -148,7 +148,7 @@ func (stoppedState) History(int64, int64, int) ([]mvcc.Event, int64, error) {
 func TestWatchAtStoppedMember(t *testing.T) {
 	m := &fakeMember{}
 	m.hubOnce.Do(func() { m.hub = watch.NewHub(stoppedState{}, watch.Options{}) })
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	stream, err := pb.NewWatchClient(conn).Watch(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestWatchAtStoppedMember(t *testing.T) {
 func TestWatchProgressInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeMember{}
-		conn, _, _ := open(t, m)
+		conn, _, _ := open(t, allOf(m))
 		stream, err := pb.NewWatchClient(conn).Watch(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -200,7 +200,7 @@ func TestWatchProgressInterval(t *testing.T) {
 // others.
 func TestStreamEndsWithoutLeader(t *testing.T) {
 	m := &fakeMember{leaderless: make(chan struct{})}
-	conn, _, _ := open(t, m)
+	conn, _, _ := open(t, allOf(m))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	wants := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,
@@ -243,7 +243,7 @@ func TestStreamEndsWithoutLeader(t *testing.T) {
 // TestEventMessage compares the handwritten encoder with the protobuf library.
 func TestEventMessage(t *testing.T) {
 	m := &fakeMember{}
-	s := &watchServer{member: m}
+	s := &watchServer{member: allOf(m)}
 	stream := m.NewWatch(t.Context())
 	defer stream.Close()
 	for id := range int64(3) {

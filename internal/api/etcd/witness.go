@@ -14,7 +14,7 @@ import (
 // witnessesServer implements the kvorum.v1.Witnesses service.
 type witnessesServer struct {
 	memberspb.UnimplementedWitnessesServer
-	member Member
+	member ClusterService
 }
 
 // Change adds, replaces or removes the witness.

@@ -78,7 +78,7 @@ func (a *access) admit(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// clusterHeader carries a server.Fingerprint, comma-separated. The console reads it from /version
+// clusterHeader carries a local.Fingerprint, comma-separated. The console reads it from /version
 // and sends it with every request, so that a member of another cluster at a known address neither
 // serves nor applies the request.
 const clusterHeader = "X-Kvorum-Cluster"

@@ -99,12 +99,13 @@ func authenticatedPort(t *testing.T) http.Handler {
 	check(nil, err)
 	t.Cleanup(func() { _ = s.Close() })
 	<-s.Ready()
-	check(s.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: "secret"}))
-	check(s.UserGrantRole(t.Context(), &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
-	check(s.AuthEnable(t.Context(), &pb.AuthEnableRequest{}))
+	check(s.Accounts.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: "secret"}))
+	check(s.Accounts.UserGrantRole(t.Context(),
+		&pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
+	check(s.Accounts.AuthEnable(t.Context(), &pb.AuthEnableRequest{}))
 	return handlerOf(t, Config{
-		Member: s, Other: rest.New(s, nil), Console: console.New(s, console.Config{}),
-		Pprof:   true,
+		Member: s.Local, Other: rest.New(rest.MemberOf(s), nil),
+		Console: console.New(console.MemberOf(s), console.Config{}), Pprof: true,
 		Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 	})
 }

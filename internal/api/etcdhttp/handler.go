@@ -17,10 +17,10 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 )
 
-// Member is the part of a running member that the handlers use. *server.Server implements it.
+// Member is the part of a running member that the handlers use. *local.Member implements it.
 type Member interface {
 	HasLeader() bool
 	// Healthy returns nil if this member can serve a read: a local one if serializable is set, and
@@ -31,7 +31,7 @@ type Member interface {
 	Members() []store.Member
 	ClusterID() uint64
 	// ClusterFingerprint distinguishes this cluster from others that have the same ClusterID.
-	ClusterFingerprint() server.Fingerprint
+	ClusterFingerprint() local.Fingerprint
 	// AuthEnabled reports whether callers must authenticate.
 	AuthEnabled() bool
 	// ClusterVersion returns the version that all members support. StorageVersion returns the
@@ -74,7 +74,7 @@ type Config struct {
 	Checks Checks
 	// Console, if not nil, serves /console/.
 	Console http.Handler
-	// Migration, if not nil, returns the state for /migration; see server.Server.Migration.
+	// Migration, if not nil, returns the state for /migration; see migrator.Migrator.Status.
 	Migration func() (memberspb.Migration, bool)
 	// Pprof enables the profiles under /debug/pprof/.
 	Pprof bool
@@ -208,7 +208,7 @@ type versions struct {
 func (c Config) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	writeJSON(w, versions{
-		Server: server.APIVersion, Cluster: c.Member.ClusterVersion(),
+		Server: local.APIVersion, Cluster: c.Member.ClusterVersion(),
 		Storage: c.Member.StorageVersion(),
 	})
 }

@@ -23,11 +23,11 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica"
 )
 
-var _ Member = (*server.Server)(nil)
+var _ Member = (*local.Member)(nil)
 
 // fakeMember is a member with configurable health.
 type fakeMember struct {
@@ -37,8 +37,8 @@ type fakeMember struct {
 	alarms              []*pb.AlarmMember
 }
 
-func (m *fakeMember) ClusterFingerprint() server.Fingerprint {
-	return server.Fingerprint{"aa", "bb"}
+func (m *fakeMember) ClusterFingerprint() local.Fingerprint {
+	return local.Fingerprint{"aa", "bb"}
 }
 
 func (m *fakeMember) AuthEnabled() bool      { return m.auth }

@@ -66,12 +66,12 @@ func readResponse(t *testing.T, conn net.Conn) *http.Response {
 
 // A request whose body never completes gets a timeout, and nothing is written.
 func TestSlowBody(t *testing.T) {
-	for target, handler := range map[string]func(Member) http.Handler{
-		"/kv/k": func(m Member) http.Handler { return New(m, nil) }, "/k": NewRaftexample,
+	for target, handler := range map[string]func(*Member) http.Handler{
+		"/kv/k": func(m *Member) http.Handler { return New(m, nil) }, "/k": NewRaftexample,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newFakeMember(t)
-			client, stop := serveOne(t, handler(m))
+			client, stop := serveOne(t, handler(allOf(m)))
 			defer stop()
 			begun := time.Now()
 			_, err := fmt.Fprintf(client,
@@ -103,7 +103,7 @@ func (m slowMember) Txn(ctx context.Context, _ *pb.TxnRequest) (*pb.TxnResponse,
 // The deadline applies only to the body, not to the commit.
 func TestBodyDeadlineEndsWithTheBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, stop := serveOne(t, New(slowMember{newFakeMember(t)}, nil))
+		client, stop := serveOne(t, New(allOf(slowMember{newFakeMember(t)}), nil))
 		defer stop()
 		const put = "PUT /kv/k HTTP/1.1\r\nHost: h\r\nIf-Match: *\r\nContent-Length: 5\r\n\r\nvalue"
 		if _, err := io.WriteString(client, put); err != nil {

@@ -12,9 +12,11 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -217,7 +219,7 @@ var table = []struct {
 		apiError{http.StatusBadRequest, "bad_request", "invalid peer URL: expected http://host:port"},
 	},
 	{
-		server.ErrRequestTooLarge,
+		request.ErrRequestTooLarge,
 		apiError{
 			http.StatusRequestEntityTooLarge, "too_large",
 			"the request is too large: split the value, or start the members with a larger " +
@@ -292,8 +294,8 @@ var table = []struct {
 		},
 	},
 	{
-		server.ErrJoining,
-		apiError{http.StatusServiceUnavailable, "no_leader", server.ErrJoining.Error()},
+		local.ErrJoining,
+		apiError{http.StatusServiceUnavailable, "no_leader", local.ErrJoining.Error()},
 	},
 	{
 		replica.ErrNoLeader,
@@ -326,7 +328,7 @@ var table = []struct {
 		},
 	},
 	{replica.ErrTimedOut, apiError{http.StatusServiceUnavailable, "timeout", noQuorum}},
-	{server.ErrTimeout, apiError{http.StatusServiceUnavailable, "timeout", noQuorum}},
+	{local.ErrTimeout, apiError{http.StatusServiceUnavailable, "timeout", noQuorum}},
 	{context.DeadlineExceeded, apiError{http.StatusServiceUnavailable, "timeout", noQuorum}},
 }
 
@@ -351,7 +353,7 @@ func toAPIError(err error) *apiError {
 	if errors.Is(err, store.ErrInvalidQuota) {
 		return &apiError{http.StatusBadRequest, "bad_request", err.Error()}
 	}
-	if errors.Is(err, server.ErrAfterCutover) {
+	if errors.Is(err, engine.ErrAfterCutover) {
 		return &apiError{http.StatusConflict, "after_cutover", err.Error()}
 	}
 	return &apiError{http.StatusInternalServerError, "internal", err.Error()}
@@ -383,8 +385,8 @@ func (f *apiError) outcomeUnknown() bool { return f.code == "unknown" || f.messa
 func Fail(w http.ResponseWriter, err error) { writeError(w, toAPIError(err)) }
 
 // setLeader adds a header with the leader's name and client URLs, if the leader is known.
-func setLeader(w http.ResponseWriter, m Member) {
-	if leader, ok := m.Leader(); ok {
+func setLeader(w http.ResponseWriter, m *Member) {
+	if leader, ok := m.Local.Leader(); ok {
 		w.Header().Set("X-Kvorum-Leader",
 			strings.Join(append([]string{leader.Name}, leader.ClientURLs...), " "))
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // New returns the handler for /kv/ on the client port. It responds to all other paths with 404.
-func New(m Member, log *slog.Logger) http.Handler {
+func New(m *Member, log *slog.Logger) http.Handler {
 	kv := &kvHandler{member: m, watches: admission.NewPool("REST watches", maxWatches), log: log}
 	return WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.EscapedPath(), kvPath) {

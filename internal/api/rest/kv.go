@@ -18,36 +18,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/internal/cluster/membership"
-	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
-
-// Member is the part of a running member that the REST API uses. *server.Server implements it.
-type Member interface {
-	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
-	// RangeStream returns the keys in chunks. Only the last chunk has a header.
-	RangeStream(context.Context, *pb.RangeRequest, func(*pb.RangeStreamResponse) error) error
-	Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error)
-	DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error)
-	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
-	// Healthy returns nil if the member can serve reads. It requires a quorum unless serializable
-	// is set.
-	Healthy(ctx context.Context, serializable bool) error
-	// RequireAdmin returns nil if the caller in ctx has the root role or authentication is
-	// disabled.
-	RequireAdmin(ctx context.Context) error
-	// Leader returns the current leader, if the member knows it.
-	Leader() (store.Member, bool)
-	// ChangeMembers adds and removes members, and returns once the change is applied.
-	ChangeMembers(context.Context, membership.Change) (store.MemberTable, error)
-	// MaxRequestBytes returns the maximum size of a write request.
-	MaxRequestBytes() int
-	// NewWatch returns a watch stream for the caller in ctx. The stream must be closed.
-	NewWatch(ctx context.Context) *watch.Stream
-}
 
 const (
 	kvPath = "/kv/"
@@ -59,7 +32,7 @@ const (
 
 // kvHandler serves /kv/.
 type kvHandler struct {
-	member  Member
+	member  *Member
 	watches *admission.Pool
 	log     *slog.Logger
 }
@@ -68,7 +41,7 @@ type kvHandler struct {
 type call struct {
 	http.ResponseWriter
 	request *http.Request
-	member  Member
+	member  *Member
 
 	key     []byte
 	prefix  bool
@@ -218,7 +191,7 @@ func number(q url.Values, name string) (int64, error) {
 }
 
 func (c *call) get() error {
-	resp, err := c.member.Range(c.request.Context(), &pb.RangeRequest{
+	resp, err := c.member.Keys.Range(c.request.Context(), &pb.RangeRequest{
 		Key: c.key, Revision: c.rev, Serializable: c.stale,
 	})
 	if err != nil {
@@ -275,7 +248,7 @@ func (c *call) put() error {
 		})
 	} else {
 		var resp *pb.PutResponse
-		if resp, err = c.member.Put(c.request.Context(), put); err == nil {
+		if resp, err = c.member.Keys.Put(c.request.Context(), put); err == nil {
 			revision = resp.Header.Revision
 		}
 	}
@@ -314,7 +287,7 @@ func (c *call) delete() error {
 		deleted = r.GetResponseDeleteRange().GetDeleted()
 	default:
 		var resp *pb.DeleteRangeResponse
-		if resp, err = c.member.DeleteRange(c.request.Context(), del); err == nil {
+		if resp, err = c.member.Keys.DeleteRange(c.request.Context(), del); err == nil {
 			revision, deleted = resp.Header.Revision, resp.Deleted
 		}
 	}
@@ -335,7 +308,7 @@ func (c *call) delete() error {
 
 // txn executes op if the comparisons hold, and returns the revision and op's response.
 func (c *call) txn(compares []*pb.Compare, op *pb.RequestOp) (int64, *pb.ResponseOp, error) {
-	resp, err := c.member.Txn(c.request.Context(), &pb.TxnRequest{
+	resp, err := c.member.Keys.Txn(c.request.Context(), &pb.TxnRequest{
 		Compare: compares, Success: []*pb.RequestOp{op},
 	})
 	if err != nil {
@@ -374,11 +347,11 @@ func prefixRange(prefix []byte) (key, end []byte) {
 }
 
 // readBody reads a value from the request body, subject to size and time limits.
-func readBody(w http.ResponseWriter, r *http.Request, m Member) ([]byte, error) {
+func readBody(w http.ResponseWriter, r *http.Request, m *Member) ([]byte, error) {
 	// net/http clears the deadline once the body has been read. The call fails harmlessly without a
 	// connection, as in some tests.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
-	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, int64(m.MaxRequestBytes())))
+	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, int64(m.Local.MaxRequestBytes())))
 	if err == nil {
 		return value, nil
 	}

@@ -35,7 +35,7 @@ func send(
 // Every byte value survives a round trip, in both keys and values.
 func TestBinaryKeysAndValues(t *testing.T) {
 	m := newFakeMember(t)
-	h := New(m, nil)
+	h := New(allOf(m), nil)
 	var all []byte
 	for i := range 256 {
 		all = append(all, byte(i))
@@ -59,7 +59,7 @@ func TestBinaryKeysAndValues(t *testing.T) {
 
 func TestKeyPathsAreNotCleaned(t *testing.T) {
 	m := newFakeMember(t)
-	s := httptest.NewServer(New(m, nil))
+	s := httptest.NewServer(New(allOf(m), nil))
 	defer s.Close()
 	for _, key := range []string{"a//b", "a/../b", "/", "a/", "./a", "a%2Fb", "%2e%2e/x"} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, s.URL+"/kv/"+key,
@@ -76,7 +76,7 @@ func TestKeyPathsAreNotCleaned(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if w := send(t, New(m, nil), http.MethodGet, "/kv/"+
+		if w := send(t, New(allOf(m), nil), http.MethodGet, "/kv/"+
 			url.PathEscape(want), nil); w.Body.String() != key {
 			t.Errorf("put %s, %s; got %d %q", key, resp.Status, w.Code, w.Body)
 		}
@@ -87,7 +87,7 @@ func TestKeyPathsAreNotCleaned(t *testing.T) {
 // request, and then by following the links during concurrent writes.
 func TestListingHasAllKeys(t *testing.T) {
 	m := newFakeMember(t)
-	h := New(m, nil)
+	h := New(allOf(m), nil)
 	for i := range maxListed + 1 {
 		if w := send(t, h, http.MethodPut, fmt.Sprintf("/kv/k%06d",
 			i), nil); w.Code != http.StatusNoContent {
@@ -133,9 +133,9 @@ func TestListingHasAllKeys(t *testing.T) {
 func TestIncompleteListingIsAborted(t *testing.T) {
 	m := &compactingMember{fakeMember: newFakeMember(t)}
 	for i := range listPage + 1 {
-		send(t, New(m, nil), http.MethodPut, fmt.Sprintf("/kv/k%06d", i), nil)
+		send(t, New(allOf(m), nil), http.MethodPut, fmt.Sprintf("/kv/k%06d", i), nil)
 	}
-	s := httptest.NewServer(New(m, nil))
+	s := httptest.NewServer(New(allOf(m), nil))
 	t.Cleanup(s.Close)
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	resp, err := http.Get(s.URL + "/kv/?prefix")
@@ -175,7 +175,8 @@ func TestPagesOfLargeValues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := &call{member: m, request: httptest.NewRequestWithContext(t.Context(), "GET", "/", nil)}
+	c := &call{member: allOf(m),
+		request: httptest.NewRequestWithContext(t.Context(), "GET", "/", nil)}
 	p := &pager{call: c, next: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}
 	n := 0
 	for more := true; more; more = p.more() {
@@ -224,7 +225,7 @@ func TestPagesOfSmallKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w := send(t, New(m, nil), http.MethodGet, "/kv/k?prefix", nil)
+	w := send(t, New(allOf(m), nil), http.MethodGet, "/kv/k?prefix", nil)
 	if n := strings.Count(w.Body.String(), "\n"); n != keys || m.pages != 4 {
 		t.Errorf("%d keys in %d pages, want %d in 4", n, m.pages, keys)
 	}
@@ -237,13 +238,13 @@ func TestTimeoutBoundsTheRequest(t *testing.T) {
 			http.MethodGet: "/kv/k?timeout=250ms", http.MethodPut: "/kv/k?timeout=250ms",
 			http.MethodDelete: "/kv/k?timeout=250ms",
 		} {
-			send(t, New(m, nil), method, target, nil)
+			send(t, New(allOf(m), nil), method, target, nil)
 			if deadline, ok := m.last.Deadline(); !ok ||
 				time.Until(deadline) != 250*time.Millisecond {
 				t.Errorf("%s: %v left, %v", method, time.Until(deadline), ok)
 			}
 		}
-		send(t, New(m, nil), http.MethodGet, "/kv/k", nil)
+		send(t, New(allOf(m), nil), http.MethodGet, "/kv/k", nil)
 		if _, ok := m.last.Deadline(); ok {
 			t.Error("a request without a timeout parameter has a deadline, which the member " +
 				"should set")
@@ -257,7 +258,7 @@ func TestStaleParameter(t *testing.T) {
 		"/kv/k": false, "/kv/k?stale": true, "/kv/k?stale=true": true, "/kv/k?stale=0": false,
 		"/kv/k?prefix": false, "/kv/k?prefix&stale": true,
 	} {
-		if send(t, New(m, nil), http.MethodGet, target, nil); m.stale != want {
+		if send(t, New(allOf(m), nil), http.MethodGet, target, nil); m.stale != want {
 			t.Errorf("%s: stale is %v", target, m.stale)
 		}
 	}
@@ -271,7 +272,8 @@ func TestClientGone(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	w := httptest.NewRecorder()
-	New(m, nil).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPut, "/kv/k", nil))
+	New(allOf(m), nil).ServeHTTP(w,
+		httptest.NewRequestWithContext(ctx, http.MethodPut, "/kv/k", nil))
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `"unknown"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -284,7 +286,7 @@ func TestTruncatedBodyIsNotWritten(t *testing.T) {
 	for name, c := range map[string]struct {
 		handler http.Handler
 		target  string
-	}{"rest": {New(m, nil), "/kv/k"}, "raftexample": {NewRaftexample(m), "/k"}} {
+	}{"rest": {New(allOf(m), nil), "/kv/k"}, "raftexample": {NewRaftexample(allOf(m)), "/k"}} {
 		w := send(t, c.handler, http.MethodPut, c.target, broken)
 		if w.Code != http.StatusBadRequest || m.store.Keys() != 0 {
 			t.Errorf("%s: %d %s, %d keys", name, w.Code, w.Body, m.store.Keys())

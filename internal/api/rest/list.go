@@ -185,7 +185,7 @@ func (p *pager) read() (*pb.RangeResponse, error) {
 
 // begin determines the revision at which all pages are read.
 func (p *pager) begin() (err error) {
-	p.head, err = p.call.member.Range(p.call.request.Context(), &pb.RangeRequest{
+	p.head, err = p.call.member.Keys.Range(p.call.request.Context(), &pb.RangeRequest{
 		Key: p.next.Key, RangeEnd: p.next.RangeEnd, Revision: p.next.Revision,
 		Serializable: p.call.stale, CountOnly: true,
 	})
@@ -215,7 +215,7 @@ func (p *pager) readPage() (*pb.RangeResponse, error) {
 	if p.call.limit == 0 { // the previous page has been written
 		memory.Release()
 	}
-	err := p.call.member.RangeStream(ctx, p.next,
+	err := p.call.member.Keys.RangeStream(ctx, p.next,
 		func(resp *pb.RangeStreamResponse) error {
 			chunk := resp.RangeResponse
 			if err := memory.Use(ctx, listCopies*int64(kvBytes(chunk.Kvs))); err != nil {

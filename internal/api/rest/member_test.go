@@ -12,11 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-var _ Member = (*server.Server)(nil)
 
 const testMaxRequestBytes = 64
 
@@ -150,4 +147,17 @@ func (m *fakeMember) ChangeMembers(
 ) (store.MemberTable, error) {
 	m.changes = append(m.changes, c)
 	return store.MemberTable{}, m.err
+}
+
+// allOf returns a Member whose services are all served by one fake.
+func allOf(m interface {
+	Local
+	Authorizer
+	KeyService
+	WatchService
+	ClusterService
+}) *Member {
+	return &Member{
+		Local: m, Auth: m, Keys: m, Watches: m, Cluster: m,
+	}
 }

@@ -12,8 +12,8 @@ import (
 // linearizably, and returns 503 when it cannot. POST /<id> with a peer URL adds a member, and
 // DELETE /<id> removes one. With authentication enabled it requires the root role, because this API
 // has no notion of roles.
-func NewRaftexample(m Member) http.Handler {
-	return OnlyRoot(m, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func NewRaftexample(m *Member) http.Handler {
+	return OnlyRoot(m.Auth, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer r.Body.Close()
 		key := []byte(r.RequestURI)
 		switch r.Method {
@@ -27,13 +27,14 @@ func NewRaftexample(m Member) http.Handler {
 				}
 				return
 			}
-			if _, err := m.Put(r.Context(), &pb.PutRequest{Key: key, Value: value}); err != nil {
+			if _, err := m.Keys.Put(r.Context(),
+				&pb.PutRequest{Key: key, Value: value}); err != nil {
 				raftexampleError(w, m, err)
 				return
 			}
 			w.WriteHeader(http.StatusNoContent)
 		case http.MethodGet:
-			resp, err := m.Range(r.Context(), &pb.RangeRequest{Key: key})
+			resp, err := m.Keys.Range(r.Context(), &pb.RangeRequest{Key: key})
 			switch {
 			case err != nil:
 				raftexampleError(w, m, err)
@@ -55,7 +56,7 @@ func NewRaftexample(m Member) http.Handler {
 	}))
 }
 
-func raftexampleError(w http.ResponseWriter, m Member, err error) {
+func raftexampleError(w http.ResponseWriter, m *Member, err error) {
 	setLeader(w, m)
 	writeError(w, toAPIError(err))
 }

@@ -19,7 +19,7 @@ const maxPeerURLBytes = 4096
 // changeMembers serves POST /<id>, which adds a member with the comma-separated peer URLs in the
 // body, and DELETE /<id>, which removes a member. A new member starts as a learner and is promoted
 // once it has caught up. Both respond after the change is applied.
-func changeMembers(w http.ResponseWriter, r *http.Request, m Member) {
+func changeMembers(w http.ResponseWriter, r *http.Request, m *Member) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(r.RequestURI, "/"), 0, 64)
 	if err != nil {
 		http.Error(w, "Failed on "+r.Method, http.StatusBadRequest)
@@ -36,7 +36,7 @@ func changeMembers(w http.ResponseWriter, r *http.Request, m Member) {
 			New: []store.Member{{ID: group.MemberID(id), PeerURLs: urls, AutoPromote: true}},
 		}
 	}
-	if _, err := m.ChangeMembers(r.Context(), change); err != nil {
+	if _, err := m.Cluster.ChangeMembers(r.Context(), change); err != nil {
 		raftexampleError(w, m, err)
 		return
 	}

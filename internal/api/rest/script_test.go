@@ -15,7 +15,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -31,9 +32,9 @@ var memberErrors = map[string]error{
 	"stopped":    replica.ErrStopped,
 	"closed":     store.ErrClosed,
 	"timed-out":  replica.ErrTimedOut,
-	"timeout":    server.ErrTimeout,
+	"timeout":    local.ErrTimeout,
 	"deadline":   context.DeadlineExceeded,
-	"too-large":  server.ErrRequestTooLarge,
+	"too-large":  request.ErrRequestTooLarge,
 	"odd":        fmt.Errorf("something odd"),
 }
 
@@ -49,9 +50,9 @@ func TestScripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			switch d.Cmd {
 			case "http":
-				handler := New(m, nil)
+				handler := New(allOf(m), nil)
 				if d.HasArg("raftexample") {
-					handler = NewRaftexample(m)
+					handler = NewRaftexample(allOf(m))
 				}
 				return exchange(t, handler, d.Input)
 			case "member":

@@ -75,7 +75,7 @@ func (c *call) watch(h *kvHandler) error {
 		spec.Start, resumed = n+1, n
 	}
 	w := &watcher{
-		call: c, stream: c.member.NewWatch(c.request.Context()), start: spec.Start,
+		call: c, stream: c.member.Watches.NewWatch(c.request.Context()), start: spec.Start,
 		resumed: resumed,
 	}
 	defer w.stream.Close()
@@ -131,7 +131,8 @@ func (w *watcher) checkRestored() error {
 	if w.prefix {
 		key, _ = prefixRange(w.key)
 	}
-	now, err := w.member.Range(w.request.Context(), &pb.RangeRequest{Key: key, CountOnly: true})
+	now, err := w.member.Keys.Range(w.request.Context(),
+		&pb.RangeRequest{Key: key, CountOnly: true})
 	if err != nil || now.Header.Revision >= w.resumed {
 		return err
 	}

@@ -51,7 +51,7 @@ func follow(t *testing.T, url, last string) (next func() string, resp *http.Resp
 
 func TestWatch(t *testing.T) {
 	m := newFakeMember(t)
-	s := httptest.NewServer(New(m, nil))
+	s := httptest.NewServer(New(allOf(m), nil))
 	t.Cleanup(s.Close) // runs after the watches have been closed
 	write := func(req *pb.InternalRaftRequest) {
 		t.Helper()
@@ -128,7 +128,7 @@ func TestWatchWhileTheMemberStops(t *testing.T) {
 	if err := m.store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if w := send(t, New(m, nil), http.MethodGet, "/kv/a?watch&rev=2", nil); w.Code !=
+	if w := send(t, New(allOf(m), nil), http.MethodGet, "/kv/a?watch&rev=2", nil); w.Code !=
 		http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `"stopped"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -146,7 +146,7 @@ func TestWatchWhileTheMemberStops(t *testing.T) {
 func TestWatchIsAuthorized(t *testing.T) {
 	m := newFakeMember(t)
 	m.denied = auth.ErrPermissionDenied
-	h := New(m, nil)
+	h := New(allOf(m), nil)
 	if w := send(t, h, http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusForbidden ||
 		w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("%d %s", w.Code, w.Body)
@@ -155,7 +155,7 @@ func TestWatchIsAuthorized(t *testing.T) {
 
 // TestWatchLimit checks that the limit is enforced and that a closed watch frees its slot.
 func TestWatchLimit(t *testing.T) {
-	h := &kvHandler{member: newFakeMember(t), watches: admission.NewPool("watches", 1)}
+	h := &kvHandler{member: allOf(newFakeMember(t)), watches: admission.NewPool("watches", 1)}
 	h.watches.Acquire(admission.HostAt("192.0.2.1:1"), nil)
 	if w := send(t, h, http.MethodGet, "/kv/a?watch", nil); w.Code != http.StatusTooManyRequests {
 		t.Errorf("a watch above the limit: %d %s", w.Code, w.Body)
@@ -177,7 +177,7 @@ func TestWatchHeartbeats(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*heartbeatInterval+time.Second)
 		defer cancel()
 		w := httptest.NewRecorder()
-		New(m, nil).ServeHTTP(w,
+		New(allOf(m), nil).ServeHTTP(w,
 			httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/a?watch", nil))
 		if got := w.Body.String(); got != "id: 1\n\n:\n\nid: 1\n\n:\n\nid: 1\n\n" || !w.Flushed {
 			t.Errorf("got %q, flushed %v", got, w.Flushed)

@@ -127,3 +127,6 @@ func (k Manager) WaitVoter(ctx context.Context, id group.MemberID) (store.Member
 		}
 	}
 }
+
+// Started reports whether a process has ever run as the member.
+func Started(m store.Member) bool { return m.Disk != "" || len(m.ClientURLs) > 0 }

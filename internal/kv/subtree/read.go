@@ -27,7 +27,7 @@ const (
 // ErrTooLarge is returned, wrapped, if a subtree exceeds Source.MaxBytes.
 var ErrTooLarge = errors.New("the subtree is too large")
 
-// KV is a cluster. *client.Client and *server.Server implement it.
+// KV is a cluster. *client.Client and *keys.Service implement it.
 type KV interface {
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Txn is called only with ranges.

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -179,7 +178,7 @@ func (m *testMember) start() {
 	m.t.Helper()
 	dir, s := openStore(m.t, m.fs, m.join)
 	cfg := Config{
-		Target: targetOn(m.fs), Dir: dir, IdentityLock: new(sync.Mutex), ID: m.id,
+		Target: targetOn(m.fs), Dir: dir, ID: m.id,
 		Cluster: testCluster, Store: s, TickInterval: 10 * time.Millisecond, ElectionTicks: 20,
 		WaitTicks: 6000, Hold: true, PeerURLs: []string{m.url},
 		Client: etcdpeer.NewClient(nil, net.Dialer{}),

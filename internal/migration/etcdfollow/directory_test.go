@@ -66,7 +66,7 @@ func TestR42CutoverCrash(t *testing.T) {
 		target := targetOn(fs)
 		wal, err := etcddir.OpenWriter(target.WriterOptions())
 		must(t, err)
-		cutover, err := target.PrepareCutover(dir, new(sync.Mutex))
+		cutover, err := target.PrepareCutover(dir)
 		must(t, err)
 		must(t, cutover.Commit(s, wal, target.Rules), etcdmigrate.Retire(fs, dir, target.Logger),
 			s.Close(), dir.Close())

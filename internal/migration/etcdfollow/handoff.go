@@ -15,7 +15,7 @@ const prepareRetryTimeouts = 10
 func (m *Member) prepare() {
 	for {
 		var err error
-		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir, m.cfg.IdentityLock)
+		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir)
 		if err == nil {
 			_ = m.post(m.ctx, func(c *core) { c.cutover.prepared = true })
 			return
@@ -34,7 +34,7 @@ func (m *Member) cutOver(c *core) (err error) {
 	began := time.Now()
 	m.plan = c.campaignPlan()
 	if m.prepared == nil {
-		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir, m.cfg.IdentityLock)
+		m.prepared, err = m.cfg.Target.PrepareCutover(m.cfg.Dir)
 	}
 	if err == nil {
 		err = m.prepared.Commit(m.cfg.Store, m.wal, m.rules(false))

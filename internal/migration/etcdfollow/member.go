@@ -29,11 +29,10 @@ var ErrCutOver = fmt.Errorf("%w: the member has cut over from etcd's protocol", 
 type Config struct {
 	// Target describes the data directory, for which PrepareFollower must have returned true.
 	Target etcdmigrate.Target
-	// Dir is that directory, opened and claimed. IdentityLock serializes changes to its identity.
-	Dir          *datadir.Dir
-	IdentityLock sync.Locker
-	ID           group.MemberID
-	Cluster      uint64
+	// Dir is that directory, opened and claimed.
+	Dir     *datadir.Dir
+	ID      group.MemberID
+	Cluster uint64
 	// Store is the open database of Dir. The member applies entries to it, and never closes it.
 	Store *store.Store
 	// Seeds lists the members for a joining member, until it has caught up. It may be empty.
@@ -331,17 +330,17 @@ func (m *Member) call(ctx context.Context, f func(*core)) error {
 }
 
 func (m *Member) updateIdentity(change func(*datadir.Etcd) error) error {
-	m.cfg.IdentityLock.Lock()
-	defer m.cfg.IdentityLock.Unlock()
-	id, err := m.cfg.Dir.Read()
-	before := id
-	if err == nil {
-		err = change(&id.Etcd)
-	}
-	if err != nil || id == before {
-		return err
-	}
-	return m.cfg.Dir.Write(id)
+	return m.cfg.Dir.Exclusively(func() error {
+		id, err := m.cfg.Dir.Read()
+		before := id
+		if err == nil {
+			err = change(&id.Etcd)
+		}
+		if err != nil || id == before {
+			return err
+		}
+		return m.cfg.Dir.Write(id)
+	})
 }
 
 func (m *Member) electionTimeout() time.Duration {

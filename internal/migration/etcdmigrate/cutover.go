@@ -28,16 +28,17 @@ type Cutover struct {
 	log    *raftlog.Log // empty, in the staging directory
 }
 
-// PrepareCutover prepares the cutover of a member, which keeps running. It holds identityLock while
-// it writes the identity. etcd can still start on the directory afterward. The caller must call
-// Commit or Discard.
-func (p Target) PrepareCutover(dir *datadir.Dir, identityLock sync.Locker) (*Cutover, error) {
-	identityLock.Lock()
-	id, err := dir.Read()
-	if id.Etcd.Files = datadir.EtcdMoving; err == nil {
-		err = dir.Write(id)
-	}
-	identityLock.Unlock()
+// PrepareCutover prepares the cutover of a member, which keeps running. etcd can still start on the
+// directory afterward. The caller must call Commit or Discard.
+func (p Target) PrepareCutover(dir *datadir.Dir) (*Cutover, error) {
+	var id datadir.Identity
+	err := dir.Exclusively(func() (err error) {
+		id, err = dir.Read()
+		if id.Etcd.Files = datadir.EtcdMoving; err == nil {
+			err = dir.Write(id)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
 
@@ -54,7 +55,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	}
 	logger.Info("starting a member",
 		append([]any{
-			"version", node.Version, "etcd-version", server.APIVersion, "go-version",
+			"version", node.Version, "etcd-version", local.APIVersion, "go-version",
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout

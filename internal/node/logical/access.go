@@ -71,7 +71,7 @@ func (m *Machine) checkNames(ctx context.Context, e *Entry) error {
 			"--client-cert-auth, or select the cluster by its port")
 	}
 	var hosts []string
-	for _, row := range m.root.Load().Members() {
+	for _, row := range m.root.Load().Local.Members() {
 		for _, text := range row.ClientURLs {
 			if u, err := url.Parse(text); err == nil {
 				hosts = append(hosts, strings.ToLower(u.Hostname()))
@@ -103,7 +103,7 @@ func (m *Machine) checkClientNames(ctx context.Context, e, next *Entry) error {
 		return nil
 	case !admitsAll && len(without(next.ClientNames, e.ClientNames...)) == 0:
 		return nil
-	case !m.root.Load().AuthEnabled():
+	case !m.root.Load().Local.AuthEnabled():
 		return errOpenRoot
 	case !admitsAll || !m.forbidsOpen(ctx):
 		return nil
@@ -120,12 +120,12 @@ func (c *creation) planAccess(ctx context.Context) (err error) {
 	switch password := c.req.RootPassword; {
 	case len(password) > maxPasswordBytes:
 		return invalid("the root password is too long: use at most %d bytes", maxPasswordBytes)
-	case password != "" && c.req.Restore != nil && !root.AuthEnabled():
+	case password != "" && c.req.Restore != nil && !root.Local.AuthEnabled():
 		return rejected("a new root password would give any client of the root access to the " +
 			"archived data: enable authentication in the root, or omit the password")
 	case password != "":
 		if err = c.requireSettingsLevel("--root-password"); err == nil {
-			e.RootHash, err = root.HashPassword(ctx, password)
+			e.RootHash, err = root.Auth.HashPassword(ctx, password)
 		}
 		return err
 	case len(e.ClientNames) > 0 || !c.forbidsOpen(ctx):
@@ -143,8 +143,9 @@ const maxPasswordBytes = 72
 // setRootPassword enables authentication in a cluster that is being created. That takes several
 // writes, but no client is admitted until every member has returned from here with the result.
 func (r *runner) setRootPassword(in *instance, e *Entry) error {
-	leads := in.Leadership().Role == replica.Leader && in.Barrier(r.ctx) == nil
-	accounts := in.Store().Auth()
+	leads := in.Leadership().Role == replica.Leader &&
+		in.Barrier(r.ctx) == nil
+	accounts := in.server.State().Auth()
 	hash, _ := accounts.PasswordHash(auth.Root) // nil without such a user
 	added := bytes.Equal(hash, e.RootHash)
 	in.hasRootPassword.Store(added && accounts.Enabled())
@@ -171,7 +172,7 @@ func (r *runner) setRootPassword(in *instance, e *Entry) error {
 		writes = writes[2:]
 	}
 	for _, req := range writes {
-		if err := in.Propose(r.ctx, req); err != nil {
+		if err := in.server.Requests.Propose(r.ctx, req); err != nil {
 			return fmt.Errorf("failed to set the root password: %w", err)
 		}
 	}

@@ -35,7 +35,7 @@ func (m *Machine) rootMembers() []store.Member {
 	if root == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(root.Members()), store.Member.Pending)
+	return slices.DeleteFunc(slices.Clone(root.Local.Members()), store.Member.Pending)
 }
 
 // addresses maps the name of a machine to its peer URLs.
@@ -61,7 +61,7 @@ func (m *Machine) peerURLs() addresses {
 	urls, _ := m.currentURLs()
 	delete(urls, m.name)
 	for _, row := range m.rootMembers() {
-		if row.ID == m.root.Load().ID() {
+		if row.ID == m.root.Load().Local.ID() {
 			urls[row.Name] = row.PeerURLs
 		}
 	}

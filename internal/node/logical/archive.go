@@ -22,8 +22,21 @@ type archiveProgress struct {
 }
 
 func (in *instance) archiveProgress() archiveProgress {
-	index, revision := in.Store().Applied()
-	return archiveProgress{index, in.ArchivedIndex(), revision, true}
+	index, revision := in.server.State().Applied()
+	return archiveProgress{index, in.archivedIndex(), revision, true}
+}
+
+// archiveApplied is archiver.Archiver.CatchUp for the applied entries.
+func (in *instance) archiveApplied(ctx context.Context) bool {
+	return in.server.Archiver.CatchUp(ctx, in.server.State().Position().Index)
+}
+
+// archivedIndex returns the last entry that the member knows to be restorable, or 0.
+func (in *instance) archivedIndex() group.Index {
+	if s := in.server.Archiver.Status(); s != nil {
+		return s.Latest().Index
+	}
+	return 0
 }
 
 // archiveProgressOf combines the responses of all machines.
@@ -47,8 +60,8 @@ func (r *runner) finishArchive(in *instance, e *Entry) {
 	defer cancel()
 	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
 	for r.entry.Load().Phase == deleted {
-		in.ArchiveCatchUp(ctx)
-		own.Archived = in.ArchivedIndex()
+		in.archiveApplied(ctx)
+		own.Archived = in.archivedIndex()
 		r.final.Store(new(own))
 		all := archiveProgressOf(e, r.survey(r.ctx, statusQuery{Cluster: e.ID}, nil))
 		if !all.Serving && all.Archived >= all.Applied {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -38,7 +38,7 @@ func (m *Machine) capacity() *clusterspb.MachineCapacity {
 	}
 	for _, e := range m.view.Load().sorted {
 		if in := m.instance(e.ID); in != nil {
-			written := int64(in.Store().Counts().PutBytes)
+			written := int64(in.server.State().Counts().PutBytes)
 			deduct(c.MemoryBytes, max(growthMemoryBytes-written, 0))
 		} else if e.usesAny(m.name) {
 			reserve(c, 0)
@@ -95,7 +95,7 @@ func shortage(c *clusterspb.MachineCapacity, sizeBytes int64) string {
 func isTight(c *clusterspb.MachineCapacity, e *Entry) bool {
 	return c != nil && (lacks(c.MemoryBytes, tightMembers*memberMemoryBytes) ||
 		lacks(c.Files, tightMembers*memberFiles) ||
-		lacks(c.DiskBytes, cmp.Or(e.QuotaBytes, server.DefaultQuotaBytes)))
+		lacks(c.DiskBytes, cmp.Or(e.QuotaBytes, space.DefaultQuotaBytes)))
 }
 
 // sizeOf returns the largest size that a member of the cluster reports for its database.

@@ -9,8 +9,11 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -83,7 +86,7 @@ func (m *Machine) runCatalog() {
 		_, ahead := m.follow()
 		if time.Since(chores) >= catalogInterval {
 			err := m.restoreEntries(ahead)
-			if root.Leadership().Role != replica.Leader {
+			if root.Local.Leadership().Role != replica.Leader {
 				j = janitor{Machine: m}
 			} else if err == nil {
 				err = j.step()
@@ -114,7 +117,7 @@ func (m *Machine) follow() (version uint64, ahead []*Entry) {
 	c := &m.catalog
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	catalog := m.root.Load().Store().Catalog()
+	catalog := m.root.Load().State().Catalog()
 	var changed []uint64
 	for id, record := range catalog.Records {
 		if c.seen[id] == record {
@@ -225,7 +228,7 @@ func (m *Machine) changeRecord(
 	m.catalog.changing.Lock()
 	defer m.catalog.changing.Unlock()
 	for {
-		if err := root.Barrier(ctx); err != nil {
+		if err := root.Local.Barrier(ctx); err != nil {
 			return err
 		}
 		version, _ := m.follow()
@@ -233,7 +236,7 @@ func (m *Machine) changeRecord(
 		if record == nil || err != nil {
 			return err
 		}
-		err = root.ChangeCatalog(ctx, command.CatalogChange{
+		err = proposeCatalogChange(ctx, root, command.CatalogChange{
 			IfVersion: version, ID: id, Record: []byte(encode(record)),
 		})
 		switch {
@@ -244,4 +247,13 @@ func (m *Machine) changeRecord(
 			return err
 		}
 	}
+}
+
+func proposeCatalogChange(ctx context.Context, root *server.Server, c command.CatalogChange) error {
+	if root.Local.FeatureLevel() < command.CatalogLevel {
+		return store.ErrFeatureLevel // an older release would apply it differently
+	}
+	req := new(pb.InternalRaftRequest)
+	command.SetExtension(req, command.Extension{Catalog: &c})
+	return root.Requests.Propose(ctx, req)
 }

@@ -98,8 +98,8 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 
 // awaitWitness reports whether a new cluster has a witness that all members can use.
 func (c *creation) awaitWitness(ctx context.Context, e *Entry) (ok bool) {
-	if root := c.root.Load(); witnessctl.IsUseful(len(e.Machines)) && root.Witness().Exists() &&
-		root.FeatureLevel() >= settingsLevel {
+	if root := c.root.Load(); witnessctl.IsUseful(len(e.Machines)) && root.Witness.Exists() &&
+		root.Local.FeatureLevel() >= settingsLevel {
 		_, ok = c.await(ctx, e, witnessTimeout, func(e *Entry, machines []*machineStatus) bool {
 			return !slices.ContainsFunc(machines, func(s *machineStatus) bool {
 				return e.usesAny(s.name) && !s.Clusters[e.ID].Witnessed
@@ -126,7 +126,7 @@ func (c *creation) checkRequest(ctx context.Context) error {
 		return invalid("%d replicas do not match %d machines: specify only the machines",
 			req.Replicas, len(req.Machines))
 	}
-	for _, row := range c.root.Load().Members() {
+	for _, row := range c.root.Load().Local.Members() {
 		if slices.ContainsFunc(row.PeerURLs, func(u string) bool {
 			return strings.HasPrefix(u, "unix")
 		}) {
@@ -201,7 +201,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 		return &e, p.check(e.Machines, nil)
 	}
 	replicas, root := DefaultReplicas, c.root.Load()
-	if n := len(root.Members()); n == 1 || n == 2 && root.Witness().Exists() {
+	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Witness.Exists() {
 		replicas = n
 	}
 	e.Placed = true

@@ -94,8 +94,8 @@ func (m *Machine) forward(e *Entry, conn net.Conn, state *tls.ConnectionState) e
 func (m *Machine) connectedFirst(machines []string) []string {
 	rank := make(map[string]int)
 	if root := m.root.Load(); root != nil {
-		for _, row := range root.Members() {
-			if root.Connected(row.ID) {
+		for _, row := range root.Local.Members() {
+			if root.Local.Connected(row.ID) {
 				rank[row.Name] = -1
 			}
 		}

@@ -13,12 +13,12 @@ import (
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
-// Facts implements server.LogicalFacts.
+// Facts implements monitor.LogicalFacts.
 func (m *Machine) Facts(
 	ctx context.Context, beforeStop bool,
 ) (all []health.Store, observed []health.Observation) {
 	// On a new disk, the root's member serves reads before the machine has saved all entries.
-	records, v := m.root.Load().Store().Catalog().Records, m.view.Load()
+	records, v := m.root.Load().State().Catalog().Records, m.view.Load()
 	for id := range records {
 		if id != drainedRecord && v.entries[id] == nil {
 			observed = []health.Observation{{
@@ -124,7 +124,7 @@ func (m *Readiness) CheckReady(ctx context.Context) error {
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true}, nil)
 	var slow []string
 	for _, s := range machines {
-		if s.err != nil && m.root.Load().Connected(s.id) {
+		if s.err != nil && m.root.Load().Local.Connected(s.id) {
 			slow = append(slow, s.name)
 		}
 	}
@@ -156,7 +156,7 @@ func (m *Readiness) pendingCopies() (entries []*Entry, stalled time.Duration) {
 		}
 		var own health.Member
 		if in := m.instance(e.ID); in != nil {
-			own = in.Describe()
+			own = in.server.Monitor.Inspector.Describe()
 		}
 		// Only the first data counts, or a busy learner that is never promoted would never stall.
 		if !pending || own.Receiving || own.CaughtUp() ||

@@ -34,7 +34,7 @@ func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 			if dir, err := e.MemberDir(m.files.fs, m.cfg.Root.DataDir); dir != "" || err != nil {
 				all[e.ID] = bootstrap.ClusterPosition{}
 			}
-		} else if p := in.node.Server().LogPosition(); p.Index != 0 {
+		} else if p := in.node.Server().Monitor.LogPosition(); p.Index != 0 {
 			all[e.ID] = bootstrap.ClusterPosition{
 				Index: p.Index, Term: p.Term, Revision: p.Revision,
 			}
@@ -70,7 +70,7 @@ func (m *Machine) rehearsal() bool {
 // withHistory adds the member's history, which is too large for a report about all clusters.
 func (r *runner) withHistory(s clusterStatus) clusterStatus {
 	if in := r.current.Load(); in != nil && s.Member != nil {
-		if h := in.node.Server().LogPosition().History; h != nil {
+		if h := in.node.Server().Monitor.LogPosition().History; h != nil {
 			s.Member.History = h.Encode()
 		}
 	}

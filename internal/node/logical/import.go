@@ -42,7 +42,7 @@ func (c *creation) importData(ctx context.Context) error {
 	c.draft.ID = server.ClusterID(cfg.InitialCluster, cfg.InitialClusterToken)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer restore.WatchMemory(c.root.Load().Admission().IsShortOfMemory, cancel)()
+	defer restore.WatchMemory(c.root.Load().Admission.IsShortOfMemory, cancel)()
 	fatal := confineFailure(&cfg)
 	var failed error
 	if !unlessFatal(fatal, func() {

@@ -98,7 +98,7 @@ func (r *runner) requestMembership(e *Entry, dir string, failed bool) (server.Co
 		return cfg, waiting{errors.New("this machine is being replaced")}
 	}
 	why := "the cluster has no leader"
-	reports := r.root.Load().CollectReports(r.ctx, joinReport, []byte(encode(request)))
+	reports := r.root.Load().Reports.CollectReports(r.ctx, joinReport, []byte(encode(request)))
 	for _, report := range reports {
 		var response joinResponse
 		switch {
@@ -135,7 +135,7 @@ func (m *Machine) serveJoin(query []byte) (any, error) {
 	}
 	current, replaced := m.currentURLs()
 	if slices.Equal(current[request.Machine], request.PeerURLs) &&
-		m.root.Load().FeatureLevel() >= settingsLevel {
+		m.root.Load().Local.FeatureLevel() >= settingsLevel {
 		request.succeeds = replaced[request.Machine]
 	}
 	join, err := addLearner(m.ctx, in, r.entry.Load().Entry, request)
@@ -172,7 +172,7 @@ func addLearner(
 			return nil, errors.New("another process runs a member under this machine's name")
 		case row.IsLearner:
 			var err error
-			table, err = in.Change(ctx, membership.Change{
+			table, err = in.server.Cluster.Manager.Change(ctx, membership.Change{
 				If: table.ConfigIndex, Remove: []group.MemberID{row.ID},
 			})
 			if err != nil {
@@ -182,7 +182,7 @@ func addLearner(
 			learner.Replaces = row.ID
 		}
 	}
-	next, err := in.Change(ctx, membership.Change{
+	next, err := in.server.Cluster.Manager.Change(ctx, membership.Change{
 		If: table.ConfigIndex, New: []store.Member{learner},
 	})
 	if err != nil {

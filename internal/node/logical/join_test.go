@@ -30,7 +30,9 @@ func TestRetriedJoinKeepsItsLearner(t *testing.T) {
 	}
 	defer s.Close()
 	<-s.Ready()
-	in := &instance{Unchecked: s.Unchecked(), admissions: admissions{last: map[string]admission{}}}
+	in := &instance{
+		Member: s.Local, server: s, admissions: admissions{last: map[string]admission{}},
+	}
 	join := func(token string, peerURLs []string) uint64 {
 		joined, err := addLearner(t.Context(), in, &Entry{Machines: []string{"m2"}},
 			joinRequest{Machine: "m2", PeerURLs: peerURLs, Token: token})

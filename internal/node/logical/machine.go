@@ -79,7 +79,7 @@ type Machine struct {
 	tables   sharedTables
 
 	// root is nil until Attach. Members that have data run without it.
-	root atomic.Pointer[server.Unchecked]
+	root atomic.Pointer[server.Server]
 	view atomic.Pointer[view]
 	// runners maps a cluster's ID to its *runner.
 	runners sync.Map
@@ -133,11 +133,11 @@ func (m *Machine) Attach(root *server.Server) {
 	if err := m.files.clearTemp(); err != nil {
 		m.log.Warn("failed to delete temporary files of logical clusters", "error", err)
 	}
-	root.ServeReport(statusReport, m.serveStatus)
-	root.ServeReport(joinReport, m.serveJoin)
-	root.ServeReport(historyReport, m.serveHistory)
-	root.ServeReport(maintenanceReport, m.serveMaintenance)
-	m.root.Store(new(root.Unchecked()))
+	root.Reports.ServeReport(statusReport, m.serveStatus)
+	root.Reports.ServeReport(joinReport, m.serveJoin)
+	root.Reports.ServeReport(historyReport, m.serveHistory)
+	root.Reports.ServeReport(maintenanceReport, m.serveMaintenance)
+	m.root.Store(root)
 	m.spawn(m.runCatalog)
 	m.spawn(func() {
 		select {
@@ -194,7 +194,7 @@ func (m *Machine) runner(id uint64) *runner {
 // sharesAddress reports whether another machine has the same URLs for a cluster's port as this one.
 func (m *Machine) sharesAddress(port int) bool {
 	root, own := m.root.Load(), atPort(m.cfg.Root.AdvertiseClientURLs, port)
-	return root != nil && len(own) > 0 && slices.ContainsFunc(root.Members(),
+	return root != nil && len(own) > 0 && slices.ContainsFunc(root.Local.Members(),
 		func(row store.Member) bool {
 			return row.Name != m.name && slices.Equal(atPort(row.ClientURLs, port), own)
 		})

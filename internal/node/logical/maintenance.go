@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -86,7 +86,7 @@ func (s service) Metrics(
 func (s service) operate(
 	ctx context.Context, name, machine string, task maintenance, operation string, arguments ...any,
 ) (result maintenanceResult, err error) {
-	task.Authenticated = s.root.Load().AuthEnabled() // before the check that it refers to
+	task.Authenticated = s.root.Load().Local.AuthEnabled() // before the check that it refers to
 	end, err := s.begin(ctx, operation, append([]any{"name", name}, arguments...)...)
 	if err != nil {
 		return result, err
@@ -113,12 +113,12 @@ func (m *Machine) maintain(
 	}
 	host := cmp.Or(leaderOf(e, hosts), hosts[0])
 	task.Cluster = e.ID
-	data, err := m.root.Load().Call(ctx, host.id, maintenanceReport, encode(task))
+	data, err := m.root.Load().Reports.Call(ctx, host.id, maintenanceReport, encode(task))
 	if err == nil {
 		err = json.Unmarshal(data, &result)
 	}
 	switch {
-	case errors.Is(err, server.ErrNoReport):
+	case errors.Is(err, peerrpc.ErrNoReport):
 		return result, rejected("machine %s runs an earlier release: upgrade it, or use the "+
 			"cluster's own port", host.name)
 	case err != nil:
@@ -157,7 +157,7 @@ func (m *Machine) perform(task maintenance, result *maintenanceResult) (err erro
 	case gatherMetrics:
 		result.Metrics, err = in.node.Metrics()
 	case compactHistory:
-		err = in.Propose(m.ctx, &pb.InternalRaftRequest{
+		err = in.server.Requests.Propose(m.ctx, &pb.InternalRaftRequest{
 			Compaction: &pb.CompactionRequest{Revision: task.Revision},
 		})
 	case listAlarms, clearAlarms, clearNoSpace:
@@ -171,13 +171,14 @@ func (m *Machine) perform(task maintenance, result *maintenanceResult) (err erro
 // alarms returns the active alarms, and clears those that the task calls for.
 func (in *instance) alarms(ctx context.Context, task string) ([]*clusterspb.ClusterAlarm, error) {
 	var all []*clusterspb.ClusterAlarm
-	fits := in.Quota() < 0 || in.Store().SizeBytes() < in.Quota()
+	fits := in.server.Space.Quota() < 0 || in.server.State().SizeBytes() < in.server.Space.Quota()
 	for _, a := range in.ActiveAlarms() {
 		all = append(all, &clusterspb.ClusterAlarm{MemberId: a.MemberID, Alarm: a.Alarm.String()})
 		if task == clearAlarms || task == clearNoSpace && a.Alarm == pb.AlarmType_NOSPACE && fits {
-			if err := in.Propose(ctx, &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{
-				Action: pb.AlarmRequest_DEACTIVATE, Alarm: a.Alarm, MemberID: a.MemberID,
-			}}); err != nil {
+			if err := in.server.Requests.Propose(ctx,
+				&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{
+					Action: pb.AlarmRequest_DEACTIVATE, Alarm: a.Alarm, MemberID: a.MemberID,
+				}}); err != nil {
 				return nil, err
 			}
 		}

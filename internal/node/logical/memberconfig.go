@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -76,14 +77,14 @@ func (r *runner) autopilot() autopilot.Scope {
 	switch root := r.root.Load(); {
 	case r.entry.Load().Autopilot:
 		return autopilot.AlarmsAndHistory
-	case root != nil && root.Autopilot().Active():
+	case root != nil && root.Autopilot.Active():
 		return autopilot.Alarms
 	}
 	return autopilot.Off
 }
 
 // spaceOf returns a cluster's quota and retention. Those that it omits are the machine's.
-func (m *Machine) spaceOf(e *Entry) server.Space {
+func (m *Machine) spaceOf(e *Entry) space.Limits {
 	space := m.cfg.Root.Tuning.Space()
 	if e.QuotaBytes != 0 {
 		space.QuotaBytes = e.QuotaBytes

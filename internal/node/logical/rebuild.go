@@ -34,17 +34,17 @@ type moveCauses struct {
 // observe gathers the causes from the root's member.
 func (j *janitor) observe(v *view) moveCauses {
 	root := j.root.Load()
-	rows := root.Members()
+	rows := root.Local.Members()
 	c := moveCauses{drained: v.drained, successors: make(map[string]string)}
 	for _, row := range rows {
 		if next, found := successor(rows, row); found && next.Name != row.Name {
 			c.successors[row.Name] = next.Name
 		}
 	}
-	if root.FeatureLevel() < settingsLevel || !root.Autopilot().Active() {
+	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() {
 		return c
 	}
-	if time.Since(j.zonesChecked) >= zoneTimeouts*root.ElectionTimeout() {
+	if time.Since(j.zonesChecked) >= zoneTimeouts*root.Local.ElectionTimeout() {
 		c.spreads = maxSpreads
 	}
 	absent := make(map[string]time.Time)
@@ -57,12 +57,12 @@ func (j *janitor) observe(v *view) moveCauses {
 		}
 	}
 	for _, row := range rows {
-		if row.ID == root.ID() || root.Connected(row.ID) {
+		if row.ID == root.Local.ID() || root.Local.Connected(row.ID) {
 			delete(absent, row.Name)
 		}
 	}
 	for name, since := range absent {
-		delay := removedTimeouts * root.ElectionTimeout()
+		delay := removedTimeouts * root.Local.ElectionTimeout()
 		if slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name }) {
 			delay = j.cfg.RebuildAfter
 		}

@@ -90,7 +90,7 @@ func (m *Machine) CheckReplacement(ctx context.Context, leaving store.Member, no
 		return nil
 	}
 	canceled := leaving.IsLearner && leaving.Replaces != 0
-	handsOver := !canceled && root.FeatureLevel() >= settingsLevel
+	handsOver := !canceled && root.Local.FeatureLevel() >= settingsLevel
 	if handsOver && !now {
 		return m.checkKept(v, leaving.Name)
 	}

@@ -143,11 +143,11 @@ func (m *Machine) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
 		}
 		s.Facts = new(health.Member)
 		if clusters[id] = s; q.BeforeStop {
-			wait.Go(func() { *s.Facts = in.TestBeforeStop(m.ctx) })
+			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.TestBeforeStop(m.ctx) })
 		} else if q.SelfTest {
-			wait.Go(func() { *s.Facts = in.SelfTest(m.ctx) })
+			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.SelfTest(m.ctx) })
 		} else {
-			*s.Facts = in.Describe()
+			*s.Facts = in.server.Monitor.Inspector.Describe()
 		}
 	}
 	wait.Wait()
@@ -213,8 +213,9 @@ func (r *runner) status() clusterStatus {
 	case in != nil:
 		table := r.memberTable(in)
 		s.Member = in.describe(e.Entry, table)
-		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) && !in.AuthEnabled()
-		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.Witness().Healthy()
+		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) &&
+			!in.AuthEnabled()
+		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Witness.Healthy()
 		if s.Member.Role == roleLeader {
 			s.ConfigIndex = uint64(table.ConfigIndex)
 			for _, row := range table.Rows {
@@ -243,13 +244,15 @@ func onlyError(err error) error {
 }
 
 func (in *instance) describe(e *Entry, table store.MemberTable) *clusterspb.LogicalMember {
-	status, state := in.Leadership(), in.Store()
+	status, state := in.Leadership(), in.server.State()
 	out := &clusterspb.LogicalMember{
 		Id: uint64(in.ID()), Role: status.Role.String(), HasLeader: status.Leader != 0,
 		Term: uint64(status.Term), AppliedIndex: uint64(state.Position().Index),
-		Revision: state.Revision(), SizeBytes: state.SizeBytes(), QuotaBytes: in.Quota(),
-		Ready: in.ServedFor() > 0, Settled: compare(table, e.Machines, in.reachable).settled(),
-		Problems: in.Describe().Problems(),
+		Revision: state.Revision(), SizeBytes: state.SizeBytes(),
+		QuotaBytes: in.server.Space.Quota(),
+		Ready:      in.ServedFor() > 0,
+		Settled:    compare(table, e.Machines, in.reachable).settled(),
+		Problems:   in.server.Monitor.Inspector.Describe().Problems(),
 	}
 	out.DataDir, _ = filepath.Abs(in.dir) // "" if the working directory no longer exists
 	if self, found := table.Lookup(in.ID()); !found || self.IsLearner {
@@ -281,7 +284,7 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 	root := m.root.Load()
 	var all []*machineStatus
 	var wait sync.WaitGroup
-	rows := root.Members()
+	rows := root.Local.Members()
 	for _, row := range rows {
 		if !isMachine(rows, row) || names != nil && !slices.Contains(names, row.Name) {
 			continue
@@ -291,13 +294,14 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 		all = append(all, s)
 		wait.Go(func() {
 			ctx := ctx
-			if row.ID != root.ID() && !root.Connected(row.ID) {
+			if row.ID != root.Local.ID() && !root.Local.Connected(row.ID) {
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, disconnectedTimeout)
 				defer cancel()
 			}
 			var data []byte
-			if data, s.err = root.Report(ctx, row.ID, statusReport, encode(q)); s.err == nil {
+			if data, s.err = root.Reports.Report(ctx, row.ID, statusReport,
+				encode(q)); s.err == nil {
 				s.err = json.Unmarshal(data, s)
 			}
 		})

@@ -158,5 +158,5 @@ func SetAside(fs vfs.FS, dir string) (former string, err error) {
 func (in *instance) superseded(e *Entry) bool {
 	table := in.MemberTable()
 	return e.Lineage != "" && table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
-		in.Store().Revision() < e.FirstRevision+restore.RevisionBump/2
+		in.server.State().Revision() < e.FirstRevision+restore.RevisionBump/2
 }

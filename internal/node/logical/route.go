@@ -92,7 +92,7 @@ func (m *Machine) divert(v *view, port *Entry, state *tls.ConnectionState) func(
 
 // lacksEntries reports whether an entry is unreadable, and the root may still provide a copy.
 func (m *Machine) lacksEntries(v *view) (lacks bool) {
-	if root := m.root.Load(); root != nil && root.ServedFor() > catalogInterval {
+	if root := m.root.Load(); root != nil && root.Local.ServedFor() > catalogInterval {
 		return false
 	}
 	m.catalog.problems.Range(func(id, _ any) bool {

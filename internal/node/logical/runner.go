@@ -11,6 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 )
@@ -64,9 +66,10 @@ type progress struct {
 
 // instance is one run of a member.
 type instance struct {
-	server.Unchecked
-	node Member
-	dir  string
+	*local.Member
+	server *server.Server
+	node   Member
+	dir    string
 	// serving is set while the member takes new client connections.
 	serving atomic.Bool
 	// hasRootPassword is clusterStatus.HasRootPassword.
@@ -283,7 +286,7 @@ func (r *runner) open(cfg server.Config) error {
 		return err
 	}
 	r.failure, r.superseded = startup.Failure{}, ""
-	cfg.Logical.Space = func() server.Space { return r.spaceOf(r.entry.Load().Entry) }
+	cfg.Logical.Space = func() space.Limits { return r.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged = r.changed
 	cfg.Store.FileCache = r.tables.get()
 	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
@@ -299,7 +302,8 @@ func (r *runner) open(cfg server.Config) error {
 		_ = r.handle(err, false)
 		return err
 	}
-	in.Unchecked = in.node.Server().Unchecked()
+	in.server = in.node.Server()
+	in.Member = in.server.Local
 	r.logged = ""
 	r.final.Store(nil)
 	r.current.Store(in)

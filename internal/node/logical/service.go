@@ -40,7 +40,11 @@ func (m *Machine) Maintenance() clusterspb.ClusterMaintenanceServer { return ser
 func (s service) begin(
 	ctx context.Context, operation string, arguments ...any,
 ) (end func(*error), err error) {
-	audited, err := s.root.Load().BeginAdmin(ctx, command.CatalogLevel, operation, arguments...)
+	root := s.root.Load()
+	if err := root.Requests.RequireFeatureLevel(ctx, command.CatalogLevel); err != nil {
+		return nil, etcd.Status(err)
+	}
+	audited, err := root.Auth.BeginAdmin(ctx, operation, arguments...)
 	if err != nil {
 		return nil, etcd.Status(err)
 	}
@@ -55,11 +59,11 @@ func (s service) List(
 	ctx context.Context, req *clusterspb.ClusterListRequest,
 ) (_ *clusterspb.ClusterListResponse, err error) {
 	root := s.root.Load()
-	if err := root.RequireAdmin(ctx); err != nil {
+	if err := root.Auth.RequireAdmin(ctx); err != nil {
 		return nil, etcd.Status(err)
 	}
 	if req.Name != "" { // a failure of the audit log must not hide the status
-		end, failed := root.Audit().Begin(ctx, "ClusterStatus", "name", req.Name)
+		end, failed := root.Auth.Audit.Begin(ctx, "ClusterStatus", "name", req.Name)
 		if failed == nil {
 			defer end(&err)
 		}
@@ -285,7 +289,7 @@ func hasSpread(e *Entry, machines []*machineStatus) bool {
 
 // requireSettingsLevel rejects a setting that a machine with release 0.3.0 would ignore.
 func (m *Machine) requireSettingsLevel(setting string) error {
-	if m.root.Load().FeatureLevel() < settingsLevel {
+	if m.root.Load().Local.FeatureLevel() < settingsLevel {
 		return rejected("%s requires feature level %d: upgrade and start all members, and run "+
 			"them without --hold-upgrade", setting, settingsLevel)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/startup"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -129,7 +129,7 @@ func (r *runner) observe(
 // confirmEntry returns the reason why e may be outdated, or "". A machine that has lost its disk
 // sees the entries of past creations while the root catches up.
 func (r *runner) confirmEntry(e *Entry) string {
-	if err := r.root.Load().Barrier(r.ctx); err != nil {
+	if err := r.root.Load().Local.Barrier(r.ctx); err != nil {
 		return "the root has no quorum: " + err.Error()
 	}
 	if r.follow(); r.view.Load().entries[e.ID].Version != e.Version {
@@ -148,10 +148,10 @@ func (r *runner) observeLeader(e *Entry) (p bootstrap.LogPosition, found bool) {
 		return p, false
 	}
 	query := []byte(encode(e.ID))
-	for _, report := range r.root.Load().CollectReports(r.ctx, historyReport, query) {
+	for _, report := range r.root.Load().Reports.CollectReports(r.ctx, historyReport, query) {
 		switch {
 		case report.Name != machines[leader].name:
-		case errors.Is(report.Err, server.ErrNoReport): // release 0.3.0
+		case errors.Is(report.Err, peerrpc.ErrNoReport): // release 0.3.0
 			return p, true
 		case json.Unmarshal(report.Data, &p) == nil && p.History != nil:
 			return p, true
@@ -168,7 +168,7 @@ func (m *Machine) serveHistory(query []byte) (any, error) {
 	}
 	if r := m.runner(id); r != nil {
 		if in := r.current.Load(); in != nil {
-			return in.LogPosition(), nil
+			return in.server.Monitor.LogPosition(), nil
 		}
 	}
 	return nil, nil

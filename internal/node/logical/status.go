@@ -48,7 +48,7 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 		c.State, c.KeepUntilUnix = clusterspb.StateDeleted, e.KeepUntil.Unix()
 		return c
 	}
-	for _, row := range m.root.Load().Members() {
+	for _, row := range m.root.Load().Local.Members() {
 		c.Endpoints = append(c.Endpoints, atPort(row.ClientURLs, e.Port)...)
 	}
 	slices.Sort(c.Endpoints)

@@ -85,7 +85,9 @@ func (p placement) mayRemove(m store.Member) bool {
 	return m.IsLearner || p.complete && p.connected
 }
 
-func (in *instance) reachable(id group.MemberID) bool { return id == in.ID() || in.Connected(id) }
+func (in *instance) reachable(id group.MemberID) bool {
+	return id == in.ID() || in.Connected(id)
+}
 
 // steer takes a running member one step toward its entry.
 func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
@@ -96,7 +98,7 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	listed := slices.Contains(e.Machines, r.name) && (!voter || self.Name != "")
 	// Only a leader can record a new address, and its election may depend on that address.
 	for _, row := range r.located(table) {
-		in.LearnAddress(row.ID, row.PeerURLs[0])
+		in.server.LearnAddress(row.ID, row.PeerURLs[0])
 	}
 	if voter && r.releaseSlot != nil {
 		r.releaseSlot()
@@ -109,7 +111,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	}
 	// A request to replace this member can take effect after the member has resumed.
 	unused := slices.IndexFunc(table.Rows, func(m store.Member) bool {
-		return m.Pending() && m.Replaces == in.ID() && slices.Equal(m.PeerURLs, self.PeerURLs)
+		return m.Pending() && m.Replaces == in.ID() &&
+			slices.Equal(m.PeerURLs, self.PeerURLs)
 	})
 	switch {
 	case in.superseded(e):
@@ -172,7 +175,8 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 	}
 	for _, machine := range r.survey(r.ctx, statusQuery{Cluster: e.ID}, nil) {
 		c := machine.Clusters[e.ID]
-		if c.ConfigIndex <= uint64(table.ConfigIndex) || slices.Contains(c.Members, in.ID()) {
+		if c.ConfigIndex <= uint64(table.ConfigIndex) ||
+			slices.Contains(c.Members, in.ID()) {
 			continue
 		}
 		r.retire("the logical cluster has removed this member")
@@ -201,7 +205,7 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 	for _, row := range r.located(table) {
 		// A connection outlasts a change of the URLs, so it does not show that they are right.
 		if old, _ := table.Lookup(row.ID); !slices.Equal(old.PeerURLs, row.PeerURLs) &&
-			p.settled() && (!in.reachable(row.ID) || r.root.Load().HasLeader()) {
+			p.settled() && (!in.reachable(row.ID) || r.root.Load().Local.HasLeader()) {
 			return r.reconfigure(in, membership.Change{
 				If: table.ConfigIndex, Set: []store.Member{row},
 			})
@@ -225,10 +229,11 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 // is expected soon.
 func (r *runner) followWitness(in *instance, connected bool) (busy bool, err error) {
 	root := r.root.Load()
-	if root == nil || root.ServedFor() == 0 || in.FeatureLevel() < settingsLevel {
+	if root == nil || root.Local.ServedFor() == 0 ||
+		in.FeatureLevel() < settingsLevel {
 		return false, nil
 	}
-	pending, err := in.Witness().Follow(r.ctx, root.Witness(), connected)
+	pending, err := in.server.Witness.Follow(r.ctx, root.Witness.Controller, connected)
 	if err != nil { // the member's findings report it, and the cluster works without a witness
 		return false, waiting{err}
 	}
@@ -246,7 +251,7 @@ func (r *runner) transfer(in *instance, table store.MemberTable) error {
 	ctx, cancel := context.WithTimeout(r.ctx, transferTimeout)
 	defer cancel()
 	// Writes wait during a transfer, so it must not begin while the target is catching up.
-	if !in.CaughtUp(ctx, table.Rows[i].ID) {
+	if !in.server.Cluster.CaughtUp(ctx, table.Rows[i].ID) {
 		return nil
 	}
 	if err := in.Replica().TransferLeadership(ctx, table.Rows[i].ID); err != nil {
@@ -259,11 +264,11 @@ func (r *runner) transfer(in *instance, table store.MemberTable) error {
 func (r *runner) archiveCatchUp(in *instance) bool {
 	ctx, cancel := context.WithTimeout(r.ctx, archiveTimeout)
 	defer cancel()
-	return in.ArchiveCatchUp(ctx)
+	return in.archiveApplied(ctx)
 }
 
 func (r *runner) reconfigure(in *instance, c membership.Change) error {
-	_, err := in.Change(r.ctx, c)
+	_, err := in.server.Cluster.Manager.Change(r.ctx, c)
 	for _, expected := range []error{
 		replica.ErrRemoved, replica.ErrStopped, replica.ErrConfigChanged, replica.ErrReconfiguring,
 	} {

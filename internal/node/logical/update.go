@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -35,7 +35,7 @@ func (s service) Update(
 	if req.ClientNames != nil && isOpen(e, machines) {
 		warnings = append(warnings, openWarning(e))
 	}
-	if req.Replicas == 2 && !s.root.Load().Witness().Exists() {
+	if req.Replicas == 2 && !s.root.Load().Witness.Exists() {
 		warnings = append(warnings, pairWarning)
 	}
 	c := s.describe(e, machines)
@@ -114,7 +114,7 @@ func (e *Entry) rename(req *clusterspb.ClusterUpdateRequest) error {
 // checkQuota rejects a lower quota that would stop the cluster's writes at once.
 func (m *Machine) checkQuota(ctx context.Context, e, next *Entry) error {
 	quotaOf := func(e *Entry) int64 {
-		return cmp.Or(m.spaceOf(e).QuotaBytes, server.DefaultQuotaBytes)
+		return cmp.Or(m.spaceOf(e).QuotaBytes, space.DefaultQuotaBytes)
 	}
 	old, quota := quotaOf(e), quotaOf(next)
 	if quota < 0 || old >= 0 && quota >= old {

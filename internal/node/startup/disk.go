@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -111,7 +112,7 @@ func ObserveDisk(fs vfs.FS, dir, logDir string, last Failure) (Disk, datadir.Ide
 	id.LogDir = cmp.Or(id.LogDir, logDir)
 	if saved, err := history.ReadStopped(fs, id.LogPath(fs, dir)); err == nil {
 		h.History = &saved
-		h.Intact = h.Intact && (saved.HasEntries() || server.BeganWithKeys(id))
+		h.Intact = h.Intact && (saved.HasEntries() || handshake.BeganWithKeys(id))
 	}
 	return d, id
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -29,7 +30,7 @@ func TestIsDamage(t *testing.T) {
 	for _, err := range []error{
 		nil, datadir.ErrNewer, datadir.ErrInUse, datadir.ErrForeign, datadir.ErrLogElsewhere,
 		store.ErrNewerFormat, raftlog.ErrNewerFormat, raftlog.ErrForeign, server.ErrRemoved,
-		server.ErrLeftBehind, replica.ErrBroken, failed(raftlog.ErrBroken, syscall.ENOSPC),
+		handshake.ErrLeftBehind, replica.ErrBroken, failed(raftlog.ErrBroken, syscall.ENOSPC),
 		failed(raftlog.ErrBroken, syscall.EIO), failed(store.ErrDamaged, syscall.EACCES),
 		failed(datadir.ErrUnusable, syscall.ENOENT),
 		fmt.Errorf("%w: %w", store.ErrDamaged, ErrNotRepaired),

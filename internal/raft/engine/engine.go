@@ -35,7 +35,7 @@ type Common interface {
 	Close() error
 }
 
-// Engine is the subset of replica.Member that a server uses.
+// Engine replicates a server's commands. Most methods are documented at replica.Member.
 type Engine interface {
 	Common
 	// Submit is like replica.Member.Submit. It may fill in and return storage, which saves an
@@ -46,7 +46,27 @@ type Engine interface {
 	HandleRemoved(by group.MemberID)
 	Committed(first group.Index, maxBytes uint64) ([]*raftpb.Entry, error)
 	KeepLog(first group.Index)
+
+	// Etcd returns nil unless the member still uses etcd's protocol, or is about to open its
+	// replica. AwaitCutover waits until Etcd returns nil, and returns false if ctx is done first.
+	Etcd() Etcd
+	AwaitCutover(ctx context.Context) bool
 }
+
+// Replica is the Engine of a member that starts in Kvorum's protocol.
+type Replica struct{ *replica.Member }
+
+// Submit implements Engine.
+func (r Replica) Submit(command []byte, p *replica.Proposal) (_ Proposal, err error) {
+	*p, err = r.Member.Submit(command)
+	return p, err
+}
+
+// Etcd implements Engine.
+func (Replica) Etcd() Etcd { return nil }
+
+// AwaitCutover implements Engine.
+func (Replica) AwaitCutover(context.Context) bool { return true }
 
 // Proposal is a command in flight; see replica.Proposal.
 type Proposal interface {

@@ -16,6 +16,9 @@ import (
 // Accounts implements etcd's Auth service, which manages users and roles. It is safe for concurrent
 // use.
 type Accounts struct {
+	// CheckDisable, if set before the first request, can reject AuthDisable.
+	CheckDisable func(context.Context) error
+
 	authorizer *Authorizer
 	write      func(ctx context.Context, req *pb.InternalRaftRequest) (proto.Message, error)
 	header     func() *pb.ResponseHeader
@@ -57,7 +60,7 @@ func (a *Accounts) readAuth(ctx context.Context, req *pb.InternalRaftRequest) (*
 	if err := a.authorizer.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	table := a.authorizer.store().Auth()
+	table := a.authorizer.store.Auth()
 	who, err := a.authorizer.identifyBlocking(ctx, auth.CallerFrom(ctx), table)
 	if err != nil {
 		return nil, a.authorizer.reportDenial(ctx, err)
@@ -77,6 +80,11 @@ func (a *Accounts) AuthEnable(
 func (a *Accounts) AuthDisable(
 	ctx context.Context, req *pb.AuthDisableRequest,
 ) (*pb.AuthDisableResponse, error) {
+	if a.CheckDisable != nil {
+		if err := a.CheckDisable(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return write[*pb.AuthDisableResponse](ctx, a, &pb.InternalRaftRequest{AuthDisable: req})
 }
 
@@ -152,7 +160,7 @@ func (a *Accounts) authenticate(
 		return nil, err
 	}
 	for range maxAuthenticateAttempts {
-		table := a.authorizer.store().Auth()
+		table := a.authorizer.store.Auth()
 		hash, err := table.PasswordHash(req.Name)
 		if err != nil {
 			return nil, err
@@ -164,7 +172,7 @@ func (a *Accounts) authenticate(
 		if err != nil {
 			return nil, err
 		}
-		if a.authorizer.store().Auth().Revision() == table.Revision() {
+		if a.authorizer.store.Auth().Revision() == table.Revision() {
 			return resp, nil
 		}
 	}
@@ -355,6 +363,3 @@ func (a *Accounts) RoleList(
 	}
 	return &pb.AuthRoleListResponse{Header: a.header(), Roles: table.Roles()}, nil
 }
-
-// AuthRevision returns the revision of the users and roles.
-func (a *Accounts) AuthRevision() uint64 { return a.authorizer.store().Auth().Revision() }

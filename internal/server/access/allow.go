@@ -18,7 +18,7 @@ type Access struct {
 // Validate returns auth.ErrOldRevision if users or roles have changed since the check. The data may
 // then have been read after the permission was lost.
 func (a Access) Validate() error {
-	if a.revision != 0 && a.revision != a.authorizer.store().Auth().Revision() {
+	if a.revision != 0 && a.revision != a.authorizer.store.Auth().Revision() {
 		return auth.ErrOldRevision
 	}
 	return nil
@@ -38,7 +38,7 @@ func (a *Authorizer) Allow(
 func (a *Authorizer) AllowCaller(
 	ctx context.Context, c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
-	table := a.store().Auth()
+	table := a.store.Auth()
 	if !table.Enabled() {
 		return Access{authorizer: a}, nil
 	}
@@ -53,7 +53,7 @@ func (a *Authorizer) AllowCaller(
 func (a *Authorizer) AllowNow(
 	c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
-	table := a.store().Auth()
+	table := a.store.Auth()
 	if !table.Enabled() {
 		return Access{authorizer: a}, nil
 	}
@@ -67,14 +67,14 @@ func (a *Authorizer) AllowNow(
 // MayExecute returns the permission check for a request.
 func (a *Authorizer) MayExecute(req proto.Message) func(*auth.State, auth.Identity) error {
 	return func(table *auth.State, who auth.Identity) error {
-		return command.OperationOf(req).Authorize(table, who, a.store())
+		return command.OperationOf(req).Authorize(table, who, a.store)
 	}
 }
 
 // MayRenew returns the permission check for renewing a lease.
 func (a *Authorizer) MayRenew(lease int64) func(*auth.State, auth.Identity) error {
 	return func(table *auth.State, who auth.Identity) error {
-		return table.WriteLease(who, lease, a.store())
+		return table.WriteLease(who, lease, a.store)
 	}
 }
 
@@ -95,8 +95,8 @@ func (a *Authorizer) MayReadLeases(table *auth.State, who auth.Identity) error {
 	if err := table.RequireUser(who); err != nil || table.RequireAdmin(who) == nil {
 		return err
 	}
-	for _, l := range a.store().Leases() {
-		if err := table.ReadLease(who, int64(l.ID), a.store()); err != nil {
+	for _, l := range a.store.Leases() {
+		if err := table.ReadLease(who, int64(l.ID), a.store); err != nil {
 			return err
 		}
 	}

@@ -9,13 +9,23 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // ErrSlow indicates that authentication would block: it needs a password comparison, a signature
 // check, or this member to catch up.
 var ErrSlow = errors.New("request must take the slow path")
+
+// Store is the part of store.Store that an Authorizer uses.
+type Store interface {
+	auth.Leases
+	Auth() *auth.State
+	Leases() []lease.Lease
+	Position() group.Position
+}
 
 // Config configures an Authorizer.
 type Config struct {
@@ -28,8 +38,8 @@ type Config struct {
 	// CommonNames accepts the common name of a client certificate as a user name.
 	CommonNames bool
 
-	// Store returns the store that holds the users and roles.
-	Store func() *store.Store
+	// Store holds the users and roles.
+	Store Store
 	// CatchUp waits until this member has applied every write acknowledged before the call.
 	CatchUp func(ctx context.Context) error
 	// Unguarded, if not nil, reports whether a write requires no permission. It is called only for
@@ -56,7 +66,7 @@ type Authorizer struct {
 	observer *observer
 
 	commonNames bool
-	store       func() *store.Store
+	store       Store
 	catchUp     func(ctx context.Context) error
 	unguarded   func(req proto.Message) bool
 	logger      *slog.Logger
@@ -110,7 +120,7 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 			return auth.Identity{User: user, Revision: table.Revision()}, nil
 		}
 		index, ok := auth.TokenIndex(c.Token)
-		if ok && index >= uint64(a.store().Position().Index) {
+		if ok && index >= uint64(a.store.Position().Index) {
 			// The issuing member may be ahead of this one (a token from etcd holds the index before
 			// its entry). Catch up before deciding whether the token is valid.
 			return auth.Identity{}, ErrSlow
@@ -141,7 +151,7 @@ func (a *Authorizer) isJWT(token string) bool {
 // UserOf returns the caller's user name, or "" if the caller is anonymous or cannot be identified
 // without blocking.
 func (a *Authorizer) UserOf(c auth.Caller) string {
-	who, err := a.identify(c, a.store().Auth())
+	who, err := a.identify(c, a.store.Auth())
 	if err != nil {
 		return ""
 	}

@@ -27,7 +27,7 @@ func IsDenial(err error) bool {
 // ExistingUser returns name if such a user exists, and "" otherwise. Logs omit other names, because
 // a password is easily typed into the wrong field.
 func (a *Authorizer) ExistingUser(name string) string {
-	if _, err := a.store().Auth().RolesOf(name); err != nil {
+	if _, err := a.store.Auth().RolesOf(name); err != nil {
 		return ""
 	}
 	return name

@@ -17,7 +17,7 @@ type observer struct {
 func (o *observer) Apply(changes []auth.TokenChange) {
 	o.authorizer.simple.Apply(changes)
 	revokes := func(c auth.TokenChange) bool { return c.Revoke != "" }
-	if table := o.authorizer.store().Auth(); table != o.table ||
+	if table := o.authorizer.store.Auth(); table != o.table ||
 		slices.ContainsFunc(changes, revokes) {
 		o.table = table
 		o.notify()

@@ -18,7 +18,7 @@ func (a *Authorizer) Sign(
 	ctx context.Context, c auth.Caller, req proto.Message,
 ) (*pb.RequestHeader, error) {
 	for caughtUp := false; ; caughtUp = true {
-		table := a.store().Auth()
+		table := a.store.Auth()
 		who, err := a.identifyBlocking(ctx, c, table)
 		var by *pb.RequestHeader
 		if err == nil {
@@ -49,7 +49,7 @@ func signUnguarded(who auth.Identity, table *auth.State, req proto.Message) *pb.
 // SignNow is like Sign, but does not block. If it returns ErrSlow or an error for which MayBeStale
 // is true, the caller must use Sign.
 func (a *Authorizer) SignNow(c auth.Caller, req proto.Message) (*pb.RequestHeader, error) {
-	table := a.store().Auth()
+	table := a.store.Auth()
 	if !table.Enabled() {
 		return nil, nil
 	}
@@ -67,7 +67,7 @@ func (a *Authorizer) signAs(
 		return nil, nil
 	}
 	if !c.IsInternal() {
-		if err := command.OperationOf(req).Authorize(table, who, a.store()); err != nil {
+		if err := command.OperationOf(req).Authorize(table, who, a.store); err != nil {
 			return nil, err
 		}
 	}

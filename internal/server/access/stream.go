@@ -38,7 +38,7 @@ func (a *Authorizer) NewStreamAccess(ctx context.Context) *StreamAccess {
 // Allow is like Authorizer.Allow, for each new request on the stream. The credentials must still be
 // valid.
 func (s *StreamAccess) Allow(check func(*auth.State, auth.Identity) error) error {
-	if !s.authorizer.store().Auth().Enabled() {
+	if !s.authorizer.store.Auth().Enabled() {
 		return nil
 	}
 	c := auth.CallerFrom(s.ctx)
@@ -62,7 +62,7 @@ func (s *StreamAccess) Recheck(check func(*auth.State, auth.Identity) error) err
 	if p == nil { // authentication was off when the stream was opened
 		return s.Allow(check)
 	}
-	table := s.authorizer.store().Auth()
+	table := s.authorizer.store.Auth()
 	if !table.Enabled() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
@@ -74,10 +75,26 @@ func New(cfg Config) *Controller {
 	return c
 }
 
+// Store is the part of store.Store that a Cluster uses.
+type Store interface {
+	Auth() *auth.State
+	DropValueCache()
+	IndexBytes() int64
+	LeaseCount() int
+	LogicalBytes() int64
+	MemoryUse() store.MemoryUse
+	Quotas() []store.Quota
+	Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error)
+	ResizeCaches(valueBytes, blockBytes int64)
+	SampleHistory(n int) (keys []string, bytesEach int64, err error)
+	SizeBytes() int64
+	ValueCacheMisses() uint64
+}
+
 // Member holds the parts of a member that admission uses. The functions must be safe for concurrent
 // use, and are not called before the member's first request or Cluster.Run.
 type Member struct {
-	Store func() *store.Store
+	Store func() Store
 	Hub   func() *watch.Hub
 	// Audit returns an error if the audit log must record a request but cannot.
 	Audit func(req proto.Message, write bool) error

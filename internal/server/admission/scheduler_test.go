@@ -45,7 +45,7 @@ func addCluster(t *testing.T, c *Controller, id uint64) *Cluster {
 	t.Cleanup(func() { _ = s.Close() })
 	hub := watch.NewHub(s, watch.Options{})
 	return c.NewCluster(id, Member{
-		Store: func() *store.Store { return s }, Hub: func() *watch.Hub { return hub },
+		Store: func() Store { return s }, Hub: func() *watch.Hub { return hub },
 		Audit: func(proto.Message, bool) error { return nil }, Quota: func() int64 { return -1 },
 		Logger: c.cfg.Logger,
 	})

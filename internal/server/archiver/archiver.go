@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -34,13 +35,21 @@ type Member interface {
 	KeepLog(first group.Index)
 }
 
+// Store is the part of store.Store that an Archiver uses.
+type Store interface {
+	Applied() (group.Index, int64)
+	Export() (*store.Export, error)
+	HashAt(ctx context.Context, rev int64, of mvcc.HashScope) (mvcc.KeysHash, error)
+	Members() []store.Member
+}
+
 // Config configures an Archiver.
 type Config struct {
 	// Archive holds the backup location and any non-default options. New sets its Source, Group,
 	// Writer and Signs.
 	Archive archive.Config
 	Member  Member
-	State   *store.Store
+	State   Store
 	// Cluster is the cluster ID. Name and Disk are the member's name and disk ID.
 	Cluster    uint64
 	Name, Disk string
@@ -207,7 +216,7 @@ func (a *Archiver) View() *memberspb.Archive {
 // source adapts a member to archive.Source, using the revision as the label.
 type source struct {
 	Member
-	state *store.Store
+	state Store
 }
 
 var _ archive.Source = source{}

@@ -15,7 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
@@ -47,7 +46,8 @@ type Member interface {
 	UserOf(auth.Caller) string
 	// ExistingUser returns name if that user exists, and otherwise "".
 	ExistingUser(name string) string
-	Store() *store.Store
+	// Auth returns the current users and roles.
+	Auth() *auth.State
 	// Outcome classifies the result of a request.
 	Outcome(Type, error) Outcome
 }
@@ -273,7 +273,7 @@ func (a *Auditor) Begin(
 		Type: Admin, Operation: operation, User: a.member.UserOf(who),
 		Details: details(arguments...),
 	}
-	accounts := a.member.Store().Auth()
+	accounts := a.member.Auth()
 	end = func(err *error) {
 		if *err != nil {
 			hideUnknownNames(e, accounts)

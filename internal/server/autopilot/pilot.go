@@ -37,33 +37,53 @@ const (
 	checkInterval = 250 * time.Millisecond
 )
 
-// Member is the member on which a Pilot runs. Its methods must be safe for concurrent use.
-type Member interface {
-	Store() *store.Store
-	Admission() *admission.Cluster
-	Ready() <-chan struct{}
+// Member holds the operations that a Pilot uses. They must be safe for concurrent use.
+type Member struct {
+	Local
+	Store     Store
+	Admission *admission.Cluster
 	// VerifyFiles checks the data directory; see datadir.Verify.
-	VerifyFiles() (datadir.Identity, error)
+	VerifyFiles func() (datadir.Identity, error)
 	// Quota returns the quota that the member enforces. OverQuota reports whether req exceeds it.
-	Quota() int64
-	OverQuota(req proto.Message) bool
+	Quota     func() int64
+	OverQuota func(req proto.Message) bool
 
+	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
+	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
+	// UsesWitness reports whether the member leads with the vote of the witness.
+	UsesWitness func() bool
+	// ServeReport answers the Reports of all members, which returns the JSON of those that respond.
+	ServeReport func(kind string, report func(query []byte) (any, error))
+	Reports     func(ctx context.Context, kind string) map[group.MemberID][]byte
+
+	Propose func(ctx context.Context, req *pb.InternalRaftRequest) error
+	Change  func(ctx context.Context, c membership.Change) (store.MemberTable, error)
+	// HandOver transfers leadership if the member is the leader.
+	HandOver func(ctx context.Context) error
+}
+
+// Local is the part of local.Member that a Pilot uses.
+type Local interface {
+	Ready() <-chan struct{}
 	Leadership() core.Status
 	// Connected reports whether a peer is reachable.
 	Connected(id group.MemberID) bool
-	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
-	QuorumProgress(ctx context.Context) ([]core.Progress, error)
-	// UsesWitness reports whether the member leads with the vote of the witness.
-	UsesWitness() bool
-	// ServeReport answers the Reports of all members, which returns the JSON of those that respond.
-	ServeReport(kind string, report func(query []byte) (any, error))
-	Reports(ctx context.Context, kind string) map[group.MemberID][]byte
-
-	Propose(ctx context.Context, req *pb.InternalRaftRequest) error
-	Change(ctx context.Context, c membership.Change) (store.MemberTable, error)
-	// HandOver transfers leadership if the member is the leader. Fail stops the member.
-	HandOver(ctx context.Context) error
 	Fail(reason error)
+}
+
+// Store is the part of store.Store that a Pilot uses.
+type Store interface {
+	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
+	Alarms(kind pb.AlarmType) []*pb.AlarmMember
+	Autopilot() store.Autopilot
+	FeatureLevel() uint64
+	HistoryBytes() int64
+	IndexPressureBytes() int64
+	MemberTable() store.MemberTable
+	PhysicalBytes() int64
+	Pruning() bool
+	RevisionKeeping(keepBytes int64) (int64, error)
+	SizeBytes() int64
 }
 
 // Histories is a member's record of its own history, and of the peers that have another one.
@@ -166,7 +186,7 @@ func (p *Pilot) Start(tasks *supervisor.Supervisor) {
 	repeat(checkInterval, (&journalLogger{Pilot: p}).step)
 }
 
-func (p *Pilot) store() *store.Store { return p.member.Store() }
+func (p *Pilot) store() Store { return p.member.Store }
 
 // setBlocked records why the named member is not replaced, or with a nil error that nothing blocks
 // it. Each new reason is logged.
@@ -259,7 +279,7 @@ func (p *Pilot) act(ctx context.Context, req *pb.InternalRaftRequest, c command.
 // ownReport verifies this member's files and measures its resources.
 func (p *Pilot) ownReport() Report {
 	r := Report{
-		Damage: p.damage(), BudgetBytes: p.member.Admission().Limits.TotalBytes,
+		Damage: p.damage(), BudgetBytes: p.member.Admission.Limits.TotalBytes,
 		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
 		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
 	}

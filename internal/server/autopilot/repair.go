@@ -101,7 +101,7 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 	url := at[0].PeerURLs[p.round%len(at[0].PeerURLs)]
 	poll := Poll{
 		Cluster: p.cfg.Cluster, Lineage: table.Lineage, ConfigIndex: table.ConfigIndex,
-		Started: slices.ContainsFunc(at, Started), History: p.cfg.Histories.Own(),
+		Started: slices.ContainsFunc(at, membership.Started), History: p.cfg.Histories.Own(),
 	}
 	for _, m := range at {
 		poll.Members = append(poll.Members, m.ID)

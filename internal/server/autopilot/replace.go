@@ -69,9 +69,6 @@ func At(t store.MemberTable, m store.Member) []store.Member {
 	})
 }
 
-// Started reports whether a process has ever run as the member.
-func Started(m store.Member) bool { return m.Disk != "" || len(m.ClientURLs) > 0 }
-
 // Plan decides on the request of the process at the address of the members in at. It returns the ID
 // under which the process may join. If that member must be added first, it also returns the change
 // that adds it as newID (invariant R44).
@@ -85,7 +82,7 @@ func (c Cluster) Plan(
 	if err := c.checkIdentity(old, r); err != nil {
 		return 0, nil, err
 	}
-	switch unused := !Started(old) && r.Member != old.ID; {
+	switch unused := !membership.Started(old) && r.Member != old.ID; {
 	case unused && old.IsLearner && (r.Empty || old.ID == c.State.Last.New || old.Replaces != 0):
 		if len(c.Healthy) == 0 { // the table may be outdated
 			return 0, nil, c.MayReplace(old)

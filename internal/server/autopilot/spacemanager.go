@@ -133,7 +133,7 @@ func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 // relieveMemory compacts the history if the key index outgrows this member's memory budget. Below
 // feature level 2, it holds every revision, so small values fill the memory long before the quota.
 func (m *spaceManager) relieveMemory(ctx context.Context) {
-	limits := m.member.Admission().Limits
+	limits := m.member.Admission.Limits
 	if limits.TotalBytes == 0 || time.Since(m.indexChecked) < indexInterval {
 		return
 	}
@@ -151,7 +151,7 @@ func (m *spaceManager) relieveMemory(ctx context.Context) {
 // PruneUrgently reports whether compacted revisions should be removed from the index at the expense
 // of write latency. It may be called while the store opens, when there is no memory pressure yet.
 func (p *Pilot) PruneUrgently() bool {
-	return p.member.Admission().Pressure() >= admission.Shrinking && p.enabled()
+	return p.member.Admission.Pressure() >= admission.Shrinking && p.enabled()
 }
 
 // adjustQuota makes the automatic quota follow the resources of a quorum.

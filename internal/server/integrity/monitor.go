@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -20,20 +21,37 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Member is the member on which a Monitor runs. Its methods must be safe for concurrent use.
-type Member interface {
+// Member holds the operations that a Monitor uses. They must be safe for concurrent use.
+type Member struct {
+	Local
+	Store func() Store
+	// CheckDirectory returns an error if the data directory as a whole is lost.
+	CheckDirectory func() error
+	// RecheckWatches ends the watches of a database that has failed.
+	RecheckWatches func()
+	// SnapshotPacer returns a function that reports the bytes per second for a new transfer.
+	SnapshotPacer func() func() int64
+}
+
+// Local is the part of local.Member that a Monitor uses.
+type Local interface {
 	ID() group.MemberID
-	Store() *store.Store
 	// Replica returns nil while the member follows an etcd leader.
 	Replica() *replica.Member
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
-	// CheckDirectory returns an error if the data directory as a whole is lost.
-	CheckDirectory() error
-	// RecheckWatches ends the watches of a database that has failed.
-	RecheckWatches()
-	// SnapshotPacer returns a function that reports the bytes per second for a new transfer.
-	SnapshotPacer() func() int64
 	Fail(reason error)
+}
+
+// Store is the part of store.Store that a Monitor uses.
+type Store interface {
+	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
+	Damage() store.Damage
+	Failure() error
+	KeptDatabases() (paths []string, err error)
+	Members() []store.Member
+	Position() group.Position
+	Scrub(pace func(bytes int) error) error
+	View() (group.View, error)
 }
 
 // Config configures a Monitor.

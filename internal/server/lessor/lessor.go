@@ -11,16 +11,24 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
+// Store is the part of store.Store that a Lessor uses.
+type Store interface {
+	Lease(id lease.ID) (l lease.Lease, keys []string, ok bool)
+	LeaseKeyCount(id lease.ID) int
+	Leases() []lease.Lease
+	LookUpLease(id lease.ID) (lease.Lease, bool)
+	Position() group.Position
+}
+
 // Member is the member on which a Lessor runs. Its methods are safe for concurrent use.
 type Member interface {
 	ID() group.MemberID
-	Store() *store.Store
+	Store() Store
 	Leadership() core.Status
 	LeaderChanged() (group.MemberID, <-chan struct{})
 	Done() <-chan struct{}

@@ -22,7 +22,7 @@ type leading struct {
 	store  *store.Store
 }
 
-func (m leading) Store() *store.Store { return m.store }
+func (m leading) Store() Store { return m.store }
 
 func (leading) Leadership() core.Status { return core.Status{Role: replica.Leader, Term: 1} }
 

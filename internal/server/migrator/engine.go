@@ -72,6 +72,8 @@ type EngineConfig struct {
 		engine.Peers
 		engine.PeerStatuses
 	}
+	// Operations is the result of Engine.Etcd before the cutover.
+	Operations engine.Etcd
 	// Exactly one of CutOver and Release is called, after the follower has stopped. CutOver opens
 	// the replica. Both take ownership of the store and the peer listeners.
 	CutOver func() (*Native, error)
@@ -147,6 +149,24 @@ func (e *Engine) current() engine.Common {
 		return n
 	}
 	return e.cfg.Follower
+}
+
+// Etcd implements engine.Engine.
+func (e *Engine) Etcd() engine.Etcd {
+	if e.native.Load() != nil {
+		return nil
+	}
+	return e.cfg.Operations
+}
+
+// AwaitCutover implements engine.Engine.
+func (e *Engine) AwaitCutover(ctx context.Context) bool {
+	select {
+	case <-e.switched:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // retryAfterCutover calls retry once the replica has opened, if err shows that the follower did not
@@ -286,7 +306,7 @@ func (e *Engine) Committed(first group.Index, maxBytes uint64) ([]*raftpb.Entry,
 	if n := e.native.Load(); n != nil {
 		return n.Committed(first, maxBytes)
 	}
-	return nil, AfterCutover("reading the Raft log")
+	return nil, engine.AfterCutover("reading the Raft log")
 }
 
 // KeepLog implements engine.Engine. Only the archiver calls it, after the cutover.

@@ -31,23 +31,15 @@ import (
 // fakeMember implements the part of Member that the tests reach.
 type fakeMember struct {
 	Member
-	store  *store.Store
 	rows   []store.Member
-	engine fakeEngine
-}
-
-func (m *fakeMember) Store() *store.Store     { return m.store }
-func (m *fakeMember) Members() []store.Member { return m.rows }
-func (m *fakeMember) Engine() engine.Engine   { return m.engine }
-
-type fakeEngine struct {
-	engine.Engine
 	leader group.MemberID
 }
 
-func (e fakeEngine) Leadership() core.Status { return core.Status{Leader: e.leader} }
+func (m *fakeMember) Members() []store.Member { return m.rows }
 
-func (fakeEngine) Read(context.Context) (group.Index, error) { return 0, nil }
+func (m *fakeMember) Leadership() core.Status { return core.Status{Leader: m.leader} }
+
+func (*fakeMember) Read(context.Context) (group.Index, error) { return 0, nil }
 
 func TestEtcdGetsOnlyRequestsThatItCanApply(t *testing.T) {
 	quota := new(pb.InternalRaftRequest)
@@ -61,14 +53,15 @@ func TestEtcdGetsOnlyRequestsThatItCanApply(t *testing.T) {
 		want error
 	}{
 		{&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k")}}, nil},
-		{quota, ErrAfterCutover},
-		{disk, ErrAfterCutover},
-		{&pb.InternalRaftRequest{}, ErrAfterCutover},
+		{quota, engine.ErrAfterCutover},
+		{disk, engine.ErrAfterCutover},
+		{&pb.InternalRaftRequest{}, engine.ErrAfterCutover},
 		{&pb.InternalRaftRequest{
 			ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.7.0"},
-		}, ErrAfterCutover},
+		}, engine.ErrAfterCutover},
 		{&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: 9}}, store.ErrUnknownAction},
-		{&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: 1, Alarm: 9}}, ErrAfterCutover},
+		{&pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: 1, Alarm: 9}},
+			engine.ErrAfterCutover},
 		{&pb.InternalRaftRequest{
 			AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{},
 		}, auth.ErrPermissionNotGiven},
@@ -112,7 +105,8 @@ func TestEtcdGetsOnlyMembershipChangesThatItCanApply(t *testing.T) {
 	} {
 		got, err := etcdChange(c.change, group.Configuration{})
 		text := got.GetType().String() + " " + string(got.GetContext())
-		if errors.Is(err, ErrAfterCutover) != (c.want == "") || !strings.HasPrefix(text, c.want) {
+		if errors.Is(err, engine.ErrAfterCutover) != (c.want == "") ||
+			!strings.HasPrefix(text, c.want) {
 			t.Errorf("%+v: got %s, %v; want %q", c.change, text, err, c.want)
 		}
 	}
@@ -183,11 +177,11 @@ func TestEtcdGetsALimitedNumberOfRevocations(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	m, f := New(Config{}, &fakeMember{store: st}), new(revokingFollower)
+	m, f := New(Config{Store: st}, new(fakeMember)), new(revokingFollower)
 	m.etcd = &etcdFollower{Engine: NewEngine(EngineConfig{Follower: f})}
 	req, n := new(pb.InternalRaftRequest), 2*maxEtcdRevocations+1
 	command.SetExtension(req, command.Extension{Term: 3, Expired: make([]lease.ID, n)})
-	if err := m.OrderAsEtcd(t.Context(), req); err != nil || f.total != n ||
+	if err := m.OrderLeases(t.Context(), req); err != nil || f.total != n ||
 		f.peak != maxEtcdRevocations {
 		t.Errorf("proposed %d of %d revocations, up to %d at once: %v", f.total, n, f.peak, err)
 	}
@@ -221,14 +215,14 @@ func TestEtcdLeaderRenewsABatchOfLeases(t *testing.T) {
 	for id := range int64(3 * maxEtcdRenewals) {
 		req.Checkpoints = append(req.Checkpoints, &pb.LeaseCheckpoint{ID: id})
 	}
-	m.engine.leader = 0xb
+	m.leader = 0xb
 	resp, err := conn.keepAllAlive(t.Context(), req)
 	if err != nil || slices.ContainsFunc(resp.Checkpoints, func(c *pb.LeaseCheckpoint) bool {
 		return c.Remaining_TTL != c.ID
 	}) {
 		t.Errorf("got %v, %v", resp, err)
 	}
-	m.engine.leader = 0xa
+	m.leader = 0xa
 	if _, err := conn.keepAllAlive(t.Context(), req); !errors.Is(err, lease.ErrNotLeader) {
 		t.Errorf("renewals by a deposed leader: %v", err)
 	}

@@ -44,7 +44,7 @@ func (f followerAdapter) Submit(
 
 // Follow starts the member in etcd's protocol, and returns the engine that the server must use. It
 // sets cfg.Native, and takes ownership of cfg.Client, cfg.Store and the peer listeners. It must be
-// called between Open and Start.
+// called before Start.
 //
 // The peer listeners serve only etcdpeer.NativeProbe until the cutover begins. A member that cuts
 // over first then waits in its handshake, and is connected as soon as this member follows.
@@ -66,11 +66,12 @@ func (m *Migrator) Follow(cfg etcdfollow.Config, listeners []net.Listener) (*Eng
 		core: f, peers: etcdPeers{member: m.member, client: cfg.Client, transport: f.Transport()},
 	}
 	m.etcd.Engine = NewEngine(EngineConfig{
-		Follower: followerAdapter{f}, Etcd: m.etcd.peers, Release: release,
-		CutOver: func() (native *Native, err error) {
+		Follower: followerAdapter{f}, Etcd: m.etcd.peers, Operations: m, Release: release,
+		CutOver: func() (*Native, error) {
 			cfg.Client.Close()
-			native, m.etcd.replica, err = m.member.OpenReplica(listeners)
-			return native, err
+			r, t, err := m.cfg.OpenReplica(listeners)
+			m.etcd.replica = r
+			return &Native{Engine: engine.Replica{Member: r}, Peers: t, PeerStatuses: t}, err
 		},
 	})
 	return m.etcd.Engine, nil
@@ -83,45 +84,28 @@ func (m *Migrator) electAfterCutover(ctx context.Context) {
 	m.etcd.elected.Store(true)
 }
 
-// Following reports whether the member still uses etcd's protocol, or is about to open its replica.
-func (m *Migrator) Following() bool { return m.etcd != nil && m.etcd.native.Load() == nil }
-
-// StartedFollowing reports whether the member used etcd's protocol when it started.
-func (m *Migrator) StartedFollowing() bool { return m.etcd != nil }
-
-// AwaitCutover waits until the member uses Kvorum's protocol. It returns false if ctx is done
-// first.
-func (m *Migrator) AwaitCutover(ctx context.Context) bool {
-	if m.etcd == nil {
-		return true
-	}
-	select {
-	case <-m.etcd.switched:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+// following reports whether the member still uses etcd's protocol, or is about to open its replica.
+func (m *Migrator) following() bool { return m.etcd != nil && m.etcd.native.Load() == nil }
 
 // AwaitSafeToPublish waits until no member can panic on the entry that publishes this one. etcd 3.4
 // would, so its data is served only after the cutover. It returns false if ctx is done first.
 func (m *Migrator) AwaitSafeToPublish(ctx context.Context) bool {
-	if !m.Following() {
+	if !m.following() {
 		return true
 	}
-	if _, decided := m.member.Store().ClusterVersion(); !decided {
+	if _, decided := m.cfg.Store.ClusterVersion(); !decided {
 		select {
-		case <-m.member.Engine().Ready():
+		case <-m.etcd.Ready():
 		case <-ctx.Done():
 			return false
 		}
 	}
-	return !etcdapply.PredatesFollowing(m.member.ClusterVersion()) || m.AwaitCutover(ctx)
+	return !etcdapply.PredatesFollowing(m.member.ClusterVersion()) || m.etcd.AwaitCutover(ctx)
 }
 
 // Defragment passes a defragmentation on to the database that a rollback would use.
 func (m *Migrator) Defragment(ctx context.Context) error {
-	if !m.Following() {
+	if !m.following() {
 		return nil
 	}
 	if err := m.etcd.core.Defragment(ctx); err != nil && !errors.Is(err, etcdfollow.ErrCutOver) {
@@ -133,12 +117,12 @@ func (m *Migrator) Defragment(ctx context.Context) error {
 // HashKV returns the response of an etcd member to HashKV, so that tools that compare the members
 // of a mixed cluster report only real differences. After the cutover it returns nil, nil.
 func (m *Migrator) HashKV(ctx context.Context, rev int64) (*pb.HashKVResponse, error) {
-	if !m.Following() {
+	if !m.following() {
 		return nil, nil
 	}
 	// The cutover may move etcd's database away while it is being read.
 	resp, err := m.hashAsEtcd(ctx, rev)
-	if err != nil && m.etcd.core.Marker().CutOver && m.AwaitCutover(ctx) {
+	if err != nil && m.etcd.core.Marker().CutOver && m.etcd.AwaitCutover(ctx) {
 		return nil, nil
 	}
 	return resp, err
@@ -146,7 +130,7 @@ func (m *Migrator) HashKV(ctx context.Context, rev int64) (*pb.HashKVResponse, e
 
 func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVResponse, err error) {
 	began := time.Now()
-	view, err := m.member.Store().Export()
+	view, err := m.cfg.Store.Export()
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +156,7 @@ func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVRespo
 	}
 	m.cfg.Hashed(time.Since(began))
 	return &pb.HashKVResponse{
-		Header: m.member.Header(&pb.ResponseHeader{Revision: newest}),
+		Header: m.member.FillHeader(&pb.ResponseHeader{Revision: newest}),
 		Hash:   hash, CompactRevision: state.Compacted, HashRevision: rev,
 	}, nil
 }

@@ -32,7 +32,7 @@ const (
 // all other requests to next.
 func (m *Migrator) PeerHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		following := m.Following()
+		following := m.following()
 		marker := etcdpeer.Marker{
 			Cluster: m.member.ClusterID(), Member: uint64(m.member.ID()), CutOver: true,
 		}
@@ -64,7 +64,7 @@ func (m *Migrator) serveDowngradeEnabled(w http.ResponseWriter, r *http.Request)
 		etcdpeer.Unavailable(w, r)
 		return
 	}
-	etcdpeer.WriteDowngradeEnabled(w, m.member.Store().Downgrade().Enabled)
+	etcdpeer.WriteDowngradeEnabled(w, m.cfg.Store.Downgrade().Enabled)
 }
 
 // serveAsEtcdLeader serves a request that members forward to the leader, if this member is the
@@ -80,7 +80,7 @@ func (m *Migrator) serveAsEtcdLeader(w http.ResponseWriter, r *http.Request) boo
 		serve = m.servePromotion
 	}
 	if serve == nil || r.Method != http.MethodPost || origin.FromBrowser(r) ||
-		m.member.Engine().Leadership().Role != replica.Leader {
+		m.member.Leadership().Role != replica.Leader {
 		return false
 	}
 	ctx, cancel := m.member.WithRequestTimeout(r.Context())
@@ -116,7 +116,7 @@ func (m *Migrator) serveRenewal(ctx context.Context, r *http.Request) ([]byte, e
 	if err := readMessage(r, req); err != nil {
 		return nil, err
 	}
-	resp, err := m.member.Lessor().KeepAlive(ctx, req)
+	resp, err := m.cfg.Lessor.KeepAlive(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -136,14 +136,14 @@ func (m *Migrator) serveTimeToLive(ctx context.Context, r *http.Request) ([]byte
 	if err := proto.Unmarshal(wrapped.Value, req); err != nil {
 		return nil, err
 	}
-	resp, err := m.member.Lessor().TimeToLive(ctx, req)
+	resp, err := m.cfg.Lessor.TimeToLive(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if resp.TTL < 0 {
 		return nil, store.ErrLeaseNotFound
 	}
-	resp.Header = m.member.Header(nil) // etcd requires a header
+	resp.Header = m.member.FillHeader(nil) // etcd requires a header
 	if wrapped.Value, err = proto.Marshal(resp); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (m *Migrator) servePromotion(ctx context.Context, r *http.Request) ([]byte,
 	}
 	token := r.Header.Get("Authorization")
 	ctx = auth.WithCaller(ctx, auth.Caller{Token: token, HasToken: token != ""})
-	resp, err := m.member.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: id})
+	resp, err := m.cfg.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: id})
 	if err != nil {
 		return nil, err
 	}

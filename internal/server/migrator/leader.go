@@ -29,16 +29,16 @@ const (
 	maxEtcdCheckpoints = 1000
 )
 
-// ClearEtcdCheckpoints runs before this member renews leases as the leader of term.
+// ClearCheckpoints runs before this member renews leases as the leader of term.
 //
 // etcd 3.5 can hold lease checkpoints that the store does not record. A renewal would not clear
 // them, and the next etcd leader would let the lease expire early.
-func (m *Migrator) ClearEtcdCheckpoints(ctx context.Context, term group.Term) error {
-	if v, _ := m.member.Store().ClusterVersion(); !m.Following() ||
+func (m *Migrator) ClearCheckpoints(ctx context.Context, term group.Term) error {
+	if v, _ := m.cfg.Store.ClusterVersion(); !m.following() ||
 		!etcdapply.PredatesCheckpoints(v.String()) {
 		return nil
 	}
-	return m.orderAllAsEtcd(ctx, term, etcdCheckpointResets(m.member.Store().Leases()))
+	return m.orderAllAsEtcd(ctx, term, etcdCheckpointResets(m.cfg.Store.Leases()))
 }
 
 // etcdCheckpointResets returns the requests that restore the full TTL of every lease for which etcd
@@ -58,8 +58,8 @@ func etcdCheckpointResets(leases []lease.Lease) (out []*pb.InternalRaftRequest) 
 	return out
 }
 
-// OrderAsEtcd proposes a command of the lessor while this member leads in etcd's protocol.
-func (m *Migrator) OrderAsEtcd(ctx context.Context, req *pb.InternalRaftRequest) error {
+// OrderLeases proposes a command of the lessor while this member leads in etcd's protocol.
+func (m *Migrator) OrderLeases(ctx context.Context, req *pb.InternalRaftRequest) error {
 	ext, err := command.ExtensionOf(req)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (m *Migrator) proposeAsEtcdLeader(
 ) (err error) {
 	var pending []engine.Proposal
 	for _, req := range requests {
-		if table := m.member.Store().Auth(); table.Enabled() {
+		if table := m.cfg.Store.Auth(); table.Enabled() {
 			req.Header = &pb.RequestHeader{Username: auth.Root, AuthRevision: table.Revision()}
 		}
 		var p engine.Proposal

@@ -14,43 +14,51 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/raft/leadertask"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/transport"
 )
 
-// Member is the server as a Migrator sees it. Its methods must be safe for concurrent use.
+// Member is the member on which a Migrator runs. Its methods must be safe for concurrent use.
 type Member interface {
-	engine.PeerStatuses
 	ID() group.MemberID
 	ClusterID() uint64
 	ClusterVersion() string
 	AuthEnabled() bool
 	Members() []store.Member
-	Store() *store.Store
-	Engine() engine.Engine
-	Lessor() *lessor.Lessor
-	// Header fills in a response header, or creates one if h is nil.
-	Header(h *pb.ResponseHeader) *pb.ResponseHeader
+	ConnectedSince(id group.MemberID) time.Time
+	leadertask.Member
+	Read(ctx context.Context) (group.Index, error)
+	Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error)
+	// FillHeader fills in a response header, or creates one if h is nil.
+	FillHeader(h *pb.ResponseHeader) *pb.ResponseHeader
 	// Barrier waits until the member has applied every write that was acknowledged before the call.
 	Barrier(ctx context.Context) error
 	WithRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc)
-	// MemberPromote authorizes the caller in ctx. PromoteLocally does not, and never forwards.
-	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
-	PromoteLocally(ctx context.Context, id group.MemberID) error
-	// UpdateIdentity changes the identity of the data directory durably.
-	UpdateIdentity(change func(*datadir.Identity)) error
-	// OpenReplica starts Kvorum's protocol. It takes ownership of the store and the listeners.
-	OpenReplica(listeners []net.Listener) (*Native, *replica.Member, error)
+}
+
+// Store is the part of store.Store that a Migrator uses.
+type Store interface {
+	AttachedKeys(id int64) []string
+	Auth() *auth.State
+	AwaitsHashReset() bool
+	ClusterVersion() (store.Version, bool)
+	Downgrade() store.Downgrade
+	Export() (*store.Export, error)
+	Leases() []lease.Lease
 }
 
 // Config configures a Migrator. The first fields are those of server.Config.
 type Config struct {
+	FS                                           vfs.FS
 	DataDir, EtcdVersion                         string
 	StrictAuth, RaiseClusterVersion, HoldUpgrade bool
 	InitialCorruptCheck                          bool
@@ -60,13 +68,18 @@ type Config struct {
 	PollInterval time.Duration
 	// Hashed receives the duration of each HashKV.
 	Hashed func(time.Duration)
-}
 
-// Directory is a claimed data directory. IdentityLock serializes changes to its identity.
-type Directory struct {
-	FS           vfs.FS
-	Dir          *datadir.Dir
-	IdentityLock *sync.Mutex
+	// Dir is the claimed data directory, and From is what its identity records about etcd.
+	Dir    *datadir.Dir
+	From   datadir.Etcd
+	Store  Store
+	Lessor *lessor.Lessor
+	// MemberPromote authorizes the caller in ctx.
+	MemberPromote func(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
+	// PromoteLocally performs no authorization, and never forwards.
+	PromoteLocally func(context.Context, group.MemberID) (store.MemberTable, error)
+	// OpenReplica starts Kvorum's protocol. It takes ownership of the store and the listeners.
+	OpenReplica func([]net.Listener) (*replica.Member, *transport.GRPC, error)
 }
 
 // Migrator holds the state of one member's migration from etcd. After Start, its methods are safe
@@ -77,13 +90,10 @@ type Migrator struct {
 
 	cfg    Config
 	member Member
-	dir    Directory
 	// etcd is nil unless the member started as a follower of an etcd leader.
 	etcd *etcdFollower
 	// migrated is set if the directory was migrated from etcd.
 	migrated bool
-	// etcdVersion is the release of etcd that the directory recorded before this start, or "".
-	etcdVersion string
 
 	mu sync.Mutex
 	// migrating is set until the data directory records that the migration is complete.
@@ -91,12 +101,11 @@ type Migrator struct {
 }
 
 // New returns the Migrator of a member that may not be open yet.
-func New(cfg Config, member Member) *Migrator { return &Migrator{cfg: cfg, member: member} }
-
-// Open passes the data directory, and what its identity records about etcd.
-func (m *Migrator) Open(dir Directory, from datadir.Etcd) {
-	m.dir, m.migrated, m.etcdVersion = dir, from != datadir.Etcd{}, from.Version
-	m.migrating = m.migrated && !from.Settled
+func New(cfg Config, member Member) *Migrator {
+	migrated := cfg.From != datadir.Etcd{}
+	return &Migrator{
+		cfg: cfg, member: member, migrated: migrated, migrating: migrated && !cfg.From.Settled,
+	}
 }
 
 // Start is a supervisor.Component.
@@ -112,11 +121,11 @@ func (m *Migrator) Start(tasks *supervisor.Supervisor) {
 // Settle proposes the entry that completes a migration from etcd. From that entry on, the
 // members' state hashes are comparable. It runs on the leader.
 func (m *Migrator) Settle(ctx context.Context) {
-	if !m.member.Store().AwaitsHashReset() || m.VersionToPin() != (store.Version{}) {
+	if !m.cfg.Store.AwaitsHashReset() || m.VersionToPin() != (store.Version{}) {
 		return
 	}
 	change := store.EncodeMemberChange(store.MemberChange{ResetHash: true})
-	_, err := m.member.Engine().Reconfigure(ctx, replica.Reconfiguration{Context: change})
+	_, err := m.member.Reconfigure(ctx, replica.Reconfiguration{Context: change})
 	if err == nil {
 		m.recordMigrated()
 	} else if ctx.Err() == nil {
@@ -134,11 +143,11 @@ func (m *Migrator) run(ctx context.Context) {
 	}
 	missing := ""
 	for {
-		leader, changed := m.member.Engine().LeaderChanged()
+		leader, changed := m.member.LeaderChanged()
 		if leader != 0 {
 			m.RetireEtcdFiles()
 		}
-		if m.member.Store().AwaitsHashReset() {
+		if m.cfg.Store.AwaitsHashReset() {
 			missing = m.logMissingMembers(missing)
 		} else if m.recordMigrated() {
 			return
@@ -158,9 +167,9 @@ func (m *Migrator) RetireEtcdFiles() (done bool) {
 	if !m.migrated {
 		return true
 	}
-	m.dir.IdentityLock.Lock()
-	defer m.dir.IdentityLock.Unlock()
-	err := etcdmigrate.Retire(m.dir.FS, m.dir.Dir, m.cfg.Logger)
+	err := m.cfg.Dir.Exclusively(func() error {
+		return etcdmigrate.Retire(m.cfg.FS, m.cfg.Dir, m.cfg.Logger)
+	})
 	if err != nil {
 		m.cfg.Logger.Error("failed to move etcd's outdated files; do not use member/snap/db as "+
 			"a backup; retrying", "error", err)
@@ -182,7 +191,7 @@ func (m *Migrator) recordMigrated() bool {
 	// Request a comparison of the members' keys, because nothing else verifies that the etcd
 	// members had the same data.
 	m.CompareKeys.Store(true)
-	err := m.member.UpdateIdentity(func(id *datadir.Identity) { id.Etcd.Settled = true })
+	err := m.cfg.Dir.Update(func(id *datadir.Identity) { id.Etcd.Settled = true })
 	if err != nil {
 		m.cfg.Logger.Warn("failed to record the completed migration; retrying", "error", err)
 		return false
@@ -197,9 +206,9 @@ func (m *Migrator) recordMigrated() bool {
 // list is the same as the previous one, which the caller passes. It returns the current list.
 func (m *Migrator) logMissingMembers(before string) string {
 	var missing []string
-	if m.member.Engine().Leadership().Leader == 0 {
-		for _, row := range m.member.Store().Members() {
-			if row.ID != m.member.ID() && m.member.PeerStatus(row.ID).Since.IsZero() {
+	if m.member.Leadership().Leader == 0 {
+		for _, row := range m.member.Members() {
+			if row.ID != m.member.ID() && m.member.ConnectedSince(row.ID).IsZero() {
 				missing = append(missing,
 					fmt.Sprintf("%s (%s)", row.Name, strings.Join(row.PeerURLs, ",")))
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -79,9 +80,10 @@ func (m *Migrator) Promote(ctx context.Context, id group.MemberID) error {
 	if err := m.member.Barrier(ctx); err != nil { // waits for a leader
 		return err
 	}
-	leader := m.member.Engine().Leadership().Leader
-	if leader == 0 || leader == m.member.ID() || !m.Following() {
-		return m.member.PromoteLocally(ctx, id)
+	leader := m.member.Leadership().Leader
+	if leader == 0 || leader == m.member.ID() || !m.following() {
+		_, err := m.cfg.PromoteLocally(ctx, id)
+		return err
 	}
 	err := p.call(leader, func(url string) error {
 		_, err := p.client.PromoteMember(ctx, url, uint64(id), auth.CallerFrom(ctx).Token)
@@ -123,7 +125,7 @@ func (c etcdConn) Invoke(
 	case "/" + lessor.Service + "/TimeToLive":
 		result, err = c.timeToLive(ctx, req.(*pb.LeaseTimeToLiveRequest))
 	default:
-		err = AfterCutover("querying another member")
+		err = engine.AfterCutover("querying another member")
 	}
 	if err == nil {
 		proto.Merge(resp.(proto.Message), result)
@@ -135,7 +137,7 @@ func (c etcdConn) Invoke(
 func (etcdConn) NewStream(
 	context.Context, *grpc.StreamDesc, string, ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return nil, AfterCutover("querying another member")
+	return nil, engine.AfterCutover("querying another member")
 }
 
 // keepAllAlive is lessor.Lessor.KeepAllAlive for an etcd leader.
@@ -146,7 +148,7 @@ func (etcdConn) NewStream(
 func (c etcdConn) keepAllAlive(
 	ctx context.Context, req *pb.LeaseCheckpointRequest,
 ) (*pb.LeaseCheckpointRequest, error) {
-	before := c.member.Engine().Leadership()
+	before := c.member.Leadership()
 	resp := &pb.LeaseCheckpointRequest{
 		Checkpoints: make([]*pb.LeaseCheckpoint, len(req.Checkpoints)),
 	}
@@ -189,7 +191,7 @@ func (c etcdConn) renew(ctx context.Context, id int64) (ttl int64, err error) {
 func (c etcdConn) timeToLive(
 	ctx context.Context, req *pb.LeaseTimeToLiveRequest,
 ) (resp *pb.LeaseTimeToLiveResponse, err error) {
-	before := c.member.Engine().Leadership()
+	before := c.member.Leadership()
 	err = c.call(c.to, func(url string) (err error) {
 		resp, err = c.client.LeaseTimeToLive(ctx, url, req)
 		return err
@@ -205,10 +207,10 @@ func (c etcdConn) timeToLive(
 
 // confirmLeader returns nil if a quorum confirms that the member is still the leader of term.
 func (c etcdConn) confirmLeader(ctx context.Context, term group.Term) error {
-	if _, err := c.member.Engine().Read(ctx); err != nil {
+	if _, err := c.member.Read(ctx); err != nil {
 		return err
 	}
-	if now := c.member.Engine().Leadership(); now.Leader != c.to || now.Term != term {
+	if now := c.member.Leadership(); now.Leader != c.to || now.Term != term {
 		return lease.ErrNotLeader
 	}
 	return nil

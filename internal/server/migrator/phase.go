@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Status returns the progress of the migration from etcd. ok is false if this member never
@@ -19,8 +19,8 @@ func (m *Migrator) Status() (status memberspb.Migration, ok bool) {
 	status.Phase = m.Phase()
 	if status.Phase == memberspb.PhaseFollowing {
 		status.Held, status.Blockers = m.cfg.HoldUpgrade, m.etcd.core.Blockers()
-		for _, row := range m.member.Store().Members() {
-			status.Members = append(status.Members, m.MemberStatus(row))
+		for _, row := range m.member.Members() {
+			status.Members = append(status.Members, m.MemberStatus(row.ID, row.Name))
 		}
 	}
 	return status, status.Phase != ""
@@ -31,25 +31,25 @@ func (m *Migrator) Phase() string {
 	switch {
 	case !m.migrated:
 		return ""
-	case m.Following() && !m.etcd.core.Marker().CutOver:
+	case m.following() && !m.etcd.core.Marker().CutOver:
 		return memberspb.PhaseFollowing
-	case m.Following() || m.member.Store().AwaitsHashReset():
+	case m.following() || m.cfg.Store.AwaitsHashReset():
 		return memberspb.PhaseCuttingOver
 	}
 	return memberspb.PhaseComplete
 }
 
-// MemberStatus reports which server a member runs. It requires Following.
-func (m *Migrator) MemberStatus(row store.Member) memberspb.MigrationMember {
+// MemberStatus implements engine.Etcd.
+func (m *Migrator) MemberStatus(id group.MemberID, name string) memberspb.MigrationMember {
 	peer := memberspb.MigrationMember{
-		ID: row.ID.String(), Name: row.Name, Runs: memberspb.RunsUnknown,
+		ID: id.String(), Name: name, Runs: memberspb.RunsUnknown,
 	}
-	if row.ID == m.member.ID() {
+	if id == m.member.ID() {
 		peer.Runs = memberspb.RunsKvorum
 	}
 	for _, p := range m.etcd.core.Peers() {
 		switch {
-		case p.ID != row.ID || !p.Reachable || p.Kind == etcdfollow.Unknown:
+		case p.ID != id || !p.Reachable || p.Kind == etcdfollow.Unknown:
 		case p.Kind == etcdfollow.Etcd:
 			peer.Runs, peer.Version = memberspb.RunsEtcd, p.Version
 		default:

@@ -18,8 +18,13 @@ import (
 // To replicate the release, the first leader after the cutover pins the cluster version: it sets
 // the patch number, which is otherwise always 0. Clients see only the minor version.
 
-// IsPinned reports whether the cluster version v is pinned to a release of etcd.
-func IsPinned(v store.Version) bool { return v.Patch != 0 }
+// isPinned reports whether the cluster version v is pinned to a release of etcd.
+func isPinned(v store.Version) bool { return v.Patch != 0 }
+
+// Keeps reports whether the cluster must stay at version v.
+func (m *Migrator) Keeps(v store.Version) bool {
+	return isPinned(v) && (!m.cfg.RaiseClusterVersion || m.cfg.HoldUpgrade)
+}
 
 // isOlderEtcd reports whether v is the cluster version of an etcd before 3.7.
 func isOlderEtcd(v store.Version) bool { return v.Major == 3 && v.Minor >= 4 && v.Minor < 7 }
@@ -29,9 +34,9 @@ func isOlderEtcd(v store.Version) bool { return v.Major == 3 && v.Minor >= 4 && 
 // if an unreachable member has kept its version from rising.
 func (m *Migrator) keptVersion() (_ store.Version, kept bool) {
 	// Read this first, because the pin precedes the reset.
-	migrating := m.Following() || m.member.Store().AwaitsHashReset()
-	cluster, _ := m.member.Store().ClusterVersion()
-	return cluster, isOlderEtcd(cluster) && (migrating || IsPinned(cluster))
+	migrating := m.following() || m.cfg.Store.AwaitsHashReset()
+	cluster, _ := m.cfg.Store.ClusterVersion()
+	return cluster, isOlderEtcd(cluster) && (migrating || isPinned(cluster))
 }
 
 // etcdRelease returns the release of the older etcd whose rules the cluster keeps. It returns the
@@ -43,12 +48,12 @@ func (m *Migrator) etcdRelease() store.Version {
 	}
 	known := strings.TrimPrefix(m.cfg.EtcdVersion, "v")
 	switch {
-	case IsPinned(cluster):
+	case isPinned(cluster):
 		known = cmp.Or(known, cluster.String())
 	case m.etcd != nil:
 		known = cmp.Or(known, m.etcd.core.EtcdVersion())
 	default:
-		known = cmp.Or(known, m.etcdVersion)
+		known = cmp.Or(known, m.cfg.From.Version)
 	}
 	if v, err := store.ParseVersion(known); err == nil && v.MajorMinor() == cluster.MajorMinor() {
 		return v
@@ -59,8 +64,8 @@ func (m *Migrator) etcdRelease() store.Version {
 // VersionToPin returns the cluster version that must be set before a migration is complete, or the
 // zero Version. An unknown release counts as one without unguarded requests.
 func (m *Migrator) VersionToPin() store.Version {
-	v, _ := m.member.Store().ClusterVersion()
-	if !m.member.Store().AwaitsHashReset() || !isOlderEtcd(v) || IsPinned(v) {
+	v, _ := m.cfg.Store.ClusterVersion()
+	if !m.cfg.Store.AwaitsHashReset() || !isOlderEtcd(v) || isPinned(v) {
 		return store.Version{}
 	}
 	v.Patch = uint32(etcdapply.FirstGuardedPatch(int(v.Minor)))
@@ -75,10 +80,10 @@ func (m *Migrator) VersionToPin() store.Version {
 // that the cluster comes from must be able to restore it. ok is false if the snapshot has this
 // release's own versions.
 func (m *Migrator) SnapshotVersions() (cluster, storage string, ok bool) {
-	v, decided := m.member.Store().ClusterVersion()
-	migrating := decided && (m.Following() || isOlderEtcd(v) && m.member.Store().AwaitsHashReset())
+	v, decided := m.cfg.Store.ClusterVersion()
+	migrating := decided && (m.following() || isOlderEtcd(v) && m.cfg.Store.AwaitsHashReset())
 	switch minor := v.MajorMinor().String(); {
-	case !migrating && !IsPinned(v):
+	case !migrating && !isPinned(v):
 		return "", "", false
 	case v.Minor < 6:
 		return minor, "", true // etcd 3.5 has no storage version
@@ -103,8 +108,8 @@ func (m *Migrator) Unguarded() etcdapply.Unguarded {
 func (m *Migrator) IsUnguardedWrite(req proto.Message) bool {
 	r := command.Of(req)
 	return m.Unguarded().Basic && (r.Compaction != nil || r.Alarm != nil || r.LeaseGrant != nil ||
-		r.LeaseRevoke != nil && m.Following() &&
-			len(m.member.Store().AttachedKeys(r.LeaseRevoke.ID)) == 0)
+		r.LeaseRevoke != nil && m.following() &&
+			len(m.cfg.Store.AttachedKeys(r.LeaseRevoke.ID)) == 0)
 }
 
 // LogAuthRules warns if the rules for authentication differ from etcd 3.7's, or may differ from
@@ -117,7 +122,7 @@ func (m *Migrator) LogAuthRules() {
 		m.cfg.Logger.Warn("serving lease, member list, alarm and compaction requests without "+
 			"credentials, as the replaced etcd does; set --strict-auth once all clients "+
 			"authenticate them", "etcd-version", release.String())
-	case m.migrated && kept && m.cfg.EtcdVersion == "" && m.etcdVersion == "" &&
+	case m.migrated && kept && m.cfg.EtcdVersion == "" && m.cfg.From.Version == "" &&
 		(m.etcd == nil || m.etcd.core.EtcdVersion() == ""):
 		m.cfg.Logger.Warn("etcd's patch release is unknown, so all requests require credentials; " +
 			"if clients depend on the rules of an etcd before 3.5.28 or 3.6.9, set --etcd-version")

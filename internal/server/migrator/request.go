@@ -2,7 +2,6 @@ package migrator
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -22,18 +22,8 @@ import (
 // Before the cutover, client requests and membership changes therefore pass through this file,
 // which accepts only what an etcd member could have proposed.
 
-// ErrAfterCutover is returned, wrapped, for an operation that etcd members cannot take part in. The
-// operation had no effect.
-var ErrAfterCutover = errors.New("available only after the cutover from etcd")
-
 // maxEtcdNameBytes is bbolt's limit on keys. etcd exits if it cannot store a user or a role.
 const maxEtcdNameBytes = 32 << 10
-
-// AfterCutover returns the error that rejects a feature while the member follows an etcd leader.
-func AfterCutover(feature string) error {
-	return fmt.Errorf(`%s is %w: complete the migration first; see "kvorum migrate status"`,
-		feature, ErrAfterCutover)
-}
 
 // etcdRequest converts an encoded command to a request for etcd's Raft log.
 func etcdRequest(command []byte) (*pb.InternalRaftRequest, error) {
@@ -42,7 +32,7 @@ func etcdRequest(command []byte) (*pb.InternalRaftRequest, error) {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalidRequest, err)
 	}
 	if len(req.ProtoReflect().GetUnknown()) > 0 {
-		return nil, AfterCutover("a request that is specific to Kvorum")
+		return nil, engine.AfterCutover("a request that is specific to Kvorum")
 	}
 	// A client's field with the wrong wire type counts as unknown here, but makes etcd panic.
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(command, req); err != nil {
@@ -51,7 +41,7 @@ func etcdRequest(command []byte) (*pb.InternalRaftRequest, error) {
 	switch {
 	case len(req.AuthUserAdd.GetName()) > maxEtcdNameBytes,
 		len(req.AuthRoleAdd.GetName()) > maxEtcdNameBytes:
-		return nil, AfterCutover("a name of more than 32 KiB")
+		return nil, engine.AfterCutover("a name of more than 32 KiB")
 	case req.Alarm != nil:
 		return req, checkEtcdAlarm(req.Alarm)
 	case req.AuthRoleGrantPermission != nil && req.AuthRoleGrantPermission.Perm == nil:
@@ -65,7 +55,7 @@ func etcdRequest(command []byte) (*pb.InternalRaftRequest, error) {
 		req.AuthRoleGrantPermission != nil, req.AuthRoleRevokePermission != nil:
 		return req, nil
 	}
-	return nil, AfterCutover("a request that only the leader may propose")
+	return nil, engine.AfterCutover("a request that only the leader may propose")
 }
 
 func checkEtcdAlarm(r *pb.AlarmRequest) error {
@@ -73,7 +63,7 @@ func checkEtcdAlarm(r *pb.AlarmRequest) error {
 		return store.ErrUnknownAction
 	}
 	if _, known := pb.AlarmType_name[int32(r.Alarm)]; !known {
-		return AfterCutover("an alarm type that etcd does not have")
+		return engine.AfterCutover("an alarm type that etcd does not have")
 	}
 	return nil
 }
@@ -124,8 +114,9 @@ func etcdChange(r replica.Reconfiguration, now group.Configuration) (*raftpb.Con
 		}
 		return confChange(raftpb.ConfChangeAddLearnerNode, m, false), nil
 	}
-	return nil, AfterCutover("a membership change other than adding, removing, updating or " +
-		"promoting one member")
+	return nil,
+		engine.AfterCutover("a membership change other than adding, removing, updating or " +
+			"promoting one member")
 }
 
 // confChange returns the change that adds, updates or promotes m. It omits the name, because etcd

@@ -7,14 +7,12 @@ import (
 	"log/slog"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
@@ -34,12 +32,9 @@ type offerRequest struct {
 type Member interface {
 	ID() group.MemberID
 	Ready() <-chan struct{}
-	Store() *store.Store
-	Admission() *admission.Cluster
-	// SyncTime returns the duration of the longest recent sync of the Raft log.
-	SyncTime() time.Duration
-	// Damage returns the known corruption of the member's files, or nil.
-	Damage() error
+	MemberTable() store.MemberTable
+	Members() []store.Member
+	IsCorrupt(id group.MemberID) bool
 	// Connected reports whether a peer is reachable.
 	Connected(id group.MemberID) bool
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
@@ -58,6 +53,11 @@ type Replica interface {
 type Agent struct {
 	Member  Member
 	Replica Replica
+	// SyncTime returns the duration of the longest recent sync of the Raft log.
+	SyncTime func() time.Duration
+	// Damage returns the known corruption of the member's files, or nil.
+	Damage        func() error
+	ShortOfMemory func() bool
 	// Service is the name of the peer RPC service that has Method.
 	Service string
 	// Priority is the member's --leader-priority. A member with priority 0 sends no offers.
@@ -116,14 +116,13 @@ func (a *Agent) runOffers(ctx context.Context) {
 // fitToLead reports whether this member has no local problem, and is connected to a majority of the
 // voting members.
 func (a *Agent) fitToLead() bool {
-	self, state := a.Member.ID(), a.Member.Store()
-	if a.Member.Admission().IsShortOfMemory() ||
-		state.AlarmActive(pb.AlarmType_CORRUPT, self) ||
-		a.Member.SyncTime() > a.ElectionTimeout/2 || a.Member.Damage() != nil {
+	self := a.Member.ID()
+	if a.ShortOfMemory() || a.Member.IsCorrupt(self) ||
+		a.SyncTime() > a.ElectionTimeout/2 || a.Damage() != nil {
 		return false
 	}
 	voters, connected := 0, 0
-	for _, m := range state.Members() {
+	for _, m := range a.Member.Members() {
 		if m.IsLearner {
 			continue
 		}
@@ -147,7 +146,7 @@ func (a *Agent) HandleOffer(
 	if err != nil || status.Role != replica.Leader {
 		return nil, cmp.Or(err, lease.ErrNotLeader)
 	}
-	table := a.Member.Store().MemberTable()
+	table := a.Member.MemberTable()
 	from, known := table.Lookup(offer.From)
 	if !known || from.IsLearner || !a.offers.Accept(Offer{
 		From: from.ID, Priority: offer.Priority, Term: status.Term,

@@ -10,15 +10,13 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Member reports the events for which tasks wait. Its methods must be safe for concurrent use. Only
-// Done is called before Start.
+// Member reports the events for which tasks wait. Its methods must be safe for concurrent use. None
+// is called before Start.
 type Member interface {
 	leadertask.Member
 	// AwaitCutover blocks while the member follows an etcd leader. It returns false if ctx is done
 	// first.
 	AwaitCutover(ctx context.Context) bool
-	// Done is closed when the member has stopped, or has failed to open.
-	Done() <-chan struct{}
 }
 
 // Component passes the tasks of one feature to a Supervisor. It must not block.
@@ -31,6 +29,7 @@ type Task func(ctx context.Context)
 // only a Component may call BeforeStop and AfterStop.
 type Supervisor struct {
 	member  Member
+	stopped <-chan struct{}
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	started chan struct{}
@@ -41,9 +40,10 @@ type Supervisor struct {
 	beforeStop, afterStop []func()
 }
 
-// New returns the Supervisor of a member that may not be open yet.
-func New(member Member) *Supervisor {
-	s := &Supervisor{member: member, started: make(chan struct{})}
+// New returns the Supervisor of a member that may not be open yet. stopped is closed when the
+// member has stopped, or has failed to open.
+func New(member Member, stopped <-chan struct{}) *Supervisor {
+	s := &Supervisor{member: member, stopped: stopped, started: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s
 }
@@ -103,7 +103,7 @@ func (s *Supervisor) GoEvery(interval time.Duration, task Task) {
 				task(ctx)
 			case <-ctx.Done():
 				return
-			case <-s.member.Done():
+			case <-s.stopped:
 				return
 			}
 		}
@@ -118,7 +118,7 @@ func (s *Supervisor) GoWhenStarted(f func()) {
 		select {
 		case <-s.started:
 			f()
-		case <-s.member.Done():
+		case <-s.stopped:
 		}
 	})
 }

@@ -22,7 +22,6 @@ func newLeader() leader { return leader{make(chan struct{}), make(chan struct{})
 func (leader) Leadership() core.Status { return core.Status{Role: replica.Leader} }
 
 func (leader) LeaderChanged() (group.MemberID, <-chan struct{}) { return 1, nil }
-func (l leader) Done() <-chan struct{}                          { return l.done }
 
 func (l leader) AwaitCutover(ctx context.Context) bool {
 	select {
@@ -36,7 +35,7 @@ func (l leader) AwaitCutover(ctx context.Context) bool {
 func TestStopOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, events := newLeader(), make(chan string, 5)
-		s := New(m)
+		s := New(m, m.done)
 		s.Start(func(s *Supervisor) {
 			s.AfterStop(func() { events <- "after" })
 			s.BeforeStop(func() {
@@ -69,7 +68,7 @@ func TestStopOrder(t *testing.T) {
 func TestTasksWaitForTheirEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newLeader()
-		s := New(m)
+		s := New(m, m.done)
 		var runs atomic.Int32
 		count := func(context.Context) { runs.Add(1) }
 		expect := func(when string, want int32) {
@@ -101,7 +100,7 @@ func TestTasksWaitForTheirEvents(t *testing.T) {
 func TestFailedOpenReleasesCallbacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays blocked
 		m := newLeader()
-		New(m).GoWhenStarted(func() { t.Error("the callback ran") })
+		New(m, m.done).GoWhenStarted(func() { t.Error("the callback ran") })
 		close(m.done)
 	})
 }

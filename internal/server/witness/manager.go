@@ -23,7 +23,8 @@ import (
 type Member interface {
 	ID() group.MemberID
 	ClusterID() uint64
-	Store() *store.Store
+	MemberTable() store.MemberTable
+	FeatureLevel() uint64
 	// Replica returns nil until the replica has been opened.
 	Replica() *replica.Member
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
@@ -137,14 +138,14 @@ func (m *Manager) View() *memberspb.Witness {
 type storeGroup struct{ Member }
 
 func (g storeGroup) State() witnessctl.State {
-	table := g.Store().MemberTable()
+	table := g.MemberTable()
 	if table.Witness == nil && table.IsRehearsal() {
 		table.Witness = new(store.WitnessSetting) // as after a removal, --witness is ignored
 	}
 	return witnessctl.State{
 		Config: table.Config, ConfigIndex: table.ConfigIndex,
 		Setting:   (*witnessctl.Setting)(table.Witness),
-		Supported: g.Store().FeatureLevel() >= 1,
+		Supported: g.FeatureLevel() >= 1,
 	}
 }
 
@@ -158,7 +159,7 @@ func (g storeGroup) Peer(id group.MemberID) (string, grpc.ClientConnInterface, e
 }
 
 func (g storeGroup) nameOf(id group.MemberID) string {
-	m, _ := g.Store().MemberTable().Lookup(id)
+	m, _ := g.MemberTable().Lookup(id)
 	return cmp.Or(m.Name, id.String())
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -60,6 +61,8 @@ type Dir struct {
 	lock  io.Closer
 	// log and state, if set, override the paths of the Raft log and the database.
 	log, state string
+
+	identityMu sync.Mutex // see Exclusively
 }
 
 // Open creates the directory if necessary and locks it. A directory without an identity must be

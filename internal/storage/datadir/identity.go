@@ -238,3 +238,26 @@ func (d *Dir) Read() (Identity, error) {
 func (d *Dir) Write(id Identity) error {
 	return durable.Replace(d.fs, d.join(identityFile), bytes.NewReader(id.encode()))
 }
+
+// Update changes the identity of a running member. It is safe for concurrent use.
+func (d *Dir) Update(change func(*Identity)) error {
+	return d.Exclusively(func() error {
+		have, err := d.Read()
+		if err != nil {
+			return err
+		}
+		next := have
+		if change(&next); next == have {
+			return nil
+		}
+		return d.Write(next)
+	})
+}
+
+// Exclusively runs f while nothing else changes the identity of a running member, or moves the
+// files that it describes. f may call Read and Write, but not Update.
+func (d *Dir) Exclusively(f func() error) error {
+	d.identityMu.Lock()
+	defer d.identityMu.Unlock()
+	return f()
+}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -76,8 +76,8 @@ type Event struct {
 // Recorder holds the diagnostics of one member. Its methods are safe for concurrent use.
 type Recorder struct {
 	// Shared makes Follow poll less often, for a process that may have hundreds of members.
-	Shared          bool
-	server.Observer // receives every call
+	Shared         bool
+	local.Observer // receives every call
 	// Timeline maps times to revisions.
 	Timeline Timeline
 	// Began is the member's start time. Nothing earlier is recorded.
@@ -108,7 +108,7 @@ type Recorder struct {
 }
 
 // New returns an empty Recorder that forwards all measurements to next.
-func New(next server.Observer) *Recorder {
+func New(next local.Observer) *Recorder {
 	return &Recorder{
 		Observer: next, Began: time.Now(), events: map[Kind][]Event{Leaderless: nil},
 		downSince: make(map[group.MemberID]time.Time),
@@ -158,7 +158,7 @@ func (n *Recorder) Events() (all []Event) {
 	return all
 }
 
-// LogSynced implements server.Observer.
+// LogSynced implements local.Observer.
 func (n *Recorder) LogSynced(took time.Duration) {
 	if took >= slowThreshold {
 		n.record(Event{Kind: Sync, Took: took})
@@ -166,7 +166,7 @@ func (n *Recorder) LogSynced(took time.Duration) {
 	n.Observer.LogSynced(took)
 }
 
-// Applied implements server.Observer.
+// Applied implements local.Observer.
 func (n *Recorder) Applied(entries int, took time.Duration) {
 	if took >= slowThreshold {
 		n.record(Event{Kind: Apply, Took: took})
@@ -174,24 +174,24 @@ func (n *Recorder) Applied(entries int, took time.Duration) {
 	n.Observer.Applied(entries, took)
 }
 
-// Took implements server.Observer.
-func (n *Recorder) Took(w server.Work, took time.Duration) {
+// Took implements local.Observer.
+func (n *Recorder) Took(w local.Work, took time.Duration) {
 	switch w {
-	case server.FlushState:
+	case local.FlushState:
 		n.record(Event{Kind: Snapshot, Took: took})
-	case server.InstallState:
+	case local.InstallState:
 		n.record(Event{Kind: Install, Took: took})
 	}
 	n.Observer.Took(w, took)
 }
 
-// StateSent implements server.Observer.
+// StateSent implements local.Observer.
 func (n *Recorder) StateSent(to group.MemberID, took time.Duration, err error) {
 	n.record(Event{Kind: Send, Took: took, Member: to, Failed: reason(err)})
 	n.Observer.StateSent(to, took, err)
 }
 
-// StateReceived implements server.Observer.
+// StateReceived implements local.Observer.
 func (n *Recorder) StateReceived(from group.MemberID, took time.Duration, err error) {
 	n.record(Event{Kind: Receive, Took: took, Member: from, Failed: reason(err)})
 	n.Observer.StateReceived(from, took, err)
@@ -204,13 +204,13 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// Member is the member that Follow observes. *server.Server implements it.
+// Member is the member that Follow observes. *local.Member implements it.
 type Member interface {
 	// LeaderAndTerm returns the leader (0 if none is known), the term, and a channel that is closed
 	// when they may have changed.
 	LeaderAndTerm() (group.MemberID, group.Term, <-chan struct{})
 	// PeerStatuses returns the status of the connections to the other members.
-	PeerStatuses() []server.PeerMeasurement
+	PeerStatuses() []local.PeerMeasurement
 	// Revision returns the current revision.
 	Revision() int64
 	// Ready is closed when the member has caught up after starting.
@@ -297,7 +297,7 @@ func (n *Recorder) runPeerWatch(m Member) {
 }
 
 // observePeers records changes in the peer connections.
-func (n *Recorder) observePeers(contacts []server.PeerMeasurement) {
+func (n *Recorder) observePeers(contacts []local.PeerMeasurement) {
 	now := time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -317,7 +317,7 @@ func (n *Recorder) observePeers(contacts []server.PeerMeasurement) {
 	}
 	// Forget members that have been removed.
 	maps.DeleteFunc(n.downSince, func(id group.MemberID, _ time.Time) bool {
-		return !slices.ContainsFunc(contacts, func(c server.PeerMeasurement) bool {
+		return !slices.ContainsFunc(contacts, func(c local.PeerMeasurement) bool {
 			return c.ID == id
 		})
 	})

@@ -13,19 +13,19 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // countingObserver counts the calls that it receives.
 type countingObserver struct {
-	server.Observer
+	local.Observer
 	calls int
 }
 
 func (c *countingObserver) LogSynced(time.Duration)                            { c.calls++ }
 func (c *countingObserver) Applied(int, time.Duration)                         { c.calls++ }
-func (c *countingObserver) Took(server.Work, time.Duration)                    { c.calls++ }
+func (c *countingObserver) Took(local.Work, time.Duration)                     { c.calls++ }
 func (c *countingObserver) StateReceived(group.MemberID, time.Duration, error) { c.calls++ }
 
 // follower is a fake Member whose leader can change.
@@ -36,7 +36,7 @@ type follower struct {
 	changed  chan struct{}
 	done     chan struct{}
 	ready    chan struct{}
-	contacts func() []server.PeerMeasurement
+	contacts func() []local.PeerMeasurement
 }
 
 func (f *follower) Done() <-chan struct{}  { return f.done }
@@ -48,7 +48,7 @@ func (f *follower) LeaderAndTerm() (group.MemberID, group.Term, <-chan struct{})
 	return f.leader, f.term, f.changed
 }
 
-func (f *follower) PeerStatuses() []server.PeerMeasurement {
+func (f *follower) PeerStatuses() []local.PeerMeasurement {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.contacts == nil {
@@ -57,7 +57,7 @@ func (f *follower) PeerStatuses() []server.PeerMeasurement {
 	return f.contacts()
 }
 
-func (f *follower) setPeers(contacts func() []server.PeerMeasurement) {
+func (f *follower) setPeers(contacts func() []local.PeerMeasurement) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.contacts = contacts
@@ -82,9 +82,9 @@ func TestOutagesAreRecorded(t *testing.T) {
 		n, began := New(nil), time.Now()
 		m := &follower{changed: make(chan struct{}), done: make(chan struct{})}
 		reach := func(all ...group.MemberID) {
-			m.setPeers(func() (out []server.PeerMeasurement) {
+			m.setPeers(func() (out []local.PeerMeasurement) {
 				for id := group.MemberID(2); id <= 4; id++ {
-					c := server.PeerMeasurement{ID: id}
+					c := local.PeerMeasurement{ID: id}
 					if slices.Contains(all, id) {
 						c.Since = began
 					}
@@ -105,9 +105,9 @@ func TestOutagesAreRecorded(t *testing.T) {
 		reach(3)
 		m.follow(0)
 		reach(2)
-		m.setPeers(func() []server.PeerMeasurement {
+		m.setPeers(func() []local.PeerMeasurement {
 			time.Sleep(3 * time.Second)
-			return []server.PeerMeasurement{{ID: 2}}
+			return []local.PeerMeasurement{{ID: 2}}
 		})
 		time.Sleep(4 * time.Second)
 		got := ""
@@ -146,8 +146,8 @@ func TestSlowRequestBreakdown(t *testing.T) {
 		n.LogSynced(500 * time.Millisecond) // 200 ms of it precede the request
 		n.LogSynced(slowThreshold - 1)
 		n.Applied(7, 60*time.Millisecond)
-		n.Took(server.FlushState, 10*time.Millisecond)
-		n.Took(server.HashAll, time.Second)
+		n.Took(local.FlushState, 10*time.Millisecond)
+		n.Took(local.HashAll, time.Second)
 		m.follow(0)
 		time.Sleep(700 * time.Millisecond)
 		n.RecordSlow(Request{Method: "Put", Key: []byte(strings.Repeat("k", 999)), Began: began})

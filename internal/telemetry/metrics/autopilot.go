@@ -2,11 +2,11 @@ package metrics
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 )
 
 // autopilot sends the metrics of autopilot.
-func (s sender) autopilot(n *server.Measurements) {
+func (s sender) autopilot(n *monitor.Measurements) {
 	for _, kind := range command.ActionKinds {
 		s.counter("kvorum_autopilot_actions_total", "Number of autopilot's actions in the cluster.",
 			n.AutopilotActions[kind], "action", string(kind))

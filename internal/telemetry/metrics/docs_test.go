@@ -13,9 +13,10 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -32,9 +33,9 @@ func referenceRows(t *testing.T) map[string]string {
 	optional := prometheus.NewRegistry()
 	optional.MustRegister(collector(func(out chan<- prometheus.Metric) {
 		s, c := sender{out: out}, m.member.Load()
-		n := server.Measurements{
+		n := monitor.Measurements{
 			ClusterVersion: "3.7.0", MigrationPhase: "complete",
-			Alarms: []server.Alarm{{}}, Peers: []server.PeerMeasurement{{}},
+			Alarms: []monitor.Alarm{{}}, Peers: []local.PeerMeasurement{{}},
 		}
 		c.collectServer(s, n)
 		c.collectPeers(s, n)

@@ -49,7 +49,7 @@ func (c *healthCache) get(member *server.Server) health.Findings {
 }
 
 func (c *healthCache) runAssessment(member *server.Server) {
-	report := member.Health(context.Background())
+	report := member.Monitor.Health(context.Background())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(c.running)

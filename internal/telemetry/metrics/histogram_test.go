@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 )
 
 // TestWeights checks that the sampling weights add up to the number of events, within one sampling
@@ -47,8 +47,8 @@ func TestHistogram(t *testing.T) {
 
 func TestWorkIsMeasured(t *testing.T) {
 	m := New(Config{})
-	m.Took(server.FlushState, 3*time.Second)
-	m.Took(server.ReceiveState, time.Second)
+	m.Took(local.FlushState, 3*time.Second)
+	m.Took(local.ReceiveState, time.Second)
 	m.LogWritten(time.Second)
 	m.Pruned(store.PruneStep{Revisions: 3, Took: time.Millisecond})
 	m.Pruned(store.PruneStep{Took: time.Millisecond, Compaction: 2 * time.Second})

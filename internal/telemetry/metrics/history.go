@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -118,7 +119,7 @@ func (m *Metrics) runHistory(member *server.Server) {
 // reading holds a member's cumulative counters and gauges at one time.
 type reading struct {
 	at            time.Time
-	member        server.Measurements
+	member        monitor.Measurements
 	leader        group.MemberID
 	writes, reads [requestBuckets]uint64
 	syncs         [syncBuckets]uint64
@@ -127,8 +128,8 @@ type reading struct {
 }
 
 func (m *Metrics) read(member *server.Server) *reading {
-	r := &reading{at: time.Now(), member: member.Measure()}
-	r.leader, _ = member.LeaderChanged()
+	r := &reading{at: time.Now(), member: member.Monitor.Meter.Measure()}
+	r.leader, _ = member.Local.LeaderChanged()
 	for name, counts := range map[string][]uint64{
 		"Put": r.writes[:], "DeleteRange": r.writes[:], "Txn": r.writes[:], "Range": r.reads[:],
 	} {

@@ -5,6 +5,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 )
 
@@ -16,7 +18,7 @@ type memberCollector struct {
 }
 
 func (c *memberCollector) collect(s sender) {
-	n := c.member.Measure()
+	n := c.member.Monitor.Meter.Measure()
 	c.collectServer(s, n)
 	c.collectStore(s, n)
 	c.collectPeers(s, n)
@@ -32,7 +34,7 @@ func (c *memberCollector) collect(s sender) {
 	}
 }
 
-func (c *memberCollector) collectServer(s sender, n server.Measurements) {
+func (c *memberCollector) collectServer(s sender, n monitor.Measurements) {
 	s.gauge("etcd_server_has_leader", "1 if this member knows a leader, 0 otherwise.",
 		boolValue(n.HasLeader))
 	s.gauge("etcd_server_is_leader", "1 if this member is the leader, 0 otherwise.",
@@ -62,7 +64,7 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 		"server_id", c.id)
 	s.gauge("etcd_server_version",
 		"Supported etcd API version, in the server_version label. The value is always 1.", 1,
-		"server_version", server.APIVersion)
+		"server_version", local.APIVersion)
 	s.gauge("etcd_server_go_version",
 		"Go version of the build, in the server_go_version label. The value is always 1.", 1,
 		"server_go_version", c.goVersion)
@@ -99,7 +101,7 @@ func (c *memberCollector) collectServer(s sender, n server.Measurements) {
 	}
 }
 
-func (c *memberCollector) collectStore(s sender, n server.Measurements) {
+func (c *memberCollector) collectStore(s sender, n monitor.Measurements) {
 	s.gauge("etcd_mvcc_db_total_size_in_bytes",
 		"Logical database size in bytes, as counted by the quota.", float64(n.SizeBytes))
 	s.gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
@@ -152,7 +154,7 @@ func (c *memberCollector) collectStore(s sender, n server.Measurements) {
 	s.gauge("kvorum_log_bytes", "Size of the Raft log on disk, in bytes.", float64(n.LogBytes))
 }
 
-func (c *memberCollector) collectPeers(s sender, n server.Measurements) {
+func (c *memberCollector) collectPeers(s sender, n monitor.Measurements) {
 	const known, knownHelp = "etcd_network_known_peers",
 		"1 for each known member, including this one."
 	s.gauge(known, knownHelp, 1, "Local", c.id, "Remote", c.id)

@@ -4,7 +4,7 @@ import "github.com/kvorum/kvorum/internal/server/admission"
 
 // collectMemory emits the metrics of the memory budget.
 func (c *memberCollector) collectMemory(s sender) {
-	a := c.member.Admission()
+	a := c.member.Admission
 	used, components := a.MemoryUse()
 	n, b := a.Stats(), a.Budgets
 	s.gauge("kvorum_memory_budget_bytes", "Memory budget in bytes, or 0 if there is none.",

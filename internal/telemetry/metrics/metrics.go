@@ -120,7 +120,7 @@ func newPromHistogram(name, help string, buckets []float64) prometheus.Histogram
 // Watch adds the metrics that are read from member at scrape time.
 func (m *Metrics) Watch(member *server.Server) {
 	m.member.Store(&memberCollector{
-		metrics: m, member: member, id: member.ID().String(), goVersion: runtime.Version(),
+		metrics: m, member: member, id: member.Local.ID().String(), goVersion: runtime.Version(),
 	})
 	m.wait.Go(func() { m.runLeaders(member) })
 }
@@ -135,7 +135,7 @@ func (m *Metrics) Close() {
 func (m *Metrics) runLeaders(member *server.Server) {
 	var last group.MemberID
 	for {
-		leader, changed := member.LeaderChanged()
+		leader, changed := member.Local.LeaderChanged()
 		if leader != 0 && leader != last {
 			m.leaders.Add(1)
 			last = leader
@@ -150,13 +150,13 @@ func (m *Metrics) runLeaders(member *server.Server) {
 	}
 }
 
-// LogSynced implements server.Observer.
+// LogSynced implements local.Observer.
 func (m *Metrics) LogSynced(took time.Duration) {
 	m.sync.Observe(took.Seconds())
 	m.syncTimes.observe(took, 1)
 }
 
-// Applied implements server.Observer.
+// Applied implements local.Observer.
 func (m *Metrics) Applied(_ int, took time.Duration) {
 	m.work.commit.observe(took, 1)
 	if took > slowApply {
@@ -164,18 +164,18 @@ func (m *Metrics) Applied(_ int, took time.Duration) {
 	}
 }
 
-// RoundTrip implements server.Observer.
+// RoundTrip implements local.Observer.
 func (m *Metrics) RoundTrip(to group.MemberID, took time.Duration) {
 	m.roundTrips.WithLabelValues(to.String()).Observe(took.Seconds())
 }
 
-// LeaseGranted implements server.Observer.
+// LeaseGranted implements local.Observer.
 func (m *Metrics) LeaseGranted(ttl time.Duration) { m.leaseTTLs.Observe(ttl.Seconds()) }
 
-// Hashed implements server.Observer.
+// Hashed implements local.Observer.
 func (m *Metrics) Hashed(took time.Duration) { m.hashes.Observe(took.Seconds()) }
 
-// SnapshotSent implements server.Observer.
+// SnapshotSent implements local.Observer.
 func (m *Metrics) SnapshotSent(took time.Duration) { m.snapshots.Observe(took.Seconds()) }
 
 // Health counts a result of /health.

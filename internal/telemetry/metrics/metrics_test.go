@@ -31,9 +31,11 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/space"
 )
 
-var _ server.Observer = (*Metrics)(nil)
+var _ local.Observer = (*Metrics)(nil)
 
 // scrape returns the body of /metrics.
 func scrape(m *Metrics) string {
@@ -125,11 +127,11 @@ func exercised(t *testing.T) *Metrics {
 		},
 	})
 	quota := &keyspb.QuotaSetRequest{Prefix: []byte("\xff"), MaxKeys: 1, MaxBytes: 1}
-	if _, err := openMember(t, m).QuotaSet(t.Context(), quota); err != nil {
+	if _, err := openMember(t, m).Keys.QuotaSet(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
 	m.Promoted(membership.ErrLearnerNotReady)
-	for _, err := range []error{nil, server.ErrTimeout} {
+	for _, err := range []error{nil, local.ErrTimeout} {
 		m.StateSent(2, time.Second, err)
 		m.StateReceived(2, time.Second, err)
 	}
@@ -187,36 +189,39 @@ func TestMemberIsMeasured(t *testing.T) {
 	m := New(Config{})
 	s := openMember(t, m)
 	for i := range 3 {
-		if _, err := s.Put(t.Context(), &pb.PutRequest{
+		if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{
 			Key: []byte{'a' + byte(i)}, Value: []byte("1234"),
 		}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("a")}); err != nil {
+	if _, err := s.Keys.DeleteRange(t.Context(),
+		&pb.DeleteRangeRequest{Key: []byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("b")}); err != nil {
+	if _, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("b")}); err != nil {
 		t.Fatal(err)
 	}
-	grant, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 100})
+	grant, err := s.Leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 100})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.LeaseKeepAlive(t.Context(),
+	if _, err := s.Leases.LeaseKeepAlive(t.Context(),
 		&pb.LeaseKeepAliveRequest{ID: grant.ID}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: grant.ID}); err != nil {
+	if _, err := s.Leases.LeaseRevoke(t.Context(),
+		&pb.LeaseRevokeRequest{ID: grant.ID}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.HashKV(t.Context(), &pb.HashKVRequest{}); err != nil {
+	if _, err := s.Maintenance.HashKV(t.Context(), &pb.HashKVRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Snapshot(t.Context(), func(*pb.SnapshotResponse) error { return nil }); err != nil {
+	if err := s.Snapshots.Snapshot(t.Context(),
+		func(*pb.SnapshotResponse) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	stream := s.NewWatch(t.Context())
+	stream := s.Watches.NewWatch(t.Context())
 	defer stream.Close()
 	stream.Create(watch.Spec{Key: []byte("c"), Start: 1})
 	for stream.Next() != nil {
@@ -243,9 +248,9 @@ func TestMemberIsMeasured(t *testing.T) {
 		"etcd_debugging_mvcc_watcher_total":     1,
 		"etcd_server_read_indexes_failed_total": 0,
 		"etcd_server_health_success":            1, "etcd_server_health_failures": 1,
-		"etcd_server_quota_backend_bytes":                     server.DefaultQuotaBytes,
-		`etcd_server_id{server_id="` + s.ID().String() + `"}`: 1,
-		`etcd_cluster_version{cluster_version="3.7"}`:         1,
+		"etcd_server_quota_backend_bytes":                           space.DefaultQuotaBytes,
+		`etcd_server_id{server_id="` + s.Local.ID().String() + `"}`: 1,
+		`etcd_cluster_version{cluster_version="3.7"}`:               1,
 	} {
 		if got := value(t, text, series); got != want {
 			t.Errorf("%s is %v, want %v", series, got, want)

@@ -3,12 +3,12 @@ package metrics
 import (
 	"strconv"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 )
 
 // quotas sends the limits and the usage of the prefix quotas. Metrics require no credentials, so
 // the prefixes are left out while authentication is enabled.
-func (s sender) quotas(n *server.Measurements) {
+func (s sender) quotas(n *monitor.Measurements) {
 	for _, q := range n.Quotas {
 		prefix := ""
 		if !n.AuthEnabled {

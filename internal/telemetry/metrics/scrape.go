@@ -55,7 +55,7 @@ func (m *Metrics) gatherer(names nameFilter, withHealth bool) prometheus.Gathere
 		}
 		if member := m.member.Load(); member != nil {
 			if member.collect(s); withHealth {
-				s.findings(m.health.get(member.member), member.member.Name())
+				s.findings(m.health.get(member.member), member.member.Local.Name())
 			}
 		}
 		if clusters := m.clusters.Load(); clusters != nil && names.wantsSome(logicalPrefix) {

@@ -2,7 +2,7 @@ package metrics
 
 // collectTenants sends the metrics of fair scheduling and of the audit log.
 func (c *memberCollector) collectTenants(s sender) {
-	n := c.member.Admission().Stats()
+	n := c.member.Admission.Stats()
 	s.counter("kvorum_throttled_requests_total",
 		"Number of requests that fair scheduling or a rate limit delayed.", n.Delayed)
 	s.counter("kvorum_throttled_rejections_total",
@@ -12,7 +12,7 @@ func (c *memberCollector) collectTenants(s sender) {
 	s.gauge("kvorum_fair_share_cost_per_second",
 		"Cost per second to which heavy clients are limited, or 0 if there is no overload.",
 		n.Share)
-	log := c.member.Audit().Stats()
+	log := c.member.Auth.Audit.Stats()
 	s.counter("kvorum_audit_log_written_total", "Number of records written to the audit log.",
 		log.Written)
 	s.counter("kvorum_audit_log_dropped_total",

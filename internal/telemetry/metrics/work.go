@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -18,7 +18,7 @@ import (
 type work struct {
 	// commit times batches of entries. write times Raft log writes, excluding fsync.
 	commit, write *histogram
-	rare          [server.WorkKinds]*histogram
+	rare          [local.WorkKinds]*histogram
 
 	// prune times one compaction step on disk, unindex one step in the index, and compaction a
 	// whole compaction.
@@ -64,12 +64,12 @@ func (s transfers) record(id group.MemberID, took time.Duration, err error) {
 	s.took.WithLabelValues(id.String()).Observe(took.Seconds())
 }
 
-// StateSent implements server.Observer.
+// StateSent implements local.Observer.
 func (m *Metrics) StateSent(to group.MemberID, took time.Duration, err error) {
 	m.work.sent.record(to, took, err)
 }
 
-// StateReceived implements server.Observer.
+// StateReceived implements local.Observer.
 func (m *Metrics) StateReceived(from group.MemberID, took time.Duration, err error) {
 	m.work.received.record(from, took, err)
 }
@@ -89,21 +89,21 @@ func newWork() *work {
 	for kind := range w.rare {
 		w.rare[kind] = seconds()
 	}
-	w.rare[server.ReceiveState] = newHistogram(time.Second, 0.1, 10)
-	w.rare[server.HashAll] = newHistogram(time.Second, 0.01, 15)
-	w.rare[server.Defragmentation] = newHistogram(time.Second, 0.1, 13)
+	w.rare[local.ReceiveState] = newHistogram(time.Second, 0.1, 10)
+	w.rare[local.HashAll] = newHistogram(time.Second, 0.01, 15)
+	w.rare[local.Defragmentation] = newHistogram(time.Second, 0.1, 13)
 	return w
 }
 
-// LogWritten implements server.Observer.
+// LogWritten implements local.Observer.
 func (m *Metrics) LogWritten(took time.Duration) {
 	m.work.write.observe(took, raftlog.WritesMeasured)
 }
 
-// Took implements server.Observer.
-func (m *Metrics) Took(w server.Work, took time.Duration) { m.work.rare[w].observe(took, 1) }
+// Took implements local.Observer.
+func (m *Metrics) Took(w local.Work, took time.Duration) { m.work.rare[w].observe(took, 1) }
 
-// Pruned implements server.Observer.
+// Pruned implements local.Observer.
 func (m *Metrics) Pruned(p store.PruneStep) {
 	pieces := m.work.prune
 	if p.Revisions > 0 {
@@ -122,7 +122,7 @@ var promotionErrors = []error{
 	store.ErrMemberNotFound,
 }
 
-// Promoted implements server.Observer.
+// Promoted implements local.Observer.
 func (m *Metrics) Promoted(err error) {
 	if err == nil {
 		m.work.promoted.Add(1)
@@ -149,19 +149,19 @@ func (w *work) collect(s sender) {
 	s.histogram("etcd_disk_wal_write_duration_seconds",
 		"Latency of Raft log writes, excluding fsync.", w.write)
 
-	flush, install := w.rare[server.FlushState], w.rare[server.InstallState]
+	flush, install := w.rare[local.FlushState], w.rare[local.InstallState]
 	s.histogram("etcd_debugging_snap_save_total_duration_seconds",
 		"Time taken to flush the database so that the Raft log can be truncated.", flush)
 	s.histogram("etcd_snap_fsync_duration_seconds",
 		"Time taken to flush the database. Equal to the snapshot save duration.", flush)
 	s.histogram("etcd_snap_db_save_total_duration_seconds",
-		"Time taken to receive a snapshot from the leader.", w.rare[server.ReceiveState])
+		"Time taken to receive a snapshot from the leader.", w.rare[local.ReceiveState])
 	s.histogram("etcd_snap_db_fsync_duration_seconds",
 		"Time taken to install a received snapshot durably.", install)
 	s.histogram("etcd_mvcc_hash_duration_seconds", "Latency of the Hash RPC.",
-		w.rare[server.HashAll])
+		w.rare[local.HashAll])
 	s.histogram("etcd_disk_backend_defrag_duration_seconds",
-		"Latency of the Defragment RPC.", w.rare[server.Defragmentation])
+		"Latency of the Defragment RPC.", w.rare[local.Defragmentation])
 
 	s.histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
 		"Time taken to remove all data discarded by a compaction.", w.compaction)

@@ -111,7 +111,7 @@ func (s *lockService) lock(c coroutine, session *lockSession) (acquired bool) {
 	return true
 }
 
-// cleanUp repeats Leave for as long as the member runs, as server.Server.Cleanup does.
+// cleanUp repeats Leave for as long as the member runs, as request.Pipeline.Cleanup does.
 func (s *lockSession) cleanUp(call *lockCall, waiter *lockqueue.Waiter, failure error) {
 	w, unknown := call.w, errors.Is(failure, driver.ErrUnknown)
 	// A retry that has claimed the key cannot tell whether the first request has succeeded.

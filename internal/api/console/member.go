@@ -1,0 +1,169 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/server/leases"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
+	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Member holds the services of a running member that the console uses.
+type Member struct {
+	Local       Local
+	Auth        Authorizer
+	Accounts    AccountService
+	Keys        KeyService
+	Watches     WatchService
+	Leases      LeaseService
+	Cluster     ClusterService
+	Maintenance MaintenanceService
+	Snapshots   SnapshotService
+	Monitor     MonitorService
+	Reports     Reports
+}
+
+// MemberOf returns the services of s.
+func MemberOf(s *server.Server) *Member {
+	return &Member{
+		Local: s.Local, Auth: s.Auth, Accounts: s.Accounts, Keys: s.Keys, Watches: s.Watches,
+		Leases: s.Leases, Cluster: s.Cluster, Maintenance: s.Maintenance, Snapshots: s.Snapshots,
+		Monitor: s.Monitor, Reports: s.Reports,
+	}
+}
+
+// Local is implemented by local.Member.
+type Local interface {
+	Revision() int64
+	ID() group.MemberID
+	Members() []store.Member
+	Done() <-chan struct{}
+	AuthEnabled() bool
+	MaxTxnOps() int
+	MaxRequestBytes() int
+}
+
+// Authorizer is implemented by access.Authorizer.
+type Authorizer interface {
+	RequireAdmin(context.Context) error
+	RequireReader(ctx context.Context, key, end []byte) error
+	RequireUser(context.Context) error
+	AllowedKeys(context.Context) (access.AllowedKeys, error)
+	KnownAccounts(context.Context) (access.KnownAccounts, error)
+}
+
+// AccountService is implemented by access.Accounts.
+type AccountService interface {
+	UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error)
+	UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error)
+	RoleGet(context.Context, *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error)
+	AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error)
+	AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error)
+	UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error)
+	UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error)
+	UserChangePassword(
+		context.Context, *pb.AuthUserChangePasswordRequest,
+	) (*pb.AuthUserChangePasswordResponse, error)
+	UserGrantRole(
+		context.Context, *pb.AuthUserGrantRoleRequest,
+	) (*pb.AuthUserGrantRoleResponse, error)
+	UserRevokeRole(
+		context.Context, *pb.AuthUserRevokeRoleRequest,
+	) (*pb.AuthUserRevokeRoleResponse, error)
+	RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error)
+	RoleDelete(context.Context, *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error)
+	RoleGrantPermission(
+		context.Context, *pb.AuthRoleGrantPermissionRequest,
+	) (*pb.AuthRoleGrantPermissionResponse, error)
+	RoleRevokePermission(
+		context.Context, *pb.AuthRoleRevokePermissionRequest,
+	) (*pb.AuthRoleRevokePermissionResponse, error)
+	SignIn(ctx context.Context, user, password string) (token string, err error)
+	SignOut(ctx context.Context, token string) error
+}
+
+// KeyService is implemented by keys.Service.
+type KeyService interface {
+	KeyHistory(context.Context, *keyspb.HistoryRequest) (*keyspb.HistoryResponse, error)
+	Compact(context.Context, *pb.CompactionRequest) (*pb.CompactionResponse, error)
+	Children(ctx context.Context, b mvcc.ListRequest, stale bool) (*mvcc.Listing, error)
+	ChangesOf(
+		ctx context.Context, key string, before int64, limit int, stale bool,
+	) ([]mvcc.KeyChange, bool, error)
+	Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error)
+	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedKeys, error)
+	RangeStream(
+		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
+	) error
+	CompactRevision() int64
+	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
+	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
+	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
+	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+}
+
+// WatchService is implemented by keys.Watches.
+type WatchService interface {
+	NewWatch(context.Context) *watch.Stream
+}
+
+// LeaseService is implemented by leases.Service.
+type LeaseService interface {
+	LockLeases(ctx context.Context, limit int) ([]lease.ID, error)
+	KnownLeases(ctx context.Context, limit int) ([]leases.KnownLease, int, error)
+	FindLeases(ctx context.Context, q leases.LeaseQuery) ([]leases.KnownLease, int, error)
+	LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error)
+	LeaseRevoke(context.Context, *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
+}
+
+// ClusterService is implemented by members.Service.
+type ClusterService interface {
+	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
+	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
+	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
+	MemberReplace(
+		ctx context.Context, old group.MemberID, peerURLs []string, name string,
+	) (store.Member, store.MemberTable, error)
+	RequestLeader(ctx context.Context, to group.MemberID) error
+}
+
+// MaintenanceService is implemented by maintenance.Service.
+type MaintenanceService interface {
+	Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error)
+	RaftState(context.Context) (maintenance.RaftState, error)
+	LastEntries(ctx context.Context, limit, maxBytes int) ([]*raftpb.Entry, error)
+	Refused(index group.Index) (store.Rejections, bool)
+}
+
+// SnapshotService is implemented by maintenance.Snapshots.
+type SnapshotService interface {
+	Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) error
+}
+
+// MonitorService is implemented by monitor.Service.
+type MonitorService interface {
+	View(context.Context) monitor.ClusterView
+	Top(ctx context.Context, from, to time.Time, limit int) (monitor.Top, error)
+	LocalTop(from, to time.Time) traffic.Report
+}
+
+// Reports is implemented by peerrpc.Reports.
+type Reports interface {
+	ServeReport(kind string, report peerrpc.Reporter)
+	CollectReports(ctx context.Context, kind string, query []byte) []peerrpc.Report
+}

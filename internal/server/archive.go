@@ -1,0 +1,66 @@
+package server
+
+import (
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/archiver"
+	"github.com/kvorum/kvorum/internal/server/handshake"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// newArchiver returns nil if no archive is configured.
+func (s *Server) newArchiver() *archiver.Archiver {
+	if s.cfg.Archive == nil {
+		return nil
+	}
+	fs, log := s.cfg.FS, s.cfg.Logger
+	home := datadir.Home(fs, s.cfg.DataDir)
+	scratch := fs.PathJoin(home, datadir.ArchiveScratch)
+	var slot chan struct{}
+	if l := s.cfg.Logical; l != nil { // the root's member checks the location
+		home, slot = "", l.RestoreSlot
+	}
+	to := *s.cfg.Archive
+	to.Succeeds = s.mayContinueArchive
+	return archiver.New(archiver.Config{
+		Archive: to, Member: s.Local, State: s.store, Logger: log,
+		Cluster: s.Local.ClusterID(), Name: s.cfg.Name, Disk: s.Local.Disk(),
+		Following:     func() bool { return s.Local.Etcd() != nil },
+		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
+		Home: home, HasLeader: s.Local.HasLeader, Rehearsal: s.Rehearsal,
+		ShortOfMemory: s.Admission.IsShortOfMemory, RestoreSlot: slot,
+		Scratch: store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
+	})
+}
+
+// clearArchiveFiles removes what the previous run's archiver has left in the data directory.
+func (s *Server) clearArchiveFiles() {
+	fs, log := s.cfg.FS, s.cfg.Logger
+	home := datadir.Home(fs, s.cfg.DataDir)
+	if err := fs.RemoveAll(fs.PathJoin(home, datadir.ArchiveScratch)); err != nil {
+		log.Warn("failed to remove the temporary directory of a restore test", "error", err)
+	}
+	if s.Archiver != nil {
+		return
+	}
+	if s.formerArchive = archiver.Forget(fs, home, s.Local.Disk()); s.formerArchive != "" {
+		log.Warn("started without --archive; the backup stops while this member is the leader",
+			"previous-archive", s.formerArchive)
+	}
+}
+
+// mayContinueArchive reports whether this cluster may continue the archive of another cluster;
+// newest is the latest point in that archive. That is allowed only if this cluster was restored
+// from a backup, not if it started empty or was migrated from etcd.
+func (s *Server) mayContinueArchive(newest archive.Mark) bool {
+	have, err := s.dir.Read()
+	if err != nil || have.Etcd != (datadir.Etcd{}) {
+		return false
+	}
+	if empty, known := handshake.BeganEmpty(have); known {
+		return !empty
+	}
+	// This member joined later. Detect a restore by its revision bump.
+	return s.Local.Revision() > int64(newest.Label)+restore.RevisionBump/2
+}

@@ -1,0 +1,105 @@
+package handshake
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/transport"
+)
+
+// ErrLeftBehind is the stop reason of a member whose cluster was re-created without it by
+// --force-new-cluster.
+var ErrLeftBehind = errors.New("the cluster was re-created without this member")
+
+// configAndLineage returns the configuration index and lineage ID that this member sends in the
+// peer handshake.
+func (h *Handshaker) configAndLineage() (group.Index, string) {
+	table := h.Local.MemberTable()
+	return table.ConfigIndex, table.Lineage
+}
+
+// checkLineage rejects a peer that --force-new-cluster has split from this member, which shows in a
+// different lineage ID. The two Raft logs have diverged, and either could overwrite the other. A
+// member without data matches any lineage ID.
+func (h *Handshaker) checkLineage(t store.MemberTable, g transport.Greeting) error {
+	switch {
+	case g.Lineage == t.Lineage || g.Knows == 0 || t.ConfigIndex == 0:
+		return nil
+	case t.IsRehearsal() != (store.MemberTable{Lineage: g.Lineage}).IsRehearsal():
+		// A rehearsal replaces nothing, so it must not stop a real member.
+		return fmt.Errorf("only one of the members %s and %s was restored as a rehearsal: "+
+			"restore it again like the others", h.Local.ID(), g.From)
+	case t.Lineage == "":
+		return fmt.Errorf("member %s started a new cluster with --force-new-cluster, and this "+
+			"member is not part of it", g.From)
+	}
+	at := "ANY-MEMBER"
+	if len(h.AdvertiseClientURLs) > 0 {
+		at = h.AdvertiseClientURLs[0]
+	}
+	return fmt.Errorf("%w: member %s was not part of \"kvorum recover\" or "+
+		"--force-new-cluster, and may have writes that the new cluster lacks: to rejoin, set its "+
+		"data aside with \"kvorum conflict --endpoints %s --keep %s --data-dir DIR\", and start "+
+		"it with --join %[3]s (with authentication, also --join-user)",
+		transport.ErrLeftBehind, g.From, at, h.Local.Name())
+}
+
+// leftBehindState tracks reports that the cluster was re-created without this member. It is safe
+// for concurrent use.
+type leftBehindState struct {
+	mu sync.Mutex
+	// since is the time of the first report received without a leader. A report received while
+	// there is a leader resets it.
+	since    time.Time
+	reported bool // whether a report has been received before
+}
+
+// leftBehindTimeouts is a number of election timeouts. A member that has served for less time stops
+// as soon as a peer reports that the cluster was re-created without it. Any other member stops
+// after it has had no leader for that long.
+const leftBehindTimeouts = 10
+
+// report records a left-behind report. It returns whether the member must stop, and whether this is
+// the first report and should be logged.
+//
+// A member that has just started stops at once: together with other returning members it could
+// revive the old cluster. A member that has served for a long time may be in the right cluster,
+// because the operator may have forced a member that was only partitioned. It stops only after a
+// long time without a leader.
+func (b *leftBehindState) report(
+	served time.Duration, hasLeader bool, now time.Time, electionTimeout time.Duration,
+) (stop, first bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	first, b.reported = !b.reported, true
+	switch {
+	case served < leftBehindTimeouts*electionTimeout:
+		return true, first
+	case hasLeader:
+		b.since = time.Time{}
+	case b.since.IsZero():
+		b.since = now
+	}
+	return !b.since.IsZero() && now.Sub(b.since) >= leftBehindTimeouts*electionTimeout, first
+}
+
+// leftBehind handles a peer's report that it re-created the cluster without this member.
+func (h *Handshaker) leftBehind(by group.MemberID, err error) {
+	served := h.Local.ServedFor()
+	h.Tasks.GoWhenStarted(func() {
+		stop, first := h.behind.report(served, h.Local.HasLeader(), time.Now(),
+			h.Local.ElectionTimeout())
+		if stop {
+			h.Local.Fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))
+		} else if first {
+			h.Local.Logger.Warn("another member started a separate cluster with "+
+				"--force-new-cluster; this member keeps running while it has a leader. Decide "+
+				"which cluster to keep and stop the other; to keep this one, remove that member "+
+				"with kvorum member remove", "member-id", by.String())
+		}
+	})
+}

@@ -1,0 +1,10 @@
+package health
+
+// nearlyFull is the fraction of a limit above which its use needs attention.
+const nearlyFull = 0.8
+
+// IsNearlyFull reports whether the use of a resource needs attention. A limit must be positive to
+// apply.
+func IsNearlyFull(used, limit int64) bool {
+	return limit > 0 && float64(used) > nearlyFull*float64(limit)
+}

@@ -1,0 +1,155 @@
+package local
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Store is the part of store.Store that this package uses.
+type Store interface {
+	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
+	Alarms(kind pb.AlarmType) []*pb.AlarmMember
+	Auth() *auth.State
+	ClusterVersion() (store.Version, bool)
+	FeatureLevel() uint64
+	MemberTable() store.MemberTable
+	Members() []store.Member
+	Position() group.Position
+	Revision() int64
+}
+
+// Config describes a Member.
+type Config struct {
+	ID      group.MemberID
+	Cluster uint64
+	// Disk is the ID of the data directory.
+	Name, Disk string
+	// Logical is set for a member of a logical cluster.
+	Logical bool
+
+	ElectionTimeout            time.Duration
+	MaxRequestBytes, MaxTxnOps int
+
+	Store Store
+	// Unfit reports whether the database is too corrupt to serve clients.
+	Unfit func() bool
+	// Observer may be nil.
+	Observer Observer
+	Logger   *slog.Logger
+}
+
+// Member is the local member of a cluster. Its methods are safe for concurrent use.
+type Member struct {
+	// Engine, Peers and Transport are nil until the Raft log is open, and then never change.
+	engine.Engine
+	engine.Peers
+	Transport engine.PeerStatuses
+
+	Setup    SetupGate
+	Observer Observer
+	Logger   *slog.Logger
+
+	cfg     Config
+	replica atomic.Pointer[replica.Member]
+	ready   chan struct{}
+	readyAt time.Time // written before ready is closed
+	failed  atomic.Pointer[error]
+
+	slowReads, failedReads atomic.Uint64
+}
+
+// New returns a Member that has no engine yet.
+func New(cfg Config) *Member {
+	if cfg.Observer == nil {
+		cfg.Observer = nopObserver{}
+	}
+	return &Member{Observer: cfg.Observer, Logger: cfg.Logger, cfg: cfg, ready: make(chan struct{})}
+}
+
+// ID returns the member ID.
+func (l *Member) ID() group.MemberID { return l.cfg.ID }
+
+// ClusterID returns the cluster ID.
+func (l *Member) ClusterID() uint64 { return l.cfg.Cluster }
+
+// Name returns the name of the member and of its machine.
+func (l *Member) Name() string { return l.cfg.Name }
+
+// Disk returns the ID of the member's data directory.
+func (l *Member) Disk() string { return l.cfg.Disk }
+
+// IsLogical reports whether the member belongs to a logical cluster.
+func (l *Member) IsLogical() bool { return l.cfg.Logical }
+
+// Replica returns nil until the replica is open, which is only after the cutover from etcd.
+func (l *Member) Replica() *replica.Member { return l.replica.Load() }
+
+// SetReplica sets the result of Replica.
+func (l *Member) SetReplica(r *replica.Member) { l.replica.Store(r) }
+
+// Ready is closed once a leader is known, this member is published, and it has applied every write
+// that was acknowledged before it started.
+func (l *Member) Ready() <-chan struct{} { return l.ready }
+
+// MarkReady closes Ready. It must be called at most once.
+func (l *Member) MarkReady() {
+	l.readyAt = time.Now()
+	close(l.ready)
+}
+
+// ServedFor returns the time since the member became ready, or 0 if it is not.
+func (l *Member) ServedFor() time.Duration {
+	select {
+	case <-l.ready:
+		return time.Since(l.readyAt)
+	default:
+		return 0
+	}
+}
+
+// Fail stops the member with err as the reason.
+func (l *Member) Fail(err error) {
+	l.failed.Store(&err)
+	if err := l.Close(); err != nil {
+		l.Logger.Warn("failed to stop the member", "error", err)
+	}
+}
+
+// Err returns the error that stopped the member. It is nil while the member runs and after Close.
+func (l *Member) Err() error {
+	if err := l.failed.Load(); err != nil {
+		return *err
+	}
+	return l.Engine.Err()
+}
+
+// Healthy returns nil if this member can serve reads: from local state if serializable is set,
+// otherwise with a quorum.
+func (l *Member) Healthy(ctx context.Context, serializable bool) error {
+	select {
+	case <-l.Done():
+		return replica.ErrStopped
+	default:
+	}
+	if !serializable {
+		if l.cfg.Unfit() { // but a liveness probe must not interrupt the repair
+			return store.ErrDamaged
+		}
+		within, cancel := l.Bounded(ctx)
+		defer cancel()
+		if err := l.Setup.Await(within, auth.Caller{}); err != nil {
+			return err
+		}
+	}
+	return l.BarrierUnless(ctx, serializable)
+}

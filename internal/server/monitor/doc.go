@@ -1,0 +1,10 @@
+// Package monitor reports on a member and its cluster. It changes nothing. Each of its three types
+// builds on the previous one:
+//
+//   - A Meter has the member's statistics.
+//   - An Inspector has the member's facts, from which package health decides, and its self-test.
+//   - A Service combines those of all members, and serves etcd's Status RPC.
+//
+// The Meter and the Inspector each sample in periodic tasks. Only Service.Status and Service.Top
+// authorize their caller; the other methods must not be exposed to clients directly.
+package monitor

@@ -1,0 +1,134 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
+	"github.com/kvorum/kvorum/replica"
+)
+
+// BundleReport is the kind of report with a member's part of "kvorum status --bundle".
+const BundleReport = "bundle"
+
+// LogicalFacts describes the logical clusters of a root, and the conditions of their machines.
+// With beforeStop, their members run TestBeforeStop instead of SelfTest.
+type LogicalFacts func(ctx context.Context, beforeStop bool) ([]health.Store, []health.Observation)
+
+// ServeLogicalFacts includes logical clusters in the health of this cluster.
+func (s *Service) ServeLogicalFacts(f LogicalFacts) { s.logicalFacts.Store(&f) }
+
+// Health assesses the cluster and its logical clusters. It performs no authorization and needs no
+// quorum.
+func (s *Service) Health(ctx context.Context) health.Report {
+	return health.Assess(s.gatherFacts(ctx, false))
+}
+
+// AnnounceStop returns the reasons not to stop this member's machine now. If there are none, the
+// caller must stop it. The other machines do not count on this one from before the check, so two
+// that check at the same time cannot rely on each other.
+func (s *Service) AnnounceStop(ctx context.Context) []health.Obstacle {
+	s.Inspector.SetStopping(true)
+	facts := s.gatherFacts(ctx, true)
+	obstacles := health.CanStop(facts, *facts.Root.Member(s.Local.ID().String()))
+	s.Inspector.SetStopping(len(obstacles) == 0)
+	return obstacles
+}
+
+// gatherFacts queries all machines. The periodic checks of the witness are seconds apart, so it is
+// also tested before a stop, after which the quorum may depend on it.
+func (s *Service) gatherFacts(ctx context.Context, beforeStop bool) health.Facts {
+	var witnessErr error
+	if beforeStop {
+		witnessErr = s.Witness.Verify()
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerrpc.ReportTimeout)
+	defer cancel()
+	_, facts := s.survey(ctx, beforeStop)
+	if witnessErr != nil && s.Local.IsLogical() {
+		witnessErr = errors.New(Withheld)
+	}
+	if witnessErr != nil {
+		facts.ObserveWitness(witnessErr.Error())
+	}
+	return facts
+}
+
+// survey queries all members and machines. The views are sorted by ID.
+func (s *Service) survey(
+	ctx context.Context, beforeStop bool,
+) (views []MemberView, facts health.Facts) {
+	before := s.Local.Status()
+	var own MemberView
+	var wait sync.WaitGroup
+	wait.Go(func() { own = s.ownView(ctx, true) })
+	if logical := s.logicalFacts.Load(); logical != nil {
+		wait.Go(func() { facts.Logical, facts.Root.Observed = (*logical)(ctx, beforeStop) })
+	}
+	views = s.queryViews(ctx, true)
+	wait.Wait()
+	views = append(views, own)
+	slices.SortFunc(views, func(a, b MemberView) int {
+		return cmp.Or(len(a.ID)-len(b.ID), cmp.Compare(a.ID, b.ID))
+	})
+	rows := s.Local.Members()
+	for i := range views {
+		v := &views[i]
+		// A member that has just joined does not know that it is a learner.
+		for _, row := range rows {
+			if row.ID.String() == v.ID {
+				v.Learner, v.AutoPromote = row.IsLearner, row.IsLearner && row.AutoPromote
+				if row.IsLearner && row.Replaces != 0 {
+					v.Replaces = row.Replaces.String()
+				}
+			}
+		}
+		m := v.facts()
+		if v.Facts == nil && m.Running && !v.Partial { // an earlier release performs no self-test
+			m.Confirmed = own.Facts.Confirmed && v.Leader == own.Leader && v.Term == own.Term &&
+				v.Applied >= uint64(before.Committed)
+		}
+		m.ID, m.Learner, m.Joining, v.Facts = v.ID, v.Learner, v.AutoPromote, nil
+		facts.Root.Members = append(facts.Root.Members, m)
+	}
+	return views, facts
+}
+
+// facts returns v.Facts, or derives them for a member that has sent none.
+func (v MemberView) facts() health.Member {
+	switch {
+	case v.Facts != nil:
+		return *v.Facts
+	case v.Role == RoleUnknown && len(v.ClientURLs) == 0:
+		return health.Absent(v.Name, health.NotStarted, "")
+	case v.Role == RoleUnknown:
+		return health.Absent(v.Name, health.Unreachable, v.Error)
+	}
+	m := health.Member{
+		Name: v.Name, Running: true, Leads: v.Role == replica.Leader.String(),
+		HasLeader: v.Leader != "" || v.Partial, Witness: v.Witness, Audited: v.Audited,
+		Version: v.Kvorum,
+		Figures: health.Figures{
+			APIVersion: v.Version, Term: v.Term, Index: v.Committed, Applied: v.Applied,
+			Revision: v.Revision, SizeBytes: v.Disk.SizeBytes, Features: v.Features,
+		},
+	}
+	if a := v.Archive; a != nil {
+		m.Archive = &memberspb.Archive{Writes: a.Recording, To: a.Time, Problem: a.Problem}
+	}
+	for _, name := range v.Conflicts {
+		m.Conflicts = append(m.Conflicts, memberspb.Conflict{Name: name})
+	}
+	for _, p := range v.Peers {
+		if !p.Connected {
+			m.Disconnected = append(m.Disconnected, p.ID)
+		}
+	}
+	m.ObserveText(v.Rejecting)
+	return m
+}

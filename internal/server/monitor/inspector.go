@@ -1,0 +1,84 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/peerrpc"
+	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica"
+)
+
+// Inspector gathers the facts of one member. Its methods are safe for concurrent use.
+type Inspector struct {
+	*Sources
+	Meter *Meter
+	// Observers report the conditions of the member's components. They must not block.
+	Observers []func() []health.Observation
+	// StatePath returns the directory of the database, and VerifyFiles calls datadir.Verify.
+	StatePath   func() string
+	VerifyFiles func() (datadir.Identity, error)
+
+	selfTest selfTest
+}
+
+// Start is the Inspector's supervisor.Component.
+func (in *Inspector) Start(tasks *supervisor.Supervisor) {
+	in.goSampling(tasks, in.watchResources())
+}
+
+// SetStopping sets whether the other machines must not count on this one.
+func (in *Inspector) SetStopping(stopping bool) { in.selfTest.stopping.Store(stopping) }
+
+// Describe returns this member's facts without waiting for anything. The result is not Confirmed.
+func (in *Inspector) Describe() health.Member {
+	st, table := in.Local.Status(), in.Local.MemberTable()
+	row, listed := table.Lookup(in.Local.ID())
+	m := health.Member{
+		ID: in.Local.ID().String(), Name: in.Local.Name(), Running: true, Disk: in.Local.Disk(),
+		Version: in.Version,
+		Learner: !listed || row.IsLearner, Joining: !listed || row.IsLearner && row.AutoPromote,
+		Leads: st.Role == replica.Leader, HasLeader: st.Leader != 0, Logical: in.Local.IsLogical(),
+		Receiving: in.Meter.Receiving.Load() != 0, Joint: table.Config.IsJoint(),
+		Conflicts: in.Histories.Conflicts(table), Witness: in.Witness.View(),
+		Audited: new(in.Audit != nil), Archive: in.Archiver.View(),
+		Figures: health.Figures{
+			APIVersion: local.APIVersion, Term: uint64(st.Term), Index: uint64(st.Committed),
+			Applied: uint64(st.Applied), Revision: in.Local.Revision(),
+			SizeBytes: in.Store.SizeBytes(), Features: in.features(),
+		},
+	}
+	m.Scrubbed = in.Integrity.Scrubbed()
+	select {
+	case <-in.Local.Ready():
+	default:
+		m.Starting = true
+	}
+	for _, row := range table.Rows {
+		if !row.IsLearner {
+			m.Voters = append(m.Voters, row.ID.String())
+		}
+	}
+	for _, id := range in.disconnected() {
+		m.Disconnected = append(m.Disconnected, fmt.Sprintf("%x", id))
+	}
+	for _, observe := range in.Observers {
+		m.Observe(observe()...)
+	}
+	return m
+}
+
+// TestBeforeStop is like SelfTest, but also reads the record of the witness, if there is one.
+func (in *Inspector) TestBeforeStop(ctx context.Context) health.Member {
+	within, cancel := context.WithTimeout(ctx, peerrpc.ReportTimeout/2)
+	defer cancel()
+	err := in.Witness.VerifyRecord(within)
+	m := in.SelfTest(ctx)
+	if err != nil {
+		m.Observe(health.Observation{Code: health.WitnessUnusable, Detail: err.Error()})
+	}
+	return m
+}

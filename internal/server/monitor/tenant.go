@@ -1,0 +1,46 @@
+package monitor
+
+import "github.com/kvorum/kvorum/internal/server/health"
+
+// Withheld replaces a text that could show the machine's paths or resources to a tenant.
+const Withheld = "the operator of the root has the details"
+
+// forClients returns the facts that the member's own clients may see.
+func (s *Service) forClients(m health.Member) health.Member {
+	if !s.Local.IsLogical() {
+		return m
+	}
+	withhold := func(texts ...*string) {
+		for _, text := range texts {
+			if *text != "" {
+				*text = Withheld
+			}
+		}
+	}
+	for i := range m.Observed {
+		o := &m.Observed[i]
+		if isAlarm := o.Subject != ""; !isAlarm && o.Code != health.QuotaLow &&
+			o.Code != health.PrefixQuota {
+			withhold(&o.Detail)
+		}
+	}
+	if m.Archive != nil {
+		withhold(&m.Archive.Problem)
+	}
+	if w := m.Witness; w != nil {
+		w.Location = "the root's witness location"
+		withhold(&w.Problem, &w.Note)
+	}
+	return m
+}
+
+// hideMachine removes from a view what a tenant may not see.
+func (s *Service) hideMachine(v MemberView) MemberView {
+	if s.Local.IsLogical() {
+		v.DataDir, v.Disk.FreeBytes, v.Disk.TotalBytes = "", 0, 0
+		if v.Archive != nil && v.Archive.Problem != "" {
+			v.Archive.Problem = Withheld
+		}
+	}
+	return v
+}

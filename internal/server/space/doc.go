@@ -1,0 +1,4 @@
+// Package space keeps a member's database within its quota. A Manager decides whether a write fits,
+// raises the NOSPACE alarm, and runs auto-compaction, which is its only task. Prefix quotas are
+// replicated, so the state machine enforces them; a Manager only reports them.
+package space
