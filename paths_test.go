@@ -196,8 +196,8 @@ func TestPaths(t *testing.T) {
 		for _, stack := range trace(t, c.do) {
 			last, before := -1, ""
 			for _, frame := range stack {
-				if strings.Contains(frame, ".observe") {
-					break // callbacks for slow disks are not part of the path
+				if strings.Contains(frame, ".observe") || strings.Contains(frame, "FS).") {
+					break // callbacks for slow disks and files are not part of the path
 				}
 				place, function := find(path, frame)
 				if place < 0 || function == "" && !c.all {

@@ -12,7 +12,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/request"
-	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -28,9 +27,6 @@ type Store interface {
 	Failure() error
 	KeyHistory(q mvcc.HistoryRequest) (_ []mvcc.KeyChange, _ bool, err error)
 	Quotas() []store.Quota
-	RangeStream(
-		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-	) error
 	Since(ctx context.Context, q mvcc.DiffRequest) (*mvcc.Diff, error)
 }
 
@@ -51,7 +47,7 @@ func (s *Service) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeRes
 // only ascending key order. send must copy the values that it retains.
 func (s *Service) RangeStream(
 	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-) (err error) {
+) error {
 	if err := command.Check(req); err != nil {
 		return err
 	}
@@ -59,32 +55,7 @@ func (s *Service) RangeStream(
 		(req.SortTarget != pb.RangeRequest_KEY || req.SortOrder != pb.RangeRequest_ASCEND) {
 		return ErrStreamSorted
 	}
-	var sent traffic.Size
-	scan, err := s.Requests.BeginScan(ctx, req)
-	defer func() { scan.Charge(&sent, err) }()
-	if err != nil {
-		return err
-	}
-	if err := s.Local.ReadBarrier(ctx, req.Serializable); err != nil {
-		return err
-	}
-	access, check := s.Auth.NewStreamAccess(ctx), s.Auth.MayExecute(req)
-	if err := s.Auth.Audit.AllowRead(ctx, "RangeStream", req.Key, req.RangeEnd, func() error {
-		return access.Allow(check)
-	}); err != nil {
-		return err
-	}
-	return s.Store.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
-		if r := resp.GetRangeResponse(); r.GetHeader() != nil {
-			r.Header = s.Local.FillHeader(r.Header)
-		}
-		if err := access.Recheck(check); err != nil {
-			return err
-		}
-		sent.Add(traffic.OfResponse(resp.GetRangeResponse()))
-		scan.Yield()
-		return send(resp)
-	})
+	return s.Requests.Stream(ctx, req, send)
 }
 
 // Put writes a key.

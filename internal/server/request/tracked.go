@@ -91,7 +91,7 @@ func (t *tracked) admit(who *auth.Caller, req proto.Message, kind admission.Kind
 type Scan struct{ tracked *tracked }
 
 // BeginScan waits for the admission of a read that does not pass through Begin. req is nil if
-// etcd's API has no such request. End or Charge must follow, even after an error.
+// etcd's API has no such request. End or tracked.count must follow, even after an error.
 func (p *Pipeline) BeginScan(ctx context.Context, req proto.Message) (Scan, error) {
 	t := &tracked{pipeline: p}
 	err := t.admit(new(auth.CallerFrom(ctx)), req, admission.LocalRead)
@@ -101,14 +101,8 @@ func (p *Pipeline) BeginScan(ctx context.Context, req proto.Message) (Scan, erro
 	return Scan{t}, err
 }
 
-// Yield calls admission.Ticket.Yield.
-func (sc Scan) Yield() { sc.tracked.Yield() }
-
 // End ends a scan whose cost is not known.
 func (sc Scan) End() { sc.tracked.Ticket.Done(admission.Outcome{At: time.Now()}) }
-
-// Charge ends a scan, and charges the pairs that it has sent to its client.
-func (sc Scan) Charge(sent *traffic.Size, err error) { sc.tracked.count(nil, sent, err) }
 
 // Done implements Pending.
 func (t *tracked) Done() <-chan struct{} {
