@@ -62,6 +62,30 @@ func TestClusterVersion(t *testing.T) {
 	}
 }
 
+// TestHoldKeepsClusterVersion runs a future release, which supports version 3.8.
+func TestHoldKeepsClusterVersion(t *testing.T) {
+	s, _ := newTestServer(t)
+	s.upgrade.Supported = store.Version{Major: 3, Minor: 8}
+	peer := monitor.MemberView{ID: "b", Version: "3.8.0"}
+	s.Local.Peers = fakePeers{answer: func(_ string, reply any) (err error) {
+		reply.(*wrapperspb.BytesValue).Value, err = json.Marshal(peer)
+		return err
+	}}
+	for _, step := range []struct {
+		leaderHolds, peerHolds bool
+		want                   string
+	}{
+		{true, false, "3.7.0"}, {false, true, "3.7.0"}, {false, false, "3.8.0"},
+		{true, true, "3.8.0"},
+	} {
+		s.upgrade.HoldUpgrade, peer.Features.Hold = step.leaderHolds, step.peerHolds
+		s.upgrade.RaiseClusterVersion(t.Context())
+		if got := s.Local.ClusterVersion(); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+}
+
 // TestOnlyLeaderSetsVersion checks that a follower proposes no version, and that a new leader does
 // so immediately.
 func TestOnlyLeaderSetsVersion(t *testing.T) {

@@ -20,6 +20,10 @@ import (
 // minClusterVersion is the version of a new cluster until all members have reported theirs.
 var minClusterVersion = store.Version{Major: 3}
 
+// heldVersion is the highest cluster version that is set while any member runs with --hold-upgrade.
+// Every release supports it, so it never prevents a rollback.
+var heldVersion = store.Version{Major: 3, Minor: 7}
+
 // DecideFirstVersion sets the version of a new cluster before its leader starts serving, so that
 // clients never see it undecided.
 func (c *Coordinator) DecideFirstVersion(ctx context.Context) {
@@ -77,9 +81,9 @@ func (c *Coordinator) RaiseClusterVersion(ctx context.Context) {
 }
 
 // lowestSupportedVersion returns the lowest version among the members, and whether all of them
-// responded.
+// responded. A member that holds the upgrade supports at most heldVersion.
 func (c *Coordinator) lowestSupportedVersion(ctx context.Context) (lowest store.Version, all bool) {
-	lowest = c.Supported
+	lowest, held := c.Supported, c.HoldUpgrade
 	for _, view := range c.Peers(ctx) {
 		v, err := store.ParseVersion(view.Version)
 		if err != nil {
@@ -88,6 +92,10 @@ func (c *Coordinator) lowestSupportedVersion(ctx context.Context) (lowest store.
 		if v.Compare(lowest) < 0 {
 			lowest = v
 		}
+		held = held || view.Features.Hold
+	}
+	if held && heldVersion.Compare(lowest) < 0 {
+		lowest = heldVersion
 	}
 	return lowest, true
 }
