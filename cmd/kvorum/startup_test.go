@@ -6,8 +6,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // newFounders configures members that have each other in --initial-cluster.
@@ -76,30 +79,32 @@ func TestLeftoversDoNotBlockAJoin(t *testing.T) {
 // TestFirstMemberOfAGrownCluster wipes a member whose flags name no peers, without autopilot.
 func TestFirstMemberOfAGrownCluster(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("requires the address 127.0.0.2")
+		t.Skip("elsewhere, a starved peer can miss the time in which the member listens")
 	}
 	fulltest.Require(t)
 	if runInSubprocess(t) {
 		return
 	}
 	dir := t.TempDir()
-	a, _ := newMember(t, dir, "a")
-	a.args[4] = strings.Replace(a.args[4], "127.0.0.1", "127.0.0.2", 1)
+	place := filepath.Join(dir, "archive")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
 	a.start(t)
-	b, _ := newMember(t, dir, "b", "--join="+a.client)
+	b, _ := newMember(t, dir, "b", "--join="+a.client, "--archive="+place)
 	b.start(t)
 	awaitVoters(t, a.client, 2)
-	a.halt()
-	for attempt := 1; ; attempt++ { // a starved peer can miss the window
-		must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
-		a.run(t)
-		if <-a.result == exitUsage && strings.Contains(a.log.String(), "members are running") {
+	backup, err := archive.OpenDirectory(place, true)
+	must(t)(nil, err)
+	for retry.For(t.Context(), 100*time.Millisecond) {
+		c, err := archive.Load(t.Context(), backup)
+		if err == nil && c.Last() != nil && len(c.Last().Signs()) == 2 {
 			break
 		}
-		if attempt == 5 {
-			t.Fatalf("the member bootstrapped a second cluster:\n%s", a.log)
-		}
 	}
+	a.halt()
+	must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
+	expect(t, exitUsage, a.args, "whose other members are running")
+	b.halt()
+	expect(t, exitUsage, a.args, "lists other members")
 	a.args = append(a.args, "--initial-cluster-token=another")
 	a.start(t)
 }

@@ -37,12 +37,7 @@ func (e joiner) confirmWithEtcd(ctx context.Context, c *bootstrap.Cluster) *boot
 	if c.Quorum || !c.IsUsed() || !e.hasQuorum(ctx, []string{c.At}) {
 		return c
 	}
-	current, err := e.peerClient().Probe(ctx, c.Address())
-	if err != nil || current.Cluster == nil {
-		return c
-	}
-	current.Cluster.Quorum = true
-	return current.Cluster
+	return e.peerClient().Refresh(ctx, c)
 }
 
 // observeRemovedEtcd replaces observeDisk, and returns true, if the directory belongs to an etcd

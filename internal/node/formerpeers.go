@@ -1,9 +1,13 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -14,32 +18,63 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
-// redialWindow exceeds the interval at which all releases reconnect to a member that is down.
-const redialWindow = 750 * time.Millisecond
+// The flags of a cluster's first member name no peers, even after the cluster has grown. This file
+// finds that cluster for a member that has lost its data and has no autopilot. Scripts re-create
+// clusters with such flags, so only proof of other members counts, and no search blocks for long.
 
-// listenForPeers returns an error if the cluster that a sole member would bootstrap has grown, and
-// is running. The member's flags name no peers, so only their handshakes reveal that cluster. A
-// member that no other machine can reach does not wait, so that tests and tools start at once.
-func (s *starter) listenForPeers(ctx context.Context) error {
-	if len(s.listeners.peerPorts) == 0 || !slices.ContainsFunc(s.ownURLs(), isRoutable) {
+const (
+	// redialWindow exceeds the interval at which all releases reconnect to a member that is down.
+	redialWindow = 750 * time.Millisecond
+	// announcedWindow replaces it if a peer is known to be running, but may be starved.
+	announcedWindow = 5 * time.Second
+	// archiveWindow limits the search of the archive.
+	archiveWindow = 3 * time.Second
+	// maxSocketListBytes limits the list of Unix sockets that is searched for announcements.
+	maxSocketListBytes = 16 << 20
+)
+
+// findFormerPeers returns an error if the cluster that a sole member would bootstrap has grown.
+func (s *starter) findFormerPeers(ctx context.Context) error {
+	var proof string
+	switch {
+	case s.hearsPeer(ctx):
+		proof = "whose other members are running"
+	case s.archiveListsPeers(ctx):
+		proof = "whose backup in " + s.Server.Archive.Store.String() + " lists other members"
+	default:
 		return nil
 	}
+	return usage.Errorf("member %s has %w in cluster %x, %s, but its data directory %s is empty: "+
+		"restore the directory, or run `kvorum member replace %[1]s %[6]s` against another member "+
+		"and start this one with --join; without a quorum, run `kvorum recover`; to bootstrap a "+
+		"separate cluster, change --initial-cluster-token", s.Server.Name, ErrBootstrapped,
+		s.initialClusterID(), proof, s.Server.DataDir, strings.Join(s.ownURLs(), ","))
+}
+
+// hearsPeer reports whether a running member connects, and expects this one to have data.
+func (s *starter) hearsPeer(ctx context.Context) bool {
+	if len(s.listeners.peerPorts) == 0 {
+		return false
+	}
+	window := peerWindow(s.initialClusterID(), s.ownURLs())
+	if window == 0 {
+		return false
+	}
 	ctx, found := context.WithCancelCause(ctx)
-	defer time.AfterFunc(redialWindow, func() { found(nil) }).Stop()
-	cluster, urls := idText(s.initialClusterID()), strings.Join(s.ownURLs(), ",")
+	defer time.AfterFunc(window, func() { found(nil) }).Stop()
+	cluster := idText(s.initialClusterID())
 	handshakes := grpc.NewServer(grpc.WaitForHandlers(true), grpc.ConnectionTimeout(redialWindow),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			md, _ := metadata.FromIncomingContext(stream.Context())
 			if slices.Contains(md["kvorum-cluster"], cluster) && md["kvorum-to-disk"] != nil {
-				found(usage.Errorf("member %s has %w in cluster %s, whose other members are "+
-					"running, but its data directory %s is empty: restore the directory, or run "+
-					"`kvorum member replace %[1]s %[5]s` against another member and start this "+
-					"one with --join", s.Server.Name, ErrBootstrapped, cluster, s.Server.DataDir,
-					urls))
+				found(ErrBootstrapped)
 			}
 			return status.Error(codes.Unavailable, "the member has not started yet")
 		}))
@@ -50,14 +85,66 @@ func (s *starter) listenForPeers(ctx context.Context) error {
 	<-ctx.Done()
 	handshakes.Stop()
 	serving.Wait()
-	if err := context.Cause(ctx); errors.Is(err, ErrBootstrapped) {
-		return err
+	return errors.Is(context.Cause(ctx), ErrBootstrapped)
+}
+
+// peerWindow returns how long to listen for the members of a cluster. If only this machine can
+// reach the peer URLs, and no member has announced itself on it, tests and tools start at once.
+func peerWindow(cluster uint64, peerURLs []string) time.Duration {
+	switch sockets, err := bounded.ReadFile("/proc/self/net/unix", maxSocketListBytes); {
+	case bytes.Contains(sockets, []byte(announcement(cluster))):
+		return announcedWindow
+	case err != nil, slices.ContainsFunc(peerURLs, isRoutable):
+		return redialWindow
 	}
-	return nil
+	return 0
 }
 
 func isRoutable(peerURL string) bool {
 	u, err := url.Parse(peerURL)
 	return err == nil && !address.IsSocket(u) &&
 		!slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, u.Hostname())
+}
+
+// announce shows a running member to peerWindow, unless it has founded its cluster alone. It binds
+// an abstract Unix socket, which has the same scope as the loopback addresses, leaves no file
+// behind, and disappears with the process. The socket accepts no data.
+func announce(cluster, member uint64) (withdraw func()) {
+	if runtime.GOOS == "linux" && server.ClusterIDOf([]uint64{member}) != cluster {
+		name := &net.UnixAddr{Name: announcement(cluster) + idText(member)}
+		conn, err := net.ListenUnixgram("unixgram", name)
+		if err == nil { // a sandbox may forbid it
+			_ = conn.CloseRead()
+			return func() { _ = conn.Close() }
+		}
+	}
+	return func() {}
+}
+
+func announcement(cluster uint64) string { return fmt.Sprintf("@kvorum/%x/", cluster) }
+
+// archiveListsPeers reports whether the cluster had several members when it last wrote the archive.
+// A cluster that is bootstrapped now could never use that archive.
+func (s *starter) archiveListsPeers(ctx context.Context) bool {
+	if s.Server.Archive == nil {
+		return false
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer time.AfterFunc(archiveWindow, func() { end(context.DeadlineExceeded) }).Stop()
+	from, cluster := s.Server.Archive.Store, idText(s.initialClusterID())
+	go func() { // a file system may hang
+		c, err := archive.Load(ctx, from)
+		if err == nil {
+			if h := c.Last(); h != nil && h.Group == cluster && len(h.Signs()) > 1 {
+				err = ErrBootstrapped
+			}
+		}
+		end(err)
+	}()
+	<-ctx.Done()
+	err := context.Cause(ctx)
+	if !errors.Is(err, ErrBootstrapped) && !errors.Is(err, context.Canceled) {
+		s.Server.Logger.Warn("failed to search the archive for an earlier cluster", "error", err)
+	}
+	return errors.Is(err, ErrBootstrapped)
 }

@@ -174,6 +174,9 @@ func (n *Node) DialInside(ctx context.Context) (net.Conn, error) {
 func (n *Node) runNode(ctx context.Context) {
 	defer close(n.done)
 	defer n.stop()
+	if n.machine != nil { // a logical cluster never bootstraps from flags
+		defer announce(n.member.Local.ClusterID(), n.ID())()
+	}
 	ready := n.servers.guards.join.Joined
 	for {
 		select {

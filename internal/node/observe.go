@@ -69,9 +69,11 @@ func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, er
 		return disk, err
 	case disk.State == startup.Removed && s.rejoins() && !c.ForceNewCluster:
 	case c.ForceNewCluster || Started(c.FS, c.DataDir):
-		return startup.Disk{State: startup.Usable}, nil
+		disk.State, disk.Reason, disk.Err = startup.Usable, "", nil
+		return disk, nil
 	case !repairs:
-		return startup.Disk{State: startup.Empty}, nil
+		disk.State, disk.Err = startup.Empty, nil
+		return disk, nil
 	}
 	dir, err := datadir.Open(c.FS, c.DataDir)
 	if err != nil {
@@ -137,7 +139,7 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 	}
 	o.Alone, o.Founding.Allowed = len(s.Server.InitialCluster) < 2, !s.Entry.Existing
 	if o.Founding.Allowed && o.Alone && !o.Repairs {
-		if err := s.listenForPeers(ctx); err != nil {
+		if err := s.findFormerPeers(ctx); err != nil {
 			o.Cluster = startup.Cluster{Slot: startup.Used, Err: err}
 			return
 		}

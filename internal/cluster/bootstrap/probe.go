@@ -160,7 +160,13 @@ func (a PeerClient) Confirm(ctx context.Context, c *Cluster) *Cluster {
 	if !c.IsUsed() || !a.HasQuorum(ctx, c.Address()) {
 		return c
 	}
-	current, err := a.Probe(ctx, c.Address()) // the check has brought the list up to date
+	return a.Refresh(ctx, c)
+}
+
+// Refresh is the part of Confirm that follows a successful check of the quorum, which has brought
+// the member list up to date.
+func (a PeerClient) Refresh(ctx context.Context, c *Cluster) *Cluster {
+	current, err := a.Probe(ctx, c.Address())
 	if err != nil || current.Cluster == nil {
 		return c
 	}
