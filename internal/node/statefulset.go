@@ -20,8 +20,8 @@ const (
 	// scalePollInterval is the interval between checks whether a scaled-down pod is part of the
 	// StatefulSet again. scaleRetryInterval applies after a failed check.
 	scalePollInterval, scaleRetryInterval = time.Second, 10 * time.Second
-	// kubernetesTimeout limits how long failed checks delay a bootstrap. A network policy may block
-	// them permanently.
+	// kubernetesTimeout limits how long failed checks delay a bootstrap if none has reached
+	// Kubernetes. A network policy may block them permanently.
 	kubernetesTimeout = time.Minute
 	// usualFounders is the chart's --bootstrap-expect for that many pods or more.
 	usualFounders = 3
@@ -42,6 +42,8 @@ type podCache struct {
 	retained bool  // see statefulset.Set.HasRetainedVolume
 	err      error // of the last request
 	expires  time.Time
+	// reached is set once a response has shown that the pod has access to Kubernetes.
+	reached bool
 }
 
 // observePods returns the StatefulSet's last known range of pods. A pod also starts without it,
@@ -51,12 +53,13 @@ func (s *starter) observePods(ctx context.Context) statefulset.Pods {
 		return s.pods.Pods
 	}
 	pods, err := s.Set.Pods(ctx)
+	s.pods.reached = s.pods.reached || err == nil || errors.Is(err, statefulset.ErrUnavailable)
 	retained := false
 	if err == nil && s.Entry.Expect == 1 {
 		retained, err = s.Set.HasRetainedVolume(ctx, pods)
 	}
 	if s.pods.err = err; err == nil {
-		s.pods = podCache{pods, retained, nil, time.Now().Add(scalePollInterval)}
+		s.pods = podCache{pods, retained, nil, time.Now().Add(scalePollInterval), true}
 	} else if ctx.Err() == nil {
 		s.Server.Logger.Warn("failed to check whether this pod is being removed by a scale-down",
 			"error", err)
@@ -82,7 +85,7 @@ func (s *starter) observeOtherPods(
 	switch count := s.observePods(ctx).Concurrent(); {
 	case s.pods.retained:
 		f.Evidence = "found the retained volume claim of a scaled-down pod"
-	case s.pods.err != nil && time.Since(s.began) < kubernetesTimeout:
+	case s.pods.err != nil && (s.pods.reached || time.Since(s.began) < kubernetesTimeout):
 		f.Evidence = cmp.Or(f.Evidence, s.pods.err.Error())
 	case len(names) < count:
 		f.Silent = fmt.Sprintf("all %d pods of the StatefulSet", count)

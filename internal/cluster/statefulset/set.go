@@ -28,6 +28,10 @@ const (
 	canStopAnnotation = "kvorum/can-stop-timeout"
 )
 
+// ErrUnavailable is returned, wrapped, if Kubernetes responds that it is failing or overloaded.
+// Other errors can be permanent, for example because of a network policy.
+var ErrUnavailable = errors.New("the API server is temporarily unavailable")
+
 // Set is the StatefulSet that runs this member. Its methods are safe for concurrent use.
 type Set struct {
 	name string
@@ -184,7 +188,15 @@ func (s *Set) HasRetainedVolume(ctx context.Context, pods Pods) (bool, error) {
 	case http.StatusNotFound, http.StatusForbidden:
 		return false, nil
 	}
-	return false, fmt.Errorf("failed to get the claim %s from Kubernetes: %s", claim, resp.Status)
+	return false, fmt.Errorf("failed to get the claim %s from Kubernetes: %w", claim, errorOf(resp))
+}
+
+func errorOf(resp *http.Response) error {
+	if resp.StatusCode == http.StatusTooManyRequests ||
+		resp.StatusCode >= http.StatusInternalServerError {
+		return fmt.Errorf("%s: %w", resp.Status, ErrUnavailable)
+	}
+	return errors.New(resp.Status)
 }
 
 // PeerURLs returns a function that derives another pod's peer URLs from those of this pod. All pods
@@ -226,8 +238,8 @@ func (s *Set) get(ctx context.Context) ([]byte, error) {
 			"pod's service account the get permission on it, as deploy/kubernetes/kvorum.yaml does",
 			s.name, resp.Status)
 	case resp.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("failed to get StatefulSet %s from Kubernetes: %s", s.name,
-			resp.Status)
+		return nil, fmt.Errorf("failed to get StatefulSet %s from Kubernetes: %w", s.name,
+			errorOf(resp))
 	}
 	return body, nil
 }

@@ -59,7 +59,7 @@ func TestGone(t *testing.T) {
 		{200, 0, `{"metadata":{"deletionTimestamp":"2026-01-01"},"spec":{"replicas":1}}`, ""},
 		{404, 0, `{"kind":"Status"}`, ""},
 		{403, 0, `{"kind":"Status"}`, "error: grant the pod's service account the get permission"},
-		{500, 0, ``, "error: 500"},
+		{500, 0, ``, "error: 500 Internal Server Error: " + ErrUnavailable.Error()},
 		{200, 0, `{"spec":{}}`, "error: no spec.replicas"},
 		{200, 0, `<html>`, "error: read StatefulSet kv"},
 	} {
