@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,6 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/client/memberspb"
 )
 
 // userCredentials holds a user's name and password and the auth token obtained with them. All
@@ -64,9 +69,10 @@ func newAuthenticator(u *userCredentials) *authenticator {
 
 const authenticateMethod = "/etcdserverpb.Auth/Authenticate"
 
-// withToken returns ctx with the token attached, authenticating over conn if necessary.
+// withToken returns ctx with the token attached, authenticating over conn if necessary. local is
+// the result of needsNoQuorum.
 func (l *authenticator) withToken(
-	ctx context.Context, conn *grpc.ClientConn,
+	ctx context.Context, conn *grpc.ClientConn, local bool,
 ) (context.Context, string, error) {
 	token, known := l.cachedToken()
 	if !known {
@@ -78,10 +84,14 @@ func (l *authenticator) withToken(
 		}
 		if token, known = l.cachedToken(); !known { // another request may have authenticated
 			var err error
-			if token, err = l.authenticate(ctx, conn); err != nil {
+			if token, err = l.authenticate(ctx, conn, local); err != nil {
 				return nil, "", err
 			}
-			l.setToken(token)
+			if local && token == memberspb.SendPassword {
+				token = "Basic " + base64.StdEncoding.EncodeToString([]byte(l.user+":"+l.password))
+			} else {
+				l.setToken(token)
+			}
 		}
 	}
 	if token == "" {
@@ -91,13 +101,31 @@ func (l *authenticator) withToken(
 }
 
 // authenticate returns a new token, or "" if authentication is disabled.
-func (l *authenticator) authenticate(ctx context.Context, conn *grpc.ClientConn) (string, error) {
+func (l *authenticator) authenticate(
+	ctx context.Context, conn *grpc.ClientConn, local bool,
+) (string, error) {
+	if local && !strings.Contains(l.user, ":") { // Basic credentials cannot have such a name
+		ctx = metadata.AppendToOutgoingContext(ctx, memberspb.LocalLoginKey, "true")
+	}
 	resp, err := pb.NewAuthClient(conn).Authenticate(context.WithValue(ctx, sentKey{}, nil),
 		&pb.AuthenticateRequest{Name: l.user, Password: l.password})
 	if isEtcdError(err, rpctypes.ErrGRPCAuthNotEnabled) {
 		return "", nil
 	}
 	return resp.GetToken(), err
+}
+
+// needsNoQuorum reports whether a member serves a request from its own data.
+func needsNoQuorum(method string, req any) bool {
+	switch req := req.(type) {
+	case *pb.StatusRequest, *pb.HashKVRequest, *clusterspb.ClusterListRequest:
+		return true
+	case *pb.MemberListRequest:
+		return !req.GetLinearizable()
+	case interface{ GetSerializable() bool }:
+		return req.GetSerializable()
+	}
+	return method == pb.Maintenance_Snapshot_FullMethodName
 }
 
 // unary is a grpc.UnaryClientInterceptor. A request whose token is rejected was not applied, so it
@@ -110,7 +138,7 @@ func (l *authenticator) unary(
 		return invoke(ctx, method, req, reply, conn, opts...)
 	}
 	for again := false; ; again = true {
-		with, token, err := l.withToken(ctx, conn)
+		with, token, err := l.withToken(ctx, conn, needsNoQuorum(method, req))
 		if err != nil {
 			return err
 		}
@@ -127,7 +155,7 @@ func (l *authenticator) stream(
 	ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string,
 	open grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	with, token, err := l.withToken(ctx, conn)
+	with, token, err := l.withToken(ctx, conn, needsNoQuorum(method, nil))
 	if err != nil {
 		return nil, err
 	}

@@ -4,12 +4,16 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/kvorum/kvorum/client/memberspb"
 )
 
 // authServer implements the etcdserverpb.Auth service.
 type authServer struct {
 	pb.UnimplementedAuthServer
 	member AccountService
+	local  Local
 }
 
 func (s *authServer) AuthEnable(
@@ -33,6 +37,10 @@ func (s *authServer) AuthStatus(
 func (s *authServer) Authenticate(
 	ctx context.Context, req *pb.AuthenticateRequest,
 ) (*pb.AuthenticateResponse, error) {
+	if metadata.ValueFromIncomingContext(ctx, memberspb.LocalLoginKey) != nil &&
+		!s.local.HasLeader() {
+		return &pb.AuthenticateResponse{Token: memberspb.SendPassword}, nil
+	}
 	return respond(s.member.Authenticate(ctx, req))
 }
 

@@ -38,7 +38,7 @@ func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	keyspb.RegisterHistoryServer(r, &historyServer{member: m.Keys})
 	keyspb.RegisterQuotasServer(r, &quotasServer{member: m.Keys})
 	pb.RegisterMaintenanceServer(r, &maintenanceServer{member: m})
-	pb.RegisterAuthServer(r, &authServer{member: m.Accounts})
+	pb.RegisterAuthServer(r, &authServer{member: m.Accounts, local: m.Local})
 	s := &Services{health: health.NewServer()}
 	healthpb.RegisterHealthServer(r, s.health)
 	if described, ok := r.(reflection.GRPCServer); ok {
