@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -72,6 +73,8 @@ type contact struct {
 	probe.Result
 	// members is nil if the call failed.
 	members *hostpb.MembersResponse
+	// plaintext is set if the request was sent without TLS.
+	plaintext bool
 }
 
 // Run probes the addresses in Config.Join until the member has a group.
@@ -86,9 +89,6 @@ func (j *Joiner) Run() {
 			continue
 		}
 		text := status.Convert(err).Message()
-		if j.cfg.Client.TLS == nil && strings.Contains(text, "server preface") {
-			text += ": if the group uses TLS, give this member a certificate (--cert-file)"
-		}
 		switch {
 		case text == logged:
 		case errors.As(err, new(bootstrapPending)):
@@ -150,7 +150,7 @@ func (j *Joiner) probeJoinAddresses() (all []contact) {
 		return a == j.cfg.Self.Address
 	})
 	j.cfg.Client.HelloAll(j.ctx, others, func(r probe.Result) {
-		c := contact{Result: r}
+		c := contact{Result: r, plaintext: j.cfg.Client.TLS == nil}
 		if r.ID() == j.cfg.Self.ID {
 			return
 		}
@@ -208,6 +208,12 @@ func failures(contacts []contact) (out []string) {
 		if c.Err != nil {
 			out = append(out, c.Failure())
 		}
+	}
+	if slices.ContainsFunc(contacts, func(c contact) bool {
+		return c.plaintext && status.Code(c.Err) == codes.Unavailable
+	}) {
+		out = append(out, "check that the members are running and, if the group uses TLS, give "+
+			"this member a certificate (--cert-file)")
 	}
 	return out
 }

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http/httptrace"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -35,13 +37,18 @@ func CheckRollback(
 		wait.Go(func() {
 			for _, url := range m.PeerURLs {
 				attempt, cancel := context.WithTimeout(ctx, queryTimeout)
-				v, err := client.Version(attempt, url)
+				var unanswered atomic.Bool
+				v, err := client.Version(httptrace.WithClientTrace(attempt, &httptrace.ClientTrace{
+					GotConn:              func(httptrace.GotConnInfo) { unanswered.Store(true) },
+					GotFirstResponseByte: func() { unanswered.Store(false) },
+				}), url)
+				closed := unanswered.Load() && attempt.Err() == nil
 				cancel()
 				if k := v.Kvorum; k != nil && k.Cluster == self.Cluster && k.CutOver {
 					hasQuorum[i] = hasQuorum[i] ||
 						kvorum.HasQuorum(ctx, bootstrap.Address{URL: url})
 				}
-				rejects[i] = rejects[i] || rejectsCertificate(url, err)
+				rejects[i] = rejects[i] || rejectsCertificate(url, err, closed)
 			}
 		})
 	}
@@ -71,7 +78,7 @@ func CheckRollback(
 
 // rejectsCertificate reports whether a request failed after the peer had accepted a TLS connection.
 // A rejected client certificate can appear as an alert or as a closed connection.
-func rejectsCertificate(url string, err error) bool {
+func rejectsCertificate(url string, err error, closed bool) bool {
 	if !strings.HasPrefix(url, "https:") && !strings.HasPrefix(url, "unixs:") || err == nil {
 		return false
 	}
@@ -79,5 +86,5 @@ func rejectsCertificate(url string, err error) bool {
 	if errors.As(err, &op) {
 		return op.Op != "dial"
 	}
-	return errors.Is(err, io.EOF) || strings.Contains(err.Error(), "server closed")
+	return errors.Is(err, io.EOF) || closed
 }
