@@ -1,12 +1,16 @@
 package server
 
 import (
+	"context"
+
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // newArchiver returns nil if no archive is configured.
@@ -28,10 +32,26 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		Cluster: s.Local.ClusterID(), Name: s.cfg.Name, Disk: s.Local.Disk(),
 		Following:     func() bool { return s.Local.Etcd() != nil },
 		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
-		Home: home, HasLeader: s.Local.HasLeader, Rehearsal: s.Rehearsal,
+		Home: home, Rehearsal: s.Rehearsal,
+		Group: archiver.Group{
+			Self: s.Local.ID(), Voters: s.archivingVoters,
+			Leadership: func() core.Status { return s.Local.Leadership() }, // not open yet
+		},
 		ShortOfMemory: s.Admission.IsShortOfMemory, RestoreSlot: slot,
 		Scratch: store.Options{FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic},
 	})
+}
+
+// archivingVoters implements archiver.Group.Voters.
+func (s *Server) archivingVoters(ctx context.Context) map[group.MemberID]bool {
+	own, listed := s.Local.MemberTable().Lookup(s.Local.ID())
+	voters := map[group.MemberID]bool{s.Local.ID(): listed && !own.IsLearner}
+	for _, v := range s.Monitor.PeerViews(ctx) {
+		if id, err := group.ParseMemberID(v.ID); err == nil && v.Error == "" && !v.Learner {
+			voters[id] = v.Archive != nil
+		}
+	}
+	return voters
 }
 
 // clearArchiveFiles removes what the previous run's archiver has left in the data directory.
@@ -45,7 +65,7 @@ func (s *Server) clearArchiveFiles() {
 		return
 	}
 	if s.formerArchive = archiver.Forget(fs, home, s.Local.Disk()); s.formerArchive != "" {
-		log.Warn("started without --archive; the backup stops while this member is the leader",
+		log.Warn("started without --archive; the backup stops unless another voter has it",
 			"previous-archive", s.formerArchive)
 	}
 }

@@ -40,6 +40,14 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 	return nil
 }
 
+// IsAhead reports whether Status.Problem includes that the archive has committed entries that this
+// group has lost.
+func (r *Recorder) IsAhead() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ahead != nil && r.status.Recording
+}
+
 // lastProof returns the proof of the last non-empty entry in the history.
 func (h *History) lastProof(ctx context.Context, from Store) (proof, error) {
 	last := h.ends[h.lastRun()].Proof // up to endInterval older than the logs

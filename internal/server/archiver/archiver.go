@@ -62,8 +62,8 @@ type Config struct {
 	// its first snapshot.
 	Rehearsal func() bool
 	// Home is the directory in which the member remembers its archive, or "" for no such check.
-	Home      string
-	HasLeader func() bool
+	Home  string
+	Group Group
 	// Logger is the member's logger, and the default of Archive.Logger.
 	Logger *slog.Logger
 	// TryInterval is the interval of restore tests. 0 means DefaultTryInterval; a negative value
@@ -102,6 +102,8 @@ type Archiver struct {
 	cfg   Config
 	log   *slog.Logger
 	disks *disks
+	// writing is held by write. A stand-in can become the leader before it has stopped.
+	writing sync.Mutex
 
 	mu      sync.Mutex
 	tried   archive.Tried
@@ -144,20 +146,31 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	if a.cfg.Following() {
 		a.cfg.Logger.Warn(paused)
 	}
-	tasks.GoAfterCutover(a.disks.runJoin)
-	tasks.GoAfterCutover(a.Follow)
 	if a.cfg.Home != "" {
-		tasks.GoAfterCutover(a.runLocationChecks)
+		seen := a.loadLocation()
+		tasks.GoAfterCutover(func(ctx context.Context) { a.runLocationChecks(ctx, seen) })
 	}
-	for _, write := range []func(context.Context){a.Record, a.runRestoreTests} {
-		tasks.GoWhileLeader(func(ctx context.Context) {
-			if !a.cfg.Rehearsal() {
-				write(ctx)
-			}
-		})
-	}
+	tasks.GoAfterCutover(a.Follow)
+	tasks.GoWhileLeader(a.write)
+	tasks.GoAfterCutover(func(ctx context.Context) { a.cfg.Group.runStandIn(ctx, a.write) })
 	tasks.BeforeStop(a.flushBriefly)
 }
+
+// write records the archive and tests restores until ctx is done.
+func (a *Archiver) write(ctx context.Context) {
+	a.writing.Lock()
+	defer a.writing.Unlock()
+	if a.cfg.Rehearsal() {
+		return
+	}
+	var tests sync.WaitGroup
+	tests.Go(func() { a.runRestoreTests(ctx) })
+	a.Record(ctx)
+	tests.Wait()
+}
+
+// IsAhead is archive.Recorder.IsAhead.
+func (a *Archiver) IsAhead() bool { return a != nil && a.Recorder.IsAhead() }
 
 // flushBriefly makes a brief attempt to upload pending entries. The rest is uploaded after the next
 // start.

@@ -37,15 +37,23 @@ func (d *disks) signs() []string {
 	return out
 }
 
-// runJoin sets joined. It returns once this member has published its disk.
-func (d *disks) runJoin(ctx context.Context) {
+func (d *disks) setJoined(disk string) {
+	if disk != "" {
+		d.joined.Store(&disk)
+	}
+}
+
+// awaitJoined returns the value for joined. It returns "" once this member has published its disk
+// without finding one, or if ctx is done.
+func (d *disks) awaitJoined(ctx context.Context) string {
 	isOwn := func(m store.Member) bool { return m.Disk == d.own }
 	for all := d.members(); !slices.ContainsFunc(all, isOwn) && retry.For(ctx, joinInterval); {
 		all = d.members()
 		for _, m := range all {
 			if len(all) <= 2 && m.Disk != "" && !isOwn(m) {
-				d.joined.Store(&m.Disk)
+				return m.Disk
 			}
 		}
 	}
+	return ""
 }

@@ -35,6 +35,8 @@ type location struct {
 	Disk     string    `json:"disk"`
 	Location string    `json:"location"`
 	Began    time.Time `json:"began"`
+	// Joined is disks.joined.
+	Joined string `json:"joined,omitempty"`
 }
 
 // readLocation returns the zero value if the file is missing or unusable.
@@ -77,31 +79,49 @@ func (l location) problem(at string, found archive.Origin, emptyChecks int) stri
 	return ""
 }
 
-// runLocationChecks checks the location until ctx is done.
-func (a *Archiver) runLocationChecks(ctx context.Context) {
-	fs, at := a.cfg.Scratch.FS, a.cfg.Archive.Store.String()
-	seen, emptyChecks := readLocation(fs, a.cfg.Home, a.cfg.Disk), 0
+// runLocationChecks checks the location, and keeps locationFile up to date, until ctx is done.
+func (a *Archiver) runLocationChecks(ctx context.Context, seen location) {
+	if joined := a.disks.awaitJoined(ctx); joined != "" {
+		a.disks.setJoined(joined)
+		seen.Joined = joined
+		a.saveLocation(seen)
+	}
+	at, emptyChecks := a.cfg.Archive.Store.String(), 0
 	for ctx.Err() == nil {
 		found, err := archive.ReadOrigin(ctx, a.cfg.Archive.Store)
 		if err != nil { // the recorder reports it
 			retry.For(ctx, locationInterval)
 			continue
 		}
-		if emptyChecks++; !found.Empty || !a.cfg.HasLeader() {
+		if emptyChecks++; !found.Empty || a.cfg.Group.Leadership().Leader == 0 {
 			emptyChecks = 0
 		}
 		problem := seen.problem(at, found, emptyChecks)
 		a.setMisplaced(problem)
 		if problem == "" && !found.Empty &&
 			(seen.Location != at || !found.Began.IsZero() && !found.Began.Equal(seen.Began)) {
-			seen = location{a.cfg.Disk, at, found.Began}
-			data, _ := json.Marshal(seen) // strings and a time
-			path := fs.PathJoin(a.cfg.Home, locationFile)
-			if err := durable.Replace(fs, path, bytes.NewReader(data)); err != nil {
-				a.log.Warn("failed to record the archive in the data directory", "error", err)
-			}
+			seen.Location, seen.Began = at, found.Began
+			a.saveLocation(seen)
 		}
 		a.awaitNextCheck(ctx, found.Empty)
+	}
+}
+
+// loadLocation reads locationFile. It must precede the first use of the archive.
+func (a *Archiver) loadLocation() location {
+	seen := readLocation(a.cfg.Scratch.FS, a.cfg.Home, a.cfg.Disk)
+	a.disks.setJoined(seen.Joined)
+	return seen
+}
+
+// saveLocation writes locationFile.
+func (a *Archiver) saveLocation(l location) {
+	l.Disk = a.cfg.Disk
+	data, _ := json.Marshal(l) // strings and a time
+	fs := a.cfg.Scratch.FS
+	err := durable.Replace(fs, fs.PathJoin(a.cfg.Home, locationFile), bytes.NewReader(data))
+	if err != nil {
+		a.log.Warn("failed to record the archive in the data directory", "error", err)
 	}
 }
 

@@ -86,6 +86,9 @@ func (s Store) Findings() Findings {
 			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m))
 		}
 	}
+	if s.any(func(m Member) bool { return m.Archive != nil && m.Archive.Writes }) { // a stand-in
+		all = all.Where(func(f Finding) bool { return f.Code != BackupStopped })
+	}
 	all.sort()
 	return all
 }
