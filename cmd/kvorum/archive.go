@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -332,7 +333,9 @@ that do not belong to the archive are ignored.
 		if err != nil {
 			return fmt.Errorf("archive verify: %w", err)
 		}
-		warnUnencrypted(cmd, store)
+		if archive.UnencryptedReads(store) > 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), "kvorum: warning: "+restore.UnencryptedWarning)
+		}
 		if err := c.CheckNewest(); len(problems) == 0 && len(c.Spans()) == 0 && err != nil {
 			return fmt.Errorf("archive verify: nothing can be restored: %w", err)
 		}
@@ -460,13 +463,4 @@ this command to accept the new one. The report ends within 10 seconds.`,
 		return nil
 	}
 	return cmd
-}
-
-// warnUnencrypted reports that a command with an archive key has read unencrypted data.
-func warnUnencrypted(cmd *cobra.Command, store archive.Store) {
-	if s, ok := store.(interface{ UnencryptedReads() int64 }); ok && s.UnencryptedReads() > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "kvorum: warning: some of the data is not encrypted. "+
-			"This is expected for data from before encryption was turned on; otherwise, check "+
-			"who can write to the archive")
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -49,6 +50,8 @@ The flags of etcd 3.5, 3.6 and 3.7 are accepted. A flag that does not apply to K
 with a warning. Kvorum's own options, such as --archive and --join, can be set as flags, as KVORUM_
 variables or in the configuration file. The default data directory is NAME.etcd.
 
+With --force-new-cluster, --dry-run prints the recovery plan and exits. It accepts -o json.
+
 The exit status is 2 for an unknown flag or an invalid flag value, and 1 for any other failure.`,
 		Example: `  kvorum etcd --name a --data-dir /var/lib/etcd
   kvorum etcd --config-file /etc/etcd/etcd.conf.yml
@@ -77,6 +80,9 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 		return usageErrorf("Kvorum does not include etcd grpc-proxy: run etcd's own grpc-proxy, " +
 			"which " +
 			"works with Kvorum members")
+	}
+	if slices.Contains(args, dryRunArgument) {
+		return printForcedPlan(cmd, config.Etcd, args)
 	}
 	flags, err := loadFlags(config.Etcd, args)
 	switch {

@@ -84,16 +84,21 @@ If no data directory survives, run the command with an empty one to restore the 
 		"recover although the witness shows an earlier recovery, whose cluster must stay down")
 	f.StringArrayVar(&c.Survivors, "survivor", nil,
 		"data directory of another stopped member to inspect; can be repeated")
+	addMemberFlags(f, &c.args)
+	return cmd
+}
+
+// addMemberFlags registers the flags of kvorum serve, and collects those that are set in args.
+func addMemberFlags(f *pflag.FlagSet, args *[]string) {
 	for _, flag := range config.Flags() {
 		if flag.Name == "help" {
 			continue
 		}
-		added := f.VarPF(&memberFlag{flag.Name, &c.args}, flag.Name, "", flag.Help)
+		added := f.VarPF(&memberFlag{flag.Name, args}, flag.Name, "", flag.Help)
 		if added.Hidden = !recoverFlags[flag.Name]; flag.Kind == config.Bool {
 			added.NoOptDefVal = "true"
 		}
 	}
-	return cmd
 }
 
 // memberFlag is a pflag.Value that collects a flag of kvorum serve for package config.

@@ -70,17 +70,12 @@ func (c *recoverCommand) recover(
 
 func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, err error) {
 	cfg := &c.cfg
-	o := recovery.Options{
-		Name: cfg.Name, DataDir: cfg.DataDir, Survivors: c.Survivors, Members: cfg.InitialCluster,
-		Witness: cfg.Witness, IgnoreFence: c.IgnoreFence, Cluster: c.Cluster, From: c.From,
-		MayRun: c.dryRun || c.atRestart, Rehearsal: c.rehearsal, Salvage: c.Salvage,
-	}
-	if o.Peers, err = member.PeerClient(); err != nil {
+	o, err := recovery.OptionsOf(member)
+	if err != nil {
 		return nil, err
 	}
-	if cfg.Archive != nil {
-		o.Archive = cfg.Archive.Store
-	}
+	o.Survivors, o.IgnoreFence, o.Cluster, o.From = c.Survivors, c.IgnoreFence, c.Cluster, c.From
+	o.MayRun, o.Rehearsal, o.Salvage = c.dryRun || c.atRestart, c.rehearsal, c.Salvage
 	c.bar.Show("inspecting the members and the archive")
 	defer c.bar.End()
 	if survey, err = recovery.Inspect(c.cmd.Context(), o); err != nil {
@@ -230,7 +225,7 @@ func (c *recoverCommand) printResult() {
 	if n := len(plan.Names(restore.Restore)); n > 0 {
 		fmt.Fprintf(c.out, "Recovered %s.\n", textutil.Pluralize(n, "logical cluster"))
 	}
-	for _, s := range plan.Stores[1:] { // they are read after the confirmation
+	for _, s := range plan.Stores[1:] { // the plan may lack them
 		s.Salvaged.Print(c.out, s.Name)
 	}
 	if r.Kept != "" {

@@ -3,8 +3,11 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
@@ -201,4 +204,120 @@ func TestTenantReportsWritesThatOnlyItsArchiveHas(t *testing.T) {
 	must(t)(nil, os.Rename(filepath.Join(dir, "image"), clusters))
 	a.start(t)
 	awaitResult(t, 1, a.command("status"), "it has acknowledged writes")
+	awaitResult(t, 1, a.recoverWith("--all", "--dry-run"), "Procedure: archive-ahead")
+}
+
+func TestRecoverFindsThatTheArchiveIsAhead(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place, data := filepath.Join(dir, "archive"), filepath.Join(dir, "a")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	awaitResult(t, 1, a.recoverWith("--dry-run"), "Procedure: none")
+	a.halt()
+	must(t)(nil, os.CopyFS(data+".image", os.DirFS(data)))
+	a.start(t)
+	awaitResult(t, 0, a.command("put", "lost", "value"), "OK")
+	awaitArchived(t, place, 2)
+	a.halt()
+	must(t)(nil, os.RemoveAll(data))
+	must(t)(nil, os.Rename(data+".image", data))
+	expect(t, 0, append(a.args, "--force-new-cluster", "--dry-run"), "archive has NEWER data")
+	a.start(t)
+	awaitResult(t, 1, a.recoverWith("--dry-run"), "Procedure: archive-ahead")
+}
+
+func TestPlanWarnsOfUnencryptedData(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place, file := filepath.Join(dir, "archive"), filepath.Join(dir, "key")
+	key, err := age.GenerateX25519Identity()
+	must(t)(nil, err)
+	must(t)(nil, os.WriteFile(file, []byte(key.String()), 0o600))
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	a.halt()
+	must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
+	expect(t, 0, a.recoverWith("--dry-run", "--archive-key="+file), "is not encrypted")
+}
+
+func TestDryRunOfForceNewCluster(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	b, _ := newMember(t, dir, "b", "--learner", "--join="+a.client)
+	b.start(t)
+	dryRun := func(s *served, more ...string) []string {
+		return slices.Concat(s.args, []string{"--force-new-cluster", "--dry-run"}, more)
+	}
+	expect(t, exitUsage, dryRun(a), "stop the member")
+	b.halt()
+	awaitResult(t, exitUsage, dryRun(b), "still has a quorum")
+	a.halt()
+	expect(t, exitUsage, dryRun(a, "--force-new-cluster=false"), "set --force-new-cluster")
+	expect(t, 0, dryRun(a, "-o", "json"), `"next_revision"`)
+
+	file := filepath.Join(dir, "a.yaml") // it overrides all flags
+	settings := "force-new-cluster: true\ndata-dir: " + filepath.Join(dir, "a")
+	must(t)(nil, os.WriteFile(file, []byte(settings), 0o600))
+	expect(t, 0, []string{"etcd", "--config-file", file, "--dry-run"}, "NEXT REVISION")
+	a.start(t)
+	expect(t, 0, a.command("member", "list"), b.peerURL())
+
+	etcd := etcdDirectory(t)
+	before := treeSum(t, etcd)
+	expect(t, 0, []string{"etcd", "--data-dir", etcd, "--force-new-cluster", "--dry-run"},
+		"5 or later", "completes its migration")
+	if treeSum(t, etcd) != before {
+		t.Error("the dry run has changed etcd's directory")
+	}
+}
+
+func TestPasswordWithoutAQuorum(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	members := newFounders(t, dir, []string{"a", "b"}, "--initial-root-password=secret",
+		"--bcrypt-cost=4")
+	a, b := members[0], members[1]
+	a.run(t)
+	b.start(t)
+	const root = "--user=root:secret"
+	awaitResult(t, 0, a.command("put", "key", "value", root), "OK")
+	b.halt()
+	a.halt()
+	a.run(t)
+	awaitResult(t, 0, a.command("get", "key", "--stale", root), "value")
+	expect(t, 0, a.command("member", "list", "--stale", root), b.peerURL())
+	expect(t, exitFailure, a.command("get", "key", "--stale", "--user=root:wrong"), "password")
+	save := a.command("snapshot", "save", filepath.Join(dir, "a.db"), root)
+	awaitResult(t, 0, append(save, "--timeout=500ms"), "may be stale")
+}
+
+func TestFollowerArchivesForALeaderWithoutArchive(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, _ := newMember(t, dir, "a", stableLeader)
+	a.start(t)
+	b, _ := newMember(t, dir, "b", "--join="+a.client, "--archive="+place, stableLeader)
+	b.start(t)
+	awaitVoters(t, a.client, 2)
+	awaitResult(t, 0, a.command("put", "key", "value"), "OK")
+	b.log.await(t, "archiving started")
+	awaitArchived(t, place, 2)
+	awaitResult(t, 0, a.command("status"), "archive: restorable")
 }

@@ -171,7 +171,6 @@ func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 	if err := c.create(source.Target); err != nil {
 		return err
 	}
-	warnUnencrypted(c.cmd, source.Store)
 	root := job.Plan.Stores[0]
 	result := restoreResult{
 		c.cfg.DataDir, c.cfg.Name, memberops.ID(id.Cluster), id.Member.String(), root.Time,

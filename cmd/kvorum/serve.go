@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
@@ -34,6 +35,8 @@ On SIGTERM, the member transfers leadership, redirects its clients, completes in
 and exits within 1.5 s. Slow requests that can still succeed, and logical clusters, get up to 5 s
 more. A second signal, at least one second later, exits immediately.
 
+With --force-new-cluster, --dry-run prints the recovery plan and exits. It accepts -o json.
+
 The exit status is 2 if an address or the data directory cannot be used.`,
 		Example: `  kvorum serve
   kvorum serve --name a --data-dir /var/lib/kvorum/data --listen-client-urls http://10.0.0.1:2379 \
@@ -45,6 +48,9 @@ The exit status is 2 if an address or the data directory cannot be used.`,
 		DisableFlagParsing: true,
 		Args:               cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if slices.Contains(args, dryRunArgument) {
+				return printForcedPlan(cmd, config.Serve, args)
+			}
 			flags, err := loadFlags(config.Serve, args)
 			switch {
 			case err != nil:

@@ -17,7 +17,9 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // findCluster returns the cluster at the addresses in the flags, as reported by a member with a
@@ -150,6 +152,16 @@ func (e joiner) hasQuorum(ctx context.Context, peerURLs []string) bool {
 		_, err := etcd.DowngradeEnabled(ctx, u) // etcd has no other test on its peer port
 		return err == nil
 	})
+}
+
+// CheckForceNewCluster runs the checks of --force-new-cluster without starting the member.
+func (c Config) CheckForceNewCluster(self group.MemberID, members []store.Member) error {
+	peers, err := c.PeerClient()
+	if err != nil {
+		return err
+	}
+	c.Server.PeerTLS, c.Server.HasQuorum = peers.TLS, joiner{&c}.hasQuorum
+	return openError(c.Server.DataDir, c.Server.CheckForceNewCluster(self, members))
 }
 
 func membersOf(list []*pb.Member) (members []bootstrap.Member) {

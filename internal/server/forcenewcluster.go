@@ -39,7 +39,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 	case datadir.SkipForceNew:
 		return nil, err
 	case datadir.BeginForceNew:
-		if err := s.cfg.checkForceNewCluster(s.Local.ID(), s.Local.Members()); err != nil {
+		if err := s.cfg.CheckForceNewCluster(s.Local.ID(), s.Local.Members()); err != nil {
 			return nil, err
 		}
 		s.logForcedPlan()
@@ -71,29 +71,17 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 	}, nil
 }
 
-// logForcedPlan logs what --force-new-cluster brings back. The rest of the Raft log is applied
-// later, so the revisions are lower bounds.
+// logForcedPlan logs what --force-new-cluster brings back.
 func (s *Server) logForcedPlan() {
-	plan, revision := restore.NewPlan(), s.Local.Revision()
-	root := plan.Stores[0]
-	root.Source, root.Revision, root.NextRevision = s.cfg.DataDir, revision, revision
-	plan.Losses = []string{"Writes that this member has not received do not come back."}
-	plan.Warn("the revisions of lost writes are issued again, and no archive is fenced: restart " +
-		"all clients, and keep the former members down")
-	if w := s.Local.MemberTable().Witness; w != nil && w.ID != 0 {
-		plan.Fences = []string{"the witness at " + w.Location}
-	}
-	if s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0 {
-		plan.Warn("logical clusters are left out: run \"kvorum recover --all\" for those that " +
-			"have lost their quorum")
-	}
+	plan := restore.ForcedPlan(s.cfg.DataDir, s.Local.Revision(), s.Local.MemberTable().Witness,
+		s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0)
 	encoded, _ := json.Marshal(plan) // it has only strings and numbers
 	s.cfg.Logger.Warn("recovery plan of --force-new-cluster", "plan", json.RawMessage(encoded))
 }
 
-// checkForceNewCluster rejects --force-new-cluster if self is not a member, or if another member
+// CheckForceNewCluster rejects --force-new-cluster if self is not a member, or if another member
 // reports a quorum.
-func (c Config) checkForceNewCluster(self group.MemberID, members []store.Member) error {
+func (c Config) CheckForceNewCluster(self group.MemberID, members []store.Member) error {
 	if !slices.ContainsFunc(members, func(m store.Member) bool { return m.ID == self }) {
 		return fmt.Errorf("%w: the member in %s has no data yet or was removed from the cluster: "+
 			"choose another surviving member, or restore a backup with kvorum restore or kvorum "+

@@ -82,7 +82,7 @@ func (c Config) prepareDataDir() (following bool, err error) {
 	if c.ForceNewCluster {
 		// A member that is rejected only after the migration would make its peers cut over.
 		target := c.migrationTarget()
-		target.CheckMembers = c.checkForceNewCluster
+		target.CheckMembers = c.CheckForceNewCluster
 		return false, target.Prepare()
 	}
 	var join *etcdmigrate.Join

@@ -30,6 +30,15 @@ func encrypterOf(s Store) (e encrypter, prefix string) {
 	return e, ""
 }
 
+// UnencryptedReads returns how many objects with unencrypted data a store with a key has read.
+func UnencryptedReads(s Store) int64 {
+	e, _ := encrypterOf(s)
+	if counter, ok := e.(interface{ UnencryptedReads() int64 }); ok {
+		return counter.UnencryptedReads()
+	}
+	return 0
+}
+
 // needsRekey reports whether an object was written before the current key was introduced.
 func needsRekey(ctx context.Context, s Store, n name) (bool, error) {
 	e, prefix := encrypterOf(s)

@@ -59,6 +59,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 				"run \"kvorum snapshot save\" before it stops, and see \"kvorum status\"",
 				source.Name)
 		}
+		if source.hasQuorum && slices.ContainsFunc(s.Sources, (*Source).trailsArchive) {
+			return nil, refuse(NoRecovery, "member %s has a quorum, but the archive has entries "+
+				"that the cluster has lost: \"kvorum status\" shows how to restore them, or to "+
+				"accept the loss", source.Name)
+		}
 		// The operator may choose a side of a logical cluster's conflict while the other one runs.
 		if source.hasQuorum && !(s.logical && from != "") {
 			return nil, refuse(NoRecovery, "member %s has a quorum, so the cluster needs no "+

@@ -20,6 +20,7 @@ const (
 	ResolveConflict   Procedure = "conflict"
 	ResolveCorruption Procedure = "corruption"
 	RestoreSnapshot   Procedure = "restore-backup"
+	ArchiveAhead      Procedure = "archive-ahead"
 	Undetermined      Procedure = "undetermined"
 )
 
@@ -55,10 +56,22 @@ func (s *Survey) Diagnose(chosen error) Procedure {
 		return m.mark == errCorruptAlarm || m.isCorrupt() || m.cannotRestart
 	}):
 		return ResolveCorruption
+	case has((*Source).trailsArchive):
+		return ArchiveAhead
 	case has(func(m *Source) bool { return m.voter && m.State == Unusable }):
 		return ReplaceMember
 	case has(func(m *Source) bool { return m.voter && m.State != Running }):
 		return StartMembers
 	}
 	return NoRecovery
+}
+
+// trailsArchive reports whether a store on a running machine has lost entries that its archive has.
+func (s *Source) trailsArchive() bool {
+	for _, p := range s.clusters {
+		if p.ArchiveAhead {
+			return true
+		}
+	}
+	return s.archiveAhead
 }

@@ -68,6 +68,8 @@ type Source struct {
 	// cannotRestart is set if a running member has found corruption in its Raft log.
 	cannotRestart bool
 	history       *history.History // nil if unknown
+	// archiveAhead is bootstrap.LogPosition.ArchiveAhead.
+	archiveAhead bool
 	// mark is why an intact copy is used only if the operator selects it, or nil.
 	mark error
 	// clusters is nil unless a running machine has reported its logical clusters.
@@ -392,6 +394,7 @@ func (s *Source) query(
 		case err == nil:
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
+			s.archiveAhead = p.ArchiveAhead
 			if s.cannotRestart = p.LogDamaged; p.Corrupt {
 				s.setMark(Unknown, errCorruptAlarm)
 			} else if p.Damaged {

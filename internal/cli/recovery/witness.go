@@ -31,7 +31,8 @@ type Witness struct {
 	Term  uint64 `json:"last_term"`
 	Index uint64 `json:"last_index"`
 
-	record group.WitnessRecord
+	record   group.WitnessRecord
+	fencedBy group.MemberID // 0 if unknown
 }
 
 // votes reports whether the witness exists and can be part of a quorum.
@@ -59,6 +60,7 @@ func (s *Survey) addWitness(ctx context.Context) {
 	case r.Invalid:
 		w.State = "invalid"
 		w.Problem, w.Fenced = s.whyInvalid(r)
+		w.fencedBy, _ = r.FencedBy()
 		return
 	case r.Engaged:
 		w.State, w.EngagedBy = "engaged", s.nameOf(r.Member)

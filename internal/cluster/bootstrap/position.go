@@ -29,6 +29,8 @@ type LogPosition struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// LogDamaged is the same for the Raft log.
 	LogDamaged bool `json:"logDamaged,omitempty"`
+	// ArchiveAhead is set if the archive has committed entries that the cluster has lost.
+	ArchiveAhead bool `json:"archiveAhead,omitempty"`
 	// History is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
 	// Removed lists the former members, and Lineage identifies the last recovery. Releases up to
@@ -50,6 +52,8 @@ type ClusterPosition struct {
 	Revision int64  `json:"revision"`
 	// Quorum is set for a leader that a quorum has just confirmed.
 	Quorum bool `json:"quorum,omitempty"`
+	// ArchiveAhead is as in LogPosition.
+	ArchiveAhead bool `json:"archiveAhead,omitempty"`
 }
 
 // Position queries the member at an address. It takes at most ProbeTimeout.

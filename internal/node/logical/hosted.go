@@ -36,7 +36,7 @@ func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 			}
 		} else if p := in.node.Server().Monitor.LogPosition(); p.Index != 0 {
 			all[e.ID] = bootstrap.ClusterPosition{
-				Index: p.Index, Term: p.Term, Revision: p.Revision,
+				Index: p.Index, Term: p.Term, Revision: p.Revision, ArchiveAhead: p.ArchiveAhead,
 			}
 			if in.Leadership().Role == replica.Leader {
 				leaders[e.ID] = in

@@ -165,6 +165,6 @@ func (s *Service) LogPosition() bootstrap.LogPosition {
 		Term: uint64(log.LastTerm), Revision: s.Local.Revision(), Clusters: hosted,
 		Corrupt: s.Local.IsCorrupt(s.Local.ID()), History: s.Histories.Own(),
 		Damaged: s.Store.Damage().Err != nil, LogDamaged: s.Integrity.LogDamage() != nil,
-		Removed: table.RemovedIDs(), Lineage: table.Lineage,
+		Removed: table.RemovedIDs(), Lineage: table.Lineage, ArchiveAhead: s.Archiver.IsAhead(),
 	}
 }

@@ -13,6 +13,10 @@ import (
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
+// UnencryptedWarning is reported if an archive with a key has supplied unencrypted data.
+const UnencryptedWarning = "some of the data is not encrypted. This is expected for data from " +
+	"before encryption was turned on; otherwise, check who can write to the archive"
+
 // Archive is the Source for a point in a continuous backup.
 type Archive struct {
 	Store archive.Store
@@ -111,6 +115,7 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 			l.Warnings = append(l.Warnings, unknownChanges(err))
 		}
 	}
+	unencrypted := archive.UnencryptedReads(a.Store)
 	l.Store, err = a.replay(ctx, opts, s.point, history)
 	if want := int64(a.Point.Label); want != 0 && s.point != a.Point {
 		if err == nil && l.Store.Revision() != want { // the last entries have no mark
@@ -125,6 +130,9 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 		return nil, err
 	}
 	l.Time, l.Cluster = a.Restored.At.Time, a.cluster()
+	if archive.UnencryptedReads(a.Store) > unencrypted {
+		l.Warnings = append(l.Warnings, UnencryptedWarning)
+	}
 	if a.Restored.Warning != "" {
 		l.Warnings = append(l.Warnings, a.Restored.Warning)
 	}
