@@ -16,7 +16,7 @@ func TestApplyLogRejectsInvalidData(t *testing.T) {
 	for data, want := range map[string]string{
 		"a word": "not an etcdserverpb.TxnRequest", "": "it contains no operations",
 	} {
-		_, err := newAdminMember(nil).ApplyLog(t.Context(), []byte(data))
+		_, err := new(adminMember).ApplyLog(t.Context(), []byte(data))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", data, err, want)
 		}
