@@ -77,6 +77,7 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 	if w.keys, err = c.cursor(b.Revision, b.Revision < c.disk.horizon); err != nil {
 		return nil, err
 	}
+	w.keys.existenceOnly = true
 	from := b.first()
 	if b.Back > 0 && b.From != "" {
 		var more bool
@@ -169,7 +170,7 @@ func (w *walker) entry() *entry {
 		if e == nil || !strings.HasPrefix(e.key, w.prefix) {
 			return nil
 		}
-		if _, existed := e.at(w.keys.at); existed {
+		if e.existedAt(w.keys.at) {
 			return e
 		}
 		if w.exhausted = w.skipBudget == 0; w.exhausted {

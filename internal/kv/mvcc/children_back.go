@@ -40,7 +40,7 @@ func (w *walker) before(key string) *entry {
 		if e == nil || !strings.HasPrefix(e.key, w.prefix) {
 			return nil
 		}
-		if _, existed := e.at(w.keys.at); existed {
+		if e.existedAt(w.keys.at) {
 			return e
 		}
 		if w.exhausted = w.skipBudget == 0; w.exhausted {

@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"cmp"
+	"context"
 	"math"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -11,6 +13,9 @@ import (
 type cursor struct {
 	// entry is the entry at the position, or nil at the end.
 	entry *entry
+	// existenceOnly, if set, makes the entries sufficient only for entry.existedAt. That saves a
+	// search of the disk index for most keys.
+	existenceOnly bool
 
 	at         int64
 	live, dead *tree
@@ -79,13 +84,13 @@ func (c *cursor) front() *iterator {
 }
 
 func (c *cursor) load() {
-	if c.entry = c.front().entry(); c.disk == nil || c.disk.entry == nil {
+	if c.entry = c.front().entry(); c.disk == nil || !c.disk.valid() {
 		return
 	}
-	if c.entry == nil || c.disk.entry.key < c.entry.key {
-		c.entry = c.disk.entry
+	if c.entry == nil || string(c.disk.key) < c.entry.key {
+		c.entry = c.disk.entry()
 	}
-	if c.disk.isAt(c.entry.key) {
+	if c.entry != nil && c.disk.isAt(c.entry.key) {
 		c.entry = c.complete(c.entry)
 	}
 }
@@ -93,14 +98,13 @@ func (c *cursor) load() {
 // complete returns e, or a copy with the older revision from the disk index that e lacks. Memory
 // has the newest revisions of a key without gaps, so a revision that it has is the right one.
 func (c *cursor) complete(e *entry) *entry {
-	if rev, _ := e.at(c.at); rev.Main > 0 {
+	if rev, _ := e.at(c.at); rev.Main > 0 || c.existenceOnly && e.existedAt(c.at) {
 		return e
 	}
 	if c.disk.seek(e.key, c.at); !c.disk.isAt(e.key) {
 		return e
 	}
-	then := c.disk.entry
-	return e.copyWith([]olderRevision{{then.main, then.sub, then.dead()}})
+	return e.copyWith([]olderRevision{c.disk.older()})
 }
 
 // get returns the entry for key, or nil. The position is undefined afterward.
@@ -116,7 +120,9 @@ func (c *cursor) get(key string) *entry {
 		if c.disk.seek(key, math.MaxInt64); !c.disk.isAt(key) {
 			return nil
 		}
-		e = c.disk.entry
+		if e = c.disk.entry(); e == nil {
+			return nil
+		}
 	}
 	return c.complete(e)
 }
@@ -128,7 +134,7 @@ func (c *cursor) before(key string) *entry {
 		return last
 	}
 	c.disk.seekBefore(key)
-	if last = higher(last, c.disk.entry); last == nil {
+	if last = higher(last, c.disk.entry()); last == nil {
 		return nil
 	}
 	return c.get(last.key)
@@ -172,6 +178,23 @@ func (s *State) ascendAt(iv interval, at int64, visit func(*entry) bool) error {
 	}
 	c.ascend(iv, visit)
 	return c.close()
+}
+
+// countAt returns the number of keys in iv that existed at a revision.
+func (s *State) countAt(ctx context.Context, iv interval, at int64) (count int64, err error) {
+	c, err := s.cursor(at, at < s.disk.horizon)
+	if err != nil {
+		return 0, err
+	}
+	c.existenceOnly = true
+	seen := 0
+	c.ascend(iv, func(e *entry) bool {
+		if seen++; e.existedAt(at) {
+			count++
+		}
+		return seen%cancelEvery != 0 || ctx.Err() == nil
+	})
+	return count, cmp.Or(c.close(), context.Cause(ctx))
 }
 
 // find returns the in-memory entry of an existing or deleted key, or nil, and its tree.

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -96,30 +97,30 @@ func appendDiskValue(b []byte, e *entry) []byte {
 }
 
 // decodeDiskKey returns the revision of an entry, or zero if b is malformed, and its key unless
-// that is long.
-func decodeDiskKey(b []byte) (key string, rev Revision) {
+// that is long. The key may alias b.
+func decodeDiskKey(b []byte) (key []byte, rev Revision) {
 	if b[0] == longKeyPrefix {
 		rev, _ = decodeSummaryKey(b) // the same layout
-		return "", rev
+		return nil, rev
 	}
 	end := len(b) - diskSuffixBytes
 	if end < 1 || b[end] != 0 || b[end+1] != 0 {
-		return "", rev
+		return nil, rev
 	}
-	escaped, tail := b[1:end], b[end+2:]
-	key = strings.ReplaceAll(string(escaped), "\x00\xff", "\x00")
-	if len(key)+bytes.Count(escaped, []byte{0}) != len(escaped) {
-		return "", rev
+	key, tail := b[1:end], b[end+2:]
+	if zeros := bytes.Count(key, []byte{0}); zeros > 0 {
+		if key = bytes.ReplaceAll(key, []byte{0, 0xff}, []byte{0}); len(key)+zeros != end-1 {
+			return nil, rev
+		}
 	}
 	return key, Revision{int64(^binary.BigEndian.Uint64(tail)), ^binary.BigEndian.Uint32(tail[8:])}
 }
 
 // decodeDiskEntry decodes one revision of the disk index.
 func decodeDiskEntry(diskKey, value []byte) (*entry, error) {
-	malformed := func() error { return fmt.Errorf("%w: disk index key %x", ErrMalformed, diskKey) }
 	key, rev := decodeDiskKey(diskKey)
 	if rev.Main < 1 || len(value) < 4 {
-		return nil, malformed()
+		return nil, malformedDiskEntry(diskKey)
 	}
 	r, err := decodeRecord(value[4:], rev.Main)
 	if err != nil {
@@ -127,18 +128,24 @@ func decodeDiskEntry(diskKey, value []byte) (*entry, error) {
 	}
 	e, long := loadedOf(rev, r).entry, diskKey[0] == longKeyPrefix
 	if e.sized = binary.BigEndian.Uint32(value); !long {
-		e.key = key
+		e.key = string(key)
 	}
 	if e.dead() != r.tombstone || isLong(e.key) != long {
-		return nil, malformed()
+		return nil, malformedDiskEntry(diskKey)
 	}
 	return e, nil
 }
 
+func malformedDiskEntry(diskKey []byte) error {
+	return fmt.Errorf("%w: disk index key %x", ErrMalformed, diskKey)
+}
+
 // diskIterator is a position in the disk index. After an error, it has no further entries.
 type diskIterator struct {
-	// entry is the revision at the position, or nil at the end.
-	entry *entry
+	// key and rev are those of the position, and zero at the end. Most positions are only passed,
+	// so the rest is decoded on demand. key is valid until the next move, and nil for a long key.
+	key []byte
+	rev Revision
 
 	it      *pebble.Iterator
 	scratch []byte
@@ -164,25 +171,54 @@ func (d *diskIterator) close() error {
 	return nil
 }
 
-// load sets d.entry after a move that returned valid.
+// load sets the position after a move that returned valid.
 func (d *diskIterator) load(valid bool) {
-	if d.entry = nil; d.err != nil {
+	if d.key, d.rev = nil, (Revision{}); d.err != nil {
 		return
 	}
 	if !valid {
 		d.err = d.it.Error() // the next seek would clear it
-		return
+	} else if key, rev := decodeDiskKey(d.it.Key()); rev.Main < 1 {
+		d.err = malformedDiskEntry(d.it.Key())
+	} else {
+		d.key, d.rev = key, rev
 	}
-	var value []byte
-	if value, d.err = d.it.ValueAndErr(); d.err == nil {
-		d.entry, d.err = decodeDiskEntry(d.it.Key(), value)
+}
+
+func (d *diskIterator) valid() bool { return d.err == nil && d.rev.Main > 0 }
+
+// entry returns the revision at the position, or nil at the end.
+func (d *diskIterator) entry() (e *entry) {
+	if value := d.value(); value != nil {
+		e, d.err = decodeDiskEntry(d.it.Key(), value)
 	}
+	return e
+}
+
+// older is a cheaper form of entry.
+func (d *diskIterator) older() olderRevision {
+	value := d.value()
+	dead := value == nil || binary.BigEndian.Uint32(value)&deadBit != 0
+	return olderRevision{d.rev.Main, d.rev.Sub, dead}
+}
+
+// value returns at least four bytes, or nil at the end.
+func (d *diskIterator) value() []byte {
+	if !d.valid() {
+		return nil
+	}
+	value, err := d.it.ValueAndErr()
+	if err != nil || len(value) < 4 {
+		d.err = cmp.Or(err, malformedDiskEntry(d.it.Key()))
+		return nil
+	}
+	return value
 }
 
 func (d *diskIterator) first() { d.load(d.it.First()) }
 
 // isAt reports whether the position is a revision of key.
-func (d *diskIterator) isAt(key string) bool { return d.entry != nil && d.entry.key == key }
+func (d *diskIterator) isAt(key string) bool { return d.key != nil && string(d.key) == key }
 
 // seek moves to the last revision of key at or before main. If there is none, it moves to the
 // newest revision of the next key.
@@ -228,9 +264,9 @@ func (s *State) verifyDiskIndex(progress *loadProgress) error {
 	if err != nil {
 		return err
 	}
-	for d.first(); d.entry != nil; d.next() {
-		if d.entry.main <= s.disk.horizon {
-			difference += hash(d.entry)
+	for d.first(); d.valid(); d.next() {
+		if e := d.entry(); e != nil && e.main <= s.disk.horizon {
+			difference += hash(e)
 		}
 	}
 	err = eachHead(s.db, 0, s.disk.horizon+1, func(rev Revision, r record) error {

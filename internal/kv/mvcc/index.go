@@ -93,6 +93,16 @@ func (e *entry) at(main int64) (Revision, bool) {
 	return Revision{list[i-1].main, list[i-1].sub}, !list[i-1].dead
 }
 
+// existedAt is like the second result of at, but needs no older revisions if the key has existed
+// ever since main.
+func (e *entry) existedAt(main int64) bool {
+	if !e.dead() && e.create <= main {
+		return true
+	}
+	_, existed := e.at(main)
+	return existed
+}
+
 // countUpTo returns the number of revisions in list at or before main. It uses binary search,
 // because a frequently written key has many.
 func countUpTo(list []olderRevision, main int64) int {

@@ -22,6 +22,7 @@ func BenchmarkOldHistory(b *testing.B) {
 		page := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, Revision: at, Limit: 500}
 		run := func(name string, read func(i int) (any, error)) {
 			b.Run(name+"/"+where, func(b *testing.B) {
+				_, _ = read(0) // fills the block cache
 				for i := 0; b.Loop(); i++ {
 					if _, err := read(i); err != nil {
 						b.Fatal(err)
@@ -58,8 +59,12 @@ func benchmarkState(b *testing.B, keys, versions int, key func(int) []byte, spil
 			b.Fatal(err)
 		}
 	}
-	db, err := pebble.Open("",
-		&pebble.Options{FS: vfs.NewMem(), DisableWAL: true, CacheSize: 64 << 20})
+	opts := &pebble.Options{ // with the table format of package store
+		FS: vfs.NewMem(), DisableWAL: true, CacheSize: 64 << 20,
+		FormatMajorVersion: pebble.FormatValueSeparation,
+	}
+	opts.Levels[0].BlockSize = 16 << 10
+	db, err := pebble.Open("", opts)
 	must(err)
 	b.Cleanup(func() { must(db.Close()) })
 	batch := db.NewBatch()

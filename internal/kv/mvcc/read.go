@@ -263,6 +263,7 @@ func (s *State) planLocked(
 	}
 	seen := 0
 	var stopped error
+	rest, hasRest := iv, false // the keys that are only counted
 	err := s.ascendAt(iv, at, func(e *entry) bool {
 		if seen++; maxEntries > 0 && seen > maxEntries {
 			stopped = errLong
@@ -270,7 +271,10 @@ func (s *State) planLocked(
 			stopped = context.Cause(ctx)
 		} else if rev, ok := e.at(at); ok {
 			if p.count++; req.CountOnly || limit > 0 && len(p.matches) == limit {
-				return true
+				if hasRest = at < s.disk.horizon && !iv.single; hasRest {
+					rest.start = e.key + "\x00"
+				}
+				return !hasRest
 			}
 			p.matches = append(p.matches, match{e, rev})
 			if at < s.disk.horizon && rev != e.revision() {
@@ -279,6 +283,11 @@ func (s *State) planLocked(
 		}
 		return stopped == nil
 	})
+	if hasRest {
+		var count int64
+		count, stopped = s.countAt(ctx, rest, at)
+		p.count += count
+	}
 	return p, cmp.Or(err, stopped)
 }
 

@@ -143,9 +143,9 @@ func (s *State) loadHorizon(progress *loadProgress) error {
 	if err != nil {
 		return err
 	}
-	for d.first(); d.entry != nil && err == nil; err = progress.count() {
-		switch e := d.entry; {
-		case e.main > s.disk.horizon:
+	for d.first(); d.valid() && err == nil; err = progress.count() {
+		switch e := d.entry(); {
+		case e == nil || e.main > s.disk.horizon:
 			d.next()
 		case isLong(e.key):
 			s.setLatest(e)

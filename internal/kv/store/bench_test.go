@@ -102,7 +102,14 @@ func BenchmarkRangePoint(b *testing.B) {
 func BenchmarkOpen1M(b *testing.B) {
 	parallel := benchOptions(b)
 	s := mustCreate(b, parallel)
-	load(b, s, 1_000_000)
+	for i := 0; i < 1_000_000; i += 100 {
+		e := group.Entry{Local: true}
+		for j := range 100 { // scattered, because sorted keys are cheap to insert in place
+			key := benchKey((i + j) * 1999 % 1_000_000)
+			e.Commands = append(e.Commands, commands(b, put(key, benchValue))...)
+		}
+		applyEntry(b, s, e)
+	}
 	mustFlush(b, s)
 	mustClose(b, s)
 	inPlace, partial := parallel, parallel
@@ -113,7 +120,9 @@ func BenchmarkOpen1M(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				mustClose(b, mustOpen(b, opts))
+				s := mustOpen(b, opts)
+				b.ReportMetric(float64(s.current.state.IndexBytes()), "index-bytes")
+				mustClose(b, s)
 			}
 		})
 	}
