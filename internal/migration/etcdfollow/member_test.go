@@ -232,6 +232,9 @@ func TestMaintenanceShrinksEtcdsDatabase(t *testing.T) {
 	}{
 		"defragmentation":           {0, func(m *testMember) { must(t, m.Defragment(t.Context())) }},
 		"compaction near the quota": {valueBytes, func(*testMember) {}},
+		"write that nears the quota": {2 * valueBytes, func(m *testMember) {
+			m.do(put("later", valueBytes/4))
+		}},
 		"disarmed alarm": {0, func(m *testMember) {
 			m.do(alarm(pb.AlarmRequest_DEACTIVATE, pb.AlarmType_NOSPACE))
 		}},

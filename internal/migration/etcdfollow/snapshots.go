@@ -41,9 +41,18 @@ const (
 type checkpoints struct {
 	// walBytes is the size of the applied entries since the last checkpoint or snapshot.
 	walBytes atomic.Int64
-	due      chan struct{}
+	// quotaWALBytes, if positive, is the value of walBytes from which etcd could exceed its quota
+	// after a rollback, although a checkpoint would free space.
+	quotaWALBytes atomic.Int64
+	due           chan struct{}
 	// requests carries a channel for the result of a checkpoint that is required at once.
 	requests chan chan<- error
+}
+
+// neededForQuota reports whether a rollback requires a checkpoint.
+func (c *checkpoints) neededForQuota() bool {
+	limit := c.quotaWALBytes.Load()
+	return limit > 0 && c.walBytes.Load() >= limit
 }
 
 // noteApplied counts applied entries, and requests a checkpoint if one is due. A checkpoint writes
@@ -54,18 +63,19 @@ func (m *Member) noteApplied(entries []*raftpb.Entry) {
 		size += int64(len(e.GetData())) + recordBytes
 	}
 	// --force-new-cluster requires a database that lists this member.
-	if slices.ContainsFunc(entries, m.addsSelf) || m.freesNeededSpace(entries, size) {
+	if slices.ContainsFunc(entries, m.addsSelf) {
 		size += overdueBytes
 	}
-	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() {
+	m.noteMaintenance(entries)
+	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() || m.checkpoints.neededForQuota() {
 		signal(m.checkpoints.due)
 	}
 }
 
-// freesNeededSpace reports whether the entries, of the given size, include maintenance without
-// which etcd could exceed its quota after a rollback. etcd counts the size of its database file,
-// which replaying the WAL can only increase.
-func (m *Member) freesNeededSpace(entries []*raftpb.Entry, sizeBytes int64) bool {
+// noteMaintenance sets quotaWALBytes if the entries free space. etcd counts the size of its
+// database file, which replaying the WAL can only increase.
+func (m *Member) noteMaintenance(entries []*raftpb.Entry) {
+	limit := &m.checkpoints.quotaWALBytes
 	for _, e := range entries {
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) > maxMaintenanceBytes {
 			continue
@@ -73,19 +83,17 @@ func (m *Member) freesNeededSpace(entries []*raftpb.Entry, sizeBytes int64) bool
 		req, _ := etcddir.DecodeRequest(e) // the applier reports the error
 		if a := req.GetAlarm(); a.GetAction() == pb.AlarmRequest_DEACTIVATE &&
 			a.GetAlarm() == pb.AlarmType_NOSPACE {
-			return true
+			limit.Store(1)
 		}
-		if req.GetCompaction() == nil || m.cfg.QuotaBytes <= 0 {
+		if req.GetCompaction() == nil || m.cfg.QuotaBytes <= 0 || limit.Load() > 0 {
 			continue
 		}
-		fs := m.cfg.Target.FS
-		file, err := fs.Stat(datadir.DatabasePath(fs, m.cfg.Target.DataDir))
-		growth := 2 * (m.checkpoints.walBytes.Load() + sizeBytes) // pages can be half empty
-		if err != nil || file.Size()+growth >= m.cfg.QuotaBytes/4*3 {
-			return true
+		fs, free := m.cfg.Target.FS, int64(0)
+		if file, err := fs.Stat(datadir.DatabasePath(fs, m.cfg.Target.DataDir)); err == nil {
+			free = m.cfg.QuotaBytes/4*3 - file.Size()
 		}
+		limit.Store(max(free/2, 1)) // pages can be half empty
 	}
-	return false
 }
 
 // Defragment rewrites etcd's database, so that it holds no compacted revisions and no free pages.
@@ -145,11 +153,12 @@ func (m *Member) runCheckpoints(next, applied uint64) {
 		case <-m.ctx.Done():
 			return
 		}
-		limit := m.checkpointBytes()
-		if result == nil && m.checkpoints.walBytes.Load() < limit {
+		limit, needed := m.checkpointBytes(), m.checkpoints.neededForQuota()
+		if result == nil && !needed && m.checkpoints.walBytes.Load() < limit {
 			continue
 		}
 		m.checkpoints.walBytes.Store(0)
+		m.checkpoints.quotaWALBytes.Store(0)
 		err := m.checkpoint()
 		if result != nil {
 			result <- err
