@@ -30,6 +30,15 @@ func corruptFiles(t *testing.T, dataDir, pattern, text string) {
 	}
 }
 
+// blockValue returns a value that has a block of its own, and does not compress.
+func blockValue() string {
+	var value strings.Builder
+	for value.Len() < 64<<10 {
+		value.WriteString(rand.Text())
+	}
+	return value.String()
+}
+
 func TestSalvage(t *testing.T) {
 	if runInSubprocess(t) {
 		return
@@ -37,13 +46,12 @@ func TestSalvage(t *testing.T) {
 	dir := t.TempDir()
 	a, _ := newMember(t, dir, "a")
 	a.start(t)
+	a.halt()
+	expect(t, 0, a.recoverWith("--from=a", "--yes")) // the log no longer begins at the bootstrap
+	a.start(t)
 	values := map[string]string{}
 	for _, key := range []string{"lost", "before", "lost", "after"} {
-		var value strings.Builder
-		for value.Len() < 64<<10 { // a block of its own, which does not compress
-			value.WriteString(rand.Text())
-		}
-		values[key] = value.String()
+		values[key] = blockValue()
 		expect(t, 0, a.command("put", key, values[key]))
 	}
 	a.halt()
@@ -65,10 +73,52 @@ func TestSalvage(t *testing.T) {
 	corruptFiles(t, data, "log/*.log", "a value in the log")
 	expect(t, 1, []string{"inspect", data}, "--salvage")
 	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
-	expect(t, 0, a.recoverWith("--salvage", "--yes"), "The Raft log is corrupt")
+	expect(t, 0, a.recoverWith("--salvage", "--yes"), "No current value is lost")
 	a.start(t)
 	expect(t, 0, a.command("get", "last"), "the last value")
 	expect(t, 0, a.command("put", "later", "1"))
+}
+
+// TestSalvageWithMissingFiles also covers what a crash leaves while a salvage replaces the log.
+func TestSalvageWithMissingFiles(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	expect(t, 0, a.command("put", "key", "value"))
+	a.halt()
+	for _, name := range []string{"log", "state/CURRENT"} {
+		must(t)(nil, os.RemoveAll(filepath.Join(dir, "a", name)))
+	}
+	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
+	expect(t, 0, a.recoverWith("--salvage", "--yes"), "MAY BE LOST", "is missing")
+	a.start(t)
+	expect(t, 0, a.command("get", "key"), "value")
+}
+
+func TestSalvageOfRootAndLogicalCluster(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	shop, value := createTenant(t, a, "shop", "--machines=a"), blockValue()
+	for _, store := range []*served{a, shop} {
+		awaitResult(t, 0, store.command("put", "hit", value), "OK")
+		expect(t, 0, store.command("put", "spared", "a later value"))
+	}
+	a.halt()
+	for _, pattern := range []string{"state/db-*/*.sst", "clusters/*/*/state/db-*/*.sst"} {
+		corruptFiles(t, filepath.Join(dir, "a"), pattern, value[1000:1012])
+	}
+	expect(t, 0, a.recoverWith("--all", "--salvage", "--dry-run"), "shop is salvaged")
+	expect(t, 0, a.recoverWith("--all", "--salvage", "--yes"), "No current value is lost")
+	a.start(t)
+	expect(t, 0, a.command("get", "hit"), value) // from the Raft log
+	awaitResult(t, 0, shop.command("get", "spared"), "a later value")
 }
 
 func TestMemberRepair(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Report is the result of inspecting a data directory. Log and State are filled in as far as they
@@ -27,10 +27,11 @@ type Report struct {
 	State     *StateReport `json:"state,omitempty"`
 	Host      *HostReport  `json:"host_state,omitempty"` // replaces State for package host
 	Damage    []string     `json:"damage"`
-	// Salvageable is set if only the database is corrupt. It has what is known of the metadata.
+	// Salvageable is set if there is corruption that a salvage can handle. It has what is known of
+	// the database's metadata.
 	Salvageable *StateReport `json:"-"`
-	// OnlyLogCorrupt is set if the Raft log is corrupt, and the database is intact and has data.
-	OnlyLogCorrupt bool `json:"-"`
+	// LogLost is set if the Raft log is corrupt, unreadable, missing or incomplete.
+	LogLost bool `json:"-"`
 
 	isHost bool
 }
@@ -101,34 +102,40 @@ func (r *Report) read(dir *Directory) {
 		r.checkLogCovers(log, r.readHost(dir))
 		return
 	}
-	logCorrupt := errors.Is(err, raftlog.ErrDamaged)
+	r.LogLost = datadir.IsLogLost(err)
+	known, corrupt := r.readState(dir, log)
+	if known != nil && (corrupt && err == nil || r.LogLost && known.Index > 0) {
+		r.Salvageable = known
+	}
+}
+
+// readState verifies the database, and returns what is known of its metadata, or nil.
+func (r *Report) readState(dir *Directory, log Log) (known *StateReport, corrupt bool) {
 	state, err := dir.State()
-	if errors.Is(err, store.ErrDamaged) && len(r.Damage) == 0 {
-		if known, err := store.InspectCorrupt(dir.storeOptions()); err == nil {
-			r.Salvageable = stateReportOf(known)
+	if r.damage(err); errors.Is(err, store.ErrDamaged) {
+		if metadata, err := store.InspectCorrupt(dir.storeOptions()); err == nil {
+			return stateReportOf(metadata), true
 		}
 	}
-	r.damage(err)
 	if err != nil {
-		return
+		return nil, false
 	}
 	r.damage(state.Changes(func(mvcc.Change) error { return nil }))
 	r.State = stateReportOf(state)
-	r.checkLogCovers(log, uint64(state.Position.Index))
-	if at := uint64(state.Position.Index); at < log.Truncated && state.Staged == 0 {
-		if len(r.Damage) == 0 {
-			r.Salvageable = r.State
-		}
+	at := uint64(state.Position.Index)
+	r.checkLogCovers(log, at)
+	if corrupt = at < log.Truncated && state.Staged == 0; corrupt {
 		r.damage(fmt.Errorf("the database has lost its newest files: it ends at entry %d, but the "+
 			"Raft log starts after entry %d", at, log.Truncated))
 	}
 	r.damage(state.Close())
-	r.OnlyLogCorrupt = logCorrupt && len(r.Damage) == 1 && r.State.Index > 0
+	return r.State, corrupt
 }
 
 // checkLogCovers checks that the log reaches the applied index at.
 func (r *Report) checkLogCovers(log Log, at uint64) {
 	if log.Last < at && len(r.Damage) == 0 {
+		r.LogLost = true
 		r.Damage = append(r.Damage,
 			fmt.Sprintf("the Raft log ends at entry %d, but the database has applied entries up "+
 				"to %d: the log does not belong to this database", log.Last, at))
@@ -191,7 +198,7 @@ func (r *Report) Print(out io.Writer) {
 			"member with --join.")
 		return
 	}
-	if r.Salvageable != nil {
+	if r.Salvageable != nil && !r.LogLost {
 		fmt.Fprintln(out, "The Raft log is intact. Start the member and run \"kvorum member "+
 			"repair\" or, if this is the only copy, run \"kvorum recover --salvage\".")
 		return
@@ -199,9 +206,9 @@ func (r *Report) Print(out io.Writer) {
 	fmt.Fprintln(out,
 		"Do not start a member on this directory. Keep a copy of it, and check the other members "+
 			"with \"kvorum status\".")
-	if r.OnlyLogCorrupt {
-		fmt.Fprintln(out, "The database is intact. If this is the only copy, do not empty the "+
-			"directory: run \"kvorum recover --salvage\".")
+	if r.Salvageable != nil {
+		fmt.Fprintln(out, "If this is the only copy, do not empty the directory: "+
+			"run \"kvorum recover --salvage\".")
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -153,7 +154,7 @@ func (c Clusters) restoreHere(
 			whole.Fences = append(whole.Fences, "the archive of "+e.Name)
 		}
 	}
-	if err := job.Estimate(ctx); err != nil {
+	if err := c.estimate(ctx, job); err != nil {
 		s.Action, s.Reason = restore.Fail, textutil.OneLine(err.Error())
 	}
 	s.Create = func(ctx context.Context, dir string) error {
@@ -164,6 +165,21 @@ func (c Clusters) restoreHere(
 		}
 		return err
 	}
+}
+
+// estimate fills in the plan of a cluster. The losses of a salvage show only in a dry run.
+func (c Clusters) estimate(ctx context.Context, job *restore.Job) error {
+	if _, isSalvage := job.Source.(restore.Salvage); !isSalvage {
+		return job.Estimate(ctx)
+	}
+	dir, err := os.MkdirTemp("", "kvorum-dry-run-")
+	if err != nil { // a pod may have no temporary directory; the result lists the losses too
+		return job.Estimate(ctx)
+	}
+	defer os.RemoveAll(dir)
+	opts := c.Member.RestoreOptions()
+	opts.Dir = datadir.StatePath(opts.FS, dir)
+	return job.DryRun(ctx, opts)
 }
 
 func (c Clusters) note(e *logical.Entry, a restore.Action, reason string) *restore.Store {

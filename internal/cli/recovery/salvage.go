@@ -10,8 +10,8 @@ var errCorruptDatabase = errors.New("its database is corrupt")
 
 func (s *Source) isCorrupt() bool { return s.mark == errCorruptDatabase }
 
-// errCorruptLog marks a stopped member that has only its database.
-var errCorruptLog = errors.New("its Raft log is corrupt")
+// errCorruptLog marks a stopped member that cannot vote. Its database may be corrupt too.
+var errCorruptLog = errors.New("its Raft log is corrupt or missing")
 
 func (s *Source) needsSalvage() bool { return s.isCorrupt() || s.mark == errCorruptLog }
 

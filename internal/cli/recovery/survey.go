@@ -299,10 +299,10 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	switch {
 	case r.Salvageable != nil && !dir.Identity.Removed:
 		r.State = r.Salvageable
-		source.setCorrupt(errors.New(r.Damage[0]))
-	case r.OnlyLogCorrupt && !dir.Identity.Removed:
-		source.setMark(Unusable, errCorruptLog)
-		r.Log.Last, r.Log.LastTerm = r.State.Index, r.State.Term
+		if source.setCorrupt(errors.New(r.Damage[0])); r.LogLost {
+			source.setMark(Unusable, errCorruptLog)
+			r.Log.Last, r.Log.LastTerm = r.State.Index, r.State.Term
+		}
 	case len(r.Damage) > 0:
 		source.fail(Unusable, errors.New(r.Damage[0]))
 	case r.State == nil || r.State.Index == 0:

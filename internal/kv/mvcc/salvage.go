@@ -30,6 +30,9 @@ func IsDiskIndex(key []byte) bool {
 	return len(key) > 0 && diskQueuePrefix <= key[0] && key[0] <= longKeyPrefix
 }
 
+// IsLogicalSize reports whether a Pebble key is that of the logical size, which Salvage reduces.
+func IsLogicalSize(key []byte) bool { return string(key) == metaBytes }
+
 // Salvaged describes the result of Salvage.
 type Salvaged struct {
 	// Lost lists the existing keys whose current values are missing, in order.

@@ -98,7 +98,11 @@ func (o Options) readStaged() (pointer, error) {
 
 func (o Options) readPointer(name string) (pointer, error) {
 	b, err := o.files().ReadPointer(name)
-	if uncached.IsLost(err) && !errors.Is(err, fs.ErrNotExist) {
+	lost := uncached.IsLost(err)
+	if errors.Is(err, fs.ErrNotExist) {
+		lost = name == currentFile && o.hasDatabase()
+	}
+	if lost {
 		return pointer{}, asDamage(err)
 	} else if err != nil {
 		return pointer{}, err
@@ -231,6 +235,11 @@ func (o Options) databases() ([]string, error) {
 		_, err := dbNumber(name)
 		return err != nil
 	}), err
+}
+
+func (o Options) hasDatabase() bool {
+	names, _ := o.databases()
+	return len(names) > 0
 }
 
 // removeObsolete removes all databases except the current and the staged one.

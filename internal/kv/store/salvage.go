@@ -31,7 +31,7 @@ type Salvaged struct {
 	// the keys that have not been written since, and may therefore be outdated or deleted.
 	Uncertain int64
 	Doubtful  []string
-	// OldMetadata is set if metadata comes from its copy, and leases may be missing. OldPosition is
+	// OldMetadata is set if metadata may be outdated, and leases may be missing. OldPosition is
 	// set if that includes the position, so that no entries may be applied.
 	OldMetadata, OldPosition bool
 
@@ -166,7 +166,9 @@ func (s *salvager) write() error {
 	if err := errors.Join(s.completeMetadata(), s.to.commit(0)); err != nil {
 		return err
 	}
-	if s.unlisted || s.OldMetadata { // nothing shows whether the newest revisions are complete
+	// Without a manifest, an obsolete table can prevail, because Pebble resets the sequence numbers
+	// in the bottom level. Nothing shows either whether the newest revisions are complete.
+	if s.OldMetadata = s.OldMetadata || s.unlisted; s.OldMetadata {
 		from, _ := mvcc.RecordsUpTo(0)
 		s.gaps = append(s.gaps, mvcc.Gap{First: from, Last: []byte{0xff}})
 	}
@@ -224,6 +226,36 @@ func (s *salvager) completeMetadata() error {
 		}
 	}
 	return err
+}
+
+// SameMetadata reports whether a salvaged database has the same position, members, leases, settings
+// and hash of all changes as an intact one. The intact one can then replace it.
+func SameMetadata(salvaged, intact *Store) (bool, error) {
+	a, err1 := salvaged.metadata()
+	b, err2 := intact.metadata()
+	return maps.Equal(a, b), errors.Join(err1, err2)
+}
+
+// metadata returns the metadata records that a salvage preserves.
+func (s *Store) metadata() (map[string]string, error) {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return nil, err
+	}
+	defer s.release(g)
+	it, err := g.db.NewIter(&pebble.IterOptions{
+		LowerBound: []byte(metadataStart), UpperBound: []byte(metadataEnd),
+	})
+	if err != nil {
+		return nil, err
+	}
+	records := make(map[string]string)
+	for ok := it.First(); ok; ok = it.Next() {
+		if !mvcc.IsLogicalSize(it.Key()) {
+			records[string(it.Key())] = string(it.Value())
+		}
+	}
+	return records, it.Close()
 }
 
 // Finish deletes the keys whose values are still lost, and those whose leases are. It completes

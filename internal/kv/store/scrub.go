@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"math/bits"
 	"slices"
 
@@ -41,15 +42,21 @@ func (s *Store) Scrub(pace func(bytes int) error) error {
 	return nil
 }
 
-// CheckFiles is like Scrub, but only checks that no table has been deleted.
+// CheckFiles is like Scrub, but only checks that neither a table nor CURRENT is missing.
 func (s *Store) CheckFiles() error {
-	_, err := s.checkTables(func(path string) error {
+	found, err := s.checkTables(func(path string) error {
 		if _, err := s.opts.FS.Stat(path); uncached.IsLost(err) {
 			return corruptFile(path, err)
 		}
 		return nil
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	if _, err := s.opts.readPointer(currentFile); isDamage(err) && errors.Is(err, fs.ErrNotExist) {
+		return s.scrubFailed(found, err)
+	}
+	return nil
 }
 
 // checkTables calls check for each table. It holds no reference meanwhile, and ignores the tables

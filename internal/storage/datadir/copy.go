@@ -4,27 +4,42 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // Copy creates a data directory at to, in the flat layout, with the data of the stopped member at
 // from. The caller must hold the lock of from, and must not have opened its database, because
 // Pebble deletes files in the background. Database tables never change, so they become hard links
 // where possible.
-func Copy(fs vfs.FS, from, to string) error {
+func Copy(fs vfs.FS, from, to string) error { return copier{fs: fs}.member(from, to) }
+
+// CopyReadable is like Copy, but omits files that are lost, and fills unreadable pages with zeros.
+func CopyReadable(fs vfs.FS, from, to string) error {
+	return copier{fs: fs, tolerant: true}.member(from, to)
+}
+
+type copier struct {
+	fs       vfs.FS
+	tolerant bool
+}
+
+func (c copier) member(from, to string) error {
+	fs := c.fs
 	id, err := ReadIdentity(fs, from)
 	if err != nil {
 		return err
 	}
 	err = Make(fs, to, func(d *Dir) error {
-		if err := copyTree(fs, StatePath(fs, from), d.StatePath()); err != nil {
+		if err := c.tree(StatePath(fs, from), d.StatePath()); err != nil {
 			return err
 		}
-		if err := copyTree(fs, id.LogPath(fs, from), d.LogPath()); err != nil {
+		if err := c.tree(id.LogPath(fs, from), d.LogPath()); err != nil {
 			return err
 		}
 		id.LogDir, id.Etcd.Files = "", EtcdMoved
@@ -40,10 +55,11 @@ func Copy(fs vfs.FS, from, to string) error {
 	return nil
 }
 
-func copyTree(fs vfs.FS, from, to string) error {
+func (c copier) tree(from, to string) error {
+	fs := c.fs
 	names, err := fs.List(from)
 	if err != nil {
-		return err
+		return c.sourceError(err)
 	}
 	if err := durable.MakeDir(fs, to); err != nil {
 		return err
@@ -56,10 +72,11 @@ func copyTree(fs vfs.FS, from, to string) error {
 		info, err := fs.Stat(source)
 		switch {
 		case err != nil:
+			err = c.sourceError(err)
 		case info.IsDir():
-			err = copyTree(fs, source, target)
+			err = c.tree(source, target)
 		case !isTable(name) || fs.Link(source, target) != nil:
-			err = copyFile(fs, source, target)
+			err = c.file(source, target)
 		}
 		if err != nil {
 			return err
@@ -72,12 +89,27 @@ func isTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
 }
 
-func copyFile(fs vfs.FS, from, to string) error {
-	source, err := fs.Open(from)
+func (c copier) file(from, to string) error {
+	source, err := c.fs.Open(from)
 	if err != nil {
-		return err
+		return c.sourceError(err)
 	}
-	return errors.Join(durable.Replace(fs, to, bufio.NewReader(source)), source.Close())
+	defer source.Close()
+	var content io.Reader = source
+	if c.tolerant {
+		if content, err = uncached.Readable(source); err != nil {
+			return err
+		}
+	}
+	return durable.Replace(c.fs, to, bufio.NewReader(content))
+}
+
+// sourceError returns nil if the copy continues without a source that has failed with err.
+func (c copier) sourceError(err error) error {
+	if c.tolerant && uncached.IsLost(err) {
+		return nil
+	}
+	return err
 }
 
 // RemoveRecoveryLeftovers deletes the temporary directory and the incomplete copies of recoveries

@@ -4,10 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/raft/statedir"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/uncached"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Verify checks that a directory has its identity, its database and its Raft log, without reading
@@ -32,13 +37,37 @@ func Verify(fs vfs.FS, path, walDir string) (Identity, error) {
 	case !id.Complete || id.LogDir != walDir: // Claim handles a changed --wal-dir
 		return id, nil
 	}
-	if marker := fs.PathJoin(d.StatePath(), stateMarker); absent(fs, marker) {
+	marker := fs.PathJoin(d.StatePath(), stateMarker)
+	if absent(fs, marker) && (!d.hasDatabase() || d.keepInterrupted()) {
 		return id, missing(marker)
 	}
 	if exists, err := d.HasLog(); err != nil || exists {
 		return id, err
 	}
 	return id, missing("the Raft log in " + d.LogPath())
+}
+
+// hasDatabase reports whether a database directory exists. The store handles its corruption.
+func (d *Dir) hasDatabase() bool {
+	names, _ := d.fs.List(d.StatePath())
+	return slices.ContainsFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, statedir.DBPrefix)
+	})
+}
+
+// keepInterrupted reports whether a call of Keep may not have reached its last step.
+func (d *Dir) keepInterrupted() bool {
+	names, _ := d.fs.List(d.fs.PathJoin(d.path, keptDir))
+	return slices.ContainsFunc(names, func(name string) bool {
+		return absent(d.fs, d.fs.PathJoin(d.path, keptDir, name, identityFile))
+	})
+}
+
+// IsLogLost reports whether an error from opening a Raft log means that the log is corrupt,
+// unreadable or missing.
+func IsLogLost(err error) bool {
+	return errors.Is(err, raftlog.ErrDamaged) || errors.Is(err, raftlog.ErrNotExist) ||
+		uncached.IsLost(err)
 }
 
 // hasMemberFiles reports whether there are files where the database or the Raft log belongs.

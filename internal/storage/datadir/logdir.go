@@ -146,7 +146,7 @@ func MoveLog(fs vfs.FS, path, walDir string) (err error) {
 	if err := d.PrepareLog(walDir); err != nil {
 		return err
 	}
-	if err := copyTree(fs, from, d.LogPath()); err != nil {
+	if err := (copier{fs: fs}).tree(from, d.LogPath()); err != nil {
 		return fmt.Errorf("failed to copy the Raft log to %s: %w", d.LogPath(), err)
 	}
 	chownLike(fs, path, walDir, logDir)

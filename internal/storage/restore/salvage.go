@@ -14,8 +14,8 @@ import (
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// Salvage is like Directory, for a member with a corrupt database or a corrupt Raft log. It brings
-// back the current values that are readable, and no history.
+// Salvage is like Directory, for a member with a corrupt database, a corrupt Raft log, or both. It
+// brings back the current values that are readable, and no history.
 type Salvage struct {
 	Directory
 	// Progress, if set, receives the number of bytes read and their total.
@@ -37,18 +37,28 @@ type Salvaged struct {
 
 // Load implements Source.
 func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
-	if err := opts.FS.RemoveAll(opts.Dir); err != nil {
+	id, err := datadir.ReadIdentity(opts.FS, s.Path)
+	if err = errors.Join(err, opts.FS.RemoveAll(opts.Dir)); err != nil {
 		return nil, err
 	}
 	found, err := store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
 	if err != nil {
 		return nil, err
 	}
-	l := &Loaded{Salvaged: &Salvaged{Files: found.Files}}
+	log := salvagedLog{
+		FS: opts.FS, Dir: id.LogPath(opts.FS, s.Path),
+		Identity: raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
+	}
+	if hasLosses(found) && !found.OldMetadata {
+		if err := log.rebuild(ctx, opts, found); err != nil {
+			return nil, fmt.Errorf("failed to rebuild the database from the Raft log: %w", err)
+		}
+	}
+	l := &Loaded{Cluster: id.Cluster, Salvaged: &Salvaged{Files: found.Files}}
 	if l.Store, err = store.Open(opts); err != nil {
 		return nil, err
 	}
-	if err = s.replay(ctx, opts, l, found); err == nil {
+	if err = log.catchUp(ctx, l, found); err == nil {
 		err = found.Finish(ctx, l.Store)
 	}
 	if err != nil {
@@ -60,46 +70,7 @@ func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded,
 	return l, nil
 }
 
-// replay applies the Raft log to the salvaged database, if it is known where to begin.
-func (s Salvage) replay(
-	ctx context.Context, opts store.Options, l *Loaded, found *store.Salvaged,
-) error {
-	scratch, remove, err := s.copyBeside(opts)
-	if err != nil {
-		return err
-	}
-	defer remove()
-	m, err := openLog(opts.FS, scratch)
-	m.store, l.Cluster = l.Store, m.id.Cluster
-	note := func(format string, args ...any) {
-		l.Salvaged.Notes = append(l.Salvaged.Notes, fmt.Sprintf(format, args...))
-	}
-	at, revision := l.Store.Position().Index, l.Store.Revision()
-	if errors.Is(err, raftlog.ErrDamaged) {
-		note("The Raft log is corrupt, so any writes after revision %d are lost. A single member "+
-			"that was stopped cleanly has none.", revision)
-		l.Highest, found.Uncertain = Highest{Index: at, Term: m.term()}, revision
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer m.log.Close()
-	if l.Highest = m.highest(); found.OldMetadata {
-		note("Users, roles and quotas may come from an older copy, so check them. Leases may be " +
-			"lost, together with their keys.")
-	}
-	if first, _ := m.log.FirstIndex(); found.OldPosition || uint64(at)+1 < first {
-		note("The Raft log cannot be applied, so any writes after revision %d are lost.", revision)
-		found.Uncertain = revision
-		return nil
-	}
-	if at < l.Highest.Index && (found.Uncertain > 0 || len(found.Lost) > 0) {
-		note("The writes after revision %d were applied again to incomplete data. A transaction "+
-			"that depends on a lost value, or on such a transaction, may have had another result.",
-			revision)
-	}
-	return m.replay(ctx)
-}
+func hasLosses(found *store.Salvaged) bool { return found.Uncertain > 0 || len(found.Lost) > 0 }
 
 func quoteAll(keys []string) []string {
 	quoted := make([]string, len(keys))

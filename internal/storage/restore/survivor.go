@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -52,7 +53,7 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	}
 	kept = fs.PathJoin(home,
 		datadir.RecoveryCopyPrefix+time.Now().UTC().Format("20060102T150405.000Z"))
-	if err := datadir.Copy(fs, s.DataDir, kept); err != nil {
+	if err := datadir.CopyReadable(fs, s.DataDir, kept); err != nil {
 		return "", err
 	}
 	own, built := s.Store, s.Store
@@ -80,10 +81,10 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	return kept, dir.ClearMarks()
 }
 
-// open opens the member, without its Raft log if that is corrupt.
+// open opens the member, without its Raft log if that is corrupt or missing.
 func (s Survivor) open(own store.Options) (stopped, error) {
 	m, err := openStopped(own, s.DataDir)
-	if errors.Is(err, raftlog.ErrDamaged) {
+	if datadir.IsLogLost(err) {
 		m.log = nil
 		m.store, err = store.Open(own)
 	}
@@ -91,9 +92,13 @@ func (s Survivor) open(own store.Options) (stopped, error) {
 }
 
 // replaceLog replaces a corrupt Raft log with an empty one at pos. It is the last step, because the
-// corrupt log keeps the member from starting with its old database and without its votes.
+// corrupt log keeps the member from starting with its old database and without its votes. So does
+// the missing log that a crash can leave, after which another salvage completes the recovery.
 func (s Survivor) replaceLog(dir string, id datadir.Identity, pos group.Position) error {
 	fs := s.Store.FS
+	if err := durable.MakeDir(fs, dir); err != nil {
+		return err
+	}
 	names, err := fs.List(dir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		if err == nil && strings.HasSuffix(name, ".log") {
