@@ -318,3 +318,17 @@ func TestCommitIsSavedWithTheNextEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestTransferRequestOfAnEarlierTermIsIgnored(t *testing.T) {
+	for age, leader := range []group.MemberID{3, 1} {
+		w := membersOf(t, "3")
+		first := w.members[0]
+		w.step(first, Receive{Messages: []*raftpb.Message{{
+			Type: raftpb.MsgTransferLeader.Enum(), From: new(uint64(3)), To: new(uint64(1)),
+			Term: new(uint64(first.core.Status().Term) - uint64(age)),
+		}}})
+		if w.settle(); first.core.Status().Leader != leader {
+			t.Errorf("after a request from %d terms ago: %+v", age, first.core.Status())
+		}
+	}
+}

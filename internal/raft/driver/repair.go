@@ -80,11 +80,15 @@ func (m *Member) survives(err error) bool {
 	return errors.Is(err, core.ErrStateFailed) && !m.applier.Position().Config.IsQuorum(m.cfg.ID)
 }
 
-// exceedsBacklog reports whether msg must be dropped to limit the log of a suspended member, which
-// cannot be truncated.
+// BacklogFull reports whether the member is suspended, and its log, which it cannot truncate, has
+// reached the limit. It is safe for concurrent use.
+func (m *Member) BacklogFull() bool {
+	return m.isSuspended() && m.cfg.Log.SizeBytes() > m.cfg.Limits.LogCatchUpBytes
+}
+
+// exceedsBacklog reports whether msg must be dropped to limit the log of a suspended member.
 func (m *Member) exceedsBacklog(msg *raftpb.Message) bool {
-	return msg.GetType() == raftpb.MsgApp && m.isSuspended() && !m.repairs.active.Load() &&
-		m.cfg.Log.SizeBytes() > m.cfg.Limits.LogCatchUpBytes
+	return msg.GetType() == raftpb.MsgApp && m.BacklogFull() && !m.repairs.active.Load()
 }
 
 // checkSuspended reports a failure of the state machine to the Core, and fails the requests that

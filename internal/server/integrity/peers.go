@@ -83,6 +83,18 @@ func (m *Monitor) bestVoter(ctx context.Context) (id group.MemberID, best condit
 	return id, best
 }
 
+// sources returns the peers in the order in which a repair tries them: intact ones first, and among
+// equals the leader last, because a transfer from a follower affects clients less.
+func (m *Monitor) sources(ctx context.Context) []store.Member {
+	peers, ranks := m.peers(), make(map[group.MemberID]int)
+	for _, p := range peers {
+		ranks[p.ID] = 2 * int(intact-m.conditionOf(ctx, p.ID))
+	}
+	ranks[m.member.Replica().Leadership().Leader]++
+	slices.SortStableFunc(peers, func(a, b store.Member) int { return ranks[a.ID] - ranks[b.ID] })
+	return peers
+}
+
 func (m *Monitor) conditionOf(ctx context.Context, id group.MemberID) condition {
 	conn, err := m.member.Conn(id)
 	if err != nil {
@@ -133,7 +145,9 @@ func (m *Monitor) SendDatabase(stream grpc.ServerStream) error {
 func (m *Monitor) checkSource(req databaseRequest) error {
 	state, r := m.member.Store(), m.member.Replica()
 	switch {
-	case state.Damage().Err != nil:
+	// Corruption that only a scrub has found may be outside the data, for example in the manifest.
+	// Otherwise the transfer fails on a checksum.
+	case state.Damage().Encountered:
 		return errors.New("its database is corrupt too")
 	case state.AlarmActive(pb.AlarmType_CORRUPT, m.member.ID()),
 		state.AlarmActive(pb.AlarmType_CORRUPT, 0):

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -42,7 +40,8 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 				leaderless = time.Now()
 			}
 			// The quorum may depend on this repair, and an operator cannot log in without one.
-			urgent := state.Failure() != nil && !leaderless.IsZero() &&
+			urgent := m.member.Replica().BacklogFull() || state.Failure() != nil &&
+				!leaderless.IsZero() &&
 				time.Since(leaderless) > leaderlessTimeouts*m.cfg.ElectionTimeout
 			if !m.cfg.Automatic() && !urgent || len(state.Members()) < 2 {
 				continue
@@ -109,12 +108,7 @@ func (m *Monitor) repairFromAny(ctx context.Context) (source string, _ error) {
 	if err := m.member.CheckDirectory(); err != nil {
 		return "", err
 	}
-	peers := m.peers()
-	// A transfer from a follower affects clients less.
-	leader := m.member.Replica().Leadership().Leader
-	if i := slices.IndexFunc(peers, func(p store.Member) bool { return p.ID == leader }); i >= 0 {
-		peers[i], peers[len(peers)-1] = peers[len(peers)-1], peers[i]
-	}
+	peers := m.sources(ctx)
 	failures, unsupported := errNoSource, len(peers) > 0
 	for _, p := range peers {
 		err := m.fetch(ctx, p)
