@@ -17,10 +17,16 @@ type addressBook struct {
 	// URLs in the table, so that the cluster can recover when all addresses have changed and no
 	// member can announce its new one.
 	fallback func(name string) []string
+	// changed is membership.Manager.Changed.
+	changed chan struct{}
 }
 
 // update sets the transport's peers and their URLs from a new member table.
 func (b *addressBook) update(t store.MemberTable) {
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.book == nil {

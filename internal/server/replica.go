@@ -61,7 +61,7 @@ func (s *Server) openReplica(
 		Register: s.registerPeerServices, StateRate: s.pacer.rate, SnapshotBytes: s.pacer.estimate,
 		StateSent: s.Local.Observer.StateSent, StateSends: s.Admission.Limits.SnapshotSends,
 		QueueBytes: int(min(s.Admission.Limits.QueueBytes, transport.DefaultQueueBytes)),
-		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks / 2,
+		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks * 7 / 10,
 	}
 	s.handshaker.Configure(&cfg)
 	t := transport.NewGRPC(cfg)

@@ -117,10 +117,11 @@ func (s *Server) openAuthorizer() (err error) {
 func (s *Server) newCluster() *members.Service {
 	c := &s.cfg
 	service := &members.Service{Local: s.Local, Auth: s.Auth, Witness: s.Witness, Gone: c.Gone}
+	s.book.changed = make(chan struct{}, 1)
 	service.OpenManager(membership.Manager{
 		Strict: c.StrictReconfig, MaxLearners: c.MaxLearners, Tick: c.TickInterval,
 		RemoveDeadAfter: c.Tuning.RemoveDeadAfter, RemoveDeadFloor: c.Tuning.RemoveDeadFloor,
-		CheckReplacement: c.CheckReplacement,
+		CheckReplacement: c.CheckReplacement, Changed: s.book.changed,
 		CheckRemoval: func(ctx context.Context, m store.Member) error {
 			if c.CheckRemoval == nil {
 				return nil

@@ -75,7 +75,11 @@ func (all *clocks) run(c *clock, interval time.Duration) {
 
 // quietFactor times Config.IdleTicks is the number of rounds after which a group counts as idle. It
 // outlasts the timeouts of the last write, which are counted in ticks.
-const quietFactor = 20
+const quietFactor = 15
+
+// passiveFactor further slows the clock of a follower that only responds to heartbeats. It has
+// nothing to time out but its leader, whose silence the pace detects.
+const passiveFactor = 8
 
 // pace decides in which rounds of the clock a member ticks. It is safe for concurrent use. A nil
 // pace ticks in every round.
@@ -89,8 +93,9 @@ type pace struct {
 
 	mu sync.Mutex
 	// quiet counts the rounds since the last message that an idle group would not send, and silent
-	// those since the last message was received.
-	quiet, silent int
+	// those since the last message was received. passive counts those since the member sent
+	// anything but the response to a heartbeat.
+	quiet, silent, passive int
 	// awaited lists the peers that have not responded to the last heartbeat.
 	awaited []group.MemberID
 }
@@ -107,6 +112,9 @@ func (p *pace) observe(peer group.MemberID, msgs []*raftpb.Message, sent bool) {
 		p.awaited = slices.DeleteFunc(p.awaited, func(id group.MemberID) bool { return id == peer })
 	}
 	for _, m := range msgs {
+		if sent && m.GetType() != raftpb.MsgHeartbeatResp {
+			p.passive = 0
+		}
 		switch m.GetType() {
 		case raftpb.MsgHeartbeat:
 			if sent && !slices.Contains(p.awaited, peer) {
@@ -127,8 +135,12 @@ func (p *pace) due(round int) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.quiet, p.silent = p.quiet+1, p.silent+1
+	p.quiet, p.silent, p.passive = p.quiet+1, p.silent+1, p.passive+1
+	period := p.factor
+	if p.passive > quietFactor*p.factor {
+		period *= passiveFactor
+	}
 	overdue := len(p.awaited) > 0 || p.silent > p.factor+1
 	p.awaited = p.awaited[:0] // the tick repeats the heartbeat, unless the peer has been removed
-	return overdue || p.quiet <= quietFactor*p.factor || round%p.factor == 0
+	return overdue || p.quiet <= quietFactor*p.factor || round%period == 0
 }

@@ -35,14 +35,15 @@ func TestPace(t *testing.T) {
 				followerTicks, rounds, wantLeader, wantFollower)
 		}
 	}
-	expect("after the start", 100, 100, 100)
-	expect("idle", 100, 20, 20)
+	const quiet = quietFactor * factor
+	expect("after the start", quiet, quiet, quiet)
+	expect("idle", 2*factor*passiveFactor, 2*passiveFactor, 2)
 	send(follower, leader, raftpb.MsgReadIndex)
-	expect("after a read", 100, 20, 20)
+	expect("after a read", quiet, quietFactor, quietFactor)
 	send(follower, leader, raftpb.MsgProp)
-	expect("after a write", 100, 100, 100)
+	expect("after a write", quiet, quiet, quiet)
 	connected = false
-	expect("partitioned", 100, 101-factor, 100-factor)
+	expect("partitioned", 100, 101-factor, 99-factor)
 	connected = true
-	expect("reconnected", 100, 21, 21)
+	expect("reconnected", 80, 17, 3)
 }

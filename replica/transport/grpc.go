@@ -54,7 +54,7 @@ type Config struct {
 	Port *SharedPort
 	// IdleTicks, if greater than 1, slows the member's clock by this factor while its group has no
 	// writes and misses no heartbeat. It has no effect without Port. The member must send a
-	// heartbeat at every tick, and its election timeout must be at least twice IdleTicks.
+	// heartbeat at every tick, and its election timeout must exceed IdleTicks by a few ticks.
 	IdleTicks int
 	// ClientTLS returns the TLS configuration for dialing an https or unixs peer URL. It may be nil
 	// if there are no such URLs. For incoming TLS, wrap the Listeners.

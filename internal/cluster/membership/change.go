@@ -57,6 +57,8 @@ type Manager struct {
 	CheckReplacement func(ctx context.Context, leaving store.Member, now bool) error
 	// Promoted is called after each automatic promotion.
 	Promoted func()
+	// Changed receives a signal after each change of the member table. Only Reconcile uses it.
+	Changed <-chan struct{}
 	// Tick is the polling interval of Reconcile and WaitVoter.
 	Tick   time.Duration
 	Logger *slog.Logger

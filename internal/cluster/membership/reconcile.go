@@ -7,7 +7,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/util/ticker"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -22,21 +21,11 @@ const maxRemovalBackoff = 5 * time.Second
 // Reconcile promotes learners that are marked for automatic promotion and, if configured, removes
 // dead voters. It runs on the leader until ctx is done.
 func (k Manager) Reconcile(ctx context.Context) {
-	tick := ticker.New(k.Tick)
-	defer tick.Stop()
 	dead := deadMemberTracker{after: k.RemoveDeadAfter, floor: k.RemoveDeadFloor}
 	backoff := retry.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for k.awaitWork(ctx) {
 		table := k.MemberTable()
-		promotes := slices.ContainsFunc(table.Rows, func(m store.Member) bool {
-			return m.IsLearner && m.AutoPromote
-		})
-		if table.Config.IsJoint() || !promotes && dead.after == 0 {
+		if table.Config.IsJoint() {
 			continue
 		}
 		leader, all, err := k.Progress(ctx)
@@ -65,6 +54,20 @@ func (k Manager) Reconcile(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// awaitWork waits until there is a member to monitor, and then for a tick, so that an idle leader
+// does not poll. It reports false once ctx is done.
+func (k Manager) awaitWork(ctx context.Context) bool {
+	promotes := func(m store.Member) bool { return m.IsLearner && m.AutoPromote }
+	for k.RemoveDeadAfter == 0 && !slices.ContainsFunc(k.MemberTable().Rows, promotes) {
+		select {
+		case <-k.Changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return retry.For(ctx, k.Tick)
 }
 
 // promotion returns the change that promotes an auto-promote learner that has caught up. If the

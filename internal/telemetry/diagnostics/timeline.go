@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/ticker"
 )
 
 const (
@@ -170,7 +172,7 @@ func (n *Recorder) runRevisionSampler(m Member) {
 	case <-n.stop:
 		return
 	}
-	tick := time.NewTicker(revisionSampleInterval)
+	tick := ticker.New(revisionSampleInterval)
 	defer tick.Stop()
 	for {
 		n.Timeline.Record(time.Now(), m.Revision())
