@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +55,7 @@ machine with --keep and --data-dir. That moves the member's files into a subdire
 nothing. A side without a leader needs "kvorum recover" first.
 
 Both forms cover the root and all logical clusters. Only the stores that conflict are moved.
+--keep also applies to a member that a recovery has left behind, or that a CORRUPT alarm names.
 
 Without --keep, the exit status is 1 if there is a conflict or a member could not be checked. An
 application built on package host logs its conflicts: stop each member of the side that you give up,
@@ -232,7 +234,8 @@ func (c *conflictCommand) setAside(
 	if err != nil {
 		return err
 	}
-	if r.Plan = c.plan(dir.Identity, side, members, copies); len(r.Plan.Losses) == 0 {
+	diverged := c.hasDiverged(cmd.Context(), conn, dir.Identity)
+	if r.Plan = c.plan(dir.Identity, side, members, copies, diverged); len(r.Plan.Losses) == 0 {
 		return usageErrorf("%s is on the side of member %s, and has no conflict with it: check "+
 			"--data-dir and --keep", c.dataDir, c.keep)
 	}
@@ -261,9 +264,23 @@ func (c *conflictCommand) setAside(
 	return c.setRootAside(out, r, dir.Identity, members)
 }
 
+// hasDiverged reports whether a CORRUPT alarm is known to name the stopped member. Its data then
+// differs although its history does not.
+func (c *conflictCommand) hasDiverged(
+	ctx context.Context, conn *client.Client, id datadir.Identity,
+) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
+	defer cancel()
+	resp, _ := conn.Alarm(ctx, new(pb.AlarmRequest)) // without proof, the data stays in place
+	return slices.ContainsFunc(resp.GetAlarms(), func(a *pb.AlarmMember) bool {
+		return a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == uint64(id.Member)
+	})
+}
+
 // plan lists the stores that the stopped machine gives up, and will receive from the other side.
 func (c *conflictCommand) plan(
 	id datadir.Identity, side *memberops.Side, members []*pb.Member, copies map[string]string,
+	diverged bool,
 ) *restore.Plan {
 	p, source := restore.NewPlan(), "member "+c.keep
 	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
@@ -274,7 +291,7 @@ func (c *conflictCommand) plan(
 	listed := slices.ContainsFunc(members, func(m *pb.Member) bool {
 		return m.ID == uint64(id.Member)
 	})
-	if root := p.Stores[0]; listed && own.ID() != 0 && side.History.Contains(own) {
+	if root := p.Stores[0]; listed && !diverged && own.ID() != 0 && side.History.Contains(own) {
 		root.Action = restore.Keep
 	} else {
 		root.Source, root.Revision, root.NextRevision = source, side.Revision, side.Revision

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/divergetest"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -177,4 +179,40 @@ func fileSums(t *testing.T, dir string) map[string]uint32 {
 		t.Fatal(err)
 	}
 	return sums
+}
+
+func TestDivergedMemberKeepsItsLogicalClusters(t *testing.T) {
+	fulltest.Require(t)
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	var members []*served
+	var initial []string
+	for _, name := range []string{"a", "b", "c"} {
+		m, peer := newMember(t, dir, name, "--autopilot", "--corrupt-check-time=1s")
+		members, initial = append(members, m), append(initial, name+"="+peer)
+	}
+	for _, m := range members {
+		m.args = append(m.args, "--initial-cluster="+strings.Join(initial, ","))
+	}
+	startFounders(t, members...)
+	a, c, dirC, tenant := members[0], members[2], filepath.Join(dir, "c"), freeAddress(t)
+	_, port, _ := strings.Cut(tenant, ":")
+	awaitResult(t, 0, a.command("cluster", "create", "t", "--machines=c", "--port="+port), "")
+	awaitResult(t, 0, []string{"put", "k", "the only copy", "--endpoints=" + tenant}, "")
+	awaitResult(t, 0, c.command("put", "k", "the original value"), "")
+	c.halt()
+	keep := a.command("conflict", "--keep=a", "--data-dir="+dirC, "--yes")
+	awaitResult(t, exitUsage, keep, "has no conflict with it")
+	if err := divergetest.Change(dirC, "the original value"); err != nil {
+		t.Fatal(err)
+	}
+	c.run(t)
+	awaitResult(t, 1, a.command("status"), "CORRUPT")
+	c.halt()
+	awaitResult(t, 0, keep, "Moved the data of member c")
+	c.run(t)
+	awaitResult(t, 0, c.command("get", "k"), "the original value")
+	awaitResult(t, 0, []string{"get", "k", "--endpoints=" + tenant}, "the only copy")
 }

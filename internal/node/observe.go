@@ -101,6 +101,8 @@ func (s *starter) observe(ctx context.Context) observation {
 		o.Kind = startup.Pod
 	}
 	switch rejoins := s.disk.State == startup.Removed && s.rejoins(); {
+	case s.disk.State == startup.LeftBehind:
+		s.observeRecovered(ctx, &o)
 	case s.disk.State != startup.Empty && !rejoins:
 		if o.Waited >= startup.PollWindow { // usually, a poll brings the grant before that
 			cluster, _ := s.findCluster(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -66,7 +67,9 @@ func prepareMember(
 	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	s := &starter{joiner: joiner{&cfg}, listeners: l}
 	s.Server.HasQuorum = s.hasQuorum
-	if s.etcd = s.observeRemovedEtcd(ctx); !s.etcd {
+	if errors.Is(last.Err, handshake.ErrLeftBehind) {
+		s.observeLeftDisk()
+	} else if s.etcd = s.observeRemovedEtcd(ctx); !s.etcd {
 		s.observeDisk(last)
 	}
 	defer func() { s.polls.close() }()
@@ -184,6 +187,9 @@ func (s *starter) replace(
 	ctx context.Context, plan startup.Plan, seen observation,
 ) (member server.Config, err error) {
 	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String(), s.etcd}
+	if s.disk.State == startup.LeftBehind { // never deleted automatically
+		old.keptName = "conflict-" + s.identity.Member.String()
+	}
 	if poll := seen.grant; poll.Grant != nil {
 		old.keptName = autopilot.KeptName(poll.Grant.ID, poll.Lineage)
 		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -61,7 +62,10 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		// directory. In a StatefulSet, it rejoins after the restart of its container.
 		oldCopy := errors.Is(cause, server.ErrRemoved) && cfg.Set == nil && !served &&
 			!errors.Is(cause, startup.ErrNotRepaired)
-		if !cfg.Server.Autopilot || ctx.Err() != nil || !oldCopy && !startup.IsDamage(cause) {
+		repairs := cfg.Server.Autopilot && (oldCopy || startup.IsDamage(cause))
+		// A pod checks once whether an operator has added it to the recovered cluster.
+		leftBehind := cfg.Set != nil && member != nil && errors.Is(cause, handshake.ErrLeftBehind)
+		if ctx.Err() != nil || !repairs && !leftBehind {
 			return err
 		}
 		last = startup.Failure{Err: cause, Ran: member != nil, Repeated: last.Err != nil && !served}

@@ -27,6 +27,8 @@ func Decide(f Facts) Plan {
 	switch state := f.Disk.State; {
 	case state == Repairable:
 		return f.decideCorruptDatabase()
+	case state == LeftBehind:
+		return f.decideLeftBehind()
 	case f.Superseded != "" && state != Empty && state != Damaged && state != Unusable:
 		return f.decideSuperseded()
 	case state == Usable:
@@ -226,6 +228,15 @@ func (f Facts) decideSuperseded() Plan {
 	}
 	reason := f.Superseded + "; keeping the old files"
 	return Plan{Action: Retire, Reason: reason, disposal: setAside}
+}
+
+// decideLeftBehind takes the place of "kvorum conflict", which cannot run in a pod that exits. The
+// pod does not wait, because its logical clusters may have been recovered too, and must not serve.
+func (f Facts) decideLeftBehind() Plan {
+	if c := f.Cluster; c.Quorum && c.Slot == Unused && c.Dismissed && !c.Foreign && !f.Unwanted {
+		return f.replace()
+	}
+	return refuse(f.Disk.Err)
 }
 
 func unconfirmed(reason string) Plan {

@@ -64,10 +64,12 @@ func enumerate(visit func(*situation)) {
 		if c.Quorum && c.Slot == NotFound || r.Granted && !c.Quorum ||
 			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
 			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
-			c.Dismissed && !s.superseded() && d.State != Removed ||
+			c.Dismissed && !s.superseded() && d.State != Removed && d.State != LeftBehind ||
+			d.State == LeftBehind && (s.Kind != Pod || s.Repairs) ||
 			s.Unwanted && s.Kind == Server || d.State == Empty && s.own != nil ||
 			d.State != Empty && (s.Founding.Allowed || s.Timeout == 0) ||
-			d.State != Removed && c.Foreign || d.State != Reverted && d.Retried {
+			d.State != Removed && d.State != LeftBehind && c.Foreign ||
+			d.State != Reverted && d.Retried {
 			return
 		}
 		d.Holdings.History, c.History = s.own, s.cluster
@@ -90,7 +92,8 @@ func enumerate(visit func(*situation)) {
 	each = vary(each, &s.Superseded, "", "recovered")
 	each = vary(each, &s.relation, relations...)
 	each = vary(each, &s.Kind, Server, Pod, Tenant)
-	each = vary(each, &d.State, Empty, Usable, Reverted, Outdated, Removed, Damaged, Unusable)
+	each = vary(each, &d.State, Empty, Usable, Reverted, Outdated, Removed, Damaged, Unusable,
+		LeftBehind)
 	each = vary(each, &c.Slot, NotFound, Unlisted, Unused, Initial, Used, Mismatch)
 	each = vary(each, &s.Waited, 0, 2*PollWindow, time.Hour)
 	vary(each, &s.Timeout, 0, NoTimeout)()
@@ -102,8 +105,8 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		return s.erased, s.contains && !s.Cluster.Foreign && s.Disk.State == Removed
 	},
 	"1: data that the cluster lacks stays in place": func(s *situation) (bool, bool) {
-		return s.lacks && !(s.superseded() && s.Cluster.Dismissed) || s.Cluster.Foreign,
-			!s.discards()
+		givenUp := (s.superseded() || s.Disk.State == LeftBehind) && s.Cluster.Dismissed
+		return s.lacks && !givenUp || s.Cluster.Foreign, !s.discards()
 	},
 	"1: a member's intact data is replaced only with proof": func(s *situation) (bool, bool) {
 		return s.discards() && s.Disk.Holdings.Intact, s.contains || s.Cluster.Dismissed
@@ -158,6 +161,11 @@ var rules = map[string]func(*situation) (applies, holds bool){
 	"6: a superseded copy makes way, and is kept": func(s *situation) (bool, bool) {
 		return s.superseded() && s.Cluster.Quorum && s.Cluster.Dismissed &&
 			s.Disk.Holdings.Intact && s.Disk.State != Unusable, s.setAside
+	},
+	"6: a pod that is added again after a recovery joins": func(s *situation) (bool, bool) {
+		c := s.Cluster
+		return s.Disk.State == LeftBehind && c.Quorum && c.Slot == Unused && c.Dismissed &&
+			!c.Foreign && !s.Unwanted, s.setAside
 	},
 	// With rule 2, every copy that can vote resumes whatever the others do, so no quorum of them
 	// waits for each other.

@@ -45,6 +45,8 @@ const (
 
 	// Repairable is a directory that seemed usable, until its database turned out to be corrupt.
 	Repairable
+	// LeftBehind is the intact directory of a pod whose cluster was recovered without it.
+	LeftBehind
 )
 
 // Failure describes how the previous run of a member ended. The zero value means that it did not
