@@ -15,8 +15,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/errhint"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -25,6 +27,8 @@ const (
 	replacePollInterval = 500 * time.Millisecond
 	// replaceStatusTimeout limits a status request to a single member.
 	replaceStatusTimeout = time.Second
+	// clusterListInterval is how often the logical clusters are listed, which tests all of them.
+	clusterListInterval = 3 * time.Second
 )
 
 // Replacement replaces one member with a new one.
@@ -44,6 +48,10 @@ type Replacement struct {
 	// Old is the member being replaced, and Added is the new member. Begin sets both.
 	Old   uint64
 	Added *memberspb.Member
+
+	// pending is the result of pendingClusters at the time listed.
+	pending string
+	listed  time.Time
 }
 
 // withTimeout returns the context for one request.
@@ -227,9 +235,39 @@ func (r *Replacement) progress(ctx context.Context, members []*memberspb.Member)
 	if err != nil {
 		return "the new member is catching up"
 	}
+	if clusters := r.pendingClusters(ctx, members); clusters != "" {
+		return clusters
+	}
 	return fmt.Sprintf("the new member is catching up: entry %d of %d",
 		min(here.RaftAppliedIndex, there.RaftAppliedIndex),
 		there.RaftAppliedIndex)
+}
+
+// pendingClusters describes the logical clusters that the old machine has yet to hand over. It
+// returns "" if there are none, or if that is unknown.
+func (r *Replacement) pendingClusters(ctx context.Context, members []*memberspb.Member) string {
+	if time.Since(r.listed) < clusterListInterval {
+		return r.pending
+	}
+	r.listed, r.pending = time.Now(), ""
+	if old, err := Find(members, ID(r.Old)); err == nil {
+		list, _ := r.Conn.ClusterList(ctx, new(clusterspb.ClusterListRequest))
+		r.pending = describeHandover(list.GetClusters(), old.Name)
+	}
+	return r.pending
+}
+
+func describeHandover(all []*clusterspb.LogicalCluster, machine string) string {
+	all = slices.DeleteFunc(all, func(c *clusterspb.LogicalCluster) bool {
+		return c.State == clusterspb.StateHealthy || !slices.ContainsFunc(c.Members,
+			func(m *clusterspb.LogicalMember) bool { return m.Machine == machine })
+	})
+	if len(all) == 0 {
+		return ""
+	}
+	first := append([]string{all[0].Settings.GetName() + " is " + all[0].State}, all[0].Problems...)
+	return fmt.Sprintf("waiting for %s: %s", textutil.Pluralize(len(all), "logical cluster"),
+		textutil.OneLine(strings.Join(first, "; ")))
 }
 
 // transfers returns the snapshots that the leader is sending, or nil if it cannot be reached.
