@@ -43,7 +43,8 @@ func (c *Client) ClusterCreateWithPlan(
 		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			if req.RootPassword != "" || req.Settings.GetAutopilot() || req.DryRun != nil {
+			if req.RootPassword != "" || req.Settings.GetAutopilot() || req.DryRun != nil ||
+				req.Restore.GetInPlace() {
 				if err := checkSettingsSupport(ctx, conn); err != nil {
 					return nil, err
 				}

@@ -252,8 +252,11 @@ type ClusterRestorePoint struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// At most one of these is set. The default is the latest point in time.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	UnixNanos     int64  `protobuf:"varint,3,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
+	Revision  uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	UnixNanos int64  `protobuf:"varint,3,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
+	// Makes the new cluster replace the old one, whose settings it inherits. The old cluster is
+	// deleted once its backup has been read. The settings of the request must be empty.
+	InPlace       bool `protobuf:"varint,4,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +310,13 @@ func (x *ClusterRestorePoint) GetUnixNanos() int64 {
 		return x.UnixNanos
 	}
 	return 0
+}
+
+func (x *ClusterRestorePoint) GetInPlace() bool {
+	if x != nil {
+		return x.InPlace
+	}
+	return false
 }
 
 type ClusterCreateResponse struct {
@@ -498,7 +508,10 @@ type LogicalCluster struct {
 	// In the responses to Create and Update, what needs the operator's attention.
 	Warnings []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Set if the cluster is known to have neither authentication nor client names.
-	Open          bool `protobuf:"varint,11,opt,name=open,proto3" json:"open,omitempty"`
+	Open bool `protobuf:"varint,11,opt,name=open,proto3" json:"open,omitempty"`
+	// Set for a deleted cluster until its data has been moved off the drained machines, unless that
+	// is impossible.
+	Evacuating    bool `protobuf:"varint,12,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -606,6 +619,13 @@ func (x *LogicalCluster) GetWarnings() []string {
 func (x *LogicalCluster) GetOpen() bool {
 	if x != nil {
 		return x.Open
+	}
+	return false
+}
+
+func (x *LogicalCluster) GetEvacuating() bool {
+	if x != nil {
+		return x.Evacuating
 	}
 	return false
 }
@@ -1705,12 +1725,13 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\bsnapshot\x18\b \x01(\fR\bsnapshot\x123\n" +
 	"\adry_run\x18\t \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\x06dryRun\x12#\n" +
 	"\rroot_password\x18\n" +
-	" \x01(\tR\frootPassword\"j\n" +
+	" \x01(\tR\frootPassword\"\x85\x01\n" +
 	"\x13ClusterRestorePoint\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
-	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\"|\n" +
+	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\x12\x19\n" +
+	"\bin_place\x18\x04 \x01(\bR\ainPlace\"|\n" +
 	"\x15ClusterCreateResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x123\n" +
 	"\acluster\x18\x02 \x01(\v2\x19.kvorum.v1.LogicalClusterR\acluster\x12\x12\n" +
@@ -1720,7 +1741,7 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x83\x01\n" +
 	"\x13ClusterListResponse\x125\n" +
 	"\bclusters\x18\x01 \x03(\v2\x19.kvorum.v1.LogicalClusterR\bclusters\x125\n" +
-	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\xea\x02\n" +
+	"\bmachines\x18\x02 \x03(\v2\x19.kvorum.v1.ClusterMachineR\bmachines\"\x8a\x03\n" +
 	"\x0eLogicalCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -1733,7 +1754,10 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\aarchive\x18\t \x01(\tR\aarchive\x12\x1a\n" +
 	"\bwarnings\x18\n" +
 	" \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04open\x18\v \x01(\bR\x04open\"\x82\x03\n" +
+	"\x04open\x18\v \x01(\bR\x04open\x12\x1e\n" +
+	"\n" +
+	"evacuating\x18\f \x01(\bR\n" +
+	"evacuating\"\x82\x03\n" +
 	"\rLogicalMember\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x12\n" +

@@ -27,7 +27,7 @@ also work without "cluster". See also "kvorum status" and "kvorum member".`,
 		newClusterCreateCommand(), newClusterListCommand(), newClusterStatusCommand(),
 		newClusterUpdateCommand(), newClusterDeleteCommand(), newClusterUndeleteCommand(),
 		newClusterMachinesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
-		newClusterMetricsCommand())
+		newClusterMetricsCommand(), newClusterRestoreCommand())
 }
 
 // clusterListing returns a command that prints a part of the response to a list request.

@@ -95,9 +95,27 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 			return usageErrorf("--%s requires --%s", pair[0], pair[1])
 		}
 	}
+	if c.snapshot != "" && c.restore != "" {
+		return usageErrorf("--from-snapshot and --from-archive are mutually exclusive: specify " +
+			"only one of them")
+	}
+	space, err := c.space.read(cmd)
+	if err != nil {
+		return err
+	}
+	s := c.req.Settings
+	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
+	s.CompactionSeconds, s.Autopilot = space.GetCompactionSeconds(), space.GetAutopilot()
+	c.req.SkipHashCheck = *c.skipHash
+	return c.readCommonFlags(cmd, name)
+}
+
+// readCommonFlags reads the flags that "cluster restore" has too.
+func (c *clusterCreateCommand) readCommonFlags(cmd *cobra.Command, name string) (err error) {
 	// An unset variable in a script must not result in an empty or unrestricted cluster.
 	for _, name := range []string{"from-snapshot", "from-archive", "at", "server-name", "machines"} {
-		if f := cmd.Flags().Lookup(name); f.Changed && strings.Trim(f.Value.String(), "[]") == "" {
+		if f := cmd.Flags().Lookup(name); cmd.Flags().Changed(name) &&
+			strings.Trim(f.Value.String(), "[]") == "" {
 			return usageErrorf("--%s is empty: specify a value, or omit the flag", name)
 		}
 	}
@@ -111,20 +129,8 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 	if cmd.Flags().Changed("root-password") && c.req.RootPassword == "" {
 		return usageErrorf("--root-password is empty: specify a value, or omit the flag")
 	}
-	if c.snapshot != "" && c.restore != "" {
-		return usageErrorf("--from-snapshot and --from-archive are mutually exclusive: specify " +
-			"only one of them")
-	}
-	space, err := c.space.read(cmd)
-	if err != nil {
-		return err
-	}
-	s := c.req.Settings
-	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
-	s.CompactionSeconds, s.Autopilot = space.GetCompactionSeconds(), space.GetAutopilot()
-	c.req.SkipHashCheck = *c.skipHash
 	if c.dryRun {
-		c.req.DryRun, c.req.Settings = s, new(clusterspb.ClusterSettings)
+		c.req.DryRun, c.req.Settings = c.req.Settings, new(clusterspb.ClusterSettings)
 	}
 	if c.restore == "" {
 		return nil
@@ -141,9 +147,15 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 	if err := c.readFlags(cmd, args[0]); err != nil {
 		return err
 	}
+	return c.send(cmd)
+}
+
+// send executes the request, and prints its plan and its result.
+func (c *clusterCreateCommand) send(cmd *cobra.Command) error {
+	operation := "cluster " + cmd.Name()
 	file, err := c.openSnapshot()
 	if err != nil {
-		return fmt.Errorf("cluster create: %w", err)
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 	defer file.Close()
 	conn, first, done, err := c.connect.Open(cmd.Context())
@@ -153,7 +165,7 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 	defer done()
 	// The creation has no timeout, so check with one that a member responds.
 	if _, err := conn.MemberList(first, true); err != nil {
-		return clusterops.Error("cluster create", err)
+		return clusterops.Error(operation, err)
 	}
 	p := terminal.NewProgress(cmd.ErrOrStderr())
 	planOutput := cmd.ErrOrStderr()
@@ -172,7 +184,7 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 		})
 	switch p.End(); {
 	case err != nil:
-		return clusterops.Error("cluster create", err)
+		return clusterops.Error(operation, err)
 	case c.dryRun && c.output.JSON():
 		return terminal.PrintJSON(cmd.OutOrStdout(), map[string]any{"plan": plan})
 	case c.dryRun:
@@ -185,7 +197,10 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 func (c *clusterCreateCommand) report(
 	cmd *cobra.Command, created *clusterspb.LogicalCluster, plan *restore.Plan,
 ) error {
-	name := c.req.Settings.Name
+	name, verb := created.Settings.GetName(), "created"
+	if c.req.Restore.GetInPlace() {
+		verb = "restored"
+	}
 	if slices.ContainsFunc(created.Members, func(m *clusterspb.LogicalMember) bool {
 		return m.QuotaBytes > 0 && m.SizeBytes >= m.QuotaBytes
 	}) {
@@ -203,7 +218,7 @@ func (c *clusterCreateCommand) report(
 			Plan *restore.Plan `json:"plan,omitempty"`
 		}{clusterops.JSON(created), plan})
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "created logical cluster %s on %s\nendpoints: %s\n", name,
+	fmt.Fprintf(cmd.OutOrStdout(), "%s logical cluster %s on %s\nendpoints: %s\n", verb, name,
 		strings.Join(created.Machines, ", "), strings.Join(created.Endpoints, ","))
 	return nil
 }

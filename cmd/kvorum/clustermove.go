@@ -82,7 +82,7 @@ func newClusterDrainCommand() *cobra.Command {
 still accepts their clients and forwards them. Afterward, you can remove it with
 "kvorum member remove". The drain continues if this command is interrupted.
 
-Deleted clusters are not moved. To keep one recoverable, undelete it before the drain.`,
+The data of deleted clusters is moved too, if another machine has room for it.`,
 		"  kvorum cluster drain m2\n  kvorum cluster drain m2 --undo", "MACHINE")
 	cmd.Flags().BoolVar(&req.Undo, "undo", false, "make the machine available for placement again")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, noWaitHelp)

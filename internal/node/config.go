@@ -69,8 +69,10 @@ type Config struct {
 
 	// Zone is the failure domain over which the members of a logical cluster are spread, or "".
 	Zone string
-	// ForbidOpenClusters and RebuildAfter are logical.Config.ForbidOpen and RebuildAfter.
+	// These are logical.Config.ForbidOpen, ReserveQuotas and RebuildAfter. ForbidOpenClusters also
+	// restricts the root's metrics, which describe all tenants.
 	ForbidOpenClusters bool
+	ReserveQuotas      bool
 	RebuildAfter       time.Duration
 
 	// Removed, if set, replaces the message that is logged when the member is removed from the

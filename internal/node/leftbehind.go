@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,16 +17,15 @@ import (
 
 // observeLeftDisk replaces observeDisk.
 func (s *starter) observeLeftDisk() {
-	c, flags := &s.Server, ""
+	c, add := &s.Server, "kvorum member add %s --peer-urls %s"
 	if s.Entry.Join.Learner {
-		flags = " --auto-promote=false"
+		add = "kvorum member add %s --peer-urls %s --auto-promote=false"
 	}
 	s.disk = startup.Disk{
 		State: startup.LeftBehind, Reason: handshake.ErrLeftBehind.Error(),
 		Err: usage.Errorf("%w, which may have writes that the new cluster lacks: to set its copy "+
-			"of the root aside and rejoin, run \"kvorum member add %s --peer-urls %s%s\" in the "+
-			"recovered pod, and restart this one", handshake.ErrLeftBehind, c.Name,
-			strings.Join(s.ownURLs(), ","), flags),
+			"of the root aside and rejoin, run %q in the recovered pod, and restart this one",
+			handshake.ErrLeftBehind, fmt.Sprintf(add, c.Name, strings.Join(s.ownURLs(), ","))),
 	}
 	var err error
 	if s.identity, err = datadir.ReadIdentity(c.FS, c.DataDir); err != nil {

@@ -27,7 +27,7 @@ func openMachine(cfg *Config, clients *certificates) (*logical.Machine, error) {
 	urls := root.logicalURLs()
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
-		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical,
+		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical, ReserveQuotas: cfg.ReserveQuotas,
 		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {

@@ -44,3 +44,17 @@ func (n *Node) awaitCanStop(pods statefulset.Pods) {
 		}
 	}
 }
+
+// minHandoverTimeout is what the default grace period of a pod leaves in addition to leaveTimeout.
+const minHandoverTimeout = 7 * time.Second
+
+// handOverClusters moves the logical clusters off a pod that a scale-down removes.
+func (n *Node) handOverClusters(pods statefulset.Pods) {
+	timeout, _ := pods.CanStopTimeout() // 0 if it is invalid
+	ctx, cancel := context.WithTimeout(context.Background(), max(timeout, minHandoverTimeout))
+	defer cancel()
+	if err := n.machine.Leave(ctx, pods.Gone); err != nil {
+		n.cfg.Server.Logger.Warn("failed to move all logical clusters off this pod; if one loses "+
+			"its quorum, scale up again", "error", err)
+	}
+}

@@ -111,6 +111,9 @@ func startServers(
 	if machine != nil {
 		pages.Machine = &logical.Readiness{Machine: machine}
 	}
+	if cfg.ForbidOpenClusters {
+		pages.Protect = func(h http.Handler) http.Handler { return rest.OnlyRoot(member.Auth, h) }
+	}
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)

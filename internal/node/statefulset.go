@@ -100,9 +100,7 @@ func (n *Node) leave() bool {
 		return false
 	}
 	log := n.cfg.Server.Logger
-	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
-	defer cancel()
-	pods, err := n.cfg.Set.Pods(ctx)
+	pods, err := n.cfg.Set.Pods(context.Background())
 	if err != nil {
 		log.Warn("failed to check whether this pod is being removed by a scale-down; keeping its "+
 			"cluster membership", "error", err)
@@ -113,6 +111,9 @@ func (n *Node) leave() bool {
 		return false
 	}
 	log.Info("this pod is being removed by a scale-down; leaving the cluster")
+	n.handOverClusters(pods)
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	defer cancel()
 	n.servers.notServing()
 	n.transferLeadership(ctx)
 	n.drainClients(drainDeadline)

@@ -100,7 +100,7 @@ func (r root) get(secure *tls.Config, url string) (string, error) {
 	req, err := http.NewRequestWithContext(r.Ctx, http.MethodGet, url, nil)
 	harness.Must(r.T, err)
 	transport := &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}
-	resp, err := transport.RoundTrip(req)
+	resp, err := (&http.Client{Transport: transport}).Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -244,5 +244,33 @@ func TestTenantSeesNothingOfTheMachine(t *testing.T) {
 	out, _ := r.kvorum("status -o json" + asTenant) // it need not be healthy yet
 	if leak := private.FindString(out); leak != "" || !strings.Contains(out, "m2") {
 		t.Errorf("status shows %q in:\n%s", leak, out)
+	}
+}
+
+func TestRootsMetricsCanRequireTheRootRole(t *testing.T) {
+	t.Parallel()
+	r := newRoot(t, harness.Config{Size: 1})
+	metrics := "http://" + harness.Ports(t, 1)[0]
+	r.start("--enable-pprof", "--listen-metrics-urls="+metrics)
+	tenant, url := r.create("a --root-password=own"), r.Endpoints()[0]
+	r.EnableAuth("secret")
+	expect := func(status, url string) {
+		t.Helper()
+		r.UntilTrue(url+" returns "+status, func() bool {
+			page, _ := r.get(nil, url)
+			return strings.HasPrefix(page, status)
+		})
+	}
+	expect("200", url+"/metrics")
+	r.Stop(r.Members...)
+	r.start("--forbid-open-clusters")
+	for _, path := range []string{"/metrics", "/debug/vars", "/debug/pprof/cmdline"} {
+		expect("401", url+path)
+		expect("401", strings.Replace(url, "//", "//root:own@", 1)+path)
+		expect("200", strings.Replace(url, "//", "//root:secret@", 1)+path)
+	}
+	expect("401", r.Members[0].PeerURL()+"/metrics")
+	for _, open := range []string{url + "/readyz", metrics + "/metrics", tenant + "/metrics"} {
+		expect("200", open)
 	}
 }

@@ -47,7 +47,8 @@ var meanings = map[meaning]string{
 		cert-file key-file trusted-ca-file client-* peer-* auto-tls self-signed-cert-validity
 		cipher-suites tls-* logger log-* enable-log-rotation memory-budget fair-scheduling
 		kernel-tuning stop-with-stdin config-file version help`,
-	managing: `zone forbid-open-clusters autopilot autopilot-if-new autopilot-rebuild-after`,
+	managing: `zone forbid-open-clusters autopilot autopilot-if-new autopilot-rebuild-after
+		reserve-quotas`,
 	rootOnly: `wal-dir auth-token enable-pprof listen-metrics-urls *distributed-tracing*
 		socket-reuse-* strict-reconfig-check max-learners leader-priority remove-dead-*
 		autopilot-replace-interval`,

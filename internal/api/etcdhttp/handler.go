@@ -78,6 +78,8 @@ type Config struct {
 	Migration func() (memberspb.Migration, bool)
 	// Pprof enables the profiles under /debug/pprof/.
 	Pprof bool
+	// Protect, if not nil, wraps /metrics and /debug/, except on the metrics port.
+	Protect func(http.Handler) http.Handler
 	// Other serves all other paths.
 	Other http.Handler
 	// CORS and Hosts are the values of --cors and --host-whitelist: empty if the flag was not
@@ -98,11 +100,16 @@ func (c Config) withDefaults() Config {
 	if c.Checks == nil {
 		c.Checks = noopChecks{}
 	}
+	if c.Protect == nil {
+		c.Protect = unprotected
+	}
 	if c.Other == nil {
 		c.Other = http.NotFoundHandler()
 	}
 	return c
 }
+
+func unprotected(h http.Handler) http.Handler { return h }
 
 // noopChecks is a Checks that discards all results.
 type noopChecks struct{}
@@ -121,14 +128,14 @@ func New(cfg Config) (http.Handler, error) {
 	if cfg.Migration != nil {
 		mux.HandleFunc("/migration", onlyGet(cfg.serveMigration))
 	}
-	mux.HandleFunc("/debug/vars", onlyGet(cfg.serveVars))
+	mux.Handle("/debug/vars", cfg.Protect(onlyGet(cfg.serveVars)))
 	if cfg.Console != nil {
 		mux.Handle(consolePath, cfg.Console)
 		mux.HandleFunc("GET /console", redirectToConsole)
 		mux.HandleFunc("GET /{$}", cfg.serveRoot)
 	}
 	if cfg.Pprof {
-		addPprof(mux)
+		mux.Handle("/debug/pprof/", cfg.Protect(newPprof()))
 	}
 	if cfg.Gateway != nil {
 		gateway, err := newGateway(cfg)
@@ -143,6 +150,7 @@ func New(cfg Config) (http.Handler, error) {
 // NewMonitoring returns the handler for --listen-metrics-urls, which serves only metrics and health
 // checks.
 func NewMonitoring(cfg Config) http.Handler {
+	cfg.Protect = unprotected
 	cfg = cfg.withDefaults()
 	mux := http.NewServeMux()
 	addMonitoring(mux, cfg)
@@ -168,7 +176,7 @@ func redirectToConsole(w http.ResponseWriter, _ *http.Request) {
 
 func addMonitoring(mux *http.ServeMux, cfg Config) {
 	if cfg.Metrics != nil {
-		mux.Handle("/metrics", cfg.Metrics)
+		mux.Handle("/metrics", cfg.Protect(cfg.Metrics))
 	}
 	h := &probes{member: cfg.Member, machine: cfg.Machine, checks: cfg.Checks, log: cfg.Logger}
 	mux.HandleFunc("/health", onlyGet(h.serveHealth))
@@ -240,10 +248,12 @@ func (c Config) serveVars(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprint(w, "\n}\n")
 }
 
-func addPprof(mux *http.ServeMux) {
+func newPprof() http.Handler {
+	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves each named profile
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	return mux
 }

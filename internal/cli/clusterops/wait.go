@@ -44,7 +44,7 @@ func (w Waiter) Move(
 	want := c.Machines
 	err := w.poll(ctx, id(c.Id), func(resp *clusterspb.ClusterListResponse) (string, error) {
 		c = resp.Clusters[0]
-		if c.State == clusterspb.StateDeleted || !slices.Equal(c.Machines, want) {
+		if isDeleted(c) || !slices.Equal(c.Machines, want) {
 			return "", errors.New("another command has moved or deleted the cluster: see " +
 				"\"kvorum cluster list --deleted\"")
 		}
@@ -73,6 +73,8 @@ func (w Waiter) Available(
 	return c, err
 }
 
+func isDeleted(c *clusterspb.LogicalCluster) bool { return c.State == clusterspb.StateDeleted }
+
 func hasLeader(c *clusterspb.LogicalCluster) bool { return leaderOf(c) != nil }
 
 func noLeader(c *clusterspb.LogicalCluster) error {
@@ -92,7 +94,11 @@ func settled(c *clusterspb.LogicalCluster) bool {
 }
 
 func describeMove(c *clusterspb.LogicalCluster) string {
-	if !hasLeader(c) {
+	switch {
+	case hasLeader(c):
+	case isDeleted(c):
+		return "starting the deleted cluster to move its data"
+	default:
 		return noLeader(c).Error()
 	}
 	parts := []string{c.State}
@@ -109,7 +115,8 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 }
 
 // Drain waits until no cluster has a member on a machine. A machine that is down does not report
-// its members, so all clusters must be settled. It fails if none of the rest has a leader.
+// its members, so all clusters must be settled. It fails if none of the rest has a leader, unless
+// all of those are deleted.
 func (w Waiter) Drain(ctx context.Context, machine string) error {
 	waited := false
 	var leaderless time.Time // since when; one late report of a machine proves nothing
@@ -120,6 +127,9 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 			}
 		}
 		left := slices.DeleteFunc(resp.Clusters, func(c *clusterspb.LogicalCluster) bool {
+			if isDeleted(c) {
+				return !c.Evacuating
+			}
 			return settled(c) && !slices.Contains(c.Machines, machine)
 		})
 		waited = true
@@ -131,6 +141,12 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 		} else if leaderless.IsZero() {
 			leaderless = time.Now()
 		} else if time.Since(leaderless) > w.Timeout {
+			name := left[0].Settings.Name
+			if left = slices.DeleteFunc(left, isDeleted); len(left) == 0 {
+				fmt.Fprintf(w.Out, "warning: deleted logical cluster %s has no leader, so its "+
+					"data has not been moved\n", name)
+				return "", nil
+			}
 			return "", fmt.Errorf("%w; the drain then continues in the background",
 				noLeader(left[0]))
 		}
@@ -149,7 +165,8 @@ func (w Waiter) poll(
 	backoff := retry.Backoff{Min: firstPoll, Max: maxPoll}
 	for printed := time.Now(); ; {
 		request, cancel := context.WithTimeout(ctx, w.Timeout)
-		resp, err := w.Client.ClusterList(request, &clusterspb.ClusterListRequest{Name: name})
+		resp, err := w.Client.ClusterList(request,
+			&clusterspb.ClusterListRequest{Name: name, Deleted: true})
 		cancel()
 		progress := "no member responds; retrying"
 		if err == nil {

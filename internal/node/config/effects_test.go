@@ -54,6 +54,9 @@ var effects = map[string]struct {
 		"--forbid-open-clusters", func(s *node.Config) any { return s.ForbidOpenClusters }, "false",
 		"true",
 	},
+	"reserve-quotas": {
+		"--reserve-quotas", func(s *node.Config) any { return s.ReserveQuotas }, "false", "true",
+	},
 	"autopilot-rebuild-after": {
 		"--autopilot --autopilot-rebuild-after=1h",
 		func(s *node.Config) any { return s.RebuildAfter }, "0s", "1h0m0s",

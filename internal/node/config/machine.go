@@ -19,6 +19,11 @@ func (s *builder) addMachine() error {
 			"underscores, dots, colons and slashes", s.Zone)
 	}
 	s.ForbidOpenClusters = s.flags.Bool("forbid-open-clusters")
+	s.ReserveQuotas = s.flags.Bool("reserve-quotas")
+	if s.ReserveQuotas && s.Server.Tuning.QuotaBytes < 0 {
+		return usage.Errorf("--reserve-quotas requires a default quota: remove the negative " +
+			"--quota-backend-bytes")
+	}
 	switch s.RebuildAfter = s.flags.Duration("autopilot-rebuild-after"); {
 	case s.RebuildAfter == 0:
 	case s.RebuildAfter < minRebuildAfter:

@@ -516,7 +516,11 @@ var table = []Flag{
 			"members of a logical cluster are spread over zones"},
 	{Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Reject any request that would leave a logical cluster with neither " +
-			"authentication nor a client name; set it on all members"},
+			"authentication nor a client name, and require the root role for /metrics and " +
+			"/debug/ on the root's client and peer URLs; set it on all members"},
+	{Name: "reserve-quotas", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "Host a logical cluster only if the disk has room for twice its quota, in addition " +
+			"to that of the others"},
 	{Name: "discover", Group: Own, Common: true,
 		Help: "Source of peer addresses for discovery: dns:NAME for all addresses of a DNS name, " +
 			"dns-srv:NAME for SRV records, or a list of peer addresses"},

@@ -10,8 +10,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
-// What one member needs in addition to its data. Quotas are not reserved, because most clusters
-// stay far below theirs.
+// What one member needs in addition to its data. By default, quotas are not reserved, because most
+// clusters stay far below theirs.
 const (
 	// idleMemoryBytes is the memory of an idle member. growthMemoryBytes is held back for each
 	// member until its first writes have filled its memtables and caches.
@@ -36,15 +36,58 @@ func (m *Machine) capacity() *clusterspb.MachineCapacity {
 	if disk, err := m.files.fs.GetDiskUsage(m.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}
+	own := machineStatus{ReservedQuota: m.reservedQuota()}
 	for _, e := range m.view.Load().sorted {
-		if in := m.instance(e.ID); in != nil {
+		switch in, reserved := m.instance(e.ID), own.diskFor(e, 0); {
+		case in != nil:
 			written := int64(in.server.State().Counts().PutBytes)
 			deduct(c.MemoryBytes, max(growthMemoryBytes-written, 0))
-		} else if e.usesAny(m.name) {
-			reserve(c, 0)
+			if reserved > 0 {
+				deduct(c.DiskBytes, max(memberDiskBytes+reserved-in.server.State().SizeBytes(), 0))
+			}
+		case e.usesAny(m.name):
+			reserve(c, reserved)
+		case e.isKept() && e.isHeldBy(m.name): // it may be undeleted
+			deduct(c.DiskBytes, reserved)
 		}
 	}
 	return c
+}
+
+// reservedQuota returns machineStatus.ReservedQuota.
+func (m *Machine) reservedQuota() int64 {
+	if !m.cfg.ReserveQuotas {
+		return 0
+	}
+	return cmp.Or(m.spaceOf(new(Entry)).QuotaBytes, space.DefaultQuotaBytes)
+}
+
+// maxReservedQuota exceeds any disk, and keeps the sums from overflowing.
+const maxReservedQuota = 1 << 60
+
+// diskFor returns the space that the machine sets aside for the database of e, which has the given
+// size. A quota counts twice, because a snapshot from the leader takes the same amount again.
+func (s *machineStatus) diskFor(e *Entry, sizeBytes int64) int64 {
+	if s.ReservedQuota == 0 {
+		return sizeBytes
+	}
+	return max(sizeBytes, 2*min(cmp.Or(e.QuotaBytes, s.ReservedQuota), maxReservedQuota))
+}
+
+// checkReservations rejects a new quota that one of the cluster's machines cannot reserve.
+func checkReservations(e, next *Entry, machines []*machineStatus) error {
+	for _, s := range machines {
+		more := s.diskFor(next, 0)
+		if e.usesAny(s.name) {
+			more -= s.diskFor(e, 0)
+		}
+		if next.usesAny(s.name) && s.Capacity != nil && lacks(s.Capacity.DiskBytes, more) {
+			return rejected("machine %s has %s of disk space left, but --reserve-quotas requires "+
+				"%s more for this quota: choose a lower one, or move the cluster", s.name,
+				budget.FormatSize(*s.Capacity.DiskBytes), budget.FormatSize(more))
+		}
+	}
+	return nil
 }
 
 // reserve deducts a member whose database has the given size. c may be nil.
@@ -67,7 +110,7 @@ func deduct(left *int64, amount int64) {
 func reserveMove(e *Entry, to []string, machines []*machineStatus) {
 	for _, s := range machines {
 		if slices.Contains(to, s.name) && !e.usesAny(s.name) {
-			reserve(s.Capacity, sizeOf(e, machines))
+			reserve(s.Capacity, s.diskFor(e, sizeOf(e, machines)))
 		}
 	}
 }

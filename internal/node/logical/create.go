@@ -43,6 +43,8 @@ type creation struct {
 	shown rateLimit
 	// plan is that of the restore, if there is one.
 	plan restore.Plan
+	// replaced is the running cluster that an in-place restore replaces, or nil.
+	replaced *Entry
 }
 
 // Create implements clusterspb.ClustersServer.
@@ -59,13 +61,19 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	end, err := s.begin(ctx, operation, "name", req.Settings.GetName(),
 		"port", req.Settings.GetPort(), "server_names", req.Settings.GetServerNames(),
 		"client_names", req.Settings.GetClientNames(), "restore", req.Restore.GetCluster(),
-		"authentication", req.RootPassword != "")
+		"in_place", req.Restore.GetInPlace(), "authentication", req.RootPassword != "")
 	if err != nil {
 		return err
 	}
 	defer end(&err)
 	c := &creation{Machine: s.Machine, stream: stream, req: req}
-	if c.draft, err = newEntry(req.Settings); err != nil {
+	if req.Restore.GetInPlace() {
+		defer c.reinstate(&err)
+		err = c.inherit(ctx)
+	} else {
+		c.draft, err = newEntry(req.Settings)
+	}
+	if err != nil {
 		return err
 	}
 	if err := c.checkRequest(ctx); err != nil {
@@ -166,7 +174,7 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 	}
 	// Reject what can be rejected before a long upload.
 	_, err := c.change(ctx, func(v *view) (*Entry, error) {
-		_, err := c.place(ctx, v)
+		_, err := c.place(ctx, c.withoutReplaced(v))
 		return nil, err
 	})
 	if err == nil {
@@ -178,6 +186,9 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 	// The data has arrived, so an interrupt must not leave it without an entry.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), createTimeout)
 	defer cancel()
+	if err := c.deleteReplaced(ctx); err != nil {
+		return nil, cmp.Or(c.files.remove(c.files.clusterDir(c.draft)), err)
+	}
 	e, err := c.change(ctx, func(v *view) (*Entry, error) { return c.place(ctx, v) })
 	if isRejection(err) { // after any other error, the entry may exist
 		return nil, cmp.Or(c.files.remove(c.files.clusterDir(c.draft)), err)
@@ -211,6 +222,9 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 
 // reservePort tests e.Port on all machines, or sets it to a port that passes the test.
 func (c *creation) reservePort(ctx context.Context, v *view, e *Entry) ([]*machineStatus, error) {
+	if c.replaced != nil { // the port is open until each machine has acted on the deletion
+		return c.survey(ctx, statusQuery{Capacity: true}, nil), nil
+	}
 	automatic := e.Port == 0
 	for try := 1; ; try++ {
 		if automatic {
@@ -243,7 +257,7 @@ func (c *creation) activate(ctx context.Context, e *Entry) (*clusterspb.LogicalC
 			break
 		}
 		if e.MustBeClosed && isOpen(e, machines) {
-			return nil, c.rollBack(ctx, e, message(errOpen))
+			return nil, c.rollBack(ctx, e, c.whyClosed())
 		}
 		c.show("starting the members on %s", strings.Join(e.Machines, ", "))
 		if problem := firstFault(e, machines); problem == "" {

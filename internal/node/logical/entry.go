@@ -108,6 +108,9 @@ type Entry struct {
 	// deletion; see also stored.keepUntil.
 	Keep      time.Duration `json:"keep,omitempty"`
 	KeepUntil time.Time     `json:"keepUntil,omitzero"`
+	// Evacuating is set while the members of a deleted cluster run, without clients, so that its
+	// data can be moved off a drained machine.
+	Evacuating bool `json:"evacuating,omitempty"`
 }
 
 var (
@@ -207,8 +210,15 @@ func (e *Entry) settings() *clusterspb.ClusterSettings {
 	}
 }
 
-// live reports whether the cluster should be running.
+// live reports whether the cluster has not been deleted.
 func (e *Entry) live() bool { return e.Phase == creating || e.Phase == active }
+
+// runs reports whether the cluster's members should be running.
+func (e *Entry) runs() bool { return e.live() || e.Evacuating }
+
+// isKept reports whether the cluster is deleted, and its data has not been given up with
+// "--keep 1s". That lasts until the data is erased, which can be after KeepUntil.
+func (e *Entry) isKept() bool { return e.Phase == deleted && e.Keep != time.Second }
 
 // matches reports whether name is the cluster's name or ID.
 func (e *Entry) matches(name string) bool {
@@ -222,7 +232,7 @@ func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
 func (e *Entry) in(p phase) *Entry {
 	next := *e
 	next.Phase, next.Token, next.Founders = p, "", nil
-	next.RootHash, next.MustBeClosed = nil, false
+	next.RootHash, next.MustBeClosed, next.Evacuating = nil, false, false
 	switch {
 	case p == active:
 		next.Keep, next.KeepUntil, next.Released = 0, time.Time{}, false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -90,7 +91,7 @@ func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		case !strings.Contains(fs.PathBase(name), "MANIFEST"): // its marker file matches too
 			return file, err
 		case err == nil:
-			return manifestFile{file, fs.await}, nil
+			return &manifestFile{File: file, await: fs.await}, nil
 		case !errors.Is(err, syscall.ENOSPC):
 			return nil, err
 		}
@@ -101,9 +102,13 @@ func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 type manifestFile struct {
 	vfs.File
 	await func(error)
+	// unsynced is what has been written after the first syncedBytes.
+	unsynced    []byte
+	syncedBytes int64
 }
 
-func (f manifestFile) Write(p []byte) (written int, err error) {
+func (f *manifestFile) Write(p []byte) (written int, err error) {
+	f.unsynced = append(f.unsynced, p...)
 	for {
 		n, err := f.File.Write(p[written:])
 		if written += n; !errors.Is(err, syscall.ENOSPC) {
@@ -111,4 +116,21 @@ func (f manifestFile) Write(p []byte) (written int, err error) {
 		}
 		f.await(err)
 	}
+}
+
+// Sync writes the data again before each retry, because a failed fsync may have discarded it, and
+// the next one would succeed nevertheless.
+func (f *manifestFile) Sync() error {
+	err := f.File.Sync()
+	for errors.Is(err, syscall.ENOSPC) {
+		f.await(err)
+		// A vfs.File may modify its argument.
+		if _, err = f.WriteAt(slices.Clone(f.unsynced), f.syncedBytes); err == nil {
+			err = f.File.Sync()
+		}
+	}
+	if err == nil {
+		f.syncedBytes, f.unsynced = f.syncedBytes+int64(len(f.unsynced)), nil
+	}
+	return err
 }

@@ -15,8 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
@@ -60,7 +60,7 @@ func TestFindingsOfCorruptFiles(t *testing.T) {
 	f.shows(func() {
 		f.expect(clientPort, "k", "v", 2, 1)
 		f.with(clientPort, func(ctx context.Context, c *client.Client) error {
-			_, err := c.Defragment(metadata.AppendToOutgoingContext(ctx, server.RepairKey,
+			_, err := c.Defragment(metadata.AppendToOutgoingContext(ctx, maintenance.RepairKey,
 				fmt.Sprintf("%x", f.nodes[2].ID())))
 			return err
 		})

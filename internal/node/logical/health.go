@@ -80,6 +80,8 @@ func factsOf(e *Entry, machines []*machineStatus) health.Store {
 
 func (s *machineStatus) memberFacts(part clusterStatus, listed bool) (m health.Member) {
 	switch {
+	case s.slow:
+		return health.Unknown(s.name)
 	case s.err != nil:
 		return health.Absent(s.name, health.CopyMissing, "the machine does not respond")
 	case part.Facts != nil:
@@ -122,14 +124,8 @@ func (m *Readiness) CheckReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readinessTimeout)
 	defer cancel()
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true}, nil)
-	var slow []string
-	for _, s := range machines {
-		if s.err != nil && m.root.Load().Local.Connected(s.id) {
-			slow = append(slow, s.name)
-		}
-	}
 	pending = slices.DeleteFunc(pending, func(e *Entry) bool {
-		return !factsOf(e, machines).DelaysReadiness(m.name, slow, stalled)
+		return !factsOf(e, machines).DelaysReadiness(m.name, stalled)
 	})
 	if len(pending) == 0 {
 		m.mu.Lock()

@@ -22,8 +22,8 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -65,7 +65,7 @@ func (f *fleet) views(ctx context.Context, withList bool) (map[string]string, er
 	rows, _ := json.Marshal(r.Rows)
 	first := f.running()[0]
 	console, consoleErr := f.page(ctx, first, "/console/v1/cluster")
-	var view server.ClusterView
+	var view monitor.ClusterView
 	decodeErr := json.Unmarshal([]byte(console), &view)
 	shown, _ := json.Marshal(view.Health)
 	metrics, err := f.page(ctx, first, "/metrics?name[]=kvorum_health_finding")

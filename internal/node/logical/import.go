@@ -182,6 +182,10 @@ func (c *creation) run(
 	result := &restore.Store{Name: c.draft.Name, Action: restore.Restore}
 	job.Plan, c.plan.Stores = &c.plan, []*restore.Store{result}
 	c.plan.Losses = []string{"Later writes, and later changes of users, do not come back."}
+	if old := c.replaced; old != nil {
+		c.plan.Losses = append(c.plan.Losses, fmt.Sprintf("The running cluster (%x) is deleted. "+
+			"Its data is kept for %d days.", old.ID, DefaultKeep/(24*time.Hour)))
+	}
 	return result, member.Create(ctx, job)
 }
 

@@ -10,8 +10,8 @@ import (
 // abandonedTime is the age at which the janitor takes over a creation from its request.
 const abandonedTime = 2 * time.Second
 
-// janitor makes the changes of the catalog that no request waits for. It runs on the root's leader,
-// but would be safe on any machine. Each term as the leader starts with a new one.
+// janitor makes the changes of the catalog that no request waits for. It runs on the root's leader
+// and during Leave, and is safe on any machine. Each term as the leader starts with a new one.
 type janitor struct {
 	*Machine
 	// absentSince has the time from which the root has had no connection to a machine.
@@ -35,18 +35,26 @@ func (j *janitor) step() (err error) {
 			if isReady(e, survey()) {
 				next = e.in(active)
 			}
-		case e.Phase == active && (e.MovingFrom != nil || causes.concern(e)):
+		case e.Phase == deleted && time.Now().After(e.KeepUntil) &&
+			mayPurge(e, survey(), v.drained):
+			j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
+			next = e.in(purged)
+		// The size is known only while the members run, so it must not decide whether they do.
+		case (e.Evacuating || e.isKept() && e.isHeldBy(causes.drained...)) &&
+			e.Evacuating != j.needsEvacuation(e, survey(), 0):
+			next = new(*e)
+			next.Evacuating = !e.Evacuating
+		case e.Evacuating, e.Phase == active && (e.MovingFrom != nil || causes.concern(e)):
 			var failed error
 			next, failed = j.relocate(e, survey(), &causes)
 			err = cmp.Or(err, failed)
-		case e.Phase == deleted && time.Now().After(e.KeepUntil):
-			if mayPurge(e, survey(), v.drained) {
-				j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
-				next = e.in(purged)
-			}
 		}
-		if next != nil {
-			err = cmp.Or(j.advance(e, next), err)
+		if next == nil {
+			continue
+		}
+		failed := j.advance(e, next)
+		if err = cmp.Or(failed, err); failed != nil && !isRejection(failed) {
+			return err // without a quorum, each further change would wait for its own timeout
 		}
 	}
 	if causes.spreads > 0 {

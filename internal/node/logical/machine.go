@@ -29,6 +29,8 @@ type Config struct {
 	TLS, ClientCerts bool
 	// ForbidOpen rejects requests that would leave a cluster open to any client.
 	ForbidOpen bool
+	// ReserveQuotas admits a member only if the disk holds the quotas of all members.
+	ReserveQuotas bool
 	// RebuildAfter, unless it is 0, is how long a machine may be down before autopilot rebuilds its
 	// copies on other machines.
 	RebuildAfter time.Duration
@@ -88,6 +90,9 @@ type Machine struct {
 	catalog follower
 	routed  routedConns
 	ready   chan struct{}
+	opened  time.Time
+	// scaledDown is the argument of Leave, or nil.
+	scaledDown atomic.Pointer[func(machine string) bool]
 
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
@@ -103,7 +108,7 @@ func Open(cfg Config) (*Machine, error) {
 		cfg: cfg, name: root.Name, log: root.Logger, port: transport.NewSharedPort(),
 		files:    files{root.FS, root.FS.PathJoin(root.DataDir, datadir.ClustersDir)},
 		archives: archive.NewBudget(archiveObjects), joins: make(chan struct{}, maxJoins),
-		ready: make(chan struct{}), restores: make(chan struct{}, 1),
+		ready: make(chan struct{}), restores: make(chan struct{}, 1), opened: time.Now(),
 	}
 	if err := m.loadEntries(); err != nil {
 		m.port.Close()

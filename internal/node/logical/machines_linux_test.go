@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -21,8 +24,10 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
@@ -191,12 +196,16 @@ func TestNewAddressWithoutALeader(t *testing.T) {
 
 func TestClusterReturnsAfterAFullDisk(t *testing.T) {
 	t.Parallel()
-	for _, file := range []string{".sst", "MANIFEST"} {
-		t.Run(file, func(t *testing.T) {
+	for name, kind := range map[string]errorfs.OpKind{
+		".sst write": errorfs.OpFileWrite, "MANIFEST write": errorfs.OpFileWrite,
+		"MANIFEST sync": errorfs.OpFileSync,
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := strings.Fields(name)[0]
 			disk := new(faultyDisk)
 			var failed atomic.Bool
 			disk.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if disk.full.Load() && op.Kind == errorfs.OpFileWrite &&
+				if disk.full.Load() && op.Kind == kind &&
 					strings.Contains(op.Path, "/clusters/") &&
 					strings.Contains(filepath.Base(op.Path), file) {
 					failed.Store(true)
@@ -260,4 +269,63 @@ func TestAutopilotRebuildsAndSpreadsCopies(t *testing.T) {
 	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", Replicas: 3})
 	f.awaitMachines("a", "m1", "m4", "m5")
 	f.expect(port, "k", "v")
+}
+
+func TestDrainMovesADeletedCluster(t *testing.T) {
+	f := startFleet(t, 1)
+	f.start(2)
+	f.awaitReady(2)
+	port := f.create(f.request("a", "m2"))
+	f.put(port, "k", "v")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	drain := func(machine string) {
+		send(f, clientPort, (*client.Client).ClusterDrain,
+			&clusterspb.ClusterDrainRequest{Machine: machine})
+		f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+			waiter := clusterops.Waiter{Client: root, Timeout: patience, Out: io.Discard}
+			return waiter.Drain(ctx, machine)
+		}, 1)
+	}
+	drain("m2")
+	id := f.nodes[2].ID()
+	f.stop(2)
+	send(f, clientPort, (*client.Client).MemberRemove, id)
+	if conn, err := net.Dial("tcp", f.address(1, port)); err == nil {
+		t.Errorf("the deleted cluster's port is open (%v)", conn.Close())
+	}
+	drain("m1") // there is no other machine, which must not fail the drain
+	f.undelete("a")
+	f.expect(port, "k", "v")
+}
+
+func TestSlowMachineHasNoMissingCopies(t *testing.T) {
+	fulltest.Require(t)
+	disk := &slowListing{FS: vfs.Default}
+	f := startTuned(t, 2, func(i int, cfg *node.Config) {
+		if i == 2 {
+			cfg.Server.FS = disk
+		}
+	})
+	f.create(f.request("a", "m2"))
+	disk.stall.Lock()
+	resume := sync.OnceFunc(disk.stall.Unlock)
+	defer resume()
+	f.tenantShows(func() {
+		f.awaitViews(false, true, []health.Code{health.CopyMissing, health.QuorumLost})
+		resume()
+	}, health.Incomplete)
+}
+
+// slowListing stalls a machine's report about its logical clusters.
+type slowListing struct {
+	vfs.FS
+	stall sync.RWMutex
+}
+
+func (d *slowListing) List(dir string) ([]string, error) {
+	if filepath.Base(dir) == "clusters" {
+		d.stall.RLock()
+		defer d.stall.RUnlock()
+	}
+	return d.FS.List(dir)
 }

@@ -30,7 +30,7 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 		if s.err == nil {
 			p.zones[s.name], p.tight[s.name] = s.Zone, isTight(s.Capacity, e)
 		}
-		why := shortage(s.Capacity, sizeBytes)
+		why := shortage(s.Capacity, s.diskFor(e, sizeBytes))
 		switch {
 		case s.outgoing:
 			why = "is being replaced"
@@ -38,6 +38,8 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 			why = cmp.Or(p.excluded[s.name], "is the name of several members of the root")
 		case slices.Contains(v.drained, s.name):
 			why = "is drained"
+		case s.Leaving:
+			why = "is being removed by a scale-down"
 		case s.err != nil:
 			why = "does not respond"
 		case s.lacksArchive(machines):
@@ -166,9 +168,9 @@ func (p *planner) check(machines, current []string) error {
 	return nil
 }
 
-// usesAny reports whether a live cluster is placed on one of the machines.
+// usesAny reports whether a running cluster is placed on one of the machines.
 func (e *Entry) usesAny(machines ...string) bool {
-	return e.live() && slices.ContainsFunc(e.Machines, func(name string) bool {
+	return e.runs() && slices.ContainsFunc(e.Machines, func(name string) bool {
 		return slices.Contains(machines, name)
 	})
 }

@@ -35,13 +35,17 @@ type moveCauses struct {
 func (j *janitor) observe(v *view) moveCauses {
 	root := j.root.Load()
 	rows := root.Local.Members()
-	c := moveCauses{drained: v.drained, successors: make(map[string]string)}
+	c := moveCauses{drained: slices.Clone(v.drained), successors: make(map[string]string)}
 	for _, row := range rows {
+		if j.isLeaving(row.Name) {
+			c.drained = append(c.drained, row.Name)
+		}
 		if next, found := successor(rows, row); found && next.Name != row.Name {
 			c.successors[row.Name] = next.Name
 		}
 	}
-	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() {
+	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() ||
+		j.isLeaving(j.name) {
 		return c
 	}
 	if time.Since(j.zonesChecked) >= zoneTimeouts*root.Local.ElectionTimeout() {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -29,15 +28,19 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 	return nil
 }
 
-// checkKept rejects the removal of a machine without which a cluster could not be undeleted. That
-// lasts until the data is erased, which can be after KeepUntil, or is given up with "--keep 1s".
+// checkKept rejects the removal of a machine without which a cluster could not be undeleted.
 func (m *Machine) checkKept(v *view, machine string) error {
 	for _, e := range v.sorted {
-		if e.Phase == deleted && e.Keep != time.Second && slices.Contains(e.holders(), machine) &&
+		if e.isKept() && slices.Contains(e.holders(), machine) &&
 			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
+			remedy := "run \"kvorum cluster drain " + machine + "\" while the cluster's " +
+				"machines and a spare one are running"
+			if root := m.root.Load(); root != nil && root.Local.FeatureLevel() < settingsLevel {
+				remedy = "undelete it and drain the member"
+			}
 			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
-				"run \"kvorum cluster undelete %x\" and drain the member, or give up the data "+
-				"with \"kvorum cluster delete %[3]x --keep 1s\"", e.Name, machine, e.ID)
+				"%s, or give up the data with \"kvorum cluster delete %x --keep 1s\"", e.Name,
+				machine, remedy, e.ID)
 		}
 	}
 	return nil

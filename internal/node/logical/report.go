@@ -51,6 +51,10 @@ type machineStatus struct {
 	Archives bool `json:",omitempty"`
 	// ForbidsOpen is Config.ForbidOpen.
 	ForbidsOpen bool `json:",omitempty"`
+	// Leaving is set while a scale-down removes the machine. The receiver may set it too.
+	Leaving bool `json:",omitempty"`
+	// ReservedQuota is the machine's default quota if it has Config.ReserveQuotas, or else 0.
+	ReservedQuota int64 `json:",omitempty"`
 	// Capacity is nil unless it was requested from release 0.4.0 or later.
 	Capacity *clusterspb.MachineCapacity `json:",omitempty"`
 	// PortError is why the machine cannot listen on the port of the query.
@@ -63,6 +67,7 @@ type machineStatus struct {
 	name     string
 	learner  bool
 	outgoing bool // its successor has started
+	slow     bool // err is set, although the root is connected to the machine
 	err      error
 }
 
@@ -108,6 +113,7 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 	}
 	s := machineStatus{Zone: m.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
 	s.Archives, s.ForbidsOpen = m.cfg.Root.Archive != nil, m.cfg.ForbidOpen
+	s.Leaving, s.ReservedQuota = m.isLeaving(m.name), m.reservedQuota()
 	if q.Capacity {
 		s.Capacity = m.capacity()
 	}
@@ -224,7 +230,7 @@ func (r *runner) status() clusterStatus {
 				}
 			}
 		}
-	case !e.live() || !slices.Contains(e.Machines, r.name):
+	case !e.runs() || !slices.Contains(e.Machines, r.name):
 		return s
 	case p.err == nil || s.Waiting:
 		s.Member = &clusterspb.LogicalMember{Role: roleJoining}
@@ -304,6 +310,8 @@ func (m *Machine) survey(ctx context.Context, q statusQuery, names []string) []*
 				encode(q)); s.err == nil {
 				s.err = json.Unmarshal(data, s)
 			}
+			s.slow = s.err != nil && root.Local.Connected(row.ID)
+			s.Leaving = s.Leaving || m.isLeaving(row.Name)
 		})
 	}
 	wait.Wait()

@@ -104,6 +104,7 @@ func (m *Machine) lacksEntries(v *view) (lacks bool) {
 
 // deliver passes a client's connection to a member of its cluster, on this machine if possible.
 func (m *Machine) deliver(e *Entry, conn net.Conn, state *tls.ConnectionState) {
+	m.awaitCatalog(e)
 	if in := m.serving(e.ID); in != nil {
 		in.node.Serve(conn)
 	} else if conn, ok := m.cfg.Root.Controller.Assign(conn, e.ID); ok {
@@ -113,14 +114,30 @@ func (m *Machine) deliver(e *Entry, conn net.Conn, state *tls.ConnectionState) {
 	}
 }
 
-// serving returns the local member of a cluster if it takes client connections, and otherwise nil.
-func (m *Machine) serving(id uint64) *instance {
-	if r := m.runner(id); r != nil {
-		if in := r.current.Load(); in != nil && in.serving.Load() {
-			return in
+// catalogWait limits awaitCatalog from the start of the machine, because a logical cluster must
+// also restart while the root has no quorum.
+const catalogWait = 3 * time.Second
+
+// awaitCatalog delays a client of a cluster with a single member until the machine has the current
+// catalog. That member elects itself, even from a disk that predates a move or a deletion.
+func (m *Machine) awaitCatalog(e *Entry) {
+	if left := catalogWait - time.Since(m.opened); left > 0 && len(e.Machines) == 1 {
+		select {
+		case <-m.ready:
+		case <-time.After(left):
+		case <-m.ctx.Done():
 		}
 	}
-	return nil
+}
+
+// serving returns the local member of a cluster if it takes client connections, and otherwise nil.
+// It also checks the entry, on which the runner may not have acted yet.
+func (m *Machine) serving(id uint64) *instance {
+	in, e := m.instance(id), m.view.Load().entries[id]
+	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(m.name) {
+		return nil
+	}
+	return in
 }
 
 func (m *Machine) reject(conn net.Conn, why error) {

@@ -172,7 +172,8 @@ type waiting struct{ error }
 
 // step takes the machine one step toward an entry. busy is set if more steps are needed soon.
 func (r *runner) step(s *stored) (busy bool, err error) {
-	if !s.live() {
+	// An evacuation must not continue with a member that may have clients.
+	if !s.runs() || s.Evacuating && r.admitted {
 		r.closePort()
 		if in := r.current.Load(); in != nil && r.cfg.Root.Archive != nil && r.root.Load() != nil {
 			unlessFatal(in.fatal, func() { r.finishArchive(in, s.Entry) })
@@ -181,7 +182,7 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 		if s.erase {
 			return false, r.files.remove(r.files.clusterDir(s.Entry))
 		}
-		return false, nil
+		return s.Evacuating, nil
 	}
 	err = r.reap()
 	if err == nil && r.current.Load() == nil {
@@ -189,6 +190,10 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 	}
 	if in := r.current.Load(); in != nil {
 		busy, err = r.steer(in, s.Entry)
+	}
+	if s.Evacuating {
+		r.closePort()
+		return busy, err
 	}
 	return busy, errors.Join(err, r.openPort(s.Entry))
 }

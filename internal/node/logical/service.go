@@ -84,7 +84,6 @@ func (s service) Delete(
 	if req.KeepSeconds < 0 || req.KeepSeconds > maxSeconds {
 		return nil, invalid("the time to keep the data is out of range: use at most 10 years")
 	}
-	keep := cmp.Or(time.Duration(req.KeepSeconds)*time.Second, DefaultKeep)
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
 		phases := []phase{creating, active, deleted}
 		if req.ReleaseNames {
@@ -101,25 +100,33 @@ func (s service) Delete(
 			return nil, invalid("%s names a running cluster (%x) and a deleted one (%x): specify "+
 				"the ID instead", req.Name, e.ID, v.sorted[i].ID)
 		}
-		next := e.in(e.Phase)
-		switch {
-		case e.Phase == creating: // it has never served a client
-			next = e.in(purged)
-			next.KeepUntil = time.Now().UTC()
-		case e.Phase == active || e.Phase == deleted && req.KeepSeconds != 0:
-			next.Phase, next.Keep, next.KeepUntil = deleted, keep, time.Now().UTC().Add(keep)
-		}
-		machines := s.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-		next.LastRevision = archiveProgressOf(e, machines).Revision
-		if e.Phase == active {
-			next.EndUnknown = !hasLeader(e, machines)
-		}
-		if hasMoved(e, machines) {
-			next.MovingFrom = nil
-		}
+		next := s.deletion(ctx, e, time.Duration(req.KeepSeconds)*time.Second)
 		next.Released = next.Released || req.ReleaseNames
 		return next, nil
 	})
+}
+
+// deletion returns the entry that deletes a cluster. If keep is 0, the time to keep its data is
+// that of an earlier deletion, or else the default.
+func (m *Machine) deletion(ctx context.Context, e *Entry, keep time.Duration) *Entry {
+	next := e.in(e.Phase)
+	switch {
+	case e.Phase == creating: // it has never served a client
+		next = e.in(purged)
+		next.KeepUntil = time.Now().UTC()
+	case e.Phase == active || e.Phase == deleted && keep != 0:
+		next.Phase, next.Keep = deleted, cmp.Or(keep, DefaultKeep)
+		next.KeepUntil = time.Now().UTC().Add(next.Keep)
+	}
+	machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+	next.LastRevision = archiveProgressOf(e, machines).Revision
+	if e.Phase == active {
+		next.EndUnknown = !hasLeader(e, machines)
+	}
+	if hasMoved(e, machines) {
+		next.MovingFrom = nil
+	}
+	return next
 }
 
 // Undelete implements clusterspb.ClustersServer.
@@ -213,59 +220,6 @@ func (m *Machine) await(
 			return machines, ok
 		}
 	}
-}
-
-// Drain implements clusterspb.ClustersServer.
-func (s service) Drain(
-	ctx context.Context, req *clusterspb.ClusterDrainRequest,
-) (_ *clusterspb.ClusterDrainResponse, err error) {
-	end, err := s.begin(ctx, "ClusterDrain", "machine", req.Machine, "undo", req.Undo)
-	if err != nil {
-		return nil, err
-	}
-	defer end(&err)
-	err = s.changeRecord(ctx, func(v *view) (uint64, any, error) {
-		machines := s.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
-		drained, err := planDrain(v, machines, req)
-		return drainedRecord, drained, err
-	})
-	return &clusterspb.ClusterDrainResponse{}, err
-}
-
-// planDrain returns the drained machines after a request. It rejects a drain that could not finish.
-func planDrain(
-	v *view, machines []*machineStatus, req *clusterspb.ClusterDrainRequest,
-) ([]string, error) {
-	name := req.Machine
-	drained := slices.DeleteFunc(append([]string{}, v.drained...), func(d string) bool {
-		return d == name
-	})
-	known := len(drained) < len(v.drained) ||
-		slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) ||
-		slices.ContainsFunc(v.sorted, func(e *Entry) bool {
-			return e.Phase != purged && slices.Contains(slices.Concat(e.Machines, e.Lost), name)
-		})
-	if !known {
-		return nil, invalid("machine %.80q is not a member of the root: run \"kvorum cluster "+
-			"machines\" to see the names", name)
-	}
-	if req.Undo {
-		return drained, nil
-	}
-	drained = append(drained, name)
-	for _, e := range v.sorted {
-		if !e.usesAny(name) {
-			continue
-		}
-		p := newPlanner(v, machines, e, sizeOf(e, machines))
-		p.excluded[name] = "would be drained"
-		to, err := p.choose(without(e.Machines, drained...), len(e.Machines))
-		if err != nil {
-			return nil, rejected("logical cluster %s cannot be moved: %s", e.Name, message(err))
-		}
-		reserveMove(e, to, machines)
-	}
-	return drained, nil
 }
 
 // changeAndSpread changes an entry, and returns the cluster once the machines that respond have

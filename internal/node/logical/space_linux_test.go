@@ -71,3 +71,23 @@ func TestAutopilotDiscardsHistoryOnlyOnRequest(t *testing.T) {
 		return nil
 	})
 }
+
+func TestReservedQuotasFitTheDisk(t *testing.T) {
+	f := startTuned(t, 1, func(_ int, cfg *node.Config) {
+		cfg.Server.FS, cfg.ReserveQuotas = newFaultyDisk(), true // 512 GiB is free
+	})
+	a, b := f.request("a"), f.request("b")
+	a.Settings.QuotaBytes, b.Settings.QuotaBytes = 200<<30, 100<<30
+	f.create(a)
+	f.rejects(clientPort, codes.FailedPrecondition, "of disk space left", creation(b))
+	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", QuotaBytes: new(int64(100 << 30))})
+	f.create(b)
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "b"}) // it may be undeleted
+	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", QuotaBytes: new(int64(150 << 30))})
+	f.rejects(clientPort, codes.FailedPrecondition, "--reserve-quotas",
+		func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterUpdate(ctx,
+				&clusterspb.ClusterUpdateRequest{Name: "a", QuotaBytes: new(int64(160 << 30))})
+			return err
+		})
+}

@@ -46,6 +46,9 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 	}
 	if !e.live() {
 		c.State, c.KeepUntilUnix = clusterspb.StateDeleted, e.KeepUntil.Unix()
+		if m.needsEvacuation(e, machines, sizeOf(e, machines)) {
+			c.Evacuating, c.Members = true, membersOf(e, machines)
+		}
 		return c
 	}
 	for _, row := range m.root.Load().Local.Members() {
@@ -53,14 +56,18 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 	}
 	slices.Sort(c.Endpoints)
 	c.Endpoints = slices.Compact(c.Endpoints)
-	for _, s := range machines {
-		if member := s.Clusters[e.ID].Member; member != nil {
-			c.Members = append(c.Members, member)
-		}
-	}
-	c.Open = isOpen(e, machines)
+	c.Members, c.Open = membersOf(e, machines), isOpen(e, machines)
 	factsOf(e, machines).Describe(c)
 	return c
+}
+
+func membersOf(e *Entry, machines []*machineStatus) (all []*clusterspb.LogicalMember) {
+	for _, s := range machines {
+		if member := s.Clusters[e.ID].Member; member != nil {
+			all = append(all, member)
+		}
+	}
+	return all
 }
 
 func describeMachine(

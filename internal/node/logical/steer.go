@@ -33,8 +33,8 @@ const (
 type steering struct {
 	// releaseSlot, if not nil, ends a learner's share of maxJoins.
 	releaseSlot func()
-	// leaving is set once the clients have been sent away.
-	leaving bool
+	// admitted is set once the member may have clients, and leaving once they have been sent away.
+	admitted, leaving bool
 	// preferred is the preferred leader, and preferredSince the time when it became that.
 	preferred      string
 	preferredSince time.Time
@@ -96,6 +96,7 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	self, found := table.Lookup(in.ID())
 	voter := found && !self.IsLearner
 	listed := slices.Contains(e.Machines, r.name) && (!voter || self.Name != "")
+	r.admitted = r.admitted || e.Phase == active
 	// Only a leader can record a new address, and its election may depend on that address.
 	for _, row := range r.located(table) {
 		in.server.LearnAddress(row.ID, row.PeerURLs[0])

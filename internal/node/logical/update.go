@@ -111,16 +111,20 @@ func (e *Entry) rename(req *clusterspb.ClusterUpdateRequest) error {
 	return nil
 }
 
-// checkQuota rejects a lower quota that would stop the cluster's writes at once.
+// checkQuota rejects a lower quota that would stop the cluster's writes at once, and a higher one
+// that cannot be reserved.
 func (m *Machine) checkQuota(ctx context.Context, e, next *Entry) error {
 	quotaOf := func(e *Entry) int64 {
 		return cmp.Or(m.spaceOf(e).QuotaBytes, space.DefaultQuotaBytes)
 	}
 	old, quota := quotaOf(e), quotaOf(next)
-	if quota < 0 || old >= 0 && quota >= old {
+	if quota == old {
 		return nil
 	}
-	machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+	machines := m.survey(ctx, statusQuery{Cluster: e.ID, Capacity: true}, nil)
+	if quota < 0 || old >= 0 && quota > old {
+		return checkReservations(e, next, machines)
+	}
 	if !hasLeader(e, machines) {
 		return rejected("logical cluster %s has no leader, so its size is unknown: lower the "+
 			"quota once it is available", e.Name)

@@ -55,7 +55,7 @@ func (s Store) Findings() Findings {
 	all := Findings{}
 	add := func(m Member, observed ...[]Observation) {
 		for _, o := range slices.Concat(observed...) {
-			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.hasLeader() {
+			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.mayHaveLeader() {
 				o.Code = CopyMissing // there is no source for a transfer, so waiting does not help
 			}
 			if (o.Code == ReadFailed || o.Code == BadEndpoint) && slices.ContainsFunc(m.Observed,
@@ -146,7 +146,9 @@ func (m Member) checkCopy() []Observation {
 
 func (s Store) checkQuorum() []Observation {
 	have, need := s.reachableVotes()
-	switch {
+	switch unknown := s.count(Member.unknown); {
+	case unknown > 0 && have+unknown >= need:
+		return nil
 	// A read proves that there is a quorum, even if the observer cannot reach it.
 	case len(s.intendedVoters()) == 0, s.any(func(m Member) bool { return m.Confirmed }):
 		return nil

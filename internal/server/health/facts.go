@@ -115,6 +115,15 @@ func Absent(name string, why Code, detail string) Member {
 	return m
 }
 
+// Unknown returns a member whose machine is connected, but has not reported it in time.
+func Unknown(machine string) Member {
+	return Absent(machine, Incomplete, machine+" is connected, but did not respond in time")
+}
+
+func (m Member) unknown() bool {
+	return slices.ContainsFunc(m.Observed, func(o Observation) bool { return o.Code == Incomplete })
+}
+
 // ObserveWitness records a problem with the location that all witnesses share.
 func (f *Facts) ObserveWitness(problem string) {
 	observe := func(s *Store) {
@@ -181,6 +190,8 @@ func (s Store) count(test func(Member) bool) (n int) {
 }
 
 func (s Store) hasLeader() bool { return s.any(func(m Member) bool { return m.Leads }) }
+
+func (s Store) mayHaveLeader() bool { return s.hasLeader() || s.any(Member.unknown) }
 
 // Witness returns the status of the witness according to the leader, whose view is exact, or else
 // according to any member. It returns nil if no member reports a witness.

@@ -188,21 +188,39 @@ func TestLogicalCluster(t *testing.T) {
 		"unavailable false [false false false]": func(s *Store) {
 			s.Members = []Member{Absent("a", CopyMissing, ""), {Name: "c", Stopped: true}}
 		},
-		"unavailable false [true true false]": func(s *Store) {
-			s.Members = []Member{Absent("slow", CopyMissing, ""), {Name: "c", Stopped: true}}
-		},
 	} {
 		s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
 		change(&s)
 		s.Describe(c)
 		var delays []bool
 		for _, minutes := range []time.Duration{0, 1, 5} {
-			delays = append(delays, s.DelaysReadiness("c", []string{"slow"}, minutes*time.Minute))
+			delays = append(delays, s.DelaysReadiness("c", minutes*time.Minute))
 		}
 		all := Assess(Facts{healthyStore("", "abc"), []Store{s}}).Findings
 		if got := fmt.Sprint(c.State, " ", all.Healthy(), delays); got != want {
 			t.Errorf("got %q, want %q: %v", got, want, all)
 		}
+	}
+}
+
+func TestLateReportIsNotAMissingCopy(t *testing.T) {
+	s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
+	s.Members[0], s.Members[1], s.Members[2].Confirmed = Unknown("a"), Unknown("b"), false
+	f := Facts{healthyStore("", "abc"), []Store{s}}
+	all := Assess(f).Findings
+	if len(all) != 2 || all[0].Code != Incomplete || all[1].Code != Incomplete ||
+		!Settling(f, all) {
+		t.Errorf("findings: %v", all)
+	}
+	if s.Describe(c); c.State != clusterspb.StateDegraded {
+		t.Errorf("state: %s", c.State)
+	}
+	if stop := CanStop(f, f.Root.Members[2]); len(stop) != 1 || !stop[0].Temporary {
+		t.Errorf("obstacles: %v", stop)
+	}
+	s.Members[1], s.Members[2] = Absent("b", CopyMissing, ""), Member{Name: "c", Stopped: true}
+	if all := s.Findings(); all[0].Code != QuorumLost || !s.DelaysReadiness("c", time.Minute) {
+		t.Errorf("with two copies that are known to be down: %v", all)
 	}
 }
 

@@ -63,9 +63,9 @@ func (s Store) Describe(c *clusterspb.LogicalCluster) {
 	switch {
 	case s.Creating:
 		c.State = clusterspb.StateCreating
-	case !s.hasLeader():
+	case !s.mayHaveLeader():
 		c.State = clusterspb.StateUnavailable
-	case degraded:
+	case degraded, !s.hasLeader():
 		c.State = clusterspb.StateDegraded
 	case s.Changing:
 		c.State = clusterspb.StateMoving

@@ -103,7 +103,8 @@ func (s Store) mayRecover(stopping Member, causes Findings) bool {
 		return f.has(blocksAll) && !f.has(transient) ||
 			f.has(noRestart) && f.Member == stopping.label()
 	})
-	return s.hasLeader() && !needsOperator && (voters > 2 || voters == 2 && s.Witness() != nil)
+	return s.mayHaveLeader() && !needsOperator &&
+		(voters > 2 || voters == 2 && s.Witness() != nil)
 }
 
 // key identifies a voter. The ID of a logical cluster's member is unknown while it does not run.
@@ -204,16 +205,15 @@ func (m Member) CaughtUp() bool { return m.votes() && m.HasLeader && m.checkCopy
 
 // DelaysReadiness reports whether a machine that has started should wait for its copy of s, because
 // the next machine is stopped once this one is ready. It does not wait for a copy that cannot
-// recover. slow names the machines that are connected but have not responded. stalled is the time
-// since any copy on the machine last made progress.
-func (s Store) DelaysReadiness(machine string, slow []string, stalled time.Duration) bool {
+// recover. stalled is the time since any copy on the machine last made progress.
+func (s Store) DelaysReadiness(machine string, stalled time.Duration) bool {
 	if s.any(func(m Member) bool { return m.Name == machine && m.CaughtUp() }) {
 		return false
 	}
 	broken := slices.ContainsFunc(s.Findings(), func(f Finding) bool {
 		return f.Member == machine && (f.Code == CopyFailing || f.has(blocksAll))
 	})
-	mayBeLed := s.any(func(m Member) bool { return m.HasLeader || slices.Contains(slow, m.Name) })
+	mayBeLed := s.any(func(m Member) bool { return m.HasLeader || m.unknown() })
 	if mayBeLed && !broken {
 		return stalled < transferPatience
 	}

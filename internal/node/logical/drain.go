@@ -1,0 +1,157 @@
+package logical
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// A machine is emptied at an operator's request, which the catalog records, or because its pod is
+// being scaled down. That is not recorded, so a later pod with the same name receives clusters.
+
+// Drain implements clusterspb.ClustersServer.
+func (s service) Drain(
+	ctx context.Context, req *clusterspb.ClusterDrainRequest,
+) (_ *clusterspb.ClusterDrainResponse, err error) {
+	end, err := s.begin(ctx, "ClusterDrain", "machine", req.Machine, "undo", req.Undo)
+	if err != nil {
+		return nil, err
+	}
+	defer end(&err)
+	err = s.changeRecord(ctx, func(v *view) (uint64, any, error) {
+		machines := s.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
+		drained, err := planDrain(v, machines, req)
+		return drainedRecord, drained, err
+	})
+	return &clusterspb.ClusterDrainResponse{}, err
+}
+
+// planDrain returns the drained machines after a request. It rejects a drain that could not finish.
+func planDrain(
+	v *view, machines []*machineStatus, req *clusterspb.ClusterDrainRequest,
+) ([]string, error) {
+	name := req.Machine
+	drained := slices.DeleteFunc(append([]string{}, v.drained...), func(d string) bool {
+		return d == name
+	})
+	known := len(drained) < len(v.drained) ||
+		slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) ||
+		slices.ContainsFunc(v.sorted, func(e *Entry) bool {
+			return e.Phase != purged && slices.Contains(slices.Concat(e.Machines, e.Lost), name)
+		})
+	if !known {
+		return nil, invalid("machine %.80q is not a member of the root: run \"kvorum cluster "+
+			"machines\" to see the names", name)
+	}
+	if req.Undo {
+		return drained, nil
+	}
+	drained = append(drained, name)
+	for _, e := range v.sorted {
+		if !e.live() || !e.usesAny(name) {
+			continue
+		}
+		p := newPlanner(v, machines, e, sizeOf(e, machines))
+		p.excluded[name] = "would be drained"
+		to, err := p.choose(without(e.Machines, drained...), len(e.Machines))
+		if err != nil {
+			return nil, rejected("logical cluster %s cannot be moved: %s", e.Name, message(err))
+		}
+		reserveMove(e, to, machines)
+	}
+	return drained, nil
+}
+
+// draining returns the names of the machines that are being emptied.
+func draining(v *view, machines []*machineStatus) []string {
+	names := slices.Clone(v.drained)
+	for _, s := range machines {
+		if s.Leaving {
+			names = append(names, s.name)
+		}
+	}
+	return names
+}
+
+// isHeldBy reports whether one of the machines may have data that the cluster needs.
+func (e *Entry) isHeldBy(machines ...string) bool {
+	return slices.ContainsFunc(machines, func(name string) bool {
+		return slices.Contains(e.Machines, name) || slices.Contains(e.MovingFrom, name)
+	})
+}
+
+// needsEvacuation reports whether a deleted cluster has data on a machine that is being emptied,
+// and could be moved if its database had the given size.
+func (m *Machine) needsEvacuation(e *Entry, machines []*machineStatus, sizeBytes int64) bool {
+	v, running := m.view.Load(), 0
+	for _, s := range machines {
+		if (s.err == nil || s.slow) && e.isHeldBy(s.name) {
+			running++
+		}
+	}
+	from := draining(v, machines)
+	if !e.isKept() || !e.isHeldBy(from...) || 2*running <= len(e.holders()) ||
+		m.root.Load().Local.FeatureLevel() < settingsLevel {
+		return false
+	}
+	p := newPlanner(v, machines, e, sizeBytes)
+	_, err := p.choose(without(e.Machines, from...), len(e.Machines))
+	return err == nil
+}
+
+// isLeaving reports whether Leave has been called, and covers the named machine.
+func (m *Machine) isLeaving(name string) bool {
+	gone := m.scaledDown.Load()
+	return gone != nil && (*gone)(name)
+}
+
+// Leave moves all logical clusters off this machine, which a scale-down removes together with the
+// others that gone selects. It starts the moves even if ctx is done, and they outlast the machine
+// wherever a quorum remains. It does not wait for a cluster that fits nowhere else.
+func (m *Machine) Leave(ctx context.Context, gone func(machine string) bool) error {
+	m.scaledDown.Store(&gone)
+	for j, logged := (janitor{Machine: m}), 0; m.HasTenants(); {
+		err := j.step()
+		moving, stuck := m.remainingClusters()
+		if moving == 0 {
+			return stuck
+		}
+		if moving != logged {
+			logged = moving
+			m.log.Info("moving logical clusters to other machines", "remaining", moving)
+		}
+		if !retry.For(ctx, maxPollInterval) {
+			return errors.Join(fmt.Errorf("timed out moving %s",
+				textutil.Pluralize(moving, "logical cluster")), stuck, err)
+		}
+	}
+	return nil
+}
+
+// remainingClusters counts the clusters that can still be moved off this machine. stuck describes
+// one that cannot.
+func (m *Machine) remainingClusters() (moving int, stuck error) {
+	v, machines := m.view.Load(), m.survey(m.ctx, statusQuery{All: true, Capacity: true}, nil)
+	// A machine that does not respond may be restarting.
+	certain := !slices.ContainsFunc(machines, func(s *machineStatus) bool {
+		return s.err != nil && !s.Leaving
+	})
+	for _, e := range v.sorted {
+		if !e.isHeldBy(m.name) || !e.runs() && !m.needsEvacuation(e, machines, 0) {
+			continue
+		}
+		p := newPlanner(v, machines, e, sizeOf(e, machines))
+		_, err := p.choose(without(e.Machines, draining(v, machines)...), len(e.Machines))
+		if err != nil && certain {
+			stuck = fmt.Errorf("logical cluster %s cannot be moved: %s", e.Name, message(err))
+		} else {
+			moving++
+		}
+	}
+	return moving, stuck
+}

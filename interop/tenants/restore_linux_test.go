@@ -1,0 +1,42 @@
+package tenants
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+func TestRestoreInPlace(t *testing.T) {
+	t.Parallel()
+	r := newRoot(t, harness.Config{Size: 1})
+	r.start("--archive=" + r.file("archive"))
+	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	at := " --endpoints=" + r.create("a --quota=7MiB")
+	r.succeeds("put k first"+at, "")
+	r.succeeds("put k second"+at, "")
+	r.succeeds("user add root:own"+at, "")
+	r.succeeds("user grant-role root root"+at, "")
+	r.succeeds("auth enable"+at, "")
+	var plan string
+	r.UntilTrue("the first write is archived", func() bool {
+		var err error
+		plan, err = r.kvorum("cluster restore a --revision=2 --dry-run")
+		return err == nil
+	})
+
+	// A restore that fails leaves the cluster running, even if it had already been deleted.
+	r.fails("cluster restore a", "specify --at or --revision")
+	r.fails("cluster restore a --revision=99", "choose another point")
+	r.fails("cluster restore a --revision=2", "specify --root-password")
+	r.succeeds("get k --user=root:own"+at, "second")
+
+	r.EnableAuth("secret")
+	r.succeeds("cluster restore a --revision=2 --root-password=next", "restored")
+	r.succeeds("get k --user=root:next"+at, "first")
+	r.succeeds("cluster status a -o json", "7340032")
+	earlier := regexp.MustCompile(`running cluster \((\w+)\)`).FindStringSubmatch(plan)[1]
+	r.succeeds("cluster restore "+earlier, "restored")
+	r.succeeds("get k --user=root:own"+at, "second")
+}
