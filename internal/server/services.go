@@ -100,10 +100,11 @@ func (s *Server) openAuthorizer() (err error) {
 	s.Auth.Authorizer, err = access.New(access.Config{
 		Tokens: t.AuthToken, TokenTTL: t.AuthTokenTTL, BcryptCost: t.BcryptCost,
 		CommonNames: t.ClientCertAuth, Store: s.store, Logger: s.cfg.Logger,
-		CatchUp:   func(ctx context.Context) error { return s.Local.Barrier(ctx) },
-		Unguarded: func(req proto.Message) bool { return s.migrator.IsUnguardedWrite(req) },
-		Changed:   func() { s.Watches.Recheck() },
-		Denied:    func(ctx context.Context, err error) { s.Auth.Audit.RecordDenial(ctx, err) },
+		AdmitPassword: s.Admission.BeginPasswordCheck,
+		CatchUp:       func(ctx context.Context) error { return s.Local.Barrier(ctx) },
+		Unguarded:     func(req proto.Message) bool { return s.migrator.IsUnguardedWrite(req) },
+		Changed:       func() { s.Watches.Recheck() },
+		Denied:        func(ctx context.Context, err error) { s.Auth.Audit.RecordDenial(ctx, err) },
 		LoggedIn: func(ctx context.Context, operation, user string, err error) {
 			s.Requests.ReportLogin(ctx, operation, user, err)
 		},

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
@@ -17,18 +16,19 @@ import (
 const (
 	// DefaultBcryptCost is the same as etcd's default.
 	DefaultBcryptCost = bcrypt.DefaultCost
-	// maxWaitingPasswords limits the number of queued hash and compare operations.
-	maxWaitingPasswords = 256
 	// maxKnownPasswords limits the number of cached verified passwords for HTTP Basic
 	// authentication.
 	maxKnownPasswords = 1024
 )
 
-// Passwords hashes and compares passwords. Because bcrypt is deliberately slow, it uses at most
-// half of the CPUs. It is safe for concurrent use.
+// AdmitPassword waits until a call of bcrypt, which is deliberately slow, may run. hash identifies
+// the user, and is nil for a new password. Unless it returns an error, a call of end must follow.
+type AdmitPassword func(ctx context.Context, hash []byte) (end func(), err error)
+
+// Passwords hashes and compares passwords. It is safe for concurrent use.
 type Passwords struct {
 	cost  int
-	queue passwordQueue
+	admit AdmitPassword
 
 	mu     sync.Mutex
 	secret [32]byte
@@ -39,36 +39,32 @@ type Passwords struct {
 
 // NewPasswords returns a Passwords with the given bcrypt cost. As in etcd, a cost that is out of
 // range selects DefaultBcryptCost.
-func NewPasswords(cost int) *Passwords {
+func NewPasswords(cost int, admit AdmitPassword) *Passwords {
 	if cost < bcrypt.MinCost || cost > bcrypt.MaxCost {
 		cost = DefaultBcryptCost
 	}
-	p := &Passwords{
-		cost: cost,
-		queue: passwordQueue{
-			free: max(1, runtime.GOMAXPROCS(0)/2), maxWaiting: maxWaitingPasswords,
-		},
-		known: make(map[[sha256.Size]byte][]byte),
-	}
+	p := &Passwords{cost: cost, admit: admit, known: make(map[[sha256.Size]byte][]byte)}
 	_, _ = rand.Read(p.secret[:]) // never fails
 	return p
 }
 
 // Hash returns the bcrypt hash of a password. It rejects passwords longer than 72 bytes.
 func (p *Passwords) Hash(ctx context.Context, password string) ([]byte, error) {
-	if err := p.queue.acquire(ctx, nil); err != nil {
+	end, err := p.admit(ctx, nil)
+	if err != nil {
 		return nil, err
 	}
-	defer p.queue.release()
+	defer end()
 	return bcrypt.GenerateFromPassword([]byte(password), p.cost)
 }
 
 // Compare returns ErrFailed if the password does not match the hash.
 func (p *Passwords) Compare(ctx context.Context, hash []byte, password string) error {
-	if err := p.queue.acquire(ctx, hash); err != nil {
+	end, err := p.admit(ctx, hash)
+	if err != nil {
 		return err
 	}
-	defer p.queue.release()
+	defer end()
 	if err := bcrypt.CompareHashAndPassword(hash, []byte(password)); err != nil {
 		if errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
 			return ErrFailed

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -302,7 +303,7 @@ func FuzzJWT(f *testing.F) {
 }
 
 func TestPasswords(t *testing.T) {
-	p := NewPasswords(4)
+	p := NewPasswords(4, func(context.Context, []byte) (func(), error) { return func() {}, nil })
 	ctx := t.Context()
 	hash, err := p.Hash(ctx, "secret")
 	if err != nil {
@@ -420,18 +421,20 @@ func TestJWTClaimLimits(t *testing.T) {
 
 func TestPasswordLimits(t *testing.T) {
 	for cost, want := range map[int]int{3: DefaultBcryptCost, 31: 31, 32: DefaultBcryptCost} {
-		if got := NewPasswords(cost).cost; got != want {
+		if got := NewPasswords(cost, nil).cost; got != want {
 			t.Errorf("cost %d selects %d, want %d", cost, got, want)
 		}
 	}
-	p := NewPasswords(4)
-	free := p.queue.free
+	ended := 0
+	p := NewPasswords(4, func(context.Context, []byte) (func(), error) {
+		return func() { ended++ }, nil
+	})
 	hash, err := p.Hash(t.Context(), "secret")
 	for i := range maxKnownPasswords {
 		p.known[p.digest(strconv.Itoa(i), "")] = hash
 	}
 	err = errors.Join(err, p.CompareCached(t.Context(), "u", hash, "secret"))
-	if err != nil || len(p.known) != 1 || p.queue.free != free {
-		t.Errorf("%d cached, %d of %d slots free, %v", len(p.known), p.queue.free, free, err)
+	if err != nil || len(p.known) != 1 || ended != 2 {
+		t.Errorf("%d cached, %d checks ended, %v", len(p.known), ended, err)
 	}
 }

@@ -33,8 +33,9 @@ type Config struct {
 	// lifetime of a simple token.
 	Tokens   string
 	TokenTTL time.Duration
-	// BcryptCost is the cost of hashing a password.
-	BcryptCost int
+	// BcryptCost is the cost of hashing a password. AdmitPassword is required.
+	BcryptCost    int
+	AdmitPassword auth.AdmitPassword
 	// CommonNames accepts the common name of a client certificate as a user name.
 	CommonNames bool
 
@@ -82,7 +83,7 @@ func New(c Config) (*Authorizer, error) {
 		return nil, err
 	}
 	a := &Authorizer{
-		passwords:   auth.NewPasswords(c.BcryptCost),
+		passwords:   auth.NewPasswords(c.BcryptCost, c.AdmitPassword),
 		simple:      auth.NewSimpleTokens(c.TokenTTL, time.Now),
 		commonNames: c.CommonNames, store: c.Store, catchUp: c.CatchUp, logger: c.Logger,
 		denied: c.Denied, loggedIn: c.LoggedIn, unguarded: c.Unguarded,

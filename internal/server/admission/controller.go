@@ -42,6 +42,7 @@ type Controller struct {
 	cfg                            Config
 	connections, streams, watchers *Pool
 	unnamedConns                   atomic.Uint64 // numbers the connections that have no port
+	passwordClusters               atomic.Int64  // counts the clusters that are checking passwords
 	lastResort                     lastResort
 	filesWarning                   warning
 
@@ -135,6 +136,7 @@ type Cluster struct {
 	windows           [classes]window
 	proposals         proposals
 	leases            leases
+	passwords         passwords
 	stats             Stats
 }
 

@@ -165,12 +165,14 @@ func (a *activeClients) appendTo(ids []uint64, now time.Time) []uint64 {
 	return ids
 }
 
-// isContended reports whether more than one client is active. A flood at one member also delays the
-// clients of the others, so it has the peers queried if the local clients do not decide that.
+// isContended reports whether more than one client is active.
 func (c *Controller) isContended(now time.Time) bool {
-	if c.cfg.Fairness.Disabled {
-		return false
-	}
+	return !c.cfg.Fairness.Disabled && len(c.activeIDs(now)) > 1
+}
+
+// activeIDs returns a few active clients. A flood at one member also delays the clients of the
+// others, so it has the peers queried unless several local clients are active.
+func (c *Controller) activeIDs(now time.Time) []uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// Look ahead, so that the response arrives before a local client becomes inactive.
@@ -181,7 +183,7 @@ func (c *Controller) isContended(now time.Time) bool {
 	}
 	ids = c.remote.appendTo(c.local.appendTo(ids, now), now)
 	c.shared.Store(countClients(ids) > 1)
-	return len(ids) > 1
+	return ids
 }
 
 func countClients(ids []uint64) int {
