@@ -118,6 +118,7 @@ type Ticket struct {
 	at        time.Time // when the request arrived, or last ended a wait
 	waited    time.Duration
 	delayed   bool
+	yielding  bool
 	waiter    *waiter // of the latest queue, or nil
 
 	// What the request holds. Cluster.mu guards these fields.
@@ -137,6 +138,7 @@ func (c *Cluster) Admit(t *Ticket) error {
 	t.cluster, t.at, t.cost = c, time.Now(), t.Size.Cost
 	if client := t.Caller.Client; client.API != auth.NoAPI {
 		t.principal = principalOf(c.id, t.User, client)
+		c.sizeRange(t)
 		c.joinFlow(t)
 	}
 	return t.advance()

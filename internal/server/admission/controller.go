@@ -89,6 +89,7 @@ type Store interface {
 	ResizeCaches(valueBytes, blockBytes int64)
 	SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	SizeBytes() int64
+	SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool)
 	ValueCacheMisses() uint64
 }
 

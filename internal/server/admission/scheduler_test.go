@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/traffic"
@@ -64,7 +65,9 @@ func put(cost float64) Request { return Request{Size: traffic.Size{Cost: cost}} 
 
 func admit(c *Cluster, from string, r Request) (*Ticket, error) {
 	r.Caller = &auth.Caller{Client: auth.NewClient(auth.GRPC, from, "")}
-	r.Message = &pb.PutRequest{}
+	if r.Message == nil {
+		r.Message = &pb.PutRequest{}
+	}
 	t := &Ticket{Request: r}
 	return t, c.Admit(t)
 }
@@ -236,14 +239,18 @@ func TestStalledRequestsDoNotBlockAWindow(t *testing.T) {
 	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
 		contend(c)
 		all := send(c, hostA, Request{Kind: Read, Scan: true}, 6)
-		got := []int{all.queued()}
 		all[0].Yield()
+		c.mu.Lock()
+		got := []int{all.queued()}
+		c.mu.Unlock()
+		<-time.After(2 * yieldTime)
+		synctest.Wait()
 		got = append(got, all.queued())
-		c.tick(time.Now().Add(agingTime), late)
-		if got = append(got, all.queued()); !slices.Equal(got, []int{4, 3, 1}) {
+		c.tick(time.Now().Add(agingTime-2*yieldTime), late)
+		if got = append(got, all.queued()); !slices.Equal(got, []int{4, 2, 1}) {
 			t.Errorf("waiting at first, after Yield and after aging: %v", got)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute-2*yieldTime)
 		defer cancel()
 		err := all[5].Wait(ctx)
 		if waited, _ := all[5].Waited(); !errors.Is(err, ErrThrottled) || waited != time.Minute {
@@ -273,6 +280,31 @@ func TestOnlyABacklogPausesAfterALargeScan(t *testing.T) {
 		}
 		if all.done(); send(c, hostA, list, 1).queued() != 0 {
 			t.Error("the next page of a list waits")
+		}
+	})
+}
+
+func TestSmallRangeDoesNotWaitForItsOwnLists(t *testing.T) {
+	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
+		for key, size := range map[string]int{"large/1": budget.SmallBytes, "small/1": 100} {
+			b, err := command.Encode(&pb.InternalRaftRequest{
+				Put: &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)},
+			})
+			s := c.member.Store().(*store.Store)
+			at := s.Position()
+			at.Index++
+			entries := []group.Entry{{Index: at.Index, Term: at.Term, Commands: [][]byte{b}}}
+			if err := errors.Join(err, s.Apply(entries, at)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		contend(c)
+		list := func(prefix string) int {
+			r := &pb.RangeRequest{Key: []byte(prefix + "/"), RangeEnd: []byte(prefix + "0")}
+			return send(c, hostA, Request{Kind: Read, Scan: true, Message: r}, 10).queued()
+		}
+		if large, small := list("large"), list("small"); large == 0 || small != 0 {
+			t.Errorf("%d large and %d small lists wait", large, small)
 		}
 	})
 }

@@ -3,6 +3,10 @@ package admission
 import (
 	"math"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // A light client is slow during a flood because of the work that is in flight ahead of it: in the
@@ -19,6 +23,8 @@ const (
 	agingTime = 2 * time.Second
 	// rateInterval is the time over which the completed cost is measured.
 	rateInterval = 50 * time.Millisecond
+	// yieldTime is how long a streamed response counts toward its window.
+	yieldTime = 50 * time.Millisecond
 )
 
 // class is a group of requests with a common window. A unit of cost stays in flight for a different
@@ -44,6 +50,18 @@ func (t *Ticket) class() class {
 		return scans
 	}
 	return gets
+}
+
+// sizeRange treats a read of a small range as a get, so that it does not wait for its own client's
+// large lists.
+func (c *Cluster) sizeRange(t *Ticket) {
+	r, ok := t.Message.(*pb.RangeRequest)
+	if !ok || !t.Scan || r.Revision > 0 || c.allowance.Load() == 0 {
+		return
+	}
+	if size, ok := c.member.Store().SmallRangeBytes(r.Key, r.RangeEnd, budget.SmallBytes); ok {
+		t.Scan, t.cost = false, max(t.cost, bulkCost*float64(size)/budget.SmallBytes)
+	}
 }
 
 // window holds the requests in flight of one class in a cluster. Cluster.mu guards it.
@@ -152,13 +170,19 @@ func (c *Cluster) releaseCPULocked(t *Ticket, o Outcome) {
 	c.dispatchCPULocked(s, k, o.At)
 }
 
-// Yield takes a request out of its window. A request calls it before it waits for its client.
+// Yield takes a request out of its window after yieldTime. A request calls it before it streams its
+// response, which takes either CPU time or, with a slow client, none.
 func (t *Ticket) Yield() {
-	if c := t.cluster; c != nil {
+	c := t.cluster
+	if c == nil || t.yielding {
+		return
+	}
+	t.yielding = true
+	time.AfterFunc(yieldTime, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.releaseCPULocked(t, Outcome{At: time.Now()})
-	}
+	})
 }
 
 func (c *Cluster) dispatchCPULocked(s *share, k class, now time.Time) {
