@@ -23,6 +23,8 @@ const (
 	// retryAfterUnfinished is the delay after a test without a recorded result. The test may have
 	// crashed the member that ran it, and must not crash the others in quick succession.
 	retryAfterUnfinished = time.Hour
+	// retryAfterShortage is the delay after the end of a memory shortage that has stopped a test.
+	retryAfterShortage = 5 * time.Second
 )
 
 // errMismatch is the error of a restore test whose result differs from the live data.
@@ -107,9 +109,15 @@ func (a *Archiver) recordUntried(ctx context.Context) {
 }
 
 // testAndRepair runs a restore test. If the test fails because of a corrupt or missing object,
-// it has the recorder write a new base snapshot, and runs the test once more.
+// it has the recorder write a new base snapshot, and runs the test once more. It also repeats a
+// test that a memory shortage has stopped, but only once, because the test may be the cause.
 func (a *Archiver) testAndRepair(ctx context.Context, last archive.Tried) archive.Tried {
 	last, err := a.runTest(ctx, last)
+	if errors.Is(err, restore.ErrMemory) {
+		if a.recordResult(last); awaitMemory(ctx, a.cfg.ShortOfMemory) {
+			last, err = a.runTest(ctx, last)
+		}
+	}
 	if ctx.Err() != nil || !a.Repair(err) {
 		return last
 	}
@@ -118,6 +126,19 @@ func (a *Archiver) testAndRepair(ctx context.Context, last archive.Tried) archiv
 		last, _ = a.runTest(ctx, last) // the result is in last.Problem
 	}
 	return last
+}
+
+// awaitMemory waits until memory has not been short for retryAfterShortage. It returns false if ctx
+// is done first.
+func awaitMemory(ctx context.Context, isShort func() bool) bool {
+	for shortAt := time.Now(); retry.For(ctx, retryAfterShortage/10); {
+		if isShort() {
+			shortAt = time.Now()
+		} else if time.Since(shortAt) >= retryAfterShortage {
+			return true
+		}
+	}
+	return false
 }
 
 // runTest runs one restore test and records the result in the archive. It records the start first,

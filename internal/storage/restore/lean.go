@@ -77,8 +77,8 @@ func (s *LeanState) ApplyTo(label uint64, entries []*raftpb.Entry) (bool, error)
 	return s.State.ApplyTo(label, entries)
 }
 
-// errMemory ends a restore that would disturb the clients of its process.
-var errMemory = errors.New("the restore was stopped, because the memory budget is nearly " +
+// ErrMemory ends a restore that would disturb the clients of its process.
+var ErrMemory = errors.New("the restore was stopped, because the memory budget is nearly " +
 	"exhausted: raise --memory-budget, or run \"kvorum restore\" on another machine")
 
 // memoryInterval is the time between two checks of WatchMemory.
@@ -95,7 +95,7 @@ func WatchMemory(isShort func() bool, cancel context.CancelCauseFunc) (stop func
 				return
 			}
 		}
-		cancel(errMemory)
+		cancel(ErrMemory)
 	})
 	return func() {
 		end()
