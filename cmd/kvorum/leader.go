@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 )
 
@@ -103,8 +106,7 @@ func (c *simpleCommand) transfer(
 	}
 	if _, err := c.members().MoveLeader(ctx, conn, to.ID); err != nil {
 		return nil,
-			fmt.Errorf("leader transfer to %s: %w: check \"kvorum status\", then retry or choose "+
-				"another member", memberops.Name(to.Name), err)
+			fmt.Errorf("leader transfer to %s: %w", memberops.Name(to.Name), transferError(err))
 	}
 	res.lines = []string{
 		fmt.Sprintf("leadership transferred from %s (%s) to %s (%s)", memberops.Name(leader.Name),
@@ -112,4 +114,21 @@ func (c *simpleCommand) transfer(
 			memberops.Name(to.Name), memberops.ID(to.ID)),
 	}
 	return res, nil
+}
+
+// transferError gives a failed transfer exactly one remedy. The client describes a transfer with an
+// unknown outcome as a write, so only the cause of such an error is kept.
+func transferError(err error) error {
+	const remedy = "check \"kvorum status\", then retry or choose another member"
+	cause, fromMember := errors.AsType[interface {
+		error
+		GRPCStatus() *status.Status
+	}](err)
+	switch {
+	case fromMember && errors.Is(err, client.ErrUnknown):
+		return fmt.Errorf("%s; the leader may still change: %s", cause.Error(), remedy)
+	case fromMember && errhint.For(err) == "":
+		return fmt.Errorf("%w: %s", err, remedy)
+	}
+	return err
 }

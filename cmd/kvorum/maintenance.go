@@ -215,7 +215,7 @@ func newMoveLeaderCommand() *cobra.Command {
 			}
 			from, err := c.members().MoveLeader(ctx, conn, to)
 			if err != nil {
-				return nil, fmt.Errorf("move-leader %s: %w", args[0], err)
+				return nil, fmt.Errorf("move-leader %s: %w", args[0], transferError(err))
 			}
 			return &commandResult{
 				object: map[string]string{"from": memberops.ID(from), "to": memberops.ID(to)},
