@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -19,6 +20,7 @@ type delCommand struct {
 	output  terminal.OutputFlag
 	keys    kvtext.Range
 	prevKV  bool
+	compact bool
 	yes     bool
 }
 
@@ -31,9 +33,14 @@ func newDelCommand() *cobra.Command {
 keys deleted. Deleting a key that does not exist is not an error.
 
 An empty KEY with --prefix selects all keys in the cluster. On a terminal, the command then prompts
-for confirmation unless you pass --yes.`,
+for confirmation unless you pass --yes.
+
+To free memory or space, pass --compact. It deletes the keys in batches instead of atomically, so it
+also works when the memory budget is exceeded. It compacts the history of ALL keys, as "kvorum
+compact" does, and requires the same permission.`,
 		Example: `  kvorum del greeting
-  kvorum del --prefix users/ --prev-kv`,
+  kvorum del --prefix users/ --prev-kv
+  kvorum del --prefix events/ --compact`,
 		Args: suggest.Exact("KEY"),
 		RunE: c.run,
 	}
@@ -42,11 +49,16 @@ for confirmation unless you pass --yes.`,
 	c.keys.Add(cmd.Flags())
 	cmd.Flags().BoolVar(&c.prevKV, "prev-kv", false,
 		"also print the deleted keys and values")
+	cmd.Flags().BoolVar(&c.compact, "compact", false,
+		"delete in batches, and discard the old revisions of all keys")
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "skip the confirmation prompt when deleting all keys")
 	return cmd
 }
 
 func (c *delCommand) run(cmd *cobra.Command, args []string) error {
+	if c.compact && c.prevKV {
+		return usageErrorf("--compact cannot be combined with --prev-kv: read the keys first")
+	}
 	key, err := c.keys.Read(args[0])
 	if err != nil {
 		return err
@@ -59,14 +71,12 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 		"This deletes all keys in the cluster at "+strings.Join(c.connect.List(), ",")+".") {
 		return errors.New("del: canceled; no keys were deleted")
 	}
-	conn, ctx, done, err := c.connect.Open(cmd.Context())
+	kv, err := openSubtreeClient(&c.connect, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	defer done()
-	resp, err := conn.DeleteRange(ctx, &pb.DeleteRangeRequest{
-		Key: start, RangeEnd: end, PrevKv: c.prevKV,
-	})
+	defer kv.conn.Close()
+	resp, err := c.deleteRange(cmd.Context(), kv, start, end)
 	if err != nil {
 		return fmt.Errorf("del %s: %w", terminal.Quote([]byte(key)), err)
 	}
@@ -75,4 +85,16 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	kvtext.PrintDel(cmd.OutOrStdout(), resp)
 	return nil
+}
+
+func (c *delCommand) deleteRange(
+	ctx context.Context, kv subtreeClient, start, end []byte,
+) (*pb.DeleteRangeResponse, error) {
+	if c.compact {
+		return deleteAndCompact(ctx, kv, start, end)
+	}
+	ctx, cancel := context.WithTimeout(ctx, kv.timeout)
+	defer cancel()
+	return kv.conn.DeleteRange(ctx,
+		&pb.DeleteRangeRequest{Key: start, RangeEnd: end, PrevKv: c.prevKV})
 }

@@ -105,12 +105,6 @@ func fullMemory(d *drill) {
 		}
 		return nil
 	}))
-	for batch, compacted := 0, int64(0); batch < batches; batch++ {
-		deleted, err := d.root.client.Delete(d.Ctx, prefix(batch), clientv3.WithPrefix())
-		if d.must(err); deleted.Header.Revision > compacted+10 {
-			compacted = deleted.Header.Revision
-			d.admin("compact", fmt.Sprint(compacted))
-		}
-	}
+	d.admin("del", "--prefix", fillerPrefix, "--compact")
 	d.awaitWritable()
 }
