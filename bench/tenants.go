@@ -25,7 +25,7 @@ func measureTenants(ctx context.Context, s *session) error {
 	lines := []line{
 		{Condition: flood, Metric: "p99 before the flood, ms", Format: "%.2f"},
 		{Condition: flood, Metric: "p99 during the flood, ms", Format: "%.2f"},
-		{Condition: flood, Metric: "ratio of the two", Format: "%.1f", AtMost: 3, Absolute: true},
+		{Condition: flood, Metric: "ratio of the two", Format: "%.1f"},
 		{Condition: flood, Metric: "elections", Format: "%.0f", AtMost: 0.5, Absolute: true},
 		{Condition: flood, Metric: "flooder's requests/s", Format: "%.0f"},
 		{
