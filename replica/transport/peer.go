@@ -46,6 +46,7 @@ type peer struct {
 
 	cancelSnapshot   context.CancelCauseFunc // cancels the latest outgoing snapshot; may be nil
 	snapshotFailures int                     // consecutive failed snapshot transfers
+	transfers        int                     // outgoing snapshots in progress
 }
 
 func newPeer(t *GRPC, id group.MemberID, urls []string) *peer {

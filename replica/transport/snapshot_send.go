@@ -53,10 +53,10 @@ func (p *peer) sendSnapshot(m *raftpb.Message, open func() (group.View, error)) 
 		return err
 	}
 	defer func() { <-p.t.sendSlots }()
-	p.setSending(true)
+	p.countTransfers(1)
 	began := time.Now()
 	err := p.streamView(ctx, m, open)
-	p.setSending(false)
+	p.countTransfers(-1)
 	if p.t.cfg.StateSent != nil {
 		p.t.cfg.StateSent(p.id, time.Since(began), err)
 	}
@@ -72,10 +72,13 @@ func (p *peer) sendSnapshot(m *raftpb.Message, open func() (group.View, error)) 
 	return err
 }
 
-func (p *peer) setSending(now bool) {
+// countTransfers records the start or the end of a transfer. A superseded one may end after its
+// successor has started.
+func (p *peer) countTransfers(change int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.counts.SendingState, p.counts.Snapshot = now, SnapshotProgress{}
+	p.transfers += change
+	p.counts.SendingState, p.counts.Snapshot = p.transfers > 0, SnapshotProgress{}
 }
 
 // supersedeSnapshot cancels the previous transfer and registers cancel for the new one. It returns

@@ -792,3 +792,25 @@ func TestSnapshotProgressHasTheRecentRate(t *testing.T) {
 		}
 	})
 }
+
+func TestSupersededTransferKeepsTheStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, never, Config{StateRate: func(int) int64 { return 1 << 20 }})
+		superseded := make(chan struct{})
+		p.a.SendSnapshot(2, snap(), func() (group.View, error) {
+			<-superseded
+			return nil, errors.New("the first transfer ends late")
+		})
+		synctest.Wait()
+		p.a.SendSnapshot(2, snap(), opened(&view{size: 1 << 20}))
+		synctest.Wait()
+		close(superseded)
+		synctest.Wait()
+		if !p.a.PeerStatus(2).SendingState {
+			t.Error("the second transfer is not reported")
+		}
+		if err := <-p.one.sent; err != nil || p.a.PeerStatus(2).SendingState {
+			t.Errorf("after the transfer: %v, %+v", err, p.a.PeerStatus(2))
+		}
+	})
+}
