@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,236 +12,113 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
 
 // Parameters of the benchmarks through a Kubernetes API server.
 const (
-	// Secrets are created at apiWriteRate, and ConfigMaps are read and listed at apiReadRate each.
-	apiWriteRate, apiReadRate = 50, 20
-	apiConfigMaps             = 10
-	apiPods                   = 50_000
+	apiPods = 50_000
 	// apiKills is the number of failovers in a run. A write is abandoned after apiWriteTimeout, so
 	// that the pause is not that of one request that the dead leader has lost.
 	apiKills, apiWriteTimeout = 3, 200 * time.Millisecond
+	// apiReconnect covers the backoff with which an API server reconnects to a restarted member.
+	apiReconnect = 2 * time.Second
 
-	apiLocalTitle = "API server on one member"
-	apiAllTitle   = "API server on all members"
+	apiLocalTitle  = "API server on one member"
+	apiAllTitle    = "API server on all members"
+	apiPauseMetric = "pause when the leader dies, ms"
 )
+
+func apiStartupMetric(pods int) string { return fmt.Sprintf("startup with %d pods, s", pods) }
 
 // measureAPIServer records what the users of Kubernetes wait for.
 func measureAPIServer(ctx context.Context, s *session) error {
-	on := func(measure func(*testbed) ([]float64, error)) func(subject) ([]float64, error) {
-		return func(sub subject) ([]float64, error) {
-			b, err := s.start(ctx, withQuota(sub, mixQuotaBytes), conditions{tls: true})
-			if err != nil {
-				return nil, err
-			}
-			defer b.stop()
-			return measure(b)
-		}
-	}
 	for _, title := range []string{apiLocalTitle, apiAllTitle} {
-		of := func(metric string, atMost float64) line {
-			return line{Condition: title, Metric: metric, Format: "%.1f", AtMost: atMost}
-		}
-		err := s.compare(ctx, []line{
-			of("consistent list, p50, ms", 0.2), of("consistent list, p90, ms", 0.2),
-			of("get, p50, ms", 1), of("create, p50, ms", 1), of("write to watch event, p50, ms", 1),
-			of("CPU of the members, % of a core", 1),
-			of("CPU of the API server, % of a core", 1.05),
-			of("idle CPU of both, % of a core", 1.05),
-		}, on(func(b *testbed) ([]float64, error) {
-			endpoints, err := b.leaderFirst(ctx)
-			if err != nil {
-				return nil, err
-			}
-			if title == apiLocalTitle {
-				endpoints = endpoints[1:2] // most API servers are next to a follower
-			}
-			return b.measureAPIRequests(ctx, endpoints, s.steady)
-		}))
-		if err != nil {
+		if err := s.measureAPIRequests(ctx, title); err != nil {
 			return err
 		}
 	}
+	beds, err := s.startForKubernetes(ctx, s.subjects)
+	if err != nil {
+		return err
+	}
+	defer beds.stop()
+	if err := s.compareAPIFailover(ctx, beds); err != nil {
+		return err
+	}
 	pods := s.scaled(apiPods)
+	for name, b := range beds {
+		s.progress.step("%s: writing %d pods", name, pods)
+		if err := b.copyFirstPod(ctx, pods); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
 	return s.compare(ctx, []line{
-		{
-			Condition: apiAllTitle, Metric: "pause when the leader dies, ms",
-			Format: "%.0f", AtMost: 1,
-		},
-		{
-			Condition: apiAllTitle, Metric: fmt.Sprintf("startup with %d pods, s", pods),
-			Format: "%.1f", AtMost: 1,
-		},
-	}, on(func(b *testbed) ([]float64, error) {
-		paused, err := b.measureAPIFailover(ctx)
-		if err != nil {
-			return nil, err
-		}
-		startup, err := b.measureAPIStartup(ctx, pods)
-		return []float64{millis(paused), startup.Seconds()}, err
-	}))
-}
-
-// measureAPIRequests reads a quiet resource while another is written, and then lets both idle.
-func (b *testbed) measureAPIRequests(
-	ctx context.Context, endpoints []string, d time.Duration,
-) ([]float64, error) {
-	a, err := b.startAPIServer(ctx, endpoints)
-	if err != nil {
-		return nil, err
-	}
-	defer a.stop()
-	for i := range apiConfigMaps {
-		err = errors.Join(err, a.create(ctx, "configmaps", fmt.Sprint("map-", i), ""))
-	}
-	err = errors.Join(err, a.await(ctx, namespacePath+"secrets?resourceVersion=0", "SecretList"))
-	if err != nil {
-		return nil, err
-	}
-	var lists, gets, creates, events []time.Duration
-	var errs [5]error
-	read := func(seed uint64, path string) ([]time.Duration, error) {
-		return atRandomTimes(ctx, seed, apiReadRate, d, func(int) error {
-			return a.expect(ctx, namespacePath+path, `"map-0"`)
-		})
-	}
-	var busy, idle [2]float64
-	busy, errs[0] = b.percentOfCore(a, func() {
-		var all sync.WaitGroup
-		all.Go(func() { lists, errs[1] = read(1, "configmaps") })
-		all.Go(func() { gets, errs[2] = read(2, "configmaps/map-0") })
-		creates, events, errs[3] = a.createAndWatch(ctx, d)
-		all.Wait()
+		{Condition: apiAllTitle, Metric: apiStartupMetric(pods), Format: "%.1f", AtMost: 1},
+	}, func(sub subject) ([]float64, error) {
+		took, err := beds[sub.name].measureAPIStartup(ctx, pods)
+		return []float64{took.Seconds()}, err
 	})
-	idle, errs[4] = b.percentOfCore(a, func() { pause(ctx, d/2) })
-	return []float64{
-		millis(percentile(lists, 50)), millis(percentile(lists, 90)), millis(percentile(gets, 50)),
-		millis(percentile(creates, 50)), millis(percentile(events, 50)),
-		busy[0], busy[1], idle[0] + idle[1],
-	}, errors.Join(errs[:]...)
 }
 
-// percentOfCore returns the CPU use of the members and of the API server during work.
-func (b *testbed) percentOfCore(a *apiServer, work func()) ([2]float64, error) {
-	members, err1 := b.Usage()
-	api, err2 := procs.ProcessUsage(a.process.Pid)
-	began := time.Now()
-	work()
-	membersAfter, err3 := b.Usage()
-	apiAfter, err4 := procs.ProcessUsage(a.process.Pid)
-	scale := 100 / float64(time.Since(began))
-	return [2]float64{
-		scale * float64(membersAfter.CPU-members.CPU), scale * float64(apiAfter.CPU-api.CPU),
-	}, errors.Join(err1, err2, err3, err4)
-}
-
-// atRandomTimes sends requests in an open loop, and returns their latencies. Regular intervals
-// would stay in phase with the API server's progress requests.
-func atRandomTimes(
-	ctx context.Context, seed uint64, rate int, d time.Duration, request func(n int) error,
-) ([]time.Duration, error) {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	random, due := rand.New(rand.NewPCG(seed, 0)), time.Now()
-	took := make([]time.Duration, int(d.Seconds()*float64(rate)))
-	var requests sync.WaitGroup
-	for n := 0; n < len(took) && ctx.Err() == nil; n++ {
-		due = due.Add(time.Duration(random.ExpFloat64() * float64(time.Second) / float64(rate)))
-		pause(ctx, time.Until(due))
-		began := time.Now()
-		requests.Go(func() {
-			if err := request(n); err != nil {
-				fail(err)
+// compareAPIFailover runs two API servers on each cluster. It leaves the pod apiPodName(0) behind.
+func (s *session) compareAPIFailover(ctx context.Context, beds testbeds) error {
+	const spec = `,"spec":{"containers":[{"name":"app","image":"app","args":[%q]}]}`
+	servers, pod := map[string][]*apiServer{}, fmt.Sprintf(spec, podArguments())
+	for name, b := range beds {
+		for range 2 {
+			a, err := b.startAPIServer(ctx, b.Endpoints())
+			if err != nil {
+				return err
 			}
-			took[n] = time.Since(began)
-		})
-	}
-	requests.Wait()
-	return took, context.Cause(ctx)
-}
-
-// createAndWatch creates Secrets, and returns the times until their responses and their events.
-func (a *apiServer) createAndWatch(
-	ctx context.Context, d time.Duration,
-) (creates, events []time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*d+drainMax)
-	defer cancel()
-	watch, err := a.send(ctx, http.MethodGet, namespacePath+"secrets?watch=1&resourceVersion=0", "")
-	if err != nil {
-		return nil, nil, err
-	}
-	defer watch.Close()
-	var sent sync.Map
-	created := make(chan error, 1)
-	go func() {
-		var err error
-		creates, err = atRandomTimes(ctx, 0, apiWriteRate, d, func(n int) error {
-			sent.Store(strconv.Itoa(n), time.Now())
-			return a.create(ctx, "secrets", strconv.Itoa(n), "")
-		})
-		created <- err
-	}()
-	stream := json.NewDecoder(watch)
-	for err == nil && len(events) < int(d.Seconds()*apiWriteRate) {
-		var e struct {
-			Object struct{ Metadata struct{ Name string } }
+			defer a.stop()
+			servers[name] = append(servers[name], a)
 		}
-		err = stream.Decode(&e)
-		if at, found := sent.Load(e.Object.Metadata.Name); found {
-			events = append(events, time.Since(at.(time.Time)))
+		if err := servers[name][0].create(ctx, "pods", apiPodName(0), pod); err != nil {
+			return err
 		}
 	}
-	err = errors.Join(err, <-created)
-	return creates, events, err
+	return s.compare(ctx, []line{
+		{Condition: apiAllTitle, Metric: apiPauseMetric, Format: "%.0f", AtMost: 1},
+	}, func(sub subject) ([]float64, error) {
+		pair := servers[sub.name]
+		paused, lists, err := beds[sub.name].measureAPIFailover(ctx, pair[0], pair[1])
+		s.progress.step("%s: %d lists contained another API server's latest write", sub.name, lists)
+		return []float64{millis(paused)}, err
+	})
 }
 
 // measureAPIFailover returns the median time from a leader's death to the next write. Meanwhile,
-// each list through a second API server must contain the latest write of the first. It leaves the
-// pod apiPodName(0) behind.
-func (b *testbed) measureAPIFailover(ctx context.Context) (time.Duration, error) {
+// each list through the reader must contain the latest write of the writer; lists counts them.
+func (b *testbed) measureAPIFailover(
+	ctx context.Context, writer, reader *apiServer,
+) (paused time.Duration, lists int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
-	defer cancel()
-	var servers [2]*apiServer
-	for i := range servers {
-		a, err := b.startAPIServer(ctx, b.Endpoints())
-		if err != nil {
-			return 0, err
-		}
-		defer a.stop()
-		servers[i] = a
+	var checker sync.WaitGroup
+	var checkErr error
+	checker.Go(func() { lists, checkErr = checkReadAfterWrite(ctx, writer, reader) })
+	pauses := make([]time.Duration, apiKills)
+	for i := 0; i < len(pauses) && err == nil; i++ {
+		pauses[i], err = b.killLeaderUnder(ctx, writer)
 	}
-	const spec = `,"spec":{"containers":[{"name":"app","image":"app","args":[%q]}]}`
-	err := servers[0].create(ctx, "pods", apiPodName(0), fmt.Sprintf(spec, podArguments()))
+	cancel()
+	checker.Wait()
+	return percentile(pauses, 50), lists, errors.Join(err, checkErr)
+}
+
+// killLeaderUnder returns the time until the API server can write again, and restarts the member.
+func (b *testbed) killLeaderUnder(ctx context.Context, a *apiServer) (time.Duration, error) {
+	pause(ctx, apiReconnect)
+	leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
 	if err != nil {
 		return 0, err
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	var checker sync.WaitGroup
-	defer checker.Wait()
-	defer fail(nil)
-	checker.Go(func() { fail(checkReadAfterWrite(ctx, servers[0], servers[1])) })
-	var pauses []time.Duration
-	for range apiKills {
-		leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
-		began := time.Now()
-		if err == nil {
-			err = b.Members[leader].Kill()
-		}
-		if err != nil {
-			return 0, errors.Join(err, context.Cause(ctx))
-		}
-		servers[0].createAny(ctx, "secrets")
-		pauses = append(pauses, time.Since(began))
-		err = errors.Join(b.Members[leader].Start(), b.Ready(ctx), context.Cause(ctx))
-		if err != nil {
-			return 0, err
-		}
-		pause(ctx, 3*time.Second) // the API servers reconnect with a backoff
+	began := time.Now()
+	if err := b.Members[leader].Kill(); err != nil {
+		return 0, err
 	}
-	return percentile(pauses, 50), context.Cause(ctx)
+	a.createAny(ctx, "secrets")
+	paused := time.Since(began)
+	return paused, errors.Join(b.Members[leader].Start(), b.Ready(ctx), ctx.Err())
 }
 
 // createAny retries with new names until it has created an object or ctx is done.
@@ -260,19 +135,23 @@ func (a *apiServer) createAny(ctx context.Context, resource string) (name string
 }
 
 // checkReadAfterWrite runs until ctx is done, or a list lacks an acknowledged write.
-func checkReadAfterWrite(ctx context.Context, writer, reader *apiServer) error {
+func checkReadAfterWrite(ctx context.Context, writer, reader *apiServer) (lists int, err error) {
 	for ; ctx.Err() == nil; pause(ctx, time.Second/apiWriteRate) {
 		name := writer.createAny(ctx, "configmaps")
 		for ; ctx.Err() == nil; pause(ctx, apiPollInterval) {
 			err := reader.expect(ctx, namespacePath+"configmaps", strconv.Quote(name))
 			if errors.Is(err, errMissing) {
-				return err
+				return lists, err
 			} else if err == nil {
+				lists++
 				break
 			}
 		}
 	}
-	return nil
+	if lists == 0 {
+		return 0, errors.New("no list succeeded during the failovers")
+	}
+	return lists, nil
 }
 
 func apiPodName(n int) string { return fmt.Sprintf("pod-%07d", n) }
@@ -286,18 +165,17 @@ func podArguments() string {
 	return b.String()
 }
 
-// measureAPIStartup stores copies of the first pod, and returns the time until a new API server is
-// ready and has all of them in its cache.
-func (b *testbed) measureAPIStartup(ctx context.Context, pods int) (time.Duration, error) {
+// copyFirstPod stores copies of the first pod, until there are that many pods.
+func (b *testbed) copyFirstPod(ctx context.Context, pods int) error {
 	const prefix = podPrefix + "default/"
 	clients, err := b.connect(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer clients.close()
 	first, err := clients[0].Get(ctx, prefix+apiPodName(0))
 	if err != nil || len(first.Kvs) == 0 {
-		return 0, errors.Join(errors.New("failed to read the first pod"), err)
+		return errors.Join(errors.New("failed to read the first pod"), err)
 	}
 	var next atomic.Int64
 	load := hammer.Load{Clients: fillClients, Requests: int64(pods - 1)}
@@ -309,7 +187,12 @@ func (b *testbed) measureAPIStartup(ctx context.Context, pods int) (time.Duratio
 			return opPut, err
 		}
 	})
-	if err := errors.Join(err, b.awaitIdle(ctx)); err != nil {
+	return errors.Join(err, b.awaitIdle(ctx))
+}
+
+// measureAPIStartup returns the time until a new API server is ready and has cached all pods.
+func (b *testbed) measureAPIStartup(ctx context.Context, pods int) (time.Duration, error) {
+	if err := b.awaitIdle(ctx); err != nil {
 		return 0, err
 	}
 	began := time.Now()

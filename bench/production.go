@@ -240,7 +240,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.DurationVar(&m.duration, "duration", 5*time.Second, fmt.Sprintf(
 		"latency: length of a run; %d times as long below %d requests/s", lowRateFactor, lowRate))
 	flags.DurationVar(&o.steady, "memory-duration", 30*time.Second,
-		"length of a steady workload: for memory, the Kubernetes mix, incident and tenants")
+		"length of a steady workload: for memory, apiserver, mix, mixmax, incident and tenants")
 	listFlag(flags, &o.mixRates, "mix-rates", "100,500,1000", "mix: `requests` per second", parseRate)
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
 		"recovery and incident: gigabytes of pods on each member")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"image/png"
 	"os"
 	"path/filepath"
@@ -231,10 +232,14 @@ func TestAFailedPartKeepsItsOtherResults(t *testing.T) {
 	}
 }
 
-func TestMixDuration(t *testing.T) {
-	for defers, want := range map[bool]time.Duration{true: 120, false: 20} {
-		if got := mixDuration(15*time.Second, defers); got != want*time.Second {
-			t.Errorf("deferred merges %t: got %v, want %d s", defers, got, want)
-		}
+func TestMixCompactsEveryFiveMinutesOfLoad(t *testing.T) {
+	var got []string
+	var loaded time.Duration
+	for _, minutes := range []time.Duration{3, 2, 4, 7} {
+		got = append(got, fmt.Sprint(compactionTimes(loaded, minutes*time.Minute)))
+		loaded += minutes * time.Minute
+	}
+	if want := "[[] [2m0s] [] [1m0s 6m0s]]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 )
@@ -140,18 +139,12 @@ func (r *remote) clear(ctx context.Context) error {
 
 func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error {
 	m := &mix{pods: r.pods, clients: r.clients}
-	revision, err := m.fill(ctx)
-	if err != nil {
+	if err := m.fill(ctx); err != nil {
 		return err
 	}
-	var figures hammer.Figures
 	gauge, began := resources.Start(r.endpoints, nil, r.tls, func(resources.Store) {}), time.Now()
-	ended := began
-	err = m.during(ctx, revision, func(ctx context.Context) (err error) {
-		figures, err = m.run(ctx, rate, r.duration)
-		ended = time.Now()
-		return err
-	})
+	figures, err := m.run(ctx, rate, r.duration)
+	ended := time.Now()
 	processes := gauge.Stop()
 	if err != nil {
 		return err

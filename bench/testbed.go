@@ -46,6 +46,29 @@ func (s *session) start(ctx context.Context, sub subject, c conditions) (*testbe
 	return b, nil
 }
 
+// testbeds holds a cluster for each system, by name. Only one is under load at a time.
+type testbeds map[string]*testbed
+
+// startForKubernetes starts clusters with mTLS and a large quota. The caller must stop them.
+func (s *session) startForKubernetes(ctx context.Context, subjects []subject) (testbeds, error) {
+	beds := testbeds{}
+	for _, sub := range subjects {
+		b, err := s.start(ctx, withQuota(sub, mixQuotaBytes), conditions{tls: true})
+		if err != nil {
+			beds.stop()
+			return nil, err
+		}
+		beds[sub.name] = b
+	}
+	return beds, nil
+}
+
+func (beds testbeds) stop() {
+	for _, b := range beds {
+		b.stop()
+	}
+}
+
 func (b *testbed) launch(system procs.System, c conditions) (err error) {
 	if c.tls {
 		if b.certs, err = newCerts(b.dir); err != nil {
