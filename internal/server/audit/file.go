@@ -46,6 +46,11 @@ func (f *file) open() (err error) {
 	if f.info, err = f.f.Stat(); err != nil {
 		return errors.Join(err, f.close())
 	}
+	// Syncing the file persists neither its new name nor a rotation. The directory may be
+	// unreadable, which is no reason to lose records.
+	if path, named := durable.FollowLinks(f.path); named && f.info.Mode().IsRegular() {
+		_ = durable.SyncDir(vfs.Default, filepath.Dir(path))
+	}
 	f.torn = false
 	if size := f.info.Size(); size > 0 && f.info.Mode().IsRegular() {
 		var last [1]byte
