@@ -14,6 +14,10 @@ import (
 // the commit index) that no client is waiting for.
 const noticeDelay = 2 * time.Millisecond
 
+// sparseInterval is the mean time between commits above which notices are not delayed. New entries
+// would supersede less than a fifth of them, and a follower's watchers wait for all the others.
+const sparseInterval = 5 * noticeDelay
+
 // commitNotices holds back empty MsgApp messages, which only advance the commit index. The next
 // entries carry the same information and typically follow within a millisecond, so the delay halves
 // the number of messages. A notice is sent immediately if a client may be waiting for it: when the
@@ -22,6 +26,16 @@ const noticeDelay = 2 * time.Millisecond
 type commitNotices struct {
 	held []heldNotice // at most one per member
 	due  time.Time    // deadline for all held notices, or zero
+
+	lastCommit time.Time
+	interval   time.Duration // moving average of the time between commits
+}
+
+// noteCommit reports whether commits are sparse. A single pause does not make them so.
+func (n *commitNotices) noteCommit(now time.Time) bool {
+	n.interval += (min(now.Sub(n.lastCommit), 8*sparseInterval) - n.interval) / 16
+	n.lastCommit = now
+	return n.interval > sparseInterval
 }
 
 type heldNotice struct {
@@ -77,9 +91,14 @@ func (l *Loop) hold(to group.MemberID, msg *raftpb.Message) bool {
 }
 
 // releaseNoticesFor sends the held notices to the members that proposed the committed entries,
-// unless they can commit those entries by themselves. A configuration change releases all notices.
+// unless they can commit those entries by themselves. A configuration change releases all notices,
+// and so does every commit while commits are sparse.
 func (l *Loop) releaseNoticesFor(applies []core.Apply) {
-	if len(l.notices.held) == 0 {
+	if len(l.notices.held) == 0 || len(applies) == 0 {
+		return
+	}
+	if l.notices.noteCommit(l.cfg.Now()) {
+		l.releaseNotices()
 		return
 	}
 	for _, a := range applies {
@@ -100,7 +119,7 @@ func (l *Loop) releaseNoticesFor(applies []core.Apply) {
 	l.outgoing.flush(l.cfg.Env)
 }
 
-// releaseNotices sends all held commit notices when their deadline passes.
+// releaseNotices sends all held commit notices, and cancels their deadline.
 func (l *Loop) releaseNotices() {
 	l.notices.due = time.Time{}
 	l.sendNotices()

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -68,4 +69,29 @@ func TestCommitNotices(t *testing.T) {
 	now = now.Add(noticeDelay)
 	l.Alarm()
 	expect("notices past their deadline", "MsgApp to 2: 0 entries, commit 8")
+}
+
+func TestSparseCommitsAreAnnouncedImmediately(t *testing.T) {
+	sent, now := &sentMessages{}, time.Unix(1, 0)
+	l := &Loop{Member: &Member{cfg: Config{Env: sent, Now: func() time.Time { return now }}}}
+	for _, c := range []struct {
+		commits   int
+		interval  time.Duration
+		immediate bool
+	}{
+		{20, 2 * sparseInterval, true},
+		{1, time.Millisecond, true},
+		{50, time.Millisecond, false},
+		{1, time.Hour, false},
+		{2, time.Second, true},
+	} {
+		for range c.commits {
+			sent.list, now = nil, now.Add(c.interval)
+			l.send([]*raftpb.Message{{Type: raftpb.MsgApp.Enum(), To: new(uint64(2))}})
+			l.releaseNoticesFor([]core.Apply{{}})
+		}
+		if (len(sent.list) > 0) != c.immediate || l.notices.due.IsZero() != c.immediate {
+			t.Errorf("%+v: sent %q, due at %v", c, sent.list, l.notices.due)
+		}
+	}
 }
