@@ -23,8 +23,8 @@ const (
 	// apiReconnect covers the backoff with which an API server reconnects to a restarted member.
 	apiReconnect = 2 * time.Second
 
-	apiLocalTitle  = "API server on one member"
-	apiAllTitle    = "API server on all members"
+	apiLocalTitle  = "Kubernetes API server on one member"
+	apiAllTitle    = "Kubernetes API server on all members"
 	apiPauseMetric = "pause when the leader dies, ms"
 )
 

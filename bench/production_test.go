@@ -243,3 +243,13 @@ func TestMixCompactsEveryFiveMinutesOfLoad(t *testing.T) {
 		t.Errorf("got %v, want %s", got, want)
 	}
 }
+
+func TestMergedResultsNameEveryEtcd(t *testing.T) {
+	of := func(part, etcd string) results {
+		return results{Facts: facts{Etcd: etcd}, Lines: []line{{Part: part}}}
+	}
+	all := of("light", "3.7.5").over(of("mix", "3.7.5").over(of("objects", "3.7.3")))
+	if want := "3.7.3 and 3.7.5"; all.Facts.Etcd != want {
+		t.Errorf("got %q, want %q", all.Facts.Etcd, want)
+	}
+}

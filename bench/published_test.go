@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -24,8 +25,17 @@ func TestPublishedResults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := len(production.featuredLines(false)) - 1; got != len(featured) {
-		t.Errorf("only %d of the %d featured results exist", got, len(featured))
+	// The apiserver part is optional, so a new table may lack all of its results.
+	hasAPI := slices.ContainsFunc(production.Lines, func(l line) bool {
+		return l.Part == "apiserver"
+	})
+	for _, f := range featured {
+		exists := slices.ContainsFunc(production.allLines(), func(l line) bool {
+			return l.Condition == f.condition && l.Metric == f.metric
+		})
+		if !exists && (hasAPI || f.condition != apiAllTitle) {
+			t.Errorf("the featured result %q of %q does not exist", f.metric, f.condition)
+		}
 	}
 	for _, s := range production.sections() {
 		checkSection(t, filepath.Join("..", s.path), s.marks, s.text)

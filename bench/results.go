@@ -129,6 +129,9 @@ func (r results) over(old results) results {
 	}
 	if len(all.Lines) > len(r.Lines) || len(all.Cells) > len(r.Cells) {
 		all.Facts.ThrottledRuns += old.Facts.ThrottledRuns // any of them may remain
+		if all.Facts.Etcd = old.Facts.Etcd; !strings.HasSuffix(old.Facts.Etcd, r.Facts.Etcd) {
+			all.Facts.Etcd += " and " + r.Facts.Etcd
+		}
 	}
 	order := parts()
 	place := func(l line) int {

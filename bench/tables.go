@@ -22,17 +22,17 @@ var featured = []struct {
 	condition, metric string
 	inREADME          bool
 }{
-	{cellKey{2 * time.Millisecond, 0, opPut, placeLeader, 1000}.String(), p50Metric, true},
+	{apiAllTitle, apiListMetric, true},
+	{apiAllTitle, apiGetMetric, true},
+	{apiAllTitle, apiCreateMetric, true},
+	{apiAllTitle, apiEventMetric, true},
+	{apiAllTitle, apiPauseMetric, true},
+	{apiAllTitle, apiStartupMetric(apiPods), true},
 	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
-	{"leader killed 100 times", "median time without a write, ms", true},
 	{"puts, 1000 clients", rateMetric, true},
-	{"linearizable ranges, 1000 clients", rateMetric, true},
-	{"Kubernetes mix, 12 KB pods, saturated", rateMetric, false},
-	{"Kubernetes mix, 12 KB pods, 500 requests/s", "server CPU, µs per request", false},
+	{mixTitle + ", 500 requests/s", "server CPU, µs per request", false},
 	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", false},
-	{"three members, 1.2 GB of 12 KB pods", "restart a member after a kill, s", false},
 	{objectsFootprint.title, anonMetric, true},
-	{lightFootprint.title, anonMetric, true},
 }
 
 // lines returns a cell's metrics with their targets.
