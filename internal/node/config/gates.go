@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// gate is a feature gate of etcd 3.7.
+// gate is a feature gate of etcd 3.7, or one that is proposed for 3.8.
 type gate struct {
 	name  string
 	stage string // ALPHA or BETA
@@ -26,11 +26,15 @@ var gates = []gate{
 	{allAlpha, "ALPHA", false, ""},
 	{allBeta, "BETA", false, ""},
 	{"CompactHashCheck", "ALPHA", false, ""},
+	{"DefragmentedSnapshot", "ALPHA", false, "snapshots are never fragmented"},
 	{"FastLeaseKeepAlive", "BETA", true, "keep-alives never wait for the applied index"},
+	{"IndexDrivenCompaction", "ALPHA", false, "it tunes the compaction of etcd's database"},
 	{"InitialCorruptCheck", "ALPHA", false, ""},
 	{"LeaseCheckpoint", "ALPHA", false, "remaining lease TTLs are always checkpointed"},
 	{"LeaseCheckpointPersist", "ALPHA", false, "remaining lease TTLs are always persisted"},
+	{"NonBlockingDefrag", "BETA", true, "defragmentation never blocks requests"},
 	{"PriorityRequest", "ALPHA", false, "requests are admitted in arrival order"},
+	{"RaftAsyncStorageWrites", "ALPHA", false, "the Raft log is always written asynchronously"},
 	{"SetMemberLocalAddr", "ALPHA", false, ""},
 	{"StopGRPCServiceOnDefrag", "ALPHA", false, "defragmentation does not block requests"},
 	{"TxnModeWriteWithSharedBuffer", "BETA", true, "Kvorum has no shared read buffer"},
