@@ -273,6 +273,7 @@ var masks = []textMask{
 var commandMasks = map[string][]textMask{
 	"lease": {
 		{regexp.MustCompile(`0x[0-9a-f]+`), "POINTER"},
+		{regexp.MustCompile(` +5:\d+`), ""}, // leader_id, in an error that prints the response
 		{regexp.MustCompile(`(remaining\(|"ttl":|"TTL" : )\d+`), "${1}T"},
 		{idPattern, "LEASE"},
 	},

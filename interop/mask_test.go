@@ -6,7 +6,7 @@ import (
 )
 
 // maskHeaders sets the nonzero IDs and terms in all response headers of a message to 1. Revisions
-// are kept.
+// are kept. It removes leader_id, which etcd sends only from 3.8 on.
 func maskHeaders(m protoreflect.Message) {
 	if h, ok := m.Interface().(*pb.ResponseHeader); ok {
 		maskHeader(h)
@@ -27,6 +27,7 @@ func maskHeaders(m protoreflect.Message) {
 }
 
 func maskHeader(h *pb.ResponseHeader) {
+	h.ProtoReflect().SetUnknown(nil)
 	for _, n := range []*uint64{&h.ClusterId, &h.MemberId, &h.RaftTerm} {
 		if *n != 0 {
 			*n = 1

@@ -34,7 +34,7 @@ func (f *fakeMember) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmResp
 func (f *fakeMember) Defragment(
 	context.Context, *pb.DefragmentRequest,
 ) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{}, nil
+	return &pb.DefragmentResponse{Header: &pb.ResponseHeader{MemberId: 0xa1, RaftTerm: 2}}, nil
 }
 
 func (f *fakeMember) HashKV(_ context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {

@@ -59,7 +59,8 @@ The endpoints must include a working member. The repair continues if the command
 
 func repairMember(ctx context.Context, conn *client.Client, r jsonRepair) (*commandResult, error) {
 	resp, err := conn.Defragment(metadata.AppendToOutgoingContext(ctx, maintenance.RepairKey, r.ID))
-	if err == nil && resp.Header == nil {
+	// The response to an ordinary defragmentation has no header, or from etcd 3.8 on, a term.
+	if err == nil && (resp.Header == nil || resp.Header.RaftTerm != 0) {
 		err = errors.New("the endpoint does not support repairs: upgrade it, or replace the member")
 	}
 	if err != nil {

@@ -30,7 +30,7 @@ func withFastEncoder(resp proto.Message) proto.Message {
 }
 
 // rangeOverheadBytes is an upper bound on the size of a RangeResponse without its key-value pairs.
-const rangeOverheadBytes = 64
+const rangeOverheadBytes = 72
 
 // AppendTo implements grpcserver.Appender.
 func (a putResponse) AppendTo(b []byte) []byte { return appendHeader(b, a.Header) }
@@ -59,14 +59,15 @@ func appendHeader(b []byte, h *pb.ResponseHeader) []byte {
 	if h == nil {
 		return b
 	}
+	leaderID := h.ProtoReflect().GetUnknown() // see package leaderhint
 	size := numberSize(h.ClusterId) + numberSize(h.MemberId) + numberSize(uint64(h.Revision)) +
-		numberSize(h.RaftTerm)
+		numberSize(h.RaftTerm) + len(leaderID)
 	b = protowire.AppendTag(b, headerField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(size))
 	b = appendNumber(b, 1, h.ClusterId)
 	b = appendNumber(b, 2, h.MemberId)
 	b = appendNumber(b, 3, uint64(h.Revision))
-	return appendNumber(b, 4, h.RaftTerm)
+	return append(appendNumber(b, 4, h.RaftTerm), leaderID...)
 }
 
 // appendKeyValue appends one key-value pair of a RangeResponse.

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/server/leaderhint"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -64,6 +65,8 @@ type Member struct {
 	ready   chan struct{}
 	readyAt time.Time // written before ready is closed
 	failed  atomic.Pointer[error]
+
+	leaderHint leaderhint.Encoder
 
 	slowReads, failedReads atomic.Uint64
 }

@@ -125,13 +125,15 @@ func (l *Member) Header(revision int64) *pb.ResponseHeader {
 	return l.FillHeader(&pb.ResponseHeader{Revision: revision})
 }
 
-// FillHeader fills in the cluster ID, member ID and term. If h is nil, it returns a new header with
-// the current revision.
+// FillHeader fills in the cluster ID, member ID, term and leader. If h is nil, it returns a new
+// header with the current revision.
 func (l *Member) FillHeader(h *pb.ResponseHeader) *pb.ResponseHeader {
 	if h == nil {
 		h = &pb.ResponseHeader{Revision: l.cfg.Store.Revision()}
 	}
 	h.ClusterId, h.MemberId = l.ClusterID(), uint64(l.ID())
-	h.RaftTerm = uint64(l.Leadership().Term)
+	now := l.Leadership()
+	h.RaftTerm = uint64(now.Term)
+	l.leaderHint.Set(h, uint64(now.Leader))
 	return h
 }

@@ -101,5 +101,5 @@ func (s *Service) Defragment(
 	}
 	s.Local.Logger.Info("finished defragmentation", "took", time.Since(began))
 	s.Local.Observer.Took(local.Defragmentation, time.Since(began))
-	return &pb.DefragmentResponse{}, nil
+	return &pb.DefragmentResponse{Header: s.Local.FillHeader(nil)}, nil
 }
