@@ -20,7 +20,7 @@ func TestEtcdVersion(t *testing.T) {
 	} {
 		r := runLine(t, "", append([]string{etcdName}, args...)...)
 		lines := strings.Split(r.out, "\n")
-		if r.status != 0 || len(lines) != 5 || lines[0] != "etcd Version: 3.7.3" ||
+		if r.status != 0 || len(lines) != 5 || lines[0] != "etcd Version: 3.7.5" ||
 			!strings.HasPrefix(lines[1], "Git SHA: ") ||
 			lines[2] != "Go Version: "+runtime.Version() ||
 			lines[3] != "Go OS/Arch: "+runtime.GOOS+"/"+runtime.GOARCH {

@@ -19,6 +19,7 @@ import (
 
 const (
 	testsModule = "go.etcd.io/etcd/tests/v3"
+	apiModule   = "go.etcd.io/etcd/api/v3"
 	// rootModule contains the sample configuration file.
 	rootModule = "go.etcd.io/etcd/v3"
 	sampleFile = "etcd.conf.yml.sample"
@@ -123,13 +124,20 @@ func (s *suite) link(ctx context.Context, programs map[string]func(
 // compile builds the test packages.
 func (s *suite) compile(ctx context.Context, b programs.Builder) error {
 	module := filepath.Join(b.Repo, "interop")
+	// The tests expect their own version from the programs, which may be a later patch release.
+	version, err := goCommand(ctx, filepath.Join(module, "programs", "etcd"), "list", "-m",
+		"-f={{slice .Version 1}}", apiModule)
+	if err != nil {
+		return err
+	}
+	setVersion := "-ldflags=-X=" + apiModule + "/version.Version=" + strings.TrimSpace(version)
 	for _, pkg := range packages {
 		work := filepath.Join(s.dir, "tests", pkg)
 		if err := os.MkdirAll(work, 0o755); err != nil {
 			return err
 		}
 		s.binaries[pkg] = filepath.Join(b.Out, "etcd-"+pkg+".test")
-		if _, err := goCommand(ctx, module, "test", "-c", "-tags=e2e",
+		if _, err := goCommand(ctx, module, "test", "-c", "-tags=e2e", setVersion,
 			"-o", s.binaries[pkg], testsModule+"/"+pkg); err != nil {
 			return err
 		}

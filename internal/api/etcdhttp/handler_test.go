@@ -208,7 +208,7 @@ func TestPaths(t *testing.T) {
 		{plain, "/debug/pprof/", `"other /debug/pprof/"`},
 		{
 			plain, "/version",
-			`200 application/json "{\"etcdserver\":\"3.7.3\",\"etcdcluster\":\"3.7.0\",\"storage\":\"3.7.0\"}"`,
+			`200 application/json "{\"etcdserver\":\"3.7.5\",\"etcdcluster\":\"3.7.0\",\"storage\":\"3.7.0\"}"`,
 		},
 		{plain, "/debug/vars", `\"memstats\": `},
 		{profiling, "/debug/pprof/", "Types of profiles"},

@@ -2,7 +2,7 @@ package local
 
 const (
 	// APIVersion is the etcd version reported to clients.
-	APIVersion = "3.7.3"
+	APIVersion = "3.7.5"
 	// StorageVersion is the storage version of that etcd.
 	StorageVersion = "3.7.0"
 	// undecidedVersion and unknownVersion are what etcd reports before the cluster version is set.
