@@ -21,7 +21,7 @@ const exceptionsFile = "interop/etcdsuite/README.md"
 
 // quickTests matches the subset that runs every night: fast tests that cover each API, request
 // type and TLS setting once.
-const quickTests = `^Test(CurlV3(KV|Auth$|Campaign|Cluster|Lease|Lock|Watch)|` +
+const quickTests = `^Test(CurlV3(KV|Auth$|Campaign|Cluster|Lease|Lock|MaintenanceDefrag|Watch)|` +
 	`CtlV3(AuthSnapshot$|Elect$|Get|LeaseKeepAlive$|MemberList$|MemberUpdate$|Put|Snapshot$|Version|Watch$)|` +
 	`ClusterOf1UsingV3|EtcdMultiPeer|EtcdPeerCN|EtcdTLS|MemberReplace$|` +
 	`Alarm$|Compact$|KV(Delete|Get|Put)$|Role|Status|Txn|User)`
