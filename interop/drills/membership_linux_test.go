@@ -116,7 +116,9 @@ func addAndRemoveMachine(d *drill) {
 			to = append(to, m.Name)
 		}
 		d.admin("cluster", "move", "shop", "--to="+strings.Join(to, ","))
-		d.admin("cluster", "drain", removed.Name)
+		if !d.has(pods) || d.oldManual { // a scale-down drains its pods
+			d.admin("cluster", "drain", removed.Name)
+		}
 	}
 	delete(d.enabled, removed)
 	if d.replicas.Add(-1); d.has(pods) {
