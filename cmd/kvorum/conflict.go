@@ -55,7 +55,7 @@ machine with --keep and --data-dir. That moves the member's files into a subdire
 nothing. A side without a leader needs "kvorum recover" first.
 
 Both forms cover the root and all logical clusters. Only the stores that conflict are moved.
---keep also applies to a member that a recovery has left behind, or that a CORRUPT alarm names.
+--keep also applies to a member that a recovery has left behind, and during a CORRUPT alarm.
 
 Without --keep, the exit status is 1 if there is a conflict or a member could not be checked. An
 application built on package host logs its conflicts: stop each member of the side that you give up,
@@ -234,7 +234,7 @@ func (c *conflictCommand) setAside(
 	if err != nil {
 		return err
 	}
-	diverged := c.hasDiverged(cmd.Context(), conn, dir.Identity)
+	diverged := c.hasDiverged(cmd.Context(), conn)
 	if r.Plan = c.plan(dir.Identity, side, members, copies, diverged); len(r.Plan.Losses) == 0 {
 		return usageErrorf("%s is on the side of member %s, and has no conflict with it: check "+
 			"--data-dir and --keep", c.dataDir, c.keep)
@@ -264,16 +264,14 @@ func (c *conflictCommand) setAside(
 	return c.setRootAside(out, r, dir.Identity, members)
 }
 
-// hasDiverged reports whether a CORRUPT alarm is known to name the stopped member. Its data then
-// differs although its history does not.
-func (c *conflictCommand) hasDiverged(
-	ctx context.Context, conn *client.Client, id datadir.Identity,
-) bool {
+// hasDiverged reports whether there is a CORRUPT alarm. Members then differ although their
+// histories do not. The operator decides which is wrong, because the alarm may name another.
+func (c *conflictCommand) hasDiverged(ctx context.Context, conn *client.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
 	defer cancel()
 	resp, _ := conn.Alarm(ctx, new(pb.AlarmRequest)) // without proof, the data stays in place
 	return slices.ContainsFunc(resp.GetAlarms(), func(a *pb.AlarmMember) bool {
-		return a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == uint64(id.Member)
+		return a.Alarm == pb.AlarmType_CORRUPT
 	})
 }
 

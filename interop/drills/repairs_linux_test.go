@@ -52,10 +52,8 @@ func corruptAlarm(d *drill) {
 		d.run("snapshot", "status", file)
 	}
 	d.stop(wrong)
-	d.must(os.Rename(wrong.Dir, wrong.Dir+".failed"))
-	if d.must(os.Mkdir(wrong.Dir, 0o700)); d.has(logical) {
-		d.must(os.Rename(wrong.Dir+".failed/clusters", wrong.Dir+"/clusters"))
-	}
+	d.awaitCommand(d.at(d.root, "conflict", "--keep="+d.Members[0].Name, "--data-dir="+wrong.Dir,
+		"--yes")...)
 	d.replaceManually(wrong)
 	expectHashes(1)
 	d.admin("alarm", "disarm")
