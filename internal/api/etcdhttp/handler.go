@@ -18,10 +18,12 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Member is the part of a running member that the handlers use. *local.Member implements it.
 type Member interface {
+	ID() group.MemberID
 	HasLeader() bool
 	// Healthy returns nil if this member can serve a read: a local one if serializable is set, and
 	// a linearizable one otherwise.

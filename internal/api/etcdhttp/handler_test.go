@@ -25,6 +25,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 var _ Member = (*local.Member)(nil)
@@ -32,7 +33,7 @@ var _ Member = (*local.Member)(nil)
 // fakeMember is a member with configurable health.
 type fakeMember struct {
 	leaderless, learner bool
-	auth                bool
+	auth, joining       bool
 	readErr             error // the error of linearizable reads
 	alarms              []*pb.AlarmMember
 }
@@ -41,6 +42,7 @@ func (m *fakeMember) ClusterFingerprint() local.Fingerprint {
 	return local.Fingerprint{"aa", "bb"}
 }
 
+func (m *fakeMember) ID() group.MemberID     { return 7 }
 func (m *fakeMember) AuthEnabled() bool      { return m.auth }
 func (m *fakeMember) HasLeader() bool        { return !m.leaderless }
 func (m *fakeMember) ClusterID() uint64      { return 0xabc }
@@ -55,9 +57,10 @@ func (m *fakeMember) Healthy(_ context.Context, serializable bool) error {
 func (m *fakeMember) ActiveAlarms() []*pb.AlarmMember { return m.alarms }
 func (m *fakeMember) IsLearner() bool                 { return m.learner }
 func (m *fakeMember) Members() []store.Member {
-	return []store.Member{
-		{ID: 7, Name: "a", PeerURLs: []string{"http://a:1"}, ClientURLs: []string{"http://a:2"}},
-	}
+	return []store.Member{{
+		ID: 7, Name: "a", PeerURLs: []string{"http://a:1"}, ClientURLs: []string{"http://a:2"},
+		IsLearner: m.learner || m.joining, AutoPromote: m.joining,
+	}}
 }
 
 // countedChecks records the reported checks.
@@ -155,6 +158,14 @@ func TestHealth(t *testing.T) {
 			`503 ` + text + ` "[-]non_learner failed: not supported for learner\n\n"`,
 		},
 		{fakeMember{learner: true}, "/readyz/linearizable_read", `200 ` + text + ` "ok\n"`},
+		{fakeMember{learner: true}, "/readyz/promoted", `200 ` + text + ` "ok\n"`},
+		{fakeMember{}, "/readyz?include=promoted", `200 ` + text + ` "ok\n"`},
+		{fakeMember{joining: true}, "/readyz", `200 ` + text + ` "ok\n"`},
+		{
+			fakeMember{joining: true}, "/readyz?include=promoted&exclude=non_learner",
+			`503 ` + text + ` "[+]data_corruption ok\n[+]serializable_read ok\n` +
+				`[+]linearizable_read ok\n[-]promoted failed: the member is still joining\n\n"`,
+		},
 		{fakeMember{}, "/livez/nothing", `404 ` + text + ` "404 page not found\n"`},
 	} {
 		cfg := Config{Member: &c.member}

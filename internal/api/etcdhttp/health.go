@@ -99,6 +99,7 @@ func (h *probes) readyz() *checkList {
 		{"serializable_read", h.readable(true)},
 		{"linearizable_read", h.readable(false)},
 		{"non_learner", h.voting},
+		{promotedCheck, h.promoted},
 		{"logical_clusters", h.caughtUp},
 	}}
 }
@@ -121,6 +122,20 @@ func (h *probes) voting(context.Context) error {
 	return nil
 }
 
+// promotedCheck runs only with ?include=promoted, because etcd has no such check.
+const promotedCheck = "promoted"
+
+// promoted fails for a member that joined as a voter, but does not vote yet. Such a member serves
+// clients, but a rollout must not stop the next voter.
+func (h *probes) promoted(context.Context) error {
+	for _, m := range h.member.Members() {
+		if m.ID == h.member.ID() && (!m.IsLearner || m.IsManualLearner()) {
+			return nil
+		}
+	}
+	return errors.New("the member is still joining")
+}
+
 // errNotApplicable omits a check from the response, which then equals etcd's.
 var errNotApplicable = errors.New("not applicable")
 
@@ -139,7 +154,11 @@ func (h *probes) caughtUp(ctx context.Context) error {
 func (l *checkList) addTo(mux *http.ServeMux) {
 	path := "/" + l.kind
 	mux.HandleFunc(path, onlyGet(func(w http.ResponseWriter, r *http.Request) {
-		excluded := r.URL.Query()["exclude"]
+		query := r.URL.Query()
+		excluded := query["exclude"]
+		if !slices.Contains(query["include"], promotedCheck) {
+			excluded = append(excluded, promotedCheck)
+		}
 		var checks []check
 		for _, c := range l.checks {
 			if !slices.Contains(excluded, c.name) {
@@ -151,8 +170,7 @@ func (l *checkList) addTo(mux *http.ServeMux) {
 	for i := range l.checks {
 		mux.HandleFunc(path+"/"+l.checks[i].name,
 			onlyGet(func(w http.ResponseWriter, r *http.Request) {
-				l.serve(w, r, l.checks[i:i+
-					1])
+				l.serve(w, r, l.checks[i:i+1])
 			}))
 	}
 }
