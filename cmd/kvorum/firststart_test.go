@@ -40,6 +40,10 @@ func TestInitialSnapshotAndPassword(t *testing.T) {
 			t.Errorf("root got %v, and an anonymous client the status %d", got, status)
 		}
 	}
+	got := runLine(t, "", "put", "k", "new", "-o=json", "--user=root:secret", "--endpoints="+a.client)
+	if !strings.Contains(got.out, "1000000003") {
+		t.Errorf("the first write reuses a revision of the old cluster: %v", got)
+	}
 }
 
 // TestClosedUntilAuthIsEnabled starts a member that lacks the quorum to enable it.
@@ -76,11 +80,17 @@ func TestRestoreKeepsAutopilot(t *testing.T) {
 		s.args = append(s.args, "--archive="+archive)
 		s.start(t)
 		s.log.await(t, "wrote a base snapshot")
+		snapshot := filepath.Join(dir, "snapshot.db")
+		mustRun(t, []string{"--endpoints=" + s.client}, "snapshot save "+snapshot)
 		s.halt()
-		for _, to := range []string{t.TempDir(), filepath.Join(dir, "new")} {
-			mustRun(t, nil, "restore --from="+archive+" --data-dir="+to)
+		for to, command := range map[string]string{
+			t.TempDir():                    "restore --from=" + archive,
+			filepath.Join(dir, "new"):      "restore --from=" + archive,
+			filepath.Join(dir, "imported"): "import etcd-snapshot " + snapshot,
+		} {
+			mustRun(t, nil, command+" --data-dir="+to)
 			if _, err := os.Stat(filepath.Join(to, datadir.AutopilotFile)); (err == nil) != want {
-				t.Errorf("%s: %v", flag, err)
+				t.Errorf("%s, %s: %v", flag, command, err)
 			}
 		}
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // withInitialSnapshot makes a member restore --initial-snapshot if it bootstraps a cluster. A
-// member that resumes or joins never reads the file.
+// member that resumes or joins never reads the file. The revision increases by an amount that
+// depends only on the file, so all initial members agree on it.
 func (c *Config) withInitialSnapshot(ctx context.Context, member server.Config) server.Config {
 	path := c.Entry.Snapshot
 	if path == "" {
@@ -24,7 +25,7 @@ func (c *Config) withInitialSnapshot(ctx context.Context, member server.Config) 
 	member.CreateDatabase = func(dir string, pos group.Position, members []store.Member) error {
 		member.Logger.Info("restoring a snapshot for the new cluster", "file", path)
 		job := restore.Job{
-			Plan: restore.NewPlan(), Revisions: restore.Revisions{Exact: true},
+			Plan:   restore.NewPlan(),
 			Source: &etcdmigrate.SnapshotFile{FS: member.FS, Path: path},
 			Review: func(l *restore.Loaded) error { return checkPlainRestore(ctx, member, l) },
 		}

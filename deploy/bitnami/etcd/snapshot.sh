@@ -8,6 +8,8 @@ set -euo pipefail
 
 revision() { kvorum snapshot status "$1" -o json | grep -o '"revision": *[0-9]*' | tr -dc 0-9; }
 
+# A restore adds this to the revision. The remainder shows whether the cluster went back in time.
+bump=1000000000
 limit=${ETCD_SNAPSHOT_HISTORY_LIMIT:-1}
 [[ $limit =~ ^[0-9]+$ ]] || fail "invalid ETCD_SNAPSHOT_HISTORY_LIMIT \"$limit\": expected a number"
 own=${ETCD_ADVERTISE_CLIENT_URLS%%,*}
@@ -26,10 +28,10 @@ for endpoint in "${endpoints[@]}"; do
 	list_snapshots | sort -r | while read -r file; do
 		if [[ $file == "$new" ]] || ((limit-- > 0)); then
 			continue
-		elif old=$(revision "$file") && ((old <= current)); then
+		elif old=$(revision "$file") && ((old <= current && old % bump <= current % bump)); then
 			rm "$file"
 		else
-			log "keeping $file: it is unreadable, or has a later revision than the cluster"
+			log "keeping $file: it is unreadable, or has writes that the cluster may lack"
 		fi
 	done
 	exit 0

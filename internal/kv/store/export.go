@@ -26,6 +26,8 @@ type Export struct {
 	catalog Catalog
 	compact int64
 	pruned  bool
+
+	autopilot Autopilot
 }
 
 // Export returns a view of the current database. The caller must close it.
@@ -51,11 +53,13 @@ func (s *Store) Export() (*Export, error) {
 	level, err5 := readFeatureLevel(e.view.snap)
 	quotas, err6 := readQuotas(e.view.snap)
 	catalog, err7 := readCatalog(e.view.snap)
-	if err := e.view.check(errors.Join(err1, err2, err3, err4, err5, err6, err7)); err != nil {
+	autopilot, err8 := readAutopilot(e.view.snap)
+	err = errors.Join(err1, err2, err3, err4, err5, err6, err7, err8)
+	if err := e.view.check(err); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), e.Close())
 	}
 	e.auth, e.level, e.quotas, e.catalog = users, level.load(), quotas.list(), catalog.load()
-	e.alarms = alarmsOf(alarms.load(), pb.AlarmType_NONE)
+	e.alarms, e.autopilot = alarmsOf(alarms.load(), pb.AlarmType_NONE), autopilot.load()
 	e.pruned = pruned && prunedAt == e.compact && g == e.view.g
 	return e, nil
 }
@@ -86,6 +90,9 @@ func (e *Export) Quotas() []Quota { return e.quotas }
 
 // Catalog returns the catalog of logical clusters.
 func (e *Export) Catalog() Catalog { return e.catalog }
+
+// Autopilot returns the replicated state of autopilot.
+func (e *Export) Autopilot() Autopilot { return e.autopilot }
 
 // Attributions calls visit for every revision that has an attribution; see mvcc.Attributions.
 func (e *Export) Attributions(visit func(mvcc.Revision, []byte) error) error {

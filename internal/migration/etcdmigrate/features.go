@@ -15,9 +15,12 @@ import (
 // created. An in-place migration ignores them: etcd did not enforce the quotas, and the level must
 // start at 0 like that of any other migrated cluster.
 
-// featuresOf returns the feature level and the quotas of an export.
+// featuresOf returns the state of an export that etcd has no place for.
 func featuresOf(view *store.Export) etcdsnap.Features {
-	f := etcdsnap.Features{Level: view.FeatureLevel(), Catalog: view.Catalog().Records}
+	f := etcdsnap.Features{
+		Level: view.FeatureLevel(), Catalog: view.Catalog().Records,
+		Autopilot: view.Autopilot().HasRun(),
+	}
 	for _, q := range view.Quotas() {
 		f.Quotas = append(f.Quotas, etcdsnap.Quota{
 			ID: q.ID, Prefix: []byte(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes,

@@ -94,7 +94,7 @@ func (f *SnapshotFile) Load(
 		opts.NeededKeys = command.NewKeySet()
 	}
 	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
-	l.Cluster = features.Cluster
+	l.Cluster, l.Outside.Autopilot = features.Cluster, features.Autopilot
 	if w := features.Witness; w != nil {
 		l.Outside.Witness = restore.Witness{
 			Cluster: l.Cluster,

@@ -21,6 +21,8 @@ type Features struct {
 	Catalog map[uint64]string `json:"catalog,omitempty"`
 	// Cluster is the cluster ID, which releases up to 0.3.0 omit.
 	Cluster uint64 `json:"cluster,omitempty"`
+	// Autopilot is set if the cluster has run with autopilot. Releases up to 0.3.0 omit it.
+	Autopilot bool `json:"autopilot,omitempty"`
 	// Witness is nil if the cluster has none. An import never adopts it, but can fence it.
 	Witness *Witness `json:"witness,omitempty"`
 }

@@ -66,7 +66,7 @@ func (m Member) Create(ctx context.Context, j *Job) error {
 		if err := m.createLog(dir.LogPath(), id, pos); err != nil {
 			return fmt.Errorf("failed to create the Raft log: %w", err)
 		}
-		if autopilot {
+		if autopilot || loaded.Outside.Autopilot {
 			if err := dir.MarkAutopilot(); err != nil {
 				return err
 			}

@@ -9,17 +9,20 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
-// Settings is the state that decides who can reach a store. It changes without a new revision.
+// Settings is the state that changes without a new revision.
 type Settings struct {
 	Auth auth.Table
 	// Catalog holds the records of the logical clusters.
 	Catalog map[uint64]string
 	Witness Witness
+	// Autopilot is set if the cluster has run with autopilot.
+	Autopilot bool
 }
 
 func settingsOf(s *store.Store, cluster uint64) Settings {
 	return Settings{
 		s.Auth().Table(), s.Catalog().Records, Witness{cluster, s.MemberTable().Witness},
+		s.Autopilot().HasRun(),
 	}
 }
 
