@@ -37,6 +37,8 @@ flags:
   auto-compaction-retention: 1h
 
 storage:
+  # The volume claims are named NAME-POD. A restore uses a new name, so that the old volumes remain.
+  name: data
   size: 8Gi
   class: "" # empty selects the default storage class
   # Whether to Retain or Delete a member's volume on scale-down. With Delete, pause a cluster only
@@ -74,6 +76,13 @@ service:
   type: ClusterIP
   annotations: {}
 
+# A NetworkPolicy that admits only the members to the peer port.
+networkPolicy:
+  enabled: false
+  # The sources that may reach the client and metrics ports, such as [{podSelector: {}}] for this
+  # namespace. An empty list admits all sources, even if another policy denies by default.
+  clients: []
+
 # Access to logical clusters; see docs/operations/logical-clusters.md.
 logicalClusters:
   ports: [] # added to the Service, such as [24001, 24002]
@@ -90,6 +99,9 @@ tls:
     issuerKind: Issuer
   # Requires clients to present a certificate signed by ca.crt (mutual TLS).
   clientCertAuth: false
+  # A secret with a certificate from a separate CA for the peer port, so that the clients' CA cannot
+  # issue a member's identity. It requires clientCertAuth.
+  peerSecret: ""
   # A secret with a client certificate (tls.crt, tls.key and ca.crt) for the load job. If
   # clientCertAuth is set and this is empty, the job uses the members' certificate.
   clientSecret: ""

@@ -6,7 +6,8 @@
 #   kubectl apply -f deploy/kubernetes/kvorum.yaml
 #
 # The first member starts with the restored data, and the other members join it. The job never
-# overwrites a volume that contains data.
+# overwrites a volume that contains data. To keep the old cluster's volumes, replace "data" in both
+# occurrences of the claim's name, and set the chart's storage.name to the same word.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

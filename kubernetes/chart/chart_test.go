@@ -19,6 +19,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"sigs.k8s.io/yaml"
@@ -44,6 +45,7 @@ var kinds = []struct {
 	{"ConfigMap", func() any { return new(corev1.ConfigMap) }},
 	{"Service", func() any { return new(corev1.Service) }},
 	{"PodDisruptionBudget", func() any { return new(policyv1.PodDisruptionBudget) }},
+	{"NetworkPolicy", func() any { return new(networkingv1.NetworkPolicy) }},
 	{"StatefulSet", func() any { return new(appsv1.StatefulSet) }},
 	{"Job", func() any { return new(batchv1.Job) }},
 	// Custom resources are not validated.
@@ -201,8 +203,22 @@ extraVolumeMounts: [{name: ca, mountPath: /ca}], flags: {archive-key: /ca/key}}`
 			"role-arn: role\nautomountServiceAccountToken",
 		},
 		"{replicas: 5, voters: 1, zoneLabel: a/zone}": {
-			"--bootstrap-expect=1", "--statefulset-voters=1", "/readyz?exclude=non_learner",
+			"--bootstrap-expect=1", "--statefulset-voters=1", "promoted&exclude=non_learner",
 			"metadata.labels['a/zone']",
+		},
+		"storage: {name: restored}": {"[restored-kvorum-1]", "{name: restored, mountPath: /data}"},
+		"tls: {secret: a, peerSecret: b, clientCertAuth: true}": {
+			"--trusted-ca-file=/tls/ca.crt", "--peer-trusted-ca-file=/peer-tls/ca.crt",
+			"{name: peer-tls, secret: {secretName: b,",
+		},
+		"{networkPolicy: {enabled: true}, logicalClusters: {ports: [24001]}}": {
+			"ports: [{port: 2379}, {port: 2381}, {port: 24001}]",
+		},
+		"networkPolicy: {enabled: true, clients: [{podSelector: {}}]}": {
+			"{app: kvorum-load}}\n        - podSelector: {}",
+		},
+		"{networkPolicy: null, storage: {name: null}, tls: {secret: a, peerSecret: null}}": {
+			"[data-kvorum-1]", "--peer-trusted-ca-file=/tls/ca.crt",
 		},
 		"{userID: auto, canStopTimeoutSeconds: 0}": {
 			"{runAsNonRoot: true, seccompProfile", `can-stop-timeout: "0s"`, "PeriodSeconds: 30",
@@ -279,6 +295,9 @@ func TestWrongValues(t *testing.T) {
 		"witness: {secret: a}":                            "set witness.location",
 		"witness: {location: 's3://b', existingClaim: c}": "set only one",
 
+		"tls: {secret: a, peerSecret: b}": "set tls.clientCertAuth",
+		"networkPolicy: {clients: [{}]}":  "set networkPolicy.enabled",
+
 		"podLabels: {app: web}": "podLabels.app",
 	} {
 		if _, err := renderFiles(t, values); err == nil || !strings.Contains(err.Error(), want) {
@@ -308,7 +327,8 @@ func checkRole(t *testing.T, objects []object) {
 		ResourceNames: []string{set.Name}, Verbs: []string{"get"},
 	}, {
 		APIGroups: []string{""}, Resources: []string{"persistentvolumeclaims"},
-		ResourceNames: []string{"data-" + set.Name + "-1"}, Verbs: []string{"get"},
+		ResourceNames: []string{set.Spec.VolumeClaimTemplates[0].Name + "-" + set.Name + "-1"},
+		Verbs:         []string{"get"},
 	}}
 	if !reflect.DeepEqual(role.Rules, want) || binding.RoleRef.Name != role.Name ||
 		binding.Subjects[0].Name != set.Spec.Template.Spec.ServiceAccountName {

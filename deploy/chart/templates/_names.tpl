@@ -1,6 +1,7 @@
 {{- define "kvorum.release" -}}{{ .Release.Name | trunc 40 | trimSuffix "-" }}{{- end }}
 {{- define "kvorum.name" -}}{{ include "kvorum.release" . }}{{ with .group }}-{{ . }}{{ end }}{{- end }}
 {{- define "kvorum.members" -}}{{ include "kvorum.name" . }}-members{{- end }}
+{{- define "kvorum.volume" -}}{{ get .Values.storage "name" | default "data" }}{{- end }}
 {{- define "kvorum.account" -}}{{ .Values.serviceAccount.name | default (include "kvorum.name" .) }}{{- end }}
 {{- /* The desired number of members: the replicas value, unless kubectl scale has overridden it. */ -}}
 {{- define "kvorum.replicas" -}}
@@ -29,6 +30,7 @@ as under helm template, only the members can tell whether their cluster is new. 
 {{- end }}
 {{- /* Validates combinations of values that values.schema.json cannot express. */ -}}
 {{- define "kvorum.check" -}}
+{{- $policy := get .Values "networkPolicy" | default dict }}
 {{- if and .Values.tls.secret .Values.tls.certManager.issuer }}
 {{- fail "tls.secret and tls.certManager.issuer are both set: set only one" }}
 {{- else if and .Values.tls.clientCertAuth (not (include "kvorum.secret" .)) }}
@@ -57,6 +59,10 @@ as under helm template, only the members can tell whether their cluster is new. 
 {{- fail "serviceAccount.annotations has no effect with serviceAccount.name: annotate the existing account instead" }}
 {{- else if and .Values.tls.clientSecret (not (include "kvorum.secret" .)) }}
 {{- fail "tls.clientSecret requires TLS: set tls.secret or tls.certManager.issuer" }}
+{{- else if and (get .Values.tls "peerSecret") (not .Values.tls.clientCertAuth) }}
+{{- fail "tls.peerSecret requires mutual TLS for clients: set tls.clientCertAuth" }}
+{{- else if and (dig "clients" "" $policy) (not (dig "enabled" false $policy)) }}
+{{- fail "networkPolicy.clients has no effect without the policy: set networkPolicy.enabled" }}
 {{- else if and (get .Values "voters") (eq .Values.storage.whenScaled "Delete") }}
 {{- fail "a scale-down would delete members of logical clusters: set storage.whenScaled to Retain" }}
 {{- else if hasKey .Values.podLabels "app" }}

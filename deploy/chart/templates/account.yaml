@@ -25,7 +25,7 @@ rules:
   # A single pod does not bootstrap a cluster while the volume of a second one is retained.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    resourceNames: [data-{{ include "kvorum.name" . }}-1]
+    resourceNames: [{{ include "kvorum.volume" . }}-{{ include "kvorum.name" . }}-1]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -8,6 +8,8 @@
 {{- $witness := include "kvorum.witness" . }}
 {{- /* With --reuse-values, the values that an earlier chart did not have are missing. */}}
 {{- $voters := get .Values "voters" | int }}
+{{- $peerSecret := get .Values.tls "peerSecret" }}
+{{- $peerTLS := empty $peerSecret | ternary "/tls" "/peer-tls" }}
 {{- $canStop := hasKey .Values "canStopTimeoutSeconds" | ternary (get .Values "canStopTimeoutSeconds") 60 | int }}
 ---
 apiVersion: apps/v1
@@ -122,12 +124,12 @@ spec:
             - --trusted-ca-file=/tls/ca.crt
             - --client-cert-auth
             {{- end }}
-            - --peer-cert-file=/tls/tls.crt
-            - --peer-key-file=/tls/tls.key
-            - --peer-trusted-ca-file=/tls/ca.crt
+            - --peer-cert-file={{ $peerTLS }}/tls.crt
+            - --peer-key-file={{ $peerTLS }}/tls.key
+            - --peer-trusted-ca-file={{ $peerTLS }}/ca.crt
             - --peer-client-cert-auth
             {{- if not (or (hasKey .Values.flags "peer-cert-allowed-cn") (hasKey .Values.flags "peer-cert-allowed-hostname")) }}
-            # The CA also signs client certificates. Only the members' certificate has this name.
+            # The CA may also sign client certificates. Only the members' certificate has this name.
             - --peer-cert-allowed-hostname={{ $host }}
             {{- end }}
             {{- end }}
@@ -147,13 +149,16 @@ spec:
             - {name: metrics, containerPort: 2381}
           startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: {{ if $voters }}"/readyz?exclude=non_learner"{{ else }}/readyz{{ end }}, port: metrics}, periodSeconds: 2}
+          readinessProbe: {httpGet: {path: "/readyz?include=promoted{{ if $voters }}&exclude=non_learner{{ end }}", port: metrics}, periodSeconds: 2}
           {{- with .Values.resources }}
           resources: {{- toYaml . | nindent 12 }}
           {{- end }}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
-            - {name: data, mountPath: /data}
+            - {name: {{ include "kvorum.volume" . }}, mountPath: /data}
+            {{- if $peerSecret }}
+            - {name: peer-tls, mountPath: /peer-tls, readOnly: true}
+            {{- end }}
             {{- if $secret }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
@@ -171,6 +176,9 @@ spec:
         {{- if $secret }}
         - {name: tls, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
         {{- end }}
+        {{- with $peerSecret }}
+        - {name: peer-tls, secret: {secretName: {{ . }}, defaultMode: 0440}}
+        {{- end }}
         {{- with .Values.archive.credentialsFileSecret }}
         - name: archive-credentials
           secret: {secretName: {{ . }}, defaultMode: 0440, items: [{key: credentials, path: credentials}]}
@@ -183,7 +191,7 @@ spec:
         {{- end }}
       {{- end }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - metadata: {name: {{ include "kvorum.volume" . }}}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.class }}

@@ -1,0 +1,24 @@
+{{- $policy := get .Values "networkPolicy" | default dict }}
+{{- if get $policy "enabled" }}
+{{- range $group := .Values.groups | default (list "") }}
+{{- with dict "group" $group "Release" $.Release "Values" $.Values }}
+{{- $name := include "kvorum.name" . }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+spec:
+  podSelector: {matchLabels: {app: {{ $name }}}}
+  policyTypes: [Ingress]
+  ingress:
+    - from: [{podSelector: {matchLabels: {app: {{ $name }}}}}]
+    - ports: [{port: 2379}, {port: 2381}{{ range (.Values.logicalClusters).ports }}, {port: {{ int . }}}{{ end }}]
+      {{- with get $policy "clients" }}
+      from:
+        - podSelector: {matchLabels: {app: {{ $name }}-load}}
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
