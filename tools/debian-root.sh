@@ -1,7 +1,7 @@
 #!/bin/sh
 # Creates a Debian root file system with mmdebstrap, unless DIRECTORY exists.
 #
-#   debian-root.sh shell DIRECTORY ARCH   static Bash and BusyBox, for the images with a shell
+#   debian-root.sh shell DIRECTORY ARCH   static Bash and BusyBox for the images, and their sources
 #   debian-root.sh systemd DIRECTORY      a machine for systemd-nspawn; needs root
 #   debian-root.sh guest DIRECTORY        disk, kernel and initrd of a guest with Docker; needs root
 set -eu
@@ -15,8 +15,11 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 case $kind in
 shell)
+	# shellcheck disable=SC2016 # mmdebstrap passes the root to each hook
 	mmdebstrap --mode=chrootless --variant=extract --arch="$3" --skip=check/qemu \
-		--include=bash-static,busybox-static trixie "$work/out"
+		--setup-hook='sed -i "p; s/^deb /deb-src /" "$1/etc/apt/sources.list"' \
+		--extract-hook="$(realpath "$(dirname "$0")")/debian-sources.sh" \
+		--include=bash-static,busybox-static,base-files trixie "$work/out"
 	;;
 systemd) # later releases do not boot on a host with cgroup v1
 	mmdebstrap --variant=essential --include=systemd-sysv,dbus bookworm "$work/out"

@@ -42,6 +42,12 @@ for program in dist/kvorum-* dist/etcd*; do
     sed -E "s,([\"/])\.\./([\"@]),\1github.com/kvorum/kvorum\2,; s,\(devel\),v$version," \
       >"$out/$name-$version.cdx.json"
 done
+# The images with a shell contain GPL programs. The architectures share most of their sources.
+mkdir dist/shell-sources
+for sources in dist/shell-linux-*/sources; do
+  cp "$sources"/* dist/shell-sources
+done
+tar -cf "$out/kvorum-shell-sources-$version.tar" -C dist shell-sources
 cp -rL deploy/chart dist/chart # the chart has symbolic links to files outside it
 sed "s|^image: .*|image: $registry/kvorum:$version|" deploy/chart/values.yaml >dist/chart/values.yaml
 bin/helm package dist/chart --version "$version" --destination "$out"

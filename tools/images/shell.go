@@ -14,8 +14,8 @@ find grep gzip head hostname id kill ln ls mkdir mktemp mv nc nslookup printf ps
 sed seq sha256sum sleep sort stat sync tail tar tee test timeout touch tr true uname uniq wc wget
 which xargs`
 
-// shellFiles returns Debian's static Bash and BusyBox, which tools/debian-root.sh has extracted.
-// The changelogs identify the versions of their source packages.
+// shellFiles returns Debian's static Bash and BusyBox, which tools/debian-root.sh has extracted,
+// with their licenses and the list of their source packages.
 func shellFiles(in inputs) ([]file, error) {
 	files := []file{
 		{path: "bin", mode: 0o777, link: "usr/bin"},
@@ -25,16 +25,19 @@ func shellFiles(in inputs) ([]file, error) {
 		files = append(files, file{path: "usr/bin/" + name, mode: 0o777, link: "busybox"})
 	}
 	for path, mode := range map[string]int64{
-		"usr/bin/bash-static":                              0o755,
-		"usr/bin/busybox":                                  0o755,
-		"usr/share/doc/bash-static/copyright":              0o644,
-		"usr/share/doc/bash-static/changelog.Debian.gz":    0o644,
-		"usr/share/doc/busybox-static/copyright":           0o644,
-		"usr/share/doc/busybox-static/changelog.Debian.gz": 0o644,
+		"usr/bin/bash-static":                    0o755,
+		"usr/bin/busybox":                        0o755,
+		"usr/share/doc/SOURCES":                  0o644,
+		"usr/share/doc/bash-static/copyright":    0o644,
+		"usr/share/doc/busybox-static/copyright": 0o644,
+		"usr/share/doc/libc6/copyright":          0o644,
+		"usr/share/common-licenses/GPL-2":        0o644,
+		"usr/share/common-licenses/GPL-3":        0o644,
+		"usr/share/common-licenses/LGPL-2.1":     0o644,
 	} {
 		data, err := os.ReadFile(filepath.Join(in.dist, "shell-linux-"+in.arch, path))
 		if err != nil {
-			return nil, fmt.Errorf("%w: run make images-all", err)
+			return nil, fmt.Errorf("%w: delete dist/shell-*, and run make images-all", err)
 		}
 		path = strings.TrimSuffix(path, "-static")
 		files = append(files, file{path: path, mode: mode, data: data})
