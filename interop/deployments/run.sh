@@ -6,7 +6,9 @@
 #   run.sh kubeadm DIST KUBE        kubeadm and the chart in that guest; KUBE has their programs
 #
 # DIST has the packages, the images and the examples, as "make test-deploy" builds them. QEMU_FLAGS
-# replaces the software emulation, for example with "-accel kvm -smp 2".
+# replaces the software emulation, for example with "-accel kvm -smp 2". KERNEL_FLAGS extends
+# the guest's command line. To debug a failure, add a serial port to the first, and set the second to
+# "systemd.debug_shell=ttyS1 systemd.run_failure_action=none".
 set -euo pipefail
 test=$1 dist=$(realpath "$2")
 repo=$(realpath "$(dirname "$0")/../..")
@@ -31,20 +33,43 @@ boot_container() {
 # With -icount, the guest's clock follows its instructions, so slow emulation causes no timeouts.
 boot_guest() {
 	local guest=$dist/debian/guest flags
-	read -ra flags <<<"${QEMU_FLAGS:--accel tcg -smp 1 -icount shift=0,sleep=off -rtc clock=vm}"
+	read -ra flags <<<"${QEMU_FLAGS:--accel tcg -smp 1 -icount shift=0 -rtc clock=vm}"
 	"$repo/tools/debian-root.sh" guest "$guest"
 	mkfs.ext4 -q -O ^has_journal -d "$work/mnt" "$work/files" 2G
 	rm -r "${work:?}/mnt"
-	TMPDIR=$work timeout --foreground 3h qemu-system-x86_64 "${flags[@]}" -m 4G -nodefaults \
+	TMPDIR=$work timeout --foreground 3h qemu-system-x86_64 "${flags[@]}" -m 5G -nodefaults \
 		-nic none -display none -serial stdio -no-reboot -snapshot \
 		-drive "file=$guest/disk,format=raw,if=virtio" -drive "file=$work/files,format=raw,if=virtio" \
 		-kernel "$guest/vmlinuz" -initrd "$guest/initrd.img" \
 		-append "root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off apparmor=0 \
+			norandmaps init_on_alloc=0 audit=0 cryptomgr.notests systemd.setenv=GOGC=400 \
 			systemd.hostname=guest systemd.mount-extra=/dev/vdb:/mnt:ext4 systemd.run=/mnt/$test.sh \
-			systemd.run_success_action=poweroff-force systemd.run_failure_action=poweroff-force"
+			systemd.run_success_action=poweroff-force systemd.run_failure_action=poweroff-force \
+			${KERNEL_FLAGS:-}"
 }
 
 add_image() { cp "$dist/images/$1"-[0-9]*-amd64.tar "$work/mnt/$1.tar"; }
+
+# add_secret NAME writes a Secret with a self-signed certificate, which is also its own CA.
+add_secret() {
+	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" \
+		-addext 'subjectAltName=DNS:localhost,DNS:kvorum-members,DNS:*.kvorum-members.default.svc' \
+		-keyout "$work/key" -out "$work/cert"
+	cat >"$work/mnt/$1.yaml" <<-END
+		apiVersion: v1
+		kind: Secret
+		metadata: {name: $1}
+		data:
+		  ca.crt: $(base64 -w0 "$work/cert")
+		  tls.crt: $(base64 -w0 "$work/cert")
+		  tls.key: $(base64 -w0 "$work/key")
+	END
+}
+
+render_chart() {
+	helm template kvorum "$repo/deploy/chart" --values "$work/mnt/values.yaml" "$@" \
+		--set "image=$(tar -xOf "$work/mnt/kvorum.tar" manifest.json | grep -o 'localhost/[^"]*')"
+}
 
 boot=boot_guest
 case $test in
@@ -65,9 +90,12 @@ kubeadm)
 	add_image kvorum-etcd
 	mkdir "$work/mnt/bin"
 	cp "$3"/kube{adm,let,ctl,-apiserver,-controller-manager,-scheduler} "$3/coredns" "$work/mnt/bin"
-	image=$(tar -xOf "$work/mnt/kvorum.tar" manifest.json | grep -o 'localhost/[^"]*')
-	helm template kvorum "$repo/deploy/chart" --set "image=$image" --set resources=null \
-		--set replicas=4,voters=3,zoneLabel=zone,podLabels.zone=north >"$work/mnt/chart.yaml"
+	"$3/kubeadm" version -o short >"$work/mnt/kubernetes-version"
+	cp "$repo/deploy/kubernetes/restore.yaml" "$work/mnt"
+	add_secret client-tls
+	add_secret peer-tls
+	render_chart >"$work/mnt/chart.yaml"
+	render_chart --set replicas=1,storage.name=restored >"$work/mnt/restored-chart.yaml"
 	;;
 *)
 	echo "unknown test $test: expected systemd, compose or kubeadm" >&2

@@ -1,7 +1,7 @@
 # A compose file as users write it for Bitnami's image.
 services:
   etcd:
-    image: localhost/kvorum/bitnami-etcd:v3.7.3
+    image: ${IMAGE}
     mem_limit: 256m
     environment: {ETCD_ROOT_PASSWORD: secret, ETCD_ENABLE_V2: "true"}
     ports: ["127.0.0.1:2379:2379"]

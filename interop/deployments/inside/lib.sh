@@ -14,9 +14,23 @@ passed() {
 	journalctl --sync
 }
 
+# run_steps FUNCTION... runs the steps of a test. In a debug shell, STEPS selects some of them.
+run_steps() {
+	: >/etc/resolv.conf # it was copied from the machine that built the guest
+	local next
+	for next in ${STEPS:-$*}; do
+		step "$next"
+		"$next"
+	done
+	passed
+}
+
+# image_name NAME prints the first name of the image in NAME.tar.
+image_name() { tar -xOf "$1.tar" index.json | grep -o 'localhost/[^"]*' | uniq; }
+
 # eventually COMMAND repeats a command until it succeeds.
 eventually() {
-	local deadline=$((SECONDS + 180))
+	local deadline=$((SECONDS + 60))
 	until "$@" >/run/last-output 2>&1; do
 		if ((SECONDS > deadline)); then
 			echo "timed out: $*: $(tail /run/last-output)"
