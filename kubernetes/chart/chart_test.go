@@ -445,8 +445,9 @@ func TestEveryValueIsUsed(t *testing.T) {
 	delete(schema.Properties, "global") // defined by Helm
 	schema.compare(t, "", chart.Values)
 	var templates strings.Builder
+	get := regexp.MustCompile(`get (\.Values[.\w]*) "`)
 	for _, f := range chart.Templates {
-		templates.WriteString(strings.ReplaceAll(string(f.Data), `get .Values "`, ".Values."))
+		templates.WriteString(get.ReplaceAllString(string(f.Data), "$1."))
 	}
 	var look func(path string, values map[string]any)
 	look = func(path string, values map[string]any) {

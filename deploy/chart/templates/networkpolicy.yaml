@@ -1,5 +1,4 @@
-{{- $policy := get .Values "networkPolicy" | default dict }}
-{{- if get $policy "enabled" }}
+{{- if and (get .Values "networkPolicy") (get .Values.networkPolicy "enabled") }}
 {{- range $group := .Values.groups | default (list "") }}
 {{- with dict "group" $group "Release" $.Release "Values" $.Values }}
 {{- $name := include "kvorum.name" . }}
@@ -14,7 +13,7 @@ spec:
   ingress:
     - from: [{podSelector: {matchLabels: {app: {{ $name }}}}}]
     - ports: [{port: 2379}, {port: 2381}{{ range (.Values.logicalClusters).ports }}, {port: {{ int . }}}{{ end }}]
-      {{- with get $policy "clients" }}
+      {{- with get .Values.networkPolicy "clients" }}
       from:
         - podSelector: {matchLabels: {app: {{ $name }}-load}}
         {{- toYaml . | nindent 8 }}
