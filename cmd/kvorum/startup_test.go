@@ -6,11 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
-	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // newFounders configures members that have each other in --initial-cluster.
@@ -86,25 +83,14 @@ func TestFirstMemberOfAGrownCluster(t *testing.T) {
 		return
 	}
 	dir := t.TempDir()
-	place := filepath.Join(dir, "archive")
-	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a, _ := newMember(t, dir, "a")
 	a.start(t)
-	b, _ := newMember(t, dir, "b", "--join="+a.client, "--archive="+place)
+	b, _ := newMember(t, dir, "b", "--join="+a.client)
 	b.start(t)
 	awaitVoters(t, a.client, 2)
-	backup, err := archive.OpenDirectory(place, true)
-	must(t)(nil, err)
-	for retry.For(t.Context(), 100*time.Millisecond) {
-		c, err := archive.Load(t.Context(), backup)
-		if err == nil && c.Last() != nil && len(c.Last().Signs()) == 2 {
-			break
-		}
-	}
 	a.halt()
 	must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
 	expect(t, exitUsage, a.args, "whose other members are running")
-	b.halt()
-	expect(t, exitUsage, a.args, "lists other members")
 	a.args = append(a.args, "--initial-cluster-token=another")
 	a.start(t)
 }

@@ -22,40 +22,32 @@ import (
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // The flags of a cluster's first member name no peers, even after the cluster has grown. This file
 // finds that cluster for a member that has lost its data and has no autopilot. Scripts re-create
-// clusters with such flags, so only proof of other members counts, and no search blocks for long.
+// clusters with such flags, so only a running member counts as evidence.
 
 const (
 	// redialWindow exceeds the interval at which all releases reconnect to a member that is down.
 	redialWindow = 750 * time.Millisecond
 	// announcedWindow replaces it if a peer is known to be running, but may be starved.
 	announcedWindow = 5 * time.Second
-	// archiveWindow limits the search of the archive.
-	archiveWindow = 3 * time.Second
 	// maxSocketListBytes limits the list of Unix sockets that is searched for announcements.
 	maxSocketListBytes = 16 << 20
 )
 
-// findFormerPeers returns an error if the cluster that a sole member would bootstrap has grown.
+// findFormerPeers returns an error if the cluster that a sole member would bootstrap is running.
 func (s *starter) findFormerPeers(ctx context.Context) error {
-	var proof string
-	switch {
-	case s.hearsPeer(ctx):
-		proof = "whose other members are running"
-	case s.archiveListsPeers(ctx):
-		proof = "whose backup in " + s.Server.Archive.Store.String() + " lists other members"
-	default:
+	if !s.hearsPeer(ctx) {
 		return nil
 	}
-	return usage.Errorf("member %s has %w in cluster %x, %s, but its data directory %s is empty: "+
-		"restore the directory, or run `kvorum member replace %[1]s %[6]s` against another member "+
-		"and start this one with --join; without a quorum, run `kvorum recover`; to bootstrap a "+
-		"separate cluster, change --initial-cluster-token", s.Server.Name, ErrBootstrapped,
-		s.initialClusterID(), proof, s.Server.DataDir, strings.Join(s.ownURLs(), ","))
+	return usage.Errorf("member %s has %w in cluster %x, whose other members are running, but its "+
+		"data directory %s is empty: restore the directory, or run `kvorum member replace %[1]s "+
+		"%[5]s` against another member and start this one with --join; without a quorum, run "+
+		"`kvorum recover`; to bootstrap a separate cluster, change --initial-cluster-token",
+		s.Server.Name, ErrBootstrapped, s.initialClusterID(), s.Server.DataDir,
+		strings.Join(s.ownURLs(), ","))
 }
 
 // hearsPeer reports whether a running member connects, and expects this one to have data.
@@ -122,29 +114,3 @@ func announce(cluster, member uint64) (withdraw func()) {
 }
 
 func announcement(cluster uint64) string { return fmt.Sprintf("@kvorum/%x/", cluster) }
-
-// archiveListsPeers reports whether the cluster had several members when it last wrote the archive.
-// A cluster that is bootstrapped now could never use that archive.
-func (s *starter) archiveListsPeers(ctx context.Context) bool {
-	if s.Server.Archive == nil {
-		return false
-	}
-	ctx, end := context.WithCancelCause(ctx)
-	defer time.AfterFunc(archiveWindow, func() { end(context.DeadlineExceeded) }).Stop()
-	from, cluster := s.Server.Archive.Store, idText(s.initialClusterID())
-	go func() { // a file system may hang
-		c, err := archive.Load(ctx, from)
-		if err == nil {
-			if h := c.Last(); h != nil && h.Group == cluster && len(h.Signs()) > 1 {
-				err = ErrBootstrapped
-			}
-		}
-		end(err)
-	}()
-	<-ctx.Done()
-	err := context.Cause(ctx)
-	if !errors.Is(err, ErrBootstrapped) && !errors.Is(err, context.Canceled) {
-		s.Server.Logger.Warn("failed to search the archive for an earlier cluster", "error", err)
-	}
-	return errors.Is(err, ErrBootstrapped)
-}
