@@ -39,4 +39,13 @@ func TestRestoreInPlace(t *testing.T) {
 	earlier := regexp.MustCompile(`running cluster \((\w+)\)`).FindStringSubmatch(plan)[1]
 	r.succeeds("cluster restore "+earlier, "restored")
 	r.succeeds("get k --user=root:own"+at, "second")
+
+	// A cluster that has released its name cannot displace the next owner of that name.
+	r.succeeds("cluster delete "+earlier+" --release-names", "")
+	r.fails("cluster restore "+earlier, "")
+	r.succeeds("get k --user=root:own"+at, "second")
+
+	// A deleted cluster does not return without its authentication either.
+	r.succeeds("cluster delete a", "")
+	r.fails("cluster restore "+earlier+" --revision=2", "specify --root-password")
 }

@@ -90,6 +90,9 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 		planned := &clusterspb.LogicalCluster{Settings: req.Settings}
 		return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: planned})
 	}
+	if c.replaced != nil { // the janitor would not reinstate it if the client disconnected
+		ctx = c.ctx
+	}
 	cluster, err := c.activate(ctx, e)
 	if err != nil {
 		return err

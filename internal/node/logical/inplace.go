@@ -32,12 +32,15 @@ func (c *creation) inherit(ctx context.Context) error {
 			return err
 		}
 	}
-	// The source may be a predecessor of the running cluster, from before an earlier restore.
+	// The source may be a predecessor of the running cluster, from before an earlier restore. If it
+	// has released its port and names, they may belong to another tenant instead.
 	old := source
-	if running, _ := v.find(source.Name, active); running != nil && running.Port == source.Port {
+	running, _ := v.find(source.Name, active)
+	if running != nil && running.Port == source.Port && !source.Released {
 		old, c.replaced = running, running
 	}
-	if source == c.replaced && from.Revision == 0 && from.UnixNanos == 0 {
+	latest := from.Revision == 0 && from.UnixNanos == 0
+	if source == c.replaced && latest {
 		return invalid("logical cluster %s is running: specify --at or --revision", old.Name)
 	}
 	req.Settings, from.Cluster = old.settings(), fmt.Sprintf("%x", source.ID)
@@ -51,9 +54,13 @@ func (c *creation) inherit(ctx context.Context) error {
 		return err
 	}
 	e.FormerServerNames, e.FormerClientNames = old.FormerServerNames, old.FormerClientNames
-	// Authentication may have been enabled after the point in time.
-	e.MustBeClosed = c.replaced != nil && len(e.ClientNames) == 0 && req.RootPassword == "" &&
-		!isOpen(old, c.survey(ctx, statusQuery{Cluster: old.ID}, nil))
+	// Authentication may have been enabled after the point in time. Only a running cluster can
+	// report that it was not.
+	mayBeClosed := !latest
+	if c.replaced != nil {
+		mayBeClosed = !isOpen(old, c.survey(ctx, statusQuery{Cluster: old.ID}, nil))
+	}
+	e.MustBeClosed = mayBeClosed && len(e.ClientNames) == 0 && req.RootPassword == ""
 	c.draft = e
 	return nil
 }
