@@ -268,12 +268,6 @@ func (c *cache) keep(e *entry, value []byte, mayEvict bool) {
 	}
 }
 
-func (c *cache) countMiss() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.misses++
-}
-
 // markCommitted records that all values can now be read from Pebble, and evicts values until the
 // cache is within its budget.
 func (c *cache) markCommitted() {

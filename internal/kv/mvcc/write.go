@@ -76,7 +76,6 @@ func (w *Writer) previous(old *entry) *mvccpb.KeyValue {
 	if value := old.value.Load(); value != nil {
 		return old.keyValue(*value)
 	}
-	w.s.cache.countMiss()
 	return nil
 }
 

@@ -39,8 +39,9 @@ const (
 	maxExtraGarbage = 8 << 20
 	// Large values are allocated at hundreds of megabytes per second, but leave the scannable heap
 	// small. The allowance therefore also lasts for 1/maxCollections of a second, up to
-	// maxBurstGarbage.
-	maxCollections  = 4
+	// maxBurstGarbage. It stays within the live heap, because GOGC is a ratio: a high one would
+	// multiply the growth of a small heap before the next sample.
+	maxCollections  = 8
 	maxBurstGarbage = 64 << 20
 	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
 	minLiveHeap = 4 << 20
@@ -104,7 +105,7 @@ func (now heapUse) shouldRelease(last, before heapUse) bool {
 func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
-		min(rate/maxCollections, maxBurstGarbage))
+		min(rate/maxCollections, now.live, maxBurstGarbage))
 	if now.suitsEarlyCollection(rate, 2*garbage*2/3) {
 		garbage *= 2 // the collection starts after a third of it
 	}

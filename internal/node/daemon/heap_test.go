@@ -71,8 +71,9 @@ func TestGCPercent(t *testing.T) {
 		{"light load", 8 * mib, 4 * mib, 2 * mib, 50},
 		{"moderate load", 24 * mib, 6 * mib, 18 * mib, 37},
 		{"saturated", 32 * mib, 16 * mib, 50 * mib, 50},
-		{"large values", 32 * mib, 16 * mib, 128 * mib, 100},
-		{"large values at the limit", 32 * mib, 16 * mib, 500 * mib, 200},
+		{"large values", 32 * mib, 16 * mib, 192 * mib, 75},
+		{"large values in a small heap", 32 * mib, 16 * mib, 500 * mib, 100},
+		{"large values at the limit", 128 * mib, 16 * mib, 1000 * mib, 50},
 		{"large and idle", 1024 * mib, 900 * mib, 0, 50},
 		{"large and saturated", 1024 * mib, 1008 * mib, 500 * mib, 50},
 	} {

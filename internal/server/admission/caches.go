@@ -8,6 +8,9 @@ const (
 	// manyValueMisses is the number of misses per sampleInterval at which the value cache grows.
 	// That many reads from Pebble take about 3% of a core.
 	manyValueMisses = 500
+	// missSamples is the number of samples over which those misses are averaged, so that an
+	// occasional page of a list does not grow the caches.
+	missSamples = 4
 	// blockCacheShare is the fraction of the database's logical size that the block cache uses
 	// while reads from disk are rare.
 	// The operating system caches the files too, so a miss costs little more than decompression.
@@ -21,6 +24,14 @@ const (
 type caches struct {
 	valueBytes, blockBytes, watchBytes int64
 	valueMisses, watchMisses           uint64
+	averageMisses                      uint64 // of the value cache, per sample
+}
+
+// sampleValueMisses records the value cache's counter, and reports whether misses are frequent.
+func (c *caches) sampleValueMisses(total uint64) bool {
+	misses := total - min(c.valueMisses, total) // installing a snapshot resets the counter
+	c.valueMisses, c.averageMisses = total, (c.averageMisses*(missSamples-1)+misses)/missSamples
+	return min(misses, c.averageMisses) >= manyValueMisses
 }
 
 // grownBytes returns the amount by which the caches exceed their minimum.
@@ -45,8 +56,7 @@ func (c *Controller) resizeCachesLocked() {
 
 func (c *Cluster) resizeCaches(s *cacheSizer) {
 	l, store, hub, sizes := &c.Limits, c.member.Store(), c.member.Hub(), &c.caches
-	valueMisses, watchMisses := store.ValueCacheMisses(), hub.RingMisses()
-	missing := valueMisses >= sizes.valueMisses+manyValueMisses
+	missing, watchMisses := sizes.sampleValueMisses(store.ValueCacheMisses()), hub.RingMisses()
 	sizes.valueBytes = s.next(sizes.valueBytes, l.ValueCacheBytes, missing)
 	sizes.watchBytes = s.next(sizes.watchBytes, l.WatchCacheBytes, watchMisses > sizes.watchMisses)
 	// A block holds many small values. Without the block cache, the first list of such keys would
@@ -56,7 +66,7 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 	sizes.blockBytes = s.next(sizes.blockBytes,
 		max(usual, min(dbBytes, l.ValueCacheBytes, l.BlockCacheBytes)),
 		missing || sizes.blockBytes < usual/2)
-	sizes.valueMisses, sizes.watchMisses = valueMisses, watchMisses
+	sizes.watchMisses = watchMisses
 	store.ResizeCaches(sizes.valueBytes, sizes.blockBytes)
 	hub.ResizeRing(int(sizes.watchBytes))
 	if s.pressure == Rejecting {
