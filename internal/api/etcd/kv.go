@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/kvorum/kvorum/internal/api/grpcserver"
 )
 
 // kv implements the etcdserverpb.KV service.
@@ -20,6 +22,7 @@ func (s *kv) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse
 func (s *kv) RangeStream(
 	req *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse],
 ) error {
+	grpcserver.SendInBulk(stream.Context())
 	return toStatus(s.member.RangeStream(stream.Context(), req, stream.Send))
 }
 

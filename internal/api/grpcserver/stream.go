@@ -79,6 +79,7 @@ type stream struct {
 	trailer     metadata.MD
 	trailers    []byte // the final header block, set once the handler has returned
 	noTrailers  bool   // the response ends with an empty DATA frame instead of trailers
+	bulk        bool   // SendInBulk was called; only the handler's goroutine uses it
 	responded   bool   // RespondInParts was called; only the handler's goroutine uses it
 
 	plain *exchange // nil for a gRPC call
@@ -853,8 +854,21 @@ func (s *serverStream) SendMsg(m any) error {
 		return err
 	}
 	c.send((*stream)(s), b, false)
-	c.flushSoon()
+	if s.bulk {
+		c.flush()
+	} else {
+		c.flushSoon()
+	}
 	return nil
+}
+
+// SendInBulk declares that the stream of ctx sends large messages without a pause. SendMsg then
+// writes each one itself, because a handler that ran ahead of runFlush would have its output copied
+// to a backlog first. SendInBulk does nothing unless ctx belongs to a call of a Server.
+func SendInBulk(ctx context.Context) {
+	if st, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream); ok {
+		st.bulk = true
+	}
 }
 
 // awaitWritable blocks while the client does not read. It fails if the call has ended. mu is held,

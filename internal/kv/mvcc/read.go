@@ -329,10 +329,23 @@ func (p *plan) fetch(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	return kvs, nil
 }
 
-// fetchMany reads the missing values with one iterator, in revision order. Neighboring records in
-// an SSTable are then read together, whereas separate lookups would each repeat the search.
+// fetchMany loads the pairs at the missing positions from Pebble.
 func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []int) error {
-	slices.SortFunc(missing, func(a, b int) int {
+	return p.eachRecord(ctx, missing, func(i int, record []byte) (err error) {
+		if kvs[i], err = decodeKeyValue(record, p.matches[i].rev); err != nil {
+			return err
+		}
+		return p.chargeLoaded(ctx, p.matches[i], kvs[i])
+	})
+}
+
+// eachRecord reads the matches at the given positions with one iterator, in revision order.
+// Neighboring records in an SSTable are then read together, whereas separate lookups would each
+// repeat the search. visit must not retain the record.
+func (p *plan) eachRecord(
+	ctx context.Context, positions []int, visit func(i int, record []byte) error,
+) error {
+	slices.SortFunc(positions, func(a, b int) int {
 		ra, rb := p.matches[a].rev, p.matches[b].rev
 		return cmp.Or(cmp.Compare(ra.Main, rb.Main), cmp.Compare(ra.Sub, rb.Sub))
 	})
@@ -340,11 +353,11 @@ func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []
 		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
 	})
 	if err != nil {
-		return fmt.Errorf("failed to read %d revisions: %w", len(missing), err)
+		return fmt.Errorf("failed to read %d revisions: %w", len(positions), err)
 	}
 	defer it.Close()
 	var key [recordKeyBytes]byte
-	for n, i := range missing {
+	for n, i := range positions {
 		if n%cancelEvery == cancelEvery-1 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -360,10 +373,7 @@ func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []
 		if err != nil {
 			return fmt.Errorf("failed to read revision %+v: %w", rev, err)
 		}
-		if kvs[i], err = decodeKeyValue(value, rev); err != nil {
-			return err
-		}
-		if err := p.chargeLoaded(ctx, p.matches[i], kvs[i]); err != nil {
+		if err := visit(i, value); err != nil {
 			return err
 		}
 	}

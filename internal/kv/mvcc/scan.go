@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"context"
+	"io"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,7 +14,7 @@ import (
 // scanBufferBytes is the memory that a Scan is charged for the values and buffers of its consumer.
 const scanBufferBytes = 512 << 10
 
-// Scan is the result of a range whose values are still on disk. It holds one value at a time, so
+// Scan is the result of a range whose values are still on disk. It holds few values at a time, so
 // its size is not limited by memory. It is not affected by later writes and compactions, and is not
 // safe for concurrent use.
 type Scan struct {
@@ -74,7 +75,7 @@ func (s *Scan) Measure(ctx context.Context, visit func(kv *mvccpb.KeyValue, valu
 			continue
 		}
 		s.values = s.values[:0]
-		kv, err := s.load(ctx, i)
+		kv, err := s.load(ctx, i, nil)
 		if err != nil {
 			return err
 		}
@@ -88,9 +89,11 @@ func (s *Scan) Measure(ctx context.Context, visit func(kv *mvccpb.KeyValue, valu
 // Each calls visit for each pair, in order, until visit returns an error. visit must not retain the
 // value.
 func (s *Scan) Each(ctx context.Context, visit func(*mvccpb.KeyValue) error) error {
+	ahead := newReadAhead(ctx, s.plan)
+	defer ahead.close()
 	for i := range s.plan.matches {
 		s.values = s.values[:0]
-		kv, err := s.load(ctx, i)
+		kv, err := s.load(ctx, i, ahead)
 		if err == nil {
 			s.VisitedKeys++
 			s.VisitedBytes += len(kv.Key) + len(kv.Value)
@@ -103,8 +106,8 @@ func (s *Scan) Each(ctx context.Context, visit func(*mvccpb.KeyValue) error) err
 	return nil
 }
 
-// load returns the pair at a position. Its value may alias s.values.
-func (s *Scan) load(ctx context.Context, i int) (*mvccpb.KeyValue, error) {
+// load returns the pair at a position. Its value may alias s.values. ahead may be nil.
+func (s *Scan) load(ctx context.Context, i int, ahead *readAhead) (*mvccpb.KeyValue, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -117,11 +120,17 @@ func (s *Scan) load(ctx context.Context, i int) (*mvccpb.KeyValue, error) {
 			return f.keyValue(*value), nil
 		}
 	}
-	encoded, closer, err := getRecord(s.plan.from, f.rev)
+	encoded, err := ahead.record(ctx, i)
 	if err != nil {
 		return nil, err
 	}
-	defer closer.Close()
+	if encoded == nil {
+		var closer io.Closer
+		if encoded, closer, err = getRecord(s.plan.from, f.rev); err != nil {
+			return nil, err
+		}
+		defer closer.Close()
+	}
 	r, err := decodeRecord(encoded, f.rev.Main)
 	if err != nil {
 		return nil, err
@@ -169,9 +178,11 @@ func (s *State) Stream(
 		return err
 	}
 	defer scan.Close()
+	ahead := newReadAhead(ctx, scan.plan)
+	defer ahead.close()
 	rest, size := scan.Result, 0
 	for i := range scan.plan.matches {
-		kv, err := scan.load(ctx, i)
+		kv, err := scan.load(ctx, i, ahead)
 		if err != nil {
 			return err
 		}

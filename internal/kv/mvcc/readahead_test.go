@@ -1,0 +1,77 @@
+package mvcc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
+)
+
+// TestReadAhead checks Stream against Range on data that reaches every limit of a window.
+func TestReadAhead(t *testing.T) {
+	s := openState(t, openDB(t), Options{ValueCacheBytes: 4096})
+	putAll := func(prefix string, keys, valueBytes int) {
+		write(t, s, func(w *Writer) {
+			for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(keys) {
+				key := fmt.Appendf(nil, "%s%04d", prefix, i)
+				w.Put(key, bytes.Repeat(key, valueBytes/len(key)), 0)
+			}
+		})
+	}
+	putAll("a", 150, windowBytes/64)
+	putAll("b", windowMatches+10, 10)
+	putAll("c", 2, 2*maxReadAheadBytes)
+	beforeShrinking := s.Revision()
+	putAll("a", 80, 5)
+
+	for name, c := range map[string]struct {
+		revision, limitBytes int64
+		order                pb.RangeRequest_SortOrder
+		readsAhead           bool
+	}{
+		"current":           {0, 1 << 30, pb.RangeRequest_NONE, true},
+		"descending":        {0, 1 << 30, pb.RangeRequest_DESCEND, true},
+		"larger old values": {beforeShrinking, 1 << 30, pb.RangeRequest_NONE, true},
+		"little memory":     {0, 4 * windowBytes, pb.RangeRequest_NONE, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			req := &pb.RangeRequest{
+				Key: []byte("a"), RangeEnd: []byte("d"), Revision: c.revision, SortOrder: c.order,
+			}
+			all, err := s.Range(t.Context(), req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			want, responses := all.KVs, budget.New(c.limitBytes)
+			memory := responses.NewReservation(1)
+			ctx, cancel := context.WithCancel(budget.NewContext(t.Context(), memory))
+			defer cancel()
+			err = s.Stream(ctx, req, 1000, func(chunk *Result, _ bool) error {
+				for _, kv := range chunk.KVs {
+					if !proto.Equal(kv, want[0]) {
+						return fmt.Errorf("wrong pair for key %s", want[0].Key)
+					}
+					want = want[1:]
+				}
+				if used := responses.Used(); used > windowBytes != c.readsAhead {
+					return fmt.Errorf("%d bytes are charged", used)
+				}
+				return nil
+			})
+			if err != nil || len(want) > 0 {
+				t.Errorf("%d pairs are missing: %v", len(want), err)
+			}
+			err = s.Stream(ctx, req, 1000, func(*Result, bool) error { cancel(); return nil })
+			if memory.Release(); !errors.Is(err, context.Canceled) || responses.Used() != 0 {
+				t.Errorf("after a cancellation: %v, and %d bytes in use", err, responses.Used())
+			}
+		})
+	}
+}
