@@ -32,7 +32,6 @@ type queue struct {
 	now      float64
 	ends     map[lane]float64
 	arrivals uint64
-	since    time.Time // when the queue was last empty
 }
 
 // waiter is a request in a queue.
@@ -57,7 +56,7 @@ func (q *queue) head() *waiter {
 // enqueueLocked adds a request to q and returns ErrWait.
 func (c *Cluster) enqueueLocked(q *queue, t *Ticket) error {
 	if q.ends == nil {
-		q.now, q.ends, q.since = 1, map[lane]float64{}, t.at
+		q.now, q.ends = 1, map[lane]float64{}
 	}
 	if q.arrivals++; q.arrivals%maxFlows == 0 {
 		maps.DeleteFunc(q.ends, func(_ lane, end float64) bool { return end < q.now-1 })

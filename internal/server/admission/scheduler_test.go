@@ -189,23 +189,6 @@ func TestFloodWaitsWithoutRejectionsAndOthersPass(t *testing.T) {
 	})
 }
 
-func TestLastingBacklogOfSmallWritesGetsASmallerWindow(t *testing.T) {
-	for cost, want := range map[float64][2]int{1: {minWindow, 11}, 100: {2, 3}} {
-		inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
-			contend(c)
-			all := send(c, hostA, put(cost), 1000)
-			burst := len(all) - all.queued()
-			<-time.After(floodTime)
-			for _, ticket := range all[:burst] {
-				ticket.Done(Outcome{At: time.Now()})
-			}
-			if got := [2]int{burst, len(all) - burst - all.queued()}; got != want {
-				t.Errorf("cost %v: in flight at first and later: %v, want %v", cost, got, want)
-			}
-		})
-	}
-}
-
 func TestHeartbeatOvertakesItsOwnImport(t *testing.T) {
 	large := Request{Size: traffic.Size{Cost: 1024, Bytes: mib}}
 	for _, from := range []string{hostA, otherConnOfA} {

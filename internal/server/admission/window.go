@@ -21,10 +21,6 @@ const (
 	// A request's window grows by its own size for each agingTime that the request has waited. A
 	// window that is too small for a workload thus causes a bounded delay, never a growing backlog.
 	agingTime = 2 * time.Second
-	// A backlog that lasts for floodTime is a flood rather than a burst. Each of its writes then
-	// also counts writeOverhead, the work that it causes on all members regardless of its size.
-	floodTime     = 250 * time.Millisecond
-	writeOverhead = 6
 	// rateInterval is the time over which the completed cost is measured.
 	rateInterval = 50 * time.Millisecond
 	// yieldTime is how long a streamed response counts toward its window.
@@ -106,7 +102,7 @@ func (c *Cluster) admitCPU(t *Ticket) error {
 	}
 	// A waiting request takes more memory than a running one, which must not cause rejections.
 	s, memory := &t.flow.shares[k], c.Budgets.Requests
-	if (s.queue.head() != nil || !c.windows[k].fits(s, c.sizeLocked(t, 0, false))) &&
+	if (s.queue.head() != nil || !c.windows[k].fits(s, c.sizeLocked(k, 0))) &&
 		memory.Used() < memory.Limit() {
 		c.backlogged[t.flow] = struct{}{}
 		return c.enqueueLocked(&s.queue, t)
@@ -116,14 +112,10 @@ func (c *Cluster) admitCPU(t *Ticket) error {
 }
 
 // sizeLocked returns the size of a window for a request that has waited for some time.
-func (c *Cluster) sizeLocked(t *Ticket, waited time.Duration, flood bool) float64 {
-	k := t.class()
+func (c *Cluster) sizeLocked(k class, waited time.Duration) float64 {
 	w, size := &c.windows[k], float64(c.allowance.Load())
 	if size == 0 {
 		return math.Inf(1)
-	}
-	if flood && k == writes {
-		size *= 1 - writeOverhead/(max(t.cost, 1)+writeOverhead)
 	}
 	// Requests that wait for the network or the disk use no CPU, so they extend the window. A
 	// request may wait for the previous batch and then for its own.
@@ -195,7 +187,7 @@ func (t *Ticket) Yield() {
 
 func (c *Cluster) dispatchCPULocked(s *share, k class, now time.Time) {
 	for w := s.queue.head(); w != nil; w = s.queue.head() {
-		size := c.sizeLocked(w.ticket, now.Sub(w.since), now.Sub(s.queue.since) >= floodTime)
+		size := c.sizeLocked(k, now.Sub(w.since))
 		if !c.windows[k].fits(s, size) || s.isPaused(size, now) {
 			return
 		}
