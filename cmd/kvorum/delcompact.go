@@ -19,10 +19,10 @@ func deleteAndCompact(
 	ctx context.Context, c subtreeClient, start, end []byte,
 ) (_ *pb.DeleteRangeResponse, err error) {
 	var deleted, compacted int64
+	remedy := "repeat the command to continue"
 	defer func() {
 		if c.progress.End(); err != nil && deleted > 0 {
-			err = fmt.Errorf("stopped after %d keys; repeat the command to continue: %w",
-				deleted, err)
+			err = fmt.Errorf("stopped after %d keys; %s: %w", deleted, remedy, err)
 		}
 	}()
 	for {
@@ -41,6 +41,9 @@ func deleteAndCompact(
 		resp, err := sendSubtreeRequest(ctx, c, c.conn.DeleteRange, batch)
 		if err != nil {
 			return nil, err
+		}
+		if last { // a repetition would find no keys, and would not compact
+			remedy = fmt.Sprintf("run `kvorum compact %d` to finish", resp.Header.Revision)
 		}
 		if deleted += resp.Deleted; deleted > 0 && (last || deleted >= compacted+compacted/4) {
 			compacted, err = deleted, c.compact(ctx, resp.Header.Revision)
