@@ -19,6 +19,8 @@ settings, and gets a new ID and a higher revision. Users are restored together w
 
 The running cluster serves clients until the backup has been read. It is then deleted, and its data
 is kept for 7 days. To undo a restore, or to reach a time before it, specify the earlier ID as NAME.
+If the machine stops during the restore, delete any cluster that remains in the state creating, and
+repeat the command or run "kvorum cluster undelete" with that earlier ID.
 
 To restore a copy next to the running cluster, use "kvorum cluster create COPY --from-archive NAME".`,
 		Example: `  kvorum cluster restore a --at 2026-12-20T14:03:07Z --dry-run

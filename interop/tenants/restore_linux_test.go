@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -40,12 +41,13 @@ func TestRestoreInPlace(t *testing.T) {
 	r.succeeds("cluster restore "+earlier, "restored")
 	r.succeeds("get k --user=root:own"+at, "second")
 
-	// A cluster that has released its name cannot displace the next owner of that name.
-	r.succeeds("cluster delete "+earlier+" --release-names", "")
-	r.fails("cluster restore "+earlier, "")
-	r.succeeds("get k --user=root:own"+at, "second")
-
 	// A deleted cluster does not return without its authentication either.
 	r.succeeds("cluster delete a", "")
 	r.fails("cluster restore "+earlier+" --revision=2", "specify --root-password")
+
+	// Nor does it displace the next owner of its name and its port.
+	r.succeeds("cluster create a --port="+at[strings.LastIndex(at, ":")+1:], "")
+	r.succeeds("put k other"+at, "")
+	r.fails("cluster restore "+earlier, "already exists")
+	r.succeeds("get k"+at, "other")
 }

@@ -61,6 +61,8 @@ type Entry struct {
 	Name    string    `json:"name"`
 	Phase   phase     `json:"phase"`
 	Created time.Time `json:"created"`
+	// Origin is set by an in-place restore, to the first ID of the cluster that it continues.
+	Origin uint64 `json:"origin,omitempty,string"`
 
 	// Port, ServerNames and ClientNames select the cluster; see clusterspb.ClusterSettings.
 	// Released is set if the port and the names of a deleted cluster are no longer reserved.

@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -11,6 +12,9 @@ import (
 
 // An in-place restore is a creation from an archive that takes over the settings of a cluster. That
 // cluster serves clients until its backup has been read, and is then deleted as usual.
+
+// origin returns the ID that a cluster had before its first in-place restore.
+func (e *Entry) origin() uint64 { return cmp.Or(e.Origin, e.ID) }
 
 // inherit derives the draft, and completes the request.
 func (c *creation) inherit(ctx context.Context) error {
@@ -32,11 +36,11 @@ func (c *creation) inherit(ctx context.Context) error {
 			return err
 		}
 	}
-	// The source may be a predecessor of the running cluster, from before an earlier restore. If it
-	// has released its port and names, they may belong to another tenant instead.
+	// The source may be a predecessor of the running cluster, from before an earlier restore. Any
+	// other cluster of that name may belong to another tenant.
 	old := source
 	running, _ := v.find(source.Name, active)
-	if running != nil && running.Port == source.Port && !source.Released {
+	if running != nil && running.origin() == source.origin() {
 		old, c.replaced = running, running
 	}
 	latest := from.Revision == 0 && from.UnixNanos == 0
@@ -53,6 +57,7 @@ func (c *creation) inherit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	e.Origin = source.origin()
 	e.FormerServerNames, e.FormerClientNames = old.FormerServerNames, old.FormerClientNames
 	// Authentication may have been enabled after the point in time. Only a running cluster can
 	// report that it was not.
