@@ -151,7 +151,7 @@ func testValueCache(t *testing.T) {
 		s.mustPut(t, fmt.Sprintf("k%04d", i), strings.Repeat("x", valueBytes))
 	}
 	cachedAfter := func(percent int64) int64 {
-		for range 2 {
+		for range 8 { // an occasional list does not grow the cache
 			req := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 			if _, err := s.store.Range(t.Context(), req); err != nil {
 				t.Fatal(err)

@@ -52,7 +52,7 @@ func TestViewHasAllMembers(t *testing.T) {
 	v := s.Monitor.View(t.Context())
 	if v.ClusterID != "c" || v.Leader != "a" || v.Term != uint64(testTerm) ||
 		v.Version != "not_decided" || len(v.Alarms) != 1 ||
-		v.Alarms[0] != (monitor.AlarmView{"b", "NOSPACE"}) {
+		v.Alarms[0] != (monitor.AlarmView{Member: "b", Alarm: "NOSPACE"}) {
 		t.Errorf("the cluster: %+v", v)
 	}
 	if len(v.Members) != 2 || v.Members[0].ID != "a" || v.Members[0].Role != "leader" ||
