@@ -125,10 +125,10 @@ func (r results) preamble() string {
 	if f.ThrottledRuns > 0 {
 		throttled = fmt.Sprintf("- **The disk was throttled in %d runs.**\n", f.ThrottledRuns)
 	}
-	return fmt.Sprintf("- Kvorum at commit %s and etcd %s, measured on %s.\n"+
+	return fmt.Sprintf("- Kvorum at commit %s.\n- etcd %s; last measured on %s.\n"+
 		"- %s, %d cores, %d MiB, Linux %s, %s, %s.\n- A synced 4 KiB write takes %.0f µs.\n"+
 		"- %d of %d targets are met, including those of %d cells of the latency matrix.\n",
-		strings.Join(commits, " and "), f.Etcd, f.Date, f.CPU, f.Cores, f.MemoryMiB, f.Kernel,
+		strings.Join(commits, ", "), f.Etcd, f.Date, f.CPU, f.Cores, f.MemoryMiB, f.Kernel,
 		f.FileSystem, f.Go, f.Sync.Seconds()*1e6, met, checked, len(r.Cells)) + throttled
 }
 
