@@ -116,7 +116,7 @@ func (c *creation) reinstate(failure *error) {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, createTimeout)
 	defer cancel()
-	_, err := c.change(ctx, func(v *view) (*Entry, error) {
+	reinstated, err := c.change(ctx, func(v *view) (*Entry, error) {
 		old := v.entries[c.replaced.ID]
 		if !old.KeepUntil.Equal(c.replaced.KeepUntil) || v.checkFree(old) != nil {
 			return nil, nil
@@ -126,5 +126,7 @@ func (c *creation) reinstate(failure *error) {
 	if err != nil {
 		*failure = status.Errorf(status.Code(*failure), "%s; if the cluster is now deleted, run "+
 			"\"kvorum cluster undelete %x\"", message(*failure), c.replaced.ID)
+	} else if reinstated != nil {
+		c.await(ctx, reinstated, spreadTimeout, hasSpread)
 	}
 }
