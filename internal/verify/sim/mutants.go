@@ -285,7 +285,7 @@ var mutants = []*mutant{
 	},
 	{
 		name: "early-promotion", rule: "R25",
-		bug: "a learner is promoted before it has caught up", seeds: 1000,
+		bug: "a learner is promoted before it has caught up", seeds: 3000,
 		tune: tuneForLearners, anyLearner: true,
 	},
 	{
