@@ -18,8 +18,15 @@ type Origin struct {
 // ReadOrigin returns the Origin of an archive.
 func ReadOrigin(ctx context.Context, from Store) (o Origin, err error) {
 	var first claim
-	if err = readJSON(ctx, from, name{kind: kindClaim, run: 1}, &first); isLost(err) {
-		o.Empty, err = IsEmpty(ctx, from)
+	n := name{kind: kindClaim, run: 1}
+	if err = readJSON(ctx, from, n, &first); isLost(err) {
+		if o.Empty, err = IsEmpty(ctx, from); o.Empty || err != nil {
+			return o, err
+		}
+		// The first run has either expired, or begun since it was read.
+		if err = readJSON(ctx, from, n, &first); isLost(err) {
+			err = nil
+		}
 	}
 	o.Began, o.Accepted = first.Began.Time, first.Accepted
 	return o, err
