@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,6 +56,13 @@ func flagsOfProcess(pid int) ([]string, error) {
 // sources describes which stores the plan replaces, and with which data.
 func (c *recoverCommand) sources() []string {
 	return append([]string{c.result.From}, c.job.Plan.Names(restore.Restore)...)
+}
+
+// isConfirmed reports whether a plan has the confirmed source, and replaces only confirmed stores.
+// It may replace fewer, because a logical cluster can regain its quorum through its witness.
+func isConfirmed(sources, confirmed []string) bool {
+	return len(confirmed) > 0 && sources[0] == confirmed[0] && !slices.ContainsFunc(sources[1:],
+		func(store string) bool { return !slices.Contains(confirmed[1:], store) })
 }
 
 // requestRecovery implements --at-restart.

@@ -37,7 +37,7 @@ func (c *recoverCommand) recover(
 		fmt.Fprintf(c.out, "Procedure: %s\n", c.result.Procedure)
 		return err
 	}
-	if c.confirmed != nil && !slices.Equal(c.confirmed, c.sources()) {
+	if c.confirmed != nil && !isConfirmed(c.sources(), c.confirmed) {
 		c.printPlan(c.out)
 		return errors.New("the plan has changed since it was confirmed: request it again")
 	}
