@@ -229,6 +229,7 @@ func (s *Survey) querySelf(ctx context.Context) {
 			"its flags, or stop it", strings.Join(urls, ",")))
 		return
 	}
+	s.newest = self
 	for _, u := range urls {
 		if found, _ := o.Peers.Probe(ctx, bootstrap.Address{URL: u}); found.Cluster != nil {
 			for _, m := range found.Cluster.Members {
@@ -395,6 +396,9 @@ func (s *Source) query(
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
 			s.archiveAhead = p.ArchiveAhead
+			if !s.remote { // a peer may belong to another cluster, whose witness must not be fenced
+				s.witness, s.witnessVotes = p.Witness, p.WitnessVotes
+			}
 			if s.cannotRestart = p.LogDamaged; p.Corrupt {
 				s.setMark(Unknown, errCorruptAlarm)
 			} else if p.Damaged {

@@ -113,7 +113,8 @@ func (w *Witness) elects(voters []*Source) bool {
 	r := w.record
 	hasEngaged := slices.ContainsFunc(voters, func(s *Source) bool {
 		// A directory with fewer starts is a copy from before the engagement.
-		return s.ID == r.Member.String() && (s.remote || s.starts >= raftlog.Starts(r.Boot))
+		return s.ID == r.Member.String() &&
+			(s.remote || s.State == Running || s.starts >= raftlog.Starts(r.Boot))
 	})
 	return slices.ContainsFunc(voters, func(s *Source) bool {
 		return w.reachedBy(s) && (!r.Engaged || hasEngaged || s.Term > uint64(r.Term))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -37,6 +38,10 @@ type LogPosition struct {
 	// 0.3.0 report neither.
 	Removed []group.MemberID `json:"removed,omitempty"`
 	Lineage string           `json:"lineage,omitempty"`
+	// Witness is nil if the cluster has never had one, and for releases up to 0.3.0. WitnessVotes
+	// is false while it is suspended.
+	Witness      *store.WitnessSetting `json:"witness,omitempty"`
+	WitnessVotes bool                  `json:"witnessVotes,omitempty"`
 	// Empty is set, instead of the fields above, by a starting member that has no data.
 	Empty bool `json:"empty,omitempty"`
 	// Clusters describes the logical clusters of which the machine has data, by ID. It is nil for

@@ -166,5 +166,6 @@ func (s *Service) LogPosition() bootstrap.LogPosition {
 		Corrupt: s.Local.IsCorrupt(s.Local.ID()), History: s.Histories.Own(),
 		Damaged: s.Store.Damage().Err != nil, LogDamaged: s.Integrity.LogDamage() != nil,
 		Removed: table.RemovedIDs(), Lineage: table.Lineage, ArchiveAhead: s.Archiver.IsAhead(),
+		Witness: table.Witness, WitnessVotes: table.Config.Witness != 0,
 	}
 }
