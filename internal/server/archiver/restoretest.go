@@ -25,6 +25,8 @@ const (
 	retryAfterUnfinished = time.Hour
 	// retryAfterShortage is the delay after the end of a memory shortage that has stopped a test.
 	retryAfterShortage = 5 * time.Second
+	// spaceInterval is the time between checks of a disk that has no space for a test.
+	spaceInterval = 30 * time.Second
 )
 
 // errMismatch is the error of a restore test whose result differs from the live data.
@@ -45,7 +47,7 @@ func (a *Archiver) runRestoreTests(ctx context.Context) {
 		a.recordUntried(ctx)
 	}
 	for ctx.Err() == nil {
-		if a.nextTestDelay(last) <= 0 {
+		if a.nextTestDelay(last) <= 0 && a.awaitSpace(ctx, last) {
 			last = a.testAndRepair(ctx, last)
 			if ctx.Err() != nil {
 				return
@@ -54,6 +56,25 @@ func (a *Archiver) runRestoreTests(ctx context.Context) {
 		a.recordResult(last)
 		retry.For(ctx, a.nextTestDelay(last))
 	}
+}
+
+// awaitSpace reports a failed test until the disk has space for one, and returns false if ctx is
+// done first. The failure is not recorded in the archive, because it must end with the shortage.
+func (a *Archiver) awaitSpace(ctx context.Context, last archive.Tried) bool {
+	_ = a.cfg.Scratch.FS.RemoveAll(a.cfg.Scratch.Dir) // left by a crash; the test reports a failure
+	for first := true; ctx.Err() == nil; first = false {
+		err := a.checkRoom(ctx, archive.Point{})
+		if !errors.Is(err, errNoSpace) {
+			return ctx.Err() == nil
+		}
+		if first {
+			a.log.Error("archive restore test failed", "error", err)
+		}
+		last.Begun, last.Problem = time.Now().UTC(), err.Error()
+		a.recordResult(last)
+		retry.For(ctx, min(spaceInterval, a.cfg.TryInterval))
+	}
+	return false
 }
 
 // readRetryInterval is the delay between attempts to read the last test result.
