@@ -321,8 +321,8 @@ func (b *breaking) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 }
 
 func (b *breaking) RemoveAll(name string) error {
-	if strings.HasSuffix(name, datadir.ArchiveScratch) { // called before and after each test
-		b.left.Store(3 * b.begun.Add(1) / 2)
+	if strings.HasSuffix(name, datadir.ArchiveScratch) { // called three times for each test
+		b.left.Store(b.begun.Add(1))
 	}
 	return b.FS.RemoveAll(name)
 }
@@ -396,6 +396,23 @@ func TestScratchThatFails(t *testing.T) {
 	s.mustPut(t, "a", "2")
 }
 
+func TestRestoreTestRunsOnceThereIsSpace(t *testing.T) {
+	to, err := archive.OpenDirectory(t.TempDir(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fs := vfs.NewMem()
+	for i, disk := range []vfs.FS{&breaking{FS: fs, avail: 100 << 20}, fs} {
+		s, full := openArchived(t, disk, to), i == 0
+		err := s.Archiver.WaitTried(t.Context())
+		got := s.Archiver.Status()
+		if err = errors.Join(err, s.Close()); err != nil || got.Tried.On.IsZero() != full ||
+			strings.Contains(got.Problem, "not enough disk space") != full {
+			t.Errorf("full disk: %v; got %+v and %v", full, got, err)
+		}
+	}
+}
+
 // TestFailedRestoreTestIsRecorded checks that the next leader reports a failed test and does not
 // repeat it immediately.
 func TestFailedRestoreTestIsRecorded(t *testing.T) {
@@ -404,12 +421,12 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs := vfs.NewMem()
-	s := openArchived(t, &breaking{FS: fs, avail: 100 << 20}, to)
-	for range 2 { // the second start has enough disk space
+	s := openArchived(t, &breaking{FS: fs}, to)
+	for range 2 { // the second start has a working disk
 		if err := s.Archiver.WaitTried(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.Archiver.Status(); !strings.Contains(got.Problem, "not enough disk space") ||
+		if got := s.Archiver.Status(); !strings.Contains(got.Problem, "no space left") ||
 			!got.Tried.On.IsZero() || got.Untried.IsZero() {
 			t.Errorf("%+v", got)
 		}
