@@ -304,8 +304,9 @@ func TestTwoOfThreeWiped(t *testing.T) {
 	must(t, load.Await(c.Ctx, patience, 5*writers))
 	load.Stop()
 	before := awaitHealthy(c)
+	c.Kill(a, b)
+	c.Stop(survivor) // a kill can lose the last commit index, and with it that b has ever started
 	for _, m := range c.Members {
-		m.Cluster.Kill(m)
 		m.MarkLog()
 	}
 	must(t, os.Rename(a.Dir, a.Dir+".saved"))
