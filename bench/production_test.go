@@ -171,7 +171,7 @@ func TestPublishMergesParts(t *testing.T) {
 	want := `| 30 ms round trip, 1000 puts/s at all members | p50, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
 | **Worst:** objects | MiB | 30 | 10 | **3.00** | ≤ 1×: **missed** |
 `
-	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit old and new") ||
+	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit old, new") ||
 		!strings.Contains(string(page), "9 of 11 targets") {
 		t.Errorf("got:\n%s\nwant the rows:\n%s", page, want)
 	}
