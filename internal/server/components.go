@@ -37,7 +37,6 @@ func (s *Server) start() {
 		s.Monitor.Meter.Start,
 		s.Monitor.Inspector.Start,
 		s.upgrade.Start,
-		s.pacer.Start,
 		s.handshaker.Start,
 		s.Integrity.Start,
 		s.startWitness,

@@ -60,7 +60,6 @@ func (s *Server) assemble(have datadir.Identity) (err error) {
 	s.preference, s.upgrade = s.newPreference(), s.newUpgrade()
 	s.pacer = snapshotPacer{
 		fixed: c.Tuning.SnapshotSendRate, store: s.store, rates: s.Monitor.Meter.Rates,
-		local: s.Local, witness: s.Witness.Status,
 		logBytes: cmp.Or(c.Limits.LogCatchUpBytes, replica.DefaultLogCatchUpBytes),
 	}
 	return nil

@@ -1,16 +1,11 @@
 package server
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/snapshotrate"
-	"github.com/kvorum/kvorum/internal/server/supervisor"
-	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
 
@@ -36,48 +31,8 @@ type snapshotPacer struct {
 	logBytes int64 // size of the Raft log that is retained for lagging members
 	store    interface{ SnapshotBytes() int64 }
 	rates    func() monitor.RateView
-	local    *local.Member
-	witness  func() *witnessctl.Status
 
-	// urgent is set while the fixed rate would prolong an outage.
-	urgent    atomic.Bool
 	sizeBytes atomic.Int64 // estimated when the latest transfer started
-}
-
-// Start is the snapshotPacer's supervisor.Component. It suspends the fixed rate once the quorum has
-// depended on a transfer for so long that writes time out.
-func (p *snapshotPacer) Start(tasks *supervisor.Supervisor) {
-	if p.fixed == 0 {
-		return
-	}
-	hadQuorum := time.Now()
-	tasks.GoEvery(p.local.ElectionTimeout(), func(context.Context) {
-		if !p.quorumAwaitsSnapshot() {
-			hadQuorum = time.Now()
-		}
-		urgent := time.Since(hadQuorum) > p.local.RequestTimeout()
-		if !p.urgent.Swap(urgent) && urgent {
-			p.local.Logger.Warn("ignoring --snapshot-send-rate while the quorum depends on a " +
-				"member that is receiving a snapshot")
-		}
-	})
-}
-
-// quorumAwaitsSnapshot reports whether there is a quorum only with the receivers of snapshots.
-func (p *snapshotPacer) quorumAwaitsSnapshot() bool {
-	current, receivers := []group.MemberID{p.local.ID()}, []group.MemberID(nil)
-	if w := p.witness(); w != nil && w.Engaged {
-		current = append(current, w.ID)
-	}
-	for _, peer := range p.local.PeerStatuses() {
-		if peer.SendingState {
-			receivers = append(receivers, peer.ID)
-		} else if peer.Active() {
-			current = append(current, peer.ID)
-		}
-	}
-	config := p.local.MemberTable().Config
-	return !config.IsQuorum(current...) && config.IsQuorum(append(current, receivers...)...)
 }
 
 // estimate returns the size of a snapshot that starts now.
@@ -90,12 +45,12 @@ func (p *snapshotPacer) estimate() int64 {
 // rate returns the total bandwidth, in bytes per second, for the given number of concurrent
 // snapshot transfers.
 func (p *snapshotPacer) rate(states int) int64 {
-	if p.fixed != 0 && !p.urgent.Load() {
+	if p.fixed != 0 {
 		return p.fixed
 	}
 	size := p.sizeBytes.Load()
 	minRate := minSnapshotRate(p.rates(), int64(states)*size, max(size, p.logBytes))
-	return max(p.fixed, p.Rate(time.Now(), transport.SnapshotChunkBytes, minRate))
+	return p.Rate(time.Now(), transport.SnapshotChunkBytes, minRate)
 }
 
 // beginTransfer implements integrity.Member.SnapshotPacer.

@@ -1,16 +1,9 @@
 package server
 
 import (
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/server/monitor"
-	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/replica/transport"
 )
 
 // TestSnapshotRate checks that snapshots are throttled under load, as long as they still arrive in
@@ -39,45 +32,4 @@ func TestSnapshotRate(t *testing.T) {
 				got, c.now, c.want)
 		}
 	}
-}
-
-// oneTransfer connects all peers, and sends a snapshot to one of them.
-type oneTransfer struct{ to atomic.Uint64 }
-
-func (o *oneTransfer) PeerStatus(id group.MemberID) transport.PeerStatus {
-	return transport.PeerStatus{Since: time.Now(), SendingState: uint64(id) == o.to.Load()}
-}
-
-func TestFixedSnapshotRateDoesNotProlongAnOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, m := newTestServer(t)
-		learner, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
-			PeerURLs: []string{"http://h:3"}, IsLearner: true,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		transfer := new(oneTransfer)
-		s.Local.Transport, s.pacer.fixed = transfer, 1<<16
-		s.pacer.Start(s.tasks)
-		for _, step := range []struct {
-			name  string
-			to    uint64
-			lasts time.Duration
-			fixed bool
-		}{
-			{"a learner", learner.Member.ID, time.Minute, true},
-			{"one of two voters, briefly", 0xb, 5 * time.Second, true},
-			{"one of two voters", 0xb, 5 * time.Second, false},
-			{"a learner again", learner.Member.ID, 2 * time.Second, true},
-		} {
-			transfer.to.Store(step.to)
-			<-time.After(step.lasts)
-			synctest.Wait()
-			if rate := s.pacer.rate(1); (rate == s.pacer.fixed) != step.fixed {
-				t.Errorf("%s: %d bytes per second", step.name, rate)
-			}
-		}
-		_ = s.tasks.Stop(m.Close)
-	})
 }

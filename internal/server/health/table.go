@@ -316,8 +316,9 @@ var table = []row{
 	{
 		code: CatchingUp, severity: Error, scope: ScopeMember, effects: unsound | transient,
 		message: "{member} does not have a full copy yet: {detail}",
-		remedy:  "wait; a restart of the member would repeat the transfer",
-		texts:   texts{RowErrors: "{detail}"},
+		remedy: "wait, because a restart repeats the transfer; if --snapshot-send-rate makes it " +
+			"too slow, restart the leader without that flag",
+		texts: texts{RowErrors: "{detail}"},
 	},
 	{
 		code: Disconnected, severity: Error, scope: ScopeMember, effects: transient,
