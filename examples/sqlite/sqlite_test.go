@@ -52,6 +52,8 @@ func sql(statements ...string) []byte {
 
 func TestConformance(t *testing.T) {
 	hosttest.Check(t, hosttest.Workload{
+		NonBlockingSnapshots: true,
+
 		NewState: func() host.State { return host.OnEngine(&engine{}) },
 		Commands: [][]byte{
 			sql("CREATE TABLE t (name UNIQUE, at DEFAULT CURRENT_TIMESTAMP)"),

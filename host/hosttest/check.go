@@ -22,8 +22,9 @@ const (
 	flushEvery = 3
 	// firstIndex is the index of the first command.
 	firstIndex = 2
-	// blockedAfter is how long a write may take beside an open snapshot.
-	blockedAfter = 15 * time.Second
+	// blockedAfter is how long a write may take beside an open snapshot. suspectedAfter
+	// replaces it if exceeding the limit is no failure.
+	blockedAfter, suspectedAfter = 15 * time.Second, time.Second
 )
 
 // Workload is the input of Check.
@@ -36,6 +37,9 @@ type Workload struct {
 	// Queries are run after each command. Check compares only results, writes to a host.Batch, the
 	// host.StateHasher and these responses, so they should reveal the rest of the state.
 	Queries [][]byte
+	// NonBlockingSnapshots fails the test if a write waits for an open snapshot, because a slow
+	// backup would then stall the member. By default, Check only logs that.
+	NonBlockingSnapshots bool
 }
 
 // Check fails the test if the state machine would make the members of a group diverge, and names
@@ -46,8 +50,8 @@ type Workload struct {
 //     as single ones, also with a rejected command repeated after each of the others;
 //   - snapshots, by moving the state to a new instance after each command, by reading them only
 //     after later commands, and by restoring them over an older state;
-//   - that an Engine hides its open transaction from queries, stores and deletes binary metadata,
-//     and can grow while a snapshot is open;
+//   - that an Engine hides its open transaction from queries, and stores and deletes binary
+//     metadata;
 //   - crash recovery, by interrupting each command before it is stored, and replaying from what
 //     the state has kept. An Engine is closed in that case; power loss is not simulated.
 //
@@ -55,7 +59,11 @@ type Workload struct {
 // state must therefore stop the goroutines that it has started.
 func Check(t *testing.T, w Workload) {
 	t.Helper()
-	if err := check(t, w, defaultReplays, blockedAfter); err != nil {
+	patience := suspectedAfter
+	if w.NonBlockingSnapshots {
+		patience = blockedAfter
+	}
+	if err := check(t, w, defaultReplays, patience); err != nil {
 		t.Error(err)
 	}
 }

@@ -172,10 +172,22 @@ func TestCheckEngine(t *testing.T) {
 			err := check(t, Workload{
 				NewState: func() host.State { return host.OnEngine(&boltLog{fault: fault}) },
 				Commands: bytes.Fields([]byte("bad x y z")), Queries: [][]byte{nil},
+				NonBlockingSnapshots: true,
 			}, 2, patience)
 			if !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		})
+	}
+}
+
+// TestCheckAcceptsDefaultBoltOptions uses an engine that follows the guide of release 0.3.0.
+func TestCheckAcceptsDefaultBoltOptions(t *testing.T) {
+	err := check(t, Workload{
+		NewState: func() host.State { return host.OnEngine(&boltLog{fault: "small map"}) },
+		Commands: bytes.Fields([]byte("bad x y z")), Queries: [][]byte{nil},
+	}, 2, 50*time.Millisecond)
+	if err != nil {
+		t.Error(err)
 	}
 }

@@ -98,10 +98,15 @@ func (c *checker) besideSnapshots(write, release func() error) error {
 	released := make(chan error, 1)
 	timer := time.AfterFunc(c.patience, func() { released <- release() })
 	err := write()
-	if !timer.Stop() {
+	if timer.Stop() {
+		return err
+	}
+	if c.NonBlockingSnapshots {
 		return errors.Join(errBlocked, err, <-released)
 	}
-	return err
+	c.t.Logf("hosttest: it appears that %v", errBlocked)
+	c.patience /= 2 // bounds the total wait if every write blocks
+	return errors.Join(err, <-released)
 }
 
 // restoreOverPrevious installs the snapshot of step n in the state of the step before.
