@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -33,12 +34,13 @@ func (n *Node) transferLeadership(ctx context.Context) {
 
 // shutdown transfers leadership and stops the servers and the member.
 func (n *Node) shutdown() error {
-	began := time.Now()
+	began, term := time.Now(), n.member.Local.Leadership().Term
+	n.extended.Store(true) // on an overloaded host, StopMax can pass before the drain's deadline
 	n.member.BeginShutdown()
 	n.servers.notServing()
 	leader, _ := n.member.Local.LeaderChanged()
 	n.transferLeadership(context.Background())
-	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout))
+	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout), term)
 	if leader != n.member.Local.ID() { // it may have been elected in the meantime
 		n.transferLeadership(context.Background())
 	}
@@ -47,8 +49,8 @@ func (n *Node) shutdown() error {
 }
 
 // drainClients disconnects the clients. A slow client has until the timeout, but a request does not
-// fail only because the cluster is slow.
-func (n *Node) drainClients(timeout time.Duration) {
+// fail only because the cluster is slow. term is the one in which the shutdown began.
+func (n *Node) drainClients(timeout time.Duration, term group.Term) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	drained := make(chan struct{})
@@ -57,12 +59,17 @@ func (n *Node) drainClients(timeout time.Duration) {
 		n.servers.stopClients(timeout + 2*maxExtension)
 		n.servers.writes.Wait(ctx)
 	}()
-	busy := func() bool {
-		completing := n.isCompletingRequests()
-		n.extended.CompareAndSwap(false, completing)
-		return completing
-	}
-	if !awaitExtended(drained, timeout, busy) {
+	extended := false
+	inTime := awaitExtended(drained, timeout, func() bool {
+		n.servers.grpc.RefuseCalls() // no call may start after the check
+		busy := (n.servers.writes.Active() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect)) &&
+			n.observeQuorum(term).mayCommit()
+		extended = extended || busy
+		return busy
+	})
+	n.servers.grpc.AwaitFlush()
+	n.extended.Store(extended)
+	if !inTime {
 		n.cfg.Server.Logger.Warn("timed out draining in-flight requests; canceling them")
 		cancel()
 		n.servers.grpc.Stop()
@@ -70,15 +77,37 @@ func (n *Node) drainClients(timeout time.Duration) {
 	}
 }
 
-// isCompletingRequests reports whether requests are in flight, and a quorum may still serve them.
-func (n *Node) isCompletingRequests() bool {
-	peers := n.member.Local.PeerStatuses()
-	connected := len(peers) == 0
-	for _, p := range peers {
-		connected = connected || p.Active()
+// quorumView is a stopping member's view of its cluster.
+type quorumView struct {
+	config    group.Configuration
+	connected []group.MemberID // includes this member
+	// newTerm is set if an election has begun during the shutdown. Peers that hang may still be
+	// connected, but pre-vote then keeps the term from rising.
+	newTerm, hasLeader bool
+}
+
+func (n *Node) observeQuorum(since group.Term) quorumView {
+	m := n.member.Local
+	v := quorumView{
+		config: m.MemberTable().Config, connected: []group.MemberID{m.ID()},
+		hasLeader: m.HasLeader(), newTerm: m.Leadership().Term > since,
 	}
-	return connected && n.member.Local.HasLeader() &&
-		(n.servers.writes.Active() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect))
+	for _, peer := range m.PeerStatuses() {
+		if peer.Active() {
+			v.connected = append(v.connected, peer.ID)
+		}
+	}
+	return v
+}
+
+// mayCommit reports whether requests can still complete. They can during an election, which the
+// member's own leadership transfer causes. A witness has no connection, but a leader that needs it
+// and cannot use it steps down.
+func (v quorumView) mayCommit() bool {
+	if v.hasLeader {
+		return v.config.IsQuorum(append(v.connected, v.config.Witness)...)
+	}
+	return v.newTerm && v.config.IsQuorum(v.connected...)
 }
 
 // withMachine calls stop, and stops the logical clusters at the same time. Giving up after StopMax

@@ -115,8 +115,9 @@ func (n *Node) leave() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	n.servers.notServing()
+	term := n.member.Local.Leadership().Term
 	n.transferLeadership(ctx)
-	n.drainClients(drainDeadline)
+	n.drainClients(drainDeadline, term)
 	if err := n.member.Cluster.Leave(ctx, n.member.Done()); err != nil {
 		log.Warn("failed to leave the cluster; the leader will remove this member once its pod "+
 			"is gone", "error", err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +27,7 @@ type Writes struct{ active atomic.Int64 }
 // Track returns a handler whose writes are counted.
 func (c *Writes) Track(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet {
+		if r.Method != http.MethodGet && !slices.Contains(streamingPaths, r.URL.Path) {
 			c.active.Add(1)
 			defer c.active.Add(-1)
 		}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,4 +40,16 @@ func TestForwardedConnectionIsDrained(t *testing.T) {
 			t.Errorf("the idle connection returned %v", err)
 		}
 	})
+}
+
+func TestGatewayWatchIsNoWrite(t *testing.T) {
+	for path, want := range map[string]bool{"/v3/kv/put": true, "/v3/watch": false} {
+		writes, got := new(Writes), !want
+		observe := func(http.ResponseWriter, *http.Request) { got = writes.Active() }
+		request := httptest.NewRequest(http.MethodPost, path, nil)
+		writes.Track(http.HandlerFunc(observe)).ServeHTTP(httptest.NewRecorder(), request)
+		if got != want {
+			t.Errorf("%s delays a shutdown: %t", path, got)
+		}
+	}
 }

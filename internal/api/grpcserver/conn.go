@@ -409,10 +409,7 @@ const (
 func (c *conn) onPing(f *http2.PingFrame) error {
 	if f.IsAck() {
 		if c.drainPing && f.Data == drainData {
-			c.drainPing = false
-			_ = c.fr.WriteGoAway(c.lastID, http2.ErrCodeNo, nil)
-			c.goneAway = true
-			c.closeIfDone()
+			c.refuseCalls()
 		}
 		return nil
 	}
@@ -535,6 +532,14 @@ func (c *conn) drain() {
 		c.drainPing = true
 	}
 	c.flushSoon()
+	c.closeIfDone()
+}
+
+// refuseCalls is the second step of drain. Its GOAWAY names the last call that was accepted, so the
+// client can safely retry the later ones on another connection. mu is held.
+func (c *conn) refuseCalls() {
+	_ = c.fr.WriteGoAway(c.lastID, http2.ErrCodeNo, nil)
+	c.drainPing, c.goneAway = false, true
 	c.closeIfDone()
 }
 
