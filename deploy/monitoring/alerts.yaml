@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} is still running with --force-new-cluster"
-          description: "Restart the member without the flag. Otherwise, its next restart would force a new single-member cluster again."
+          description: "Restart the member without the flag. Until then, it cannot force a new cluster again."
       - alert: KvorumLogicalClusterNoLeader
         expr: max by (job, logical_cluster) (kvorum:finding{code="quorum_lost",logical_cluster!=""})
         for: 1m

@@ -33,7 +33,7 @@ var gates = []gate{
 	{"LeaseCheckpoint", "ALPHA", false, "remaining lease TTLs are always checkpointed"},
 	{"LeaseCheckpointPersist", "ALPHA", false, "remaining lease TTLs are always persisted"},
 	{"NonBlockingDefrag", "BETA", true, "defragmentation never blocks requests"},
-	{"PriorityRequest", "ALPHA", false, "requests are admitted in arrival order"},
+	{"PriorityRequest", "ALPHA", false, "Kvorum has its own fair scheduling"},
 	{"RaftAsyncStorageWrites", "ALPHA", false, "the Raft log is always written asynchronously"},
 	{"SetMemberLocalAddr", "ALPHA", false, ""},
 	{"StopGRPCServiceOnDefrag", "ALPHA", false, "defragmentation does not block requests"},

@@ -37,7 +37,8 @@ var faults = []struct {
 }{
 	{func(*Member) {}, true, true},
 	{func(m *Member) { m.Observe(Observation{Code: NoSpace}) }, true, true},
-	{func(m *Member) { m.Observe(Observation{Code: ForcedNewCluster}) }, true, false},
+	{func(m *Member) { m.Observe(Observation{Code: ForcedNewCluster}) }, true, true},
+	{func(m *Member) { m.Observe(Observation{Code: DataUnreadable}) }, true, false},
 	{func(m *Member) { m.Confirmed = false }, false, true},
 	{func(m *Member) { m.Receiving = true }, false, true},
 	{func(m *Member) { m.Observe(Observation{Code: DataLost}) }, false, false},

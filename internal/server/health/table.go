@@ -331,10 +331,9 @@ var table = []row{
 		},
 	},
 	{
-		code: ForcedNewCluster, severity: Error, scope: ScopeMember, effects: noRestart,
-		message: "{member} runs with --force-new-cluster, so a restart would discard its peers " +
-			"again",
-		remedy: "restart the member without the flag",
+		code: ForcedNewCluster, severity: Error, scope: ScopeMember,
+		message: "{member} still runs with --force-new-cluster, which takes effect only once",
+		remedy:  "restart the member without the flag",
 		texts: texts{
 			StatusErrors: "running with --force-new-cluster: restart the member without it",
 		},
