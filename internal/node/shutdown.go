@@ -62,8 +62,8 @@ func (n *Node) drainClients(timeout time.Duration, term group.Term) {
 	extended := false
 	inTime := awaitExtended(drained, timeout, func() bool {
 		n.servers.grpc.RefuseCalls() // no call may start after the check
-		busy := (n.servers.writes.Active() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect)) &&
-			n.observeQuorum(term).mayCommit()
+		busy := n.servers.writes.IsExecuting() || n.servers.grpc.IsExecuting(etcd.OutlastsRedirect)
+		busy = busy && n.observeQuorum(term).mayCommit()
 		extended = extended || busy
 		return busy
 	})

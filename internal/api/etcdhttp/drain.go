@@ -2,6 +2,7 @@ package etcdhttp
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -22,7 +23,10 @@ const (
 
 // Writes counts the requests in flight that a client cannot safely retry, so that a shutdown can
 // wait for them. The zero value is ready, and safe for concurrent use.
-type Writes struct{ active atomic.Int64 }
+type Writes struct {
+	active  atomic.Int64
+	reading atomic.Int64 // the active writes that are waiting for their request body
+}
 
 // Track returns a handler whose writes are counted.
 func (c *Writes) Track(handler http.Handler) http.Handler {
@@ -30,18 +34,33 @@ func (c *Writes) Track(handler http.Handler) http.Handler {
 		if r.Method != http.MethodGet && !slices.Contains(streamingPaths, r.URL.Path) {
 			c.active.Add(1)
 			defer c.active.Add(-1)
+			if r.ContentLength != 0 {
+				r = new(*r) // net/http inspects the body of the original
+				r.Body = trackedBody{r.Body, c}
+			}
 		}
 		handler.ServeHTTP(w, r)
 	})
 }
 
-// Active reports whether a write is in flight.
-func (c *Writes) Active() bool { return c.active.Load() > 0 }
+type trackedBody struct {
+	io.ReadCloser
+	writes *Writes
+}
+
+func (b trackedBody) Read(p []byte) (int, error) {
+	b.writes.reading.Add(1)
+	defer b.writes.reading.Add(-1)
+	return b.ReadCloser.Read(p)
+}
+
+// IsExecuting reports whether a write is waiting for the server rather than for its request body.
+func (c *Writes) IsExecuting() bool { return c.active.Load() > c.reading.Load() }
 
 // Wait returns once the writes have their responses, or ctx is done.
 func (c *Writes) Wait(ctx context.Context) {
-	for active := c.Active(); active && ctx.Err() == nil; retry.For(ctx, flushDelay) {
-		active = c.Active()
+	for active := c.active.Load(); active > 0 && ctx.Err() == nil; retry.For(ctx, flushDelay) {
+		active = c.active.Load()
 	}
 }
 

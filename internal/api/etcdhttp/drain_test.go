@@ -42,14 +42,23 @@ func TestForwardedConnectionIsDrained(t *testing.T) {
 	})
 }
 
-func TestGatewayWatchIsNoWrite(t *testing.T) {
+func TestOnlyCompleteWritesExtendAShutdown(t *testing.T) {
 	for path, want := range map[string]bool{"/v3/kv/put": true, "/v3/watch": false} {
-		writes, got := new(Writes), !want
-		observe := func(http.ResponseWriter, *http.Request) { got = writes.Active() }
-		request := httptest.NewRequest(http.MethodPost, path, nil)
-		writes.Track(http.HandlerFunc(observe)).ServeHTTP(httptest.NewRecorder(), request)
-		if got != want {
-			t.Errorf("%s delays a shutdown: %t", path, got)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			writes := new(Writes)
+			handler := writes.Track(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				_, _ = io.ReadAll(r.Body)
+				<-t.Context().Done()
+			}))
+			body, upload := io.Pipe()
+			go handler.ServeHTTP(nil, httptest.NewRequest(http.MethodPost, path, body))
+			if synctest.Wait(); writes.IsExecuting() {
+				t.Errorf("%s is executing during its upload", path)
+			}
+			_ = upload.Close()
+			if synctest.Wait(); writes.IsExecuting() != want {
+				t.Errorf("%s: executing is %t", path, !want)
+			}
+		})
 	}
 }
