@@ -57,8 +57,9 @@ type diskMonitor struct {
 	// pruning is the compaction revision up to which records are being deleted, or 0.
 	pruning atomic.Int64
 	// movedEnd is the key after the last revision below the base level; see recordMovedEnd.
-	movedEnd atomic.Pointer[[]byte]
-	pacer    pacer
+	movedEnd    atomic.Pointer[[]byte]
+	pacer       pacer
+	compression flushCompression
 }
 
 // failed records corruption or a failed write. A failure is returned as an error while the database
@@ -122,6 +123,7 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 			if o.Now != nil && o.Sleep != nil {
 				monitor.pacer.flushEnded(i.InputBytes, o.Now())
 			}
+			monitor.compression.flushEnded(i)
 			monitor.flushed()
 			wake(monitor.tablesChanged)
 		},
@@ -218,6 +220,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 		}
 	})
 	setBlockSize(opts)
+	monitor.compression.configure(opts)
 	if o.Deterministic {
 		opts.DisableAutomaticCompactions = true
 		opts.L0StopWritesThreshold = 1 << 20
