@@ -81,6 +81,8 @@ type recoveryStep struct {
 	atMost float64
 	// prepare, if set, is not timed.
 	prepare, run func(*recovery, context.Context) error
+	// times, if above 1, is how often the step is timed in each run. The median counts.
+	times int
 }
 
 var recoverySteps = []recoveryStep{
@@ -89,7 +91,10 @@ var recoverySteps = []recoveryStep{
 		// The first read of the database also fills the page cache.
 		prepare: listingBy(listStream), run: listingBy(listValues),
 	},
-	{metric: "list all pods with RangeStream, s", atMost: 0.5, run: listingBy(listStream)},
+	{
+		metric: "list all pods with RangeStream, s", atMost: 0.5,
+		run: listingBy(listStream), times: 5, // single lists vary by a third
+	},
 	{metric: "list all keys, s", run: listingBy(listKeys)},
 	{metric: "save a snapshot, s", atMost: 0.5, run: (*recovery).saveSnapshot},
 	{
@@ -118,11 +123,13 @@ func measureRecovery(ctx context.Context, s *session) error {
 		}
 		defer r.close()
 		for _, step := range recoverySteps {
-			took, err := r.timeStep(ctx, step)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", step.metric, err)
+			took := make([]time.Duration, max(step.times, 1))
+			for i := range took {
+				if took[i], err = r.timeStep(ctx, step); err != nil {
+					return nil, fmt.Errorf("%s: %w", step.metric, err)
+				}
 			}
-			seconds = append(seconds, took.Seconds())
+			seconds = append(seconds, percentile(took, 50).Seconds())
 		}
 		return seconds, nil
 	})

@@ -121,9 +121,10 @@ const (
 	DefaultMemTableBytes   = 16 << 20
 	DefaultBlockCacheBytes = 16 << 20
 	DefaultLongKeys        = 4096
-	// rangeStreamChunkBytes is the target size of one RangeStream message. It is well below the
-	// size up to which the gRPC server reuses its buffers.
-	rangeStreamChunkBytes = 128 << 10
+	// rangeStreamChunkBytes is the target size of one RangeStream message. grpc-go clears a buffer
+	// of 1 MiB for every received message above 32 KiB, so larger messages save the client time.
+	// With one more pod, a message still fits into the write buffer of the gRPC server.
+	rangeStreamChunkBytes = 224 << 10
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.
 	maxHashes = 2
