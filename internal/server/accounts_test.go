@@ -13,14 +13,14 @@ import (
 // TestKnownAccounts checks that a user sees only its own account and root sees all, without a
 // quorum.
 func TestKnownAccounts(t *testing.T) {
-	s, m, somebody := withUsers(t)
+	s, m, alice := withUsers(t)
 	m.refuse = replica.ErrNoLeader
 	for _, c := range []struct {
 		who  auth.Caller
 		want string
 		err  error
 	}{
-		{somebody, "true [{somebody [writer]}] writer", nil},
+		{alice, "true [{alice [writer]}] writer", nil},
 		{auth.Caller{}, "true []", nil},
 		{auth.Caller{Token: "x", HasToken: true}, "false []", auth.ErrInvalidToken},
 	} {
@@ -37,7 +37,7 @@ func TestKnownAccounts(t *testing.T) {
 	if len(got.Users) != 2 || len(got.Roles) != 2 || string(got.Roles[1].Permissions[0].Key) != "k" {
 		t.Errorf("root got %+v, %v", got, err)
 	}
-	ctx := auth.WithCaller(t.Context(), somebody)
+	ctx := auth.WithCaller(t.Context(), alice)
 	all := []byte{0}
 	if err := s.Auth.RequireReader(ctx, all, all); !errors.Is(err, auth.ErrPermissionDenied) {
 		t.Errorf("reading all keys with permission for one: %v", err)

@@ -163,7 +163,7 @@ func TestBegin(t *testing.T) {
 	}
 }
 
-// withUsers returns a Server with authentication enabled. The user "somebody" may read and write
+// withUsers returns a Server with authentication enabled. The user "alice" may read and write
 // the key "k", and has the token "abcdefghijklmnop.1".
 func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 	s, m := newTestServer(t)
@@ -175,12 +175,12 @@ func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 			Name: "root", Options: &authpb.UserAddOptions{NoPassword: true},
 		}},
 		{AuthUserAdd: &pb.AuthUserAddRequest{
-			Name: "somebody", Options: &authpb.UserAddOptions{NoPassword: true},
+			Name: "alice", Options: &authpb.UserAddOptions{NoPassword: true},
 		}},
 		{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "root"}},
 		{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "writer"}},
 		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}},
-		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: "somebody", Role: "writer"}},
+		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: "alice", Role: "writer"}},
 		{AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{
 			Name: "writer", Perm: &authpb.Permission{
 				PermType: authpb.READWRITE, Key: []byte("k"),
@@ -193,7 +193,7 @@ func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 		}
 	}
 	const token = "abcdefghijklmnop.1"
-	s.Auth.Tokens().Apply([]auth.TokenChange{{Token: token, User: "somebody"}})
+	s.Auth.Tokens().Apply([]auth.TokenChange{{Token: token, User: "alice"}})
 	m.proposed, m.reads = 0, 0
 	return s, m, auth.Caller{Token: token, HasToken: true}
 }
@@ -201,13 +201,13 @@ func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 // TestBeginWithUsers checks that a known token takes the fast path, and that an unauthorized caller
 // is rejected after the member has caught up, without a proposal.
 func TestBeginWithUsers(t *testing.T) {
-	s, m, somebody := withUsers(t)
+	s, m, alice := withUsers(t)
 	k := []byte("k")
 	for _, req := range []proto.Message{
 		&pb.PutRequest{Key: k, Value: k}, &pb.RangeRequest{Key: k},
 		&pb.DeleteRangeRequest{Key: k}, &pb.LeaseGrantRequest{TTL: 100},
 	} {
-		b := s.Requests.Begin(somebody, req, nil)
+		b := s.Requests.Begin(alice, req, nil)
 		<-b.Done()
 		if _, err := b.Finish(nil); err != nil {
 			t.Errorf("%T: %v", req, err)
@@ -219,7 +219,7 @@ func TestBeginWithUsers(t *testing.T) {
 		want            error
 		proposed, reads int
 	}{
-		"another key":   {somebody, "l", auth.ErrPermissionDenied, 0, 1},
+		"another key":   {alice, "l", auth.ErrPermissionDenied, 0, 1},
 		"nobody":        {auth.Caller{}, "k", auth.ErrUserEmpty, 0, 1},
 		"a wrong token": {auth.Caller{Token: "x", HasToken: true}, "k", auth.ErrInvalidToken, 0, 1},
 		"a token from a member that is ahead": {
@@ -263,13 +263,13 @@ func TestR26UsersChangeUnderAWrite(t *testing.T) {
 			}}, auth.ErrPermissionDenied,
 		},
 	} {
-		s, m, somebody := withUsers(t)
+		s, m, alice := withUsers(t)
 		m.first = func() {
 			if err := s.Requests.ProposeAsCaller(auth.Internal(t.Context()), c.change); err != nil {
 				t.Error(err)
 			}
 		}
-		b := s.Requests.Begin(somebody, &pb.PutRequest{Key: []byte("k")}, nil)
+		b := s.Requests.Begin(alice, &pb.PutRequest{Key: []byte("k")}, nil)
 		<-b.Done()
 		if _, err := b.Finish(nil); !errors.Is(err, request.ErrSlow) || s.store.Keys() != 0 {
 			t.Errorf("%s: %v, and there are %d keys", name, err, s.store.Keys())
