@@ -71,6 +71,8 @@ func TestGCPercent(t *testing.T) {
 		{"light load", 8 * mib, 4 * mib, 2 * mib, 50},
 		{"moderate load", 24 * mib, 6 * mib, 18 * mib, 37},
 		{"saturated", 32 * mib, 16 * mib, 50 * mib, 50},
+		{"a quarter of a second", 24 * mib, 4 * mib, 48 * mib, 50},
+		{"Kubernetes traffic", 32 * mib, 8 * mib, 100 * mib, 50},
 		{"large values", 32 * mib, 16 * mib, 192 * mib, 75},
 		{"large values in a small heap", 32 * mib, 16 * mib, 500 * mib, 100},
 		{"large values at the limit", 128 * mib, 16 * mib, 1000 * mib, 50},
