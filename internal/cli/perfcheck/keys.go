@@ -8,8 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/cli/cleanup"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/util/cleanup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 

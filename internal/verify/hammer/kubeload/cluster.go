@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/util/cleanup"
+	"github.com/kvorum/kvorum/internal/cli/cleanup"
 )
 
 // Limits of a workload.
