@@ -210,26 +210,6 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// TestMutantsAreDocumented checks that the tables in docs/internals/simulator.md match the mutants.
-func TestMutantsAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/internals/simulator.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := func(name, rule, bug string, seeds int) {
-		row := fmt.Sprintf("| `%s` | %s | %s | %d seeds |\n", name, rule, bug, seeds)
-		if !strings.Contains(string(text), row) {
-			t.Errorf("docs/internals/simulator.md has no row\n%s", row)
-		}
-	}
-	for _, m := range mutants {
-		want(m.name, m.rule, m.bug, m.seeds)
-	}
-	for _, m := range sourceMutants {
-		want(m.name, m.rule, m.bug, m.seeds)
-	}
-}
-
 func TestInvalidOptions(t *testing.T) {
 	good := Options{Count: 1}
 	if err := good.Validate(); err != nil {

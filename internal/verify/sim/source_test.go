@@ -314,7 +314,7 @@ func TestSourceMutants(t *testing.T) {
 			t.Setenv(mutantVariable, m.name) // inherited by the workers
 			o := patched
 			o.Count, o.Witness, o.Mistakes = m.seeds, m.witness, m.mistakes
-			mustCatch(t, m.name, m.bug, o)
+			mustCatch(t, m.name, m.rule+": "+m.bug, o)
 		})
 	}
 }
