@@ -21,7 +21,18 @@ var writeDocs = flag.Bool("write-docs", false, "write docs/reference/cli.md inst
 // flags, with the commands.
 func TestCommandsAreDocumented(t *testing.T) {
 	path := filepath.Join("..", "..", "docs", "reference", "cli.md")
-	want := commandsPage(newRootCommand())
+	root := newRootCommand()
+	// These defaults depend on the machine.
+	for _, d := range []struct{ command, flag, text string }{
+		{"elector", "id", "HOSTNAME"}, {"sim", "workers", "CPUS"},
+	} {
+		cmd, _, err := root.Find([]string{d.command})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd.Flags().Lookup(d.flag).DefValue = d.text
+	}
+	want := commandsPage(root)
 	if *writeDocs {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -100,6 +111,10 @@ func writeCommand(b *strings.Builder, cmd *cobra.Command, fullName string, share
 	fmt.Fprintf(b, "\n```\n%s\n```\n", cmd.UseLine())
 	fmt.Fprintf(b, "\n```text\n%s\n```\n\nExamples:\n\n```sh\n%s\n```\n",
 		strings.TrimSpace(cmd.Long), unindent(cmd.Example))
+	if cmd.CommandPath() == "kvorum serve" {
+		b.WriteString("\n[Configuration](configuration.md#all-flags) lists the flags.\n")
+		return
+	}
 	var rows, names []string
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch same := shared.Lookup(f.Name); {
@@ -113,7 +128,11 @@ func writeCommand(b *strings.Builder, cmd *cobra.Command, fullName string, share
 	if len(rows) > 0 {
 		b.WriteString(flagTableHeader + strings.Join(rows, ""))
 	}
-	if len(names) > 0 {
+	total := 0
+	shared.VisitAll(func(*pflag.Flag) { total++ })
+	if len(names) == total {
+		b.WriteString("\n[Shared flags](#shared-flags): all\n")
+	} else if len(names) > 0 {
 		line := "[Shared flags](#shared-flags):"
 		for i, name := range names {
 			if len(line)+len(name) > 98 {

@@ -18,8 +18,13 @@ func TestCommandsOfThePageExist(t *testing.T) {
 	sections := make(map[string]string)
 	for _, section := range strings.Split(string(text), "\n## ")[1:] {
 		name, rest, _ := strings.Cut(section, "\n")
-		sections[name] = rest
+		sections[name] = strings.Replace(rest, "(#shared-flags): all", sections["Shared flags"], 1)
 	}
+	serveFlags, err := os.ReadFile("../../../docs/reference/configuration.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sections["kvorum serve"] = string(serveFlags)
 	words, flag := regexp.MustCompile(`^kvorum(?: [a-z][a-z-]*)*`), regexp.MustCompile(` --[a-z-]+`)
 	commands := 0
 	err = fs.WalkDir(pageFiles, "page", func(path string, _ fs.DirEntry, err error) error {
