@@ -254,6 +254,14 @@ func TestRaftexampleClusterAfterSingleMember(t *testing.T) {
 	for _, name := range []string{"1", "2"} {
 		s.procs[name].log.await(t, "rm -r raftexample-")
 	}
+
+	// Under goreman, member 2 can bootstrap before member 1 listens.
+	<-s.procs["2"].done
+	s.stop("1", os.Interrupt)
+	s.launch("2", "raftexample --id 2 --port 22380 --cluster "+two)
+	s.procs["2"].log.await(t, "bootstrapping a new cluster")
+	s.start("1", "raftexample --id 1 --port 12380 --cluster "+two)
+	s.procs["1"].log.await(t, "start them with empty data directories")
 }
 
 func TestRaftexampleFlags(t *testing.T) {

@@ -79,6 +79,10 @@ func (h *Handshaker) admit(g transport.Greeting) error {
 		return fmt.Errorf("%w: member %s was removed from the cluster", transport.ErrRemoved, from)
 	case errors.Is(err, store.ErrMemberWiped):
 		return wiped(from)
+	case err != nil && len(table.Rows) == 1:
+		return fmt.Errorf("member %s is not in the cluster, which has a single member: add it "+
+			"with kvorum member add, then start it with --join; to bootstrap a new cluster "+
+			"instead, stop all members, and start them with empty data directories", from)
 	case err != nil:
 		return fmt.Errorf("member %s is not in the cluster: add it with kvorum member add, then "+
 			"start it with --join or --initial-cluster-state existing", from)
