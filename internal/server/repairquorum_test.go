@@ -26,7 +26,7 @@ func (c *trial) suspend(members ...int) {
 }
 
 // TestR80RepairWithoutLeader runs without autopilot. The only member with a database lacks an
-// entry, so it cannot be elected. A scrub has also found corruption outside its data.
+// entry at first. A scrub has also found corruption outside its data.
 func TestR80RepairWithoutLeader(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
@@ -39,6 +39,10 @@ func TestR80RepairWithoutLeader(t *testing.T) {
 		t.Fatalf("the scrub returned %v", err)
 	}
 	waitFor(t, "a read", func() bool { return c.read(c.members[0], 1) == nil })
+	waitFor(t, "a repair", func() bool {
+		_, err := c.members[1].Integrity.Repair(t.Context())
+		return err == nil && c.read(c.members[1], 1) == nil
+	})
 }
 
 // TestR80FullBacklogStartsRepair runs without autopilot. The leader keeps its role, but could not
