@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -69,8 +70,7 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 	}
 	switch procedure := ProcedureOf(err); {
 	case procedure == NoRecovery, procedure == StartMembers:
-		c.note(e, restore.Keep, "a quorum of this logical cluster survives, as long as every "+
-			"machine keeps its clusters directory")
+		c.note(e, restore.Keep, "a quorum of this logical cluster survives")
 	case procedure == RecoverElsewhere:
 		c.note(e, restore.Elsewhere, fmt.Sprintf("machine %s has the newest copy: once it "+
 			"belongs to a working root, stop it and run \"kvorum recover --all\" there",
@@ -143,6 +143,9 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 	case hosted && p.Index != 0:
 		source.State, source.hasQuorum = Running, p.Quorum
 		source.Index, source.Term, source.Revision = p.Index, p.Term, p.Revision
+		if p.Witness != nil {
+			s.addWitnessed(source, p)
+		}
 	case hosted:
 		source.fail(Unknown, errors.New("its member of the logical cluster does not run"))
 	case machine.clusters != nil, machine.State == Unreachable:
@@ -162,6 +165,18 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 		source.fail(Unusable, errors.New("an earlier recovery has replaced this copy"))
 	}
 	s.Sources = append(s.Sources, source)
+}
+
+// addWitnessed completes a running copy whose cluster has a witness. As for the root, only this
+// machine's copy selects the witness, so that the plan is the same once the machine is stopped.
+func (s *Survey) addWitnessed(source *Source, p bootstrap.ClusterPosition) {
+	if source.ID = p.Member.String(); source.remote {
+		return
+	}
+	source.witness, source.witnessVotes, s.newest = p.Witness, p.WitnessVotes, source
+	for id, name := range p.Voters {
+		s.members = append(s.members, memberops.Member{ID: id.String(), Name: name})
+	}
 }
 
 // addMachines queries the members that are not among the sources yet.

@@ -59,6 +59,13 @@ type ClusterPosition struct {
 	Quorum bool `json:"quorum,omitempty"`
 	// ArchiveAhead is as in LogPosition.
 	ArchiveAhead bool `json:"archiveAhead,omitempty"`
+
+	// Witness and WitnessVotes are as in LogPosition. A witness's record identifies members by ID,
+	// so Member and the names of the Voters are set along with Witness.
+	Witness      *store.WitnessSetting     `json:"witness,omitempty"`
+	WitnessVotes bool                      `json:"witnessVotes,omitempty"`
+	Member       group.MemberID            `json:"member,omitempty"`
+	Voters       map[group.MemberID]string `json:"voters,omitempty"`
 }
 
 // Position queries the member at an address. It takes at most ProbeTimeout.

@@ -7,6 +7,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 var _ server.Hosted = (*Machine)(nil)
@@ -34,10 +35,8 @@ func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 			if dir, err := e.MemberDir(m.files.fs, m.cfg.Root.DataDir); dir != "" || err != nil {
 				all[e.ID] = bootstrap.ClusterPosition{}
 			}
-		} else if p := in.node.Server().Monitor.LogPosition(); p.Index != 0 {
-			all[e.ID] = bootstrap.ClusterPosition{
-				Index: p.Index, Term: p.Term, Revision: p.Revision, ArchiveAhead: p.ArchiveAhead,
-			}
+		} else if p := in.position(); p.Index != 0 {
+			all[e.ID] = p
 			if in.Leadership().Role == replica.Leader {
 				leaders[e.ID] = in
 			}
@@ -59,6 +58,23 @@ func (m *Machine) Positions() map[uint64]bootstrap.ClusterPosition {
 	}
 	reads.Wait()
 	return all
+}
+
+func (in *instance) position() bootstrap.ClusterPosition {
+	log := in.server.Monitor.LogPosition()
+	p := bootstrap.ClusterPosition{
+		Index: log.Index, Term: log.Term, Revision: log.Revision, ArchiveAhead: log.ArchiveAhead,
+		Witness: log.Witness, WitnessVotes: log.WitnessVotes,
+	}
+	if p.Witness != nil {
+		p.Member, p.Voters = in.ID(), make(map[group.MemberID]string)
+		for _, m := range in.Members() {
+			if !m.IsLearner {
+				p.Voters[m.ID] = m.Name
+			}
+		}
+	}
+	return p
 }
 
 // rehearsal implements server.Logical.Rehearsal.
