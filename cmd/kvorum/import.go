@@ -58,8 +58,9 @@ file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all 
 clusters are restored too.
 
 Keys with their retained revisions, leases, users and roles are imported. The membership and alarms
-of the old cluster are not. The data directory must be empty or not exist, and becomes usable only
-when the import is complete and synced to disk. If the import fails or is interrupted, run it again.
+of the old cluster are not. The data directory must be empty or not exist; "kvorum set-aside"
+prepares one that has data. It becomes usable only when the import is complete and synced to disk.
+If the import fails or is interrupted, run it again.
 The plan is printed first; --dry-run stops there, and needs space for the database in $TMPDIR.
 
 For a cluster of several members, run the command once per member, with the same FILE,
@@ -176,8 +177,8 @@ func importSnapshot(run *restoreRun, path string, skipHash bool, bump int64) err
 		if bump == 0 {
 			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
 				"revisions, their watches can miss changes and fencing tokens go backward. In "+
-				"that case, import into an empty directory with --bump-revision %d", root.Revision,
-				restore.RevisionBump)
+				"that case, run \"kvorum set-aside DIR\", and import with --bump-revision %d",
+				root.Revision, restore.RevisionBump)
 		}
 		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
 			"users. The next revision must exceed all that clients have seen, including those " +

@@ -27,7 +27,7 @@ func exitTimeout(cmd *cobra.Command) time.Duration {
 			return noExitTimeout
 		// These save a position, or finish or remove files.
 		case "changes", "check", "raftadmin", "recover", "conflict", "rollback-to-etcd",
-			"forget-etcd", "save", "verify":
+			"forget-etcd", "save", "set-aside", "verify":
 			return cleanupTimeout
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/node"
@@ -21,8 +22,8 @@ import (
 )
 
 // A pod has no shell, and its member cannot be stopped while a command runs next to it. kvorum
-// recover therefore takes the flags from the running process, and leaves a request that the member
-// carries out when it starts again.
+// recover and kvorum set-aside therefore leave a request that the member carries out when it starts
+// again.
 
 const (
 	// recoverRequestFile is in the data directory, which ignores names that start with a dot.
@@ -33,11 +34,34 @@ const (
 	maxRecoverInputBytes = 1 << 20
 )
 
-// recoverRequest is the content of recoverRequestFile.
-type recoverRequest struct {
+var restartAdvice = fmt.Sprintf("Restart the member within %v, for example with \"kubectl delete "+
+	"pod\".", recoverRequestLife)
+
+// restartRequest is the content of recoverRequestFile. A new request replaces the previous one.
+type restartRequest struct {
+	Time time.Time `json:"time"`
+	// SetAside selects kvorum set-aside. The remaining fields are those of kvorum recover.
+	SetAside bool `json:"setAside"`
 	recoverChoices
-	Time      time.Time `json:"time"`
-	Confirmed []string  `json:"confirmed"`
+	Confirmed []string `json:"confirmed"`
+}
+
+func (r restartRequest) save(dataDir string) error {
+	r.Time = time.Now()
+	data, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return durable.WriteOutput(filepath.Join(dataDir, recoverRequestFile), data, 0o644)
+}
+
+// removeRestartRequest durably removes the request, if there is one.
+func removeRestartRequest(dataDir string) error {
+	err := os.Remove(filepath.Join(dataDir, recoverRequestFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return cmp.Or(err, durable.SyncDir(vfs.Default, dataDir))
 }
 
 // flagsOfProcess returns the flags of a running kvorum serve.
@@ -67,15 +91,12 @@ func isConfirmed(sources, confirmed []string) bool {
 
 // requestRecovery implements --at-restart.
 func (c *recoverCommand) requestRecovery() error {
-	data, err := json.Marshal(recoverRequest{c.recoverChoices, time.Now(), c.sources()})
-	if err == nil {
-		err = durable.WriteOutput(filepath.Join(c.cfg.DataDir, recoverRequestFile), data, 0o644)
-	}
-	if err != nil {
+	request := restartRequest{recoverChoices: c.recoverChoices, Confirmed: c.sources()}
+	if err := request.save(c.cfg.DataDir); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.out, "\nRestart the member within %v, for example with \"kubectl delete pod\". "+
-		"It repeats these checks, recovers, and logs the next steps.\n", recoverRequestLife)
+	fmt.Fprintf(c.out, "\n%s It repeats these checks, recovers, and logs the next steps.\n",
+		restartAdvice)
 	return nil
 }
 
@@ -84,27 +105,46 @@ func (c *recoverCommand) requestRecovery() error {
 func recoverIfRequested(
 	cmd *cobra.Command, flags *config.Config, member *node.Config,
 ) (found bool, err error) {
-	path := filepath.Join(member.Server.DataDir, recoverRequestFile)
-	data, err := bounded.ReadFile(path, maxRecoverInputBytes)
+	dir := member.Server.DataDir
+	data, err := bounded.ReadFile(filepath.Join(dir, recoverRequestFile), maxRecoverInputBytes)
 	if err != nil {
 		return false, nil //nolint:nilerr // the member reports an unusable data directory
 	}
-	if err := os.Remove(path); err != nil {
+	stop, err := member.ServeProbes("the member is recovering its data and is not ready yet")
+	if err != nil {
 		return true, err
 	}
-	var request recoverRequest
+	defer stop()
+	var request restartRequest
 	if err = json.Unmarshal(data, &request); time.Since(request.Time).Abs() > recoverRequestLife {
 		err = cmp.Or(err, errors.New("the request has expired"))
 	}
 	if err == nil {
-		c := &recoverCommand{
-			recoverChoices: request.recoverChoices, yes: true, start: true, out: cmd.ErrOrStderr(),
-			confirmed: request.Confirmed,
-		}
-		err = c.recover(cmd, flags, member)
+		err = request.execute(cmd, flags, member)
 	}
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: the requested recovery failed: %v\n", err)
 	}
-	return true, nil
+	return true, removeRestartRequest(dir)
+}
+
+func (r restartRequest) execute(
+	cmd *cobra.Command, flags *config.Config, member *node.Config,
+) error {
+	cfg := &member.Server
+	if r.SetAside { // after a crash, the request is still there to complete the move
+		result, err := (&setAsideCommand{dir: cfg.DataDir, walDir: cfg.LogDir}).move()
+		if err == nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), result)
+		}
+		return err
+	}
+	if err := removeRestartRequest(cfg.DataDir); err != nil {
+		return err
+	}
+	c := &recoverCommand{
+		recoverChoices: r.recoverChoices, yes: true, start: true, out: cmd.ErrOrStderr(),
+		confirmed: r.Confirmed,
+	}
+	return c.recover(cmd, flags, member)
 }

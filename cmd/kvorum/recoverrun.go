@@ -64,8 +64,9 @@ func (c *recoverCommand) recover(
 		return c.requestRecovery()
 	default:
 		c.printResult()
+		err = removeRestartRequest(c.cfg.DataDir) // it would apply to the recovered data
 	}
-	return c.job.Plan.Err()
+	return errors.Join(err, c.job.Plan.Err())
 }
 
 func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, err error) {
@@ -247,7 +248,7 @@ func (c *recoverCommand) nextSteps() (steps []string) {
 	}
 	replacesRoot := !c.rehearsal && plan.Stores[0].Action == restore.Restore
 	if replacesRoot {
-		steps = append(steps, c.rejoinStep())
+		steps = append(steps, rejoinStep)
 	}
 	if names := plan.Names(restore.Elsewhere); len(names) > 0 {
 		steps = append(steps, fmt.Sprintf("Recover the logical clusters %s on the machines that "+
@@ -266,13 +267,6 @@ func (c *recoverCommand) nextSteps() (steps []string) {
 	return steps
 }
 
-func (c *recoverCommand) rejoinStep() string {
-	giveUp := "move its data directory and any --wal-dir away"
-	if len(c.job.Plan.Stores) > 1 {
-		giveUp = fmt.Sprintf("run \"kvorum conflict --endpoints THIS-MEMBER --keep %s --data-dir "+
-			"DIR\" if it has data (this keeps its logical clusters in DIR/clusters/)",
-			shellWord(c.cfg.Name))
-	}
-	return "On each other machine, stop the member, " + giveUp + ", and start it with --join " +
-		"and a client URL of this member (with authentication, also --join-user)."
-}
+const rejoinStep = "On each other machine, stop the member, run \"kvorum set-aside DIR\" (which " +
+	"keeps its logical clusters), and start it with --join and a client URL of this member (with " +
+	"authentication, also --join-user)."

@@ -65,9 +65,9 @@ The command only reads the archive. If the new cluster replaces the old one, pas
 old members can no longer use the archive or the witness. For a test, pass --rehearsal instead.
 --all requires one of the two, or --fence=false.
 
-The data directory must be empty or not exist, and becomes usable only when the restore is complete
-and synced to disk. Then start the member with "kvorum serve". If the restore fails or is
-interrupted, run it again.
+The data directory must be empty or not exist; "kvorum set-aside" prepares one that has data. It
+becomes usable only when the restore is complete and synced to disk. Then start the member with
+"kvorum serve". If the restore fails or is interrupted, run it again.
 
 The revision is increased by at least 1000000000, so that clients that watched the old cluster,
 such as Kubernetes, detect the restore and read their keys again. --keep-revisions disables this.

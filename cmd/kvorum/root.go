@@ -71,7 +71,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 	addGroup(root, newKeysCommand(),
 		newHistoryCommand, newChangesCommand, newSubtreeCommand, newQuotaCommand)
 	addGroup(root, newClusterCommand(), newTopCommand, newLeaderCommand, newWitnessCommand,
-		newHashKVCommand, newRecoverCommand, newConflictCommand)
+		newHashKVCommand, newRecoverCommand, newSetAsideCommand, newConflictCommand)
 	addGroup(root, newArchiveCommand(), newRestoreCommand)
 	addGroup(root, newMigrateCommand(),
 		newImportCommand, newForgetEtcdCommand, newRollbackToEtcdCommand)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 			s.observeOtherPods(ctx, f, found)
 		}
 	}
-	if f.Allowed && !running && (f.Evidence != "" || f.Silent != "" || s.isClaimed()) {
+	if f.Allowed && !running && (cmp.Or(f.SetAside, f.Evidence, f.Silent) != "" || s.isClaimed()) {
 		return
 	}
 	out, pending, err := s.expect.Step(found, failed)

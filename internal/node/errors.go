@@ -13,7 +13,10 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/node/startup"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/corruptcheck"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/core"
@@ -79,14 +82,21 @@ func isOutside(dir string, err error) bool {
 	return err1 == nil && err2 == nil && !filepath.IsLocal(down) && !filepath.IsLocal(up)
 }
 
-// withQuorumAdvice completes the remedy for lost data, which is a membership change, for the case
-// that several members have lost theirs.
-func withQuorumAdvice(err error) error {
-	if !errors.Is(err, server.ErrWiped) && !errors.Is(err, core.ErrLogMismatch) {
-		return err
+// withAdvice completes a remedy that has a member rejoin with an empty data directory. The layers
+// that give it know neither the other members nor the machine's logical clusters.
+func (c *Config) withAdvice(err error) error {
+	is := func(target error) bool { return errors.Is(err, target) }
+	if is(server.ErrWiped) || is(core.ErrLogMismatch) {
+		err = fmt.Errorf("%w. If the other members have no quorum for that, keep all data "+
+			"directories and see \"kvorum recover --help\"", err)
 	}
-	return fmt.Errorf("%w. If the other members have no quorum for that, keep all data "+
-		"directories and see \"kvorum recover --help\"", err)
+	if startup.IsDamage(err) || is(server.ErrRemoved) || is(corruptcheck.ErrDiverged) ||
+		is(witnessctl.ErrFenced) {
+		if how := datadir.HowToEmpty(c.Server.FS, c.Server.DataDir); how != "" {
+			return fmt.Errorf("%w%s", err, how)
+		}
+	}
+	return err
 }
 
 // bootstrapError turns a conflict between the flags and the cluster or the stored bootstrap record

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
@@ -105,28 +106,53 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 	return nil
 }
 
-// silentMembers returns the other initial members that have not shown that the cluster is new. Each
-// may hold the only copy of the data, and a majority of wiped members would outvote it.
-func (e joiner) silentMembers(ctx context.Context) []string {
+// observeFounders sets startup.Founding.Silent and Earlier. Each of the other initial members may
+// hold the only copy of the data, and a majority of wiped members would outvote it.
+func (e joiner) observeFounders(ctx context.Context, f *startup.Founding) {
 	names := slices.Sorted(maps.Keys(e.Server.InitialCluster))
-	isNew := func(url string) bool {
-		var r autopilot.Request
-		if e.peerClient().Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) == nil && r.Empty {
-			return !r.Earlier
-		}
-		found, err := e.peerClient().Probe(ctx, bootstrap.Address{URL: url})
-		return err == nil && found.Cluster != nil && !found.Cluster.IsUsed()
-	}
+	silent, earlier := make([]string, len(names)), make([]string, len(names))
 	var probes sync.WaitGroup
 	for i, name := range names {
+		if name == e.Server.Name {
+			continue
+		}
 		probes.Go(func() {
-			if name == e.Server.Name || slices.ContainsFunc(e.Server.InitialCluster[name], isNew) {
-				names[i] = ""
+			if used, responded := e.queryFounder(ctx, name); !responded {
+				silent[i] = name
+			} else if used {
+				earlier[i] = name
 			}
 		})
 	}
 	probes.Wait()
-	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	list := func(names []string) string {
+		return strings.Join(slices.DeleteFunc(names, func(n string) bool { return n == "" }), ", ")
+	}
+	f.Silent, f.Earlier = list(silent), list(earlier)
+}
+
+// queryFounder reports whether an initial member has a sign that the cluster has run before.
+func (e joiner) queryFounder(ctx context.Context, name string) (used, responded bool) {
+	peers := e.peerClient()
+	for _, url := range e.Server.InitialCluster[name] {
+		var r autopilot.Request
+		if peers.Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) == nil && r.Empty {
+			return r.Earlier, true
+		}
+		found, err := peers.Probe(ctx, bootstrap.Address{URL: url})
+		if err != nil || found.Cluster == nil {
+			continue
+		}
+		if found.Cluster.IsUsed() {
+			return true, true
+		}
+		// After a crash, the member list lacks the entries whose commit was not recorded yet.
+		p, err := peers.Position(ctx, bootstrap.Address{URL: url})
+		if err == nil || errors.Is(err, errors.ErrUnsupported) {
+			return p.History != nil && p.History.HasEntries(), true
+		}
+	}
+	return false, false
 }
 
 // writeMarker creates Config.Marker for a member that has data. A member without the marker would

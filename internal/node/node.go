@@ -31,7 +31,7 @@ type Node struct {
 	stop  context.CancelFunc
 	ready chan struct{}
 	done  chan struct{}
-	// extended is set once requests in flight have extended the shutdown.
+	// extended is set while clients are drained, and stays set if their requests needed more time.
 	extended atomic.Bool
 	// err is the reason why the node stopped on its own, and closeErr is the error from the
 	// shutdown. Both are valid once done is closed.
@@ -100,7 +100,7 @@ func start(
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, withQuorumAdvice(openError(cfg.Server.DataDir, err))
+		return nil, cfg.withAdvice(openError(cfg.Server.DataDir, err))
 	}
 	if err := cfg.writeMarker(member.Local.ClusterID()); err != nil {
 		listeners.close()
@@ -142,7 +142,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 func (n *Node) Err() error {
 	select {
 	case <-n.done:
-		return withQuorumAdvice(n.err)
+		return n.cfg.withAdvice(n.err)
 	default:
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
@@ -92,6 +91,7 @@ func (s *starter) observe(ctx context.Context) observation {
 	if s.disk.State == startup.Usable || s.disk.State == startup.Unusable {
 		return o
 	}
+	o.Founding.SetAside = datadir.LastSetAside(s.Server.FS, s.Server.DataDir)
 	if o.Waited < minObserveInterval && (s.addsItself() || s.Entry.Discovery != nil) {
 		s.listeners.serveProbes(waitsForCluster, s.Server.Logger) // even one round may be long
 	}
@@ -149,7 +149,7 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 	if o.Founding.Allowed && o.Repairs {
 		o.Founding.Evidence = s.observeEvidence(ctx, s.initialClusterID())
 		s.polls.setEarlier(s.isClaimed() || o.Founding.Evidence != "")
-		o.Founding.Silent = strings.Join(s.silentMembers(ctx), ", ")
+		s.observeFounders(ctx, &o.Founding)
 	}
 	cluster, err := s.findCluster(ctx)
 	if cluster == nil {

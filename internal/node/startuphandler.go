@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
@@ -96,6 +98,25 @@ func (l *listeners) serveProbes(why etcdhttp.Waiting, log *slog.Logger) {
 	}
 	l.clientStartup = newStartupHandler(l.clientPorts, waiting, log)
 	l.metricsStartup = newStartupHandler(l.metricsPorts, waiting, log)
+}
+
+// ServeProbes serves health probes for a member that cannot be opened yet, until stop is called.
+// The peer ports stay closed, so that other members and a recovery treat the member as stopped.
+func (c Config) ServeProbes(reason string) (stop func(), err error) {
+	c = c.withDefaults()
+	clientTLS, peerTLS, err := c.loadTLS(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	c.Peers, c.REST, c.ClientListeners, c.PeerListeners = nil, nil, nil, nil
+	c.Server.Controller = c.Server.NewController()
+	l, err := listen(&c, clientTLS, peerTLS)
+	if err != nil {
+		return nil, err
+	}
+	l.split(func(net.Conn) func(net.Conn) { return nil }) // no logical cluster is running
+	l.serveProbes(etcdhttp.Waiting{Reason: reason}, c.Server.Logger)
+	return l.close, nil
 }
 
 // startupHandlers returns the startup handlers that have been created.

@@ -33,11 +33,39 @@ func restoreSnapshot(d *drill) {
 		d.admin("snapshot", "save", "--all", backup)
 		d.run("snapshot", "status", backup)
 	})
+	d.lose(d.Members...)
+	d.importSnapshot(backup)
+}
+
+// restoreRoot follows the same section with a snapshot file. The tenants keep their later writes.
+func restoreRoot(d *drill) {
+	d.install()
+	d.admin("snapshot", "save", d.path("root.db"))
+	d.replicateWrites()
+	d.put(d.root, "after-backup", "")
+	d.root.writes = nil
+	d.setAside(d.Members)
+	if d.importSnapshot(d.path("root.db")); d.has(archive) {
+		d.awaitWritable()
+		d.verifyArchive() // the root's fence must not end the tenants' backups
+	}
+}
+
+func (d *drill) importSnapshot(backup string) {
 	command := []string{"import", "etcd-snapshot", backup, bumpRevision, "--fence"}
 	if d.has(archive) {
 		command = append(command, "--archive="+d.path("archive"))
 	}
 	d.restoreAll(command...)
+}
+
+// vacate prepares machines that still have their data for a restore of all stores.
+func (d *drill) vacate() {
+	if d.has(pods) || d.oldManual { // the restore goes to new volumes or directories
+		d.lose(d.Members...)
+	} else {
+		d.setAside(d.Members, "--all")
+	}
 }
 
 // backUpUnderLoad takes a backup while clients write, and then makes changes that a restore must
@@ -57,10 +85,9 @@ func (d *drill) backUpUnderLoad(backUp func()) {
 	}
 }
 
-// restoreAll loses every machine, runs a restore command on the voters, and starts the cluster. Of
-// pods, only the first is restored: see kubernetes.md#restore-from-a-backup.
+// restoreAll runs a restore command on the stopped voters, and starts the cluster. Of pods, only
+// the first is restored: see kubernetes.md#restore-from-a-backup.
 func (d *drill) restoreAll(command ...string) {
-	d.lose(d.Members...)
 	restored, token := d.voting(), "restored-1"
 	if d.has(pods) {
 		restored, token = restored[:1], "kvorum"
@@ -83,6 +110,7 @@ func (d *drill) restoreAll(command ...string) {
 func restoreArchive(d *drill) {
 	d.install()
 	d.verifyArchive()
+	d.lose(d.Members...)
 	d.restoreFromArchive()
 }
 
@@ -91,6 +119,7 @@ func pointInTime(d *drill) {
 	d.install()
 	point := d.archivePoint()
 	d.run("archive", "ls", d.path("archive"))
+	d.vacate()
 	d.restoreFromArchive(point)
 }
 
@@ -203,7 +232,7 @@ func (d *drill) saveEachStore() {
 }
 
 // machineImages copies one stopped machine at a time, as a hypervisor's cold backup does, and
-// restores all images after a total loss. No client writes meanwhile, so all have the same keys.
+// follows backup-and-restore.md#restore-machine-images.
 func machineImages(d *drill) {
 	d.install()
 	var reverts []func()
@@ -216,6 +245,13 @@ func machineImages(d *drill) {
 		d.start(m)
 		d.awaitHealthy()
 	}
+	// With an archive, the manual prefers that, so the drill only boots the images.
+	raisesRevisions := !d.has(archive) && !d.oldManual
+	for i := 0; raisesRevisions && i < 5; i++ { // more than the drill writes after the boot
+		for _, s := range d.stores {
+			d.put(s, "after-images", "")
+		}
+	}
 	d.crash(d.Members...)
 	for _, revert := range reverts {
 		revert()
@@ -227,6 +263,12 @@ func machineImages(d *drill) {
 	d.awaitWritable()
 	if d.has(archive) {
 		d.acceptArchiveAhead()
+	}
+	if raisesRevisions {
+		d.awaitHealthy()
+		d.admin("snapshot", "save", "--all", d.path("images"))
+		d.vacate()
+		d.importSnapshot(d.path("images"))
 	}
 }
 

@@ -20,7 +20,8 @@ func quorumLoss(d *drill) {
 		d.put(d.root, loadPrefix+"on-one-disk", "")
 	}
 	if d.lose(lost...); d.has(pods) && !d.oldManual {
-		d.recoverPod(survivor)
+		d.recoverPod(survivor, "--all")
+		d.awaitReady(d.Members...)
 		return
 	}
 	d.stop(survivor)
@@ -29,9 +30,7 @@ func quorumLoss(d *drill) {
 	clear(d.enabled) // a learner exits when it finds that it was left out
 	d.start(survivor)
 	for _, m := range d.Others(survivor) {
-		if isLearner(m) {
-			d.giveUp(m, survivor)
-		}
+		d.setAside([]*harness.Member{m})
 		d.join(m, survivor.ClientURL())
 	}
 }
@@ -67,12 +66,12 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 			return err
 		})
 	}
-	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID()), "--all"}, flags...)
-	d.run(append(command, "--dry-run")...)
+	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID())}, flags...)
+	d.awaitCommand(append(command, "--dry-run")...) // logical clusters may still be starting
 	d.run(append(command, "--fence", "--at-restart", "--yes")...)
 	d.stop(survivor)
-	d.start(survivor)
-	d.awaitReady(d.Members...)
+	d.boot(survivor)
+	d.awaitRoot(d.Members...)
 }
 
 // giveUp stops a member, and sets its data aside in favor of another member's.
@@ -116,8 +115,12 @@ func historyConflict(d *drill) {
 	source := d.printed(advice, "kvorum recover --from "+kept.Name)[1:]
 
 	if d.has(pods) && !d.oldManual {
-		d.lose(d.Others(kept)...)
-		d.recoverPod(kept, source...)
+		d.setAside(d.Others(kept))
+		d.recoverPod(kept, append(source, "--all")...)
+		for _, s := range d.tenants() {
+			d.recoverPod(kept, append(source, "--cluster="+s.name)...)
+		}
+		d.awaitReady(d.Members...)
 		return
 	}
 	d.stop(d.Members...)

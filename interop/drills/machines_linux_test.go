@@ -139,6 +139,13 @@ func (d *drill) awaitReady(members ...*harness.Member) {
 	}
 }
 
+// awaitRoot waits until machines serve the root, whatever the state of their logical clusters.
+func (d *drill) awaitRoot(members ...*harness.Member) {
+	for _, m := range members {
+		d.awaitCommand(append(d.at(d.root, "get", ownerKey), "--endpoints="+m.ClientURL())...)
+	}
+}
+
 // supervise restarts the members that have exited, by the rules of the kubelet or the systemd unit.
 func (d *drill) supervise() {
 	for m, started := range d.enabled {
@@ -176,6 +183,23 @@ func (d *drill) crash(members ...*harness.Member) {
 func (d *drill) lose(members ...*harness.Member) {
 	d.crash(members...)
 	d.Wipe(members...)
+}
+
+// setAside stops members, and sets their data aside. Pods do that when they next start.
+func (d *drill) setAside(members []*harness.Member, flags ...string) {
+	if d.has(pods) {
+		flags = append(flags, "--at-restart")
+		defer d.stop(members...)
+	} else {
+		d.stop(members...)
+	}
+	for _, m := range members {
+		if d.oldManual {
+			d.lose(m)
+		} else {
+			d.run(append([]string{"set-aside", m.Dir}, flags...)...)
+		}
+	}
 }
 
 // setJoin adds the settings with which an empty member joins. Pods need none.

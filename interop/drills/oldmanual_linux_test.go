@@ -36,6 +36,7 @@ func (d *drill) oldAwaitHealthy() {
 
 func (d *drill) oldRestoreSnapshot() {
 	d.backUpUnderLoad(d.saveEachStore)
+	d.lose(d.Members...)
 	d.restoreAll("import", "etcd-snapshot", d.path("root.db"), bumpRevision)
 	d.awaitCommand(d.at(d.root, "status")...)
 	for _, s := range d.tenants() {

@@ -34,6 +34,9 @@ var procedures = []procedure{
 	{"restore-tenant", restoreTenant, with(logical)},
 	{"restore-keys", restoreKeys, with(archive)},
 	{"restore-snapshot", restoreSnapshot, always},
+	{"restore-root", restoreRoot, func(i installation) bool {
+		return i.has(logical) && !i.has(pods) // the restore job fills a new volume
+	}},
 	{"restore-archive", restoreArchive, with(archive)},
 	{"point-in-time", pointInTime, with(archive)},
 	{"machine-images", machineImages, always},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
 // corruptAlarm follows disaster-recovery.md#recover-from-data-corruption after one value has
@@ -51,12 +52,35 @@ func corruptAlarm(d *drill) {
 		d.run(append(d.at(d.root, "snapshot", "save", file), "--endpoints="+m.ClientURL())...)
 		d.run("snapshot", "status", file)
 	}
-	d.stop(wrong)
-	d.awaitCommand(d.at(d.root, "conflict", "--keep="+d.Members[0].Name, "--data-dir="+wrong.Dir,
-		"--yes")...)
-	d.replaceManually(wrong)
+	intact := tenantMembers(wrong)
+	if d.has(pods) {
+		d.setAside([]*harness.Member{wrong})
+	} else {
+		d.stop(wrong)
+		d.awaitCommand(d.at(d.root, "conflict", "--keep="+d.Members[0].Name,
+			"--data-dir="+wrong.Dir, "--yes")...)
+	}
+	if d.has(pods) && d.has(autopilot) {
+		d.boot(wrong)
+		d.awaitRoot(wrong)
+	} else {
+		d.replaceManually(wrong)
+	}
+	if now := tenantMembers(wrong); now != intact {
+		d.T.Fatalf("the members of logical clusters have changed from %q to %q", intact, now)
+	}
 	expectHashes(1)
 	d.admin("alarm", "disarm")
+}
+
+// tenantMembers returns the IDs of the members of logical clusters on a machine's disk.
+func tenantMembers(m *harness.Member) (ids string) {
+	dirs, _ := filepath.Glob(filepath.Join(m.Dir, datadir.ClustersDir, "*", "[0-9]"))
+	for _, dir := range dirs {
+		id, _ := datadir.ReadIdentity(vfs.Default, dir)
+		ids += id.Member.String() + " "
+	}
+	return ids
 }
 
 // repairDatabase follows disaster-recovery.md#repair-a-corrupt-database for a running member.

@@ -148,8 +148,8 @@ func (s *Survey) checkFeasible(source *Source) error {
 		s.Empty && source.State == Restorable:
 		return nil
 	case source.State == Restorable:
-		return fmt.Errorf("%s is unusable: move it away and retry, to restore the archive into an "+
-			"empty directory", local.Location)
+		return fmt.Errorf("%s is unusable: run \"kvorum set-aside %[1]s\" and retry, to restore "+
+			"the archive", local.Location)
 	}
 	return refuse(RecoverElsewhere,
 		"the data to recover is in %s: run \"kvorum recover\" with the flags of "+

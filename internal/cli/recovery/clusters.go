@@ -41,8 +41,8 @@ func (c Clusters) CheckTarget() error {
 	}
 	entries, err := logical.StoredEntries(vfs.Default, dir)
 	if len(entries) > 0 {
-		return usage.Errorf("%s holds logical clusters that may be newer than the backup: move it "+
-			"away, or restore only the root", filepath.Join(dir, datadir.ClustersDir))
+		return usage.Errorf("%s holds logical clusters that may be newer than the backup: run "+
+			"\"kvorum set-aside %[1]s --all\", or restore only the root", dir)
 	}
 	return err
 }
@@ -71,8 +71,8 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 				Store: e.Archive(root.Store), Point: point, AtOrBefore: true,
 			})
 		default:
-			c.note(e, restore.Skip, "the data of logical clusters is left out: pass --all, or "+
-				"keep each machine's clusters directory")
+			c.leaveOut(e, "the data of logical clusters is left out, and this machine has no "+
+				"record of them: pass --all")
 		}
 	}
 	added := make(map[uint64]string)
@@ -96,7 +96,7 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 	for _, e := range entries {
 		if !c.All || !e.Active() {
 			added[e.ID] = c.reserve(e, "a snapshot file has no data of logical clusters; their "+
-				"clients are rejected unless you keep each machine's clusters directory, or run "+
+				"clients are rejected unless another machine still has them, or until you run "+
 				"\"kvorum cluster create\"")
 			continue
 		}
@@ -112,9 +112,22 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 // cluster's clients would reach the root.
 func (c Clusters) reserve(e *logical.Entry, reason string) string {
 	if e.Active() {
-		c.note(e, restore.Skip, reason)
+		c.leaveOut(e, reason)
 	}
 	return e.Reserved().Record()
+}
+
+// leaveOut plans a cluster that is not restored. It continues if this machine still has its entry.
+func (c Clusters) leaveOut(e *logical.Entry, reason string) {
+	switch kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); {
+	case e.IsStored(vfs.Default, c.Member.DataDir):
+		c.note(e, restore.Keep, "not restored; the current data stays in place")
+	case !c.All && kept != "" && e.IsStored(vfs.Default, kept):
+		c.note(e, restore.Skip, "set aside with --all, but not restored: restore all stores, or "+
+			"move "+filepath.Join(kept, datadir.ClustersDir)+" back before you start the member")
+	default:
+		c.note(e, restore.Skip, reason)
+	}
 }
 
 // distribute assigns a cluster to one member of the new root. Every member makes the same choice.

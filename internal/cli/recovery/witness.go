@@ -95,7 +95,7 @@ func (s *Survey) nameOf(id group.MemberID) string {
 func SecondRecovery(evidence error) error {
 	return refuse(JoinRecovered,
 		"%w; a second cluster would issue the same revisions and fencing tokens: "+
-			"start this member with an empty data directory and --join or, if the recovered "+
+			"run \"kvorum set-aside DIR\" and start this member with --join or, if the recovered "+
 			"cluster is permanently lost, pass --ignore-fence", evidence)
 }
 

@@ -54,6 +54,13 @@ func StoredEntries(fs vfs.FS, dataDir string) (entries []*Entry, err error) {
 	return entries, err
 }
 
+// IsStored reports whether a machine has a readable version of the entry in its data directory.
+func (e *Entry) IsStored(fs vfs.FS, dataDir string) bool {
+	f := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}
+	_, err := f.read(f.clusterDir(e) + ".json")
+	return err == nil
+}
+
 // Active reports whether the cluster admits clients.
 func (e *Entry) Active() bool { return e.Phase == active }
 

@@ -19,7 +19,11 @@ const (
 
 	lostQuorumRemedy = "start the other members or, if their data is lost, run \"kvorum recover\""
 	lastCopyRemedy   = "to bring this data back, run \"kvorum recover\" on it; if it is no " +
-		"longer needed, delete the data directory or the pod's volume"
+		"longer needed, run \"kvorum set-aside DIR\" on it (in a pod, with --at-restart)"
+	autopilotQuorumRemedy = "no member with a quorum has responded. Autopilot never forces a new " +
+		"cluster: check that every member's volume is mounted, restart those that started " +
+		"without it, and start the others. Only if a majority has permanently lost its data, " +
+		"run \"kvorum recover\""
 )
 
 // Decide returns what a starting member does next.
@@ -91,14 +95,21 @@ func (f Facts) decideEmpty() Plan {
 func (f Founding) hold() (_ Plan, held bool) {
 	switch {
 	case !f.Allowed:
+	case f.SetAside != "":
+		return wait("this member's data was set aside, and no member with a quorum has responded",
+			"start the other members, or stop this one and restore a backup; to bootstrap a new "+
+				"cluster, move "+f.SetAside+" out of the data directory"), true
 	case f.Evidence != "":
 		return wait("the data directory is empty, but there may be an earlier cluster, so "+
 			"autopilot does not bootstrap a new one ("+f.Evidence+")",
-			"mount the data volume and restart the member, or restore a backup; to bootstrap a "+
+			"mount the data volume or restore a backup, and restart the member; to bootstrap a "+
 				"new cluster, remove the cause or start once with --autopilot=false"), true
+	case f.Earlier != "":
+		return wait("the data directory is empty, but according to "+f.Earlier+", the cluster may "+
+			"have run before", autopilotQuorumRemedy), true
 	case f.Silent != "":
 		return wait("autopilot is waiting for all initial members before it bootstraps a "+
-			"cluster, because a member that is down or has no quorum may hold the data of an "+
+			"cluster, because a member that is down may hold the data of an "+
 			"existing one", "start "+f.Silent+"; to bootstrap a new cluster without them, start "+
 			"this member once with --autopilot=false"), true
 	case f.Pending != "":
@@ -129,7 +140,8 @@ func (f Facts) decideRepair() Plan {
 			"files are unchanged)", d.Err, ErrNotRepaired))
 	case unclaimed && c.Quorum && c.Slot == Unlisted:
 		return refuse(usage.Errorf("%w: the cluster has no member at its peer URLs: if it was "+
-			"removed, start it with --join and an empty --data-dir (%s)", ErrNotRepaired, d.Reason))
+			"removed, run \"kvorum set-aside DIR\", and start it with --join (%s)",
+			ErrNotRepaired, d.Reason))
 	}
 	return f.awaitReplacement()
 }
@@ -168,15 +180,12 @@ func (f Facts) awaitReplacement() Plan {
 		return wait(reason, unproven.Error())
 	case c.Quorum && (c.Slot == Unlisted || c.Slot == Mismatch):
 		return wait(reason, "it is no longer in the cluster, because it was removed or the "+
-			"cluster was recovered: restart it with --join and an empty --data-dir, or run "+
-			"\"kvorum member add\"")
+			"cluster was recovered: stop it, run \"kvorum set-aside DIR\", and start it with "+
+			"--join, or run \"kvorum member add\"")
 	case f.Waited < 2*PollWindow:
 		return wait(reason, "")
 	case !c.Quorum:
-		return wait(reason, "no member with a quorum has responded. Autopilot never forces a new "+
-			"cluster: check that every member's volume is mounted, restart those that started "+
-			"without it, and start the others. Only if a majority has permanently lost its data, "+
-			"run \"kvorum recover\"")
+		return wait(reason, autopilotQuorumRemedy)
 	}
 	return wait(reason, "the cluster is running, but has not responded: its members must run with "+
 		"--autopilot, be at feature level 1, and reach this member's peer URL. To replace this "+

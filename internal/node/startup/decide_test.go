@@ -88,7 +88,8 @@ func enumerate(visit func(*situation)) {
 		Replacement{Duplicate: "http://a"})
 	each = vary(each, &s.Founding, Founding{}, Founding{Allowed: true},
 		Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
-		Founding{Allowed: true, Pending: "b"})
+		Founding{Allowed: true, Pending: "b"}, Founding{Allowed: true, Earlier: "b"},
+		Founding{Allowed: true, SetAside: "a path"})
 	each = vary(each, &s.Superseded, "", "recovered")
 	each = vary(each, &s.relation, relations...)
 	each = vary(each, &s.Kind, Server, Pod, Tenant)
@@ -130,7 +131,8 @@ var rules = map[string]func(*situation) (applies, holds bool){
 	},
 	"4: only a quorum overrides evidence": func(s *situation) (bool, bool) {
 		f := s.Founding
-		return s.plan.Action == Bootstrap && (f.Evidence+f.Silent != "" || s.Replacement.Claimed),
+		evidence := f.Evidence + f.Silent + f.Earlier + f.SetAside
+		return s.plan.Action == Bootstrap && (evidence != "" || s.Replacement.Claimed),
 			s.Cluster.Quorum
 	},
 	"4: a sole member listens for its peers first": func(s *situation) (bool, bool) {

@@ -80,8 +80,11 @@ type Founding struct {
 	Allowed bool
 	// Evidence describes a trace of an earlier cluster, or a location that could not be searched.
 	Evidence string
-	// Silent names the peers that may hold data, and have not shown that they have none.
-	Silent string
+	// SetAside is the location of data that an operator has set aside.
+	SetAside string
+	// Earlier names the peers that have a sign of an earlier cluster, and Silent those that have
+	// not responded, and may hold data.
+	Earlier, Silent string
 	// Pending is the reason why the initial members have not been agreed on yet.
 	Pending string
 }

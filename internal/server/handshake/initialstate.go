@@ -227,22 +227,22 @@ func (h *Handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 	dir := h.DataDir
 	switch {
 	case h.restored != nil:
-		return fmt.Sprintf("%s. All members must be restored from the same snapshot file: move %s "+
-			"away, restore the file of member %s on this member, and start it again", differ, dir,
-			other)
+		return fmt.Sprintf("%s. All members must be restored from the same snapshot file: run "+
+			"\"kvorum set-aside %s\", restore the file of member %s on this member, and start it "+
+			"again", differ, dir, other)
 	case !theirs.running:
 		return fmt.Sprintf("%s. Nothing has been written yet. Restore the same backup on this "+
-			"member: move %s away, run kvorum restore with the same --revision or --at (or "+
-			"kvorum import etcd-snapshot with the same FILE) and this member's --name, "+
+			"member: run \"kvorum set-aside %s\", run kvorum restore with the same --revision or "+
+			"--at (or kvorum import etcd-snapshot with the same FILE) and this member's --name, "+
 			"--data-dir and --initial-cluster, then start it again", differ, dir)
 	case mine.describe() != "empty":
 		return fmt.Sprintf("%s, and that cluster is already running without this member's keys. "+
 			"Keep %s, which holds them. To build a cluster with these keys, stop all members and "+
-			"restore the same backup on each, into a new directory and with a new "+
+			"restore the same backup on each, after \"kvorum set-aside DIR\" and with a new "+
 			"--initial-cluster-token", differ, dir)
 	}
 	return fmt.Sprintf("%s, and that cluster is already running. If it was restored from a "+
 		"backup, restore the same backup on this member. Otherwise, run kvorum member remove %s "+
-		"against that cluster, and start this member with --join and a new --data-dir", differ,
-		h.Local.ID())
+		"against that cluster, run \"kvorum set-aside %s\", and start this member with --join",
+		differ, h.Local.ID(), dir)
 }

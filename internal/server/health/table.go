@@ -119,7 +119,7 @@ var table = []row{
 		effects: blocksAll | transient,
 		message: "the endpoints belong to different clusters: {detail}",
 		remedy: "correct --endpoints; if they should be one cluster, keep one of them, and join " +
-			"the other machines to it with empty data directories",
+			"the other machines to it after \"kvorum set-aside DIR\"",
 	},
 	{
 		code: HistoryConflict, severity: Critical, scope: ScopeStore, effects: blocksAll,

@@ -90,8 +90,8 @@ func (d *Dir) checkEmpty(known ...string) error {
 	switch {
 	case slices.Contains(names, unfinishedDir):
 		return fmt.Errorf("data directory %s: %w yet: a restore or import into it has not "+
-			"completed: run it again, or empty the directory to start without that data", d.home,
-			ErrForeign)
+			"completed: run it again, or empty the directory to start without that data%s", d.home,
+			ErrForeign, HowToEmpty(d.fs, d.path))
 	case slices.Contains(names, logDir) || slices.Contains(names, stateDir):
 		remedy = "this is a member's data: restore that file and any other missing files"
 	}

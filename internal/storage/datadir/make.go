@@ -32,8 +32,12 @@ func CheckNew(fs vfs.FS, path string) error {
 	}
 	if _, err := fs.Stat(d.join(identityFile)); err == nil ||
 		d.checkEmpty(d.unfinished()...) != nil {
-		return fmt.Errorf("data directory %s: %w and is not empty: specify another directory "+
-			"with --data-dir, or move this one away", path, ErrExists)
+		remedy := "specify another directory with --data-dir, or move this one away"
+		if d.hasClusters() {
+			remedy = "run \"kvorum set-aside " + path + "\", which keeps its logical clusters, " +
+				"and move away any files that are not Kvorum's"
+		}
+		return fmt.Errorf("data directory %s: %w and is not empty: %s", path, ErrExists, remedy)
 	}
 	return nil
 }

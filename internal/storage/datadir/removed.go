@@ -31,9 +31,8 @@ func Forget(fs vfs.FS, path string, cluster uint64) error {
 		err = errors.New("its member has not been removed from the cluster")
 	}
 	if err == nil && id.Cluster != cluster {
-		err = fmt.Errorf("%w: it belongs to cluster %x, but the running cluster is %x: delete "+
-			"the data, or the pod's volume, if it is no longer needed", ErrForeign, id.Cluster,
-			cluster)
+		err = fmt.Errorf("%w: it belongs to cluster %x, but the running cluster is %x",
+			ErrForeign, id.Cluster, cluster)
 	}
 	if err == nil {
 		d.SetLogDir(id.LogDir)

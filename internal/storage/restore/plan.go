@@ -127,9 +127,9 @@ func (p *Plan) Err() (err error) {
 		}
 	}
 	if err != nil && p.Stores[0].Action == Restore {
-		err = fmt.Errorf("%w\nthe other stores are not affected. Fix the cause; then repeat a "+
-			"restore or import with an empty data directory, or \"kvorum recover --all\" once "+
-			"the root has a quorum", err)
+		err = fmt.Errorf("%w\nthe other stores are not affected. Fix the cause; then run "+
+			"\"kvorum set-aside DIR --all\" and repeat a restore or import, or repeat \"kvorum "+
+			"recover --all\" once the root has a quorum", err)
 	}
 	return err
 }

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// TestRestoreOnlyTheRoot makes an operator's mistakes on the way. The tenant must survive them all.
+func TestRestoreOnlyTheRoot(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, peer := newMember(t, dir, "a")
+	a.start(t)
+	shop, file := createTenant(t, a, "shop"), filepath.Join(dir, "root.db")
+	expect(t, 0, a.command("put", "k", "saved"))
+	expect(t, 0, a.command("snapshot", "save", file))
+	expect(t, 0, a.command("put", "k", "mistake"))
+	expect(t, 0, shop.command("put", "later", "kept"))
+	setAside := []string{"set-aside", filepath.Join(dir, "a")}
+	restore := []string{
+		"import", "etcd-snapshot", file, a.args[1], a.args[2], "--initial-cluster=a=" + peer,
+	}
+	expect(t, exitUsage, setAside, "stop the member")
+	expect(t, exitUsage, []string{"set-aside", dir}, "--data-dir")
+	expect(t, exitUsage, restore, "kvorum set-aside")
+	expect(t, 0, append(setAside, "--at-restart"), "1 logical cluster stays")
+	a.halt()
+	expect(t, exitUsage, append(setAside, "--wal-dir="+dir), "omit --wal-dir")
+
+	a.run(t) // it must not bootstrap an empty root
+	for !strings.Contains(a.log.String(), "data was set aside") ||
+		!strings.Contains(a.log.String(), "ready to serve") { // only the tenant
+		if len(a.result) > 0 || strings.Contains(a.log.String(), "found no cluster") {
+			t.Fatalf("the member did not wait:\n%s", a.log)
+		}
+		retry.For(t.Context(), 10*time.Millisecond)
+	}
+	expect(t, exitUsage, append(setAside, "--all"), "stop the member")
+	a.halt()
+	expect(t, 0, setAside, "Nothing was moved")
+	expect(t, 0, restore, "shop: not restored")
+
+	expect(t, 0, append(setAside, "--at-restart")) // must not apply to the next restore
+	expect(t, 0, setAside, "Moved")
+	expect(t, 0, restore)
+	a.run(t)
+	awaitResult(t, 0, a.command("get", "k"), "saved")
+	eventually(t, shop.command("get", "later"), "kept")
+	a.halt()
+	expect(t, 0, append(setAside, "--all"))
+	expect(t, 0, restore, "shop: set aside with --all")
+}

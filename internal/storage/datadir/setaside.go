@@ -1,0 +1,95 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// setAsidePrefix, followed by the time, names the subdirectories of keptDir that SetAside creates.
+const setAsidePrefix = "set-aside-"
+
+// SetAside makes room for a restore or a new member. It moves the root's files as Keep does and, if
+// all is set, the logical clusters, which must not be running. It returns the new location, or ""
+// if there was nothing to move. Another call completes an interrupted one.
+func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept string, err error) {
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	// Without an identity, directories named "log" and "state" may be those of another program.
+	hasLog, _ := locate(fs, path).HasLog() // otherwise, checkEmpty rejects the directory
+	hasRoot := !absent(fs, d.join(identityFile)) || hasLog || d.hasDatabase() ||
+		d.unfinished() != nil
+	if !hasRoot && !absent(fs, path) {
+		if err := d.checkEmpty(); err != nil {
+			return "", err
+		}
+	}
+	movesClusters := all && d.hasClusters()
+	if !hasRoot && !d.mixed && !movesClusters {
+		return "", nil
+	}
+	kept = LastSetAside(fs, path)
+	_, damage := Verify(fs, path, walDir)
+	if interrupted := damage != nil && absent(fs, fs.PathJoin(kept, identityFile)); kept == "" ||
+		hasRoot && !interrupted {
+		kept = fs.PathJoin(path, keptDir, setAsidePrefix+now.UTC().Format("20060102T150405.000Z"))
+	}
+	defer chownLike(fs, path, path, keptDir, lockFile, "member")
+	name := fs.PathBase(kept)
+	if hasRoot {
+		_, err = Keep(fs, path, walDir, name)
+	}
+	if err == nil && d.unfinished() != nil {
+		err = Move(fs, d.join(unfinishedDir), fs.PathJoin(kept, unfinishedDir))
+	}
+	if err == nil && d.mixed { // a restore creates the flat layout
+		_, err = KeepEtcd(fs, path, name)
+	}
+	if err == nil && movesClusters {
+		err = d.keepClusters(name)
+	}
+	return kept, err
+}
+
+// LastSetAside returns the location of the files that SetAside has moved last, or "".
+func LastSetAside(fs vfs.FS, path string) string {
+	names, _ := fs.List(fs.PathJoin(path, keptDir))
+	for _, name := range slices.Backward(slices.Sorted(slices.Values(names))) {
+		if strings.HasPrefix(name, setAsidePrefix) {
+			return fs.PathJoin(path, keptDir, name)
+		}
+	}
+	return ""
+}
+
+// HowToEmpty returns a sentence to append to an error whose remedy is an empty data directory, or
+// "" if the directory holds no logical clusters.
+func HowToEmpty(fs vfs.FS, path string) string {
+	if !flat(fs, path).hasClusters() {
+		return ""
+	}
+	return fmt.Sprintf(". The data directory also holds logical clusters, so empty it only with "+
+		"\"kvorum set-aside %s\", which keeps them", path)
+}
+
+func (d *Dir) hasClusters() bool {
+	path := d.fs.PathJoin(d.path, ClustersDir)
+	return !absent(d.fs, path) && !d.isEmpty(path, emptyDepth)
+}
+
+// keepClusters moves the logical clusters, in one step unless they have their own file system.
+func (d *Dir) keepClusters(name string) error {
+	from := d.fs.PathJoin(d.path, ClustersDir)
+	if !isLink(d.fs, from) {
+		err := Move(d.fs, from, d.fs.PathJoin(d.path, keptDir, name, ClustersDir))
+		if !errors.Is(err, syscall.EXDEV) && !errors.Is(err, syscall.EBUSY) {
+			return err
+		}
+	}
+	return d.keepFiles(from, name, ClustersDir, func(n string) bool { return !isIgnored(n) })
+}

@@ -1,0 +1,64 @@
+package datadir
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+func createFile(t *testing.T, fs vfs.FS, path string) {
+	t.Helper()
+	if err := errors.Join(durable.MakeDir(fs, fs.PathDir(path)),
+		durable.Replace(fs, path, strings.NewReader("text"))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestSetAsideSurvivesInterruptions permits one rename per call. All calls together must leave one
+// complete data directory, and room for a restore.
+func TestSetAsideSurvivesInterruptions(t *testing.T) {
+	const tenant = "/clusters/shop-1.json"
+	for _, nested := range []bool{false, true} {
+		fs, now := &renameFS{FS: memberFiles(t, ""), budget: 100}, time.Unix(0, 0)
+		createFile(t, fs, "data"+tenant)
+		if nested {
+			d, err := Open(fs, "data")
+			if err == nil {
+				_, err = d.MoveIntoMember(Identity{})
+			}
+			if err != nil || d.Close() != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, all := range []bool{false, true} {
+			kept, err := "", errors.New("not started")
+			for calls := 0; err != nil && calls < 100; calls++ {
+				fs.budget, now = 1, now.Add(time.Second)
+				kept, err = SetAside(fs, "data", "", all, now)
+			}
+			id, damage := Verify(fs, kept, "")
+			if err = errors.Join(err, damage, CheckNew(fs, "data")); err != nil || !id.Complete {
+				t.Fatalf("nested %t, all %t: %+v, %v", nested, all, id, err)
+			}
+			if absent(fs, "data"+tenant) != all || absent(fs, kept+tenant) == all {
+				t.Errorf("nested %t, all %t: the tenant is in the wrong place", nested, all)
+			}
+			if again, err := SetAside(fs, "data", "", all, now); again != "" || err != nil {
+				t.Errorf("nested %t, all %t: a repetition moved %q: %v", nested, all, again, err)
+			}
+		}
+	}
+}
+
+func TestSetAsideRejectsOtherDirectories(t *testing.T) {
+	fs := vfs.NewMem()
+	createFile(t, fs, "var/log/kern.log")
+	if _, err := SetAside(fs, "var", "", true, time.Time{}); !errors.Is(err, ErrForeign) {
+		t.Errorf("got %v, want ErrForeign", err)
+	}
+}
