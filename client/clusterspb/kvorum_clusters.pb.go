@@ -255,7 +255,7 @@ type ClusterRestorePoint struct {
 	Revision  uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	UnixNanos int64  `protobuf:"varint,3,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
 	// Makes the new cluster replace the old one, whose settings it inherits. The old cluster is
-	// deleted once its backup has been read. The settings of the request must be empty.
+	// deleted once the new one is ready. The settings of the request must be empty.
 	InPlace       bool `protobuf:"varint,4,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

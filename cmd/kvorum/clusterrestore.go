@@ -17,10 +17,11 @@ func newClusterRestoreCommand() *cobra.Command {
 		Long: `Restore a logical cluster from its continuous backup. It keeps its name, port, TLS names and other
 settings, and gets a new ID and a higher revision. Users are restored together with the keys.
 
-The running cluster serves clients until the backup has been read. It is then deleted, and its data
+The running cluster serves clients until the restored one is ready. It is then deleted, and its data
 is kept for 7 days. To undo a restore, or to reach a time before it, specify the earlier ID as NAME.
-If the machine stops during the restore, delete any cluster that remains in the state creating, and
-repeat the command or run "kvorum cluster undelete" with that earlier ID.
+
+Once the plan has been printed, an interrupted restore completes or is rolled back in the
+background. "kvorum cluster list --deleted" shows the result.
 
 To restore a copy next to the running cluster, use "kvorum cluster create COPY --from-archive NAME".`,
 		Example: `  kvorum cluster restore a --at 2026-12-20T14:03:07Z --dry-run

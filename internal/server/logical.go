@@ -36,6 +36,8 @@ type Logical struct {
 	WitnessPath string
 	// CheckOpen can reject that authentication is disabled.
 	CheckOpen func(context.Context) error
+	// HoldLeases is leases.Service.Hold.
+	HoldLeases <-chan struct{}
 	// StoreFS wraps the file system of the database.
 	StoreFS func(vfs.FS) vfs.FS
 }

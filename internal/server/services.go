@@ -87,6 +87,7 @@ func (s *Server) assembleRequests(counted *traffic.History) {
 		func() *pb.ResponseHeader { return s.Local.FillHeader(nil) }, s.Local.Bounded)
 	if l := c.Logical; l != nil {
 		s.Space.Limits, s.Space.Changed = l.Space, l.SpaceChanged
+		s.Leases.Hold = l.HoldLeases
 		s.Accounts.CheckDisable = func(ctx context.Context) error {
 			return l.checkAuthDisable(ctx, s.Auth)
 		}

@@ -27,14 +27,11 @@ func TestRestoreInPlace(t *testing.T) {
 		return err == nil
 	})
 
-	// A restore that fails leaves the cluster running, even if it had already been deleted.
+	// A restore that fails leaves the cluster running.
 	r.fails("cluster restore a", "specify --at or --revision")
 	r.fails("cluster restore a --revision=99", "choose another point")
 	r.fails("cluster restore a --revision=2", "specify --root-password")
-	r.UntilTrue("the cluster serves its keys again", func() bool {
-		out, err := r.kvorum("get k --user=root:own" + at)
-		return err == nil && strings.Contains(out, "second")
-	})
+	r.succeeds("get k --user=root:own"+at, "second")
 
 	r.EnableAuth("secret")
 	r.succeeds("cluster restore a --revision=2 --root-password=next", "restored")

@@ -251,7 +251,7 @@ func (r *Replacement) pendingClusters(ctx context.Context, members []*memberspb.
 	}
 	r.listed, r.pending = time.Now(), ""
 	if old, err := Find(members, ID(r.Old)); err == nil {
-		list, _ := r.Conn.ClusterList(ctx, new(clusterspb.ClusterListRequest))
+		list, _ := r.Conn.ClusterList(ctx, &clusterspb.ClusterListRequest{Deleted: true})
 		r.pending = describeHandover(list.GetClusters(), old.Name)
 	}
 	return r.pending

@@ -21,6 +21,17 @@ func successor(rows []store.Member, old store.Member) (_ store.Member, found boo
 	return store.Member{}, false
 }
 
+// successorNames maps each machine that is being replaced under another name to that name.
+func successorNames(rows []store.Member) map[string]string {
+	names := make(map[string]string)
+	for _, row := range rows {
+		if next, found := successor(rows, row); found && next.Name != row.Name {
+			names[row.Name] = next.Name
+		}
+	}
+	return names
+}
+
 // isMachine reports whether a member of the root has started, and is not merely the new identity of
 // a machine that the root still lists.
 func isMachine(rows []store.Member, m store.Member) bool {

@@ -86,6 +86,9 @@ func (m *Machine) runCatalog() {
 		_, ahead := m.follow()
 		if time.Since(chores) >= catalogInterval {
 			err := m.restoreEntries(ahead)
+			if err == nil {
+				err = m.followRename()
+			}
 			if root.Local.Leadership().Role != replica.Leader {
 				j = janitor{Machine: m}
 			} else if err == nil {
@@ -168,6 +171,11 @@ func (m *Machine) takeLocked(id uint64, record string) error {
 	if old, ok := c.stored[id]; ok {
 		if e.Version < old.Version {
 			return nil
+		}
+		// A restored catalog can be unaware that the creation has succeeded.
+		if e.isRolledBack() && (old.Phase == active || old.Phase == deleted) {
+			e = new(*old.Entry)
+			e.Version = c.versions[id] + 1
 		}
 		if _, unsaved := c.problems.Load(id); !unsaved && !old.pending &&
 			encode(old.Entry) == record {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,9 +20,6 @@ import (
 )
 
 const (
-	// createTimeout is how long a machine may report a problem, or not respond, before the creation
-	// of a cluster is rolled back.
-	createTimeout = 15 * time.Second
 	// maxPortProbes limits the ports that are tried for a cluster that names none.
 	maxPortProbes = 32
 	// witnessTimeout limits the wait for the witness of a new cluster.
@@ -43,8 +39,6 @@ type creation struct {
 	shown rateLimit
 	// plan is that of the restore, if there is one.
 	plan restore.Plan
-	// replaced is the running cluster that an in-place restore replaces, or nil.
-	replaced *Entry
 }
 
 // Create implements clusterspb.ClustersServer.
@@ -68,7 +62,6 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	defer end(&err)
 	c := &creation{Machine: s.Machine, stream: stream, req: req}
 	if req.Restore.GetInPlace() {
-		defer c.reinstate(&err)
 		err = c.inherit(ctx)
 	} else {
 		c.draft, err = newEntry(req.Settings)
@@ -89,9 +82,6 @@ func (s service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 	if req.DryRun != nil {
 		planned := &clusterspb.LogicalCluster{Settings: req.Settings}
 		return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: planned})
-	}
-	if c.replaced != nil { // the janitor would not reinstate it if the client disconnected
-		ctx = c.ctx
 	}
 	cluster, err := c.activate(ctx, e)
 	if err != nil {
@@ -177,7 +167,7 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 	}
 	// Reject what can be rejected before a long upload.
 	_, err := c.change(ctx, func(v *view) (*Entry, error) {
-		_, err := c.place(ctx, c.withoutReplaced(v))
+		_, err := c.place(ctx, v)
 		return nil, err
 	})
 	if err == nil {
@@ -189,12 +179,10 @@ func (c *creation) register(ctx context.Context) (*Entry, error) {
 	// The data has arrived, so an interrupt must not leave it without an entry.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), createTimeout)
 	defer cancel()
-	if err := c.deleteReplaced(ctx); err != nil {
-		return nil, cmp.Or(c.files.remove(c.files.clusterDir(c.draft)), err)
-	}
 	e, err := c.change(ctx, func(v *view) (*Entry, error) { return c.place(ctx, v) })
 	if isRejection(err) { // after any other error, the entry may exist
-		return nil, cmp.Or(c.files.remove(c.files.clusterDir(c.draft)), err)
+		path, _ := c.imports.LoadAndDelete(c.draft.ID)
+		return nil, cmp.Or(c.files.fs.RemoveAll(path.(string)), err)
 	}
 	return e, err
 }
@@ -225,7 +213,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 
 // reservePort tests e.Port on all machines, or sets it to a port that passes the test.
 func (c *creation) reservePort(ctx context.Context, v *view, e *Entry) ([]*machineStatus, error) {
-	if c.replaced != nil { // the port is open until each machine has acted on the deletion
+	if e.Replaces != 0 { // the running cluster has the port
 		return c.survey(ctx, statusQuery{Capacity: true}, nil), nil
 	}
 	automatic := e.Port == 0
@@ -254,56 +242,43 @@ func (c *creation) activate(ctx context.Context, e *Entry) (*clusterspb.LogicalC
 	if e.Founders != nil {
 		backoff.Max = 4 * pollInterval
 	}
-	for healthy := time.Now(); c.view.Load().entries[e.ID].Phase == creating; {
-		machines := c.survey(ctx, statusQuery{Cluster: e.ID}, e.Machines)
-		if isReady(e, machines) {
-			break
+	query, faults := statusQuery{Cluster: e.ID, Replaced: e.Replaces}, make(faultTimers)
+	names := e.holders()
+	if e.Replaces != 0 { // the running cluster may be on other machines
+		names = nil
+	}
+	for {
+		machines := c.survey(ctx, query, names)
+		if err := c.advanceCreation(ctx, e.ID, machines, faults.overdue(e, machines)); err != nil {
+			return nil, err
 		}
-		if e.MustBeClosed && isOpen(e, machines) {
-			return nil, c.rollBack(ctx, e, c.whyClosed())
+		if v := c.view.Load(); v.entries[e.ID].Phase != creating {
+			if old := v.entries[e.Replaces]; old != nil {
+				c.await(ctx, old, spreadTimeout, hasSpread)
+			}
+			return c.result(ctx, v.entries[e.ID])
 		}
 		c.show("starting the members on %s", strings.Join(e.Machines, ", "))
-		if problem := firstFault(e, machines); problem == "" {
-			healthy = time.Now()
-		} else if time.Since(healthy) > createTimeout {
-			return nil, c.rollBack(ctx, e, problem)
-		}
 		if !backoff.Wait(ctx) {
 			return nil, ctx.Err()
 		}
 	}
-	return c.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		if now := v.entries[e.ID]; now.live() {
-			return now.in(active), nil
-		}
+}
+
+// result returns the outcome of a creation that has ended, once the machines have acted on it.
+func (c *creation) result(ctx context.Context, e *Entry) (*clusterspb.LogicalCluster, error) {
+	machines, _ := c.await(ctx, e, spreadTimeout, func(e *Entry, all []*machineStatus) bool {
+		// The port of an in-place restore opens only after the replaced cluster has closed it.
+		return hasSpread(e, all) && (!e.live() || e.Origin == 0 || firstFault(e, all) == "")
+	})
+	switch {
+	case e.live():
+		return c.describe(e, machines), nil
+	case e.Failure == "":
 		return nil, status.Errorf(codes.Aborted, "logical cluster %s was deleted while it was "+
 			"being created", e.Name)
-	})
-}
-
-// firstFault returns a problem of a new cluster that waiting is unlikely to solve, or "".
-func firstFault(e *Entry, machines []*machineStatus) string {
-	for _, s := range machines {
-		switch c := s.Clusters[e.ID]; {
-		case s.err != nil:
-			return fmt.Sprintf("machine %s does not respond", s.name)
-		case c.Problem != "" && !c.Waiting:
-			return fmt.Sprintf("machine %s: %s", s.name, c.Problem)
-		}
+	case e.Origin != 0:
+		return nil, rejected("%s; the restore was rolled back", e.Failure)
 	}
-	return ""
-}
-
-func (c *creation) rollBack(ctx context.Context, e *Entry, problem string) error {
-	_, err := c.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		if now := v.entries[e.ID]; now.Phase == creating {
-			return now.in(purged), nil
-		}
-		return nil, errors.New("it is no longer being created")
-	})
-	if err != nil {
-		return fmt.Errorf("%s; the creation could not be rolled back (%w): check \"kvorum "+
-			"cluster status %s\"", problem, err, e.Name)
-	}
-	return rejected("%s; the creation was rolled back", problem)
+	return nil, rejected("%s; the creation was rolled back", e.Failure)
 }

@@ -129,7 +129,7 @@ func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
 		ID: 1, Name: "a", Machines: []string{"m1"}, Phase: deleted, Keep: time.Hour,
 		KeepUntil: now.Add(-time.Hour),
 	}
-	if new(Machine).checkKept(newView(map[uint64]*Entry{1: e}, nil), "m1") == nil {
+	if new(Machine).checkKept([]*Entry{e}, "m1") == nil {
 		t.Error("the machine may be removed before it has received the deletion")
 	}
 	for _, hasData := range []bool{true, false} {
@@ -139,7 +139,7 @@ func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
 			t.Fatal(err)
 		}
 		s = s.receive(e, hasData, now.Add(time.Minute)) // as after --release-names
-		r := new(runner)
+		r := &runner{Machine: &Machine{files: disk}}
 		r.entry.Store(&s)
 		r.progress.Store(new(progress))
 		status := &machineStatus{name: "m1", Now: now, Clusters: map[uint64]clusterStatus{}}

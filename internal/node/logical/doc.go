@@ -17,6 +17,8 @@
 //   - A member's files are deleted only if its own cluster has removed it and provably has its
 //     data, or if the entry is purged after this machine saw it being created or deleted. The
 //     absence of an entry deletes nothing.
+//   - No operation depends on its request once the catalog has recorded it. The janitor and the
+//     runners complete it, or roll it back.
 //   - Of two copies of an entry, the one with the higher version wins. Machines therefore repair a
 //     catalog that was restored from a backup.
 //   - A server name or client certificate that has selected a logical cluster does not reach the

@@ -85,25 +85,6 @@ func (e *Entry) isHeldBy(machines ...string) bool {
 	})
 }
 
-// needsEvacuation reports whether a deleted cluster has data on a machine that is being emptied,
-// and could be moved if its database had the given size.
-func (m *Machine) needsEvacuation(e *Entry, machines []*machineStatus, sizeBytes int64) bool {
-	v, running := m.view.Load(), 0
-	for _, s := range machines {
-		if (s.err == nil || s.slow) && e.isHeldBy(s.name) {
-			running++
-		}
-	}
-	from := draining(v, machines)
-	if !e.isKept() || !e.isHeldBy(from...) || 2*running <= len(e.holders()) ||
-		m.root.Load().Local.FeatureLevel() < settingsLevel {
-		return false
-	}
-	p := newPlanner(v, machines, e, sizeBytes)
-	_, err := p.choose(without(e.Machines, from...), len(e.Machines))
-	return err == nil
-}
-
 // isLeaving reports whether Leave has been called, and covers the named machine.
 func (m *Machine) isLeaving(name string) bool {
 	gone := m.scaledDown.Load()
@@ -137,16 +118,17 @@ func (m *Machine) Leave(ctx context.Context, gone func(machine string) bool) err
 // one that cannot.
 func (m *Machine) remainingClusters() (moving int, stuck error) {
 	v, machines := m.view.Load(), m.survey(m.ctx, statusQuery{All: true, Capacity: true}, nil)
+	from := draining(v, machines)
 	// A machine that does not respond may be restarting.
 	certain := !slices.ContainsFunc(machines, func(s *machineStatus) bool {
 		return s.err != nil && !s.Leaving
 	})
 	for _, e := range v.sorted {
-		if !e.isHeldBy(m.name) || !e.runs() && !m.needsEvacuation(e, machines, 0) {
+		if !e.isHeldBy(m.name) || !e.runs() && !m.canVacate(e, machines, 0, from) {
 			continue
 		}
 		p := newPlanner(v, machines, e, sizeOf(e, machines))
-		_, err := p.choose(without(e.Machines, draining(v, machines)...), len(e.Machines))
+		_, err := p.choose(without(e.Machines, from...), len(e.Machines))
 		if err != nil && certain {
 			stuck = fmt.Errorf("logical cluster %s cannot be moved: %s", e.Name, message(err))
 		} else {

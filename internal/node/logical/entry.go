@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Limits and defaults.
@@ -63,6 +64,12 @@ type Entry struct {
 	Created time.Time `json:"created"`
 	// Origin is set by an in-place restore, to the first ID of the cluster that it continues.
 	Origin uint64 `json:"origin,omitempty,string"`
+	// Replaces is the running cluster that an in-place restore replaces, while the new one is being
+	// created. ReplacedBy is set in the former's entry once the restore has deleted it.
+	Replaces   uint64 `json:"replaces,omitempty,string"`
+	ReplacedBy uint64 `json:"replacedBy,omitempty,string"`
+	// Failure is why the creation was rolled back.
+	Failure string `json:"failure,omitempty"`
 
 	// Port, ServerNames and ClientNames select the cluster; see clusterspb.ClusterSettings.
 	// Released is set if the port and the names of a deleted cluster are no longer reserved.
@@ -87,7 +94,7 @@ type Entry struct {
 	// Machines lists where the members should run. The first is the preferred leader.
 	Machines []string `json:"machines,omitempty"`
 	// MovingFrom lists the earlier Machines until a move has finished. Any machine in either list
-	// may then be needed for a quorum.
+	// may then be needed for a quorum. An import begins as a move from the importing machine.
 	MovingFrom []string `json:"movingFrom,omitempty"`
 	// Placed is set if no operator has named the Machines, so that autopilot may improve on them.
 	Placed bool `json:"placed,omitempty"`
@@ -110,9 +117,12 @@ type Entry struct {
 	// deletion; see also stored.keepUntil.
 	Keep      time.Duration `json:"keep,omitempty"`
 	KeepUntil time.Time     `json:"keepUntil,omitzero"`
-	// Evacuating is set while the members of a deleted cluster run, without clients, so that its
-	// data can be moved off a drained machine.
-	Evacuating bool `json:"evacuating,omitempty"`
+	// CopyingSince is set while the members of a deleted cluster run, without clients, so that a
+	// copy can be rebuilt or moved.
+	CopyingSince time.Time `json:"copyingSince,omitzero"`
+	// Voters lists the members of a deleted cluster if they are known. It distinguishes their files
+	// from those of former members.
+	Voters []group.MemberID `json:"voters,omitempty"`
 }
 
 var (
@@ -216,16 +226,24 @@ func (e *Entry) settings() *clusterspb.ClusterSettings {
 func (e *Entry) live() bool { return e.Phase == creating || e.Phase == active }
 
 // runs reports whether the cluster's members should be running.
-func (e *Entry) runs() bool { return e.live() || e.Evacuating }
+func (e *Entry) runs() bool { return e.live() || e.isCopying() }
+
+func (e *Entry) isCopying() bool { return !e.CopyingSince.IsZero() }
+
+// ownsPort reports whether the machines should listen on the cluster's port.
+func (e *Entry) ownsPort() bool { return e.live() && e.Replaces == 0 }
+
+// isRolledBack reports whether the cluster was given up before it admitted a client.
+func (e *Entry) isRolledBack() bool { return e.Phase == purged && e.Port == 0 }
 
 // isKept reports whether the cluster is deleted, and its data has not been given up with
 // "--keep 1s". That lasts until the data is erased, which can be after KeepUntil.
 func (e *Entry) isKept() bool { return e.Phase == deleted && e.Keep != time.Second }
 
 // matches reports whether name is the cluster's name or ID.
-func (e *Entry) matches(name string) bool {
-	return name == e.Name || name == strconv.FormatUint(e.ID, 16)
-}
+func (e *Entry) matches(name string) bool { return name == e.Name || name == e.hexID() }
+
+func (e *Entry) hexID() string { return strconv.FormatUint(e.ID, 16) }
 
 // dirName names the cluster's directory on each machine and in the archive.
 func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
@@ -234,12 +252,18 @@ func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
 func (e *Entry) in(p phase) *Entry {
 	next := *e
 	next.Phase, next.Token, next.Founders = p, "", nil
-	next.RootHash, next.MustBeClosed, next.Evacuating = nil, false, false
+	next.RootHash, next.MustBeClosed, next.Replaces = nil, false, 0
+	next.CopyingSince = time.Time{}
+	if e.Phase == creating {
+		next.MovingFrom = nil
+	}
 	switch {
 	case p == active:
 		next.Keep, next.KeepUntil, next.Released = 0, time.Time{}, false
+		next.ReplacedBy, next.Voters = 0, nil
 	case p == purged && e.Phase == creating: // no client has used the port or the names
 		next.Port, next.ServerNames, next.ClientNames = 0, nil, nil
+		next.FormerServerNames, next.FormerClientNames = nil, nil
 	}
 	return &next
 }
@@ -247,7 +271,16 @@ func (e *Entry) in(p phase) *Entry {
 // movedTo returns a copy of e that runs on other machines.
 func (e *Entry) movedTo(machines []string) *Entry {
 	next := *e
-	next.Machines, next.MovingFrom = machines, e.holders()
+	next.Machines, next.MovingFrom, next.Voters = machines, e.holders(), nil
+	return &next
+}
+
+// settled returns a copy of e whose move has finished. It requires hasMoved.
+func (e *Entry) settled(machines []*machineStatus) *Entry {
+	next := *e
+	if next.MovingFrom = nil; e.Phase == deleted {
+		next.Voters = leaderOf(e, machines).Clusters[e.ID].Members
+	}
 	return &next
 }
 
@@ -260,7 +293,8 @@ func (e *Entry) holders() []string {
 type view struct {
 	entries map[uint64]*Entry
 	// sorted has the live entries first, oldest first, and then the others, newest first. If two
-	// entries claim a name, the first in this order has it.
+	// entries claim a name, the first in this order has it. Unfinished in-place restores follow
+	// the other live entries.
 	sorted                     []*Entry
 	byServerName, byClientName map[string]*Entry
 	// drained lists the machines that are excluded from placement.
@@ -276,7 +310,7 @@ func newView(entries map[uint64]*Entry, drained []string) *view {
 		older := cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
 		switch {
 		case a.live() && b.live():
-			return older
+			return cmp.Or(cmp.Compare(a.Replaces, b.Replaces), older)
 		case a.live():
 			return -1
 		case b.live():
@@ -284,7 +318,7 @@ func newView(entries map[uint64]*Entry, drained []string) *view {
 		}
 		return -older
 	})
-	for _, e := range v.sorted { // any current name takes precedence over a former one
+	for _, e := range slices.Backward(v.sorted) { // any current name overrides a former one
 		v.index(e, e.FormerServerNames, e.FormerClientNames)
 	}
 	for _, e := range slices.Backward(v.sorted) {
@@ -306,12 +340,12 @@ func (v *view) index(e *Entry, servers, clients []string) {
 }
 
 // find returns the entry in one of the phases that has the given name or ID. A live cluster takes
-// precedence over deleted ones, of which several may have the name.
+// precedence over deleted ones, of which several may have the name, and over its own restore.
 func (v *view) find(name string, phases ...phase) (*Entry, error) {
 	var found []*Entry
 	for _, e := range v.sorted {
 		if e.matches(name) && slices.Contains(phases, e.Phase) &&
-			(len(found) == 0 || found[0].live() == e.live()) {
+			(len(found) == 0 || found[0].live() == e.live() && found[0].ID != e.Replaces) {
 			found = append(found, e)
 		}
 	}
@@ -322,7 +356,7 @@ func (v *view) find(name string, phases ...phase) (*Entry, error) {
 // precedence.
 func (v *view) findArchived(name string) (*Entry, error) {
 	return onlyMatch(name, slices.DeleteFunc(slices.Clone(v.sorted), func(e *Entry) bool {
-		return !e.matches(name) || e.Phase == creating || e.Port == 0 // 0 if it was rolled back
+		return !e.matches(name) || e.Phase == creating || e.isRolledBack()
 	}))
 }
 
@@ -342,13 +376,23 @@ func onlyMatch(name string, found []*Entry) (*Entry, error) {
 		"instead (%s)", name, strings.Join(ids, "; "))
 }
 
+// competesWith reports whether e is live, and is neither other nor the opposite side of its
+// in-place restore.
+func (e *Entry) competesWith(other *Entry) bool {
+	return e.live() && e.ID != other.ID && e.ID != other.Replaces &&
+		(other.Phase != active || e.Replaces != other.ID)
+}
+
 // rival returns a live cluster that has the name, the port or a TLS name of e, and an error that
 // states which.
 func (v *view) rival(e *Entry) (*Entry, error) {
 	for _, other := range v.sorted {
 		switch {
-		case !other.live() || other.ID == e.ID:
+		case !other.competesWith(e):
 			continue
+		case other.Name == e.Name && other.Replaces != 0:
+			return other, exists("logical cluster %s is already being restored: wait for that to "+
+				"finish, or cancel it with \"kvorum cluster delete %x\"", e.Name, other.ID)
 		case other.Name == e.Name:
 			return other, exists("logical cluster %s already exists: see \"kvorum cluster status "+
 				"%[1]s\", or choose another name", e.Name)
@@ -377,7 +421,7 @@ func (v *view) checkFree(e *Entry) error {
 	}
 	live := 0
 	for _, other := range v.sorted {
-		if other.live() && other.ID != e.ID {
+		if other.competesWith(e) {
 			live++
 		}
 	}

@@ -34,6 +34,10 @@ func (m *Machine) Facts(
 	for _, e := range v.sorted {
 		if e.live() {
 			all = append(all, factsOf(e, machines))
+		} else if m.maintains(e) {
+			if store := m.keptFacts(e, machines); len(store.Findings()) > 0 {
+				all = append(all, store)
+			}
 		}
 	}
 	slices.SortFunc(all, func(a, b health.Store) int { return cmp.Compare(a.Name, b.Name) })
@@ -125,6 +129,9 @@ func (m *Readiness) CheckReady(ctx context.Context) error {
 	defer cancel()
 	machines := m.survey(ctx, statusQuery{All: true, Facts: true}, nil)
 	pending = slices.DeleteFunc(pending, func(e *Entry) bool {
+		if !e.live() {
+			return !m.keptFacts(e, machines).DelaysReadiness(m.name, stalled)
+		}
 		return !factsOf(e, machines).DelaysReadiness(m.name, stalled)
 	})
 	if len(pending) == 0 {
@@ -146,8 +153,8 @@ func (m *Readiness) pendingCopies() (entries []*Entry, stalled time.Duration) {
 	next := make(map[uint64]uint64)
 	for _, e := range m.view.Load().sorted {
 		applied, pending := m.pending[e.ID]
-		if !pending && m.pending != nil || e.Phase != active ||
-			!slices.Contains(e.Machines, m.name) {
+		if !pending && m.pending != nil || !slices.Contains(e.Machines, m.name) ||
+			e.Phase != active && (!m.maintains(e) || !e.isCopying() && m.hasCopy(e)) {
 			continue
 		}
 		var own health.Member

@@ -24,8 +24,8 @@ import (
 // A cluster with initial data begins with one member on the machine that serves the request. The
 // other members join it, and it leaves again if the placement does not include its machine.
 
-// importData creates the data directory of the first member, and sets the ID of the draft. It
-// sends the plan while the data is still in a temporary directory.
+// importData creates the data directory of the first member at a temporary path, sets the ID of the
+// draft, and sends the plan.
 func (c *creation) importData(ctx context.Context) error {
 	temp, err := c.files.newTemp()
 	if err != nil {
@@ -63,10 +63,26 @@ func (c *creation) importData(ctx context.Context) error {
 	if err != nil || c.req.DryRun != nil {
 		return err
 	}
-	if err := durable.MakeDir(fs, c.files.clusterDir(c.draft)); err != nil {
+	path := temp + "-data"
+	if err := fs.Rename(cfg.DataDir, path); err != nil {
 		return err
 	}
-	return durable.Rename(fs, cfg.DataDir, c.files.dataDir(c.draft, 1))
+	c.imports.Store(c.draft.ID, path)
+	c.draft.MovingFrom = []string{c.name}
+	return nil
+}
+
+// adoptImport moves imported data into place. That happens only once the catalog has the entry, so
+// a crash leaves no files that belong to no cluster.
+func (m *Machine) adoptImport(e *Entry) error {
+	path, found := m.imports.LoadAndDelete(e.ID)
+	if !found {
+		return nil
+	}
+	if err := durable.MakeDir(m.files.fs, m.files.clusterDir(e)); err != nil {
+		return err
+	}
+	return durable.Rename(m.files.fs, path.(string), m.files.dataDir(e, 1))
 }
 
 // restore restores another cluster's archive, with a revision bump.
@@ -182,9 +198,9 @@ func (c *creation) run(
 	result := &restore.Store{Name: c.draft.Name, Action: restore.Restore}
 	job.Plan, c.plan.Stores = &c.plan, []*restore.Store{result}
 	c.plan.Losses = []string{"Later writes, and later changes of users, do not come back."}
-	if old := c.replaced; old != nil {
+	if old := c.draft.Replaces; old != 0 {
 		c.plan.Losses = append(c.plan.Losses, fmt.Sprintf("The running cluster (%x) is deleted. "+
-			"Its data is kept for %d days.", old.ID, DefaultKeep/(24*time.Hour)))
+			"Its data is kept for %d days.", old, DefaultKeep/(24*time.Hour)))
 	}
 	return result, member.Create(ctx, job)
 }

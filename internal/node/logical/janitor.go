@@ -18,6 +18,7 @@ type janitor struct {
 	absentSince map[string]time.Time
 	// zonesChecked is the last time at which all clusters were spread as well as possible.
 	zonesChecked time.Time
+	faults       faultTimers
 }
 
 // step makes the changes that are due. It queries the machines at most once.
@@ -28,31 +29,26 @@ func (j *janitor) step() (err error) {
 	})
 	causes := j.observe(v)
 	for _, e := range v.sorted {
-		var next *Entry
+		var failed error
 		switch {
 		case j.ctx.Err() != nil:
 		case e.Phase == creating && time.Since(e.Created).Abs() > abandonedTime:
-			if isReady(e, survey()) {
-				next = e.in(active)
-			}
+			failed = j.finishCreation(e, survey(), &causes)
 		case e.Phase == deleted && time.Now().After(e.KeepUntil) &&
 			mayPurge(e, survey(), v.drained):
 			j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
-			next = e.in(purged)
-		// The size is known only while the members run, so it must not decide whether they do.
-		case (e.Evacuating || e.isKept() && e.isHeldBy(causes.drained...)) &&
-			e.Evacuating != j.needsEvacuation(e, survey(), 0):
-			next = new(*e)
-			next.Evacuating = !e.Evacuating
-		case e.Evacuating, e.Phase == active && (e.MovingFrom != nil || causes.concern(e)):
-			var failed error
-			next, failed = j.relocate(e, survey(), &causes)
-			err = cmp.Or(err, failed)
+			failed = j.advance(e, e.in(purged))
+		case e.isCopying() && !j.needsCopying(e, survey(), causes.lost...):
+			failed = j.advance(e, e.in(deleted))
+		case e.MovingFrom == nil && !causes.concern(e):
+		case e.Phase == active || e.isCopying():
+			next, stuck := j.relocate(e, survey(), &causes)
+			if err = cmp.Or(err, stuck); next != nil {
+				failed = j.advance(e, next)
+			}
+		case j.maintains(e) && j.needsCopying(e, survey(), causes.lost...):
+			failed = j.startCopying(e)
 		}
-		if next == nil {
-			continue
-		}
-		failed := j.advance(e, next)
 		if err = cmp.Or(failed, err); failed != nil && !isRejection(failed) {
 			return err // without a quorum, each further change would wait for its own timeout
 		}
@@ -63,6 +59,22 @@ func (j *janitor) step() (err error) {
 	return err
 }
 
+// finishCreation continues a creation whose request may have ended. It waits for a machine that is
+// down, except for an in-place restore, whose running cluster keeps accepting writes meanwhile.
+func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, c *moveCauses) error {
+	if j.faults == nil {
+		j.faults = make(faultTimers)
+	}
+	gone := slices.Concat(c.drained, c.lost)
+	mayReturn := slices.ContainsFunc(machines, func(s *machineStatus) bool {
+		return s.err != nil && e.isHeldBy(s.name) && !slices.Contains(gone, s.name)
+	})
+	if mayReturn && e.Replaces == 0 || j.root.Load().Local.FeatureLevel() < settingsLevel {
+		delete(j.faults, e.ID)
+	}
+	return j.advanceCreation(j.ctx, e.ID, machines, j.faults.overdue(e, machines))
+}
+
 // relocate returns the entry that begins or ends a move, or nil.
 func (j *janitor) relocate(e *Entry, machines []*machineStatus, c *moveCauses) (*Entry, error) {
 	next, why, err := c.plan(j.view.Load(), e, machines)
@@ -71,9 +83,8 @@ func (j *janitor) relocate(e *Entry, machines []*machineStatus, c *moveCauses) (
 		j.log.Info("moving a logical cluster", "cluster", e.Name, "from", e.Machines,
 			"to", next.Machines, "reason", why)
 		reserveMove(e, next.Machines, machines)
-	case e.MovingFrom != nil && hasMoved(e, machines):
-		next = new(*e)
-		next.MovingFrom = nil
+	case e.MovingFrom != nil && hasMoved(e, machines) && (e.live() || !lacksCopies(e, machines)):
+		next = e.settled(machines)
 	}
 	return next, err
 }
@@ -87,20 +98,6 @@ func (m *Machine) advance(from, to *Entry) error {
 		return to, nil
 	})
 	return err
-}
-
-// isReady reports whether each machine of a new cluster has a voter that can serve clients.
-func isReady(e *Entry, machines []*machineStatus) bool {
-	ready := 0
-	for _, s := range machines {
-		c := s.Clusters[e.ID]
-		if c.Member.GetReady() && c.Member.Settled && c.Version == e.Version &&
-			(c.Problem == "" || c.Waiting) && slices.Contains(e.Machines, s.name) &&
-			(e.RootHash == nil || c.HasRootPassword) && !(e.MustBeClosed && c.Anonymous) {
-			ready++
-		}
-	}
-	return ready == len(e.Machines)
 }
 
 // mayPurge reports whether the time for which a deleted cluster is kept has ended. Every machine

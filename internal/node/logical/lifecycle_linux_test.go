@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/clusterops"
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -617,6 +618,46 @@ func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
 
 	req.Settings = f.request("c").Settings
 	f.rejects(clientPort, codes.InvalidArgument, fmt.Sprintf("%x", old.Id), creation(req))
+}
+
+// TestMachineStopsDuringARestore stops the machine that has the only copy of the restored data.
+func TestMachineStopsDuringARestore(t *testing.T) {
+	fulltest.Require(t)
+	f, disk := startArchivedFleet(t), newFaultyDisk()
+	archived := f.tune
+	f.restartWith(3, func(i int, cfg *node.Config) {
+		if archived(i, cfg); i == 3 {
+			cfg.Server.FS = disk
+		}
+	})()
+	f.awaitLevel()
+	port := f.create(f.request("a", "m2"))
+	first := f.put(port, "k", "first")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"}) // completes the archive
+	f.await("a", clusterspb.StateDeleted)
+	f.undelete("a")
+	restore := creation(&clusterspb.ClusterCreateRequest{
+		Settings: new(clusterspb.ClusterSettings), Machines: []string{"m3"},
+		Restore: &clusterspb.ClusterRestorePoint{
+			Cluster: "a", Revision: uint64(first), InPlace: true,
+		},
+	})
+	resume := disk.stall(t, "/1/")
+	root := f.client(nil, clientPort, 1)
+	defer root.Close()
+	result := make(chan error, 1)
+	go func() { result <- restore(t.Context(), root) }()
+	f.awaitDirs(3, "a", 1)
+	f.rejects(clientPort, codes.AlreadyExists, "already being restored", restore)
+	f.put(port, "k", "during")
+	f.stop(1)
+	if resume(); <-result == nil {
+		t.Fatal("the restore was not interrupted")
+	}
+	f.awaitDirs(3, "a", 0)
+	f.expect(port, "k", "during")
+	f.with(clientPort, restore)
+	f.expect(port, "k", "first")
 }
 
 func TestRestoreReportsAnUnknownEnd(t *testing.T) {

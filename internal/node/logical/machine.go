@@ -85,12 +85,16 @@ type Machine struct {
 	view atomic.Pointer[view]
 	// runners maps a cluster's ID to its *runner.
 	runners sync.Map
+	// imports maps the ID of a new cluster to the temporary path of its first data directory.
+	imports sync.Map
 	// drains holds the requests of requestDrain, by peer URL.
 	drains  sync.Map
 	catalog follower
 	routed  routedConns
 	ready   chan struct{}
 	opened  time.Time
+	// formerName is the name that followRename replaces, or "". It belongs to runCatalog.
+	formerName string
 	// scaledDown is the argument of Leave, or nil.
 	scaledDown atomic.Pointer[func(machine string) bool]
 
@@ -109,6 +113,9 @@ func Open(cfg Config) (*Machine, error) {
 		files:    files{root.FS, root.FS.PathJoin(root.DataDir, datadir.ClustersDir)},
 		archives: archive.NewBudget(archiveObjects), joins: make(chan struct{}, maxJoins),
 		ready: make(chan struct{}), restores: make(chan struct{}, 1), opened: time.Now(),
+	}
+	if err := m.loadFormerName(); err != nil {
+		m.log.Warn("failed to read or save the machine's former name", "error", err)
 	}
 	if err := m.loadEntries(); err != nil {
 		m.port.Close()

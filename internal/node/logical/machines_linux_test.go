@@ -80,6 +80,7 @@ func TestReplacedMachineHandsOverItsClusters(t *testing.T) {
 				ports[i] = f.create(f.request(fmt.Sprint("c", i), all[i:]...))
 				f.put(ports[i], "k", "v")
 			}
+			kept := []int{f.createDeleted("d0", all...), f.createDeleted("d1", "m3")}
 			old := f.nodes[3]
 			f.with(clientPort, func(ctx context.Context, root *client.Client) error {
 				_, err := root.MemberReplaceAs(ctx, old.ID(), []string{f.peerURL(4)}, successor)
@@ -118,6 +119,11 @@ func TestReplacedMachineHandsOverItsClusters(t *testing.T) {
 			all[2] = successor
 			for i, port := range ports {
 				f.awaitMachines(fmt.Sprint("c", i), all[i:]...)
+				f.expect(port, "k", "v", 4)
+			}
+			for i, port := range kept {
+				f.awaitDirs(4, fmt.Sprint("d", i), 1)
+				f.undelete(fmt.Sprint("d", i))
 				f.expect(port, "k", "v", 4)
 			}
 		})
@@ -246,11 +252,13 @@ func TestAutopilotRebuildsAndSpreadsCopies(t *testing.T) {
 	f.awaitReady(2, 3)
 	port := f.create(f.request("a"))
 	f.put(port, "k", "v")
+	f.createDeleted("kept")
 	f.start(4)
 	removed := f.nodes[2].ID()
 	f.stop(2)
 	send(f, clientPort, (*client.Client).MemberRemove, removed)
 	f.awaitMachines("a", "m1", "m3", "m4")
+	f.awaitDirs(4, "kept", 1)
 	// Scripts drain a machine after its removal.
 	send(f, clientPort, (*client.Client).ClusterDrain,
 		&clusterspb.ClusterDrainRequest{Machine: "m2"})
@@ -275,9 +283,7 @@ func TestDrainMovesADeletedCluster(t *testing.T) {
 	f := startFleet(t, 1)
 	f.start(2)
 	f.awaitReady(2)
-	port := f.create(f.request("a", "m2"))
-	f.put(port, "k", "v")
-	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	port := f.createDeleted("a", "m2")
 	drain := func(machine string) {
 		send(f, clientPort, (*client.Client).ClusterDrain,
 			&clusterspb.ClusterDrainRequest{Machine: machine})
@@ -296,6 +302,76 @@ func TestDrainMovesADeletedCluster(t *testing.T) {
 	drain("m1") // there is no other machine, which must not fail the drain
 	f.undelete("a")
 	f.expect(port, "k", "v")
+}
+
+// createDeleted returns the port of a deleted cluster in which the key k has the value v.
+func (f *fleet) createDeleted(cluster string, machines ...string) int {
+	port := f.create(f.request(cluster, machines...))
+	f.put(port, "k", "v")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: cluster})
+	f.await(cluster, clusterspb.StateDeleted)
+	return port
+}
+
+func (f *fleet) loseClusters(i int) {
+	f.stop(i)
+	f.must(os.RemoveAll(filepath.Join(f.dataDir(i), "clusters")))
+	f.start(i)
+	f.awaitReady(i)
+}
+
+func TestDeletedClusterSurvivesNewDisks(t *testing.T) {
+	fulltest.Require(t)
+	disk := newFaultyDisk()
+	f := startTuned(t, 3, func(i int, cfg *node.Config) {
+		if i == 3 {
+			cfg.Server.FS = disk
+		}
+	})
+	f.awaitLevel()
+	port := f.createDeleted("a")
+	f.stop(3) // its member may still be closing
+	resume := disk.stall(t, f.memberDirs(3, "a")[0])
+	f.start(3)
+	f.loseClusters(3)
+	f.shows(func() {
+		if f.obstacles(t.Context(), 2) == nil {
+			t.Error("m2 can stop while m3 has no copy")
+		}
+		resume()
+	}, health.CatchingUp)
+	for _, i := range []int{2, 1} {
+		f.awaitCanStop(i)
+		f.loseClusters(i)
+	}
+	f.undelete("a")
+	f.expect(port, "k", "v")
+}
+
+func TestLostCopyOfADeletedClusterIsAWarning(t *testing.T) {
+	f := startFleet(t, 1)
+	f.awaitLevel()
+	f.createDeleted("a")
+	f.loseClusters(1)
+	f.shows(func() {
+		f.awaitProbe(1, "[+]logical_clusters ok")
+		f.delete(&clusterspb.ClusterDeleteRequest{Name: "a", KeepSeconds: 1})
+	}, health.DeletedCopyMissing)
+}
+
+func TestRenamedMachineKeepsItsClusters(t *testing.T) {
+	f := startFleet(t, 1)
+	port, kept := f.create(f.request("a")), f.createDeleted("b")
+	f.put(port, "k", "v")
+	f.restartWith(1, func(_ int, cfg *node.Config) {
+		cfg.Server.Name = "new"
+		cfg.Server.InitialCluster = map[string][]string{"new": {f.peerURL(1)}}
+	})()
+	f.awaitMachines("a", "new")
+	f.expect(port, "k", "v")
+	send(f, clientPort, (*client.Client).ClusterUndelete,
+		&clusterspb.ClusterUndeleteRequest{Name: "b"})
+	f.expect(kept, "k", "v")
 }
 
 func TestSlowMachineHasNoMissingCopies(t *testing.T) {

@@ -102,7 +102,8 @@ func (m *mistakes) act() string {
 		m.undelete(gone[0])
 		m.tenants[gone[0]].deleted = false
 		return "undelete " + gone[0]
-	case n <= 5 && len(gone) == 0: // a deleted cluster is not repaired, so it would lose a copy
+	case n <= 5:
+		m.awaitLevel()
 		m.awaitCanStop(machine)
 		m.stopAndCheck(machine)
 		m.must(os.RemoveAll(filepath.Join(m.dataDir(machine), "clusters")))

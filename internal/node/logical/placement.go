@@ -50,7 +50,7 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 		}
 	}
 	for _, other := range v.sorted {
-		if other.live() && other.ID != e.ID {
+		if other.competesWith(e) {
 			p.leaders[other.Machines[0]]++
 			for _, name := range other.Machines {
 				p.members[name]++
@@ -133,7 +133,9 @@ func (p *planner) spread(machines []string) []string {
 // exchange returns a copy of machines in which to has the position of from.
 func exchange(machines []string, from, to string) []string {
 	machines = slices.Clone(machines)
-	machines[slices.Index(machines, from)] = to
+	if i := slices.Index(machines, from); i >= 0 {
+		machines[i] = to
+	}
 	return machines
 }
 

@@ -35,13 +35,10 @@ type moveCauses struct {
 func (j *janitor) observe(v *view) moveCauses {
 	root := j.root.Load()
 	rows := root.Local.Members()
-	c := moveCauses{drained: slices.Clone(v.drained), successors: make(map[string]string)}
+	c := moveCauses{drained: slices.Clone(v.drained), successors: successorNames(rows)}
 	for _, row := range rows {
 		if j.isLeaving(row.Name) {
 			c.drained = append(c.drained, row.Name)
-		}
-		if next, found := successor(rows, row); found && next.Name != row.Name {
-			c.successors[row.Name] = next.Name
 		}
 	}
 	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() ||
@@ -80,9 +77,11 @@ func (j *janitor) observe(v *view) moveCauses {
 
 // concern reports whether plan may move a cluster.
 func (c *moveCauses) concern(e *Entry) bool {
-	return e.usesAny(c.drained...) || e.usesAny(c.lost...) || len(c.successors) > 0 ||
-		e.Placed && c.spreads > 0
+	return e.isHeldBy(c.drained...) || e.isHeldBy(c.lost...) || len(c.successors) > 0 ||
+		c.maySpread(e)
 }
+
+func (c *moveCauses) maySpread(e *Entry) bool { return e.Active() && e.Placed && c.spreads > 0 }
 
 // plan returns the entry with which a cluster moves and the reason, or nil. It does no I/O.
 func (c *moveCauses) plan(
@@ -121,7 +120,7 @@ func (c *moveCauses) plan(
 		}
 		return next, why, nil
 	}
-	if to := p.spread(e.Machines); to != nil && e.Placed && c.spreads > 0 && hasMoved(e, machines) {
+	if to := p.spread(e.Machines); to != nil && c.maySpread(e) && hasMoved(e, machines) {
 		c.spreads--
 		return e.movedTo(to), "its members can be spread over more zones", nil
 	}

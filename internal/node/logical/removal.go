@@ -29,8 +29,8 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 }
 
 // checkKept rejects the removal of a machine without which a cluster could not be undeleted.
-func (m *Machine) checkKept(v *view, machine string) error {
-	for _, e := range v.sorted {
+func (m *Machine) checkKept(entries []*Entry, machine string) error {
+	for _, e := range entries {
 		if e.isKept() && slices.Contains(e.holders(), machine) &&
 			(e.MovingFrom != nil || 2*(len(m.removedMachines(e))+1) >= len(e.Machines)) {
 			remedy := "run \"kvorum cluster drain " + machine + "\" while the cluster's " +
@@ -62,7 +62,7 @@ func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool
 	}
 	if !running {
 		return cmp.Or(checkLost(v, m.survey(ctx, statusQuery{All: true}, nil), machine),
-			m.checkKept(v, machine))
+			m.checkKept(v.sorted, machine))
 	}
 	// During a move, the machine has members that the entries no longer list.
 	var hosted map[uint64]clusterStatus
@@ -79,7 +79,13 @@ func (m *Machine) CheckRemoval(ctx context.Context, machine string, running bool
 		}
 	}
 	if len(names) == 0 {
-		return m.checkKept(v, machine)
+		machines := m.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
+		for _, e := range v.sorted {
+			if e.isHeldBy(machine) && m.needsCopying(e, machines) {
+				return errNotCopied(e)
+			}
+		}
+		return m.checkKept(v.sorted, machine)
 	}
 	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
 		textutil.Pluralize(len(names), "logical cluster"),
@@ -95,11 +101,16 @@ func (m *Machine) CheckReplacement(ctx context.Context, leaving store.Member, no
 	canceled := leaving.IsLearner && leaving.Replaces != 0
 	handsOver := !canceled && root.Local.FeatureLevel() >= settingsLevel
 	if handsOver && !now {
-		return m.checkKept(v, leaving.Name)
+		return nil
 	}
 	machines := m.survey(ctx, statusQuery{All: true}, nil)
 	for _, e := range v.sorted {
-		if e.Phase != active || !slices.Contains(e.holders(), leaving.Name) {
+		if e.isKept() && e.isHeldBy(leaving.Name) {
+			if err := m.checkKeptHandover(e, machines, leaving, canceled); err != nil {
+				return err
+			}
+		}
+		if e.Phase != active || !e.isHeldBy(leaving.Name) {
 			continue
 		}
 		switch hosts, needed := dependence(e, machines, leaving.ID); {
@@ -114,10 +125,40 @@ func (m *Machine) CheckReplacement(ctx context.Context, leaving store.Member, no
 				"cluster drain %[2]s\" first", e.Name, leaving.Name)
 		}
 	}
-	if canceled {
+	return nil
+}
+
+// checkKeptHandover is CheckReplacement for a deleted cluster.
+func (m *Machine) checkKeptHandover(
+	e *Entry, machines []*machineStatus, leaving store.Member, canceled bool,
+) error {
+	others := slices.DeleteFunc(slices.Clone(machines), func(s *machineStatus) bool {
+		return s.id == leaving.ID
+	})
+	copied := e.MovingFrom == nil && slices.ContainsFunc(others, func(s *machineStatus) bool {
+		c := s.Clusters[e.ID]
+		return s.name == leaving.Name && c.HasCopy && c.Member == nil
+	})
+	_, needed := dependence(e, machines, leaving.ID)
+	switch {
+	case copied:
 		return nil
+	case canceled && m.maintains(e) && m.mayElect(e, machines, true) &&
+		(e.isCopying() && needed || !m.mayElect(e, others, true)):
+		return rejected("deleted logical cluster %s has no quorum without the new machine %s: "+
+			"keep it running until the replacement completes, or give up the data with \"kvorum "+
+			"cluster delete %x --keep 1s\"", e.Name, leaving.Name, e.ID)
+	case canceled:
+		return nil
+	case m.maintains(e) && m.mayElect(e, machines, false):
+		return errNotCopied(e)
 	}
-	return m.checkKept(v, leaving.Name)
+	return m.checkKept([]*Entry{e}, leaving.Name)
+}
+
+func errNotCopied(e *Entry) error {
+	return rejected("the data of deleted logical cluster %s is still being copied: wait, or see "+
+		"\"kvorum cluster status %x\"", e.Name, e.ID)
 }
 
 // dependence reports whether a machine may run a member of a cluster, and whether the cluster may

@@ -31,9 +31,9 @@ const (
 
 // statusQuery selects the contents of a machineStatus.
 type statusQuery struct {
-	// All selects all clusters, and Cluster one.
-	All     bool   `json:",omitempty"`
-	Cluster uint64 `json:",omitempty"`
+	// All selects all clusters, and Cluster one. Replaced selects its Entry.Replaces too.
+	All               bool   `json:",omitempty"`
+	Cluster, Replaced uint64 `json:",omitempty"`
 	// Facts requests clusterStatus.Facts. With SelfTest, the members test themselves first.
 	// With BeforeStop, they also test their witnesses.
 	Facts, SelfTest, BeforeStop bool `json:",omitempty"`
@@ -93,6 +93,8 @@ type clusterStatus struct {
 	Archive archiveProgress `json:",omitzero"`
 	// Kept is set until the machine may erase the data of a deleted cluster.
 	Kept bool `json:",omitempty"`
+	// HasCopy is set if a member runs, or the machine has one's files; see Machine.hasCopy.
+	HasCopy bool `json:",omitempty"`
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
@@ -126,6 +128,9 @@ func (m *Machine) serveStatus(query []byte) (any, error) {
 		s.Clusters[q.Cluster] = r.withHistory(r.status())
 	} else if e := m.view.Load().entries[q.Cluster]; e != nil && e.Phase == purged {
 		s.Clusters[q.Cluster] = clusterStatus{Version: e.Version}
+	}
+	if r := m.runner(q.Replaced); r != nil {
+		s.Clusters[q.Replaced] = r.status()
 	}
 	if q.All {
 		m.runners.Range(func(id, r any) bool {
@@ -210,6 +215,7 @@ func (r *runner) status() clusterStatus {
 		s.Problem = command.Shorten(p.err.Error())
 	}
 	in := r.current.Load()
+	s.HasCopy = in != nil || e.isKept() && r.hasCopy(e.Entry)
 	if final := r.final.Load(); final != nil {
 		s.Archive = *final
 	} else if in != nil {
@@ -272,8 +278,10 @@ func (m *Machine) LocalMembers() map[string]*clusterspb.LogicalMember {
 	all := make(map[string]*clusterspb.LogicalMember)
 	m.runners.Range(func(_, value any) bool {
 		r := value.(*runner)
-		if s := r.status(); s.Member != nil {
-			all[r.entry.Load().Name] = s.Member
+		if e := r.entry.Load(); e.ownsPort() { // any other may share its name
+			if s := r.status(); s.Member != nil {
+				all[e.Name] = s.Member
+			}
 		}
 		return true
 	})

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -78,6 +79,8 @@ type instance struct {
 	fatal context.Context
 	// stalled is canceled, with the cause, if the database fails or finds the disk full.
 	stalled context.Context
+	// releaseLeases ends server.Logical.HoldLeases.
+	releaseLeases func()
 
 	admissions admissions
 }
@@ -124,7 +127,7 @@ func (r *runner) run() {
 		var stopped, failed <-chan struct{}
 		if in := r.current.Load(); in != nil {
 			again, stopped, failed = idle.C, in.node.Done(), in.stalled.Done()
-		} else if s.live() && r.port == nil {
+		} else if s.live() && r.port == nil || s.isKept() && s.isHeldBy(r.name) {
 			again = idle.C
 		}
 		switch {
@@ -172,8 +175,11 @@ type waiting struct{ error }
 
 // step takes the machine one step toward an entry. busy is set if more steps are needed soon.
 func (r *runner) step(s *stored) (busy bool, err error) {
-	// An evacuation must not continue with a member that may have clients.
-	if !s.runs() || s.Evacuating && r.admitted {
+	if err := r.adoptImport(s.Entry); err != nil {
+		return false, err
+	}
+	// A deleted cluster must not continue with a member that may have clients.
+	if !s.runs() || s.isCopying() && r.admitted {
 		r.closePort()
 		if in := r.current.Load(); in != nil && r.cfg.Root.Archive != nil && r.root.Load() != nil {
 			unlessFatal(in.fatal, func() { r.finishArchive(in, s.Entry) })
@@ -182,7 +188,10 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 		if s.erase {
 			return false, r.files.remove(r.files.clusterDir(s.Entry))
 		}
-		return s.Evacuating, nil
+		if s.isCopying() {
+			return true, nil
+		}
+		return false, r.requestCopy(s.Entry)
 	}
 	err = r.reap()
 	if err == nil && r.current.Load() == nil {
@@ -191,7 +200,7 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 	if in := r.current.Load(); in != nil {
 		busy, err = r.steer(in, s.Entry)
 	}
-	if s.Evacuating {
+	if !s.ownsPort() {
 		r.closePort()
 		return busy, err
 	}
@@ -297,6 +306,8 @@ func (r *runner) open(cfg server.Config) error {
 	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
 	in.stalled = r.outlastFullDisk(in.fatal, &cfg)
+	hold := make(chan struct{})
+	cfg.Logical.HoldLeases, in.releaseLeases = hold, sync.OnceFunc(func() { close(hold) })
 	in.admissions.last = make(map[string]admission)
 	var err error
 	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {

@@ -93,6 +93,10 @@ func (s service) Delete(
 		if err != nil {
 			return nil, err
 		}
+		if old := v.entries[e.Replaces]; old != nil && old.ReplacedBy == e.ID {
+			return nil, rejected("the restore of logical cluster %s is completing, and can no "+
+				"longer be canceled: see \"kvorum cluster status %[1]s\"", e.Name)
+		}
 		// With these options, the request may be a repetition for an earlier cluster of that name.
 		if i := slices.IndexFunc(v.sorted, func(old *Entry) bool {
 			return old.Name == req.Name && !old.live() && slices.Contains(phases, old.Phase)
@@ -100,7 +104,8 @@ func (s service) Delete(
 			return nil, invalid("%s names a running cluster (%x) and a deleted one (%x): specify "+
 				"the ID instead", req.Name, e.ID, v.sorted[i].ID)
 		}
-		next := s.deletion(ctx, e, time.Duration(req.KeepSeconds)*time.Second)
+		next := e.deletion(s.survey(ctx, statusQuery{Cluster: e.ID}, nil),
+			time.Duration(req.KeepSeconds)*time.Second)
 		next.Released = next.Released || req.ReleaseNames
 		return next, nil
 	})
@@ -108,7 +113,7 @@ func (s service) Delete(
 
 // deletion returns the entry that deletes a cluster. If keep is 0, the time to keep its data is
 // that of an earlier deletion, or else the default.
-func (m *Machine) deletion(ctx context.Context, e *Entry, keep time.Duration) *Entry {
+func (e *Entry) deletion(machines []*machineStatus, keep time.Duration) *Entry {
 	next := e.in(e.Phase)
 	switch {
 	case e.Phase == creating: // it has never served a client
@@ -118,13 +123,16 @@ func (m *Machine) deletion(ctx context.Context, e *Entry, keep time.Duration) *E
 		next.Phase, next.Keep = deleted, cmp.Or(keep, DefaultKeep)
 		next.KeepUntil = time.Now().UTC().Add(next.Keep)
 	}
-	machines := m.survey(ctx, statusQuery{Cluster: e.ID}, nil)
 	next.LastRevision = archiveProgressOf(e, machines).Revision
-	if e.Phase == active {
-		next.EndUnknown = !hasLeader(e, machines)
+	if e.Phase != active {
+		return next
 	}
-	if hasMoved(e, machines) {
-		next.MovingFrom = nil
+	leader := leaderOf(e, machines)
+	switch next.EndUnknown = leader == nil; {
+	case hasMoved(e, machines):
+		return next.settled(machines)
+	case leader != nil && e.MovingFrom == nil && !leader.Clusters[e.ID].Member.Settled:
+		return next.movedTo(e.Machines) // a member is being replaced, which must be resumed
 	}
 	return next
 }

@@ -46,8 +46,13 @@ func (m *Machine) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 	}
 	if !e.live() {
 		c.State, c.KeepUntilUnix = clusterspb.StateDeleted, e.KeepUntil.Unix()
-		if m.needsEvacuation(e, machines, sizeOf(e, machines)) {
-			c.Evacuating, c.Members = true, membersOf(e, machines)
+		c.Evacuating = m.canVacate(e, machines, sizeOf(e, machines),
+			draining(m.view.Load(), machines))
+		if e.isCopying() {
+			c.Members = membersOf(e, machines)
+		}
+		if m.maintains(e) {
+			m.keptFacts(e, machines).Describe(c)
 		}
 		return c
 	}

@@ -97,6 +97,9 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	voter := found && !self.IsLearner
 	listed := slices.Contains(e.Machines, r.name) && (!voter || self.Name != "")
 	r.admitted = r.admitted || e.Phase == active
+	if e.live() {
+		in.releaseLeases()
+	}
 	// Only a leader can record a new address, and its election may depend on that address.
 	for _, row := range r.located(table) {
 		in.server.LearnAddress(row.ID, row.PeerURLs[0])
@@ -129,7 +132,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		return true, r.reconfigure(in, membership.Change{
 			If: table.ConfigIndex, Remove: []group.MemberID{table.Rows[unused].ID},
 		})
-	case !listed && status.Leader != 0 && found && p.mayRemove(self):
+	case !listed && status.Leader != 0 && found && p.mayRemove(self) &&
+		!e.usesAny(self.Name): // after a rename of the machine, it is listed under its former name
 		return true, r.leave(in, table)
 	case !listed && len(table.Rows) == 1 && time.Since(r.lastChecked) > idleInterval:
 		// A sole member elects itself, even from a copy of its disk that predates a move.

@@ -53,6 +53,15 @@ func Settling(f Facts, all Findings) bool {
 // Findings returns the findings of one store, with the most severe first.
 func (s Store) Findings() Findings {
 	all := Findings{}
+	if s.Deleted { // it needs its copies, but no quorum
+		for _, m := range s.Members {
+			for _, o := range m.Observed {
+				all = append(all, s.finding(m, o))
+			}
+		}
+		all.sort()
+		return all
+	}
 	add := func(m Member, observed ...[]Observation) {
 		for _, o := range slices.Concat(observed...) {
 			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.mayHaveLeader() {

@@ -27,6 +27,9 @@ type Store struct {
 	// Creating is set until a logical cluster admits clients. Changing is set while its members do
 	// not match Machines.
 	Creating, Changing bool `json:",omitempty"`
+	// Deleted is set for a logical cluster whose data is only kept. Its members have just a Name,
+	// Observed, HasLeader, and Stopped if there are no files.
+	Deleted bool `json:",omitempty"`
 	// Observed holds the conditions that belong to no member.
 	Observed []Observation `json:",omitempty"`
 }

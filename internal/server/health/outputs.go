@@ -61,6 +61,8 @@ func (s Store) Describe(c *clusterspb.LogicalCluster) {
 		degraded = degraded || !s.Changing || !expected || s.lacksVoter()
 	}
 	switch {
+	case s.Deleted:
+		c.State = clusterspb.StateDeleted
 	case s.Creating:
 		c.State = clusterspb.StateCreating
 	case !s.mayHaveLeader():

@@ -53,6 +53,12 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 	if causes := all.with(blocksAll); len(causes) > 0 {
 		return "the quorum cannot be determined", causes
 	}
+	if s.Deleted {
+		if all.Healthy() {
+			return "", nil
+		}
+		return "the data of this deleted cluster is being copied", all
+	}
 	if s.Creating || s.any(func(m Member) bool { return m.Joint }) {
 		return "a membership change is in progress", nil
 	}
@@ -103,7 +109,7 @@ func (s Store) mayRecover(stopping Member, causes Findings) bool {
 		return f.has(blocksAll) && !f.has(transient) ||
 			f.has(noRestart) && f.Member == stopping.label()
 	})
-	return s.mayHaveLeader() && !needsOperator &&
+	return s.Deleted || s.mayHaveLeader() && !needsOperator &&
 		(voters > 2 || voters == 2 && s.Witness() != nil)
 }
 
@@ -214,6 +220,11 @@ func (s Store) DelaysReadiness(machine string, stalled time.Duration) bool {
 		return f.Member == machine && (f.Code == CopyFailing || f.has(blocksAll))
 	})
 	mayBeLed := s.any(func(m Member) bool { return m.HasLeader || m.unknown() })
+	if s.Deleted {
+		return slices.ContainsFunc(s.Findings(), func(f Finding) bool {
+			return f.Member == machine && f.Code == CatchingUp
+		}) && (stalled < retryPatience || mayBeLed && stalled < transferPatience)
+	}
 	if mayBeLed && !broken {
 		return stalled < transferPatience
 	}

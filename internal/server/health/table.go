@@ -74,6 +74,9 @@ const (
 	LogCorrupt         Code = "raft_log_corrupt"
 )
 
+// DeletedCopyMissing is the code for a copy of a deleted logical cluster that is not being rebuilt.
+const DeletedCopyMissing Code = "deleted_copy_missing"
+
 const repairRemedy = "run \"kvorum member repair {member}\" unless autopilot is on, and check " +
 	"the disk; without another intact copy, restore a backup or run \"kvorum recover --salvage\""
 
@@ -497,6 +500,12 @@ var table = []row{
 		code: DescriptorsLow, severity: Warning, scope: ScopeMachine,
 		message: "{member} is short of file descriptors: {detail}",
 		remedy:  "close idle client connections, or raise the limit of open files",
+	},
+	{
+		code: DeletedCopyMissing, severity: Warning, scope: ScopeStore,
+		message: "the copy of this deleted cluster on {member} is missing: {detail}",
+		remedy: "if the machine was removed, run \"kvorum cluster drain {member}\"; otherwise " +
+			"restore the cluster from its backup, or delete it again with --keep 1s",
 	},
 	{
 		code: StrayFiles, severity: Warning, scope: ScopeMachine,

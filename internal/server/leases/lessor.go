@@ -42,6 +42,13 @@ func (s *Service) Start(tasks *supervisor.Supervisor) {
 }
 
 func (s *Service) beginTerm(ctx context.Context, term group.Term) error {
+	if s.Hold != nil {
+		select {
+		case <-s.Hold:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	if etcd := s.Local.Etcd(); etcd != nil {
 		return etcd.ClearCheckpoints(ctx, term)
 	}

@@ -28,6 +28,8 @@ type Service struct {
 	Auth     *request.Guard
 	Requests *request.Pipeline
 	Store    Store
+	// Hold, if not nil, keeps the time of all leases from running until it is closed.
+	Hold <-chan struct{}
 	// Lessor is set by OpenLessor.
 	Lessor *lessor.Lessor
 }

@@ -1,0 +1,119 @@
+package logical
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// This file ends a creation. Each step follows from the catalog and the machines' reports, so the
+// janitor can take over from the request at any point.
+//
+// An in-place restore commits with the deletion of the cluster that it replaces. Until then, that
+// cluster serves clients, and only the new one is rolled back. Afterward, the new one is activated
+// unconditionally.
+
+// createTimeout is how long a fault may last before the creation of a cluster is rolled back.
+const createTimeout = 15 * time.Second
+
+// creationStep returns the next change of the catalog for a new cluster, or nil. fault is a result
+// of firstFault that has lasted for createTimeout, or "". It does no I/O.
+func creationStep(v *view, id uint64, machines []*machineStatus, fault string) *Entry {
+	e := v.entries[id]
+	old := v.entries[e.Replaces]
+	switch {
+	case e.Phase != creating:
+		return nil
+	case old != nil && old.ReplacedBy == id:
+		return e.in(active)
+	case e.Replaces != 0 &&
+		(old == nil || old.Phase != active || !proto.Equal(old.settings(), e.settings())):
+		fault = "another command has updated or deleted the logical cluster during the restore"
+	case isReady(e, machines) && old != nil:
+		next := old.deletion(machines, 0)
+		next.ReplacedBy = id
+		return next
+	case isReady(e, machines):
+		return e.in(active)
+	case e.MustBeClosed && isOpen(e, machines):
+		fault = e.whyClosed()
+	case fault == "":
+		return nil
+	}
+	next := e.in(purged)
+	next.Failure = fault
+	return next
+}
+
+// advanceCreation takes all steps that are due.
+func (m *Machine) advanceCreation(
+	ctx context.Context, id uint64, machines []*machineStatus, fault string,
+) error {
+	for creationStep(m.view.Load(), id, machines, fault) != nil {
+		e, err := m.change(ctx, func(v *view) (*Entry, error) {
+			return creationStep(v, id, machines, fault), nil
+		})
+		if e == nil || err != nil {
+			return err
+		}
+		if e.Failure != "" {
+			m.log.Warn("rolled back the creation or restore of a logical cluster",
+				"cluster", e.Name, "reason", e.Failure)
+		}
+	}
+	return nil
+}
+
+// isReady reports whether each machine of a new cluster has a voter that can serve clients.
+func isReady(e *Entry, machines []*machineStatus) bool {
+	ready := 0
+	for _, s := range machines {
+		c := s.Clusters[e.ID]
+		if c.Member.GetReady() && c.Member.Settled && c.Version == e.Version &&
+			(c.Problem == "" || c.Waiting) && slices.Contains(e.Machines, s.name) &&
+			(e.RootHash == nil || c.HasRootPassword) && !(e.MustBeClosed && c.Anonymous) {
+			ready++
+		}
+	}
+	return ready == len(e.Machines)
+}
+
+// firstFault returns a problem of a new cluster that waiting is unlikely to solve, or "".
+func firstFault(e *Entry, machines []*machineStatus) string {
+	for _, name := range e.holders() {
+		i := slices.IndexFunc(machines, func(s *machineStatus) bool { return s.name == name })
+		if !e.usesAny(name) && hasLeader(e, machines) {
+			continue // the importing machine is needed only as a source
+		}
+		if i < 0 || machines[i].err != nil {
+			return fmt.Sprintf("machine %s does not respond", name)
+		}
+		if c := machines[i].Clusters[e.ID]; c.Problem != "" && !c.Waiting {
+			return fmt.Sprintf("machine %s: %s", name, c.Problem)
+		}
+	}
+	if e.Founders == nil && hasSpread(e, machines) && !hasLeader(e, machines) {
+		return "the imported data has no leader, so it cannot be copied"
+	}
+	return ""
+}
+
+// faultTimers has the time since which each new cluster has had a fault, by ID.
+type faultTimers map[uint64]time.Time
+
+// overdue returns firstFault once there has been one for createTimeout.
+func (t faultTimers) overdue(e *Entry, machines []*machineStatus) string {
+	fault := firstFault(e, machines)
+	switch since, found := t[e.ID]; {
+	case fault == "":
+		delete(t, e.ID)
+	case !found:
+		t[e.ID] = time.Now()
+	case time.Since(since) > createTimeout:
+		return fault
+	}
+	return ""
+}

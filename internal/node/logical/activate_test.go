@@ -1,0 +1,87 @@
+package logical
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/server"
+)
+
+// TestRestoreConverges changes the facts between the steps of an in-place restore.
+func TestRestoreConverges(t *testing.T) {
+	for _, test := range []struct {
+		steps     string // r: the new cluster is ready; w: not yet; f: it has an overdue fault
+		old, next phase
+	}{
+		{"ww", active, creating},
+		{"wrr", deleted, active},
+		{"rw", deleted, active},
+		{"rff", deleted, active},
+		{"frr", active, purged},
+		{"ur", active, purged},  // u: an update of the old cluster
+		{"dr", deleted, purged}, // d: its deletion
+	} {
+		old := &Entry{ID: 2, Name: "a", Port: 1, Phase: active, Machines: []string{"a"}}
+		e := old.in(creating)
+		e.ID, e.Replaces = 1, old.ID
+		entries := map[uint64]*Entry{e.ID: e, old.ID: old}
+		if v := newView(entries, nil); v.checkFree(old) != nil || v.checkFree(e) != nil {
+			t.Fatal("the two sides of a restore conflict")
+		} else if found, err := v.find("a", creating, active); found != old {
+			t.Fatalf("the name selects %v (%v)", found, err)
+		}
+		for _, step := range test.steps {
+			machines, fault := surveyOf(e, "?"), ""
+			switch step {
+			case 'r':
+				machines[0].Clusters[e.ID].Member.Ready = true
+			case 'f':
+				fault = "down"
+			case 'u':
+				old.QuotaBytes++
+			case 'd':
+				old.Phase = deleted
+			}
+			if next := creationStep(newView(entries, nil), e.ID, machines, fault); next != nil {
+				entries[next.ID] = next
+			}
+		}
+		got := fmt.Sprintln(entries[old.ID].Phase, entries[e.ID].Phase)
+		if want := fmt.Sprintln(test.old, test.next); got != want {
+			t.Errorf("%s: got %swant %s", test.steps, got, want)
+		}
+	}
+}
+
+func TestImportNeedsItsMachineOnlyAsASource(t *testing.T) {
+	e := &Entry{ID: 1, Phase: creating, Machines: []string{"a"}, MovingFrom: []string{"b"}}
+	if fault := firstFault(e, surveyOf(e, "?!")); fault != "" {
+		t.Errorf("after the data has been copied: %s", fault)
+	}
+	for _, zones := range []string{"?", "?!", "??"} { // removed, down, or back without the data
+		machines := surveyOf(e, zones)
+		if machines[0].Clusters = nil; firstFault(e, machines) == "" {
+			t.Errorf("%s: no fault without a leader", zones)
+		}
+	}
+}
+
+func TestRollbackYieldsToAnActivation(t *testing.T) {
+	m, err := Open(Config{Root: server.Config{FS: vfs.NewMem(), Logger: slog.Default()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	e := &Entry{ID: 1, Version: 2, Name: "a", Port: 1, Phase: creating, Machines: []string{"m"}}
+	for _, p := range []phase{active, purged} {
+		if err := m.takeLocked(e.ID, encode(e.in(p))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s := m.catalog.stored[e.ID]; s.Phase != active || s.Version <= e.Version {
+		t.Errorf("the machine has %+v", s.Entry)
+	}
+}
