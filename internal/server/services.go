@@ -74,6 +74,7 @@ func (s *Server) assembleRequests(counted *traffic.History) {
 	s.Leases = &leases.Service{Local: s.Local, Auth: s.Auth, Store: s.store}
 	s.Leases.OpenLessor(s.store, s.Admission.LeaseRevoked)
 	s.Requests = request.New(s.Local, s.Auth, request.Config{
+		Store:     s.store,
 		Admission: s.Admission, Space: s.Space, Lessor: s.Leases.Lessor, Tasks: s.tasks,
 		MinLeaseTTL: c.minLeaseTTL(), Traffic: counted, SendRate: &s.pacer.Controller,
 	})

@@ -39,7 +39,6 @@ func (s *Server) openStore(needsDatabase bool) error {
 // attachStore connects an open store to the services.
 func (s *Server) attachStore(state *store.Store) {
 	s.store.Store = state
-	s.Requests.Open(state)
 	s.Watches.Hub = watch.NewHub(state, s.watchOptions())
 	state.Observe(storeObserver{s.Watches.Hub, s.Admission})
 	state.ObserveTokens(s.Auth.Tokens())

@@ -33,8 +33,20 @@ var (
 	ErrTooManyOps = errors.New("too many operations in transaction")
 )
 
+// Store is the part of store.Store that serves reads. Writes go through Raft.
+type Store interface {
+	FeatureLevel() uint64
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	RangeInMemory(*pb.RangeRequest) *pb.RangeResponse
+	RangeOrSend(context.Context, *pb.RangeRequest, store.RangeSender) (*pb.RangeResponse, error)
+	RangeStream(context.Context, *pb.RangeRequest, func(*pb.RangeStreamResponse) error) error
+	ReadTxn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
+	ReserveResponse(context.Context, proto.Message) error
+}
+
 // Config connects a Pipeline to its member.
 type Config struct {
+	Store     Store
 	Admission *admission.Cluster
 	Space     *space.Manager
 	Lessor    *lessor.Lessor
@@ -51,19 +63,14 @@ type Pipeline struct {
 	cfg   Config
 	local *local.Member
 	auth  *Guard
-	// store is not an interface, because the callback of each range would then be allocated.
-	store *store.Store
 
 	txns, failed atomic.Uint64
 }
 
-// New returns a Pipeline on which Open must be called.
+// New returns the Pipeline of a member.
 func New(member *local.Member, guard *Guard, cfg Config) *Pipeline {
 	return &Pipeline{cfg: cfg, local: member, auth: guard}
 }
-
-// Open passes the store from which reads are served.
-func (p *Pipeline) Open(state *store.Store) { p.store = state }
 
 // Counts returns the numbers of transactions received, and of proposals that returned no result.
 func (p *Pipeline) Counts() (txns, failed uint64) { return p.txns.Load(), p.failed.Load() }

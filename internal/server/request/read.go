@@ -89,7 +89,7 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp := p.store.RangeInMemory(get)
+	resp := p.cfg.Store.RangeInMemory(get)
 	if resp == nil {
 		return nil, ErrSlow
 	}
@@ -141,7 +141,7 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 	if get, ok := r.req.(*pb.RangeRequest); ok {
 		resp, err = r.readRange(ctx, get, access)
 	} else {
-		resp, err = p.store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
+		resp, err = p.cfg.Store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
 	}
 	if err := errors.Join(err, access.Validate()); err != nil {
 		return nil, err
@@ -165,9 +165,9 @@ func (r *pendingRead) readRange(
 	p := r.pipeline
 	send, ok := ctx.Value(rangeSenderKey{}).(store.RangeSender)
 	if !ok {
-		return p.store.Range(ctx, req)
+		return p.cfg.Store.Range(ctx, req)
 	}
-	return p.store.RangeOrSend(ctx, req, func(resp *pb.RangeResponse, scan *mvcc.Scan) error {
+	return p.cfg.Store.RangeOrSend(ctx, req, func(resp *pb.RangeResponse, scan *mvcc.Scan) error {
 		// The keys are fixed now. Check the permission before the first byte leaves.
 		if err := allowed.Validate(); err != nil {
 			return err

@@ -27,7 +27,7 @@ func (p *Pipeline) Stream(
 	}); err != nil {
 		return err
 	}
-	return p.store.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
+	return p.cfg.Store.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
 		if r := resp.GetRangeResponse(); r.GetHeader() != nil {
 			r.Header = p.local.FillHeader(r.Header)
 		}

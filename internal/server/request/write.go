@@ -85,7 +85,7 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 			p.local.MaxRequestBytes())
 	}
 	if len(data) >= command.MinCompressedBytes &&
-		p.store.FeatureLevel() >= command.CompressionLevel {
+		p.cfg.Store.FeatureLevel() >= command.CompressionLevel {
 		data = command.Compress(data)
 	}
 	if w.proposal, err = p.local.Submit(data, &w.storage); err != nil {
@@ -158,7 +158,7 @@ func (w *pendingWrite) Resume(ctx context.Context) {
 	}
 	by, err := w.pipeline.auth.Sign(ctx, w.who, w.req)
 	if err == nil && store.MayHaveLargeResponse(w.req) {
-		err = w.pipeline.store.ReserveResponse(ctx, w.req)
+		err = w.pipeline.cfg.Store.ReserveResponse(ctx, w.req)
 	}
 	if err == nil {
 		err = w.propose(by)
@@ -182,7 +182,7 @@ type withHeader interface{ GetHeader() *pb.ResponseHeader }
 // change keys, or if the feature level does not allow attribution yet.
 func (w *pendingWrite) appendSource(b []byte, by *pb.RequestHeader) []byte {
 	cause, changesKeys := command.OperationOf(w.req).Cause()
-	if !changesKeys || w.pipeline.store.FeatureLevel() < command.AttributionLevel {
+	if !changesKeys || w.pipeline.cfg.Store.FeatureLevel() < command.AttributionLevel {
 		return b
 	}
 	source := attribution.Source{Time: time.Now(), Cause: cause}
