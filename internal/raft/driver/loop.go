@@ -278,7 +278,9 @@ func (l *Loop) stepCore() (core.Effects, error) {
 
 func (l *Loop) dispatch(fx core.Effects) error {
 	if l.cfg.Observer != nil {
-		l.cfg.Observer.Stepped(l.core.Status(), &fx)
+		observed := fx // passing &fx would allocate it in every step, also without an observer
+		l.cfg.Observer.Stepped(l.core.Status(), &observed)
+		fx = observed
 	}
 	if err := l.trackLog(&fx); err != nil {
 		return err
