@@ -25,9 +25,9 @@ func (c *trial) suspend(members ...int) {
 	}
 }
 
-// TestR80RepairWithoutLeader runs without autopilot. The only member with a database lacks an
+// TestR80LastDatabaseLags runs without autopilot. The only member with a database lacks an
 // entry at first. A scrub has also found corruption outside its data.
-func TestR80RepairWithoutLeader(t *testing.T) {
+func TestR80LastDatabaseLags(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
 	mustSucceed(t)(nil, c.members[0].Close())
@@ -43,6 +43,21 @@ func TestR80RepairWithoutLeader(t *testing.T) {
 		_, err := c.members[1].Integrity.Repair(t.Context())
 		return err == nil && c.read(c.members[1], 1) == nil
 	})
+}
+
+// TestR80RepairWithoutLeader runs without autopilot. The only member with a database never
+// campaigns, so there is no leader until another has repaired itself.
+func TestR80RepairWithoutLeader(t *testing.T) {
+	t.Parallel()
+	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
+	mustSucceed(t)(nil, c.members[1].Close())
+	waitFor(t, "a write", func() bool { return c.write(c.members[0], 1) == nil })
+	mustSucceed(t)(nil, c.members[2].Close())
+	mustSucceed(t)(nil, c.members[0].Close())
+	c.suspend(1)
+	c.members[0].cfg.ElectionTicks = 1 << 20
+	c.members[0] = c.reopen(c.members[0])
+	waitFor(t, "a repair", func() bool { return c.members[1].store.Failure() == nil })
 }
 
 // TestR80FullBacklogStartsRepair runs without autopilot. The leader keeps its role, but could not
