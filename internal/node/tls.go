@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"crypto/tls"
 	"log/slog"
 	"net"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -63,6 +65,7 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 			"fail", "error", err)
 		c.Server.PeerTLS = tlsconfig.FailingClient(peers.invalid(err))
 	}
+	c.Server.VerifyTLS = func() error { return cmp.Or(clients.verify(), peers.verify()) }
 	warnOfOpenPeerPort(clients, peers, c.Server.Logger)
 	return clients, peers, nil
 }
@@ -103,6 +106,29 @@ func (t *certificates) used() bool { return slices.ContainsFunc(t.urls, address.
 
 func (t *certificates) invalid(err error) error {
 	return usage.Errorf("--%s and related flags: %w", t.certFlag, err)
+}
+
+// verify loads the files as a restart would. The listeners keep the last valid content, so they
+// hide a failed rotation.
+func (t *certificates) verify() error {
+	o := t.Options
+	paths := []string{o.CertFile, o.KeyFile, o.TrustedCAFile, o.ClientCertFile, o.ClientKeyFile}
+	if t.server == nil || !t.used() || o.SelfSigned || slices.ContainsFunc(paths, isPipe) {
+		return nil
+	}
+	// A revocation list can be large, and an invalid one already rejects every connection.
+	o.CRLFile, o.Logger = "", slog.New(slog.DiscardHandler)
+	_, err := o.Server()
+	if err == nil && t.kind == "peer" {
+		_, err = o.Client()
+	}
+	return err
+}
+
+// isPipe reports whether a file can be read only once.
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
 // dialsTLS reports whether the configuration names a peer URL with TLS.

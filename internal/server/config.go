@@ -113,6 +113,8 @@ type Config struct {
 	// PeerTLS returns the TLS configuration for dialing https peer URLs. It is nil if peer TLS is
 	// not configured.
 	PeerTLS func() *tls.Config
+	// VerifyTLS, if not nil, returns an error if a restart could not load the TLS files.
+	VerifyTLS func() error
 	// PeerDialer dials other members. Set its LocalAddr to choose the source address.
 	PeerDialer net.Dialer
 	// Logical is nil unless the member belongs to a logical cluster.

@@ -16,9 +16,36 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
+
+func TestFailedRotationPreventsAStop(t *testing.T) {
+	f := newFleet(t, 3)
+	ca := certtest.NewAuthority(t, f.dir, "ca")
+	pairs := make(map[int]certtest.Pair)
+	for i := 1; i <= 3; i++ {
+		pairs[i] = ca.Issue(name(i), name(i), f.subnet+"1", f.subnet+"2", f.subnet+"3")
+	}
+	f.tune = func(i int, cfg *node.Config) {
+		secure := *cfg.Clients[0]
+		secure.Scheme, secure.Host = "https", f.address(i, 0)
+		cfg.Metrics = append(cfg.Metrics, &secure)
+		cfg.ClientTLS.Options = tlsconfig.Options{CertFile: pairs[i].Cert, KeyFile: pairs[i].Key}
+	}
+	f.startAll()
+	f.awaitCanStop(3)
+	putBack := f.hide(pairs[3].Key)
+	f.shows(func() {
+		f.awaitCanStop(2)
+		if f.obstacles(t.Context(), 3) == nil {
+			t.Error("m3 can stop without its private key")
+		}
+		putBack()
+	}, health.TLSInvalid)
+	f.awaitCanStop(3)
+}
 
 func TestR73CredentialsReachOnlyTheirCluster(t *testing.T) {
 	f := newFleet(t, 2)

@@ -59,6 +59,7 @@ const (
 	Elections        Code = "frequent_elections"
 	MemoryLow        Code = "memory_low"
 	DescriptorsLow   Code = "file_descriptors_low"
+	TLSInvalid       Code = "tls_files_invalid"
 	StrayFiles       Code = "machine_files"
 	AuditMissing     Code = "audit_log_missing"
 	AuditGap         Code = "audit_log_gap"
@@ -506,6 +507,11 @@ var table = []row{
 		message: "the copy of this deleted cluster on {member} is missing: {detail}",
 		remedy: "if the machine was removed, run \"kvorum cluster drain {member}\"; otherwise " +
 			"restore the cluster from its backup, or delete it again with --keep 1s",
+	},
+	{
+		code: TLSInvalid, severity: Warning, scope: ScopeMachine, effects: noRestart,
+		message: "{member} uses its previous TLS files, and cannot restart: {detail}",
+		remedy:  "correct the file, and make it readable by the service",
 	},
 	{
 		code: StrayFiles, severity: Warning, scope: ScopeMachine,

@@ -21,6 +21,8 @@ type Inspector struct {
 	// StatePath returns the directory of the database, and VerifyFiles calls datadir.Verify.
 	StatePath   func() string
 	VerifyFiles func() (datadir.Identity, error)
+	// VerifyTLS, if not nil, loads the machine's TLS files.
+	VerifyTLS func() error
 
 	selfTest selfTest
 }

@@ -117,6 +117,11 @@ func (in *Inspector) checkDisk() {
 	} else {
 		_ = in.Store.CheckFiles() // package integrity reports the result
 	}
+	if in.VerifyTLS != nil && !in.Local.IsLogical() {
+		if err := in.VerifyTLS(); err != nil {
+			found = append(found, health.Observation{Code: health.TLSInvalid, Detail: err.Error()})
+		}
+	}
 	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.
 	if usage, err := in.FS.GetDiskUsage(in.DataDir); err == nil && !in.Local.IsLogical() {
