@@ -95,10 +95,33 @@ func firstFault(e *Entry, machines []*machineStatus) string {
 			return fmt.Sprintf("machine %s: %s", name, c.Problem)
 		}
 	}
-	if e.Founders == nil && hasSpread(e, machines) && !hasLeader(e, machines) {
-		return "the imported data has no leader, so it cannot be copied"
+	if isImportLost(e, machines) {
+		return "the importing machine lost the data before it was copied"
 	}
 	return ""
+}
+
+// isImportLost reports whether the importing machine confirms that it has no member, although the
+// cluster still needs it. The lack of a leader proves nothing, because an election can be slow.
+func isImportLost(e *Entry, machines []*machineStatus) (lost bool) {
+	for _, s := range machines {
+		switch c := s.Clusters[e.ID]; {
+		case !e.isHeldBy(s.name):
+		case s.err != nil, c.Version != e.Version, c.Problem != "" && !c.Waiting,
+			c.Member.GetSettled():
+			return false
+		case slices.Contains(e.MovingFrom, s.name):
+			lost = c.Member.GetId() == 0
+		}
+	}
+	return lost && !hasLeader(e, machines)
+}
+
+// mayGiveUp reports whether a fault may roll back a creation without its request. An in-place
+// restore must not complete much later, because its running cluster keeps accepting writes. Any
+// other creation waits for a repair, even for a machine that a restored root does not list yet.
+func mayGiveUp(e *Entry, machines []*machineStatus, drained []string) bool {
+	return e.Replaces != 0 || e.isHeldBy(drained...) || isImportLost(e, machines)
 }
 
 // faultTimers has the time since which each new cluster has had a fault, by ID.

@@ -1,12 +1,14 @@
 package logical
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server"
 )
 
@@ -48,6 +50,11 @@ func TestRestoreConverges(t *testing.T) {
 			if next := creationStep(newView(entries, nil), e.ID, machines, fault); next != nil {
 				entries[next.ID] = next
 			}
+			// A backup after any step has exactly one side, unless an operator has deleted it.
+			both, err := Entries(nil, entries[e.ID], entries[old.ID])
+			if err != nil || old.Active() && both[0].Active() == both[1].Active() {
+				t.Errorf("%s: a backup has %s (%v)", test.steps, encode(both), err)
+			}
 		}
 		got := fmt.Sprintln(entries[old.ID].Phase, entries[e.ID].Phase)
 		if want := fmt.Sprintln(test.old, test.next); got != want {
@@ -66,6 +73,51 @@ func TestImportNeedsItsMachineOnlyAsASource(t *testing.T) {
 		if machines[0].Clusters = nil; firstFault(e, machines) == "" {
 			t.Errorf("%s: no fault without a leader", zones)
 		}
+	}
+}
+
+// TestImportIsGivenUpOnlyIfItCannotComplete imports a cluster on machine b for machine a.
+func TestImportIsGivenUpOnlyIfItCannotComplete(t *testing.T) {
+	running := clusterStatus{Member: &clusterspb.LogicalMember{Id: 1}}
+	settled := clusterStatus{Member: &clusterspb.LogicalMember{Id: 1, Settled: true}}
+	for name, test := range map[string]struct {
+		zones          string
+		a, b           clusterStatus
+		drained        []string
+		fault, givenUp bool
+	}{
+		"slow election": {zones: "??", b: running},
+		"copied":        {zones: "??", a: settled},
+		"full disk":     {zones: "??", b: clusterStatus{Problem: "full"}, fault: true},
+		"down":          {zones: "?!", fault: true},
+		"not a member":  {zones: "?", fault: true},
+		"drained":       {zones: "?!", drained: []string{"b"}, fault: true, givenUp: true},
+		"lost":          {zones: "??", a: running, fault: true, givenUp: true},
+	} {
+		e := &Entry{ID: 1, Phase: creating, Machines: []string{"a"}, MovingFrom: []string{"b"}}
+		machines := surveyOf(e, test.zones)
+		for i, s := range machines {
+			s.Clusters = map[uint64]clusterStatus{e.ID: []clusterStatus{test.a, test.b}[i]}
+		}
+		fault, givenUp := firstFault(e, machines), mayGiveUp(e, machines, test.drained)
+		if (fault != "") != test.fault || givenUp != test.givenUp {
+			t.Errorf("%s: the fault is %q; given up: %t", name, fault, givenUp)
+		}
+		if e.MovingFrom = nil; isImportLost(e, machines) {
+			t.Errorf("%s: lost, although release 0.3.0 records no importing machine", name)
+		}
+	}
+}
+
+func TestAdoptImportIsRetried(t *testing.T) {
+	m, e := &Machine{files: files{vfs.NewMem(), "clusters"}}, &Entry{ID: 1, Name: "a"}
+	m.imports.Store(e.ID, "data")
+	if m.adoptImport(e) == nil {
+		t.Fatal("moved a directory that does not exist")
+	}
+	err := errors.Join(m.files.fs.MkdirAll("data", 0o700), m.adoptImport(e), m.adoptImport(e))
+	if numbers, _ := m.files.numbers(e); err != nil || len(numbers) != 1 {
+		t.Errorf("got the data directories %v (%v)", numbers, err)
 	}
 }
 

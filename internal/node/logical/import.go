@@ -75,14 +75,18 @@ func (c *creation) importData(ctx context.Context) error {
 // adoptImport moves imported data into place. That happens only once the catalog has the entry, so
 // a crash leaves no files that belong to no cluster.
 func (m *Machine) adoptImport(e *Entry) error {
-	path, found := m.imports.LoadAndDelete(e.ID)
+	path, found := m.imports.Load(e.ID)
 	if !found {
 		return nil
 	}
 	if err := durable.MakeDir(m.files.fs, m.files.clusterDir(e)); err != nil {
 		return err
 	}
-	return durable.Rename(m.files.fs, path.(string), m.files.dataDir(e, 1))
+	if err := m.files.fs.Rename(path.(string), m.files.dataDir(e, 1)); err != nil {
+		return err
+	}
+	m.imports.Delete(e.ID) // until here, the runner retries
+	return durable.SyncDir(m.files.fs, m.files.clusterDir(e))
 }
 
 // restore restores another cluster's archive, with a revision bump.

@@ -33,7 +33,7 @@ func (j *janitor) step() (err error) {
 		switch {
 		case j.ctx.Err() != nil:
 		case e.Phase == creating && time.Since(e.Created).Abs() > abandonedTime:
-			failed = j.finishCreation(e, survey(), &causes)
+			failed = j.finishCreation(e, survey(), causes.drained)
 		case e.Phase == deleted && time.Now().After(e.KeepUntil) &&
 			mayPurge(e, survey(), v.drained):
 			j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
@@ -59,17 +59,12 @@ func (j *janitor) step() (err error) {
 	return err
 }
 
-// finishCreation continues a creation whose request may have ended. It waits for a machine that is
-// down, except for an in-place restore, whose running cluster keeps accepting writes meanwhile.
-func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, c *moveCauses) error {
+// finishCreation continues a creation whose request may have ended.
+func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, drained []string) error {
 	if j.faults == nil {
 		j.faults = make(faultTimers)
 	}
-	gone := slices.Concat(c.drained, c.lost)
-	mayReturn := slices.ContainsFunc(machines, func(s *machineStatus) bool {
-		return s.err != nil && e.isHeldBy(s.name) && !slices.Contains(gone, s.name)
-	})
-	if mayReturn && e.Replaces == 0 || j.root.Load().Local.FeatureLevel() < settingsLevel {
+	if !mayGiveUp(e, machines, drained) || j.root.Load().Local.FeatureLevel() < settingsLevel {
 		delete(j.faults, e.ID)
 	}
 	return j.advanceCreation(j.ctx, e.ID, machines, j.faults.overdue(e, machines))

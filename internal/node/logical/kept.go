@@ -149,12 +149,14 @@ func (m *Machine) keptFacts(e *Entry, machines []*machineStatus) health.Store {
 	// After an interrupted move, any of the files may be those of a learner.
 	unverified := e.MovingFrom != nil && !e.isCopying() && m.needsCopying(e, machines)
 	for _, s := range machines {
-		if s.err != nil || !e.isHeldBy(s.name) {
+		if s.err != nil && !s.slow || !e.isHeldBy(s.name) {
 			continue
 		}
 		c := s.Clusters[e.ID]
 		member := health.Member{Name: s.name}
 		switch {
+		case s.slow:
+			member = health.Unknown(s.name)
 		case !s.lacksCopy(e) && !unverified:
 		case !m.mayElect(e, machines, true):
 			member = health.Absent(s.name, health.DeletedCopyMissing,
@@ -168,7 +170,7 @@ func (m *Machine) keptFacts(e *Entry, machines []*machineStatus) health.Store {
 			member = health.Absent(s.name, health.CatchingUp,
 				"the data of deleted cluster "+e.Name+" is being copied")
 		}
-		member.Stopped, member.HasLeader = !c.HasCopy, c.Member.GetHasLeader()
+		member.Stopped, member.HasLeader = !c.HasCopy && !s.slow, c.Member.GetHasLeader()
 		store.Members = append(store.Members, member)
 	}
 	return store

@@ -390,6 +390,15 @@ func TestSlowMachineHasNoMissingCopies(t *testing.T) {
 		f.awaitViews(false, true, []health.Code{health.CopyMissing, health.QuorumLost})
 		resume()
 	}, health.Incomplete)
+
+	// The copy of a deleted cluster is unknown too, rather than intact.
+	f.awaitLevel()
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
+	f.await("a", clusterspb.StateDeleted)
+	disk.stall.Lock()
+	resume = sync.OnceFunc(disk.stall.Unlock)
+	defer resume()
+	f.shows(resume, health.Incomplete)
 }
 
 // slowListing stalls a machine's report about its logical clusters.

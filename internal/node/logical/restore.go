@@ -25,7 +25,8 @@ import (
 // and join.
 
 // Entries decodes the records of a catalog, and sorts them by name. Of an entry that is also in
-// more, it returns the newer version.
+// more, it returns the newer version. An in-place restore that has deleted its predecessor is
+// returned as active, so that no backup or recovery omits both.
 func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 	all := slices.Clone(more)
 	for id, record := range records {
@@ -42,7 +43,15 @@ func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID),
 			cmp.Compare(b.Version, a.Version))
 	})
-	return slices.CompactFunc(all, func(a, b *Entry) bool { return a.ID == b.ID }), nil
+	all = slices.CompactFunc(all, func(a, b *Entry) bool { return a.ID == b.ID })
+	for i, e := range all {
+		if e.Replaces != 0 &&
+			slices.ContainsFunc(all, func(old *Entry) bool { return old.ReplacedBy == e.ID }) {
+			all[i] = e.in(active)
+			all[i].Version++
+		}
+	}
+	return all, nil
 }
 
 // StoredEntries returns the readable entries that a machine has in its data directory.
