@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/host/internal/storage"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -22,7 +23,7 @@ func (c *Config) memoryLimits() memoryLimits {
 	if c.MemoryBudgetBytes == 0 {
 		return memoryLimits{}
 	}
-	l := budget.LimitsFor(c.MemoryBudgetBytes, 0)
+	l := sizing.LimitsFor(c.MemoryBudgetBytes, 0)
 	return memoryLimits{
 		queueBytes: l.QueueBytes, snapshotSends: l.SnapshotSends,
 		// Two databases are open while a snapshot is installed.
@@ -35,7 +36,7 @@ func (c *Config) memoryLimits() memoryLimits {
 const budgetedCommands = 32
 
 func (c *Config) validateBudget() error {
-	if err := budget.Check(c.MemoryBudgetBytes, c.commandBytes()); err != nil {
+	if err := sizing.Check(c.MemoryBudgetBytes, c.commandBytes()); err != nil {
 		return fmt.Errorf("--memory-budget: %w", err)
 	}
 	return nil

@@ -18,12 +18,12 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/space"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -355,7 +355,7 @@ func (c Config) validate(first bool) error {
 			replica.MaxCommandBytes-requestOverheadBytes)
 	case c.MemoryBudgetBytes != 0 && c.ProcessMemory == nil:
 		// A budget that was derived from a container's limit is accepted even if it is too small.
-		return budget.Check(c.MemoryBudgetBytes, c.MaxRequestBytes)
+		return sizing.Check(c.MemoryBudgetBytes, c.MaxRequestBytes)
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/admission"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // fragmentOverheadBytes plus the maximum request size is the size above which a watch response is
@@ -18,12 +18,12 @@ const fragmentOverheadBytes = 512 << 10
 const historyReadCopies = 8
 
 // MemoryLimits returns the limits that follow from the memory budget.
-func (c Config) MemoryLimits() budget.Limits {
-	return budget.LimitsFor(c.MemoryBudgetBytes, cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes))
+func (c Config) MemoryLimits() sizing.Limits {
+	return sizing.LimitsFor(c.MemoryBudgetBytes, cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes))
 }
 
 // limitStore sets the sizes of the store's buffers and caches, unless they are configured.
-func limitStore(opts *store.Options, l budget.Limits) {
+func limitStore(opts *store.Options, l sizing.Limits) {
 	opts.MemTableBytes = cmp.Or(opts.MemTableBytes, uint64(l.MemTableBytes))
 	opts.WriteBufferBytes = cmp.Or(opts.WriteBufferBytes, uint64(l.WriteBufferBytes))
 	opts.ValueCacheBytes = cmp.Or(opts.ValueCacheBytes, admission.MinCacheBytes)

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/admission"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // machine is a controller whose measurement of the memory the test sets. It needs a synctest
@@ -49,7 +49,7 @@ func (m *machine) use(percent int64) {
 
 func TestLargestTenantIsLimitedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMachine(budget.MinBytes)
+		m := newMachine(sizing.MinBytes)
 		large, small := m.addMember(t), m.addMember(t)
 		for i := range 200 {
 			large.mustPut(t, fmt.Sprintf("%020000d", i), "v")
@@ -87,7 +87,7 @@ func TestLargestTenantIsLimitedFirst(t *testing.T) {
 func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) { synctest.Test(t, testMemoryPressure) }
 
 func testMemoryPressure(t *testing.T) {
-	m := newMachine(budget.MinBytes)
+	m := newMachine(sizing.MinBytes)
 	s := m.addMember(t)
 	s.mustPut(t, "a", "1")
 	const many = 1001

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -146,7 +147,7 @@ func (c Config) withDefaults() Config {
 	set(&c.PingTimeout, DefaultPingTimeout)
 	set(&c.HTTPIdle, DefaultHTTPIdle)
 	set(&c.HTTPDrain, DefaultHTTPDrain)
-	limits := budget.LimitsFor(0, c.MaxRequestBytes)
+	limits := sizing.LimitsFor(0, c.MaxRequestBytes)
 	set(&c.Requests, budget.New(limits.RequestBytes))
 	set(&c.Responses, budget.New(limits.ResponseBytes))
 	set(&c.Backlog, budget.New(c.Responses.Limit()))

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/raft/statedir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/eintr"
@@ -149,7 +150,7 @@ func (o Options) withDefaults() Options {
 		o.LongKeys = DefaultLongKeys
 	}
 	if o.ResponseBytes == 0 {
-		o.ResponseBytes = budget.LimitsFor(0, 0).ResponseBytes
+		o.ResponseBytes = sizing.LimitsFor(0, 0).ResponseBytes
 	}
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(err) }

@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdapply"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -266,7 +266,7 @@ func (c *checker) memory() {
 	if m.BudgetBytes <= m.LimitBytes {
 		usable = cmp.Or(max(m.BudgetBytes, 0), usable)
 	}
-	if err := budget.Check(usable, m.MaxRequestBytes); err != nil {
+	if err := sizing.Check(usable, m.MaxRequestBytes); err != nil {
 		c.add(c.beforeStart(), "the memory limit is %s, and %v", limit, err)
 	} else if m.BudgetBytes > m.LimitBytes {
 		c.add(c.beforeStart(), "--memory-budget is ignored, because %s exceeds the memory limit "+

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -31,9 +32,9 @@ func parseMemoryBudget(text string) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w, or auto or off", err)
 	}
-	if size < budget.MinBytes {
+	if size < sizing.MinBytes {
 		return 0, fmt.Errorf("%s is too small: expected at least %s, or auto or off",
-			budget.FormatSize(size), budget.FormatSize(budget.MinBytes))
+			budget.FormatSize(size), budget.FormatSize(sizing.MinBytes))
 	}
 	return size, nil
 }
@@ -42,7 +43,7 @@ func parseMemoryBudget(text string) (int64, error) {
 // the member starts.
 func (s *builder) addMemoryBudget() error {
 	s.Server.MemoryBudgetBytes = max(s.flags.MemoryBudget(), 0)
-	if err := budget.Check(s.Server.MemoryBudgetBytes, s.Server.MaxRequestBytes); err != nil {
+	if err := sizing.Check(s.Server.MemoryBudgetBytes, s.Server.MaxRequestBytes); err != nil {
 		return usage.Errorf("invalid --memory-budget: %w (--max-request-bytes)", err)
 	}
 	return nil

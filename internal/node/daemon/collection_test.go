@@ -5,8 +5,8 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/admission"
-	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 func TestEarlyCollection(t *testing.T) {
@@ -44,7 +44,7 @@ func TestEarlyCollection(t *testing.T) {
 func TestEarlyCollectionRespectsLimits(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
-	limits := budget.LimitsFor(1<<30, 1<<20)
+	limits := sizing.LimitsFor(1<<30, 1<<20)
 	for _, gomemlimit := range []int64{math.MaxInt64, 700 << 20} {
 		m := &memoryManager{limits: limits, tuneGC: true, maxLimit: gomemlimit}
 		now := heapUse{

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -56,10 +57,10 @@ func chooseBudget(requested int64, root fs.FS, maxRequestBytes int, log *slog.Lo
 	if requested > limit {
 		log.Warn("--memory-budget exceeds the container's memory limit; ignoring it")
 	}
-	if err := budget.Check(total, maxRequestBytes); err != nil {
+	if err := sizing.Check(total, maxRequestBytes); err != nil {
 		log.Warn("the container's memory limit is too low; the member may be OOM-killed",
 			"error", err)
-		total = max(total, budget.MinBytes)
+		total = max(total, sizing.MinBytes)
 	}
 	log.Info("using a memory budget", "memory-budget", budget.FormatSize(total))
 	return total
@@ -68,7 +69,7 @@ func chooseBudget(requested int64, root fs.FS, maxRequestBytes int, log *slog.Lo
 // memoryManager tunes the Go runtime of a process that runs only one member. Except for used, its
 // fields belong to the goroutine that calls update.
 type memoryManager struct {
-	limits budget.Limits
+	limits sizing.Limits
 	// used is the memory that the process cannot free: the live heap, the runtime's own memory, and
 	// memory outside of the runtime.
 	used atomic.Int64
@@ -251,7 +252,7 @@ func (m *memoryManager) adjust(now heapUse) {
 
 // runtimeLimit returns the memory limit for the Go runtime, given the memory in use, the part of it
 // that is outside of the runtime, and the resident pages of files.
-func runtimeLimit(l budget.Limits, usedBytes, outsideBytes, fileBytes, maxLimit int64) int64 {
+func runtimeLimit(l sizing.Limits, usedBytes, outsideBytes, fileBytes, maxLimit int64) int64 {
 	if l.TotalBytes == 0 {
 		return maxLimit
 	}

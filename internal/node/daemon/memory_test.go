@@ -11,7 +11,7 @@ import (
 	"testing/fstest"
 
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 )
 
 func TestChooseBudget(t *testing.T) {
@@ -28,7 +28,7 @@ func TestChooseBudget(t *testing.T) {
 		{"1048576000", config.MemoryBudgetOff, 0, ""},
 		{"1048576000", 950 * mib, 950 * mib, ""},
 		{"1048576000", 2000 * mib, 900 * mib, "exceeds the container's memory limit"},
-		{"33554432", auto, budget.MinBytes, "is too low"},
+		{"33554432", auto, sizing.MinBytes, "is too low"},
 		{"malformed", auto, 0, "failed to determine"},
 		{"malformed", 128 * mib, 128 * mib, ""},
 	} {
@@ -58,7 +58,7 @@ func TestRuntimeLimit(t *testing.T) {
 		{128 * mib, 40 * mib, 20 * mib, 0, 500 * mib, 76 * mib},
 		{128 * mib, 520 * mib, 500 * mib, 0, none, 24 * mib},
 	} {
-		l := budget.LimitsFor(c.total, mib)
+		l := sizing.LimitsFor(c.total, mib)
 		got := runtimeLimit(l, c.used, c.outside, c.files, c.gomemlimit)
 		if got != c.want {
 			t.Errorf("%+v: got %d", c, got)

@@ -13,12 +13,12 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 )
 
 // Config configures a Controller.
 type Config struct {
-	Limits budget.Limits
+	Limits sizing.Limits
 	// ProcessMemory, if set, returns the memory that the process uses, not counting garbage.
 	// Otherwise the controller adds up the components of the members.
 	ProcessMemory func() int64

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -41,7 +42,7 @@ const (
 	smallDeleteKeys = 1000
 )
 
-// Budgets holds the memory of the requests in flight. The sizes are those of budget.Limits.
+// Budgets holds the memory of the requests in flight. The sizes are those of sizing.Limits.
 type Budgets struct {
 	Requests, Bodies, Responses *budget.Budget
 	// Backlog counts only the part of Responses that waits for the clients to read it.
@@ -54,7 +55,7 @@ func (b Budgets) used() int64 { return b.Requests.Used() + b.Bodies.Used() + b.R
 // it must grow with the data, so the governor watches the total. Its methods are safe for
 // concurrent use, but only one goroutine may call update.
 type governor struct {
-	Limits  budget.Limits
+	Limits  sizing.Limits
 	budgets Budgets
 
 	excessUpdates    int // consecutive calls of update above the threshold of Rejecting
@@ -62,7 +63,7 @@ type governor struct {
 	used, writeDelay atomic.Int64
 }
 
-func (g *governor) init(l budget.Limits) {
+func (g *governor) init(l sizing.Limits) {
 	g.Limits, g.budgets = l, Budgets{
 		Requests: budget.New(l.RequestBytes), Bodies: budget.New(l.BodyBytes),
 		Responses: budget.NewWithSpare(l.ResponseBytes), Backlog: budget.New(l.ResponseBytes),
@@ -76,7 +77,7 @@ func (g *governor) Pressure() Pressure { return Pressure(g.pressure.Load()) }
 func (g *governor) IsShortOfMemory() bool { return g.Pressure() >= Throttling }
 
 // Threshold returns the memory use at which a stage begins.
-func (p Pressure) Threshold(l budget.Limits) int64 { return l.UsableBytes / 100 * thresholds[p] }
+func (p Pressure) Threshold(l sizing.Limits) int64 { return l.UsableBytes / 100 * thresholds[p] }
 
 // update sets the stage from the memory in use, not counting garbage, and returns it. The stage
 // rises by at most one per call, so that a milder measure can take effect before the next.

@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
-func newGovernor(l budget.Limits) *governor { return &newController(Config{Limits: l}).governor }
+func newGovernor(l sizing.Limits) *governor { return &newController(Config{Limits: l}).governor }
 
 func TestPressureStages(t *testing.T) {
-	g := newGovernor(budget.LimitsFor(128*mib, mib))
+	g := newGovernor(sizing.LimitsFor(128*mib, mib))
 	for i, step := range []struct {
 		percent int64
 		want    Pressure
@@ -50,7 +51,7 @@ func TestCacheSize(t *testing.T) {
 }
 
 func TestDeletesShareTheFreeMemory(t *testing.T) {
-	g := newGovernor(budget.LimitsFor(128*mib, mib))
+	g := newGovernor(sizing.LimitsFor(128*mib, mib))
 	g.update(g.Limits.UsableBytes - 10_000*deleteBytes)
 	for i, step := range []struct {
 		keys int64
@@ -63,7 +64,7 @@ func TestDeletesShareTheFreeMemory(t *testing.T) {
 }
 
 func TestStalledResponsesAreReclaimedBeforeWritesAreRejected(t *testing.T) {
-	l := budget.LimitsFor(128<<20, 1<<20)
+	l := sizing.LimitsFor(128<<20, 1<<20)
 	for _, c := range []struct {
 		used, responses int64
 		updates         int // until writes are rejected
@@ -85,7 +86,7 @@ func TestStalledResponsesAreReclaimedBeforeWritesAreRejected(t *testing.T) {
 }
 
 func TestLargeResponseBorrowsFreeMemory(t *testing.T) {
-	g := newGovernor(budget.LimitsFor(345<<20, 1<<20))
+	g := newGovernor(sizing.LimitsFor(345<<20, 1<<20))
 	size := g.budgets.Responses.Limit() * 2
 	g.update(30 << 20)
 	large, other := g.budgets.Responses.NewReservation(1), g.budgets.Responses.NewReservation(1)

@@ -104,7 +104,7 @@ func (p *Pool) addLocked(who Principal, n int64) {
 	}
 }
 
-// slotHeadroom is the ratio of the memory that budget.Limits plans for a slot to its actual size.
+// slotHeadroom is the ratio of the memory that sizing.Limits plans for a slot to its actual size.
 const slotHeadroom = 3
 
 // resize raises the limit by the slots that fit into the free memory. It never lowers the limit

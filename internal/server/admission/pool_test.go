@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 )
 
 func TestLargestHolderIsRefusedFirst(t *testing.T) {
@@ -38,7 +38,7 @@ func TestLargestHolderIsRefusedFirst(t *testing.T) {
 }
 
 func TestSlotsFollowTheFreeMemory(t *testing.T) {
-	used, limits := int64(20*mib), budget.LimitsFor(345*mib, mib)
+	used, limits := int64(20*mib), sizing.LimitsFor(345*mib, mib)
 	c := newController(Config{Limits: limits, ProcessMemory: func() int64 { return used }})
 	cluster := c.NewCluster(Root, Member{})
 	fill := func(s *Slots) (n int64) {
@@ -66,7 +66,7 @@ func TestSlotsFollowTheFreeMemory(t *testing.T) {
 }
 
 func TestConnectionIsChargedToItsTenant(t *testing.T) {
-	c := newController(Config{Limits: budget.Limits{TotalBytes: 1, Connections: 16}})
+	c := newController(Config{Limits: sizing.Limits{TotalBytes: 1, Connections: 16}})
 	// connect accepts a connection at the root's port, and routes it after the TLS handshake.
 	connect := func(cluster uint64) (net.Conn, bool) {
 		socket, _ := net.Pipe()
@@ -94,7 +94,7 @@ func TestConnectionIsChargedToItsTenant(t *testing.T) {
 }
 
 func TestOperatorConnectsFromTheLeakingHost(t *testing.T) {
-	c := newController(Config{Limits: budget.Limits{TotalBytes: 1, Connections: 16}})
+	c := newController(Config{Limits: sizing.Limits{TotalBytes: 1, Connections: 16}})
 	var all []net.Conn
 	for range 100 {
 		socket, _ := net.Pipe()
@@ -110,7 +110,7 @@ func TestOperatorConnectsFromTheLeakingHost(t *testing.T) {
 }
 
 func TestSlotsCountAsATenantsMemory(t *testing.T) {
-	c := newController(Config{Limits: budget.LimitsFor(128*mib, mib)})
+	c := newController(Config{Limits: sizing.LimitsFor(128*mib, mib)})
 	watching, idle := addCluster(t, c, 1), addCluster(t, c, 2)
 	c.members[watching], c.members[idle] = struct{}{}, struct{}{}
 	for slots := watching.Streams(hostA); slots.Acquire(); {

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/group"
@@ -28,7 +29,7 @@ const mib = 1 << 20
 
 func newController(cfg Config) *Controller {
 	if cfg.Logger = slog.New(slog.DiscardHandler); cfg.Limits.TotalBytes == 0 {
-		cfg.Limits = budget.LimitsFor(0, mib)
+		cfg.Limits = sizing.LimitsFor(0, mib)
 	}
 	return New(cfg)
 }

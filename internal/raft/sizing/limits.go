@@ -1,12 +1,13 @@
-package budget
+package sizing
 
 import (
 	"cmp"
 	"fmt"
-	"io/fs"
 	"math"
 	"os"
 	"runtime/debug"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // MinBytes is the smallest memory budget with which a member can work.
@@ -107,11 +108,11 @@ func Check(totalBytes int64, maxRequestBytes int) error {
 		return nil
 	case totalBytes < MinBytes:
 		return fmt.Errorf("a memory budget of %s is too small: set it to at least %s",
-			FormatSize(totalBytes), FormatSize(max(MinBytes, least)))
+			budget.FormatSize(totalBytes), budget.FormatSize(max(MinBytes, least)))
 	case totalBytes < least:
 		return fmt.Errorf("a memory budget of %s is too small for requests of %s: set it to at "+
-			"least %s, or lower the maximum request size", FormatSize(totalBytes),
-			FormatSize(int64(maxRequestBytes)), FormatSize(least))
+			"least %s, or lower the maximum request size", budget.FormatSize(totalBytes),
+			budget.FormatSize(int64(maxRequestBytes)), budget.FormatSize(least))
 	}
 	return nil
 }
@@ -121,17 +122,5 @@ func availableMemory() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		return limit
 	}
-	return cmp.Or(MachineMemory(os.DirFS("/")), assumedMemoryBytes)
-}
-
-// MachineMemory returns the machine's memory in bytes, or 0 if the system does not report it. root
-// is the root of the file system.
-func MachineMemory(root fs.FS) int64 {
-	var kibibytes int64
-	if text, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
-		if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kibibytes); err == nil {
-			return kibibytes << 10
-		}
-	}
-	return 0
+	return cmp.Or(budget.MachineMemory(os.DirFS("/")), assumedMemoryBytes)
 }

@@ -1,10 +1,12 @@
-package budget
+package sizing
 
 import (
 	"runtime/debug"
 	"strings"
 	"testing"
 )
+
+const mib = 1 << 20
 
 // TestLimitsLeaveMemoryForTheIndex checks that full caches and buffers alone cause no pressure.
 func TestLimitsLeaveMemoryForTheIndex(t *testing.T) {
@@ -13,7 +15,7 @@ func TestLimitsLeaveMemoryForTheIndex(t *testing.T) {
 		full := l.ValueCacheBytes + l.BlockCacheBytes + l.WatchCacheBytes + l.WriteBufferBytes
 		if full >= l.UsableBytes/2 || l.UsableBytes > total-16*mib ||
 			l.WriteBufferBytes < 2*l.MemTableBytes || l.QueueBytes < 4*mib || l.SnapshotSends < 1 {
-			t.Errorf("%s: %+v", FormatSize(total), l)
+			t.Errorf("%d bytes: %+v", total, l)
 		}
 	}
 }
