@@ -46,8 +46,9 @@ func newSetAsideCommand() *cobra.Command {
 backup into the data directory, or start the member to have it join its cluster again. It does not
 bootstrap an empty cluster.
 
-Logical clusters stay in place, unless you pass --all. Nothing is deleted, and the command is safe
-to repeat. To undo it, move the contents of that subdirectory back.
+Logical clusters stay in place, unless you pass --all. They admit clients on this machine again once
+the member is ready. Nothing is deleted, and the command is safe to repeat. To undo it, move the
+contents of that subdirectory back.
 
 In a pod, pass --at-restart while the member is running, and then delete the pod.`,
 		Example: `  kvorum set-aside /var/lib/kvorum/data

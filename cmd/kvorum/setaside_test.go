@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,6 +29,9 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	}
 	expect(t, exitUsage, setAside, "stop the member")
 	expect(t, exitUsage, []string{"set-aside", dir}, "--data-dir")
+	for _, wrong := range []string{"", filepath.Join(dir, "a", "member", "snap", "kvorum")} {
+		expect(t, exitUsage, []string{"set-aside", wrong}, "is not a data directory")
+	}
 	expect(t, exitUsage, restore, "kvorum set-aside")
 	expect(t, 0, append(setAside, "--at-restart"), "1 logical cluster stays")
 	a.halt()
@@ -53,6 +57,9 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	awaitResult(t, 0, a.command("get", "k"), "saved")
 	eventually(t, shop.command("get", "later"), "kept")
 	a.halt()
+	if _, err := os.Stat(filepath.Join(dir, "a", "clusters", "UNCONFIRMED")); err == nil {
+		t.Error("the tenant would wait for the root after every restart")
+	}
 	expect(t, 0, append(setAside, "--all"))
 	expect(t, 0, restore, "shop: set aside with --all")
 }

@@ -25,6 +25,7 @@ import (
 //	NAME-ID.json   the entry
 //	NAME-ID/N/     data directories, numbered from 1; the highest is in use
 //	FORMER_NAME    the machine's former name, until the entries have the new one
+//	UNCONFIRMED    see datadir.UnconfirmedFile
 //	.tmp/          uploads, and directories that are being deleted
 //
 // A member that failed may still have open files, so its replacement gets a new path.

@@ -93,6 +93,8 @@ type Machine struct {
 	routed  routedConns
 	ready   chan struct{}
 	opened  time.Time
+	// unconfirmed is set while the machine has datadir.UnconfirmedFile.
+	unconfirmed atomic.Bool
 	// formerName is the name that followRename replaces, or "". It belongs to runCatalog.
 	formerName string
 	// scaledDown is the argument of Leave, or nil.
@@ -120,6 +122,11 @@ func Open(cfg Config) (*Machine, error) {
 	if err := m.loadEntries(); err != nil {
 		m.port.Close()
 		return nil, fmt.Errorf("failed to list the logical clusters in %s: %w", m.files.dir, err)
+	}
+	if names, err := m.files.list(m.files.dir); err != nil ||
+		slices.Contains(names, datadir.UnconfirmedFile) {
+		m.unconfirmed.Store(true)
+		m.log.Info("logical clusters admit no clients on this machine until the root is ready")
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
@@ -155,10 +162,22 @@ func (m *Machine) Attach(root *server.Server) {
 		select {
 		case <-root.Ready():
 			m.follow()
+			m.confirm()
 			close(m.ready)
 		case <-m.ctx.Done():
 		}
 	})
+}
+
+// confirm records that the machine has received a current catalog.
+func (m *Machine) confirm() {
+	if !m.unconfirmed.Swap(false) {
+		return
+	}
+	path := m.files.fs.PathJoin(m.files.dir, datadir.UnconfirmedFile)
+	if err := m.files.remove(path); err != nil {
+		m.log.Warn("logical clusters will wait for the root again after a restart", "error", err)
+	}
 }
 
 // Ready returns a channel that is closed once the root's member is ready, and the machine routes

@@ -172,7 +172,10 @@ func SetAside(fs vfs.FS, dir string) (former string, err error) {
 // kept the revisions, only the lineage ID shows that. A much higher revision comes from a later
 // recovery than the entry's.
 func (in *instance) superseded(e *Entry) bool {
+	if e.Lineage == "" {
+		return false
+	}
 	table := in.MemberTable()
-	return e.Lineage != "" && table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
+	return table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
 		in.server.State().Revision() < e.FirstRevision+restore.RevisionBump/2
 }

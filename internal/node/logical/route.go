@@ -121,7 +121,8 @@ const catalogWait = 3 * time.Second
 // awaitCatalog delays a client of a cluster with a single member until the machine has the current
 // catalog. That member elects itself, even from a disk that predates a move or a deletion.
 func (m *Machine) awaitCatalog(e *Entry) {
-	if left := catalogWait - time.Since(m.opened); left > 0 && len(e.Machines) == 1 {
+	left := catalogWait - time.Since(m.opened)
+	if left > 0 && (len(e.Machines) == 1 || m.unconfirmed.Load()) {
 		select {
 		case <-m.ready:
 		case <-time.After(left):
@@ -133,8 +134,12 @@ func (m *Machine) awaitCatalog(e *Entry) {
 // serving returns the local member of a cluster if it takes client connections, and otherwise nil.
 // It also checks the entry, on which the runner may not have acted yet.
 func (m *Machine) serving(id uint64) *instance {
+	if m.unconfirmed.Load() {
+		return nil
+	}
 	in, e := m.instance(id), m.view.Load().entries[id]
-	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(m.name) {
+	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(m.name) ||
+		in.superseded(e) {
 		return nil
 	}
 	return in

@@ -1,12 +1,19 @@
 package logical
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/raft/statedir"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 // countingMember counts its client connections.
@@ -52,5 +59,37 @@ func TestSoleMemberWaitsForTheCatalog(t *testing.T) {
 				t.Errorf("%s: %d connections were served", name, member.served)
 			}
 		})
+	}
+}
+
+// TestSetAsideHoldsClientsUntilTheCatalogArrives starts a machine three times. Only the second run
+// receives the catalog.
+func TestSetAsideHoldsClientsUntilTheCatalogArrives(t *testing.T) {
+	fs := vfs.NewMem()
+	e := &Entry{ID: 1, Name: "a", Phase: active, Machines: []string{"m"}}
+	err := errors.Join(files{fs, "data/clusters"}.save(stored{Entry: e}),
+		fs.MkdirAll(fs.PathJoin(datadir.StatePath(fs, "data"), statedir.DBPrefix+"1"), 0o700))
+	if _, failed := datadir.SetAside(fs, "data", "", false, time.Time{}); err != nil ||
+		failed != nil {
+		t.Fatal(err, failed)
+	}
+	root := server.Config{FS: fs, Name: "m", DataDir: "data", Logger: slog.Default()}
+	for run := range 3 {
+		m, err := Open(Config{Root: root})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, in := new(runner), new(instance)
+		in.serving.Store(true)
+		r.current.Store(in)
+		m.runners.Store(e.ID, r)
+		if serves := m.serving(e.ID) != nil; serves != (run == 2) {
+			t.Errorf("run %d serves clients: %t", run, serves)
+		}
+		if run == 1 {
+			m.confirm()
+		}
+		m.runners.Clear()
+		m.Close()
 	}
 }

@@ -9,10 +9,16 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // setAsidePrefix, followed by the time, names the subdirectories of keptDir that SetAside creates.
 const setAsidePrefix = "set-aside-"
+
+// UnconfirmedFile is in ClustersDir from SetAside until the machine has received a current catalog.
+// A recovery on other machines may have superseded its logical clusters.
+const UnconfirmedFile = "UNCONFIRMED"
 
 // SetAside makes room for a restore or a new member. It moves the root's files as Keep does and, if
 // all is set, the logical clusters, which must not be running. It returns the new location, or ""
@@ -41,7 +47,12 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 	}
 	defer chownLike(fs, path, path, keptDir, lockFile, "member")
 	name := fs.PathBase(kept)
-	if hasRoot {
+	marker := fs.PathJoin(path, ClustersDir, UnconfirmedFile)
+	if d.hasClusters() && !all && absent(fs, marker) {
+		err = durable.Replace(fs, marker, strings.NewReader(""))
+		chownLike(fs, path, fs.PathDir(marker), UnconfirmedFile)
+	}
+	if err == nil && hasRoot {
 		_, err = Keep(fs, path, walDir, name)
 	}
 	if err == nil && d.unfinished() != nil {
