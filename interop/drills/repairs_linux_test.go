@@ -2,6 +2,7 @@ package drills
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -37,7 +38,9 @@ func corruptAlarm(d *drill) {
 	}
 	expectHashes := func(want int) {
 		var rows []struct{ Hash uint32 }
-		d.runJSON(&rows, append(d.at(d.root, hashkv...), fmt.Sprint("--rev=", revision))...)
+		// A new member serves reads before its predecessor has left the member list.
+		args := append(d.at(d.root, hashkv...), fmt.Sprint("--rev=", revision), "-o=json")
+		d.must(json.Unmarshal([]byte(d.awaitCommand(args...)), &rows))
 		distinct := make(map[uint32]bool)
 		for _, row := range rows {
 			distinct[row.Hash] = true
