@@ -1,9 +1,11 @@
 package witnessctl
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/core"
 )
 
 // The states of a witness that does not vote. Those of one that votes are the names of
@@ -84,6 +86,9 @@ func problem(w replica.WitnessStatus) string {
 	case replica.WitnessUnwritable:
 		return fmt.Sprintf("failed to write the record (%v): check the permissions and the free "+
 			"space of the location, or replace the witness", w.Err)
+	}
+	if errors.Is(w.Err, core.ErrWitnessRolledBack) { // the directory may hold logical clusters
+		return w.Err.Error() + ` (on a Kvorum server, empty it with "kvorum set-aside DIR")`
 	}
 	return w.Err.Error()
 }
