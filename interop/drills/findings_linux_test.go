@@ -131,8 +131,12 @@ func findingsOfARehearsal(d *drill) {
 	d.install()
 	d.admin("snapshot", "save", d.path("backup.db"))
 	restore := []string{"import", "etcd-snapshot", d.path("backup.db"), bumpRevision}
+	d.lose(d.Members...)
 	d.restoreAll(append(restore, "--rehearsal")...)
-	d.shows(func() { d.restoreAll(restore...) }, health.Rehearsal)
+	d.shows(func() {
+		d.vacate()
+		d.restoreAll(restore...)
+	}, health.Rehearsal)
 }
 
 func findingsOfManyConnections(d *drill) {

@@ -31,6 +31,7 @@ func TestRestoreManyTenants(t *testing.T) {
 	d.recordContents()
 	d.verifyArchive()
 	began := time.Now()
+	d.lose(d.Members...)
 	d.restoreFromArchive()
 	d.awaitHealthy()
 	t.Logf("%d logical clusters are healthy %v after the loss", *tenantCount, time.Since(began))

@@ -56,6 +56,7 @@ func (d *drill) oldRestoreFromArchive(point []string) {
 		d.runJSON(&status, append([]string{"archive", "status"}, locations...)...)
 		return fmt.Sprint("--revision=", status.Revision)
 	}
+	d.lose(d.Members...)
 	d.restoreAll("restore", "--from="+d.path("archive"), pointIn("archive"))
 	d.awaitCommand(d.at(d.root, "status")...)
 	for _, s := range d.tenants() {

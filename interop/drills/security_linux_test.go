@@ -130,5 +130,6 @@ func rotateArchiveKey(d *drill) {
 		"--archive-key="+d.path("other.key")); err == nil {
 		d.T.Fatalf("the latest state can be restored with another key:\n%s", out)
 	}
+	d.lose(d.Members...)
 	d.restoreFromArchive()
 }
