@@ -81,8 +81,6 @@ type recoveryStep struct {
 	atMost float64
 	// prepare, if set, is not timed.
 	prepare, run func(*recovery, context.Context) error
-	// times, if above 1, is how often the step is timed in each run. The median counts.
-	times int
 }
 
 var recoverySteps = []recoveryStep{
@@ -90,10 +88,6 @@ var recoverySteps = []recoveryStep{
 		metric: "list all pods, s", atMost: 0.5,
 		// The first read of the database also fills the page cache.
 		prepare: listingBy(listStream), run: listingBy(listValues),
-	},
-	{
-		metric: "list all pods with RangeStream, s", atMost: 0.5,
-		run: listingBy(listStream), times: 5, // single lists vary by a third
 	},
 	{metric: "list all keys, s", run: listingBy(listKeys)},
 	{metric: "save a snapshot, s", atMost: 0.5, run: (*recovery).saveSnapshot},
@@ -107,13 +101,39 @@ var recoverySteps = []recoveryStep{
 	},
 }
 
+func (s *session) recoveryTitle() string {
+	return fmt.Sprintf("three members, %g GB of 12 KB pods", s.recoveryGB)
+}
+
+// measureRangeStream keeps a cluster of each system running, so that their lists alternate within
+// seconds. Over minutes, the speed of a virtual machine varies more than the systems differ.
+func measureRangeStream(ctx context.Context, s *session) error {
+	clusters := map[string]*recovery{}
+	for _, sub := range s.subjects {
+		r, err := s.startRecovery(ctx, sub, s.recoveryGB)
+		if err != nil {
+			return err
+		}
+		defer r.close()
+		clusters[sub.name] = r
+	}
+	list := listingBy(listStream)
+	return s.compare(ctx, []line{{
+		Condition: s.recoveryTitle(), Metric: "list all pods with RangeStream, s", Format: "%.2f",
+		AtMost: 0.5,
+	}}, func(sub subject) ([]float64, error) {
+		// The first list fills the page cache.
+		took, err := clusters[sub.name].timeStep(ctx, recoveryStep{prepare: list, run: list})
+		return []float64{took.Seconds()}, err
+	})
+}
+
 // measureRecovery records the duration of the operations that read a whole database.
 func measureRecovery(ctx context.Context, s *session) error {
 	var lines []line
 	for _, step := range recoverySteps {
 		lines = append(lines, line{
-			Condition: fmt.Sprintf("three members, %g GB of 12 KB pods", s.recoveryGB),
-			Metric:    step.metric, Format: "%.2f", AtMost: step.atMost,
+			Condition: s.recoveryTitle(), Metric: step.metric, Format: "%.2f", AtMost: step.atMost,
 		})
 	}
 	return s.compare(ctx, lines, func(sub subject) (seconds []float64, err error) {
@@ -123,13 +143,11 @@ func measureRecovery(ctx context.Context, s *session) error {
 		}
 		defer r.close()
 		for _, step := range recoverySteps {
-			took := make([]time.Duration, max(step.times, 1))
-			for i := range took {
-				if took[i], err = r.timeStep(ctx, step); err != nil {
-					return nil, fmt.Errorf("%s: %w", step.metric, err)
-				}
+			took, err := r.timeStep(ctx, step)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", step.metric, err)
 			}
-			seconds = append(seconds, percentile(took, 50).Seconds())
+			seconds = append(seconds, took.Seconds())
 		}
 		return seconds, nil
 	})
