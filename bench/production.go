@@ -57,8 +57,8 @@ func parts() []part {
 		part{name: "mix", help: "cost of the Kubernetes mix at --mix-rates", measure: measureMix},
 		part{name: "mixmax", help: "the Kubernetes mix at saturation", measure: measureSaturatedMix},
 		part{name: "puts64k", help: "puts of 64 KiB from etcd's Go client", measure: measureLargePuts},
-		part{name: "rangestream", help: "stream --recovery-gb", measure: measureRangeStream},
-		part{name: "recovery", help: "list, save and recover --recovery-gb", measure: measureRecovery},
+		part{name: "lists", help: "list --recovery-gb", measure: measureLists},
+		part{name: "recovery", help: "save and recover --recovery-gb", measure: measureRecovery},
 		part{
 			name: "incident", help: "--recovery-gb under load: compaction, leader kill, replacement",
 			measure: measureIncident, optional: true,
@@ -244,7 +244,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"length of a steady workload: for memory, apiserver, mix, mixmax, incident and tenants")
 	listFlag(flags, &o.mixRates, "mix-rates", "100,500,1000", "mix: `requests` per second", parseRate)
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
-		"rangestream, recovery and incident: gigabytes of pods on each member")
+		"lists, recovery and incident: gigabytes of pods on each member")
 	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
 		"large, scrub: gigabytes of pods; about half as much disk space is required")
 	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; incident runs once")

@@ -83,14 +83,22 @@ type recoveryStep struct {
 	prepare, run func(*recovery, context.Context) error
 }
 
+// The first step of each sequence is prepared by a list, which fills the page cache.
+
+var listSteps = []recoveryStep{
+	{
+		metric: "list all pods with RangeStream, s", atMost: 0.5,
+		prepare: listingBy(listStream), run: listingBy(listStream),
+	},
+	{metric: "list all pods, s", atMost: 0.5, run: listingBy(listValues)},
+	{metric: "list all keys, s", run: listingBy(listKeys)},
+}
+
 var recoverySteps = []recoveryStep{
 	{
-		metric: "list all pods, s", atMost: 0.5,
-		// The first read of the database also fills the page cache.
-		prepare: listingBy(listStream), run: listingBy(listValues),
+		metric: "save a snapshot, s", atMost: 0.5,
+		prepare: listingBy(listStream), run: (*recovery).saveSnapshot,
 	},
-	{metric: "list all keys, s", run: listingBy(listKeys)},
-	{metric: "save a snapshot, s", atMost: 0.5, run: (*recovery).saveSnapshot},
 	{
 		metric:  "restart a member after a kill, s",
 		prepare: (*recovery).killFollower, run: (*recovery).startLast,
@@ -101,13 +109,19 @@ var recoverySteps = []recoveryStep{
 	},
 }
 
-func (s *session) recoveryTitle() string {
-	return fmt.Sprintf("three members, %g GB of 12 KB pods", s.recoveryGB)
+func (s *session) linesOf(steps []recoveryStep) (lines []line) {
+	for _, step := range steps {
+		lines = append(lines, line{
+			Condition: fmt.Sprintf("three members, %g GB of 12 KB pods", s.recoveryGB),
+			Metric:    step.metric, Format: "%.2f", AtMost: step.atMost,
+		})
+	}
+	return lines
 }
 
-// measureRangeStream keeps a cluster of each system running, so that their lists alternate within
+// measureLists keeps a cluster of each system running, so that their lists alternate within
 // seconds. Over minutes, the speed of a virtual machine varies more than the systems differ.
-func measureRangeStream(ctx context.Context, s *session) error {
+func measureLists(ctx context.Context, s *session) error {
 	clusters := map[string]*recovery{}
 	for _, sub := range s.subjects {
 		r, err := s.startRecovery(ctx, sub, s.recoveryGB)
@@ -117,39 +131,20 @@ func measureRangeStream(ctx context.Context, s *session) error {
 		defer r.close()
 		clusters[sub.name] = r
 	}
-	list := listingBy(listStream)
-	return s.compare(ctx, []line{{
-		Condition: s.recoveryTitle(), Metric: "list all pods with RangeStream, s", Format: "%.2f",
-		AtMost: 0.5,
-	}}, func(sub subject) ([]float64, error) {
-		// The first list fills the page cache.
-		took, err := clusters[sub.name].timeStep(ctx, recoveryStep{prepare: list, run: list})
-		return []float64{took.Seconds()}, err
+	return s.compare(ctx, s.linesOf(listSteps), func(sub subject) ([]float64, error) {
+		return clusters[sub.name].timeSteps(ctx, listSteps)
 	})
 }
 
-// measureRecovery records the duration of the operations that read a whole database.
+// measureRecovery starts a new cluster for each run, because its steps replace a member.
 func measureRecovery(ctx context.Context, s *session) error {
-	var lines []line
-	for _, step := range recoverySteps {
-		lines = append(lines, line{
-			Condition: s.recoveryTitle(), Metric: step.metric, Format: "%.2f", AtMost: step.atMost,
-		})
-	}
-	return s.compare(ctx, lines, func(sub subject) (seconds []float64, err error) {
+	return s.compare(ctx, s.linesOf(recoverySteps), func(sub subject) ([]float64, error) {
 		r, err := s.startRecovery(ctx, sub, s.recoveryGB)
 		if err != nil {
 			return nil, err
 		}
 		defer r.close()
-		for _, step := range recoverySteps {
-			took, err := r.timeStep(ctx, step)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", step.metric, err)
-			}
-			seconds = append(seconds, took.Seconds())
-		}
-		return seconds, nil
+		return r.timeSteps(ctx, recoverySteps)
 	})
 }
 
@@ -176,6 +171,18 @@ func (s *session) startRecovery(
 func (r *recovery) close() {
 	r.clients.close()
 	r.stop()
+}
+
+func (r *recovery) timeSteps(ctx context.Context, steps []recoveryStep) ([]float64, error) {
+	var seconds []float64
+	for _, step := range steps {
+		took, err := r.timeStep(ctx, step)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", step.metric, err)
+		}
+		seconds = append(seconds, took.Seconds())
+	}
+	return seconds, nil
 }
 
 func (r *recovery) timeStep(ctx context.Context, step recoveryStep) (time.Duration, error) {
