@@ -43,9 +43,10 @@ const (
 	// multiply the growth of a small heap before the next sample.
 	maxCollections  = 8
 	maxBurstGarbage = 64 << 20
-	// Up to cheapGarbage, it lasts twice as long. More would raise a member's peak memory under
-	// Kubernetes traffic above etcd's.
+	// Up to cheapGarbage, plus the live heap beyond smallHeap, it lasts twice as long. More would
+	// raise the peak memory of a small Kubernetes cluster's member above etcd's.
 	cheapGarbage = 28 << 20
+	smallHeap    = 44 << 20
 	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
 	minLiveHeap = 4 << 20
 )
@@ -107,7 +108,8 @@ func (now heapUse) shouldRelease(last, before heapUse) bool {
 // allowance in bytes.
 func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
-	burst := max(rate/maxCollections, min(2*rate/maxCollections, cheapGarbage))
+	cheap := cheapGarbage + now.live - min(now.live, smallHeap)
+	burst := max(rate/maxCollections, min(2*rate/maxCollections, cheap))
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
 		min(burst, now.live, maxBurstGarbage))
 	if now.suitsEarlyCollection(rate, 2*garbage*2/3) {
