@@ -15,7 +15,15 @@ import (
 // TestDiskErrorEndsWaits holds up Pebble's background work with a slow disk operation until a call
 // waits for it. The call must return whether that operation succeeds or fails.
 func TestDiskErrorEndsWaits(t *testing.T) {
-	apply := func(m *Disk) error { return m.Apply([]group.Entry{{}}, m.Position()) }
+	apply := func(m *Disk) error {
+		next := m.Position()
+		next.Index++
+		err := m.Apply([]group.Entry{{}}, next)
+		if advanced := m.Position().Index == next.Index; advanced != (err == nil) {
+			t.Errorf("Apply returned %v; the position has advanced: %t", err, advanced)
+		}
+		return err
+	}
 	flush := func(m *Disk) error { return errors.Join(apply(m), m.Flush()) }
 	for name, c := range map[string]struct {
 		slow disk.OpKind

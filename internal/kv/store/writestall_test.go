@@ -43,3 +43,28 @@ func TestWriteStallEnds(t *testing.T) {
 		mustClose(t, s)
 	}
 }
+
+func TestWriteStallCountsTheTablesFromBeforeARestart(t *testing.T) {
+	const before = 10
+	fs := disk.New(disk.Options{})
+	opts := tolerantOptions(fs)
+	opts.Deterministic, opts.MemTableBytes = true, 256<<10 // without compactions
+	write := func(s *Store, flushes int) {
+		for range flushes {
+			if err := errors.Join(s.Apply([]group.Entry{{}}, testPosition), s.Flush()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	s := mustCreate(t, opts)
+	write(s, before)
+	mustClose(t, s)
+
+	s = mustOpen(t, opts)
+	defer mustClose(t, s)
+	stall := &s.current.monitor.stall
+	stall.compactionEnded = make(chan struct{}, 1)
+	if write(s, 2); stall.checkAt == 0 || stall.checkAt > maxSublevels-before {
+		t.Errorf("the next check of the depth is after %d flushes", stall.checkAt)
+	}
+}
