@@ -5,7 +5,7 @@ import "testing"
 // TestPreviousPrecedesTheTransaction changes a key twice in one revision, which etcd's log can do.
 func TestPreviousPrecedesTheTransaction(t *testing.T) {
 	write(t, openState(t, openDB(t), Options{ValueCacheBytes: 1 << 20}), func(w *Writer) {
-		w.Record()
+		w.Record(0)
 		w.RecordPrevious()
 		w.Put([]byte("a"), []byte("before"), 0)
 		w.NextTxn()

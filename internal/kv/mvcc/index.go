@@ -76,8 +76,12 @@ func (e *entry) keyValue(value []byte) *mvccpb.KeyValue {
 }
 
 func (e *entry) fill(kv *mvccpb.KeyValue, value []byte) {
-	kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = []byte(e.key),
-		value, e.create, e.main, e.version, e.lease()
+	kv.Key, kv.Value = []byte(e.key), value
+	e.fillMetadata(kv)
+}
+
+func (e *entry) fillMetadata(kv *mvccpb.KeyValue) {
+	kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = e.create, e.main, e.version, e.lease()
 }
 
 // at returns the last revision of the key at or before main, and whether the key existed at main.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -202,6 +203,8 @@ func (s *State) SummariesLag() bool {
 	return s.counts.putBytes.Load() >= s.summaryPace.Load()+uint64(s.summaryBytes)
 }
 
+var summaryScratch = sync.Pool{New: func() any { return new([]byte) }}
+
 // errSummaryFull ends the scan of Summarize.
 var errSummaryFull = errors.New("the summary is full")
 
@@ -211,11 +214,15 @@ func (s *State) Summarize() (wrote bool, err error) {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
 	putBytes := s.counts.putBytes.Load()
-	var summary []byte
+	scratch := summaryScratch.Get().(*[]byte)
+	summary := (*scratch)[:0]
+	defer func() {
+		*scratch = summary
+		summaryScratch.Put(scratch)
+	}()
 	var last Revision
 	var records, readBytes int64
 	if s.hasLargeRecords() {
-		summary = make([]byte, 0, s.summaryBuffer.lastBytes*5/4)
 		err = eachRecord(s.db, recordsAfter(s.summarized), func(rev Revision, r record) error {
 			summary, last = appendSummarized(summary, rev, r), rev
 			records, readBytes = records+1, readBytes+r.sizeBytes()
@@ -244,7 +251,6 @@ func (s *State) Summarize() (wrote bool, err error) {
 type summaryBuffer struct {
 	batch        *pebble.Batch // nil if there are none
 	coveredBytes int64         // logical size of their records
-	lastBytes    int           // size of the latest summary, which predicts the next
 }
 
 // bufferSummary adds the summary of the records up to last, and writes the buffer if it is full.
@@ -256,7 +262,7 @@ func (s *State) bufferSummary(last Revision, summary []byte, coveredBytes int64)
 	if err := b.batch.Set(summaryKey(last), summary, nil); err != nil {
 		return err
 	}
-	s.summarized, b.coveredBytes, b.lastBytes = last, b.coveredBytes+coveredBytes, len(summary)
+	s.summarized, b.coveredBytes = last, b.coveredBytes+coveredBytes
 	if b.batch.Len() < summaryBufferBytes && b.coveredBytes < s.LogicalBytes()/summaryBufferShare {
 		return nil
 	}

@@ -58,26 +58,12 @@ func (s *State) writer(batch *pebble.Batch) *Writer {
 	}
 }
 
-// Record makes the Writer record its changes for Events.
-func (w *Writer) Record() { w.record = true }
+// Record makes the Writer record its changes for Events. expected estimates their number.
+func (w *Writer) Record(expected int) { w.record, w.events = true, make([]Event, 0, expected) }
 
 // RecordPrevious adds the previous pair to the recorded events if its value is cached. Once it has
 // been replaced, only Pebble has the value.
 func (w *Writer) RecordPrevious() { w.recordPrevious = true }
-
-// previous returns Event.Previous for a change that replaces old, which may be nil.
-func (w *Writer) previous(old *entry) *mvccpb.KeyValue {
-	if !w.recordPrevious || old == nil || old.sized&valueBits > maxCachedBytes {
-		return nil
-	}
-	if old.main > w.base { // an event's previous pair is the one before its transaction
-		return nil
-	}
-	if value := old.value.Load(); value != nil {
-		return old.keyValue(*value)
-	}
-	return nil
-}
 
 // Attribute sets the attribution of subsequent changes, which may be empty. It does not count
 // toward the logical size. The caller must not modify source until the next call.
@@ -86,6 +72,32 @@ func (w *Writer) Attribute(source []byte) {
 	if w.record && w.attributionText != string(source) {
 		w.attributionText = string(source)
 	}
+}
+
+// addEvent records that e has replaced old, which may be nil.
+func (w *Writer) addEvent(e *entry, value []byte, old *entry) {
+	event := Event{Revision: e.revision(), Deleted: e.dead(), Attribution: w.attributionText}
+	if previous := w.previousValue(old); previous == nil {
+		event.KV = e.keyValue(value)
+	} else {
+		pairs := new([2]mvccpb.KeyValue) // one allocation, and one copy of the key
+		event.KV, event.Previous = &pairs[0], &pairs[1]
+		e.fill(event.KV, value)
+		old.fillMetadata(event.Previous)
+		event.Previous.Key, event.Previous.Value = event.KV.Key, *previous
+	}
+	w.events = append(w.events, event)
+}
+
+// previousValue returns the value of Event.Previous for a change that replaces old, or nil.
+func (w *Writer) previousValue(old *entry) *[]byte {
+	if !w.recordPrevious || old == nil || old.sized&valueBits > maxCachedBytes {
+		return nil
+	}
+	if old.main > w.base { // an event's previous pair is the one before its transaction
+		return nil
+	}
+	return old.value.Load()
 }
 
 // Events returns the changes made since Record was called, in order. The events are immutable and
@@ -173,6 +185,14 @@ func (w *Writer) load(e *entry) (*mvccpb.KeyValue, error) {
 	return load(w.s.db, w.s.unwritten, e, e.revision())
 }
 
+// ReadMetadata sets the revisions, the version and the lease of kv to those of a key, if it exists.
+func (w *Writer) ReadMetadata(key []byte, kv *mvccpb.KeyValue) {
+	w.s.counts.ranges.Add(1)
+	if e := w.s.live.get(string(key)); e != nil {
+		e.fillMetadata(kv)
+	}
+}
+
 // Exists reports whether the key currently exists.
 func (w *Writer) Exists(key []byte) bool { return w.s.live.get(string(key)) != nil }
 
@@ -245,10 +265,7 @@ func (w *Writer) put(key, value, compressed []byte, lease int64) {
 	w.moveLease(e.key, oldLease, lease)
 	s.cache.add(e)
 	if w.record {
-		w.events = append(w.events, Event{
-			Revision: rev, KV: e.keyValue(value), Attribution: w.attributionText,
-			Previous: w.previous(old),
-		})
+		w.addEvent(e, value, old)
 	}
 	w.write(rev, record{
 		key: key, value: value, compressed: compressed, create: e.create, version: e.version,
@@ -270,11 +287,7 @@ func (w *Writer) delete(old *entry) {
 		w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
 	}
 	if w.record {
-		w.events = append(w.events, Event{
-			Revision: rev, Deleted: true, Attribution: w.attributionText,
-			KV:       &mvccpb.KeyValue{Key: []byte(e.key), ModRevision: rev.Main},
-			Previous: w.previous(old),
-		})
+		w.addEvent(e, nil, old)
 	}
 	w.write(rev, r)
 }

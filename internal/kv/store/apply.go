@@ -198,6 +198,13 @@ func asMessage[R any, P interface {
 	return resp, nil
 }
 
+func countCommands(entries []group.Entry) (n int) {
+	for i := range entries {
+		n += len(entries[i].Commands)
+	}
+	return n
+}
+
 // checkPut returns an error if the put cannot be applied to the current state.
 func (a *applier) checkPut(r *pb.PutRequest) error {
 	if r.Lease != 0 && !a.leases.exists(lease.ID(r.Lease)) {
@@ -436,7 +443,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	a.autopilot.copyFrom(&g.autopilot.cell)
 	a.catalog.copyFrom(g.catalog)
 	if recording {
-		a.Record()
+		a.Record(countCommands(entries))
 		if o, ok := s.observer.(PreviousObserver); ok && o.RecordingPrevious() {
 			a.RecordPrevious()
 		}

@@ -52,6 +52,13 @@ func branch(req *pb.TxnRequest, succeeded bool) []*pb.RequestOp {
 // compare reports whether c is true for every key in its range. If the range is empty, c is
 // evaluated against a zero key-value pair, except that a value comparison is always false.
 func compare(v view, c *pb.Compare) (bool, error) {
+	// Every member evaluates this form for every write of Kubernetes, so it avoids the allocations
+	// of Each.
+	if a, ok := v.(*applier); ok && len(c.RangeEnd) == 0 && c.Target != pb.Compare_VALUE {
+		var kv mvccpb.KeyValue
+		a.ReadMetadata(c.Key, &kv)
+		return compareOne(c, &kv), nil
+	}
 	var found, succeeded bool
 	err := v.Each(&pb.RangeRequest{
 		Key: c.Key, RangeEnd: c.RangeEnd, KeysOnly: c.Target != pb.Compare_VALUE,
