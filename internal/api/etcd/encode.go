@@ -9,11 +9,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// putResponse and rangeResponse wrap the most frequent responses with handwritten encoders, because
-// the protobuf library takes longer to encode one than the store takes to produce it.
+// These types wrap the most frequent responses with handwritten encoders, because the protobuf
+// library takes longer to encode one than the store takes to produce it.
 type (
-	putResponse   struct{ *pb.PutResponse } // without PrevKv
-	rangeResponse struct{ *pb.RangeResponse }
+	putResponse       struct{ *pb.PutResponse } // without PrevKv
+	rangeResponse     struct{ *pb.RangeResponse }
+	keepAliveResponse struct{ *pb.LeaseKeepAliveResponse }
 )
 
 // withFastEncoder wraps resp in a handwritten encoder if there is one for its type.
@@ -25,6 +26,8 @@ func withFastEncoder(resp proto.Message) proto.Message {
 		}
 	case *pb.RangeResponse:
 		return rangeResponse{resp}
+	case *pb.LeaseKeepAliveResponse:
+		return keepAliveResponse{resp}
 	}
 	return resp
 }
@@ -34,6 +37,12 @@ const rangeOverheadBytes = 72
 
 // AppendTo implements grpcserver.Appender.
 func (a putResponse) AppendTo(b []byte) []byte { return appendHeader(b, a.Header) }
+
+// AppendTo implements grpcserver.Appender.
+func (a keepAliveResponse) AppendTo(b []byte) []byte {
+	b = appendNumber(appendHeader(b, a.Header), 2, uint64(a.ID))
+	return appendNumber(b, 3, uint64(a.TTL))
+}
 
 // AppendTo implements grpcserver.Appender.
 func (a rangeResponse) AppendTo(b []byte) []byte {

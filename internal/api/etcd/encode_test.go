@@ -26,6 +26,7 @@ func TestFastEncodersMatchProtobuf(t *testing.T) {
 	for _, resp := range []proto.Message{
 		&pb.PutResponse{}, &pb.PutResponse{Header: &pb.ResponseHeader{}},
 		&pb.PutResponse{Header: header},
+		&pb.LeaseKeepAliveResponse{}, &pb.LeaseKeepAliveResponse{Header: header, ID: -4, TTL: 300},
 		&pb.RangeResponse{}, &pb.RangeResponse{Header: header, Count: 1 << 30, More: true},
 		&pb.RangeResponse{
 			Header: header, Kvs: []*mvccpb.KeyValue{whole, {}, {Key: []byte("k")}}, Count: 3,

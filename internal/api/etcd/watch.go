@@ -44,14 +44,14 @@ func (s *watchServer) Watch(
 	notices := time.NewTicker(interval + rand.N(interval/10+1))
 	defer notices.Stop()
 	for {
-		var header encodedHeader // reused for this batch of responses
+		var events eventMessage // reused for this batch of responses
 		for r := w.Next(); r != nil; r = w.Next() {
 			if r.Reason != nil {
 				if err := endsStream(r); err != nil {
 					return err
 				}
 			}
-			if err := stream.SendMsg(s.message(r, &header)); err != nil {
+			if err := stream.SendMsg(s.message(r, &events)); err != nil {
 				return err
 			}
 			select { // busy watchers must not delay the progress notifications of idle ones
@@ -102,12 +102,12 @@ func canceled(err error) error {
 	return err
 }
 
-// message converts r to the gRPC message to send.
-func (s *watchServer) message(r *watch.Response, header *encodedHeader) any {
+// message converts r to the gRPC message to send, which may be the reused m.
+func (s *watchServer) message(r *watch.Response, m *eventMessage) any {
 	if !r.Plain() {
 		return s.full(r)
 	}
-	if header.revision != r.Revision {
+	if m.revision != r.Revision {
 		h := s.member.Local.Header(r.Revision)
 		b := protowire.AppendTag(nil, headerField, protowire.BytesType)
 		b = protowire.AppendVarint(b, uint64(proto.Size(h)))
@@ -115,9 +115,10 @@ func (s *watchServer) message(r *watch.Response, header *encodedHeader) any {
 		if err != nil {
 			return s.full(r)
 		}
-		*header = encodedHeader{r.Revision, b}
+		m.revision, m.header = r.Revision, b
 	}
-	return &eventMessage{response: r, header: header.bytes}
+	m.response = r
+	return m
 }
 
 func (s *watchServer) full(r *watch.Response) *pb.WatchResponse {
@@ -135,17 +136,13 @@ const (
 	watchIDField = 2
 )
 
-// encodedHeader caches the encoded header field of responses at one revision.
-type encodedHeader struct {
-	revision int64
-	bytes    []byte
-}
-
 // eventMessage is an etcdserverpb.WatchResponse that contains only events. One write can produce
 // thousands of them, so they are assembled from parts that are encoded once and shared.
 type eventMessage struct {
 	response *watch.Response
+	// header is the encoded header field of the responses at revision.
 	header   []byte
+	revision int64
 }
 
 // EventCount returns the number of events in the response.

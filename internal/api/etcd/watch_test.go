@@ -264,11 +264,11 @@ func TestEventMessage(t *testing.T) {
 			KV: &mvccpb.KeyValue{Key: []byte("k1"), ModRevision: 3},
 		},
 	}, true)
-	var header encodedHeader
+	var reused eventMessage
 	seen := 0
 	for r := stream.Next(); r != nil; r = stream.Next() {
 		seen++
-		message, ok := s.message(r, &header).(*eventMessage)
+		message, ok := s.message(r, &reused).(*eventMessage)
 		if !ok {
 			t.Fatalf("%+v is not encoded as an events-only response", r)
 		}

@@ -30,6 +30,8 @@ func Decode(wire []byte, into proto.Message) error {
 		read = new(txnStorage).readTxn(wire, into)
 	case *pb.RangeRequest:
 		read = readRange(wire, into)
+	case *pb.LeaseKeepAliveRequest:
+		read = readKeepAlive(wire, into)
 	}
 	if read {
 		return nil

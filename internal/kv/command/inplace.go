@@ -89,6 +89,14 @@ func readPut(b []byte, put *pb.PutRequest) bool {
 	return !f.unsupported
 }
 
+// readKeepAlive decodes a LeaseKeepAliveRequest. It returns false if the full decoder is needed.
+func readKeepAlive(b []byte, req *pb.LeaseKeepAliveRequest) bool {
+	f := fields{rest: b}
+	ok := f.next() && f.is(1, protowire.VarintType) && len(f.rest) == 0
+	req.ID = int64(f.varint)
+	return ok
+}
+
 // txnStorage has space for the parts of a compare-and-swap, which is how Kubernetes writes. Further
 // parts of a transaction are allocated.
 type txnStorage struct {

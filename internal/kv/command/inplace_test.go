@@ -150,6 +150,7 @@ func FuzzDecode(f *testing.F) {
 	}
 	for _, req := range []proto.Message{
 		put("k", "v"), &pb.TxnRequest{Success: []*pb.RequestOp{opPut(put("k", "v"))}},
+		&pb.LeaseKeepAliveRequest{ID: -4}, &pb.LeaseGrantRequest{TTL: 1, ID: 2},
 	} {
 		b, err := proto.Marshal(req)
 		if err != nil {
@@ -160,7 +161,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		for _, got := range []proto.Message{
 			new(pb.PutRequest), new(pb.TxnRequest), new(pb.RangeRequest),
-			new(pb.DeleteRangeRequest),
+			new(pb.DeleteRangeRequest), new(pb.LeaseKeepAliveRequest),
 		} {
 			want := got.ProtoReflect().New().Interface()
 			err, wantErr := Decode(wire, got), proto.Unmarshal(wire, want)

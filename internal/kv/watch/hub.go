@@ -285,6 +285,11 @@ const noPrev = math.MaxInt64
 // watcher is one watch on a stream. There can be very many, so the boolean fields are grouped at
 // the end to avoid padding.
 type watcher struct {
+	// since is the first revision that may have events for the watcher. It is valid while the
+	// watcher is behind. It comes first, and the flags last, so that the short loop of takeBehind
+	// loads the whole watcher into the CPU's cache. The misses of many watchers then overlap.
+	since int64
+
 	interval interval // only start is set for a single-key watcher
 	stream   *Stream
 	id       int64
@@ -293,9 +298,6 @@ type watcher struct {
 	start int64
 	// next is the first revision that has not been delivered to the watcher.
 	next int64
-	// since is the first revision that may have events for the watcher. It is valid while the
-	// watcher is behind.
-	since int64
 
 	slot uint32 // position in its group
 	// emptyRounds counts the consecutive history reads (see Stream.round) that had no matching

@@ -370,7 +370,7 @@ func (s *Stream) round() bool {
 	case !inMemory:
 		events, next, err = s.history(since, newest)
 	}
-	s.ends = s.ends[:0]
+	s.ends, s.ready = s.ends[:0], slices.Grow(s.ready, len(s.taken))
 	responses := make([]Response, len(s.taken))
 	// Limit the memory held for a client that does not read.
 	for size := 0; len(s.ends) < len(s.taken) && size < h.opts.ResponseBytes; {
