@@ -10,6 +10,10 @@ import (
 // maxKeptBufBytes is the capacity of the largest buffer that is retained for the next Append.
 const maxKeptBufBytes = 4 << 20
 
+// bufWrites is the number of writes after which the buffer is replaced, so that it does not keep
+// the size of a past burst.
+const bufWrites = 256
+
 // change is one record of an Append that is not yet visible to readers.
 type change struct {
 	typ     recordType
@@ -258,7 +262,9 @@ func (l *Log) write() error {
 	l.stats.Writes++
 	l.stats.WrittenBytes += uint64(len(l.buf))
 	l.view.Unlock()
-	l.buf = l.buf[:0]
+	if l.buf = l.buf[:0]; l.stats.Writes%bufWrites == 0 {
+		l.buf = nil
+	}
 	return nil
 }
 
