@@ -77,6 +77,21 @@ func isDeleted(c *clusterspb.LogicalCluster) bool { return c.State == clusterspb
 
 func hasLeader(c *clusterspb.LogicalCluster) bool { return leaderOf(c) != nil }
 
+func hasFinding(c *clusterspb.LogicalCluster, code health.Code) bool {
+	return slices.ContainsFunc(health.Attached(c).Findings,
+		func(f health.Finding) bool { return f.Code == code })
+}
+
+// canMove reports whether a drain should keep waiting for a cluster.
+func canMove(c *clusterspb.LogicalCluster) bool {
+	isDown := func(machine string) bool {
+		return !slices.ContainsFunc(c.Members,
+			func(m *clusterspb.LogicalMember) bool { return m.Machine == machine })
+	}
+	blocked := hasFinding(c, health.CopyFailing) || slices.ContainsFunc(c.Machines, isDown)
+	return hasLeader(c) && (!isDeleted(c) || !blocked)
+}
+
 func noLeader(c *clusterspb.LogicalCluster) error {
 	return fmt.Errorf("logical cluster %s has no leader: check \"kvorum cluster status %[1]s\", "+
 		"and start its machines (%s) or, if their data is lost, run \"kvorum recover --all\"",
@@ -85,8 +100,7 @@ func noLeader(c *clusterspb.LogicalCluster) error {
 
 // settled reports whether the leader sees the cluster on its machines, and no old member runs.
 func settled(c *clusterspb.LogicalCluster) bool {
-	moving := c.State == clusterspb.StateMoving || slices.ContainsFunc(health.Attached(c).Findings,
-		func(f health.Finding) bool { return f.Code == health.Changing })
+	moving := c.State == clusterspb.StateMoving || hasFinding(c, health.Changing)
 	return leaderOf(c).GetSettled() && !moving &&
 		!slices.ContainsFunc(c.Members, func(m *clusterspb.LogicalMember) bool {
 			return m.Id != 0 && (!m.Settled || !slices.Contains(c.Machines, m.Machine))
@@ -120,11 +134,11 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 }
 
 // Drain waits until no cluster has a member on a machine. A machine that is down does not report
-// its members, so all clusters must be settled. It fails if none of the rest has a leader, unless
-// all of those are deleted.
+// its members, so all clusters must be settled. It fails if none of the rest can move, unless all
+// of those are deleted.
 func (w Waiter) Drain(ctx context.Context, machine string) error {
 	waited := false
-	var leaderless time.Time // since when; one late report of a machine proves nothing
+	var stuck time.Time // since when; one late report of a machine proves nothing
 	return w.poll(ctx, "", func(resp *clusterspb.ClusterListResponse) (string, error) {
 		for _, m := range resp.Machines {
 			if m.Name == machine && !m.Drained && waited {
@@ -141,15 +155,16 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 		if len(left) == 0 {
 			return "", nil
 		}
-		if slices.ContainsFunc(left, hasLeader) {
-			leaderless = time.Time{}
-		} else if leaderless.IsZero() {
-			leaderless = time.Now()
-		} else if time.Since(leaderless) > w.Timeout {
-			name := left[0].Settings.Name
+		if slices.ContainsFunc(left, canMove) {
+			stuck = time.Time{}
+		} else if stuck.IsZero() {
+			stuck = time.Now()
+		} else if time.Since(stuck) > w.Timeout {
+			first := left[0]
 			if left = slices.DeleteFunc(left, isDeleted); len(left) == 0 {
-				fmt.Fprintf(w.Out, "warning: deleted logical cluster %s has no leader, so its "+
-					"data has not been moved\n", name)
+				fmt.Fprintf(w.Out, "warning: the data of deleted logical cluster %s has not "+
+					"been moved yet: see \"kvorum cluster status %s\"\n", first.Settings.Name,
+					id(first.Id))
 				return "", nil
 			}
 			return "", fmt.Errorf("%w; the drain then continues in the background",

@@ -75,7 +75,7 @@ func isReady(e *Entry, machines []*machineStatus) bool {
 	for _, s := range machines {
 		c := s.Clusters[e.ID]
 		if c.Member.GetReady() && c.Member.Settled && c.Version == e.Version &&
-			(c.Problem == "" || c.Waiting) && slices.Contains(e.Machines, s.name) &&
+			!c.isFailing() && slices.Contains(e.Machines, s.name) &&
 			(e.RootHash == nil || c.HasRootPassword) && !(e.MustBeClosed && c.Anonymous) {
 			ready++
 		}
@@ -93,7 +93,7 @@ func firstFault(e *Entry, machines []*machineStatus) string {
 		if i < 0 || machines[i].err != nil {
 			return fmt.Sprintf("machine %s does not respond", name)
 		}
-		if c := machines[i].Clusters[e.ID]; c.Problem != "" && !c.Waiting {
+		if c := machines[i].Clusters[e.ID]; c.isFailing() {
 			return fmt.Sprintf("machine %s: %s", name, c.Problem)
 		}
 	}
@@ -110,7 +110,7 @@ func isImportLost(e *Entry, machines []*machineStatus) bool {
 	for _, s := range machines {
 		switch c := s.Clusters[e.ID]; {
 		case !e.isHeldBy(s.name):
-		case s.err != nil, c.Version != e.Version, c.Problem != "" && !c.Waiting,
+		case s.err != nil, c.Version != e.Version, c.isFailing(),
 			c.Member.GetId() != 0 && c.Voters == nil:
 			return false
 		default:

@@ -42,7 +42,7 @@ func planDrain(
 	known := len(drained) < len(v.drained) ||
 		slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) ||
 		slices.ContainsFunc(v.sorted, func(e *Entry) bool {
-			return e.Phase != purged && slices.Contains(slices.Concat(e.Machines, e.Lost), name)
+			return e.Phase != purged && slices.Contains(append(e.holders(), e.Lost...), name)
 		})
 	if !known {
 		return nil, invalid("machine %.80q is not a member of the root: run \"kvorum cluster "+

@@ -62,24 +62,19 @@ func (k *keeper) maintains(e *Entry) bool {
 	return e.isKept() && k.roster.atSettingsLevel()
 }
 
-// needsCopying reports whether the members of a deleted cluster should run. lost is
+// needsCopying reports whether the members of a deleted cluster should run. They also run while a
+// move waits for a machine, because only a leader can report which copies count. lost is
 // moveCauses.lost.
 func (k *keeper) needsCopying(e *Entry, machines []*machineStatus, lost ...string) bool {
 	if !k.maintains(e) || !k.mayElect(e, machines, false) {
 		return false
 	}
-	from, down := slices.Concat(lost, draining(k.catalog.view(), machines)), e.Machines
+	from := slices.Concat(lost, draining(k.catalog.view(), machines))
 	for name := range successorNames(k.roster.rootMembers()) {
 		from = append(from, name)
 	}
-	for _, s := range machines {
-		if (s.err == nil || s.slow) && !s.outgoing {
-			down = without(down, s.name)
-		}
-	}
 	// The size is known only while the members run, so it must not decide whether they do.
-	return lacksCopies(e, machines) || k.canVacate(e, machines, 0, from) ||
-		e.MovingFrom != nil && (len(down) == 0 || hasMoved(e, machines))
+	return e.MovingFrom != nil || lacksCopies(e, machines) || k.canVacate(e, machines, 0, from)
 }
 
 // canVacate reports whether a deleted cluster has data on one of the machines in from, and could be
@@ -158,7 +153,7 @@ func (k *keeper) keptFacts(e *Entry, machines []*machineStatus) health.Store {
 		case !k.mayElect(e, machines, true):
 			member = health.Absent(s.name, health.DeletedCopyMissing,
 				"too few intact copies remain to rebuild it")
-		case c.Problem != "" && !c.Waiting:
+		case c.isFailing():
 			member = health.Absent(s.name, health.CopyFailing, c.Problem)
 		case e.isCopying() && time.Since(e.CopyingSince) > maxJoinSlot && !hasLeader(e, machines):
 			member = health.Absent(s.name, health.CopyFailing, "the deleted cluster has no "+

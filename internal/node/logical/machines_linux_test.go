@@ -304,6 +304,47 @@ func TestDrainMovesADeletedCluster(t *testing.T) {
 	f.expect(port, "k", "v")
 }
 
+// Release 0.3.0 does not move deleted clusters, so its scripts expect none to hold them up.
+func TestFailingMoveOfADeletedClusterAllowsTheRemoval(t *testing.T) {
+	fulltest.Require(t)
+	f := startFleet(t, 4)
+	f.awaitLevel()
+	port := f.createDeleted("a", "m1", "m2", "m3")
+	blocked := filepath.Join(f.dataDir(4), "clusters",
+		filepath.Base(filepath.Dir(f.memberDirs(1, "a")[0])))
+	f.must(os.MkdirAll(filepath.Dir(blocked), 0o700))
+	f.must(os.WriteFile(blocked, nil, 0o600))
+	send(f, clientPort, (*client.Client).ClusterDrain,
+		&clusterspb.ClusterDrainRequest{Machine: "m3"})
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		resp, err := root.ClusterList(ctx, &clusterspb.ClusterListRequest{Name: "a"})
+		if err == nil && !slices.Contains(resp.Clusters[0].Machines, "m4") {
+			err = errors.New("the move has not begun")
+		}
+		return err
+	})
+	drain := func(ctx context.Context, root *client.Client) error {
+		var out strings.Builder
+		err := clusterops.Waiter{Client: root, Timeout: time.Second, Out: &out}.Drain(ctx, "m3")
+		if err == nil && !strings.Contains(out.String(), "has not been moved yet") {
+			err = fmt.Errorf("no warning in %q", &out)
+		}
+		return err
+	}
+	f.with(clientPort, drain)
+	f.stop(4)
+	f.with(clientPort, drain)
+	f.start(4)
+	id := f.nodes[3].ID()
+	f.stop(3)
+	send(f, clientPort, (*client.Client).MemberRemove, id)
+
+	f.must(os.Remove(blocked))
+	f.undelete("a")
+	f.awaitMachines("a", "m1", "m2", "m4")
+	f.expect(port, "k", "v")
+}
+
 // createDeleted returns the port of a deleted cluster in which the key k has the value v.
 func (f *fleet) createDeleted(cluster string, machines ...string) int {
 	port := f.create(f.request(cluster, machines...))

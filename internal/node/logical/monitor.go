@@ -72,7 +72,7 @@ func factsOf(e *Entry, machines []*machineStatus) health.Store {
 			store.Changing = store.Changing || !listed || part.Version < e.Version ||
 				!part.Member.GetSettled() && part.Member.GetRole() != roleStopped
 		}
-		failing := part.Problem != "" && !part.Waiting
+		failing := part.isFailing()
 		if !listed && part.Member == nil && !failing {
 			continue
 		}

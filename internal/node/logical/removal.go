@@ -5,12 +5,18 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
+
+// keptStartTime is how long a deleted cluster may take to start and elect a leader. It is shorter
+// than the default timeout of a client.
+const keptStartTime = 3 * time.Second
 
 // RemovalGuard keeps the root from removing a member whose machine a logical cluster still needs.
 // Its methods are safe for concurrent use.
@@ -52,38 +58,114 @@ func (g *RemovalGuard) checkKept(entries []*Entry, machine string) error {
 	return nil
 }
 
+// canSpare reports whether e is a deleted cluster that does not need to hold up the removal of a
+// machine. A running machine that has a successor first hands over its copy, unless that is stuck.
+func (g *RemovalGuard) canSpare(e *Entry, machines []*machineStatus, machine string) bool {
+	if !e.isKept() {
+		return false
+	}
+	var handsOver, stuck bool
+	for _, s := range machines {
+		handsOver = handsOver || s.name == machine && s.outgoing && s.err == nil
+		stuck = stuck || s.Clusters[e.ID].isFailing() ||
+			s.err != nil && !s.slow && e.usesAny(s.name)
+	}
+	// Other machines that are being emptied may be removed at the same time, so they do not count.
+	staying := without(e.Machines, append(draining(g.view(), machines), machine)...)
+	copies, voters := countCopies(e, machines, staying, machine)
+	return 2*copies > voters && (stuck || !handsOver)
+}
+
+// countCopies returns how many voters a deleted cluster can have when the leaving machine stops,
+// and how many of them are known to be intact on the staying machines.
+func countCopies(
+	e *Entry, machines []*machineStatus, staying []string, leaving string,
+) (copies, voters int) {
+	leader := leaderOf(e, machines)
+	if leader == nil {
+		for _, s := range machines {
+			// Once a move has begun, files can be those of a learner.
+			c := s.Clusters[e.ID]
+			if c.HasCopy && c.Member == nil && e.MovingFrom == nil && s.isAmong(staying) {
+				copies++
+			}
+		}
+		return copies, len(e.Machines)
+	}
+	ids := leader.Clusters[e.ID].Voters
+	for _, s := range machines {
+		c := s.Clusters[e.ID]
+		switch votes := slices.Contains(ids, group.MemberID(c.Member.GetId())); {
+		case votes && c.Member.Ready && s.isAmong(staying):
+			copies++
+		case !votes && s.name == leaving && c.Member != nil && !c.isFailing() &&
+			len(e.holders()) > len(ids): // otherwise the learner replaces a voter
+			voters++ // it may be promoted at any time
+		}
+	}
+	return copies, voters + len(ids)
+}
+
+// isAmong reports whether s is one of the named machines, and is not being replaced.
+func (s *machineStatus) isAmong(names []string) bool {
+	return !s.outgoing && slices.Contains(names, s.name)
+}
+
+// surveyDependents returns the clusters other than those that can spare a machine. It waits briefly
+// while a deleted cluster starts or elects a leader, because its copies are unknown until then.
+func (g *RemovalGuard) surveyDependents(
+	ctx context.Context, machine string,
+) (entries []*Entry, machines []*machineStatus) {
+	isStarting := func(e *Entry) bool {
+		e = g.view().entries[e.ID] // it may have started during the survey
+		return e != nil && e.isHeldBy(machine) && e.isCopying() &&
+			(time.Since(e.CopyingSince).Abs() < keptStartTime || !hasLeader(e, machines))
+	}
+	for began := time.Now(); ; {
+		entries = slices.Clone(g.view().sorted)
+		machines = g.roster.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
+		entries = slices.DeleteFunc(entries, func(e *Entry) bool {
+			return g.canSpare(e, machines, machine)
+		})
+		if !slices.ContainsFunc(entries, isStarting) || time.Since(began) > keptStartTime ||
+			!retry.For(ctx, maxPollInterval) {
+			return entries, machines
+		}
+	}
+}
+
 // CheckRemoval is the root's server.Config.CheckRemoval.
 func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running bool) error {
-	v := g.view()
-	if len(v.entries) == 0 {
+	if len(g.view().entries) == 0 {
 		return nil
 	}
+	entries, machines := g.surveyDependents(ctx, machine)
 	if !running {
-		return cmp.Or(checkLost(v, g.roster.survey(ctx, statusQuery{All: true}, nil), machine),
-			g.checkKept(v.sorted, machine))
+		return cmp.Or(checkLost(g.view(), machines, machine), g.checkKept(entries, machine))
 	}
 	// During a move, the machine has members that the entries no longer list.
 	var hosted map[uint64]clusterStatus
-	for _, s := range g.roster.survey(ctx, statusQuery{All: true}, []string{machine}) {
+	for _, s := range machines {
+		if s.name != machine {
+			continue
+		}
 		if hosted = s.Clusters; s.err != nil {
 			return rejected("member %s did not report its logical clusters (%v): retry, or stop "+
 				"it first", machine, s.err)
 		}
 	}
 	var names []string
-	for _, e := range v.sorted {
-		if e.usesAny(machine) || hosted[e.ID].Member != nil {
+	var notCopied error
+	for _, e := range entries {
+		switch {
+		case e.isHeldBy(machine) && g.keeper.needsCopying(e, machines):
+			notCopied = errNotCopied(e)
+		case e.usesAny(machine) || hosted[e.ID].Member != nil:
 			names = append(names, e.Name)
 		}
 	}
 	if len(names) == 0 {
-		machines := g.roster.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
-		for _, e := range v.sorted {
-			if e.isHeldBy(machine) && g.keeper.needsCopying(e, machines) {
-				return errNotCopied(e)
-			}
-		}
-		return g.checkKept(v.sorted, machine)
+		return cmp.Or(notCopied, g.checkKept(entries, machine))
 	}
 	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
 		textutil.Pluralize(len(names), "logical cluster"),
@@ -146,7 +228,7 @@ func (g *RemovalGuard) checkKeptHandover(
 		return rejected("deleted logical cluster %s has no quorum without the new machine %s: "+
 			"keep it running until the replacement completes, or give up the data with \"kvorum "+
 			"cluster delete %x --keep 1s\"", e.Name, leaving.Name, e.ID)
-	case canceled:
+	case canceled, g.canSpare(e, machines, leaving.Name):
 		return nil
 	case g.keeper.maintains(e) && g.keeper.mayElect(e, machines, false):
 		return errNotCopied(e)

@@ -97,7 +97,8 @@ type clusterStatus struct {
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
-	// Voters lists the voters that a member of a new cluster knows. It is nil in release 0.3.0.
+	// Voters lists the voters that a member of a new or deleted cluster knows. It is nil in release
+	// 0.3.0.
 	Voters []group.MemberID `json:",omitzero"`
 	// Reachable names the machines of the members to which a leader is connected.
 	Reachable []string `json:",omitempty"`
@@ -107,6 +108,8 @@ type clusterStatus struct {
 	// Witnessed is set if the member could use the cluster's witness.
 	Witnessed bool `json:",omitempty"`
 }
+
+func (c clusterStatus) isFailing() bool { return c.Problem != "" && !c.Waiting }
 
 // reporter responds to the surveys of all machines.
 type reporter struct {
@@ -218,7 +221,7 @@ func (r *runner) status() clusterStatus {
 		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) &&
 			!in.AuthEnabled()
 		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Witness.Healthy()
-		if e.Phase == creating {
+		if e.Phase == creating || e.isCopying() && !table.Config.IsJoint() {
 			s.Voters = votersOf(table)
 		}
 		if s.Member.Role == roleLeader {

@@ -127,6 +127,8 @@ func (r *runner) run() {
 			again = time.After(backoff.Next())
 		case busy && s.Founders != nil && time.Since(s.Created).Abs() < abandonedTime:
 			again = time.After(pollInterval) // a request is waiting for the first election
+		case busy && s.isCopying() && time.Since(s.CopyingSince) > maxJoinSlot:
+			again = idle.C // it has no clients, and may wait for a machine for days
 		case busy:
 			again = time.After(busyInterval)
 		default:

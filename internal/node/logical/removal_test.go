@@ -1,0 +1,141 @@
+package logical
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// scriptedRoster returns one survey after another, and then repeats the last.
+type scriptedRoster struct{ surveys [][]*machineStatus }
+
+func (r *scriptedRoster) survey(context.Context, statusQuery, []string) []*machineStatus {
+	next := r.surveys[0]
+	r.surveys = r.surveys[min(1, len(r.surveys)-1):]
+	return next
+}
+
+func (*scriptedRoster) rootMembers() []store.Member     { return nil }
+func (*scriptedRoster) removedMachines(*Entry) []string { return nil }
+func (*scriptedRoster) atSettingsLevel() bool           { return true }
+func (*scriptedRoster) hasWitness() bool                { return false }
+
+// copiesOf describes the machines a, b, c and so on by the states of their copies of cluster 1. A
+// star marks a voter. The member on a leads, if it runs.
+func copiesOf(states string) (machines []*machineStatus) {
+	var voters []group.MemberID
+	for i, state := range strings.Fields(states) {
+		s := &machineStatus{id: group.MemberID(i + 1), name: string(rune('a' + i))}
+		state, votes := strings.CutSuffix(state, "*")
+		role := roleLearner
+		if votes {
+			voters, role = append(voters, s.id), "follower"
+		}
+		s.Clusters = map[uint64]clusterStatus{1: map[string]clusterStatus{
+			"files":   {HasCopy: true},
+			"failing": {Problem: "input/output error", Member: new(clusterspb.LogicalMember)},
+			"up": {HasCopy: true, Member: &clusterspb.LogicalMember{
+				Id: uint64(s.id), Role: role, Ready: true, HasLeader: true,
+			}},
+		}[state]}
+		if state == "down" {
+			s.err = errors.New("connection refused")
+		}
+		machines = append(machines, s)
+	}
+	if first := machines[0].Clusters[1]; first.Member != nil {
+		first.Member.Role, first.Voters = roleLeader, voters
+		machines[0].Clusters[1] = first
+	}
+	return machines
+}
+
+// guardOf returns the guard of a deleted cluster on the machines a, b and c, of which c is drained.
+// If to is not empty, the cluster has been moving to those machines for a minute.
+func guardOf(to string, surveys ...[]*machineStatus) *RemovalGuard {
+	e := &Entry{ID: 1, Name: "shop", Phase: deleted, Machines: []string{"a", "b", "c"}}
+	if to != "" {
+		e = e.movedTo(strings.Fields(to))
+		e.CopyingSince = time.Now().Add(-time.Minute)
+	}
+	c, r := new(catalog), &scriptedRoster{surveys}
+	c.latest.Store(newView(map[uint64]*Entry{1: e}, []string{"c"}))
+	return &RemovalGuard{view: c.view, roster: r, keeper: &keeper{catalog: c, roster: r}}
+}
+
+func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
+	for _, c := range []struct{ name, to, states, removable string }{
+		{"before a move", "", "files files files none", "cd"},
+		{"before a rebuild", "", "files files none none", "cd"},
+		{"a failing rebuild", "a b c", "up* up* failing* none", "cd"},
+		{"an interrupted rebuild", "a b c", "up* up* down* none", "cd"},
+		{"unverified files", "a b c", "files files files none", "d"},
+		{"a failed learner", "a b d", "up* up* up* failing", "cd"},
+		{"a failure after the promotion", "a b d", "up* up* up* failing*", ""},
+		{"a move off a lost machine", "a b d", "up* up* down* up", "c"},
+		{"a move with a second fault", "a b d", "up* down* up* up", ""},
+		{"a move off two machines", "a d e", "up* up* up* failing failing", ""},
+		{"a move to one replica", "a", "up* up* up* none", "d"},
+	} {
+		machines, removable := copiesOf(c.states), ""
+		synctest.Test(t, func(t *testing.T) {
+			g := guardOf(c.to, machines)
+			for _, s := range machines {
+				if g.CheckRemoval(t.Context(), s.name, s.err == nil) == nil {
+					removable += s.name
+				}
+			}
+		})
+		if removable != c.removable {
+			t.Errorf("%s: machines %q can be removed, want %q", c.name, removable, c.removable)
+		}
+	}
+}
+
+func TestRemovalWaitsForTheElectionOfADeletedCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for states, allowed := range map[string]bool{
+			"up* up* up*": true, "up* failing* up*": false,
+		} {
+			g := guardOf("a b c", copiesOf("files files files"), copiesOf(states))
+			if err := g.CheckRemoval(t.Context(), "c", true); (err == nil) != allowed {
+				t.Errorf("%s: %v", states, err)
+			}
+		}
+	})
+}
+
+func TestReplacementWaitsForADeletedClusterUnlessItsCopyFails(t *testing.T) {
+	for states, allowed := range map[string]bool{
+		"up* up* up* up": false, "up* up* up* failing": true, "up* up* up* failing*": false,
+		"up* down* up* failing": false, "up* up* up* down": true,
+	} {
+		machines := copiesOf(states)
+		machines[2].outgoing = true
+		g := guardOf("a b d", machines)
+		if err := g.CheckRemoval(t.Context(), "c", true); (err == nil) != allowed {
+			t.Errorf("%s, with another name: %v", states, err)
+		}
+		machines[3].name = "c"
+		g = guardOf("a b c", machines)
+		err := g.CheckReplacement(t.Context(), store.Member{ID: 3, Name: "c"}, true)
+		if (err == nil) != allowed {
+			t.Errorf("%s, with the same name: %v", states, err)
+		}
+	}
+}
+
+// The purge of a deleted cluster waits for a removed machine until that is drained.
+func TestRemovedSourceOfAMoveCanBeDrained(t *testing.T) {
+	req := &clusterspb.ClusterDrainRequest{Machine: "b"}
+	if _, err := planDrain(guardOf("a").view(), copiesOf("up*"), req); err != nil {
+		t.Error(err)
+	}
+}
