@@ -39,14 +39,18 @@ const (
 	maxExtraGarbage = 8 << 20
 	// Large values are allocated at hundreds of megabytes per second, but leave the scannable heap
 	// small. The allowance therefore also lasts for 1/maxCollections of a second, up to
-	// maxBurstGarbage. It stays within the live heap, because GOGC is a ratio: a high one would
-	// multiply the growth of a small heap before the next sample.
+	// maxBurstGarbage. Below burstRate, it stays within the live heap, because GOGC is a ratio: a
+	// high one would multiply the growth of a small heap before the next sample.
 	maxCollections  = 8
 	maxBurstGarbage = 64 << 20
 	// Up to cheapGarbage, plus the live heap beyond smallHeap, it lasts twice as long. More would
 	// raise the peak memory of a small Kubernetes cluster's member above etcd's.
 	cheapGarbage = 28 << 20
 	smallHeap    = 44 << 20
+	// From burstRate, in bytes per second, GOGC follows the live heap at burstCheckInterval. Even a
+	// small heap can then have cheapGarbage.
+	burstRate          = 64 << 20
+	burstCheckInterval = 25 * time.Millisecond
 	// minLiveHeap is the lower bound on the live heap size in the computation of GOGC.
 	minLiveHeap = 4 << 20
 )
@@ -110,8 +114,12 @@ func (now heapUse) gcPercent(rate, least uint64) int {
 	garbage := uint64(float64(now.scannable) * float64(rate) / proportionalRate)
 	cheap := cheapGarbage + now.live - min(now.live, smallHeap)
 	burst := max(rate/maxCollections, min(2*rate/maxCollections, cheap))
+	limit := min(now.live, maxBurstGarbage)
+	if rate >= burstRate {
+		limit = max(limit, cheapGarbage)
+	}
 	garbage = max(min(garbage, now.scannable/2+maxExtraGarbage), now.live/4, least,
-		min(burst, now.live, maxBurstGarbage))
+		min(burst, limit))
 	if now.suitsEarlyCollection(rate, 2*garbage*2/3) {
 		garbage *= 2 // the collection starts after a third of it
 	}

@@ -74,6 +74,8 @@ func TestGCPercent(t *testing.T) {
 		{"a quarter of a second", 24 * mib, 4 * mib, 48 * mib, 50},
 		{"Kubernetes traffic", 32 * mib, 8 * mib, 150 * mib, 87},
 		{"Kubernetes traffic with large pods", 56 * mib, 12 * mib, 200 * mib, 71},
+		{"a small heap", 8 * mib, 4 * mib, burstRate - 1, 125},
+		{"events to many watchers", 14 * mib, 8 * mib, 200 * mib, 200},
 		{"large values", 32 * mib, 16 * mib, 240 * mib, 93},
 		{"large values in a small heap", 32 * mib, 16 * mib, 500 * mib, 100},
 		{"large values at the limit", 128 * mib, 16 * mib, 1000 * mib, 50},

@@ -150,12 +150,16 @@ func (m *memoryManager) run(
 		var check <-chan time.Time
 		if m.early.goal != 0 {
 			check = time.After(earlyCheckInterval)
+		} else if m.tuneGC && m.rate >= burstRate {
+			check = time.After(burstCheckInterval)
 		}
 		select {
 		case <-ticker.C:
 		case <-check:
 			if now := readHeapUse(); m.early.end(now) {
 				m.adjust(now)
+			} else {
+				m.adjustPercent(now)
 			}
 			continue
 		case member = <-opened:
@@ -226,8 +230,8 @@ func (m *memoryManager) update(now heapUse) (collect bool) {
 	return collect
 }
 
-// adjust sets GOGC and the memory limit, and publishes the memory in use.
-func (m *memoryManager) adjust(now heapUse) {
+// adjustPercent sets GOGC.
+func (m *memoryManager) adjustPercent(now heapUse) {
 	p := now.gcPercent(m.rate, m.leastGarbage) + now.percentOf(m.early.goal)
 	if m.loading && m.limits.TotalBytes != 0 {
 		p = max(p, loadingPercent)
@@ -236,6 +240,11 @@ func (m *memoryManager) adjust(now heapUse) {
 		debug.SetGCPercent(p)
 		m.percent = p
 	}
+}
+
+// adjust sets GOGC and the memory limit, and publishes the memory in use.
+func (m *memoryManager) adjust(now heapUse) {
+	m.adjustPercent(now)
 	// In a build with cgo, Pebble allocates its memtables and block cache with malloc. The
 	// runtime's limit does not cover them.
 	anonymous, files := residentBytes()
