@@ -31,7 +31,7 @@ func (s *Store) awaitWritable(g *generation) error {
 	stall := &g.monitor.stall
 	for stall.compactionEnded != nil && g.damage.failed() == nil {
 		flushes := stall.flushes.Load()
-		if flushes < max(stall.checkAt, 1) { // Pebble reports no depth before the first flush
+		if flushes < stall.checkAt {
 			break
 		}
 		if depth := g.db.Metrics().Levels[0].Sublevels; depth < maxSublevels {

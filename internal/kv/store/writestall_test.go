@@ -64,7 +64,7 @@ func TestWriteStallCountsTheTablesFromBeforeARestart(t *testing.T) {
 	defer mustClose(t, s)
 	stall := &s.current.monitor.stall
 	stall.compactionEnded = make(chan struct{}, 1)
-	if write(s, 2); stall.checkAt == 0 || stall.checkAt > maxSublevels-before {
+	if write(s, 1); stall.checkAt == 0 || stall.checkAt > maxSublevels-before {
 		t.Errorf("the next check of the depth is after %d flushes", stall.checkAt)
 	}
 }
