@@ -83,8 +83,8 @@ type Controller struct {
 	cfg Config
 	// changing holds an element while this member changes the witness.
 	changing chan struct{}
-	// expected is set if Follow has found that the group should have a witness.
-	expected atomic.Bool
+	// model is the argument of Follow, while this group has a size that can use a witness.
+	model    atomic.Pointer[Controller]
 	verified verification
 
 	mu     sync.Mutex

@@ -31,11 +31,15 @@ func (c *Controller) Follow(
 ) (pending bool, err error) {
 	r, s, theirs := c.cfg.Group.Replica(), c.cfg.Group.State(), model.cfg.Group.State().Setting
 	c.flush(ctx, r, s)
+	if IsUseful(len(s.Config.Voters)) {
+		c.model.Store(model)
+	} else {
+		c.model.Store(nil)
+	}
 	if theirs == nil { // a restored model may not have added its witness yet
 		return false, nil
 	}
 	expected := theirs.ID != 0 && IsUseful(len(s.Config.Voters))
-	c.expected.Store(expected)
 	if !connected || s.Config.IsJoint() || r.Leadership().Role != replica.Leader {
 		return expected && !c.Healthy(), nil
 	}
@@ -54,6 +58,17 @@ func (c *Controller) Follow(
 	}
 	c.setSetupErr(err)
 	return expected && !c.Healthy(), err
+}
+
+// isExpected reports whether Follow will add a witness. It reads the model's current setting,
+// which may have changed since the last call of Follow.
+func (c *Controller) isExpected() bool {
+	model := c.model.Load()
+	if model == nil {
+		return false
+	}
+	theirs := model.cfg.Group.State().Setting
+	return theirs != nil && theirs.ID != 0
 }
 
 // checkRecord reads a record now. The last periodic check may predate an unmount, which leaves an

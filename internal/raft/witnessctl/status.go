@@ -36,7 +36,7 @@ type Status struct {
 func (c *Controller) Status() (st Status, ok bool) {
 	s := c.cfg.Group.State()
 	has := s.Setting != nil && s.Setting.ID != 0
-	if !has && c.cfg.Location == "" && !c.expected.Load() {
+	if !has && c.cfg.Location == "" && !c.isExpected() {
 		return st, false
 	}
 	st.Location, st.Note = c.cfg.Location, c.note()
@@ -59,7 +59,7 @@ func (c *Controller) Status() (st Status, ok bool) {
 	c.mu.Unlock()
 	st.State = Pending
 	switch voters := len(s.Config.Voters); {
-	case s.Setting != nil && !has && !c.expected.Load():
+	case s.Setting != nil && !has && !c.isExpected():
 		st.State = Removed
 	case !IsUseful(voters):
 		st.State = Suspended
