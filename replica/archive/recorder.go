@@ -167,6 +167,8 @@ type Recorder struct {
 	unconditional error // wraps errUnconditional once detected; owned by Record
 
 	repair chan error // from Repair to Record
+	// minBase makes a base snapshot due if the latest one has a lower index.
+	minBase atomic.Uint64
 
 	own   uint32             // this recorder's last run; owned by Record
 	seen  uint32             // the newest run seen; owned by Follow
@@ -205,11 +207,17 @@ func (r *Recorder) Flush(ctx context.Context) {
 // Wait blocks until the state at index is restorable or ctx is done. Call it on the member that is
 // recording.
 func (r *Recorder) Wait(ctx context.Context, index group.Index) error {
+	return r.await(ctx, func(s Status) bool {
+		return s.Archived.Index >= index && s.Base.Index != 0
+	})
+}
+
+func (r *Recorder) await(ctx context.Context, done func(Status) bool) error {
 	for {
 		r.mu.Lock()
 		now, moved := r.status, r.changed
 		r.mu.Unlock()
-		if now.Archived.Index >= index && now.Base.Index != 0 {
+		if done(now) {
 			return nil
 		}
 		select {

@@ -532,7 +532,8 @@ func (w *recording) due(now Mark) bool {
 	// The last snapshot may have been taken by a member whose clock was ahead.
 	passed := now.Time.Sub(w.base.Time).Abs()
 	return w.base.Index == 0 || w.rekey || w.logged > max(w.cfg.BaseLogBytes, w.base.SizeBytes) ||
-		passed > w.cfg.BaseInterval && now.Index > w.base.Index
+		passed > w.cfg.BaseInterval && now.Index > w.base.Index ||
+		uint64(w.base.Index) < w.minBase.Load()
 }
 
 // noteBase records the result of a base snapshot upload.

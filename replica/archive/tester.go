@@ -38,7 +38,9 @@ type RestoreTests struct {
 	// Status reports that error as a failed test.
 	Ready func(context.Context) error
 	// Retry receives the error of a failed test, and may wait until its cause has passed. If it
-	// returns true, the test is repeated once.
+	// returns true, the test is repeated. If that happens twice in a row, the recorder first writes
+	// a new base snapshot, which leaves less of the log to replay. It does so at most once in each
+	// Interval.
 	Retry func(context.Context, error) bool
 }
 
@@ -52,7 +54,7 @@ func (r *Recorder) RecordAndTest(ctx context.Context, tests RestoreTests) {
 		tests.Run = r.readLatest
 	}
 	if tests.Interval = cmp.Or(tests.Interval, DefaultTestInterval); tests.Interval > 0 {
-		running.Go(func() { tester{r, tests}.runTests(ctx) })
+		running.Go(func() { (&tester{Recorder: r, RestoreTests: tests}).runTests(ctx) })
 	}
 	r.Record(ctx)
 }
@@ -96,10 +98,12 @@ func (discardState) ApplyTo(uint64, []*raftpb.Entry) (bool, error) { return fals
 type tester struct {
 	*Recorder
 	RestoreTests
+	// renewedAt is when renewBase last requested a base snapshot.
+	renewedAt time.Time
 }
 
 // runTests runs a test whenever one is due, until ctx is done.
-func (t tester) runTests(ctx context.Context) {
+func (t *tester) runTests(ctx context.Context) {
 	if t.Wait(ctx, 1) != nil {
 		return
 	}
@@ -130,7 +134,7 @@ func (t tester) runTests(ctx context.Context) {
 
 // nextTestDelay returns the time until the next restore test. The distance from the last result
 // counts in both directions, so that a clock that was far ahead does not suspend the tests.
-func (t tester) nextTestDelay(last Tried) time.Duration {
+func (t *tester) nextTestDelay(last Tried) time.Duration {
 	from, step := last.On, t.Interval
 	switch {
 	case last.Begun.IsZero():
@@ -144,7 +148,7 @@ func (t tester) nextTestDelay(last Tried) time.Duration {
 
 // awaitReady reports a failed test until Ready succeeds, and returns false if ctx is done first.
 // The failure is not recorded in the archive, because it must end with its cause.
-func (t tester) awaitReady(ctx context.Context, last Tried) bool {
+func (t *tester) awaitReady(ctx context.Context, last Tried) bool {
 	for first := true; t.Ready != nil && ctx.Err() == nil; first = false {
 		err := t.Ready(ctx)
 		if err == nil {
@@ -162,10 +166,12 @@ func (t tester) awaitReady(ctx context.Context, last Tried) bool {
 
 // testAndRepair runs a restore test. If the test fails because of a corrupt or missing object,
 // it has the recorder write a new base snapshot, and runs the test once more.
-func (t tester) testAndRepair(ctx context.Context, last Tried) Tried {
+func (t *tester) testAndRepair(ctx context.Context, last Tried) Tried {
 	last, err := t.test(ctx, last)
 	if err != nil && t.Retry != nil && t.Retry(ctx, err) {
-		last, err = t.test(ctx, last)
+		if last, err = t.test(ctx, last); err != nil && t.Retry(ctx, err) && t.renewBase(ctx) {
+			last, err = t.test(ctx, last)
+		}
 	}
 	if ctx.Err() == nil && t.Repair(err) && t.Wait(ctx, 1) == nil {
 		last, _ = t.test(ctx, last) // the result is in last.Problem
@@ -173,9 +179,21 @@ func (t tester) testAndRepair(ctx context.Context, last Tried) Tried {
 	return last
 }
 
+// renewBase waits for a base snapshot of the latest state, and reports whether it is a new one.
+func (t *tester) renewBase(ctx context.Context) bool {
+	index, _ := t.cfg.Source.Applied()
+	if t.Status().Base.Index >= index || time.Since(t.renewedAt) < t.Interval {
+		return false
+	}
+	t.renewedAt = time.Now()
+	t.minBase.Store(uint64(index))
+	defer t.minBase.Store(0)
+	return t.await(ctx, func(s Status) bool { return s.Base.Index >= index }) == nil
+}
+
 // test runs one restore test and records the result. It records the start first, so that the next
 // leader does not immediately repeat the test.
-func (t tester) test(ctx context.Context, last Tried) (Tried, error) {
+func (t *tester) test(ctx context.Context, last Tried) (Tried, error) {
 	select {
 	case t.cfg.Budget.tests <- struct{}{}:
 		defer func() { <-t.cfg.Budget.tests }()
@@ -214,7 +232,7 @@ func (t tester) test(ctx context.Context, last Tried) (Tried, error) {
 }
 
 // report publishes a result in Status.
-func (t tester) report(last Tried) {
+func (t *tester) report(last Tried) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.status.Tried = last; !last.On.IsZero() {
@@ -222,7 +240,7 @@ func (t tester) report(last Tried) {
 	}
 }
 
-func (t tester) setUntried(since time.Time) {
+func (t *tester) setUntried(since time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.status.Untried = since
