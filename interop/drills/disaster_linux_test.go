@@ -7,8 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/interop/harness"
 )
+
+// wrongSideKey is written on the side of a conflict that is given up.
+const wrongSideKey = "on-the-wrong-side"
 
 // quorumLoss follows disaster-recovery.md#recover-from-loss-of-quorum. The last voter survives,
 // and so does any learner.
@@ -107,7 +113,7 @@ func historyConflict(d *drill) {
 	d.boot(d.Others(kept)...)
 	for _, s := range d.stores {
 		if s == d.root || d.redundant() {
-			d.put(s, "on-the-wrong-side", "")
+			d.put(s, wrongSideKey, "")
 		}
 	}
 	d.boot(kept)
@@ -119,9 +125,8 @@ func historyConflict(d *drill) {
 		d.setAside(d.Others(kept))
 		d.recoverPod(kept, append(source, "--all")...)
 		for _, s := range d.tenants() {
-			if d.voters > 2 { // the other side still has a quorum
-				d.awaitPlannedConflict(kept, s)
-			}
+			d.awaitConflictOrRecovery(kept, s)
+			// A second recovery must be harmless, even while the other pods join the first.
 			d.recoverPod(kept, append(source, "--cluster="+s.name)...)
 		}
 		d.awaitReady(d.Members...)
@@ -136,9 +141,14 @@ func historyConflict(d *drill) {
 	}
 }
 
-// awaitPlannedConflict waits until the plan of a running machine reports a tenant's conflict.
-func (d *drill) awaitPlannedConflict(m *harness.Member, s *store) {
-	d.await("the plan has the conflict of "+s.name, func(context.Context) error {
+// awaitConflictOrRecovery waits until the plan of a running machine reports a tenant's conflict. If
+// the tenant's other side had no quorum at the time, it was recovered with the root instead.
+func (d *drill) awaitConflictOrRecovery(m *harness.Member, s *store) {
+	d.await("the plan has the conflict of "+s.name, func(ctx context.Context) error {
+		resp, err := s.client.Get(ctx, wrongSideKey, clientv3.WithSerializable())
+		if err == nil && resp.Count == 0 && resp.Header.Revision >= restore.RevisionBump {
+			return nil
+		}
 		out, _ := d.execute("recover", fmt.Sprint("--pid=", m.PID()), "--all", "--dry-run")
 		if !strings.Contains(out.Stdout, "Procedure: conflict") ||
 			!strings.Contains(out.Stderr, s.name) {

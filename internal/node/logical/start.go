@@ -24,8 +24,9 @@ const (
 	// maxOldDirectories limits the directories of failed members that are kept for one cluster.
 	// Further members are not replaced.
 	maxOldDirectories = 3
-	// recovered is a reason for startup.Facts.Superseded.
-	recovered = "a recovery has replaced this member's history"
+	// recovered and neverJoined are reasons for startup.Facts.Superseded.
+	recovered   = "a recovery has replaced this member's history"
+	neverJoined = "the logical cluster has dropped this member before it received any data"
 )
 
 // start executes one plan for a machine on which no member of the cluster is running.
@@ -117,7 +118,8 @@ func (r *runner) observe(
 		}
 		older := found && leader.History == nil // release 0.3.0
 		f.Cluster.Dismissed = slices.Contains(leader.Removed, id) || older ||
-			f.Superseded == recovered && leader.Lineage == e.Lineage
+			f.Superseded == recovered && leader.Lineage == e.Lineage ||
+			f.Superseded == neverJoined // without data, it needs no proof
 		switch {
 		case !f.Cluster.Quorum:
 			f.Replacement.Refusal = "the cluster has no leader: start its other machines"

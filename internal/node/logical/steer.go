@@ -145,7 +145,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	if voter && r.releaseSlot != nil {
 		r.releaseSlot()
 	}
-	if status.Leader != 0 || r.lastLeader.IsZero() {
+	// A learner has no election timeout, so it never forgets a leader.
+	if status.Leader != 0 && (voter || in.reachable(status.Leader)) || r.lastLeader.IsZero() {
 		r.lastLeader = time.Now()
 	}
 	if r.preferred != e.Machines[0] {
@@ -224,7 +225,11 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 			slices.Contains(c.Members, in.ID()) {
 			continue
 		}
-		r.retire("the logical cluster has removed this member")
+		if table.ConfigIndex == 0 {
+			r.retire(neverJoined)
+		} else {
+			r.retire("the logical cluster has removed this member")
+		}
 		return nil
 	}
 	return nil
