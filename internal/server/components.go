@@ -106,7 +106,7 @@ func (s *Server) observeProcess() (all []health.Observation) {
 
 func (s *Server) newWitness() (*witness.Manager, error) {
 	if l := s.cfg.Logical; l != nil {
-		return witness.NewFollower(s.Local, l.WitnessPath, s.cfg.Logger)
+		return witness.NewFollower(s.Local, l.WitnessPath, l.WitnessModel, s.cfg.Logger)
 	}
 	return witness.New(s.Local, s.cfg.Witness, s.cfg.Logger)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/internal/server/space"
@@ -34,6 +35,8 @@ type Logical struct {
 	Autopilot func() autopilot.Scope
 	// WitnessPath is the machine's --witness, which is an alternative path to the record.
 	WitnessPath string
+	// WitnessModel is witnessctl.Config.Model.
+	WitnessModel func() *witnessctl.Controller
 	// CheckOpen can reject that authentication is disabled.
 	CheckOpen func(context.Context) error
 	// HoldLeases is leases.Service.Hold.

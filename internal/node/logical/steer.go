@@ -283,7 +283,7 @@ func (r *runner) followWitness(in *instance, connected bool) (busy bool, err err
 		in.FeatureLevel() < settingsLevel {
 		return false, nil
 	}
-	pending, err := in.server.Witness.Follow(r.ctx, root.Witness.Controller, connected)
+	pending, err := in.server.Witness.Follow(r.ctx, connected)
 	if err != nil { // the member's findings report it, and the cluster works without a witness
 		return false, waiting{err}
 	}

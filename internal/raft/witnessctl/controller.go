@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -73,7 +72,10 @@ type Config struct {
 	Location string
 	// Alternative is like Location, but never becomes the Setting; see Controller.Follow.
 	Alternative string
-	Logger      *slog.Logger
+	// Model is set for a group that calls Controller.Follow. It returns the Controller of the other
+	// group, or nil while that cannot be followed.
+	Model  func() *Controller
+	Logger *slog.Logger
 }
 
 func (c Config) alternative() string { return cmp.Or(c.Location, c.Alternative) }
@@ -83,8 +85,6 @@ type Controller struct {
 	cfg Config
 	// changing holds an element while this member changes the witness.
 	changing chan struct{}
-	// model is the argument of Follow, while this group has a size that can use a witness.
-	model    atomic.Pointer[Controller]
 	verified verification
 
 	mu     sync.Mutex

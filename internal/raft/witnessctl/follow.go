@@ -26,20 +26,14 @@ func (c *Controller) Healthy() bool {
 //
 // The operator changes only the model's witness. A lost record is therefore replaced, but
 // only next to a valid record of the model.
-func (c *Controller) Follow(
-	ctx context.Context, model *Controller, connected bool,
-) (pending bool, err error) {
-	r, s, theirs := c.cfg.Group.Replica(), c.cfg.Group.State(), model.cfg.Group.State().Setting
+func (c *Controller) Follow(ctx context.Context, connected bool) (pending bool, err error) {
+	r, s := c.cfg.Group.Replica(), c.cfg.Group.State()
 	c.flush(ctx, r, s)
-	if IsUseful(len(s.Config.Voters)) {
-		c.model.Store(model)
-	} else {
-		c.model.Store(nil)
-	}
+	model, theirs := c.model()
 	if theirs == nil { // a restored model may not have added its witness yet
 		return false, nil
 	}
-	expected := theirs.ID != 0 && IsUseful(len(s.Config.Voters))
+	expected := isExpected(s, theirs)
 	if !connected || s.Config.IsJoint() || r.Leadership().Role != replica.Leader {
 		return expected && !c.Healthy(), nil
 	}
@@ -60,15 +54,19 @@ func (c *Controller) Follow(
 	return expected && !c.Healthy(), err
 }
 
-// isExpected reports whether Follow will add a witness. It reads the model's current setting,
-// which may have changed since the last call of Follow.
-func (c *Controller) isExpected() bool {
-	model := c.model.Load()
-	if model == nil {
-		return false
+// model returns the result of Config.Model and its current setting. Both may be nil.
+func (c *Controller) model() (*Controller, *Setting) {
+	if c.cfg.Model != nil {
+		if model := c.cfg.Model(); model != nil {
+			return model, model.cfg.Group.State().Setting
+		}
 	}
-	theirs := model.cfg.Group.State().Setting
-	return theirs != nil && theirs.ID != 0
+	return nil, nil
+}
+
+// isExpected reports whether a group should have a witness, given the setting of its model.
+func isExpected(s State, model *Setting) bool {
+	return model != nil && model.ID != 0 && IsUseful(len(s.Config.Voters))
 }
 
 // checkRecord reads a record now. The last periodic check may predate an unmount, which leaves an

@@ -15,15 +15,14 @@ type fixedGroup struct {
 func (g *fixedGroup) State() State           { return g.state }
 func (*fixedGroup) Replica() *replica.Member { return nil }
 
-// After a restore, the root can add its witness between two calls of Follow.
+// After a restore or an upgrade, the status must not depend on the next call of Follow.
 func TestWitnessIsPendingOnceTheModelHasOne(t *testing.T) {
 	for _, voters := range [][]group.MemberID{{1, 2}, {1, 2, 3}} {
-		// With a joint configuration, Follow needs no replica.
-		own := State{Config: group.Configuration{Voters: voters, VotersOutgoing: voters}}
-		c, root := New(Config{Group: &fixedGroup{state: own}}), new(fixedGroup)
-		if _, err := c.Follow(t.Context(), New(Config{Group: root}), false); err != nil {
-			t.Fatal(err)
-		}
+		root := new(fixedGroup)
+		c := New(Config{
+			Group: &fixedGroup{state: State{Config: group.Configuration{Voters: voters}}},
+			Model: func() *Controller { return New(Config{Group: root}) },
+		})
 		if st, ok := c.Status(); ok {
 			t.Errorf("%d voters, and a root without a witness: %+v", len(voters), st)
 		}

@@ -19,6 +19,9 @@ const (
 	Removed = "removed"
 )
 
+// NotAddedYet is the Status.Problem of a witness that is Pending although nothing has failed.
+const NotAddedYet = "the witness has not been added yet: wait before you stop a member"
+
 // Status is one member's view of the witness.
 type Status struct {
 	// WitnessStatus is zero unless the witness votes.
@@ -36,7 +39,8 @@ type Status struct {
 func (c *Controller) Status() (st Status, ok bool) {
 	s := c.cfg.Group.State()
 	has := s.Setting != nil && s.Setting.ID != 0
-	if !has && c.cfg.Location == "" && !c.isExpected() {
+	_, model := c.model()
+	if !has && c.cfg.Location == "" && !isExpected(s, model) {
 		return st, false
 	}
 	st.Location, st.Note = c.cfg.Location, c.note()
@@ -59,7 +63,7 @@ func (c *Controller) Status() (st Status, ok bool) {
 	c.mu.Unlock()
 	st.State = Pending
 	switch voters := len(s.Config.Voters); {
-	case s.Setting != nil && !has && !c.isExpected():
+	case s.Setting != nil && !has && !isExpected(s, model):
 		st.State = Removed
 	case !IsUseful(voters):
 		st.State = Suspended
@@ -68,7 +72,7 @@ func (c *Controller) Status() (st Status, ok bool) {
 	case setupErr != nil:
 		st.Problem = setupErr.Error()
 	default:
-		st.Problem = "the witness has not been added yet: wait before you stop a member"
+		st.Problem = NotAddedYet
 	}
 	return st, true
 }

@@ -257,7 +257,7 @@ func (s Store) checkWitnessUse(m Member) (all []Observation) {
 		own = *m.Witness
 	}
 	switch leaders := s.Witness(); {
-	case own.Problem != "" && own.State == "unknown":
+	case own.Problem != "" && own.State == "unknown", own.Problem == witnessctl.NotAddedYet:
 		all = one(WitnessPending, "member "+m.label()+": "+own.Problem)
 	case own.Problem != "":
 		all = one(WitnessUnusable, own.Problem)

@@ -40,15 +40,20 @@ type Manager struct {
 
 // New returns the Manager of a member whose IDs are known. location is its --witness, or "".
 func New(member Member, location string, logger *slog.Logger) (*Manager, error) {
-	return open(member, location, false, logger)
+	return open(member, location, nil, logger)
 }
 
 // NewFollower is like New for the member of a logical cluster, whose witness is managed by Follow.
-func NewFollower(member Member, location string, logger *slog.Logger) (*Manager, error) {
-	return open(member, location, true, logger)
+// model is witnessctl.Config.Model.
+func NewFollower(
+	member Member, location string, model func() *witnessctl.Controller, logger *slog.Logger,
+) (*Manager, error) {
+	return open(member, location, model, logger)
 }
 
-func open(member Member, location string, follows bool, logger *slog.Logger) (*Manager, error) {
+func open(
+	member Member, location string, model func() *witnessctl.Controller, logger *slog.Logger,
+) (*Manager, error) {
 	if location != "" {
 		var err error
 		if location, err = (record.Provider{}).Resolve(location); err != nil {
@@ -58,9 +63,9 @@ func open(member Member, location string, follows bool, logger *slog.Logger) (*M
 	g := storeGroup{member}
 	config := witnessctl.Config{
 		Cluster: member.ClusterID(), Self: member.ID(), Group: g, Provider: record.Provider{},
-		Location: location, Logger: logger,
+		Location: location, Model: model, Logger: logger,
 	}
-	if follows {
+	if model != nil {
 		config.Location, config.Alternative = "", location
 	}
 	return &Manager{witnessctl.New(config), config, g}, nil
