@@ -55,6 +55,8 @@ type Manager struct {
 	// If the new member has the same name, it is called again with now set before either of the
 	// two is removed.
 	CheckReplacement func(ctx context.Context, leaving store.Member, now bool) error
+	// FollowsEtcd, if set, reports whether changes go to an etcd cluster, which lacks Change.If.
+	FollowsEtcd func() bool
 	// Promoted is called after each automatic promotion.
 	Promoted func()
 	// Changed receives a signal after each change of the member table. Only Reconcile uses it.
@@ -87,13 +89,17 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 	ctx, cancel := k.Within(ctx)
 	defer cancel()
 	change, err := c.Reconfiguration()
-	if err == nil {
-		err = cmp.Or(k.checkRemovals(ctx, c), k.checkReplacements(ctx, c))
-	}
 	if err != nil {
 		return store.MemberTable{}, err
 	}
 	for {
+		// Each of two concurrent removals may be safe only without the other.
+		if c.If == 0 && len(c.Remove) > 0 && (k.FollowsEtcd == nil || !k.FollowsEtcd()) {
+			change.If = k.MemberTable().ConfigIndex
+		}
+		if err := cmp.Or(k.checkRemovals(ctx, c), k.checkReplacements(ctx, c)); err != nil {
+			return store.MemberTable{}, err
+		}
 		k.announceRemovals(ctx, c)
 		result, err := k.Reconfigure(ctx, change)
 		if err == nil {
@@ -105,7 +111,8 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 				"index", uint64(table.ConfigIndex), "members", len(table.Rows))
 			return table, nil
 		}
-		if c.If != 0 || !errors.Is(err, replica.ErrReconfiguring) {
+		if c.If != 0 ||
+			!errors.Is(err, replica.ErrReconfiguring) && !errors.Is(err, replica.ErrConfigChanged) {
 			return store.MemberTable{}, err
 		}
 		select { // wait for the other change to finish

@@ -51,6 +51,7 @@ type Service struct {
 func (s *Service) OpenManager(m membership.Manager) {
 	m.Cluster, m.BeforeRemoval, m.Logger = cluster{s.Local}, s.redirectClients, s.Local.Logger
 	m.Promoted = func() { s.Local.Observer.Promoted(nil) }
+	m.FollowsEtcd = func() bool { return s.Local.Etcd() != nil }
 	s.Manager = m
 }
 
