@@ -39,8 +39,8 @@ type RestoreTests struct {
 	Ready func(context.Context) error
 	// Retry receives the error of a failed test, and may wait until its cause has passed. If it
 	// returns true, the test is repeated. If that happens twice in a row, the recorder first writes
-	// a new base snapshot, which leaves less of the log to replay. It does so at most once in each
-	// Interval.
+	// a new base snapshot, which leaves less of the log to replay. It does so with exponential
+	// backoff, up to Interval.
 	Retry func(context.Context, error) bool
 }
 
@@ -98,8 +98,9 @@ func (discardState) ApplyTo(uint64, []*raftpb.Entry) (bool, error) { return fals
 type tester struct {
 	*Recorder
 	RestoreTests
-	// renewedAt is when renewBase last requested a base snapshot.
-	renewedAt time.Time
+	// renewBase last requested a base snapshot at renewedAt, and requests none for renewDelay.
+	renewedAt  time.Time
+	renewDelay time.Duration
 }
 
 // runTests runs a test whenever one is due, until ctx is done.
@@ -182,10 +183,10 @@ func (t *tester) testAndRepair(ctx context.Context, last Tried) Tried {
 // renewBase waits for a base snapshot of the latest state, and reports whether it is a new one.
 func (t *tester) renewBase(ctx context.Context) bool {
 	index, _ := t.cfg.Source.Applied()
-	if t.Status().Base.Index >= index || time.Since(t.renewedAt) < t.Interval {
+	if t.Status().Base.Index >= index || time.Since(t.renewedAt) < t.renewDelay {
 		return false
 	}
-	t.renewedAt = time.Now()
+	t.renewedAt, t.renewDelay = time.Now(), min(max(4*t.renewDelay, retryAfterFailure), t.Interval)
 	t.minBase.Store(uint64(index))
 	defer t.minBase.Store(0)
 	return t.await(ctx, func(s Status) bool { return s.Base.Index >= index }) == nil
@@ -222,7 +223,7 @@ func (t *tester) test(ctx context.Context, last Tried) (Tried, error) {
 		}
 		t.cfg.Logger.Info("archive restore test passed", unit, number,
 			"took", time.Since(last.Begun).String())
-		last = Tried{At: at, On: time.Now().UTC()}
+		last, t.renewDelay = Tried{At: at, On: time.Now().UTC()}, 0
 	}
 	if err := WriteTried(ctx, t.cfg.Store, last); err != nil && ctx.Err() == nil {
 		t.cfg.Logger.Warn("failed to record the restore test result in the archive", "error", err)

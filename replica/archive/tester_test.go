@@ -18,7 +18,7 @@ func TestRestoreTestThatLacksResources(t *testing.T) {
 	}{
 		{"once", func(attempt int32, _ Status) bool { return attempt == 1 }, 1, true},
 		{"for the log", func(_ int32, s Status) bool { return s.Base.Index == 1 }, 2, true},
-		{"always", func(int32, Status) bool { return true }, 2, false},
+		{"always", func(int32, Status) bool { return true }, 3, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store, m := newMemory(), &member{first: 1}
@@ -41,7 +41,7 @@ func TestRestoreTestThatLacksResources(t *testing.T) {
 			if problem := r.Status().Problem; (problem == "") != c.recovers {
 				t.Errorf("%s: the problem is %q", c.name, problem)
 			}
-			advance(3 * retryAfterFailure)
+			advance(4 * retryAfterFailure)
 			catalog, err := Load(t.Context(), store)
 			if err != nil {
 				t.Fatal(err)
