@@ -56,6 +56,7 @@ func enableTLS(d *drill) {
 	}
 	d.startClients()
 	d.restartEach(func(m *harness.Member) { m.Flags = m.Flags[:len(m.Flags)-1] })
+	d.awaitHealthy()
 	d.stopClients() // as in etcd, a write that overlaps a change of users must be retried
 	d.enableAuthentication()
 }

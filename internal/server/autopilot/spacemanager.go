@@ -46,6 +46,7 @@ func (m *spaceManager) step(ctx context.Context) {
 	m.relieveMemory(ctx)
 	if m.member.Leadership().Role != replica.Leader {
 		m.hadSpace = false
+		m.setOutgrown(nil)
 		return
 	}
 	if m.cfg.Scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
@@ -167,6 +168,7 @@ func (m *spaceManager) adjustQuota(
 		}
 	}
 	if !follows {
+		m.setOutgrown(nil)
 		return
 	}
 	quota, changed := NextQuota(table.Config, limits, current)
@@ -186,9 +188,7 @@ func (m *spaceManager) adjustQuota(
 		}
 	}
 	slices.Sort(outgrown)
-	m.mu.Lock()
-	m.outgrown = outgrown
-	m.mu.Unlock()
+	m.setOutgrown(outgrown)
 	if m.tooSmall = small; changed {
 		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
 			QuotaBytes: quota.Bytes,
@@ -196,6 +196,12 @@ func (m *spaceManager) adjustQuota(
 				"set the quota to "+budget.FormatSize(quota.Bytes), quota.Reason),
 		})
 	}
+}
+
+func (m *spaceManager) setOutgrown(limits []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outgrown = limits
 }
 
 // disarm clears the NOSPACE alarms once every member has space, and the CORRUPT alarms of members

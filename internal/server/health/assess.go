@@ -43,7 +43,10 @@ func Assess(f Facts) Report {
 // or the only errors are normal right after a change.
 func Settling(f Facts, all Findings) bool {
 	if !all.Healthy() {
-		return all.Where(func(f Finding) bool { return !f.has(transient) }).Healthy()
+		// The leader releases the witness shortly after a member has returned.
+		return all.Where(func(f Finding) bool {
+			return !f.has(transient) && f.Code != SingleCopy && f.Code != WitnessEngaged
+		}).Healthy()
 	}
 	return slices.ContainsFunc(f.stores(), func(s Store) bool {
 		return !s.Creating && s.any(func(m Member) bool { return m.votes() && !m.Confirmed })

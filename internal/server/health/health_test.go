@@ -216,6 +216,20 @@ func TestLogicalCluster(t *testing.T) {
 	}
 }
 
+func TestEngagedWitnessSettlesOnlyIfAllMembersRun(t *testing.T) {
+	for _, code := range []Code{SingleCopy, WitnessEngaged} {
+		f := Facts{Root: healthyStore("", "ab")}
+		f.Root.Observed = one(code, "")
+		if all := Assess(f).Findings; all.Healthy() || !Settling(f, all) {
+			t.Errorf("right after a restart: %v", all)
+		}
+		f.Root.Members[1].Observed = one(Unreachable, "")
+		if all := Assess(f).Findings; Settling(f, all) {
+			t.Errorf("with a member down: %v", all)
+		}
+	}
+}
+
 func TestLateReportIsNotAMissingCopy(t *testing.T) {
 	s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
 	s.Members[0], s.Members[1], s.Members[2].Confirmed = Unknown("a"), Unknown("b"), false
