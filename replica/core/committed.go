@@ -55,7 +55,7 @@ func (c *Core) announceCommitted() (out []*raftpb.Message) {
 }
 
 // tickCommitted tracks how long this member has had no leader, and schedules announcements. A
-// learner never forgets its last leader, so the time since a leader was heard from also counts.
+// member forgets its last leader late, so the time since a leader was heard from also counts.
 func (c *Core) tickCommitted() {
 	c.sinceLeaderContact++
 	c.leaderlessTicks++

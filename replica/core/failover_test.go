@@ -226,6 +226,28 @@ func TestSurvivorsExcludeLearnersAndARestartedLeader(t *testing.T) {
 	}
 }
 
+func TestLearnerForgetsASilentLeader(t *testing.T) {
+	w := newWorld(t, 0)
+	for _, id := range (ids{1, 2}) {
+		w.add(id, group.Position{
+			Index: 1, Term: 1, ConfigIndex: 1,
+			Config: group.Configuration{Voters: ids{1}, Learners: ids{2}},
+		})
+	}
+	w.step(w.members[0], Campaign{})
+	w.tickAll(1)
+	learner := w.members[1]
+	limit := 2 * learner.core.electionTicks
+	w.tickAll(2 * limit)
+	for range limit {
+		w.wantLeader(1, 2, 2)
+		w.step(learner, Tick{})
+	}
+	w.wantLeader(0, 2, 2)
+	w.tickAll(1)
+	w.wantLeader(1, 2, 2)
+}
+
 func TestPreVoteRequestsExpire(t *testing.T) {
 	w := ledByOne(t, 3)
 	w.tickAll(3)

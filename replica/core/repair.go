@@ -95,7 +95,14 @@ func (c *Core) campaign() {
 
 // tickRaft advances Raft's clock. A suspended follower has no election timer, so it must forget a
 // silent leader by other means. Raft would otherwise reject every vote request.
+//
+// A learner has no election timer either. It forgets the leader when the slowest voter would, so
+// that it does not report a working group forever.
 func (c *Core) tickRaft() {
+	if c.known.Role != Leader && !c.config.IsVoter(c.id) &&
+		c.sinceLeaderContact+1 >= 2*c.electionTicks {
+		_ = c.node.ForgetLeader()
+	}
 	switch {
 	case !c.suspended || c.known.Role == Leader:
 		c.node.Tick()

@@ -108,6 +108,7 @@ func (m *Monitor) Run(r Replica) {
 		applied             group.Index
 		steps               uint64
 		stalled, leaderless int // consecutive checks
+		hadLeader           bool
 	)
 	for {
 		select {
@@ -121,7 +122,9 @@ func (m *Monitor) Run(r Replica) {
 		if stalled++; applied >= now.Committed || applied != lastApplied || steps != lastSteps {
 			stalled = 0
 		}
-		if leaderless++; now.Leader != 0 {
+		// Applications use learners as read replicas, whose stale reads must outlast a partition.
+		hadLeader = hadLeader || now.Leader != 0
+		if leaderless++; now.Leader != 0 || hadLeader && now.Role == replica.Learner {
 			leaderless = 0
 		}
 		m.reportStall(stalled >= stallChecks)

@@ -81,7 +81,7 @@ func (l *Loop) Tick() error {
 }
 
 // tickOutage enforces Config.OutageTicks on proposals, and returns the current limit for reads. A
-// leader on record does not rule out an outage, because a learner never forgets its leader.
+// leader on record does not rule out an outage, because a member forgets its leader late.
 func (l *Loop) tickOutage(leaderless bool) (readTicks int) {
 	committed := l.Leadership().Committed
 	if l.outageTicks++; committed != l.outageIndex || l.applier.Position().Index < committed {

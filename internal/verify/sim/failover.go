@@ -253,6 +253,17 @@ func (m *member) discardsEarly(msg *raftpb.Message) bool {
 		m.driver.Leadership().Role == core.Follower && m.leader() != 0
 }
 
+// checkLeaderIsRecent fails the run if a learner reports a leader that has long been silent.
+func (m *member) checkLeaderIsRecent() {
+	if m.staleTicks++; m.role != core.Learner || m.leader() == 0 || m.receiving ||
+		m.ticks-m.heard < electionTicks {
+		m.staleTicks = 0
+	}
+	if m.staleTicks > 3*electionTicks {
+		m.w.fail("learner %s still reports the silent leader %s", m.id, m.leader())
+	}
+}
+
 // The following functions implement mutants. Each replaces the delivery of a PeerDown report.
 
 // campaignAtOnce starts a plain pre-vote, without choosing one candidate.

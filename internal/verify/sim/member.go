@@ -71,10 +71,12 @@ type member struct {
 
 	// These are true while the corresponding goroutine is scheduled or running.
 	loopDue, writerDue, applierDue bool
-	alarm                          time.Time // the loop's timer; zero if it is not set
-	receiving                      bool      // a snapshot is being received
-	settled                        <-chan struct{}
-	settle                         func(ok bool)
+	// staleTicks belongs to checkLeaderIsRecent.
+	staleTicks int
+	alarm      time.Time // the loop's timer; zero if it is not set
+	receiving  bool      // a snapshot is being received
+	settled    <-chan struct{}
+	settle     func(ok bool)
 
 	requests  requests
 	reads     reads

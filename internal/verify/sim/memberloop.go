@@ -27,6 +27,7 @@ func (m *member) tick() {
 		return
 	}
 	m.checkNoConflict()
+	m.checkLeaderIsRecent()
 	m.keeper.tick()
 	m.hello()
 	m.tickRepair()
