@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/recovery"
 	"github.com/kvorum/kvorum/host/internal/storage"
 )
@@ -54,7 +55,15 @@ func (m *Member) checkLeftBehind(by MemberID) {
 		if _, err := m.await(m.ctx); err != nil {
 			return
 		}
-		if peer, known := m.state.Members().Find(by); known {
+		members := m.state.Members()
+		if len(members.Peers) == 0 { // before the first snapshot
+			for _, p := range m.invited {
+				if MemberID(p.GetId()) == by {
+					m.successor.Check(m.ctx,
+						hoststate.Peer{Name: p.GetName(), Address: p.GetAddress()})
+				}
+			}
+		} else if peer, known := members.Find(by); known {
 			m.successor.Check(m.ctx, peer)
 		}
 	}()

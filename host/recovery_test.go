@@ -200,6 +200,39 @@ func TestForceNewClusterOnLearner(t *testing.T) {
 	})
 }
 
+// TestLearnersAreLeftBehind covers a learner that has run for long, and two that have no data yet.
+func TestLearnersAreLeftBehind(t *testing.T) {
+	runDisaster(t, func(t *testing.T, d disaster) {
+		a, join := d.start("a", host.Config{Bootstrap: true}), []string{"a:1"}
+		d.must(d.mustOpen("b", host.Config{Join: join, Learner: true}).WaitReady(within(t)))
+		d.must(d.mustOpen("e", host.Config{Join: join}).WaitReady(within(t)))
+		hello, err := d.plain("a").Hello(within(t), nil)
+		d.must(err)
+		for _, name := range []string{"c", "d"} {
+			id := d.mustOpen(name, host.Config{}).ID()
+			_, err := d.plain(name).Invite(within(t), &hostpb.InviteRequest{
+				Cluster: hello.GetCluster(), Id: uint64(id),
+				Members: []*hostpb.Member{{Name: "a", Id: uint64(a.ID()), Address: "a:1"}},
+			})
+			d.must(err)
+		}
+		d.crash("d")
+		d.mustOpen("d", host.Config{Join: join})
+		expect := func(want error) {
+			time.Sleep(time.Minute)
+			for _, name := range []string{"b", "c", "d"} {
+				if err := d.members[name].Err(); !errors.Is(err, want) {
+					t.Errorf("member %s stopped with %v, want %v", name, err, want)
+				}
+			}
+		}
+		expect(nil)
+		d.crash("a", "e")
+		d.mustOpen("a", force)
+		expect(host.ErrLeftBehind)
+	})
+}
+
 // TestRestoreNeverReusesAnIndex restores the same point several times, in every way.
 func TestRestoreNeverReusesAnIndex(t *testing.T) {
 	runDisaster(t, func(t *testing.T, d disaster) {

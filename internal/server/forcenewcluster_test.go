@@ -337,3 +337,30 @@ func TestForceNewClusterCrash(t *testing.T) {
 	}
 	t.Log(outcomes)
 }
+
+// TestJoinerIsLeftBehind covers a member without data, of which the survivor has no record.
+func TestJoinerIsLeftBehind(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	l := &live{t: t}
+	old := l.three(func() vfs.FS { return vfs.NewMem() })
+	listener, url := l.listen()
+	err1 := old[0].Close()
+	old[1].mustPut(t, "k", "2")
+	added, err2 := old[1].Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
+	if err := errors.Join(err1, err2, old[1].Close(), old[2].Close()); err != nil {
+		t.Fatal(err)
+	}
+	joiner := l.join(old[1], group.MemberID(added.Member.ID), listener, url)
+	if _, err := l.restart(old[0], forced); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-joiner.Done():
+	case <-ctx.Done():
+	}
+	if err := joiner.Err(); !errors.Is(err, handshake.ErrLeftBehind) ||
+		!strings.Contains(err.Error(), "kvorum set-aside") {
+		t.Errorf("the joiner stopped with %v", err)
+	}
+}

@@ -80,6 +80,9 @@ func (h *Handshaker) admit(g transport.Greeting) error {
 		return fmt.Errorf("%w: member %s was removed from the cluster", transport.ErrRemoved, from)
 	case errors.Is(err, store.ErrMemberWiped):
 		return wiped(from)
+	case err != nil && h.joinedFormerCluster(table, g):
+		return fmt.Errorf("%w: member %s had not received any data before the recovery: run "+
+			"\"kvorum set-aside DIR\", and start it with --join", transport.ErrLeftBehind, from)
 	case err != nil && len(table.Rows) == 1:
 		return fmt.Errorf("member %s is not in the cluster, which has a single member: add it "+
 			"with kvorum member add, then start it with --join; to bootstrap a new cluster "+

@@ -3,10 +3,12 @@ package handshake
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -46,6 +48,15 @@ func (h *Handshaker) checkLineage(t store.MemberTable, g transport.Greeting) err
 		"data aside with \"kvorum conflict --endpoints %s --keep %s --data-dir DIR\", and start "+
 		"it with --join %[3]s (with authentication, also --join-user)",
 		transport.ErrLeftBehind, g.From, at, h.Local.Name())
+}
+
+// joinedFormerCluster reports whether an unknown peer without data was added before a recovery.
+// Only the leader's table can show that. Even that can be briefly outdated, so the result is false
+// for older releases, which stop at the first report.
+func (h *Handshaker) joinedFormerCluster(t store.MemberTable, g transport.Greeting) bool {
+	const minLevel = 3
+	return !g.Again && g.Knows == 0 && g.Level >= minLevel && t.Lineage != "" &&
+		!t.IsRehearsal() && h.Local.ServedFor() > 0 && h.Local.Leadership().Role == replica.Leader
 }
 
 // leftBehindState tracks reports that the cluster was re-created without this member. It is safe
@@ -89,13 +100,16 @@ func (b *leftBehindState) report(
 
 // leftBehind handles a peer's report that it re-created the cluster without this member.
 func (h *Handshaker) leftBehind(by group.MemberID, err error) {
-	served := h.Local.ServedFor()
+	served, empty := h.Local.ServedFor(), h.Local.MemberTable().ConfigIndex == 0
+	if empty { // it cannot revive the old cluster, and a leader may yet apply its addition
+		served = math.MaxInt64
+	}
 	h.Tasks.GoWhenStarted(func() {
 		stop, first := h.behind.report(served, h.Local.HasLeader(), time.Now(),
 			h.Local.ElectionTimeout())
 		if stop {
 			h.Local.Fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))
-		} else if first {
+		} else if first && !empty {
 			h.Local.Logger.Warn("another member started a separate cluster with "+
 				"--force-new-cluster; this member keeps running while it has a leader. Decide "+
 				"which cluster to keep and stop the other; to keep this one, remove that member "+
