@@ -36,7 +36,7 @@ type Logical struct {
 	// WitnessPath is the machine's --witness, which is an alternative path to the record.
 	WitnessPath string
 	// WitnessModel is witnessctl.Config.Model.
-	WitnessModel func() *witnessctl.Controller
+	WitnessModel witnessctl.Model
 	// CheckOpen can reject that authentication is disabled.
 	CheckOpen func(context.Context) error
 	// HoldLeases is leases.Service.Hold.

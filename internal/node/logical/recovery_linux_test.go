@@ -17,8 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 )
 
-// TestRecoveryDuringAJoin covers a learner that has no snapshot yet. It has no lineage to compare,
-// and Raft never makes it forget its leader.
+// TestRecoveryDuringAJoin covers a learner that has no snapshot yet, and so no lineage to compare.
 func TestRecoveryDuringAJoin(t *testing.T) {
 	f := newFleet(t, 2)
 	f.tune = func(_ int, cfg *node.Config) { cfg.Server.Tuning.SnapshotSendRate = 16 << 10 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -55,14 +54,6 @@ func (r *roster) requireSettingsLevel(setting string) error {
 }
 
 func (r *roster) hasWitness() bool { return r.root().Witness.Exists() }
-
-// witnessModel implements server.Logical.WitnessModel.
-func (r *roster) witnessModel() *witnessctl.Controller {
-	if !r.atSettingsLevel() {
-		return nil
-	}
-	return r.root().Witness.Controller
-}
 
 // rehearsal implements server.Logical.Rehearsal.
 func (r *roster) rehearsal() bool {

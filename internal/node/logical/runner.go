@@ -297,7 +297,7 @@ func (r *runner) open(cfg server.Config) error {
 	r.scrubber.corrupt.Store(false) // the member scrubs its own files
 	cfg.Logical.Space = func() space.Limits { return r.resources.spaceOf(r.entry.Load().Entry) }
 	cfg.Logical.SpaceChanged, cfg.Logical.MaxLevel = r.changed, r.roster.maxLevel
-	cfg.Logical.WitnessModel = r.roster.witnessModel
+	cfg.Logical.WitnessModel = r.witnessModel
 	cfg.Store.FileCache = r.resources.tables.get()
 	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}

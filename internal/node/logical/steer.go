@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -145,8 +146,7 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 	if voter && r.releaseSlot != nil {
 		r.releaseSlot()
 	}
-	// A learner has no election timeout, so it never forgets a leader.
-	if status.Leader != 0 && (voter || in.reachable(status.Leader)) || r.lastLeader.IsZero() {
+	if status.Leader != 0 || r.lastLeader.IsZero() {
 		r.lastLeader = time.Now()
 	}
 	if r.preferred != e.Machines[0] {
@@ -288,6 +288,14 @@ func (r *runner) followWitness(in *instance, connected bool) (busy bool, err err
 		return false, waiting{err}
 	}
 	return pending && in.ServedFor() < witnessTimeout, nil
+}
+
+// witnessModel implements server.Logical.WitnessModel.
+func (r *runner) witnessModel() (*witnessctl.Controller, int) {
+	if !r.roster.atSettingsLevel() {
+		return nil, 0
+	}
+	return r.roster.root().Witness.Controller, len(r.entry.Load().Machines)
 }
 
 // transfer hands leadership to the preferred machine.

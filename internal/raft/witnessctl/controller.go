@@ -60,6 +60,10 @@ type Group interface {
 	Peer(id group.MemberID) (name string, conn grpc.ClientConnInterface, err error)
 }
 
+// Model returns the Controller that a group follows, or nil while it cannot be followed, and the
+// number of voters that the group is meant to have. A move passes through other numbers.
+type Model func() (model *Controller, voters int)
+
 // Config configures a Controller.
 type Config struct {
 	Cluster uint64
@@ -72,9 +76,8 @@ type Config struct {
 	Location string
 	// Alternative is like Location, but never becomes the Setting; see Controller.Follow.
 	Alternative string
-	// Model is set for a group that calls Controller.Follow. It returns the Controller of the other
-	// group, or nil while that cannot be followed.
-	Model  func() *Controller
+	// Model is set for a group that calls Controller.Follow.
+	Model  Model
 	Logger *slog.Logger
 }
 

@@ -29,11 +29,10 @@ func (c *Controller) Healthy() bool {
 func (c *Controller) Follow(ctx context.Context, connected bool) (pending bool, err error) {
 	r, s := c.cfg.Group.Replica(), c.cfg.Group.State()
 	c.flush(ctx, r, s)
-	model, theirs := c.model()
+	model, theirs, expected := c.model(s)
 	if theirs == nil { // a restored model may not have added its witness yet
 		return false, nil
 	}
-	expected := isExpected(s, theirs)
 	if !connected || s.Config.IsJoint() || r.Leadership().Role != replica.Leader {
 		return expected && !c.Healthy(), nil
 	}
@@ -54,19 +53,18 @@ func (c *Controller) Follow(ctx context.Context, connected bool) (pending bool, 
 	return expected && !c.Healthy(), err
 }
 
-// model returns the result of Config.Model and its current setting. Both may be nil.
-func (c *Controller) model() (*Controller, *Setting) {
-	if c.cfg.Model != nil {
-		if model := c.cfg.Model(); model != nil {
-			return model, model.cfg.Group.State().Setting
-		}
+// model returns the model's Controller and current setting, which may be nil, and whether this
+// group should have a witness.
+func (c *Controller) model(s State) (_ *Controller, theirs *Setting, expected bool) {
+	if c.cfg.Model == nil {
+		return nil, nil, false
 	}
-	return nil, nil
-}
-
-// isExpected reports whether a group should have a witness, given the setting of its model.
-func isExpected(s State, model *Setting) bool {
-	return model != nil && model.ID != 0 && IsUseful(len(s.Config.Voters))
+	model, voters := c.cfg.Model()
+	if model != nil {
+		theirs = model.cfg.Group.State().Setting
+	}
+	useful := IsUseful(voters) && IsUseful(len(s.Config.Voters))
+	return model, theirs, useful && theirs != nil && theirs.ID != 0
 }
 
 // checkRecord reads a record now. The last periodic check may predate an unmount, which leaves an

@@ -18,10 +18,10 @@ func (*fixedGroup) Replica() *replica.Member { return nil }
 // After a restore or an upgrade, the status must not depend on the next call of Follow.
 func TestWitnessIsPendingOnceTheModelHasOne(t *testing.T) {
 	for _, voters := range [][]group.MemberID{{1, 2}, {1, 2, 3}} {
-		root := new(fixedGroup)
+		root, size := new(fixedGroup), len(voters)
 		c := New(Config{
 			Group: &fixedGroup{state: State{Config: group.Configuration{Voters: voters}}},
-			Model: func() *Controller { return New(Config{Group: root}) },
+			Model: func() (*Controller, int) { return New(Config{Group: root}), size },
 		})
 		if st, ok := c.Status(); ok {
 			t.Errorf("%d voters, and a root without a witness: %+v", len(voters), st)
@@ -29,6 +29,10 @@ func TestWitnessIsPendingOnceTheModelHasOne(t *testing.T) {
 		root.state.Setting = &Setting{ID: 7}
 		if st, _ := c.Status(); (st.State == Pending) != (len(voters) == 2) {
 			t.Errorf("%d voters, and a root with a witness: %+v", len(voters), st)
+		}
+		size--
+		if st, ok := c.Status(); ok {
+			t.Errorf("%d voters during a move of %d: %+v", len(voters), size, st)
 		}
 	}
 }

@@ -39,8 +39,8 @@ type Status struct {
 func (c *Controller) Status() (st Status, ok bool) {
 	s := c.cfg.Group.State()
 	has := s.Setting != nil && s.Setting.ID != 0
-	_, model := c.model()
-	if !has && c.cfg.Location == "" && !isExpected(s, model) {
+	_, _, expected := c.model(s)
+	if !has && c.cfg.Location == "" && !expected {
 		return st, false
 	}
 	st.Location, st.Note = c.cfg.Location, c.note()
@@ -63,7 +63,7 @@ func (c *Controller) Status() (st Status, ok bool) {
 	c.mu.Unlock()
 	st.State = Pending
 	switch voters := len(s.Config.Voters); {
-	case s.Setting != nil && !has && !isExpected(s, model):
+	case s.Setting != nil && !has && !expected:
 		st.State = Removed
 	case !IsUseful(voters):
 		st.State = Suspended

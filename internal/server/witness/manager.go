@@ -44,15 +44,14 @@ func New(member Member, location string, logger *slog.Logger) (*Manager, error) 
 }
 
 // NewFollower is like New for the member of a logical cluster, whose witness is managed by Follow.
-// model is witnessctl.Config.Model.
 func NewFollower(
-	member Member, location string, model func() *witnessctl.Controller, logger *slog.Logger,
+	member Member, location string, model witnessctl.Model, logger *slog.Logger,
 ) (*Manager, error) {
 	return open(member, location, model, logger)
 }
 
 func open(
-	member Member, location string, model func() *witnessctl.Controller, logger *slog.Logger,
+	member Member, location string, model witnessctl.Model, logger *slog.Logger,
 ) (*Manager, error) {
 	if location != "" {
 		var err error
