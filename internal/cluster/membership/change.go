@@ -86,6 +86,13 @@ type Change struct {
 // Change applies a membership change and returns the resulting member table. It skips the quorum
 // checks that Manager.Strict enables.
 func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error) {
+	return k.change(ctx, c, func() error { return nil })
+}
+
+// change is like Change, and calls check before each attempt.
+func (k Manager) change(
+	ctx context.Context, c Change, check func() error,
+) (store.MemberTable, error) {
 	ctx, cancel := k.Within(ctx)
 	defer cancel()
 	change, err := c.Reconfiguration()
@@ -96,6 +103,9 @@ func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error
 		// Each of two concurrent removals may be safe only without the other.
 		if c.If == 0 && len(c.Remove) > 0 && (k.FollowsEtcd == nil || !k.FollowsEtcd()) {
 			change.If = k.MemberTable().ConfigIndex
+		}
+		if err := check(); err != nil {
+			return store.MemberTable{}, err
 		}
 		if err := cmp.Or(k.checkRemovals(ctx, c), k.checkReplacements(ctx, c)); err != nil {
 			return store.MemberTable{}, err

@@ -41,10 +41,8 @@ func (k Manager) add(ctx context.Context, c Change) (store.Member, store.MemberT
 
 // Remove removes a member permanently.
 func (k Manager) Remove(ctx context.Context, id group.MemberID) (store.MemberTable, error) {
-	if err := k.mayRemove(id); err != nil {
-		return store.MemberTable{}, err
-	}
-	table, err := k.Change(ctx, Change{Remove: []group.MemberID{id}})
+	table, err := k.change(ctx, Change{Remove: []group.MemberID{id}},
+		func() error { return k.mayRemove(id) })
 	if id != k.ID() || !errors.Is(err, replica.ErrRemoved) {
 		return table, err
 	}
