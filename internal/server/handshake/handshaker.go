@@ -45,6 +45,8 @@ type Handshaker struct {
 	startup  startupBarrier
 	behind   leftBehindState
 	foreign  foreignPeers
+	// behindEmpty replaces behind until the member has data.
+	behindEmpty leftBehindState
 }
 
 // Configure makes a transport call the Handshaker.

@@ -100,12 +100,13 @@ func (b *leftBehindState) report(
 
 // leftBehind handles a peer's report that it re-created the cluster without this member.
 func (h *Handshaker) leftBehind(by group.MemberID, err error) {
-	served, empty := h.Local.ServedFor(), h.Local.MemberTable().ConfigIndex == 0
+	state, served := &h.behind, h.Local.ServedFor()
+	empty := h.Local.MemberTable().ConfigIndex == 0
 	if empty { // it cannot revive the old cluster, and a leader may yet apply its addition
-		served = math.MaxInt64
+		state, served = &h.behindEmpty, math.MaxInt64
 	}
 	h.Tasks.GoWhenStarted(func() {
-		stop, first := h.behind.report(served, h.Local.HasLeader(), time.Now(),
+		stop, first := state.report(served, h.Local.HasLeader(), time.Now(),
 			h.Local.ElectionTimeout())
 		if stop {
 			h.Local.Fail(fmt.Errorf("%w, according to member %s: %w", ErrLeftBehind, by, err))
