@@ -94,12 +94,13 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	job.Plan.Rehearsal = survey.Rehearsal
 	source, refused := survey.Choose(c.From)
 	c.result.Procedure = survey.Diagnose(refused)
-	switch {
+	switch procedure := recovery.ProcedureOf(refused); {
 	case c.Cluster != "" && survey.Empty:
 		return usageErrorf("--cluster requires the data directory of a member of the root")
 	case c.Cluster != "":
 		root.Action, refused = restore.Keep, errors.New("the logical cluster was not recovered")
-	case !survey.Empty && recovery.ProcedureOf(refused) == recovery.NoRecovery:
+	case !survey.Empty && (procedure == recovery.NoRecovery ||
+		procedure == recovery.StartMembers && c.All): // the root may need this stopped member
 		root.Action = restore.Keep
 	case refused != nil:
 		return refused
@@ -169,13 +170,13 @@ func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
 	}
 	// The recovered catalog can have logical clusters that this machine has never seen.
 	c.job.Review = func(l *restore.Loaded) error {
-		planned := len(c.job.Plan.Stores)
+		planned := slices.Clone(c.job.Plan.Stores)
 		err := c.planClusters(survey, l)
 		if err == nil && c.previews {
 			return c.approve()
 		}
-		if len(c.job.Plan.Stores) > planned {
-			fmt.Fprintln(c.out, "\nThe recovered data lists further logical clusters:")
+		if !slices.Equal(c.job.Plan.Stores, planned) {
+			fmt.Fprintln(c.out, "\nThe recovered data has a newer list of logical clusters:")
 			c.printPlan(c.out)
 		}
 		return err

@@ -42,6 +42,25 @@ func quorumLoss(d *drill) {
 	}
 }
 
+// secondRecovery follows disaster-recovery.md#old-members-after-a-recovery after a second machine
+// was recovered by mistake.
+func secondRecovery(d *drill) {
+	d.install()
+	mistaken, kept := d.Members[1], d.Members[2]
+	d.replicateWrites()
+	d.crash(d.Members...)
+	d.recoverOn(kept, "--yes")
+	d.recoverOn(mistaken, "--yes")
+	d.start(kept)
+	d.awaitWritable()
+	d.startClients()
+	d.stopClients()
+	for _, m := range d.Others(kept) {
+		d.setAside([]*harness.Member{m})
+		d.join(m, kept.ClientURL())
+	}
+}
+
 // replicateWrites writes to every store, and waits until every machine has the writes.
 func (d *drill) replicateWrites() {
 	d.startClients()

@@ -39,6 +39,9 @@ var procedures = []procedure{
 	{"point-in-time", pointInTime, with(archive)},
 	{"machine-images", machineImages, always},
 	{"quorum-loss", quorumLoss, replicated},
+	{"second-recovery", secondRecovery, func(i installation) bool {
+		return i.voters > 2 && i.has(logical) && !i.has(pods) // a witness would reject it
+	}},
 	{"history-conflict", historyConflict, replicated},
 	{"merge-keys", mergeKeys, replicated},
 	{"repair-database", repairDatabase, replicated},

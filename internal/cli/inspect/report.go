@@ -77,7 +77,8 @@ type StateReport struct {
 	Witness      *store.WitnessSetting `json:"-"`
 	WitnessVotes bool                  `json:"-"`
 	// Rehearsal is set if the cluster was restored as a rehearsal.
-	Rehearsal bool `json:"rehearsal,omitempty"`
+	Rehearsal bool          `json:"rehearsal,omitempty"`
+	Catalog   store.Catalog `json:"-"`
 }
 
 // Check verifies the Raft log and the database. A problem in one does not prevent checking the
@@ -285,7 +286,7 @@ func stateReportOf(in *store.Inspection) *StateReport {
 		Hash: fmt.Sprintf("%016x", in.Hash),
 
 		Witness: in.Witness, WitnessVotes: in.Position.Config.Witness != 0,
-		Rehearsal: in.Rehearsal,
+		Rehearsal: in.Rehearsal, Catalog: in.Catalog,
 	}
 	if in.Version != (store.Version{}) {
 		s.Version = in.Version.String()

@@ -172,7 +172,7 @@ func (c Clusters) restoreHere(
 	}
 	s.Create = func(ctx context.Context, dir string) error {
 		c.Show("restoring logical cluster %s", e.Name)
-		err := e.Recreate(ctx, job, c.Member, dir)
+		err := e.Recreate(ctx, job, c.Member, c.Job.Member, dir)
 		for _, warning := range job.Plan.Warnings {
 			whole.Warn("%s: %s", e.Name, warning)
 		}

@@ -78,6 +78,7 @@ type Source struct {
 	starts       uint64
 	witness      *store.WitnessSetting
 	witnessVotes bool
+	catalog      store.Catalog
 }
 
 func (s *Source) usable() bool {
@@ -322,7 +323,8 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	}
 	if r.State != nil && r.Log != nil {
 		source.Term, source.Index, source.Revision = r.Log.LastTerm, r.Log.Last, r.State.Revision
-		source.starts, source.witness = r.Log.Starts, r.State.Witness
+		source.starts, source.witness, source.catalog = r.Log.Starts, r.State.Witness,
+			r.State.Catalog
 		source.witnessVotes, s.Rehearsal = r.State.WitnessVotes, s.Rehearsal || r.State.Rehearsal
 		if s.newest == nil || compare(source, s.newest) > 0 {
 			s.members, s.newest = r.State.Members, source

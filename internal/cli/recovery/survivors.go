@@ -27,7 +27,9 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 	if l != nil {
 		records = l.Store.Catalog().Records
 	}
-	if len(records) > 0 {
+	if c.Job.Plan.Stores[0].Action == restore.Keep { // it may not have run since its own recovery
+		records = root.Sources[0].catalog.Records
+	} else if len(records) > 0 {
 		var members []memberops.Member
 		for _, m := range l.Store.Members() {
 			members = append(members, memberops.Member{Name: m.Name, PeerURLs: m.PeerURLs})
@@ -39,6 +41,13 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
+	for _, e := range entries { // the plan so far rests on this machine's entries
+		if l != nil && !slices.ContainsFunc(stored, func(own *logical.Entry) bool {
+			return own.ID == e.ID && own.Version == e.Version
+		}) {
+			c.unplan(e.Name)
+		}
+	}
 	for _, e := range entries {
 		planned := slices.ContainsFunc(c.Job.Plan.Stores, func(s *restore.Store) bool {
 			return s.Name == e.Name
@@ -49,9 +58,19 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 		}
 	}
 	if o.Cluster != "" && len(c.Job.Plan.Stores) == 1 {
-		return usage.Errorf("%s has no active logical cluster named %q", o.DataDir, o.Cluster)
+		return usage.Errorf("%s has no active logical cluster named %q: check the name or, if the "+
+			"cluster is deleted, run \"kvorum cluster undelete\" first", o.DataDir, o.Cluster)
 	}
 	return context.Cause(ctx)
+}
+
+// unplan removes a logical cluster from the plan.
+func (c Clusters) unplan(name string) {
+	p := c.Job.Plan
+	p.Stores = slices.DeleteFunc(p.Stores, func(s *restore.Store) bool { return s.Name == name })
+	p.Losses = slices.DeleteFunc(p.Losses, func(loss string) bool {
+		return strings.HasPrefix(loss, name+": ")
+	})
 }
 
 func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry) {
@@ -128,6 +147,9 @@ func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchiv
 		source.voter = slices.ContainsFunc(out.members, func(m memberops.Member) bool {
 			return m.Name == source.Name && !m.Learner
 		})
+		if out.newest == nil && !source.usable() && slices.Contains(e.MovingFrom, source.Name) {
+			source.voter = true // it may have acknowledged writes
+		}
 	}
 	if !s.Rehearsal {
 		out.addWitness(ctx)
@@ -155,6 +177,10 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 		}
 	case hosted:
 		source.fail(Unknown, errors.New("its member of the logical cluster does not run"))
+	case machine.remote && machine.Location == "" && slices.Contains(e.Machines, machine.Name) &&
+		!slices.ContainsFunc(s.Sources, (*Source).usable):
+		source.fail(Unknown, errors.New("the machine is not a member of the root, and may still "+
+			"have a copy"))
 	case machine.clusters != nil, machine.State == Unreachable:
 	case !machine.remote:
 		dir, err := e.MemberDir(vfs.Default, machine.Location)

@@ -30,6 +30,7 @@ type Inspection struct {
 	// Witness is MemberTable.Witness, and Rehearsal is MemberTable.IsRehearsal.
 	Witness   *WitnessSetting
 	Rehearsal bool
+	Catalog   Catalog
 	// Version is the cluster version, or the zero value if it has not been decided.
 	Version   Version
 	Downgrade Downgrade
@@ -99,7 +100,7 @@ func (in *Inspection) load(opts Options, name string) error {
 	in.Position, in.Members, in.Version, in.Downgrade = pos, g.members.list(), g.version.load(),
 		g.downgrade.load()
 	in.Witness, in.Rehearsal = g.members.load().Witness, g.members.load().IsRehearsal()
-	in.Alarms = alarmsOf(g.alarms.load(), pb.AlarmType_NONE)
+	in.Alarms, in.Catalog = alarmsOf(g.alarms.load(), pb.AlarmType_NONE), g.catalog.load()
 	users := g.auth.current.Load().Table()
 	in.Auth, in.Users, in.Roles = users.Enabled, len(users.Users), len(users.Roles)
 	in.Revision, in.Compacted, in.Keys = g.state.Revision(), g.state.CompactRevision(),

@@ -18,7 +18,7 @@ func assemble(cfg Config) *Machine {
 	}
 	m.resources = newResources(root, m.roster)
 	m.runners = &runnerSet{tasks: m.tasks, newRunner: m.newRunner}
-	m.catalog = &catalog{files: disk, log: log, received: m.runners.notify}
+	m.catalog = &catalog{files: disk, log: log, roster: m.roster, received: m.runners.notify}
 	m.keeper = &keeper{ctx: ctx, log: log, catalog: m.catalog, roster: m.roster}
 	m.renamer = &renamer{name: name, files: disk, catalog: m.catalog, roster: m.roster}
 
@@ -31,7 +31,8 @@ func assemble(cfg Config) *Machine {
 	}
 	m.gate = &gate{
 		ctx: ctx, name: name, log: log, files: disk, view: m.catalog.view,
-		instance: m.runners.instance, opened: time.Now(), ready: make(chan struct{}),
+		instance: m.runners.instance, contested: m.catalog.isContested,
+		opened: time.Now(), ready: make(chan struct{}),
 	}
 	m.forwarder = &forwarder{
 		name: name, log: log, tasks: m.tasks, roster: m.roster, dialer: root.PeerDialer,

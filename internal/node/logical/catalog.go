@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -28,6 +29,8 @@ const (
 
 // rootCatalog is the replicated catalog, as the root's member on this machine provides it.
 type rootCatalog interface {
+	// Member returns the ID of that member.
+	Member() group.MemberID
 	// Catalog returns the applied records. After Barrier, they include all completed changes.
 	Catalog() store.Catalog
 	Barrier(context.Context) error
@@ -38,8 +41,9 @@ type rootCatalog interface {
 
 // catalog is a machine's copy of the catalog. Its methods are safe for concurrent use.
 type catalog struct {
-	files files
-	log   *slog.Logger
+	files  files
+	log    *slog.Logger
+	roster surveyor
 	// root is set before roster.root returns a member.
 	root rootCatalog
 	// published is called with each new view, and then received with each changed entry. Both are
@@ -54,19 +58,22 @@ type catalog struct {
 
 	mu     sync.Mutex
 	stored map[uint64]stored
-	// seen holds the records that have been processed, and versions their entries' versions.
+	// seen holds the records that have been processed, and recorded their entries.
 	seen     map[uint64]string
-	versions map[uint64]uint64
+	recorded map[uint64]*Entry
 	drained  []string
 	// problems maps a cluster's ID to the error that keeps its entry from being read or saved.
 	problems sync.Map
+	// contested has the IDs of the newer entries that a merge may give up. Each value is the
+	// problem if the merge has to wait, and otherwise "".
+	contested sync.Map
 }
 
 // load reads the entries that the machine has on disk.
 func (c *catalog) load() error {
 	all, unreadable, err := c.files.load()
 	c.stored = make(map[uint64]stored)
-	c.seen, c.versions = make(map[uint64]string), make(map[uint64]uint64)
+	c.seen, c.recorded = make(map[uint64]string), make(map[uint64]*Entry)
 	for _, s := range all {
 		c.stored[s.ID] = s
 	}
@@ -130,8 +137,9 @@ func (c *catalog) follow() (version uint64, ahead []*Entry) {
 		}
 	}
 	for id, s := range c.stored {
-		// A record that this release cannot read must not be overwritten.
-		if s.Version > c.versions[id] && c.seen[id] == catalog.Records[id] {
+		if s.Version == 0 || c.recorded[id] != nil && s.Version <= c.recorded[id].Version {
+			c.contested.Delete(id)
+		} else if c.seen[id] == catalog.Records[id] { // an unreadable record must not be replaced
 			ahead = append(ahead, s.Entry)
 		}
 	}
@@ -168,7 +176,7 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 	if err != nil || e.ID != id {
 		return fmt.Errorf("invalid record of logical cluster %x: %v", id, err)
 	}
-	c.versions[id] = e.Version
+	c.recorded[id] = e
 	next := stored{Entry: e}
 	if old, ok := c.stored[id]; ok {
 		if e.Version < old.Version {
@@ -177,7 +185,7 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		// A restored catalog can be unaware that the creation has succeeded.
 		if e.isRolledBack() && (old.Phase == active || old.Phase == deleted) {
 			e = new(*old.Entry)
-			e.Version = c.versions[id] + 1
+			e.Version = c.recorded[id].Version + 1
 		}
 		if _, unsaved := c.problems.Load(id); !unsaved && !old.pending &&
 			encode(old.Entry) == record {
@@ -195,25 +203,6 @@ func encode(v any) string {
 	return string(data)
 }
 
-// restoreEntries writes this machine's newer entries to the catalog. A root that is merely catching
-// up has them once a quorum has confirmed its state.
-func (c *catalog) restoreEntries(ctx context.Context, candidates []*Entry) error {
-	for _, e := range candidates {
-		err := c.changeRecord(ctx, func(*view) (uint64, any, error) {
-			if _, ahead := c.follow(); !slices.Contains(ahead, e) {
-				return 0, nil, nil
-			}
-			c.log.Warn("the catalog is older than this machine's copy; updating it",
-				"cluster", e.Name)
-			return e.ID, e, nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // change replaces an entry with the result of edit, which is called again if the catalog changes in
 // the meantime. edit returns a new Entry, or nil to change nothing.
 func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) (*Entry, error) {
@@ -221,6 +210,10 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 	err := c.changeRecord(ctx, func(v *view) (_ uint64, _ any, err error) {
 		if e, err = edit(v); e == nil || err != nil {
 			return 0, nil, err
+		}
+		if current, rival := c.contenders(e.ID); current != nil || rival != nil {
+			return 0, nil, rejected("this machine's copy of logical cluster %s comes from another "+
+				"root: retry, or send the request to another machine", e.Name)
 		}
 		if e.Version = 1; v.entries[e.ID] != nil {
 			e.Version = v.entries[e.ID].Version + 1
@@ -283,6 +276,8 @@ func (c *catalog) confirmEntry(ctx context.Context, e *Entry) string {
 
 // serverCatalog implements rootCatalog.
 type serverCatalog struct{ root *server.Server }
+
+func (s serverCatalog) Member() group.MemberID { return s.root.Local.ID() }
 
 func (s serverCatalog) Catalog() store.Catalog { return s.root.State().Catalog() }
 

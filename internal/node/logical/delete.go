@@ -53,7 +53,7 @@ func planDeletion(
 	}
 	next := e.deletion(roster.survey(ctx, statusQuery{Cluster: e.ID}, nil),
 		time.Duration(req.KeepSeconds)*time.Second)
-	next.Released = next.Released || req.ReleaseNames
+	next.Released, next.DisplacedBy = next.Released || req.ReleaseNames, 0
 	return next, nil
 }
 
@@ -108,7 +108,8 @@ func planUndeletion(roster surveyor, v *view, name string) (*Entry, error) {
 		if err := v.checkFree(e); err != nil {
 			return nil, err
 		}
-		if gone := roster.removedMachines(e); 2*len(gone) >= len(e.Machines) {
+		// "kvorum recover" can restore the quorum from one copy.
+		if gone := roster.removedMachines(e); len(gone) == len(e.Machines) {
 			return nil, rejected("its data is on machines that have been removed (%s): add "+
 				"them again with their clusters directories, or create it with --from-archive",
 				strings.Join(gone, ", "))

@@ -68,6 +68,9 @@ type Entry struct {
 	// created. ReplacedBy is set in the former's entry once the restore has deleted it.
 	Replaces   uint64 `json:"replaces,omitempty,string"`
 	ReplacedBy uint64 `json:"replacedBy,omitempty,string"`
+	// DisplacedBy is the cluster that had this one's name or port when it returned to the catalog.
+	// It is set until an operator deletes or undeletes this cluster.
+	DisplacedBy uint64 `json:"displacedBy,omitempty,string"`
 	// Failure is why the creation was rolled back.
 	Failure string `json:"failure,omitempty"`
 
@@ -109,6 +112,8 @@ type Entry struct {
 	FirstRevision int64 `json:"firstRevision,omitempty"`
 	// Lineage is the lineage ID that a recovery has given to the cluster, or "".
 	Lineage string `json:"lineage,omitempty"`
+	// Abandoned lists the lineage IDs of the last recoveries that were given up with their root.
+	Abandoned []string `json:"abandoned,omitempty"`
 	// LastRevision is the revision that the cluster had reached when it was last deleted.
 	// If the cluster had no leader, EndUnknown is set, and there may be later writes.
 	LastRevision int64 `json:"lastRevision,omitempty"`
@@ -260,7 +265,7 @@ func (e *Entry) in(p phase) *Entry {
 	switch {
 	case p == active:
 		next.Keep, next.KeepUntil, next.Released = 0, time.Time{}, false
-		next.ReplacedBy, next.Voters = 0, nil
+		next.ReplacedBy, next.DisplacedBy, next.Voters = 0, 0, nil
 	case p == purged && e.Phase == creating: // no client has used the port or the names
 		next.Port, next.ServerNames, next.ClientNames = 0, nil, nil
 		next.FormerServerNames, next.FormerClientNames = nil, nil

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // files is the directory of a machine's logical clusters:
@@ -52,8 +53,9 @@ type entryFile struct {
 	Erase bool `json:"erase,omitempty"`
 	// KeepUntil is stored.keepUntil.
 	KeepUntil time.Time `json:"keepUntil,omitzero"`
-	// Pending is stored.pending.
-	Pending bool `json:"pending,omitempty"`
+	// Pending is stored.pending, and RecoveredBy stored.recoveredBy.
+	Pending     bool           `json:"pending,omitempty"`
+	RecoveredBy group.MemberID `json:"recoveredBy,omitempty"`
 }
 
 // stored is an entry as a machine has it on disk.
@@ -66,6 +68,8 @@ type stored struct {
 	// pending is set for the entry of a recovery until the catalog has it. The cluster does not run
 	// meanwhile, because nothing has stopped its former members.
 	pending bool
+	// recoveredBy is the root's member for which a pending entry was written.
+	recoveredBy group.MemberID
 }
 
 // receive returns what a machine that holds s stores when it receives a later entry.
@@ -126,7 +130,7 @@ func decodeEntryFile(data []byte) (stored, error) {
 		return stored{}, errors.New("checksum mismatch")
 	}
 	e, err := decodeEntry(content.Entry)
-	return stored{e, content.Erase, content.KeepUntil, content.Pending}, err
+	return stored{e, content.Erase, content.KeepUntil, content.Pending, content.RecoveredBy}, err
 }
 
 // save durably replaces the file of an entry.
@@ -136,7 +140,7 @@ func (f files) save(s stored) error {
 		return err
 	}
 	data, err := json.Marshal(entryFile{
-		entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending,
+		entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending, s.recoveredBy,
 	})
 	path := f.clusterDir(s.Entry) + ".json"
 	if _, missing := f.fs.Stat(path); err == nil && missing != nil { // only for the first save

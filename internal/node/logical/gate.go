@@ -20,12 +20,13 @@ const catalogWait = 3 * time.Second
 // gate decides whether a local member may take clients, given that the machine's entries may be
 // outdated after a start. Its methods are safe for concurrent use.
 type gate struct {
-	ctx      context.Context
-	name     string
-	log      *slog.Logger
-	files    files
-	view     func() *view
-	instance func(cluster uint64) *instance
+	ctx       context.Context
+	name      string
+	log       *slog.Logger
+	files     files
+	view      func() *view
+	instance  func(cluster uint64) *instance
+	contested func(cluster uint64) bool
 
 	opened time.Time
 	// ready is closed by confirm.
@@ -141,7 +142,7 @@ func (g *gate) serving(id uint64) *instance {
 	}
 	in, e := g.instance(id), g.view().entries[id]
 	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(g.name) ||
-		in.superseded(e) {
+		in.superseded(e) || g.contested(id) {
 		return nil
 	}
 	return in

@@ -2,6 +2,7 @@ package logical
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -134,6 +135,10 @@ func (k *keeper) requestCopy(e *Entry) error {
 // in use again.
 func (k *keeper) keptFacts(e *Entry, machines []*machineStatus) health.Store {
 	store := health.Store{Name: e.hexID(), Deleted: true}
+	if rival := k.catalog.view().entries[e.DisplacedBy]; rival != nil {
+		store.Members = append(store.Members, health.Absent("", health.Displaced, fmt.Sprintf(
+			"%s has returned with the name or the port of %s (%x)", e.Name, rival.Name, rival.ID)))
+	}
 	for _, name := range k.roster.removedMachines(e) {
 		store.Members = append(store.Members, health.Absent(name, health.DeletedCopyMissing,
 			"the machine has been removed"))

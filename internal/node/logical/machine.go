@@ -127,7 +127,8 @@ func (m *Machine) Attach(root *server.Server) {
 	m.tasks.spawn(func() {
 		select {
 		case <-root.Ready():
-			m.catalog.follow()
+			_, ahead := m.catalog.follow()
+			m.catalog.holdContested(ahead)
 			m.gate.confirm()
 		case <-m.tasks.ctx.Done():
 		}

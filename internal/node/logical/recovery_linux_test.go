@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,9 +14,60 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 )
+
+// recoverOn recovers the only logical cluster on a stopped machine, for its root or for another.
+func (f *fleet) recoverOn(i int, forThisRoot bool) {
+	root, err1 := datadir.ReadIdentity(vfs.Default, f.dataDir(i))
+	entries, err2 := logical.StoredEntries(vfs.Default, f.dataDir(i))
+	if f.must(errors.Join(err1, err2)); !forThisRoot {
+		root.Member++
+	}
+	e := entries[0]
+	f.must(e.Recreate(f.t.Context(), &restore.Job{
+		Plan:   &restore.Plan{Stores: []*restore.Store{{Name: e.Name, Action: restore.Restore}}},
+		Source: restore.Directory{Path: f.memberDirs(i, e.Name)[0]},
+	}, f.config(i).Server, root.Member, filepath.Join(f.dataDir(i), datadir.ClustersDir)))
+}
+
+func TestForeignRecoveryWaitsForAMachineThatIsDown(t *testing.T) {
+	f := startFleet(t, 3)
+	port := f.create(f.request("a"))
+	f.stop(3)
+	f.recoverOn(3, false)
+	f.put(port, "k", "v")
+	f.stopAll()
+	f.start(1, 3)
+	f.shows(func() { f.start(2) }, health.CopyFailing)
+	f.await("a", clusterspb.StateHealthy)
+	f.expect(port, "k", "v", 3)
+}
+
+func TestRecoveryOutlastsARestoreOfTheRoot(t *testing.T) {
+	f := startFleet(t, 3)
+	port := f.create(f.request("a"))
+	f.stopAll()
+	f.saveRoot("-backup")
+	f.recoverOn(3, true)
+	f.startAll()
+	f.eventually(func(context.Context) error {
+		if old, _ := filepath.Glob(filepath.Join(f.dir, "*/clusters/*/former-*")); len(old) < 3 {
+			return errors.New("old copies are still in use")
+		}
+		return nil
+	})
+	f.await("a", clusterspb.StateHealthy)
+	f.put(port, "k", "v")
+	f.stopAll()
+	f.replaceRoot("-backup")
+	f.must(os.RemoveAll(filepath.Join(f.dataDir(1), datadir.ClustersDir)))
+	f.startAll()
+	f.await("a", clusterspb.StateHealthy)
+	f.expect(port, "k", "v", 1)
+}
 
 // TestRecoveryDuringAJoin covers a learner that has no snapshot yet, and so no lineage to compare.
 func TestRecoveryDuringAJoin(t *testing.T) {
@@ -39,13 +91,38 @@ func TestRecoveryDuringAJoin(t *testing.T) {
 	f.stop(1)
 
 	f.tune = nil
-	entries, err := logical.StoredEntries(vfs.Default, f.dataDir(1))
-	f.must(err)
-	f.must(entries[0].Recreate(t.Context(), &restore.Job{
-		Plan:   &restore.Plan{Stores: []*restore.Store{{Name: "a", Action: restore.Restore}}},
-		Source: restore.Directory{Path: f.memberDirs(1, "a")[0]},
-	}, f.config(1).Server, filepath.Join(f.dataDir(1), datadir.ClustersDir)))
+	f.recoverOn(1, true)
 	f.start(1)
 	f.await("a", clusterspb.StateHealthy)
 	f.expect(port, "k", "v", 2)
+}
+
+// TestReturningClusterYieldsItsPort restores a root that does not list a cluster, and reuses the
+// port before the cluster's machine returns.
+func TestReturningClusterYieldsItsPort(t *testing.T) {
+	f := startFleet(t, 1)
+	f.awaitLevel()
+	f.stopAll()
+	f.saveRoot("-backup")
+	f.startAll()
+	port := f.create(f.request("old"))
+	f.put(port, "k", "old")
+	f.stopAll()
+	f.replaceRoot("-backup")
+	clusters, away := filepath.Join(f.dataDir(1), datadir.ClustersDir), filepath.Join(f.dir, "away")
+	f.must(os.Rename(clusters, away))
+	f.startAll()
+	f.ports--
+	f.put(f.create(f.request("new")), "k", "new")
+	f.stopAll()
+	f.must(os.RemoveAll(filepath.Join(away, ".tmp")))
+	f.must(os.CopyFS(clusters, os.DirFS(away)))
+	f.startAll()
+	f.shows(func() {
+		f.await("new", clusterspb.StateHealthy)
+		f.expect(port, "k", "new")
+		f.delete(&clusterspb.ClusterDeleteRequest{Name: "new"})
+		f.undelete("old")
+	}, health.Displaced)
+	f.expect(port, "k", "old")
 }

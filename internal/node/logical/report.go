@@ -40,6 +40,9 @@ type statusQuery struct {
 	Port int `json:",omitempty"`
 	// Capacity requests machineStatus.Capacity.
 	Capacity bool `json:",omitempty"`
+	// Lineage requests clusterStatus.Lineage and Voters for Cluster. HasCopy then also covers the
+	// files of an active cluster.
+	Lineage bool `json:",omitempty"`
 }
 
 // machineStatus is a machine's response to a statusQuery.
@@ -100,6 +103,8 @@ type clusterStatus struct {
 	// Voters lists the voters that a member of a new or deleted cluster knows. It is nil in release
 	// 0.3.0.
 	Voters []group.MemberID `json:",omitzero"`
+	// Lineage is the member's lineage ID, if it was requested.
+	Lineage string `json:",omitempty"`
 	// Reachable names the machines of the members to which a leader is connected.
 	Reachable []string `json:",omitempty"`
 	// Anonymous is set if the member has data, and authentication is disabled. HasRootPassword is
@@ -142,7 +147,11 @@ func (r *reporter) serveStatus(query []byte) (any, error) {
 		}
 	}
 	if run := r.runners.runner(q.Cluster); run != nil {
-		s.Clusters[q.Cluster] = run.withHistory(run.status())
+		c := run.withHistory(run.status())
+		if q.Lineage {
+			run.addLineage(&c)
+		}
+		s.Clusters[q.Cluster] = c
 	} else if e := r.catalog.view().entries[q.Cluster]; e != nil && e.Phase == purged {
 		s.Clusters[q.Cluster] = clusterStatus{Version: e.Version}
 	}
@@ -154,6 +163,13 @@ func (r *reporter) serveStatus(query []byte) (any, error) {
 			s.Clusters[id] = run.status()
 		}
 		s.Problems = r.problems()
+	}
+	for key, problem := range r.catalog.contested.Range {
+		if id := key.(uint64); problem != "" && (q.All || q.Cluster == id) {
+			c := s.Clusters[id]
+			c.Problem, c.Waiting = problem.(string), false
+			s.Clusters[id] = c
+		}
 	}
 	if q.Facts {
 		r.addFacts(s.Clusters, q)
@@ -241,6 +257,17 @@ func (r *runner) status() clusterStatus {
 	}
 	s.Member.Machine = r.name
 	return s
+}
+
+// addLineage implements statusQuery.Lineage.
+func (r *runner) addLineage(s *clusterStatus) {
+	if in := r.current.Load(); in != nil && uint64(in.ID()) == s.Member.GetId() {
+		table := in.MemberTable()
+		s.Lineage, s.Voters = table.Lineage, votersOf(table)
+	} else if e := r.entry.Load(); e.Active() {
+		dir, err := r.files.memberDir(e.Entry)
+		s.HasCopy = dir != "" || err != nil
+	}
 }
 
 // votersOf returns the voters of a table. The result is not nil.

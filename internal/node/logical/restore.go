@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // A recovery brings a logical cluster back on one stopped machine, as its only member and with its
@@ -111,9 +112,10 @@ func (e *Entry) Seed(machines []string) string {
 }
 
 // Recreate runs a job that makes a stopped machine the only member of the cluster. root is the
-// configuration of the machine. An earlier copy of the cluster is set aside.
+// configuration of the machine, and by its member of the root. An earlier copy of the cluster is
+// set aside.
 func (e *Entry) Recreate(
-	ctx context.Context, j *restore.Job, root server.Config, clustersDir string,
+	ctx context.Context, j *restore.Job, root server.Config, by group.MemberID, clustersDir string,
 ) error {
 	opts := root.RestoreOptions()
 	f := files{opts.FS, clustersDir}
@@ -141,7 +143,7 @@ func (e *Entry) Recreate(
 	}
 	// Versions that this machine has never seen may exist, but they only count changes.
 	next.Version = max(e.Version+1, uint64(time.Now().UnixMilli()))
-	if err := f.save(stored{Entry: &next, pending: true}); err != nil {
+	if err := f.save(stored{Entry: &next, pending: true, recoveredBy: by}); err != nil {
 		return err
 	}
 	for _, n := range numbers {
@@ -167,10 +169,22 @@ func SetAside(fs vfs.FS, dir string) (former string, err error) {
 // kept the revisions, only the lineage ID shows that. A much higher revision comes from a later
 // recovery than the entry's.
 func (in *instance) superseded(e *Entry) bool {
-	if e.Lineage == "" {
+	if !e.wasRecovered() {
 		return false
 	}
 	table := in.MemberTable()
-	return table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
+	if slices.Contains(e.Abandoned, table.Lineage) {
+		return true
+	}
+	return e.Lineage != "" && table.ConfigIndex != 0 && table.Lineage != e.Lineage &&
 		in.server.State().Revision() < e.FirstRevision+restore.RevisionBump/2
+}
+
+// wasRecovered reports whether copies of another history may exist.
+func (e *Entry) wasRecovered() bool { return e.Lineage != "" || e.Abandoned != nil }
+
+// hasLineage reports whether a member with that lineage ID belongs to the entry's history. Only a
+// recovery records the lineage ID in the entry.
+func (e *Entry) hasLineage(lineage string) bool {
+	return lineage == e.Lineage || e.Lineage == "" && !slices.Contains(e.Abandoned, lineage)
 }

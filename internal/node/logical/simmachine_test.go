@@ -70,7 +70,7 @@ func (s *simulation) boot(name string, disk *vfs.MemFS) {
 		return nil
 	})), "/clusters"}
 	m.catalog = &catalog{
-		files: m.files, log: slog.New(slog.DiscardHandler), root: m,
+		files: m.files, log: slog.New(slog.DiscardHandler), root: m, roster: m,
 		published: func(v *view) { s.countActive("machine "+name, v.sorted) },
 		received:  func(e stored) { m.entries[e.ID] = e },
 	}
@@ -94,6 +94,8 @@ func (m *simMachine) crash() {
 
 // pause lets other tasks and faults run, and reports whether the process has survived.
 func (m *simMachine) pause() bool { return !m.down && m.sim.current.yield(struct{}{}) && !m.down }
+
+func (m *simMachine) Member() group.MemberID { return 1 }
 
 func (m *simMachine) Catalog() store.Catalog { return m.sim.history[m.applied] }
 

@@ -113,12 +113,12 @@ func (r *runner) observe(
 		}
 		// A copy that cannot run does not show its lineage, but a recovery also starts a new log.
 		own, theirs := disk.Holdings.History, f.Cluster.History
-		if e.Lineage != "" && own != nil && theirs != nil && theirs.Shared(*own) == 0 {
+		if e.wasRecovered() && own != nil && theirs != nil && theirs.Shared(*own) == 0 {
 			f.Superseded = recovered
 		}
 		older := found && leader.History == nil // release 0.3.0
 		f.Cluster.Dismissed = slices.Contains(leader.Removed, id) || older ||
-			f.Superseded == recovered && leader.Lineage == e.Lineage ||
+			f.Superseded == recovered && e.hasLineage(leader.Lineage) ||
 			f.Superseded == neverJoined // without data, it needs no proof
 		switch {
 		case !f.Cluster.Quorum:

@@ -219,9 +219,12 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 	if r.roster.root() == nil {
 		return nil
 	}
-	for _, machine := range r.roster.survey(r.ctx, statusQuery{Cluster: e.ID}, nil) {
+	query := statusQuery{Cluster: e.ID, Lineage: true}
+	for _, machine := range r.roster.survey(r.ctx, query, nil) {
 		c := machine.Clusters[e.ID]
-		if c.ConfigIndex <= uint64(table.ConfigIndex) ||
+		// Only the catalog decides whether a recovery replaces this member's data.
+		foreign := table.ConfigIndex != 0 && c.Voters != nil && c.Lineage != table.Lineage
+		if foreign || c.ConfigIndex <= uint64(table.ConfigIndex) ||
 			slices.Contains(c.Members, in.ID()) {
 			continue
 		}

@@ -181,6 +181,9 @@ func (s Store) checkQuorum() []Observation {
 	switch unknown := s.count(Member.unknown); {
 	case unknown > 0 && have+unknown >= need:
 		return nil
+	case len(s.Machines) > 0 && len(s.intendedVoters()) == 0: // the source of a move is gone
+		return when(!s.any(func(m Member) bool { return m.HasLeader }), QuorumLost,
+			"no machine runs a voting member")
 	// A read proves that there is a quorum, even if the observer cannot reach it.
 	case len(s.intendedVoters()) == 0, s.any(func(m Member) bool { return m.Confirmed }):
 		return nil

@@ -230,6 +230,18 @@ func TestEngagedWitnessSettlesOnlyIfAllMembersRun(t *testing.T) {
 	}
 }
 
+func TestLostSourceOfAMoveIsALossOfQuorum(t *testing.T) {
+	for _, hasLeader := range []bool{false, true} {
+		s := Store{Name: "shop", Machines: []string{"b"}, Members: []Member{
+			{Name: "b", Running: true, Learner: true, HasLeader: hasLeader},
+		}}
+		lost := s.Findings().Where(func(f Finding) bool { return f.Code == QuorumLost })
+		if (len(lost) == 0) != hasLeader {
+			t.Errorf("the learner has a leader: %t; findings: %v", hasLeader, s.Findings())
+		}
+	}
+}
+
 func TestLateReportIsNotAMissingCopy(t *testing.T) {
 	s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
 	s.Members[0], s.Members[1], s.Members[2].Confirmed = Unknown("a"), Unknown("b"), false

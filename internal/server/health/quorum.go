@@ -54,7 +54,9 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 		return "the quorum cannot be determined", causes
 	}
 	if s.Deleted {
-		if !slices.ContainsFunc(all, func(f Finding) bool { return f.Code != DeletedCopyMissing }) {
+		if !slices.ContainsFunc(all, func(f Finding) bool {
+			return f.Code != DeletedCopyMissing && f.Code != Displaced
+		}) {
 			return "", nil
 		}
 		return "the data of this deleted cluster is being copied", all

@@ -77,6 +77,9 @@ const (
 	LogCorrupt         Code = "raft_log_corrupt"
 )
 
+// Displaced is the code for a logical cluster that was stopped in favor of another one.
+const Displaced Code = "cluster_displaced"
+
 // DeletedCopyMissing is the code for a copy of a deleted logical cluster that is not being rebuilt.
 const DeletedCopyMissing Code = "deleted_copy_missing"
 
@@ -512,6 +515,12 @@ var table = []row{
 		remedy:  "close idle client connections, or raise the limit of open files",
 	},
 	{
+		code: Displaced, severity: Warning, scope: ScopeStore,
+		message: "this cluster is stopped and listed as deleted, but its data is kept: {detail}",
+		remedy: "to use it, delete the other cluster, and undelete this one by its ID; " +
+			"otherwise delete it by its ID with --keep DURATION",
+	},
+	{
 		code: DeletedCopyMissing, severity: Warning, scope: ScopeStore,
 		message: "the copy of this deleted cluster on {member} is missing: {detail}",
 		remedy: "if the machine was removed, run \"kvorum cluster drain {member}\"; otherwise " +
@@ -542,7 +551,7 @@ var table = []row{
 	{
 		code: WitnessSetting, severity: Warning, scope: ScopeMember,
 		message: "{member} has a witness setting without effect: {detail}",
-		remedy:  "update or remove --witness",
+		remedy:  "if a member has yet to join, add it; otherwise update or remove --witness",
 		command: "kvorum witness status",
 		texts:   texts{WitnessNotes: "member {member}: {detail}"},
 	},

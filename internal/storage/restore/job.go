@@ -75,6 +75,8 @@ type Job struct {
 	// add to the plan and to the catalog. An error ends the job.
 	Review func(*Loaded) error
 
+	// Member is set to the ID of the local member, before the logical clusters are restored.
+	Member group.MemberID
 	// Lineage is set to the lineage ID of the result.
 	Lineage string
 	// Hash is set to the rolling hash of the result.

@@ -57,7 +57,7 @@ func (m Member) Create(ctx context.Context, j *Job) error {
 			return err
 		}
 		pos, lineage, autopilot := m.Position, "", loaded.Store.Autopilot().HasRun()
-		if m.Continues != 0 {
+		if j.Member = id.Member; m.Continues != 0 {
 			pos, lineage = j.continuation(id.Member)
 		}
 		if err := j.prepare(ctx, loaded, pos, m.Members, lineage, dir.ClustersPath()); err != nil {

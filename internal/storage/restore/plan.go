@@ -127,9 +127,9 @@ func (p *Plan) Err() (err error) {
 		}
 	}
 	if err != nil && p.Stores[0].Action == Restore {
-		err = fmt.Errorf("%w\nthe other stores are not affected. Fix the cause; then run "+
-			"\"kvorum set-aside DIR --all\" and repeat a restore or import, or repeat \"kvorum "+
-			"recover --all\" once the root has a quorum", err)
+		err = fmt.Errorf("%w\nthe other stores are not affected. Fix the cause. After \"kvorum "+
+			"recover\", repeat that command with --all. After a restore or an import, run "+
+			"\"kvorum set-aside DIR --all\", and repeat the command", err)
 	}
 	return err
 }

@@ -45,6 +45,7 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 		return "", err
 	}
 	dir.SetLogDir(id.LogDir)
+	j.Member = id.Member
 	if j.Plan.Stores[0].Action != Restore {
 		return "", j.Plan.CreateClusters(ctx, dir.ClustersPath())
 	}

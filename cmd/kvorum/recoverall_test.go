@@ -1,0 +1,89 @@
+package main
+
+import (
+	"path/filepath"
+	"sync"
+	"testing"
+)
+
+// TestRecoveryOfAPartitionedMachineIsGivenUp recovers a machine although the others have a quorum.
+func TestRecoveryOfAPartitionedMachineIsGivenUp(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, b, c := startThree(t, dir, func(string) []string { return nil })
+	shop := createTenant(t, a, "shop", "--machines=a,b,c")
+	for _, m := range []*served{c, b, a} {
+		m.halt()
+	}
+	expect(t, 0, c.recoverWith("--all", "--yes"), "Recovered 1 logical cluster")
+	c.start(t)
+	eventually(t, shop.command("put", "owner", "mistake"), "OK")
+	c.halt()
+	var starting sync.WaitGroup
+	starting.Go(func() { a.start(t) })
+	b.start(t)
+	starting.Wait()
+	eventually(t, shop.command("put", "owner", "production"), "OK")
+
+	expect(t, 0, []string{"set-aside", filepath.Join(dir, "c")})
+	eventually(t, a.command("member", "remove", "c"), "")
+	c.start(t)
+	awaitVoters(t, a.client, 3)
+	expect(t, 0, a.command("status", "--wait"))
+	expect(t, 0, shop.command("get", "owner"), "production")
+}
+
+// TestRecoverFollowsTheNewerCatalog recovers a machine that has missed the replacement of one
+// logical cluster. Another one is deleted, and is recovered later, while the root's only member is
+// stopped.
+func TestRecoverFollowsTheNewerCatalog(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, b, c := startThree(t, dir, func(string) []string { return []string{"--archive=" + place} })
+	createTenant(t, a, "shop", "--machines=c,a,b")
+	blog := createTenant(t, a, "blog", "--machines=c,a,b")
+	expect(t, 0, a.command("cluster", "delete", "blog"))
+	c.halt()
+	expect(t, 0, a.command("cluster", "delete", "shop"))
+	shop := createTenant(t, a, "shop", "--machines=a")
+	expect(t, 0, shop.command("put", "owner", "successor"))
+	expect(t, 0, a.command("put", "k", "v"))
+	awaitArchived(t, place, 2)
+	eventually(t, []string{"archive", "status", place, "--all"}, "revision 3")
+	a.halt()
+	b.halt()
+
+	expect(t, 0, c.recoverWith("--all", "--yes"), "newer list of logical clusters")
+	expect(t, 1, c.recoverWith("--all", "--yes"), "start-members")
+	c.start(t)
+	eventually(t, shop.command("get", "owner"), "successor")
+
+	expect(t, 1, append(c.command("cluster", "undelete", "blog"), "--timeout=5s"), "recover --all")
+	c.halt()
+	expect(t, 0, c.recoverWith("--all", "--yes"), "Recovered 1 logical cluster")
+	c.start(t)
+	eventually(t, blog.command("get", "owner"), "blog")
+}
+
+// TestRepeatedRecoveryLeavesOtherMachinesAlone covers a root that no longer has their addresses.
+func TestRepeatedRecoveryLeavesOtherMachinesAlone(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, b, c := startThree(t, dir, func(string) []string { return []string{"--archive=" + place} })
+	createTenant(t, a, "shop", "--machines=b")
+	eventually(t, []string{"archive", "status", place, "--all"}, "revision 2")
+	a.halt()
+	c.halt()
+	eventually(t, c.recoverWith("--all", "--yes", "--from=c"), "a quorum of this logical cluster")
+	expect(t, 1, c.recoverWith("--all", "--yes"), "may still have a copy")
+	b.halt()
+	expect(t, 0, c.recoverWith("--cluster=shop", "--from=archive", "--yes"), "Recovered 1")
+}

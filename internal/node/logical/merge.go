@@ -1,0 +1,173 @@
+package logical
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A machine whose entry is newer than the catalog's writes it there. But versions order only the
+// changes of one root, and the machine may come from a root that an operator has given up. This
+// file keeps such an entry from replacing the data of this root's clusters, or taking their names.
+
+// maxAbandoned limits Entry.Abandoned.
+const maxAbandoned = 8
+
+// restoreEntries writes this machine's newer entries to the catalog. A root that is merely catching
+// up has them once a quorum has confirmed its state.
+func (c *catalog) restoreEntries(ctx context.Context, candidates []*Entry) error {
+	for _, e := range candidates {
+		err := c.changeRecord(ctx, func(v *view) (uint64, any, error) {
+			if _, ahead := c.follow(); !slices.Contains(ahead, e) {
+				return 0, nil, nil
+			}
+			if next := c.merge(ctx, v, e); next != nil {
+				return e.ID, next, nil
+			}
+			return 0, nil, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// merge returns what the catalog should record for a newer entry, or nil if that is not known yet.
+func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
+	current, rival := c.contenders(e.ID)
+	if current != nil {
+		machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID, Lineage: true}, nil)
+		switch chooseHistory(current, e, machines, v.drained, c.roster.hasWitness()) {
+		case keepCurrent:
+			c.log.Warn("giving up a recovery from another root, because this root has a working "+
+				"copy of the logical cluster; the recovered files are kept", "cluster", e.Name)
+			return current.abandoning(e)
+		case undecided:
+			c.contested.Store(e.ID, fmt.Sprintf("this copy was recovered in another root, and "+
+				"those on %s may have a quorum: start or drain the missing machines, or select a "+
+				"copy with \"kvorum recover --cluster %s --from MACHINE\"",
+				strings.Join(current.holders(), ", "), e.Name))
+			return nil
+		}
+	}
+	switch {
+	case rival == nil:
+		c.log.Warn("the catalog is older than this machine's copy; updating it", "cluster", e.Name)
+		return e
+	case v.entries[rival.ID].Version > rival.Version:
+		return nil // that entry must be merged first, and may free the name
+	}
+	c.log.Warn("stopping a logical cluster whose name or port belongs to another one; its data "+
+		"is kept", "cluster", e.Name, "id", e.hexID(), "other-id", rival.hexID())
+	return e.displacedBy(rival)
+}
+
+// contenders returns what keeps a newer entry from being written as it is. current is the catalog's
+// version, if the entry would replace its history without an operator's decision for this root.
+// rival is a cluster in the catalog that has the entry's name, port or TLS names.
+func (c *catalog) contenders(id uint64) (current, rival *Entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s, recorded := c.stored[id], c.recorded[id]
+	if s.Entry == nil || recorded != nil && s.Version <= recorded.Version {
+		return nil, nil
+	}
+	if recorded != nil && s.Lineage != "" && s.Lineage != recorded.Lineage &&
+		!(s.pending && s.recoveredBy == c.root.Member()) {
+		current = recorded
+	}
+	if s.Active() && (recorded == nil || !recorded.live()) {
+		rival, _ = newView(c.recorded, nil).rival(s.Entry)
+	}
+	return current, rival
+}
+
+// holdContested keeps clients away from the local members that a merge may give up. The root's
+// member must have caught up.
+func (c *catalog) holdContested(ahead []*Entry) {
+	for _, e := range ahead {
+		if current, rival := c.contenders(e.ID); current != nil || rival != nil {
+			c.contested.LoadOrStore(e.ID, "")
+		}
+	}
+}
+
+func (c *catalog) isContested(id uint64) bool {
+	_, found := c.contested.Load(id)
+	return found
+}
+
+// historyChoice is a result of chooseHistory.
+type historyChoice int
+
+const (
+	undecided historyChoice = iota
+	keepCurrent
+	takeRecovered
+)
+
+// chooseHistory decides between the catalog's cluster and one that another root has recovered. The
+// former loses only if it cannot have a quorum. If both work, an operator must choose.
+func chooseHistory(
+	current, recovered *Entry, machines []*machineStatus, drained []string, witness bool,
+) historyChoice {
+	switch {
+	case slices.Contains(current.Abandoned, recovered.Lineage):
+		return keepCurrent
+	case !current.Active() && !current.isKept():
+		return takeRecovered
+	}
+	var copies, unknown, recoveredCopies int
+	var leads, starting bool
+	voters, absent := len(current.Machines), without(current.holders(), drained...)
+	for _, s := range machines {
+		absent = without(absent, s.name)
+		switch c := s.Clusters[current.ID]; {
+		case c.Lineage == recovered.Lineage:
+			if slices.Contains(recovered.Machines, s.name) {
+				recoveredCopies++
+			}
+		case !current.isHeldBy(s.name):
+		case s.err != nil:
+			unknown++
+		case c.Version < current.Version && (c.Member != nil || c.HasCopy):
+			starting = true
+		case c.Version != current.Version, c.Member.GetRole() == roleLearner:
+		case !c.HasCopy && c.Member.GetId() == 0:
+		case current.Active() && c.Voters == nil: // it is stopped, or runs release 0.3.0
+			unknown++
+		default:
+			leads = leads || c.Member.GetRole() == roleLeader
+			if copies++; len(c.Voters) > 0 {
+				voters = min(voters, len(c.Voters))
+			}
+		}
+	}
+	isQuorum := func(n int) bool { return 2*n > voters || n > 0 && 2*n == voters && witness }
+	switch works := leads || current.isKept() && isQuorum(copies); {
+	case works && 2*recoveredCopies <= len(recovered.Machines):
+		return keepCurrent
+	case works, starting, isQuorum(copies + unknown + len(absent)):
+		return undecided
+	}
+	return takeRecovered
+}
+
+// abandoning returns a copy of e that overrides the entry of a recovery, and retires its members.
+func (e *Entry) abandoning(recovered *Entry) *Entry {
+	next, earlier := *e, without(e.Abandoned, recovered.Lineage)
+	next.Abandoned = append(earlier[max(len(earlier)+1-maxAbandoned, 0):], recovered.Lineage)
+	next.Version = recovered.Version + 1
+	return &next
+}
+
+// displacedBy returns a copy of e that is deleted, and whose data is kept for as long as possible.
+// It has the same version, so that it yields to later changes that other machines may have.
+func (e *Entry) displacedBy(rival *Entry) *Entry {
+	next := e.deletion(nil, maxSeconds*time.Second)
+	next.DisplacedBy = rival.ID
+	return next
+}
