@@ -14,12 +14,15 @@ func TestRecoveryOfAPartitionedMachineIsGivenUp(t *testing.T) {
 	dir := t.TempDir()
 	a, b, c := startThree(t, dir, func(string) []string { return nil })
 	shop := createTenant(t, a, "shop", "--machines=a,b,c")
+	solo := createTenant(t, a, "solo", "--machines=a")
+	eventually(t, c.command("cluster", "status", "solo"), "healthy")
 	for _, m := range []*served{c, b, a} {
 		m.halt()
 	}
-	expect(t, 0, c.recoverWith("--all", "--yes"), "Recovered 1 logical cluster")
+	expect(t, 1, c.recoverWith("--all", "--yes"), "Recovered 1", "no copy was found")
 	c.start(t)
 	eventually(t, shop.command("put", "owner", "mistake"), "OK")
+	expect(t, 0, c.command("cluster", "delete", "solo", "--keep=1s"))
 	c.halt()
 	var starting sync.WaitGroup
 	starting.Go(func() { a.start(t) })
@@ -31,8 +34,10 @@ func TestRecoveryOfAPartitionedMachineIsGivenUp(t *testing.T) {
 	eventually(t, a.command("member", "remove", "c"), "")
 	c.start(t)
 	awaitVoters(t, a.client, 3)
-	expect(t, 0, a.command("status", "--wait"))
+	eventually(t, a.command("cluster", "status", "shop"), "healthy")
 	expect(t, 0, shop.command("get", "owner"), "production")
+	eventually(t, c.command("cluster", "status", "solo"), "healthy")
+	expect(t, 0, solo.command("get", "owner"), "solo")
 }
 
 // TestRecoverFollowsTheNewerCatalog recovers a machine that has missed the replacement of one

@@ -57,8 +57,9 @@ func (r *Recorder) checkFence(c *Catalog, now Mark) error {
 		if now.Label >= f.Fence {
 			break
 		}
-		return fmt.Errorf("%w: stop this cluster or, if the recovery was given up, delete %s in %s",
-			errFenced, name{kind: kindClaim, run: run.number}, r.cfg.Store)
+		return fmt.Errorf("%w: stop this cluster or, if the recovery was given up, delete %s in "+
+			"%s and wait up to %v", errFenced, name{kind: kindClaim, run: run.number}, r.cfg.Store,
+			refusalRetryDelay)
 	}
 	return nil
 }

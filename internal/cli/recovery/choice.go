@@ -182,6 +182,9 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 			out = append(out, fmt.Sprintf("%s has NEWER data, up to log entry %d. Those writes "+
 				"will be lost, including any changes of users, roles and logical clusters.",
 				other.Name, other.Index))
+		case other.Problem == errReplaced.Error():
+			out = append(out, other.Name+" has a copy that was not part of the previous "+
+				"recovery. Its own writes will be lost.")
 		case other.State == Unknown, other.voter && !other.usable():
 			missing = append(missing, other.Name)
 		}

@@ -400,6 +400,9 @@ func (s *Source) query(
 			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
 			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
 			s.archiveAhead = p.ArchiveAhead
+			if m.Name == "" { // the name of a new member may be only in the Raft log
+				s.Name = cmp.Or(p.Name, s.Name)
+			}
 			if !s.remote { // a peer may belong to another cluster, whose witness must not be fenced
 				s.witness, s.witnessVotes = p.Witness, p.WitnessVotes
 			}

@@ -19,6 +19,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
+var errReplaced = errors.New("an earlier recovery has replaced this copy")
+
 // FromSurvivors plans the clusters that are not in the plan yet, each from a Survey of its own.
 // root is the survey of the root, and l its recovered database, or nil before that has been loaded.
 func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Loaded) error {
@@ -142,6 +144,8 @@ func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchiv
 	for _, machine := range s.Sources[known:] {
 		out.addCopy(machine, e)
 	}
+	// The copy of another cluster may have the addresses that are missing here.
+	s.Sources = slices.DeleteFunc(s.Sources, (*Source).lacksAddress)
 	for _, source := range out.Sources {
 		source.ID = cmp.Or(source.ID, source.Name) // a machine has one member
 		source.voter = slices.ContainsFunc(out.members, func(m memberops.Member) bool {
@@ -162,6 +166,8 @@ func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchiv
 	return out
 }
 
+func (s *Source) lacksAddress() bool { return s.remote && s.Location == "" }
+
 // addCopy adds what a machine has of a logical cluster.
 func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 	source := &Source{
@@ -177,7 +183,7 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 		}
 	case hosted:
 		source.fail(Unknown, errors.New("its member of the logical cluster does not run"))
-	case machine.remote && machine.Location == "" && slices.Contains(e.Machines, machine.Name) &&
+	case machine.lacksAddress() && slices.Contains(e.Machines, machine.Name) &&
 		!slices.ContainsFunc(s.Sources, (*Source).usable):
 		source.fail(Unknown, errors.New("the machine is not a member of the root, and may still "+
 			"have a copy"))
@@ -195,7 +201,7 @@ func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 	}
 	if source.usable() && source.Revision < e.FirstRevision {
 		source.hasQuorum, source.history = false, nil
-		source.fail(Unusable, errors.New("an earlier recovery has replaced this copy"))
+		source.fail(Unusable, errReplaced)
 	}
 	s.Sources = append(s.Sources, source)
 }

@@ -37,6 +37,8 @@ type LogPosition struct {
 	InitialRevision int64 `json:"initialRevision,omitempty"`
 	// InitialHash is the rolling hash at that point, or 0 if unknown.
 	InitialHash uint64 `json:"initialHash,omitempty"`
+	// Name is the name of the member. Releases up to 0.3.0 omit it.
+	Name string `json:"name,omitempty"`
 	// Corrupt is set if a CORRUPT alarm names the member.
 	Corrupt bool `json:"corrupt,omitempty"`
 	// Damaged is set if the member has found corruption in its database.

@@ -51,7 +51,7 @@ func assemble(cfg Config) *Machine {
 	}
 	members := &hosted{
 		ctx: ctx, name: name, files: disk, view: m.catalog.view, roster: m.roster,
-		runners: m.runners, serving: m.gate.serving,
+		runners: m.runners, serving: m.gate.serving, contested: m.catalog.isContested,
 	}
 	m.reports = map[string]func([]byte) (any, error){
 		statusReport:      status.serveStatus,

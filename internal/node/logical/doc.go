@@ -34,8 +34,8 @@
 //   - No operation depends on its request once the catalog has recorded it. The janitor and the
 //     runners complete it, or roll it back.
 //   - Of two copies of an entry, the one with the higher version wins. Machines therefore repair a
-//     catalog that was restored from a backup. But a recovery in another root replaces no history
-//     that may have a quorum, and a returning cluster never takes another one's name or port.
+//     catalog that was restored from a backup. But a recovery or deletion in another root ends no
+//     cluster that may have a quorum, and a returning cluster takes no other one's name or port.
 //   - A server name or client certificate that has selected a logical cluster does not reach the
 //     root, unless an operator releases it.
 //

@@ -12,13 +12,14 @@ import (
 
 // hosted serves the requests of the root and of other machines for the local members.
 type hosted struct {
-	ctx     context.Context
-	name    string
-	files   files
-	view    func() *view
-	roster  *roster
-	runners *runnerSet
-	serving func(cluster uint64) *instance
+	ctx       context.Context
+	name      string
+	files     files
+	view      func() *view
+	roster    *roster
+	runners   *runnerSet
+	serving   func(cluster uint64) *instance
+	contested func(cluster uint64) bool
 }
 
 // Member implements server.Hosted.
@@ -42,7 +43,7 @@ func (h *hosted) Positions() map[uint64]bootstrap.ClusterPosition {
 			}
 		} else if p := in.position(); p.Index != 0 {
 			all[e.ID] = p
-			if in.Leadership().Role == replica.Leader {
+			if in.Leadership().Role == replica.Leader && !h.contested(e.ID) {
 				leaders[e.ID] = in
 			}
 		}

@@ -126,7 +126,7 @@ func (h *hosted) serveJoin(query []byte) (any, error) {
 		return nil, err
 	}
 	r := h.runners.runner(request.Cluster)
-	if r == nil {
+	if r == nil || h.contested(request.Cluster) {
 		return joinResponse{}, nil
 	}
 	in := r.current.Load()

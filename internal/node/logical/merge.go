@@ -2,9 +2,7 @@ package logical
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -42,14 +40,18 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 		machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID, Lineage: true}, nil)
 		switch chooseHistory(current, e, machines, v.drained, c.roster.hasWitness()) {
 		case keepCurrent:
-			c.log.Warn("giving up a recovery from another root, because this root has a working "+
-				"copy of the logical cluster; the recovered files are kept", "cluster", e.Name)
+			c.log.Warn("giving up a recovery or deletion from another root, because this root has "+
+				"a working copy of the logical cluster", "cluster", e.Name)
 			return current.abandoning(e)
 		case undecided:
-			c.contested.Store(e.ID, fmt.Sprintf("this copy was recovered in another root, and "+
-				"those on %s may have a quorum: start or drain the missing machines, or select a "+
-				"copy with \"kvorum recover --cluster %s --from MACHINE\"",
-				strings.Join(current.holders(), ", "), e.Name))
+			problem := "another root has deleted the cluster, which may still have a quorum: " +
+				"start its machines, or delete it again through another machine"
+			if e.replacesHistoryOf(current) {
+				problem = "this copy was recovered in another root: start all machines. If this " +
+					"remains, stop the machine whose copy to keep, and run \"kvorum recover " +
+					"--config-file FILE --cluster " + e.Name + " --from MACHINE\" there"
+			}
+			c.contested.Store(e.ID, problem)
 			return nil
 		}
 	}
@@ -66,7 +68,7 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 }
 
 // contenders returns what keeps a newer entry from being written as it is. current is the catalog's
-// version, if the entry would replace its history without an operator's decision for this root.
+// version, if the entry would end its history without an operator's decision for this root.
 // rival is a cluster in the catalog that has the entry's name, port or TLS names.
 func (c *catalog) contenders(id uint64) (current, rival *Entry) {
 	c.mu.Lock()
@@ -75,7 +77,7 @@ func (c *catalog) contenders(id uint64) (current, rival *Entry) {
 	if s.Entry == nil || recorded != nil && s.Version <= recorded.Version {
 		return nil, nil
 	}
-	if recorded != nil && s.Lineage != "" && s.Lineage != recorded.Lineage &&
+	if recorded != nil && (s.replacesHistoryOf(recorded) || recorded.Active() && !s.live()) &&
 		!(s.pending && s.recoveredBy == c.root.Member()) {
 		current = recorded
 	}
@@ -83,6 +85,11 @@ func (c *catalog) contenders(id uint64) (current, rival *Entry) {
 		rival, _ = newView(c.recorded, nil).rival(s.Entry)
 	}
 	return current, rival
+}
+
+// replacesHistoryOf reports whether e stems from a recovery that an older version lacks.
+func (e *Entry) replacesHistoryOf(older *Entry) bool {
+	return e.Lineage != "" && e.Lineage != older.Lineage
 }
 
 // holdContested keeps clients away from the local members that a merge may give up. The root's
@@ -106,31 +113,34 @@ type historyChoice int
 const (
 	undecided historyChoice = iota
 	keepCurrent
-	takeRecovered
+	takeNewer
 )
 
-// chooseHistory decides between the catalog's cluster and one that another root has recovered. The
-// former loses only if it cannot have a quorum. If both work, an operator must choose.
+// chooseHistory decides between the catalog's cluster and another root's recovery or deletion of
+// it. The former loses only if it cannot have a quorum. A recovery that runs on a minority of its
+// machines may be a mistake, so it must not replace even a single copy.
 func chooseHistory(
-	current, recovered *Entry, machines []*machineStatus, drained []string, witness bool,
+	current, newer *Entry, machines []*machineStatus, drained []string, witness bool,
 ) historyChoice {
 	switch {
-	case slices.Contains(current.Abandoned, recovered.Lineage):
+	case slices.Contains(current.Abandoned, newer.Lineage):
 		return keepCurrent
 	case !current.Active() && !current.isKept():
-		return takeRecovered
+		return takeNewer
 	}
 	var copies, unknown, recoveredCopies int
 	var leads, starting bool
+	isRecovery := newer.replacesHistoryOf(current)
 	voters, absent := len(current.Machines), without(current.holders(), drained...)
 	for _, s := range machines {
 		absent = without(absent, s.name)
 		switch c := s.Clusters[current.ID]; {
-		case c.Lineage == recovered.Lineage:
-			if slices.Contains(recovered.Machines, s.name) {
+		case isRecovery && c.Lineage == newer.Lineage:
+			if slices.Contains(newer.Machines, s.name) {
 				recoveredCopies++
 			}
 		case !current.isHeldBy(s.name):
+		case s.err != nil && slices.Contains(drained, s.name):
 		case s.err != nil:
 			unknown++
 		case c.Version < current.Version && (c.Member != nil || c.HasCopy):
@@ -147,20 +157,23 @@ func chooseHistory(
 		}
 	}
 	isQuorum := func(n int) bool { return 2*n > voters || n > 0 && 2*n == voters && witness }
+	possible, majority := copies+unknown+len(absent), 2*recoveredCopies > len(newer.Machines)
 	switch works := leads || current.isKept() && isQuorum(copies); {
-	case works && 2*recoveredCopies <= len(recovered.Machines):
+	case works && !majority:
 		return keepCurrent
-	case works, starting, isQuorum(copies + unknown + len(absent)):
+	case works, starting, isQuorum(possible), isRecovery && !majority && possible > 0:
 		return undecided
 	}
-	return takeRecovered
+	return takeNewer
 }
 
-// abandoning returns a copy of e that overrides the entry of a recovery, and retires its members.
-func (e *Entry) abandoning(recovered *Entry) *Entry {
-	next, earlier := *e, without(e.Abandoned, recovered.Lineage)
-	next.Abandoned = append(earlier[max(len(earlier)+1-maxAbandoned, 0):], recovered.Lineage)
-	next.Version = recovered.Version + 1
+// abandoning returns a copy of e that overrides a newer version, and retires the members of that
+// version's recovery.
+func (e *Entry) abandoning(newer *Entry) *Entry {
+	next, earlier := *e, without(e.Abandoned, newer.Lineage)
+	if next.Version = newer.Version + 1; newer.replacesHistoryOf(e) {
+		next.Abandoned = append(earlier[max(len(earlier)+1-maxAbandoned, 0):], newer.Lineage)
+	}
 	return &next
 }
 

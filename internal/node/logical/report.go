@@ -164,17 +164,26 @@ func (r *reporter) serveStatus(query []byte) (any, error) {
 		}
 		s.Problems = r.problems()
 	}
-	for key, problem := range r.catalog.contested.Range {
-		if id := key.(uint64); problem != "" && (q.All || q.Cluster == id) {
-			c := s.Clusters[id]
-			c.Problem, c.Waiting = problem.(string), false
-			s.Clusters[id] = c
-		}
-	}
 	if q.Facts {
 		r.addFacts(s.Clusters, q)
 	}
+	for key, problem := range r.catalog.contested.Range {
+		if id := key.(uint64); !q.Lineage && (q.All || q.Cluster == id) {
+			s.Clusters[id] = s.Clusters[id].withheld(problem.(string))
+		}
+	}
 	return s, nil
+}
+
+// withheld returns the status of a contested copy, which must not count toward a quorum.
+func (c clusterStatus) withheld(problem string) clusterStatus {
+	if c.Member != nil {
+		c.Member = &clusterspb.LogicalMember{Machine: c.Member.Machine, Role: roleJoining}
+		if problem != "" {
+			c.Member.Role = roleStopped
+		}
+	}
+	return clusterStatus{Version: c.Version, Kept: c.Kept, Member: c.Member, Problem: problem}
 }
 
 func (r *reporter) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {

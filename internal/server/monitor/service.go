@@ -170,6 +170,6 @@ func (s *Service) LogPosition() bootstrap.LogPosition {
 		Damaged: s.Store.Damage().Err != nil, LogDamaged: s.Integrity.LogDamage() != nil,
 		Removed: table.RemovedIDs(), Lineage: table.Lineage, ArchiveAhead: s.Archiver.IsAhead(),
 		Witness: table.Witness, WitnessVotes: table.Config.Witness != 0,
-		InitialRevision: s.InitialRevision(), InitialHash: s.InitialHash(),
+		InitialRevision: s.InitialRevision(), InitialHash: s.InitialHash(), Name: s.Local.Name(),
 	}
 }
