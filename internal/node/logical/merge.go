@@ -48,7 +48,7 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 				"start its machines, or delete it again through another machine"
 			if e.replacesHistoryOf(current) {
 				problem = "this copy was recovered in another root: start all machines. If this " +
-					"remains, stop the machine whose copy to keep, and run \"kvorum recover " +
+					"remains, stop the machine with the right copy, and run \"kvorum recover " +
 					"--config-file FILE --cluster " + e.Name + " --from MACHINE\" there"
 			}
 			c.contested.Store(e.ID, problem)
@@ -60,7 +60,12 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 		c.log.Warn("the catalog is older than this machine's copy; updating it", "cluster", e.Name)
 		return e
 	case v.entries[rival.ID].Version > rival.Version:
-		return nil // that entry must be merged first, and may free the name
+		// That entry must be merged first, and may free the name.
+		if problem, found := c.contested.Load(rival.ID); found && problem != "" {
+			c.contested.Store(e.ID, "its name or port belongs to logical cluster "+rival.hexID()+
+				": "+problem.(string))
+		}
+		return nil
 	}
 	c.log.Warn("stopping a logical cluster whose name or port belongs to another one; its data "+
 		"is kept", "cluster", e.Name, "id", e.hexID(), "other-id", rival.hexID())
@@ -119,6 +124,8 @@ const (
 // chooseHistory decides between the catalog's cluster and another root's recovery or deletion of
 // it. The former loses only if it cannot have a quorum. A recovery that runs on a minority of its
 // machines may be a mistake, so it must not replace even a single copy.
+//
+// An entry that most machines already have is not foreign: the root was restored from before it.
 func chooseHistory(
 	current, newer *Entry, machines []*machineStatus, drained []string, witness bool,
 ) historyChoice {
@@ -128,13 +135,17 @@ func chooseHistory(
 	case !current.Active() && !current.isKept():
 		return takeNewer
 	}
-	var copies, unknown, recoveredCopies int
-	var leads, starting bool
+	var copies, unknown, recoveredCopies, informed int
+	var leads, starting, competes bool
 	isRecovery := newer.replacesHistoryOf(current)
 	voters, absent := len(current.Machines), without(current.holders(), drained...)
 	for _, s := range machines {
 		absent = without(absent, s.name)
-		switch c := s.Clusters[current.ID]; {
+		c := s.Clusters[current.ID]
+		if c.Version == newer.Version {
+			informed++
+		}
+		switch {
 		case isRecovery && c.Lineage == newer.Lineage:
 			if slices.Contains(newer.Machines, s.name) {
 				recoveredCopies++
@@ -145,6 +156,8 @@ func chooseHistory(
 			unknown++
 		case c.Version < current.Version && (c.Member != nil || c.HasCopy):
 			starting = true
+		case c.Version > current.Version && c.Lineage != "":
+			competes = true // a third history
 		case c.Version != current.Version, c.Member.GetRole() == roleLearner:
 		case !c.HasCopy && c.Member.GetId() == 0:
 		case current.Active() && c.Voters == nil: // it is stopped, or runs release 0.3.0
@@ -159,9 +172,11 @@ func chooseHistory(
 	isQuorum := func(n int) bool { return 2*n > voters || n > 0 && 2*n == voters && witness }
 	possible, majority := copies+unknown+len(absent), 2*recoveredCopies > len(newer.Machines)
 	switch works := leads || current.isKept() && isQuorum(copies); {
+	case 2*informed > len(machines) && !(isRecovery && works):
+		return takeNewer
 	case works && !majority:
 		return keepCurrent
-	case works, starting, isQuorum(possible), isRecovery && !majority && possible > 0:
+	case works, starting, isQuorum(possible), isRecovery && !majority && (possible > 0 || competes):
 		return undecided
 	}
 	return takeNewer

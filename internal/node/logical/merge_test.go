@@ -18,7 +18,8 @@ func TestWhichHistorySurvives(t *testing.T) {
 	voter, files := member("follower", "", 3), &clusterStatus{Version: 5, HasCopy: true}
 	empty := &clusterStatus{Version: 5, Member: &clusterspb.LogicalMember{Role: roleJoining}}
 	starting, ahead := &clusterStatus{Member: empty.Member}, member(roleLeader, "later", 3)
-	ahead.Version = 9
+	ahead.Version = 10
+	informed := &clusterStatus{Version: 9}
 	stopped := &clusterStatus{
 		Version: 5, HasCopy: true, Member: &clusterspb.LogicalMember{Role: roleStopped},
 	}
@@ -45,7 +46,9 @@ func TestWhichHistorySurvives(t *testing.T) {
 		"a machine is drained":        {active, empty, drained, takeNewer},
 		"a learner":                   {active, empty, member(roleLearner, "", 3), takeNewer},
 		"a leader of the recovery":    {active, joined, down, takeNewer},
-		"a restored catalog":          {active, ahead, ahead, takeNewer},
+		"a restored catalog":          {active, joined, ahead, takeNewer},
+		"most machines have it":       {active, informed, down, takeNewer},
+		"two recoveries":              {active, empty, ahead, undecided},
 		"purged":                      {purged, down, down, takeNewer},
 	} {
 		names := []string{"a", "b", "c"}
@@ -72,6 +75,26 @@ func TestWhichHistorySurvives(t *testing.T) {
 		current = current.abandoning(recovered)
 		if chooseHistory(current, recovered, machines, gone, false) != keepCurrent {
 			t.Errorf("%s: an abandoned recovery returns", name)
+		}
+	}
+}
+
+func TestDeletionThatTheOnlyMemberHasMissed(t *testing.T) {
+	current := &Entry{ID: 1, Version: 5, Phase: active, Machines: []string{"a"}}
+	newer := current.deletion(nil, 0)
+	newer.Version++
+	leader := clusterStatus{
+		Version: 5, HasCopy: true, Member: &clusterspb.LogicalMember{Role: roleLeader},
+		Voters: []group.MemberID{1},
+	}
+	for versionOfB, want := range map[uint64]historyChoice{5: keepCurrent, 6: takeNewer} {
+		got := chooseHistory(current, newer, []*machineStatus{
+			{name: "a", Clusters: map[uint64]clusterStatus{1: leader}},
+			{name: "b", Clusters: map[uint64]clusterStatus{1: {Version: versionOfB}}},
+			{name: "c", Clusters: map[uint64]clusterStatus{1: {Version: 6}}},
+		}, nil, false)
+		if got != want {
+			t.Errorf("b has version %d: the choice is %d, want %d", versionOfB, got, want)
 		}
 	}
 }

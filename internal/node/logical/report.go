@@ -183,7 +183,9 @@ func (c clusterStatus) withheld(problem string) clusterStatus {
 			c.Member.Role = roleStopped
 		}
 	}
-	return clusterStatus{Version: c.Version, Kept: c.Kept, Member: c.Member, Problem: problem}
+	return clusterStatus{
+		Version: c.Version, Kept: c.Kept, HasCopy: c.HasCopy, Member: c.Member, Problem: problem,
+	}
 }
 
 func (r *reporter) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
