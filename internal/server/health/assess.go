@@ -43,9 +43,11 @@ func Assess(f Facts) Report {
 // or the only errors are normal right after a change.
 func Settling(f Facts, all Findings) bool {
 	if !all.Healthy() {
-		// The leader releases the witness shortly after a member has returned.
+		// Unless another finding shows a cause, these stem from a leadership transfer, or from a
+		// member that has just returned.
+		brief := []Code{NoLeader, QuorumLost, SingleCopy, WitnessEngaged}
 		return all.Where(func(f Finding) bool {
-			return !f.has(transient) && f.Code != SingleCopy && f.Code != WitnessEngaged
+			return !f.has(transient) && !slices.Contains(brief, f.Code)
 		}).Healthy()
 	}
 	return slices.ContainsFunc(f.stores(), func(s Store) bool {

@@ -216,12 +216,12 @@ func TestLogicalCluster(t *testing.T) {
 	}
 }
 
-func TestEngagedWitnessSettlesOnlyIfAllMembersRun(t *testing.T) {
-	for _, code := range []Code{SingleCopy, WitnessEngaged} {
+func TestFindingsThatSettleOnlyIfAllMembersRun(t *testing.T) {
+	for _, code := range []Code{SingleCopy, WitnessEngaged, NoLeader, QuorumLost} {
 		f := Facts{Root: healthyStore("", "ab")}
 		f.Root.Observed = one(code, "")
 		if all := Assess(f).Findings; all.Healthy() || !Settling(f, all) {
-			t.Errorf("right after a restart: %v", all)
+			t.Errorf("with all members running: %v", all)
 		}
 		f.Root.Members[1].Observed = one(Unreachable, "")
 		if all := Assess(f).Findings; Settling(f, all) {
