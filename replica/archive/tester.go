@@ -201,6 +201,7 @@ func (t *tester) test(ctx context.Context, last Tried) (Tried, error) {
 	case <-ctx.Done():
 		return last, context.Cause(ctx)
 	}
+	before := last
 	last.Begun, last.Problem = time.Now().UTC(), ""
 	var at Mark
 	err := WriteTried(ctx, t.cfg.Store, last)
@@ -213,6 +214,9 @@ func (t *tester) test(ctx context.Context, last Tried) (Tried, error) {
 	switch {
 	case ctx.Err() != nil:
 		return last, err
+	case err != nil && t.Ready != nil && t.Ready(ctx) != nil:
+		last = before // the test stays due, and awaitReady reports the cause while it lasts
+		t.cfg.Logger.Error("archive restore test failed", "error", err)
 	case err != nil:
 		last.Problem = err.Error()
 		t.cfg.Logger.Error("archive restore test failed", "error", err)

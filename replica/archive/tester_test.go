@@ -52,3 +52,41 @@ func TestRestoreTestThatLacksResources(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoreTestThatFindsTheDiskFull(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &member{first: 1}
+			m.propose("a")
+			r := New(Config{Store: newMemory(), Source: m, Group: "g"})
+			var attempts atomic.Int32
+			var full atomic.Bool
+			tests := RestoreTests{Ready: func(context.Context) error {
+				if full.Load() {
+					return errors.New("no space")
+				}
+				return nil
+			}}
+			tests.Run = func(ctx context.Context) (Mark, error) {
+				full.Store(attempts.Add(1) == 1)
+				return Mark{}, tests.Ready(ctx)
+			}
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			go r.Follow(t.Context())
+			go r.RecordAndTest(ctx, tests)
+			if advance(time.Minute); r.Status().Problem == "" {
+				t.Error("the full disk is not reported")
+			}
+			if full.Store(false); restart {
+				stop()
+				advance(time.Second)
+				go r.RecordAndTest(t.Context(), tests)
+			}
+			advance(time.Minute)
+			if s := r.Status(); s.Problem != "" || s.Tried.On.IsZero() {
+				t.Errorf("restart %t: the failure outlasts its cause: %q", restart, s.Problem)
+			}
+		})
+	}
+}
