@@ -114,7 +114,7 @@ func TestReleasedArchive(t *testing.T) {
 
 // eachSince unpacks a file that releases have had since first, and runs test on each copy.
 func eachSince(t *testing.T, first, file string, test func(t *testing.T, dir string)) {
-	earlier := []string{"e8515da", "8451e20", "0.2.0", "0.3.0"}
+	earlier := []string{"e8515da", "8451e20", "0.2.0", "0.3.0", "0.4.0"}
 	earlier = earlier[:slices.Index(earlier, first)]
 	for _, release := range releases(t) {
 		if name := filepath.Base(release); !slices.Contains(earlier, name) {

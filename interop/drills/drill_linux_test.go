@@ -48,8 +48,6 @@ type drill struct {
 	ballastBytes int
 	tenantQuota  string
 	memoryBudget string
-	// upgrading is set if the drill starts with previousRelease.
-	upgrading bool
 
 	// enabled has the last start of each member that its supervisor restarts.
 	enabled  map[*harness.Member]time.Time
@@ -108,7 +106,7 @@ func newDrill(t testing.TB, env environment, i installation) *drill {
 
 // redundant is like installation.redundant. In release 0.3.0, a witness protects only the root.
 func (d *drill) redundant() bool {
-	if d.has(logical) && (d.oldManual || d.upgrading) {
+	if d.has(logical) && d.oldManual {
 		return d.voters > 2
 	}
 	return d.installation.redundant()

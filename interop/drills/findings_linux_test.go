@@ -89,7 +89,7 @@ func findingsOfAnUpgrade(d *drill) {
 	old, logs := d.Members[2], d.path("logs")
 	d.must(os.Mkdir(logs, 0o700))
 	harness.MountMemory(d.T, logs, "1m")
-	old.Program[0] = harness.Release(d.T, previousRelease)
+	old.Program[0] = harness.Release(d.T, "0.3.0")
 	old.Flags = append(old.Flags, "--audit-log="+logs+"/audit.log", "--audit-log-on-failure=reject")
 	d.root = d.newStore("root", "", "root")
 	d.start(d.Members...)

@@ -12,7 +12,7 @@ import (
 )
 
 // previousRelease is the release from which rollingUpgrade starts.
-const previousRelease = "0.3.0"
+const previousRelease = "0.4.0"
 
 // maintenance follows maintenance.md.
 func maintenance(d *drill) {
@@ -140,15 +140,10 @@ func changeSettings(d *drill) {
 // upgrades permanently.
 func rollingUpgrade(d *drill) {
 	previous := harness.Release(d.T, previousRelease)
-	d.upgrading = true
 	for _, m := range d.Members {
 		m.Program[0] = previous
 	}
 	d.install()
-	// Release 0.3.0 does not drain forwarded connections, so the clients avoid them.
-	for i, s := range d.tenants() {
-		s.client.SetEndpoints(d.endpoints(s)[i*d.learners:][:d.voters]...)
-	}
 	d.startClients()
 	d.admin("snapshot", "save", d.path("before-upgrade.db"))
 	hold := append(slices.Clone(d.Env), "KVORUM_HOLD_UPGRADE=true")

@@ -21,7 +21,9 @@ const acksBetween = 50
 const levelMetric = "kvorum_feature_level"
 
 // releasedLevels has the highest feature level of each release. It is 0 for those without levels.
-var releasedLevels = map[string]float64{"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2}
+var releasedLevels = map[string]float64{
+	"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3,
+}
 
 var must = harness.Must
 
@@ -37,6 +39,9 @@ func TestUpgrade(t *testing.T) {
 			level, known := releasedLevels[release.Name()]
 			if !known {
 				t.Fatal("unknown release: add it to releasedLevels and hostReleases")
+			}
+			if testing.Short() && release.Name() == "e8515da" {
+				t.Skip("with -short, only the second build of 0.1.0 is upgraded")
 			}
 			upgrade(t, harness.Release(t, release.Name()), harness.Program(t, "kvorum"), level)
 		})
