@@ -21,10 +21,14 @@ type slowSource struct{ reads int }
 func (*slowSource) Revision() int64        { return 1 }
 func (*slowSource) CompactRevision() int64 { return 0 }
 
-func (p *slowSource) History(from, _ int64, _ int) ([]mvcc.Event, int64, error) {
+func (*slowSource) Changes(_ mvcc.Selection, from, _ int64, _ int) ([]mvcc.Revision, int64, error) {
+	return []mvcc.Revision{{Main: from}}, from + 1, nil
+}
+
+func (p *slowSource) Events(changes []mvcc.Revision, _ int) ([]mvcc.Event, int, error) {
 	p.reads++
 	time.Sleep(2 * maxGatherTime)
-	return []mvcc.Event{putAt(from, "late")}, from + 1, nil
+	return []mvcc.Event{putAt(changes[0].Main, "late")}, 1, nil
 }
 
 func (*slowSource) Previous([]byte, int64) (*mvccpb.KeyValue, error) { return nil, nil }
@@ -57,9 +61,9 @@ func TestChanges(t *testing.T) {
 			t.Errorf("the first change was sent after %v", took)
 		}
 		for i := range int64(1000) {
-			m.hub.Applied(3+i, []mvcc.Event{
-				putAt(3+i, fmt.Sprint(i)), putAt(3+i, strings.Repeat("k", maxReportedKeyBytes+1)),
-			}, true)
+			long := putAt(3+i, strings.Repeat("k", maxReportedKeyBytes+1))
+			long.Revision.Sub = 1
+			m.hub.Applied(3+i, []mvcc.Event{putAt(3+i, fmt.Sprint(i)), long}, true)
 		}
 		got := l.next()
 		if took := time.Since(began); took != changesInterval {
@@ -119,7 +123,9 @@ func TestChangesOfOneKey(t *testing.T) {
 		m.hub = watch.NewHub(&slowSource{}, watch.Options{})
 		l := openStream(t, New(allOf(m), Config{}), changesPath+"?key=a/%ff")
 		l.next()
-		m.hub.Applied(2, []mvcc.Event{putAt(2, "a/"), putAt(2, "a/\xff"), putAt(2, "a/\xff/")}, true)
+		events := []mvcc.Event{putAt(2, "a/"), putAt(2, "a/\xff"), putAt(2, "a/\xff/")}
+		events[1].Revision.Sub, events[2].Revision.Sub = 1, 2
+		m.hub.Applied(2, events, true)
 		const want = `id: 2 event: changes data: {"changes":[{"revision":2,"key":"YS//",` +
 			`"size_bytes":6,"lease":"7"}],"left_out":0}`
 		if got := l.next(); got != want {

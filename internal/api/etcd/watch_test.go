@@ -24,7 +24,10 @@ type noHistory struct{}
 
 func (noHistory) Revision() int64        { return 1 }
 func (noHistory) CompactRevision() int64 { return 1 }
-func (noHistory) History(int64, int64, int) ([]mvcc.Event, int64, error) {
+func (noHistory) Changes(mvcc.Selection, int64, int64, int) ([]mvcc.Revision, int64, error) {
+	return nil, 0, watch.ErrCompacted
+}
+func (noHistory) Events([]mvcc.Revision, int) ([]mvcc.Event, int, error) {
 	return nil, 0, watch.ErrCompacted
 }
 func (noHistory) Previous([]byte, int64) (*mvccpb.KeyValue, error) { return nil, nil }
@@ -138,7 +141,7 @@ func TestWatchStream(t *testing.T) {
 type stoppedState struct{ noHistory }
 
 func (stoppedState) CompactRevision() int64 { return 0 }
-func (stoppedState) History(int64, int64, int) ([]mvcc.Event, int64, error) {
+func (stoppedState) Changes(mvcc.Selection, int64, int64, int) ([]mvcc.Revision, int64, error) {
 	return nil, 0, store.ErrClosed
 }
 
@@ -253,14 +256,14 @@ func TestEventMessage(t *testing.T) {
 	}
 	m.watchHub().Applied(3, []mvcc.Event{
 		{
-			Revision: mvcc.Revision{Main: 2},
+			Revision: mvcc.Revision{Main: 3},
 			KV: &mvccpb.KeyValue{
-				Key: []byte("k1"), Value: make([]byte, 300), CreateRevision: 2, ModRevision: 2,
+				Key: []byte("k1"), Value: make([]byte, 300), CreateRevision: 3, ModRevision: 3,
 				Version: 1,
 			},
 		},
 		{
-			Revision: mvcc.Revision{Main: 3}, Deleted: true,
+			Revision: mvcc.Revision{Main: 3, Sub: 1}, Deleted: true,
 			KV: &mvccpb.KeyValue{Key: []byte("k1"), ModRevision: 3},
 		},
 	}, true)

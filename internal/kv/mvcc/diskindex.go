@@ -234,6 +234,14 @@ func (d *diskIterator) seekBefore(key string) {
 	d.load(d.it.SeekLT(d.scratch))
 }
 
+// seekOldest moves to the first revision of key at or after main. If there is none, it moves to the
+// oldest revision of the previous key.
+func (d *diskIterator) seekOldest(key string, main int64) {
+	d.scratch = appendDiskPrefix(d.scratch[:0], key)
+	d.scratch = binary.BigEndian.AppendUint64(d.scratch, ^uint64(max(main-1, 0)))
+	d.load(d.it.SeekLT(d.scratch))
+}
+
 // next moves to the previous revision of the same key, or else to the next key.
 func (d *diskIterator) next() { d.load(d.it.Next()) }
 

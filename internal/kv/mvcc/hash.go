@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,9 +149,7 @@ func (c *cursor) listKept(ctx context.Context) (keeps func(Revision, record) boo
 		visited++
 		return visited%cancelEvery != 0 || ctx.Err() == nil
 	})
-	slices.SortFunc(needed, func(a, b Revision) int {
-		return cmp.Or(cmp.Compare(a.Main, b.Main), cmp.Compare(a.Sub, b.Sub))
-	})
+	slices.SortFunc(needed, Revision.Compare)
 	return func(rev Revision, r record) bool {
 		if rev.Main > c.at || r.tombstone {
 			return rev.Main >= c.at

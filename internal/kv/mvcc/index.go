@@ -185,6 +185,55 @@ func (t *tree) ascend(iv interval, visit func(*entry) bool) {
 	}
 }
 
+// ascendChanged is like ascend, but skips the subtrees that have no change from a revision onward.
+func (t *tree) ascendChanged(iv interval, from int64, visit func(*entry) bool) {
+	if iv.single {
+		t.ascend(iv, visit)
+	} else {
+		t.root.ascendChanged(iv, from, visit)
+	}
+}
+
+// ascendChanged returns false if visit did. A node can only search for a key within its fence keys,
+// so a bound of iv is passed only to the child that contains it.
+func (n node) ascendChanged(iv interval, from int64, visit func(*entry) bool) bool {
+	if n.heads().newest < from {
+		return true
+	}
+	first, last := 0, int(n.heads().count)
+	if iv.start != "" {
+		first = n.position(iv.start)
+	}
+	if !iv.unbounded {
+		last = n.position(iv.end)
+	}
+	if n.leaf != nil {
+		for ; first < last; first++ {
+			if !visit(n.leaf.entries[first]) {
+				return false
+			}
+		}
+		return true
+	}
+	for i := first; i <= last; i++ {
+		part := interval{start: iv.start, end: iv.end, unbounded: iv.unbounded || i < last}
+		if !n.inner.children[i].ascendChanged(part, from, visit) {
+			return false
+		}
+		iv.start = ""
+	}
+	return true
+}
+
+// position returns the position of the entry or the child that has or would have key.
+func (n node) position(key string) int {
+	if n.inner != nil {
+		return n.inner.child(key)
+	}
+	i, _ := n.leaf.find(key)
+	return i
+}
+
 // count returns the number of keys in iv.
 func (t *tree) count(iv interval) int {
 	if iv.single {

@@ -346,38 +346,62 @@ func (p *plan) eachRecord(
 	ctx context.Context, positions []int, visit func(i int, record []byte) error,
 ) error {
 	slices.SortFunc(positions, func(a, b int) int {
-		ra, rb := p.matches[a].rev, p.matches[b].rev
-		return cmp.Or(cmp.Compare(ra.Main, rb.Main), cmp.Compare(ra.Sub, rb.Sub))
+		return p.matches[a].rev.Compare(p.matches[b].rev)
 	})
-	it, err := p.from.NewIter(&pebble.IterOptions{
-		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
-	})
+	records, err := newRecordReader(p.from)
 	if err != nil {
-		return fmt.Errorf("failed to read %d revisions: %w", len(positions), err)
+		return err
 	}
-	defer it.Close()
-	var key [recordKeyBytes]byte
+	defer records.Close()
 	for n, i := range positions {
 		if n%cancelEvery == cancelEvery-1 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		rev := p.matches[i].rev
-		want := appendRecordKey(key[:0], rev)
-		if !it.SeekGE(want) || !bytes.Equal(it.Key(), want) {
-			if err := it.Error(); err != nil {
-				return fmt.Errorf("failed to read revision %+v: %w", rev, err)
-			}
-			return errRevisionPruned
+		value, err := records.read(p.matches[i].rev)
+		if err == nil {
+			err = visit(i, value)
 		}
-		value, err := it.ValueAndErr()
 		if err != nil {
-			return fmt.Errorf("failed to read revision %+v: %w", rev, err)
-		}
-		if err := visit(i, value); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// recordReader reads records by revision. It is fastest in ascending order.
+type recordReader struct {
+	*pebble.Iterator
+	at  Revision // the last one read
+	key [recordKeyBytes]byte
+}
+
+func newRecordReader(from pebble.Reader) (*recordReader, error) {
+	it, err := from.NewIter(&pebble.IterOptions{
+		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("failed to read revisions: %w", err)
+	}
+	return &recordReader{Iterator: it}, nil
+}
+
+// read returns an encoded record, which is valid until the next call, or errRevisionPruned.
+func (r *recordReader) read(rev Revision) ([]byte, error) {
+	want := appendRecordKey(r.key[:0], rev)
+	follows := rev == Revision{r.at.Main, r.at.Sub + 1} || rev == Revision{r.at.Main + 1, 0}
+	found := follows && r.Valid() && r.Next() && bytes.Equal(r.Key(), want) ||
+		r.SeekGE(want) && bytes.Equal(r.Key(), want)
+	var value []byte
+	err := r.Error()
+	if r.at = rev; found {
+		value, err = r.ValueAndErr()
+	} else if err == nil {
+		return nil, errRevisionPruned
+	}
+	if err != nil {
+		return nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
+	}
+	return value, nil
 }
 
 // load returns one revision of a key, or errRevisionPruned if it has been pruned. The caller may

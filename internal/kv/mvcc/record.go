@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,6 +19,14 @@ var ErrMalformed = errors.New("malformed record")
 type Revision struct {
 	Main int64
 	Sub  uint32
+}
+
+// Compare orders revisions like cmp.Compare.
+func (r Revision) Compare(o Revision) int {
+	if r.Main != o.Main {
+		return cmp.Compare(r.Main, o.Main)
+	}
+	return cmp.Compare(r.Sub, o.Sub)
 }
 
 func (r Revision) less(o Revision) bool {

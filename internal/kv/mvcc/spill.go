@@ -155,7 +155,7 @@ func (w *spillWriter) deleteUnfinished(d diskIndex) {
 	w.err = w.batch.DeleteRange(appendQueueKey(nil, d.total+1), end, nil)
 }
 
-// errStepFull ends the scan of addRecords.
+// errStepFull ends a scan that has done enough work.
 var errStepFull = errors.New("the step is full")
 
 // addRecords indexes the records of the revisions from first to horizon, which is at most last.

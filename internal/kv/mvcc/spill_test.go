@@ -172,6 +172,7 @@ func TestSpillChangesNoResult(t *testing.T) {
 				if at >= first && at < s.disk.horizon {
 					fromDisk++
 				}
+				checkChanges(t, s, at, rand.New(rand.NewPCG(n, uint64(at))), awkwardKey)
 				got, want := observe(t, s, at, n), observe(t, want, at, n)
 				for i := range want {
 					if got[i] != want[i] {

@@ -90,6 +90,7 @@ type State struct {
 	removal    removal
 	maxRemoval int
 
+	maxChangeWork     int // maxChangeWork, except in tests
 	historyIndexBytes int64
 	spilledBefore     bool // since Open
 
@@ -130,7 +131,7 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 		db: db, live: newTree(), dead: newTree(), cache: &cache{budget: opts.ValueCacheBytes},
 		unwritten: make(map[Revision][]byte), maxRemoval: maxRemoval, counts: new(counts),
 		summaryBytes:      cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
-		historyIndexBytes: opts.HistoryIndexBytes,
+		historyIndexBytes: opts.HistoryIndexBytes, maxChangeWork: maxChangeWork,
 	}
 	err := s.meta.read(db)
 	if err != nil {

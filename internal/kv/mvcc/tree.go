@@ -27,7 +27,7 @@ type owner struct{ _ byte }
 const (
 	// maxNodeKeys is the maximum number of entries in a leaf, and of separators in an inner node.
 	// It makes a leaf 760 bytes, which fits Go's 768-byte size class.
-	maxNodeKeys = 62
+	maxNodeKeys = 61
 	// bulkNodeKeys is the number of keys per node after a bulk load. It leaves space for a few
 	// insertions.
 	bulkNodeKeys = maxNodeKeys * 7 / 8
@@ -46,12 +46,23 @@ type node struct {
 // heads is the search data that leaves and inner nodes have in common.
 type heads struct {
 	owner *owner
-	count int32
+	// newest is at least the highest revision of the entries in the subtree.
+	newest int64
+	count  int32
 	// skip is the length of the prefix shared by all keys between the node's fence keys. The heads
 	// start after it.
 	skip int32
 	at   [maxNodeKeys]uint32 // in key order; ties are resolved by comparing the full keys
 }
+
+func (n node) heads() *heads {
+	if n.leaf != nil {
+		return &n.leaf.heads
+	}
+	return &n.inner.heads
+}
+
+func (h *heads) include(revision int64) { h.newest = max(h.newest, revision) }
 
 type leaf struct {
 	heads
@@ -213,7 +224,7 @@ func (t *tree) set(e *entry) (old *entry) {
 		t.size++
 	}
 	if right != (node{}) {
-		root := &inner{heads: heads{owner: t.owner}}
+		root := &inner{heads: heads{owner: t.owner, newest: right.heads().newest}}
 		root.children[0], root.sizes[0] = t.root, t.root.total()
 		root.add(0, right, separator)
 		t.root = node{inner: root}
@@ -227,6 +238,7 @@ func (t *tree) insert(
 	n *node, e *entry, low, high string,
 ) (old *entry, right node, separator string) {
 	t.own(n)
+	n.heads().include(e.main)
 	if l := n.leaf; l != nil {
 		i, found := l.find(e.key)
 		if found {
@@ -293,7 +305,7 @@ func (l *leaf) add(i int, e *entry) {
 // position onward, and the separator between the two leaves.
 func (l *leaf) split(at int, low, high string) (*leaf, string) {
 	separator := separatorOf(l.entries[at-1], l.entries[at])
-	r := &leaf{heads: heads{owner: l.owner, count: l.count - int32(at)}}
+	r := &leaf{heads: heads{owner: l.owner, newest: l.newest, count: l.count - int32(at)}}
 	copy(r.entries[:], l.entries[at:l.count])
 	clear(l.entries[at:l.count])
 	l.count = int32(at)
@@ -330,7 +342,7 @@ func (in *inner) add(i int, child node, separator string) {
 // that position, and the separator at that position.
 func (in *inner) split(at int, low, high string) (*inner, string) {
 	n, separator := int(in.count), in.separators[at]
-	r := &inner{heads: heads{owner: in.owner, count: int32(n - at - 1)}}
+	r := &inner{heads: heads{owner: in.owner, newest: in.newest, count: int32(n - at - 1)}}
 	copy(r.separators[:], in.separators[at+1:n])
 	copy(r.children[:], in.children[at+1:n+1])
 	copy(r.sizes[:], in.sizes[at+1:n+1])
@@ -423,6 +435,7 @@ func (t *tree) merge(in *inner, i int, low, high string) {
 		return
 	}
 	t.own(&in.children[i])
+	in.children[i].heads().include(in.children[i+1].heads().newest)
 	low, _ = in.fences(i, low, high)
 	_, high = in.fences(i+1, low, high)
 	if l := in.children[i].leaf; l != nil {
@@ -479,6 +492,7 @@ func (l *leaf) fill(list []loadedRecord, prefix, low, high string) {
 	l.count = int32(len(list))
 	for i := range list {
 		l.entries[i] = list[i].entry
+		l.include(list[i].main)
 	}
 	l.skip = commonPrefixLen(low, high)
 	offset := int(l.skip) - len(prefix)
@@ -501,6 +515,7 @@ func (t *tree) parentLevel(level []node, lowFences []string) (nodes []node, from
 		copy(in.separators[:], lowFences[i+1:i+len(children)])
 		for j, n := range children {
 			in.sizes[j] = n.total()
+			in.include(n.heads().newest)
 		}
 		nodes, from = append(nodes, node{inner: in}), append(from, lowFences[i])
 	}

@@ -30,6 +30,9 @@ func (n node) check(t *testing.T, low, high string) (entries int) {
 				continue
 			}
 			within(e.key, l.at[i], l.skip)
+			if e.main > l.newest {
+				t.Fatalf("%q has revision %d, but its leaf records %d", e.key, e.main, l.newest)
+			}
 			if i > 0 && l.entries[i-1].key >= e.key {
 				t.Fatalf("%q comes before %q", l.entries[i-1].key, e.key)
 			}
@@ -51,6 +54,9 @@ func (n node) check(t *testing.T, low, high string) (entries int) {
 		size := c.check(t, below, above)
 		if size != in.sizes[i] {
 			t.Fatalf("child %d has %d entries, but its parent records %d", i, size, in.sizes[i])
+		}
+		if newest := c.heads().newest; newest > in.newest {
+			t.Fatalf("child %d has revision %d, but its parent records %d", i, newest, in.newest)
 		}
 		entries += size
 	}
@@ -100,7 +106,7 @@ func TestTreeOfAnyKeys(t *testing.T) {
 				key := shape(random)
 				grows := step/6000%2 == 0 // alternate between growing and shrinking
 				if random.IntN(10) < 7 == grows {
-					e := &entry{key: key}
+					e := &entry{key: key, main: int64(step)}
 					if old := tr.set(e); old != want[key] {
 						t.Fatalf("set %q returns %v, want %v", key, old, want[key])
 					}

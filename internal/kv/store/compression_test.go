@@ -24,10 +24,7 @@ func readEveryWay(t *testing.T, s *Store) string {
 		fmt.Fprintf(&b, "%x\n", sum(fmt.Append(nil, result)))
 	}
 	add(s.HashAt(t.Context(), 0, mvcc.HashHistory))
-	events, _, err := s.History(max(s.CompactRevision(), 1), s.Revision(), 1<<30)
-	for i := range events {
-		add(nil, events[i].Expand())
-	}
+	events, _, err := readHistory(s, max(s.CompactRevision(), 1), 1<<20)
 	add(events, err)
 	changes, _, err := s.KeyHistory(mvcc.HistoryRequest{Key: "0", Limit: 9, MaxValueBytes: 99})
 	add(changes, err)

@@ -105,13 +105,23 @@ func TestHistoryMatchesObservedEvents(t *testing.T) {
 	}
 }
 
+// readHistory returns about limit events of all keys, and the revision at which to continue.
+func readHistory(s *Store, from int64, limit int) ([]mvcc.Event, int64, error) {
+	changes, next, err := s.Changes(mvcc.Selection{End: "\x00"}, from, s.Revision(), limit)
+	if err != nil {
+		return nil, 0, err
+	}
+	events, _, err := s.Events(changes, 1<<30)
+	return events, next, err
+}
+
 // checkHistory reads the history from a revision in chunks and compares it with the observed
 // events.
 func checkHistory(t *testing.T, s *Store, obs []mvcc.Event, from int64, pieceBytes int) {
 	t.Helper()
 	var got []mvcc.Event
 	for next := from; next <= s.Revision(); {
-		chunk, after, err := s.History(next, s.Revision(), pieceBytes)
+		chunk, after, err := readHistory(s, next, 1+pieceBytes/200)
 		if err != nil || after <= next {
 			t.Fatalf("history from %d: next %d, %v", next, after, err)
 		}
@@ -133,7 +143,7 @@ func checkHistory(t *testing.T, s *Store, obs []mvcc.Event, from int64, pieceByt
 	}
 }
 
-// TestR17HistoryBeginsAtTheCompactedRevision checks that History includes the events at the
+// TestR17HistoryBeginsAtTheCompactedRevision checks that the history includes the events at the
 // compaction revision, including deletes, and nothing earlier.
 func TestR17HistoryBeginsAtTheCompactedRevision(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
@@ -141,10 +151,10 @@ func TestR17HistoryBeginsAtTheCompactedRevision(t *testing.T) {
 	mustApply(t, s, put("a", "1"), put("b", "1"), del("a"), put("b", "2")) // revisions 2 to 5
 	mustApply(t, s, compact(4))
 	pruneAndCount(t, s)
-	if _, _, err := s.History(3, 5, 1000); !errors.Is(err, ErrCompacted) {
+	if _, _, err := readHistory(s, 3, 1000); !errors.Is(err, ErrCompacted) {
 		t.Errorf("from 3: %v", err)
 	}
-	got, next, err := s.History(4, 5, 1000)
+	got, next, err := readHistory(s, 4, 1000)
 	if err != nil || next != 6 || len(got) != 2 || !got[0].Deleted ||
 		string(got[0].KV.Key) != "a" || got[1].KV.Version != 2 {
 		t.Errorf("from 4: %q, next %d, %v", showEvents(got), next, err)

@@ -639,16 +639,26 @@ func (v *revisionView) run(req *pb.TxnRequest, path *[]bool) (*pb.TxnResponse, e
 	return resp, nil
 }
 
-// History returns the events in the revision range [from, to]; see mvcc.State.History.
-func (s *Store) History(
-	from, to int64, maxBytes int,
-) (events []mvcc.Event, next int64, err error) {
+// Changes lists the changes of a range of keys; see mvcc.State.Changes.
+func (s *Store) Changes(
+	of mvcc.Selection, from, to int64, limit int,
+) (_ []mvcc.Revision, next int64, err error) {
 	g, err := s.acquireOpen()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer s.endRead(g, &err)
-	return g.state.History(from, to, maxBytes)
+	return g.state.Changes(of, from, to, limit)
+}
+
+// Events reads the events of changes; see mvcc.State.Events.
+func (s *Store) Events(changes []mvcc.Revision, maxBytes int) (_ []mvcc.Event, n int, err error) {
+	g, err := s.acquireOpen()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer s.endRead(g, &err)
+	return g.state.Events(changes, maxBytes)
 }
 
 // Previous returns the key-value pair at the given revision, or nil if the key did not exist then.

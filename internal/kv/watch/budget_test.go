@@ -67,17 +67,17 @@ func TestResizedRingLosesNoEvents(t *testing.T) {
 	}
 }
 
-// slowSource completes one History call for each value that is sent on proceed.
+// slowSource completes one Changes call for each value that is sent on proceed.
 type slowSource struct {
 	*fakeSource
 	started atomic.Int32
 	proceed chan struct{}
 }
 
-func (s *slowSource) History(from, to int64, maxBytes int) ([]mvcc.Event, int64, error) {
+func (s *slowSource) Changes(_ mvcc.Selection, _, to int64, _ int) ([]mvcc.Revision, int64, error) {
 	s.started.Add(1)
 	<-s.proceed
-	return s.fakeSource.History(from, to, maxBytes)
+	return nil, to + 1, nil
 }
 
 func TestHistoryReadsAreLimited(t *testing.T) {
@@ -86,9 +86,9 @@ func TestHistoryReadsAreLimited(t *testing.T) {
 		source := &slowSource{fakeSource: newFakeSource(), proceed: make(chan struct{})}
 		source.write("a=1")
 		hub := NewHub(source, Options{HistoryReads: limit})
-		for range streams {
+		for i := range byte(streams) {
 			s := hub.NewStream()
-			s.Create(Spec{Key: []byte("a"), Start: 1})
+			s.Create(Spec{Key: []byte{i}, Start: 1})
 			go drain(s)
 		}
 		for done := range int32(streams) {
@@ -120,16 +120,4 @@ func TestLargeResponsesTakeTurns(t *testing.T) {
 			t.Errorf("got %d responses after %v", n, time.Since(began))
 		}
 	})
-}
-
-func TestDeliveredHistoryIsReleased(t *testing.T) {
-	source := newFakeSource()
-	source.write("a=1")
-	source.write("a=2")
-	s := NewHub(source, Options{ResponseBytes: 1}).NewStream()
-	s.Create(Spec{Key: []byte("a"), Start: 1})
-	s.Next() // the confirmation
-	if r := s.Next(); r.EventCount() != 1 || len(s.behind) != 1 || s.chunk.events != nil {
-		t.Errorf("after %s, the stream holds %d events", show(r), len(s.chunk.events))
-	}
 }

@@ -43,7 +43,11 @@ func TestConcurrentClientsAndApply(t *testing.T) {
 	m.apply(t, putRequest("k/end", ""), putRequest("one", "end"))
 	running.Wait()
 	for next := from + 1; next <= m.Revision(); {
-		events, after, err := m.History(next, m.Revision(), 1<<20)
+		changes, after, err := m.Changes(mvcc.Selection{End: "\x00"}, next, m.Revision(), 1<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		events, _, err := m.Events(changes, 1<<30)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,23 +3,22 @@
 // observe it.
 //
 // A Hub is the store's Observer. It receives every change as it is applied and keeps the recent
-// ones in a ring buffer. A Stream belongs to one client and has any number of watchers. Watchers
-// have no queues. Each records only the next revision that it needs, and whether a relevant change
-// has happened since then, in which case it is "behind":
+// ones in a ring buffer. A Stream belongs to one client and has any number of watchers. A watcher
+// is in one of two states, which etcd calls synced and unsynced:
 //
-//	apply goroutine:   Hub.Applied finds the watchers of the changed keys, marks them
-//	                   as behind and wakes their streams
-//	client goroutine:  Stream.Next takes a watcher that is behind and collects its
-//	                   events, starting at its next revision
+//	current   Hub.Applied adds a delivery to the stream's queue for each revision
+//	          that concerns the watcher. Stream.Next makes one response of each, in
+//	          revision order. Many programs read only the first event of a response.
 //
-//	revisions  ... 4 5 6 | 7 8 9   <- latest
-//	          read from  | read from the ring, which is in memory, limited
-//	          the store  | in size and shared by all watchers
+//	behind    The watcher started in the past, a snapshot was installed, or the queue
+//	          overflowed. It records only the next revision that it needs. Stream.Next
+//	          finds its changes in the store's index, and merges them into large
+//	          responses until the watcher is current.
 //
-// A slow client therefore uses no extra memory and does not delay anyone else. It receives larger
-// responses or, if the events that it has missed were compacted, a compaction error (invariant
-// R17). Each
-// event is encoded once, regardless of the number of watchers.
+// In both states, the cost of a watcher follows the events that it receives. They come from the
+// ring or else from the store, and each is encoded once for all watchers that need it at about the
+// same time. A slow client keeps no events in memory and delays no other client. If the events that
+// it has missed were compacted, it receives a compaction error (invariant R17).
 //
 // # Goroutines
 //

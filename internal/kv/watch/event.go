@@ -21,6 +21,7 @@ type event struct {
 	prev     encoding // the prev_kv field
 	prevErr  error    // error from reading prev
 
+	fromStore bool // the event belongs to the history, not to the ring
 	// inRing is true while the event is in the ring, and extraBytes is the size charged there for
 	// its encodings. Both are guarded by the hub's mutex.
 	inRing     bool
@@ -41,7 +42,7 @@ func (e *event) fields(prevAfter int64, h *Hub) (event, prev *encoding) {
 	})
 	prev = &noEncoding
 	if e.Revision.Main > prevAfter {
-		prev, _ = e.previous(h) // collect has already handled any error
+		prev, _ = e.previous(h) // the collector has already handled any error
 	}
 	return &e.encoded, prev
 }
@@ -178,4 +179,27 @@ func (r *Response) wireBytes() int {
 		size += e.wireBytes(r.prevAfter, r.hub)
 	}
 	return size
+}
+
+// split splits a response into fragments of about maxBytes. It never splits an event.
+func (r *Response) split(maxBytes int) []*Response {
+	r.splittable = false
+	if r.wireBytes() < maxBytes {
+		return []*Response{r}
+	}
+	var out []*Response
+	for rest := r.events; len(rest) > 0; {
+		fragment := *r
+		fragment.events = nil
+		for size := 0; len(rest) > 0; rest = rest[1:] {
+			size += rest[0].wireBytes(r.prevAfter, r.hub)
+			if len(fragment.events) > 0 && size >= maxBytes {
+				break
+			}
+			fragment.events = append(fragment.events, rest[0])
+		}
+		fragment.Fragment = len(rest) > 0
+		out = append(out, &fragment)
+	}
+	return out
 }

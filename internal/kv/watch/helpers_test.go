@@ -15,7 +15,9 @@ type fakeSource struct {
 	events    []mvcc.Event
 	revision  int64
 	compacted int64
-	reads     int // number of History calls
+	reads     int    // number of Changes calls
+	loaded    int    // number of events that Events has returned
+	onRead    func() // if set, Events calls it
 	fail      error
 }
 
@@ -24,27 +26,39 @@ func newFakeSource() *fakeSource { return &fakeSource{revision: 1} }
 func (s *fakeSource) Revision() int64        { return s.revision }
 func (s *fakeSource) CompactRevision() int64 { return s.compacted }
 
-func (s *fakeSource) History(
-	from, to int64, maxBytes int,
-) (events []mvcc.Event, next int64, err error) {
+func (s *fakeSource) Changes(
+	of mvcc.Selection, from, to int64, limit int,
+) (changes []mvcc.Revision, next int64, err error) {
 	s.reads++
-	if s.fail != nil {
-		return nil, 0, s.fail
-	}
 	if from < s.compacted {
 		return nil, 0, ErrCompacted
 	}
-	size := 0
+	x := expectation{spec: Spec{
+		Key: []byte(of.Key), End: []byte(of.End), NoPut: of.NoPut, NoDelete: of.NoDelete,
+	}}
+	to = min(to, from+int64(limit)/32) // a listing may end early
 	for _, e := range s.since(from) {
-		switch rev := e.Revision.Main; {
-		case rev > to:
-			return events, to + 1, nil
-		case size >= maxBytes && len(events) > 0 && events[len(events)-1].Revision.Main != rev:
-			return events, rev, nil
+		if e.Revision.Main <= to && x.wants(e) {
+			changes = append(changes, e.Revision)
 		}
-		events, size = append(events, e), size+e.SizeBytes()
 	}
-	return events, to + 1, nil
+	return changes, to + 1, s.fail
+}
+
+func (s *fakeSource) Events(changes []mvcc.Revision, maxBytes int) ([]mvcc.Event, int, error) {
+	if s.onRead != nil {
+		s.onRead()
+	}
+	var events []mvcc.Event
+	for ; len(changes) > 0 && maxBytes > 0; changes = changes[1:] {
+		if changes[0].Main < s.compacted {
+			return nil, 0, ErrCompacted
+		}
+		e := s.since(changes[0].Main)[changes[0].Sub]
+		events, maxBytes = append(events, e), maxBytes-e.SizeBytes()
+	}
+	s.loaded += len(events)
+	return events, len(events), s.fail
 }
 
 func (s *fakeSource) since(from int64) []mvcc.Event {

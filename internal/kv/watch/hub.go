@@ -20,8 +20,10 @@ type Source interface {
 	Revision() int64
 	// CompactRevision returns the compaction revision. Earlier events are not available.
 	CompactRevision() int64
-	// History returns the events in the revision range [from, to]; see mvcc.State.History.
-	History(from, to int64, maxBytes int) (events []mvcc.Event, next int64, err error)
+	// Changes lists the changes in the revisions [from, next); see mvcc.State.Changes.
+	Changes(of mvcc.Selection, from, to int64, limit int) (_ []mvcc.Revision, next int64, _ error)
+	// Events reads the events of the first n changes; see mvcc.State.Events.
+	Events(changes []mvcc.Revision, maxBytes int) (_ []mvcc.Event, n int, _ error)
 	// Previous returns the key-value pair at a revision, or nil if the key did not exist then.
 	Previous(key []byte, revision int64) (*mvccpb.KeyValue, error)
 }
@@ -29,7 +31,7 @@ type Source interface {
 // Options holds the limits of a hub. A zero field selects the default.
 type Options struct {
 	// RingBytes limits the memory used for recent events, including their encodings and previous
-	// values.
+	// values. While watchers catch up, it also sets the size of their caches; see history.
 	RingBytes int
 	// ResponseBytes is the size after which a response ends at the next revision boundary. A
 	// revision is split only if the watcher allows fragments.
@@ -97,6 +99,7 @@ var ErrRevisionTooLarge = errors.New("the events of one revision are too large f
 type Hub struct {
 	opts      Options
 	source    Source
+	history   history
 	reading   chan struct{} // semaphore for Options.HistoryReads
 	delivered atomic.Uint64 // events delivered, counted once per watcher
 	// permissionChanges counts the calls of PermissionsChanged. It is written with mu held.
@@ -122,6 +125,7 @@ func NewHub(source Source, opts Options) *Hub {
 		opts: opts.withDefaults(), source: source, single: make(map[string]*group),
 		revision: source.Revision(), awaitingAdvance: make(map[*Stream]struct{}),
 	}
+	h.history.source, h.history.maxBytes = source, h.opts.RingBytes
 	h.reading = make(chan struct{}, h.opts.HistoryReads)
 	h.ring = ring{maxBytes: h.opts.RingBytes, first: h.revision + 1}
 	return h
@@ -162,7 +166,7 @@ func (h *Hub) Applied(revision int64, events []mvcc.Event, recorded bool) {
 	}
 	h.ring.add(added)
 	for _, e := range added {
-		h.notify(e.KV.Key, e.Revision.Main)
+		h.notify(e)
 	}
 }
 
@@ -170,14 +174,14 @@ func (h *Hub) Applied(revision int64, events []mvcc.Event, recorded bool) {
 // its events, stays in memory as long as any of its events is in the ring.
 const eventsPerBlock = 16
 
-// notify marks the watchers of a changed key as behind, that is, as having undelivered events.
-func (h *Hub) notify(key []byte, revision int64) {
-	if g := h.single[string(key)]; g != nil {
+// notify reports an event to the watchers of its key.
+func (h *Hub) notify(e *event) {
+	if g := h.single[string(e.KV.Key)]; g != nil {
 		for _, w := range *g {
-			w.changed(revision)
+			w.changed(e)
 		}
 	}
-	h.ranges.visit(key, func(w *watcher) { w.changed(revision) })
+	h.ranges.visit(e.KV.Key, func(w *watcher) { w.changed(e) })
 }
 
 // Installed implements store.Observer. All watchers continue by reading history from the store
@@ -188,23 +192,28 @@ func (h *Hub) Installed(revision int64) {
 	before := h.revision
 	h.advanceLocked(max(h.revision, revision))
 	h.ring.reset(h.revision + 1)
+	h.history.clear() // it may hold the read errors of a database that has been repaired
 	h.allBehind(before + 1)
 }
 
 // allBehind marks every watcher as possibly having events from revision since onward.
 func (h *Hub) allBehind(since int64) {
 	for _, s := range h.streams {
+		s.dropQueue()
 		for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 			if w := s.watchers[id]; w.next <= h.revision {
-				w.changed(max(since, w.next))
+				w.fallBehind(since, h.revision)
 			}
 		}
 	}
 }
 
-// charge adds moreBytes to the memory accounted to an event, if the event is still in the ring
-// buffer.
+// charge adds moreBytes to the memory accounted to an event.
 func (h *Hub) charge(e *event, moreBytes int) {
+	if e.fromStore {
+		h.history.charge(0, moreBytes)
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ring.charge(e, moreBytes)
@@ -266,85 +275,22 @@ func (h *Hub) Counts() Counts {
 	defer h.mu.Unlock()
 	c := Counts{Streams: len(h.streams), Watchers: h.watchers, Delivered: h.delivered.Load()}
 	for _, s := range h.streams {
-		for _, w := range s.behind {
+		slow := make(map[*watcher]struct{})
+		count := func(w *watcher, from, to int64) {
 			if w.gone {
-				continue
+				return
 			}
-			if w.since < h.ring.first {
-				c.Slow++
+			if c.Pending += max(to+1-from, 0); from < h.ring.first {
+				slow[w] = struct{}{}
 			}
-			c.Pending += max(h.revision+1-max(w.since, w.next), 0)
 		}
+		for _, d := range s.queue.pending() {
+			count(d.watcher, d.revision, d.revision)
+		}
+		for _, w := range s.behind {
+			count(w, w.next, h.revision)
+		}
+		c.Slow += len(slow)
 	}
 	return c
-}
-
-// noPrev is the prevAfter of a watcher that did not request previous values.
-const noPrev = math.MaxInt64
-
-// watcher is one watch on a stream. There can be very many, so the boolean fields are grouped at
-// the end to avoid padding.
-type watcher struct {
-	// since is the first revision that may have events for the watcher. It is valid while the
-	// watcher is behind. It comes first, and the flags last, so that the short loop of takeBehind
-	// loads the whole watcher into the CPU's cache. The misses of many watchers then overlap.
-	since int64
-
-	interval interval // only start is set for a single-key watcher
-	stream   *Stream
-	id       int64
-
-	// start is the requested start revision, or 0 for none.
-	start int64
-	// next is the first revision that has not been delivered to the watcher.
-	next int64
-
-	slot uint32 // position in its group
-	// emptyRounds counts the consecutive history reads (see Stream.round) that had no matching
-	// event.
-	emptyRounds uint32
-
-	// prevAfter is the revision after which events include the previous value. It is either noPrev
-	// or the compaction revision at the time the watcher was created. Older previous values are
-	// compacted and must not be delivered, even if another watcher has cached them.
-	prevAfter int64
-
-	singleKey                         bool // watches a single key
-	noPut, noDelete, fragment, notify bool
-	attributed                        bool // see Spec.Attribution
-	// announced is true once the client has received the creation response. No events are sent
-	// before that.
-	announced bool
-	// unverifiedStart is true if start was not in the future and has not been checked against the
-	// compaction revision yet.
-	unverifiedStart bool
-	// behind is true while the watcher may have undelivered events.
-	behind bool
-	gone   bool
-	// sentEvents is true if events were delivered since the last periodic progress notification.
-	sentEvents bool
-}
-
-// changed records that a revision has an event for w.
-func (w *watcher) changed(revision int64) {
-	if w.behind || revision < w.next {
-		return
-	}
-	w.behind, w.since = true, revision
-	w.stream.behind = append(w.stream.behind, w)
-	w.stream.wake()
-}
-
-// wants reports whether an event matches w and has not been delivered.
-func (w *watcher) wants(e *event) bool { return e.Revision.Main >= w.next && w.matches(e) }
-
-// matches reports whether an event is in w's range and passes its filters.
-func (w *watcher) matches(e *event) bool {
-	if e.Deleted && w.noDelete || !e.Deleted && w.noPut {
-		return false
-	}
-	if w.singleKey {
-		return string(e.KV.Key) == w.interval.start
-	}
-	return w.interval.contains(e.KV.Key)
 }

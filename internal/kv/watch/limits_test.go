@@ -114,32 +114,12 @@ func TestRingReleasesPreviousValues(t *testing.T) {
 	}
 }
 
-// TestHistoryChunkIsReleased checks that a stream that has caught up holds no history.
-func TestHistoryChunkIsReleased(t *testing.T) {
-	w := newWorld(Options{ResponseBytes: 500})
-	for range 20 {
-		w.source.write("a=1")
-	}
-	w.hub.Installed(w.source.revision)
-	s := w.hub.NewStream()
-	defer s.Close()
-	s.Create(Spec{Key: []byte("a"), Start: 2})
-	s.Create(Spec{Key: []byte("a"), Start: 2})
-	if n := len(drain(s)); n < 4 || s.chunk.events != nil {
-		t.Errorf("after %d responses %d events of history are kept", n, len(s.chunk.events))
-	}
-	// Twenty events make ten responses per watcher, and both watchers share the chunks.
-	if w.source.reads > 12 {
-		t.Errorf("%d reads of history", w.source.reads)
-	}
-}
-
-// TestChunkKeepsFewPreviousValues checks that a history chunk, which can hold thousands of delete
-// events, does not retain the large previous values that were already delivered.
-func TestChunkKeepsFewPreviousValues(t *testing.T) {
-	const responseBytes = 32 << 10
-	w := newWorld(Options{ResponseBytes: responseBytes})
-	const keys = 100 // all of their delete events fit in one chunk
+// TestHistoryKeepsFewPreviousValues checks that cached delete events, which are small, do not retain
+// the large previous values that were already delivered.
+func TestHistoryKeepsFewPreviousValues(t *testing.T) {
+	const limit = 128 << 10
+	w := newWorld(Options{ResponseBytes: 32 << 10, RingBytes: limit})
+	const keys = 100
 	for i := range keys {
 		w.source.write(fmt.Sprintf("k%02d=%s", i, strings.Repeat("v", 8<<10)))
 	}
@@ -154,12 +134,12 @@ func TestChunkKeepsFewPreviousValues(t *testing.T) {
 	delivered, most := 0, 0
 	for r := s.Next(); r != nil; r = s.Next() {
 		kept := 0
-		for _, e := range s.chunk.events {
+		for _, e := range w.hub.history.events {
 			kept += e.prev.size()
 		}
 		delivered, most = delivered+len(r.events), max(most, kept)
 	}
-	if limit := (maxConsumedFactor + 2) * responseBytes; delivered != keys || most > limit {
+	if delivered != keys || most > limit {
 		t.Errorf("received %d delete events, want %d; %d bytes of previous values were in "+
 			"memory, want at most %d", delivered, keys, most, limit)
 	}
@@ -182,8 +162,8 @@ func TestCompactedStartInMemory(t *testing.T) {
 	s.Create(Spec{Key: []byte("a"), Start: 3})
 	s.Create(Spec{Key: []byte("a"), Start: 4})
 	want(t, s, "0 at 1: created", "1 at 6: created", "2 at 6: created",
-		"0 at 6: a=0@2 a=1@3 a=2@4 a=3@5 a=4@6",
-		"1 at 0: canceled compacted 4", "2 at 6: a=2@4 a=3@5 a=4@6")
+		"1 at 0: canceled compacted 4", "0 at 2: a=0@2", "0 at 3: a=1@3", "0 at 4: a=2@4",
+		"0 at 5: a=3@5", "0 at 6: a=4@6", "2 at 6: a=2@4 a=3@5 a=4@6")
 	if w.source.reads != 0 {
 		t.Errorf("%d history reads for events that are in the ring", w.source.reads)
 	}
@@ -231,26 +211,6 @@ func TestNotificationsDoNotPileUp(t *testing.T) {
 	if s.NotifyProgress(); len(drain(s)) != watchers {
 		t.Error("notifications did not resume")
 	}
-}
-
-// TestNotificationsDuringHistoryScan checks that a watcher that requested progress notifications
-// gets them during, and at the end of, a long history scan without matches. A short scan needs
-// none.
-func TestNotificationsDuringHistoryScan(t *testing.T) {
-	w := newWorld(Options{ResponseBytes: 1}) // one round per revision
-	for range 2*emptyRoundsPerNotification + 3 {
-		w.source.write("b=1")
-	}
-	w.hub.Installed(w.source.revision)
-	s := w.hub.NewStream()
-	defer s.Close()
-	s.Create(Spec{Key: []byte("a"), Start: 2, Notify: true})
-	want(t, s, "0 at 36: created", "0 at 17:", "0 at 33:", "0 at 36:")
-	s.Create(Spec{Key: []byte("a"), Start: 2})
-	s.Create(Spec{Key: []byte("a"), Start: 2 + emptyRoundsPerNotification + 4, Notify: true})
-	want(t, s, "1 at 36: created", "2 at 36: created")
-	w.write("a=1")
-	want(t, s, "0 at 37: a=1@37", "1 at 37: a=1@37", "2 at 37: a=1@37")
 }
 
 // TestCloseInBatches closes a stream with more than closeBatch watchers, and checks that the

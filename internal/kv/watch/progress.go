@@ -35,7 +35,7 @@ func (s *Stream) NotifyProgress() {
 	}
 	var quiet []int64
 	for id, w := range s.watchers {
-		if w.notify && w.announced && !w.sentEvents && !w.behind && w.start <= h.revision {
+		if w.notify && w.announced && !w.sentEvents && w.idle() && w.start <= h.revision {
 			quiet = append(quiet, id)
 		}
 		w.sentEvents = false
@@ -56,7 +56,7 @@ func (s *Stream) NotifyAdvance() int {
 	if h.opts.NoEarlyProgress || s.closed || len(s.control) > 0 {
 		return 0
 	}
-	if len(s.behind) > 0 { // never overtake an event (invariant R15)
+	if s.hasUndelivered(h.revision) { // never overtake an event (invariant R15)
 		return 0
 	}
 	if s.progressRevision == h.revision {

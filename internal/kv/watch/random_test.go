@@ -115,6 +115,8 @@ func (r *run) step() {
 			r.source.write(fmt.Sprintf("%s=%d", r.key(), r.source.revision))
 		}
 		r.hub.Installed(r.source.revision)
+	case n < 16 && r.rng.IntN(4) == 0:
+		r.streams[r.rng.IntN(len(r.streams))].dropQueue() // as if it had overflowed
 	default:
 		s := r.streams[r.rng.IntN(len(r.streams))]
 		for range 1 + r.rng.IntN(3) {

@@ -15,6 +15,9 @@ type ring struct {
 	// evictedBytes is the size of the events evicted since the events slice was last reallocated.
 	// Its backing array may still reference them, which keeps them from being garbage collected.
 	evictedBytes int
+	// searched and found are the last argument and result of from, in a reader's copy of the ring.
+	searched int64
+	found    []*event
 }
 
 // reset empties the ring. The next revision to be added is first.
@@ -67,26 +70,32 @@ func (r *ring) trim() {
 	}
 }
 
-// from returns the events from revision rev onward. The returned slice is never modified. rev must
-// be at least r.first.
+// from returns the events from revision rev onward. rev must be at least r.first. r must be a copy.
 func (r *ring) from(rev int64) []*event {
-	i := sort.Search(len(r.events), func(i int) bool { return r.events[i].Revision.Main >= rev })
-	return r.events[i:]
+	if rev != r.searched {
+		i := sort.Search(len(r.events), func(i int) bool {
+			return r.events[i].Revision.Main >= rev
+		})
+		r.searched, r.found = rev, r.events[i:]
+	}
+	return r.found
 }
 
-// ResizeRing replaces Options.RingBytes, and evicts the events that no longer fit.
+// ResizeRing replaces Options.RingBytes, and evicts the events that no longer fit. Call it
+// periodically: it also frees the caches of watchers that have caught up.
 func (h *Hub) ResizeRing(sizeBytes int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ring.maxBytes = sizeBytes
 	h.ring.trim()
+	h.history.resize(sizeBytes)
 }
 
-// RingBytes returns the memory that the ring buffer uses.
+// RingBytes returns the memory that the ring buffer and those caches use.
 func (h *Hub) RingBytes() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.ring.bytes + h.ring.evictedBytes
+	return h.ring.bytes + h.ring.evictedBytes + h.history.sizeBytes()
 }
 
 // RingMisses returns how often watchers needed events that were not in the ring buffer.

@@ -1,0 +1,111 @@
+package watch
+
+import (
+	"errors"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
+
+// maxScanned is the number of events in the ring buffer above which a search of the index is
+// cheaper than testing each of them.
+const maxScanned = 512
+
+// collector builds one response of a watcher, without the hub's mutex. If the events cannot be
+// delivered, it sets the response's Reason.
+type collector struct {
+	*Response
+	w *watcher
+	// recent is a copy of the ring buffer, whose events are never modified.
+	recent *ring
+}
+
+// newCollector prepares r for w's events up to a revision.
+func newCollector(r *Response, w *watcher, recent *ring, upTo int64) collector {
+	*r = Response{
+		WatchID: w.id, Revision: upTo, prevAfter: w.prevAfter, hub: w.stream.hub,
+		splittable: w.fragment, attributed: w.attributed,
+	}
+	r.events = r.first[:0]
+	return collector{r, w, recent}
+}
+
+// collectDelivery adds the events of a delivery.
+func (c collector) collectDelivery(d delivery) {
+	if d.revision >= c.recent.first {
+		c.addEvents(c.recent.from(d.revision)[d.first : d.last+1])
+		return
+	}
+	var changes []mvcc.Revision
+	for sub := d.first; sub <= d.last; sub++ {
+		changes = append(changes, mvcc.Revision{Main: d.revision, Sub: sub})
+	}
+	c.addChanges(changes)
+}
+
+// collectFrom adds the events from a revision onward. It lowers Revision if some remain.
+func (c collector) collectFrom(from int64) {
+	inRing := from >= c.recent.first
+	if inRing && len(c.recent.from(from)) <= maxScanned {
+		c.addEvents(c.recent.from(from))
+		return
+	}
+	c.w.stream.slot.acquire(c.hub)
+	changes, next, err := c.hub.history.changes(c.w.selection(), from, c.Revision)
+	switch {
+	case inRing && errors.Is(err, ErrCompacted): // the ring still has the events
+		c.addEvents(c.recent.from(from))
+	case err != nil:
+		c.Reason = err
+	default:
+		c.Revision = next - 1
+		c.addChanges(changes)
+	}
+}
+
+// addChanges is like addEvents, for changes whose events may have to be read from the store.
+func (c collector) addChanges(changes []mvcc.Revision) {
+	for len(changes) > 0 && c.accepts(changes[0].Main) {
+		if change := changes[0]; change.Main >= c.recent.first {
+			c.add(c.recent.from(change.Main)[change.Sub])
+			changes = changes[1:]
+			continue
+		}
+		c.w.stream.slot.acquire(c.hub)
+		events, n, err := c.hub.history.read(changes, c.hub.opts.ResponseBytes)
+		c.Reason, changes = err, changes[n:]
+		c.addEvents(events)
+	}
+}
+
+// addEvents adds the events that match the watcher, until the response is full.
+func (c collector) addEvents(events []*event) {
+	for _, e := range events {
+		if !c.accepts(e.Revision.Main) {
+			return
+		}
+		if c.w.matches(e) {
+			c.add(e)
+		}
+	}
+}
+
+// accepts reports whether the events of a revision belong in the response. A full response ends
+// with the revision before.
+func (c collector) accepts(revision int64) bool {
+	if c.size >= c.hub.opts.ResponseBytes && c.events[len(c.events)-1].Revision.Main != revision {
+		c.Revision = min(c.Revision, revision-1)
+	}
+	return c.Reason == nil && revision <= c.Revision
+}
+
+func (c collector) add(e *event) {
+	c.events = append(c.events, e)
+	c.size += e.PairBytes()
+	if e.Revision.Main > c.prevAfter {
+		prev, err := e.previous(c.hub)
+		c.size, c.Reason = c.size+prev.size(), err
+	}
+	if c.size-c.hub.opts.ResponseBytes > c.hub.opts.RevisionBytes {
+		c.Reason = ErrRevisionTooLarge
+	}
+}
