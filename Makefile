@@ -402,7 +402,10 @@ bench-kube: $(KUBE) ## compare with etcd through a real API server; ARGS=--write
 	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver $(ARGS)
 
 bench-quick: ## run a short comparison with etcd
-	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000,txnput,pages,events
+	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000
+
+bench-search: ## search all RPCs and options for the worst ratios to etcd; ARGS=--write publishes
+	cd bench && $(GO) run . --only search,reconnect $(ARGS)
 
 bench-snapshot: ## measure put latency during a 2 GB snapshot transfer
 	cd interop && $(GO) test -count=1 -timeout 60m -v ./lagging -args -data=2048 -phase=10s -bounds

@@ -2,16 +2,10 @@ package main
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/mem"
 
 	"github.com/kvorum/kvorum/interop/programs"
 )
@@ -47,24 +41,6 @@ func TestParseReport(t *testing.T) {
 	}
 	if _, _, err := parseReport("dial error"); err == nil {
 		t.Error("a report without results was accepted")
-	}
-}
-
-func TestCountingCodec(t *testing.T) {
-	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 300)}}
-	data, err := countingCodec{}.Marshal(&pb.WatchResponse{
-		Header:  &pb.ResponseHeader{Revision: 1},
-		WatchId: 5, Events: []*mvccpb.Event{event, event, event},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var n eventCount
-	if err := (countingCodec{}).Unmarshal(data, &n); err != nil || n != 3 {
-		t.Errorf("got %d events, %v", n, err)
-	}
-	if err := (countingCodec{}).Unmarshal(mem.BufferSlice{mem.SliceBuffer{0xff}}, &n); err == nil {
-		t.Error("a malformed response was accepted")
 	}
 }
 
@@ -117,25 +93,6 @@ func TestReplaceSection(t *testing.T) {
 		if _, err := m.replace(bad, "x"); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
-	}
-}
-
-func TestDiskBytes(t *testing.T) {
-	dir := t.TempDir()
-	for path, size := range map[string]int{
-		"member/wal/0.wal": 8192, "member/snap/db": 4096, "raftlog/x": 4096, "wal-notes": 4096,
-	} {
-		path = filepath.Join(dir, path)
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(strings.Repeat("x", size)), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	state, log, err := diskBytes(dir)
-	if err != nil || state != 8192 || log != 12288 {
-		t.Errorf("state %d, log %d, %v", state, log, err)
 	}
 }
 

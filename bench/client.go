@@ -93,3 +93,32 @@ func isLeader(ctx context.Context, addr string, more []grpc.DialOption) (bool, e
 	}
 	return resp.Leader != 0 && resp.Leader == resp.Header.GetMemberId(), nil
 }
+
+// Limits for the first read after a start.
+const (
+	firstReadMax   = 5 * time.Minute
+	firstReadPause = 2 * time.Millisecond // between attempts
+)
+
+// firstRead retries a linearizable read until it succeeds.
+func firstRead(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, firstReadMax)
+	defer cancel()
+	conn, err := dial(addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	kv := pb.NewKVClient(conn)
+	for {
+		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}})
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("no linearizable read: %w", errors.Join(err, ctx.Err()))
+		case <-time.After(firstReadPause):
+		}
+	}
+}

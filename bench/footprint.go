@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/procfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 )
@@ -146,7 +146,7 @@ func watchObjects(ctx context.Context, endpoint string, c certs) error {
 		return err
 	}
 	defer conn.Close()
-	stream, err := pb.NewWatchClient(conn).Watch(ctx, grpc.ForceCodecV2(countingCodec{}))
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err == nil {
 		err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{
@@ -155,7 +155,7 @@ func watchObjects(ctx context.Context, endpoint string, c certs) error {
 		}})
 	}
 	for err == nil {
-		err = stream.RecvMsg(new(eventCount))
+		err = stream.RecvMsg(new(emptypb.Empty)) // The events are not decoded.
 	}
 	return fmt.Errorf("watch at %s: %w", endpoint, err)
 }

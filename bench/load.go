@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -49,33 +48,6 @@ func ranges(total int) load {
 	return load{
 		clients: manyClients, conns: manyConns, total: total, args: []string{"range", rangeKey},
 		drive: generate(getRequests(key, valueSize, false)),
-	}
-}
-
-// txnPuts is a workload of single-put transactions.
-func txnPuts(total int) load {
-	return load{clients: manyClients, conns: manyConns, total: total, args: []string{"txn-put",
-		"--key-size=" + strconv.Itoa(keySize), "--key-space-size=" + strconv.Itoa(keySpace),
-		"--val-size=" + strconv.Itoa(valueSize)},
-		drive: generate(inTxn(putRequests(binaryKeys(keySize, keySpace), valueSize))),
-	}
-}
-
-// keepAlives is a workload of lease keep-alives, each on its own stream.
-func keepAlives(total int) load {
-	return load{
-		clients: manyClients, conns: manyConns, total: total, args: []string{"lease-keepalive"},
-		drive: func(
-			ctx context.Context, endpoints []string, l load, begin func() error,
-		) (sample, int, error) {
-			first, grant := 1+rand.IntN(1<<62), l
-			grant.total = l.clients
-			_, _, err := generate(grantRequests(first))(ctx, endpoints, grant, begin)
-			if err != nil {
-				return sample{}, 0, err
-			}
-			return generate(keepAliveRequests(first, l.clients))(ctx, endpoints, l, begin)
-		},
 	}
 }
 

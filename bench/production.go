@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/bench/search"
 	"github.com/kvorum/kvorum/interop/programs"
 )
 
@@ -52,7 +53,6 @@ func parts() []part {
 		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
 	}
 	return append(all,
-		part{name: "bigstore", help: "one member with a million keys", measure: measureMillion},
 		part{name: "kubernetes", help: "Kubernetes at saturation", measure: measureKubernetes},
 		part{name: "mix", help: "cost of the Kubernetes mix at --mix-rates", measure: measureMix},
 		part{name: "mixmax", help: "the Kubernetes mix at saturation", measure: measureSaturatedMix},
@@ -85,6 +85,8 @@ func parts() []part {
 		},
 		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
 		part{name: "scrub", help: "a scrub of --large-gb", measure: measureScrub, optional: true},
+		part{name: "search", help: "the worst of all RPCs", measure: measureSearch, optional: true},
+		part{name: "reconnect", help: "watchers resume", measure: measureReconnect, optional: true},
 	)
 }
 
@@ -95,6 +97,14 @@ var kvorumParts = []string{
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
+
+// file returns the file that holds a part's published results.
+func (p part) file() string {
+	if p.name == "search" || p.name == "reconnect" {
+		return searchFile
+	}
+	return productionFile
+}
 
 // session is one invocation of the production benchmark.
 type session struct {
@@ -114,8 +124,10 @@ type session struct {
 type productionOptions struct {
 	parts                 []part
 	systems, kvorumFlags  []string
+	pairs, rows           []string
+	rowDuration           time.Duration
 	matrix                matrix
-	runs                  int
+	runs, scale           int
 	largeGB, recoveryGB   float64
 	mixRates              []int
 	steady, patience      time.Duration
@@ -136,6 +148,7 @@ type matrix struct {
 // Limits of the flags.
 const (
 	maxRuns     = 100
+	maxScale    = 50
 	maxRate     = 100_000
 	maxDelay    = 200 * time.Millisecond
 	minDuration = 100 * time.Millisecond
@@ -209,6 +222,7 @@ Usage:
 Examples:
   go run . production --write
   go run . production --only latency --rtt 30ms --sync 0 --rates 1000 --ops put --systems kvorum
+  go run . production --only search --seed 1 --pairs keys+users --rows list,put
 
 Parts:
 `
@@ -253,11 +267,18 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
 		"saturation rows: use etcd's benchmark tool, which repeats one value and uses more CPU")
 	flags.IntVar(&o.mixes, "mixes", 200, "harmless: number of mixes")
-	flags.IntVar(&o.firstSeed, "seed", 0, "harmless: seed of the first mix")
+	flags.IntVar(&o.firstSeed, "seed", 0, "seed of the search, and of the first mix of harmless")
+	listFlag(flags, &o.pairs, "pairs", "", "search: `pairs` such as keys+users (default all)",
+		oneOf(search.Pairs()...))
+	listFlag(flags, &o.rows, "rows", "", "search: report these `rows` of search/operations.txt",
+		search.ParseRow)
+	flags.IntVar(&o.scale, "scale", 1, "search: multiply both sizes of a pair by this `factor`")
+	flags.DurationVar(&o.rowDuration, "row-duration", 10*time.Millisecond,
+		"search: time for which a row is repeated in each run")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
-	flags.BoolVar(&o.write, "write", false, "after each part, merge its results into "+
-		productionFile+" and update the documents")
+	flags.BoolVar(&o.write, "write", false,
+		"after each part, merge its results into bench/results and update the documents")
 	flags.BoolVar(&o.discard, "new-table", false, "with --write: discard the stored results")
 	flags.DurationVar(&o.patience, "patience", time.Minute,
 		"total time to spend on runs that are repeated because of CPU steal or a throttled disk")
@@ -277,6 +298,7 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 		})
 	}
 	slices.Sort(o.matrix.rates)
+	inOtherFile := func(p part) bool { return p.file() != o.parts[0].file() }
 	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
 	switch {
 	case flags.NArg() > 0:
@@ -294,6 +316,8 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case !(o.recoveryGB > 0 && o.recoveryGB <= maxLargeGB):
 		err = fmt.Errorf("--recovery-gb %g: must be positive and at most %d", o.recoveryGB,
 			maxLargeGB)
+	case o.scale < 1 || o.scale > maxScale:
+		err = fmt.Errorf("--scale %d: must be between 1 and %d", o.scale, maxScale)
 	case o.mixes < 1 || o.firstSeed < 0:
 		err = errors.New("--mixes must be positive, and --seed must not be negative")
 	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
@@ -301,6 +325,10 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 			strings.Join(kvorumParts, ", "))
 	case o.write && (o.self || o.etcdTool):
 		err = errors.New("--write cannot be combined with --self or --etcd-tool")
+	case o.write && (o.pairs != nil || o.rows != nil || o.scale != 1):
+		err = errors.New("--write publishes the whole search: omit --pairs, --rows and --scale")
+	case o.write && slices.ContainsFunc(o.parts, inOtherFile):
+		err = errors.New("search and reconnect have their own table: --write them separately")
 	case o.discard && !o.write:
 		err = errors.New("--new-table requires --write")
 	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||
@@ -374,10 +402,11 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.measured.Facts, err = gather(ctx, s.tools, s.dir, time.Now()); err != nil {
 		return err
 	}
+	s.measured.file = s.parts[0].file()
 	if !s.write || s.discard {
 		return nil
 	}
-	if s.stored, err = readResults(s.repo); err != nil {
+	if s.stored, err = readResults(s.repo, s.measured.file); err != nil {
 		return err
 	}
 	return s.stored.checkMachine(s.measured.Facts)

@@ -29,7 +29,8 @@ func TestProductionOptions(t *testing.T) {
 		"--only x", "--rtt 2", "--rtt 1s", "--sync -1ms", "--rates 0", "--rates 100001",
 		"--ops del",
 		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
-		"--recovery-gb 0", "--mix-rates 0",
+		"--recovery-gb 0", "--mix-rates 0", "--pairs keys", "--rows x", "--scale 0",
+		"--write --only search,light", "--write --only search --rows get",
 		"--self --write", "--etcd-tool --write", "--self --only budget",
 		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
 	} {
@@ -161,7 +162,8 @@ func TestPublishMergesParts(t *testing.T) {
 		},
 		{Cells: []cell{cellOf(1000, 32*ms)}, Lines: []line{lineOf("light", "new", 5)}},
 	} {
-		stored, err := readResults(repo)
+		stored, err := readResults(repo, productionFile)
+		measured.file = productionFile
 		if err := errors.Join(err, measured.over(stored).publish(repo)); err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +185,7 @@ func TestPublishMergesParts(t *testing.T) {
 	if _, err := png.Decode(chart); err != nil {
 		t.Error(err)
 	}
-	if stored, _ := readResults(repo); stored.checkMachine(facts{Cores: 64}) == nil {
+	if stored, _ := readResults(repo, productionFile); stored.checkMachine(facts{Cores: 64}) == nil {
 		t.Error("results from another machine were accepted")
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"path/filepath"
@@ -13,15 +14,16 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // TestPublishedResults checks that the generated sections of the documents match the stored
 // results.
 func TestPublishedResults(t *testing.T) {
-	production, err := readResults("..")
-	if err != nil {
+	production, err := readResults("..", productionFile)
+	search, searchErr := readResults("..", searchFile)
+	if err := errors.Join(err, searchErr); err != nil {
 		t.Fatal(err)
 	}
 	if production.empty() {
 		t.Skipf("%s does not exist: run make bench-production ARGS=--write", productionFile)
 	}
 	if *update {
-		if err := production.publish(".."); err != nil {
+		if err := errors.Join(production.publish(".."), search.publish("..")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -37,7 +39,7 @@ func TestPublishedResults(t *testing.T) {
 			t.Errorf("the featured result %q of %q does not exist", f.metric, f.condition)
 		}
 	}
-	for _, s := range production.sections() {
+	for _, s := range append(production.sections(), search.sections()...) {
 		checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
 	}
 }

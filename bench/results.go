@@ -14,6 +14,7 @@ import (
 // Files that hold the results of the production benchmark, relative to the repository.
 const (
 	productionFile = "bench/results/production.json"
+	searchFile     = "bench/results/search.json"
 	latencyChart   = "bench/results/latency.png"
 )
 
@@ -21,7 +22,9 @@ const (
 type results struct {
 	Facts facts  `json:"facts"`
 	Lines []line `json:"lines"`
-	Cells []cell `json:"latency"`
+	Cells []cell `json:"latency,omitempty"`
+	// file is productionFile or searchFile. Each can come from a different machine.
+	file string
 	// unfinished holds the parts that are running or have failed. They replace only the stored
 	// lines that they have measured.
 	unfinished map[string]bool
@@ -87,8 +90,9 @@ func (l line) check() (met, checked bool) {
 func (r results) empty() bool { return len(r.Lines)+len(r.Cells) == 0 }
 
 // readResults reads the stored results. They are empty if the file does not exist.
-func readResults(repo string) (r results, err error) {
-	text, err := os.ReadFile(filepath.Join(repo, productionFile))
+func readResults(repo, file string) (r results, err error) {
+	r.file = file
+	text, err := os.ReadFile(filepath.Join(repo, file))
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
@@ -96,7 +100,7 @@ func readResults(repo string) (r results, err error) {
 		err = json.Unmarshal(text, &r)
 	}
 	if err != nil {
-		return r, fmt.Errorf("failed to read %s: %w", productionFile, err)
+		return r, fmt.Errorf("failed to read %s: %w", file, err)
 	}
 	return r, nil
 }
@@ -105,14 +109,16 @@ func readResults(repo string) (r results, err error) {
 func (r results) checkMachine(now facts) error {
 	if !r.empty() && (r.Facts.CPU != now.CPU || r.Facts.Cores != now.Cores) {
 		return fmt.Errorf("the results in %s are from another machine (%s, %d cores): start a new "+
-			"table with --new-table", productionFile, r.Facts.CPU, r.Facts.Cores)
+			"table with --new-table", r.file, r.Facts.CPU, r.Facts.Cores)
 	}
 	return nil
 }
 
 // over returns r with the parts and cells of old that r does not have, in the order of the table.
 func (r results) over(old results) results {
-	all := results{Facts: r.Facts, Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells)}
+	all := results{
+		Facts: r.Facts, Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells), file: r.file,
+	}
 	for _, o := range old.Lines {
 		replaces := func(l line) bool {
 			return l.Part == o.Part &&
@@ -162,6 +168,9 @@ func (r results) sections() []section {
 	named := func(name string) marks {
 		return marks{"<!-- " + name + ": begin -->", "<!-- " + name + ": end -->"}
 	}
+	if r.file == searchFile {
+		return []section{{"bench/RESULTS.md", named("search"), r.full()}}
+	}
 	return []section{
 		{"bench/RESULTS.md", named("production"), r.full()},
 		{"docs/concepts/performance.md", named("summary"), r.summary()},
@@ -176,7 +185,7 @@ func (r results) publish(repo string) error {
 		return fmt.Errorf("failed to encode the results: %w", err)
 	}
 	// An interruption must not leave a partial file.
-	path := filepath.Join(repo, productionFile)
+	path := filepath.Join(repo, r.file)
 	if err = os.WriteFile(path+".new", append(text, '\n'), 0o644); err == nil {
 		err = os.Rename(path+".new", path)
 	}

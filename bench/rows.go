@@ -16,22 +16,10 @@ type row struct {
 	title string
 	// load is the measured workload, and warm is the warm-up before the first run.
 	load, warm load
-	// at is the member that gets the first connection; the rest are assigned round-robin.
-	at role
-	// filled requires the whole key space to exist before the first run.
-	filled bool
+	// at is the member that gets the first connection, counted from the leader; the rest are
+	// assigned round-robin. It matters for a single client, because a follower forwards writes.
+	at int
 }
-
-// role selects the member that a workload connects to. It matters for a single client, because a
-// follower forwards writes to the leader.
-type role int
-
-const (
-	atLeader role = iota
-	atFollower
-	// onlyLeader sends all connections to the leader.
-	onlyLeader
-)
 
 // Workload parameters shared by all rows.
 const (
@@ -65,25 +53,10 @@ func rows(quick bool) []row {
 	}
 	return []row{
 		both(row{name: "puts1", title: "puts, 1 client at the leader"}, put(1, 1), one),
-		both(row{name: "puts1f", title: "puts, 1 client at a follower", at: atFollower}, put(1, 1),
-			one),
+		both(row{name: "puts1f", title: "puts, 1 client at a follower", at: 1}, put(1, 1), one),
 		both(row{name: "puts1000", title: "puts, 1000 clients"},
 			put(manyClients, manyConns), many),
 		both(row{name: "ranges1000", title: "linearizable ranges, 1000 clients"}, ranges, 2*many),
-		both(row{name: "txnput", title: "transactions of one put, 1000 clients"}, txnPuts, many),
-		both(row{
-			name: "pages", title: "pages of 500 through 100,000 keys, with count, 4 clients",
-			filled: true,
-		}, pages, 40*pagesPerListing/scale),
-		both(row{
-			name: "events", title: "events to 10,000 watchers of one key on 100 streams",
-			at: onlyLeader,
-		}, watchEvents, 4_000_000/scale),
-		both(row{name: "keepalives", title: "lease keep-alives, 1000 clients"}, keepAlives, many),
-		both(row{name: "values64k", title: "puts of 64 KiB, 100 clients"},
-			func(total int) load {
-				return puts(manyConns, manyConns, total, keySize, largeValueKeys, largeValue)
-			}, 3000/scale),
 	}
 }
 
@@ -106,11 +79,6 @@ func (s *session) measureRow(
 	for _, name := range f.names {
 		if err := putOne(ctx, f.clusters[name].Endpoints()[0]); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	if r.filled {
-		if err := f.fill(ctx, s.tools, keySpace, s.progress); err != nil {
-			return nil, err
 		}
 	}
 	return r.measure(ctx, f, s.tools, s.runs, s.progress)
@@ -156,18 +124,7 @@ func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (
 	if err != nil {
 		return sample{}, err
 	}
-	return l.run(ctx, t.load, c, r.at.of(rotate(c.Endpoints(), leader)))
-}
-
-// of returns the endpoints for a workload, given all endpoints with the leader first.
-func (p role) of(endpoints []string) []string {
-	switch p {
-	case atFollower:
-		return rotate(endpoints, 1)
-	case onlyLeader:
-		return endpoints[:1]
-	}
-	return endpoints
+	return l.run(ctx, t.load, c, rotate(c.Endpoints(), leader+r.at))
 }
 
 // runOrder returns the order of the systems in a round. Odd rounds are reversed, so that no system

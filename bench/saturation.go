@@ -24,11 +24,6 @@ var saturationRows = []saturationRow{
 	{name: "puts1f", divisor: 5},
 	{name: "puts1000", divisor: 1, minRate: minPutRate, maxCPU: maxPutCPU},
 	{name: "ranges1000", divisor: 2, minRate: 2.2},
-	{name: "txnput", divisor: 2},
-	{name: "pages", divisor: 20},
-	{name: "events", divisor: 4},
-	{name: "keepalives", divisor: 2},
-	{name: "values64k", divisor: 2},
 }
 
 // Metrics of the saturation rows.
@@ -121,35 +116,4 @@ func measureFirstPuts(ctx context.Context, s *session) error {
 		}
 	}
 	return s.record(saturationRow{minRate: minPutRate, maxCPU: maxPutCPU}.lines(title, samples)...)
-}
-
-// measureMillion loads one member with a million keys, once, and restarts it.
-func measureMillion(ctx context.Context, s *session) error {
-	keys := bigKeys
-	if s.quick {
-		keys = bigKeysQuick
-	}
-	round, err := bigRound(ctx, s.partDir(), s.tools, s.subjects, keys, s.progress)
-	if err != nil {
-		return err
-	}
-	of := func(metric, format string, atMost float64, value func(*bigRun) float64) line {
-		l := line{
-			Condition: fmt.Sprintf("one member, %d keys", keys), Metric: metric, Format: format,
-			AtMost: atMost, Values: map[string][]float64{},
-		}
-		for name, run := range round {
-			l.Values[name] = []float64{value(run)}
-		}
-		return l
-	}
-	return s.record(
-		of("puts while loading, /s", "%.0f", 0, func(r *bigRun) float64 { return r.LoadRate }),
-		of("peak RSS, MiB", "%.0f", 1, func(r *bigRun) float64 { return mib(r.Loaded.PeakBytes) }),
-		of("disk, MiB", "%.0f", 0, func(r *bigRun) float64 {
-			return mib(r.StateBytes + r.LogBytes)
-		}),
-		of("restart to first read, s", "%.2f", 0, func(r *bigRun) float64 {
-			return r.Restart.Seconds()
-		}))
 }

@@ -129,24 +129,6 @@ func (f *fleet) stop() {
 	}
 }
 
-// fill writes the given number of keys to each system. It uses only the leader, because an etcd
-// follower that lags rejects requests.
-func (f *fleet) fill(ctx context.Context, t *tools, keys int, progress *progress) error {
-	for _, name := range f.names {
-		progress.step("%s: putting %d keys", name, keys)
-		c := f.clusters[name]
-		leader, err := findLeader(ctx, c.Endpoints())
-		if err == nil {
-			_, err = puts(manyClients, manyConns, keys, keySize, keys, valueSize).run(ctx, t.load,
-				c, c.Endpoints()[leader:leader+1])
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	return nil
-}
-
 // Limits for the wait for an idle machine.
 const (
 	quietWindow = 300 * time.Millisecond

@@ -121,15 +121,18 @@ func (r results) preamble() string {
 		}
 	}
 	f := r.Facts
-	throttled := ""
+	var cells, throttled string
+	if len(r.Cells) > 0 {
+		cells = fmt.Sprintf(", including those of %d cells of the latency matrix", len(r.Cells))
+	}
 	if f.ThrottledRuns > 0 {
 		throttled = fmt.Sprintf("- **The disk was throttled in %d runs.**\n", f.ThrottledRuns)
 	}
 	return fmt.Sprintf("- Kvorum at commit %s.\n- etcd %s; last measured on %s.\n"+
 		"- %s, %d cores, %d MiB, Linux %s, %s, %s.\n- A synced 4 KiB write takes %.0f µs.\n"+
-		"- %d of %d targets are met, including those of %d cells of the latency matrix.\n",
+		"- %d of %d targets are met%s.\n",
 		strings.Join(commits, ", "), f.Etcd, f.Date, f.CPU, f.Cores, f.MemoryMiB, f.Kernel,
-		f.FileSystem, f.Go, f.Sync.Seconds()*1e6, met, checked, len(r.Cells)) + throttled
+		f.FileSystem, f.Go, f.Sync.Seconds()*1e6, met, checked, cells) + throttled
 }
 
 // lineTable renders lines, optionally with the range of the runs.
