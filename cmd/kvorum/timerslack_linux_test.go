@@ -7,12 +7,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 // startMember starts a member through a shell command line, in which "$0" is the binary, named
@@ -89,15 +86,6 @@ func TestMemberWithoutKernelTuning(t *testing.T) {
 	if env, err := os.ReadFile(proc + "environ"); err != nil ||
 		strings.Contains(string(env), "KVORUM_EXECUTED_AGAIN") {
 		t.Errorf("the member executed itself again to change its timer slack (%v)", err)
-	}
-	pid, _ := strconv.Atoi(filepath.Base(proc))
-	own, err1 := unix.SchedGetAttr(0, 0)
-	member, err2 := unix.SchedGetAttr(pid, 0)
-	if err := errors.Join(err1, err2); err != nil {
-		t.Fatal(err)
-	}
-	if member.Policy != own.Policy {
-		t.Errorf("the scheduling policy is %d, want the inherited %d", member.Policy, own.Policy)
 	}
 }
 

@@ -5,7 +5,7 @@
 // another program. The package also adapts the member to the RaftAdmin service.
 //
 // A Node owns the sockets, certificates, metrics and traces of one member, and one process can run
-// several nodes. Process-wide concerns such as signals, memory and scheduling belong to package
+// several nodes. Process-wide concerns such as signals, memory and timers belong to package
 // daemon, and flag parsing to package config.
 //
 // # Goroutines

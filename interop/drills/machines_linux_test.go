@@ -44,8 +44,7 @@ func (d *drill) args(m *harness.Member) []string {
 	if len(m.Program) == 1 {
 		return args // etcd, before the migration
 	}
-	// With kernel tuning, members yield to other processes, and time out on a busy machine.
-	args = append(args, "--kernel-tuning=false", fmt.Sprint("--autopilot=", d.has(autopilot)),
+	args = append(args, fmt.Sprint("--autopilot=", d.has(autopilot)),
 		fmt.Sprint("--snapshot-send-rate=", transferBytesPerSecond))
 	if d.voters == 2 {
 		args = append(args, "--witness="+d.path("witness"))

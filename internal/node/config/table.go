@@ -648,7 +648,7 @@ var table = []Flag{
 		Help: "After a watch stream requests progress, briefly notify its progress_notify " +
 			"watchers of each new revision; this speeds up Kubernetes' consistent reads"},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
-		Help: "On Linux, save CPU time with a timer slack of 1 ms and the SCHED_BATCH policy"},
+		Help: "On Linux, save CPU time with a timer slack of 1 ms"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,
 		Help: "Also shut down when standard input is closed; \"kvorum up\" sets this so that its " +
 			"members exit with it"},

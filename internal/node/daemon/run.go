@@ -86,9 +86,6 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	}
 	opened := make(chan *node.Node, 1)
 	defer manageMemory(flags, cfg, opened)()
-	if flags.Bool("kernel-tuning") {
-		defer manageScheduling(logger)()
-	}
 	return explainSandbox(runMembers(ctx, *cfg, opened))
 }
 
