@@ -194,7 +194,7 @@ func (m *mix) newWorker(n int) hammer.ClientFunc {
 func (m *mix) watch(ctx context.Context, c *watchCache, prefix string, from int64) error {
 	defer c.watcher.Close()
 	for resp := range c.watcher.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(from),
-		clientv3.WithProgressNotify()) {
+		clientv3.WithProgressNotify(), clientv3.WithPrevKV()) {
 		if err := resp.Err(); err != nil {
 			return fmt.Errorf("the watch of %s failed: %w", prefix, err)
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // earlyProgressScript runs a fixed sequence of writes, and returns the responses with their times.
-// Watcher 1 has progress_notify, and watcher 2 does not.
+// Watcher 1 has the options of Kubernetes' cache, and watcher 3 those of etcd's cache package.
 func earlyProgressScript(t *testing.T, opts watch.Options) (got []string) {
 	m := &fakeMember{}
 	m.hubOnce.Do(func() { m.hub = watch.NewHub(noHistory{}, opts) })
@@ -43,8 +43,11 @@ func earlyProgressScript(t *testing.T, opts watch.Options) (got []string) {
 		m.write(revision, key)
 		synctest.Wait()
 	}
-	send(create(&pb.WatchCreateRequest{WatchId: 1, Key: []byte("a"), ProgressNotify: true}))
-	send(create(&pb.WatchCreateRequest{WatchId: 2, Key: []byte("b")}))
+	send(create(&pb.WatchCreateRequest{
+		WatchId: 1, Key: []byte("a"), ProgressNotify: true, PrevKv: true,
+	}))
+	send(create(&pb.WatchCreateRequest{WatchId: 2, Key: []byte("b"), PrevKv: true}))
+	send(create(&pb.WatchCreateRequest{WatchId: 3, Key: []byte("c"), ProgressNotify: true}))
 	writeAt(0, 2, "other") // before the request
 	send(&pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}},

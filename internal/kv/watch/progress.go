@@ -43,7 +43,7 @@ func (s *Stream) NotifyProgress() {
 	s.enqueueProgress(quiet)
 }
 
-// NotifyAdvance queues a progress notification for each watcher that requested them, if the
+// NotifyAdvance queues a progress notification for each watcher that accepts early ones, if the
 // revision has advanced since the last call of NotifyAdvance or Progress. It returns the number of
 // watchers that it examined, by which the caller must limit its rate of calls.
 //
@@ -66,13 +66,18 @@ func (s *Stream) NotifyAdvance() int {
 	s.progressRevision = h.revision
 	var ids []int64
 	for id, w := range s.watchers {
-		if w.notify && w.start <= h.revision && !h.hasDeliveredNewest(w) {
+		if w.acceptsEarlyProgress() && w.start <= h.revision && !h.hasDeliveredNewest(w) {
 			ids = append(ids, id)
 		}
 	}
 	s.enqueueProgress(ids)
 	return len(s.watchers)
 }
+
+// acceptsEarlyProgress selects Kubernetes' watchers, which always request previous values, and
+// excludes those of go.etcd.io/etcd/cache, which never do. That package discards a notification
+// that is only one revision ahead, so an early one can stall its reads until the next write.
+func (w *watcher) acceptsEarlyProgress() bool { return w.notify && w.prevAfter != noPrev }
 
 // hasDeliveredNewest reports whether w has received the newest event, which makes a notification
 // redundant. The caller holds the hub's mutex.

@@ -645,8 +645,9 @@ var table = []Flag{
 		Help:     "gRPC server implementation for clients, selectable in older versions",
 		NoEffect: "Kvorum always uses its own gRPC server"},
 	{Name: "watch-early-progress", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
-		Help: "After a watch stream requests progress, briefly notify its progress_notify " +
-			"watchers of each new revision; this speeds up Kubernetes' consistent reads"},
+		Help: "After a watch stream requests progress, briefly notify its watchers that set " +
+			"progress_notify and prev_kv of each new revision; this speeds up Kubernetes' " +
+			"consistent reads"},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "On Linux, save CPU time with a timer slack of 1 ms"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,
