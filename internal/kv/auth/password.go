@@ -19,6 +19,8 @@ const (
 	// maxKnownPasswords limits the number of cached verified passwords for HTTP Basic
 	// authentication.
 	maxKnownPasswords = 1024
+	// maxPasswordBytes is bcrypt's limit. A comparison ignores further bytes.
+	maxPasswordBytes = 72
 )
 
 // AdmitPassword waits until a call of bcrypt, which is deliberately slow, may run. hash identifies
@@ -72,6 +74,21 @@ func (p *Passwords) Compare(ctx context.Context, hash []byte, password string) e
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}
 	return nil
+}
+
+// IsCurrent reports whether Hash could have returned hash for the password. It is admitted as Hash
+// is, so that a flood of logins cannot delay a password change, and returns false if that fails.
+func (p *Passwords) IsCurrent(ctx context.Context, hash []byte, password string) bool {
+	cost, _ := bcrypt.Cost(hash) // 0 for a malformed hash
+	if cost != p.cost || len(password) > maxPasswordBytes {
+		return false
+	}
+	end, err := p.admit(ctx, nil)
+	if err != nil {
+		return false
+	}
+	defer end()
+	return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil
 }
 
 // CompareCached is like Compare, for clients that send their password with every request. A match

@@ -95,10 +95,13 @@ func (t *SimpleTokens) Apply(changes []TokenChange) {
 		switch {
 		case c.DropAll:
 			t.dropAllLocked()
-		case c.DropUser != "":
+		case c.DropUser != "", c.ExpireUser != "":
 			for _, e := range t.tokens {
-				if st := e.Value.(*simpleToken); st.user == c.DropUser {
+				switch st := e.Value.(*simpleToken); st.user {
+				case c.DropUser:
 					t.revokeLocked(st.token)
+				case c.ExpireUser:
+					t.removeLocked(e)
 				}
 			}
 		case c.Revoke != "":

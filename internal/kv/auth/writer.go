@@ -29,6 +29,8 @@ type TokenChange struct {
 	// DropAll invalidates all tokens, and DropUser the tokens of one user.
 	DropAll  bool
 	DropUser string
+	// ExpireUser is like DropUser, but the streams that were opened with the tokens continue.
+	ExpireUser string
 	// Revoke is a token whose user has signed out.
 	Revoke string
 	// Token is a new token for User.
@@ -243,7 +245,11 @@ func (w *Writer) userChangePassword(r *pb.AuthUserChangePasswordRequest) error {
 	}
 	w.change()
 	w.setUser(&authpb.User{Name: old.Name, Roles: old.Roles, Options: old.Options, Password: hash})
-	w.tokens = append(w.tokens, TokenChange{DropUser: r.Name})
+	change := TokenChange{DropUser: r.Name}
+	if bytes.Equal(hash, old.Password) {
+		change = TokenChange{ExpireUser: r.Name}
+	}
+	w.tokens = append(w.tokens, change)
 	return nil
 }
 

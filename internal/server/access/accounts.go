@@ -206,6 +206,20 @@ func (a *Accounts) hash(ctx context.Context, password string) (string, error) {
 	return base64.StdEncoding.EncodeToString(b), nil
 }
 
+// rehash is like hash, but returns the user's current hash if the password is the same. A new salt
+// would end the user's streams; see StreamAccess.
+func (a *Accounts) rehash(ctx context.Context, user, password string) (string, error) {
+	// For other callers than root, the duration would reveal whether the password is correct.
+	_, err := a.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), (*auth.State).RequireAdmin)
+	if err == nil {
+		current, _ := a.authorizer.store.Auth().PasswordHash(user) // nil without a password
+		if a.authorizer.passwords.IsCurrent(ctx, current, password) {
+			return base64.StdEncoding.EncodeToString(current), nil
+		}
+	}
+	return a.hash(ctx, password)
+}
+
 // HashPassword returns the hash that UserAdd would store.
 func (a *Authorizer) HashPassword(ctx context.Context, password string) ([]byte, error) {
 	return a.passwords.Hash(ctx, password)
@@ -257,7 +271,7 @@ func (a *Accounts) UserChangePassword(
 	}
 	if req.Password != "" {
 		var err error
-		if change.HashedPassword, err = a.hash(ctx, req.Password); err != nil {
+		if change.HashedPassword, err = a.rehash(ctx, req.Name, req.Password); err != nil {
 			return nil, err
 		}
 	}
