@@ -252,7 +252,7 @@ func requestProgress(stream pb.Watch_WatchClient, every time.Duration) (stop fun
 func (f *watcher) handleResponse(resp *pb.WatchResponse) error {
 	f.history.recordHeader(resp.GetHeader())
 	switch {
-	case resp.CompactRevision != 0:
+	case resp.CompactRevision != 0 && resp.CancelReason == "":
 		return &CompactedError{Revision: resp.CompactRevision}
 	case resp.Canceled && resp.CancelReason == "":
 		return errors.New("the server canceled the watch")
@@ -306,7 +306,7 @@ func classifyError(ctx context.Context, err error) error {
 	}
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated,
-		codes.FailedPrecondition, codes.Unimplemented:
+		codes.FailedPrecondition, codes.Unimplemented, codes.DataLoss:
 		return finalError{&statusError{status.Convert(err)}}
 	}
 	return err

@@ -221,6 +221,9 @@ func TestWatchEnds(t *testing.T) {
 		"revisions before 7 have been compacted": answer(&pb.WatchResponse{
 			Canceled: true, CompactRevision: 7,
 		}),
+		"the events are too large": answer(&pb.WatchResponse{
+			Canceled: true, CompactRevision: 7, CancelReason: "the events are too large",
+		}),
 		"mvcc: watcher range is empty": answer(&pb.WatchResponse{
 			Created: true, Canceled: true, CancelReason: "mvcc: watcher range is empty",
 		}),

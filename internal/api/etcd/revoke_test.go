@@ -7,7 +7,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 )
@@ -15,7 +17,8 @@ import (
 // TestWatchEndsWithPermission opens a watch, changes users or roles, and writes the watched key.
 func TestWatchEndsWithPermission(t *testing.T) {
 	for change, want := range map[string]string{
-		"unrelated": "", "revoke": "permission denied", "delete": "permission denied",
+		"unrelated": "", "same password": "",
+		"revoke": "permission denied", "delete": "permission denied",
 		"password": "invalid auth token", "sign out": "invalid auth token",
 	} {
 		t.Run(change, func(t *testing.T) {
@@ -45,16 +48,21 @@ func TestWatchEndsWithPermission(t *testing.T) {
 			case "password":
 				check(s.Accounts.UserChangePassword(root,
 					&pb.AuthUserChangePasswordRequest{Name: "user", Password: "new"}))
+			case "same password":
+				check(s.Accounts.UserChangePassword(root,
+					&pb.AuthUserChangePasswordRequest{Name: "user", Password: "user"}))
 			case "sign out":
 				check(nil, s.Accounts.SignOut(root, tokens["user"]))
 			}
 			check(s.Keys.Put(root, &pb.PutRequest{Key: []byte("a/1")}))
 			resp, err := stream.Recv()
-			check(nil, err)
-			if continues := want == ""; resp.Canceled == continues ||
-				(len(resp.Events) > 0) != continues ||
-				!strings.Contains(resp.CancelReason, want) {
-				t.Errorf("got %v, want the cancel reason %q", resp, want)
+			if want == "" {
+				if len(resp.GetEvents()) != 1 {
+					t.Errorf("got %v, %v, want the event", resp, err)
+				}
+			} else if status.Code(err) != codes.Unavailable ||
+				!strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, %v, want Unavailable with %q", resp, err, want)
 			}
 		})
 	}

@@ -6,12 +6,14 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -20,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/server/access"
 )
 
 // watchServer implements the etcdserverpb.Watch service.
@@ -47,7 +50,7 @@ func (s *watchServer) Watch(
 		var events eventMessage // reused for this batch of responses
 		for r := w.Next(); r != nil; r = w.Next() {
 			if r.Reason != nil {
-				if err := endsStream(r); err != nil {
+				if err := endsStream(ctx, r); err != nil {
 					return err
 				}
 			}
@@ -82,16 +85,36 @@ func (s *watchServer) Watch(
 var errAuthEnabled = status.Error(codes.Unavailable,
 	"etcdserver: authentication was enabled; authenticate and watch again")
 
-// endsStream returns an error if the reason for canceling a watcher applies to the whole stream,
-// and the client should open another one.
-func endsStream(r *watch.Response) error {
-	switch {
-	case errors.Is(r.Reason, store.ErrClosed), errors.Is(r.Reason, store.ErrDamaged):
-		return toStatus(r.Reason)
-	case errors.Is(r.Reason, auth.ErrUserEmpty) && !r.Created:
+// endsStream returns the error that ends the whole stream, or nil if r is to be sent instead.
+//
+// etcd cancels an established watcher only for a compaction, and clients rely on that. After any
+// other cancellation, clientv3 closes the channel without an error, and python-etcd3 waits forever.
+// All clients notice the end of a stream. After Unavailable, clientv3 and jetcd create their
+// watchers again, so the permitted ones resume and the others are rejected with the reason.
+func endsStream(ctx context.Context, r *watch.Response) error {
+	switch err := r.Reason; {
+	case errors.Is(err, store.ErrClosed), errors.Is(err, store.ErrDamaged),
+		errors.Is(err, store.ErrCorrupt):
+		return toStatus(err)
+	case r.Created, errors.Is(err, watch.ErrRevisionTooLarge):
+		return nil
+	case errors.Is(err, auth.ErrUserEmpty):
 		return errAuthEnabled
+	case isNodeClient(ctx):
+		return nil
+	case access.MayBeStale(err):
+		return status.Error(codes.Unavailable,
+			status.Convert(toStatus(err)).Message()+"; authenticate and watch again")
+	default:
+		return toStatus(err)
 	}
-	return nil
+}
+
+// isNodeClient detects the etcd3 package for Node.js, which needs the opposite treatment. It
+// reports every cancellation, but stops resuming a stream's watchers at the first rejected one.
+func isNodeClient(ctx context.Context) bool {
+	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
+	return len(agent) > 0 && strings.Contains(agent[0], "grpc-node-js/")
 }
 
 // canceled converts a cancellation by the client to etcd's error.
@@ -126,6 +149,10 @@ func (s *watchServer) full(r *watch.Response) *pb.WatchResponse {
 	m.Header = s.member.Local.Header(r.Revision)
 	if r.Reason != nil {
 		m.CancelReason = cancelReason(r.Reason)
+	}
+	if errors.Is(r.Reason, watch.ErrRevisionTooLarge) {
+		// Resuming would fail again. Clients handle a compaction by reading the keys again.
+		m.CompactRevision = r.Revision + 1
 	}
 	return m
 }
@@ -170,9 +197,8 @@ func cancelReason(err error) string {
 		return "mvcc: duplicate watch ID provided on the WatchStream"
 	case errors.Is(err, watch.ErrCompacted):
 		return rpctypes.ErrCompacted.Error()
-	case errors.Is(err, auth.ErrInvalidToken), errors.Is(err, auth.ErrOldRevision), errors.Is(err,
-		auth.ErrUserEmpty),
-		errors.Is(err, auth.ErrPermissionDenied), errors.Is(err, store.ErrCorrupt):
+	case errors.Is(err, auth.ErrInvalidToken), errors.Is(err, auth.ErrOldRevision),
+		errors.Is(err, auth.ErrUserEmpty), errors.Is(err, auth.ErrPermissionDenied):
 		return toStatus(err).Error()
 	}
 	return err.Error()

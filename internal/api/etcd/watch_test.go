@@ -2,6 +2,8 @@ package etcd
 
 import (
 	"context"
+	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,11 +11,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -240,6 +244,69 @@ func TestStreamEndsWithoutLeader(t *testing.T) {
 	}
 	if status.Convert(err).Message() != "etcdserver: no leader" {
 		t.Errorf("a new stream: %v", err)
+	}
+}
+
+// cancelingMember opens streams with one watcher, and cancels it for a reason.
+type cancelingMember struct {
+	*fakeMember
+	reason error
+}
+
+func (m cancelingMember) NewWatch(context.Context) *watch.Stream {
+	s := m.watchHub().NewRecheckedStream(nil, func(_, _ []byte) error { return m.reason })
+	s.Create(watch.Spec{Key: []byte("k")})
+	m.watchHub().PermissionsChanged()
+	return s
+}
+
+// untilCanceled is the stream of a client that disconnects at the first cancellation.
+type untilCanceled struct {
+	grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]
+	ctx  context.Context
+	last *pb.WatchResponse
+}
+
+func (s *untilCanceled) Context() context.Context        { return s.ctx }
+func (s *untilCanceled) Recv() (*pb.WatchRequest, error) { return nil, io.EOF }
+func (s *untilCanceled) SendMsg(m any) error {
+	if s.last = m.(*pb.WatchResponse); s.last.Canceled {
+		return rpctypes.ErrGRPCWatchCanceled
+	}
+	return nil
+}
+
+// TestClientsNoticeEveryCancellation checks the form in which each reason reaches a client.
+func TestClientsNoticeEveryCancellation(t *testing.T) {
+	for _, c := range []struct {
+		reason    error
+		agent     string
+		code      codes.Code // Canceled if only the watcher ends
+		compacted int64
+	}{
+		{reason: auth.ErrPermissionDenied, code: codes.Unavailable},
+		{reason: auth.ErrInvalidToken, code: codes.Unavailable},
+		{reason: auth.ErrOldRevision, code: codes.Unavailable},
+		{reason: auth.ErrUserEmpty, code: codes.Unavailable},
+		{reason: store.ErrClosed, code: codes.Unavailable},
+		{reason: store.ErrDamaged, code: codes.Unavailable},
+		{reason: store.ErrCorrupt, agent: "grpc-node-js/1.14.0", code: codes.DataLoss},
+		{reason: errors.New("unexpected"), code: codes.Unknown},
+		{reason: watch.ErrRevisionTooLarge, code: codes.Canceled, compacted: 2},
+		{reason: auth.ErrPermissionDenied, agent: "grpc-node-js/1.14.0", code: codes.Canceled},
+		{reason: store.ErrDamaged, agent: "grpc-node-js/1.14.0", code: codes.Unavailable},
+	} {
+		m := &fakeMember{}
+		s := &watchServer{member: allOf(m)}
+		s.member.Watches = cancelingMember{m, c.reason}
+		stream := &untilCanceled{
+			ctx: metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", c.agent)),
+		}
+		if err := s.Watch(stream); status.Code(err) != c.code ||
+			stream.last.CompactRevision != c.compacted {
+			t.Errorf("%v, agent %q: got %v and then %v, want compact revision %d and %v",
+				c.reason, c.agent, stream.last, err, c.compacted, c.code)
+		}
 	}
 }
 

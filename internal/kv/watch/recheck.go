@@ -42,6 +42,7 @@ func (s *Stream) recheckLocked() {
 	watchers := slices.Collect(maps.Values(s.watchers))
 	h.mu.Unlock()
 	slices.SortFunc(watchers, func(a, b *watcher) int { return cmp.Compare(a.id, b.id) })
+	canceled := false
 	for _, w := range watchers {
 		err := s.recheck(w.keys())
 		if err == nil {
@@ -49,11 +50,22 @@ func (s *Stream) recheckLocked() {
 		}
 		h.mu.Lock()
 		if !w.gone && !s.closed {
+			if !canceled {
+				s.dropProgressLocked()
+			}
+			canceled = true
 			s.enqueue(control{response: s.cancelWithError(w, err)})
 		}
 		h.mu.Unlock()
 	}
 	h.mu.Lock()
+}
+
+// dropProgressLocked discards the pending responses to progress requests. They would precede a
+// cancellation, and make the client resume after the events that its watcher has not received.
+func (s *Stream) dropProgressLocked() {
+	s.deferredProgress = nil
+	s.control = slices.DeleteFunc(s.control, func(c control) bool { return c.progress })
 }
 
 // keys returns the watcher's range in the form of a Spec.
