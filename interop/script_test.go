@@ -188,6 +188,9 @@ func collect(ctx context.Context, kv pb.KVClient, req *pb.RangeRequest) (*pb.Ran
 		if err != nil {
 			return nil, err
 		}
+		if whole.Header != nil || whole.More || whole.Count != 0 {
+			return nil, errors.New("a chunk before the last one has more than keys")
+		}
 		proto.Merge(whole, chunk.RangeResponse)
 	}
 }

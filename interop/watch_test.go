@@ -14,16 +14,20 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/kvorum/kvorum/interop/harness"
 )
 
-// watchStream is a watch stream to one member. It groups events by watcher, because neither system
-// guarantees an order across watchers or how revisions are batched.
+// watchStream is a watch stream to one member. It records each response with its header revision.
+// Responses with events are grouped by watcher, because etcd serves the watchers of one revision in
+// random order.
 type watchStream struct {
 	s      *script
 	stream grpc.BidiStreamingClient[pb.WatchRequest, pb.WatchResponse]
 	cancel context.CancelFunc
-	events map[int64][]string
-	others []string // responses without events, in order
+	events map[int64][]string // responses with events, by watcher
+	count  int                // the number of events in them
+	others []string           // responses without events, in order
 	err    error
 }
 
@@ -47,8 +51,7 @@ func (w *watchStream) send(r *pb.WatchRequest) {
 
 // receive reads until it has the given numbers of events and other responses.
 func (w *watchStream) receive(events, others int) {
-	for have := w.count(); w.err == nil && (have < events ||
-		len(w.others) < others); have = w.count() {
+	for w.err == nil && (w.count < events || len(w.others) < others) {
 		var r *pb.WatchResponse
 		if r, w.err = w.stream.Recv(); w.err != nil {
 			return
@@ -57,19 +60,10 @@ func (w *watchStream) receive(events, others int) {
 	}
 }
 
-func (w *watchStream) count() (n int) {
-	for _, e := range w.events {
-		n += len(e)
-	}
-	return n
-}
-
 func (w *watchStream) take(r *pb.WatchResponse) {
-	for _, e := range r.Events {
-		text := prototext.MarshalOptions{}.Format(e)
-		w.events[r.WatchId] = append(w.events[r.WatchId], strings.Join(strings.Fields(text), " "))
-	}
-	if len(r.Events) == 0 {
+	if w.count += len(r.Events); len(r.Events) > 0 {
+		w.events[r.WatchId] = append(w.events[r.WatchId], render(r, nil))
+	} else {
 		w.others = append(w.others,
 			fmt.Sprintf("id %d, revision %d, created %v, canceled %v, compact revision %d, "+
 				"reason %q",
@@ -141,6 +135,76 @@ func TestWatchEvents(t *testing.T) {
 		})
 		w.receive(0, 7)
 		w.end("live watchers")
+	})
+}
+
+// TestWatchConcurrentWrites commits many revisions together. Each must arrive in its own response,
+// and in revision order across watchers. etcd does that for up to 128 unread responses.
+func TestWatchConcurrentWrites(t *testing.T) {
+	const watchers, writes = 2, 60
+	compare(t, func(s *script) {
+		w := s.watch(1)
+		for range watchers {
+			w.create(&pb.WatchCreateRequest{Key: []byte("k")})
+		}
+		w.receive(0, watchers)
+		s.record("puts", fmt.Sprint(s.side.putMany(s.ctx, []byte("k"), writes)))
+		var order []int64
+		for w.err == nil && w.count < watchers*writes {
+			var r *pb.WatchResponse
+			if r, w.err = w.stream.Recv(); w.err == nil {
+				w.take(r)
+				order = append(order, r.Header.Revision)
+			}
+		}
+		s.record("revisions", fmt.Sprint(order))
+		w.end("responses")
+	})
+}
+
+// TestWatchAcrossAuthChanges has two watchers on one stream of clientv3, of which one loses its
+// permission.
+func TestWatchAcrossAuthChanges(t *testing.T) {
+	compareOn(t, ownPair(t, 1, "--bcrypt-cost=4"), func(s *script) {
+		ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
+		defer cancel()
+		check := func(_ any, err error) {
+			if err != nil {
+				t.Errorf("%s: %v", s.side.name, err)
+			}
+		}
+		connect := func(user string) *clientv3.Client {
+			return harness.Connect(t, clientv3.Config{
+				Endpoints: s.side.cluster.Addresses(), Username: user, Password: user,
+			})
+		}
+		c := s.side.client
+		for _, name := range []string{"root", "app"} {
+			check(c.UserAdd(ctx, name, name))
+			check(c.RoleAdd(ctx, name))
+			check(c.UserGrantRole(ctx, name, name))
+		}
+		const read = clientv3.PermissionType(clientv3.PermRead)
+		check(c.RoleGrantPermission(ctx, "app", "a", "", read))
+		check(c.RoleGrantPermission(ctx, "app", "b", "", read))
+		check(c.AuthEnable(ctx))
+		root, app := connect("root"), connect("app")
+		watches := map[string]clientv3.WatchChan{"a": app.Watch(ctx, "a"), "b": app.Watch(ctx, "b")}
+		write := func(key string) {
+			check(root.Put(ctx, key, "v"))
+			r, open := <-watches[key]
+			if !open {
+				t.Errorf("%s: the watch of %s ended without an error", s.side.name, key)
+			}
+			s.record(key, fmt.Sprint(r.Events, r.Err()))
+		}
+		check(root.UserChangePassword(ctx, "app", "app"))
+		write("a")
+		write("b")
+		check(root.RoleRevokePermission(ctx, "app", "a", ""))
+		s.expectDifference("watch-lost-permission")
+		write("a")
+		write("b")
 	})
 }
 
