@@ -68,8 +68,8 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "overtaking-progress", rule: "R15", seeds: 300,
 		bug:  "an early progress notification is sent before undelivered events",
-		file: "../../kv/watch/progress.go", old: "if len(s.behind) > 0 {",
-		new: "if !BUG && len(s.behind) > 0 {",
+		file: "../../kv/watch/progress.go", old: "if s.hasUndelivered(h.revision) {",
+		new: "if !BUG && s.hasUndelivered(h.revision) {",
 	},
 	{
 		name: "abandoned-lock", rule: "R21", seeds: 300,
