@@ -119,8 +119,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "open-lock", rule: "R21", mistake: "a lock waiter does not see earlier waiters",
-		file: "internal/kv/mvcc/read.go",
-		from: "req.MaxCreateRevision != 0 && kv.CreateRevision > req.MaxCreateRevision",
+		file: "internal/kv/mvcc/order.go",
+		from: "req.MaxCreateRevision != 0 && create > req.MaxCreateRevision",
 		to:   "req.MaxCreateRevision != 0",
 		pkg:  "internal/api/etcd", tests: "TestR21.*", outside: hammer,
 	},

@@ -70,8 +70,8 @@ func TestChanges(t *testing.T) {
 			t.Errorf("the next event came after %v", took)
 		}
 		if !strings.Contains(got, `{"changes":[{"revision":1002,"key":"OTk5",`) ||
-			strings.Count(got, "revision") != maxReported/2 ||
-			!strings.HasSuffix(got, fmt.Sprintf(`"left_out":%d}`, 2000-maxReported/2)) {
+			strings.Count(got, "revision") != maxReported ||
+			!strings.HasSuffix(got, fmt.Sprintf(`"left_out":%d}`, 2000-maxReported)) {
 			t.Errorf("after a burst: %s", got)
 		}
 		m.hub.Applied(1003, []mvcc.Event{{

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // One call to Since visits at most maxSkippedKeys keys and compares at most maxComparedBytes of
@@ -88,7 +86,7 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 			return true
 		}
 		if existed && !e.dead() {
-			same, size, failed := sameValue(snapshot, e, then)
+			same, size, failed := c.sameValue(ctx, e, then)
 			if compareBudget -= size; same || failed != nil {
 				err = failed
 				return err == nil
@@ -109,15 +107,12 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 
 // sameValue reports whether a key's current value equals its value at the given older revision, and
 // returns the cost of the comparison in bytes.
-func sameValue(from pebble.Reader, e *entry, then Revision) (same bool, size int, err error) {
-	was, err := load(from, nil, e, then)
+func (s *State) sameValue(ctx context.Context, e *entry, then Revision) (bool, int, error) {
+	p := plan{cache: s.cache, from: s.source(), matches: []match{{e, then}, {e, e.revision()}}}
+	kvs, err := p.fetch(ctx)
 	if err != nil {
 		return false, 0, err
 	}
-	now, err := load(from, nil, e, e.revision())
-	if err != nil {
-		return false, 0, err
-	}
-	return bytes.Equal(was.Value, now.Value), max(len(was.Value)+len(now.Value), minComparedBytes),
-		nil
+	was, now := kvs[0].Value, kvs[1].Value
+	return bytes.Equal(was, now), max(len(was)+len(now), minComparedBytes), nil
 }

@@ -62,9 +62,15 @@ func (s *State) Events(changes []Revision, maxBytes int) (events []Event, n int,
 		if err != nil {
 			return nil, 0, err
 		}
+		if len(r.value) <= maxMissBytes {
+			s.cache.misses.Add(1)
+		}
 		e := Event{
 			Revision: rev, Deleted: r.tombstone, KV: r.keyValue(rev.Main),
 			Attribution: string(r.attribution),
+		}
+		if events == nil { // assume that the others have a similar size
+			events = make([]Event, 0, min(len(changes), maxBytes/e.SizeBytes()*9/8+1))
 		}
 		events, size = append(events, e), size+e.SizeBytes()
 	}

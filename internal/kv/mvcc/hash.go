@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ const (
 // HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
 // is 0. The result depends neither on attribution nor on how far pruning has progressed. HashAt
 // reads a snapshot, so it does not block writes. It needs memory for one record, plus a small
-// amount per key if the index is partial or on disk. It is safe for concurrent use.
+// amount per key. It is safe for concurrent use.
 func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
 	c, snapshot := s.pin()
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
@@ -53,23 +54,18 @@ func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash
 	if of == HashRetained {
 		c.meta.compacted = max(h.Revision, 0) // changes only the copy
 	}
-	keys, err := c.cursor(c.meta.compacted, c.meta.compacted < c.disk.horizon)
-	if err != nil {
-		return h, err
-	}
-	defer func() { err = errors.Join(err, keys.close()) }()
-	keeps := keys.keeps
+	list := c.retained
 	if s.unindexed != nil {
-		if keeps, err = keepsOf(ctx, snapshot, c.meta.compacted); err != nil {
-			return h, err
-		}
-	} else if keys.disk != nil && keys.at > 0 {
-		if keeps, err = keys.listKept(ctx); err != nil {
-			return h, err
-		}
+		list = c.retainedRecords
 	}
-	h.Hash, err = hashRecords(ctx, snapshot, max(h.Revision, 0), keeps)
-	return h, err
+	retained, err := list(ctx)
+	if err == nil {
+		h.Hash, err = c.hashRecords(ctx, retained, max(h.Revision, 0))
+	}
+	if err != nil {
+		return h, fmt.Errorf("failed to hash the keys: %w", err)
+	}
+	return h, nil
 }
 
 // pin returns a copy of the index and a matching Pebble snapshot.
@@ -79,7 +75,7 @@ func (s *State) pin() (*State, *pebble.Snapshot) {
 	snapshot := s.db.NewSnapshot()
 	return &State{
 		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta, counts: new(counts),
-		snapshot: snapshot, disk: s.disk,
+		snapshot: snapshot, disk: s.disk, cache: s.cache,
 	}, snapshot
 }
 
@@ -91,19 +87,19 @@ func upTo(last int64) *pebble.IterOptions {
 	}
 }
 
-// hashRecords hashes the records up to revision last for which keeps returns true, as if they had
-// no attribution and were not compressed.
-func hashRecords(
-	ctx context.Context, from *pebble.Snapshot, last int64, keeps func(Revision, record) bool,
+// hashRecords hashes the records up to revision last that have survived the compaction, as if they
+// had no attribution and were not compressed. s must be pinned.
+func (s *State) hashRecords(
+	ctx context.Context, retained []Revision, last int64,
 ) (sum uint32, err error) {
 	var head, buffer []byte
-	n := 0
-	err = eachRecord(from, upTo(last), func(rev Revision, r record) error {
+	n, compacted := 0, max(s.meta.compacted, 0)
+	if last < compacted {
+		return 0, nil
+	}
+	add := func(rev Revision, r record) error {
 		if n++; n%cancelEvery == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
-		}
-		if !keeps(rev, r) {
-			return nil
 		}
 		if err := r.expand(&buffer); err != nil {
 			return err
@@ -112,72 +108,68 @@ func hashRecords(
 		head = appendRecordHead(appendRecordKey(head[:0], rev), rev.Main, r)
 		sum = crc32.Update(crc32.Update(sum, castagnoli, head), castagnoli, r.value)
 		return nil
-	})
+	}
+	records, err := newRecordReader(s.snapshot)
 	if err != nil {
-		return 0, fmt.Errorf("failed to hash the keys: %w", err)
+		return 0, err
 	}
-	return sum, nil
+	defer records.Close()
+	for ; len(retained) > 0 && retained[0].Main < compacted; retained = retained[1:] {
+		value, err := records.read(retained[0])
+		if errors.Is(err, errRevisionPruned) {
+			continue // the hash then differs from the other members', which raises the alarm
+		} else if err != nil {
+			return 0, err
+		}
+		r, err := decodeRecord(value, retained[0].Main)
+		if err == nil {
+			err = add(retained[0], r)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	bounds := upTo(last)
+	bounds.LowerBound = appendRecordKey(nil, Revision{Main: compacted})
+	err = eachRecord(s.snapshot, bounds, func(rev Revision, r record) error {
+		if rev.Main == compacted && !r.tombstone {
+			if _, found := slices.BinarySearchFunc(retained, rev, Revision.Compare); !found {
+				return nil // its own transaction has replaced it
+			}
+		}
+		return add(rev, r)
+	})
+	return sum, err
 }
 
-// keeps reports whether a record survives a compaction at the cursor's revision: it is either newer
-// or needed to serve that revision.
-func (c *cursor) keeps(rev Revision, r record) bool {
-	at := c.at
-	if rev.Main > at {
-		return true
+// retained returns the records of the keys that existed at the compaction revision, in order. s
+// must be pinned.
+func (s *State) retained(ctx context.Context) (list []Revision, err error) {
+	if s.meta.compacted <= 0 {
+		return nil, nil
 	}
-	if r.tombstone {
-		return rev.Main == at
-	}
-	e := c.get(string(r.key))
-	if e == nil {
-		return false
-	}
-	needed, exists := e.at(at)
-	return exists && needed == rev
-}
-
-// listKept returns the equivalent of keeps for records in ascending order. It passes over the disk
-// index once, in key order, whereas keeps would search it for every record.
-func (c *cursor) listKept(ctx context.Context) (keeps func(Revision, record) bool, err error) {
-	var needed []Revision
-	visited := 0
-	c.ascend(interval{unbounded: true}, func(e *entry) bool {
-		if rev, exists := e.at(c.at); exists {
-			needed = append(needed, rev)
+	list, visited := make([]Revision, 0, s.live.Len()), 0
+	err = s.ascendAt(interval{unbounded: true}, s.meta.compacted, func(e *entry) bool {
+		if rev, exists := e.at(s.meta.compacted); exists {
+			list = append(list, rev)
 		}
 		visited++
 		return visited%cancelEvery != 0 || ctx.Err() == nil
 	})
-	slices.SortFunc(needed, Revision.Compare)
-	return func(rev Revision, r record) bool {
-		if rev.Main > c.at || r.tombstone {
-			return rev.Main >= c.at
-		}
-		for len(needed) > 0 && needed[0].less(rev) {
-			needed = needed[1:]
-		}
-		return len(needed) > 0 && needed[0] == rev
-	}, context.Cause(ctx)
+	slices.SortFunc(list, Revision.Compare)
+	return list, cmp.Or(err, context.Cause(ctx))
 }
 
-// keepsOf is the equivalent of cursor.keeps for a partial index. It scans the records up to the
-// compaction revision in advance, identifying keys by their hash. The returned function must be
-// called for every record, in order.
-func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (
-	keeps func(Revision, record) bool, err error,
-) {
-	it, err := from.NewIter(upTo(max(compacted, 0)))
+// retainedRecords is the equivalent of retained for a partial index. It scans the records backward,
+// and identifies keys by their hash.
+func (s *State) retainedRecords(ctx context.Context) (list []Revision, err error) {
+	it, err := s.snapshot.NewIter(upTo(max(s.meta.compacted, 0)))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	newer := make(map[uint64]struct{})
-	var kept []bool // in reverse record order
-	for ok := it.Last(); ok; ok = it.Prev() {
-		if len(kept)%cancelEvery == 0 && ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
+	for ok := it.Last(); ok && ctx.Err() == nil; ok = it.Prev() {
 		rev, err := decodeRecordKey(it.Key())
 		if err != nil {
 			return nil, err
@@ -191,16 +183,11 @@ func keepsOf(ctx context.Context, from *pebble.Snapshot, compacted int64) (
 			return nil, err
 		}
 		key := xxhash.Sum64(r.key)
-		_, superseded := newer[key]
-		newer[key] = struct{}{}
-		kept = append(kept, rev.Main == compacted && r.tombstone || !superseded && !r.tombstone)
-	}
-	return func(Revision, record) bool {
-		if len(kept) == 0 {
-			return true
+		if _, superseded := newer[key]; !superseded && !r.tombstone {
+			list = append(list, rev)
 		}
-		last := kept[len(kept)-1]
-		kept = kept[:len(kept)-1]
-		return last
-	}, nil
+		newer[key] = struct{}{}
+	}
+	slices.Reverse(list)
+	return list, context.Cause(ctx)
 }

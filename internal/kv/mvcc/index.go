@@ -170,27 +170,14 @@ func (iv interval) contains(key string) bool {
 }
 
 // ascend calls visit for the entries in iv, in order, until it returns false.
-func (t *tree) ascend(iv interval, visit func(*entry) bool) {
-	if iv.single {
-		if e := t.get(iv.start); e != nil {
-			visit(e)
-		}
-		return
-	}
-	var it iterator
-	for it.seek(t, iv.start); it.entry() != nil; it.next() {
-		if e := it.entry(); !iv.unbounded && e.key >= iv.end || !visit(e) {
-			return
-		}
-	}
-}
+func (t *tree) ascend(iv interval, visit func(*entry) bool) { t.ascendChanged(iv, 0, visit) }
 
 // ascendChanged is like ascend, but skips the subtrees that have no change from a revision onward.
 func (t *tree) ascendChanged(iv interval, from int64, visit func(*entry) bool) {
-	if iv.single {
-		t.ascend(iv, visit)
-	} else {
+	if !iv.single {
 		t.root.ascendChanged(iv, from, visit)
+	} else if e := t.get(iv.start); e != nil {
+		visit(e)
 	}
 }
 
@@ -262,8 +249,8 @@ type cache struct {
 	// committed is the queue position before which all values have been written to Pebble. Only
 	// slots before it may be evicted.
 	committed int
-	large     []*entry // values too large to cache, held only until they can be read from Pebble
-	misses    uint64   // number of values that were needed and not cached
+	large     []*entry      // values too large to cache, held only until they can be read from Pebble
+	misses    atomic.Uint64 // values of up to maxMissBytes that requests have read from Pebble
 }
 
 // cacheSlot is an element of the cache's queue.
@@ -278,6 +265,9 @@ const (
 	cacheOverheadBytes = 64
 	// maxCachedBytes is the size of the largest value that is cached.
 	maxCachedBytes = 4 << 10
+	// maxMissBytes is the size of the largest value whose read from Pebble calls for larger caches.
+	// Reading a larger one costs little compared with sending it.
+	maxMissBytes = 8 << 10
 )
 
 func cacheCost(value []byte) int64 { return int64(len(value)) + cacheOverheadBytes }
@@ -308,7 +298,7 @@ func (c *cache) keep(e *entry, value []byte, mayEvict bool) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.misses++; mayEvict {
+	if mayEvict {
 		c.trim(c.budget - cacheCost(value))
 	}
 	if c.used+cacheCost(value) > c.budget || !e.value.CompareAndSwap(nil, &value) {

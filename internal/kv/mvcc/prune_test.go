@@ -161,3 +161,21 @@ func TestPruneUsesRangeDeletion(t *testing.T) {
 		t.Errorf("%d operations delete %d revisions: %v", b.Count(), n, err)
 	}
 }
+
+// keeps reports whether a record survives a compaction at the cursor's revision: it is either newer
+// or needed to serve that revision.
+func (c *cursor) keeps(rev Revision, r record) bool {
+	at := c.at
+	if rev.Main > at {
+		return true
+	}
+	if r.tombstone {
+		return rev.Main == at
+	}
+	e := c.get(string(r.key))
+	if e == nil {
+		return false
+	}
+	needed, exists := e.at(at)
+	return exists && needed == rev
+}

@@ -1,12 +1,9 @@
 package mvcc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -66,6 +63,7 @@ func (s *State) Range(ctx context.Context, req *pb.RangeRequest) (*Result, error
 			return nil, err
 		}
 		p.memory = memory
+		p.narrow(req)
 		kvs, err := p.fetch(ctx)
 		p.release()
 		if len(p.matches) <= shortScan && err == nil {
@@ -135,6 +133,7 @@ func (w *Writer) RangeWithin(req *pb.RangeRequest, memory *budget.Reservation) (
 		return nil, err
 	}
 	p.unwritten, p.memory = w.s.unwritten, memory
+	p.narrow(req)
 	kvs, err := p.fetch(context.Background())
 	if err != nil {
 		return nil, err
@@ -147,6 +146,7 @@ type plan struct {
 	revision int64 // the latest revision
 	matches  []match
 	count    int64
+	cache    *cache
 	from     pebble.Reader
 	snapshot *pebble.Snapshot // nil for a short read
 	// unwritten holds the Writer's records that are not in Pebble yet. It is nil for other readers.
@@ -161,6 +161,12 @@ type plan struct {
 type match struct {
 	*entry
 	rev Revision
+}
+
+// isLatest reports whether each match is the latest revision of its key, whose metadata is in the
+// index.
+func (p *plan) isLatest() bool {
+	return !slices.ContainsFunc(p.matches, func(m match) bool { return m.rev != m.revision() })
 }
 
 func (p *plan) release() {
@@ -181,8 +187,9 @@ func (s *State) keep(p *plan, kvs []*mvccpb.KeyValue) {
 
 // fetchLimit returns the number of entries that Range must fetch for req, or 0 for all.
 func fetchLimit(req *pb.RangeRequest) int {
-	if req.SortOrder != pb.RangeRequest_NONE || req.MinModRevision != 0 ||
-		req.MaxModRevision != 0 ||
+	inKeyOrder := req.SortOrder == pb.RangeRequest_NONE ||
+		req.SortOrder == pb.RangeRequest_ASCEND && req.SortTarget == pb.RangeRequest_KEY
+	if !inKeyOrder || req.MinModRevision != 0 || req.MaxModRevision != 0 ||
 		req.MinCreateRevision != 0 || req.MaxCreateRevision != 0 || req.Limit <= 0 {
 		return 0
 	}
@@ -227,7 +234,7 @@ func (s *State) planLocked(
 	case req.Revision > 0:
 		at = req.Revision
 	}
-	p := &plan{revision: now, from: s.db, noValues: needsNoValues(req)}
+	p := &plan{revision: now, cache: s.cache, from: s.db, noValues: needsNoValues(req)}
 	iv := intervalOf(req.Key, req.RangeEnd)
 	limit := fetchLimit(req)
 	if at == now && iv.single {
@@ -296,47 +303,32 @@ func (p *plan) fetch(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	if err := p.charge(ctx); err != nil {
 		return nil, err
 	}
-	kvs := make([]*mvccpb.KeyValue, len(p.matches))
-	var missing []int // positions of the values that are not cached
+	pairs, kvs := make([]mvccpb.KeyValue, len(p.matches)), make([]*mvccpb.KeyValue, len(p.matches))
+	decode := func(i int, record []byte) error {
+		r, err := copyRecord(record, p.matches[i].rev.Main)
+		if err != nil {
+			return err
+		}
+		r.fill(kvs[i], p.matches[i].rev.Main)
+		return p.chargeLoaded(ctx, p.matches[i], kvs[i])
+	}
+	var missing []int // positions of the values that only Pebble has
 	for i, f := range p.matches {
 		if i%cancelEvery == cancelEvery-1 && ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		if f.entry.revision() == f.rev {
-			if value := f.entry.value.Load(); value != nil {
-				kvs[i] = f.entry.keyValue(*value)
-				continue
-			} else if p.noValues {
-				kvs[i] = f.entry.keyValue(nil)
-				continue
-			}
-		}
-		missing = append(missing, i)
-	}
-	if len(missing) > fewKeys && p.unwritten == nil {
-		return kvs, p.fetchMany(ctx, kvs, missing)
-	}
-	for _, i := range missing {
-		var err error
-		f := p.matches[i]
-		if kvs[i], err = load(p.from, p.unwritten, f.entry, f.rev); err != nil {
-			return nil, err
-		}
-		if err := p.chargeLoaded(ctx, p.matches[i], kvs[i]); err != nil {
+		kvs[i] = &pairs[i]
+		if latest := f.revision() == f.rev; latest && p.noValues {
+			f.fill(kvs[i], nil)
+		} else if value := f.value.Load(); latest && value != nil {
+			f.fill(kvs[i], *value)
+		} else if record := p.unwritten[f.rev]; record == nil {
+			missing = append(missing, i)
+		} else if err := decode(i, record); err != nil {
 			return nil, err
 		}
 	}
-	return kvs, nil
-}
-
-// fetchMany loads the pairs at the missing positions from Pebble.
-func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []int) error {
-	return p.eachRecord(ctx, missing, func(i int, record []byte) (err error) {
-		if kvs[i], err = decodeKeyValue(record, p.matches[i].rev); err != nil {
-			return err
-		}
-		return p.chargeLoaded(ctx, p.matches[i], kvs[i])
-	})
+	return kvs, p.eachRecord(ctx, missing, decode)
 }
 
 // eachRecord reads the matches at the given positions with one iterator, in revision order.
@@ -345,6 +337,24 @@ func (p *plan) fetchMany(ctx context.Context, kvs []*mvccpb.KeyValue, missing []
 func (p *plan) eachRecord(
 	ctx context.Context, positions []int, visit func(i int, record []byte) error,
 ) error {
+	small := 0
+	for _, i := range positions {
+		if p.matches[i].sized&valueBits <= maxMissBytes {
+			small++
+		}
+	}
+	p.cache.misses.Add(uint64(small))
+	switch len(positions) {
+	case 0:
+		return nil
+	case 1:
+		value, closer, err := getRecord(p.from, p.matches[positions[0]].rev)
+		if err != nil {
+			return err
+		}
+		defer closer.Close()
+		return visit(positions[0], value)
+	}
 	slices.SortFunc(positions, func(a, b int) int {
 		return p.matches[a].rev.Compare(p.matches[b].rev)
 	})
@@ -366,143 +376,6 @@ func (p *plan) eachRecord(
 		}
 	}
 	return nil
-}
-
-// recordReader reads records by revision. It is fastest in ascending order.
-type recordReader struct {
-	*pebble.Iterator
-	at  Revision // the last one read
-	key [recordKeyBytes]byte
-}
-
-func newRecordReader(from pebble.Reader) (*recordReader, error) {
-	it, err := from.NewIter(&pebble.IterOptions{
-		LowerBound: []byte{recordPrefix}, UpperBound: []byte{recordPrefix + 1},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("failed to read revisions: %w", err)
-	}
-	return &recordReader{Iterator: it}, nil
-}
-
-// read returns an encoded record, which is valid until the next call, or errRevisionPruned.
-func (r *recordReader) read(rev Revision) ([]byte, error) {
-	want := appendRecordKey(r.key[:0], rev)
-	follows := rev == Revision{r.at.Main, r.at.Sub + 1} || rev == Revision{r.at.Main + 1, 0}
-	found := follows && r.Valid() && r.Next() && bytes.Equal(r.Key(), want) ||
-		r.SeekGE(want) && bytes.Equal(r.Key(), want)
-	var value []byte
-	err := r.Error()
-	if r.at = rev; found {
-		value, err = r.ValueAndErr()
-	} else if err == nil {
-		return nil, errRevisionPruned
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
-	}
-	return value, nil
-}
-
-// load returns one revision of a key, or errRevisionPruned if it has been pruned. The caller may
-// retain the result.
-func load(
-	from pebble.Reader, unwritten map[Revision][]byte, e *entry, rev Revision,
-) (*mvccpb.KeyValue, error) {
-	if e.revision() == rev {
-		if value := e.value.Load(); value != nil {
-			return e.keyValue(*value), nil
-		}
-	}
-	value, closer, err := getRecord(from, rev)
-	if err != nil {
-		if b, ok := unwritten[rev]; ok && errors.Is(err, errRevisionPruned) {
-			return decodeKeyValue(b, rev)
-		}
-		return nil, err
-	}
-	defer closer.Close()
-	return decodeKeyValue(value, rev)
-}
-
-// getRecord returns an encoded record, which is valid until the closer is called, or
-// errRevisionPruned.
-func getRecord(from pebble.Reader, rev Revision) ([]byte, io.Closer, error) {
-	var key [recordKeyBytes]byte
-	value, closer, err := from.Get(appendRecordKey(key[:0], rev))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil, errRevisionPruned
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("failed to read revision %+v: %w", rev, err)
-	}
-	return value, closer, nil
-}
-
-// decodeKeyValue decodes a record. The result does not alias b.
-func decodeKeyValue(b []byte, rev Revision) (*mvccpb.KeyValue, error) {
-	r, err := copyRecord(b, rev.Main)
-	if err != nil {
-		return nil, err
-	}
-	return r.keyValue(rev.Main), nil
-}
-
-// finish applies the filters, the sort order and the limit, in the same order as etcd.
-func (p *plan) finish(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) *Result {
-	kvs = filter(req, kvs)
-	sortKVs(req, kvs)
-	r := &Result{Revision: p.revision, Count: p.count, KVs: kvs}
-	if req.Limit > 0 && int64(len(kvs)) > req.Limit {
-		r.KVs, r.More = kvs[:req.Limit], true
-	}
-	if req.KeysOnly {
-		for _, kv := range r.KVs {
-			kv.Value = nil
-		}
-	}
-	return r
-}
-
-func filter(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
-	if req.MinModRevision == 0 && req.MaxModRevision == 0 && req.MinCreateRevision == 0 &&
-		req.MaxCreateRevision == 0 {
-		return kvs
-	}
-	return slices.DeleteFunc(kvs, func(kv *mvccpb.KeyValue) bool {
-		return req.MinModRevision != 0 && kv.ModRevision < req.MinModRevision ||
-			req.MaxModRevision != 0 && kv.ModRevision > req.MaxModRevision ||
-			req.MinCreateRevision != 0 && kv.CreateRevision < req.MinCreateRevision ||
-			req.MaxCreateRevision != 0 && kv.CreateRevision > req.MaxCreateRevision
-	})
-}
-
-// sortKVs sorts pairs that are initially in key order. If req has a sort target other than the key
-// but no sort order, the order is ascending.
-func sortKVs(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
-	var by func(a, b *mvccpb.KeyValue) int
-	switch req.SortTarget {
-	case pb.RangeRequest_VERSION:
-		by = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }
-	case pb.RangeRequest_CREATE:
-		by = func(a, b *mvccpb.KeyValue) int {
-			return cmp.Compare(a.CreateRevision, b.CreateRevision)
-		}
-	case pb.RangeRequest_MOD:
-		by = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
-	case pb.RangeRequest_VALUE:
-		by = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
-	default:
-		if req.SortOrder == pb.RangeRequest_DESCEND {
-			slices.Reverse(kvs)
-		}
-		return
-	}
-	if req.SortOrder == pb.RangeRequest_DESCEND {
-		slices.SortStableFunc(kvs, func(a, b *mvccpb.KeyValue) int { return by(b, a) })
-		return
-	}
-	slices.SortStableFunc(kvs, by)
 }
 
 // pinned is like plan, but holds a Pebble snapshot so that the matches cannot be pruned.

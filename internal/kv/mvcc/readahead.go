@@ -41,7 +41,7 @@ var windows = sync.Pool{New: func() any { return new(window) }}
 
 // newReadAhead returns nil if the plan reads few values, or if memory is scarce.
 func newReadAhead(ctx context.Context, p *plan) *readAhead {
-	if p.noValues || len(p.matches) <= fewKeys {
+	if len(p.matches) <= fewKeys || p.noValues && p.isLatest() {
 		return nil
 	}
 	release, ok := budget.FromContext(ctx).TakeOptional(2 * windowBytes)
@@ -94,7 +94,8 @@ func (w *window) fill(ctx context.Context, p *plan, first int) {
 	limit := min(len(p.matches), first+windowMatches)
 	for w.first, w.end = first, first; w.end < limit; w.end++ {
 		m := p.matches[w.end]
-		if m.sizeBytes() > maxReadAheadBytes || m.revision() == m.rev && m.value.Load() != nil {
+		inMemory := m.revision() == m.rev && (p.noValues || m.value.Load() != nil)
+		if m.sizeBytes() > maxReadAheadBytes || inMemory {
 			continue
 		}
 		if size += m.sizeBytes(); size > windowBytes {

@@ -285,8 +285,12 @@ func (r record) sizeBytes() int64 {
 }
 
 func (r record) keyValue(main int64) *mvccpb.KeyValue {
-	return &mvccpb.KeyValue{
-		Key: r.key, Value: r.value, CreateRevision: r.create, ModRevision: main, Version: r.version,
-		Lease: r.lease,
-	}
+	kv := new(mvccpb.KeyValue)
+	r.fill(kv, main)
+	return kv
+}
+
+func (r *record) fill(kv *mvccpb.KeyValue, main int64) {
+	kv.Key, kv.Value = r.key, r.value
+	kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = r.create, main, r.version, r.lease
 }

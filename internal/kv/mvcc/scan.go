@@ -67,6 +67,10 @@ func (s *State) openScan(
 // Measure calls visit for each pair without its value, and with the size of that value. It reads
 // only superseded revisions from disk. visit must not retain the pair.
 func (s *Scan) Measure(ctx context.Context, visit func(kv *mvccpb.KeyValue, valueBytes int)) error {
+	superseded := *s.plan
+	superseded.noValues = true
+	ahead := newReadAhead(ctx, &superseded)
+	defer ahead.close()
 	var current mvccpb.KeyValue
 	for i, f := range s.plan.matches {
 		if f.revision() == f.rev && !s.plan.noValues {
@@ -75,7 +79,7 @@ func (s *Scan) Measure(ctx context.Context, visit func(kv *mvccpb.KeyValue, valu
 			continue
 		}
 		s.values = s.values[:0]
-		kv, err := s.load(ctx, i, nil)
+		kv, err := s.load(ctx, i, ahead)
 		if err != nil {
 			return err
 		}

@@ -46,13 +46,13 @@ func (t *tree) memoryBytes() int64 {
 	return int64(t.Len()) * int64(indexKeyBytes+sampled/keySamples)
 }
 
-// ValueCache returns the memory that the value cache uses, and the number of values that were read
-// from Pebble and could have been cached. It is safe for concurrent use.
+// ValueCache returns the memory that the value cache uses, and the number of small values that
+// requests have read from Pebble. It is safe for concurrent use.
 func (s *State) ValueCache() (usedBytes int64, misses uint64) {
 	c := s.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.used, c.misses
+	return c.used, c.misses.Load()
 }
 
 // ResizeValueCache sets the size of the value cache, and evicts values that no longer fit. It is

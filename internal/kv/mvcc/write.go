@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 
@@ -182,7 +183,15 @@ func (w *Writer) Get(key []byte) (*mvccpb.KeyValue, error) {
 }
 
 func (w *Writer) load(e *entry) (*mvccpb.KeyValue, error) {
-	return load(w.s.db, w.s.unwritten, e, e.revision())
+	if value := e.value.Load(); value != nil {
+		return e.keyValue(*value), nil
+	}
+	p := plan{cache: w.s.cache, from: w.s.db, matches: []match{{e, e.revision()}}}
+	kvs, err := p.fetch(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	return kvs[0], nil
 }
 
 // ReadMetadata sets the revisions, the version and the lease of kv to those of a key, if it exists.
@@ -298,22 +307,20 @@ func (w *Writer) DeleteRange(
 	key, end []byte, prev bool,
 ) (deleted int64, prevs []*mvccpb.KeyValue, err error) {
 	w.s.counts.deletes.Add(1)
-	var found []*entry
+	p := plan{cache: w.s.cache, from: w.s.db, unwritten: w.s.unwritten}
 	w.s.live.ascend(intervalOf(key, end), func(e *entry) bool {
-		found = append(found, e)
+		p.matches = append(p.matches, match{e, e.revision()})
 		return true
 	})
-	for _, e := range found {
-		if prev {
-			kv, err := w.load(e)
-			if err != nil {
-				return 0, nil, err
-			}
-			prevs = append(prevs, kv)
+	if prev && len(p.matches) > 0 {
+		if prevs, err = p.fetch(context.Background()); err != nil {
+			return 0, nil, err
 		}
-		w.delete(e)
 	}
-	return int64(len(found)), prevs, nil
+	for _, m := range p.matches {
+		w.delete(m.entry)
+	}
+	return int64(len(p.matches)), prevs, nil
 }
 
 func (w *Writer) moveLease(key string, old, new int64) {

@@ -52,8 +52,8 @@ func (s *Store) ResizeCaches(valueBytes, blockBytes int64) {
 	g.blocks.resize(blockBytes)
 }
 
-// ValueCacheMisses returns the number of values that were read from disk and could have been
-// cached. It restarts from zero when a snapshot is installed.
+// ValueCacheMisses returns the number of small values that requests have read from Pebble.
+// It restarts from zero when a snapshot is installed.
 func (s *Store) ValueCacheMisses() uint64 {
 	g := s.generation()
 	defer s.release(g)

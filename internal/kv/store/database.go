@@ -167,14 +167,15 @@ const (
 	mergedTableBytes = 4 << 20
 )
 
-// blockBytes is the SSTable block size. Startup reads every block and takes a third less time than
-// with Pebble's default of 4 KiB. Larger blocks slow down point reads from disk.
-const blockBytes = 16 << 10
+// blockBytes is the SSTable block size. A read of one small value from disk takes about 40% longer
+// with twice the size, and startup, which reads every block, takes that much longer with half.
+const blockBytes = 8 << 10
 
 // setBlockSize sets the block size of all levels to blockBytes.
 func setBlockSize(opts *pebble.Options) {
 	for i := range opts.Levels {
 		opts.Levels[i].BlockSize = blockBytes
+		opts.Levels[i].IndexBlockSize = 4 * blockBytes // most tables then need one index level
 		// By default, a block is exceeded unless it is 90% full. A read of one large value would
 		// then load two.
 		opts.Levels[i].BlockSizeThreshold = 50

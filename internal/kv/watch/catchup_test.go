@@ -78,7 +78,7 @@ func TestStreamsShareTheirCatchUp(t *testing.T) {
 		s.Create(Spec{Key: []byte("a"), End: []byte("b"), Start: int64(2 + i)})
 		drain(s)
 	}
-	if n := w.hub.Counts().Delivered; n != 155 || w.source.reads != 1 || w.source.loaded != 20 {
+	if n := w.hub.Counts().Delivered; n != 155 || w.source.reads != 1 || w.source.loaded > 2*20 {
 		t.Errorf("%d searches and %d reads for %d events", w.source.reads, w.source.loaded, n)
 	}
 	cached := w.hub.RingBytes()

@@ -39,7 +39,7 @@ func (c collector) collectDelivery(d delivery) {
 	for sub := d.first; sub <= d.last; sub++ {
 		changes = append(changes, mvcc.Revision{Main: d.revision, Sub: sub})
 	}
-	c.addChanges(changes)
+	c.addChanges(changes, true)
 }
 
 // collectFrom adds the events from a revision onward. It lowers Revision if some remain.
@@ -50,28 +50,35 @@ func (c collector) collectFrom(from int64) {
 		return
 	}
 	c.w.stream.slot.acquire(c.hub)
-	changes, next, err := c.hub.history.changes(c.w.selection(), from, c.Revision)
+	listed, shared, err := c.hub.history.list(c.w.selection(), from, c.Revision)
 	switch {
 	case inRing && errors.Is(err, ErrCompacted): // the ring still has the events
 		c.addEvents(c.recent.from(from))
 	case err != nil:
 		c.Reason = err
 	default:
-		c.Revision = next - 1
-		c.addChanges(changes)
+		c.Revision = listed.next - 1
+		c.addChanges(listed.changes, shared)
 	}
 }
 
 // addChanges is like addEvents, for changes whose events may have to be read from the store.
-func (c collector) addChanges(changes []mvcc.Revision) {
+func (c collector) addChanges(changes []mvcc.Revision, shared bool) {
 	for len(changes) > 0 && c.accepts(changes[0].Main) {
 		if change := changes[0]; change.Main >= c.recent.first {
 			c.add(c.recent.from(change.Main)[change.Sub])
 			changes = changes[1:]
 			continue
 		}
+		// Events that do not fit into the response would have to be read again.
+		wanted, maxBytes := len(changes), c.hub.opts.ResponseBytes
+		if c.size >= maxBytes {
+			wanted = countBefore(changes, changes[0].Main+1)
+		} else if maxBytes -= c.size; c.prevAfter != noPrev {
+			maxBytes -= maxBytes / 2
+		}
 		c.w.stream.slot.acquire(c.hub)
-		events, n, err := c.hub.history.read(changes, c.hub.opts.ResponseBytes)
+		events, n, err := c.hub.history.read(changes[:wanted], maxBytes, shared)
 		c.Reason, changes = err, changes[n:]
 		c.addEvents(events)
 	}

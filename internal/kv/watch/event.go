@@ -21,11 +21,29 @@ type event struct {
 	prev     encoding // the prev_kv field
 	prevErr  error    // error from reading prev
 
-	fromStore bool // the event belongs to the history, not to the ring
+	// fromStore is true if the history has read the event, and cached if it has also kept it.
+	fromStore, cached bool
 	// inRing is true while the event is in the ring, and extraBytes is the size charged there for
 	// its encodings. Both are guarded by the hub's mutex.
 	inRing     bool
 	extraBytes int
+}
+
+// eventsPerBlock is the number of events per allocation. A block, including the previous values of
+// its events, stays in memory as long as any of its events is in the ring.
+const eventsPerBlock = 16
+
+func newEvents(changes []mvcc.Event, fromStore bool) []*event {
+	events := make([]*event, len(changes))
+	var block []event
+	for i := range changes {
+		if len(block) == 0 {
+			block = make([]event, min(eventsPerBlock, len(changes)-i))
+		}
+		events[i], block = &block[0], block[1:]
+		events[i].Event, events[i].fromStore = changes[i], fromStore
+	}
+	return events
 }
 
 func (e *event) created() bool { return !e.Deleted && e.KV.CreateRevision == e.KV.ModRevision }

@@ -20,7 +20,7 @@ const (
 
 // history reads the events that the ring buffer lacks. Watchers tend to catch up together, after a
 // restart or a failover, so it caches both steps of a read: watchers with the same selection share
-// the search of the index, and all watchers share the events with their encodings.
+// the search of the index, and the events with their encodings.
 //
 // Each of the two caches is emptied when it is full. No watcher holds on to any part of them, so a
 // slow client only loses the sharing.
@@ -40,6 +40,10 @@ type history struct {
 type listings struct {
 	mu     sync.Mutex // held during a search, so that other watchers wait for its result
 	recent []listing
+	// furthest is the highest revision from which a watcher has continued. shared is set once
+	// another one follows.
+	furthest int64
+	shared   bool
 }
 
 // listing is a result of Source.Changes, for the revisions in [from, next). It is immutable.
@@ -48,35 +52,38 @@ type listing struct {
 	changes    []mvcc.Revision
 }
 
-// changes is like Source.Changes. The caller must not modify the result.
-func (h *history) changes(of mvcc.Selection, from, to int64) ([]mvcc.Revision, int64, error) {
+// list is like Source.Changes. It also reports whether several watchers read the selection.
+func (h *history) list(of mvcc.Selection, from, to int64) (_ listing, shared bool, _ error) {
 	if from < h.source.CompactRevision() {
-		return nil, 0, ErrCompacted
+		return listing{}, false, ErrCompacted
 	}
 	cached, limit := h.listingsOf(of)
 	cached.mu.Lock()
 	defer cached.mu.Unlock()
+	cached.shared = cached.shared || from <= cached.furthest
+	cached.furthest = max(cached.furthest, from)
 	for _, l := range slices.Backward(cached.recent) {
 		if l.from <= from && from < l.next {
 			next := min(l.next, to+1)
-			return l.changes[l.position(from):l.position(next)], next, nil
+			changes := l.changes[countBefore(l.changes, from):countBefore(l.changes, next)]
+			return listing{from, next, changes}, cached.shared, nil
 		}
 	}
 	changes, next, err := h.source.Changes(of, from, to, limit)
 	if err != nil {
-		return nil, 0, err
+		return listing{}, false, err
 	}
 	if len(cached.recent) == maxListings {
 		cached.recent = slices.Delete(cached.recent, 0, 1)
 	}
 	cached.recent = append(cached.recent, listing{from, next, changes})
 	h.charge(listingBytes+len(of.Key)+len(of.End)+changeBytes*len(changes), 0)
-	return changes, next, nil
+	return listing{from, next, changes}, cached.shared, nil
 }
 
-// position returns the number of changes before a revision.
-func (l listing) position(revision int64) int {
-	i, _ := slices.BinarySearchFunc(l.changes, mvcc.Revision{Main: revision}, mvcc.Revision.Compare)
+// countBefore returns the number of changes before a revision.
+func countBefore(changes []mvcc.Revision, revision int64) int {
+	i, _ := slices.BinarySearchFunc(changes, mvcc.Revision{Main: revision}, mvcc.Revision.Compare)
 	return i
 }
 
@@ -94,8 +101,10 @@ func (h *history) listingsOf(of mvcc.Selection) (_ *listings, limit int) {
 	return h.selections[of], min(max(share, minListed), maxListed)
 }
 
-// read is like Source.Events.
-func (h *history) read(changes []mvcc.Revision, maxBytes int) (_ []*event, n int, _ error) {
+// read is like Source.Events. It caches the events only if they are shared.
+func (h *history) read(
+	changes []mvcc.Revision, maxBytes int, shared bool,
+) (_ []*event, n int, _ error) {
 	if events := h.cached(changes, maxBytes); len(events) > 0 {
 		return events, len(events), nil
 	}
@@ -103,9 +112,9 @@ func (h *history) read(changes []mvcc.Revision, maxBytes int) (_ []*event, n int
 	if err != nil {
 		return nil, 0, err
 	}
-	events := make([]*event, len(read))
-	for i := range read {
-		events[i] = &event{Event: read[i], fromStore: true}
+	events := newEvents(read, true)
+	if !shared {
+		return events, n, nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +122,7 @@ func (h *history) read(changes []mvcc.Revision, maxBytes int) (_ []*event, n int
 		h.events = make(map[mvcc.Revision]*event)
 	}
 	for _, e := range events {
-		h.events[e.Revision] = e
+		h.events[e.Revision], e.cached = e, true
 		h.eventBytes += e.SizeBytes()
 	}
 	h.trimLocked(h.maxBytes)

@@ -155,24 +155,12 @@ func (h *Hub) Applied(revision int64, events []mvcc.Event, recorded bool) {
 		h.allBehind(before + 1) // a stream may have been opened during this Apply
 		return
 	}
-	added := make([]*event, len(events))
-	var block []event
-	for i := range events {
-		if len(block) == 0 {
-			block = make([]event, min(eventsPerBlock, len(events)-i))
-		}
-		added[i] = &block[0]
-		added[i].Event, block = events[i], block[1:]
-	}
+	added := newEvents(events, false)
 	h.ring.add(added)
 	for _, e := range added {
 		h.notify(e)
 	}
 }
-
-// eventsPerBlock is the number of events per allocation. A block, including the previous values of
-// its events, stays in memory as long as any of its events is in the ring.
-const eventsPerBlock = 16
 
 // notify reports an event to the watchers of its key.
 func (h *Hub) notify(e *event) {
@@ -210,13 +198,14 @@ func (h *Hub) allBehind(since int64) {
 
 // charge adds moreBytes to the memory accounted to an event.
 func (h *Hub) charge(e *event, moreBytes int) {
-	if e.fromStore {
+	switch {
+	case e.cached:
 		h.history.charge(0, moreBytes)
-		return
+	case !e.fromStore:
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.ring.charge(e, moreBytes)
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.ring.charge(e, moreBytes)
 }
 
 func (h *Hub) index(w *watcher) {

@@ -130,7 +130,9 @@ func TestHistoryKeepsFewPreviousValues(t *testing.T) {
 	w.hub.Installed(w.source.revision)
 	s := w.hub.NewStream()
 	defer s.Close()
-	s.Create(Spec{Key: []byte("k"), End: []byte("l"), Start: from, PrevKV: true})
+	for range 2 {
+		s.Create(Spec{Key: []byte("k"), End: []byte("l"), Start: from, PrevKV: true})
+	}
 	delivered, most := 0, 0
 	for r := s.Next(); r != nil; r = s.Next() {
 		kept := 0
@@ -139,9 +141,9 @@ func TestHistoryKeepsFewPreviousValues(t *testing.T) {
 		}
 		delivered, most = delivered+len(r.events), max(most, kept)
 	}
-	if delivered != keys || most > limit {
+	if delivered != 2*keys || most > limit || most == 0 {
 		t.Errorf("received %d delete events, want %d; %d bytes of previous values were in "+
-			"memory, want at most %d", delivered, keys, most, limit)
+			"memory, want at most %d", delivered, 2*keys, most, limit)
 	}
 	if w.source.reads > keys/10 {
 		t.Errorf("%d reads of history", w.source.reads)

@@ -72,7 +72,7 @@ const (
 // and accepts writes of up to maxRequestBytes.
 func LimitsFor(totalBytes int64, maxRequestBytes int) Limits {
 	l := Limits{
-		ValueCacheBytes: 32 << 20, BlockCacheBytes: 256 << 20, WatchCacheBytes: 16 << 20,
+		ValueCacheBytes: 32 << 20, WatchCacheBytes: 16 << 20,
 		MemTableBytes: 4 << 20, WriteBufferBytes: 64 << 20,
 	}
 	least := minRequests * int64(maxRequestBytes)
@@ -81,6 +81,7 @@ func LimitsFor(totalBytes int64, maxRequestBytes int) Limits {
 		least = max(2*least, minUnbudgetedBytes)
 		l.RequestBytes, l.BodyBytes = max(memory/8, least), max(memory/8, least)
 		l.ResponseBytes, l.Streams = max(memory/3, least), max(memory/streamBytes, 4096)
+		l.BlockCacheBytes = memory / 8
 		return l
 	}
 	usable := totalBytes - min(totalBytes/4, executableBytes+totalBytes/32)
@@ -90,8 +91,8 @@ func LimitsFor(totalBytes int64, maxRequestBytes int) Limits {
 	l.Streams, l.Connections = totalBytes/streamBytes, totalBytes/connectionBytes
 	l.Watchers = totalBytes / watcherBytes
 	l.ValueCacheBytes = min(l.ValueCacheBytes, usable/8)
-	l.BlockCacheBytes = min(l.BlockCacheBytes, usable/16)
 	l.WatchCacheBytes = min(l.WatchCacheBytes, usable/16)
+	l.BlockCacheBytes = usable/4 - l.ValueCacheBytes - l.WatchCacheBytes
 	l.MemTableBytes = min(l.MemTableBytes, usable/24)
 	l.WriteBufferBytes = min(l.WriteBufferBytes, usable/8)
 	l.QueueBytes = max(usable/12, least/2)

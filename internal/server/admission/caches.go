@@ -1,20 +1,24 @@
 package admission
 
-import "math"
+import (
+	"math"
+
+	"github.com/kvorum/kvorum/internal/raft/sizing"
+)
 
 const (
 	// MinCacheBytes is the initial and the minimum size of each cache.
 	MinCacheBytes = 2 << 20
-	// manyValueMisses is the number of misses per sampleInterval at which the value cache grows.
-	// That many reads from Pebble take about 3% of a core.
+	// manyValueMisses is the number of misses per sampleInterval at which the value cache and
+	// the block cache grow. That many reads from Pebble take about 3% of a core.
 	manyValueMisses = 500
 	// missSamples is the number of samples over which those misses are averaged, so that an
 	// occasional page of a list does not grow the caches.
 	missSamples = 4
 	// blockCacheShare is the fraction of the database's logical size that the block cache uses
-	// while reads from disk are rare.
-	// The operating system caches the files too, so a miss costs little more than decompression.
-	blockCacheShare = 64
+	// while reads from disk are rare, up to maxUsualBlockBytes.
+	blockCacheShare    = 64
+	maxUsualBlockBytes = 256 << 20
 	// cacheDecay is the fraction of its size that a cache loses per sampleInterval while it is
 	// large enough. The size halves in 90 seconds.
 	cacheDecay = 512
@@ -42,7 +46,10 @@ func (c *caches) grownBytes() int64 {
 // resizeCachesLocked makes each cache follow its working set. Under a budget, the caches of all
 // members together may grow by a quarter of the usable memory, which is what one member's can.
 func (c *Controller) resizeCachesLocked() {
-	s := cacheSizer{c.Pressure(), math.MaxInt64}
+	s := cacheSizer{pressure: c.Pressure(), freeBytes: math.MaxInt64}
+	for m := range c.members {
+		s.databaseBytes += m.member.Store().LogicalBytes()
+	}
 	if c.Limits.TotalBytes != 0 {
 		s.freeBytes = c.Limits.UsableBytes / 4
 		for m := range c.members {
@@ -59,13 +66,7 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 	missing, watchMisses := sizes.sampleValueMisses(store.ValueCacheMisses()), hub.RingMisses()
 	sizes.valueBytes = s.next(sizes.valueBytes, l.ValueCacheBytes, missing)
 	sizes.watchBytes = s.next(sizes.watchBytes, l.WatchCacheBytes, watchMisses > sizes.watchMisses)
-	// A block holds many small values. Without the block cache, the first list of such keys would
-	// decompress a block for each of them.
-	dbBytes := store.LogicalBytes()
-	usual := min(max(dbBytes/blockCacheShare, MinCacheBytes), l.BlockCacheBytes)
-	sizes.blockBytes = s.next(sizes.blockBytes,
-		max(usual, min(dbBytes, l.ValueCacheBytes, l.BlockCacheBytes)),
-		missing || sizes.blockBytes < usual/2)
+	sizes.blockBytes = s.nextBlocks(sizes.blockBytes, store.LogicalBytes(), l, missing)
 	sizes.watchMisses = watchMisses
 	store.ResizeCaches(sizes.valueBytes, sizes.blockBytes)
 	hub.ResizeRing(int(sizes.watchBytes))
@@ -79,6 +80,24 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 type cacheSizer struct {
 	pressure  Pressure
 	freeBytes int64
+	// databaseBytes is the logical size of all members' databases.
+	databaseBytes int64
+}
+
+// nextBlocks returns the next size of a block cache. Values are stored in the order of their
+// revisions, so a list decompresses a block for each key, which takes several times as long as etcd
+// needs for its mapped file. While misses are frequent, the cache may therefore hold the whole
+// database. It grows in one step, because it takes memory only for the blocks that are read.
+func (s *cacheSizer) nextBlocks(sizeBytes, dbBytes int64, l *sizing.Limits, missing bool) int64 {
+	share := float64(dbBytes) / float64(max(s.databaseBytes, 1))
+	maxBytes := max(int64(share*float64(l.BlockCacheBytes)), l.ValueCacheBytes)
+	maxBytes = min(maxBytes, max(dbBytes, MinCacheBytes), l.BlockCacheBytes)
+	if missing && s.pressure < Shrinking {
+		growth := max(min(maxBytes-sizeBytes, s.freeBytes), 0)
+		sizeBytes += growth
+		s.freeBytes -= growth
+	}
+	return s.next(sizeBytes, maxBytes, sizeBytes < min(dbBytes/blockCacheShare, maxUsualBlockBytes)/2)
 }
 
 // next returns the next size of a cache. It doubles if it is too small, shrinks slowly otherwise,

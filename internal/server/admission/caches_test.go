@@ -1,6 +1,10 @@
 package admission
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/raft/sizing"
+)
 
 func TestOnlyFrequentMissesGrowTheCaches(t *testing.T) {
 	for _, c := range []struct {
@@ -22,6 +26,27 @@ func TestOnlyFrequentMissesGrowTheCaches(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: the caches grew %d times, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBlockCacheFollowsTheReads(t *testing.T) {
+	const mib = 1 << 20
+	l := &sizing.Limits{ValueCacheBytes: 32 * mib, BlockCacheBytes: 400 * mib}
+	for name, c := range map[string]struct {
+		sizer   cacheSizer
+		missing bool
+		wantMiB int64
+	}{
+		"rare misses":     {cacheSizer{0, 999 * mib, 200 * mib}, false, 2},
+		"frequent misses": {cacheSizer{0, 999 * mib, 200 * mib}, true, 200},
+		"other tenants":   {cacheSizer{0, 999 * mib, 800 * mib}, true, 100},
+		"a small budget":  {cacheSizer{0, 10 * mib, 200 * mib}, true, 12},
+		"pressure":        {cacheSizer{Shrinking, 999 * mib, 200 * mib}, true, 2},
+	} {
+		got := c.sizer.nextBlocks(MinCacheBytes, 200*mib, l, c.missing)
+		if (got+mib/2)/mib != c.wantMiB {
+			t.Errorf("%s: %d bytes, want %d MiB", name, got, c.wantMiB)
 		}
 	}
 }
