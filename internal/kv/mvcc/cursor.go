@@ -182,7 +182,22 @@ func (s *State) ascendAt(iv interval, at int64, visit func(*entry) bool) error {
 
 // countAt returns the number of keys in iv that existed at a revision.
 func (s *State) countAt(ctx context.Context, iv interval, at int64) (count int64, err error) {
-	c, err := s.cursor(at, at < s.disk.horizon)
+	if at >= s.disk.horizon { // correct the current count by the keys that have changed since
+		count = int64(s.live.count(iv))
+		correct := func(e *entry) bool {
+			if e.existedAt(at) {
+				count++
+			}
+			if !e.dead() {
+				count--
+			}
+			return true
+		}
+		s.live.ascendChanged(iv, at+1, correct)
+		s.dead.ascendChanged(iv, at+1, correct)
+		return count, context.Cause(ctx)
+	}
+	c, err := s.cursor(at, true)
 	if err != nil {
 		return 0, err
 	}

@@ -108,7 +108,7 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 // sameValue reports whether a key's current value equals its value at the given older revision, and
 // returns the cost of the comparison in bytes.
 func (s *State) sameValue(ctx context.Context, e *entry, then Revision) (bool, int, error) {
-	p := plan{cache: s.cache, from: s.source(), matches: []match{{e, then}, {e, e.revision()}}}
+	p := plan{from: s.source(), matches: []match{{e, then}, {e, e.revision()}}}
 	kvs, err := p.fetch(ctx)
 	if err != nil {
 		return false, 0, err

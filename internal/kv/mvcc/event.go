@@ -1,8 +1,10 @@
 package mvcc
 
 import (
+	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
@@ -75,4 +77,22 @@ func (s *State) Events(changes []Revision, maxBytes int) (events []Event, n int,
 		events, size = append(events, e), size+e.SizeBytes()
 	}
 	return events, n, nil
+}
+
+// Previous returns the pair that a key had at a revision, or nil. It is safe for concurrent use.
+func (s *State) Previous(key []byte, revision int64) (*mvccpb.KeyValue, error) {
+	p, err := s.plan(context.Background(), &pb.RangeRequest{Key: key, Revision: revision}, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer p.release()
+	p.cache = nil // an event's previous value is read once, so larger caches would not help
+	kvs, err := p.fetch(context.Background())
+	if errors.Is(err, errRevisionPruned) && revision < s.CompactRevision() {
+		return nil, ErrCompacted
+	}
+	if err != nil || len(kvs) == 0 {
+		return nil, err
+	}
+	return kvs[0], nil
 }

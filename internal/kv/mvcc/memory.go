@@ -33,7 +33,7 @@ func (f match) responseBytes(withoutValue bool) int64 {
 
 // RangeBytes estimates the memory that Range needs for req, from the index alone. It
 // stops counting above maxBytes. A sorted or filtered request counts all keys of its
-// range, because all of them are loaded.
+// range, because all of them may be loaded.
 func (s *State) RangeBytes(req *pb.RangeRequest, maxBytes int64) int64 {
 	s.mu.RLock()
 	size, complete := s.rangeBytesLocked(req, maxBytes, shortScan)

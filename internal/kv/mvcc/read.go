@@ -146,7 +146,7 @@ type plan struct {
 	revision int64 // the latest revision
 	matches  []match
 	count    int64
-	cache    *cache
+	cache    *cache // counts the reads from Pebble; may be nil
 	from     pebble.Reader
 	snapshot *pebble.Snapshot // nil for a short read
 	// unwritten holds the Writer's records that are not in Pebble yet. It is nil for other readers.
@@ -278,7 +278,7 @@ func (s *State) planLocked(
 			stopped = context.Cause(ctx)
 		} else if rev, ok := e.at(at); ok {
 			if p.count++; req.CountOnly || limit > 0 && len(p.matches) == limit {
-				if hasRest = at < s.disk.horizon && !iv.single; hasRest {
+				if hasRest = maxEntries == 0 && !iv.single; hasRest {
 					rest.start = e.key + "\x00"
 				}
 				return !hasRest
@@ -343,7 +343,9 @@ func (p *plan) eachRecord(
 			small++
 		}
 	}
-	p.cache.misses.Add(uint64(small))
+	if p.cache != nil {
+		p.cache.misses.Add(uint64(small))
+	}
 	switch len(positions) {
 	case 0:
 		return nil

@@ -68,6 +68,8 @@ func TestResponsesAreCheckedBeforeTheyAreBuilt(t *testing.T) {
 		prefixRange("old")
 	limited.Limit, bare.KeysOnly, past.Revision = 2, true, 21
 	sorted.Limit, sorted.SortOrder = 1, pb.RangeRequest_DESCEND
+	byValue := proto.CloneOf(sorted)
+	byValue.SortTarget = pb.RangeRequest_VALUE
 	compare := &pb.Compare{
 		Key: []byte("big/"), RangeEnd: []byte("big0"), Target: pb.Compare_VALUE,
 		TargetUnion: &pb.Compare_Value{Value: make([]byte, 10<<10)},
@@ -79,7 +81,8 @@ func TestResponsesAreCheckedBeforeTheyAreBuilt(t *testing.T) {
 		"large values":     {prefixRange("big"), false},
 		"many keys":        {prefixRange("small"), false},
 		"old values":       {past, false},
-		"sorted":           {sorted, false},
+		"sorted":           {sorted, true},
+		"sorted by value":  {byValue, false},
 		"with a limit":     {limited, true},
 		"keys only":        {bare, true},
 		"one key, 4 times": {&pb.TxnRequest{Success: repeatedRange(one, 4)}, true},

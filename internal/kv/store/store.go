@@ -662,12 +662,13 @@ func (s *Store) Events(changes []mvcc.Revision, maxBytes int) (_ []mvcc.Event, n
 }
 
 // Previous returns the key-value pair at the given revision, or nil if the key did not exist then.
-func (s *Store) Previous(key []byte, revision int64) (*mvccpb.KeyValue, error) {
-	resp, err := s.Range(context.Background(), &pb.RangeRequest{Key: key, Revision: revision})
-	if err != nil || len(resp.Kvs) == 0 {
+func (s *Store) Previous(key []byte, revision int64) (_ *mvccpb.KeyValue, err error) {
+	g, err := s.acquireOpen()
+	if err != nil {
 		return nil, err
 	}
-	return resp.Kvs[0], nil
+	defer s.endRead(g, &err)
+	return g.state.Previous(key, revision)
 }
 
 // Revision returns the latest revision.

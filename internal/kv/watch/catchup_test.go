@@ -129,3 +129,20 @@ func TestListingsAreLimited(t *testing.T) {
 		t.Errorf("%d selections are cached", len(w.hub.history.selections))
 	}
 }
+
+// TestQuietRangeIsSearchedOnce uses a history that takes more than maxListings searches.
+func TestQuietRangeIsSearchedOnce(t *testing.T) {
+	w := newWorld(Options{})
+	w.write("a=1")
+	w.source.revision = 10_000
+	w.write("a=2")
+	s := w.hub.NewStream()
+	s.Create(Spec{Key: []byte("a"), End: []byte("b"), Start: 1})
+	drain(s)
+	reads := w.source.reads
+	s.Create(Spec{Key: []byte("a"), End: []byte("b"), Start: 1})
+	want(t, s, "1 at 10001: created", "1 at 10001: a=1@2 a=2@10001")
+	if reads <= maxListings || w.source.reads != reads {
+		t.Errorf("%d searches for one watcher, and %d for two", reads, w.source.reads)
+	}
+}

@@ -73,12 +73,23 @@ func (h *history) list(of mvcc.Selection, from, to int64) (_ listing, shared boo
 	if err != nil {
 		return listing{}, false, err
 	}
-	if len(cached.recent) == maxListings {
-		cached.recent = slices.Delete(cached.recent, 0, 1)
-	}
-	cached.recent = append(cached.recent, listing{from, next, changes})
+	cached.add(listing{from, next, changes})
 	h.charge(listingBytes+len(of.Key)+len(of.End)+changeBytes*len(changes), 0)
 	return listing{from, next, changes}, cached.shared, nil
+}
+
+// add keeps a listing. It joins short ones, so that a quiet range needs one for its whole history.
+func (c *listings) add(l listing) {
+	for i, old := range c.recent {
+		if old.next == l.from && len(old.changes)+len(l.changes) <= minListed {
+			c.recent[i] = listing{old.from, l.next, slices.Concat(old.changes, l.changes)}
+			return
+		}
+	}
+	if len(c.recent) == maxListings {
+		c.recent = slices.Delete(c.recent, 0, 1)
+	}
+	c.recent = append(c.recent, l)
 }
 
 // countBefore returns the number of changes before a revision.

@@ -43,7 +43,7 @@ func TestCacheSize(t *testing.T) {
 		{Normal, 4096, 4088, false}, {Shrinking, 8192, 4096, true}, {Rejecting, 3000, 2048, true},
 		{Normal, 4096, 4088, true}, // the other caches have the memory
 	} {
-		s := cacheSizer{c.pressure, 3000 << 10}
+		s := cacheSizer{pressure: c.pressure, freeBytes: 3000 << 10}
 		if got := s.next(c.size<<10, 9000<<10, c.tooSmall) >> 10; got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
