@@ -45,7 +45,7 @@ type Watch struct {
 	// Passing reports catch-up progress. It is called periodically while a member scans a long
 	// history without finding a matching event. revision is the position of the scan, and newest is
 	// the member's revision when the watch was created. In the last call the two are equal, unless
-	// an event is found first. Only members up to release 0.4.0 report such scans.
+	// an event is found first.
 	Passing func(revision, newest int64)
 	// AskProgress is the interval at which the client requests progress notifications. If it is
 	// zero, they arrive only at the server's own interval of several minutes.

@@ -146,3 +146,27 @@ func TestQuietRangeIsSearchedOnce(t *testing.T) {
 		t.Errorf("%d searches for one watcher, and %d for two", reads, w.source.reads)
 	}
 }
+
+func TestLongSearchReportsProgress(t *testing.T) {
+	for notify, lines := range map[bool][]string{false: nil, true: {"0 at 4104:", "0 at 4501:"}} {
+		w := newWorld(Options{})
+		w.source.revision = 4500
+		w.write("b=1")
+		s := w.hub.NewStream()
+		s.Create(Spec{Key: []byte("a"), Start: 1, Notify: notify})
+		s.Next()
+		want(t, s, lines...)
+		s.Create(Spec{Key: []byte("c"), Start: 3000, Notify: true})
+		want(t, s, "1 at 4501: created")
+	}
+}
+
+func TestDeferredProgressDoesNotPrecedeAStart(t *testing.T) {
+	w := newWorld(Options{})
+	w.write("a=1")
+	s := w.hub.NewStream()
+	s.Create(Spec{Key: []byte("a"), Start: 1})
+	s.Progress()
+	s.Create(Spec{Key: []byte("a"), Start: 9})
+	want(t, s, "0 at 2: created", "1 at 2: created", "0 at 2: a=1@2")
+}

@@ -114,8 +114,8 @@ func TestRingReleasesPreviousValues(t *testing.T) {
 	}
 }
 
-// TestHistoryKeepsFewPreviousValues checks that cached delete events, which are small, do not retain
-// the large previous values that were already delivered.
+// TestHistoryKeepsFewPreviousValues checks that cached delete events, which are small, do not
+// retain the large previous values that were already delivered.
 func TestHistoryKeepsFewPreviousValues(t *testing.T) {
 	const limit = 128 << 10
 	w := newWorld(Options{ResponseBytes: 32 << 10, RingBytes: limit})

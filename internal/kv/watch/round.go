@@ -46,8 +46,10 @@ func (s *Stream) round() bool {
 		s.recheckLocked()
 	}
 	if c, ok := s.nextControl(); ok {
-		if c.announces != nil {
-			c.announces.announced = true
+		if w := c.announces; w != nil {
+			if w.announced = true; w.start > c.response.Revision+1 {
+				s.deferredProgress = nil // it would make the client resume w before its start
+			}
 		}
 		s.ready = append(s.ready, c.response)
 		return true
@@ -129,7 +131,25 @@ func (s *Stream) catchUp(upTo int64) bool {
 		s.behind = append(s.behind, w)
 	}
 	s.catchUpAfter, s.replaying = s.queue.added, w.behind && w.next <= upTo
+	s.reportLongSearch(w, r)
 	return true
+}
+
+// longSearchTurns is the number of turns without events from which a search counts as long.
+const longSearchTurns = 8
+
+// reportLongSearch makes an empty response ready as a progress notification during a long search,
+// so that a client that is disconnected does not start over. The caller holds the hub's mutex.
+func (s *Stream) reportLongSearch(w *watcher, r *Response) {
+	if w.emptyTurns++; len(r.events) > 0 || w.gone {
+		w.emptyTurns = 0
+	}
+	if w.notify && w.emptyTurns >= longSearchTurns {
+		s.ready, s.sentRevision = append(s.ready, r), max(s.sentRevision, r.Revision)
+	}
+	if !w.behind {
+		w.emptyTurns = 0
+	}
 }
 
 // finish advances a watcher past a collected response, and makes the response ready unless it is

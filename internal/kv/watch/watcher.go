@@ -31,6 +31,8 @@ type watcher struct {
 	prevAfter int64
 
 	slot uint32 // position in its group
+	// emptyTurns counts the consecutive turns of a catch-up that found no event.
+	emptyTurns uint32
 
 	singleKey                         bool // watches a single key
 	noPut, noDelete, fragment, notify bool
