@@ -140,6 +140,9 @@ func (c *changeSearch) searchEntry(e *entry, horizon int64) {
 // searchDisk adds the changes up to the horizon. It moves backward, because the disk index lists
 // the oldest revision of a key last.
 func (c *changeSearch) searchDisk(s *State) error {
+	if 2*diskWork*s.live.count(c.iv) > c.work { // most keys take two steps or more
+		return errLong
+	}
 	d, err := newDiskIterator(s.source(), diskIndexPrefix)
 	if err != nil {
 		return err
@@ -156,6 +159,7 @@ func (c *changeSearch) searchDisk(s *State) error {
 	for ; d.valid() && string(d.key) >= c.iv.start && c.work >= 0; c.work -= diskWork {
 		switch main := d.rev.Main; {
 		case c.from <= main && main <= min(c.to, s.disk.horizon):
+			c.work += diskWork - 1 // a scan would not save this step
 			c.add(d.older())
 			d.load(d.it.Prev())
 		case !d.isAt(skipped):

@@ -104,6 +104,9 @@ func TestChangesIgnoreOtherWrites(t *testing.T) {
 		})
 		spillAll(t, s)
 		s.maxChangeWork = 200
+		if busy, _, err := s.Changes(Selection{Key: "other/1"}, 3, 5002, 99); len(busy) != 50 {
+			t.Errorf("found %d changes of a busy key, %v", len(busy), err)
+		}
 		for _, of := range []Selection{{Key: "quiet/0007"}, {Key: "quiet/", End: end}} {
 			changes, next, err := s.Changes(of, 3, s.Revision(), 10)
 			if !slices.Equal(changes, []Revision{{1003, 1}}) || next != s.Revision()+1 ||
