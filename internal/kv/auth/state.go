@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"sync"
@@ -89,6 +90,44 @@ func (s *State) PasswordHash(user string) ([]byte, error) {
 		return nil, ErrNoPasswordUser
 	}
 	return u.Password, nil
+}
+
+// Restricts reports whether s may reject a caller or a request that old has allowed. It compares
+// permissions by identity, so it can also return true for a state that is equivalent.
+func (s *State) Restricts(old *State) bool {
+	if s == old || !s.enabled {
+		return false
+	}
+	if !old.enabled {
+		return true
+	}
+	for name, before := range old.users {
+		after := s.users[name]
+		if after == before {
+			continue
+		}
+		if after == nil || !bytes.Equal(after.Password, before.Password) ||
+			!isSubsequence(before.Roles, after.Roles) {
+			return true
+		}
+	}
+	for name, before := range old.roles {
+		after := s.roles[name]
+		if after != before && !isSubsequence(before.KeyPermission, after.GetKeyPermission()) {
+			return true
+		}
+	}
+	return false
+}
+
+// isSubsequence reports whether whole contains all elements of part, in the same order.
+func isSubsequence[T comparable](part, whole []T) bool {
+	for _, element := range whole {
+		if len(part) > 0 && part[0] == element {
+			part = part[1:]
+		}
+	}
+	return len(part) == 0
 }
 
 // hasRole reports whether the user exists and has the role.

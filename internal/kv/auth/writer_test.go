@@ -230,3 +230,32 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+func TestRestricts(t *testing.T) {
+	apply := func(s *State, script string) *State {
+		w := s.Begin()
+		for line := range strings.SplitSeq(script, ";") {
+			if _, _, err := w.Do(requestOf(t, line), 1); err != nil {
+				t.Fatalf("%s: %v", line, err)
+			}
+		}
+		return w.State()
+	}
+	disabled := apply(Empty(), "user-add root; grant-role root root; user-add u; role-add r;"+
+		"grant r READ b c; grant-role u r")
+	enabled := apply(disabled, "enable")
+	if !enabled.Restricts(disabled) {
+		t.Error("enabling authentication restricts nothing")
+	}
+	for script, want := range map[string]bool{
+		"authenticate u": false, "user-add v": false, "role-add a; grant-role u a": false,
+		"grant r WRITE a b": false, "disable; user-delete u": false,
+		"grant r WRITE b c": true, "revoke r b c": true, "role-delete r": true,
+		"revoke-role u r": true, "passwd u": true, "user-delete u": true,
+		"role-delete r; role-add r; grant-role u r": true,
+	} {
+		if got := apply(enabled, script).Restricts(enabled); got != want {
+			t.Errorf("%s: got %t", script, got)
+		}
+	}
+}

@@ -7,25 +7,29 @@ import (
 )
 
 // observer implements store.Tokens. It updates the simple tokens, and then calls Config.Changed
-// unless the only change is a new token.
+// if a caller may have lost access. Each such call costs a check of every watcher.
 type observer struct {
 	authorizer *Authorizer
 	changed    func()
-	table      *auth.State // as of the previous Apply; owned by the apply goroutine
+	// table is the state as of the previous Apply, or nil if that is unknown. The apply goroutine
+	// owns it.
+	table *auth.State
 }
 
 func (o *observer) Apply(changes []auth.TokenChange) {
 	o.authorizer.simple.Apply(changes)
-	revokes := func(c auth.TokenChange) bool { return c.Revoke != "" }
-	if table := o.authorizer.store.Auth(); table != o.table ||
-		slices.ContainsFunc(changes, revokes) {
-		o.table = table
+	revokes := func(c auth.TokenChange) bool { return c.Token == "" }
+	old := o.table
+	o.table = o.authorizer.store.Auth()
+	if old == nil || o.table.Restricts(old) ||
+		o.table.Enabled() && slices.ContainsFunc(changes, revokes) {
 		o.notify()
 	}
 }
 
 func (o *observer) DropAll() {
 	o.authorizer.simple.DropAll()
+	o.table = nil
 	o.notify()
 }
 
