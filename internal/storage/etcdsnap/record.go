@@ -124,16 +124,35 @@ const (
 )
 
 func appendLease(b []byte, l Lease) []byte {
-	for _, f := range []struct {
-		number protowire.Number
-		value  int64
-	}{{leaseID, l.ID}, {leaseTTL, l.TTL}, {leaseRemaining, l.RemainingTTL}} {
-		if f.value != 0 {
-			b = protowire.AppendTag(b, f.number, protowire.VarintType)
-			b = protowire.AppendVarint(b, uint64(f.value))
-		}
+	b = appendNumber(b, leaseID, l.ID)
+	b = appendNumber(b, leaseTTL, l.TTL)
+	return appendNumber(b, leaseRemaining, l.RemainingTTL)
+}
+
+// appendKeyValue appends the same bytes as package proto, whose overhead for each message would be
+// a fifth of the time for a snapshot of small values.
+func appendKeyValue(b []byte, kv *mvccpb.KeyValue) []byte {
+	const key, createRevision, modRevision, version, value, lease = 1, 2, 3, 4, 5, 6
+	b = appendBytes(b, key, kv.GetKey())
+	b = appendNumber(b, createRevision, kv.GetCreateRevision())
+	b = appendNumber(b, modRevision, kv.GetModRevision())
+	b = appendNumber(b, version, kv.GetVersion())
+	b = appendBytes(b, value, kv.GetValue())
+	return appendNumber(b, lease, kv.GetLease())
+}
+
+func appendNumber(b []byte, field protowire.Number, n int64) []byte {
+	if n == 0 {
+		return b
 	}
-	return b
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(n))
+}
+
+func appendBytes(b []byte, field protowire.Number, data []byte) []byte {
+	if len(data) == 0 {
+		return b
+	}
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), data)
 }
 
 func decodeLease(key, value []byte) (Lease, error) {

@@ -285,12 +285,8 @@ func (s State) roles() []pair {
 func (s State) revisions(put func(key, value []byte) error) error {
 	var key, value []byte
 	return s.Revisions(func(r Revision) error {
-		var err error
 		key = appendRevisionKey(key[:0], r.Main, r.Sub, r.Tombstone)
-		if value, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(value[:0],
-			r.KV); err != nil {
-			return fmt.Errorf("revision %d.%d: %w", r.Main, r.Sub, err)
-		}
+		value = appendKeyValue(value[:0], r.KV)
 		return put(key, value)
 	})
 }
