@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -119,8 +121,10 @@ func (l *Lessor) TimeToLive(
 		return nil, lease.ErrNotLeader
 	}
 	resp.TTL, resp.GrantedTTL = int64(left/time.Second), found.TTL
+	joined := []byte(strings.Join(keys, "")) // instead of an allocation for each key
+	resp.Keys = slices.Grow(resp.Keys, len(keys))
 	for _, key := range keys {
-		resp.Keys = append(resp.Keys, []byte(key))
+		resp.Keys, joined = append(resp.Keys, slices.Clip(joined[:len(key)])), joined[len(key):]
 	}
 	return resp, nil
 }
