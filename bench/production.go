@@ -273,7 +273,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	listFlag(flags, &o.rows, "rows", "", "search: report these `rows` of search/operations.txt",
 		search.ParseRow)
 	flags.IntVar(&o.scale, "scale", 1, "search: multiply both sizes of a pair by this `factor`")
-	flags.DurationVar(&o.rowDuration, "row-duration", 10*time.Millisecond,
+	flags.DurationVar(&o.rowDuration, "row-duration", 20*time.Millisecond,
 		"search: time for which a row is repeated in each run")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
