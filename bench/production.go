@@ -132,7 +132,7 @@ type productionOptions struct {
 	mixRates              []int
 	steady, patience      time.Duration
 	quick, write, discard bool
-	self, etcdTool        bool
+	self                  bool
 	mixes, firstSeed      int
 	parent                string
 }
@@ -243,7 +243,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	}
 	m := &o.matrix
 	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", parsePart)
-	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure",
+	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure, except in search",
 		oneOf(kvorumName, etcdName))
 	listFlag(flags, &m.rtts, "rtt", "0,2ms,30ms", "latency: round-trip `times` between members",
 		parseDelay)
@@ -264,15 +264,14 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; incident runs once")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
-	flags.BoolVar(&o.etcdTool, "etcd-tool", false,
-		"saturation rows: use etcd's benchmark tool, which repeats one value and uses more CPU")
 	flags.IntVar(&o.mixes, "mixes", 200, "harmless: number of mixes")
 	flags.IntVar(&o.firstSeed, "seed", 0, "seed of the search, and of the first mix of harmless")
 	listFlag(flags, &o.pairs, "pairs", "", "search: `pairs` such as keys+users (default all)",
 		oneOf(search.Pairs()...))
 	listFlag(flags, &o.rows, "rows", "", "search: report these `rows` of search/operations.txt",
 		search.ParseRow)
-	flags.IntVar(&o.scale, "scale", 1, "search: multiply both sizes of a pair by this `factor`")
+	flags.IntVar(&o.scale, "scale", 1,
+		"`factor` for the sizes of a pair in search, and for the writes in reconnect")
 	flags.DurationVar(&o.rowDuration, "row-duration", 20*time.Millisecond,
 		"search: time for which a row is repeated in each run")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
@@ -323,8 +322,8 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
 		err = fmt.Errorf("--self runs only etcd: omit --kvorum-flag and the parts %s",
 			strings.Join(kvorumParts, ", "))
-	case o.write && (o.self || o.etcdTool):
-		err = errors.New("--write cannot be combined with --self or --etcd-tool")
+	case o.write && o.self:
+		err = errors.New("--write cannot be combined with --self")
 	case o.write && (o.pairs != nil || o.rows != nil || o.scale != 1):
 		err = errors.New("--write publishes the whole search: omit --pairs, --rows and --scale")
 	case o.write && slices.ContainsFunc(o.parts, inOtherFile):
@@ -385,11 +384,6 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 	if s.tools, err = prepare(ctx, s.self, s.progress); err != nil {
 		return err
-	}
-	if s.etcdTool {
-		if s.tools.load, err = s.buildEtcdTool(ctx); err != nil {
-			return err
-		}
 	}
 	s.disk.probe = func() (diskSpeed, error) { return probeDisk(s.dir) }
 	if s.disk.best, err = s.disk.probe(); err != nil { // before a load can use up the burst

@@ -31,7 +31,7 @@ func TestProductionOptions(t *testing.T) {
 		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
 		"--recovery-gb 0", "--mix-rates 0", "--pairs keys", "--rows x", "--scale 0",
 		"--write --only search,light", "--write --only search --rows get",
-		"--self --write", "--etcd-tool --write", "--self --only budget",
+		"--self --write", "--self --only budget",
 		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
 	} {
 		stderr.Reset()
@@ -185,7 +185,8 @@ func TestPublishMergesParts(t *testing.T) {
 	if _, err := png.Decode(chart); err != nil {
 		t.Error(err)
 	}
-	if stored, _ := readResults(repo, productionFile); stored.checkMachine(facts{Cores: 64}) == nil {
+	stored, _ := readResults(repo, productionFile)
+	if stored.checkMachine(facts{Cores: 64}) == nil {
 		t.Error("results from another machine were accepted")
 	}
 }

@@ -81,12 +81,12 @@ func (s *session) measureRow(
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return r.measure(ctx, f, s.tools, s.runs, s.progress)
+	return r.measure(ctx, f, s.runs, s.progress)
 }
 
 // measure runs the workload on each system of the fleet alternately, runs times each.
 func (r row) measure(
-	ctx context.Context, f *fleet, t *tools, runs int, progress *progress,
+	ctx context.Context, f *fleet, runs int, progress *progress,
 ) (map[string][]sample, error) {
 	samples := map[string][]sample{}
 	for n := range runs + 1 { // run 0 is the warm-up
@@ -94,7 +94,7 @@ func (r row) measure(
 			var s sample
 			what := fmt.Sprintf("%-34s %-10s", r.title, name)
 			quiet, err := f.whenQuiet(ctx, what, n > 0, func() (err error) {
-				s, err = r.once(ctx, f, t, name, n)
+				s, err = r.once(ctx, f, name, n)
 				return err
 			})
 			if !quiet {
@@ -114,7 +114,7 @@ func (r row) measure(
 	return samples, nil
 }
 
-func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (sample, error) {
+func (r row) once(ctx context.Context, f *fleet, name string, n int) (sample, error) {
 	l := r.load
 	if n == 0 {
 		l = r.warm
@@ -124,7 +124,7 @@ func (r row) once(ctx context.Context, f *fleet, t *tools, name string, n int) (
 	if err != nil {
 		return sample{}, err
 	}
-	return l.run(ctx, t.load, c, rotate(c.Endpoints(), leader+r.at))
+	return l.run(ctx, c, rotate(c.Endpoints(), leader+r.at))
 }
 
 // runOrder returns the order of the systems in a round. Odd rounds are reversed, so that no system

@@ -106,7 +106,7 @@ func measureFirstPuts(ctx context.Context, s *session) error {
 			if err != nil {
 				return err
 			}
-			one, err := l.run(ctx, s.tools.load, b.Cluster, b.Endpoints())
+			one, err := l.run(ctx, b.Cluster, b.Endpoints())
 			if b.stop(); err != nil {
 				return fmt.Errorf("%s: %w", sub.name, err)
 			}

@@ -49,7 +49,8 @@ func measureSearch(ctx context.Context, s *session) (err error) {
 		found, failure := s.searchPair(ctx, pair, rows, runs)
 		if failure != nil {
 			s.progress.step("search: %s FAILED: %v", pair, failure)
-			err = errors.Join(err, fmt.Errorf("--seed %d --pairs %s: %w", s.firstSeed, pair, failure))
+			err = errors.Join(err,
+				fmt.Errorf("--seed %d --pairs %s: %w", s.firstSeed, pair, failure))
 		}
 		return found
 	}
@@ -81,12 +82,12 @@ func (s *session) searchPair(
 	ctx context.Context, pair string, rows []string, runs int,
 ) (found []finding, err error) {
 	var small, large []search.Results
+	shape := func(size int) search.Shape { return search.NewShape(pair, s.scale*size, s.firstSeed) }
 	for n := 0; n < runs && err == nil; n++ {
 		s.progress.step("search: %s, run %d of %d", pair, n+1, runs)
 		var a, b search.Results
-		a, err = s.runShape(ctx, search.NewShape(pair, s.scale*search.Small, s.firstSeed), rows, n)
-		if err == nil {
-			b, err = s.runShape(ctx, search.NewShape(pair, s.scale*search.Large, s.firstSeed), rows, n)
+		if a, err = s.runShape(ctx, shape(search.Small), rows, n); err == nil {
+			b, err = s.runShape(ctx, shape(search.Large), rows, n)
 		}
 		small, large = append(small, a), append(large, b)
 	}
@@ -143,7 +144,8 @@ func rowLines(row string, small, large []search.Results) []line {
 			values[i] /= from
 		}
 	}
-	if own, _ := growth.median(kvorumName); own < minGrowth || added[kvorumName] <= added[etcdName] {
+	own, _ := growth.median(kvorumName)
+	if own < minGrowth || added[kvorumName] <= added[etcdName] {
 		return []line{after}
 	}
 	return []line{after, growth}
@@ -213,6 +215,7 @@ func measureReconnect(ctx context.Context, s *session) error {
 	const row, maxMillis = "reconnect", 5000
 	shape := search.NewShape("watchers+connections", search.Large, s.firstSeed)
 	shape.OtherWrites = 50_000
+	shape.BatchedWrites = (s.scale - 1) * shape.OtherWrites
 	var runs []search.Results
 	for n := range s.runs {
 		s.progress.step("reconnect: run %d of %d", n+1, s.runs)
@@ -224,7 +227,7 @@ func measureReconnect(ctx context.Context, s *session) error {
 	}
 	l := rowLine(row, runs)
 	l.Condition = fmt.Sprintf("%d watchers on %d connections resume after %d writes and a restart",
-		shape.Watchers, shape.Connections, shape.OtherWrites)
+		shape.Watchers, shape.Connections, s.scale*shape.OtherWrites)
 	l.Format, l.AtMost, l.Absolute = "%.0f", maxMillis, true
 	return s.record(l)
 }

@@ -30,13 +30,8 @@ const kvorumName, etcdName = "kvorum", "etcd"
 
 // tools holds the executables that a benchmark uses.
 type tools struct {
-	load          string // etcd's benchmark tool, or empty for the built-in generator
 	subject, peer subject
-	builder       programs.Builder
 }
-
-// etcdBenchmark is the package of the load tool; bench/tool/go.mod has its version.
-const etcdBenchmark = "go.etcd.io/etcd/v3/tools/benchmark"
 
 // prepare builds both systems. With self, the subject is etcd too.
 func prepare(ctx context.Context, self bool, progress *progress) (*tools, error) {
@@ -45,7 +40,7 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 		return nil, err
 	}
 	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build")}
-	t := &tools{builder: b}
+	t := &tools{}
 	progress.step("building etcd")
 	etcd, err := b.Etcd(ctx)
 	if err != nil {
@@ -71,12 +66,6 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 
 // subjects returns the two systems being compared.
 func (t *tools) subjects() []subject { return []subject{t.subject, t.peer} }
-
-// buildEtcdTool builds etcd's benchmark tool and returns its path.
-func (s *session) buildEtcdTool(ctx context.Context) (string, error) {
-	s.progress.step("building etcd's benchmark tool")
-	return s.tools.builder.Build(ctx, "bench/tool", "benchmark", etcdBenchmark)
-}
 
 // evict removes an executable from the page cache. The kernel maps a file that was just written in
 // larger pieces than one that it reads from disk, so RSS would otherwise depend on the file's age.

@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	stepTimeout = time.Minute
+	stepTimeout = 3 * time.Minute
 	// maxInFlight limits the concurrent requests of a step, except for those on streams.
 	maxInFlight = 100
 )

@@ -21,8 +21,10 @@ import (
 
 // Shape is the population of a member.
 type Shape struct {
-	// Revisions counts the overwrites of the Keys, and OtherWrites single puts to further keys.
-	Keys, Revisions, OtherWrites, Watchers, Leases, Users, Connections int
+	// Revisions counts the overwrites of the Keys.
+	Keys, Revisions, Watchers, Leases, Users, Connections int
+	// OtherWrites are single puts to further keys, and BatchedWrites such puts in transactions.
+	OtherWrites, BatchedWrites int
 	// Auth enables authentication.
 	Auth bool
 
@@ -123,9 +125,8 @@ func (s Shape) mustOperations() (all []operation) {
 			if m[1] == "" {
 				all = append(all, operation{section: section})
 			}
-			next := step{
-				row: m[2], method: methods[m[3]], concurrent: m[4] == "*", request: m[6], field: m[7],
-			}
+			next := step{row: m[2], method: methods[m[3]], request: m[6], field: m[7]}
+			next.concurrent = m[4] == "*"
 			next.requests, _ = strconv.Atoi(cmp.Or(m[5], "1")) // The syntax allows only digits.
 			next.count, _ = strconv.Atoi(cmp.Or(m[8], "0"))
 			all[len(all)-1].steps = append(all[len(all)-1].steps, next)
