@@ -45,6 +45,6 @@
 // for the writer, unless it was started with BeginLong, in which case they see the previous state.
 // Prune excludes the writer while it changes the index. It deletes from Pebble concurrently with
 // readers and the writer, because those revisions are no longer readable. The package starts no
-// goroutines except temporary ones in Open and in streamed ranges, never reads the clock and uses
+// goroutines except temporary ones in Open and in long ranges, never reads the clock and uses
 // no randomness.
 package mvcc

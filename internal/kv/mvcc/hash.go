@@ -75,7 +75,7 @@ func (s *State) pin() (*State, *pebble.Snapshot) {
 	snapshot := s.db.NewSnapshot()
 	return &State{
 		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta, counts: new(counts),
-		snapshot: snapshot, disk: s.disk, cache: s.cache,
+		snapshot: snapshot, disk: s.disk, cache: s.cache, readers: s.readers,
 	}, snapshot
 }
 

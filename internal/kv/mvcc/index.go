@@ -249,7 +249,7 @@ type cache struct {
 	// committed is the queue position before which all values have been written to Pebble. Only
 	// slots before it may be evicted.
 	committed int
-	large     []*entry      // values too large to cache, held only until they can be read from Pebble
+	large     []*entry      // values too large to cache, held until Pebble has them
 	misses    atomic.Uint64 // values of up to maxMissBytes that requests have read from Pebble
 }
 

@@ -16,7 +16,7 @@ func (s *State) BeginLong(batch *pebble.Batch) *Writer {
 		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta,
 		superseded: s.superseded.copy(),
 		tombstones: s.tombstones.copy(), cache: s.cache, unwritten: make(map[Revision][]byte),
-		unindexed: s.unindexed, counts: s.counts, disk: s.disk,
+		unindexed: s.unindexed, counts: s.counts, disk: s.disk, readers: s.readers,
 	}
 	w := next.writer(batch)
 	w.visible = s

@@ -14,8 +14,6 @@ const (
 	pairBytes = 200
 	// matchBytes is the size of the match struct, of which a read holds one per selected key.
 	matchBytes = 24
-	// scanChunkBytes is the amount of data that Each reads at a time.
-	scanChunkBytes = 256 << 10
 )
 
 // ResponseBytes estimates the memory that a response needs for a pair whose key and value total
@@ -120,11 +118,14 @@ func (s *State) Each(
 	ctx context.Context, req *pb.RangeRequest, visit func(*mvccpb.KeyValue) bool,
 ) error {
 	stopped := false
-	err := s.Stream(ctx, req, scanChunkBytes, func(chunk *Result, _ bool) error {
-		for _, kv := range chunk.KVs {
-			if stopped = !visit(kv); stopped {
-				return context.Canceled
-			}
+	scan, err := s.openScan(ctx, req, 0)
+	if err != nil {
+		return err
+	}
+	defer scan.Close()
+	err = scan.Each(ctx, func(kv *mvccpb.KeyValue) error {
+		if stopped = !visit(kv); stopped {
+			return context.Canceled
 		}
 		return nil
 	})

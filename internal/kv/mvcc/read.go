@@ -147,6 +147,7 @@ type plan struct {
 	matches  []match
 	count    int64
 	cache    *cache // counts the reads from Pebble; may be nil
+	readers  int    // see Options.Readers
 	from     pebble.Reader
 	snapshot *pebble.Snapshot // nil for a short read
 	// unwritten holds the Writer's records that are not in Pebble yet. It is nil for other readers.
@@ -234,7 +235,9 @@ func (s *State) planLocked(
 	case req.Revision > 0:
 		at = req.Revision
 	}
-	p := &plan{revision: now, cache: s.cache, from: s.db, noValues: needsNoValues(req)}
+	p := &plan{
+		revision: now, cache: s.cache, readers: s.readers, from: s.db, noValues: needsNoValues(req),
+	}
 	iv := intervalOf(req.Key, req.RangeEnd)
 	limit := fetchLimit(req)
 	if at == now && iv.single {
@@ -329,55 +332,6 @@ func (p *plan) fetch(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 		}
 	}
 	return kvs, p.eachRecord(ctx, missing, decode)
-}
-
-// eachRecord reads the matches at the given positions with one iterator, in revision order.
-// Neighboring records in an SSTable are then read together, whereas separate lookups would each
-// repeat the search. visit must not retain the record.
-func (p *plan) eachRecord(
-	ctx context.Context, positions []int, visit func(i int, record []byte) error,
-) error {
-	small := 0
-	for _, i := range positions {
-		if p.matches[i].sized&valueBits <= maxMissBytes {
-			small++
-		}
-	}
-	if p.cache != nil {
-		p.cache.misses.Add(uint64(small))
-	}
-	switch len(positions) {
-	case 0:
-		return nil
-	case 1:
-		value, closer, err := getRecord(p.from, p.matches[positions[0]].rev)
-		if err != nil {
-			return err
-		}
-		defer closer.Close()
-		return visit(positions[0], value)
-	}
-	slices.SortFunc(positions, func(a, b int) int {
-		return p.matches[a].rev.Compare(p.matches[b].rev)
-	})
-	records, err := newRecordReader(p.from)
-	if err != nil {
-		return err
-	}
-	defer records.Close()
-	for n, i := range positions {
-		if n%cancelEvery == cancelEvery-1 && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		value, err := records.read(p.matches[i].rev)
-		if err == nil {
-			err = visit(i, value)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // pinned is like plan, but holds a Pebble snapshot so that the matches cannot be pruned.

@@ -52,15 +52,17 @@ func newReadAhead(ctx context.Context, p *plan) *readAhead {
 		plan: p, current: windows.Get().(*window), next: windows.Get().(*window), release: release,
 	}
 	r.current.end = 0
-	r.next.fill(ctx, p, 0)
 	return r
 }
 
 // record returns the record of match i, or nil if it was not read ahead. The result is valid until
 // the next call, whose i must be higher.
 func (r *readAhead) record(ctx context.Context, i int) ([]byte, error) {
-	if r == nil {
+	if r == nil || i == 0 { // the first pair often decides a transaction's comparison
 		return nil, nil
+	}
+	if r.current.end == 0 {
+		r.next.fill(ctx, r.plan, i)
 	}
 	for i >= r.current.end {
 		r.reading.Wait()

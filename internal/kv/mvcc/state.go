@@ -24,6 +24,8 @@ var (
 type Options struct {
 	// ValueCacheBytes is the size of the value cache. 0 selects DefaultValueCacheBytes.
 	ValueCacheBytes int64
+	// Readers is the number of goroutines that may read the values of one range. 0 means 1.
+	Readers int
 	// Leased, if set, is called by Open for every key that is attached to a lease, in key order.
 	Leased func(key string, lease int64)
 	// Collector, if set, holds the records of the database, so that Open does not read them.
@@ -65,6 +67,7 @@ const (
 type State struct {
 	db       *pebble.DB
 	snapshot *pebble.Snapshot // set only in the result of pin
+	readers  int
 
 	// mu guards the fields from live to removing, but not the values that index entries point to.
 	mu         sync.RWMutex
@@ -132,6 +135,7 @@ func Open(db *pebble.DB, opts Options) (*State, error) {
 		unwritten: make(map[Revision][]byte), maxRemoval: maxRemoval, counts: new(counts),
 		summaryBytes:      cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
 		historyIndexBytes: opts.HistoryIndexBytes, maxChangeWork: maxChangeWork,
+		readers: opts.Readers,
 	}
 	err := s.meta.read(db)
 	if err != nil {

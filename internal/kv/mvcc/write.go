@@ -307,7 +307,7 @@ func (w *Writer) DeleteRange(
 	key, end []byte, prev bool,
 ) (deleted int64, prevs []*mvccpb.KeyValue, err error) {
 	w.s.counts.deletes.Add(1)
-	p := plan{cache: w.s.cache, from: w.s.db, unwritten: w.s.unwritten}
+	p := plan{cache: w.s.cache, readers: w.s.readers, from: w.s.db, unwritten: w.s.unwritten}
 	w.s.live.ascend(intervalOf(key, end), func(e *entry) bool {
 		p.matches = append(p.matches, match{e, e.revision()})
 		return true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -331,6 +332,9 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 		SummaryBytes: o.SummaryBytes, Verify: o.verify, HistoryIndexBytes: o.HistoryIndexBytes,
 		MaySpill: !o.readOnly && g.level.load() >= summaryLevel,
 		Leased:   func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
+	}
+	if !o.Deterministic {
+		opts.Readers = min(runtime.GOMAXPROCS(0), maxRangeReaders)
 	}
 	if g.state, err = mvcc.Open(g.db, opts); err != nil {
 		return pos, err

@@ -129,6 +129,8 @@ const (
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.
 	maxHashes = 2
+	// maxRangeReaders limits the cores that one range uses to read its values.
+	maxRangeReaders = 4
 	// formatVersion is the version of the database format at feature level 0.
 	formatVersion = 1
 )

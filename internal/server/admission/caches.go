@@ -97,7 +97,8 @@ func (s *cacheSizer) nextBlocks(sizeBytes, dbBytes int64, l *sizing.Limits, miss
 		sizeBytes += growth
 		s.freeBytes -= growth
 	}
-	return s.next(sizeBytes, maxBytes, sizeBytes < min(dbBytes/blockCacheShare, maxUsualBlockBytes)/2)
+	usual := min(dbBytes/blockCacheShare, maxUsualBlockBytes)
+	return s.next(sizeBytes, maxBytes, sizeBytes < usual/2)
 }
 
 // next returns the next size of a cache. It doubles if it is too small, shrinks slowly otherwise,

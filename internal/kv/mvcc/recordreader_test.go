@@ -1,0 +1,41 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// TestSeveralReaders checks that every part of a range is read, and that none hides an error.
+func TestSeveralReaders(t *testing.T) {
+	const keys = 3*recordsPerReader + 2
+	s := openState(t, openDB(t), Options{Readers: 3, ValueCacheBytes: 1})
+	write(t, s, func(w *Writer) {
+		for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(keys) {
+			key := fmt.Appendf(nil, "%03d", i)
+			w.Put(key, key, 0)
+		}
+	})
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	r, err := s.Range(t.Context(), all)
+	if _, misses := s.ValueCache(); err != nil || len(r.KVs) != keys || misses != keys {
+		t.Fatalf("%d misses, %v", misses, err)
+	}
+	for i, kv := range r.KVs {
+		if !bytes.Equal(kv.Value, fmt.Appendf(nil, "%03d", i)) {
+			t.Errorf("pair %d is %v", i, kv)
+		}
+	}
+	last := appendRecordKey(nil, Revision{2, keys - 1})
+	if err := s.db.Set(last, nil, pebble.NoSync); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Range(t.Context(), all); !errors.Is(err, ErrMalformed) {
+		t.Errorf("with a malformed record: %v", err)
+	}
+}
