@@ -264,6 +264,9 @@ func (s *suite) runOne(ctx context.Context, t test) (result, error) {
 	}
 	cmd.Dir = filepath.Join(s.dir, "tests", t.pkg)
 	cmd.Env = slices.Concat(cleanEnv(os.Environ()), s.environment, []string{"TMPDIR=" + temp})
+	if upgradeTests.MatchString(t.name) { // they expect the version to rise, as it does in etcd
+		cmd.Env = append(cmd.Env, "KVORUM_RAISE_CLUSTER_VERSION=true")
+	}
 	cmd.Stdout, cmd.Stderr = out, out
 	began := time.Now()
 	err = cmd.Run()
