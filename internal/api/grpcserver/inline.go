@@ -303,8 +303,18 @@ func (c *conn) newStream() (st *stream) {
 // runSlow waits for a slow inline call and sends its response.
 func (c *conn) runSlow(p pendingCall) {
 	defer c.s.running.Done()
+	growStack(0)
 	resp, err := p.call.Wait(p.st.ctx)
 	c.finishUnary(p.st, resp, err)
+}
+
+// growStack makes the runtime grow a new goroutine's stack to 16 KiB in one step. A read from
+// Pebble would otherwise double it repeatedly and copy deep frames, for a sixth of its CPU time.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i] // the variable index keeps the compiler from removing the array
 }
 
 // onFirst handles a message on a stream whose handler has not started. Only the first message is
