@@ -40,9 +40,6 @@ func TestUpgrade(t *testing.T) {
 			if !known {
 				t.Fatal("unknown release: add it to releasedLevels and hostReleases")
 			}
-			if testing.Short() && release.Name() == "e8515da" {
-				t.Skip("with -short, only the second build of 0.1.0 is upgraded")
-			}
 			upgrade(t, harness.Release(t, release.Name()), harness.Program(t, "kvorum"), level)
 		})
 	}
