@@ -435,9 +435,9 @@ func TestSecretsOfURL(t *testing.T) {
 	}
 }
 
-// TestInterruptedHistoryScan checks that a long history without matching changes is not scanned
-// twice.
-func TestInterruptedHistoryScan(t *testing.T) {
+// TestHistoryWithoutChanges checks that a history without matching changes is passed in one step,
+// and that the position records this.
+func TestHistoryWithoutChanges(t *testing.T) {
 	t.Parallel()
 	c, large := startCluster(t), strings.Repeat("x", 1<<20)
 	for range 20 {
@@ -449,7 +449,7 @@ func TestInterruptedHistoryScan(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.end()
-	if first.Type != lineProgress || first.Revision < 10 || first.Revision > 20 {
+	if first.Type != lineProgress || first.Revision <= 20 {
 		t.Errorf("the first line is %+v", first)
 	}
 	resp, err := c.client.Range(t.Context(), &pb.RangeRequest{Key: []byte(keyOf("n", "position"))})
