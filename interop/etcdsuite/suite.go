@@ -256,7 +256,11 @@ func (s *suite) runOne(ctx context.Context, t test) (result, error) {
 		"-test.timeout=" + s.limit.String(), "-bin-dir=" + filepath.Join(s.dir, "bin"),
 	}
 	if upgradeTests.MatchString(t.name) {
-		args = append(args, "-bin-last-release="+filepath.Join(s.dir, "bin", previousRelease))
+		if err := s.writeUpgradePrograms(temp); err != nil {
+			return r, err
+		}
+		args = append(args, "-bin-dir="+temp,
+			"-bin-last-release="+filepath.Join(s.dir, "bin", previousRelease))
 	}
 	cmd, err := supervisor(ctx, args...)
 	if err != nil {
@@ -264,9 +268,6 @@ func (s *suite) runOne(ctx context.Context, t test) (result, error) {
 	}
 	cmd.Dir = filepath.Join(s.dir, "tests", t.pkg)
 	cmd.Env = slices.Concat(cleanEnv(os.Environ()), s.environment, []string{"TMPDIR=" + temp})
-	if upgradeTests.MatchString(t.name) { // they expect the version to rise, as it does in etcd
-		cmd.Env = append(cmd.Env, "KVORUM_RAISE_CLUSTER_VERSION=true")
-	}
 	cmd.Stdout, cmd.Stderr = out, out
 	began := time.Now()
 	err = cmd.Run()
@@ -288,4 +289,17 @@ func cleanEnv(environment []string) []string {
 	return slices.DeleteFunc(environment, func(v string) bool {
 		return strings.HasPrefix(v, "ETCD") || strings.HasPrefix(v, "KVORUM")
 	})
+}
+
+// writeUpgradePrograms writes wrappers of the programs into dir. The upgrade tests expect the
+// cluster version to rise, and pass on none of Kvorum's environment variables.
+func (s *suite) writeUpgradePrograms(dir string) error {
+	for _, name := range []string{"etcd", "etcdctl", "etcdutl"} {
+		script := fmt.Sprintf("#!/bin/sh\nKVORUM_RAISE_CLUSTER_VERSION=true exec %q \"$@\"\n",
+			filepath.Join(s.dir, "bin", name))
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
 }
