@@ -105,7 +105,8 @@ func restoreFrom(t *testing.T, place, dir string, to time.Time) {
 		{"mutually exclusive", 2, []string{"--at=2026-12-20T14:03:07Z", "--revision=2"}},
 	} {
 		args := append([]string{
-			"restore", "--from", place, "--data-dir", filepath.Join(dir, "new", string(rune('a'+i))),
+			"restore", "--from", place, "--data-dir",
+			filepath.Join(dir, "new", string(rune('a'+i))),
 		}, c.args...)
 		if r := runLine(t, "", args...); r.status != c.status ||
 			!strings.Contains(r.out+r.errOut, c.want) {
@@ -118,7 +119,8 @@ func restoreFrom(t *testing.T, place, dir string, to time.Time) {
 	}
 	s := newServe(t, filepath.Join(dir, "new", "a"))
 	s.start(t)
-	if r := runLine(t, "", "get", "--endpoints", s.client, "greeting"); !strings.Contains(r.out, "2") {
+	if r := runLine(t, "", "get", "--endpoints", s.client, "greeting"); !strings.Contains(r.out,
+		"2") {
 		t.Errorf("restored: %v", r)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/commands/admincmd"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -236,7 +237,7 @@ func TestExisting(t *testing.T) {
 	rejected("a="+peerA+",b="+peerB, "member count is unequal")
 	r := runLine(t, "", "member", "add", "b", "--peer-urls="+peerB, "-o", "json",
 		"--endpoints="+a.client)
-	var added jsonMemberAdd
+	var added admincmd.MemberAddResult
 	if err := json.Unmarshal([]byte(r.out), &added); err != nil || !added.Member.Learner ||
 		added.StartEtcd[len(added.StartEtcd)-2] != "--initial-cluster-state" {
 		t.Fatalf("%v %v", err, r)

@@ -330,7 +330,8 @@ func TestDeleteAllRequiresConfirmation(t *testing.T) {
 		keys, terminal := openTerminal(t)
 		typeKeys(t, keys, c.answer+"\n")
 		var out strings.Builder
-		status := run(t.Context(), []string{"del", "--prefix", "", connect}, terminal, &out, terminal)
+		status := run(t.Context(), []string{"del", "--prefix", "", connect}, terminal, &out,
+			terminal)
 		if status != c.status || out.String() != c.out {
 			t.Errorf("answered %q: status %d, %s", c.answer, status, out.String())
 		}

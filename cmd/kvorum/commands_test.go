@@ -12,16 +12,18 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
+	"github.com/kvorum/kvorum/internal/commands"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
-var writeDocs = flag.Bool("write-docs", false, "write docs/reference/cli.md instead of comparing it")
+var writeDocs = flag.Bool("write-docs", false,
+	"write docs/reference/cli.md instead of comparing it")
 
 // TestCommandsAreDocumented compares docs/reference/cli.md, the reference of all commands and
 // flags, with the commands.
 func TestCommandsAreDocumented(t *testing.T) {
 	path := filepath.Join("..", "..", "docs", "reference", "cli.md")
-	root := newRootCommand()
+	root := commands.NewRootCommand()
 	// These defaults depend on the machine.
 	for _, d := range []struct{ command, flag, text string }{
 		{"elector", "id", "HOSTNAME"}, {"sim", "workers", "CPUS"},
@@ -91,7 +93,7 @@ func commandsPage(root *cobra.Command) string {
 	walk = func(cmd *cobra.Command) {
 		writeCommand(&b, cmd, fullNames[cmd], shared)
 		for _, sub := range cmd.Commands() {
-			if sub.Annotations[aliasAnnotation] == "" {
+			if sub.Annotations[commands.AliasAnnotation] == "" {
 				walk(sub)
 			}
 		}

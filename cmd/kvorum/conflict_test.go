@@ -118,7 +118,8 @@ func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
 	a, b, _ := startThree(t, dir, func(string) []string { return []string{stableLeader} })
 	b.halt()
 	staging := t.TempDir()
-	if err := os.CopyFS(filepath.Join(staging, "b"), os.DirFS(filepath.Join(dir, "b"))); err != nil {
+	if err := os.CopyFS(filepath.Join(staging, "b"),
+		os.DirFS(filepath.Join(dir, "b"))); err != nil {
 		t.Fatal(err)
 	}
 	b.start(t)

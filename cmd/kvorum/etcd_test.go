@@ -12,13 +12,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 func TestEtcdVersion(t *testing.T) {
 	for _, args := range [][]string{
 		{"--version"}, {"-version"}, {"--version=true", "--unsafe-no-fsync"},
 	} {
-		r := runLine(t, "", append([]string{etcdName}, args...)...)
+		r := runLine(t, "", append([]string{cmdutil.EtcdName}, args...)...)
 		lines := strings.Split(r.out, "\n")
 		if r.status != 0 || len(lines) != 5 || lines[0] != "etcd Version: 3.7.5" ||
 			!strings.HasPrefix(lines[1], "Git SHA: ") ||
@@ -50,7 +52,7 @@ func TestEtcdExitStatuses(t *testing.T) {
 		{"--bootstrap-expect=3", 1, "--discover"},
 	} {
 		t.Chdir(t.TempDir())
-		r := runLine(t, "", append([]string{etcdName}, strings.Fields(c.args)...)...)
+		r := runLine(t, "", append([]string{cmdutil.EtcdName}, strings.Fields(c.args)...)...)
 		if r.status != c.status || !strings.Contains(r.errOut, c.want) || r.out != "" ||
 			strings.Count(r.errOut, "\n") != 1 {
 			t.Errorf("%s: want status %d and %q, got\n%v", c.args, c.status, c.want, r)
@@ -72,7 +74,7 @@ func TestInvokedAsEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	link := filepath.Join(dir, etcdName)
+	link := filepath.Join(dir, cmdutil.EtcdName)
 	if err := os.Symlink(program, link); err != nil {
 		t.Fatal(err)
 	}
@@ -210,16 +212,5 @@ func TestNotifyReady(t *testing.T) {
 	n, _, err := socket.ReadFrom(message)
 	if err != nil || string(message[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", message[:n], err)
-	}
-}
-
-func TestCommandLine(t *testing.T) {
-	for _, c := range [][2]string{
-		{"kvorum serve --x", "serve --x"}, {"/usr/bin/etcd --x", "etcd --x"}, {"etcd", "etcd"},
-		{"etcd.exe --x", "etcd --x"}, {"etcdctl get", "get"},
-	} {
-		if got := strings.Join(commandLine(strings.Fields(c[0])), " "); got != c[1] {
-			t.Errorf("%s: %s, want %s", c[0], got, c[1])
-		}
 	}
 }

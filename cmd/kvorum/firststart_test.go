@@ -75,7 +75,8 @@ func TestInitialSnapshotTwice(t *testing.T) {
 	snapshot, last := filepath.Join(t.TempDir(), "snapshot.db"), int64(0)
 	write := func(s *served) {
 		eventually(t, s.command("put", "k", "v"), "")
-		_, text, _ := strings.Cut(expect(t, 0, s.command("get", "k", "-o=json")).out, "mod_revision")
+		_, text, _ := strings.Cut(expect(t, 0, s.command("get", "k", "-o=json")).out,
+			"mod_revision")
 		before := last
 		if _, err := fmt.Sscanf(text, `":%d`, &last); err != nil || last <= before {
 			t.Fatalf("revision %d follows %d (%v)", last, before, err)

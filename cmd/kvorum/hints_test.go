@@ -13,11 +13,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/host"
-	"github.com/kvorum/kvorum/internal/api/errhint"
-	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/internal/api/errhint"
+	"github.com/kvorum/kvorum/internal/commands"
+	"github.com/kvorum/kvorum/internal/node/config"
 )
 
 // TestHintsNameExistingCommands checks that every command that a hint recommends exists.
@@ -25,7 +27,7 @@ func TestHintsNameExistingCommands(t *testing.T) {
 	command := regexp.MustCompile(`kvorum ([a-z-]+)(?: ([a-z-]+))?`)
 	for _, text := range errhint.Texts() {
 		for _, m := range command.FindAllStringSubmatch(text, -1) {
-			root := newRootCommand()
+			root := commands.NewRootCommand()
 			found, rest, err := root.Find([]string{m[1]})
 			if err != nil || found == root || len(rest) > 0 {
 				t.Errorf("%q names kvorum %s, which does not exist", text, m[1])
@@ -44,7 +46,7 @@ func TestHintsNameExistingCommands(t *testing.T) {
 // that have been renamed or removed.
 func TestMessagesNameExistingCommandsAndFlags(t *testing.T) {
 	flags := map[string]bool{"enable-v2": true, "recursive": true} // from etcd 3.5 and its etcdctl
-	root := newRootCommand()
+	root := commands.NewRootCommand()
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		cmd.InitDefaultHelpFlag()

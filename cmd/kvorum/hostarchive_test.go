@@ -16,8 +16,10 @@ import (
 type nopStateMachine struct{}
 
 func (nopStateMachine) Apply([]byte) ([]byte, error) { return nil, nil }
-func (nopStateMachine) Snapshot(io.Writer) error     { return nil }
-func (nopStateMachine) Restore(io.Reader) error      { return nil }
+
+func (nopStateMachine) Snapshot(io.Writer) error { return nil }
+
+func (nopStateMachine) Restore(io.Reader) error { return nil }
 
 // TestRestoreOfHostArchive checks that restore rejects an archive written through package host,
 // which holds no Kvorum data, and names the function that can read it.

@@ -55,7 +55,8 @@ func TestHostBackupAndInspect(t *testing.T) {
 			open := func(cfg host.Config) (m *host.Member, address, dir string) {
 				l, err := net.Listen("tcp", "127.0.0.1:0")
 				must(err)
-				cfg.ID, cfg.Address, cfg.Listener, cfg.DataDir = "a", l.Addr().String(), l, t.TempDir()
+				cfg.ID, cfg.Address, cfg.Listener, cfg.DataDir = "a", l.Addr().String(), l,
+					t.TempDir()
 				cfg.State, cfg.Logger = state(), slog.New(slog.DiscardHandler)
 				cfg.Limits.SegmentBytes = 64 << 10
 				m, err = host.Open(cfg)

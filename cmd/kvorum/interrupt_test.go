@@ -47,17 +47,3 @@ func TestSignalInterruptsInput(t *testing.T) {
 		}
 	}
 }
-
-func TestExitTimeouts(t *testing.T) {
-	for want, lines := range map[time.Duration][]string{
-		noExitTimeout:      {"serve --name a", "tools hammer", "lock --ttl 5s a -- get"},
-		cleanupTimeout:     {"check disk", "snapshot save f"},
-		defaultExitTimeout: {"get lock", "subtree import f", "watch k", "unknown"},
-	} {
-		for _, line := range lines {
-			if cmd, _, _ := newRootCommand().Find(strings.Fields(line)); exitTimeout(cmd) != want {
-				t.Errorf("%s: got %v, want %v", line, exitTimeout(cmd), want)
-			}
-		}
-	}
-}

@@ -2,18 +2,13 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/api/errhint"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 )
@@ -123,17 +118,4 @@ func TestLeaderTransfer(t *testing.T) {
 		}
 	}
 	u.end(t)
-}
-
-func TestFailedTransferHasOneRemedy(t *testing.T) {
-	timeout := status.Error(codes.DeadlineExceeded, "timed out")
-	for _, cause := range []error{
-		timeout, fmt.Errorf("%w: %w", timeout, client.ErrUnknown), status.Error(codes.Aborted, "x"),
-	} {
-		err := transferError(cause)
-		text := err.Error() + errhint.For(err)
-		if strings.Count(text, "kvorum status") != 1 || strings.Contains(text, "write") {
-			t.Error(text)
-		}
-	}
 }

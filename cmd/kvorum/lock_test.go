@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/commands/leasecmd"
 )
 
 // running is a long-running command.
@@ -39,12 +41,12 @@ func startLine(t *testing.T, args ...string) *running {
 }
 
 // next reads and decodes the next line of JSON output.
-func (r *running) next(t *testing.T) jsonHolder {
+func (r *running) next(t *testing.T) leasecmd.Holder {
 	t.Helper()
 	if !r.lines.Scan() {
 		t.Fatalf("no more output: %v", <-r.result)
 	}
-	var j jsonHolder
+	var j leasecmd.Holder
 	if err := json.Unmarshal(r.lines.Bytes(), &j); err != nil || j.Key == nil {
 		t.Fatalf("%s: %v", r.lines.Text(), err)
 	}

@@ -16,12 +16,18 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/commands"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // beProgramEnv makes the test binary run as kvorum, for tests that need separate processes.
 const beProgramEnv = "KVORUM_TEST_BE_PROGRAM"
+
+const exitFailure, exitUsage = cmdutil.ExitFailure, cmdutil.ExitUsage
+
+var run = commands.Run
 
 func TestMain(m *testing.M) {
 	if procgroup.RunHelper(os.Args) {
@@ -120,7 +126,7 @@ func eachCommand(t *testing.T, f func(t *testing.T, cmd *cobra.Command)) {
 			walk(sub)
 		}
 	}
-	walk(newRootCommand())
+	walk(commands.NewRootCommand())
 }
 
 func TestEveryCommandIsDocumented(t *testing.T) {
@@ -257,7 +263,8 @@ func zeros(n int) string { return strings.Repeat("0", n) }
 func TestEveryCommandSupportsJSON(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		if cmd.HasSubCommands() && cmd.Name() != "up" || cmd.Name() == "serve" ||
-			cmd.Name() == etcdName || cmd.Name() == raftexampleName || cmd.Name() == "guard" ||
+			cmd.Name() == cmdutil.EtcdName || cmd.Name() == cmdutil.RaftexampleName ||
+			cmd.Name() == "guard" ||
 			cmd.Name() == "changes" {
 			return
 		}
@@ -265,14 +272,6 @@ func TestEveryCommandSupportsJSON(t *testing.T) {
 			t.Errorf("the command has no -o flag")
 		}
 	})
-}
-
-func TestReportIsOneLine(t *testing.T) {
-	var b bytes.Buffer
-	if status := report(&b, fmt.Errorf("first\nsecond\r\nthird")); status != exitFailure ||
-		b.String() != "kvorum: first; second; third\n" {
-		t.Fatalf("status %d, %q", status, b.String())
-	}
 }
 
 func TestCanceledContextFailsCommand(t *testing.T) {

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 // asEtcd switches a member from kvorum serve to the name etcd.
 func asEtcd(m *served, peer string) {
-	m.args[0] = etcdName
+	m.args[0] = cmdutil.EtcdName
 	m.args = append(m.args, "--advertise-client-urls=http://"+m.client,
 		"--initial-advertise-peer-urls="+peer)
 }
@@ -114,7 +116,7 @@ func TestRaftexampleHintsUseItsOwnFlags(t *testing.T) {
 		"omit --join":                    {"--cluster=" + free + ",http://127.0.0.1:1", "--join"},
 		"another address with --cluster": {"--cluster=http://" + busy.peer},
 	} {
-		r := runLine(t, "", append([]string{raftexampleName, "--port=" + port}, args...)...)
+		r := runLine(t, "", append([]string{cmdutil.RaftexampleName, "--port=" + port}, args...)...)
 		if !strings.Contains(r.errOut, want) {
 			t.Errorf("%v: want %q, got %v", args, want, r)
 		}

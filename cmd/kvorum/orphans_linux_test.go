@@ -6,6 +6,9 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvorum/kvorum/internal/commands"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 // Kill members that a test has started when the test process dies. Members of kvorum up are
@@ -14,7 +17,7 @@ func init() {
 	if os.Getenv(beProgramEnv) == "" || slices.Contains(os.Args, "--stop-with-stdin") {
 		return
 	}
-	if runsMember(commandLine(os.Args)) {
+	if commands.RunsMember(cmdutil.CommandLine(os.Args)) {
 		_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0)
 	}
 }

@@ -54,7 +54,8 @@ func TestDebianPackage(t *testing.T) {
 	m.has("/var/lib/kvorum/data/IDENTITY", true)
 }
 
-var debianPackage = flag.String("debian-package", "", "test this package instead of building a minimal one")
+var debianPackage = flag.String("debian-package", "",
+	"test this package instead of building a minimal one")
 
 // debianPackages builds the package in each version, with the test binary as its programs.
 func debianPackages(t *testing.T, versions ...string) (out []string) {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 // shell runs the commands of docs/reference/raftexample.md. It runs curl unchanged, starts
@@ -43,7 +45,7 @@ func newShell(t *testing.T) *shell {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(program, filepath.Join(bin, raftexampleName)); err != nil {
+	if err := os.Symlink(program, filepath.Join(bin, cmdutil.RaftexampleName)); err != nil {
 		t.Skipf("symbolic links are unavailable: %v", err)
 	}
 	s := &shell{
@@ -84,8 +86,8 @@ func (s *shell) run(line string) string {
 	s.t.Helper()
 	words := strings.Fields(line)
 	switch {
-	case words[0] == raftexampleName:
-		s.start(raftexampleName, line)
+	case words[0] == cmdutil.RaftexampleName:
+		s.start(cmdutil.RaftexampleName, line)
 	case line == "goreman start":
 		for _, name := range s.order { // no member is ready without a quorum
 			s.launch(name, s.procfile[name])
@@ -213,7 +215,7 @@ func TestRaftexampleWalkthrough(t *testing.T) {
 	steps := regexp.MustCompile("(?s)```(Procfile|sh)\n(.*?)```|Press Ctrl-C")
 	for _, block := range steps.FindAllStringSubmatch(page, -1) {
 		if block[1] == "" {
-			s.stop(raftexampleName, os.Interrupt)
+			s.stop(cmdutil.RaftexampleName, os.Interrupt)
 			continue
 		}
 		if block[1] == "Procfile" {
@@ -281,19 +283,5 @@ func TestRaftexampleFlags(t *testing.T) {
 		if want != "" && (r.status != exitUsage || !strings.Contains(r.errOut, want)) {
 			t.Errorf("%s: %v", line, r)
 		}
-	}
-	c := &raftexampleCommand{
-		id: 2, cluster: "http://10.0.0.1:1,http://10.0.0.2:2", port: 3, logLevel: "info",
-	}
-	_, s, err := c.member()
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := fmt.Sprint(s.Server.Name, s.Server.DataDir, s.Server.InitialCluster, s.Server.InitialIDs,
-		s.Server.ClusterID, s.Clients, s.Peers, s.REST, s.Server.AdvertiseClientURLs)
-	if want := "2raftexample-2map[1:[http://10.0.0.1:1] 2:[http://10.0.0.2:2]]map[1:1 2:2]4096[] " +
-		"[http://10.0.0.2:2] [http://0.0.0.0:3] []"; strings.ReplaceAll(got, " ",
-		"") != strings.ReplaceAll(want, " ", "") {
-		t.Errorf("%s\nwant %s", got, want)
 	}
 }

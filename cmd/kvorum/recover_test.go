@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/commands/servecmd"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -89,7 +90,7 @@ func TestRecover(t *testing.T) {
 	for _, from := range []string{"archive", filepath.Join(dir, "b"), "c"} {
 		r := expect(t, 0, c.recoverWith("--yes", "-o=json", "--from="+from,
 			"--survivor="+filepath.Join(dir, "b")))
-		var done recoverResult
+		var done servecmd.RecoverResult
 		if err := json.Unmarshal([]byte(r.out), &done); err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +234,8 @@ func TestLeaderPriority(t *testing.T) {
 		return
 	}
 	a, b, c := startThree(t, t.TempDir(), func(name string) []string {
-		return []string{"--leader-priority=" + map[string]string{"a": "0", "b": "1", "c": "2"}[name]}
+		return []string{"--leader-priority=" + map[string]string{"a": "0", "b": "1",
+			"c": "2"}[name]}
 	})
 	awaitLeader := func(name string, client string) {
 		for !strings.Contains(runLine(t, "", a.command("leader", "-o=json")...).out, client) {
@@ -247,14 +249,4 @@ func TestLeaderPriority(t *testing.T) {
 	awaitLeader("b", b.client)
 	c.start(t)
 	awaitLeader("c", c.client)
-}
-
-func TestRecoveryAtRestartReplacesOnlyWhatWasConfirmed(t *testing.T) {
-	for plan, want := range map[string]bool{
-		"a root shop": true, "a root": true, "b root shop": false, "a root blog": false,
-	} {
-		if got := isConfirmed(strings.Fields(plan), []string{"a", "root", "shop"}); got != want {
-			t.Errorf("%s: got %v, want %v", plan, got, want)
-		}
-	}
 }

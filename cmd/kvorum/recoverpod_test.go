@@ -1,11 +1,15 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
@@ -30,7 +34,8 @@ func TestRecoveryAtRestartServesProbes(t *testing.T) {
 		probe()
 	}))
 	defer peer.Close()
-	if err := (restartRequest{}).save(dir); err != nil {
+	request := fmt.Appendf(nil, `{"time":%q}`, time.Now().Format(time.RFC3339))
+	if err := os.WriteFile(filepath.Join(dir, ".recover"), request, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a.args = append(a.args, "--initial-cluster=a="+own+",b="+peer.URL)

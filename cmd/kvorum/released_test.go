@@ -93,7 +93,8 @@ func TestReleasedArchive(t *testing.T) {
 			unpack(t, filepath.Join(release, "archive.tar.gz"), archive)
 			unpack(t, filepath.Join(release, "data.tar.gz"), dir)
 			restore := func(dir string, args ...string) bool {
-				args = append([]string{"restore", "--from=" + archive, "--data-dir=" + dir}, args...)
+				args = append([]string{"restore", "--from=" + archive, "--data-dir=" + dir},
+					args...)
 				return runLine(t, "", args...).status == 0
 			}
 			state, _, _ := strings.Cut(readFile(t, filepath.Join(release, "state.txt")),

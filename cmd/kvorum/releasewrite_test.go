@@ -53,7 +53,8 @@ func TestWriteRelease(t *testing.T) {
 	second.run(t, "--join=http://"+first.client)
 	awaitVoters(t, second.client, 2)
 	// The second member may continue the archive only once the archive has recorded its disk.
-	awaitOutput(t, "restored", "restore", "--from="+archive, "--data-dir="+filepath.Join(tmp, "try"),
+	awaitOutput(t, "restored", "restore", "--from="+archive, "--data-dir="+
+		filepath.Join(tmp, "try"),
 		"--at="+time.Now().Add(2*time.Second).UTC().Format(time.RFC3339))
 	mustRun(t, []string{"--endpoints=" + second.client}, "member remove first")
 	if err := firstRuns.Wait(); err != nil {

@@ -7,16 +7,18 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/commands"
 )
 
 // eachGrouped calls f for each command that has a top-level alias, and for its subcommands.
 func eachGrouped(root *cobra.Command, f func(cmd, alias *cobra.Command)) {
 	var walk func(cmd, alias *cobra.Command)
 	walk = func(cmd, alias *cobra.Command) {
-		if name := cmd.Annotations[aliasAnnotation]; name != "" {
-			alias = subcommand(root, name)
+		if name := cmd.Annotations[commands.AliasAnnotation]; name != "" {
+			alias = commands.Subcommand(root, name)
 		} else if alias != nil {
-			alias = subcommand(alias, cmd.Name())
+			alias = commands.Subcommand(alias, cmd.Name())
 		}
 		if alias != nil {
 			f(cmd, alias)
@@ -34,7 +36,7 @@ func TestRootHelpFitsOnAScreen(t *testing.T) {
 	if n := strings.Count(help, "\n"); n > maxLines {
 		t.Errorf("the help has %d lines, the limit is %d: move a command to a group", n, maxLines)
 	}
-	root := newRootCommand()
+	root := commands.NewRootCommand()
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if listed := strings.Contains(help, "\n  "+cmd.Name()+" "); listed == cmd.Hidden {
@@ -47,7 +49,7 @@ func TestRootHelpFitsOnAScreen(t *testing.T) {
 // TestReleasedCommandsAreInTheHelp checks that each released top-level command is still listed at
 // the top level, or is the alias of a command in a group. TestReleasedSurface checks their flags.
 func TestReleasedCommandsAreInTheHelp(t *testing.T) {
-	root := newRootCommand()
+	root := commands.NewRootCommand()
 	root.InitDefaultCompletionCmd()
 	grouped := make(map[*cobra.Command]bool)
 	eachGrouped(root, func(_, alias *cobra.Command) { grouped[alias] = true })
@@ -59,7 +61,7 @@ func TestReleasedCommandsAreInTheHelp(t *testing.T) {
 			t.Errorf("%s lists no commands", release)
 		}
 		for _, m := range names {
-			if cmd := subcommand(root, m[1]); cmd == nil || cmd.Hidden && !grouped[cmd] {
+			if cmd := commands.Subcommand(root, m[1]); cmd == nil || cmd.Hidden && !grouped[cmd] {
 				t.Errorf("kvorum %s of release %s is missing", m[1], filepath.Base(release))
 			}
 		}
@@ -68,7 +70,7 @@ func TestReleasedCommandsAreInTheHelp(t *testing.T) {
 
 // TestAliasesMatchTheirCommands compares the help and a usage error under both names.
 func TestAliasesMatchTheirCommands(t *testing.T) {
-	eachGrouped(newRootCommand(), func(cmd, alias *cobra.Command) {
+	eachGrouped(commands.NewRootCommand(), func(cmd, alias *cobra.Command) {
 		group := "kvorum " + strings.Fields(cmd.CommandPath())[1] + " "
 		for _, flag := range []string{"--help", "--hepl"} {
 			output := func(c *cobra.Command) string {
@@ -81,15 +83,4 @@ func TestAliasesMatchTheirCommands(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRunsMember(t *testing.T) {
-	for line, want := range map[string]bool{
-		"serve": true, "etcd --name a": true, "raftexample": true, "tools raftexample --id 1": true,
-		"": false, "tools": false, "tools sim": false, "get serve": false,
-	} {
-		if got := runsMember(strings.Fields(line)); got != want {
-			t.Errorf("%q: got %t, want %t", line, got, want)
-		}
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 func TestStatusOfUnhealthyCluster(t *testing.T) {
@@ -38,7 +39,7 @@ func TestStatusOfUnhealthyCluster(t *testing.T) {
 	var got []string
 	for _, row := range rows {
 		got = append(got,
-			row.ID+" "+row.Role+" lag "+number(row.Lag)+" "+strings.Join(row.Errors, "; "))
+			row.ID+" "+row.Role+" lag "+cmdutil.Number(row.Lag)+" "+strings.Join(row.Errors, "; "))
 	}
 	want := []string{
 		"a4 unknown lag 0 not started yet, or still starting",

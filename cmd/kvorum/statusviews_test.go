@@ -59,7 +59,8 @@ func TestStatusBehindPortMappings(t *testing.T) {
 func TestStatusOfAWaitingMember(t *testing.T) {
 	e2etest.Require(t)
 	dir := t.TempDir()
-	a, _ := newMember(t, dir, "a", "--autopilot", "--autopilot-marker="+filepath.Join(dir, "marker"))
+	a, _ := newMember(t, dir, "a", "--autopilot", "--autopilot-marker="+
+		filepath.Join(dir, "marker"))
 	a.start(t)
 	restart := func(from, to string) {
 		a.halt()

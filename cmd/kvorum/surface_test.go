@@ -18,6 +18,8 @@ import (
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/kvorum/kvorum/internal/commands"
 )
 
 // surface is the externally visible API of a binary: its commands and their flags, gRPC services
@@ -67,7 +69,7 @@ func surfaceOf(t *testing.T, help func(command ...string) string, client, peer s
 	t.Helper()
 	s := make(surface)
 	s.commands(help, nil)
-	for _, cmd := range newRootCommand().Commands() {
+	for _, cmd := range commands.NewRootCommand().Commands() {
 		if cmd.Hidden {
 			s.commands(help, []string{cmd.Name()})
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 )
 
 // startMember starts a member through a shell command line, in which "$0" is the binary, named
@@ -21,14 +23,14 @@ func startMember(t *testing.T, line string) (proc string) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	program := filepath.Join(dir, etcdName)
+	program := filepath.Join(dir, cmdutil.EtcdName)
 	if b, err := os.ReadFile(self); err != nil {
 		t.Fatal(err)
 	} else if err := os.WriteFile(program, b, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	client, peer := "http://"+freeAddress(t), "http://"+freeAddress(t)
-	cmd := exec.Command("sh", "-c", line, program, etcdName,
+	cmd := exec.Command("sh", "-c", line, program, cmdutil.EtcdName,
 		"--data-dir="+filepath.Join(dir, "data"), "--listen-client-urls="+client,
 		"--advertise-client-urls="+client,
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer,
@@ -54,7 +56,7 @@ func startMember(t *testing.T, line string) (proc string) {
 func TestMembersRelaxTheirTimers(t *testing.T) {
 	proc := startMember(t, `shift; exec "$0" "$@"`)
 	if name, err := os.ReadFile(proc + "comm"); err != nil ||
-		strings.TrimSpace(string(name)) != etcdName {
+		strings.TrimSpace(string(name)) != cmdutil.EtcdName {
 		t.Errorf("the process name is %s (%v)", name, err)
 	}
 	if env, err := os.ReadFile(proc + "environ"); err != nil ||

@@ -13,12 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/commands/toolcmd"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
 )
 
 // upRun is a kvorum up command that runs in this process. Its members are child processes.
 type upRun struct {
-	summary jsonSummary
+	summary toolcmd.UpSummary
 	stop    context.CancelFunc
 	result  chan int
 	log     *safeBuffer

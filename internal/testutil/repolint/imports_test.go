@@ -11,7 +11,7 @@ import (
 // its own layer and of the layers before it.
 var layers = []string{
 	"util", "raft", "kv", "cluster", "storage", "migration", "server", "telemetry", "api", "node",
-	"cli", "verify", "testutil",
+	"cli", "verify", "commands", "testutil",
 }
 
 // libraries are the packages that programs link without the key-value server.

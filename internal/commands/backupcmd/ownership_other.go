@@ -1,0 +1,5 @@
+//go:build !unix
+
+package backupcmd
+
+func ownedByRoot(string) bool { return false }

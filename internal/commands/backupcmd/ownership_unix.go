@@ -1,0 +1,17 @@
+//go:build unix
+
+package backupcmd
+
+import (
+	"os"
+	"syscall"
+)
+
+func OwnedByRoot(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && stat.Uid == 0
+}

@@ -1,0 +1,72 @@
+package cmdutil
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+func Number(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// NewParentCommand returns a command that only groups subcommands, and prints its help when run.
+func NewParentCommand(use, short, long, example string, subs ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Example: example,
+		Args: suggest.Commands,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd.AddCommand(subs...)
+	return cmd
+}
+
+// ByteProgress returns a callback that shows on p how many bytes have been processed.
+func ByteProgress(p *terminal.Progress, what string) func(done, all int64) {
+	return func(done, all int64) {
+		p.Show("%s of %s %s", terminal.Size(done), terminal.Size(all), what)
+	}
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:=,@+-]+$`)
+
+// ShellWord quotes an argument of a suggested command if a shell requires it.
+func ShellWord(arg string) string {
+	if plainWord.MatchString(arg) {
+		return arg
+	}
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+}
+
+// Confirm prompts for the confirmation of a step that gives up data, unless yes is set.
+func Confirm(cmd *cobra.Command, yes bool, warning string) error {
+	in, isFile := cmd.InOrStdin().(*os.File)
+	switch {
+	case yes:
+	case !isFile || !terminal.Is(in) || !terminal.Is(cmd.ErrOrStderr()):
+		return usage.Errorf("nothing was changed, because there is no terminal for the " +
+			"confirmation: pass --yes")
+	case !terminal.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), warning):
+		return fmt.Errorf("canceled; nothing was changed")
+	}
+	return nil
+}
+
+// FormatTime formats t in a form that --at accepts.
+func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+
+// PrefixHint suggests --prefix if key ends in "*" or "/", which indicates that a range was
+// intended.
+func PrefixHint(key []byte) string {
+	begin := bytes.TrimRight(key, "*")
+	if len(begin) == len(key) && !bytes.HasSuffix(key, []byte("/")) {
+		return ""
+	}
+	return "; to select all keys with this prefix, use " + terminal.Quote(begin) + " --prefix"
+}

@@ -1,0 +1,58 @@
+package keycmd
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// progressTimer times out requests only while no data flows. It is safe for concurrent use.
+type progressTimer struct {
+	lastTraffic atomic.Pointer[time.Time]
+}
+
+// onTraffic implements client.Config.OnTraffic.
+func (p *progressTimer) onTraffic() { p.lastTraffic.Store(new(time.Now())) }
+
+// withTimeout returns a context whose deadline is exceeded once there has been no traffic for the
+// given time.
+func (p *progressTimer) withTimeout(
+	parent context.Context, timeout time.Duration,
+) (context.Context, context.CancelFunc) {
+	parent, cancel := context.WithCancel(parent)
+	ctx := &progressContext{Context: parent, done: make(chan struct{})}
+	p.onTraffic()
+	go func() {
+		defer close(ctx.done)
+		for ctx.err == nil {
+			select {
+			case <-parent.Done():
+				ctx.err = parent.Err()
+			case <-time.After(timeout - time.Since(*p.lastTraffic.Load())):
+				if time.Since(*p.lastTraffic.Load()) >= timeout {
+					ctx.err = context.DeadlineExceeded
+				}
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
+// progressContext can time out without having a deadline, which gRPC would send to the member. A
+// canceled context would not do, because the client treats only a timeout as the member's failure.
+type progressContext struct {
+	context.Context
+	done chan struct{}
+	err  error // valid once done is closed
+}
+
+func (c *progressContext) Done() <-chan struct{} { return c.done }
+
+func (c *progressContext) Err() error {
+	select {
+	case <-c.done:
+		return c.err
+	default:
+		return nil
+	}
+}

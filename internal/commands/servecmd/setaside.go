@@ -1,0 +1,191 @@
+package servecmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/cli/inspect"
+	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+type setAsideCommand struct {
+	output         terminal.OutputFlag
+	dir, walDir    string
+	all, atRestart bool
+}
+
+// setAsideResult is the output of set-aside -o json.
+type setAsideResult struct {
+	DataDir string `json:"data_dir"`
+	// Kept is empty if nothing was moved.
+	Kept      string `json:"previous_data,omitempty"`
+	AtRestart bool   `json:"at_restart,omitempty"`
+	// Clusters is the number of logical clusters whose data stays in place.
+	Clusters int `json:"remaining_clusters"`
+}
+
+func NewSetAsideCommand() *cobra.Command {
+	c := &setAsideCommand{}
+	cmd := &cobra.Command{
+		Use:   "set-aside DIRECTORY",
+		Short: "Move a member's data aside before a restore or a replacement",
+		Long: `Move the data of a stopped member into a subdirectory of its data directory. You can then restore a
+backup into the data directory, or start the member to have it join its cluster again. It does not
+bootstrap an empty cluster.
+
+Logical clusters stay in place, unless you pass --all. They admit clients on this machine again once
+the member is ready. Nothing is deleted, and the command is safe to repeat. To undo it, move the
+contents of that subdirectory back.
+
+In a pod, pass --at-restart while the member is running, and then delete the pod. If the container
+keeps exiting, use "kubectl debug"; see docs/operations/kubernetes.md.`,
+		Example: `  kvorum set-aside /var/lib/kvorum/data
+  kvorum set-aside /var/lib/kvorum/data --all
+  kvorum set-aside /data --at-restart`,
+		Args: suggest.Exact("DIRECTORY"),
+		RunE: c.run,
+	}
+	c.output.Add(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&c.all, "all", false, "also move the logical clusters, for a restore of all stores")
+	f.BoolVar(&c.atRestart, "at-restart", false, "let the member move its data when it next starts")
+	f.StringVar(&c.walDir, "wal-dir", "", "the member's --wal-dir, if it has one")
+	return cmd
+}
+
+func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
+	c.dir = args[0]
+	inner := filepath.Join("member", "snap", "kvorum") // has the identity in the nested layout
+	if abs, _ := filepath.Abs(c.dir); c.dir == "" || strings.HasSuffix(abs, inner) {
+		return usage.Errorf("set-aside: %q is not a data directory: specify the member's "+
+			"--data-dir",
+			c.dir)
+	}
+	do := c.move
+	if c.atRestart {
+		do = c.request
+	}
+	result, err := do()
+	switch {
+	case errors.Is(err, datadir.ErrInUse):
+		return usage.Errorf("set-aside: %s is in use: stop the member or, in a pod, pass "+
+			"--at-restart", c.dir)
+	case errors.Is(err, datadir.ErrForeign):
+		return usage.Errorf("set-aside: %s holds no member's data: specify the member's --data-dir",
+			c.dir)
+	case err != nil:
+		return cmdutil.HintedError{Err: fmt.Errorf("set-aside: %w", err)} // client hints do not apply
+	case c.output.JSON():
+		return terminal.PrintJSON(cmd.OutOrStdout(), result)
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), result)
+	return err
+}
+
+// request implements --at-restart.
+func (c *setAsideCommand) request() (r setAsideResult, err error) {
+	if c.all || c.walDir != "" {
+		return r, usage.Errorf("--at-restart excludes --all and --wal-dir")
+	}
+	if _, err := datadir.ReadIdentity(vfs.Default, c.dir); err != nil &&
+		!errors.Is(err, datadir.ErrDamaged) {
+		return r, err
+	}
+	copies, err := c.copies()
+	if err != nil {
+		return r, err
+	}
+	r = setAsideResult{DataDir: c.dir, AtRestart: true, Clusters: len(copies)}
+	return r, restartRequest{SetAside: true}.save(c.dir)
+}
+
+func (c *setAsideCommand) move() (r setAsideResult, err error) {
+	copies, err := c.copies()
+	if err = cmp.Or(err, c.checkRoot()); err != nil {
+		return r, err
+	}
+	for _, dir := range copies { // they run even while the root's member waits, without its lock
+		if lock, err := datadir.LockToRead(dir); errors.Is(err, datadir.ErrInUse) {
+			return r, err
+		} else if err == nil {
+			_ = lock.Close()
+		}
+	}
+	if r.DataDir = c.dir; !c.all {
+		r.Clusters = len(copies)
+	}
+	if r.Kept, err = datadir.SetAside(vfs.Default, c.dir, c.walDir, c.all, time.Now()); err != nil {
+		return r, fmt.Errorf("%w: correct that, and run the command again", err)
+	}
+	return r, removeRestartRequest(c.dir) // it would apply to the next data
+}
+
+// copies returns the data directories of the machine's logical clusters.
+func (c *setAsideCommand) copies() (dirs []string, err error) {
+	entries, err := logical.StoredEntries(vfs.Default, c.dir)
+	for _, e := range entries {
+		dir, failed := e.MemberDir(vfs.Default, c.dir)
+		if err = cmp.Or(err, failed); dir != "" {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs, err
+}
+
+// checkRoot rejects the directories of other programs, and a wrong --wal-dir.
+func (c *setAsideCommand) checkRoot() error {
+	if etcdmigrate.HasEtcdData(vfs.Default, c.dir) {
+		return usage.Errorf("%s holds etcd's data: move its subdirectory member away instead",
+			c.dir)
+	}
+	dir, err := inspect.Open(c.dir)
+	if errors.Is(err, datadir.ErrForeign) || errors.Is(err, datadir.ErrDamaged) ||
+		errors.Is(err, os.ErrNotExist) {
+		return nil // datadir.SetAside examines a directory without an identity
+	} else if err != nil {
+		return err
+	}
+	defer dir.Close()
+	switch recorded := dir.Identity.LogDir; {
+	case dir.IsHost():
+		return usage.Errorf("%s belongs to an application built on package host: move it away "+
+			"instead", c.dir)
+	case recorded == "" && c.walDir != "":
+		return usage.Errorf("the Raft log is inside %s: omit --wal-dir", c.dir)
+	case filepath.Clean(recorded) != filepath.Clean(c.walDir):
+		// The identity in a copy of a data directory names the Raft log of the original.
+		return usage.Errorf("the Raft log is outside %s: to move it too, pass --wal-dir %s", c.dir,
+			cmdutil.ShellWord(recorded))
+	}
+	c.walDir = dir.Identity.LogDir // in the recorded spelling
+	return nil
+}
+
+func (r setAsideResult) String() string {
+	text := fmt.Sprintf("Moved the data to %s; delete it when the cluster is healthy.", r.Kept)
+	if r.AtRestart {
+		text = restartAdvice + " It then moves its data aside, and waits to be replaced."
+	} else if r.Kept == "" {
+		text = fmt.Sprintf("Nothing was moved: %s has no member's data.", r.DataDir)
+	}
+	if r.Clusters > 0 {
+		text += fmt.Sprintf("\nThe data of %s stays in place.",
+			textutil.Pluralize(r.Clusters, "logical cluster"))
+	}
+	return text
+}

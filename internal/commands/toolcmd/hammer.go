@@ -1,0 +1,77 @@
+package toolcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
+)
+
+func NewHammerCommand() *cobra.Command {
+	f := &runner.Flags{}
+	cmd := &cobra.Command{
+		Use:   "hammer",
+		Short: "Load-test a cluster and verify its consistency guarantees",
+		Long: `Run a workload against Kvorum or etcd and report throughput and latency.
+
+Without --rate, each client sends its next request when it receives a response (closed loop). With
+--rate, requests are scheduled at fixed intervals, and latency is measured from the scheduled time.
+The keys of a run are written under hammer/ and deleted afterward. --report writes an HTML report
+that can be viewed offline.
+
+With --verify, every response is recorded and checked: revisions, reads, transactions, watches,
+leases and locks. The exit status is then 0 if all guarantees held and 3 if one was violated. For a
+violation, the command prints the smallest part of the history that shows it, and a command line
+that repeats the run.
+
+With --profile kubernetes, the workload is the traffic of a Kubernetes cluster with --nodes nodes.
+The command reports write latency, watch lag, and whether the cluster sustains that size. It does
+not compact the cluster unless you pass --compact-every or --lab.`,
+		Example: `  kvorum hammer
+  kvorum hammer --clients 100 --duration 10s --verify --report report.html
+  kvorum hammer --rate 5000 --mix put=20,get=80
+  kvorum hammer --clients 1,10,100,1000 --runs 3 --report sweep.html
+  kvorum hammer --total 10000 --mix put --value-size 4KiB -o json
+  kvorum hammer --profile kubernetes --nodes 1000,2000,5000 --duration 1m
+  kvorum hammer --lab --faults --verify --duration 1m --report report.html`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			left := f.Arguments(args)
+			if hint := suggest.AsFlags(cmd, left, 0); hint != "" {
+				return usage.Errorf("unknown command %q%s", left[0], hint)
+			}
+			if err := suggest.Commands(cmd, left); err != nil {
+				return err
+			}
+			ctx, stop := daemon.NotifyHangup(cmd.Context())
+			defer stop()
+			return f.Run(ctx, daemon.ReadBuild().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	f.Add(cmd)
+	cmd.AddCommand(newHammerCompareCommand())
+	return cmd
+}
+
+func newHammerCompareCommand() *cobra.Command {
+	f := &runner.CompareFlags{}
+	cmd := &cobra.Command{
+		Use:   "compare A B",
+		Short: "Compare the performance of two clusters",
+		Long: `Run the same workload against two clusters alternately and compare the results. A and B are each a
+comma-separated list of endpoints.`,
+		Example: `  kvorum hammer compare 127.0.0.1:2379 127.0.0.1:12379
+  kvorum hammer compare a1:2379,a2:2379,a3:2379 b1:2379,b2:2379,b3:2379 --mix put --runs 5`,
+		Args: suggest.Exact("A", "B"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, stop := daemon.NotifyHangup(cmd.Context())
+			defer stop()
+			return f.Run(ctx, daemon.ReadBuild().String(), args, cmd.OutOrStdout(),
+				cmd.ErrOrStderr())
+		},
+	}
+	f.Add(cmd)
+	return cmd
+}
