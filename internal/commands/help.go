@@ -9,7 +9,7 @@ import (
 
 // helpSections lists the visible top-level commands, in the order of kvorum --help.
 var helpSections = []struct{ title, commands string }{
-	{"Common Commands:", "up serve etcd status get put del txn watch lease lock elect keys"},
+	{"Common Commands:", "up init serve etcd status get put del txn watch lease lock elect keys"},
 	{"Administration Commands:", "cluster member move-leader alarm compact defrag snapshot " +
 		"archive migrate user role auth check tools completion version"},
 }

@@ -54,6 +54,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 	root.SetHelpCommand(newHelpCommand())
 	root.AddCommand(
 		toolcmd.NewUpCommand(),
+		servecmd.NewInitCommand(),
 		servecmd.NewServeCommand(),
 		servecmd.NewEtcdCommand(),
 		statuscmd.NewStatusCommand(),
