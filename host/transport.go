@@ -17,6 +17,7 @@ func (m *Member) newTransport() *transport.GRPC {
 		ClientTLS: m.client.TLS, Admit: m.admit, Refused: m.handleRejection,
 		Began: m.upgrades.Announcement, Strayed: m.handleForeignPeer, Name: m.cfg.ID,
 		NameOf:  func(id MemberID) string { return m.state.Members().NameOf(id) },
+		Knows:   func() (Index, string) { return m.state.Position().ConfigIndex, "" },
 		Address: m.cfg.Address, Register: m.registerPeerServices,
 		QueueBytes: int(min(memory.queueBytes, transport.DefaultQueueBytes)),
 		StateSends: memory.snapshotSends,
@@ -76,6 +77,9 @@ func (m *Member) checkMember(g transport.Greeting) error {
 			return nil
 		}
 		return fmt.Errorf("%w: member %s was removed from the group", transport.ErrRemoved, id)
+	}
+	if g.Again || g.Knows > pos.ConfigIndex {
+		return nil // the peer was added while this member lagged, and may be the leader
 	}
 	return fmt.Errorf("%w: member %s is not in this member's view of the group",
 		transport.ErrNotYet, g.From)

@@ -47,7 +47,7 @@ func (b *addressBook) update(t store.MemberTable) {
 		}
 		table[m.ID] = urls
 	}
-	b.book.Update(table)
+	b.book.Update(table, t.RemovedIDs())
 }
 
 func (b *addressBook) start(peers addressbook.Transport, t store.MemberTable) {
@@ -55,6 +55,19 @@ func (b *addressBook) start(peers addressbook.Transport, t store.MemberTable) {
 	b.book = addressbook.New(peers)
 	b.mu.Unlock()
 	b.update(t)
+}
+
+// addNewcomer implements handshake.Handshaker.AddNewcomer. Handshakes follow start.
+func (b *addressBook) addNewcomer(id group.MemberID, urls []string) { b.book.AddNewcomer(id, urls) }
+
+// ownPeerURLs returns the URLs at which this member may be reachable. Either the member table or
+// the flags can be outdated.
+func (s *Server) ownPeerURLs() []string {
+	own, found := s.Local.LookUp(s.Local.ID())
+	if found && !s.cfg.InitialClusterSet {
+		return own.PeerURLs
+	}
+	return slices.Compact(slices.Concat(own.PeerURLs, s.cfg.InitialCluster[s.cfg.Name]))
 }
 
 // fallbackURLs implements addressBook.fallback.

@@ -33,7 +33,7 @@ func peerWithFeatures(f *memberspb.Features) fakePeers {
 func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 	s, m := newTestServer(t)
 	var peering transport.Config
-	s.handshaker.Configure(&peering)
+	s.handshaker.Configure(&peering, nil)
 	old := transport.Greeting{From: 0xb}
 	for _, step := range []struct {
 		name string

@@ -290,3 +290,36 @@ func TestR25ReplaceOverServers(t *testing.T) {
 		t.Errorf("at the new member: %+v, %v", got, err)
 	}
 }
+
+// TestReturnUnderALeaderThatWasAddedMeanwhile restarts a learner whose member table has only a
+// member that has since been replaced.
+func TestReturnUnderALeaderThatWasAddedMeanwhile(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	l := &live{t: t}
+	a := l.first()
+	own, url := l.listen()
+	row, _, err := a.Cluster.Manager.Add(ctx, "", []string{url}, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := l.join(a, row.ID, own, url)
+	<-b.Ready()
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	listener, url := l.listen()
+	if row, _, err = a.Cluster.MemberReplace(ctx, a.Local.ID(), []string{url}, ""); err != nil {
+		t.Fatal(err)
+	}
+	c := l.join(a, row.ID, listener, url)
+	if _, err := c.Cluster.Manager.WaitVoter(ctx, row.ID); err != nil {
+		t.Fatal(err)
+	}
+	b.cfg.PeerListeners = []net.Listener{l.listenAt(own.Addr().String())}
+	for b = l.open(b.cfg); b.Local.Barrier(ctx) != nil; {
+		if ctx.Err() != nil {
+			t.Fatal("the member has not caught up")
+		}
+	}
+}

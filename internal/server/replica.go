@@ -63,7 +63,7 @@ func (s *Server) openReplica(
 		QueueBytes: int(min(s.Admission.Limits.QueueBytes, transport.DefaultQueueBytes)),
 		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks * 7 / 10,
 	}
-	s.handshaker.Configure(&cfg)
+	s.handshaker.Configure(&cfg, s.ownPeerURLs())
 	t := transport.NewGRPC(cfg)
 	s.book.start(t, s.Local.MemberTable())
 	limits := s.cfg.Limits.WithQueueBytes(s.Admission.Limits.QueueBytes)

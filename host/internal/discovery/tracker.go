@@ -91,7 +91,7 @@ func (t *Tracker) Update(b *hoststate.MemberTable) {
 	for _, p := range b.Peers {
 		table[p.ID] = []string{p.Address}
 	}
-	t.book.Update(table)
+	t.book.Update(table, b.Removed)
 	t.cfg.MembersChanged()
 }
 
@@ -116,6 +116,9 @@ func (t *Tracker) Latest() map[group.MemberID]string {
 func (t *Tracker) Admit(g transport.Greeting) error {
 	err := t.checkNotDuplicate(g)
 	if err == nil && g.Address != "" {
+		if g.Knows > t.cfg.State.Position().ConfigIndex {
+			t.book.AddNewcomer(g.From, []string{g.Address})
+		}
 		t.Learn(g.From, g.Address)
 	}
 	return err

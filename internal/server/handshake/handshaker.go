@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -37,6 +38,8 @@ type Handshaker struct {
 	FS                  vfs.FS
 	DataDir             string
 	AdvertiseClientURLs []string
+	// AddNewcomer is addressbook.Book.AddNewcomer.
+	AddNewcomer func(id group.MemberID, peerURLs []string)
 
 	// initial is nil if it is unknown or irrelevant. It is set before the transport starts.
 	initial *initialState
@@ -49,9 +52,9 @@ type Handshaker struct {
 	behindEmpty leftBehindState
 }
 
-// Configure makes a transport call the Handshaker.
-func (h *Handshaker) Configure(c *transport.Config) {
-	c.Disk, c.Level = h.Local.Disk(), store.MaxFeatureLevel
+// Configure makes a transport call the Handshaker, and announce this member's peer URLs.
+func (h *Handshaker) Configure(c *transport.Config, peerURLs []string) {
+	c.Disk, c.Level, c.Address = h.Local.Disk(), store.MaxFeatureLevel, strings.Join(peerURLs, " ")
 	c.Knows, c.Began, c.DiskOf = h.configAndLineage, h.EncodeInitialState, h.diskOf
 	c.Admit, c.Sought, c.Refused = h.admit, h.checkOwnDisk, h.handleRejection
 }
@@ -101,6 +104,9 @@ func (h *Handshaker) admit(g transport.Greeting) error {
 	}
 	if err := h.CheckInitialState(from, g.Began); err != nil {
 		return err
+	}
+	if g.Knows > table.ConfigIndex {
+		h.AddNewcomer(from, strings.Fields(g.Address))
 	}
 	return h.startup.markArrived(from)
 }
