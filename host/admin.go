@@ -153,7 +153,7 @@ func (a admin) change(ctx context.Context, c raftadmin.Change) error {
 		return nil
 	}
 	return a.m.membership.Reconfigure(ctx, c.If, membership.Change{
-		Learn: c.Learn, Remove: c.Remove,
+		Learn: c.Learn, Remove: c.Remove, Force: true, // as in hashicorp/raft
 	})
 }
 

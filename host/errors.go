@@ -122,7 +122,7 @@ func codeOf(err error, numbered bool) codes.Code {
 	case errors.Is(err, ErrUnknown), errors.Is(err, replica.ErrNotSent),
 		errors.Is(err, ErrNoLeader), errors.Is(err, replica.ErrTimedOut),
 		errors.Is(err, replica.ErrStopped), errors.Is(err, errOtherGroup),
-		errors.Is(err, errUnavailable),
+		errors.Is(err, errUnavailable), errors.Is(err, ErrUnhealthy),
 		errors.Is(err, ErrDiverged), errors.Is(err, ErrVersion), errors.Is(err, ErrLeadershipLost),
 		errors.Is(err, ErrUpgradePending):
 		return codes.Unavailable

@@ -251,7 +251,8 @@ func TestMembershipChanges(t *testing.T) {
 		t.Errorf("the removed member stopped with %v", a.Err())
 	}
 	if n := g.read("b"); n != 7 || len(g.members["b"].Members()) != 2 {
-		t.Errorf("the remaining members have counter %d and members %+v", n, g.members["b"].Members())
+		t.Errorf("the remaining members have counter %d and members %+v", n,
+			g.members["b"].Members())
 	}
 	_, err = host.Open(g.network.Config("a", host.Config{State: onDisk("a")}))
 	if !errors.Is(err, host.ErrRemoved) {
@@ -288,5 +289,41 @@ func TestPromotingAVoterChangesNothing(t *testing.T) {
 	}
 	if err := a.WaitReady(within(t)); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestRemovalKeepsTheQuorum(t *testing.T) {
+	t.Parallel()
+	g := newGroup(t)
+	g.three()
+	a, ctx := g.members["a"], within(t)
+	g.network.Crash("c")
+	if err := a.Remove(ctx, "b"); !errors.Is(err, host.ErrUnhealthy) {
+		t.Fatalf("remove b while c is down: %v", err)
+	}
+	if err := g.members["b"].Demote(ctx, "b"); !errors.Is(err, host.ErrUnhealthy) {
+		t.Fatalf("demote b while c is down: %v", err)
+	}
+	if err := errors.Join(a.Remove(ctx, "c"), a.Remove(ctx, "b")); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReturnUnderALeaderThatWasAddedMeanwhile(t *testing.T) {
+	t.Parallel()
+	g := newGroup(t)
+	g.three()
+	g.start("d", host.Config{})
+	a, ctx := g.members["a"], within(t)
+	if err := errors.Join(g.members["c"].Close(), a.Add(ctx, "d", "d:1"),
+		a.TransferLeadership(ctx, "d")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.Propose(ctx, []byte("7")); err != nil {
+		t.Fatal(err)
+	}
+	g.start("c", host.Config{})
+	if n := g.read("c"); n != 7 {
+		t.Errorf("c reads %d", n)
 	}
 }

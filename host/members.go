@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/membership"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 )
 
 // Peer describes a member of a group.
@@ -25,6 +26,10 @@ type Peer struct {
 
 // ErrNoSuchMember is returned, wrapped, for an unknown member name.
 var ErrNoSuchMember = membership.ErrNoSuchMember
+
+// ErrUnhealthy is returned, wrapped, by Remove and Demote if too few of the remaining voters
+// respond to form a quorum. The group is unchanged. RaftAdmin skips this check.
+var ErrUnhealthy = quorum.ErrUnhealthy
 
 // Members returns this member's view of the group's members, sorted by ID. It is nil until the
 // member has a group.
@@ -86,7 +91,7 @@ func (m *Member) Promote(ctx context.Context, name string) error {
 	return m.membership.Promote(ctx, name)
 }
 
-// Demote turns a voter into a learner.
+// Demote turns a voter into a learner. It can fail with ErrUnhealthy.
 func (m *Member) Demote(ctx context.Context, name string) error {
 	if _, err := m.await(ctx); err != nil {
 		return err
@@ -94,7 +99,7 @@ func (m *Member) Demote(ctx context.Context, name string) error {
 	return m.membership.Demote(ctx, name)
 }
 
-// Remove removes a member, which then stops with ErrRemoved.
+// Remove removes a member, which then stops with ErrRemoved. It can fail with ErrUnhealthy.
 func (m *Member) Remove(ctx context.Context, name string) error {
 	if _, err := m.await(ctx); err != nil {
 		return err

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -245,6 +246,9 @@ func (m *Member) start(first hoststate.Initial) error {
 	m.membership = membership.NewManager(m.ctx, membership.Config{
 		Self: m.self(), Group: m.identity.Cluster, State: state, Replica: r,
 		Addresses: m.addresses, Client: &m.client, Logger: m.cfg.Logger,
+		Quorum: quorum.Checker{
+			Ping: m.witness.Ping, Progress: r.Progress, ElectionTimeout: m.cfg.electionTimeout(),
+		},
 		StoppedError: func() error { return m.stoppedError(nil) },
 	})
 	m.startArchiver(r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
@@ -50,6 +51,7 @@ type Config struct {
 	Replica   Replica
 	Addresses Addresses
 	Client    *probe.Client
+	Quorum    quorum.Checker
 	// StoppedError returns the error for a call that the member's stop has interrupted.
 	StoppedError func() error
 	Logger       *slog.Logger
@@ -70,6 +72,8 @@ type Change struct {
 	Add, Learn, Remove []group.MemberID
 	// Set are the new or updated rows of the member table.
 	Set []hoststate.Peer
+	// Force skips the check that a quorum of the remaining voters responds.
+	Force bool
 }
 
 // Promote implements host.Member.Promote.
@@ -213,7 +217,13 @@ func (m *Manager) Reconfigure(ctx context.Context, index group.Index, c Change) 
 			return err
 		}
 	}
-	change = witnessctl.Adjust(m.cfg.State.Position().Config, change)
+	now := m.cfg.State.Position().Config
+	change = witnessctl.Adjust(now, change)
+	if !c.Force {
+		if err := m.cfg.Quorum.Check(ctx, now, change); err != nil {
+			return err
+		}
+	}
 	_, err = m.cfg.Replica.Reconfigure(ctx, change)
 	return err
 }

@@ -26,6 +26,8 @@ type Cluster interface {
 	// ConnectedSince returns when the connection to a peer was established, or the zero time if it
 	// is down.
 	ConnectedSince(id group.MemberID) time.Time
+	// CheckQuorum applies quorum.Checker to a change of the current configuration.
+	CheckQuorum(ctx context.Context, r replica.Reconfiguration) error
 	// Reconfigure proposes a Raft configuration change; see replica.Member.Reconfigure.
 	Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error)
 	// Progress returns the leader's ID and its view of every member's replication progress.
@@ -38,8 +40,8 @@ type Cluster interface {
 // Manager changes the membership of a cluster. Its methods are safe for concurrent use.
 type Manager struct {
 	Cluster
-	// Strict rejects changes that would cause a loss of quorum. MaxLearners limits the explicitly
-	// added learners; 0 means no limit.
+	// Strict applies etcd's rules to Add, Remove and Promote, which are otherwise forced.
+	// MaxLearners limits the explicitly added learners; 0 means no limit.
 	Strict      bool
 	MaxLearners int
 	// RemoveDeadAfter, if not 0, lets the leader remove a voter that has been unresponsive for this
@@ -81,10 +83,12 @@ type Change struct {
 	MaxLearners int
 	// Autopilot, if not nil, records the change as a replacement by autopilot.
 	Autopilot *store.AutopilotChange
+	// Force skips the check that a quorum of the remaining voters responds.
+	Force bool
 }
 
-// Change applies a membership change and returns the resulting member table. It skips the quorum
-// checks that Manager.Strict enables.
+// Change applies a membership change and returns the resulting member table. It skips the rules
+// that Manager.Strict enables.
 func (k Manager) Change(ctx context.Context, c Change) (store.MemberTable, error) {
 	return k.change(ctx, c, func() error { return nil })
 }
@@ -109,6 +113,11 @@ func (k Manager) change(
 		}
 		if err := cmp.Or(k.checkRemovals(ctx, c), k.checkReplacements(ctx, c)); err != nil {
 			return store.MemberTable{}, err
+		}
+		if !c.Force {
+			if err := k.CheckQuorum(ctx, change); err != nil {
+				return store.MemberTable{}, err
+			}
 		}
 		k.announceRemovals(ctx, c)
 		result, err := k.Reconfigure(ctx, change)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
@@ -45,5 +46,28 @@ func TestRemovalIsCheckedAgainAfterAConcurrentChange(t *testing.T) {
 		if !errors.Is(err, want) || (len(c.removed) == 2) != (want == nil) {
 			t.Errorf("removed %v with error %v, want %v", c.removed, err, want)
 		}
+	}
+}
+
+// frozen is a cluster whose members are connected, but do not respond.
+type frozen struct{ quiet }
+
+func (*frozen) CheckQuorum(context.Context, replica.Reconfiguration) error { return ErrUnhealthy }
+
+func TestOnlyForcedChangesSkipTheQuorumCheck(t *testing.T) {
+	c := new(frozen)
+	c.rows = []store.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "c"}}
+	c.since = time.Now().Add(-time.Minute)
+	k := Manager{Cluster: c, Strict: true, Logger: slog.New(slog.DiscardHandler)}
+	if _, err := k.Remove(t.Context(), 2); !errors.Is(err, ErrUnhealthy) {
+		t.Errorf("strict removal: %v", err)
+	}
+	k.Strict = false
+	_, err := k.Change(t.Context(), Change{Remove: []group.MemberID{2}})
+	if !errors.Is(err, ErrUnhealthy) {
+		t.Errorf("automatic removal: %v", err)
+	}
+	if _, err := k.Remove(t.Context(), 2); err != nil || len(c.removed) != 1 {
+		t.Errorf("forced removal: %v, removed %v", err, c.removed)
 	}
 }

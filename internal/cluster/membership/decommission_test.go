@@ -34,6 +34,8 @@ func (q *quiet) Reconfigure(_ context.Context, r replica.Reconfiguration) (any, 
 	return nil, nil
 }
 
+func (*quiet) CheckQuorum(context.Context, replica.Reconfiguration) error { return nil }
+
 func (q *quiet) Within(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithCancel(ctx)
 }
@@ -43,7 +45,8 @@ func (q *quiet) Within(ctx context.Context) (context.Context, context.CancelFunc
 func TestRemoveDecommissioned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &quiet{pair: pair{rows: []store.Member{
-			{ID: 1, Name: "kv-0"}, {ID: 2, Name: "kv-7"}, {ID: 3, Name: "kv-8"}, {ID: 4, Name: "kv-1"},
+			{ID: 1, Name: "kv-0"}, {ID: 2, Name: "kv-7"}, {ID: 3, Name: "kv-8"},
+			{ID: 4, Name: "kv-1"},
 			{ID: 5, PeerURLs: []string{"http://kv-9.members.default.svc:2380"}},
 		}}}
 		k := Manager{Cluster: q, Logger: slog.New(slog.DiscardHandler)}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -17,7 +18,7 @@ var (
 	ErrNotEnoughStarted = errors.New("not enough started members")
 	// ErrUnhealthy is returned when too few members are connected for a change to be
 	// safe.
-	ErrUnhealthy = errors.New("too few members are connected")
+	ErrUnhealthy = quorum.ErrUnhealthy
 	// ErrLearnerNotReady is returned for a learner that has not caught up yet.
 	ErrLearnerNotReady = errors.New("learner has not caught up")
 )
@@ -29,6 +30,11 @@ const (
 	// as in etcd.
 	readyPercent = 90
 )
+
+// The rules in this file reproduce etcd's errors, on which scripts and etcd's tests depend. They
+// trust open connections, so it is Cluster.CheckQuorum that protects the quorum.
+
+func majority(voters int) int { return voters/2 + 1 }
 
 // votersOf counts the voters, including auto-promote learners, and how many of them have started.
 // The member whose ID is except is not counted.
@@ -67,10 +73,10 @@ func (k Manager) mayAdd(learner bool) error {
 		return nil
 	}
 	voters, started := votersOf(k.MemberTable().Rows, 0)
-	if !learner && started < (voters+1)/2+1 && (started != 1 || voters != 1) {
+	if !learner && started < majority(voters+1) && (started != 1 || voters != 1) {
 		return ErrNotEnoughStarted
 	}
-	if voters > 1 && k.connected() < (voters+1)/2+1 {
+	if voters > 1 && k.connected() < majority(voters+1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -84,14 +90,14 @@ func (k Manager) mayRemove(id group.MemberID) error {
 		return nil
 	}
 	voters, started := votersOf(table.Rows, id)
-	if started < voters/2+1 {
+	if started < majority(voters) {
 		return ErrNotEnoughStarted
 	}
 	if id != k.ID() && k.ConnectedSince(id).IsZero() {
 		return nil // the member is down, so it is not part of the active quorum
 	}
 	all, _ := votersOf(table.Rows, 0)
-	if k.connected()-1 < 1+(all-1)/2 {
+	if k.connected()-1 < majority(all-1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -122,7 +128,7 @@ func (k Manager) mayPromote(ctx context.Context, id group.MemberID) error {
 		return ErrLearnerNotReady
 	case found && !m.IsManualLearner():
 		return store.ErrMemberNotLearner // it is listed as a voter, and is promoted automatically
-	case k.Strict && started+1 < (voters+1)/2+1:
+	case k.Strict && started+1 < majority(voters+1):
 		return ErrNotEnoughStarted
 	}
 	return nil

@@ -1,7 +1,6 @@
 package logical
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -43,7 +41,6 @@ type steering struct {
 	preferredSince time.Time
 	lastLeader     time.Time // when the member last knew a leader
 	lastChecked    time.Time // when a sole member last called checkStranded
-	heldSince      time.Time // since when unreachable peers have kept the member from leaving
 }
 
 func (r *runner) resetSteering() {
@@ -62,8 +59,6 @@ type placement struct {
 	extra []store.Member
 	// learners is set if a listed machine has a learner.
 	learners bool
-	// up and down count the reachable and the unreachable voters, on all machines.
-	up, down int
 }
 
 func compare(
@@ -71,11 +66,6 @@ func compare(
 ) placement {
 	p, voters := placement{connected: true}, make(map[string]bool)
 	for _, row := range table.Rows {
-		if !row.IsLearner && reachable(row.ID) {
-			p.up++
-		} else if !row.IsLearner {
-			p.down++
-		}
 		switch {
 		case !slices.Contains(machines, row.Name):
 			p.extra = append(p.extra, row)
@@ -96,32 +86,11 @@ func (p placement) mayRemove(m store.Member) bool {
 	return m.IsLearner || p.complete && p.connected
 }
 
-// mayLeave is like mayRemove for a running member. The others must have a quorum without it, so it
-// may have to wait until the leader has removed the extra members that are down.
-func (p placement) mayLeave(m store.Member) bool {
-	return p.mayRemove(m) && (m.IsLearner || p.up-1 > p.down)
-}
-
-// mayDepart applies mayLeave to this member, whose own view is p. If that view holds the member
-// back for long, only a link between followers may be broken, so the leader's view decides.
-func (s *steering) mayDepart(
-	ctx context.Context, c membership.Cluster, table store.MemberTable, machines []string,
-	p placement,
-) bool {
-	self, _ := table.Lookup(c.ID())
-	if !p.mayRemove(self) || p.mayLeave(self) {
-		s.heldSince = time.Time{}
-		return p.mayLeave(self)
-	}
-	if s.heldSince = cmp.Or(s.heldSince, time.Now()); time.Since(s.heldSince) < strandedTime {
-		return false
-	}
-	_, all, err := c.Progress(ctx)
-	return err == nil && compare(table, machines, func(id group.MemberID) bool {
-		return slices.ContainsFunc(all, func(m core.Progress) bool {
-			return m.Member == id && m.Active
-		})
-	}).mayLeave(self)
+// mayLeave reports whether the other voters have a quorum without this member. It may have to keep
+// its clients until the leader has removed the extra members that are down.
+func (in *instance) mayLeave(ctx context.Context) bool {
+	removal := replica.Reconfiguration{Remove: []group.MemberID{in.ID()}}
+	return in.server.Cluster.Manager.CheckQuorum(ctx, removal) == nil
 }
 
 func (in *instance) reachable(id group.MemberID) bool {
@@ -173,7 +142,7 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		})
 	case !listed && status.Leader != 0 && found &&
 		!e.usesAny(self.Name) && // a renamed machine is listed under its former name
-		r.mayDepart(r.ctx, in.server.Cluster.Manager, table, e.Machines, p):
+		p.mayRemove(self) && in.mayLeave(r.ctx):
 		return true, r.leave(in, table)
 	case !listed && len(table.Rows) == 1 && time.Since(r.lastChecked) > idleInterval:
 		// A sole member elects itself, even from a copy of its disk that predates a move.
@@ -330,6 +299,9 @@ func (r *runner) archiveCatchUp(in *instance) bool {
 
 func (r *runner) reconfigure(in *instance, c membership.Change) error {
 	_, err := in.server.Cluster.Manager.Change(r.ctx, c)
+	if errors.Is(err, membership.ErrUnhealthy) {
+		return waiting{err}
+	}
 	for _, expected := range []error{
 		replica.ErrRemoved, replica.ErrStopped, replica.ErrConfigChanged, replica.ErrReconfiguring,
 	} {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -189,15 +190,9 @@ func (c *Controller) checkShared(ctx context.Context, state State, next Setting)
 }
 
 func (c *Controller) remove(ctx context.Context, state State) (Setting, error) {
-	up := []group.MemberID{c.cfg.Self}
-	for _, p := range c.probeVoters(ctx, state, Setting{}) {
-		if p.unreachable == nil {
-			up = append(up, p.id)
-		}
-	}
-	if !(group.Configuration{Voters: state.Config.Voters}).IsQuorum(up...) {
-		return Setting{}, rejected("the cluster would lose its quorum without the witness: " +
-			"start or remove the members that are down")
+	change := replica.Reconfiguration{RemoveWitness: state.Config.Witness}
+	if err := (quorum.Checker{Ping: c.Ping}).Check(ctx, state.Config, change); err != nil {
+		return Setting{}, rejected("%v", err) // the APIs replace the text of ErrUnhealthy
 	}
 	next := state.successor(0, "")
 	if err := c.reconfigure(ctx, state, next); err != nil {

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -146,14 +146,8 @@ func IsUseful(voters int) bool { return voters == 2 || voters == 4 }
 // Adjust extends a change of members so that it also suspends the witness if necessary. In a
 // separate change, a group that is left with one member and a lost witness would have no quorum.
 func Adjust(config group.Configuration, r replica.Reconfiguration) replica.Reconfiguration {
-	voters := make(map[group.MemberID]bool)
-	for _, id := range slices.Concat(config.Voters, r.Add) {
-		voters[id] = true
-	}
-	for _, id := range slices.Concat(r.Learn, r.Remove) {
-		delete(voters, id)
-	}
-	if config.Witness != 0 && len(voters) > 0 && !IsUseful(len(voters)) {
+	voters := len(quorum.After(config, r).Voters)
+	if config.Witness != 0 && voters > 0 && !IsUseful(voters) {
 		r.RemoveWitness = config.Witness
 	}
 	return r

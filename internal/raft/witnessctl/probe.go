@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -32,7 +33,7 @@ type probeResult struct {
 	problem     string // why the member cannot use the record
 }
 
-// probeVoters requests the other voters to test the record of s. If s is zero, they only respond.
+// probeVoters requests the other voters to test the record of s.
 func (c *Controller) probeVoters(ctx context.Context, state State, s Setting) []probeResult {
 	var results []probeResult
 	for _, id := range state.Config.Voters {
@@ -48,7 +49,7 @@ func (c *Controller) probeVoters(ctx context.Context, state State, s Setting) []
 			if r.name, conn, r.unreachable = c.cfg.Group.Peer(r.id); r.unreachable == nil {
 				_, r.unreachable = probe(ctx, conn, Setting{}, pingTimeout)
 			}
-			if r.unreachable == nil && s.ID != 0 {
+			if r.unreachable == nil {
 				r.problem, r.unreachable = probe(ctx, conn, s, readTimeout+pingTimeout)
 			}
 		})
@@ -70,6 +71,31 @@ func probe(
 		return "", errors.New(status.Convert(err).Message())
 	}
 	return response.Value, nil
+}
+
+// Ping implements quorum.Checker.Ping. It reads the record of a witness, and sends an empty probe
+// to a member.
+func (c *Controller) Ping(ctx context.Context, id group.MemberID) error {
+	if id == c.cfg.Self {
+		return nil
+	}
+	if id.IsWitness() {
+		store, err := c.Store(id)
+		if err == nil {
+			_, _, err = store.Load(ctx)
+		}
+		return err
+	}
+	_, conn, err := c.cfg.Group.Peer(id)
+	if err != nil {
+		return err
+	}
+	err = conn.Invoke(ctx, "/"+probeService+"/Read", wrapperspb.Bytes([]byte("{}")),
+		new(wrapperspb.StringValue))
+	if status.Code(err) == codes.Unimplemented {
+		return nil // a release without witnesses has responded
+	}
+	return err
 }
 
 // Register registers the probe service with the member's transport.

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
@@ -20,8 +22,29 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
+// A request for the leader's progress is retried after progressRetryInterval. Each attempt is
+// limited to progressTimeout, because a frozen leader never responds.
+const progressRetryInterval, progressTimeout = 100 * time.Millisecond, 2 * time.Second
+
 // cluster adapts the local member to membership.Cluster.
-type cluster struct{ *local.Member }
+type cluster struct {
+	*local.Member
+	witness *witnessctl.Controller
+}
+
+func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) error {
+	if c.Etcd() != nil {
+		return nil // etcd's members support neither pings nor Progress, so only etcd's rules apply
+	}
+	now := c.MemberTable().Config
+	return quorum.Checker{
+		Ping: c.witness.Ping, ElectionTimeout: c.ElectionTimeout(),
+		Progress: func(ctx context.Context) ([]core.Progress, error) {
+			_, all, err := c.Progress(ctx)
+			return all, err
+		},
+	}.Check(ctx, now, witnessctl.Adjust(now, r))
+}
 
 func (c cluster) Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error) {
 	return c.Engine.Reconfigure(ctx, witnessctl.Adjust(c.MemberTable().Config, r))
@@ -50,6 +73,7 @@ func (c cluster) Progress(
 		}
 		select {
 		case <-changed:
+		case <-time.After(progressRetryInterval):
 		case <-ctx.Done():
 			if leader == 0 {
 				err = replica.ErrNoLeader
@@ -72,6 +96,8 @@ func (c cluster) progressAt(
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, max(progressTimeout, c.ElectionTimeout()))
+	defer cancel()
 	resp := &wrapperspb.BytesValue{}
 	if err := conn.Invoke(ctx, "/"+peerrpc.MemberService+"/Progress", &emptypb.Empty{},
 		resp); err != nil {

@@ -49,7 +49,8 @@ type Service struct {
 
 // OpenManager connects a Manager that has its rules to this member.
 func (s *Service) OpenManager(m membership.Manager) {
-	m.Cluster, m.BeforeRemoval, m.Logger = cluster{s.Local}, s.redirectClients, s.Local.Logger
+	m.Cluster = cluster{s.Local, s.Witness.Controller}
+	m.BeforeRemoval, m.Logger = s.redirectClients, s.Local.Logger
 	m.Promoted = func() { s.Local.Observer.Promoted(nil) }
 	m.FollowsEtcd = func() bool { return s.Local.Etcd() != nil }
 	s.Manager = m
@@ -186,7 +187,7 @@ func (s *Service) MemberReplace(
 }
 
 // ChangeMembers applies a membership change and returns the resulting table. It requires the root
-// role. It skips the connectivity checks of --strict-reconfig-check, which are left to the caller.
+// role. The change is forced, as in hashicorp/raft and raftexample, whose APIs it serves.
 func (s *Service) ChangeMembers(
 	ctx context.Context, c membership.Change,
 ) (_ store.MemberTable, err error) {
@@ -203,6 +204,7 @@ func (s *Service) ChangeMembers(
 	if slices.Contains(c.Remove, s.Local.ID()) {
 		manager.BeforeRemoval = nil // RaftAdmin's clients fetch the result with a second call
 	}
+	c.Force = true
 	return manager.Change(ctx, c)
 }
 
