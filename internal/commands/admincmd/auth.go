@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/commands/cmdutil"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -197,9 +198,6 @@ func NewUserCommand() *cobra.Command {
 	)
 }
 
-// maxNewPasswordBytes is the longest password that bcrypt accepts.
-const maxNewPasswordBytes = 72
-
 // newPassword returns the password to set for user: the given flag value or, if that is empty, a
 // password read from the terminal or from a line of standard input.
 func newPassword(cmd *cobra.Command, given, user, flag string) (string, error) {
@@ -210,9 +208,8 @@ func newPassword(cmd *cobra.Command, given, user, flag string) (string, error) {
 			return "", err
 		}
 	}
-	if len(given) > maxNewPasswordBytes {
-		return "", usage.Errorf("the password is %d bytes long: the maximum is %d", len(given),
-			maxNewPasswordBytes)
+	if _, err := secret.Of(given).Password(); err != nil {
+		return "", usage.Errorf("the password %w: choose another one", err)
 	}
 	return given, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/commands/backupcmd"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -30,6 +31,7 @@ type clusterCreateCommand struct {
 	space                 clusterSpaceFlags
 	snapshot, restore, at string
 	revision              uint64
+	password              secret.Value
 	skipHash              *bool
 	dryRun                bool
 }
@@ -69,7 +71,7 @@ example because you drain a failed machine. "kvorum cluster list" shows the resu
 		"TLS server names that select the cluster on the root's client port")
 	f.StringArrayVar(&s.ClientNames, "client-name", nil, "common name of a client certificate "+
 		"that reaches only this cluster; other clients are rejected (repeatable)")
-	f.StringVar(&c.req.RootPassword, "root-password", "", "enable authentication with this "+
+	f.Var(&c.password, "root-password", "enable authentication with this "+
 		"password for the user root; - reads it from the terminal or standard input")
 	c.space.add(cmd)
 	f.Uint32Var(&c.req.Replicas, "replicas", 0,
@@ -125,15 +127,15 @@ func (c *clusterCreateCommand) readCommonFlags(cmd *cobra.Command, name string) 
 			return usage.Errorf("--%s is empty: specify a value, or omit the flag", name)
 		}
 	}
-	if c.req.RootPassword == "-" {
-		c.req.RootPassword, err = clientflags.AskPassword(cmd, "Root password for "+name+": ",
-			"root-password")
+	if c.password == secret.Of("-") {
+		text, err := clientflags.AskPassword(cmd, "Root password for "+name+": ", "root-password")
 		if err != nil {
 			return err
 		}
+		c.password = secret.Of(text)
 	}
-	if cmd.Flags().Changed("root-password") && c.req.RootPassword == "" {
-		return usage.Errorf("--root-password is empty: specify a value, or omit the flag")
+	if c.req.RootPassword, err = c.password.Password(); err != nil {
+		return usage.Errorf("--root-password %w: specify a value, or omit the flag", err)
 	}
 	if c.dryRun {
 		c.req.DryRun, c.req.Settings = c.req.Settings, new(clusterspb.ClusterSettings)

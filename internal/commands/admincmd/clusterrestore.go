@@ -46,7 +46,7 @@ To restore a copy next to the running cluster, use "kvorum cluster create COPY -
 	f.Uint64Var(&c.revision, "revision", 0, "revision to restore, instead of --at")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the machines that host the cluster, if the placement must change")
-	f.StringVar(&c.req.RootPassword, "root-password", "", "enable authentication with this "+
+	f.Var(&c.password, "root-password", "enable authentication with this "+
 		"password for the user root; - reads it from the terminal or standard input")
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan, but change nothing")
 	return cmd

@@ -20,7 +20,7 @@ import (
 // addEntry reads the bootstrap, discovery and join flags, unless the member already has data.
 func (s *builder) addEntry() error {
 	f := s.flags
-	s.RootPassword, s.Entry.Snapshot = f.Text("initial-root-password"), f.Text("initial-snapshot")
+	s.Entry.Snapshot = f.Text("initial-snapshot")
 	// With --auto-join, a member that has data may find that it was removed.
 	if s.Entry.AutoJoin = f.Bool("auto-join"); s.started && !s.Entry.AutoJoin {
 		return nil

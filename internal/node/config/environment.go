@@ -25,10 +25,13 @@ func (s *settings) eachVariable(
 		for _, e := range environment {
 			variable, text, _ := strings.Cut(e, "=")
 			rest, ok := strings.CutPrefix(variable, prefix)
+			name := strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
+			if f := Lookup(name); f != nil && slices.Contains(f.Variables(), variable) {
+				s.mentioned = append(s.mentioned, name)
+			}
 			if !ok || text == "" || slices.Contains(ignoredVariables, variable) {
 				continue
 			}
-			name := strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
 			switch {
 			case s.warnOfBitnami(variable, text):
 			case prefix == etcdPrefix && Lookup(name) != nil && Lookup(name).NoEtcdVariable:
@@ -82,14 +85,4 @@ func (s *settings) setFromVariable(variable, name, text string) error {
 	s.notices = append(s.notices, Notice{Message: "recognized and used environment variable",
 		Attributes: []any{"variable-name", variable, "variable-value", redacted(name, text)}})
 	return nil
-}
-
-// redacted returns the value of a flag for logging, with secrets hidden.
-func redacted(name, text string) string {
-	if strings.Contains(name, "password") || name == "join-user" || name == "discovery-user" ||
-		name == "archive" && strings.Contains(text, "@") ||
-		name == "witness" && strings.ContainsAny(text, "@?") {
-		return "(hidden)"
-	}
-	return text
 }

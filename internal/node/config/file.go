@@ -226,6 +226,7 @@ func (s *settings) setFromKey(key string, node *yaml.Node) error {
 		s.ignoreKey(node, key, nearestKey(key, s.fileKeys()))
 		return nil
 	}
+	s.mentioned = append(s.mentioned, key)
 	if isNull(node) {
 		return nil
 	}

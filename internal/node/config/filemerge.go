@@ -9,6 +9,7 @@ import (
 // file s. etcd ignores all of them, so only Kvorum's own options apply.
 func (s *settings) mergeWithFile(line *settings, environment []string) error {
 	for _, v := range line.list {
+		s.mentioned = append(s.mentioned, v.name)
 		if err := s.setWithFile(v.name, "--"+v.as, v.text, fromCommandLine); err != nil {
 			return err
 		}

@@ -27,6 +27,7 @@ const (
 	List                 // comma-separated strings
 	Gates                // Feature=true,Other=false
 	JSON                 // a JSON object
+	Secret               // a credential or a key file; see secrets.go
 )
 
 // Group is a section of the help text.

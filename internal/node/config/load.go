@@ -74,6 +74,8 @@ type Config struct {
 	removed map[string]string
 	// overridden lists the flags and variables that the configuration file disabled.
 	overridden []string
+	// mentioned includes the flags that keep their default because a source has an empty value.
+	mentioned []string
 	// Notices are the messages to log at startup.
 	Notices []Notice
 	// Path is the path of the configuration file, if there is one.
@@ -100,6 +102,7 @@ func Load(in Input) (*Config, error) {
 	c := &Config{
 		dialect: in.Dialect, values: make(map[string]value), Notices: given.notices,
 		Path: given.path, removed: given.removed, overridden: given.overridden,
+		mentioned: given.mentioned,
 	}
 	for i := range table {
 		c.values[table[i].Name] = value{text: table[i].Default}
@@ -305,9 +308,10 @@ type settings struct {
 	gates   []oldGate
 	notices []Notice
 	path    string
-	// removed and overridden become the fields of Config with these names.
+	// removed, overridden and mentioned become the fields of Config with these names.
 	removed    map[string]string
 	overridden []string
+	mentioned  []string
 }
 
 func (s *settings) warn(message string, attributes ...any) {

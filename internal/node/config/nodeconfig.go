@@ -111,7 +111,7 @@ func NodeConfig(f *Config) (*node.Config, error) {
 	}
 	s.started = node.Started(vfs.Default, s.Server.DataDir) &&
 		(s.Set == nil || !node.WasRemoved(vfs.Default, s.Server.DataDir))
-	if err := s.checkFirstStart(); err != nil {
+	if err := cmp.Or(s.checkFirstStart(), s.addSecrets()); err != nil {
 		return nil, err
 	}
 	var err error

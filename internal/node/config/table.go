@@ -203,9 +203,10 @@ var table = []Flag{
 	{Name: "discovery-key", Group: Clustering, Help: "Private key file for --discovery-cert"},
 	{Name: "discovery-cacert", Group: Clustering,
 		Help: "CA certificate file for verifying the discovery service"},
-	{Name: "discovery-user", Group: Clustering,
+	{Name: "discovery-user", Kind: Secret, Group: Clustering,
 		Help: "User for the discovery service, as NAME or NAME:PASSWORD"},
-	{Name: "discovery-password", Group: Clustering, Help: "Password for --discovery-user"},
+	{Name: "discovery-password", Kind: Secret, Group: Clustering,
+		Help: "Password for --discovery-user"},
 	{
 		Name: "discovery-fallback", Group: Clustering, Default: "exit",
 		Choices: []string{"exit", "proxy"}, Help: "Action to take when discovery fails",
@@ -285,7 +286,8 @@ var table = []Flag{
 		Name: "peer-cert-file", Group: Security, Common: true,
 		Help: "TLS certificate file (PEM) for the peer URLs and for connections to other members",
 	},
-	{Name: "peer-key-file", Group: Security, Common: true, Help: "Private key file for --peer-cert-file"},
+	{Name: "peer-key-file", Group: Security, Common: true,
+		Help: "Private key file for --peer-cert-file"},
 	{
 		Name: "peer-client-cert-auth", Kind: Bool, Group: Security, Default: "false", Common: true,
 		Help: "Require peer certificates signed by --peer-trusted-ca-file (mTLS)",
@@ -299,7 +301,8 @@ var table = []Flag{
 		Help: "TLS client certificate file for connections to other members (default " +
 			"--peer-cert-file)",
 	},
-	{Name: "peer-client-key-file", Group: Security, Help: "Private key file for --peer-client-cert-file"},
+	{Name: "peer-client-key-file", Group: Security,
+		Help: "Private key file for --peer-client-cert-file"},
 	{
 		Name: "peer-crl-file", Group: Security,
 		Help: "Certificate revocation list (CRL) for peer certificates, in PEM or DER",
@@ -383,9 +386,10 @@ var table = []Flag{
 	},
 	{
 		Name: "log-level", Group: Logging, Default: "info",
-		Choices: []string{"debug", "info", "warn", "error", "dpanic", "panic", "fatal"}, CheckedLate: true,
-		Common: true,
-		Help:   "Minimum log level: debug, info, warn or error",
+		Choices:     []string{"debug", "info", "warn", "error", "dpanic", "panic", "fatal"},
+		CheckedLate: true,
+		Common:      true,
+		Help:        "Minimum log level: debug, info, warn or error",
 	},
 	{
 		Name: "log-format", Group: Logging, Default: "json", Choices: []string{"json", "console"},
@@ -505,7 +509,7 @@ var table = []Flag{
 			"is added as a learner and promoted once it has caught up. Overrides " +
 			"--initial-cluster and discovery"},
 	{
-		Name: "join-user", Group: Own,
+		Name: "join-user", Kind: Secret, Group: Own,
 		Help: "NAME:PASSWORD of the root user, for --join and --discover if authentication is " +
 			"enabled",
 	},
@@ -531,7 +535,7 @@ var table = []Flag{
 	{Name: "archive", Group: Own, Common: true,
 		Help: "Location of the continuous backup for point-in-time recovery: a directory or " +
 			"s3://BUCKET/PREFIX. Use the same value on all members"},
-	{Name: "archive-key", Group: Own,
+	{Name: "archive-key", Kind: Secret, Group: Own,
 		Help: "Key file from age-keygen with which the archive is encrypted. Use the same key on " +
 			"all members, and keep a copy elsewhere"},
 	{Name: "archive-all-days", Kind: Uint, Group: Own, Default: "7",
@@ -579,7 +583,7 @@ var table = []Flag{
 			"revision jumps to a value derived from the clock, and earlier revisions are " +
 			"compacted. A member that has data or joins a cluster ignores the file; after " +
 			"set-aside, it does not bootstrap a new cluster"},
-	{Name: "initial-root-password", Group: Own, NoEtcdVariable: true,
+	{Name: "initial-root-password", Kind: Secret, Group: Own, NoEtcdVariable: true,
 		Help: "If authentication is disabled at startup, give root this password and enable " +
 			"authentication before serving clients. It does not apply to logical clusters"},
 	{Name: "memory-budget", Group: Own, Default: "auto", Common: true,

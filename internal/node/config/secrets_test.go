@@ -1,0 +1,66 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/node"
+)
+
+func TestRedacted(t *testing.T) {
+	for _, setting := range []string{
+		"join-user=root:hunter2", "discovery-password=hunter2", "auth-token=jwt,priv-key=hunter2",
+		"archive=s3://id:a@hunter2@bucket/x", "archive=s3://bucket?sig=a@hunter2",
+		"witness=s3://id:hunter2?x@bucket", "witness=s3://bucket?a=b&sig=hunter2",
+		"archive-key=hunter2",
+	} {
+		name, text, _ := strings.Cut(setting, "=")
+		c := Config{values: map[string]value{
+			name: {text, fromEnvironment}, "name": {"a", fromFile}, "zone": {},
+		}}
+		if got := c.Redacted(); strings.Contains(fmt.Sprint(got), "hunter2") || len(got) != 2 ||
+			got["name"] != "a" {
+			t.Errorf("%s: %v", setting, got)
+		}
+	}
+}
+
+func TestInvalidSecretsAreRejected(t *testing.T) {
+	const flag, variable = "initial-root-password", "KVORUM_INITIAL_ROOT_PASSWORD"
+	for _, c := range []struct {
+		args, env, file string
+		valid           bool
+	}{
+		{args: "--" + flag + "="}, {args: "--" + flag + "=", file: "name: a"},
+		{args: "--" + flag + "=-"}, {env: variable + "=" + strings.Repeat("x", 73)},
+		{env: variable + "="}, {env: variable + "=", file: "name: a"},
+		{file: flag + ": !Xy7"}, {file: flag + ": &Xy7"}, {file: flag + ": #Xy7"},
+		{file: "archive: ./backup\narchive-key:"},
+		{valid: true}, {valid: true, file: flag + `: "!Xy7"`, env: variable + "="},
+		{valid: true, file: flag + ":", env: variable + "=x"},
+		{valid: true, env: "KVORUM_ARCHIVE_KEY= KVORUM_JOIN_USER= ETCD_INITIAL_ROOT_PASSWORD="},
+	} {
+		if c.file != "" {
+			c.args += " --config-file=f"
+		}
+		flags, err := Load(Input{
+			Arguments: strings.Fields(c.args), Environment: strings.Fields(c.env),
+			ReadFile: func(string) ([]byte, error) { return []byte(c.file), nil },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := NodeConfig(flags); (err == nil) != c.valid {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		flags.Notices = nil
+		withData := builder{Config: new(node.Config), flags: flags, started: true}
+		withData.Server.DataDir = "data"
+		if err := cmp.Or(withData.addArchive(), withData.addSecrets()); err != nil ||
+			(len(flags.Notices) == 0) != c.valid {
+			t.Errorf("%+v, with data: got %v and %v", c, err, flags.Notices)
+		}
+	}
+}
