@@ -170,6 +170,13 @@ func (e joiner) addSelf(
 		memberspb.SetAddsMachine(req)
 	}
 	resp, err := conn.MemberAdd(ctx, req)
+	if j := e.Entry.Join; isAuthError(err) && j.User != "" && j.Password == e.RootPassword &&
+		j.Options.ClientCertFile != "" {
+		// --initial-root-password may be outdated, but the certificate can name a user too.
+		byCertificate := joiner{new(*e.Config)}
+		byCertificate.Entry.Join.User, byCertificate.Entry.Join.Password = "", ""
+		return byCertificate.addSelf(ctx, cluster, own, etcdLearner)
+	}
 	if err != nil && isAuthError(err) {
 		return nil, 0,
 			fmt.Errorf("add this member to cluster %x: %w: set --join-user to the root user, or "+
