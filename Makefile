@@ -255,6 +255,7 @@ test-deploy-shell: images-all ## replay Bitnami's charts, k0smotron and HyperShi
 
 test-deploy-systemd: packages ## install the package, or upgrade OLD_DEB, under systemd-nspawn; needs root
 	interop/deployments/run.sh systemd dist $(OLD_DEB)
+	interop/deployments/run.sh init dist
 
 test-deploy-compose: images-all ## run the compose files under Docker in a QEMU guest; needs root
 	CGO_ENABLED=0 $(GO) build -o dist/examples/ ./examples/colour ./examples/raftdemo/kvstore ./examples/raftdemo/client

@@ -22,7 +22,7 @@ shell)
 		--include=bash-static,busybox-static,base-files trixie "$work/out"
 	;;
 systemd) # later releases do not boot on a host with cgroup v1
-	mmdebstrap --variant=essential --include=systemd-sysv,dbus bookworm "$work/out"
+	mmdebstrap --variant=essential --include=systemd-sysv,dbus,systemd-container bookworm "$work/out"
 	;;
 guest)
 	mmdebstrap --variant=essential --include=systemd-sysv,dbus,udev,linux-image-cloud-amd64 \

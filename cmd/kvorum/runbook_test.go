@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,10 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
-
 	"github.com/kvorum/kvorum/internal/cli/devcluster"
 	"github.com/kvorum/kvorum/internal/testutil/fulltest"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // runbookPages are the pages of docs/operations whose commands are executed. The pages of one
@@ -26,7 +24,7 @@ import (
 var runbookPages = [][]string{
 	{"production-checklist", "monitoring", "maintenance", "troubleshooting", "upgrades"},
 	{"backup-and-restore"},
-	{"logical-clusters"},
+	{"authentication", "logical-clusters"},
 	{"disaster-recovery"},
 }
 
@@ -107,7 +105,8 @@ start_member() {
 		wait $! || :
 		rm "$HOST/pid"
 	) >>"$HOST/log" 2>&1 &
-	[ "$1" = --no-block ] || until curl -fs -m 2 "http://$CLIENT/readyz" >/dev/null; do
+	[ "$1" = --no-block ] || until curl -fsk -m 2 --cert "$KVORUM_CERT" --key "$KVORUM_KEY" \
+		"https://$CLIENT/readyz" >/dev/null; do
 		[ -e "$HOST/pid" ] || return 1
 		sleep 0.05
 	done
@@ -123,23 +122,22 @@ systemctl() {
 }
 `
 
-// exampleCluster runs the manual's example cluster, as configured by deploy/systemd/kvorum.yaml.
-// Each host is a directory and a pair of loopback ports.
+// exampleCluster runs the manual's example cluster, as configured by "kvorum init".
+// Each host is a directory and three loopback ports.
 type exampleCluster struct {
 	t        *testing.T
 	dir      string
 	basePort int
 	stdin    *os.File // of the members
-	// autopilot gives the members the environment of a new installation of the packages.
+	// autopilot is false for a variant without autopilot, and at first without an archive.
 	autopilot bool
 }
 
 var exampleHosts = []string{"a", "b", "c"}
 
 func startExampleCluster(t *testing.T, autopilot bool) *exampleCluster {
-	config, err := os.ReadFile(filepath.Join("..", "..", "deploy", "systemd", "kvorum.yaml"))
-	if err != nil {
-		t.Fatal(err)
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("requires curl")
 	}
 	reader, writer, err := os.Pipe()
 	if err != nil {
@@ -158,20 +156,30 @@ func startExampleCluster(t *testing.T, autopilot bool) *exampleCluster {
 		writer.Close()
 		reader.Close()
 	})
-	ownURL := regexp.MustCompile(`(?m)(-urls: http://10\.0\.0\.)1(:\d+).*$`)
-	for i, host := range exampleHosts {
-		text := ownURL.ReplaceAllString(string(config), "${1}"+strconv.Itoa(i+1)+"${2}")
-		text = strings.Replace(text, "\nname: a\n", "\nname: "+host+"\n", 1)
-		c.mustRun(host, "mkdir -p /etc/kvorum /var/lib/kvorum\n"+
-			"cat >/etc/kvorum/kvorum.yaml <<'END'\n"+text+"END\n"+
-			"systemctl start --no-block kvorum")
+	command := "kvorum init prod a=10.0.0.1:2379 b=10.0.0.2:2379 c=10.0.0.3:2379 --memory-budget " +
+		"2GiB"
+	if autopilot {
+		command += " --archive /mnt/backup/kvorum"
 	}
-	c.runBlock(shellBlock{
-		position: "setup",
-		script:   "kvorum put greeting hello && kvorum status",
-		options:  map[string]string{"on": "a", "wait": ""},
-	})
+	c.mustRun("a", "mkdir -p /mnt/backup/kvorum && echo secret >password.txt && "+command)
+	for _, host := range exampleHosts { // interop/deployments runs the real install.sh
+		c.mustRun(host, fmt.Sprintf(`mkdir -p /etc/kvorum /var/lib/kvorum
+			cd prod/%s
+			cp ./* /etc/kvorum
+			echo 'bcrypt-cost: 4' >>kvorum.yaml
+			for file in kvorum.yaml admin.env; do
+				sed -E "s,/(etc|var/lib)/kvorum,$HOST&,; s/^autopilot: .*/autopilot: %t/" $file \
+					>/etc/kvorum/$file
+			done
+			systemctl start --no-block kvorum`, host, autopilot))
+	}
+	c.await("kvorum put greeting hello && kvorum status")
 	return c
+}
+
+// await repeats a script until it succeeds.
+func (c *exampleCluster) await(script string) {
+	c.runBlock(shellBlock{"setup", script, map[string]string{"on": "a", "wait": ""}})
 }
 
 // localize replaces the manual's addresses, paths and placeholders with those of host.
@@ -185,6 +193,8 @@ func (c *exampleCluster) localize(host, script string) string {
 		"--rev REVISION", `--rev "$(kvorum status -o json | grep -o '"revision":[0-9]*' |
 			cut -d: -f2 | sort -n | head -1)"`,
 		"REVISION", "2",
+		"127.0.0.1:12379", fmt.Sprint("127.0.0.1:", c.basePort+20),
+		"127.0.0.1:12380", fmt.Sprint("127.0.0.1:", c.basePort+21),
 		"--can-stop MEMBER", "--can-stop " + host,
 		// Every member gets the same time: the first one asks the archive.
 		"2026-12-20T14:03:07Z", `"$([ -e time ] || kvorum archive status -o json ` + c.dir +
@@ -200,8 +210,8 @@ func (c *exampleCluster) localize(host, script string) string {
 	}
 	for i := range exampleHosts {
 		pairs = append(pairs,
-			fmt.Sprintf("10.0.0.%d:2379", i+1), fmt.Sprintf("127.0.0.1:%d", c.basePort+2*i),
-			fmt.Sprintf("10.0.0.%d:2380", i+1), fmt.Sprintf("127.0.0.1:%d", c.basePort+2*i+1))
+			fmt.Sprintf("10.0.0.%d:2379", i+1), fmt.Sprintf("127.0.0.1:%d", c.basePort+3*i),
+			fmt.Sprintf("10.0.0.%d:2380", i+1), fmt.Sprintf("127.0.0.1:%d", c.basePort+3*i+1))
 	}
 	return strings.NewReplacer(pairs...).Replace(script)
 }
@@ -211,12 +221,13 @@ func (c *exampleCluster) run(host, script string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	client := fmt.Sprintf("10.0.0.%d:2379", slices.Index(exampleHosts, host)+1)
-	script = c.localize(host, "CLIENT="+client+"; export KVORUM_ENDPOINTS=$CLIENT\n"+script)
+	script = c.localize(host, "CLIENT="+client+"\n"+
+		"[ ! -e /etc/kvorum/admin.env ] || . /etc/kvorum/admin.env\n"+script)
 	cmd := exec.CommandContext(ctx, "sh", "-eu", "-c", fakeSystem+script)
 	cmd.Dir, cmd.ExtraFiles, cmd.WaitDelay = c.dir, []*os.File{c.stdin}, 5*time.Second
 	cmd.Env = append(os.Environ(), "HOST="+filepath.Join(c.dir, host), "no_proxy=*")
 	if c.autopilot {
-		cmd.Env = append(cmd.Env, "KVORUM_AUTOPILOT=true",
+		cmd.Env = append(cmd.Env,
 			"KVORUM_AUTOPILOT_MARKER="+filepath.Join(c.dir, host, "had-data"))
 	}
 	return cmd.CombinedOutput()
@@ -302,9 +313,6 @@ func TestRunbookWithAutopilot(t *testing.T) {
 
 func testRunbook(t *testing.T, autopilot bool) {
 	installKvorum(t)
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("requires curl")
-	}
 	// The groups spend most of their time waiting, so run all at once, regardless of -parallel.
 	var groups sync.WaitGroup
 	for _, pages := range runbookPages {

@@ -26,5 +26,6 @@ timeout 60 systemctl try-restart kvorum.service ||
 case "$1$2" in
 configure | 1) # first installation with dpkg or rpm
 	echo "kvorum: review /etc/kvorum/kvorum.yaml, then run: systemctl enable --now kvorum"
+	echo "kvorum: for a production cluster, see kvorum init --help instead"
 	;;
 esac

@@ -12,8 +12,7 @@ initial-advertise-peer-urls: http://10.0.0.1:2380
 initial-cluster: a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
 initial-cluster-token: production
 
-# These URLs are neither encrypted nor authenticated. docs/operations/tls.md shows how to enable
-# TLS. Use a separate CA for the peer port, or any client certificate can act as a member.
+# These URLs are neither encrypted nor authenticated. "kvorum init" writes a secure configuration.
 
 # Compact history older than the retention period automatically.
 auto-compaction-mode: periodic

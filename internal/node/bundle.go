@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 )
@@ -23,6 +24,8 @@ type bundlePart struct {
 	Events        []bundleEvent     `json:"events"`
 	Autopilot     *autopilot.View   `json:"autopilot,omitempty"`
 	Metrics       map[string]string `json:"metrics"`
+	// Production is read by "kvorum check production". A logical cluster has none.
+	Production *health.Review `json:"production,omitempty"`
 }
 
 type bundleEvent struct {
@@ -45,7 +48,7 @@ func (d *servers) bundleReporter(cfg *Config, member *server.Server) peerrpc.Rep
 			Configuration: cfg.Flags, Autopilot: member.Autopilot.View(), Events: []bundleEvent{},
 		}
 		if cfg.Server.Logical == nil {
-			part.CPUs = runtime.NumCPU()
+			part.CPUs, part.Production = runtime.NumCPU(), cfg.review(member)
 		}
 		for _, e := range d.diagnostics.Events() {
 			event := bundleEvent{

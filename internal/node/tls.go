@@ -157,14 +157,13 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 	const remedy = "set --peer-cert-allowed-cn or --peer-cert-allowed-hostname, or set " +
 		"--peer-trusted-ca-file to a certificate authority that signs only member certificates"
 	o := peers.Options
-	restricted := len(o.AllowedCNs)+len(o.AllowedHostnames) > 0
 	switch {
 	case peers.used() && clients.used() && o.TrustsClientsOf(clients.Options):
 		log.Warn("the peer port trusts the same CA as the client port, so any client "+
 			"certificate can act as a peer and bypass authorization; "+remedy,
 			"peer-trusted-ca-file", o.TrustedCAFile,
 			"trusted-ca-file", clients.Options.TrustedCAFile)
-	case peers.used() && o.ClientCertAuth && o.TrustedCAFile == "" && !restricted:
+	case peers.used() && trustsSystemCAs(o):
 		log.Warn("the peer port trusts the system's CAs, so any publicly issued client " +
 			"certificate can act as a peer; " + remedy)
 	}
@@ -172,12 +171,23 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 		return
 	}
 	for _, u := range peers.urls {
-		if !isLocal(u) && !(address.Secure(u) && o.RequiresCertificates()) {
+		if admitsAnyone(u, o) {
 			log.Warn("the client port requires certificates but the peer port does not, so "+
 				"anyone who can reach it can act as a peer; use https peer URLs with "+
 				"--peer-cert-file, --peer-key-file and --peer-trusted-ca-file", "url", u.String())
 		}
 	}
+}
+
+// trustsSystemCAs reports whether a listener accepts any publicly issued client certificate.
+func trustsSystemCAs(o tlsconfig.Options) bool {
+	return o.ClientCertAuth && o.TrustedCAFile == "" && len(o.AllowedCNs)+
+		len(o.AllowedHostnames) == 0
+}
+
+// admitsAnyone reports whether other machines can use a listen URL without a certificate.
+func admitsAnyone(u *url.URL, o tlsconfig.Options) bool {
+	return !isLocal(u) && !(address.Secure(u) && o.RequiresCertificates())
 }
 
 // isLocal reports whether a listen URL is reachable only from this machine.

@@ -2,6 +2,7 @@
 # Runs one of the scripts in inside/ on a disposable Debian machine without a network. It needs root.
 #
 #   run.sh systemd DIST [OLD.deb]   the package, under systemd-nspawn
+#   run.sh init DIST                the manual's example cluster, on three such machines
 #   run.sh compose DIST             the compose files, under Docker in a QEMU guest
 #   run.sh kubeadm DIST KUBE        kubeadm and the chart in that guest; KUBE has their programs
 #
@@ -73,8 +74,10 @@ render_chart() {
 
 boot=boot_guest
 case $test in
-systemd)
+systemd | init)
 	boot=boot_container
+	ln -s "$test.sh" "$work/mnt/test.sh"
+	cp "$repo"/docs/operations/{clustering,tls}.md "$work/mnt"
 	cp "$dist"/packages/kvorum_*_"$(dpkg --print-architecture)".deb "$work/mnt/new.deb"
 	cp "${3:-$work/mnt/new.deb}" "$work/mnt/old.deb"
 	;;
@@ -98,7 +101,7 @@ kubeadm)
 	render_chart --set replicas=1,storage.name=restored >"$work/mnt/restored-chart.yaml"
 	;;
 *)
-	echo "unknown test $test: expected systemd, compose or kubeadm" >&2
+	echo "unknown test $test: expected systemd, init, compose or kubeadm" >&2
 	exit 2
 	;;
 esac

@@ -111,7 +111,8 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 	if r.Renew {
 		fmt.Fprintf(out, "Give each client its new certificate from %s.\n", path("clients"))
 	}
-	fmt.Fprintf(out, "\nThen verify the cluster:\n  . %s\n  kvorum status --wait\n",
+	fmt.Fprintf(out, "\nThen verify the cluster:\n  . %s\n  kvorum status --wait\n"+
+		"  kvorum check production\n",
 		cmdutil.ShellWord(filepath.Clean(dir)+"/admin.env"))
 	for _, key := range []string{"archive", "memory-budget"} {
 		if result.Settings[key] == "" {

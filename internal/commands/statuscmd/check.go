@@ -14,18 +14,19 @@ import (
 func NewCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Check disk, network and cluster performance",
-		Long: `Measure disk, network or cluster performance and compare the results with limits. The exit status
-is 0 if the results are within the limits and 1 if they are not. The disk and network checks do
-not require a running member.`,
-		Example: `  kvorum check disk /var/lib/kvorum
+		Short: "Check production readiness and performance",
+		Long: `Apply the production checklist, or compare disk, network or cluster performance with limits. The
+exit status is 0 if the check passes and 1 if it does not. The disk and network checks do not
+require a running member.`,
+		Example: `  kvorum check production
+  kvorum check disk /var/lib/kvorum
   kvorum check network 10.0.0.2:2380,10.0.0.3:2380
   kvorum check perf --load m`,
 		Args: suggest.Commands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
-		newCheckContainerCommand())
+		newCheckContainerCommand(), newCheckProductionCommand())
 	return cmd
 }
 

@@ -18,7 +18,7 @@ func TestEveryCodeIsTested(t *testing.T) {
 			untested[spec.Names[0].Name], _ = strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
 		}
 	})
-	if len(untested) != len(table) || len(rows) != len(table) {
+	if len(untested) != len(table) || len(rows) != len(table)+len(checklist) {
 		t.Fatalf("%d constants and %d rows define %d codes", len(untested), len(table), len(rows))
 	}
 	for _, dir := range []string{"internal/node/logical", "interop/drills"} {

@@ -1,5 +1,7 @@
 package health
 
+import "slices"
+
 // MemoryExceededStatus is the error in the status of a member that has MemoryExceeded.
 const MemoryExceededStatus = "memory budget exceeded: writes that add data are rejected"
 
@@ -583,7 +585,7 @@ var unknown = row{
 
 var rows = func() map[Code]row {
 	all := make(map[Code]row, len(table))
-	for i, r := range table {
+	for i, r := range slices.Concat(table, checklist) {
 		r.position = i
 		all[r.code] = r
 	}

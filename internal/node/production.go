@@ -1,0 +1,49 @@
+package node
+
+import (
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+// review applies the production checklist to the settings in effect.
+func (c *Config) review(member *server.Server) *health.Review {
+	s, clients, peers := &c.Server, c.ClientTLS.Options, c.PeerTLS.Options
+	var found health.Member
+	check := func(fails bool, code health.Code, detail string) {
+		if fails {
+			found.Observe(health.Observation{Code: code, Detail: detail})
+		}
+	}
+	for _, u := range slices.Concat(c.Clients, c.HTTPClients, c.REST,
+		c.ClientTLS.urlsOf(c.ClientListeners)) {
+		check(!isLocal(u) && !address.Secure(u), health.ClientPortOpen, "without TLS at "+
+			u.String())
+	}
+	check(trustsSystemCAs(clients), health.ClientPortOpen, "with any publicly issued certificate")
+	check(c.ClientTLS.Auto && !clients.HasCertificate(), health.ClientPortOpen,
+		"with a self-signed certificate")
+	for _, u := range slices.Concat(c.Peers, c.PeerTLS.urlsOf(c.PeerListeners)) {
+		check(admitsAnyone(u, peers), health.PeerPortOpen, u.String())
+	}
+	check(peers.TrustsClientsOf(clients), health.SharedCA, "the CA of the client port")
+	check(trustsSystemCAs(peers), health.SharedCA, "the system's CAs")
+	check(member.Auth.Unguarded().Basic, health.AuthLenient, "")
+	check(!c.ForbidOpenClusters, health.OpenAllowed, "")
+	check(s.Archive == nil, health.BackupMissing, "")
+	check(s.Archive != nil && !archive.IsEncrypted(s.Archive.Store), health.BackupUnencrypted, "")
+	check(s.Tuning.CompactionPeriod == 0 && s.Tuning.CompactionRevisions == 0, health.NoCompaction,
+		"")
+	check(s.MemoryBudgetBytes == 0, health.NoMemoryBudget, "")
+	check(!member.Autopilot.Active(), health.NoAutopilot, "")
+
+	r := &health.Review{Observed: found.Observed}
+	if s.MemoryBudgetBytes != 0 {
+		r.Settings = map[string]string{"memory-budget": budget.FormatSize(s.MemoryBudgetBytes)}
+	}
+	return r
+}
