@@ -89,7 +89,7 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 		return usage.Errorf("set-aside: %s holds no member's data: specify the member's --data-dir",
 			c.dir)
 	case err != nil:
-		return cmdutil.HintedError{Err: fmt.Errorf("set-aside: %w", err)} // client hints do not apply
+		return cmdutil.HintedError{Err: fmt.Errorf("set-aside: %w", err)} // without client hints
 	case c.output.JSON():
 		return terminal.PrintJSON(cmd.OutOrStdout(), result)
 	}
