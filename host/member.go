@@ -29,6 +29,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -50,6 +51,7 @@ type Member struct {
 	id             MemberID
 	port           *portmux.Port
 	client         probe.Client
+	expiries       *tlsconfig.Expiries // nil without TLS
 	health         *health.Server
 	servers        servers
 	leaderNotifier leaderNotifier

@@ -54,7 +54,7 @@ func newMetrics(m *Member) *metrics {
 		})
 	}
 	out.registry.MustRegister(out.calls, out.took, out.panics, archiveCollector{m},
-		witnessCollector{m}, progressCollector{m},
+		witnessCollector{m}, progressCollector{m}, expiryCollector{m},
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		flag("kvorum_host_is_leader", "1 if this member is the leader, 0 otherwise.", m.IsLeader),
@@ -107,4 +107,19 @@ func (m *metrics) unary(
 	m.calls.WithLabelValues(info.FullMethod, status.Code(err).String()).Inc()
 	m.took.WithLabelValues(info.FullMethod).Observe(time.Since(began).Seconds())
 	return resp, err
+}
+
+// expiryCollector exports when the certificates in use expire.
+type expiryCollector struct{ member *Member }
+
+var expiryDesc = prometheus.NewDesc("kvorum_host_certificate_expiry_timestamp_seconds",
+	"Unix time at which the first TLS certificate of a kind expires.", []string{"kind"}, nil)
+
+func (expiryCollector) Describe(out chan<- *prometheus.Desc) { out <- expiryDesc }
+
+func (c expiryCollector) Collect(out chan<- prometheus.Metric) {
+	for kind, at := range c.member.expiries.Earliest(time.Now()) {
+		out <- prometheus.MustNewConstMetric(expiryDesc, prometheus.GaugeValue,
+			float64(at.Unix()), kind)
+	}
 }

@@ -3,6 +3,7 @@ package host_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -42,6 +44,10 @@ func TestPeerCNs(t *testing.T) {
 	client := files("x", "client", "x")
 	x := g.start("x", host.Config{Join: []string{"a:1"}, Learner: true, TLS: client})
 	must(x.WaitReady(within(t)))
+	families, err := a.Metrics().(prometheus.Gatherer).Gather()
+	if !strings.Contains(fmt.Sprint(families), "kvorum_host_certificate_expiry_timestamp_seconds") {
+		t.Errorf("the expiry is not exported (%v)", err)
+	}
 
 	must(a.Close())
 	logged := make(chan string, 1)
@@ -49,7 +55,7 @@ func TestPeerCNs(t *testing.T) {
 		State: g.state("a"), TLS: files("a", "member", "a", "member"),
 		Logger: slog.New(slog.NewTextHandler(lineFilter{"rejected Raft connection", logged}, nil)),
 	})
-	a, err := host.Open(cfg)
+	a, err = host.Open(cfg)
 	must(err)
 	defer a.Close()
 	b := g.start("b", host.Config{Join: []string{"a:1"}, TLS: files("b", "member", "b", "member")})

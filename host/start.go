@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -81,6 +82,8 @@ func (m *Member) loadTLS() (*tls.Config, error) {
 		}
 		return nil, nil
 	}
+	o.Expiries = tlsconfig.NewExpiries(o)
+	m.expiries = o.Expiries
 	var err error
 	if m.client.TLS, err = o.Client(); err != nil {
 		return nil, err

@@ -71,6 +71,12 @@ func (a *Authority) IssueExpired(file, commonName string, hosts ...string) Pair 
 	return a.issue(file, commonName, time.Now().Add(-time.Minute), hosts)
 }
 
+// IssueDue is like Issue, but the certificate is in the last fifth of its lifetime.
+func (a *Authority) IssueDue(file, commonName string, hosts ...string) Pair {
+	a.t.Helper()
+	return a.issue(file, commonName, time.Now().Add(14*time.Minute), hosts)
+}
+
 func (a *Authority) issue(file, commonName string, notAfter time.Time, hosts []string) Pair {
 	a.t.Helper()
 	a.next++

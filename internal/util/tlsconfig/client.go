@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 )
 
@@ -78,4 +79,20 @@ func FailingClient(err error) func() *tls.Config {
 			VerifyConnection:   func(tls.ConnectionState) error { return err },
 		}
 	}
+}
+
+// Sniff reports whether the server on conn uses TLS, and returns an error if its certificate is
+// outside its validity period. It needs no credentials, and sends no data.
+func Sniff(ctx context.Context, conn net.Conn) (secure bool, err error) {
+	_ = tls.Client(conn, &tls.Config{ // the server may reject this client afterward
+		InsecureSkipVerify: true, //nolint:gosec // the connection is not used
+		VerifyConnection: func(state tls.ConnectionState) error {
+			secure = true
+			if leaf := state.PeerCertificates[0]; !isSelfIssued(leaf) { // see Options.SelfSigned
+				err = checkValidity(leaf, time.Now())
+			}
+			return nil
+		},
+	}).HandshakeContext(ctx)
+	return secure, err
 }

@@ -145,6 +145,8 @@ func caPoolWithSystem(path string, log *slog.Logger) *cached[*x509.CertPool] {
 	}
 }
 
+var errNoCertificate = errors.New("the file contains no PEM certificate")
+
 // parseCAs adds the certificates in PEM data to pool.
 func parseCAs(data []byte, pool *x509.CertPool) (*x509.CertPool, error) {
 	found := false
@@ -160,7 +162,7 @@ func parseCAs(data []byte, pool *x509.CertPool) (*x509.CertPool, error) {
 		found = true
 	}
 	if !found {
-		return nil, errors.New("the file contains no PEM certificate")
+		return nil, errNoCertificate
 	}
 	return pool, nil
 }

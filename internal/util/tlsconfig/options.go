@@ -49,6 +49,8 @@ type Options struct {
 	// ServerName overrides the host name against which the server's certificate is verified.
 	ServerName string
 
+	// Expiries, if set, records the certificates of the clients that a server accepts.
+	Expiries *Expiries
 	// Logger receives warnings about files that fail to reload. If nil, they are discarded.
 	Logger *slog.Logger
 	// Resolver performs the DNS lookups of CheckAddress. If nil, the system's resolver is used.

@@ -1,10 +1,12 @@
 package tlsconfig
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Server returns a server configuration that includes all checks and can be shared by listeners. It
@@ -68,9 +70,34 @@ func (o Options) addClientAuth(cfg *tls.Config) error {
 		}
 		ctx, remote := hello.Context(), hello.Conn.RemoteAddr()
 		now.VerifyConnection = func(state tls.ConnectionState) error {
-			return v.verify(ctx, state, remote)
+			err := v.verify(ctx, state, remote)
+			if err == nil {
+				o.Expiries.record(state.VerifiedChains, time.Now())
+			}
+			return err
 		}
 		return now, nil
+	}
+	return nil
+}
+
+// CheckServing returns an error if the server's certificate is not valid at now, or if there are
+// hosts and it is valid for none of them.
+func (o Options) CheckServing(now time.Time, hosts ...string) error {
+	if !o.HasCertificate() || o.SelfSigned {
+		return nil
+	}
+	own, err := pair(o.CertFile, o.KeyFile, o.logger()).get()
+	if err != nil {
+		return err
+	}
+	for _, host := range hosts {
+		if err = own.Leaf.VerifyHostname(host); err == nil {
+			break
+		}
+	}
+	if err = cmp.Or(checkValidity(own.Leaf, now), err); err != nil {
+		return fmt.Errorf("%s: %w", o.CertFile, err)
 	}
 	return nil
 }

@@ -29,8 +29,12 @@ func (o Options) TrustsClientsOf(other Options) bool {
 	return false
 }
 
-func certificatesIn(path string) (out []*x509.Certificate) {
+func certificatesIn(path string) []*x509.Certificate {
 	data, _ := readFile(path)
+	return parseCertificates(data)
+}
+
+func parseCertificates(data []byte) (out []*x509.Certificate) {
 	for _, block := range blocksOf(data, "CERTIFICATE") {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			out = append(out, c)
