@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -29,6 +30,9 @@ type Member struct {
 
 	witness     *witnessIO
 	historyFile backgroundFile
+
+	opened       time.Time
+	writingSince atomic.Int64 // the uptime at which the log writer became busy, or 0
 
 	// held from the start of an incoming snapshot until it is installed or rejected
 	receiving sync.Mutex
@@ -160,7 +164,7 @@ func openDirect(path string) (raftlog.Writer, error) {
 
 func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 	m := &Member{cfg: cfg, log: log, stop: make(chan struct{}), done: make(chan struct{})}
-	m.witness = newWitnessIO(m)
+	m.opened, m.witness = time.Now(), newWitnessIO(m)
 	m.historyFile.member, m.historyFile.name = m, history.File
 	limits, outageTicks := driver.Limits(cfg.Limits), 0
 	if limits.WaitTicks == 0 {

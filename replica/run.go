@@ -77,16 +77,19 @@ func (m *Member) runLogWriter() {
 		var err error
 		select {
 		case <-m.driver.Appends.Wake():
+			m.writingSince.Store(m.uptime())
 			var some bool
 			if some, err = writer.Write(); some && err == nil {
 				err = writer.Written()
 				idle.Reset(idleDelay)
 			}
 		case <-idle.C:
+			m.writingSince.Store(m.uptime())
 			err = writer.Idle()
 		case <-m.stop:
 			return
 		}
+		m.writingSince.Store(0)
 		if err != nil {
 			m.fail(err)
 			return
@@ -145,3 +148,15 @@ func (environment) Yield() {
 	runtime.Gosched()
 	runtime.Gosched()
 }
+
+// PendingWrite returns how long the current write or sync of the log has been in progress, or 0 if
+// there is none. It does not block, so it reveals a disk that hangs.
+func (m *Member) PendingWrite() time.Duration {
+	if since := m.writingSince.Load(); since != 0 {
+		return time.Duration(m.uptime() - since)
+	}
+	return 0
+}
+
+// uptime returns a monotonic time in nanoseconds, which is never 0.
+func (m *Member) uptime() int64 { return int64(time.Since(m.opened)) + 1 }
