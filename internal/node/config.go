@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
@@ -48,6 +49,10 @@ type Config struct {
 	Program metrics.Config
 	// Flags holds the flags that are set, without credentials, for bug reports.
 	Flags map[string]string
+	// Setup lets remedies refer to this configuration. The node sets its LogDir.
+	Setup health.Setup
+	// Reload, if set, reads the configuration again. It returns nil if that is impossible.
+	Reload func() (*Config, error)
 	// Tracing configures the export of traces. If it is nil, tracing is disabled.
 	Tracing *tracing.Config
 

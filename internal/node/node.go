@@ -54,6 +54,7 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (*Node, error
 		closeListeners(cfg.ClientListeners, cfg.PeerListeners)
 		return nil, err
 	}
+	cfg.Server.Machine, cfg.Server.Next = cfg.describeMachine(clientTLS, peerTLS), cfg.next
 	cfg.Server.Controller = cfg.Server.NewController()
 	cfg.Server.Safeguards, cfg.Server.Archive = cfg.safeguards(), cfg.guardedArchive()
 	listeners, err := listen(&cfg, clientTLS, peerTLS)

@@ -1,18 +1,17 @@
 package node
 
 import (
-	"cmp"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -36,6 +35,8 @@ type certificates struct {
 	server *tls.Config
 	// checkCRL is nil unless a revocation list is in use.
 	checkCRL func() error
+	// expiries is nil unless a listener uses TLS.
+	expiries *tlsconfig.Expiries
 }
 
 // loadTLS loads the client and peer certificates, and generates self-signed ones where requested.
@@ -68,16 +69,25 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 			"fail", "error", err)
 		c.Server.PeerTLS = tlsconfig.FailingClient(peers.invalid(err))
 	}
-	c.Server.VerifyTLS = func() error { return cmp.Or(clients.verify(), peers.verify()) }
 	warnOfOpenPeerPort(clients, peers, c.Server.Logger)
 	return clients, peers, nil
+}
+
+// readTLS is like loadTLS, but logs nothing and generates no certificate.
+func (c *Config) readTLS() (clients, peers *certificates, err error) {
+	c.Server.Logger = slog.New(slog.DiscardHandler)
+	for _, t := range []*TLS{&c.ClientTLS, &c.PeerTLS} {
+		if t.Auto && !t.Options.HasCertificate() {
+			t.Auto, t.Options.SelfSigned = false, true
+		}
+	}
+	return c.loadTLS(time.Now())
 }
 
 // PeerClient returns a client with which a command queries the other members, using this member's
 // peer TLS and dialer settings.
 func (c Config) PeerClient() (bootstrap.PeerClient, error) {
-	c.Server.Logger = slog.New(slog.DiscardHandler)
-	_, _, err := c.loadTLS(time.Now())
+	_, _, err := c.readTLS()
 	return bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}, err
 }
 
@@ -94,6 +104,13 @@ func (t TLS) urlsOf(listeners []net.Listener) (urls []*url.URL) {
 		}
 	}
 	return urls
+}
+
+func (t TLS) readsPipe() bool {
+	o := t.Options
+	return slices.ContainsFunc([]string{
+		o.CertFile, o.KeyFile, o.TrustedCAFile, o.ClientCertFile, o.ClientKeyFile, o.CRLFile,
+	}, tlsconfig.IsPipe)
 }
 
 // secure makes a listener that was passed in open require TLS, if there is a certificate.
@@ -115,8 +132,7 @@ func (t *certificates) invalid(err error) error {
 // hide a failed rotation.
 func (t *certificates) verify() error {
 	o := t.Options
-	paths := []string{o.CertFile, o.KeyFile, o.TrustedCAFile, o.ClientCertFile, o.ClientKeyFile}
-	if t.server == nil || !t.used() || o.SelfSigned || slices.ContainsFunc(paths, isPipe) {
+	if t.server == nil || !t.used() || o.SelfSigned || t.readsPipe() {
 		return nil
 	}
 	if t.checkCRL != nil {
@@ -133,10 +149,30 @@ func (t *certificates) verify() error {
 	return err
 }
 
-// isPipe reports whether a file can be read only once.
-func isPipe(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+// maxDueCertificates limits the findings about the certificates of one kind of port.
+const maxDueCertificates = 4
+
+// observe reports unusable files, and certificates that are due for renewal.
+func (t *certificates) observe(now time.Time) (all []health.Observation) {
+	for _, c := range t.expiries.List(now) {
+		if !c.IsDue(now) || len(all) == maxDueCertificates {
+			continue
+		}
+		o := health.Observation{
+			Code:   health.CertificateExpiring,
+			Detail: c.Name + ", valid until " + c.NotAfter.UTC().Format(time.RFC3339),
+		}
+		if t.Options.SelfSigned && c.Kind == tlsconfig.KindLeaf { // members do not verify it
+			o.Detail += " (a restart after that time renews it)"
+		} else if now.After(c.NotAfter) {
+			o.Code = health.CertificateExpired
+		}
+		all = append(all, o)
+	}
+	if err := t.verify(); err != nil {
+		all = append(all, health.Observation{Code: health.TLSInvalid, Detail: err.Error()})
+	}
+	return all
 }
 
 // dialsTLS reports whether the configuration names a peer URL with TLS.
@@ -210,6 +246,12 @@ func (t *certificates) load(c *Config, now time.Time) error {
 	if !t.Options.HasCertificate() {
 		return nil
 	}
+	if t.used() {
+		t.expiries = tlsconfig.NewExpiries(t.Options)
+	}
+	if t.kind == "client" { // each peer reports its own certificates
+		t.Options.Expiries = t.expiries
+	}
 	server, err := t.Options.Server()
 	if err != nil && len(t.urls) > 0 && !t.used() { // etcd does not read the files in this case
 		log.Warn("ignoring invalid "+t.kind+" TLS settings because no listen URL uses TLS",
@@ -220,7 +262,7 @@ func (t *certificates) load(c *Config, now time.Time) error {
 		return t.invalid(err)
 	}
 	t.server = server
-	if crl := t.Options.CRLFile; crl != "" && !isPipe(crl) &&
+	if crl := t.Options.CRLFile; crl != "" && !tlsconfig.IsPipe(crl) &&
 		(t.Options.RequiresCertificates() || t.kind == "peer") { // members also verify servers
 		t.checkCRL = tlsconfig.RevocationCheck(crl)
 	}

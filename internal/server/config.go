@@ -23,6 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
@@ -113,8 +114,10 @@ type Config struct {
 	// PeerTLS returns the TLS configuration for dialing https peer URLs. It is nil if peer TLS is
 	// not configured.
 	PeerTLS func() *tls.Config
-	// VerifyTLS, if not nil, returns an error if a restart could not load the TLS files.
-	VerifyTLS func() error
+	// Machine describes the process, for health findings.
+	Machine monitor.Machine
+	// Next, if set, checks and returns the configuration with which the member would restart.
+	Next func() (Config, error)
 	// Safeguards is health.Member.Safeguards, except for the archive's location.
 	Safeguards map[string]string
 	// PeerDialer dials other members. Set its LocalAddr to choose the source address.

@@ -179,13 +179,17 @@ func (s *Server) newMonitor(counted *traffic.History) *monitor.Service {
 	meter := &monitor.Meter{Sources: from, Ping: c.Observer != nil}
 	inspector := &monitor.Inspector{
 		Sources: from, Meter: meter, StatePath: s.dir.StatePath, VerifyFiles: s.verifyFiles,
-		VerifyTLS: c.VerifyTLS, Safeguards: c.Safeguards,
+		Machine: c.Machine, Safeguards: c.Safeguards,
+		OldCopies: func() ([]string, int64) {
+			corrupt, _ := s.store.KeptDatabases() // CheckFiles reports an unreadable directory
+			return datadir.OldCopies(c.FS, c.DataDir, c.LogDir, corrupt)
+		},
 	}
 	inspector.Observers = s.observers(inspector)
 	service := &monitor.Service{
 		Sources: from, Meter: meter, Inspector: inspector, Auth: s.Auth, Reports: s.Reports,
 		Traffic: counted, InitialRevision: s.handshaker.InitialRevision,
-		InitialHash: s.handshaker.InitialHash,
+		InitialHash: s.handshaker.InitialHash, Preflight: s.preflight,
 	}
 	if c.Hosted != nil {
 		service.Hosted = c.Hosted.Positions

@@ -73,9 +73,10 @@ func fullQuota(d *drill) {
 			d.put(s, fillerPrefix, "")
 			continue
 		}
-		advice := fmt.Sprint("kvorum compact ", deleted.Header.Revision, " && kvorum alarm disarm")
+		compact := fmt.Sprint("kvorum compact ", deleted.Header.Revision, " ")
+		advice := compact + "&& kvorum alarm disarm"
 		if !d.oldManual && !d.has(autopilot) { // autopilot may have cleared the alarm
-			d.awaitAdvice(s, advice)
+			advice = d.awaitAdvice(s, compact)
 		}
 		d.run(d.at(s, d.printed(advice, "kvorum compact")...)...)
 		d.await("the alarm of "+s.name+" is cleared", func(ctx context.Context) error {

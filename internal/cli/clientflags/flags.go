@@ -202,3 +202,24 @@ func (f *Flags) List() []string {
 	}
 	return []string{DefaultEndpoint}
 }
+
+// Given returns the connection flags of the command line, without a password, for use in a
+// suggested command.
+func (f *Flags) Given() (args []string) {
+	user := f.user.user
+	if flagOrEnv(f.user.password, "PASSWORD") == "" {
+		user, _, _ = strings.Cut(user, ":")
+	}
+	for _, flag := range [][2]string{
+		{"endpoints", f.Endpoints}, {"cacert", f.caFile}, {"cert", f.certFile}, {"key", f.keyFile},
+		{"user", user},
+	} {
+		if flag[1] != "" {
+			args = append(args, "--"+flag[0]+"="+flag[1])
+		}
+	}
+	if f.insecureSkipVerify {
+		args = append(args, "--insecure-skip-tls-verify")
+	}
+	return args
+}

@@ -14,10 +14,14 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/address"
 )
 
 // maxHTTPResponseBytes limits a response of HTTP.Get.
 const maxHTTPResponseBytes = 16 << 20
+
+// probeTimeout limits HTTP.Probe.
+const probeTimeout = time.Second
 
 // HTTP is a client of the members' JSON endpoints.
 type HTTP struct {
@@ -82,19 +86,21 @@ func (h *HTTP) get(ctx context.Context, endpoint, target string, out any) (final
 	return resp.StatusCode < http.StatusInternalServerError, errors.New(failure.Message)
 }
 
-// Probe returns health.Waiting or health.NoLeader if that is why the member at an endpoint serves
-// no request, and otherwise the zero value. It sends no credentials, because signing in requires a
-// leader.
-func (h *HTTP) Probe(ctx context.Context, endpoint string) (o health.Observation) {
+// Probe returns why the member at an endpoint serves no request, or the zero value. For a corrupt
+// member, it also returns the endpoints of the other members. It sends no credentials, because
+// signing in requires a leader and a database.
+func (h *HTTP) Probe(ctx context.Context, endpoint string) (o health.Observation, others []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
 	base, transport := h.route(endpoint)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
 		base+"/health?exclude=NOSPACE&exclude=CORRUPT", nil)
 	if err != nil {
-		return o
+		return o, nil
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return o
+		return o, nil
 	}
 	defer resp.Body.Close()
 	var body struct{ Reason string }
@@ -102,10 +108,13 @@ func (h *HTTP) Probe(ctx context.Context, endpoint string) (o health.Observation
 	case json.NewDecoder(io.LimitReader(resp.Body, maxHTTPResponseBytes)).Decode(&body) != nil:
 	case resp.Header.Get(health.WaitingHeader) != "":
 		o.Code, o.Detail = health.Waiting, body.Reason
+	case resp.Header.Values(health.CorruptHeader) != nil:
+		o.Code, o.Detail = health.DatabaseUnreadable, "its database is corrupt"
+		others = address.Split(resp.Header.Get(health.CorruptHeader))
 	case body.Reason == health.Findings{{Code: health.NoLeader}}.First(health.HealthReason):
 		o.Code = health.NoLeader
 	}
-	return o
+	return o, others
 }
 
 // route returns the base URL of an endpoint, and a transport for one request to it.

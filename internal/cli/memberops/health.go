@@ -29,6 +29,8 @@ const (
 	// a member's self-test. settleInterval is the delay between attempts.
 	settleTimeout  = 3500 * time.Millisecond
 	settleInterval = 100 * time.Millisecond
+	// preflightTimeout outlasts the time for which a member waits for its startup checks.
+	preflightTimeout = 30 * time.Second
 )
 
 // Checker gathers the facts of a cluster from outside.
@@ -37,10 +39,14 @@ type Checker struct {
 	Endpoints []string
 	// Timeout limits each round of requests.
 	Timeout time.Duration
-	// Probe returns why a member runs at an endpoint but serves no request, or the zero value.
-	Probe func(ctx context.Context, endpoint string) health.Observation
-	// Bundle requests Assessment.Bundle. BeforeStop has the members test the witness.
-	Bundle, BeforeStop bool
+	// Probe is clientflags.HTTP.Probe, and Flags the result of clientflags.Flags.Given.
+	Probe func(ctx context.Context, endpoint string) (health.Observation, []string)
+	Flags []string
+	// Bundle requests Assessment.Bundle.
+	Bundle bool
+	// Stop is the name or ID of a member that is about to stop, or "". That member runs its startup
+	// checks, and all members test the witness.
+	Stop string
 }
 
 // Assessment is the health of a cluster.
@@ -52,6 +58,8 @@ type Assessment struct {
 	// Bundle has the diagnostics of the members, by ID. BundleErr is why some are missing.
 	Bundle    map[string]json.RawMessage
 	BundleErr error
+	// Preflighted is set if the member in Checker.Stop has run its startup checks.
+	Preflighted bool
 }
 
 // Check queries the endpoints and all members of their cluster. It fails if no member responds.
@@ -87,6 +95,7 @@ func (c Checker) checkOnce(ctx context.Context) (*Assessment, error) {
 		}
 	}
 	r.Findings = health.Assess(r.Facts).Findings
+	r.Findings.AddClientFlags(c.Flags)
 	r.fillRows()
 	return r, nil
 }
@@ -151,21 +160,47 @@ func (s *survey) addCluster(r *Assessment, entry *visit, given []*visit, used ma
 		r.addMember(m, visits[i], cluster, relayed.Root.Member(ID(m.ID)), mapped)
 	}
 	s.addDetails(r, reached)
+	for i := range r.Facts.Root.Members {
+		// The checks read the Raft logs, so they run only if nothing else prevents the stop.
+		if m := &r.Facts.Root.Members[i]; m.Is(s.Stop) && health.CanStop(r.Facts, *m) == nil {
+			r.Preflighted = s.preflight(m, reached)
+		}
+	}
+}
+
+// preflight adds the failures of a member's startup checks to its facts. It returns false if the
+// member's release has no such checks.
+func (s *survey) preflight(m *health.Member, reached []*visit) bool {
+	ctx, cancel := context.WithTimeout(s.ctx, preflightTimeout)
+	defer cancel()
+	// Behind port mappings, another member relays the request.
+	own := slices.IndexFunc(reached, func(v *visit) bool { return v.facts.ID == m.ID })
+	resp, err := reached[max(own, 0)].request(ctx, health.RequestPreflight+health.Request(m.ID))
+	if err != nil {
+		m.Observe(health.Observation{Code: health.RestartFails, Detail: err.Error()})
+		return true
+	}
+	result := health.Attached(resp).Member
+	if result != nil {
+		m.Observe(result.Observed...)
+	}
+	return result != nil
 }
 
 // addMember adds a member from its visit or, failing that, as its peers see it. Both may be nil.
 func (r *Assessment) addMember(
 	m *pb.Member, v *visit, cluster uint64, relayed *health.Member, mapped bool,
 ) {
-	row := newRow(m)
+	row, isRelayed := newRow(m), relayed != nil && relayed.Running
 	var facts health.Member
 	switch {
 	case v != nil && v.reached(cluster, m):
 		facts = v.facts
 		row.fill(v.status, m)
-	case v != nil && v.probed.Code != "":
+	case v != nil && v.probed.Code != "" &&
+		(v.probed.Code != health.DatabaseUnreadable || !isRelayed):
 		facts = row.fillProbed(m.Name, v.probed)
-	case relayed != nil && relayed.Running:
+	case isRelayed:
 		facts = *relayed
 		switch {
 		case v == nil: // it publishes its client URLs once it has caught up
@@ -201,7 +236,8 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 		root.Observed = append(root.Observed, health.Observation{Code: code, Detail: detail})
 	}
 	switch known := root.Member(v.facts.ID); {
-	case v.probed.Code == health.Waiting && r.listsWaiting(v.probed.Detail):
+	case v.probed.Code == health.Waiting && r.listsWaiting(v.probed.Detail),
+		v.probed.Code == health.DatabaseUnreadable && entry != nil:
 		// The endpoint is another address of that member.
 	case v.probed.Code != "", entry == nil:
 		row := Status{Endpoint: v.address, Role: "unknown", Errors: []string{}}
@@ -230,7 +266,8 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 			entry.address, entry.cluster, v.address, suffix))
 	case known == nil || known.Disk != v.facts.Disk:
 		observe(health.SeparateClusters, fmt.Sprintf("%s has the same cluster ID as %s, but is "+
-			"not one of its members; compare them with \"kvorum conflict\"", v.address, entry.address))
+			"not one of its members; compare them with \"kvorum conflict\"", v.address,
+			entry.address))
 	}
 }
 
@@ -258,7 +295,7 @@ func (s *survey) relay(reached []*visit) (facts health.Facts) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.Timeout)
 	defer cancel()
 	request := health.RequestFacts
-	if s.BeforeStop {
+	if s.Stop != "" {
 		request = health.RequestStop
 	}
 	facts, err := from.gather(ctx, request)

@@ -2,6 +2,7 @@ package memberops
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,18 +15,16 @@ import (
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
-// probeTimeout limits Checker.Probe.
-const probeTimeout = time.Second
-
 // visit is the result of querying one address.
 type visit struct {
 	address string
 	done    chan struct{} // closed once the other fields are set
 
 	conn *client.Client
-	// err is why there is no status. probed is then the result of Checker.Probe.
+	// err is why there is no status. probed and others are then the results of Checker.Probe.
 	err     error
 	probed  health.Observation
+	others  []string
 	cluster uint64
 	status  *pb.StatusResponse
 	facts   health.Member
@@ -49,17 +48,28 @@ type survey struct {
 
 // startSurvey returns once the given endpoints have responded or failed.
 func (c Checker) startSurvey(ctx context.Context) (s *survey, given []*visit) {
-	s = &survey{Checker: c, deadline: time.Now().Add(c.Timeout), visits: map[string]*visit{}}
+	s = &survey{Checker: c, visits: map[string]*visit{}}
 	s.ctx, s.cancel = context.WithCancel(ctx)
-	s.mu.Lock()
-	for _, endpoint := range c.Endpoints {
-		given = append(given, s.startLocked([]string{endpoint}, true))
-	}
-	s.mu.Unlock()
-	for _, v := range given {
-		<-v.done
+	given = s.visitAll(c.Endpoints)
+	i := slices.IndexFunc(given, func(v *visit) bool { return len(v.others) > 0 })
+	if i >= 0 && firstMember(given) == nil { // use the members that a corrupt one has named
+		given = append(given, s.visitAll(given[i].others)...)
 	}
 	return s, given
+}
+
+// visitAll must not be called while a visit is in progress.
+func (s *survey) visitAll(endpoints []string) (all []*visit) {
+	s.mu.Lock()
+	s.deadline = time.Now().Add(s.Timeout)
+	for _, endpoint := range endpoints {
+		all = append(all, s.startLocked([]string{endpoint}, true))
+	}
+	s.mu.Unlock()
+	for _, v := range all {
+		<-v.done
+	}
+	return all
 }
 
 func (s *survey) close() {
@@ -88,9 +98,7 @@ func (s *survey) startLocked(urls []string, given bool) *visit {
 		s.running.Go(func() {
 			defer close(v.done)
 			if v.err = s.query(v, urls, given); v.err != nil && len(urls) > 0 {
-				ctx, cancel := context.WithTimeout(s.ctx, probeTimeout)
-				defer cancel()
-				v.probed = s.Probe(ctx, urls[0])
+				v.probed, v.others = s.Probe(s.ctx, urls[0])
 			}
 		})
 	}
@@ -116,7 +124,7 @@ func (s *survey) query(v *visit, urls []string, given bool) (err error) {
 		}
 	}
 	request := health.RequestMember
-	if s.BeforeStop {
+	if s.Stop != "" {
 		request = health.RequestMemberStop
 	}
 	if v.status, err = v.request(ctx, request); err != nil {

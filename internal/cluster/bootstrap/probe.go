@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -71,6 +72,22 @@ func (a PeerClient) Probe(ctx context.Context, at Address) (ProbeResult, error) 
 	}
 	cluster, err := getCluster(ctx, c, at)
 	return ProbeResult{At: at.URL, Cluster: cluster}, err
+}
+
+// Connect returns an error unless a new connection to one of a member's URLs can carry a request. A
+// handshake would not show that, because TLS 1.3 rejects a client's certificate only afterward.
+func (a PeerClient) Connect(ctx context.Context, urls ...string) (err error) {
+	for _, u := range urls {
+		if strings.HasPrefix(u, "unix") { // probes support only TCP
+			return nil
+		}
+		within, cancel := context.WithTimeout(ctx, ProbeTimeout)
+		_, _, err = get(within, a.client(Address{URL: u}), u+"/version", MaxResponseBytes, new(any))
+		if cancel(); err == nil {
+			break
+		}
+	}
+	return err
 }
 
 // client returns an HTTP client for one address.

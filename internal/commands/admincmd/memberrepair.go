@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
@@ -53,8 +54,18 @@ The member keeps its ID, its Raft log and its vote, so two of three members can 
 same time. It keeps the corrupt files in its state directory, as corrupt-db-NUMBER. A database
 without known corruption is left unchanged.
 
-The endpoints must include a working member. The repair continues if the command is interrupted.`,
+The repair continues if the command is interrupted.`,
 		"  kvorum member repair b", "MEMBER")
+	// A corrupt member cannot authenticate the request, and is the default endpoint on its machine.
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		web, err := c.Connect.HTTP()
+		if endpoints := c.Connect.List(); err == nil && len(endpoints) == 1 {
+			if _, others := web.Probe(cmd.Context(), endpoints[0]); len(others) > 0 {
+				c.Connect.Endpoints = strings.Join(append(others, endpoints[0]), ",")
+			}
+		}
+		return err
+	}
 	return cmd
 }
 

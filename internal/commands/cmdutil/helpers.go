@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -34,15 +33,8 @@ func ByteProgress(p *terminal.Progress, what string) func(done, all int64) {
 	}
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:=,@+-]+$`)
-
-// ShellWord quotes an argument of a suggested command if a shell requires it.
-func ShellWord(arg string) string {
-	if plainWord.MatchString(arg) {
-		return arg
-	}
-	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-}
+// ShellWord is textutil.ShellWord.
+func ShellWord(arg string) string { return textutil.ShellWord(arg) }
 
 // Confirm prompts for the confirmation of a step that gives up data, unless yes is set.
 func Confirm(cmd *cobra.Command, yes bool, warning string) error {

@@ -26,7 +26,7 @@ require a running member.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
-		newCheckContainerCommand(), newCheckProductionCommand())
+		newCheckConfigCommand(), newCheckContainerCommand(), newCheckProductionCommand())
 	return cmd
 }
 

@@ -85,8 +85,10 @@ func TestCheckDisk(t *testing.T) {
 	}
 }
 
-// fakeConn is a connection that supports only Close.
+// fakeConn is a connection whose other end has closed it.
 type fakeConn struct{ net.Conn }
+
+func (fakeConn) Write([]byte) (int, error) { return 0, net.ErrClosed }
 
 func (fakeConn) Close() error { return nil }
 

@@ -5,13 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/perfcheck"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/commands/cmdutil"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -19,6 +25,7 @@ type checkNetworkCommand struct {
 	perfcheck.Network
 	output terminal.OutputFlag
 	listen string
+	member []string // flags of kvorum serve
 }
 
 func newCheckNetworkCommand() *cobra.Command {
@@ -33,6 +40,9 @@ func newCheckNetworkCommand() *cobra.Command {
 		Short: "Measure network latency to peers",
 		Long: `Open and close TCP connections to each address and report the round-trip time. The exit status is
 1 if the 99th percentile exceeds --limit or a connection fails.
+
+With a member's --config-file, or its peer TLS flags, the command also connects as that member does.
+Without them, it can only check that a peer's certificate has not expired.
 
 Run the check on each machine that will host a member, with the peer addresses of the other
 machines. If nothing is listening on a peer address yet, run the command with --listen on that
@@ -59,6 +69,19 @@ machine; it accepts connections until you press Ctrl-C.`,
 		"maximum acceptable 99th percentile round-trip time")
 	cmd.Flags().StringVar(&c.listen, "listen", "",
 		"accept connections on this address, as the target of a check on another machine")
+	for _, f := range config.Flags() {
+		if config.IsSetupFlag(f.Name) {
+			cmd.Flags().Func(f.Name, "connect as the member with this configuration `FILE`",
+				func(value string) error {
+					c.member = append(c.member, "--"+f.Name+"="+value)
+					return nil
+				})
+			added := cmd.Flags().Lookup(f.Name)
+			if added.Hidden = f.Name != "config-file"; f.Kind == config.Bool {
+				added.NoOptDefVal = "true"
+			}
+		}
+	}
 	return cmd
 }
 
@@ -78,9 +101,23 @@ func (c *checkNetworkCommand) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	peers, err := c.peerClient()
+	if err != nil {
+		return usage.Errorf("check network: %w", err)
+	}
 	p := terminal.NewProgress(cmd.ErrOrStderr())
 	report := c.Check(cmd.Context(), addresses, p.Show)
 	p.End()
+	for i, given := range address.Split(args[0]) {
+		if v := &report.Verdicts[i]; report.Addresses[i].Failed == 0 {
+			note, err := c.handshake(cmd.Context(), peers, given, addresses[i])
+			if v.Text += note; err != nil {
+				report.OK, report.Addresses[i].Error = false, err.Error()
+				*v = perfcheck.Verdict{Text: fmt.Sprintf("%s: a member would fail to connect: %v",
+					addresses[i], err)}
+			}
+		}
+	}
 	if cmd.Context().Err() != nil {
 		return errors.New("check network: interrupted before all round trips were measured")
 	}
@@ -100,6 +137,56 @@ func (c *checkNetworkCommand) run(cmd *cobra.Command, args []string) error {
 		return cmdutil.ReportedError{}
 	}
 	return err
+}
+
+// peerClient returns a client without TLS settings unless there are flags of a member.
+func (c *checkNetworkCommand) peerClient() (peers bootstrap.PeerClient, err error) {
+	if c.member == nil {
+		return peers, nil
+	}
+	flags, err := cmdutil.LoadFlags(config.Serve, c.member)
+	if err != nil {
+		return peers, err
+	}
+	member, err := config.NodeConfig(flags)
+	if err != nil {
+		return peers, err
+	}
+	return member.PeerClient()
+}
+
+// handshake tests the steps that follow a TCP connection. given is hostPort, or a URL with it.
+func (c *checkNetworkCommand) handshake(
+	ctx context.Context, peers bootstrap.PeerClient, given, hostPort string,
+) (note string, err error) {
+	plain, https := strings.HasPrefix(given, "http://"), strings.HasPrefix(given, "https://")
+	var failure error
+	if https || peers.TLS != nil && !plain {
+		failure = peers.Connect(ctx, "https://"+hostPort)
+		if failure == nil || https && errors.Is(failure, http.ErrSchemeMismatch) {
+			return "", failure
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
+	defer cancel()
+	conn, err := c.Dial(ctx, hostPort)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	switch secure, err := tlsconfig.Sniff(ctx, conn); {
+	case !secure: // the port may belong to --listen
+		return "", nil
+	case plain && peers.Connect(ctx, "http://"+hostPort) == nil: // it serves both schemes
+		return "", nil
+	case plain:
+		return "", errors.New("the port requires TLS: use an https URL")
+	case err != nil:
+		return "", err
+	case peers.TLS == nil:
+		return "; to test the TLS handshake too, pass --config-file", nil
+	}
+	return "", failure
 }
 
 // accept accepts connections on the --listen address until the command is interrupted.

@@ -84,7 +84,9 @@ func checkProduction(ctx context.Context, connect *clientflags.Flags) (health.Fi
 			health.Observation{Code: health.Incomplete, Severity: health.Error,
 				Detail: err.Error()})
 	}
-	return health.CheckProduction(r.Facts, reviews, observed), nil
+	all := health.CheckProduction(r.Facts, reviews, observed)
+	all.AddClientFlags(checker.Flags)
+	return all, nil
 }
 
 // observeAccess finds the stores without access control.

@@ -53,13 +53,13 @@ During a migration from etcd, it shows the phase and which members still run etc
 A snapshot transfer to a lagging member is shown with its progress and time remaining.
 
 Each problem is a finding with a code, a severity and a remedy; docs/reference/health.md lists them.
-Findings are printed to standard error, or included in the JSON output. The exit status is 0 if
+Standard error groups the findings by cause, and the JSON output lists all. The exit status is 0 if
 there are at most warnings: the cluster and each of its logical clusters then have all their
 copies, and their backups and the witness work. A tenant's full quota is only a warning.
 
 With --can-stop, the exit status is 0 if the cluster and each logical cluster would keep a quorum
-without the member's machine, and the machine's data directories are intact. Other findings do
-not matter. Stop one machine at a time: the result is not a reservation.
+without the member's machine, and the member passes its startup checks with the configuration that
+is on its disk now. Stop one machine at a time: the result is not a reservation.
 
 With --bundle, the exit status is 0 if the file was saved.`,
 		Example: `  kvorum status
@@ -101,7 +101,7 @@ func NewChecker(connect *clientflags.Flags) (memberops.Checker, error) {
 	web, err := connect.HTTP()
 	return memberops.Checker{
 		Open: connect.ClientOf, Endpoints: connect.List(), Timeout: connect.Timeout,
-		Probe: web.Probe,
+		Probe: web.Probe, Flags: connect.Given(),
 	}, err
 }
 
@@ -122,7 +122,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	checker.Bundle, checker.BeforeStop = c.bundle != "", c.canStop != ""
+	checker.Bundle, checker.Stop = c.bundle != "", c.canStop
 	o, err := c.repeat(cmd, checker)
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (c *statusCommand) check(
 		if !o.Findings.Healthy() {
 			o.problem = o.Findings[0].String()
 		}
-	} else if o.stop, err = decideStop(o.Facts, c.canStop); err == nil && !o.stop.CanStop {
+	} else if o.stop, err = decideStop(o.Assessment, checker); err == nil && !o.stop.CanStop {
 		first := o.stop.Obstacles[0]
 		if o.problem = first.String(); len(first.Findings) > 0 {
 			o.problem += " (" + first.Findings[0].Message + ")"
@@ -199,13 +199,46 @@ func (c *statusCommand) check(
 	return o, err
 }
 
+// printFindings prints each cause once. A consequence gets its own remedy only if it is critical,
+// in case that the cause cannot be removed.
 func printFindings(out io.Writer, all health.Findings) {
-	for _, f := range all.Fold() {
-		fmt.Fprintf(out, "%s %s: %s\n  remedy: %s\n", f.Severity, f.Code,
-			textutil.OneLine(f.String()),
-			f.Remedy)
-		if f.Command != "" {
-			fmt.Fprintf(out, "  run: %s\n", f.Command)
+	for _, g := range all.Group() {
+		printMessages(out, "", g)
+		printRemedies(out, "  ", g.Findings)
+		for _, c := range g.Consequences {
+			if printMessages(out, "  causes ", c); c.Severity == health.Critical {
+				printRemedies(out, "    ", c.Findings)
+			}
+		}
+	}
+}
+
+func printMessages(out io.Writer, prefix string, g health.Group) {
+	for i, f := range g.Findings {
+		text := textutil.OneLine(f.String())
+		if i == len(g.Findings)-1 && g.More != "" {
+			text += " (" + g.More + ")"
+		}
+		fmt.Fprintf(out, "%s%s %s: %s\n", prefix, f.Severity, f.Code, text)
+	}
+}
+
+func printRemedies(out io.Writer, indent string, all health.Findings) {
+	printed := make(map[string]bool)
+	printOnce := func(line string) {
+		if !printed[line] {
+			printed[line] = true
+			fmt.Fprintln(out, indent+line)
+		}
+	}
+	for _, f := range all {
+		printOnce("remedy: " + f.Remedy)
+		switch {
+		case f.Commands == nil:
+		case f.Commands[0].Machine == "":
+			printOnce("run: " + f.Command)
+		default:
+			printOnce("run on " + f.Commands[0].Machine + ": " + f.Command)
 		}
 	}
 }

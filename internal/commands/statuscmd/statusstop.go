@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -21,10 +22,13 @@ type stopDecision struct {
 	Obstacles []health.Obstacle `json:"obstacles"`
 	// FilesUnchecked is set if the member's release cannot check its data directory.
 	FilesUnchecked bool `json:"files_unchecked,omitempty"`
+	// StartUnchecked is set if that release cannot run its startup checks in advance.
+	StartUnchecked bool `json:"start_unchecked,omitempty"`
 }
 
 // decideStop finds a member by name or ID, and decides whether it can stop.
-func decideStop(facts health.Facts, name string) (stopDecision, error) {
+func decideStop(r *memberops.Assessment, c memberops.Checker) (stopDecision, error) {
+	facts, name := r.Facts, c.Stop
 	d := stopDecision{Member: name, Obstacles: []health.Obstacle{}}
 	var names []string
 	found, current := false, false
@@ -34,8 +38,7 @@ func decideStop(facts health.Facts, name string) (stopDecision, error) {
 				"endpoint belongs to a logical cluster: set --endpoints to the root")
 		}
 		names, current = append(names, cmp.Or(m.Name, m.ID)), current || m.Confirmed
-		// While a member is being replaced, two have its name.
-		if m.Name == name || m.ID == strings.ToLower(name) {
+		if m.Is(name) {
 			found, d.Obstacles = true, append(d.Obstacles, health.CanStop(facts, m)...)
 			d.FilesUnchecked = m.Running && m.Disk == ""
 		}
@@ -48,7 +51,11 @@ func decideStop(facts health.Facts, name string) (stopDecision, error) {
 			Reason: "no member has a current member list", Findings: facts.Root.Findings(),
 		})
 	}
+	for _, o := range d.Obstacles {
+		o.Findings.AddClientFlags(c.Flags)
+	}
 	d.CanStop = len(d.Obstacles) == 0
+	d.StartUnchecked = d.CanStop && !r.Preflighted
 	return d, nil
 }
 
@@ -57,17 +64,21 @@ func (d stopDecision) print(out io.Writer) {
 		fmt.Fprintf(out, "%s can stop: every store keeps its quorum\n", d.Member)
 		if d.FilesUnchecked {
 			fmt.Fprintln(out, "note: its release cannot check that its data directory is in place")
+		} else if d.StartUnchecked {
+			fmt.Fprintln(out, "note: its release cannot run the startup checks in advance")
 		}
 		return
 	}
 	fmt.Fprintf(out, "%s cannot stop safely\n", d.Member)
+	var causes health.Findings
 	for i, o := range d.Obstacles {
-		if i == maxObstacles {
-			fmt.Fprintf(out, "\nand %s; -o json lists all\n",
-				textutil.Pluralize(len(d.Obstacles)-i, "more logical cluster"))
-			break
+		if causes = append(causes, o.Findings...); i < maxObstacles {
+			fmt.Fprintf(out, "  %s\n", o)
 		}
-		fmt.Fprintf(out, "\n%s\n", o)
-		printFindings(out, o.Findings)
 	}
+	if more := len(d.Obstacles) - maxObstacles; more > 0 {
+		fmt.Fprintf(out, "  and %s; -o json lists all\n",
+			textutil.Pluralize(more, "more logical cluster"))
+	}
+	printFindings(out, causes)
 }

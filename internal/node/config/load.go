@@ -67,6 +67,7 @@ type value struct {
 
 // Config holds the value of every flag. Except for Warn, its methods are safe for concurrent use.
 type Config struct {
+	input   Input
 	dialect Dialect
 	values  map[string]value
 	gates   map[string]bool
@@ -102,7 +103,7 @@ func Load(in Input) (*Config, error) {
 	c := &Config{
 		dialect: in.Dialect, values: make(map[string]value), Notices: given.notices,
 		Path: given.path, removed: given.removed, overridden: given.overridden,
-		mentioned: given.mentioned,
+		mentioned: given.mentioned, input: in,
 	}
 	for i := range table {
 		c.values[table[i].Name] = value{text: table[i].Default}

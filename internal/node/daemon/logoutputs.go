@@ -19,6 +19,14 @@ const maxLogOutputs = 16
 
 // openLogs returns the logger that the flags describe, and a function that closes its files.
 func openLogs(f *config.Config, std Streams) (*slog.Logger, func(), error) {
+	return openLogsWith(f, std, func(path string) (io.WriteCloser, error) {
+		return os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	})
+}
+
+type openFunc func(path string) (io.WriteCloser, error)
+
+func openLogsWith(f *config.Config, std Streams, open openFunc) (*slog.Logger, func(), error) {
 	outputs := slices.Compact(slices.Sorted(slices.Values(f.List("log-outputs"))))
 	if len(outputs) == 0 {
 		outputs = []string{"default"}
@@ -41,7 +49,7 @@ func openLogs(f *config.Config, std Streams) (*slog.Logger, func(), error) {
 		case "stdout":
 			writers = append(writers, std.Out)
 		default:
-			file, err := openLogFile(output, f)
+			file, err := openLogFile(output, f, open)
 			if err != nil {
 				closeAll()
 				return nil, nil, err
@@ -76,7 +84,7 @@ func checkOutputs(outputs []string, rotation bool) error {
 }
 
 // openLogFile opens a log file for appending, with rotation if that is enabled.
-func openLogFile(path string, f *config.Config) (io.WriteCloser, error) {
+func openLogFile(path string, f *config.Config, open openFunc) (io.WriteCloser, error) {
 	if f.Bool("enable-log-rotation") {
 		file := &lumberjack.Logger{}
 		if err := json.Unmarshal([]byte(f.Text("log-rotation-config-json")), file); err != nil {
@@ -89,7 +97,7 @@ func openLogFile(path string, f *config.Config) (io.WriteCloser, error) {
 		file.Filename = path
 		return file, nil
 	}
-	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	file, err := open(path)
 	if err != nil {
 		return nil, usage.Errorf("--log-outputs: %w", err)
 	}

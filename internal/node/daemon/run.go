@@ -59,8 +59,8 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
-	if a := cfg.Server.Audit; a != nil &&
-		(a.Path == "stdout" || a.Path == "-" || a.Path == "/dev/stdout") { // never rotate that link
+	cfg.Setup, cfg.Reload = flags.Setup(cfg), reloader(flags)
+	if a := cfg.Server.Audit; a != nil && isStdout(a.Path) {
 		a.Stream = std.Out
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
@@ -88,6 +88,9 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	defer manageMemory(flags, cfg, opened)()
 	return explainSandbox(runMembers(ctx, *cfg, opened))
 }
+
+// isStdout also accepts the link in /dev, which must never be rotated.
+func isStdout(path string) bool { return path == "stdout" || path == "-" || path == "/dev/stdout" }
 
 // openMember opens a member. If ctx is canceled and the member does not stop within
 // openCancelTimeout, openMember abandons it so that the process can exit. The data directory is

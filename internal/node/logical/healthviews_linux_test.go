@@ -40,7 +40,9 @@ func (f *fleet) checker() memberops.Checker {
 		},
 		Endpoints: []string{f.address(f.running()[0], clientPort)},
 		Timeout:   5 * time.Second,
-		Probe:     func(context.Context, string) (none health.Observation) { return none },
+		Probe: func(context.Context, string) (none health.Observation, _ []string) {
+			return none, nil
+		},
 	}
 }
 
@@ -119,7 +121,7 @@ func (f *fleet) tenantShows(remedy func(), codes ...health.Code) {
 
 func (f *fleet) obstacles(ctx context.Context, i int) error {
 	checker := f.checker()
-	checker.BeforeStop = true
+	checker.Stop = name(i)
 	r, err := checker.Check(ctx)
 	if err != nil {
 		return err
@@ -130,6 +132,27 @@ func (f *fleet) obstacles(ctx context.Context, i int) error {
 		}
 	}
 	return nil
+}
+
+// stopShows is like shows, for a finding that only the check before a stop of machine i has.
+func (f *fleet) stopShows(remedy func(), i int, code health.Code, text string) {
+	f.t.Helper()
+	checker := f.checker()
+	checker.Stop = name(i)
+	f.eventually(func(ctx context.Context) error {
+		r, err := checker.Check(ctx)
+		if err == nil && !slices.ContainsFunc(r.Findings, func(found health.Finding) bool {
+			return found.Code == code && strings.Contains(found.Message, text)
+		}) {
+			return fmt.Errorf("want %s with %q, but got %v", code, text, r.Findings)
+		}
+		return err
+	})
+	if f.obstacles(f.t.Context(), i) == nil {
+		f.t.Errorf("%s can stop despite %s", name(i), code)
+	}
+	remedy()
+	f.awaitCanStop(i)
 }
 
 func (f *fleet) awaitCanStop(i int) {
@@ -260,5 +283,6 @@ func TestHealthUnderLoad(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d checks of each view; the root reached revision %d", checks, f.put(clientPort, "k", ""))
+	t.Logf("%d checks of each view; the root reached revision %d", checks,
+		f.put(clientPort, "k", ""))
 }

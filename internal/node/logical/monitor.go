@@ -39,7 +39,9 @@ func (m *Monitor) Facts(
 	machines := m.roster.survey(ctx, query, nil)
 	for _, e := range v.sorted {
 		if e.live() {
-			all = append(all, factsOf(e, machines))
+			store := factsOf(e, machines)
+			store.Drained = v.drained
+			all = append(all, store)
 		} else if m.keeper.maintains(e) {
 			if store := m.keeper.keptFacts(e, machines); len(store.Findings()) > 0 {
 				all = append(all, store)
@@ -66,7 +68,11 @@ func factsOf(e *Entry, machines []*machineStatus) health.Store {
 			store.Members = append(store.Members, health.Absent(name, health.CopyMissing, why))
 		}
 	}
+	store.Zones = make(map[string]string)
 	for _, s := range machines {
+		if s.Zone != "" {
+			store.Zones[s.name] = s.Zone
+		}
 		part, listed := s.Clusters[e.ID], slices.Contains(e.Machines, s.name)
 		if s.err == nil && (listed || part.Member != nil) {
 			store.Changing = store.Changing || !listed || part.Version < e.Version ||

@@ -17,6 +17,8 @@ const maxBackupLag = 5 * time.Minute
 type Report struct {
 	// Findings covers all stores, with the most severe first. The other fields describe Facts.Root.
 	Findings Findings `json:"findings"`
+	// Groups presents the findings by cause. Only the console's view has it.
+	Groups []Group `json:"groups,omitempty"`
 	// Serving is set if there are a quorum and a leader, and Writable if writes are accepted too.
 	Serving  bool `json:"serving"`
 	Writable bool `json:"writable"`
@@ -32,7 +34,7 @@ func Assess(f Facts) Report {
 	r.Serving = have >= need && root.any(func(m Member) bool { return m.HasLeader })
 	r.Writable = r.Serving && len(r.Findings.with(rejects)) == 0
 	r.Tolerates = root.tolerates(r.Findings)
-	for _, s := range f.Logical {
+	for _, s := range f.stores()[1:] {
 		r.Findings = append(r.Findings, s.Findings()...)
 	}
 	r.Findings.sort()
@@ -73,8 +75,7 @@ func (s Store) Findings() Findings {
 			if o.Code == CatchingUp && m.Stopped && !s.Creating && !s.mayHaveLeader() {
 				o.Code = CopyMissing // there is no source for a transfer, so waiting does not help
 			}
-			if (o.Code == ReadFailed || o.Code == BadEndpoint) && slices.ContainsFunc(m.Observed,
-				func(cause Observation) bool { return cause.Code == DatabaseUnreadable }) {
+			if (o.Code == ReadFailed || o.Code == BadEndpoint) && m.observes(DatabaseUnreadable) {
 				continue // a symptom, whose remedy would mislead
 			}
 			// Every member reports the alarms and the other replicated conditions.
@@ -96,6 +97,7 @@ func (s Store) Findings() Findings {
 	add(Member{}, s.Observed, s.checkQuorum(), s.checkWitness(), s.checkVersions(), s.checkBackup(),
 		s.checkSafeguards(), when(s.Changing && s.hasLeader(), Changing,
 			"moved, or one of its members is being replaced"))
+	add(Member{}, s.checkWrites(), s.checkRedundancy())
 	for _, m := range s.Members {
 		if add(m, m.observations()); m.Running {
 			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m))
@@ -197,14 +199,28 @@ func (s Store) checkQuorum() []Observation {
 		"quorum is %d", s.count(Member.votes), len(s.configurations()[0]), need))
 }
 
+// checkWrites reports a store that has a leader but commits nothing. Reads and heartbeats do not
+// show that, because they use no disk.
+func (s Store) checkWrites() []Observation {
+	stalled := func(m Member) bool { return m.votes() && m.observes(DiskStalled) }
+	have, need := s.reachableVotes()
+	switch n := s.count(stalled); {
+	case !s.hasLeader():
+		return nil
+	case n > 0 && have-n < need:
+		return one(WritesStalled, "too few voters have a working disk")
+	}
+	return when(s.any(func(m Member) bool { return m.Leads && (m.CommitStalled || stalled(m)) }),
+		WritesStalled, "the leader cannot commit its pending entries")
+}
+
 // checkPeers reports missing connections between voters. Two followers need theirs only once the
 // leader fails.
 func (s Store) checkPeers(m Member) (all []Observation) {
 	for _, peer := range s.Members {
 		conflict := slices.ContainsFunc(m.Conflicts,
 			func(c memberspb.Conflict) bool { return c.ID == peer.ID })
-		rejected := conflict || slices.ContainsFunc(peer.Observed,
-			func(o Observation) bool { return o.Code == Waiting })
+		rejected := conflict || peer.observes(Waiting)
 		if m.votes() && peer.votes() && slices.Contains(m.Disconnected, peer.ID) && !rejected {
 			all = append(all, Observation{Code: Disconnected, Detail: peer.label()})
 		}

@@ -24,7 +24,7 @@ func TestEveryCodeIsTested(t *testing.T) {
 	for _, dir := range []string{"internal/node/logical", "interop/drills"} {
 		inspect(t, "../../../"+dir+"/*_test.go", func(call *ast.CallExpr) {
 			switch nameOf(call.Fun) {
-			case "shows", "tenantShows", "clientShows":
+			case "shows", "tenantShows", "clientShows", "stopShows":
 				for _, code := range call.Args[1:] {
 					delete(untested, nameOf(code))
 				}

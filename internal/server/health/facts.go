@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
@@ -32,6 +33,12 @@ type Store struct {
 	Deleted bool `json:",omitempty"`
 	// Observed holds the conditions that belong to no member.
 	Observed []Observation `json:",omitempty"`
+	// Zones has the zone of each machine, and Drained the machines that may receive no member. Both
+	// are set only for a logical cluster.
+	Zones   map[string]string `json:",omitempty"`
+	Drained []string          `json:",omitempty"`
+
+	root []Member // of the root, whose Setup also applies to its logical clusters
 }
 
 // Member describes one copy of a store. IDs are hexadecimal.
@@ -56,6 +63,8 @@ type Member struct {
 	// ReadError is why that read failed. Both are zero if there is no result yet.
 	Confirmed bool   `json:",omitempty"`
 	ReadError string `json:",omitempty"`
+	// CommitStalled is set for a leader whose pending entries have made no progress for StallLimit.
+	CommitStalled bool `json:",omitempty"`
 	// Stopping is set if the member is shutting down, or is about to.
 	Stopping bool `json:",omitempty"`
 	// Voters is the member's Raft configuration, or nil if it reports none. Joint is set while that
@@ -74,6 +83,9 @@ type Member struct {
 	// Safeguards has the flags that protect a cluster only if they are equal on all members. A
 	// missing or empty value is unknown. It is nil in a logical cluster, which inherits the flags.
 	Safeguards map[string]string `json:",omitempty"`
+	// Zone and Setup are zero in a logical cluster. Setup requires the root role.
+	Zone  string `json:",omitempty"`
+	Setup *Setup `json:",omitempty"`
 	// Version is the Kvorum version, or "" if it is unknown.
 	Version string `json:",omitempty"`
 	// Scrubbed is when a scrub last verified all files, or zero if none has since the start.
@@ -126,8 +138,10 @@ func Unknown(machine string) Member {
 	return Absent(machine, Incomplete, machine+" is connected, but did not respond in time")
 }
 
-func (m Member) unknown() bool {
-	return slices.ContainsFunc(m.Observed, func(o Observation) bool { return o.Code == Incomplete })
+func (m Member) unknown() bool { return m.observes(Incomplete) }
+
+func (m Member) observes(code Code) bool {
+	return slices.ContainsFunc(m.Observed, func(o Observation) bool { return o.Code == code })
 }
 
 // ObserveWitness records a problem with the location that all witnesses share.
@@ -149,9 +163,24 @@ func (f *Facts) ObserveWitness(problem string) {
 // anonymous precedes the number that replaces the name of a logical cluster.
 const anonymous = "#"
 
-// Redact removes what only an administrator may see: the names and details of logical clusters.
+// hidden replaces a text that only an administrator may see.
+const hidden = "details require the root role"
+
+// Redact removes the paths of the member's machine, and the names of its clients.
+func (m *Member) Redact() {
+	m.Setup = nil
+	for i, o := range m.Observed {
+		if o.Code.row().effects&private != 0 {
+			m.Observed[i].Detail = hidden
+		}
+	}
+}
+
+// Redact redacts each member, and removes the names and details of logical clusters.
 func (f Facts) Redact() {
-	const hidden = "details require the root role"
+	for i := range f.Root.Members {
+		f.Root.Members[i].Redact()
+	}
 	hide := func(all []Observation) {
 		for i := range all {
 			all[i].Detail, all[i].Command = hidden, ""
@@ -174,7 +203,13 @@ func (f Facts) Redact() {
 	}
 }
 
-func (f Facts) stores() []Store { return append([]Store{f.Root}, f.Logical...) }
+func (f Facts) stores() []Store {
+	all := append([]Store{f.Root}, f.Logical...)
+	for i := range all {
+		all[i].root = f.Root.Members
+	}
+	return all
+}
 
 // Member returns the member with an ID, or nil.
 func (s Store) Member(id string) *Member {
@@ -208,6 +243,11 @@ func (s Store) Witness() (best *memberspb.Witness) {
 		}
 	}
 	return best
+}
+
+// Is reports whether the member has this name or ID. During a replacement, two have one name.
+func (m Member) Is(name string) bool {
+	return name != "" && (m.Name == name || m.ID == strings.ToLower(name))
 }
 
 func (m Member) label() string { return cmp.Or(m.Name, m.ID) }

@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,8 @@ const (
 	// Warning needs attention, but does not make a cluster unhealthy.
 	Warning Severity = "warning"
 )
+
+func (s Severity) rank() int { return slices.Index([]Severity{Critical, Error, Warning}, s) }
 
 // Scope is the kind of thing that a finding affects.
 type Scope string
@@ -45,8 +46,9 @@ type Finding struct {
 	MemberID string `json:"member_id,omitempty"`
 	Message  string `json:"message"`
 	Remedy   string `json:"remedy"`
-	// Command, if set, applies the remedy or investigates the problem.
-	Command string `json:"command,omitempty"`
+	// Commands apply the remedy or investigate the problem. Command is the same for a POSIX shell.
+	Commands []Command `json:"commands,omitempty"`
+	Command  string    `json:"command,omitempty"`
 
 	detail string
 }
@@ -61,17 +63,17 @@ func (s Store) finding(m Member, o Observation) Finding {
 	}
 	f := Finding{
 		Code: o.Code, Severity: cmp.Or(o.Severity, r.severity), Scope: r.scope, Cluster: s.Name,
-		Member: m.label(), MemberID: m.ID, Command: cmp.Or(o.Command, r.command), detail: o.Detail,
+		Member: m.label(), MemberID: m.ID, detail: o.Detail,
 	}
-	f.Message, f.Remedy = f.expand(r.message), f.expand(r.remedy)
-	if s.Name != "" {
-		f.Command = "kvorum cluster status " + s.Name
-		if strings.HasPrefix(s.Name, anonymous) {
-			f.Command = "kvorum status --user root"
-		}
-		if f.has(tenantsOwn) {
-			f.Severity = Warning
-		}
+	f.Message = f.expand(r.message)
+	f.Remedy = f.expand(strings.ReplaceAll(r.remedy, "{member}", textutil.ShellWord(f.Member)))
+	f.setCommands(s.commands(cmp.Or(o.Command, r.command), m))
+	if strings.HasSuffix(r.command, "{config}") && s.fill(r.command, m) == nil {
+		generic := strings.NewReplacer("{config}", "--config-file FILE", "{peers}", "PEER-URLS")
+		f.Remedy += ` ("` + generic.Replace(r.command) + `")`
+	}
+	if s.Name != "" && f.has(tenantsOwn) {
+		f.Severity = Warning
 	}
 	return f
 }
@@ -121,36 +123,8 @@ func (all Findings) about(m Member) Findings {
 
 // sort puts the most severe findings first, and otherwise follows the order of the table.
 func (all Findings) sort() {
-	rank := func(f Finding) int {
-		return slices.Index([]Severity{Critical, Error, Warning}, f.Severity)
-	}
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(rank(a)-rank(b), a.Code.row().position-b.Code.row().position)
+		return cmp.Or(a.Severity.rank()-b.Severity.rank(),
+			a.Code.row().position-b.Code.row().position)
 	})
-}
-
-// maxRepeats limits the logical clusters for which Fold keeps the same finding.
-const maxRepeats = 3
-
-// Fold shortens the list for a human reader. One failed machine affects all its logical clusters.
-func (all Findings) Fold() Findings {
-	kind := func(f Finding) string { return string(f.Code) + " " + f.Member }
-	total, seen, out := map[string]int{}, map[string]int{}, Findings{}
-	for _, f := range all {
-		if f.Cluster != "" {
-			total[kind(f)]++
-		}
-	}
-	for _, f := range all {
-		if k := kind(f); f.Cluster != "" {
-			if seen[k]++; seen[k] > maxRepeats {
-				continue
-			} else if more := total[k] - maxRepeats; seen[k] == maxRepeats && more > 0 {
-				f.Message += fmt.Sprintf(" (also in %s)",
-					textutil.Pluralize(more, "other logical cluster"))
-			}
-		}
-		out = append(out, f)
-	}
-	return out
 }

@@ -99,7 +99,7 @@ func TestRoot(t *testing.T) {
 		want    string // the codes, serving, tolerates, and the members that can stop
 	}{
 		"one":     {"a", func([]Member) {}, "[] true 0 "},
-		"two":     {"ab", func([]Member) {}, "[] true 0 "},
+		"two":     {"ab", func([]Member) {}, "[even_voter_count] true 0 "},
 		"five":    {"abcde", func([]Member) {}, "[] true 2 abcde"},
 		"witness": {"ab", witness(memberspb.Witness{}), "[] true 1 ab"},
 		"witness that one member cannot use": {
@@ -119,6 +119,16 @@ func TestRoot(t *testing.T) {
 		"about to be promoted": {"ab", func(m []Member) {
 			m[0].Voters, m[1].Voters, m[1].Learner, m[1].Joining = []string{"a"}, nil, true, true
 		}, "[copy_catching_up] true 0 "},
+		"one disk hangs": {
+			"abc", func(m []Member) { m[1].Observed = one(DiskStalled, "") },
+			"[disk_stalled] true 0 ",
+		},
+		"two disks hang": {"abc", func(m []Member) {
+			m[1].Observed, m[2].Observed = one(DiskStalled, ""), one(DiskStalled, "")
+		}, "[writes_stalled disk_stalled disk_stalled] true 0 "},
+		"appends are lost": {
+			"abc", func(m []Member) { m[0].CommitStalled = true }, "[writes_stalled] true 1 ",
+		},
 		"joint": {"abc", func(m []Member) { m[0].Joint = true }, "[] true 1 "},
 		"conflict": {
 			"abc", func(m []Member) { m[2].Conflicts = []memberspb.Conflict{{Name: "x"}} },
@@ -280,7 +290,7 @@ func TestEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestFoldAndRedact(t *testing.T) {
+func TestGroupAndRedact(t *testing.T) {
 	var facts Facts
 	for _, name := range strings.Fields("s1 s2 s3 s4 s5") {
 		s := healthyStore(name, "abc")
@@ -289,9 +299,9 @@ func TestFoldAndRedact(t *testing.T) {
 	}
 	facts.Redact()
 	sent, _ := json.Marshal(facts)
-	got := Assess(facts).Findings.Fold()
-	if len(got) != maxRepeats || regexp.MustCompile(`private|s\d`).Match(sent) ||
-		!strings.HasSuffix(got[2].Message, "(also in 2 other logical clusters)") {
+	got := Assess(facts).Findings.Group()
+	if len(got[0].Findings) != maxRepeats || regexp.MustCompile(`private|s\d`).Match(sent) ||
+		got[0].More != "5 logical clusters affected" {
 		t.Error(got)
 	}
 }
@@ -309,7 +319,7 @@ func FuzzFacts(f *testing.F) {
 		var facts Facts
 		_ = json.Unmarshal(text, &facts)
 		facts.Root.Members = append(facts.Root.Members, FromStatus(s))
-		Assess(facts).Findings.Fold()
+		Assess(facts).Findings.Group()
 		CanStop(facts, facts.Root.Members[0])
 	})
 }
@@ -336,7 +346,8 @@ func TestFindingsAreDocumented(t *testing.T) {
 			severity += "¹"
 		}
 		if r.command != "" {
-			remedy += ` ("` + r.command + `")`
+			name, _, _ := strings.Cut(r.command, " {")
+			remedy += ` ("` + name + `")`
 		}
 		want += fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", r.code, severity, r.scope,
 			markdown(r.message), markdown(remedy))

@@ -1,5 +1,11 @@
 package health
 
+import "time"
+
+// StallLimit is how long a write may be pending before it counts as hanging. Clients have timed out
+// by then.
+const StallLimit = 5 * time.Second
+
 // nearlyFull is the fraction of a limit above which its use needs attention.
 const nearlyFull = 0.8
 

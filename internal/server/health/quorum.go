@@ -88,7 +88,8 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 			continue
 		}
 		causes = all.Where(func(f Finding) bool {
-			return f.has(unsound|noWitness|transient) || f.Code == CopyFailing
+			return f.has(unsound|noWitness|transient) || f.Code == CopyFailing ||
+				f.Code == QuorumLost
 		})
 		reason = fmt.Sprintf("without %s, %d of the %d votes that a quorum needs would remain",
 			target.label(), have, need)

@@ -3,7 +3,7 @@ package health
 import "testing"
 
 func TestOnlyKnownSafeguardsAreCompared(t *testing.T) {
-	s := healthyStore("", "abcd") // d runs an earlier release
+	s := healthyStore("", "abcde") // d and e run an earlier release
 	s.Members[0].Safeguards = map[string]string{"max-leases": "5", "archive": "x"}
 	s.Members[1].Safeguards = map[string]string{"max-leases": NotSet, "archive": ""}
 	s.Members[2].Safeguards = map[string]string{"max-leases": "5", "later-flag": "set"}

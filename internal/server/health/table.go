@@ -85,8 +85,30 @@ const Displaced Code = "cluster_displaced"
 // DeletedCopyMissing is the code for a copy of a deleted logical cluster that is not being rebuilt.
 const DeletedCopyMissing Code = "deleted_copy_missing"
 
-const repairRemedy = "run \"kvorum member repair {member}\" unless autopilot is on, and check " +
-	"the disk; without another intact copy, restore a backup or run \"kvorum recover --salvage\""
+// The codes for certificates, stalls, restarts and redundancy.
+const (
+	CertificateExpired  Code = "certificate_expired"
+	CertificateExpiring Code = "certificate_expiring"
+	DiskStalled         Code = "disk_stalled"
+	WritesStalled       Code = "writes_stalled"
+	RestartFails        Code = "restart_would_fail"
+	EvenVoters          Code = "even_voter_count"
+	ZoneCritical        Code = "quorum_depends_on_zone"
+	OldCopies           Code = "old_copies_kept"
+)
+
+// The texts that several rows share.
+const (
+	repairRemedy = "repair the member unless autopilot is on, and check the disk; without " +
+		"another intact copy, restore a backup or recover with --salvage"
+	repairCommand  = "kvorum member repair {member}"
+	rescueCommand  = "kvorum snapshot save --all {rescue}"
+	networkCommand = "kvorum check network {peers} {config}"
+	diskCommand    = "kvorum check disk {log}"
+)
+
+// absences are the reasons why a store lacks a member.
+var absences = []Code{Unreachable, Waiting, DiskStalled, CopyMissing}
 
 // effect is a set of consequences of a finding.
 type effect uint
@@ -107,15 +129,21 @@ const (
 	tenantsOwn
 	// transient: it is normal for a moment after a start or a change of the members.
 	transient
+	// private: the detail may have paths or the names of clients, so it requires the root role.
+	private
 )
 
 // row defines a code. Its texts may contain {member}, {detail}, and {decimal} for the member's ID.
 type row struct {
-	code                     Code
-	severity                 Severity
-	scope                    Scope
-	effects                  effect
-	message, remedy, command string
+	code            Code
+	severity        Severity
+	scope           Scope
+	effects         effect
+	message, remedy string
+	// command, if set, applies the remedy or investigates; see Store.commands for its syntax.
+	command string
+	// causes lists the codes of which this one can be a consequence; see Findings.Group.
+	causes []Code
 	// texts has the finding's wording in outputs that predate codes. A new code needs none.
 	texts    texts
 	position int // in table
@@ -153,39 +181,56 @@ var table = []row{
 	{
 		code: QuorumLost, severity: Critical, scope: ScopeStore,
 		message: "no quorum: {detail}",
-		remedy: "start the missing members, and check the network; if their data is lost, run " +
-			"\"kvorum recover --all --dry-run\"",
+		remedy: "start the missing members, and check the network; if their data is lost, plan a " +
+			"recovery on a surviving member",
+		command: "kvorum recover --all --dry-run {config}",
+		causes:  absences,
 	},
 	{
-		code: DataLost, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		code: WritesStalled, severity: Critical, scope: ScopeStore, effects: rejects | blocksAll,
+		message: "writes hang: {detail}",
+		remedy:  "check the disks of the voters, and the network between them",
+		causes:  []Code{DiskStalled},
+	},
+	{
+		code: DataLost, severity: Critical, scope: ScopeMember,
+		effects: unsound | noRestart | private,
 		message: "{member} cannot restart from its data directory: {detail}",
-		remedy: "do not stop the member before you have run \"kvorum snapshot save --all DIR\"; " +
-			"then put its files back, or replace it",
-		texts: texts{StatusWarning: "the member cannot restart: {detail}"},
+		remedy: "save a snapshot before you stop the member; then put its files back, or " +
+			"replace it",
+		command: rescueCommand,
+		causes:  []Code{DataHidden},
+		texts:   texts{StatusWarning: "the member cannot restart: {detail}"},
 	},
 	{
-		code: DataHidden, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		code: DataHidden, severity: Critical, scope: ScopeMember,
+		effects: unsound | noRestart | private,
 		message: "{member} can no longer write to its data directory: {detail}",
 		remedy:  "mount the volume that has the member's files, and restart the member",
 		texts:   texts{StatusErrors: "{detail}"},
 	},
 	{
 		code: DatabaseUnreadable, severity: Critical, scope: ScopeMember,
-		effects: unsound | noRestart,
+		effects: unsound | noRestart | private,
 		message: "{member} fails requests, but still votes: {detail}",
 		remedy:  repairRemedy,
+		command: repairCommand,
 		texts:   texts{StatusErrors: "the database is corrupt or unreadable"},
 	},
 	{
-		code: DatabaseCorrupt, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		code: DatabaseCorrupt, severity: Critical, scope: ScopeMember,
+		effects: unsound | noRestart | private,
 		message: "{member} cannot read a part of its data: {detail}",
 		remedy:  repairRemedy,
+		command: repairCommand,
 	},
 	{
-		code: LogCorrupt, severity: Critical, scope: ScopeMember, effects: unsound | noRestart,
+		code: LogCorrupt, severity: Critical, scope: ScopeMember,
+		effects: unsound | noRestart | private,
 		message: "{member} cannot restart: {detail}",
-		remedy: "run \"kvorum snapshot save\", check the disk, and replace the member, for which " +
-			"autopilot needs only a restart; restore a single member from the snapshot",
+		remedy: "save a snapshot, check the disk, and replace the member, for which autopilot " +
+			"needs only a restart; restore a single member from the snapshot",
+		command: rescueCommand,
 	},
 	{
 		code: Corrupt, severity: Critical, scope: ScopeMember, effects: unsound | rejects,
@@ -255,6 +300,7 @@ var table = []row{
 		message: "recent writes are on one disk only",
 		remedy:  "start or replace the member that is down or behind",
 		command: "kvorum witness status",
+		causes:  absences,
 		texts: texts{
 			WitnessProblems: "recent writes are on one disk only: start or replace the member " +
 				"that is down or behind",
@@ -271,7 +317,23 @@ var table = []row{
 		},
 	},
 	{
-		code: DataUnreadable, severity: Error, scope: ScopeMember, effects: noRestart,
+		code: DiskStalled, severity: Error, scope: ScopeMachine, effects: unsound | noRestart,
+		message: "the disk of {member} hangs: a write has been pending for {detail}",
+		remedy:  "check the volume and the kernel log; if the disk has failed, replace the member",
+	},
+	{
+		code: CertificateExpired, severity: Error, scope: ScopeMachine, effects: unsound | private,
+		message: "{member} uses an expired certificate, so new connections fail: {detail}",
+		remedy:  "overwrite the file with a renewed certificate; do not restart a member before",
+	},
+	{
+		code: RestartFails, severity: Error, scope: ScopeMachine, effects: noRestart | private,
+		message: "{member} failed its startup checks: {detail}",
+		remedy:  "correct the problem before you stop the member",
+		command: "kvorum check config {file}",
+	},
+	{
+		code: DataUnreadable, severity: Error, scope: ScopeMember, effects: noRestart | private,
 		message: "{member} cannot check its data directory: {detail}",
 		remedy:  "check the disk, the permissions and the limit of open files",
 	},
@@ -304,6 +366,7 @@ var table = []row{
 		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} is running, but has no leader",
 		remedy:  "start a majority of the members, and check the network between them",
+		causes:  []Code{QuorumLost, DiskStalled},
 		texts: texts{
 			StatusErrors:    "etcdserver: no leader",
 			HealthReason:    "RAFT NO LEADER",
@@ -314,6 +377,8 @@ var table = []row{
 		code: ReadFailed, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} failed a linearizable read: {detail}",
 		remedy:  "check the member's disk and its connection to the leader",
+		command: diskCommand,
+		causes:  []Code{DiskStalled, QuorumLost, WritesStalled},
 		texts: texts{
 			RowErrors: "a linearizable read failed ({detail}): check the member's disk and " +
 				"its connection to the leader",
@@ -323,6 +388,7 @@ var table = []row{
 		code: CopyMissing, severity: Error, scope: ScopeStore, effects: unsound,
 		message: "the copy on {member} is missing: {detail}",
 		remedy:  "start the machine and let it catch up, or run \"kvorum cluster drain {member}\"",
+		causes:  []Code{Unreachable, Waiting},
 		texts:   texts{ClusterProblems: "{detail}"},
 	},
 	{
@@ -336,13 +402,15 @@ var table = []row{
 		message: "{member} does not have a full copy yet: {detail}",
 		remedy: "wait, because a restart repeats the transfer; if --snapshot-send-rate makes it " +
 			"too slow, restart the leader without that flag",
-		texts: texts{RowErrors: "{detail}"},
+		causes: []Code{DiskStalled},
+		texts:  texts{RowErrors: "{detail}"},
 	},
 	{
 		code: Disconnected, severity: Error, scope: ScopeMember, effects: transient,
 		message: "{member} cannot reach {detail}, although both are running",
-		remedy: "run \"kvorum check network\" on {member}, and check the firewall and the peer " +
-			"URLs",
+		remedy:  "check the firewall, the peer URLs and the peer certificates",
+		command: networkCommand,
+		causes:  []Code{CertificateExpired},
 		texts: texts{
 			RowErrors: "not connected to member {detail}, although both are running: run " +
 				"\"kvorum check network\" on this member",
@@ -361,6 +429,7 @@ var table = []row{
 		message: "the leader depends on the witness",
 		remedy:  "start or replace the members that are down or behind",
 		command: "kvorum witness status",
+		causes:  absences,
 		texts: texts{
 			WitnessProblems: "the leader depends on the witness: start or replace the members " +
 				"that are down or behind",
@@ -394,8 +463,9 @@ var table = []row{
 	{
 		code: BackupFailing, severity: Error, scope: ScopeBackup,
 		message: "{member} reports a problem with the backup archive: {detail}",
-		remedy: "run \"kvorum snapshot save\"; then follow the advice in the message, or else " +
-			"repair the backup location",
+		remedy: "save a snapshot; then follow the advice in the message, or else repair the " +
+			"backup location",
+		command: rescueCommand,
 		texts: texts{
 			ArchiveProblem: "member {member}: {detail}",
 			MemberProblems: "archive: {detail}",
@@ -414,6 +484,7 @@ var table = []row{
 		code: RepairBlocked, severity: Error, scope: ScopeStore,
 		message: "autopilot is not replacing member {detail}",
 		remedy:  "resolve the cause, or replace the member manually",
+		causes:  []Code{QuorumLost},
 		texts:   texts{StatusWarning: "autopilot is not replacing member {detail}"},
 	},
 	{
@@ -435,6 +506,21 @@ var table = []row{
 		code: Incomplete, severity: Error, scope: ScopeStore, effects: blocksAll | transient,
 		message: "the state of the logical clusters is unknown: {detail}",
 		remedy:  "retry, and check the member's log; release 0.3.0 also requires the root role",
+	},
+	{
+		code: CertificateExpiring, severity: Warning, scope: ScopeMachine, effects: private,
+		message: "a certificate in use on {member} is due for renewal: {detail}",
+		remedy:  "overwrite the file with a renewed certificate; a client must then reconnect",
+	},
+	{
+		code: ZoneCritical, severity: Warning, scope: ScopeStore,
+		message: "the loss of one zone would cost the quorum: {detail}",
+		remedy:  "spread the voters over at least three zones",
+	},
+	{
+		code: EvenVoters, severity: Warning, scope: ScopeStore,
+		message: "an even number of voters adds no fault tolerance: {detail}",
+		remedy:  "add a voter or, with two or four, a witness",
 	},
 	{
 		code: BackupDisabled, severity: Warning, scope: ScopeBackup,
@@ -489,16 +575,22 @@ var table = []row{
 		remedy:  "free up or add disk space, or lower --quota-backend-bytes",
 	},
 	{
+		code: OldCopies, severity: Warning, scope: ScopeMachine, effects: private,
+		message: "{member} keeps data that was set aside: {detail}",
+		remedy:  "delete those directories once you are sure that you do not need the old data",
+	},
+	{
 		code: DiskSlow, severity: Warning, scope: ScopeMachine,
 		message: "the disk of {member} delays writes: an fsync takes up to {detail}",
-		remedy: "run \"kvorum check disk\" on {member}, and move the Raft log to a faster disk " +
-			"with --wal-dir",
+		remedy:  "measure the disk, and move the Raft log to a faster one with --wal-dir",
+		command: diskCommand,
+		causes:  []Code{DiskStalled},
 	},
 	{
 		code: NetworkSlow, severity: Warning, scope: ScopeMachine,
 		message: "{member} has a high round-trip time to {detail}",
-		remedy: "run \"kvorum check network\" on {member}, or raise --election-timeout on all " +
-			"members",
+		remedy:  "measure the network, or raise --election-timeout on all members",
+		command: networkCommand,
 	},
 	{
 		code: Elections, severity: Warning, scope: ScopeMember,
@@ -529,7 +621,7 @@ var table = []row{
 			"restore the cluster from its backup, or delete it again with --keep 1s",
 	},
 	{
-		code: TLSInvalid, severity: Warning, scope: ScopeMachine, effects: noRestart,
+		code: TLSInvalid, severity: Warning, scope: ScopeMachine, effects: noRestart | private,
 		message: "{member} has an unusable TLS file, and cannot restart: {detail}",
 		remedy:  "correct the file, and make it readable by the service",
 	},

@@ -24,6 +24,15 @@ const (
 	RequestBundle     Request = "bundle"
 )
 
+// RequestPreflight, followed by a member ID, runs that member's startup checks. Extension.Member
+// then has only the failures. It is nil if a member's release lacks the checks.
+const RequestPreflight Request = "preflight:"
+
+// CorruptHeader is set on the response to /health while a member's database is unreadable. Such a
+// member cannot authenticate a request for the member list, so the header has the client URLs of
+// the other members, separated by commas.
+const CorruptHeader = "Kvorum-Corrupt"
+
 // WaitingHeader is set on the response to /health while a member has not started.
 const WaitingHeader = "Kvorum-Waiting"
 

@@ -58,7 +58,7 @@ func (m *Monitor) Scrub(ctx context.Context) error {
 	defer scrubs.Add(-1)
 	began := time.Now()
 	p := &pacer{ctx: ctx, resumed: began}
-	err := errors.Join(m.scrubLog(p.pace), m.member.Store().Scrub(p.pace))
+	err := errors.Join(m.ScrubLog(p.pace), m.member.Store().Scrub(p.pace))
 	switch {
 	case err == nil:
 		m.scrubbed.Store(new(time.Now()))
@@ -69,7 +69,8 @@ func (m *Monitor) Scrub(ctx context.Context) error {
 	return err
 }
 
-func (m *Monitor) scrubLog(pace func(int) error) error {
+// ScrubLog verifies only the Raft log. If pace is nil, it reads at full speed, as a start does.
+func (m *Monitor) ScrubLog(pace func(int) error) error {
 	r := m.member.Replica()
 	if r == nil {
 		return nil

@@ -3,14 +3,27 @@ package monitor
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 )
+
+// Machine describes the process of a root's member. It is zero in a logical cluster.
+type Machine struct {
+	Zone string
+	// Setup is nil for a member without a node. The Inspector adds the peers.
+	Setup *health.Setup
+	// ObserveTLS, if not nil, checks the TLS files. It may block.
+	ObserveTLS func() []health.Observation
+	// Expiries has the certificates of the "client" and the "peer" ports.
+	Expiries map[string]*tlsconfig.Expiries
+}
 
 // Inspector gathers the facts of one member. Its methods are safe for concurrent use.
 type Inspector struct {
@@ -21,8 +34,9 @@ type Inspector struct {
 	// StatePath returns the directory of the database, and VerifyFiles calls datadir.Verify.
 	StatePath   func() string
 	VerifyFiles func() (datadir.Identity, error)
-	// VerifyTLS, if not nil, loads the machine's TLS files.
-	VerifyTLS func() error
+	// OldCopies calls datadir.OldCopies.
+	OldCopies func() (paths []string, sizeBytes int64)
+	Machine   Machine
 	// Safeguards is server.Config.Safeguards.
 	Safeguards map[string]string
 
@@ -55,13 +69,27 @@ func (in *Inspector) Describe() health.Member {
 			SizeBytes: in.Store.SizeBytes(), Features: in.features(),
 		},
 	}
-	m.Scrubbed = in.Integrity.Scrubbed()
+	m.Scrubbed, m.Zone = in.Integrity.Scrubbed(), in.Machine.Zone
+	m.CommitStalled = in.Meter.commits.isStalled(uint64(st.Committed))
+	if r := in.Local.Replica(); r != nil {
+		if pending := r.PendingWrite(); pending >= health.StallLimit {
+			m.Observe(health.Observation{
+				Code: health.DiskStalled, Detail: pending.Round(time.Second).String(),
+			})
+		}
+	}
+	if in.Machine.Setup != nil {
+		m.Setup = new(*in.Machine.Setup)
+	}
 	select {
 	case <-in.Local.Ready():
 	default:
 		m.Starting = true
 	}
 	for _, row := range table.Rows {
+		if m.Setup != nil && row.ID != in.Local.ID() && len(row.PeerURLs) > 0 {
+			m.Setup.Peers = append(m.Setup.Peers, row.PeerURLs[0])
+		}
 		if !row.IsLearner {
 			m.Voters = append(m.Voters, row.ID.String())
 		}

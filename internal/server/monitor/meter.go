@@ -27,13 +27,14 @@ type Meter struct {
 	Receiving atomic.Uint64
 
 	rates      rates
+	commits    commitWatch
 	roundTrips roundTrips
 	syncs      recentMax
 }
 
 // Start is the Meter's supervisor.Component.
 func (s *Meter) Start(tasks *supervisor.Supervisor) {
-	tasks.Go(func(ctx context.Context) { s.rates.run(ctx, s.Sources) })
+	tasks.Go(s.runSamples)
 	if s.Ping {
 		s.goSampling(tasks, func(ctx context.Context) { s.roundTrips.measure(ctx, s.Local) })
 	}

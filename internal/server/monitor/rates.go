@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/replica"
 )
 
 const (
@@ -70,16 +72,19 @@ func (r *rates) now() RateView {
 	}
 }
 
-// run samples the counters once a second until ctx is done.
-func (r *rates) run(ctx context.Context, from *Sources) {
+// runSamples samples the counters once a second until ctx is done.
+func (s *Meter) runSamples(ctx context.Context) {
 	tick := ticker.New(rateInterval)
 	defer tick.Stop()
 	for {
-		n := from.Store.Counts()
-		txns, _ := from.RequestCounts()
-		r.add(counters{
+		n := s.Store.Counts()
+		txns, _ := s.RequestCounts()
+		st := s.Local.Leadership()
+		s.commits.sample(uint64(st.Committed),
+			st.Role == replica.Leader && s.Local.LogStatus().Last > st.Committed)
+		s.rates.add(counters{
 			at: time.Now(), puts: n.Puts, deletes: n.Deletes, ranges: n.Ranges,
-			txns: txns, bytes: n.PutBytes, applied: uint64(from.Store.Position().Index),
+			txns: txns, bytes: n.PutBytes, applied: uint64(s.Store.Position().Index),
 		})
 		select {
 		case <-tick.C:
@@ -87,6 +92,27 @@ func (r *rates) run(ctx context.Context, from *Sources) {
 			return
 		}
 	}
+}
+
+// commitWatch detects a leader that commits nothing. It is safe for concurrent use.
+type commitWatch struct {
+	mu      sync.Mutex
+	index   uint64 // the commit index
+	samples int    // consecutive samples with pending entries at that index
+}
+
+func (w *commitWatch) sample(committed uint64, pending bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.samples++; !pending || committed != w.index {
+		w.index, w.samples = committed, 0
+	}
+}
+
+func (w *commitWatch) isStalled(committed uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return committed == w.index && w.samples > int(health.StallLimit/rateInterval)
 }
 
 // recentMaxWindow is the minimum time that recentMax remembers a value. The maximum is twice that.

@@ -48,3 +48,16 @@ func TestRates(t *testing.T) {
 		t.Errorf("after an install: %+v", got)
 	}
 }
+
+func TestCommitStallNeedsPendingEntriesWithoutProgress(t *testing.T) {
+	var idle, busy, stuck commitWatch
+	for i := range uint64(8) {
+		idle.sample(7, false)
+		busy.sample(i, true)
+		stuck.sample(7, true)
+	}
+	got := [...]bool{idle.isStalled(7), busy.isStalled(7), stuck.isStalled(7), stuck.isStalled(8)}
+	if got != [...]bool{false, false, true, false} {
+		t.Errorf("idle, busy, stuck, recovered: %v", got)
+	}
+}

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server/admission"
@@ -47,6 +48,25 @@ func (in *Inspector) checkLimits() {
 	in.selfTest.mu.Lock()
 	defer in.selfTest.mu.Unlock()
 	in.selfTest.limits = found
+}
+
+// maxNamedCopies limits the paths in a health.OldCopies.
+const maxNamedCopies = 3
+
+func (in *Inspector) checkOldCopies() {
+	var found []health.Observation
+	if paths, size := in.OldCopies(); size > 0 {
+		if more := len(paths) - maxNamedCopies; more > 0 {
+			paths = append(paths[:maxNamedCopies], fmt.Sprintf("and %d more", more))
+		}
+		found = []health.Observation{{
+			Code: health.OldCopies, Detail: terminal.Size(size) + " in " +
+				strings.Join(paths, ", "),
+		}}
+	}
+	in.selfTest.mu.Lock()
+	defer in.selfTest.mu.Unlock()
+	in.selfTest.copies = found
 }
 
 // watchResources returns the periodic task that checks the disk, and samples the trends.

@@ -41,8 +41,8 @@ type selfTest struct {
 	running      chan struct{}
 	began, ended time.Time
 	err          error
-	// The results of checkDisk, checkLimits and watchResources.
-	disk, limits, trends []health.Observation
+	// The results of checkDisk, checkLimits, checkOldCopies and watchResources.
+	disk, limits, copies, trends []health.Observation
 }
 
 // ObserveResources reports the latest results for the disk, the memory and the network.
@@ -50,13 +50,14 @@ func (in *Inspector) ObserveResources() []health.Observation {
 	t := &in.selfTest
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Concat(t.disk, t.limits, t.trends)
+	return slices.Concat(t.disk, t.limits, t.copies, t.trends)
 }
 
 // SelfTest is like Describe, but first checks the member's files and performs a linearizable read.
 func (in *Inspector) SelfTest(ctx context.Context) health.Member {
 	passed, err := in.selfTest.run(ctx, func(ctx context.Context) error {
 		in.checkLimits()
+		in.checkOldCopies()
 		if in.checkDisk(); !in.Local.HasLeader() {
 			return errNotTested
 		}
@@ -121,10 +122,8 @@ func (in *Inspector) checkDisk() {
 	} else {
 		_ = in.Store.CheckFiles() // package integrity reports the result
 	}
-	if in.VerifyTLS != nil && !in.Local.IsLogical() {
-		if err := in.VerifyTLS(); err != nil {
-			found = append(found, health.Observation{Code: health.TLSInvalid, Detail: err.Error()})
-		}
+	if in.Machine.ObserveTLS != nil {
+		found = append(found, in.Machine.ObserveTLS()...)
 	}
 	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.

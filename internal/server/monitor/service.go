@@ -34,7 +34,10 @@ type Service struct {
 	// InitialRevision and InitialHash return those fields of bootstrap.LogPosition.
 	InitialRevision func() int64
 	InitialHash     func() uint64
+	// Preflight returns an error if this member's machine would not start again.
+	Preflight func() error
 
+	preflight    sharedCheck
 	logicalFacts atomic.Pointer[LogicalFacts]
 }
 
@@ -44,7 +47,10 @@ func (s *Service) Register(mux *peerrpc.Mux) {
 }
 
 // Start is the Service's supervisor.Component.
-func (s *Service) Start(*supervisor.Supervisor) { s.Reports.ServeReport(topReport, s.reportTop) }
+func (s *Service) Start(*supervisor.Supervisor) {
+	s.Reports.ServeReport(topReport, s.reportTop)
+	s.Reports.ServeReport(preflightReport, s.reportPreflight)
+}
 
 // Status describes this member. The standard version fields hold the etcd API version; Kvorum's
 // release is in an extension field. Sizes are logical, as counted by the quota.
@@ -80,7 +86,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRe
 	if err := s.extendStatus(ctx, resp); err != nil {
 		return nil, err
 	}
-	own := s.forClients(s.Inspector.Describe())
+	own := s.forCaller(ctx, s.Inspector.Describe())
 	if own.Archive != nil {
 		memberspb.SetArchive(resp, *own.Archive)
 	}
@@ -104,12 +110,12 @@ func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) err
 	request := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
 	switch request {
 	case health.RequestMember:
-		e.Member = new(s.forClients(s.Inspector.SelfTest(ctx)))
+		e.Member = new(s.forCaller(ctx, s.Inspector.SelfTest(ctx)))
 	case health.RequestMemberStop:
-		e.Member = new(s.forClients(s.Inspector.TestBeforeStop(ctx)))
+		e.Member = new(s.forCaller(ctx, s.Inspector.TestBeforeStop(ctx)))
 	case health.RequestFacts, health.RequestStop:
 		facts := s.gatherFacts(ctx, request == health.RequestStop)
-		if s.Auth.RequireAdmin(ctx) != nil {
+		if !s.isAdmin(ctx) {
 			facts.Redact()
 		}
 		e.Facts = &facts
@@ -124,7 +130,11 @@ func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) err
 			}
 		}
 	default:
-		return nil
+		id, ok := strings.CutPrefix(string(request), string(health.RequestPreflight))
+		if !ok || s.Local.IsLogical() {
+			return nil
+		}
+		e.Member = s.preflightOf(ctx, id)
 	}
 	health.Attach(resp, e)
 	return nil

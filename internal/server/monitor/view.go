@@ -159,7 +159,7 @@ type ClusterView struct {
 	LogicalClusters bool `json:"logical_clusters,omitempty"`
 	// RejectingQuotas holds the prefixes of the quotas that are rejecting writes.
 	RejectingQuotas [][]byte `json:"rejecting_quotas,omitempty"`
-	// Health covers the logical clusters too. Its findings are folded.
+	// Health covers the logical clusters too.
 	Health health.Report `json:"health"`
 }
 
@@ -180,7 +180,7 @@ func (s *Service) View(ctx context.Context) ClusterView {
 		Asked:  s.Local.ID().String(),
 		Alarms: []AlarmView{}, Members: members, Health: health.Assess(facts),
 	}
-	view.Health.Findings = view.Health.Findings.Fold()
+	view.Health.Groups = view.Health.Findings.Group()
 	for _, a := range s.Meter.Measure().Alarms {
 		view.Alarms = append(view.Alarms, AlarmView{a.Member.String(), a.Kind})
 	}

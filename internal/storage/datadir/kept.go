@@ -158,6 +158,27 @@ func ListKept(fs vfs.FS, path, walDir string) (all []Kept, err error) {
 	return all, nil
 }
 
+// OldCopies returns the directories with data that a replacement, a recovery or an operator has set
+// aside, followed by more, and their total size. It omits those that it cannot read.
+func OldCopies(fs vfs.FS, path, walDir string, more []string) (paths []string, sizeBytes int64) {
+	const depth = 12 // reaches the database of a logical cluster
+	d := locate(fs, path)
+	d.SetLogDir(walDir)
+	for _, parent := range append(d.keptRoots(), d.home) {
+		names, _ := fs.List(parent)
+		for _, name := range slices.Sorted(slices.Values(names)) {
+			if parent != d.home || strings.HasPrefix(name, RecoveryCopyPrefix) {
+				paths = append(paths, fs.PathJoin(parent, name))
+			}
+		}
+	}
+	paths = append(paths, more...)
+	for _, dir := range paths {
+		sizeBytes += treeBytes(fs, dir, depth)
+	}
+	return paths, sizeBytes
+}
+
 // treeBytes returns the size of the readable files at or below path.
 func treeBytes(fs vfs.FS, path string, depth int) (total int64) {
 	info, err := fs.Stat(path)

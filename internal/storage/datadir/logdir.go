@@ -43,6 +43,14 @@ func (d *Dir) HasLog() (bool, error) {
 // the recorded location, unless the log is not there and either has been moved to wanted or has not
 // been created yet. It reports whether it changed have.LogDir.
 func (d *Dir) findLog(have *Identity, wanted string) (changed bool, err error) {
+	if changed, err = d.locateLog(have, wanted); changed {
+		err = d.makeLogDir(wanted)
+	}
+	return changed, err
+}
+
+// locateLog is the part of findLog that writes nothing.
+func (d *Dir) locateLog(have *Identity, wanted string) (changed bool, err error) {
 	d.SetLogDir(have.LogDir)
 	recorded := d.LogPath()
 	hasLog, err := d.HasLog()
@@ -61,7 +69,7 @@ func (d *Dir) findLog(have *Identity, wanted string) (changed bool, err error) {
 			}
 		}
 		have.LogDir = wanted
-		return true, d.makeLogDir(wanted)
+		return true, nil
 	}
 	remedy := "start the member without --wal-dir"
 	if have.LogDir != "" {

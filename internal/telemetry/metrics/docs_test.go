@@ -44,6 +44,7 @@ func referenceRows(t *testing.T) map[string]string {
 			Status: archive.Status{Archived: now, Base: now, Untried: now.Time},
 		})
 		collectWitness(s, &witnessctl.Status{})
+		s.expiries("peer", map[string]time.Time{"leaf": {}})
 		s.findings(health.Findings{{}}, "")
 		s.logicalMembers(map[string]*clusterspb.LogicalMember{"a": {}})
 	}))

@@ -14,6 +14,7 @@ import (
 const (
 	findingMetric = "kvorum_health_finding"
 	healthyMetric = "kvorum_healthy"
+	expiryMetric  = "kvorum_certificate_expiry_timestamp_seconds"
 	// healthMaxAge limits how often scrapes, which need no credentials, query the other members.
 	healthMaxAge = time.Second
 	// healthWait limits how long a peer that hangs delays a scrape.
@@ -68,19 +69,24 @@ func (s sender) findings(all health.Findings, self string) {
 	}
 	s.gauge(healthyMetric, "Whether the cluster and its logical clusters have at most warnings.",
 		healthy)
-	counts := make(map[health.Finding]float64)
+	type labels struct{ code, severity, scope, cluster, member string }
+	counts := make(map[labels]float64)
 	for _, f := range all {
-		counts[health.Finding{
-			Code: f.Code, Severity: f.Severity, Scope: f.Scope, Cluster: f.Cluster,
-			Member: f.Member,
-		}]++
+		counts[labels{string(f.Code), string(f.Severity), string(f.Scope), f.Cluster, f.Member}]++
 	}
-	for f, n := range counts {
+	for l, n := range counts {
 		s.gauge(findingMetric, "Number of health findings in the cluster and its logical "+
-			"clusters.", n,
-			"code", string(f.Code), "severity", string(f.Severity), "scope", string(f.Scope),
-			"logical_cluster", f.Cluster, "member", strings.ToValidUTF8(f.Member, "?"),
-			"local", fmt.Sprint(f.Member == self))
+			"clusters.", n, "code", l.code, "severity", l.severity, "scope", l.scope,
+			"logical_cluster", l.cluster, "member", strings.ToValidUTF8(l.member, "?"),
+			"local", fmt.Sprint(l.member == self))
+	}
+}
+
+// expiries sends the result of tlsconfig.Expiries.Earliest for the client or the peer ports.
+func (s sender) expiries(port string, earliest map[string]time.Time) {
+	for kind, at := range earliest {
+		s.gauge(expiryMetric, "Unix time at which the first TLS certificate of a kind expires.",
+			float64(at.Unix()), "port", port, "kind", kind)
 	}
 }
 

@@ -25,6 +25,11 @@ func (c *memberCollector) collect(s sender) {
 	collectArchive(s, n.Archive)
 	collectWitness(s, n.Witness)
 	c.collectTenants(s)
+	if s.wantsSome(expiryMetric) {
+		for port, all := range c.member.Monitor.Inspector.Machine.Expiries {
+			s.expiries(port, all.Earliest(time.Now()))
+		}
+	}
 	s.gauge("kvorum_build_info", "Kvorum version and build information. The value is always 1.", 1,
 		"version", c.metrics.cfg.Version,
 		"commit", c.metrics.cfg.Commit, "go_version", c.goVersion)

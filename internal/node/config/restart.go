@@ -1,0 +1,74 @@
+package config
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+// Reload returns the flags that a restart with the same arguments and environment would have. It
+// returns nil if they name a pipe, which the start has consumed.
+func (c *Config) Reload() (*Config, error) {
+	for name, v := range c.values {
+		isOutput := name == "log-outputs" || name == "audit-log"
+		paths := strings.FieldsFunc(v.text, func(r rune) bool { return r == ',' || r == '=' })
+		if v.from != fromDefault && !isOutput && slices.ContainsFunc(paths, tlsconfig.IsPipe) {
+			return nil, nil
+		}
+	}
+	return Load(c.input)
+}
+
+// setupFlag matches the flags that select a member's data, backup and peer certificates, and
+// pathFlag those whose value may be a path.
+var (
+	setupFlag = regexp.MustCompile(`^(name|wal-dir|archive|archive-key|witness|peer-.*)$`)
+	pathFlag  = regexp.MustCompile(`-(file|dir)$|^(archive|archive-key|witness)$`)
+)
+
+// Setup returns the flags with which a command on this machine acts for a member.
+func (c *Config) Setup(member *node.Config) health.Setup {
+	s, cfg := health.Setup{File: c.Path}, &member.Server
+	if tlsconfig.IsPipe(c.Path) || c.dialect == Etcd { // commands read a file as Serve does
+		s.File = ""
+	}
+	add := func(name, value string) {
+		if value != "" {
+			s.Flags = append(s.Flags, "--"+name+"="+value)
+		}
+	}
+	if add("config-file", s.File); s.File == "" {
+		add("data-dir", cfg.DataDir)
+		add("initial-advertise-peer-urls", strings.Join(cfg.InitialCluster[cfg.Name], ","))
+	}
+	relative := !filepath.IsAbs(cfg.DataDir)
+	for _, name := range slices.Sorted(maps.Keys(c.values)) {
+		v := c.values[name]
+		if strings.HasPrefix(v.text, "s3://") {
+			v.text = archiveURL(v.text) // without credentials
+		} else if v.text != "" && pathFlag.MatchString(name) && !filepath.IsAbs(v.text) {
+			relative = true
+		}
+		inFile := v.from == fromFile && s.File != ""
+		if v.from != fromDefault && !inFile && setupFlag.MatchString(name) {
+			add(name, v.text)
+		}
+	}
+	if relative {
+		s.Dir, _ = os.Getwd()
+	}
+	return s
+}
+
+// IsSetupFlag reports whether Setup can return a flag.
+func IsSetupFlag(name string) bool {
+	return setupFlag.MatchString(name) ||
+		slices.Contains([]string{"config-file", "data-dir", "initial-advertise-peer-urls"}, name)
+}

@@ -1,0 +1,67 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+// Prepare converts flags to a node's configuration, and checks that Run could open the log files.
+func Prepare(flags *config.Config) (*node.Config, error) {
+	cfg, err := config.NodeConfig(flags)
+	if err != nil {
+		return nil, err
+	}
+	testFile := func(path string) (io.WriteCloser, error) { return discard{}, checkAppend(path) }
+	_, closeLogs, err := openLogsWith(flags, Streams{}, testFile)
+	if err != nil {
+		return nil, err
+	}
+	closeLogs()
+	if a := cfg.Server.Audit; a != nil && !isStdout(a.Path) {
+		if err := checkAppend(a.Path); err != nil {
+			return nil, fmt.Errorf("--audit-log: %w", err)
+		}
+	}
+	return cfg, nil
+}
+
+// reloader returns the value of node.Config.Reload.
+func reloader(flags *config.Config) func() (*node.Config, error) {
+	return func() (*node.Config, error) {
+		next, err := flags.Reload()
+		if next == nil || err != nil {
+			return nil, err
+		}
+		return Prepare(next)
+	}
+}
+
+// checkAppend returns an error if a log file could be neither opened nor created.
+func checkAppend(path string) error {
+	if tlsconfig.IsPipe(path) { // its reader would see the end of the file
+		return nil
+	}
+	f, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		if f, err = os.CreateTemp(filepath.Dir(path), ".write-test"); err == nil {
+			defer os.Remove(f.Name())
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+type discard struct{}
+
+func (discard) Write(p []byte) (int, error) { return len(p), nil }
+
+func (discard) Close() error { return nil }

@@ -1,0 +1,90 @@
+package logical_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+func TestFindingsBeforeARestart(t *testing.T) {
+	f, disk := newFleet(t, 3), newFaultyDisk()
+	ca, other := certtest.NewAuthority(t, f.dir, "ca"), certtest.NewAuthority(t, f.dir, "other")
+	hosts := []string{f.subnet + "1", f.subnet + "2", f.subnet + "3", "127.0.0.1"}
+	pairs := map[bool]certtest.Pair{
+		false: ca.Issue("rest", "rest", hosts...), true: ca.Issue("m3", "m3", hosts...),
+	}
+	renew := func() { ca.Issue("m3", "m3", hosts...) }
+	f.tune = func(i int, cfg *node.Config) {
+		cfg.Server.FS, cfg.Peers[0].Scheme = disk, "https"
+		for _, urls := range cfg.Server.InitialCluster {
+			urls[0] = "https" + urls[0][len("http"):]
+		}
+		own := pairs[i == 3]
+		cfg.PeerTLS.Options = tlsconfig.Options{
+			CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File,
+		}
+	}
+	f.startAll()
+	f.create(f.request("a"))
+	f.awaitCanStop(3)
+
+	other.Issue("m3", "m3", hosts...)
+	f.stopShows(renew, 3, health.RestartFails, "a new connection to m")
+	disk.full.Store(true)
+	f.stopShows(func() { disk.full.Store(false) }, 3, health.RestartFails, "free space")
+
+	ca.IssueDue("m3", "m3", hosts...)
+	f.shows(func() { f.awaitCanStop(3); renew() }, health.CertificateExpiring)
+	ca.IssueExpired("m3", "m3", hosts...)
+	f.shows(renew, health.CertificateExpired)
+	const series = `kvorum_certificate_expiry_timestamp_seconds{kind="ca",port="peer"}`
+	if text, err := f.page(t.Context(), 3, "/metrics"); !strings.Contains(text, series) {
+		t.Errorf("%s is missing (%v)", series, err)
+	}
+
+	segments, _ := filepath.Glob(filepath.Join(f.memberDirs(3, "a")[0], "log", "0*"))
+	segment, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
+	f.must(err)
+	_, err = segment.WriteString("corrupt")
+	f.must(errors.Join(err, segment.Close()))
+	if err := f.obstacles(t.Context(), 3); !strings.Contains(fmt.Sprint(err), "checksum") {
+		t.Errorf("with a corrupt Raft log of a tenant: %v", err)
+	}
+}
+
+func TestFindingsOfAHangingDisk(t *testing.T) {
+	disk := newFaultyDisk()
+	f := startTuned(t, 1, func(_ int, cfg *node.Config) { cfg.Server.FS = disk })
+	f.put(clientPort, "k", "v")
+	resume, c := disk.stall(t, ""), f.client(nil, clientPort, 1)
+	defer c.Close()
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	writing.Go(func() { _, _ = c.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}) })
+	f.shows(resume, health.DiskStalled, health.WritesStalled)
+}
+
+func TestFindingsOfPlacement(t *testing.T) {
+	f := startTuned(t, 4, func(i int, cfg *node.Config) { cfg.Zone = fmt.Sprint("z", i%3) })
+	old := filepath.Join(f.dataDir(1), datadir.RecoveryCopyPrefix+"1")
+	f.must(errors.Join(os.Mkdir(old, 0o700), os.WriteFile(old+"/data", []byte("x"), 0o600)))
+	f.shows(func() {
+		f.must(os.RemoveAll(old))
+		id := f.nodes[4].ID()
+		f.stop(4)
+		send(f, clientPort, (*client.Client).MemberRemove, id)
+	}, health.ZoneCritical, health.EvenVoters, health.OldCopies)
+}

@@ -1,0 +1,145 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+// Preflight runs the checks of a start that need no exclusive access to the data directory or the
+// ports, so the member may be running. The notes describe what it could not check.
+func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
+	c = c.withDefaults()
+	if err := c.checkListeners(&c); err != nil {
+		return nil, err
+	}
+	if _, err := c.Server.CheckOpen(); err != nil {
+		return nil, openError(c.Server.DataDir, err)
+	}
+	if !Started(c.Server.FS, c.Server.DataDir) {
+		notes = append(notes, c.Server.DataDir+" has no data, so this would be a first start")
+	}
+	client := bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}
+	peers := c.knownPeers(ctx, client)
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		err := client.Connect(ctx, peers[name]...)
+		op, _ := errors.AsType[*net.OpError](err)
+		if op != nil && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded) ||
+			errors.As(err, new(*net.DNSError)) {
+			notes = append(notes, fmt.Sprintf("%s is unreachable: %v", name, err))
+		} else if err != nil {
+			return nil, fmt.Errorf("a new connection to %s failed: %w", name, err)
+		}
+	}
+	return notes, ctx.Err()
+}
+
+// knownPeers returns the URLs of the other members, by name. It prefers the list of the running
+// member, because the initial cluster may be outdated.
+func (c *Config) knownPeers(ctx context.Context, client bootstrap.PeerClient) map[string][]string {
+	peers := maps.Clone(c.Server.InitialCluster)
+	own := bootstrap.Address{URL: cmp.Or(peers[c.Server.Name]...)}
+	if running, _ := client.Probe(ctx, own); running.Cluster != nil {
+		clear(peers)
+		for _, m := range running.Cluster.Members {
+			peers[cmp.Or(m.Name, idText(m.ID))] = m.PeerURLs
+		}
+	}
+	delete(peers, c.Server.Name)
+	return peers
+}
+
+// next implements server.Config.Next.
+func (c Config) next() (server.Config, error) {
+	next := new(c)
+	if c.Reload != nil {
+		var err error
+		if next, err = c.Reload(); next == nil || err != nil {
+			c.Server.Tuning.AuthToken = "" // its key may be a pipe
+			return c.Server, err
+		}
+		next.Server.FS = c.Server.FS
+	}
+	if next.ClientTLS.readsPipe() || next.PeerTLS.readsPipe() {
+		return c.Server, nil
+	}
+	err := next.checkListeners(&c)
+	return next.Server, err
+}
+
+// checkListeners loads the TLS files, and tests the listen addresses. The ports of the running
+// configuration may be in use.
+func (c *Config) checkListeners(running *Config) error {
+	clients, peers, err := c.readTLS()
+	if err != nil {
+		return err
+	}
+	if clients.used() {
+		err = clients.Options.CheckServing(time.Now())
+	}
+	if err == nil && peers.used() && c.HasPeers {
+		err = peers.Options.CheckServing(time.Now(), c.securePeerHosts()...)
+	}
+	if err != nil {
+		return err
+	}
+	for _, u := range c.listenURLs() {
+		samePort := func(v *url.URL) bool { return v.Port() == u.Port() }
+		test := *u
+		if slices.ContainsFunc(running.listenURLs(), samePort) {
+			test.Host = net.JoinHostPort(u.Hostname(), "0")
+		}
+		l, err := c.listenRaw(&test)
+		if err != nil {
+			return fmt.Errorf("cannot listen on %s: %w", u, err)
+		}
+		_ = l.Close()
+	}
+	return nil
+}
+
+// listenURLs returns the TCP addresses of all listeners.
+func (c *Config) listenURLs() []*url.URL {
+	all := slices.Concat(c.Clients, c.HTTPClients, c.Peers, c.Metrics, c.REST)
+	return slices.DeleteFunc(all, address.IsSocket)
+}
+
+// securePeerHosts returns the names for which peers verify this member's certificate, if the
+// configuration states them.
+func (c *Config) securePeerHosts() (hosts []string) {
+	for _, text := range c.Server.InitialCluster[c.Server.Name] {
+		if u, err := url.Parse(text); err == nil && u.Scheme == "https" &&
+			!c.Server.PeerURLsInferred {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}
+
+func (c *Config) describeMachine(clients, peers *certificates) monitor.Machine {
+	setup := c.Setup
+	setup.LogDir, _ = filepath.Abs(cmp.Or(c.Server.LogDir, c.Server.DataDir)) // "" is unknown
+	return monitor.Machine{
+		Zone: c.Zone, Setup: &setup,
+		Expiries: map[string]*tlsconfig.Expiries{
+			clients.kind: clients.expiries, peers.kind: peers.expiries,
+		},
+		ObserveTLS: func() []health.Observation {
+			return append(peers.observe(time.Now()), clients.observe(time.Now())...)
+		},
+	}
+}

@@ -1,0 +1,142 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
+)
+
+// Command is one step of a remedy.
+type Command struct {
+	// Args starts with "kvorum".
+	Args []string `json:"args"`
+	// Machine names the member on whose machine the command must run, in Dir if that is set. It is
+	// "" for a client command, which needs the endpoints and the credentials of the cluster.
+	Machine string `json:"machine,omitempty"`
+	Dir     string `json:"dir,omitempty"`
+}
+
+// String quotes the command for a POSIX shell.
+func (c Command) String() string {
+	var words []string
+	if c.Dir != "" {
+		words = []string{"cd", textutil.ShellWord(c.Dir), "&&"}
+	}
+	for _, arg := range c.Args {
+		words = append(words, textutil.ShellWord(arg))
+	}
+	return strings.Join(words, " ")
+}
+
+// Setup is what a command on a member's machine needs. It has paths, but no credentials.
+type Setup struct {
+	// Flags select the member's data, backup and peer certificates. They are nil if it is embedded.
+	Flags []string `json:",omitempty"`
+	// File is the configuration file, if any. Dir is the working directory if a path is relative.
+	File, Dir string `json:",omitempty"`
+	// LogDir is on the disk of the Raft log.
+	LogDir string `json:",omitempty"`
+	// Peers has a peer URL of each other member.
+	Peers []string `json:",omitempty"`
+}
+
+// commands fills in a template for a finding about m, which is zero for a whole store. The template
+// has commands that are separated by " && ". These words are placeholders:
+//
+//	{member}                           the name of m
+//	{rescue}                           the name of a new directory for snapshots
+//	{config}, {file}, {log}, {peers}   parts of Setup, with which the command runs on a machine
+//
+// There is no command if a fact is unknown, because a default could select the wrong data.
+func (s Store) commands(template string, m Member) []Command {
+	if strings.HasPrefix(s.Name, anonymous) {
+		return []Command{{Args: []string{"kvorum", "status", "--user", "root"}}}
+	}
+	all := s.fill(template, m)
+	// Most client commands would act on the root instead of the logical cluster.
+	applies := all != nil && (all[0].Machine != "" ||
+		strings.HasPrefix(template, "kvorum cluster "))
+	if s.Name != "" && !applies {
+		return []Command{{Args: []string{"kvorum", "cluster", "status", s.Name}}}
+	}
+	return all
+}
+
+func (s Store) fill(template string, m Member) (all []Command) {
+	if template == "" {
+		return nil
+	}
+	machine, setup := s.machineFor(m)
+	onMachine := map[string][]string{
+		"{config}": setup.Flags, "{file}": {setup.File}, "{log}": {setup.LogDir},
+		"{peers}": {strings.Join(setup.Peers, ",")},
+	}
+	for line := range strings.SplitSeq(template, " && ") {
+		var c Command
+		for word := range strings.FieldsSeq(line) {
+			args, local := onMachine[word]
+			switch {
+			case local:
+				c.Machine, c.Dir = machine, setup.Dir
+			case word == "{member}" && strings.HasPrefix(m.Name, "-"): // it would pass for a flag
+				args = []string{m.ID}
+			case word == "{member}":
+				args = []string{m.label()}
+			case word != "{rescue}":
+				args = []string{word}
+			case !m.Logical: // --all requires the root
+				args = []string{fmt.Sprint("kvorum-rescue-", m.Figures.Revision)}
+			}
+			if cmp.Or(args...) == "" {
+				return nil
+			}
+			c.Args = append(c.Args, args...)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// machineFor returns the machine of m or, if m is zero, of the member that has the newest data.
+func (s Store) machineFor(m Member) (name string, setup Setup) {
+	if m.label() == "" {
+		for _, other := range s.Members {
+			if other.Running && (!m.Running || other.Figures.Index > m.Figures.Index) {
+				m = other
+			}
+		}
+	}
+	for _, machine := range append([]Member{m}, s.root...) {
+		if machine.Name == m.Name && machine.Setup != nil {
+			return machine.label(), *machine.Setup
+		}
+	}
+	return "", setup
+}
+
+func (f *Finding) setCommands(all []Command) {
+	var lines []string
+	for _, c := range all {
+		lines = append(lines, c.String())
+	}
+	f.Commands, f.Command = all, strings.Join(lines, " && ")
+}
+
+// AddClientFlags appends flags of the form --NAME=VALUE to the client commands that lack them.
+func (all Findings) AddClientFlags(flags []string) {
+	for i := range all {
+		commands := slices.Clone(all[i].Commands)
+		for j, c := range commands {
+			for _, flag := range flags {
+				name, _, _ := strings.Cut(flag, "=")
+				if c.Machine == "" && !slices.Contains(c.Args, name) {
+					commands[j].Args = append(slices.Clip(commands[j].Args), flag)
+				}
+			}
+		}
+		all[i].setCommands(commands)
+	}
+}

@@ -1,0 +1,89 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestTwoDeadMachinesAreOneCause(t *testing.T) {
+	outage := func(name string, why Code) Store {
+		return Store{Name: name, Members: []Member{
+			Absent("a", why, ""), Absent("b", why, ""), {ID: "c", Name: "c", Running: true},
+		}}
+	}
+	f := Facts{Root: outage("", Unreachable)}
+	f.Root.Members[2].Setup = &Setup{Flags: []string{"--config-file=it's"}, Dir: "/a b"}
+	for i := range 100 {
+		f.Logical = append(f.Logical, outage(fmt.Sprint("t", i), CopyMissing))
+	}
+	unrelated := healthyStore("other", "def")
+	unrelated.Members[2] = Absent("f", CopyMissing, "")
+	f.Logical = append(f.Logical, unrelated)
+
+	all := Assess(f).Findings
+	all.AddClientFlags([]string{"--user=x"})
+	var got []string
+	for _, g := range all.Group() {
+		for _, g := range append([]Group{g}, g.Consequences...) {
+			got = append(got, fmt.Sprint(g.Severity, codesOf(g.Findings), g.More))
+		}
+	}
+	if want := []string{
+		"critical[member_unreachable member_unreachable]",
+		"critical[quorum_lost]100 logical clusters affected",
+		"error[no_leader]100 logical clusters affected",
+		"error[copy_missing]100 logical clusters affected",
+		"error[copy_missing]",
+	}; !slices.Equal(got, want) {
+		t.Errorf("groups: %q", got)
+	}
+	const want = `cd '/a b' && kvorum recover --all --dry-run '--config-file=it'\''s'`
+	for _, lost := range all[:2] { // of the root and of a tenant
+		if lost.Command != want || lost.Commands[0].Machine != "c" {
+			t.Errorf("%v: %+v", lost, lost.Commands)
+		}
+	}
+	f.Redact()
+	if lost := Assess(f).Findings[0]; lost.Commands != nil ||
+		!strings.Contains(lost.Remedy, "--config-file FILE") {
+		t.Errorf("without the root role: %s", lost.Command)
+	}
+}
+
+func TestCausesHaveNoCycle(t *testing.T) {
+	var visit func(path ...Code)
+	visit = func(path ...Code) {
+		for _, cause := range path[len(path)-1].row().causes {
+			if slices.Contains(path, cause) {
+				t.Fatalf("%v leads back to %s", path, cause)
+			}
+			visit(append(path, cause)...)
+		}
+	}
+	for code := range rows {
+		visit(code)
+	}
+}
+
+func TestZones(t *testing.T) {
+	for zones, want := range map[string]string{ // of the machines a to e, of which d is drained
+		"12311": "",
+		"11222": "", // no placement is better
+		"11233": "kvorum cluster move shop --to=a,e,c",
+		"11232": "kvorum cluster status shop",
+	} {
+		s, got := healthyStore("shop", "abc"), ""
+		s.Zones, s.Drained = make(map[string]string), []string{"d"}
+		for i, zone := range zones {
+			s.Zones["abcde"[i:i+1]] = string(zone)
+		}
+		for _, f := range s.Findings() {
+			got += f.Command
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", zones, got, want)
+		}
+	}
+}

@@ -1,0 +1,16 @@
+package textutil
+
+import (
+	"regexp"
+	"strings"
+)
+
+var plainWord = regexp.MustCompile(`^[\w./:=,@+-]+$`)
+
+// ShellWord quotes an argument of a suggested command if a POSIX shell requires it.
+func ShellWord(arg string) string {
+	if plainWord.MatchString(arg) {
+		return arg
+	}
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+}
