@@ -139,7 +139,7 @@ test('a read-only console offers no modifications', async () => {
     await page.locator('.diff .added', { hasText: 'one' }).first().waitFor();
     assert.equal(await page.getByRole('button', { name: 'Restore this value' }).count(), 0);
     for (const [view, text] of [
-      ['Cluster', 'Peer URLs'],
+      ['Cluster', 'No continuous backup'],
       ['Users', 'Authentication is disabled'],
       ['Quotas', 'There are no quotas'],
     ]) {

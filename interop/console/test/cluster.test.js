@@ -31,12 +31,13 @@ test('shows all members, also in dark mode and on a phone', async () => {
   await page.goto(cluster.urls[0]); // redirects to the console
   await waitForLeader(page);
   assert.equal(await page.locator('.members tbody tr').count(), 3);
-  const leaders = page.locator('.map .role.leader');
-  await until('the map shows one leader', async () => (await leaders.count()) === 1);
+  const leaders = page.locator('.members .role.leader');
+  await until('the table shows one leader', async () => (await leaders.count()) === 1);
   await page
     .locator('.trips td', { hasText: /\d [µm]?s/ })
     .first()
     .waitFor();
+  await page.getByText('No continuous backup').waitFor();
   await cluster.generateLoad(25);
   await screenshot(page, 'cluster');
   assert.deepEqual(errors, []);
@@ -63,7 +64,7 @@ test('fails over when its member is killed, and shows a command that restarts it
   await page.locator('.via', { hasText: /node[23]/ }).waitFor();
   const restart = (/** @type {string} */ node) =>
     `kvorum up restart ${node} --dir ${join(cluster.folder, 'data')}`;
-  assert.equal(await problem.locator('code').innerText(), restart('node1'));
+  assert.equal(await problem.locator('code').first().innerText(), restart('node1'));
 
   await cluster.run('kvorum up kill node3');
   await page
@@ -90,8 +91,10 @@ test('fails over when its member is killed, and shows a command that restarts it
   await page.getByLabel('Value', { exact: true }).filter({ hasText: 'hello' }).waitFor();
   await page.getByRole('link', { name: 'Cluster' }).click();
   const shownCommands = page.locator('.problem.bad code');
-  await shownCommands.nth(1).waitFor();
+  await shownCommands.nth(2).waitFor();
   const commands = await shownCommands.allInnerTexts();
+  assert.equal(await page.locator('.problem.bad').count(), 1, 'one cause has one banner');
+  assert.match(commands.pop() ?? '', /kvorum recover .*--data-dir=\S+node2.* host of node2$/);
   assert.deepEqual(commands.sort(), [restart('node1'), restart('node3')]);
   for (const line of commands) await cluster.run(line);
   await page.locator('.problem.bad').first().waitFor({ state: 'detached' });
@@ -140,7 +143,7 @@ test('a learner that is down does not affect the quorum', async () => {
   await page.locator('.problem', { hasText: 'has not started yet' }).waitFor();
   await cluster.run('kvorum up kill node3');
   await page.locator('.problem.bad', { hasText: 'node3 is unreachable' }).waitFor();
-  await page.locator('.problem.good', { hasText: 'cannot tolerate the loss' }).waitFor();
+  await page.locator('.problem.warn', { hasText: 'cannot tolerate the loss' }).waitFor();
   // Import the page's own module instance, which the views use for reads.
   // If node3 was the leader, reads are stale until the election ends.
   await until('reads are not stale', () =>
@@ -159,18 +162,26 @@ test('suggests kubectl commands for members in Kubernetes pods', async () => {
   for (const [i, end] of ['svc', 'svc.cluster.local', 'svc'].entries())
     view.members[i].client_urls = [`http://kv-${i}.kv-members.shop.${end}:2379`];
   view.members[0].role = 'leader';
+  delete view.health.groups; // as in release 0.4.0
   view.health.findings = [
     { code: 'member_unreachable', member_id: view.members[1].id, message: 'm', remedy: 'r' },
     { code: 'of_a_later_release', command: 'kvorum compact 7', message: 'm', remedy: 'r' },
+    {
+      command: 'c',
+      commands: [{ args: ['kvorum', 'check', 'disk', '/a b'], machine: view.members[2].name }],
+      message: 'm',
+      remedy: 'r',
+    },
   ];
   const commands = await page.evaluate(
     async ([path, view]) =>
-      (await import(path)).problemsOf(view).map((/** @type {any} */ p) => p.command),
+      (await import(path)).problemsOf(view).map((/** @type {any} */ p) => p.commands[0]),
     ['/console/diagnosis.js', view],
   );
   assert.deepEqual(commands, [
     'kubectl delete pod --namespace shop kv-1',
     'kubectl exec --namespace shop kv-0 -- /kvorum compact 7',
+    "kubectl exec --namespace shop kv-2 -- /kvorum check disk '/a b'",
   ]);
   assert.deepEqual(errors, []);
   await close();

@@ -1,6 +1,7 @@
 /** The Autopilot panel: the latest actions of all members, and the repairs that are blocked. */
 import { connection } from './connection.js';
 import { h } from './element.js';
+import { shown } from './moments.js';
 import { bytes } from './format.js';
 
 /**
@@ -42,7 +43,7 @@ export function renderAutopilot(autopilot) {
         h(
           'li',
           { key: a.sequence },
-          h('time', { datetime: a.time }, new Date(a.time).toLocaleString()),
+          h('time', { datetime: a.time }, shown(new Date(a.time))),
           h('b', null, a.summary.charAt(0).toUpperCase() + a.summary.slice(1)),
           h('span', null, `Reason: ${a.reason}`),
         ),

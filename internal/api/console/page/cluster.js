@@ -1,6 +1,6 @@
 /** The Cluster view: the members, their health, and commands that fix any problems. */
 import './chart.js';
-import { mayAdminister } from './admin.js';
+import { counted, mayAdminister } from './admin.js';
 import { renderAutopilot } from './autopilot.js';
 import { connection } from './connection.js';
 import { faultTolerance, hasFigures, hasFinding, nameOf, problemsOf } from './diagnosis.js';
@@ -8,9 +8,9 @@ import { h } from './element.js';
 import { bytes, duration, number } from './format.js';
 import { logicalClusters, renderLogicalClusters } from './logical.js';
 import { clearAlarm, renderMaintenance } from './maintenance.js';
-import { renderMap } from './map.js';
-import { renderMembership } from './membership.js';
+import { describeLearner, renderActions, renderAddMember } from './membership.js';
 import { metrics, renderRange } from './metrics.js';
+import { shown } from './moments.js';
 import { View, withClusterFlags, command } from './parts.js';
 import { describeWitness } from './witness.js';
 
@@ -46,6 +46,7 @@ class ClusterPage extends View {
     const { view } = connection;
     if (!view) return waiting();
     const problems = problemsOf(view),
+      newest = view.members.reduce((a, b) => (b.revision > a.revision ? b : a)),
       works = faultTolerance(view);
     return h(
       'div',
@@ -53,67 +54,101 @@ class ClusterPage extends View {
       h(
         'section',
         { class: 'verdict', 'aria-label': 'Cluster health' },
-        problems.map(({ alarm, ...p }) =>
+        problems.map((p, i) =>
           h(
             'div',
-            // The key omits changing figures, but keeps the digits in member names.
-            { key: p.text.replace(/(?<![\w.-])[\d,.]+/g, ''), class: `problem ${p.level}` },
-            h('p', null, p.text, ' ', p.remedy),
-            p.command && command(p.command),
-            alarm &&
-              mayAdminister() &&
-              h('button', { onclick: () => clearAlarm(alarm) }, 'Clear alarm'),
+            {
+              key: view.health?.groups ? p.code : i,
+              class: `problem finding ${p.level} ${p.severity}`,
+            },
+            h('span', { class: 'severity' }, p.severity),
+            h(
+              'div',
+              null,
+              renderProblem(p, true),
+              p.consequences.length > 0 &&
+                h(
+                  'ul',
+                  { 'aria-label': 'Consequences' },
+                  p.consequences.map((c) =>
+                    h('li', { key: c.code }, renderProblem(c, c.severity === 'critical')),
+                  ),
+                ),
+            ),
           ),
         ),
-        works && h('div', { key: 'works', class: 'problem good' }, h('p', null, works)),
+        works &&
+          h(
+            'div',
+            { key: 'works', class: `problem ${view.health?.tolerates ? 'good' : 'warn'}` },
+            h('p', null, works),
+          ),
       ),
       h(
         'section',
         { class: 'panel wide' },
         renderMembers(view.members, view.alarms),
-        view.witness && h('p', { class: 'note', key: 'witness' }, describeWitness(view.witness)),
-        view.members.length > 1 &&
+        h(
+          'div',
+          { class: 'legend' },
           h(
-            'p',
-            { class: 'note legend' },
-            'The leader replicates each write to the followers. A write is committed once a majority of the members has it on disk.',
-            view.witness?.id && ' While half of them are down, the witness breaks the tie.',
+            'div',
+            null,
+            renderBackup(view),
+            view.witness && h('p', { class: 'note' }, describeWitness(view.witness)),
           ),
+          renderAddMember(),
+        ),
       ),
       h(
         'div',
         { class: 'beside' },
-        view.members.length > 1 && [
-          h(
-            'section',
-            { class: 'panel', key: 'map' },
-            h('h2', null, 'Topology'),
-            renderMap(
-              view.members,
-              view.members.some((m) => m.rates.entries_per_second > 0),
-            ),
-          ),
+        view.members.length > 1 &&
           h(
             'section',
             { class: 'panel', key: 'trips' },
             h('h2', null, 'Round-trip time between members'),
             renderTrips(view.members),
           ),
-        ],
         h('section', { class: 'panel' }, renderChart(), renderRange()),
       ),
       renderLogicalClusters(),
       renderAutopilot(view.autopilot),
-      renderMembership(),
       renderMaintenance(),
       h(
         'p',
         { class: 'note' },
-        `Cluster ${view.cluster_id}, etcd API ${view.version}. From the command line: `,
+        `Cluster ${view.cluster_id}: ${counted(newest.load.keys, 'key')}, revision ${newest.revision.toLocaleString('en-US')}, term ${view.term}, etcd API ${view.version}. From the command line: `,
         command(withClusterFlags('kvorum status')),
       ),
     );
   }
+}
+
+/**
+ * @param {import('./diagnosis.js').Problem} p
+ * @param {boolean} withRemedy false for a consequence that ends with its cause
+ */
+const renderProblem = (p, withRemedy) => [
+  h('p', { class: withRemedy ? 'message' : '' }, p.text, ' ', h('small', null, p.code)),
+  withRemedy && h('p', null, p.remedy),
+  withRemedy && p.commands.map(command),
+  mayAdminister() &&
+    p.alarms.slice(0, 1).map((a) => h('button', { onclick: () => clearAlarm(a) }, 'Clear alarm')),
+];
+
+/** @param {import('./connection.js').ClusterView} view */
+function renderBackup({ members }) {
+  const archives = members.flatMap((m) => m.archive ?? []);
+  const latest = Math.max(0, ...archives.map((a) => (a.time ? Date.parse(a.time) : 0)));
+  const works = latest > 0 && archives.some((a) => a.recording && !a.problem);
+  const text =
+    archives.length === 0
+      ? 'No continuous backup: no reachable member runs with --archive.'
+      : latest === 0
+        ? 'Continuous backup: no restore point is known yet.'
+        : `Continuous backup: restorable to ${shown(new Date(latest))}${works ? '' : ', but not being updated'}.`;
+  return h('p', { class: works ? 'backup' : 'backup warn' }, text);
 }
 
 /** The placeholder shown while there is no cluster view. */
@@ -149,7 +184,6 @@ const columns = [
     'Reads served by this member per second',
     (m) => `${number(Math.round(m.rates.ranges_per_second))}/s`,
   ],
-  ['Keys', 'num', 'The number of keys', (m) => m.load.keys.toLocaleString('en-US')],
   [
     'Database',
     'meter',
@@ -163,15 +197,7 @@ const columns = [
     'Longest recent fsync of the Raft log',
     (m) => (m.disk.sync_ms > 0 ? duration(m.disk.sync_ms) : '–'),
   ],
-  [
-    'Revision',
-    'num',
-    'The latest revision that the member has applied',
-    (m) => m.revision.toLocaleString('en-US'),
-  ],
-  ['Term', 'num', 'The Raft term, which increases with each election', (m) => m.term],
   ['Kvorum', '', 'The Kvorum version of the member', (m) => m.kvorum_version ?? '?'],
-  ['etcd API', '', 'The etcd API version that the member supports', (m) => m.version],
 ];
 
 /**
@@ -194,6 +220,7 @@ function renderMembers(members, alarms) {
         shownColumns().map(([name, kind, title]) =>
           h('th', { scope: 'col', class: kind, title }, name),
         ),
+        mayAdminister() && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')),
       ),
     ),
     h(
@@ -208,8 +235,13 @@ function renderMembers(members, alarms) {
             { scope: 'row' },
             h('b', null, nameOf(m)),
             ' ',
-            h('small', null, (m.client_urls[0] ?? '').replace(/^https?:\/\//, '')),
-            h('small', { class: 'id', title: 'Member ID' }, m.id),
+            h('small', { title: 'Member ID' }, m.name && m.id),
+            h(
+              'small',
+              { class: 'id', title: `Peer URLs: ${m.peer_urls.join(', ')}` },
+              m.client_urls[0] ?? m.peer_urls.join(', '),
+            ),
+            m.learner && h('small', { class: 'id' }, describeLearner(m)),
           ),
           h(
             'td',
@@ -228,6 +260,8 @@ function renderMembers(members, alarms) {
             : shownColumns().map(([name, kind, , value]) =>
                 h('td', { class: kind, 'data-name': name }, value(m)),
               ),
+          mayAdminister() &&
+            h('td', { class: 'manage' }, h('div', { class: 'actions' }, renderActions(m))),
         ),
       ),
     ),

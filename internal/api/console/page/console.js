@@ -98,7 +98,7 @@ class Console extends View {
             problems.length > 0 &&
             this.#name !== 'cluster' && [
               ' ',
-              problems[0].command && command(problems[0].command),
+              problems[0].commands[0] && command(problems[0].commands[0]),
               problems.length > 1 &&
                 h('a', { href: '#/cluster' }, `and ${problems.length - 1} more`),
             ],

@@ -172,7 +172,7 @@ export class Archive {
     const writer = connection.view?.members.map((m) => m.archive).find((a) => a?.recording);
     const place = quote(found.url ?? found.place);
     const key = found.sealed ? ' --archive-key FILE' : '';
-    const day = (/** @type {string} */ time) => new Date(time).toLocaleString('en-GB');
+    const day = (/** @type {string} */ time) => shown(new Date(time));
     return h(
       'section',
       { class: 'panel', key: 'archive' },

@@ -1,6 +1,7 @@
 /** Presents the findings that the members report, and adapts their commands to the deployment. */
 import { connection } from './connection.js';
 import { show } from './keytext.js';
+import { shown } from './moments.js';
 import { userFlag, withClusterFlags, quote } from './parts.js';
 
 /**
@@ -13,17 +14,29 @@ import { userFlag, withClusterFlags, quote } from './parts.js';
  * @property {string} message
  * @property {string} remedy
  * @property {string} [command]
+ * @property {{args: string[], machine?: string}[]} [commands]
  * @property {string} [member_id]
  * @property {string} [logical_cluster]
  */
 /**
- * @typedef {{findings: Finding[], serving: boolean, writable: boolean, tolerates: number}} Health
- * @typedef {object} Problem a finding, as it is displayed
+ * @typedef {{severity: string, findings: Finding[], more?: string, consequences?: Group[]}} Group
+ * @typedef {object} Health
+ * @property {Finding[]} findings
+ * @property {Group[]} [groups] missing if there are no findings, and in release 0.4.0
+ * @property {boolean} serving
+ * @property {boolean} writable
+ * @property {number} tolerates
+ */
+/**
+ * @typedef {object} Problem a group of findings, as it is displayed
+ * @property {string} code
+ * @property {string} severity
  * @property {'bad' | 'warn'} level
  * @property {string} text
  * @property {string} remedy
- * @property {string} command may be ''
- * @property {Alarm} [alarm]
+ * @property {string[]} commands
+ * @property {Alarm[]} alarms
+ * @property {Problem[]} consequences
  */
 
 /** @param {MemberView} m */
@@ -54,23 +67,48 @@ const votes = (m) => !m.learner;
 const alarms = { quota_exceeded: 'NOSPACE', data_inconsistent: 'CORRUPT' };
 
 /**
- * Returns the cluster's findings, with the most severe first.
+ * Returns the causes of the cluster's findings, with the most severe first.
  * @param {ClusterView} view
  * @returns {Problem[]}
  */
 export function problemsOf(view) {
-  if (!view.health) {
-    const text = 'The member that serves this page runs a release without health findings.';
-    const command = memberCommand(view.members.find(hasFigures), 'kvorum status');
-    return [{ level: 'warn', text, remedy: 'Use the command line.', command }];
-  }
-  return view.health.findings.map((f) => ({
-    level: f.severity === 'warning' ? 'warn' : 'bad',
-    text: textOf(f, view),
-    remedy: `${capitalize(f.remedy)} (${f.code}).`,
-    command: commandOf(f, view.members),
-    alarm: view.alarms.find((a) => a.member === f.member_id && a.alarm === alarms[f.code]),
-  }));
+  const findings = view.health?.findings ?? [
+    {
+      code: 'mixed_versions',
+      severity: 'warning',
+      message: 'the member that serves this page runs a release without health findings',
+      remedy: 'use the command line',
+      command: 'kvorum status',
+    },
+  ];
+  const groups =
+    view.health?.groups ?? findings.map((f) => ({ severity: f.severity, findings: [f] }));
+  return groups.map((group) => problemOf(group, view));
+}
+
+/**
+ * @param {Group} group
+ * @param {ClusterView} view
+ * @returns {Problem}
+ */
+function problemOf({ severity, findings, more, consequences = [] }, view) {
+  const distinct = (/** @type {(f: Finding) => string} */ of) =>
+    [...new Set(findings.map(of))].filter(Boolean);
+  const text = distinct((f) => textOf(f, view))
+    .join(' ')
+    .replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => shown(new Date(time)));
+  return {
+    code: findings[0].code,
+    severity,
+    level: severity === 'warning' ? 'warn' : 'bad',
+    text: more ? `${text.slice(0, -1)} (${more}).` : text,
+    remedy: distinct((f) => `${capitalize(f.remedy)}.`).join(' '),
+    commands: distinct((f) => commandOf(f, view.members)),
+    alarms: view.alarms.filter((a) =>
+      findings.some((f) => a.member === f.member_id && a.alarm === alarms[f.code]),
+    ),
+    consequences: consequences.map((group) => problemOf(group, view)),
+  };
 }
 
 /** @param {string} text */
@@ -92,10 +130,17 @@ function textOf(f, { members, rejecting_quotas }) {
  * @param {MemberView[]} members
  */
 function commandOf(f, members) {
-  const reachable = members.find(hasFigures),
+  // A member with a corrupt database cannot serve its own repair.
+  const serves = (/** @type {MemberView} */ m) =>
+    hasFigures(m) && !hasFinding(connection.view, m, 'database_unreadable');
+  const reachable = members.find(serves),
     m = members.find((m) => m.id === f.member_id);
+  const host = members.find((m) => nameOf(m) === f.commands?.[0].machine);
+  if (host && !podOf(host)) return `${f.command}${onHost(host)}`;
   if (f.command) {
-    const steps = f.command.split(' && ');
+    const steps =
+      f.commands?.map(({ args }) => args.map(quote).join(' ')) ?? f.command.split(' && ');
+    if (host) return steps.map((step) => runAt(host, step)).join(' && ');
     return steps.map((step) => memberCommand(reachable, step)).join(' && ');
   }
   if (!m || connection.logicalCluster) return ''; // the other commands run on the machine
@@ -104,14 +149,8 @@ function commandOf(f, members) {
       return startCommand(m, reachable);
     case 'member_not_started':
       return joinCommand(m, members);
-    case 'disk_slow':
-    case 'read_failed':
-      return checkDisk(m);
     case 'disk_space_low':
       return podOf(m) ? `kubectl get pvc --namespace ${podOf(m)?.namespace}` : 'df -h';
-    case 'peer_disconnected':
-    case 'network_slow':
-      return checkNetwork(m, members);
   }
   return '';
 }
@@ -164,10 +203,10 @@ function startCommand(m, reachable) {
   const pod = podOf(m);
   if (pod) return `kubectl delete pod --namespace ${pod.namespace} ${pod.name}`;
   const local = /\/\/(127\.|localhost|\[::1\])/.test([...m.client_urls, ...m.peer_urls].join(' '));
-  if (!local) return `systemctl restart kvorum   # on the host of ${nameOf(m)}`;
+  if (!local) return `systemctl restart kvorum${onHost(m)}`;
   // A restart fixes both a crashed and a hung member.
   const folder = reachable?.data_dir?.replace(/[/\\][^/\\]*$/, '');
-  return `kvorum up restart ${nameOf(m)}${folder ? ` --dir ${quote(folder)}` : ''}`;
+  return `kvorum up restart ${quote(nameOf(m))}${folder ? ` --dir ${quote(folder)}` : ''}`;
 }
 
 /**
@@ -189,19 +228,8 @@ export function joinCommand({ name, peer_urls, replaces }, members) {
   return `kvorum serve ${flags.join(' ')}`;
 }
 
-/** The disk check, to be run on the member's host. @param {MemberView} m */
-const checkDisk = (m) =>
-  runAt(m, `kvorum check disk ${m.data_dir ? quote(m.data_dir) : 'DATA-DIR'}`);
-
-/**
- * The check of the network to the other members, to be run on the member's host.
- * @param {MemberView} m
- * @param {MemberView[]} members
- */
-function checkNetwork(m, members) {
-  const urls = members.filter((o) => o !== m).map((o) => o.peer_urls[0] ?? '');
-  return runAt(m, `kvorum check network ${urls.join().replace(/https?:\/\//g, '')}`);
-}
+/** A shell comment that names a member's host. @param {MemberView} m */
+const onHost = (m) => `   # on the host of ${nameOf(m).replace(/[^\w.-]/g, '_')}`;
 
 /**
  * The leader's ID, or '' if there is none. The member with the highest term decides, because a
@@ -236,7 +264,8 @@ export function faultTolerance(view) {
  * @param {Problem[]} problems
  */
 export function verdict(view, problems) {
-  if (problems[0]?.level === 'bad') return problems[0].text;
+  if (problems[0]?.level === 'bad')
+    return (problems[0].consequences.find((c) => c.severity === 'critical') ?? problems[0]).text;
   const leader = view.members.find((m) => m.role === 'leader');
   const count = view.members.length;
   const healthy =

@@ -61,10 +61,7 @@ function rowOf(c) {
     key: c.id,
     cells: [
       c.state === 'creating' ? c.name : h('a', { href: consoleOf(c) }, c.name),
-      [
-        h('span', { class: levels[c.state] ?? '' }, c.state),
-        c.problems?.map((problem) => h('p', { class: 'note' }, problem)),
-      ],
+      h('span', { class: levels[c.state] ?? '', title: c.problems?.join('\n') }, c.state),
       accessOf(c),
       String(c.port),
       c.machines.join(', '),

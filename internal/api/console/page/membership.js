@@ -1,6 +1,5 @@
-/** The Membership panel: adds, promotes, replaces and removes members, and transfers leadership. */
-import { administer, confirmAndReport, counted, heading } from './admin.js';
-import { mayAdminister, rowButton, table } from './admin.js';
+/** The actions of the member table: add, promote, replace, remove, and transfer leadership. */
+import { administer, confirmAndReport, counted, mayAdminister, rowButton } from './admin.js';
 import { withArguments } from './commands.js';
 import { connection } from './connection.js';
 import { hasStarted, isReachable, joinCommand, nameOf } from './diagnosis.js';
@@ -20,32 +19,13 @@ const isMigrating = () => members().some((m) => m.partial);
 /** The current status of a member. @param {MemberView} m */
 const current = (m) => members().find(({ id }) => id === m.id) ?? m;
 
-export function renderMembership() {
-  const isAdmin = mayAdminister(),
-    isManaged = Boolean(connection.logicalCluster);
-  return h(
-    'section',
-    { class: 'panel', key: 'membership' },
-    heading('Membership', isAdmin && !isManaged && h('button', { onclick: add }, 'Add member')),
-    isManaged && h('p', { class: 'note' }, 'The root cluster manages these members.'),
-    table(
-      ['Member', 'Peer URLs', 'Status', ...(isAdmin ? [''] : [])],
-      members().map((m) => ({
-        key: m.id,
-        cells: [
-          [h('b', null, nameOf(m)), ' ', m.name && h('small', { class: 'id' }, m.id)],
-          m.peer_urls.join(', '),
-          statusOf(m),
-          ...(isAdmin ? [renderActions(m)] : []),
-        ],
-      })),
-    ),
-  );
-}
+export const renderAddMember = () =>
+  connection.logicalCluster
+    ? h('p', { class: 'note' }, 'The root cluster manages these members.')
+    : mayAdminister() && h('button', { class: 'small', onclick: add }, 'Add member');
 
 /** @param {MemberView} m */
-function statusOf(m) {
-  if (!m.learner) return 'voter';
+export function describeLearner(m) {
   const old = members().find(({ id }) => id === m.replaces);
   return [
     'learner',
@@ -55,7 +35,7 @@ function statusOf(m) {
 }
 
 /** @param {MemberView} m */
-function renderActions(m) {
+export function renderActions(m) {
   const name = nameOf(m),
     isReplaced = members().some((other) => other.replaces === m.id);
   const lead =

@@ -21,12 +21,12 @@ export function number(v) {
 const trim = (text) =>
   text.includes('.') && !text.includes('e') ? text.replace(/\.?0+$/, '') : text;
 
-/** @param {number} v */
+/** Formats a size as the members' messages do. @param {number} v */
 export function bytes(v) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let i = 0;
   for (; Math.abs(v) >= 1024 && i < units.length - 1; i++) v /= 1024;
-  return `${i === 0 ? v : trim(v.toPrecision(3))} ${units[i]}`;
+  return `${i === 0 ? v : v.toFixed(1)} ${units[i]}`;
 }
 
 /**
