@@ -162,6 +162,23 @@ func TestQuotaFor(t *testing.T) {
 	}
 }
 
+func TestQuotaAllowsExistingData(t *testing.T) {
+	for name, c := range map[string]struct{ planned, current, size, free, want int64 }{ // in MiB
+		"small database":      {250, 2048, 10, 1000, 250},
+		"migrated database":   {150, 2048, 160, 500, 320},
+		"that has grown":      {150, 320, 300, 360, 320},
+		"little free space":   {80, 2048, 160, 164, 210},
+		"full disk":           {50, 320, 160, 40, 50},
+		"disk that was grown": {1000, 320, 300, 3700, 1000},
+	} {
+		usage := Usage{QuotaBytes: c.current << 20, SizeBytes: c.size << 20}
+		got := Quota{Bytes: c.planned << 20}.allowing(usage, c.free<<20)
+		if got.Bytes != c.want<<20 {
+			t.Errorf("%s: got %d MiB, want %d", name, got.Bytes>>20, c.want)
+		}
+	}
+}
+
 func TestMinorityDoesNotLimitTheQuota(t *testing.T) {
 	for name, c := range map[string]struct {
 		limits        []int64 // of the voters; 0 if one does not respond

@@ -284,7 +284,8 @@ func (p *Pilot) ownReport() Report {
 		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
 	}
 	if usage, err := p.cfg.FS.GetDiskUsage(p.cfg.DataDir); err == nil {
-		r.DiskBytes = int64(usage.AvailBytes) + p.store().PhysicalBytes()
+		r.FreeBytes = int64(usage.AvailBytes)
+		r.DiskBytes = r.FreeBytes + p.store().PhysicalBytes()
 		// The quota leaves room for one set of kept files. Unreadable files count as used space.
 		kept, _ := datadir.ListKept(p.cfg.FS, p.cfg.DataDir, p.cfg.LogDir)
 		largest := int64(0)

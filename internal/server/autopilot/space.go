@@ -19,6 +19,8 @@ const (
 	machineShare = 4
 	// MinQuotaBytes is the lowest automatic quota.
 	MinQuotaBytes = 16 << 20
+	// reserveBytes is the free space at which a disk counts as full.
+	reserveBytes = 64 << 20
 	// quotaStepPercent is the smallest change of the automatic quota.
 	quotaStepPercent = 10
 	// compactPercent of the quota is the size from which history is compacted.
@@ -34,6 +36,8 @@ type Report struct {
 	Damage string `json:"damage,omitempty"`
 	// DiskBytes is the free space plus the member's own files, or 0 if unknown.
 	DiskBytes int64 `json:"diskBytes"`
+	// FreeBytes is the free space alone. Releases up to 0.4.0 do not report it.
+	FreeBytes int64 `json:"freeBytes,omitempty"`
 	// BudgetBytes is the memory budget and MachineBytes the machine's memory. Each may be 0.
 	BudgetBytes  int64 `json:"budgetBytes"`
 	MachineBytes int64 `json:"machineBytes"`
@@ -63,6 +67,19 @@ func QuotaFor(name string, r Report) (q Quota) {
 		lower("memory budget", r.BudgetBytes, r.BudgetBytes*memoryFactor)
 	} else {
 		lower("memory", r.MachineBytes, r.MachineBytes/machineShare*memoryFactor)
+	}
+	return q
+}
+
+// allowing raises q so that a database that already exists stays writable. QuotaFor is a cautious
+// plan for growth, which a migrated or restored database may exceed although nothing is short. Such
+// a database may double, as far as half of the spare disk space allows.
+//
+// The result only limits a reduction of u.QuotaBytes. Otherwise, it would grow with the database.
+func (q Quota) allowing(u Usage, freeBytes int64) Quota {
+	growth := min(u.SizeBytes, (freeBytes-reserveBytes)/2)
+	if floor := min(u.SizeBytes+growth, u.QuotaBytes); growth > 0 && floor > q.Bytes {
+		return Quota{floor, q.Reason + ", but the database holds " + budget.FormatSize(u.SizeBytes)}
 	}
 	return q
 }

@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -161,9 +163,14 @@ func (m *spaceManager) adjustQuota(
 ) {
 	table, current := m.store().MemberTable(), m.store().Autopilot().QuotaBytes
 	limits, follows := make(map[group.MemberID]Quota), false
+	allowed := make(map[group.MemberID]Quota)
+	usage := Usage{
+		QuotaBytes: cmp.Or(current, space.DefaultQuotaBytes), SizeBytes: m.store().SizeBytes(),
+	}
 	for _, row := range table.Rows {
 		if r, ok := reports[row.ID]; ok {
 			limits[row.ID] = QuotaFor(row.Name, r)
+			allowed[row.ID] = limits[row.ID].allowing(usage, r.FreeBytes)
 			follows = follows || r.AutoQuota
 		}
 	}
@@ -171,14 +178,15 @@ func (m *spaceManager) adjustQuota(
 		m.setOutgrown(nil)
 		return
 	}
-	quota, changed := NextQuota(table.Config, limits, current)
+	quota, changed := NextQuota(table.Config, allowed, current)
+	planned, _ := NextQuota(table.Config, limits, current)
 	var small []group.MemberID
 	var outgrown []string
 	for id, limit := range limits {
-		if !limit.Below(quota.Bytes) {
+		if !limit.Below(planned.Bytes) {
 			continue
 		}
-		if limit.Bytes < m.store().SizeBytes() {
+		if limit.Bytes < usage.SizeBytes {
 			outgrown = append(outgrown, limit.Reason)
 		}
 		if small = append(small, id); !slices.Contains(m.tooSmall, id) {
