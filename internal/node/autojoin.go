@@ -2,18 +2,20 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// This file has the observations for --auto-join.
+// This file implements --auto-join.
 
 // rejoins reports whether a member that was removed joins its cluster again when it starts.
 func (c *Config) rejoins() bool { return c.Set != nil || c.Entry.AutoJoin }
@@ -75,4 +77,44 @@ func (s *starter) observeRemovedEtcd(ctx context.Context) bool {
 		Reason: "the etcd member in the data directory was removed from the cluster",
 	}
 	return true
+}
+
+// predecessor returns the member at this member's peer URLs, or the zero Member.
+func (e joiner) predecessor(cluster *bootstrap.Cluster) bootstrap.Member {
+	for _, m := range cluster.Members {
+		if m.IsAt(e.ownURLs()) {
+			return m
+		}
+	}
+	return bootstrap.Member{}
+}
+
+// isEtcdVoter reports whether the cluster uses etcd's protocol, and lists a voter with this
+// member's name and peer URLs.
+func (e joiner) isEtcdVoter(ctx context.Context, cluster *bootstrap.Cluster) bool {
+	if m := e.predecessor(cluster); m.IsLearner || m.Name != e.Server.Name {
+		return false
+	}
+	client := etcdpeer.NewClient(e.Server.PeerTLS, e.Server.PeerDialer)
+	defer client.Close()
+	etcd, _ := probeProtocol(ctx, client, cluster.ID, []string{cluster.At}) // the caller repeats
+	return etcd
+}
+
+// removePredecessor removes the member whose data was lost.
+func (e joiner) removePredecessor(ctx context.Context, cluster *bootstrap.Cluster) error {
+	conn, err := e.joinClient(e.otherClientURLs(cluster))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	id := e.predecessor(cluster).ID
+	if _, err := conn.MemberRemove(ctx, id); err != nil {
+		return fmt.Errorf("remove the lost member %x: %w: if this persists, run \"etcdctl member "+
+			"remove %[1]x\" as root", id, err)
+	}
+	e.Server.Logger.Info("removed the member whose data was lost", "removed-member-id", idText(id))
+	return nil
 }

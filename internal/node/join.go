@@ -79,16 +79,21 @@ func (e joiner) joinClient(at []string) (*client.Client, error) {
 }
 
 // claimMembership finds this member in the cluster's member list. If it is not listed, it adds
-// itself as a learner that is promoted automatically.
+// itself as a learner that is promoted automatically. The slot is a used one only with
+// startup.Replacement.SelfService.
 func (e joiner) claimMembership(
 	ctx context.Context, cluster *bootstrap.Cluster,
 ) (member server.Config, _ error) {
 	own := e.ownURLs()
 	slot, err := bootstrap.FindSlot(cluster, e.Server.Name, own)
-	if err != nil {
+	lost := errors.Is(err, ErrBootstrapped) && e.Entry.AutoJoin
+	if err != nil && !lost {
 		return member, err
 	}
-	etcd, err := e.usesEtcdProtocol(ctx, cluster)
+	etcd, err := e.usesEtcdProtocol(ctx, cluster) // checks the preconditions before any change
+	if err == nil && lost {
+		err = e.removePredecessor(ctx, cluster)
+	}
 	if err == nil && slot.ID == 0 {
 		cluster, slot.ID, err = e.addSelf(ctx, cluster, own, etcd && !e.Entry.AutoJoin)
 		if err == nil && etcd { // the cutover may have come first
@@ -149,10 +154,7 @@ func hasInitialMembers(cluster *bootstrap.Cluster) bool {
 func (e joiner) addSelf(
 	ctx context.Context, cluster *bootstrap.Cluster, own []string, etcdLearner bool,
 ) (*bootstrap.Cluster, uint64, error) {
-	var at []string
-	for _, m := range cluster.Members {
-		at = append(at, m.ClientURLs...)
-	}
+	at := e.otherClientURLs(cluster)
 	if len(at) == 0 {
 		return nil, 0,
 			fmt.Errorf("%w: no member of cluster %x has a client URL: add this member through an "+
@@ -192,6 +194,15 @@ func (e joiner) addSelf(
 	}
 	out := &bootstrap.Cluster{ID: cluster.ID, At: cluster.At, Members: membersOf(resp.Members)}
 	return out, resp.Member.GetID(), nil
+}
+
+func (e joiner) otherClientURLs(cluster *bootstrap.Cluster) (urls []string) {
+	for _, m := range cluster.Members {
+		if !m.IsAt(e.ownURLs()) {
+			urls = append(urls, m.ClientURLs...)
+		}
+	}
+	return urls
 }
 
 // ownURLs returns this member's peer URLs, sorted.

@@ -247,5 +247,7 @@ func (s *starter) observeReplacement(ctx context.Context, o *observation) {
 				r.Duplicate = u
 			}
 		}
+		r.SelfService = s.Entry.AutoJoin && o.Cluster.Slot == startup.Used &&
+			s.isEtcdVoter(ctx, o.cluster)
 	}
 }

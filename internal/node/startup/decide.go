@@ -70,6 +70,11 @@ func (f Facts) decideEmpty() Plan {
 	case c.Slot == Used && !f.Repairs:
 		return refuse(c.Err)
 	case !f.Repairs: // only autopilot acts on a claim
+	case c.Slot == Used && c.Quorum && r.SelfService && r.Duplicate == "":
+		return Plan{
+			Action: Join,
+			Reason: "this member has lost its data; joining the etcd cluster under a new ID",
+		}
 	case c.Slot == Used, r.Claimed && (!c.Quorum || c.Slot == Mismatch):
 		return f.awaitReplacement()
 	}

@@ -85,7 +85,7 @@ func enumerate(visit func(*situation)) {
 		each = vary(each, flag, false, true)
 	}
 	each = vary(each, r, Replacement{}, Replacement{Granted: true}, Replacement{Refusal: "no"},
-		Replacement{Duplicate: "http://a"})
+		Replacement{Duplicate: "http://a", SelfService: true}, Replacement{SelfService: true})
 	each = vary(each, &s.Founding, Founding{}, Founding{Allowed: true},
 		Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
 		Founding{Allowed: true, Pending: "b"}, Founding{Allowed: true, Earlier: "b"},
@@ -146,6 +146,10 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		slot := s.Cluster.Slot
 		return s.plan.Action == Replace, s.Disk.State != Unusable && !s.Unwanted &&
 			(s.Replacement.Granted || slot == Unlisted || slot == Unused)
+	},
+	"5: a join removes only a lost member of a quorum": func(s *situation) (bool, bool) {
+		return s.plan.Action == Join && s.Cluster.Slot == Used,
+			s.Cluster.Quorum && s.Replacement.SelfService && s.Replacement.Duplicate == ""
 	},
 	"5: discarding requires a quorum": func(s *situation) (bool, bool) {
 		return s.discards(), s.Cluster.Quorum

@@ -101,4 +101,7 @@ type Replacement struct {
 	Refusal string
 	// Duplicate is a peer URL of this member at which another process runs.
 	Duplicate string
+	// SelfService is set if the member may remove its predecessor itself. No autopilot can grant a
+	// replacement in a cluster that still uses etcd's protocol.
+	SelfService bool
 }
