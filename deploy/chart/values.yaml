@@ -40,7 +40,7 @@ storage:
   # The volume claims are named NAME-POD. A restore uses a new name, so that the old volumes remain.
   name: data
   size: 8Gi
-  class: "" # empty selects the default storage class
+  class: "" # empty selects the default storage class, and "-" volumes without a class
   # Whether to Retain or Delete a member's volume on scale-down. With Delete, pause a cluster only
   # by setting replicas: 0 in these values: kubectl scale --replicas 0 would delete all of its data.
   whenScaled: Retain
@@ -97,6 +97,7 @@ tls:
   certManager:
     issuer: "" # the name of the issuer
     issuerKind: Issuer
+    issuerGroup: "" # for an external issuer, such as awspca.cert-manager.io
   # Requires clients to present a certificate signed by ca.crt (mutual TLS).
   clientCertAuth: false
   # A secret with a certificate from a separate CA for the peer port, so that the clients' CA cannot

@@ -184,7 +184,8 @@ func TestValues(t *testing.T) {
 		},
 		`{tls: {secret: mine}, joinUserSecret: root, load: {clients: 8, mix: "put=1"}, replicas: 2,
 archive: {place: "s3://b/p/?region=r", secret: keys}}`: {
-			"--archive=s3://b/p/default/kvorum?region=r", "secretRef: {name: keys}", "name: kvorum-load-1",
+			"--archive=s3://b/p/default/kvorum?region=r", "secretRef: {name: keys}",
+			"name: kvorum-load-1",
 			"--clients=8", "--mix=put=1", "name: KVORUM_USER",
 			"https://kvorum-0.kvorum-members.default.svc:2379," +
 				"https://kvorum-1.kvorum-members.default.svc:2379",
@@ -273,15 +274,16 @@ func TestWrongValues(t *testing.T) {
 		"spread: always":              "'ScheduleAnyway', 'DoNotSchedule'",
 		"flags: {--name: a}":          "does not match pattern",
 		"tls: {clientCertAuth: true}": "set tls.secret or tls.certManager.issuer",
-		"tls: {secret: a, certManager: {issuer: b}}":   "set only one",
-		"archive: {secret: a}":                         "set archive.place",
-		"groups: [Alpha]":                              "at '/groups/0'",
-		"groups: [a, " + strings.Repeat("g", 46) + "]": "is 53 characters long, but the limit is 52",
-		"archive: {credentialsFileSecret: a}":          "set archive.place",
-		"archive: {place: 's3:/b'}":                    "write s3://BUCKET/PREFIX",
-		"archive: {place: b/p}":                        "write s3://BUCKET/PREFIX",
-		"archive: {place: 's3://'}":                    "write s3://BUCKET/PREFIX",
-		"tls: {clientSecret: a}":                       "requires TLS",
+		"tls: {secret: a, certManager: {issuer: b}}": "set only one",
+		"archive: {secret: a}":                       "set archive.place",
+		"groups: [Alpha]":                            "at '/groups/0'",
+		"groups: [a, " + strings.Repeat("g", 46) +
+			"]": "is 53 characters long, but the limit is 52",
+		"archive: {credentialsFileSecret: a}": "set archive.place",
+		"archive: {place: 's3:/b'}":           "write s3://BUCKET/PREFIX",
+		"archive: {place: b/p}":               "write s3://BUCKET/PREFIX",
+		"archive: {place: 's3://'}":           "write s3://BUCKET/PREFIX",
+		"tls: {clientSecret: a}":              "requires TLS",
 
 		"archive: {place: /a, secret: a, credentialsFileSecret: b}": "set only one",
 
@@ -431,6 +433,18 @@ func checkPod(t *testing.T, set *appsv1.StatefulSet) {
 	}
 }
 
+func TestHelmConventions(t *testing.T) {
+	for values, want := range map[string]string{
+		"enabled: true":         "kind: StatefulSet",
+		`storage: {class: "-"}`: `storageClassName: ""`,
+		"tls: {certManager: {issuer: a, issuerGroup: b}}": "kind: Issuer\n    group: b\n",
+	} {
+		if files, err := renderFiles(t, values); !strings.Contains(fmt.Sprint(files), want) {
+			t.Errorf("%s: %q was not rendered: %v", values, want, err)
+		}
+	}
+}
+
 // TestEveryValueIsUsed detects values that have no effect, and values that are in
 // values.schema.json but not in values.yaml.
 func TestEveryValueIsUsed(t *testing.T) {
@@ -442,7 +456,8 @@ func TestEveryValueIsUsed(t *testing.T) {
 	if err := yaml.Unmarshal(chart.Schema, &schema); err != nil {
 		t.Fatal(err)
 	}
-	delete(schema.Properties, "global") // defined by Helm
+	delete(schema.Properties, "global")  // defined by Helm
+	delete(schema.Properties, "enabled") // a default would override a parent chart's tags
 	schema.compare(t, "", chart.Values)
 	var templates strings.Builder
 	get := regexp.MustCompile(`get (\.Values[.\w]*) "`)

@@ -11,7 +11,12 @@ metadata:
   name: {{ $name }}
 spec:
   secretName: {{ include "kvorum.secret" . }}
-  issuerRef: {name: {{ .Values.tls.certManager.issuer }}, kind: {{ .Values.tls.certManager.issuerKind }}}
+  issuerRef:
+    name: {{ .Values.tls.certManager.issuer }}
+    kind: {{ .Values.tls.certManager.issuerKind }}
+    {{- with get .Values.tls.certManager "issuerGroup" }}
+    group: {{ . }}
+    {{- end }}
   usages: [server auth, client auth]
   dnsNames:
     {{- range $service := list $name $members }}

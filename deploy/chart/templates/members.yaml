@@ -195,7 +195,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.class }}
-        storageClassName: {{ . }}
+        storageClassName: {{ eq . "-" | ternary (quote "") . }}
         {{- end }}
         resources: {requests: {storage: {{ .Values.storage.size }}}}
 {{- end }}
