@@ -63,9 +63,13 @@ func inNetwork(ctx context.Context, t *testing.T, commands string) *exec.Cmd {
 		cmd.Env = append(os.Environ(), scriptVariable+"="+commands)
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Setpgid: true, Pdeathsig: syscall.SIGKILL,
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET | syscall.CLONE_NEWPID,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+			Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID,
+		}
+		// In a user namespace, root would lose access to a checkout in another user's home.
+		if attr := cmd.SysProcAttr; os.Getuid() != 0 {
+			attr.Cloneflags |= syscall.CLONE_NEWUSER
+			attr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+			attr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 		}
 		return cmd
 	}

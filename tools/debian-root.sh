@@ -15,11 +15,21 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 case $kind in
 shell)
+	# mmdebstrap rejects this mode for root, so root runs it as nobody, who may have no access to
+	# the checkout.
+	tmp=$(mktemp -d) as=
+	trap 'rm -rf --one-file-system "$work" "$tmp"' EXIT
+	install -m 755 "$(dirname "$0")/debian-sources.sh" "$tmp"
+	if [ "$(id -u)" = 0 ]; then
+		chown 65534 "$tmp"
+		as='setpriv --reuid=65534 --regid=65534 --clear-groups'
+	fi
 	# shellcheck disable=SC2016 # mmdebstrap passes the root to each hook
-	mmdebstrap --mode=chrootless --variant=extract --arch="$3" --skip=check/qemu \
-		--setup-hook='sed -i "p; s/^deb /deb-src /" "$1/etc/apt/sources.list"' \
-		--extract-hook="$(realpath "$(dirname "$0")")/debian-sources.sh" \
-		--include=bash-static,busybox-static,base-files trixie "$work/out"
+	$as env -C "$tmp" HOME="$tmp" mmdebstrap --mode=chrootless --variant=extract --arch="$3" \
+		--skip=check/qemu --setup-hook='sed -i "p; s/^deb /deb-src /" "$1/etc/apt/sources.list"' \
+		--extract-hook="$tmp/debian-sources.sh" \
+		--include=bash-static,busybox-static,base-files trixie "$tmp/out"
+	cp -R "$tmp/out" "$work"
 	;;
 systemd) # later releases do not boot on a host with cgroup v1
 	mmdebstrap --variant=essential --include=systemd-sysv,dbus,systemd-container bookworm "$work/out"

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Builds a release, pushes its images and its chart to a registry, and collects its files in
 # dist/release. Run it as "make publish", after logging in to the registry.
+#
+#   publish.sh REGISTRY [--check]   --check only validates the inputs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -24,6 +26,7 @@ if [ -n "${GITHUB_REF_NAME:-}" ]; then
     fail "the tag is $GITHUB_REF_NAME, but the version is $version: see docs/internals/releasing.md"
   [ -n "$notes" ] || fail "CHANGELOG.md has no section $version: see docs/internals/releasing.md"
 fi
+[ "${2:-}" != --check ] || exit 0
 
 # Prepare all files before anything is pushed. Binaries of an earlier build must not be packaged.
 out=dist/release
@@ -35,7 +38,7 @@ rm "$out/SHA256SUMS"
 for program in dist/kvorum-* dist/etcd*; do
   name=$(basename "$program" .exe)
   own=()
-  [[ $name != kvorum-* ]] || own=(-version "v$version")
+  [[ $name != kvorum-* && $name != etcdctl-* ]] || own=(-version "v$version")
   # Long package URLs would name this machine's platform instead of the program's. The elector's
   # module replaces the main module with "../", which no vulnerability scanner can identify.
   bin/cyclonedx-gomod bin -json -std -noserial -notimestamp -short-purls "${own[@]}" "$program" |

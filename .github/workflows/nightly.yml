@@ -29,7 +29,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - name: Install promtool, which tests the alerts
@@ -47,7 +47,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: >-
           sudo apt-get update && sudo apt-get install -y mmdebstrap debian-archive-keyring
           systemd-container qemu-system-x86
@@ -63,7 +63,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # one scenario builds the previous release
       - uses: ./.github/actions/make
@@ -73,7 +73,7 @@ jobs:
         if: failure()
         run: sudo sh -c 'tar -czSf robustness.tar.gz /tmp/kvorum-robustness-*'
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: robustness
           path: robustness.tar.gz
@@ -86,14 +86,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: 1.26.x # go.mod would select the first, unpatched release
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Continue from the previous night's corpus
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: ~/.cache/go-build/fuzz
           key: fuzz-${{ matrix.shard }}-${{ github.run_id }}
@@ -101,7 +101,7 @@ jobs:
       - run: make fuzz FUZZTIME=5m SHARD=${{ matrix.shard }}/4
       - name: Keep the inputs that the fuzzer found
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-failures-${{ matrix.shard }}
           path: "**/testdata/fuzz"
@@ -115,7 +115,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/make
         with:
           args: ${{ matrix.target }}

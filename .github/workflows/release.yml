@@ -7,15 +7,32 @@ on:
 permissions:
   contents: read
 
+env:
+  REGISTRY: ${{ vars.REGISTRY }}
+
+# "make rehearse" runs these jobs locally, and sets REHEARSAL.
 jobs:
+  inputs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v7
+      - run: tools/publish.sh "$REGISTRY" --check
+      - name: Log in to the registry
+        env:
+          NAME: ${{ vars.REGISTRY_USER }}
+          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: docker login "${REGISTRY%%/*}" --username "$NAME" --password-stdin <<<"$PASSWORD"
+
   test:
+    needs: inputs
     strategy:
       matrix:
         target: [ci-full, drills, test-kube-storage]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: ./.github/actions/make
@@ -28,11 +45,9 @@ jobs:
       contents: write
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    env:
-      REGISTRY: ${{ vars.REGISTRY }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: 1.26.x # go.mod would select the first, unpatched release
           check-latest: true
@@ -42,11 +57,16 @@ jobs:
           NAME: ${{ vars.REGISTRY_USER }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: docker login "${REGISTRY%%/*}" --username "$NAME" --password-stdin <<<"$PASSWORD"
-      - name: Allow the user namespace in which the Debian package is tested
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: sudo apt-get update && sudo apt-get install -y mmdebstrap debian-archive-keyring
+      - name: Allow user namespaces, and install mmdebstrap
+        if: env.REHEARSAL == ''
+        run: |
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          sudo apt-get update
+          sudo apt-get install -y mmdebstrap debian-archive-keyring
       - run: make publish
+      - run: tools/check-published.sh "$REGISTRY" "${GITHUB_REF_NAME#v}"
       - name: Publish the files, with this version's section of the changelog
+        if: env.REHEARSAL == ''
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file dist/release-notes.md dist/release/*

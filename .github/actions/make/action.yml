@@ -10,19 +10,21 @@ inputs:
 runs:
   using: composite
   steps:
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with:
         go-version: 1.26.x # go.mod would select the first, unpatched release
         check-latest: true
         cache: false # root has its own cache directories
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v6
       with:
         node-version: 22
-    - name: Prepare user namespaces, and Git for a checkout of another user
+    - name: Allow user namespaces
+      if: env.REHEARSAL == ''
       shell: bash
-      run: |
-        sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-        sudo git config --system safe.directory '*'
+      run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+    - name: Let root use the checkout of another user
+      shell: bash
+      run: sudo git config --system safe.directory '*'
     - name: Run make with seeds that no earlier run has used
       shell: bash
       run: |
