@@ -98,9 +98,9 @@ packages: build-all ## build .deb, .rpm and archives into dist/packages/
 
 images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
 	$(MAKE) build-all PLATFORMS="$(IMAGE_PLATFORMS)"
-	for p in $(IMAGE_PLATFORMS); do for tool in etcdctl etcdutl; do \
+	for p in $(IMAGE_PLATFORMS); do for tool in etcdctl=./etcdctl etcdutl=go.etcd.io/etcd/etcdutl/v3; do \
 	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C interop/programs/etcd -trimpath -buildvcs=false \
-	    -o $(CURDIR)/dist/$$tool-linux-$${p#*/} go.etcd.io/etcd/$$tool/v3 || exit 1; done; done
+	    -o $(CURDIR)/dist/$${tool%=*}-linux-$${p#*/} $${tool#*=} || exit 1; done; done
 	rm -rf dist/images
 	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)"
 
@@ -112,6 +112,9 @@ images-all: images ## add the images with a shell, such as the one for Bitnami's
 
 publish: ## push the images and the chart to REGISTRY, and collect dist/release/
 	tools/publish.sh "$(REGISTRY)"
+
+rehearse: ## run the release workflow against a local registry; TESTS replaces its tests; needs root
+	cd tools && $(GO) run ./rehearse -tests "$(TESTS)"
 
 bin/crane:
 	CGO_ENABLED=0 GOBIN=$(CURDIR)/bin $(GO) install github.com/google/go-containerregistry/cmd/crane@v0.22.1
@@ -237,7 +240,7 @@ test-rolling: ## replace etcd one member at a time, and roll back, in every setu
 test-patroni: ## migrate from etcd and roll back under Debian's Patroni and PostgreSQL
 	cd interop && $(GO) test -count=1 -timeout 30m -v ./rolling -run TestPatroni -args -patroni
 
-test-upgrade: ## upgrade from each release, and roll back, under load
+test-upgrade: ## upgrade from each release and roll back under load; compare behavior with the last
 	cd interop && $(GO) test -count=1 -v ./upgrade
 
 test-upgrade-host: ## run the released programs on their releases, and upgrade host groups from each

@@ -37,6 +37,60 @@ func TestBitnamiChart8(t *testing.T) {
 	}
 }
 
+// TestBitnamiWithoutPersistence changes the image of pods that lose their data in each restart.
+func TestBitnamiWithoutPersistence(t *testing.T) {
+	if !isolatedWithShell(t) {
+		return
+	}
+	s := newBitnamiSet(t, 12)
+	s.install(etcd36Image)
+	s.image = bitnamiImage
+	for _, m := range slices.Backward(s.pods()) {
+		s.loseVolumes(m)
+		s.create(m)
+		s.awaitVoters()
+	}
+	s.awaitCutover()
+
+	// Without a quorum, the job blocks only an upgrade that deletes a running pod.
+	s.terminate(s.machines[:2]...)
+	s.machines[0].run(s.preUpgradeJob())
+	s.replicas = 1
+	if out, err := s.machines[0].tryRun(s.preUpgradeJob()); err == nil ||
+		!strings.Contains(out, "would delete "+s.machines[2].name) {
+		t.Errorf("a scale-down without a quorum: %s", out)
+	}
+}
+
+// TestBitnamiOffline follows the guide's steps for an etcd before 3.5.8, which ETCD35_BIN can name.
+func TestBitnamiOffline(t *testing.T) {
+	if !isolatedWithShell(t) {
+		return
+	}
+	s := newBitnamiSet(t, 8)
+	s.install(etcd35Image)
+	s.terminate(s.machines[2])
+	s.terminate(s.machines[1])
+	s.machines[0].stop() // the hook cannot remove the last member
+	s.replicas, s.extraEnv = 0, []string{"KVORUM_ETCD_VERSION=3.5.5"}
+	for _, replicas := range []int{1, 3} {
+		s.upgrade(replicas)
+		s.awaitVoters()
+		// That release grants leases without credentials.
+		_, err := s.machines[replicas-1].request(s.Ctx, "http://127.0.0.1:2379/v3/lease/grant",
+			`{"TTL":60}`)
+		must(t, err)
+		s.extraEnv = nil
+	}
+}
+
+func (s *bitnamiSet) install(etcdImage string) {
+	s.image = etcdImage
+	s.create(s.pods()...)
+	s.enableAuth(bitnamiPassword)
+	s.write()
+}
+
 // runContract takes a release through its life, with an authorized and an anonymous writer.
 func (s *bitnamiSet) runContract(etcdImage string) {
 	began := time.Now()
@@ -45,12 +99,7 @@ func (s *bitnamiSet) runContract(etcdImage string) {
 		do()
 		s.awaitVoters()
 	}
-	step("install etcd", func() {
-		s.image = etcdImage
-		s.create(s.pods()...)
-		s.enableAuth(bitnamiPassword)
-		s.fill()
-	})
+	step("install etcd", func() { s.install(etcdImage); s.fill() })
 	anonymous, load := s.startAnonymousWriter(), s.startWriter()
 	step("change the image", func() { s.upgrade(3); s.awaitCutover() })
 	step("scale to 5", func() { s.upgrade(5) })
@@ -244,5 +293,36 @@ func TestBitnamiVariables(t *testing.T) {
 		". ./etcd-env.sh; etcdctl $(etcdctl_auth_flags) defrag"))
 	if strings.Contains(m.api.Logged(), bitnamiPassword) {
 		t.Error("the log contains the root password")
+	}
+}
+
+// TestBitnamiDataDir replaces one of the older images, which obey ETCD_DATA_DIR.
+func TestBitnamiDataDir(t *testing.T) {
+	if !isolatedWithShell(t) {
+		return
+	}
+	s := newBitnamiSet(t, 8)
+	m := s.machines[0]
+	m.makeDir("/data", bitnamiUser)
+	c := container{
+		user: bitnamiUser, mounts: []string{bitnamiVolume, "/data"},
+		env: []string{"ALLOW_NONE_AUTHENTICATION=yes", "ETCD_DATA_DIR=/data"},
+	}
+	for _, c.image = range []string{etcd35Image, bitnamiImage, bitnamiImage} {
+		m.start(c)
+		s.write()
+	}
+	m.stop()
+	m.makeDir(s.dataDir+"/member", bitnamiUser)
+	m.makeDir(s.dataDir, bitnamiUser)
+	if out, err := m.tryRun(c); err == nil || !strings.Contains(out, "both /data") {
+		t.Errorf("with data in both directories: %s", out)
+	}
+
+	m.remove("/data/member")
+	c.mounts, s.keys = c.mounts[1:], 0
+	m.start(c)
+	if s.write(); !m.exists("/data/member") {
+		t.Error("a new member does not use its only volume")
 	}
 }

@@ -137,10 +137,7 @@ func (s *bitnamiSet) upgrade(replicas int) {
 	before, kept := s.replicas, min(s.replicas, replicas)
 	s.image, s.replicas, s.upgraded = bitnamiImage, replicas, true
 	if s.version == 12 {
-		job := s.job(bitnamiScripts+"entrypoint.sh", bitnamiScripts+"preupgrade.sh")
-		job.env = append(append(job.env, s.extraEnv...), "ETCD_INITIAL_CLUSTER="+
-			strings.ReplaceAll(initialCluster(s.pods()...), ":2380", ":2379"))
-		s.machines[0].run(job)
+		s.machines[0].run(s.preUpgradeJob())
 		for _, m := range s.machines[kept:before] {
 			s.UntilTrue(m.name+" to avoid a restart, in which it would rejoin", func() bool {
 				return strings.Contains(m.api.Logged(), "delaying the exit") &&
@@ -154,6 +151,13 @@ func (s *bitnamiSet) upgrade(replicas int) {
 		s.terminate(m)
 		s.create(m)
 	}
+}
+
+func (s *bitnamiSet) preUpgradeJob() container {
+	job := s.job(bitnamiScripts+"entrypoint.sh", bitnamiScripts+"preupgrade.sh")
+	job.env = append(append(job.env, s.extraEnv...), "ETCD_INITIAL_CLUSTER="+
+		strings.ReplaceAll(initialCluster(s.pods()...), ":2380", ":2379"))
+	return job
 }
 
 // awaitVoters waits until the pods are the only members, and all of them vote.

@@ -151,7 +151,10 @@ func unpackImages(dir string) error {
 // buildImages runs tools/images and returns the directory of the archives.
 func buildImages(ctx context.Context, b programs.Builder, dist string) (string, error) {
 	for name, build := range map[string]func(context.Context) (string, error){
-		"kvorum": b.Kvorum, "etcdctl": b.Etcdctl, "etcdutl": b.Etcdutl,
+		"kvorum": b.Kvorum, "etcdutl": b.Etcdutl,
+		"etcdctl": func(ctx context.Context) (string, error) {
+			return b.Build(ctx, "interop/programs/etcd", "image-etcdctl", "./etcdctl")
+		},
 	} {
 		program, err := build(ctx)
 		if err == nil {
@@ -333,5 +336,34 @@ func TestImages(t *testing.T) {
 		if !bytes.Contains(terms, []byte(module)) {
 			t.Errorf("the image lacks the license of %s", module)
 		}
+	}
+}
+
+// TestImagesRunOlderBackupJobs uses the commands that etcdctl had until 3.5.
+func TestImagesRunOlderBackupJobs(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	m := newSite(t).machines[0]
+	with := func(command string) container {
+		return container{
+			image: kvorumImage, command: strings.Fields(command), mounts: []string{"/data"},
+		}
+	}
+	m.start(with("etcd --data-dir /data/old"))
+	m.awaitReady()
+	m.run(with("etcdctl put snapshot status"))
+	m.run(with("etcdctl snapshot save /data/db"))
+	out := m.run(with("etcdctl --endpoints 127.0.0.1:2379 --debug snapshot -w json status " +
+		"/data/db"))
+	if !strings.Contains(out, `"revision":2`) {
+		t.Errorf("snapshot status printed %s", out)
+	}
+	m.run(with("etcdctl snapshot restore --user=a:b /data/db --data-dir /data/new"))
+	if !m.exists("/data/new/member/snap/db") {
+		t.Error("snapshot restore created no database")
+	}
+	if _, err := m.tryRun(with("etcdctl snapshot status /data/missing")); err == nil {
+		t.Error("snapshot status succeeded for a missing file")
 	}
 }

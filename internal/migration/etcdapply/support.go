@@ -32,8 +32,8 @@ func CheckRelease(version string) error {
 		return fmt.Errorf("etcd %s, and the newest supported version is 3.%d: upgrade Kvorum",
 			version, newestMinor)
 	case !r.has(validatesPermissions):
-		return fmt.Errorf("etcd %s: upgrade it to %s or later first", version,
-			release{oldestMinor, validatesPermissions[0]})
+		return fmt.Errorf("etcd %s: upgrade it to %s or later first, or stop all members for an "+
+			"offline migration", version, release{oldestMinor, validatesPermissions[0]})
 	}
 	return nil
 }
