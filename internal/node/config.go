@@ -74,6 +74,8 @@ type Config struct {
 
 	// Zone is the failure domain over which the members of a logical cluster are spread, or "".
 	Zone string
+	// ShareProcessMetrics adds the metrics of the process to those of each logical cluster.
+	ShareProcessMetrics bool
 	// These are logical.Config.ForbidOpen, ReserveQuotas and RebuildAfter. ForbidOpenClusters also
 	// restricts the root's metrics, which describe all tenants.
 	ForbidOpenClusters bool

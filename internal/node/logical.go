@@ -120,7 +120,7 @@ func (c *Config) openLogical(ctx context.Context, member server.Config) (logical
 	}
 	// Profiles show the memory of all clusters, and the archive's URL is the root's.
 	cfg.HTTP.Pprof, cfg.HTTP.ArchiveURL = false, ""
-	cfg.Program.Shared = true
+	cfg.Program.Shared = !c.ShareProcessMetrics
 	inbox := portmux.NewInbox(new(net.TCPAddr))
 	l := &listeners{client: []net.Listener{inbox}}
 	l.split(nil)

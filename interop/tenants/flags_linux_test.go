@@ -48,7 +48,7 @@ var meanings = map[meaning]string{
 		cipher-suites tls-* logger log-* enable-log-rotation memory-budget fair-scheduling
 		kernel-tuning stop-with-stdin config-file version help`,
 	managing: `zone forbid-open-clusters autopilot autopilot-if-new autopilot-rebuild-after
-		reserve-quotas`,
+		share-process-metrics reserve-quotas`,
 	rootOnly: `wal-dir auth-token enable-pprof listen-metrics-urls *distributed-tracing*
 		socket-reuse-* strict-reconfig-check max-learners leader-priority remove-dead-*
 		autopilot-replace-interval`,

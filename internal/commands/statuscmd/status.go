@@ -33,6 +33,8 @@ type statusCommand struct {
 	canStop string
 	wait    bool
 	bundle  string
+
+	rootOnly bool
 }
 
 func NewStatusCommand() *cobra.Command {
@@ -75,6 +77,8 @@ With --bundle, the exit status is 0 if the file was saved.`,
 		"check whether the member with this `NAME` or ID can be stopped safely", c.setCanStop)
 	cmd.Flags().BoolVar(&c.wait, "wait", false,
 		"repeat the check until it succeeds; --timeout, if specified, limits the total time")
+	cmd.Flags().BoolVar(&c.rootOnly, "root-only", false,
+		"ignore the findings of logical clusters in the exit status; no effect on --can-stop")
 	cmd.Flags().StringVar(&c.bundle, "bundle", "",
 		"save findings, versions, configuration, metrics and recent events to a JSON `FILE` for a "+
 			"bug report; it contains no keys, values or credentials")
@@ -187,8 +191,9 @@ func (c *statusCommand) check(
 		return o, fmt.Errorf("status: %w", err)
 	}
 	if c.canStop == "" {
-		if !o.Findings.Healthy() {
-			o.problem = o.Findings[0].String()
+		counts := func(f health.Finding) bool { return !c.rootOnly || f.Cluster == "" }
+		if counted := o.Findings.Where(counts); !counted.Healthy() {
+			o.problem = counted[0].String()
 		}
 	} else if o.stop, err = decideStop(o.Assessment, checker); err == nil && !o.stop.CanStop {
 		first := o.stop.Obstacles[0]

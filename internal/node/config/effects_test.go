@@ -54,6 +54,10 @@ var effects = map[string]struct {
 		"--forbid-open-clusters", func(s *node.Config) any { return s.ForbidOpenClusters }, "false",
 		"true",
 	},
+	"share-process-metrics": {
+		"--share-process-metrics", func(s *node.Config) any { return s.ShareProcessMetrics },
+		"false", "true",
+	},
 	"reserve-quotas": {
 		"--reserve-quotas", func(s *node.Config) any { return s.ReserveQuotas }, "false", "true",
 	},
@@ -66,7 +70,8 @@ var effects = map[string]struct {
 		"/w",
 	},
 	"snapshot-count": {
-		"--snapshot-count=3", func(s *node.Config) any { return s.Server.Limits.LogFlushBytes }, "0",
+		"--snapshot-count=3", func(s *node.Config) any { return s.Server.Limits.LogFlushBytes },
+		"0",
 		"768",
 	},
 	"snapshot-catchup-entries": {
@@ -74,7 +79,8 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.Server.Limits.LogKeepBytes }, "0", "768",
 	},
 	"heartbeat-interval": {
-		"--heartbeat-interval=50", func(s *node.Config) any { return s.Server.TickInterval }, "100ms",
+		"--heartbeat-interval=50", func(s *node.Config) any { return s.Server.TickInterval },
+		"100ms",
 		"50ms",
 	},
 	"election-timeout": {
@@ -98,7 +104,10 @@ var effects = map[string]struct {
 		"[http://h:1]",
 	},
 	"quota-backend-bytes": {
-		"--quota-backend-bytes=53248", func(s *node.Config) any { return s.Server.Tuning.QuotaBytes },
+		"--quota-backend-bytes=53248", func(
+			s *node.Config) any {
+			return s.Server.Tuning.QuotaBytes
+		},
 		"0", "53248",
 	},
 	"max-leases": {
@@ -108,7 +117,10 @@ var effects = map[string]struct {
 		"--max-txn-ops=5", func(s *node.Config) any { return s.Server.MaxTxnOps }, "128", "5",
 	},
 	"strict-reconfig-check": {
-		"--strict-reconfig-check=false", func(s *node.Config) any { return s.Server.StrictReconfig },
+		"--strict-reconfig-check=false", func(
+			s *node.Config) any {
+			return s.Server.StrictReconfig
+		},
 		"true", "false",
 	},
 	"autopilot": {
@@ -136,7 +148,8 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.Server.RaiseClusterVersion }, "false", "true",
 	},
 	"leader-priority": {
-		"--leader-priority=5", func(s *node.Config) any { return s.Server.LeaderPriority }, "0", "5",
+		"--leader-priority=5", func(s *node.Config) any { return s.Server.LeaderPriority }, "0",
+		"5",
 	},
 	"witness": {
 		"--witness=s3://b/p", func(s *node.Config) any { return s.Server.Witness }, "", "s3://b/p",
@@ -184,7 +197,8 @@ var effects = map[string]struct {
 	},
 	"discovery-insecure-skip-tls-verify": {
 		"--discovery-token=t --discovery-endpoints=h:1 --discovery-insecure-skip-tls-verify",
-		func(s *node.Config) any { return discoveryOf(s).Options.InsecureSkipVerify }, "false", "true",
+		func(s *node.Config) any { return discoveryOf(s).Options.InsecureSkipVerify }, "false",
+		"true",
 	},
 	"discovery-cert": {
 		"--discovery-token=t --discovery-endpoints=h:1 --discovery-cert=c --discovery-key=k",
@@ -214,7 +228,10 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return domainOf(s.Entry.SRV) }, "", "d/x",
 	},
 	"initial-cluster-token": {
-		"--initial-cluster-token=t", func(s *node.Config) any { return s.Server.InitialClusterToken },
+		"--initial-cluster-token=t", func(
+			s *node.Config) any {
+			return s.Server.InitialClusterToken
+		},
 		"etcd-cluster", "t",
 	},
 	"advertise-client-urls": {
@@ -239,11 +256,17 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.ClientTLS.Options.KeyFile }, "", "k",
 	},
 	"client-cert-auth": {
-		"--client-cert-auth", func(s *node.Config) any { return s.ClientTLS.Options.ClientCertAuth },
+		"--client-cert-auth", func(
+			s *node.Config) any {
+			return s.ClientTLS.Options.ClientCertAuth
+		},
 		"false", "true",
 	},
 	"trusted-ca-file": {
-		"--trusted-ca-file=c", func(s *node.Config) any { return s.ClientTLS.Options.TrustedCAFile },
+		"--trusted-ca-file=c", func(
+			s *node.Config) any {
+			return s.ClientTLS.Options.TrustedCAFile
+		},
 		"", "c",
 	},
 	"client-crl-file": {
@@ -285,7 +308,10 @@ var effects = map[string]struct {
 		"--peer-crl-file=c", func(s *node.Config) any { return s.PeerTLS.Options.CRLFile }, "", "c",
 	},
 	"peer-cert-allowed-cn": {
-		"--peer-cert-allowed-cn=a,b", func(s *node.Config) any { return s.PeerTLS.Options.AllowedCNs },
+		"--peer-cert-allowed-cn=a,b", func(
+			s *node.Config) any {
+			return s.PeerTLS.Options.AllowedCNs
+		},
 		"[]", "[a b]",
 	},
 	"peer-cert-allowed-hostname": {
@@ -301,11 +327,17 @@ var effects = map[string]struct {
 		"[TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]",
 	},
 	"tls-min-version": {
-		"--tls-min-version=TLS1.3", func(s *node.Config) any { return s.PeerTLS.Options.MinVersion },
+		"--tls-min-version=TLS1.3", func(
+			s *node.Config) any {
+			return s.PeerTLS.Options.MinVersion
+		},
 		"TLS1.2", "TLS1.3",
 	},
 	"tls-max-version": {
-		"--tls-max-version=TLS1.2", func(s *node.Config) any { return s.ClientTLS.Options.MaxVersion },
+		"--tls-max-version=TLS1.2", func(
+			s *node.Config) any {
+			return s.ClientTLS.Options.MaxVersion
+		},
 		"", "TLS1.2",
 	},
 	"cors": {
@@ -320,10 +352,12 @@ var effects = map[string]struct {
 		"jwt,sign-method=RS256",
 	},
 	"bcrypt-cost": {
-		"--bcrypt-cost=4", func(s *node.Config) any { return s.Server.Tuning.BcryptCost }, "10", "4",
+		"--bcrypt-cost=4", func(s *node.Config) any { return s.Server.Tuning.BcryptCost }, "10",
+		"4",
 	},
 	"auth-token-ttl": {
-		"--auth-token-ttl=7", func(s *node.Config) any { return s.Server.Tuning.AuthTokenTTL }, "5m0s",
+		"--auth-token-ttl=7", func(s *node.Config) any { return s.Server.Tuning.AuthTokenTTL },
+		"5m0s",
 		"7s",
 	},
 	"enable-pprof": {
@@ -359,7 +393,10 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return tracingOf(s).PerMillion }, "0", "7",
 	},
 	"warning-apply-duration": {
-		"--warning-apply-duration=1s", func(s *node.Config) any { return s.Server.Tuning.WarnApply },
+		"--warning-apply-duration=1s", func(
+			s *node.Config) any {
+			return s.Server.Tuning.WarnApply
+		},
 		"100ms", "1s",
 	},
 	"corrupt-check-time": {
@@ -375,7 +412,8 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.Server.Tuning.InitialCorruptCheck }, "false", "true",
 	},
 	"force-new-cluster": {
-		"--force-new-cluster", func(s *node.Config) any { return s.Server.ForceNewCluster }, "false",
+		"--force-new-cluster", func(s *node.Config) any { return s.Server.ForceNewCluster },
+		"false",
 		"true",
 	},
 	"peer-skip-client-san-verification": {

@@ -19,6 +19,7 @@ func (s *builder) addMachine() error {
 			"underscores, dots, colons and slashes", s.Zone)
 	}
 	s.ForbidOpenClusters = s.flags.Bool("forbid-open-clusters")
+	s.ShareProcessMetrics = s.flags.Bool("share-process-metrics")
 	s.ReserveQuotas = s.flags.Bool("reserve-quotas")
 	if s.ReserveQuotas && s.Server.Tuning.QuotaBytes < 0 {
 		return usage.Errorf("--reserve-quotas requires a default quota: remove the negative " +

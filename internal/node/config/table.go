@@ -522,6 +522,9 @@ var table = []Flag{
 		Help: "Reject any request that would leave a logical cluster with neither " +
 			"authentication nor a client name, and require the root role for /metrics and " +
 			"/debug/ on the root's client and peer URLs; set it on all members"},
+	{Name: "share-process-metrics", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "Include the process's memory, CPU and file metrics in those of each logical " +
+			"cluster. Tenants can then observe each other's load"},
 	{Name: "reserve-quotas", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Host a logical cluster only if the disk has room for twice its quota, in addition " +
 			"to that of the others"},
