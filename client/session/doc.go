@@ -20,5 +20,5 @@
 // process that is paused, by a debugger or a suspended machine, notices only when it resumes, so
 // use the fencing token to protect operations that require mutual exclusion.
 //
-// Each session runs one goroutine, and Close waits for it to exit.
+// Each session runs two goroutines, and Close waits for them to exit.
 package session

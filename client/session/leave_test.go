@@ -109,3 +109,63 @@ func testLateDeletion(t *testing.T, limit int) {
 		t.Errorf("the session lost the lock: %v", err)
 	}
 }
+
+func TestSessionCompletesACanceledLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &delayingStore{store: newStore(), limit: 1}
+		s, err := open(t.Context(), cluster, Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		lock, err := s.Lock(ctx, "l")
+		if cancel(); err != nil {
+			t.Fatal(err)
+		}
+		if err := lock.Leave(ctx); !errors.Is(err, context.Canceled) {
+			t.Fatal(err)
+		}
+		if _, err := lockWithinAMinute(t, opened(t, cluster.store, Config{}), "l"); err != nil {
+			t.Errorf("the lock was not released: %v", err)
+		}
+	})
+}
+
+func TestExclusiveLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newStore()
+		s, other := opened(t, cluster, Config{ExclusiveLocks: true}), opened(t, cluster, Config{})
+		lock := func(s *Session, name string, want error) *Turn {
+			t.Helper()
+			turn, err := lockWithinAMinute(t, s, name)
+			if !errors.Is(err, want) {
+				t.Fatalf("lock %s: %v, want %v", name, err, want)
+			}
+			return turn
+		}
+		leave := func(turn *Turn) {
+			if err := turn.Leave(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+		lock(other, "l", nil)
+		lock(s, "l", context.DeadlineExceeded)
+		leave(lock(other, "l", nil)) // by default, a session can acquire its lock again
+		first := lock(s, "l", nil)
+		lock(s, "unrelated", nil)
+		time.AfterFunc(time.Second, func() { leave(first) })
+		if second := lock(s, "l", nil); second.Token <= first.Token {
+			t.Errorf("token %d follows %d", second.Token, first.Token)
+		}
+		leave(first) // must not affect the second holder
+		lock(s, "l", context.DeadlineExceeded)
+		lock(other, "l", context.DeadlineExceeded)
+	})
+}
+
+func lockWithinAMinute(t *testing.T, s *Session, name string) (*Turn, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	return s.Lock(ctx, name)
+}

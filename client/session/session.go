@@ -54,6 +54,10 @@ type Config struct {
 	Notice time.Duration
 	// RequestTimeout limits each request. Zero means DefaultRequestTimeout.
 	RequestTimeout time.Duration
+	// ExclusiveLocks makes Lock also exclude the other callers of Lock on this session, like a
+	// sync.Mutex, until the holder calls Leave. Set it if goroutines share the session. By default,
+	// as in etcd, a lock belongs to the session: every caller gets it, and any Leave releases it.
+	ExclusiveLocks bool
 }
 
 func (c *Config) validate() error {
@@ -93,6 +97,10 @@ type Session struct {
 	// 0 if it is not known whether the key was created. leaveFailed wakes runCleanup.
 	leaving     sync.Map
 	leaveFailed chan struct{}
+	// With Config.ExclusiveLocks, reserved maps the name of each lock that a caller holds or is
+	// queued for to a channel that is closed when that caller leaves.
+	exclusive bool
+	reserved  sync.Map
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
 }
@@ -117,6 +125,7 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	s := &Session{
 		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
 		ttl: time.Duration(resp.TTL) * time.Second, leaveFailed: make(chan struct{}, 1),
+		exclusive: cfg.ExclusiveLocks,
 	}
 	k := renewer{
 		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,

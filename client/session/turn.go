@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -26,12 +27,44 @@ type Turn struct {
 
 	session *Session
 	prefix  []byte
+	// unreserve, if not nil, admits the next caller of Lock. It is idempotent.
+	unreserve func()
 }
 
 // Lock blocks until it acquires the named lock. The lock is released by Leave or when the session
-// ends.
+// ends. Goroutines that share the session exclude each other only with Config.ExclusiveLocks.
 func (s *Session) Lock(ctx context.Context, name string) (*Turn, error) {
-	return s.acquire(ctx, name, nil, false)
+	if !s.exclusive {
+		return s.acquire(ctx, name, nil, false)
+	}
+	unreserve, err := s.reserve(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.acquire(ctx, name, nil, false)
+	if err != nil {
+		unreserve()
+		return nil, err
+	}
+	t.unreserve = unreserve
+	return t, nil
+}
+
+// reserve waits until no other caller uses the session's only position in the named queue.
+func (s *Session) reserve(ctx context.Context, name string) (unreserve func(), _ error) {
+	for own := make(chan struct{}); ; {
+		other, taken := s.reserved.LoadOrStore(name, own)
+		if !taken {
+			return sync.OnceFunc(func() { s.reserved.Delete(name); close(own) }), nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-s.Done():
+			return nil, s.Err()
+		}
+	}
 }
 
 // Campaign blocks until the session wins the named election, and publishes value to observers.
@@ -62,21 +95,23 @@ func (s *Session) acquire(
 	// enqueue was lost.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
 	defer cancel()
-	var leaveErr error
 	if t != nil {
-		leaveErr = t.Leave(ctx)
-	} else {
-		t = s.newTurn(name)
-		s.leaving.LoadOrStore(string(t.Key), t)
-		leaveErr = s.finishLeaving(ctx, string(t.Key))
+		return nil, errors.Join(err, t.Leave(ctx))
 	}
-	if leaveErr != nil {
+	t = s.newTurn(name)
+	s.leaving.LoadOrStore(string(t.Key), t)
+	return nil, errors.Join(err, s.cleanUpAfter(s.finishLeaving(ctx, string(t.Key))))
+}
+
+// cleanUpAfter wakes runCleanup if a deletion has failed, and returns the deletion's error.
+func (s *Session) cleanUpAfter(err error) error {
+	if err != nil {
 		select {
 		case s.leaveFailed <- struct{}{}:
 		default:
 		}
 	}
-	return nil, errors.Join(err, leaveErr)
+	return err
 }
 
 // runCleanup continues the deletions that a failed call could not complete, until the session ends.
@@ -104,7 +139,7 @@ func (s *Session) finishLeaving(ctx context.Context, key string) (err error) {
 		}
 		t := pending.(*Turn)
 		if t.Token != 0 {
-			return t.Leave(ctx)
+			return t.deleteKey(ctx)
 		}
 		// If another call completes the deletion meanwhile, the token is discarded.
 		found := *t
@@ -279,9 +314,16 @@ func (t *Turn) Proclaim(ctx context.Context, value []byte) error {
 }
 
 // Leave releases the lock, resigns leadership or stops waiting, by deleting t's key. It does
-// nothing if the key has already been deleted or re-created. After an error, the deletion may still
-// be applied, so the session completes it before it joins the same queue again.
+// nothing if the key has already been deleted or re-created. After an error, as with a canceled
+// ctx, the lock must be considered released: the session completes the deletion in the background.
 func (t *Turn) Leave(ctx context.Context) error {
+	if t.unreserve != nil {
+		defer t.unreserve()
+	}
+	return t.session.cleanUpAfter(t.deleteKey(ctx))
+}
+
+func (t *Turn) deleteKey(ctx context.Context) error {
 	key := string(t.Key)
 	if t.session.queued.CompareAndDelete(key, t.Token) {
 		t.session.leaving.Store(key, t)
