@@ -133,7 +133,8 @@ type Config struct {
 
 	// Services registers the application's gRPC services. Their handlers propose and read through
 	// m, which blocks until the member has a group. Any member can receive a call. A handler that
-	// panics fails its call with codes.Internal.
+	// panics fails its call with codes.Internal. The application may register a health or
+	// reflection service; the member still reports its own health names, such as LeaderHealth.
 	Services func(m *Member, r grpc.ServiceRegistrar)
 	// HTTPHandlers registers the application's HTTP/1.1 handlers on the member's port, next to
 	// /metrics. Authorize does not apply to them; Request.TLS has the client's certificate.

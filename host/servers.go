@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
@@ -18,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
-	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -47,6 +48,8 @@ type servers struct {
 	calls gate
 	// hasHandlers is set if the HTTP server has handlers of the application.
 	hasHandlers bool
+	// displacedHealth is the member's health service if the application has registered another.
+	displacedHealth *health.Server
 }
 
 // serve starts the servers.
@@ -63,11 +66,11 @@ func (m *Member) serve() error {
 		grpc.ChainUnaryInterceptor(meter.unary, reportOutcome, m.servers.admitCall,
 			m.cfg.authorizeCall, m.checkGroupOfCall, m.redirectCall, sessions.Intercept,
 			m.panics.containCall),
-		grpc.ChainStreamInterceptor(m.checkGroupOfStream, m.redirectStream, m.panics.containStream),
+		grpc.ChainStreamInterceptor(m.checkGroupOfStream, m.redirectStream, m.panics.containStream,
+			m.servers.watchHealth),
 	}, m.cfg.ServerOptions...)
 	m.servers.grpc = grpc.NewServer(opts...)
 	leaderHealth{m}.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	healthpb.RegisterHealthServer(m.servers.grpc, m.health)
 	hostpb.RegisterHostServer(m.servers.grpc, service{m: m})
 	hostpb.RegisterBackupServer(m.servers.grpc, backupService{m: m})
 	m.servers.admin = raftadmin.Register(m.servers.grpc, raftadmin.Config{
@@ -76,7 +79,8 @@ func (m *Member) serve() error {
 	if m.cfg.Services != nil {
 		m.cfg.Services(m, m.servers.grpc)
 	}
-	raftadminpb.RegisterReflection(m.servers.grpc)
+	m.servers.registerHealth(m.health)
+	protoreg.RegisterReflection(m.servers.grpc)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", meter.handler())
 	if m.servers.hasHandlers = m.cfg.HTTPHandlers != nil; m.servers.hasHandlers {
@@ -168,7 +172,8 @@ func (g *gate) leave() {
 	}
 }
 
-// admitCall is an interceptor that rejects calls while the member shuts down.
+// admitCall is an interceptor that rejects calls while the member shuts down. It also applies
+// checkHealth, because a further interceptor would change session.CallSite.
 func (d *servers) admitCall(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
@@ -176,6 +181,9 @@ func (d *servers) admitCall(
 		return nil, &outcome{replica.ErrStopped, false}
 	}
 	defer d.calls.leave()
+	if resp := d.checkHealth(ctx, req); resp != nil {
+		return resp, nil
+	}
 	return handle(ctx, req)
 }
 

@@ -2,5 +2,5 @@
 // kvorum.v1.Witnesses), and accessors for the fields that Kvorum adds to etcd's messages.
 package memberspb
 
-//go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb members.proto"
-//go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb witness.proto"
+//go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb kvorum_members.proto"
+//go:generate sh -c "cd ../../tools && go run ./protogen ../client/memberspb kvorum_witness.proto"

@@ -1,10 +1,10 @@
 // Command protogen generates Go code next to a .proto file. It resolves imports from the etcd API
 // descriptors linked into it, so neither protoc nor copies of third-party .proto files are needed.
 //
-//	cd tools && go run ./protogen ../internal/api/etcd/v3lockpb v3lock.proto
+//	cd tools && go run ./protogen ../internal/api/etcd/v3lockpb v3lock.proto apart
 //
-// With "apart" as a third argument, the messages are registered in the generated package's Files
-// and Types instead of the global registries.
+// With "apart" as a third argument, the messages are registered in package protoreg instead of the
+// global registries.
 package main
 
 import (
@@ -44,7 +44,7 @@ func main() {
 	}
 }
 
-// setApart patches the generated code to register with its package's Files and Types.
+// setApart patches the generated code to register with package protoreg.
 func setApart(protoFile string) error {
 	name := strings.TrimSuffix(protoFile, ".proto") + ".pb.go"
 	text, err := os.ReadFile(name)
@@ -53,11 +53,13 @@ func setApart(protoFile string) error {
 	}
 	const end = "\t\t},\n\t\tGoTypes:  "
 	next := strings.Replace(string(text), end,
-		"\t\t\tFileRegistry: Files,\n\t\t},\n\t\tTypeRegistry: Types,\n\t\tGoTypes:  ", 1)
+		"\t\t\tFileRegistry: protoreg.Files,\n},\nTypeRegistry: protoreg.Types,\nGoTypes: ", 1)
 	if next == string(text) {
 		return fmt.Errorf("%s: cannot find where to insert the private registries; the generated "+
 			"code has changed", name)
 	}
+	next = strings.Replace(next, "import (\n",
+		"import (\n\"github.com/kvorum/kvorum/internal/util/protoreg\"\n", 1)
 	formatted, err := format.Source([]byte(next))
 	if err != nil {
 		return err

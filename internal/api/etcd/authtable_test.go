@@ -32,6 +32,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -424,6 +425,9 @@ func invoke(
 ) (proto.Message, error) {
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
 	if err != nil {
+		kind, err = protoreg.Types.FindMessageByName(m.Output().FullName())
+	}
+	if err != nil {
 		return nil, err
 	}
 	resp := kind.New().Interface()
@@ -472,7 +476,7 @@ func TestR27AuthorizationTable(t *testing.T) {
 	s, conn, g, tokens := openAuthMember(t)
 	methods := make(map[string]protoreflect.MethodDescriptor)
 	for name := range g.GetServiceInfo() {
-		d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name))
+		d, err := protoreg.Files.FindDescriptorByName(protoreflect.FullName(name))
 		if err != nil {
 			t.Fatal(err)
 		}

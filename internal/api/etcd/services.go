@@ -18,7 +18,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
-	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 )
 
 // Services are the registered services of one member.
@@ -42,7 +42,7 @@ func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	s := &Services{health: health.NewServer()}
 	healthpb.RegisterHealthServer(r, s.health)
 	if described, ok := r.(reflection.GRPCServer); ok {
-		raftadminpb.RegisterReflection(described)
+		protoreg.RegisterReflection(described)
 	}
 	return s
 }

@@ -3,7 +3,8 @@ package grpcserver
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 )
 
 // Two bytes on the wire can decode to a struct of more than a hundred bytes. The elements
@@ -27,7 +28,7 @@ const (
 // expandingInput returns the request type of a method if it has lists or nested messages.
 // It returns nil otherwise, and for a service without a registered descriptor.
 func expandingInput(service, name string) protoreflect.MessageDescriptor {
-	found, err := protoregistry.GlobalFiles.FindDescriptorByName(
+	found, err := protoreg.Files.FindDescriptorByName(
 		protoreflect.FullName(service + "." + name))
 	method, ok := found.(protoreflect.MethodDescriptor)
 	if err != nil || !ok {

@@ -4,4 +4,4 @@
 // message names.
 package v3electionpb
 
-//go:generate sh -c "cd ../../../../tools && go run ./protogen ../internal/api/etcd/v3electionpb v3election.proto"
+//go:generate sh -c "cd ../../../../tools && go run ./protogen ../internal/api/etcd/v3electionpb v3election.proto apart"

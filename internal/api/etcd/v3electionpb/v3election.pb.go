@@ -9,6 +9,7 @@
 package v3electionpb
 
 import (
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	mvccpb "go.etcd.io/etcd/api/v3/mvccpb"
 	_ "google.golang.org/genproto/googleapis/api/annotations"
@@ -599,7 +600,9 @@ func file_v3election_proto_init() {
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
+			FileRegistry:  protoreg.Files,
 		},
+		TypeRegistry:      protoreg.Types,
 		GoTypes:           file_v3election_proto_goTypes,
 		DependencyIndexes: file_v3election_proto_depIdxs,
 		MessageInfos:      file_v3election_proto_msgTypes,

@@ -3,4 +3,4 @@
 // that links both packages panics at startup because they register the same message names.
 package v3lockpb
 
-//go:generate sh -c "cd ../../../../tools && go run ./protogen ../internal/api/etcd/v3lockpb v3lock.proto"
+//go:generate sh -c "cd ../../../../tools && go run ./protogen ../internal/api/etcd/v3lockpb v3lock.proto apart"

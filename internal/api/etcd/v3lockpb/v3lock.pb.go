@@ -9,6 +9,7 @@
 package v3lockpb
 
 import (
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	_ "google.golang.org/genproto/googleapis/api/annotations"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
@@ -311,7 +312,9 @@ func file_v3lock_proto_init() {
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
+			FileRegistry:  protoreg.Files,
 		},
+		TypeRegistry:      protoreg.Types,
 		GoTypes:           file_v3lock_proto_goTypes,
 		DependencyIndexes: file_v3lock_proto_depIdxs,
 		MessageInfos:      file_v3lock_proto_msgTypes,

@@ -7,6 +7,7 @@
 package raftadminpb
 
 import (
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1602,9 +1603,9 @@ func file_raftadmin_proto_init() {
 			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
-			FileRegistry:  Files,
+			FileRegistry:  protoreg.Files,
 		},
-		TypeRegistry:      Types,
+		TypeRegistry:      protoreg.Types,
 		GoTypes:           file_raftadmin_proto_goTypes,
 		DependencyIndexes: file_raftadmin_proto_depIdxs,
 		EnumInfos:         file_raftadmin_proto_enumTypes,

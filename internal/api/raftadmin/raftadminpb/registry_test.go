@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/kvorum/kvorum/internal/util/protoreg"
 )
 
 // registerOriginal registers the same file and messages globally. Like a package initializer, it
@@ -32,7 +34,7 @@ func TestNoGlobalRegistryConflict(t *testing.T) {
 	if err := registerOriginal(); err != nil {
 		t.Errorf("a program that links both packages would not start: %v", err)
 	}
-	if d, err := Files.FindDescriptorByName("RaftAdmin"); err != nil ||
+	if d, err := protoreg.Files.FindDescriptorByName("RaftAdmin"); err != nil ||
 		d.ParentFile() != File_raftadmin_proto {
 		t.Errorf("this package's own service is %v, %v", d, err)
 	}

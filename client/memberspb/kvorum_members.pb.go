@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: members.proto
+// source: kvorum_members.proto
 
 // Kvorum's membership service, which complements etcd's Cluster service.
 
@@ -42,7 +42,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_members_proto_msgTypes[0]
+	mi := &file_kvorum_members_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -54,7 +54,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_members_proto_msgTypes[0]
+	mi := &file_kvorum_members_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -67,7 +67,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_members_proto_rawDescGZIP(), []int{0}
+	return file_kvorum_members_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *Member) GetId() uint64 {
@@ -127,7 +127,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_members_proto_msgTypes[1]
+	mi := &file_kvorum_members_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -139,7 +139,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_members_proto_msgTypes[1]
+	mi := &file_kvorum_members_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -152,7 +152,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_members_proto_rawDescGZIP(), []int{1}
+	return file_kvorum_members_proto_rawDescGZIP(), []int{1}
 }
 
 type ListResponse struct {
@@ -167,7 +167,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_members_proto_msgTypes[2]
+	mi := &file_kvorum_members_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -179,7 +179,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_members_proto_msgTypes[2]
+	mi := &file_kvorum_members_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -192,7 +192,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_members_proto_rawDescGZIP(), []int{2}
+	return file_kvorum_members_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ListResponse) GetHeader() *etcdserverpb.ResponseHeader {
@@ -227,7 +227,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_members_proto_msgTypes[3]
+	mi := &file_kvorum_members_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -239,7 +239,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_members_proto_msgTypes[3]
+	mi := &file_kvorum_members_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -252,7 +252,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_members_proto_rawDescGZIP(), []int{3}
+	return file_kvorum_members_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplaceRequest) GetOld() uint64 {
@@ -281,7 +281,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_members_proto_msgTypes[4]
+	mi := &file_kvorum_members_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +293,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_members_proto_msgTypes[4]
+	mi := &file_kvorum_members_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +306,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_members_proto_rawDescGZIP(), []int{4}
+	return file_kvorum_members_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplaceResponse) GetHeader() *etcdserverpb.ResponseHeader {
@@ -330,11 +330,11 @@ func (x *ReplaceResponse) GetMembers() []*Member {
 	return nil
 }
 
-var File_members_proto protoreflect.FileDescriptor
+var File_kvorum_members_proto protoreflect.FileDescriptor
 
-const file_members_proto_rawDesc = "" +
+const file_kvorum_members_proto_rawDesc = "" +
 	"\n" +
-	"\rmembers.proto\x12\tkvorum.v1\x1a\trpc.proto\"\xc8\x01\n" +
+	"\x14kvorum_members.proto\x12\tkvorum.v1\x1a\trpc.proto\"\xc8\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -362,19 +362,19 @@ const file_members_proto_rawDesc = "" +
 	"\aReplace\x12\x19.kvorum.v1.ReplaceRequest\x1a\x1a.kvorum.v1.ReplaceResponse\"\x00B+Z)github.com/kvorum/kvorum/client/memberspbb\x06proto3"
 
 var (
-	file_members_proto_rawDescOnce sync.Once
-	file_members_proto_rawDescData []byte
+	file_kvorum_members_proto_rawDescOnce sync.Once
+	file_kvorum_members_proto_rawDescData []byte
 )
 
-func file_members_proto_rawDescGZIP() []byte {
-	file_members_proto_rawDescOnce.Do(func() {
-		file_members_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_members_proto_rawDesc), len(file_members_proto_rawDesc)))
+func file_kvorum_members_proto_rawDescGZIP() []byte {
+	file_kvorum_members_proto_rawDescOnce.Do(func() {
+		file_kvorum_members_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_kvorum_members_proto_rawDesc), len(file_kvorum_members_proto_rawDesc)))
 	})
-	return file_members_proto_rawDescData
+	return file_kvorum_members_proto_rawDescData
 }
 
-var file_members_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
-var file_members_proto_goTypes = []any{
+var file_kvorum_members_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_kvorum_members_proto_goTypes = []any{
 	(*Member)(nil),                      // 0: kvorum.v1.Member
 	(*ListRequest)(nil),                 // 1: kvorum.v1.ListRequest
 	(*ListResponse)(nil),                // 2: kvorum.v1.ListResponse
@@ -382,7 +382,7 @@ var file_members_proto_goTypes = []any{
 	(*ReplaceResponse)(nil),             // 4: kvorum.v1.ReplaceResponse
 	(*etcdserverpb.ResponseHeader)(nil), // 5: etcdserverpb.ResponseHeader
 }
-var file_members_proto_depIdxs = []int32{
+var file_kvorum_members_proto_depIdxs = []int32{
 	5, // 0: kvorum.v1.ListResponse.header:type_name -> etcdserverpb.ResponseHeader
 	0, // 1: kvorum.v1.ListResponse.members:type_name -> kvorum.v1.Member
 	5, // 2: kvorum.v1.ReplaceResponse.header:type_name -> etcdserverpb.ResponseHeader
@@ -399,26 +399,26 @@ var file_members_proto_depIdxs = []int32{
 	0, // [0:5] is the sub-list for field type_name
 }
 
-func init() { file_members_proto_init() }
-func file_members_proto_init() {
-	if File_members_proto != nil {
+func init() { file_kvorum_members_proto_init() }
+func file_kvorum_members_proto_init() {
+	if File_kvorum_members_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_members_proto_rawDesc), len(file_members_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_members_proto_rawDesc), len(file_kvorum_members_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_members_proto_goTypes,
-		DependencyIndexes: file_members_proto_depIdxs,
-		MessageInfos:      file_members_proto_msgTypes,
+		GoTypes:           file_kvorum_members_proto_goTypes,
+		DependencyIndexes: file_kvorum_members_proto_depIdxs,
+		MessageInfos:      file_kvorum_members_proto_msgTypes,
 	}.Build()
-	File_members_proto = out.File
-	file_members_proto_goTypes = nil
-	file_members_proto_depIdxs = nil
+	File_kvorum_members_proto = out.File
+	file_kvorum_members_proto_goTypes = nil
+	file_kvorum_members_proto_depIdxs = nil
 }

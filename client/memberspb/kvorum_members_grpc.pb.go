@@ -2,7 +2,7 @@
 // versions:
 // - protoc-gen-go-grpc v1.6.2
 // - protoc             (unknown)
-// source: members.proto
+// source: kvorum_members.proto
 
 // Kvorum's membership service, which complements etcd's Cluster service.
 
@@ -167,5 +167,5 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
-	Metadata: "members.proto",
+	Metadata: "kvorum_members.proto",
 }

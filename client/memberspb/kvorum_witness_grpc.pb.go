@@ -2,7 +2,7 @@
 // versions:
 // - protoc-gen-go-grpc v1.6.2
 // - protoc             (unknown)
-// source: witness.proto
+// source: kvorum_witness.proto
 
 package memberspb
 
@@ -123,5 +123,5 @@ var Witnesses_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
-	Metadata: "witness.proto",
+	Metadata: "kvorum_witness.proto",
 }

@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: witness.proto
+// source: kvorum_witness.proto
 
 package memberspb
 
@@ -58,11 +58,11 @@ func (x WitnessChangeRequest_Action) String() string {
 }
 
 func (WitnessChangeRequest_Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_witness_proto_enumTypes[0].Descriptor()
+	return file_kvorum_witness_proto_enumTypes[0].Descriptor()
 }
 
 func (WitnessChangeRequest_Action) Type() protoreflect.EnumType {
-	return &file_witness_proto_enumTypes[0]
+	return &file_kvorum_witness_proto_enumTypes[0]
 }
 
 func (x WitnessChangeRequest_Action) Number() protoreflect.EnumNumber {
@@ -71,7 +71,7 @@ func (x WitnessChangeRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WitnessChangeRequest_Action.Descriptor instead.
 func (WitnessChangeRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_witness_proto_rawDescGZIP(), []int{0, 0}
+	return file_kvorum_witness_proto_rawDescGZIP(), []int{0, 0}
 }
 
 type WitnessChangeRequest struct {
@@ -85,7 +85,7 @@ type WitnessChangeRequest struct {
 
 func (x *WitnessChangeRequest) Reset() {
 	*x = WitnessChangeRequest{}
-	mi := &file_witness_proto_msgTypes[0]
+	mi := &file_kvorum_witness_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -97,7 +97,7 @@ func (x *WitnessChangeRequest) String() string {
 func (*WitnessChangeRequest) ProtoMessage() {}
 
 func (x *WitnessChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_proto_msgTypes[0]
+	mi := &file_kvorum_witness_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -110,7 +110,7 @@ func (x *WitnessChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChangeRequest.ProtoReflect.Descriptor instead.
 func (*WitnessChangeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_proto_rawDescGZIP(), []int{0}
+	return file_kvorum_witness_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *WitnessChangeRequest) GetAction() WitnessChangeRequest_Action {
@@ -140,7 +140,7 @@ type WitnessChangeResponse struct {
 
 func (x *WitnessChangeResponse) Reset() {
 	*x = WitnessChangeResponse{}
-	mi := &file_witness_proto_msgTypes[1]
+	mi := &file_kvorum_witness_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -152,7 +152,7 @@ func (x *WitnessChangeResponse) String() string {
 func (*WitnessChangeResponse) ProtoMessage() {}
 
 func (x *WitnessChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_proto_msgTypes[1]
+	mi := &file_kvorum_witness_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -165,7 +165,7 @@ func (x *WitnessChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChangeResponse.ProtoReflect.Descriptor instead.
 func (*WitnessChangeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_proto_rawDescGZIP(), []int{1}
+	return file_kvorum_witness_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *WitnessChangeResponse) GetHeader() *etcdserverpb.ResponseHeader {
@@ -189,11 +189,11 @@ func (x *WitnessChangeResponse) GetPreviousLocation() string {
 	return ""
 }
 
-var File_witness_proto protoreflect.FileDescriptor
+var File_kvorum_witness_proto protoreflect.FileDescriptor
 
-const file_witness_proto_rawDesc = "" +
+const file_kvorum_witness_proto_rawDesc = "" +
 	"\n" +
-	"\rwitness.proto\x12\tkvorum.v1\x1a\trpc.proto\"\xaf\x01\n" +
+	"\x14kvorum_witness.proto\x12\tkvorum.v1\x1a\trpc.proto\"\xaf\x01\n" +
 	"\x14WitnessChangeRequest\x12>\n" +
 	"\x06action\x18\x01 \x01(\x0e2&.kvorum.v1.WitnessChangeRequest.ActionR\x06action\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\";\n" +
@@ -211,26 +211,26 @@ const file_witness_proto_rawDesc = "" +
 	"\x06Change\x12\x1f.kvorum.v1.WitnessChangeRequest\x1a .kvorum.v1.WitnessChangeResponse\"\x00B+Z)github.com/kvorum/kvorum/client/memberspbb\x06proto3"
 
 var (
-	file_witness_proto_rawDescOnce sync.Once
-	file_witness_proto_rawDescData []byte
+	file_kvorum_witness_proto_rawDescOnce sync.Once
+	file_kvorum_witness_proto_rawDescData []byte
 )
 
-func file_witness_proto_rawDescGZIP() []byte {
-	file_witness_proto_rawDescOnce.Do(func() {
-		file_witness_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_witness_proto_rawDesc), len(file_witness_proto_rawDesc)))
+func file_kvorum_witness_proto_rawDescGZIP() []byte {
+	file_kvorum_witness_proto_rawDescOnce.Do(func() {
+		file_kvorum_witness_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_kvorum_witness_proto_rawDesc), len(file_kvorum_witness_proto_rawDesc)))
 	})
-	return file_witness_proto_rawDescData
+	return file_kvorum_witness_proto_rawDescData
 }
 
-var file_witness_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_witness_proto_goTypes = []any{
+var file_kvorum_witness_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_kvorum_witness_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_kvorum_witness_proto_goTypes = []any{
 	(WitnessChangeRequest_Action)(0),    // 0: kvorum.v1.WitnessChangeRequest.Action
 	(*WitnessChangeRequest)(nil),        // 1: kvorum.v1.WitnessChangeRequest
 	(*WitnessChangeResponse)(nil),       // 2: kvorum.v1.WitnessChangeResponse
 	(*etcdserverpb.ResponseHeader)(nil), // 3: etcdserverpb.ResponseHeader
 }
-var file_witness_proto_depIdxs = []int32{
+var file_kvorum_witness_proto_depIdxs = []int32{
 	0, // 0: kvorum.v1.WitnessChangeRequest.action:type_name -> kvorum.v1.WitnessChangeRequest.Action
 	3, // 1: kvorum.v1.WitnessChangeResponse.header:type_name -> etcdserverpb.ResponseHeader
 	1, // 2: kvorum.v1.Witnesses.Change:input_type -> kvorum.v1.WitnessChangeRequest
@@ -242,27 +242,27 @@ var file_witness_proto_depIdxs = []int32{
 	0, // [0:2] is the sub-list for field type_name
 }
 
-func init() { file_witness_proto_init() }
-func file_witness_proto_init() {
-	if File_witness_proto != nil {
+func init() { file_kvorum_witness_proto_init() }
+func file_kvorum_witness_proto_init() {
+	if File_kvorum_witness_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_proto_rawDesc), len(file_witness_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_witness_proto_rawDesc), len(file_kvorum_witness_proto_rawDesc)),
 			NumEnums:      1,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_witness_proto_goTypes,
-		DependencyIndexes: file_witness_proto_depIdxs,
-		EnumInfos:         file_witness_proto_enumTypes,
-		MessageInfos:      file_witness_proto_msgTypes,
+		GoTypes:           file_kvorum_witness_proto_goTypes,
+		DependencyIndexes: file_kvorum_witness_proto_depIdxs,
+		EnumInfos:         file_kvorum_witness_proto_enumTypes,
+		MessageInfos:      file_kvorum_witness_proto_msgTypes,
 	}.Build()
-	File_witness_proto = out.File
-	file_witness_proto_goTypes = nil
-	file_witness_proto_depIdxs = nil
+	File_kvorum_witness_proto = out.File
+	file_kvorum_witness_proto_goTypes = nil
+	file_kvorum_witness_proto_depIdxs = nil
 }
