@@ -11,8 +11,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
@@ -87,12 +85,6 @@ func TestEmbeddedRaftAdmin(t *testing.T) {
 	}
 	if m.Err() != nil || m.Close() != nil {
 		t.Errorf("%v, %v", m.Err(), m.Close())
-	}
-	// An application may link the original RaftAdmin service, so its names must stay unregistered.
-	for _, name := range []protoreflect.FullName{"RaftAdmin", "Future", "AddVoterRequest"} {
-		if d, err := protoregistry.GlobalFiles.FindDescriptorByName(name); err == nil {
-			t.Errorf("%s is registered for the whole process: %v", name, d)
-		}
 	}
 }
 

@@ -24,7 +24,7 @@ type Config struct {
 	InitialCluster map[string][]string
 	// Join lists client or peer URLs of members of a running cluster. A member without data tries
 	// to join that cluster for up to a minute. InitialCluster must then contain this member's own
-	// peer URLs.
+	// peer URLs. If authentication is enabled, add the member with MemberAdd first.
 	Join []string
 	// InitialClusterToken distinguishes clusters that have the same peer URLs. The default is
 	// "etcd-cluster".
@@ -43,7 +43,7 @@ type Config struct {
 	// ClientListeners serve clients in other processes, with both gRPC and HTTP on each listener.
 	// They are optional. The member closes them.
 	ClientListeners []net.Listener
-	// ClientTLS applies to ClientListeners and to client URLs in Join, but not to Member.Client.
+	// ClientTLS applies to ClientListeners and to connections to other members' client URLs.
 	// With authentication enabled, the common name of a verified client certificate is a user name.
 	ClientTLS TLS
 	// AdvertiseClientURLs are the client URLs published in the member list.
@@ -67,10 +67,16 @@ type Config struct {
 	// so set GOMEMLIMIT to bound the garbage of the whole program.
 	MemoryBudgetBytes int64
 
+	// Flags holds further settings as flags of "kvorum serve", such as "--autopilot" or
+	// "--auto-compaction-retention=1h"; see docs/reference/configuration.md. Open rejects flags for
+	// addresses, bootstrap, TLS and the process, and those that have a field here. Unless they are
+	// set, --max-learners and etcd's rules for --strict-reconfig-check do not apply.
+	Flags []string
+
 	// Logger receives the member's log. If nil, nothing is logged.
 	Logger *slog.Logger
-	// Fatal is called after an unrecoverable disk error. The member's responses can no longer be
-	// trusted then, so the process should exit. It may be called from any goroutine and more than
-	// once. If nil, the member panics.
+	// Fatal is called after an unrecoverable disk error, or if a corrupt database has failed and
+	// cannot be repaired from another member. The member cannot serve then, so the process should
+	// exit. Fatal may be called from any goroutine and more than once. If nil, the member panics.
 	Fatal func(error)
 }

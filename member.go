@@ -5,18 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
 // probeTimeout is how long a member without data waits for the other initial members to respond. It
@@ -25,6 +24,7 @@ const probeTimeout = 500 * time.Millisecond
 
 // Member is a running member. Its methods are safe for concurrent use.
 type Member struct {
+	cfg  Config
 	node *node.Node
 
 	mu      sync.Mutex
@@ -38,19 +38,25 @@ type Member struct {
 // Open starts a member in cfg.DataDir. It resumes from existing data, or initializes an empty
 // directory. It returns once the member accepts requests; they block until there is a leader (see
 // [Member.Ready]). The member takes ownership of the listeners in cfg even if Open fails.
-func Open(cfg Config) (*Member, error) {
-	if err := cfg.check(); err != nil {
+func Open(cfg Config) (*Member, error) { return OpenContext(context.Background(), cfg) }
+
+// OpenContext is like [Open], and fails if ctx is done first. With autopilot, a member without data
+// waits for the other members without a time limit. ctx has no effect after OpenContext returns.
+func OpenContext(ctx context.Context, cfg Config) (*Member, error) {
+	settings, err := cfg.node()
+	if err != nil {
 		for _, l := range append(cfg.PeerListeners, cfg.ClientListeners...) {
 			_ = l.Close()
 		}
 		return nil, fmt.Errorf("kvorum: %w", err)
 	}
-	n, err := node.Open(context.Background(), cfg.node())
+	n, err := node.Open(ctx, *settings)
 	if err != nil {
 		return nil, openError{err}
 	}
-	m := &Member{node: n}
-	if m.client, err = m.dial(); err != nil {
+	cfg.AdvertiseClientURLs = slices.Clone(cfg.AdvertiseClientURLs)
+	m := &Member{cfg: cfg, node: n}
+	if m.client, err = m.NewClient(clientv3.Config{}); err != nil {
 		return nil, errors.Join(fmt.Errorf("kvorum: failed to create in-process client: %w", err),
 			n.Close())
 	}
@@ -89,61 +95,48 @@ func (c Config) check() error {
 		c.ClientTLS.check("ClientTLS", c.ClientListeners, c.AdvertiseClientURLs))
 }
 
-// node converts c to a node.Config.
-func (c Config) node() node.Config {
-	n := node.Config{
-		Server: server.Config{
-			Name: cmp.Or(c.Name, server.DefaultName), DataDir: c.DataDir,
-			InitialCluster: c.InitialCluster, InitialClusterToken: c.InitialClusterToken,
-			AdvertiseClientURLs: c.AdvertiseClientURLs,
-			InitialClusterSet:   len(c.InitialCluster) > 0,
-			TickInterval:        cmp.Or(c.HeartbeatInterval, server.DefaultTickInterval),
-			MaxRequestBytes:     c.MaxRequestBytes, Logger: c.Logger,
-			Witness:           c.Witness,
-			HoldUpgrade:       c.HoldUpgrade,
-			MemoryBudgetBytes: c.MemoryBudgetBytes,
-		},
-		PeerListeners: c.PeerListeners, ClientListeners: c.ClientListeners,
-		HTTP:  node.HTTP{Gateway: true, Embedded: true},
-		Entry: node.Entry{Join: node.Join{At: c.Join}, AskMax: probeTimeout},
+// node validates c and converts it to a node.Config.
+func (c Config) node() (*node.Config, error) {
+	if err := c.check(); err != nil {
+		return nil, err
 	}
-	n.Server.ElectionTicks = int(c.ElectionTimeout / n.Server.TickInterval)
-	n.Server.Store.Fatal = c.Fatal
-	n.PeerTLS.Options, n.ClientTLS.Options = c.PeerTLS.options(), c.ClientTLS.options()
-	n.Server.Tuning.ClientCertAuth = c.ClientTLS.TrustedCAFile != ""
-	n.Entry.Join.Options = c.ClientTLS.options()
-	n.Entry.Join.Options.AllowedCNs = nil // they are the names of clients, not of servers
-	n.Entry.Join.Options.AddedCAFile = c.PeerTLS.TrustedCAFile
-	return n
-}
-
-// dial returns a client that uses the in-process connection.
-func (m *Member) dial() (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{
-		Endpoints: []string{"passthrough:///in-process"},
-		Logger:    zap.NewNop(),
-		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-				return m.node.DialInside(ctx)
-			}),
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
-		},
-	})
-}
-
-// Client returns an etcd client that uses an in-process connection. Calls return the same client
-// until it is closed, and then a new one. Closing a client ends its requests, watches and
-// keep-alives, and does not affect the member. It is optional, because [Member.Close] does it too.
-func (m *Member) Client() *clientv3.Client {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.client.Ctx().Err() != nil && !m.stopped {
-		// dial performs no I/O, and has succeeded with the same configuration in Open.
-		if c, err := m.dial(); err == nil {
-			m.client = c
+	n, notices, err := config.Embedded(c.DataDir, c.Flags)
+	if err != nil {
+		return nil, fmt.Errorf("invalid Config.Flags: %w", err)
+	}
+	s := &n.Server
+	if s.Logger = c.Logger; s.Logger != nil {
+		for _, notice := range notices {
+			notice.Log(s.Logger)
 		}
 	}
-	return m.client
+	s.Name, s.AdvertiseClientURLs = cmp.Or(c.Name, server.DefaultName), c.AdvertiseClientURLs
+	s.InitialCluster, s.InitialClusterSet = c.InitialCluster, len(c.InitialCluster) > 0
+	s.InitialClusterToken, s.Witness = c.InitialClusterToken, c.Witness
+	s.TickInterval = cmp.Or(c.HeartbeatInterval, server.DefaultTickInterval)
+	s.ElectionTicks = int(c.ElectionTimeout / s.TickInterval)
+	s.MaxRequestBytes, s.MemoryBudgetBytes = c.MaxRequestBytes, c.MemoryBudgetBytes
+	s.HoldUpgrade, s.Tuning.ClientCertAuth = c.HoldUpgrade, c.ClientTLS.TrustedCAFile != ""
+	if c.Fatal == nil {
+		c.Fatal = func(err error) { panic(err) }
+	}
+	s.Store.Fatal, s.Unrepairable = c.Fatal, c.Fatal
+
+	n.PeerListeners, n.PeerTLS = c.PeerListeners, node.TLS{Options: c.PeerTLS.options()}
+	n.ClientListeners, n.ClientTLS = c.ClientListeners, node.TLS{Options: c.ClientTLS.options()}
+	n.HasPeers = len(c.InitialCluster) > 1 || len(c.Join) > 0
+	n.Entry = node.Entry{
+		Join: node.Join{At: c.Join, Options: c.outgoingTLS()}, AskMax: probeTimeout,
+	}
+	return n, nil
+}
+
+// outgoingTLS returns the options for connections to the client URLs of other members.
+func (c Config) outgoingTLS() tlsconfig.Options {
+	options := c.ClientTLS.options()
+	options.AllowedCNs = nil // they are the names of clients, not of servers
+	options.AddedCAFile = c.PeerTLS.TrustedCAFile
+	return options
 }
 
 // Ready is closed once a leader is known and the member has applied every write that was

@@ -30,10 +30,13 @@ func (t TLS) options() tlsconfig.Options {
 	}
 }
 
+func (t TLS) isSet() bool {
+	return t.CertFile+t.KeyFile+t.TrustedCAFile+t.CRLFile != "" || len(t.AllowedCNs) > 0
+}
+
 // check rejects settings that would leave the listeners open, or unreachable at their URLs.
 func (t TLS) check(field string, listeners []net.Listener, urls []string) error {
-	isSet := t.CertFile+t.KeyFile+t.TrustedCAFile+t.CRLFile != "" || len(t.AllowedCNs) > 0
-	if !isSet || len(listeners) == 0 {
+	if !t.isSet() || len(listeners) == 0 {
 		return nil
 	}
 	if t.CertFile == "" || t.KeyFile == "" {

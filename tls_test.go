@@ -40,12 +40,7 @@ func fetchAs(t *testing.T, ca *certtest.Authority, name, url string) string {
 // TestTLS joins a member through a client URL with mutual TLS, and then enables authentication.
 func TestTLS(t *testing.T) {
 	ctx, ca := bounded(t), certtest.NewAuthority(t, t.TempDir(), "ca")
-	must := func(_ any, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	must := checker(t)
 	pair := ca.Issue("member", "member", "127.0.0.1")
 	files := kvorum.TLS{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}
 	var m *kvorum.Member
@@ -68,9 +63,7 @@ func TestTLS(t *testing.T) {
 		must(m.Client().Put(ctx, name, "value"))
 		join = cfg.AdvertiseClientURLs
 	}
-	must(m.Client().UserAdd(ctx, "root", "password"))
-	must(m.Client().UserGrantRole(ctx, "root", "root"))
-	must(m.Client().AuthEnable(ctx))
+	enableAuth(t, m)
 	for url, admitted := range map[string]string{
 		join[0] + "/kv/a": "root", peerURL + "/version": "member",
 	} {

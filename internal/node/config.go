@@ -3,6 +3,7 @@ package node
 import (
 	"log/slog"
 	"net"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -112,6 +113,8 @@ type GRPC struct {
 type HTTP struct {
 	// Gateway enables the gRPC JSON gateway, and Pprof the profiling endpoints.
 	Gateway, Pprof bool
+	// Profiler serves those endpoints. Package daemon supplies it if Pprof is set.
+	Profiler http.Handler
 	// ConsoleReadOnly disables all modifying actions in the web console.
 	ConsoleReadOnly bool
 	// ArchiveURL is the archive location, without secrets, for use in suggested commands. If it is

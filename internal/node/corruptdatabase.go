@@ -6,7 +6,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/startup"
 )
 
-// decideCorrupt implements server.Config.DecideCorrupt. Corruption of the database shows only while
+// decideCorrupt implements server.Hooks.DecideCorrupt. Corruption of the database shows only while
 // the member is being opened, which is after its first startup plan.
 func decideCorrupt(log *slog.Logger) func(cause error, hasPeers bool) error {
 	return func(cause error, hasPeers bool) error {

@@ -25,7 +25,7 @@ func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (st
 	for _, m := range cluster.Members {
 		switch {
 		case !m.IsAt(own):
-		case len(m.ClientURLs) == 0:
+		case !m.Started():
 			listed = true
 		case slotErr == nil:
 			return startup.Unused, nil // the replacement of m

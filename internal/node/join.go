@@ -155,6 +155,9 @@ func (e joiner) addSelf(
 	ctx context.Context, cluster *bootstrap.Cluster, own []string, etcdLearner bool,
 ) (*bootstrap.Cluster, uint64, error) {
 	at := e.otherClientURLs(cluster)
+	if len(at) == 0 && e.HTTP.Embedded {
+		return e.addSelfThroughPeer(ctx, cluster, own)
+	}
 	if len(at) == 0 {
 		return nil, 0,
 			fmt.Errorf("%w: no member of cluster %x has a client URL: add this member through an "+

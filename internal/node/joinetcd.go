@@ -40,7 +40,10 @@ func (e joiner) usesEtcdProtocol(
 	var members []etcdpeer.Member
 	for _, m := range cluster.Members {
 		if !m.IsAt(e.ownURLs()) {
-			urls, members = append(urls, m.PeerURLs...), append(members, etcdpeer.Member(m))
+			urls, members = append(urls, m.PeerURLs...), append(members, etcdpeer.Member{
+				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
+				IsLearner: m.IsLearner,
+			})
 		}
 	}
 	client := etcdpeer.NewClient(e.Server.PeerTLS, e.Server.PeerDialer)

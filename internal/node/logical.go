@@ -119,7 +119,7 @@ func (c *Config) openLogical(ctx context.Context, member server.Config) (logical
 		Removed: "this member has been removed from the logical cluster; stopping",
 	}
 	// Profiles show the memory of all clusters, and the archive's URL is the root's.
-	cfg.HTTP.Pprof, cfg.HTTP.ArchiveURL = false, ""
+	cfg.HTTP.Profiler, cfg.HTTP.ArchiveURL = nil, ""
 	cfg.Program.Shared = !c.ShareProcessMetrics
 	inbox := portmux.NewInbox(new(net.TCPAddr))
 	l := &listeners{client: []net.Listener{inbox}}

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/handshake"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -160,6 +161,9 @@ func (n *Node) Close() error {
 
 // ID returns the member ID.
 func (n *Node) ID() uint64 { return uint64(n.member.Local.ID()) }
+
+// Health assesses the cluster. It performs no authorization.
+func (n *Node) Health(ctx context.Context) health.Report { return n.member.Monitor.Health(ctx) }
 
 // ReleaseMemory makes the member free memory that it will not need soon.
 func (n *Node) ReleaseMemory() { n.member.ReleaseCaches() }

@@ -3,12 +3,10 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"net/http"
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
@@ -118,15 +116,8 @@ func (p *pollServer) close() {
 
 // pollHandler serves autopilot.Path.
 func pollHandler(handle func(autopilot.Poll) autopilot.Request) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var poll autopilot.Poll
-		body := http.MaxBytesReader(w, r.Body, bootstrap.MaxResponseBytes)
-		if err := json.NewDecoder(body).Decode(&poll); err != nil {
-			http.Error(w, "invalid autopilot poll: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(handle(poll))
+	return jsonHandler(func(_ context.Context, poll autopilot.Poll) autopilot.Request {
+		return handle(poll)
 	})
 }
 

@@ -130,11 +130,14 @@ func startServers(
 		d.grpc.HandleHTTP(handler)
 	}
 	d.serve(d.inProcess, d.grpc.Serve)
+	peerHandler := withAutopilot(member.Autopilot, etcdhttp.NewPeer(pages))
+	if cfg.HTTP.Embedded {
+		peerHandler = withPeerJoin(member, peerHandler)
+	}
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
 			log),
-		etcdhttp.NewServer(member.PeerHandler(
-			withAutopilot(member.Autopilot, etcdhttp.NewPeer(pages))), log)
+		etcdhttp.NewServer(member.PeerHandler(peerHandler), log)
 	example := rest.NewRaftexample(rest.MemberOf(member))
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(example)), log)
 	plain.Handler = d.writes.Track(plain.Handler)
@@ -201,7 +204,7 @@ func (c *Config) webConfig(
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		MaxRequestBytes: member.Local.MaxRequestBytes(), Pprof: c.HTTP.Pprof,
+		MaxRequestBytes: member.Local.MaxRequestBytes(), Pprof: c.HTTP.Profiler,
 		Shared: machine == nil, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
 		Console: console.New(console.MemberOf(member), page),
 		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,

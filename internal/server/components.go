@@ -142,7 +142,7 @@ func (s *Server) newIntegrity() *integrity.Monitor {
 	return integrity.New(integrity.Config{
 		Automatic:     func() bool { return s.Autopilot.Enabled() || s.cfg.Logical != nil },
 		ScrubInterval: s.cfg.Tuning.CorruptCheckTime, ElectionTimeout: s.cfg.electionTimeout(),
-		Service: corruptcheck.Service, Logger: s.cfg.Logger,
+		Service: corruptcheck.Service, Logger: s.cfg.Logger, Unrepairable: s.cfg.Unrepairable,
 	}, integrity.Member{
 		Local: s.Local, Store: func() integrity.Store { return s.store },
 		RecheckWatches: s.Watches.Recheck,

@@ -1,8 +1,6 @@
 package server
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -36,6 +34,8 @@ var ErrSharedURL = errors.New("duplicate peer URL")
 
 // Config configures a Server. A zero field takes its Default constant, if there is one.
 type Config struct {
+	Hooks
+
 	// Name is this member's name in InitialCluster.
 	Name string
 	// DataDir is the member's data directory. It is created with mode 0700.
@@ -89,20 +89,9 @@ type Config struct {
 	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
 	// member has run with autopilot. Autopilot must be set too.
 	AutopilotIfNew bool
-	// DecideCorrupt, if set, is called if the database is too corrupt to be opened. If it returns
-	// nil, which requires hasPeers, the member votes without a database until it is repaired.
-	DecideCorrupt func(cause error, hasPeers bool) error
-	// CreateDatabase, if set, creates the database of a new cluster instead of an empty one.
-	CreateDatabase func(dir string, pos group.Position, members []store.Member) error
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package preference.
 	LeaderPriority uint32
-	// HasQuorum, if set, reports whether the member at peerURLs has a quorum. ForceNewCluster is
-	// rejected while any member has one.
-	HasQuorum func(ctx context.Context, peerURLs []string) bool
-	// Gone, if set, returns a predicate that identifies permanently decommissioned members by name.
-	// The leader removes those that have not removed themselves.
-	Gone func(context.Context) (func(name string) bool, error)
 	// InitialClusterToken distinguishes clusters that have the same peer URLs.
 	InitialClusterToken string
 	// Version is Kvorum's release, reported next to the etcd API version. It may be empty.
@@ -111,27 +100,14 @@ type Config struct {
 	AdvertiseClientURLs []string
 	// PeerListeners accept connections from other members. The server closes them.
 	PeerListeners []net.Listener
-	// PeerTLS returns the TLS configuration for dialing https peer URLs. It is nil if peer TLS is
-	// not configured.
-	PeerTLS func() *tls.Config
 	// Machine describes the process, for health findings.
 	Machine monitor.Machine
-	// Next, if set, checks and returns the configuration with which the member would restart.
-	Next func() (Config, error)
 	// Safeguards is health.Member.Safeguards, except for the archive's location.
 	Safeguards map[string]string
 	// PeerDialer dials other members. Set its LocalAddr to choose the source address.
 	PeerDialer net.Dialer
 	// Logical is nil unless the member belongs to a logical cluster.
 	Logical *Logical
-	// Hosted is set for the member of a root cluster.
-	Hosted Hosted
-	// CheckRemoval, if set, can reject the removal of the member with a name.
-	CheckRemoval func(ctx context.Context, name string, running bool) error
-	// CheckReplacement is membership.Manager.CheckReplacement.
-	CheckReplacement func(ctx context.Context, leaving store.Member, now bool) error
-	// PeerURLsOf, if set, returns further peer URLs at which the named member may be running.
-	PeerURLsOf func(name string) []string
 
 	// Archive, if set, enables continuous backup of every committed command.
 	Archive *archive.Config
@@ -154,14 +130,13 @@ type Config struct {
 	// MemoryForMigration holds the process's memory limit, if it is known, for the checks before a
 	// migration from etcd.
 	MemoryForMigration preflight.Memory
-	// ProcessMemory, if set, returns the memory that the process uses, not counting garbage. Set it
-	// only if the member has the process to itself. Otherwise the member adds up its components.
-	ProcessMemory func() int64
 
 	// StrictReconfig rejects membership changes that would cause a loss of quorum. MaxLearners
 	// limits the number of learners; 0 means no limit. Both work like etcd's flags.
 	StrictReconfig bool
 	MaxLearners    int
+	// ForceReconfig skips the quorum check when a client removes or promotes a member.
+	ForceReconfig bool
 
 	// WatchProgressInterval is the interval of progress notifications for watchers that request
 	// them.
@@ -179,8 +154,6 @@ type Config struct {
 	// Audit, if set, enables the audit log.
 	Audit *audit.Config
 
-	// Observer, if set, receives timing measurements.
-	Observer local.Observer
 	// Limits limits the replica's queues.
 	Limits replica.Limits
 	// Store configures the state machine. The server overrides its FS, Dir and Logger.

@@ -41,8 +41,10 @@ func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 			t.Errorf("added as a learner: %t; the table has %+v", learner, row)
 		}
 		m.progress = []core.Progress{
-			{Member: testMember, Match: 100}, {Member: id, Match: 100, Learner: true},
+			{Member: testMember, Match: 100, Active: true},
+			{Member: id, Match: 100, Learner: true, Active: true},
 		}
+		s.Local.Peers = fakePeers{answer: func(string, any) error { return nil }}
 		want := store.ErrMemberNotLearner
 		if learner {
 			want = nil

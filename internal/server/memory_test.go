@@ -26,7 +26,7 @@ type machine struct {
 
 func newMachine(budgetBytes int64) *machine {
 	m := new(machine)
-	cfg := Config{MemoryBudgetBytes: budgetBytes, ProcessMemory: m.used.Load}
+	cfg := Config{MemoryBudgetBytes: budgetBytes, Hooks: Hooks{ProcessMemory: m.used.Load}}
 	m.Controller = cfg.withDefaults().NewController()
 	return m
 }

@@ -123,7 +123,7 @@ func (s *Server) newCluster() *members.Service {
 	service.OpenManager(membership.Manager{
 		Strict: c.StrictReconfig, MaxLearners: c.MaxLearners, Tick: c.TickInterval,
 		RemoveDeadAfter: c.Tuning.RemoveDeadAfter, RemoveDeadFloor: c.Tuning.RemoveDeadFloor,
-		CheckReplacement: c.CheckReplacement, Changed: s.book.changed,
+		CheckReplacement: c.CheckReplacement, Changed: s.book.changed, Force: c.ForceReconfig,
 		CheckRemoval: func(ctx context.Context, m store.Member) error {
 			if c.CheckRemoval == nil {
 				return nil

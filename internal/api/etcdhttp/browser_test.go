@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/pprof"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -54,7 +55,8 @@ func TestWebPages(t *testing.T) {
 			Other: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 		})
 		w := send(h, c.request, "", strings.Split(c.headers, "|")...)
-		if w.Code != c.want || c.want == 403 && w.Header().Get("Access-Control-Allow-Origin") != "" {
+		if w.Code != c.want || c.want == 403 &&
+			w.Header().Get("Access-Control-Allow-Origin") != "" {
 			t.Errorf("%+v: status %d with %v", c, w.Code, w.Header())
 		}
 	}
@@ -105,7 +107,8 @@ func authenticatedPort(t *testing.T) http.Handler {
 	check(s.Accounts.AuthEnable(t.Context(), &pb.AuthEnableRequest{}))
 	return handlerOf(t, Config{
 		Member: s.Local, Other: rest.New(rest.MemberOf(s), nil),
-		Console: console.New(console.MemberOf(s), console.Config{}), Pprof: true,
+		Console: console.New(console.MemberOf(s), console.Config{}),
+		Pprof:   http.HandlerFunc(pprof.Index),
 		Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 	})
 }
@@ -120,7 +123,8 @@ func TestAnonymousPaths(t *testing.T) {
 		}
 		return string(text)
 	}
-	_, list, _ := strings.Cut(read("../../../docs/operations/authentication.md"), "## Anonymous access")
+	_, list, _ := strings.Cut(read("../../../docs/operations/authentication.md"),
+		"## Anonymous access")
 	list, _, _ = strings.Cut(list, "\n## ")
 	paths := strings.Fields("/version /health /livez /readyz /metrics /debug/vars /debug/pprof/ " +
 		"/console/ /console/settings.json /kv/a /kv/?prefix /kv/a?watch")

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/http/pprof"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -79,8 +78,8 @@ type Config struct {
 	Console http.Handler
 	// Migration, if not nil, returns the state for /migration; see migrator.Migrator.Status.
 	Migration func() (memberspb.Migration, bool)
-	// Pprof enables the profiles under /debug/pprof/.
-	Pprof bool
+	// Pprof, if not nil, serves /debug/pprof/.
+	Pprof http.Handler
 	// Protect, if not nil, wraps /metrics and /debug/, except on the metrics port.
 	Protect func(http.Handler) http.Handler
 	// Other serves all other paths.
@@ -137,15 +136,16 @@ func New(cfg Config) (http.Handler, error) {
 		mux.HandleFunc("GET /console", redirectToConsole)
 		mux.HandleFunc("GET /{$}", cfg.serveRoot)
 	}
-	if cfg.Pprof {
-		mux.Handle("/debug/pprof/", cfg.Protect(newPprof()))
+	if cfg.Pprof != nil {
+		mux.Handle("/debug/pprof/", cfg.Protect(cfg.Pprof))
 	}
 	if cfg.Gateway != nil {
 		gateway, err := newGateway(cfg)
 		if err != nil {
 			return nil, fmt.Errorf("failed to set up the JSON gateway: %w", err)
 		}
-		mux.Handle("/v3/", &websocketProxy{next: withBodyDeadline(gateway), origins: cfg.listedOrigins()})
+		mux.Handle("/v3/", &websocketProxy{next: withBodyDeadline(gateway),
+			origins: cfg.listedOrigins()})
 	}
 	return &access{cfg: cfg, policy: cfg.policy(), mux: mux}, nil
 }
@@ -249,14 +249,4 @@ func (c Config) serveVars(w http.ResponseWriter, _ *http.Request) {
 		separator = ",\n"
 	})
 	fmt.Fprint(w, "\n}\n")
-}
-
-func newPprof() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves each named profile
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return mux
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/pprof"
 	"strings"
 	"sync"
 	"testing"
@@ -205,7 +206,8 @@ func TestPaths(t *testing.T) {
 	})
 	plain := handlerOf(t, Config{Member: &fakeMember{}, Other: other})
 	profiling := handlerOf(t, Config{
-		Member: &fakeMember{}, Other: other, Pprof: true, Metrics: other,
+		Member: &fakeMember{}, Other: other,
+		Pprof: http.HandlerFunc(pprof.Index), Metrics: other,
 	})
 	for _, c := range []struct {
 		h         http.Handler

@@ -15,6 +15,7 @@ type peerMember struct {
 	IsLearner  bool     `json:"isLearner,omitempty"`
 	Name       string   `json:"name,omitempty"`
 	ClientURLs []string `json:"clientURLs,omitempty"`
+	PeerOnly   bool     `json:"peerOnly,omitempty"`
 }
 
 // NewPeer returns the HTTP handler for the peer port: /members, /version, /position and the health
@@ -31,6 +32,7 @@ func NewPeer(cfg Config) http.Handler {
 			members = append(members, peerMember{
 				ID: uint64(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsManualLearner(),
 				Name: m.PublishedName(), ClientURLs: m.ClientURLs,
+				PeerOnly: m.Disk != "" && len(m.ClientURLs) == 0,
 			})
 		}
 		w.Header().Set("Content-Type", "application/json")

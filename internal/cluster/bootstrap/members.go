@@ -60,9 +60,9 @@ type Cluster struct {
 // Address returns the address that was probed.
 func (c *Cluster) Address() Address { return Address{URL: c.At, ServerName: c.serverName} }
 
-// IsUsed reports whether any member has published its client URLs, which requires a leader.
+// IsUsed reports whether any member has published its start, which requires a leader.
 func (c *Cluster) IsUsed() bool {
-	return slices.ContainsFunc(c.Members, func(m Member) bool { return len(m.ClientURLs) > 0 })
+	return slices.ContainsFunc(c.Members, Member.Started)
 }
 
 // Member is a member of a running cluster. Its name may be empty until it has started.
@@ -72,4 +72,9 @@ type Member struct {
 	IsLearner  bool     `json:"isLearner"`
 	Name       string   `json:"name"`
 	ClientURLs []string `json:"clientURLs"`
+	// PeerOnly is set for a member that has started without client URLs, as an embedded one can.
+	PeerOnly bool `json:"peerOnly,omitempty"`
 }
+
+// Started reports whether a process has ever run as the member.
+func (m Member) Started() bool { return len(m.ClientURLs) > 0 || m.PeerOnly }

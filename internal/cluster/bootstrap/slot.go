@@ -23,16 +23,15 @@ type Slot struct {
 func FindSlot(c *Cluster, name string, peerURLs []string) (Slot, error) {
 	want := slices.Sorted(slices.Values(peerURLs))
 	for _, m := range c.Members { // includes a replacement that has the same URLs as the old member
-		// An unused slot may already have a name. It gets client URLs only when a member starts in
-		// it.
-		if m.IsAt(want) && (m.Name == "" || m.Name == name && len(m.ClientURLs) == 0) {
+		// An unused slot may already have a name.
+		if m.IsAt(want) && (m.Name == "" || m.Name == name && !m.Started()) {
 			return Slot{c, m.ID}, nil
 		}
 	}
 	for _, m := range c.Members {
 		switch {
 		case !m.IsAt(want):
-		case len(m.ClientURLs) == 0:
+		case !m.Started():
 			return Slot{}, fmt.Errorf("%w: cluster %x expects the member at %s to be named %s: "+
 				"start it with --name %[4]s", ErrConflict, c.ID, strings.Join(want, ","), m.Name)
 		default:

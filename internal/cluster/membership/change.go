@@ -40,9 +40,9 @@ type Cluster interface {
 // Manager changes the membership of a cluster. Its methods are safe for concurrent use.
 type Manager struct {
 	Cluster
-	// Strict applies etcd's rules to Add, Remove and Promote, which are otherwise forced.
+	// Strict applies etcd's rules to Add, Remove and Promote. Force is their Change.Force.
+	Strict, Force bool
 	// MaxLearners limits the explicitly added learners; 0 means no limit.
-	Strict      bool
 	MaxLearners int
 	// RemoveDeadAfter, if not 0, lets the leader remove a voter that has been unresponsive for this
 	// long, provided that RemoveDeadFloor voters remain.

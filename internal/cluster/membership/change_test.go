@@ -62,7 +62,7 @@ func TestOnlyForcedChangesSkipTheQuorumCheck(t *testing.T) {
 	if _, err := k.Remove(t.Context(), 2); !errors.Is(err, ErrUnhealthy) {
 		t.Errorf("strict removal: %v", err)
 	}
-	k.Strict = false
+	k.Strict, k.Force = false, true
 	_, err := k.Change(t.Context(), Change{Remove: []group.MemberID{2}})
 	if !errors.Is(err, ErrUnhealthy) {
 		t.Errorf("automatic removal: %v", err)

@@ -175,7 +175,7 @@ func (*removed) Reconfigure(context.Context, replica.Reconfiguration) (any, erro
 }
 
 func TestSelfRemovalWithoutTheCommit(t *testing.T) {
-	k := Manager{Cluster: &removed{pair{rows: []store.Member{{ID: 1}, {ID: 2}}}}}
+	k := Manager{Cluster: &removed{pair{rows: []store.Member{{ID: 1}, {ID: 2}}}}, Force: true}
 	table, err := k.Remove(t.Context(), 1)
 	if err != nil || len(table.Rows) != 1 || table.Rows[0].ID != 2 {
 		t.Errorf("remove this member: %+v, %v", table.Rows, err)

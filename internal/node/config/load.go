@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"slices"
@@ -48,6 +49,15 @@ type Notice struct {
 	Warn       bool
 	Message    string
 	Attributes []any // alternating keys and values, as in log/slog
+}
+
+// Log writes the notice to a logger.
+func (n Notice) Log(logger *slog.Logger) {
+	if n.Warn {
+		logger.Warn(n.Message, n.Attributes...)
+	} else {
+		logger.Info(n.Message, n.Attributes...)
+	}
 }
 
 // source is the origin of a value.

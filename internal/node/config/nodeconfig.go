@@ -73,6 +73,7 @@ func NodeConfig(f *Config) (*node.Config, error) {
 		MaxLeases:           s.within("max-leases", 0, math.MaxInt),
 		StrictReconfig:      f.Bool("strict-reconfig-check"), MaxLearners: f.Int("max-learners"),
 		WatchProgressInterval: f.Duration("watch-progress-notify-interval"),
+		ForceReconfig:         !f.Bool("strict-reconfig-check"),
 		ForceNewCluster:       f.Bool("force-new-cluster"),
 		HoldUpgrade:           f.Bool("hold-upgrade"),
 		StrictAuth:            f.Bool("strict-auth"),

@@ -24,7 +24,7 @@ func Prepare(flags *config.Config) (*node.Config, error) {
 		return nil, err
 	}
 	closeLogs()
-	if a := cfg.Server.Audit; a != nil && !isStdout(a.Path) {
+	if a := cfg.Server.Audit; a != nil && !config.IsStdout(a.Path) {
 		if err := checkAppend(a.Path); err != nil {
 			return nil, fmt.Errorf("--audit-log: %w", err)
 		}

@@ -47,11 +47,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	logger = logqueue.Wrap(logger)
 	defer logqueue.Flush(logger)
 	for _, n := range flags.Notices {
-		level := slog.LevelInfo
-		if n.Warn {
-			level = slog.LevelWarn
-		}
-		logger.Log(ctx, level, n.Message, n.Attributes...)
+		n.Log(logger)
 	}
 	logger.Info("starting a member",
 		append([]any{
@@ -60,7 +56,10 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout
 	cfg.Setup, cfg.Reload = flags.Setup(cfg), reloader(flags)
-	if a := cfg.Server.Audit; a != nil && isStdout(a.Path) {
+	if cfg.HTTP.Pprof {
+		cfg.HTTP.Profiler = newProfiler()
+	}
+	if a := cfg.Server.Audit; a != nil && config.IsStdout(a.Path) { // never rotate /dev/stdout
 		a.Stream = std.Out
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
@@ -88,9 +87,6 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	defer manageMemory(flags, cfg, opened)()
 	return explainSandbox(runMembers(ctx, *cfg, opened))
 }
-
-// isStdout also accepts the link in /dev, which must never be rotated.
-func isStdout(path string) bool { return path == "stdout" || path == "-" || path == "/dev/stdout" }
 
 // openMember opens a member. If ctx is canceled and the member does not stop within
 // openCancelTimeout, openMember abandons it so that the process can exit. The data directory is

@@ -134,7 +134,7 @@ func (g *RemovalGuard) surveyDependents(
 	}
 }
 
-// CheckRemoval is the root's server.Config.CheckRemoval.
+// CheckRemoval is the root's server.Hooks.CheckRemoval.
 func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running bool) error {
 	if len(g.view().entries) == 0 {
 		return nil
@@ -172,7 +172,7 @@ func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running
 		command.Shorten(strings.Join(names, ", ")), machine)
 }
 
-// CheckReplacement is the root's server.Config.CheckReplacement.
+// CheckReplacement is the root's server.Hooks.CheckReplacement.
 func (g *RemovalGuard) CheckReplacement(ctx context.Context, leaving store.Member, now bool) error {
 	v := g.view()
 	if len(v.entries) == 0 {

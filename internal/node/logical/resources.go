@@ -63,17 +63,20 @@ func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 			},
 			Rehearsal: r.rehearsal, WitnessPath: root.Witness,
 		},
+		Hooks: server.Hooks{
+			PeerTLS: root.PeerTLS, PeerURLsOf: root.PeerURLsOf, ProcessMemory: root.ProcessMemory,
+		},
 		Name: root.Name, DataDir: dir, FS: root.FS, Logger: root.Logger.With("cluster", e.Name),
 		// Like the root's member, it announces a change of the machine's address.
 		InitialCluster: maps.Clone(root.InitialCluster), InitialClusterSet: root.InitialClusterSet,
 		PeerURLsInferred: root.PeerURLsInferred, ListenPeerURLs: root.ListenPeerURLs,
-		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port), PeerTLS: root.PeerTLS,
-		HoldUpgrade: root.HoldUpgrade, TickInterval: root.TickInterval,
+		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port),
+		HoldUpgrade:         root.HoldUpgrade, TickInterval: root.TickInterval,
 		ElectionTicks: root.ElectionTicks, MaxRequestBytes: root.MaxRequestBytes,
 		MaxTxnOps: root.MaxTxnOps, MaxLeases: root.MaxLeases, Controller: root.Controller,
-		MemoryBudgetBytes: root.MemoryBudgetBytes, ProcessMemory: root.ProcessMemory,
+		MemoryBudgetBytes:     root.MemoryBudgetBytes,
 		WatchProgressInterval: root.WatchProgressInterval, Tuning: root.Tuning, Limits: root.Limits,
-		Store: store.Options{MemTableBytes: memTableBytes}, PeerURLsOf: root.PeerURLsOf,
+		Store: store.Options{MemTableBytes: memTableBytes},
 	}
 	limitLog(&cfg.Limits, r.spaceOf(e).QuotaBytes)
 	// A token that is signed with the root's key would be valid in every cluster.

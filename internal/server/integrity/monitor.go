@@ -58,6 +58,10 @@ type Store interface {
 type Config struct {
 	// Automatic reports whether a corrupt database is repaired without a request.
 	Automatic func() bool
+	// Unrepairable is set for an embedded member, whose program has no other member to use and may
+	// have no operator. A database that is out of service is then repaired without a request. If it
+	// has failed, and repairs keep failing, Unrepairable is called once, on a new goroutine.
+	Unrepairable func(error)
 	// ScrubInterval, if positive, shortens the interval between scrubs.
 	ScrubInterval   time.Duration
 	ElectionTimeout time.Duration

@@ -20,6 +20,9 @@ const (
 	// leaderlessTimeouts is the number of election timeouts without a leader after which a failed
 	// database is repaired even without autopilot.
 	leaderlessTimeouts = 20
+	// unrepairableTimeouts is the number of election timeouts for which repairs must fail before
+	// Config.Unrepairable is called. The other members may be starting at the same time.
+	unrepairableTimeouts = 10
 )
 
 var (
@@ -33,6 +36,7 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 	for state := m.member.Store(); await(ctx, m.repairDue); {
 		backoff, logged := retry.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
 		var leaderless time.Time // the first of the consecutive samples without a leader
+		began, report := time.Now(), m.cfg.Unrepairable
 		for ; state.Damage().Err != nil && ctx.Err() == nil; backoff.Wait(ctx) {
 			if m.member.Replica().Leadership().Leader != 0 {
 				leaderless = time.Time{}
@@ -43,6 +47,7 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 			urgent := m.member.Replica().BacklogFull() || state.Failure() != nil &&
 				!leaderless.IsZero() &&
 				time.Since(leaderless) > leaderlessTimeouts*m.cfg.ElectionTimeout
+			urgent = urgent || m.cfg.Unrepairable != nil && m.Unfit()
 			if !m.cfg.Automatic() && !urgent || len(state.Members()) < 2 {
 				continue
 			}
@@ -56,6 +61,12 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 			if failure := state.Failure(); failure != nil && errors.Is(err, errUnsupported) {
 				m.member.Fail(failure) // it is then replaced under a new ID
 				return
+			}
+			overdue := time.Since(began) > unrepairableTimeouts*m.cfg.ElectionTimeout
+			if failure := state.Failure(); failure != nil && overdue && report != nil {
+				// The program may close the member, which waits for this goroutine.
+				go report(fmt.Errorf("%w; failed to repair the database: %w", failure, err))
+				report = nil
 			}
 			if m.setFailed(err); err.Error() != logged {
 				logged = err.Error()

@@ -39,7 +39,7 @@ type Service struct {
 	Local   *local.Member
 	Auth    *request.Guard
 	Witness *witness.Manager
-	// Gone is server.Config.Gone.
+	// Gone is server.Hooks.Gone.
 	Gone func(context.Context) (func(name string) bool, error)
 	// Manager is set by OpenManager. It performs no authorization.
 	Manager membership.Manager

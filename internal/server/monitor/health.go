@@ -104,7 +104,7 @@ func (v MemberView) facts() health.Member {
 	switch {
 	case v.Facts != nil:
 		return *v.Facts
-	case v.Role == RoleUnknown && len(v.ClientURLs) == 0:
+	case v.Role == RoleUnknown && len(v.ClientURLs) == 0 && !v.hasDisk:
 		return health.Absent(v.Name, health.NotStarted, "")
 	case v.Role == RoleUnknown:
 		return health.Absent(v.Name, health.Unreachable, v.Error)

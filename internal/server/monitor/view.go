@@ -90,6 +90,8 @@ type MemberView struct {
 	Conflicts []string `json:"conflicts,omitempty"`
 	// Facts is only sent between members, on request.
 	Facts *health.Member `json:"facts,omitempty"`
+
+	hasDisk bool // an embedded member can start without client URLs
 }
 
 // ArchiveView is the status of continuous backup.
@@ -249,6 +251,7 @@ func rowOf(m store.Member) MemberView {
 	return MemberView{
 		ID: m.ID.String(), Name: m.Name, PeerURLs: append([]string{}, m.PeerURLs...),
 		ClientURLs: append([]string{}, m.ClientURLs...), Peers: []PeerView{}, Learner: m.IsLearner,
+		hasDisk: m.Disk != "",
 	}
 }
 

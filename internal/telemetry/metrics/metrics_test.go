@@ -63,7 +63,8 @@ func value(t *testing.T, text, series string) float64 {
 // openMember starts a single member in memory.
 func openMember(t *testing.T, m *Metrics) *server.Server {
 	t.Helper()
-	s, err := server.Open(server.Config{FS: vfs.NewMem(), DataDir: "d", Observer: m})
+	s, err := server.Open(server.Config{FS: vfs.NewMem(), DataDir: "d",
+		Hooks: server.Hooks{Observer: m}})
 	if err != nil {
 		t.Fatal(err)
 	}

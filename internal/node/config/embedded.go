@@ -1,0 +1,63 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/node"
+)
+
+// Embedded converts the flags of a member that runs inside another program. It reads no environment
+// variables. The caller must set the member's name, addresses, timeouts and TLS.
+func Embedded(dataDir string, arguments []string) (*node.Config, []Notice, error) {
+	f, err := Load(Input{Arguments: arguments})
+	if err != nil {
+		return nil, nil, err
+	}
+	for i := range table {
+		if flag := &table[i]; f.Given(flag.Name) && !flag.embeddable() {
+			return nil, nil, fmt.Errorf("--%s does not apply to an embedded member: remove it, "+
+				"and set the field of Config if there is one", flag.Name)
+		}
+	}
+	f.values["data-dir"] = value{dataDir, fromCommandLine}
+	cfg, err := NodeConfig(f)
+	if err != nil {
+		return nil, nil, err
+	}
+	if a := cfg.Server.Audit; a != nil && IsStdout(a.Path) {
+		return nil, nil, fmt.Errorf("--audit-log %s does not apply to an embedded member: "+
+			"specify a file", a.Path)
+	}
+	cfg.Clients, cfg.Peers, cfg.HTTP.Embedded = nil, nil, true
+	cfg.Server.PeerURLsInferred = false
+	// Released programs rely on the absence of these two restrictions.
+	cfg.Server.StrictReconfig = cfg.Server.StrictReconfig && f.Given("strict-reconfig-check")
+	if !f.Given("max-learners") {
+		cfg.Server.MaxLearners = 0
+	}
+	return cfg, f.Notices, nil
+}
+
+// IsStdout reports whether a value of --audit-log names standard output.
+func IsStdout(path string) bool { return path == "stdout" || path == "-" || path == "/dev/stdout" }
+
+// embeddable reports whether an embedded member accepts the flag. It rejects the flags that affect
+// the whole process, and those that kvorum.Config replaces.
+func (f *Flag) embeddable() bool {
+	startsWith := func(prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(p string) bool {
+			return strings.HasPrefix(f.Name, p)
+		})
+	}
+	switch f.Group {
+	case Member, Auth, Features:
+		return !startsWith("name", "data-dir", "listen-", "socket-", "peer-", "memory-mlock",
+			"heartbeat-interval", "election-timeout", "max-request-bytes")
+	}
+	return startsWith("archive", "audit-log", "auto-compaction-", "autopilot", "console-", "cors",
+		"fair-scheduling", "force-new-cluster", "host-whitelist", "leader-priority", "max-leases",
+		"metrics", "remove-dead-", "snapshot-send-rate", "strict-reconfig-check",
+		"user-rate-limits", "warning-", "watch-")
+}

@@ -1,0 +1,84 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/origin"
+)
+
+// peerJoinPath is where an embedded member serves MemberAdd on its peer port, as long as no member
+// has a client URL. The request is the list of the new member's peer URLs. The caller is anonymous,
+// so a cluster with authentication rejects it.
+const peerJoinPath = "/members/join"
+
+type peerJoinResponse struct {
+	ID      uint64             `json:"id,omitempty"`
+	Members []bootstrap.Member `json:"members,omitempty"`
+	Error   string             `json:"error,omitempty"`
+	// Denied is set if a retry cannot succeed.
+	Denied bool `json:"denied,omitempty"`
+}
+
+// withPeerJoin adds peerJoinPath to the peer handler of a running member.
+func withPeerJoin(member *server.Server, next http.Handler) http.Handler {
+	join := origin.Guard(jsonHandler(func(ctx context.Context, urls []string) peerJoinResponse {
+		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
+		if err != nil {
+			return peerJoinResponse{Error: err.Error(), Denied: member.Local.AuthEnabled()}
+		}
+		return peerJoinResponse{ID: resp.Member.ID, Members: membersOf(resp.Members)}
+	}))
+	servesClients := func(m store.Member) bool { return len(m.ClientURLs) > 0 }
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost && r.URL.Path == peerJoinPath &&
+			!slices.ContainsFunc(member.Local.Members(), servesClients) {
+			join.ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// addSelfThroughPeer is addSelf for a cluster without client URLs.
+func (e joiner) addSelfThroughPeer(
+	ctx context.Context, cluster *bootstrap.Cluster, own []string,
+) (*bootstrap.Cluster, uint64, error) {
+	var resp peerJoinResponse
+	err := e.peerClient().Post(ctx, cluster.At, peerJoinPath, own, &resp)
+	switch {
+	case err != nil:
+	case resp.Denied:
+		err = fmt.Errorf("%w: authentication is enabled", bootstrap.ErrConflict)
+	case resp.ID == 0:
+		err = errors.New(resp.Error)
+	default:
+		cluster = &bootstrap.Cluster{ID: cluster.ID, At: cluster.At, Members: resp.Members}
+		return cluster, resp.ID, nil
+	}
+	return nil, 0, fmt.Errorf("failed to join cluster %x through a peer URL: %w: call MemberAdd "+
+		"on an existing member first", cluster.ID, err)
+}
+
+// jsonHandler serves the requests of bootstrap.PeerClient.Post.
+func jsonHandler[Q, R any](handle func(context.Context, Q) R) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request Q
+		body := http.MaxBytesReader(w, r.Body, bootstrap.MaxResponseBytes)
+		if err := json.NewDecoder(body).Decode(&request); err != nil {
+			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(handle(r.Context(), request))
+	})
+}
