@@ -31,7 +31,9 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
 # The packages that decide safety, for "make mutation".
 SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./internal/kv/lease \
-	./internal/server/lessor ./internal/kv/auth ./internal/raft/history
+	./internal/server/lessor ./internal/kv/auth ./internal/raft/history ./internal/raft/quorum \
+	./internal/node/startup ./internal/node/logical ./internal/storage/restore \
+	$(addprefix ./internal/server/,health admission integrity access)
 LINT_MODULES = . interop bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 # The cache directory of the Kubernetes binaries.
 KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3

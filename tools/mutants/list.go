@@ -21,7 +21,8 @@ var mutants = []mutant{
 	{
 		name: "unsafe-allowed", rule: "R8",
 		mistake: "--force-new-cluster does not check whether the cluster still has quorum",
-		file:    "internal/server/forcenewcluster.go", from: "if c.HasQuorum == nil {", to: "if true {",
+		file:    "internal/server/forcenewcluster.go", from: "if c.HasQuorum == nil {",
+		to:  "if true {",
 		pkg: "internal/server", tests: "TestForceNewClusterIsRefused",
 	},
 	{
@@ -41,6 +42,69 @@ var mutants = []mutant{
 		pkg: "internal/migration/etcddir", tests: "TestWriterSurvivesPowerLoss",
 	},
 	{
+		name: "unproven-erase", rule: "R65",
+		mistake: "a removed member erases its files without proof that the cluster has them",
+		file:    "internal/node/startup/decide.go",
+		from:    " && c.History.Contains(*own)", to: "",
+		pkg: "internal/node/startup", tests: "TestRemovedMemberKeepsItsFilesWithoutProof",
+	},
+	{
+		name: "outdated-not-intact", rule: "R65",
+		mistake: "an outdated or removed directory is replaced like a corrupt one",
+		file:    "internal/node/startup/disk.go",
+		from:    "d.State != Damaged", to: "d.State == Reverted",
+		pkg: "internal/node/startup", tests: "TestOnlyDamagedFilesAreReplacedWithoutProof",
+	},
+	{
+		name: "uncounted-grants", rule: "R28",
+		mistake: "grants in flight do not count toward --max-leases",
+		file:    "internal/server/admission/leases.go",
+		from:    "limit-existing-l.granting", to: "limit-existing",
+		pkg: "internal/server/admission", tests: "TestGrantsInFlightCountTowardMaxLeases",
+	},
+	{
+		name: "shared-user-name", rule: "R28",
+		mistake: "the same user name in two tenants is one client",
+		file:    "internal/server/admission/principal.go",
+		from:    "Cluster: p.Cluster, User: p.User", to: "User: p.User",
+		pkg: "internal/server/admission", tests: "TestSameUserNameInTwoTenantsIsTwoClients",
+	},
+	{
+		name: "stale-password", rule: "R26",
+		mistake: "a stream outlives a change of its password",
+		file:    "internal/server/access/stream.go",
+		from:    "!p.byCertificate &&", to: "false &&",
+		pkg: "internal/server/access", tests: "TestChangedPasswordEndsOnlyStreamsThatUsedIt",
+	},
+	{
+		name: "untrusted-common-name", rule: "R27",
+		mistake: "a common name is a user without --client-cert-auth",
+		file:    "internal/server/access/authorizer.go",
+		from:    " && a.commonNames", to: "",
+		pkg: "internal/server/access", tests: "TestCommonNameRequiresClientCertAuth",
+	},
+	{
+		name: "stale-permission", rule: "R26",
+		mistake: "a read ignores a concurrent change of permissions",
+		file:    "internal/server/access/allow.go",
+		from:    "a.revision != 0 &&", to: "false &&",
+		pkg: "internal/server/access", tests: "TestPermissionChangeInvalidatesAReadInFlight",
+	},
+	{
+		name: "replacement-off-by-one", rule: "R25",
+		mistake: "a machine is replaced although a logical cluster needs its vote",
+		file:    "internal/node/logical/removal.go",
+		from:    "others <= max(", to: "others < max(",
+		pkg: "internal/node/logical", tests: "TestReplacedMachineIsNeeded.*",
+	},
+	{
+		name: "stale-quorum", rule: "R25",
+		mistake: "a frozen voter counts toward the quorum after a membership change",
+		file:    "internal/raft/quorum/quorum.go",
+		from:    " && (counts || e.timedOut)", to: "",
+		pkg: "internal/raft/quorum", tests: "TestCheck",
+	},
+	{
 		name: "cut-middle", rule: "R9", mistake: "corruption in the middle of the log is " +
 			"truncated like a torn tail",
 		file: "replica/raftlog/scan.go", from: "if t.offset < t.proven {", to: "if false {",
@@ -56,7 +120,8 @@ var mutants = []mutant{
 	{
 		name: "derived-revision", rule: "R11",
 		mistake: "an imported database takes its revision from the newest surviving change",
-		file:    "internal/kv/store/import.go", from: "i.loader.AdvanceRevision(revision)", to: "_ = revision",
+		file:    "internal/kv/store/import.go", from: "i.loader.AdvanceRevision(revision)",
+		to:  "_ = revision",
 		pkg: "internal/kv/store", tests: "TestImport.*",
 	},
 	{
@@ -125,15 +190,19 @@ var mutants = []mutant{
 		pkg:  "internal/api/etcd", tests: "TestR21.*", outside: hammer,
 	},
 	{
-		name: "allowed-by-default", rule: "R27", mistake: "a request without an authorization rule is allowed",
-		file: "internal/kv/command/operation.go", from: "return auth.ErrPermissionDenied", to: "return nil",
+		name: "allowed-by-default", rule: "R27",
+		mistake: "a request without an authorization rule is allowed",
+		file:    "internal/kv/command/operation.go", from: "return auth.ErrPermissionDenied",
+		to:  "return nil",
 		pkg: "internal/kv/auth", tests: "TestR27.*",
 	},
 	{
-		name: "endless-inbox", rule: "R28", mistake: "the queue of incoming peer messages is unbounded",
-		file: "internal/raft/driver/receive.go", from: "waiting > m.cfg.Limits.InboxBytes && waiting > size",
-		to:  "waiting < 0",
-		pkg: "internal/raft/driver", tests: "TestInboxLimit",
+		name: "endless-inbox", rule: "R28", mistake: "the queue of incoming peer messages is " +
+			"unbounded",
+		file: "internal/raft/driver/receive.go",
+		from: "waiting > m.cfg.Limits.InboxBytes && waiting > size",
+		to:   "waiting < 0",
+		pkg:  "internal/raft/driver", tests: "TestInboxLimit",
 	},
 	{
 		name: "revoked-passes", rule: "R29", mistake: "a revoked certificate is accepted",
@@ -141,12 +210,15 @@ var mutants = []mutant{
 		pkg: "internal/util/tlsconfig", tests: "TestR29.*",
 	},
 	{
-		name: "blind-audit", rule: "R30", mistake: "the consistency check misses a divergent member",
-		file: "internal/server/corruptcheck/checker.go", from: "			if other != h {", to: "			if other != h && id == 0 {",
+		name: "blind-audit", rule: "R30", mistake: "the consistency check misses a divergent " +
+			"member",
+		file: "internal/server/corruptcheck/checker.go",
+		from: "			if other != h {", to: "			if other != h && id == 0 {",
 		pkg: "internal/server/corruptcheck", tests: "TestR30.*",
 	},
 	{
-		name: "foreign-member", rule: "R24", mistake: "messages from another cluster's members are accepted",
+		name: "foreign-member", rule: "R24", mistake: "messages from another cluster's members " +
+			"are accepted",
 		file: "replica/transport/grpc.go", from: "; get(\"kvorum-cluster\") != want {",
 		to:  "; want == \"\" {",
 		pkg: "replica/transport", tests: "TestR24.*",

@@ -99,6 +99,18 @@ func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
 	}
 }
 
+func TestReplacedMachineIsNeededUnlessTheOthersHaveAQuorum(t *testing.T) {
+	e := &Entry{ID: 1, Machines: []string{"a", "b", "c"}}
+	for states, want := range map[string]bool{
+		"up* up* up*": false, "up* down* up*": true, "up* down* up* up": true,
+		"up* up* up* up*": false, "up* up* down*": false,
+	} {
+		if _, needed := dependence(e, copiesOf(states), 3); needed != want {
+			t.Errorf("%s: machine c is needed: %t, want %t", states, needed, want)
+		}
+	}
+}
+
 func TestRemovalWaitsForTheElectionOfADeletedCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for states, allowed := range map[string]bool{

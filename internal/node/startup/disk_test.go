@@ -1,12 +1,16 @@
 package startup
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"syscall"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -38,6 +42,48 @@ func TestIsDamage(t *testing.T) {
 	} {
 		if IsDamage(err) {
 			t.Errorf("%v is damage", err)
+		}
+	}
+}
+
+func TestRemovedMemberKeepsItsFilesWithoutProof(t *testing.T) {
+	then := func(e history.Epoch) *history.History {
+		return &history.History{Epochs: append(upTo(20, 7).Epochs, e), Committed: e.Last}
+	}
+	for name, r := range map[string]relation{
+		"contained":    {own: upTo(20, 7), cluster: upTo(50, 7), contains: true},
+		"unidentified": {own: upTo(20, 0), cluster: upTo(50, 0)},
+		"in a gap": {
+			own:     then(history.Epoch{Term: 3, First: 21, Last: 30, ID: 8}),
+			cluster: then(history.Epoch{Term: 9, First: 80, Last: 90, ID: 9}),
+		},
+	} {
+		var s situation
+		s.Kind, s.Disk.State, s.Disk.Holdings.History = Pod, Removed, r.own
+		s.Cluster = Cluster{Slot: Unlisted, Quorum: true, Dismissed: true, History: r.cluster}
+		if _ = Decide(s.Facts).Discard(&s); s.erased != r.contains || s.setAside == r.contains {
+			t.Errorf("%s: erased: %t, set aside: %t", name, s.erased, s.setAside)
+		}
+	}
+}
+
+func TestOnlyDamagedFilesAreReplacedWithoutProof(t *testing.T) {
+	disk := vfs.NewMem()
+	dir, err := datadir.Open(disk, "data")
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := datadir.Identity{Cluster: 1, Member: 2, Name: "a", Complete: true}
+	if err := errors.Join(dir.Write(id), dir.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for state, cause := range map[State]error{
+		Outdated: server.ErrWiped, Removed: server.ErrRemoved, Reverted: core.ErrLogMismatch,
+		Damaged: raftlog.ErrDamaged,
+	} {
+		d, _ := ObserveDisk(disk, "data", "", Failure{Err: cause, Ran: true})
+		if err := d.Holdings.Check(nil); d.State != state || (err == nil) != (state == Damaged) {
+			t.Errorf("%v: state %d, want %d; replacement: %v", cause, d.State, state, err)
 		}
 	}
 }

@@ -154,6 +154,24 @@ func TestRequestsWaitOnlyIfAnotherClientNeedsScarceCPU(t *testing.T) {
 	}
 }
 
+func TestSameUserNameInTwoTenantsIsTwoClients(t *testing.T) {
+	for _, sameTenant := range []bool{true, false} {
+		inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
+			r, other := put(1), c
+			if r.User = "app"; !sameTenant {
+				other = c.NewCluster(1, c.member)
+			}
+			send(other, hostB, r, 1).done()
+			send(c, hostA, r, minWindow+1).done()
+			c.tick(time.Now(), late)
+			c.tick(time.Now(), late)
+			if n := send(c, hostA, r, maxAllowance).queued(); n == 0 != sameTenant {
+				t.Errorf("same tenant: %t; %d requests wait", sameTenant, n)
+			}
+		})
+	}
+}
+
 func TestAnotherProgramsLoadIsNoShortage(t *testing.T) {
 	const took = tickInterval + late
 	for used, want := range map[time.Duration]time.Duration{took / 10: 0, took / 2: late} {
