@@ -372,7 +372,7 @@ func TestProbe(t *testing.T) {
 		{map[string]string{CandidatePath: "candidate"}, "candidate a [http://a:2380]"},
 		{
 			map[string]string{membersPath: `[{"id":7,"peerURLs":["http://b:1"],"name":"b"}]`},
-			"cluster 1000 [{7 [http://b:1] false b []}]",
+			"cluster 1000 [{7 [http://b:1] false b [] false}]",
 		},
 		{map[string]string{CandidatePath: `{}`}, "incomplete bootstrap response"},
 		{map[string]string{CandidatePath: `no`}, "is not a valid peer API response"},
