@@ -24,7 +24,7 @@ const probeTimeout = 500 * time.Millisecond
 
 // Member is a running member. Its methods are safe for concurrent use.
 type Member struct {
-	cfg  Config
+	cfg  *Config
 	node *node.Node
 
 	mu      sync.Mutex
@@ -55,7 +55,7 @@ func OpenContext(ctx context.Context, cfg Config) (*Member, error) {
 		return nil, openError{err}
 	}
 	cfg.AdvertiseClientURLs = slices.Clone(cfg.AdvertiseClientURLs)
-	m := &Member{cfg: cfg, node: n}
+	m := &Member{cfg: &cfg, node: n}
 	if m.client, err = m.NewClient(clientv3.Config{}); err != nil {
 		return nil, errors.Join(fmt.Errorf("kvorum: failed to create in-process client: %w", err),
 			n.Close())

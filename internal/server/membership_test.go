@@ -39,6 +39,7 @@ func (c connections) RemovePeer(id group.MemberID)             { delete(c.set, i
 func TestClusterMethods(t *testing.T) {
 	s, m := newTestServer(t)
 	s.Cluster.Manager.MaxLearners = 1
+	s.Local.Peers = fakePeers{answer: func(string, any) error { return nil }}
 	ctx := t.Context()
 	for _, urls := range [][]string{nil, {"h:1"}, {"http://h"}, {"http://h:1/path"}} {
 		if _, err := s.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls}); !errors.Is(err,
@@ -83,6 +84,9 @@ func TestClusterMethods(t *testing.T) {
 		}
 	}
 	m.progress[2].Match = 90
+	for i := range m.progress {
+		m.progress[i].Active = true
+	}
 	if got, err := s.Cluster.MemberPromote(ctx,
 		&pb.MemberPromoteRequest{ID: uint64(id)}); err != nil ||
 		len(got.Members) != 3 {
