@@ -62,6 +62,10 @@ type Config struct {
 	// block.
 	Pipelining func() bool
 
+	// RenameSegments is raftlog.Options.RenameSegments. It is called concurrently with the state
+	// machine's methods, and must not block.
+	RenameSegments func() bool
+
 	// Witness returns the store that holds the record of a witness in the group's configuration;
 	// see the package documentation. It is called before every call on the store, from any
 	// goroutine, and possibly shortly after Close. If it is nil or fails, the witness is reported

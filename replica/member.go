@@ -125,6 +125,7 @@ func openLog(cfg Config) (*raftlog.Log, error) {
 		SegmentSizeBytes: cfg.Limits.SegmentBytes,
 		CacheBytes:       logCacheBytes,
 		Now:              time.Now,
+		RenameSegments:   cfg.RenameSegments,
 		OnSync:           cfg.ObserveSync,
 		OnWrite:          cfg.ObserveWrite,
 	}

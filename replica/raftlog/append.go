@@ -40,6 +40,7 @@ func (l *Log) Append(batches ...Batch) error {
 	if err := l.check(batches); err != nil {
 		return fmt.Errorf("append: %w", err)
 	}
+	l.renameSegments()
 	sync := false
 	l.buf, l.pending = l.buf[:0], l.pending[:0]
 	for i := range batches {

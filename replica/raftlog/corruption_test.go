@@ -57,8 +57,8 @@ func forEachFlip(t *testing.T, fs *vfs.MemFS, f func(flipped *vfs.MemFS, seq uin
 	if err != nil || len(seqs) < 3 {
 		t.Fatal(seqs, err)
 	}
-	for _, seq := range seqs {
-		path := fs.PathJoin("log", segmentName(seq))
+	for _, file := range seqs {
+		seq, path := file.seq, file.path
 		b := readAll(t, fs, path)
 		for at := range b {
 			for _, mask := range []byte{1, 0x80, 0xff} {

@@ -202,8 +202,8 @@ func crashes(t *testing.T, mem *vfs.MemFS, dir string, rng *rand.Rand) []*vfs.Me
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, seq := range seqs {
-		path := out[0].PathJoin(dir, segmentName(seq))
+	for _, file := range seqs {
+		path := file.path
 		if _, err := mem.Stat(path); err != nil {
 			continue
 		}

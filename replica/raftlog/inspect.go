@@ -30,16 +30,16 @@ type Record struct {
 // log of any identity. It stops at the first error from visit. If the log is corrupt or has a newer
 // format, Inspect visits the records up to that point and returns the error that Open would.
 func Inspect(fs vfs.FS, dir string, visit func(Record) error) error {
-	seqs, err := listSegments(fs, dir)
+	files, err := listSegments(fs, dir)
 	if err != nil {
 		return err
 	}
-	if len(seqs) == 0 {
+	if len(files) == 0 {
 		return fmt.Errorf("inspect raft log: %w: %s", ErrNotExist, dir)
 	}
-	r := &replay{fs: fs, dir: dir, visit: visit}
+	r := &replay{fs: fs, visit: visit}
 	open := func(path string) (vfs.File, error) { return fs.Open(path) }
-	err = r.run(seqs, open, func(s *segment) error { return s.file.Close() })
+	err = r.run(files, open, func(s *segment) error { return s.file.Close() })
 	if err != nil {
 		return fmt.Errorf("inspect raft log: %w", err)
 	}

@@ -27,24 +27,27 @@ func Open(opts Options) (*Log, error) {
 }
 
 func recoverLog(opts Options) (*Log, error) {
-	seqs, err := listSegments(opts.FS, opts.Dir)
+	files, err := listSegments(opts.FS, opts.Dir)
 	if err != nil {
 		return nil, err
 	}
-	if len(seqs) == 0 {
+	if len(files) == 0 {
 		return nil, fmt.Errorf("%w: %s; check the data directory, or create a new log", ErrNotExist,
 			opts.Dir)
 	}
 	l := &Log{opts: opts}
 	id := opts.Identity
 	r := &replay{
-		fs: opts.FS, dir: opts.Dir, identity: &id, table: table{recentMax: opts.CacheBytes},
+		fs: opts.FS, identity: &id, table: table{recentMax: opts.CacheBytes},
 	}
 	open := func(path string) (vfs.File, error) { return opts.FS.OpenReadWrite(path, diskCategory) }
-	err = r.run(seqs, open, func(s *segment) error {
+	err = r.run(files, open, func(s *segment) error {
 		l.segments = append(l.segments, s)
 		return nil
 	})
+	if err == nil {
+		err = removeDuplicates(opts.FS, files)
+	}
 	if err == nil {
 		err = l.resume(r)
 	}

@@ -57,6 +57,10 @@ type Options struct {
 	// disk, so that it does not mistake the proposals made with that disk for its own. See
 	// JoinBoot.
 	FirstBoot uint64
+	// RenameSegments, if set, is called by Append. Once it returns true, all segments are named
+	// *.seg instead of *.log, which scripts that clean up text logs delete. Releases up to 0.4.0
+	// reject such a log with ErrNewerFormat.
+	RenameSegments func() bool
 	// Logger receives warnings, such as repairs made by Open. Nil disables logging.
 	Logger *slog.Logger
 	// If Now and OnSync are both set, OnSync receives the duration of every data sync. Both are
@@ -142,14 +146,15 @@ type Log struct {
 	broken   error  // permanent error, or ErrClosed
 	synced   int64  // the last segment is durable up to this offset
 	marked   bool   // the last sync needs no further mark
+	renamed  bool   // Options.RenameSegments has returned true
 	lowSeq   uint64 // the oldest segment that belongs to the log
 	buf      []byte // encoded records that have not been written
 	pending  []change
 	free     []string // names of files available for recycling
 	prealloc preallocator
 
-	// files is a lock that prevents segment handles from being closed during a read. Lock order:
-	// files, then view.
+	// files is a lock that prevents segment handles from being closed or renamed during a read.
+	// Lock order: files, then view.
 	files sync.RWMutex
 	// view guards the fields below, which readers access.
 	view     sync.RWMutex
@@ -160,8 +165,8 @@ type Log struct {
 
 // Exists reports whether dir holds a log. A missing directory is not an error.
 func Exists(fs vfs.FS, dir string) (bool, error) {
-	seqs, err := listSegments(fs, dir)
-	return len(seqs) > 0, err
+	files, err := listSegments(fs, dir)
+	return len(files) > 0, err
 }
 
 // Create durably creates a log in opts.Dir that starts at the given snapshot and has boot number

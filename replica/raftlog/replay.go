@@ -10,7 +10,6 @@ import (
 // replay rebuilds the state of a log from its segments, oldest first. It never writes.
 type replay struct {
 	fs    vfs.FS
-	dir   string
 	visit func(Record) error // called for each accepted record; may be nil
 
 	identity *Identity // if nil, adopted from the first segment
@@ -30,31 +29,31 @@ type replay struct {
 
 // run replays the segments. It passes each one to keep, which takes ownership of its file.
 func (r *replay) run(
-	seqs []uint64, open func(path string) (vfs.File, error), keep func(*segment) error,
+	files []segmentFile, open func(path string) (vfs.File, error), keep func(*segment) error,
 ) error {
-	for i, seq := range seqs {
-		if i > 0 && seq != seqs[i-1]+1 {
-			return corruptionError(r.fs.PathJoin(r.dir, segmentName(seqs[i-1]+1)), 0,
-				"segment file is missing")
+	for i, file := range files {
+		if i > 0 && file.seq != r.seq+1 {
+			return file.missingBefore(r.fs)
 		}
-		r.seq, r.path = seq, r.fs.PathJoin(r.dir, segmentName(seq))
+		r.seq, r.path = file.seq, file.path
 		f, err := open(r.path)
 		if err != nil {
 			return fmt.Errorf("open segment %s: %w", r.path, err)
 		}
-		if err := r.segment(f, i+1 < len(seqs)); err != nil {
+		if err := r.segment(f, i+1 < len(files)); err != nil {
 			_ = f.Close()
 			return err
 		}
 		s := &segment{
-			seq: seq, path: r.path, file: f, sizeBytes: r.head.sizeBytes, usedBytes: r.tail.offset,
-			seed: salt(r.head.identity, seq),
+			seq: r.seq, path: r.path, file: f, sizeBytes: r.head.sizeBytes,
+			usedBytes: r.tail.offset,
+			seed:      salt(r.head.identity, r.seq),
 		}
 		if err := keep(s); err != nil {
 			return err
 		}
 	}
-	return r.finish(seqs)
+	return r.finish(files)
 }
 
 // segment replays one segment. followed is set if a later segment exists.
@@ -79,10 +78,9 @@ func (r *replay) segment(f vfs.File, followed bool) error {
 }
 
 // finish runs the checks that require the whole log.
-func (r *replay) finish(seqs []uint64) error {
-	if seqs[0] > r.lowSeq {
-		return corruptionError(r.fs.PathJoin(r.dir, segmentName(seqs[0]-1)), 0,
-			"segment file is missing")
+func (r *replay) finish(files []segmentFile) error {
+	if files[0].seq > r.lowSeq {
+		return files[0].missingBefore(r.fs)
 	}
 	if t := &r.table; t.floor.index < t.base.index {
 		return corruptionError(r.path, r.tail.offset, "entries %d to %d are missing", t.floor.index+

@@ -30,17 +30,19 @@ func Salvage(opts Options, applied Snapshot, visit func(*raftpb.Entry) error) (S
 	if err != nil {
 		return Salvaged{}, err
 	}
-	seqs, err := listSegments(opts.FS, opts.Dir)
+	files, err := listSegments(opts.FS, opts.Dir)
 	if err != nil {
 		return Salvaged{}, err
 	}
 	s := &salvager{opts: opts, applied: entryID{uint64(applied.Index), uint64(applied.Term)}}
 	var end recordType
-	for i, seq := range seqs {
-		if i == 0 || end != typeEnd || seq != seqs[i-1]+1 {
+	s.paths = make(map[uint64]string)
+	for i, f := range files {
+		s.paths[f.seq] = f.path
+		if i == 0 || end != typeEnd || f.seq != files[i-1].seq+1 {
 			s.skipped = true
 		}
-		if err := s.load(seq); err != nil {
+		if err := s.load(f.seq); err != nil {
 			return Salvaged{}, err
 		}
 		end = s.scan()
@@ -57,6 +59,7 @@ type salvager struct {
 	Salvaged
 	opts    Options
 	applied entryID
+	paths   map[uint64]string // of the segments
 
 	seq  uint64
 	data []byte // of the segment seq
@@ -74,7 +77,7 @@ func (s *salvager) load(seq uint64) error {
 		return nil
 	}
 	s.seq, s.data = seq, nil
-	f, err := s.opts.FS.Open(s.opts.FS.PathJoin(s.opts.Dir, segmentName(seq)))
+	f, err := s.opts.FS.Open(s.paths[seq])
 	if uncached.IsLost(err) {
 		return nil
 	} else if err != nil {
@@ -158,7 +161,7 @@ func (s *salvager) visitChain(visit func(*raftpb.Entry) error) error {
 		h, ok := decodeEntry(bytes.Clone(r.payload))
 		if !ok {
 			return fmt.Errorf("%w: %s at offset %d was readable only once; retry", ErrDamaged,
-				segmentName(at.seq), offset)
+				s.paths[at.seq], offset)
 		}
 		if err := visit(new(storedEntry).set(h)); err != nil {
 			return err

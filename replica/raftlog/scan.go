@@ -4,31 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"slices"
 
-	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
-
-// listSegments returns the sequence numbers of the segments in dir in ascending order. A missing
-// directory has none.
-func listSegments(fs vfs.FS, dir string) ([]uint64, error) {
-	names, err := fs.List(dir)
-	if err != nil {
-		if oserror.IsNotExist(err) {
-			return nil, nil
-		}
-		return nil, fmt.Errorf("list raft log %s: %w", dir, err)
-	}
-	var seqs []uint64
-	for _, name := range names {
-		if seq, ok := parseSegmentName(name); ok {
-			seqs = append(seqs, seq)
-		}
-	}
-	slices.Sort(seqs)
-	return seqs, nil
-}
 
 // readSegment returns a segment's header and entire contents, reusing buf if it is large enough. A
 // nil identity accepts any log.

@@ -28,17 +28,20 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 		l.view.RLock()
 		end := s.usedBytes
 		l.view.RUnlock()
-		r.Reset(s.path)
+		var path string
+		r.Reset(path)
 		r.Guard = func(read func() error) error {
 			l.files.RLock()
 			defer l.files.RUnlock()
 			if s.file == nil {
 				return errDropped
 			}
+			path = s.path // it may have been renamed since the last read
+			r.Reset(path)
 			return read()
 		}
 		if at, err := s.verify(r, end); err != nil && !errors.Is(err, errDropped) {
-			return cmp.Or(r.Interrupted(), corruptionError(s.path, at, "%v", err))
+			return cmp.Or(r.Interrupted(), corruptionError(path, at, "%v", err))
 		}
 	}
 	return nil

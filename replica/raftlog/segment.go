@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,7 +11,8 @@ import (
 )
 
 const (
-	segmentSuffix = ".log" // a live segment
+	// A live segment has one of these suffixes; see Options.RenameSegments.
+	segmentSuffix, renamedSuffix = ".log", ".seg"
 	// A truncated segment awaiting reuse under a new sequence number. Its contents are ignored.
 	freeSuffix = ".free"
 	tempSuffix = ".tmp" // a segment under construction; its contents are ignored
@@ -83,18 +82,6 @@ func (s *segment) close() error {
 	return err
 }
 
-func segmentName(seq uint64) string { return fmt.Sprintf("%016x%s", seq, segmentSuffix) }
-
-// parseSegmentName is the inverse of segmentName. It returns false for any other name.
-func parseSegmentName(name string) (uint64, bool) {
-	digits, ok := strings.CutSuffix(name, segmentSuffix)
-	if !ok || len(digits) != 16 {
-		return 0, false
-	}
-	seq, err := strconv.ParseUint(digits, 16, 64)
-	return seq, err == nil && segmentName(seq) == name
-}
-
 // blank is a read-only block of zeros for filling new segments.
 var blank = make([]byte, zeroChunkBytes)
 
@@ -121,6 +108,9 @@ func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment
 		return nil, err
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(seq))
+	if l.renamed {
+		path = renamedPath(path)
+	}
 	if err := durable.Rename(l.opts.FS, temp, path); err != nil {
 		return nil, err
 	}
