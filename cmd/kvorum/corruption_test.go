@@ -70,7 +70,7 @@ func TestSalvage(t *testing.T) {
 	expect(t, 0, a.command("put", "logged", "a value in the log"))
 	expect(t, 0, a.command("put", "last", "the last value"))
 	a.halt()
-	corruptFiles(t, data, "log/*.log", "a value in the log")
+	corruptFiles(t, data, "log/*.seg", "a value in the log")
 	expect(t, 1, []string{"inspect", data}, "--salvage")
 	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
 	expect(t, 0, a.recoverWith("--salvage", "--yes"), "No current value is lost")

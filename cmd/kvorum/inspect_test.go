@@ -123,7 +123,7 @@ func TestInspectReportsCorruption(t *testing.T) {
 		at      int // offset
 		want    []string
 	}{
-		{"log/*.log", 200, []string{"offset", "kvorum status"}},
+		{"log/0*", 200, []string{"offset", "kvorum status"}},
 		{"state/CURRENT", 5, []string{"CURRENT", "member repair"}},
 		{"state/db-*/*.sst", 40, []string{".sst", "member repair"}},
 		{"state/db-*/MANIFEST-*", 40, []string{"MANIFEST", "member repair"}},

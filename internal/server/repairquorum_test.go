@@ -86,7 +86,7 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 			mustSucceed(t)(nil, m.store.Flush())
 		}
 	}
-	first := path.Join(m.dir.LogPath(), "0000000000000001.log")
+	first := path.Join(m.dir.LogPath(), "0000000000000001.")
 	m.failReads(first)
 	_ = m.Integrity.Scrub(t.Context())
 	if o := m.Integrity.Observe(); len(o) != 1 || o[0].Code != health.LogCorrupt ||

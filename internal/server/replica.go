@@ -77,9 +77,10 @@ func (s *Server) openReplica(
 		ObserveWrite: s.observeWrite(), ObserveAppend: s.Leases.Lessor.Appended,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
 		Limits: limits, Logger: s.cfg.Logger,
-		Pipelining: func() bool { return s.Local.FeatureLevel() >= 1 },
-		Witness:    s.Witness.Store,
-		StallTicks: -1, // a long request is equally slow on all members
+		RenameSegments: func() bool { return s.Local.FeatureLevel() >= 4 },
+		Pipelining:     func() bool { return s.Local.FeatureLevel() >= 1 },
+		Witness:        s.Witness.Store,
+		StallTicks:     -1, // a long request is equally slow on all members
 	})
 	s.Local.SetReplica(m)
 	return m, t, err

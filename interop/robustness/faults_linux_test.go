@@ -157,7 +157,7 @@ func (r *run) prepareTruncation() {
 func (r *run) truncateLogs(members []*member) {
 	var newest []string
 	for _, m := range members {
-		segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
+		segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.seg"))
 		must(r.T, err)
 		if len(segments) == 0 {
 			r.T.Fatalf("%s has no log segments", m.Name)

@@ -506,6 +506,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		g.catalog.copyFrom(&a.catalog)
 		s.opts.CatalogChanged()
 	}
+	wake(s.written)
 	if a.changedSettings() {
 		s.triggerMetadataCopy()
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -18,6 +19,8 @@ import (
 //	a read           that read fails
 //	background work  that work stops
 //	Apply or Open    the database fails: it serves and applies nothing until it is replaced
+//
+// A read error has the same consequences, until Recheck finds that it has passed.
 
 // Damage describes the known corruption of the current database.
 type Damage struct {
@@ -32,6 +35,8 @@ type damage struct {
 	scrubbed, read atomic.Pointer[error]
 	// halted ends the background work, and failure all work.
 	halted, failure atomic.Pointer[error]
+	// transient is set while Recheck replaces the database with a copy of itself.
+	transient atomic.Bool
 }
 
 // Damage returns the known corruption. It does not block.
@@ -42,7 +47,7 @@ func (s *Store) Damage() Damage {
 }
 
 func (d *damage) load() Damage {
-	if err := d.read.Load(); err != nil {
+	if err := cmp.Or(d.read.Load(), d.halted.Load()); err != nil && isDamage(*err) {
 		return Damage{*err, true}
 	}
 	if err := d.scrubbed.Load(); err != nil {

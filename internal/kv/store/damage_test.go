@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -243,4 +245,100 @@ func TestSalvageListsItsLosses(t *testing.T) {
 			t.Errorf("%+v: salvaged %s with %+v", c, values, found)
 		}
 	}
+}
+
+func TestSalvageOfAMissingTable(t *testing.T) {
+	fs := vfs.NewMem()
+	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	mustApply(t, s, put("e", "later"))
+	mustFlush(t, s)
+	path, _ := fileWith(t, fs, "b-current")
+	if err := errors.Join(s.CopyMetadata(), s.Close(), fs.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+	if found, values := salvage(t, fs); values != "later" || !slices.Contains(found.Files, path) ||
+		len(found.Lost) == 0 && found.Uncertain == 0 {
+		t.Errorf("salvaged %s with %+v", values, found)
+	}
+}
+
+func TestSalvageKeepsUsersThatWereNotFlushed(t *testing.T) {
+	fs := vfs.NewMem()
+	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	defer mustClose(t, s)
+	mustApply(t, s, &pb.InternalRaftRequest{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "late"}})
+	opts := Options{FS: fs, Dir: "salvaged", Deterministic: true}
+	copyErr := s.CopyMetadata()
+	found, err := Salvage(t.Context(), testDir, opts, nil)
+	if err = errors.Join(copyErr, err); err != nil {
+		t.Fatal(err)
+	}
+	salvaged := mustOpen(t, opts)
+	defer mustClose(t, salvaged)
+	if err := found.Finish(t.Context(), salvaged); err != nil ||
+		len(salvaged.Auth().Table().Roles) != 1 {
+		t.Errorf("got %+v, %v", salvaged.Auth().Table(), err)
+	}
+}
+
+func TestRecheckEndsAReadError(t *testing.T) {
+	for _, during := range []string{"a read", "a write", "the start"} {
+		fs := disk.New(disk.Options{})
+		opts := tolerantOptions(fs)
+		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
+		s := withVersions(t, opts, summaryLevel)
+		transfer(t, s, s) // empties the caches
+		fs.SetHook(func(op disk.Op) error {
+			if op.Kind == disk.OpRead && strings.HasSuffix(op.Path, ".sst") {
+				return disk.ErrInput
+			}
+			return nil
+		})
+		switch during {
+		case "a read":
+			_, _ = s.Previous([]byte("b"), 0)
+		case "a write":
+			_ = s.Apply([]group.Entry{{Commands: commands(t, put("half", "applied"),
+				&pb.PutRequest{Key: []byte("b"), IgnoreValue: true})}}, s.Position())
+		default:
+			mustClose(t, s)
+			s = mustOpen(t, opts)
+		}
+		repair := func(pos group.Position, r io.Reader) error {
+			return errors.Join(s.Stage(pos, r),
+				s.Repair(pos, func(group.StateMachine) error { return nil }))
+		}
+		if s.Recheck(repair) == nil || s.Damage().Err == nil {
+			t.Fatalf("%s: an error that lasts is forgotten", during)
+		}
+		fs.SetHook(nil)
+		if err := errors.Join(s.Recheck(repair), s.Damage().Err, s.Failure()); err != nil {
+			t.Fatalf("%s: %v", during, err)
+		}
+		kept, _ := s.KeptDatabases()
+		if got, _ := get(t, s, "b", 0); got != markedValue("b-current") || s.Keys() != 4 ||
+			kept != nil {
+			t.Errorf("%s: b is %.9q, one of %d keys; kept %v", during, got, s.Keys(), kept)
+		}
+		mustClose(t, s)
+	}
+}
+
+func TestQuietStoreIsFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := mustCreate(t, tolerantOptions(vfs.NewMem()))
+		defer mustClose(t, s)
+		s.running.Go(s.runUpkeep)
+		mustApply(t, s, put("key", "value"))
+		if time.Sleep(2 * quietTime); s.DurableIndex() != s.Position().Index {
+			t.Error("the write is only in the Raft log")
+		}
+		for range 200 {
+			mustApply(t, s, put("key", "value"))
+			time.Sleep(2 * quietTime)
+		}
+		if n := s.current.monitor.stall.flushes.Load(); n > 20 {
+			t.Errorf("a trickle of writes has caused %d flushes", n)
+		}
+	})
 }

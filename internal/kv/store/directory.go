@@ -178,6 +178,7 @@ func Open(opts Options) (*Store, error) {
 		opts: opts, prune: make(chan struct{}, 1), hashing: make(chan struct{}, maxHashes),
 		stop: make(chan struct{}), reader: command.NewReader(), summarize: make(chan struct{}, 1),
 		metadataChanged: make(chan struct{}, 1), tablesChanged: make(chan struct{}, 1),
+		written: make(chan struct{}, 1),
 	}
 	g, pos, err := s.openCurrent()
 	if isDamage(err) && opts.OnCorruptOpen != nil {

@@ -157,7 +157,7 @@ func (s *Store) unobserved(g *generation, pos group.Position) *Store {
 
 func (s *Store) markIfCorrupt(g *generation) error {
 	cause := g.damage.load().Err
-	if cause == nil {
+	if cause == nil || g.damage.transient.Load() {
 		return nil
 	}
 	path := s.opts.FS.PathJoin(s.opts.join(g.name), corruptMarker)

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
@@ -90,6 +91,23 @@ func (o Options) readMetadataCopy(name string, visit func(key, value []byte) err
 	return err
 }
 
+// ReadAuthCopy returns the users and roles in the copy of a database's metadata, which includes
+// changes that have not been flushed. The database may be open.
+func ReadAuthCopy(opts Options) (auth.Table, error) {
+	state, err := auth.Load(func(visit func(key, value []byte) error) error {
+		return opts.readMetadataCopy(opts.currentName(), func(key, value []byte) error {
+			if !bytes.HasPrefix(key, []byte(auth.RecordPrefix)) {
+				return nil
+			}
+			return visit(key, value)
+		})
+	})
+	if err != nil {
+		return auth.Table{}, err
+	}
+	return state.Table(), nil
+}
+
 // loadMetadataCopy creates the named database in memory, and returns its options. It has the copy
 // of the metadata, or is empty if that is unreadable.
 func (o Options) loadMetadataCopy(name string) (memory Options, err error) {
@@ -122,6 +140,7 @@ func (s *Store) openPlaceholder(name string, cause error) (*generation, group.Po
 		s.release(g)
 		return nil, pos, err
 	}
+	g.placeholder = true
 	g.damage.read.Store(&cause)
 	g.damage.failure.Store(&cause)
 	return g, pos, nil

@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/replica/group"
@@ -35,7 +36,14 @@ type Salvaged struct {
 	// set if that includes the position, so that no entries may be applied.
 	OldMetadata, OldPosition bool
 
+	// LaterAuth is set by Finish if it took the users and roles from the copy of the metadata.
+	// CopyErr is set if that copy is unreadable.
+	LaterAuth bool
+	CopyErr   error
+
 	filler []byte // the value of the lost keys until Finish
+	// copied has the records of the copy of the metadata, unless CopyErr is set.
+	copied map[string][]byte
 }
 
 // Salvage creates a database in to.Dir from the readable blocks of the one in the directory from,
@@ -49,6 +57,11 @@ func Salvage(
 	s.source.Dir, s.source.FS = from, readOnlyFS{to.FS}
 	s.source.readOnly, s.source.salvaging = true, true
 	s.name, s.filler = s.source.currentName(), []byte(rand.Text())
+	s.copied = make(map[string][]byte)
+	s.CopyErr = s.source.readMetadataCopy(s.name, func(key, value []byte) error {
+		s.copied[string(key)] = bytes.Clone(value)
+		return nil
+	})
 	tables, err := s.listTables()
 	if err = errors.Join(err, to.makeDir()); err != nil {
 		return nil, err
@@ -99,9 +112,13 @@ func (s *salvager) listTables() (tables []table, err error) {
 	monitor := &diskMonitor{flushed: func() {}}
 	db, err := o.openPebble(s.name, true, monitor)
 	if err == nil {
-		tables, err = o.tablesOf(db, s.name)
+		for _, level := range db.DebugCurrentVersion().Levels { // SSTables fails if one is missing
+			for t := range level.All() {
+				tables = append(tables, o.tableOf(s.name, t.TableInfo()))
+			}
+		}
 		// The last record of the manifest may be corrupt instead of torn.
-		if err = errors.Join(err, db.Close()); err != nil ||
+		if err = db.Close(); err != nil ||
 			monitor.manifest.validBytes == monitor.manifest.sizeBytes {
 			return tables, err
 		}
@@ -110,6 +127,9 @@ func (s *salvager) listTables() (tables []table, err error) {
 	}
 	tables, s.unlisted, s.Files = nil, true, []string{monitor.manifest.path}
 	names, err := o.FS.List(o.join(s.name))
+	if err != nil {
+		return nil, fmt.Errorf("there is no database to salvage: %w: restore a backup", err)
+	}
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		if strings.HasSuffix(name, ".sst") {
 			tables = append(tables, table{
@@ -202,16 +222,11 @@ func (s *salvager) completeMetadata() error {
 	if s.OldMetadata = missing != nil || len(s.metadataGaps) > 0; !s.OldMetadata {
 		return nil
 	}
-	copied := make(map[string][]byte)
-	err := s.source.readMetadataCopy(s.name, func(key, value []byte) error {
-		copied[string(key)] = bytes.Clone(value)
-		return nil
-	})
-	if err != nil {
+	if s.CopyErr != nil {
 		return fmt.Errorf("the users and settings are unreadable, and so is their copy: %w: "+
-			"restore a backup", err)
+			"restore a backup", s.CopyErr)
 	}
-	old, err := group.DecodePosition(copied[metaPosition])
+	old, err := group.DecodePosition(s.copied[metaPosition])
 	s.OldPosition = missing != nil || s.mayBeOutdated(metaPosition) ||
 		old.ConfigIndex != pos.ConfigIndex // the members must match the position
 	for key := range s.others {
@@ -220,7 +235,7 @@ func (s *salvager) completeMetadata() error {
 			err = cmp.Or(err, s.to.batch.Delete([]byte(key), nil))
 		}
 	}
-	for key, value := range copied {
+	for key, value := range s.copied {
 		if s.mayBeOutdated(key) {
 			err = cmp.Or(err, s.to.batch.Set([]byte(key), value, nil))
 		}
@@ -292,5 +307,26 @@ func (r *Salvaged) Finish(ctx context.Context, s *Store) error {
 	if err := errors.Join(err, g.quotas.write(batch)); err != nil {
 		return errors.Join(err, w.Abort())
 	}
-	return w.Commit()
+	if err := w.Commit(); err != nil {
+		return err
+	}
+	return r.takeLaterAuth(g, s.Position())
+}
+
+// takeLaterAuth replaces the users and roles if their copy is from after pos. A lost part of the
+// Raft log must not undo a revocation, or disable authentication.
+func (r *Salvaged) takeLaterAuth(g *generation, pos group.Position) error {
+	copied, err := group.DecodePosition(r.copied[metaPosition])
+	if r.LaterAuth = r.CopyErr == nil && err == nil && copied.Index > pos.Index; !r.LaterAuth {
+		return nil
+	}
+	err = g.db.DeleteRange([]byte(auth.RecordPrefix), []byte(auth.RecordEnd), pebble.NoSync)
+	for key, value := range r.copied {
+		if strings.HasPrefix(key, auth.RecordPrefix) {
+			err = cmp.Or(err, g.db.Set([]byte(key), value, pebble.NoSync))
+		}
+	}
+	table, failed := readAuth(g.db)
+	g.auth.current.Store(table)
+	return errors.Join(err, failed)
 }

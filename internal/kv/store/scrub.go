@@ -139,8 +139,16 @@ func (s *Store) scrubFailed(found *damage, err error) error {
 	return err
 }
 
+// fileError is the corruption of one file.
+type fileError struct {
+	error
+	path string
+}
+
+func (e *fileError) Unwrap() error { return e.error }
+
 func corruptFile(path string, cause error) error {
-	return fmt.Errorf("%w: file %s: %w", ErrDamaged, path, oneLine{cause})
+	return &fileError{fmt.Errorf("%w: file %s: %w", ErrDamaged, path, oneLine{cause}), path}
 }
 
 // table is an SSTable of a database.
@@ -154,12 +162,16 @@ type table struct {
 func (o Options) tablesOf(db *pebble.DB, name string) (all []table, err error) {
 	levels, err := db.SSTables()
 	for _, t := range slices.Concat(levels...) {
-		all = append(all, table{
-			o.FS.PathJoin(o.join(name), t.BackingSSTNum.String()+".sst"),
-			mvcc.Gap{First: t.Smallest.UserKey, Last: t.Largest.UserKey}, t.LargestSeqNum,
-		})
+		all = append(all, o.tableOf(name, t.TableInfo))
 	}
 	return all, err
+}
+
+func (o Options) tableOf(name string, t pebble.TableInfo) table {
+	return table{
+		o.FS.PathJoin(o.join(name), t.FileNum.String()+".sst"),
+		mvcc.Gap{First: t.Smallest.UserKey, Last: t.Largest.UserKey}, t.LargestSeqNum,
+	}
 }
 
 // verifyTable verifies every block of an SSTable. Pebble's ValidateBlockChecksums omits value

@@ -46,6 +46,11 @@ func (s *Store) View() (group.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.viewOf(g)
+}
+
+// viewOf takes over the caller's reference to g.
+func (s *Store) viewOf(g *generation) (group.View, error) {
 	snap := g.db.NewSnapshot()
 	value, closer, err := snap.Get([]byte(metaPosition))
 	if err != nil {

@@ -193,8 +193,8 @@ type Store struct {
 	prune   chan struct{} // wakes the pruning goroutine
 	// summarize wakes the goroutine that writes key summaries and the disk index.
 	summarize chan struct{}
-	// metadataChanged and tablesChanged wake runUpkeep.
-	metadataChanged, tablesChanged chan struct{}
+	// These wake runUpkeep.
+	metadataChanged, tablesChanged, written chan struct{}
 	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
 	copyingMetadata sync.Mutex
 	// pruneWaiters counts the calls of AwaitPruning.
@@ -260,6 +260,7 @@ type generation struct {
 	// durableMu makes callers of DurableIndex wait for the one that reads durable again.
 	durableMu sync.Mutex
 
+	placeholder  bool // db is in memory, because the database could not be opened
 	damage       *damage
 	openedTables map[pebble.TableNum]bool // belongs to runUpkeep
 }
@@ -366,7 +367,8 @@ func (s *Store) DurableIndex() group.Index {
 	defer g.durableMu.Unlock()
 	if !s.isClosed() && g.flushed.CompareAndSwap(true, false) {
 		if index, err := statedir.DurableIndex(g.db, []byte(metaPosition)); err != nil {
-			s.opts.Logger.Warn("failed to read the last durable index from the database", "error", err)
+			s.opts.Logger.Warn("failed to read the last durable index from the database", "error",
+				err)
 			g.flushed.Store(!isDamage(s.checkRead(g, err))) // if corrupt, await the next flush
 		} else {
 			g.durable.Store(max(g.durable.Load(), uint64(index)))
@@ -413,7 +415,8 @@ func (s *Store) Close() error {
 	close(s.stop)
 	s.running.Wait()
 	if n := g.refs.Load(); n > 1 {
-		s.opts.Logger.Info("closing the database after the reads in progress complete", "readers", n-1)
+		s.opts.Logger.Info("closing the database after the reads in progress complete", "readers",
+			n-1)
 	}
 	s.release(g)
 	return nil

@@ -3,7 +3,7 @@
 //
 //	runScrubs    reads every file soon after the start, and then daily
 //	runReports   logs corruption, and transfers leadership to a member that has none
-//	runRepairs   with autopilot, replaces a corrupt database with a peer's copy
+//	runRepairs   rechecks read errors and, with autopilot, fetches a peer's database
 //
 // A repair is no membership change and needs no quorum, because every member's database holds only
 // committed entries. docs/internals/decisions/0032-corruption.md explains the design.

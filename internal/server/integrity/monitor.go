@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,7 @@ type Store interface {
 	KeptDatabases() (paths []string, err error)
 	Members() []store.Member
 	Position() group.Position
+	Recheck(repair func(group.Position, io.Reader) error) error
 	Scrub(pace func(bytes int) error) error
 	View() (group.View, error)
 }

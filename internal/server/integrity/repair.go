@@ -38,6 +38,9 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 		var leaderless time.Time // the first of the consecutive samples without a leader
 		began, report := time.Now(), m.cfg.Unrepairable
 		for ; state.Damage().Err != nil && ctx.Err() == nil; backoff.Wait(ctx) {
+			if m.recheck(ctx) {
+				continue
+			}
 			if m.member.Replica().Leadership().Leader != 0 {
 				leaderless = time.Time{}
 			} else if leaderless.IsZero() {
@@ -74,6 +77,23 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// recheck reports whether the damage was a read error that has passed. It replaces no data, so it
+// needs neither autopilot nor a peer.
+func (m *Monitor) recheck(ctx context.Context) bool {
+	select {
+	case m.repairing <- struct{}{}:
+		defer func() { <-m.repairing }()
+	case <-ctx.Done():
+		return false
+	}
+	cause := m.member.Store().Damage().Err
+	if cause == nil || m.member.Store().Recheck(m.member.Replica().Repair) != nil {
+		return false
+	}
+	m.cfg.Logger.Warn("the database is readable again; check the disk", "cause", cause)
+	return true
 }
 
 func (m *Monitor) setFailed(err error) {

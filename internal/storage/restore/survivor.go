@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -100,13 +98,7 @@ func (s Survivor) replaceLog(dir string, id datadir.Identity, pos group.Position
 	if err := durable.MakeDir(fs, dir); err != nil {
 		return err
 	}
-	names, err := fs.List(dir)
-	for _, name := range slices.Sorted(slices.Values(names)) {
-		if err == nil && strings.HasSuffix(name, ".log") {
-			err = fs.Remove(fs.PathJoin(dir, name))
-		}
-	}
-	if err != nil {
+	if err := raftlog.Remove(fs, dir); err != nil {
 		return err
 	}
 	return Member{Store: s.Store, Continues: id.Cluster}.createLog(dir, id, pos)

@@ -1,0 +1,95 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/kvorum/kvorum/internal/util/uncached"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Recheck ends the Damage if it was a read error that has passed, and otherwise returns an error.
+// A storage array can fail the reads of all members at once, so that no peer has a better copy.
+//
+// A failed Apply leaves the files intact, but not the key index. Recheck then passes a snapshot of
+// the database itself to repair, which must stage it and call Repair.
+func (s *Store) Recheck(repair func(group.Position, io.Reader) error) error {
+	g, err := s.acquireDatabase()
+	if err != nil {
+		return err
+	}
+	d := g.damage
+	if err = s.verifyAgain(g); err != nil {
+		s.release(g)
+		return err
+	}
+	if !g.placeholder && d.halted.Load() == nil {
+		d.scrubbed.Store(nil)
+		d.read.Store(nil)
+		g.monitor.stall.corruption.Store(nil)
+		s.release(g)
+		return nil
+	}
+	view, err := s.ownView(g)
+	if err != nil {
+		return err
+	}
+	pos := view.Position()
+	r, w := io.Pipe()
+	var writer sync.WaitGroup
+	defer d.transient.Store(false)
+	defer writer.Wait()
+	defer r.Close()
+	d.transient.Store(true)
+	writer.Go(func() {
+		_, err := view.WriteTo(w)
+		w.CloseWithError(errors.Join(err, view.Close()))
+	})
+	return repair(pos, r)
+}
+
+// verifyAgain returns nil if the damage of g is a read error that no longer occurs. It begins with
+// the file that has failed, so that a bad sector does not cost a scrub for each attempt.
+func (s *Store) verifyAgain(g *generation) error {
+	cause := g.damage.load().Err
+	isSystemCall := errors.As(cause, new(interface{ Timeout() bool }))
+	if !isSystemCall || errors.Is(cause, fs.ErrNotExist) {
+		return cause
+	}
+	file, named := errors.AsType[*fileError](cause)
+	if named && strings.HasSuffix(file.path, ".sst") {
+		err := verifyTable(&uncached.Reader{FS: s.opts.FS}, file.path)
+		// A compaction may have rewritten the table since.
+		tables, _ := s.opts.tablesOf(g.db, g.name) // never fails
+		live := slices.ContainsFunc(tables, func(t table) bool { return t.path == file.path })
+		if err != nil && (live || g.placeholder) {
+			return err
+		}
+	} else if !g.placeholder {
+		return cause // the next scrub checks the other files
+	}
+	if g.placeholder {
+		return ScrubClosed(s.opts, nil)
+	}
+	return nil
+}
+
+// ownView is like viewOf, but opens the files that a placeholder stands in for.
+func (s *Store) ownView(g *generation) (group.View, error) {
+	if !g.placeholder {
+		return s.viewOf(g)
+	}
+	defer s.release(g)
+	db, err := s.opts.openReadOnly()
+	if err != nil {
+		return nil, err
+	}
+	files := &generation{db: db, monitor: new(diskMonitor), damage: g.damage}
+	files.refs.Store(1)
+	s.open.add()
+	return s.viewOf(files)
+}
