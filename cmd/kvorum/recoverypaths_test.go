@@ -321,3 +321,36 @@ func TestFollowerArchivesForALeaderWithoutArchive(t *testing.T) {
 	awaitArchived(t, place, 2)
 	awaitResult(t, 0, a.command("status"), "archive: restorable")
 }
+
+func TestPlansWeighAllEvidence(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place, file := filepath.Join(dir, "archive"), filepath.Join(dir, "open.db")
+	wal := "--wal-dir=" + filepath.Join(dir, "wal")
+	a, peer := newMember(t, dir, "a", "--archive="+place, wal)
+	a.start(t)
+	awaitArchived(t, place, 1)
+
+	// Either the flags or the archive lead to the running cluster.
+	b, _ := newMember(t, dir, "b")
+	expect(t, 1, b.recoverWith("--yes", "--join="+a.client), "member a has a quorum")
+	expect(t, 1, b.recoverWith("--yes", "--archive="+place), "member a has a quorum")
+	expect(t, 1, []string{"restore", "--from=" + place, "--revision=99", b.args[2]})
+	if left, _ := filepath.Glob(filepath.Join(dir, "b*")); left != nil {
+		t.Errorf("the rejected plans have left %v", left)
+	}
+
+	expect(t, 0, a.command("snapshot", "save", file))
+	expect(t, 0, a.command("user", "add", "root:secret"))
+	expect(t, 0, a.command("user", "grant-role", "root", "root"))
+	expect(t, 0, a.command("auth", "enable"))
+	a.halt()
+	expect(t, 0, []string{"set-aside", filepath.Join(dir, "a"), wal})
+	args := []string{"import", "etcd-snapshot", file, a.args[1], a.args[2], wal,
+		"--initial-cluster=a=" + peer}
+	expect(t, 0, append(args, "--dry-run"), "full access")
+	expect(t, 0, args, "full access")
+	a.start(t)
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
@@ -21,6 +22,18 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/replica/group"
 )
+
+// FindCluster returns the running cluster that a member without data would find, or nil.
+func (c Config) FindCluster(ctx context.Context) *bootstrap.Cluster {
+	c.Server.Logger = slog.New(slog.DiscardHandler)
+	if _, _, err := c.loadTLS(time.Now()); err != nil {
+		return nil // PeerClient reports it
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*bootstrap.ProbeTimeout)
+	defer cancel()
+	cluster, _ := joiner{&c}.findCluster(ctx)
+	return cluster
+}
 
 // findCluster returns the cluster at the addresses in the flags, as reported by a member with a
 // quorum if there is one.

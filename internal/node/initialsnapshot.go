@@ -107,6 +107,7 @@ func (e joiner) withInitialSnapshot(
 			Source: &etcdmigrate.SnapshotFile{FS: member.FS, Path: path},
 			Review: func(l *restore.Loaded) error { return checkPlainRestore(ctx, member, l) },
 		}
+		job.CompareWithKept(member.FS, member.DataDir)
 		opts := member.RestoreOptions()
 		opts.Dir = dir
 		if err := job.CreateDatabase(ctx, opts, pos, members); err != nil {
@@ -116,9 +117,8 @@ func (e joiner) withInitialSnapshot(
 		if err := start.check(job.Hash); err != nil {
 			return fmt.Errorf("--initial-snapshot %s: %w", path, err)
 		}
-		if cluster == nil && job.Plan.Stores[0].NextRevision != start.revision {
-			member.Logger.Warn("the snapshot's revision is ahead of the clock, so an earlier " +
-				"restore may have used the same revisions; check the clock and restart the clients")
+		for _, warning := range job.Plan.Warnings {
+			member.Logger.Warn(warning)
 		}
 		return nil
 	}

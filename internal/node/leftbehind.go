@@ -13,10 +13,10 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// This file has the observations of a pod whose cluster was recovered without it.
+// This file has the observations of a member whose cluster was recovered without it.
 
 // observeLeftDisk replaces observeDisk.
-func (s *starter) observeLeftDisk() {
+func (s *starter) observeLeftDisk(cause error) {
 	c, add := &s.Server, "kvorum member add %s --peer-urls %s"
 	if s.Entry.Join.Learner {
 		add = "kvorum member add %s --peer-urls %s --auto-promote=false"
@@ -27,6 +27,9 @@ func (s *starter) observeLeftDisk() {
 			"of the root aside and rejoin, run %q in the recovered pod, and restart this one",
 			handshake.ErrLeftBehind, fmt.Sprintf(add, c.Name, strings.Join(s.ownURLs(), ","))),
 	}
+	if s.Set == nil {
+		s.disk.Err = cause
+	}
 	var err error
 	if s.identity, err = datadir.ReadIdentity(c.FS, c.DataDir); err != nil {
 		s.disk = startup.Disk{State: startup.Unusable, Err: openError(c.DataDir, err)}
@@ -36,6 +39,9 @@ func (s *starter) observeLeftDisk() {
 // observeRecovered looks for the member that an operator has added, which has no name yet. An
 // unused member with a name is no consent, because a restore creates those.
 func (s *starter) observeRecovered(ctx context.Context, o *observation) {
+	if o.HostsTenants = s.machine.HasCurrentCopies(); s.Set == nil {
+		return
+	}
 	var at []bootstrap.Address // a member with data ignores --discover
 	for _, pod := range s.observePods(ctx).Others() {
 		for _, u := range s.Server.PeerURLsOf(pod) {

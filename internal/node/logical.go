@@ -20,7 +20,7 @@ import (
 )
 
 // openMachine prepares the process's part in logical clusters, and connects cfg to it.
-func openMachine(cfg *Config, clients *certificates) (*logical.Machine, error) {
+func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.Machine, error) {
 	root := *cfg // Open changes cfg
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	root.Server.Name = cmp.Or(cfg.Server.Name, server.DefaultName)
@@ -28,7 +28,7 @@ func openMachine(cfg *Config, clients *certificates) (*logical.Machine, error) {
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
 		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical, ReserveQuotas: cfg.ReserveQuotas,
-		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter,
+		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, divert)

@@ -62,7 +62,7 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (*Node, error
 	if err != nil {
 		return nil, err
 	}
-	machine, err := openMachine(&cfg, clientTLS)
+	machine, err := openMachine(&cfg, clientTLS, errors.Is(last.Err, handshake.ErrLeftBehind))
 	if err != nil {
 		listeners.close()
 		closeListeners(listeners.peer)
@@ -71,7 +71,7 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (*Node, error
 	peers, logicalPeers := listeners.split(machine.Divert)
 	cfg.Server.PeerListeners = peers
 	machine.Start(logicalPeers) // logical clusters serve while this member waits for its cluster
-	if cfg.Server, err = prepareMember(ctx, cfg, listeners, last); err != nil {
+	if cfg.Server, err = prepareMember(ctx, cfg, listeners, machine, last); err != nil {
 		machine.Close()
 		listeners.close()
 		closeListeners(listeners.peer)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
@@ -33,6 +34,7 @@ const (
 type starter struct {
 	joiner    // has a private copy of the configuration
 	listeners *listeners
+	machine   *logical.Machine
 	began     time.Time
 
 	// The directory is observed once. A volume that is mounted later requires a restart.
@@ -61,18 +63,19 @@ type starter struct {
 // prepareMember returns the configuration with which to open the member. It may wait for other
 // members until ctx is canceled.
 func prepareMember(
-	ctx context.Context, cfg Config, l *listeners, last startup.Failure,
+	ctx context.Context, cfg Config, l *listeners, machine *logical.Machine, last startup.Failure,
 ) (server.Config, error) {
 	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
-	s := &starter{joiner: joiner{&cfg}, listeners: l}
+	s := &starter{joiner: joiner{&cfg}, listeners: l, machine: machine}
 	s.Server.HasQuorum = s.hasQuorum
 	if errors.Is(last.Err, handshake.ErrLeftBehind) {
-		s.observeLeftDisk()
+		s.observeLeftDisk(last.Err)
 	} else if s.etcd = s.observeRemovedEtcd(ctx); !s.etcd {
 		s.observeDisk(last)
 	}
 	defer func() { s.polls.close() }()
-	if s.polls != nil || s.addsItself() && s.disk.State != startup.Usable {
+	if s.polls != nil || s.disk.State == startup.LeftBehind ||
+		s.addsItself() && s.disk.State != startup.Usable {
 		s.serveHosted()
 	}
 	s.began = time.Now()

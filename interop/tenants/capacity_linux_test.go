@@ -10,8 +10,8 @@ import (
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
-// TestFullMachineRejectsTheNextCluster checks that all clusters that fit can also write.
-func TestFullMachineRejectsTheNextCluster(t *testing.T) {
+// TestFullMachineWarns checks that all clusters that are created without a warning can write.
+func TestFullMachineWarns(t *testing.T) {
 	fulltest.Require(t)
 	r := newRoot(t, harness.Config{Size: 1})
 	r.start("--memory-budget=256MiB")
@@ -21,7 +21,7 @@ func TestFullMachineRejectsTheNextCluster(t *testing.T) {
 	for len(ports) < 100 {
 		port := harness.Port(t)
 		out, err := r.kvorum(fmt.Sprintf("cluster create t%s --port=%[1]s", port))
-		if strings.Contains(out, "of memory left") {
+		if strings.Contains(out, "may run short of memory") {
 			break
 		}
 		harness.Must(t, err)

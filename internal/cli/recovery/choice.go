@@ -30,6 +30,12 @@ func compare(a, b *Source) int {
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
 }
 
+// isAheadOf reports whether s has readable or salvageable writes that other lacks.
+func (s *Source) isAheadOf(other *Source) bool {
+	same := s.Index == other.Index && other.Term == 0 // an archive that ends with a base snapshot
+	return (s.usable() || s.needsSalvage()) && !same && compare(s, other) > 0
+}
+
 // Newest returns the usable source with the newest data, or nil if there is none. Of several equal
 // sources, it returns the first.
 func (s *Survey) Newest() (newest *Source) {
@@ -114,9 +120,9 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	case len(unknown) > 0:
 		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix that "+
 			"problem, or select a source with --from", strings.Join(unknown, " and "))
-	case chosen == nil && s.newestCorrupt() != nil:
-		chosen = s.newestCorrupt()
-	case chosen == nil:
+	case s.orSalvage(chosen) != nil:
+		chosen = s.orSalvage(chosen)
+	default:
 		return nil, refuse(RestoreSnapshot,
 			"no source has usable data: run this command on another member, "+
 				"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
@@ -178,7 +184,14 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 		case other.hasQuorum:
 			out = append(out, fmt.Sprintf("%s STILL SERVES with a quorum. Its writes that %s "+
 				"lacks will be lost.", other.Name, source.Name))
-		case other.usable() && compare(other, source) > 0:
+		case other.needsSalvage() && other.isAheadOf(source):
+			out = append(out, fmt.Sprintf("%s has NEWER data in corrupt files, up to log entry "+
+				"%d. Those writes will be lost, unless you pass --salvage.", other.Name,
+				other.Index))
+		case other.usable() && source.needsSalvage() && !other.isAheadOf(source):
+			out = append(out, fmt.Sprintf("%s is intact up to log entry %d. If the salvage loses "+
+				"more, pass --from %[1]s.", other.Name, other.Index))
+		case other.isAheadOf(source):
 			out = append(out, fmt.Sprintf("%s has NEWER data, up to log entry %d. Those writes "+
 				"will be lost, including any changes of users, roles and logical clusters.",
 				other.Name, other.Index))

@@ -89,3 +89,24 @@ func TestArchiveNewerThanQuorum(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
+
+func TestSalvageCompetesWithTheArchive(t *testing.T) {
+	for _, c := range []struct {
+		index      uint64
+		salvage    bool
+		want, loss string
+	}{
+		{20, true, "a", "--from archive"}, {20, false, ArchiveName, "pass --salvage"},
+		{9, true, ArchiveName, ""},
+	} {
+		s := &Survey{options: Options{Salvage: c.salvage}, Sources: []*Source{
+			{Name: "a", State: Unusable, mark: errCorruptDatabase, Term: 2, Index: c.index},
+			{Name: ArchiveName, State: Restorable, Index: 9},
+		}}
+		got, err := s.Choose("")
+		if losses := strings.Join(s.lostWrites(got), ""); err != nil || got.Name != c.want ||
+			!strings.Contains(losses, c.loss) {
+			t.Errorf("%+v: got %s, %q, %v", c, got.Name, losses, err)
+		}
+	}
+}

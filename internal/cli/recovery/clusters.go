@@ -28,8 +28,10 @@ type Clusters struct {
 	// Member is the configuration of the root's member on this machine.
 	Member server.Config
 	// All is set if the logical clusters are to be restored.
-	All  bool
-	Show snapshotfile.ProgressFunc
+	All bool
+	// DryRun reads the backup of each one, so that the plan has all warnings.
+	DryRun bool
+	Show   snapshotfile.ProgressFunc
 }
 
 // CheckTarget rejects a restore of all clusters from a backup if the data directory still has
@@ -57,7 +59,8 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 	records := l.Store.Catalog().Records
 	entries, err1 := logical.Entries(records)
 	later, err2 := logical.Entries(l.Outside.Catalog)
-	if err := errors.Join(err1, err2); err != nil {
+	known, err3 := c.withKept(slices.Concat(later, entries))
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
 	for _, e := range entries {
@@ -67,9 +70,12 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 				"\"kvorum cluster create\" with --from-archive")
 		case !e.Active():
 		case c.All:
-			c.distribute(ctx, e, &restore.Archive{
+			tenant := e.TenantIn(known)
+			job := &restore.Job{Source: &restore.Archive{
 				Store: e.Archive(root.Store), Point: point, AtOrBefore: true,
-			})
+			}}
+			tenant.AddEvidence(ctx, job, e, root.Store)
+			c.distribute(ctx, c.withRevocations(e, tenant, entries), tenant, job)
 		default:
 			c.leaveOut(e, "the data of logical clusters is left out, and this machine has no "+
 				"record of them: pass --all")
@@ -77,7 +83,11 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 	}
 	added := make(map[uint64]string)
 	for _, e := range later {
-		if records[e.ID] == "" {
+		switch {
+		case records[e.ID] != "":
+		case c.All && slices.ContainsFunc(e.TenantIn(entries), (*logical.Entry).Active):
+			added[e.ID] = e.Reserved().Record() // the tenant returns under an earlier ID
+		default:
 			added[e.ID] = c.reserve(e, "created after the restore point and left out; its clients "+
 				"are rejected until you run \"kvorum cluster create\" with --from-archive")
 		}
@@ -88,8 +98,9 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 // FromSnapshots plans the clusters of a root that has been loaded from a snapshot. If c.All is set,
 // dir is the directory with all snapshots.
 func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir string) error {
-	entries, err := logical.Entries(l.Outside.Catalog)
-	if err != nil {
+	entries, err1 := logical.Entries(l.Outside.Catalog)
+	known, err2 := c.withKept(entries)
+	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
 	added := make(map[uint64]string)
@@ -101,11 +112,36 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 			continue
 		}
 		added[e.ID] = e.Record()
-		c.distribute(ctx, e, &etcdmigrate.SnapshotFile{
-			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
+		tenant := e.TenantIn(known)
+		c.distribute(ctx, c.withRevocations(e, tenant, entries), tenant, &restore.Job{
+			Source: &etcdmigrate.SnapshotFile{
+				FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
+			},
 		})
 	}
 	return l.Store.ImportCatalog(added)
+}
+
+// withKept returns the newest version of each entry, including those that were set aside here.
+func (c Clusters) withKept(entries []*logical.Entry) ([]*logical.Entry, error) {
+	if dir := datadir.LastSetAside(vfs.Default, c.Member.DataDir); dir != "" {
+		kept, err := logical.StoredEntries(vfs.Default, dir)
+		if entries = slices.Concat(entries, kept); err != nil {
+			c.Job.Plan.Warn("failed to check for revoked client names: %v", err)
+		}
+	}
+	return logical.Entries(nil, entries...)
+}
+
+// withRevocations is logical.Tenant.Restrict, with its result in the plan.
+func (c Clusters) withRevocations(
+	e *logical.Entry, tenant logical.Tenant, restored []*logical.Entry,
+) *logical.Entry {
+	next, warning := tenant.Restrict(e, restored)
+	if warning != "" {
+		c.Job.Plan.Warn("%s: %s", e.Name, warning)
+	}
+	return next
 }
 
 // reserve returns the record for a cluster that the restored catalog lacks. Without it, the
@@ -131,7 +167,15 @@ func (c Clusters) leaveOut(e *logical.Entry, reason string) {
 }
 
 // distribute assigns a cluster to one member of the new root. Every member makes the same choice.
-func (c Clusters) distribute(ctx context.Context, e *logical.Entry, from restore.Source) {
+func (c Clusters) distribute(
+	ctx context.Context, e *logical.Entry, tenant logical.Tenant, job *restore.Job,
+) {
+	job.Highest.Raise(restore.Highest{Revision: tenant.RevisionFloor()})
+	if kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); kept != "" {
+		if dir, _ := tenant[0].MemberDir(vfs.Default, kept); dir != "" {
+			job.Later = append(job.Later, restore.Directory{Path: dir})
+		}
+	}
 	for _, name := range e.Machines {
 		if c.Member.InitialCluster[name] == nil && !c.Job.Plan.Rehearsal {
 			c.Job.Plan.Warn("logical clusters lack a copy until machine %s joins, or until you "+
@@ -140,26 +184,25 @@ func (c Clusters) distribute(ctx context.Context, e *logical.Entry, from restore
 	}
 	seed := e.Seed(slices.Collect(maps.Keys(c.Member.InitialCluster)))
 	if seed == c.Member.Name {
-		c.restoreHere(ctx, e, from, restore.Highest{}, nil)
+		c.restoreHere(ctx, e, job, c.DryRun)
 	} else {
 		c.note(e, restore.Elsewhere, "restored by this command on member "+seed)
 	}
 }
 
-// restoreHere plans the restore of a cluster on this machine. witnesses is nil unless a survey has
-// looked for those of the cluster.
+// restoreHere completes the job that restores a cluster on this machine, and adds it to the plan.
+// With preview, the source is read for the plan.
 func (c Clusters) restoreHere(
-	ctx context.Context, e *logical.Entry, from restore.Source, highest restore.Highest,
-	witnesses *restore.Fencing,
+	ctx context.Context, e *logical.Entry, job *restore.Job, preview bool,
 ) {
 	whole, s := c.Job.Plan, c.note(e, restore.Restore, "")
-	highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
-	job := &restore.Job{
-		Plan:   &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal},
-		Source: from, Revisions: c.Job.Revisions, Highest: highest,
-	}
-	if f := c.Job.Fencing; f != nil {
-		job.Fencing = cmp.Or(witnesses, &restore.Fencing{By: f.By, WitnessPath: f.WitnessPath})
+	job.Plan = &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal}
+	job.Revisions = c.Job.Revisions
+	job.Highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
+	if f := c.Job.Fencing; f == nil {
+		job.Fencing = nil
+	} else if job.Fencing == nil { // no survey has looked for the cluster's witness
+		job.Fencing = &restore.Fencing{By: f.By, WitnessPath: f.WitnessPath}
 	}
 	if f := c.Job.Fencing; f != nil && f.Archive != nil {
 		job.Fencing.Archive = e.Archive(f.Archive)
@@ -167,22 +210,25 @@ func (c Clusters) restoreHere(
 			whole.Fences = append(whole.Fences, "the archive of "+e.Name)
 		}
 	}
-	if err := c.estimate(ctx, job); err != nil {
+	addWarnings := func() {
+		for _, warning := range job.Plan.Warnings {
+			whole.Warn("%s: %s", e.Name, warning)
+		}
+	}
+	defer addWarnings()
+	if err := c.estimate(ctx, job, preview); err != nil {
 		s.Action, s.Reason = restore.Fail, textutil.OneLine(err.Error())
 	}
 	s.Create = func(ctx context.Context, dir string) error {
 		c.Show("restoring logical cluster %s", e.Name)
-		err := e.Recreate(ctx, job, c.Member, c.Job.Member, dir)
-		for _, warning := range job.Plan.Warnings {
-			whole.Warn("%s: %s", e.Name, warning)
-		}
-		return err
+		defer addWarnings()
+		return e.Recreate(ctx, job, c.Member, c.Job.Member, dir)
 	}
 }
 
-// estimate fills in the plan of a cluster. The losses of a salvage show only in a dry run.
-func (c Clusters) estimate(ctx context.Context, job *restore.Job) error {
-	if _, isSalvage := job.Source.(restore.Salvage); !isSalvage {
+// estimate fills in the plan of a cluster.
+func (c Clusters) estimate(ctx context.Context, job *restore.Job, preview bool) error {
+	if !preview {
 		return job.Estimate(ctx)
 	}
 	dir, err := os.MkdirTemp("", "kvorum-dry-run-")

@@ -25,6 +25,7 @@ func OptionsOf(member *node.Config) (o Options, err error) {
 	cfg := &member.Server
 	o = Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Members: cfg.InitialCluster, Witness: cfg.Witness,
+		FindCluster: member.FindCluster,
 	}
 	if cfg.Archive != nil {
 		o.Archive = cfg.Archive.Store

@@ -21,10 +21,13 @@ func (s *Source) setCorrupt(cause error) {
 	s.fail(Unusable, cause)
 }
 
-// PreviewsSalvage reports whether the losses of a recovery from s must and can be determined before
-// it is confirmed. That requires a stopped member.
-func (s *Source) PreviewsSalvage() bool {
-	return s.isCorrupt() && s.starts > 0 || s.mark == errCorruptLog
+// NeedsPreview reports whether the source must be read before the plan is confirmed, to show which
+// keys are lost and which access is reopened. That requires a stopped member.
+func (s *Survey) NeedsPreview(source *Source) bool {
+	self := s.Sources[0]
+	loses := source.needsSalvage() ||
+		slices.ContainsFunc(s.Sources, func(other *Source) bool { return other.isAheadOf(source) })
+	return loses && (self.starts > 0 || self.mark == errCorruptLog)
 }
 
 // votes reports whether a member counts toward a quorum that has the data.
@@ -33,14 +36,17 @@ func (s *Survey) votes(member *Source) bool {
 		slices.ContainsFunc(s.Sources, func(o *Source) bool { return o.voter && o.usable() }))
 }
 
-// newestCorrupt returns the best source for a salvage, or nil.
-func (s *Survey) newestCorrupt() (newest *Source) {
+// orSalvage returns the newest corrupt source instead of intact if that is nil, or if it is older
+// and a salvage was requested.
+func (s *Survey) orSalvage(intact *Source) *Source {
+	best := intact
 	for _, source := range s.Sources {
-		if source.needsSalvage() && (newest == nil || compare(source, newest) > 0) {
-			newest = source
+		eligible := source.needsSalvage() && (intact == nil || s.options.Salvage)
+		if eligible && (best == nil || source.isAheadOf(best)) {
+			best = source
 		}
 	}
-	return newest
+	return best
 }
 
 // checkSalvage rejects a corrupt source unless a salvage was requested.

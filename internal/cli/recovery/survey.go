@@ -103,6 +103,8 @@ type Options struct {
 	// Members maps names to peer URLs. It is used if no data directory has a member list.
 	Members map[string][]string
 	Peers   bootstrap.PeerClient
+	// FindCluster follows --join and the other bootstrap flags in that case.
+	FindCluster func(context.Context) *bootstrap.Cluster
 	// Archive is nil if there is none.
 	Archive archive.Store
 	// Witness is the member's --witness, which is an alternative path to the witness's record.
@@ -202,6 +204,20 @@ func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source 
 	return dir
 }
 
+// Later returns the copies that a recovery from source can read, and that may be newer.
+func (s *Survey) Later(source *Source) (all []restore.Evidence) {
+	for _, other := range s.Sources {
+		switch {
+		case other == source, other.remote, other.Index == 0:
+		case other.State != Restorable:
+			all = append(all, restore.Directory{Path: other.Location})
+		case other.isAheadOf(source):
+			all = append(all, &restore.Archive{Store: s.options.Archive})
+		}
+	}
+	return all
+}
+
 // Self returns the name and the peer URLs under which the cluster knows the member to recover, so
 // that --data-dir is enough to identify it. A rehearsal must not keep the original's address.
 func (s *Survey) Self() (name string, peerURLs []string) {
@@ -235,15 +251,20 @@ func (s *Survey) querySelf(ctx context.Context) {
 	s.newest = self
 	for _, u := range urls {
 		if found, _ := o.Peers.Probe(ctx, bootstrap.Address{URL: u}); found.Cluster != nil {
-			for _, m := range found.Cluster.Members {
-				s.members = append(s.members, memberops.Member{
-					ID: memberops.ID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs,
-					Learner: m.IsLearner,
-				})
-			}
+			s.members = membersOf(found.Cluster)
 			return
 		}
 	}
+}
+
+// membersOf returns the members of a running cluster, which may be nil.
+func membersOf(cluster *bootstrap.Cluster) (all []memberops.Member) {
+	for _, m := range cmp.Or(cluster, new(bootstrap.Cluster)).Members {
+		all = append(all, memberops.Member{
+			ID: memberops.ID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.IsLearner,
+		})
+	}
+	return all
 }
 
 // Close unlocks the surviving members' directories.
@@ -305,7 +326,8 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 		r.State = r.Salvageable
 		if source.setCorrupt(errors.New(r.Damage[0])); r.LogLost {
 			source.setMark(Unusable, errCorruptLog)
-			r.Log.Last, r.Log.LastTerm = r.State.Index, r.State.Term
+			r.Log.Last = max(r.Log.Last, r.State.Index)
+			r.Log.LastTerm = max(r.Log.LastTerm, r.State.Term)
 		}
 	case len(r.Damage) > 0:
 		source.fail(Unusable, errors.New(r.Damage[0]))
@@ -343,6 +365,9 @@ var errCorruptAlarm = errors.New("a CORRUPT alarm names this member, so its data
 // addPeers queries the members whose data directories were not inspected.
 func (s *Survey) addPeers(ctx context.Context, o Options) {
 	if len(s.members) == 0 {
+		s.members = membersOf(o.FindCluster(ctx))
+	}
+	if len(s.members) == 0 {
 		for _, name := range slices.Sorted(maps.Keys(o.Members)) {
 			s.members = append(s.members, memberops.Member{Name: name, PeerURLs: o.Members[name]})
 		}
@@ -353,9 +378,10 @@ func (s *Survey) addPeers(ctx context.Context, o Options) {
 	clusters := make([]string, len(s.members))
 	sources := make([]*Source, len(s.members))
 	var wait sync.WaitGroup
+	directories := s.Sources
 	for i, m := range s.members {
-		for _, known := range s.Sources {
-			if m.ID != "" && known.ID == m.ID || m.ID == "" && known.Name == m.Name {
+		for _, known := range directories {
+			if known.is(m) {
 				sources[i], known.voter = known, !m.Learner
 			}
 		}
@@ -377,6 +403,52 @@ func (s *Survey) addPeers(ctx context.Context, o Options) {
 			sources[i].hasQuorum = false
 		}
 	}
+}
+
+// is reports whether s belongs to a member. Neither flags nor an empty directory have an ID.
+func (s *Source) is(m memberops.Member) bool {
+	if s.ID == "" || m.ID == "" {
+		return s.Name == m.Name
+	}
+	return s.ID == m.ID
+}
+
+// Reconsider checks the choice again once its data has been read. That data can name members that
+// neither the flags nor a database did, and an archive that has grown meanwhile has a live writer.
+func (s *Survey) Reconsider(ctx context.Context, l *restore.Loaded) error {
+	o := s.options
+	if o.Rehearsal {
+		return nil
+	}
+	more := &Survey{ClusterID: s.ClusterID}
+	for _, m := range l.Store.Members() {
+		if !slices.ContainsFunc(s.members, func(known memberops.Member) bool {
+			return slices.Equal(known.PeerURLs, m.PeerURLs)
+		}) {
+			more.members = append(more.members, memberops.Member{
+				ID: m.ID.String(), Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.IsLearner,
+			})
+		}
+	}
+	if len(more.members) > 0 {
+		more.addPeers(ctx, o)
+	}
+	if slices.ContainsFunc(more.Sources, func(m *Source) bool { return m.State != Unreachable }) {
+		s.members, s.Sources = append(s.members, more.members...),
+			append(s.Sources, more.Sources...)
+		if _, err := s.Choose(o.From); err != nil {
+			return err
+		}
+	}
+	for _, a := range s.Sources {
+		grown := l.Time.After(a.Time) && uint64(l.Store.Position().Index) > a.Index
+		if a.State == Restorable && grown && o.From == "" {
+			return refuse(Undetermined, "the archive is still receiving writes, so the cluster "+
+				"has a quorum that this machine cannot reach: check the network or, to recover "+
+				"anyway, pass --from archive")
+		}
+	}
+	return context.Cause(ctx)
 }
 
 func hasQuorum(ctx context.Context, peers bootstrap.PeerClient, m memberops.Member) bool {

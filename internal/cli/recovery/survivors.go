@@ -115,7 +115,10 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 		c.note(e, restore.Fail, strings.Join(append(s.problems(),
 			err.Error()+" and --cluster "+e.Name), "; "))
 	default:
-		c.restoreHere(ctx, e, s.Data(source, nil), s.Highest, s.Fencing(false))
+		c.restoreHere(ctx, e, &restore.Job{
+			Source: s.Data(source, nil), Highest: s.Highest, Later: s.Later(source),
+			Fencing: s.Fencing(false),
+		}, source.needsSalvage())
 		if loss := s.witnessLoss(source); loss != "" {
 			c.Job.Plan.Losses = append(c.Job.Plan.Losses, e.Name+": "+loss)
 		}

@@ -19,7 +19,7 @@ func newClusterRestoreCommand() *cobra.Command {
 settings, and gets a new ID and a higher revision. Users are restored together with the keys.
 
 The running cluster serves clients until the restored one is ready. It is then deleted, and its data
-is kept for 7 days. To undo a restore, or to reach a time before it, specify the earlier ID as NAME.
+is kept for 7 days. To undo a restore, specify the earlier ID as NAME.
 
 Once the plan has been printed, an interrupted restore completes or is rolled back in the
 background. "kvorum cluster list --deleted" shows the result.

@@ -174,6 +174,9 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 	}
 	job, root := run.Job, run.Job.Plan.Stores[0]
 	job.Source, job.Revisions = file, restore.Revisions{Exact: true, Bump: bump}
+	if f := job.Fencing; f != nil && f.Archive != nil {
+		job.Later = append(job.Later, &restore.Archive{Store: f.Archive})
+	}
 	job.Review = func(l *restore.Loaded) error {
 		if bump == 0 {
 			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+

@@ -13,7 +13,7 @@ import (
 // created.
 var newMemberFlags = []string{
 	"name", "data-dir", "initial-cluster", "initial-advertise-peer-urls", "initial-cluster-token",
-	"memory-budget",
+	"memory-budget", "wal-dir",
 }
 
 // addNewMemberFlags adds newMemberFlags to cmd. The returned function reads them and the
@@ -40,6 +40,9 @@ func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config
 		member, err := config.NodeConfig(flags)
 		if err != nil {
 			return nil, server.Config{}, err
+		}
+		if !cmd.Flags().Changed("wal-dir") { // the environment may be that of a running member
+			member.Server.LogDir = ""
 		}
 		return flags, member.Server, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/recovery"
@@ -54,6 +55,7 @@ func (r *RestoreRun) Begin(
 	r.Cmd, r.Cfg, r.Bar = cmd, cfg, terminal.NewProgress(cmd.ErrOrStderr())
 	r.Job = &restore.Job{Plan: restore.NewPlan()}
 	r.Job.Plan.Rehearsal = r.Rehearsal
+	r.Job.CompareWithKept(vfs.Default, cfg.DataDir)
 	r.Cfg.Store.Fatal = func(err error) { // exits, because the caller may hold locks
 		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: %v: check the disk that holds %s, then run the "+
 			"command again\n", err, cfg.DataDir)
@@ -75,7 +77,8 @@ func (r *RestoreRun) Begin(
 }
 
 func (r *RestoreRun) Clusters(all bool) recovery.Clusters {
-	return recovery.Clusters{Job: r.Job, Member: r.Cfg, All: all, Show: r.Bar.Show}
+	return recovery.Clusters{Job: r.Job, Member: r.Cfg, All: all, DryRun: r.DryRun,
+		Show: r.Bar.Show}
 }
 
 // planOutput returns the stream for the plan of a command whose result scripts parse.
@@ -109,10 +112,7 @@ func (r *RestoreRun) approveFence(target restore.Member, former uint64, lastWrit
 	r.PrintPlan(r.planOutput())
 	in, isFile := r.Cmd.InOrStdin().(*os.File)
 	if mayRun && !r.DryRun && isFile && terminal.Is(in) && terminal.Is(r.Cmd.ErrOrStderr()) {
-		if err := cmdutil.Confirm(r.Cmd, false,
-			"Make sure that the old cluster is stopped."); err != nil {
-			return datadir.Declined{Err: err}
-		}
+		return cmdutil.Confirm(r.Cmd, false, "Make sure that the old cluster is stopped.")
 	}
 	return nil
 }
@@ -130,6 +130,12 @@ func (r *RestoreRun) PrintWarnings(out io.Writer) {
 func (r *RestoreRun) Create(target restore.Member) error {
 	defer r.Bar.End()
 	ctx := r.Cmd.Context()
+	logDir := r.Cfg.LogDir
+	if logDir != "" && target.DataDir != "" {
+		if err := datadir.CheckLogUnused(vfs.Default, target.DataDir, logDir); err != nil {
+			return err
+		}
+	}
 	if !r.DryRun {
 		r.Cmd.PostRun = ownershipNotice(target.DataDir)
 		err := target.Create(ctx, r.Job)
@@ -139,8 +145,10 @@ func (r *RestoreRun) Create(target restore.Member) error {
 		case err != nil && ctx.Err() != nil:
 			return fmt.Errorf("interrupted: run the command again; until then, no member "+
 				"bootstraps a cluster in %s", target.DataDir)
+		case err != nil:
+			return err
 		}
-		return err
+		return datadir.MoveLog(vfs.Default, target.DataDir, logDir)
 	}
 	dir, err := os.MkdirTemp("", "kvorum-dry-run-")
 	if err != nil {

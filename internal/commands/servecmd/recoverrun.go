@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/recovery"
@@ -16,7 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -108,7 +106,8 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 		return refused
 	default:
 		job.Source = survey.Data(source, cmdutil.ByteProgress(c.Bar, "restored"))
-		c.previews = source.PreviewsSalvage() && !c.atRestart
+		job.Later = append(job.Later, survey.Later(source)...)
+		c.previews = survey.NeedsPreview(source) && !c.atRestart
 		job.Plan.Losses = survey.Losses(source)
 		c.result.From, c.result.Losses = source.Name, job.Plan.Losses
 		if err := job.Estimate(c.Cmd.Context()); err != nil {
@@ -144,6 +143,18 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	return refused
 }
 
+// review completes the plan with the members and the logical clusters in the recovered data.
+func (c *recoverCommand) review(survey *recovery.Survey, l *restore.Loaded) error {
+	if err := survey.Reconsider(c.Cmd.Context(), l); err != nil {
+		c.result.Procedure, c.result.Plan = survey.Diagnose(err), nil
+		c.Bar.End()
+		survey.Print(c.out)
+		fmt.Fprintf(c.out, "Procedure: %s\n", c.result.Procedure)
+		return err
+	}
+	return c.planClusters(survey, l)
+}
+
 func (c *recoverCommand) planClusters(survey *recovery.Survey, l *restore.Loaded) error {
 	// In a rehearsal, a copy that was left as it is would connect to the original's machines.
 	all := c.All || c.Cluster != "" || c.Rehearsal
@@ -173,7 +184,7 @@ func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
 	// The recovered catalog can have logical clusters that this machine has never seen.
 	c.Job.Review = func(l *restore.Loaded) error {
 		planned := slices.Clone(c.Job.Plan.Stores)
-		err := c.planClusters(survey, l)
+		err := c.review(survey, l)
 		if err == nil && c.previews {
 			return c.approve()
 		}
@@ -200,27 +211,18 @@ func (c *recoverCommand) restoreEmpty(survey *recovery.Survey) error {
 		return c.approve()
 	}
 	cfg := c.Cfg
-	if err := datadir.CheckLogUnused(vfs.Default, cfg.DataDir, cfg.LogDir); err != nil {
-		return err
-	}
 	cfg.InitialClusterToken = rand.Text() // former members must not recognize the cluster
 	target, err := server.RestoreTarget(cfg)
 	if err != nil {
 		return err
 	}
 	c.Job.Review = func(l *restore.Loaded) error {
-		if err := c.planClusters(survey, l); err != nil {
+		if err := c.review(survey, l); err != nil {
 			return err
 		}
-		if err := c.approve(); err != nil {
-			return datadir.Declined{Err: err}
-		}
-		return nil
+		return c.approve()
 	}
-	if err := c.Create(target); err != nil || c.DryRun {
-		return err
-	}
-	return datadir.MoveLog(vfs.Default, cfg.DataDir, cfg.LogDir)
+	return c.Create(target)
 }
 
 func (c *recoverCommand) printResult() {

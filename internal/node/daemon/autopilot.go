@@ -63,8 +63,9 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		oldCopy := errors.Is(cause, server.ErrRemoved) && cfg.Set == nil && !served &&
 			!errors.Is(cause, startup.ErrNotRepaired)
 		repairs := cfg.Server.Autopilot && (oldCopy || startup.IsDamage(cause))
-		// A pod checks once whether an operator has added it to the recovered cluster.
-		leftBehind := cfg.Set != nil && member != nil && errors.Is(cause, handshake.ErrLeftBehind)
+		// A pod may have been added to the recovered cluster, and tenants may have been kept.
+		leftBehind := member != nil && errors.Is(cause, handshake.ErrLeftBehind) &&
+			(cfg.Set != nil || member.HasTenants())
 		if ctx.Err() != nil || !repairs && !leftBehind {
 			return err
 		}

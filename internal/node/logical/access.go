@@ -32,6 +32,29 @@ var errOpen = rejected(forbidden + ": specify --root-password or --client-name")
 var errOpenRoot = status.Error(codes.PermissionDenied, "the logical cluster restricts access, but "+
 	"the root does not: enable authentication in the root")
 
+// bypass lists the protections of a tenant that a request through the root would get around:
+//
+//	route                      certificates, if              passwords, if
+//	snapshot, maintenance      it has client names           it has authentication
+//	update of client names     they admit another client     never
+//	copy from the archive      its names admit another one   it predates authentication
+//	restore with a password    never                         always
+type bypass struct{ certificates, passwords bool }
+
+// check allows a bypass only for an authenticated administrator of the root.
+func (b bypass) check(authenticated bool) error {
+	if (b.certificates || b.passwords) && !authenticated {
+		return errOpenRoot
+	}
+	return nil
+}
+
+// admitsMoreThan reports whether e admits a certificate that other rejects.
+func (e *Entry) admitsMoreThan(other *Entry) bool {
+	return len(other.ClientNames) > 0 &&
+		(len(e.ClientNames) == 0 || len(without(e.ClientNames, other.ClientNames...)) > 0)
+}
+
 // isOpen reports whether the leader, or else any member, confirms that any client has full access.
 func isOpen(e *Entry, machines []*machineStatus) bool {
 	leader := leaderOf(e, machines)
@@ -104,16 +127,10 @@ func (a *accessPolicy) checkNames(ctx context.Context, e *Entry) error {
 
 // checkClientNames decides on a change of the certificates that a cluster admits.
 func (a *accessPolicy) checkClientNames(ctx context.Context, e, next *Entry) error {
-	admitsAll := len(next.ClientNames) == 0
-	switch {
-	case len(e.ClientNames) == 0:
-		return nil
-	case !admitsAll && len(without(next.ClientNames, e.ClientNames...)) == 0:
-		return nil
-	case !a.roster.root().Local.AuthEnabled():
-		return errOpenRoot
-	case !admitsAll || !a.forbidsOpen(ctx):
-		return nil
+	widens := next.admitsMoreThan(e)
+	err := bypass{certificates: widens}.check(a.roster.root().Local.AuthEnabled())
+	if err != nil || !widens || len(next.ClientNames) > 0 || !a.forbidsOpen(ctx) {
+		return err
 	}
 	machines, ok := a.roster.await(ctx, e, spreadTimeout, hasLeader)
 	if !ok || isOpen(next, machines) {
@@ -125,10 +142,11 @@ func (a *accessPolicy) checkClientNames(ctx context.Context, e, next *Entry) err
 // planAccess records in the draft how the cluster is closed before it admits clients.
 func (c *creation) planAccess(ctx context.Context) (err error) {
 	root, e := c.root, c.draft
+	resets := bypass{passwords: c.req.RootPassword != "" && c.req.Restore != nil}
 	switch password := c.req.RootPassword; {
 	case len(password) > maxPasswordBytes:
 		return invalid("the root password is too long: use at most %d bytes", maxPasswordBytes)
-	case password != "" && c.req.Restore != nil && !root.Local.AuthEnabled():
+	case resets.check(root.Local.AuthEnabled()) != nil:
 		return rejected("a new root password would give any client of the root access to the " +
 			"archived data: enable authentication in the root, or omit the password")
 	case password != "":

@@ -135,8 +135,8 @@ func isImportLost(e *Entry, machines []*machineStatus) bool {
 // mayGiveUp reports whether a fault may roll back a creation without its request. An in-place
 // restore must not complete much later, because its running cluster keeps accepting writes. Any
 // other creation waits for a repair, even for a machine that a restored root does not list yet.
-func mayGiveUp(e *Entry, machines []*machineStatus, drained []string) bool {
-	return e.Replaces != 0 || e.isHeldBy(drained...) || isImportLost(e, machines)
+func mayGiveUp(e *Entry, machines []*machineStatus, gone []string) bool {
+	return e.Replaces != 0 || e.isHeldBy(gone...) || isImportLost(e, machines)
 }
 
 // faultTimers has the time since which each new cluster has had a fault, by ID.

@@ -118,7 +118,7 @@ func TestRollbackYieldsToAnActivation(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	e := &Entry{ID: 1, Version: 2, Name: "a", Port: 1, Phase: creating, Machines: []string{"m"}}
+	e := &Entry{ID: 2, Version: 2, Name: "a", Port: 1, Phase: creating, Machines: []string{"m"}}
 	for _, p := range []phase{active, purged} {
 		if err := m.catalog.takeLocked(e.ID, encode(e.in(p))); err != nil {
 			t.Fatal(err)

@@ -32,7 +32,7 @@ func assemble(cfg Config) *Machine {
 	m.gate = &gate{
 		ctx: ctx, name: name, log: log, files: disk, view: m.catalog.view,
 		instance: m.runners.instance, contested: m.catalog.isContested,
-		opened: time.Now(), ready: make(chan struct{}),
+		opened: time.Now(), ready: make(chan struct{}), leftBehind: cfg.LeftBehind,
 	}
 	m.forwarder = &forwarder{
 		name: name, log: log, tasks: m.tasks, roster: m.roster, dialer: root.PeerDialer,

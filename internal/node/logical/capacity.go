@@ -13,8 +13,8 @@ import (
 // What one member needs in addition to its data. By default, quotas are not reserved, because most
 // clusters stay far below theirs.
 const (
-	// idleMemoryBytes is the memory of an idle member. growthMemoryBytes is held back for each
-	// member until its first writes have filled its memtables and caches.
+	// idleMemoryBytes is the memory of an idle member. growthMemoryBytes is what its first writes
+	// may add. That is an estimate, so it only ranks machines and causes a warning.
 	idleMemoryBytes, growthMemoryBytes = 2 << 20, 7 << 20
 	memberMemoryBytes                  = idleMemoryBytes + growthMemoryBytes
 	memberDiskBytes                    = 16 << 20
@@ -23,9 +23,9 @@ const (
 	tightMembers = 4
 )
 
-// capacity returns what this machine has left once all members that it should have are running.
-func (r *reporter) capacity() *clusterspb.MachineCapacity {
-	c := new(clusterspb.MachineCapacity)
+// capacity returns machineStatus.Capacity and GrowthBytes.
+func (r *reporter) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
+	c = new(clusterspb.MachineCapacity)
 	left := r.cfg.Root.Controller.Capacity()
 	if left.MemoryBytes != 0 {
 		c.MemoryBytes = &left.FreeMemoryBytes
@@ -36,22 +36,22 @@ func (r *reporter) capacity() *clusterspb.MachineCapacity {
 	if disk, err := r.files.fs.GetDiskUsage(r.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}
-	own := machineStatus{ReservedQuota: r.reservedQuota()}
+	own := machineStatus{Capacity: c, ReservedQuota: r.reservedQuota()}
 	for _, e := range r.catalog.view().sorted {
 		switch in, reserved := r.runners.instance(e.ID), own.diskFor(e, 0); {
 		case in != nil:
 			written := int64(in.server.State().Counts().PutBytes)
-			deduct(c.MemoryBytes, max(growthMemoryBytes-written, 0))
+			own.GrowthBytes += max(growthMemoryBytes-written, 0)
 			if reserved > 0 {
 				deduct(c.DiskBytes, max(memberDiskBytes+reserved-in.server.State().SizeBytes(), 0))
 			}
 		case e.usesAny(r.name):
-			reserve(c, reserved)
+			own.reserve(reserved)
 		case e.isKept() && e.isHeldBy(r.name): // it may be undeleted
 			deduct(c.DiskBytes, reserved)
 		}
 	}
-	return c
+	return c, own.GrowthBytes
 }
 
 // reservedQuota returns machineStatus.ReservedQuota.
@@ -90,12 +90,10 @@ func checkReservations(e, next *Entry, machines []*machineStatus) error {
 	return nil
 }
 
-// reserve deducts a member whose database has the given size. c may be nil.
-func reserve(c *clusterspb.MachineCapacity, sizeBytes int64) {
-	if c != nil {
-		deduct(c.MemoryBytes, memberMemoryBytes)
-		deduct(c.DiskBytes, memberDiskBytes+sizeBytes)
-		deduct(c.Files, memberFiles)
+// reserve accounts for a future member whose database has the given size.
+func (s *machineStatus) reserve(sizeBytes int64) {
+	if s.GrowthBytes += memberMemoryBytes; s.Capacity != nil {
+		deduct(s.Capacity.DiskBytes, memberDiskBytes+sizeBytes)
 	}
 }
 
@@ -110,7 +108,7 @@ func deduct(left *int64, amount int64) {
 func reserveMove(e *Entry, to []string, machines []*machineStatus) {
 	for _, s := range machines {
 		if slices.Contains(to, s.name) && !e.usesAny(s.name) {
-			reserve(s.Capacity, s.diskFor(e, sizeOf(e, machines)))
+			s.reserve(s.diskFor(e, sizeOf(e, machines)))
 		}
 	}
 }
@@ -121,9 +119,9 @@ func lacks(left *int64, amount int64) bool { return left != nil && *left < amoun
 func shortage(c *clusterspb.MachineCapacity, sizeBytes int64) string {
 	switch size := budget.FormatSize; {
 	case c == nil:
-	case lacks(c.MemoryBytes, memberMemoryBytes):
+	case lacks(c.MemoryBytes, idleMemoryBytes):
 		return fmt.Sprintf("has %s of memory left, but a member requires %s",
-			size(*c.MemoryBytes), size(memberMemoryBytes))
+			size(*c.MemoryBytes), size(idleMemoryBytes))
 	case lacks(c.DiskBytes, memberDiskBytes+sizeBytes):
 		return fmt.Sprintf("has %s of disk space left, but the member requires %s",
 			size(*c.DiskBytes), size(memberDiskBytes+sizeBytes))
@@ -134,9 +132,16 @@ func shortage(c *clusterspb.MachineCapacity, sizeBytes int64) string {
 	return ""
 }
 
+// mayLackMemory reports whether the estimate leaves no room for a number of further members.
+func (s *machineStatus) mayLackMemory(members int64) bool {
+	return s.Capacity != nil &&
+		lacks(s.Capacity.MemoryBytes, s.GrowthBytes+members*memberMemoryBytes)
+}
+
 // isTight reports whether a machine is nearly full, or could not hold the quota of e.
-func isTight(c *clusterspb.MachineCapacity, e *Entry) bool {
-	return c != nil && (lacks(c.MemoryBytes, tightMembers*memberMemoryBytes) ||
+func (s *machineStatus) isTight(e *Entry) bool {
+	c := s.Capacity
+	return c != nil && (s.mayLackMemory(tightMembers) ||
 		lacks(c.Files, tightMembers*memberFiles) ||
 		lacks(c.DiskBytes, cmp.Or(e.QuotaBytes, space.DefaultQuotaBytes)))
 }

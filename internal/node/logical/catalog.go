@@ -21,8 +21,8 @@ import (
 
 const (
 	// drainedRecord is the ID of the catalog's record that holds the drained machines, as a JSON
-	// array. All other records are entries.
-	drainedRecord = 0
+	// array. machinesRecord holds machineRecords. Records with higher IDs are entries.
+	drainedRecord, machinesRecord = 0, 1
 	// catalogInterval is the delay before work on the catalog is repeated.
 	catalogInterval = time.Second
 )
@@ -62,6 +62,7 @@ type catalog struct {
 	seen     map[uint64]string
 	recorded map[uint64]*Entry
 	drained  []string
+	machines machineRecords
 	// problems maps a cluster's ID to the error that keeps its entry from being read or saved.
 	problems sync.Map
 	// contested has the IDs of the newer entries that a merge may give up. Each value is the
@@ -105,6 +106,7 @@ func (c *catalog) publishLocked() {
 		entries[id] = s.Entry
 	}
 	v := newView(entries, c.drained)
+	v.removed = c.machines.removed()
 	c.latest.Store(v)
 	c.published(v)
 }
@@ -172,6 +174,10 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		c.drained = nil // the current view refers to the old array
 		return json.Unmarshal([]byte(record), &c.drained)
 	}
+	if id == machinesRecord {
+		c.machines = nil
+		return json.Unmarshal([]byte(record), &c.machines)
+	}
 	e, err := decodeEntry([]byte(record))
 	if err != nil || e.ID != id {
 		return fmt.Errorf("invalid record of logical cluster %x: %v", id, err)
@@ -218,7 +224,7 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 		if e.Version = 1; v.entries[e.ID] != nil {
 			e.Version = v.entries[e.ID].Version + 1
 		}
-		return e.ID, e, nil
+		return e.ID, e, checkChange(v, e)
 	})
 	return e, err
 }

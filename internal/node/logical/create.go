@@ -47,6 +47,8 @@ type creation struct {
 	shown rateLimit
 	// plan is that of the restore, if there is one.
 	plan restore.Plan
+	// warnings are those of the last placement.
+	warnings []string
 }
 
 // Create implements clusterspb.ClustersServer.
@@ -94,15 +96,16 @@ func (s *service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 		planned := &clusterspb.LogicalCluster{Settings: req.Settings}
 		return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: planned})
 	}
+	_ = s.catalog.recordMachines(ctx, s.root.Local) // runCatalog retries
 	cluster, err := c.activate(ctx, e)
 	if err != nil {
 		return err
 	}
-	cluster.Warnings = c.plan.Warnings
+	cluster.Warnings = slices.Concat(c.plan.Warnings, c.warnings)
 	if cluster.Open {
 		cluster.Warnings = append(cluster.Warnings, openWarning(e))
 	}
-	if !c.awaitWitness(ctx, e) && len(e.Machines) == 2 {
+	if e.Awaited == nil && !c.awaitWitness(ctx, e) && len(e.Machines) == 2 {
 		cluster.Warnings = append(cluster.Warnings, pairWarning)
 	}
 	return stream.Send(&clusterspb.ClusterCreateResponse{Cluster: cluster})
@@ -208,16 +211,32 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 		return nil, err
 	}
 	p := newPlanner(v, machines, &e, c.req.SnapshotBytes)
-	if e.Machines = c.req.Machines; len(e.Machines) > 0 {
-		return &e, p.check(e.Machines, nil)
-	}
+	p.allowsDown = c.req.Restore != nil && c.root.Local.FeatureLevel() >= machinesLevel
 	replicas, root := DefaultReplicas, c.root
 	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Witness.Exists() {
 		replicas = n
 	}
-	e.Placed = true
-	e.Machines, err = p.choose(nil, cmp.Or(int(c.req.Replicas), replicas))
-	return &e, err
+	if e.Machines, e.Placed = c.req.Machines, len(c.req.Machines) == 0; e.Placed {
+		e.Machines, err = p.choose(nil, cmp.Or(int(c.req.Replicas), replicas))
+	} else {
+		err = p.check(e.Machines, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.warnings = nil
+	for _, s := range machines {
+		switch {
+		case !e.usesAny(s.name):
+		case s.err != nil:
+			c.warnings = append(c.warnings, "machine "+s.name+" does not respond, and receives "+
+				"its copy when it returns")
+		case s.mayLackMemory(1):
+			c.warnings = append(c.warnings, "machine "+s.name+" may run short of memory if all "+
+				"of its clusters become busy: raise its --memory-budget, or add machines")
+		}
+	}
+	return &e, p.deferDown(&e)
 }
 
 // reservePort tests e.Port on all machines, or sets it to a port that passes the test.

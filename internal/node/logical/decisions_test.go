@@ -222,7 +222,7 @@ func FuzzForwardHeader(f *testing.F) {
 // TestRecoveredClusterWaitsForTheCatalog starts a machine whose restored root has no quorum.
 func TestRecoveredClusterWaitsForTheCatalog(t *testing.T) {
 	fs := vfs.NewMem()
-	e := &Entry{ID: 1, Version: 9, Name: "a", Phase: deleted, Machines: []string{"m"}}
+	e := &Entry{ID: 2, Version: 9, Name: "a", Phase: deleted, Machines: []string{"m"}}
 	if err := (files{fs, "d/clusters"}).save(stored{Entry: e, pending: true}); err != nil {
 		t.Fatal(err)
 	}

@@ -93,14 +93,15 @@ func (s *service) Undelete(
 	}
 	defer end(&err)
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		return planUndeletion(s.roster, v, req.Name)
+		return planUndeletion(ctx, s.roster, v, req.Name)
 	})
 }
 
 // planUndeletion returns the entry that activates the named cluster again.
-func planUndeletion(roster surveyor, v *view, name string) (*Entry, error) {
+func planUndeletion(ctx context.Context, roster surveyor, v *view, name string) (*Entry, error) {
 	e, err := v.find(name, deleted)
 	if err == nil {
+		e, _ = e.TenantIn(v.sorted).Restrict(e, v.sorted)
 		if other, _ := v.rival(e); other != nil {
 			return nil, rejected("its name, port or TLS names are in use again: delete "+
 				"logical cluster %s (%x) first", other.Name, other.ID)
@@ -113,6 +114,17 @@ func planUndeletion(roster surveyor, v *view, name string) (*Entry, error) {
 			return nil, rejected("its data is on machines that have been removed (%s): add "+
 				"them again with their clusters directories, or create it with --from-archive",
 				strings.Join(gone, ", "))
+		}
+		possible := without(e.holders(), v.removed...)
+		for _, s := range roster.survey(ctx, statusQuery{Cluster: e.ID}, nil) {
+			if !s.Clusters[e.ID].NoFiles && e.isHeldBy(s.name) {
+				return e.in(active), nil
+			}
+			possible = without(possible, s.name)
+		}
+		if len(possible) == 0 {
+			return nil, rejected("no machine has a copy of its data: run \"kvorum cluster restore "+
+				"%x\", or create it with --from-snapshot", e.ID)
 		}
 		return e.in(active), nil
 	}

@@ -26,6 +26,8 @@
 //
 // # Invariants
 //
+// checkChange and the other callers of violated assert those that one machine can observe.
+//
 //   - A member is bootstrapped only while a quorum of the root confirms that its cluster is being
 //     created, and clients are admitted only afterward. Any later member joins as a learner.
 //   - A member's files are deleted only if its own cluster has removed it and provably has its

@@ -33,6 +33,8 @@ const (
 	// settingsLevel is the feature level of the fields of Entry that release 0.3.0 would drop, and
 	// of the automatic changes that it would not follow.
 	settingsLevel = 3
+	// machinesLevel is the feature level of machinesRecord and Entry.Awaited.
+	machinesLevel = 4
 
 	maxSelectors     = 16 // of each kind
 	maxSelectorBytes = 253
@@ -99,6 +101,9 @@ type Entry struct {
 	// MovingFrom lists the earlier Machines until a move has finished. Any machine in either list
 	// may then be needed for a quorum. An import begins as a move from the importing machine.
 	MovingFrom []string `json:"movingFrom,omitempty"`
+	// Awaited lists the machines that were down when a restore began. They are added to Machines
+	// once the cluster is active.
+	Awaited []string `json:"awaited,omitempty"`
 	// Placed is set if no operator has named the Machines, so that autopilot may improve on them.
 	Placed bool `json:"placed,omitempty"`
 	// Lost lists the last machines whose copies autopilot has rebuilt.
@@ -260,7 +265,8 @@ func (e *Entry) in(p phase) *Entry {
 	next.RootHash, next.MustBeClosed, next.Replaces = nil, false, 0
 	next.CopyingSince = time.Time{}
 	if e.Phase == creating {
-		next.MovingFrom = nil
+		next.Machines, next.MovingFrom, next.Awaited = slices.Concat(e.Machines, e.Awaited), nil,
+			nil
 	}
 	switch {
 	case p == active:
@@ -309,8 +315,9 @@ type view struct {
 	// the other live entries.
 	sorted                     []*Entry
 	byServerName, byClientName map[string]*Entry
-	// drained lists the machines that are excluded from placement.
-	drained []string
+	// drained lists the machines that are excluded from placement, and removed those that
+	// machinesRecord shows as removed. Any other machine is expected, even if the root lacks it.
+	drained, removed []string
 }
 
 func newView(entries map[uint64]*Entry, drained []string) *view {
@@ -364,11 +371,12 @@ func (v *view) find(name string, phases ...phase) (*Entry, error) {
 	return onlyMatch(name, found)
 }
 
-// findArchived returns the source of a restore. An archive outlasts its cluster, so no phase takes
-// precedence.
+// findArchived returns the cluster with an ID, or the latest one of the tenant with a name. An
+// archive outlasts its cluster, so no phase takes precedence.
 func (v *view) findArchived(name string) (*Entry, error) {
 	return onlyMatch(name, slices.DeleteFunc(slices.Clone(v.sorted), func(e *Entry) bool {
-		return !e.matches(name) || e.Phase == creating || e.isRolledBack()
+		return !e.matches(name) || !e.hasServed() ||
+			name == e.Name && e.TenantIn(v.sorted)[0] != e
 	}))
 }
 

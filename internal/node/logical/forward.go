@@ -68,6 +68,8 @@ type forwardHeader struct {
 	Drain   bool   `json:"drain,omitempty"`
 	// Dismissals requests the result of view.dismissals for Machine, as JSON, in the same way.
 	Dismissals bool `json:"dismissals,omitempty"`
+	// FirstRevisions requests that of view.firstRevisions. Release 0.4.0 closes the connection.
+	FirstRevisions bool `json:"firstRevisions,omitempty"`
 }
 
 // forwarder carries client connections between machines.
@@ -209,19 +211,19 @@ func (f *forwarder) requestDrain(peerURL string) time.Duration {
 	return request.(func() time.Duration)()
 }
 
-// requestDismissals returns a peer's view.dismissals for this machine. Unlike a survey, it works
-// while the root's member is not running, or is rejected because of its old disk.
-func (f *forwarder) requestDismissals(peerURL string) (versions map[uint64]uint64, err error) {
-	conn, err := f.dialForward(f.tasks.ctx, peerURL,
-		forwardHeader{Machine: f.name, Dismissals: true})
+// queryCatalog returns the response to Dismissals or FirstRevisions, or nil if the peer is down or
+// too old. Unlike a survey, it works while the root's member is not running, or is rejected.
+func (f *forwarder) queryCatalog(peerURL string, query forwardHeader) (byID map[uint64]uint64) {
+	query.Machine = f.name
+	conn, err := f.dialForward(f.tasks.ctx, peerURL, query)
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	defer conn.Close()
-	if err = conn.SetDeadline(time.Now().Add(forwardTimeout)); err == nil {
-		err = json.NewDecoder(io.LimitReader(conn, maxDismissalsBytes)).Decode(&versions)
+	if conn.SetDeadline(time.Now().Add(forwardTimeout)) == nil {
+		_ = json.NewDecoder(io.LimitReader(conn, maxDismissalsBytes)).Decode(&byID)
 	}
-	return versions, err
+	return byID
 }
 
 // runPeerPort serves the connections of one peer port that began with PeerMark.
@@ -256,6 +258,8 @@ func (f *forwarder) acceptForward(conn net.Conn, forwards *portmux.Forwards) {
 	case header.Dismissals:
 		dismissals := encode(f.view().dismissals(header.Machine))
 		_, _ = conn.Write(append([]byte{forwardAccepted}, dismissals...))
+	case header.FirstRevisions:
+		_, _ = conn.Write(append([]byte{forwardAccepted}, encode(f.view().firstRevisions())...))
 	case in != nil:
 		// The sender may request a drain as soon as it has the response.
 		conn = forwards.Add(conn, header.Machine, net.TCPAddrFromAddrPort(header.Client),

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // catalogWait limits awaitCatalog from the start of the machine, because a logical cluster must
@@ -36,6 +35,8 @@ type gate struct {
 	// dismissed has the IDs of the clusters that a peer has reported as moved or deleted. It counts
 	// only until ready is closed.
 	dismissed sync.Map
+	// leftBehind is Config.LeftBehind.
+	leftBehind bool
 }
 
 // load reads the state of the gate from disk.
@@ -92,15 +93,26 @@ func (v *view) dismissals(machine string) map[uint64]uint64 {
 	return versions
 }
 
-// isSole reports whether this machine has the only member of a cluster.
-func (g *gate) isSole(e *Entry) bool {
-	return e.Active() && slices.Equal(e.Machines, []string{g.name})
+// firstRevisions returns Entry.FirstRevision by ID. A higher one shows a recovery.
+func (v *view) firstRevisions() map[uint64]uint64 {
+	revisions := make(map[uint64]uint64)
+	for id, e := range v.entries {
+		revisions[id] = uint64(e.FirstRevision)
+	}
+	return revisions
 }
 
-// peersToConsult returns the peer URLs of the other machines, if this one has a sole member. The
+// mayBeReplaced reports whether the local member of a cluster could serve although the cluster
+// continues elsewhere. A sole member elects itself, and so can those that a recovery left behind.
+func (g *gate) mayBeReplaced(e *Entry) bool {
+	return e.Active() &&
+		(slices.Equal(e.Machines, []string{g.name}) || g.leftBehind && e.isHeldBy(g.name))
+}
+
+// peersToConsult returns the peer URLs of the other machines, if a member here mayBeReplaced. The
 // root's member in dataDir must not be open.
 func (g *gate) peersToConsult(dataDir string) (urls []string) {
-	if !slices.ContainsFunc(g.view().sorted, g.isSole) {
+	if !slices.ContainsFunc(g.view().sorted, g.mayBeReplaced) {
 		return nil
 	}
 	fs := g.files.fs
@@ -114,22 +126,26 @@ func (g *gate) peersToConsult(dataDir string) (urls []string) {
 	return urls
 }
 
-// consult requests a peer's dismissals until the machine has the current catalog. That needs no
-// quorum. The entries stay unchanged, because the peer's root may have another history.
-func (g *gate) consult(peerURL string, request func(peerURL string) (map[uint64]uint64, error)) {
-	for !g.isReady() {
-		versions, _ := request(peerURL) // the peer may be down, or run release 0.3.0
-		for id, e := range g.view().entries {
-			if !g.isSole(e) || versions[id] <= e.Version {
-				continue
-			}
-			if _, logged := g.dismissed.Swap(id, true); !logged {
-				g.log.Warn("a peer reports that the logical cluster has been moved or deleted; "+
-					"this machine's copy admits no clients", "cluster", e.Name, "peer", peerURL)
-			}
+// consult dismisses the members that a peer knows to be replaced. That needs no quorum. The entries
+// stay unchanged, because the peer's root may have another history.
+func (g *gate) consult(peerURL string, query func(string, forwardHeader) map[uint64]uint64) {
+	versions := query(peerURL, forwardHeader{Dismissals: true})
+	var revisions map[uint64]uint64
+	if g.leftBehind && versions != nil {
+		revisions = query(peerURL, forwardHeader{FirstRevisions: true})
+	}
+	for id, e := range g.view().entries {
+		replaced := versions[id] > e.Version || revisions[id] > uint64(e.FirstRevision)
+		if !replaced || !g.mayBeReplaced(e) {
+			continue
 		}
-		if !retry.For(g.ctx, catalogInterval) {
-			return
+		if _, known := g.dismissed.Swap(id, true); known {
+			continue
+		}
+		g.log.Warn("a peer reports that the logical cluster has been moved, deleted or recovered; "+
+			"this machine's copy admits no clients", "cluster", e.Name, "peer", peerURL)
+		if in := g.instance(id); in != nil && g.leftBehind && !g.isReady() {
+			in.node.StopClients() // no catalog will arrive to stop them
 		}
 	}
 }

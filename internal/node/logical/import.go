@@ -67,6 +67,27 @@ func (c *creation) importData(ctx context.Context) error {
 	return c.files.install(c.draft, cfg.DataDir)
 }
 
+func pointOf(from *clusterspb.ClusterRestorePoint) archive.Point {
+	point := archive.Point{Label: from.Revision}
+	if from.UnixNanos != 0 {
+		point.Time = time.Unix(0, from.UnixNanos)
+	}
+	return point
+}
+
+// findSource returns the cluster whose archive is restored. A name covers all of a tenant's.
+func (c *creation) findSource(ctx context.Context, v *view) (*Entry, error) {
+	from := c.req.Restore
+	e, err := v.find(from.Cluster, active)
+	if err != nil || !from.InPlace {
+		e, err = v.findArchived(from.Cluster)
+	}
+	if backup := c.resources.root.Archive; err == nil && backup != nil && from.Cluster == e.Name {
+		e = e.TenantIn(v.sorted).sourceOf(ctx, backup.Store, pointOf(from))
+	}
+	return e, err
+}
+
 // restore restores another cluster's archive, with a revision bump.
 func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	from := c.req.Restore
@@ -74,29 +95,39 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		return invalid("specify only one of a snapshot, a revision and a time")
 	}
 	v := c.catalog.view()
-	source, err := v.findArchived(from.Cluster)
+	source, err := c.findSource(ctx, v)
 	if err != nil {
 		return err
 	}
-	if len(source.ClientNames) > 0 && len(c.draft.ClientNames) == 0 {
+	tenant := source.TenantIn(v.sorted)
+	if names := tenant[0].ClientNames; len(names) > 0 && len(c.draft.ClientNames) == 0 {
 		return rejected("logical cluster %s admitted only the certificates of %s: specify "+
 			"--client-name, or any client could read the restored data", source.Name,
-			strings.Join(source.ClientNames, ", "))
+			strings.Join(names, ", "))
 	}
-	store := c.resources.archiveOf(source)
-	if store == nil {
+	admin := c.root.Local.AuthEnabled()
+	if err := (bypass{certificates: c.draft.admitsMoreThan(tenant[0])}).check(admin); err != nil {
+		return err
+	}
+	if c.resources.root.Archive == nil {
 		return rejected("machine %s has no continuous backup: start the members with --archive",
 			c.name)
-	}
-	point := archive.Point{Label: from.Revision}
-	if from.UnixNanos != 0 {
-		point.Time = time.Unix(0, from.UnixNanos)
 	}
 	progress := func(done, all int64) {
 		c.show("%s of %s restored", budget.FormatSize(done), budget.FormatSize(all))
 	}
-	job := &restore.Job{Source: &restore.Archive{Store: store, Point: point, Progress: progress}}
-	// Each restored cluster has an archive of its own, but may have the same clients.
+	job := &restore.Job{
+		Source: &restore.Archive{
+			Store: c.resources.archiveOf(source), Point: pointOf(from), Progress: progress,
+		},
+		Highest: restore.Highest{Revision: tenant.RevisionFloor()},
+		Review: func(l *restore.Loaded) error { // in place, MustBeClosed applies instead
+			opens := l.Reopens && !l.Store.Auth().Enabled() && !from.InPlace
+			return bypass{passwords: opens}.check(admin)
+		},
+	}
+	tenant.AddEvidence(ctx, job, source, c.resources.root.Archive.Store)
+	// A copy under another name may have had the same clients too.
 	for _, e := range v.sorted {
 		job.Highest.Raise(restore.Highest{Revision: e.FirstRevision})
 	}
@@ -109,6 +140,9 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		latest = c.roster.awaitArchive(ctx, source)
 	}
 	result, err := c.run(ctx, cfg, job)
+	if errors.Is(err, errOpenRoot) {
+		return errOpenRoot
+	}
 	if errors.Is(err, archive.ErrNoSuchState) {
 		return rejected("%v: choose another point, or omit --at and --revision for the latest "+
 			"state", err)

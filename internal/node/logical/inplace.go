@@ -1,7 +1,6 @@
 package logical
 
 import (
-	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/proto"
@@ -9,9 +8,6 @@ import (
 
 // An in-place restore is a creation from an archive that takes over the settings of a cluster. That
 // cluster serves clients until the new one is ready; see creationStep.
-
-// origin returns the ID that a cluster had before its first in-place restore.
-func (e *Entry) origin() uint64 { return cmp.Or(e.Origin, e.ID) }
 
 // inherit derives the draft, and completes the request.
 func (c *creation) inherit(ctx context.Context) error {
@@ -27,21 +23,13 @@ func (c *creation) inherit(ctx context.Context) error {
 	}
 	c.catalog.follow()
 	v := c.catalog.view()
-	source, err := v.find(from.Cluster, active)
+	source, err := c.findSource(ctx, v)
 	if err != nil {
-		if source, err = v.findArchived(from.Cluster); err != nil {
-			return err
-		}
+		return err
 	}
-	// The source may be a predecessor of the running cluster, from before an earlier restore. Any
-	// other cluster of that name may belong to another tenant.
-	old := source
-	running, _ := v.find(source.Name, active)
-	if running != nil && running.origin() == source.origin() {
-		old = running
-	}
+	old := source.TenantIn(v.sorted)[0]
 	latest := from.Revision == 0 && from.UnixNanos == 0
-	if source == running && latest {
+	if source.Active() && latest {
 		return invalid("logical cluster %s is running: specify --at or --revision", old.Name)
 	}
 	req.Settings, from.Cluster = old.settings(), source.hexID()
@@ -59,7 +47,7 @@ func (c *creation) inherit(ctx context.Context) error {
 	// Authentication may have been enabled after the point in time. Only a running cluster can
 	// report that it was not.
 	mayBeClosed := !latest
-	if old == running {
+	if old.Active() {
 		e.Replaces = old.ID
 		mayBeClosed = !isOpen(old, c.roster.survey(ctx, statusQuery{Cluster: old.ID}, nil))
 	}

@@ -36,9 +36,9 @@ func (j *janitor) step() (err error) {
 		switch {
 		case j.ctx.Err() != nil:
 		case e.Phase == creating && time.Since(e.Created).Abs() > abandonedTime:
-			failed = j.finishCreation(e, survey(), causes.drained)
+			failed = j.finishCreation(e, survey(), slices.Concat(causes.drained, v.removed))
 		case e.Phase == deleted && time.Now().After(e.KeepUntil) &&
-			mayPurge(e, survey(), v.drained):
+			mayPurge(e, survey(), v.gone()):
 			j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
 			failed = j.catalog.advance(j.ctx, e, e.in(purged))
 		case e.isCopying() && !j.keeper.needsCopying(e, survey(), causes.lost...):
@@ -63,11 +63,11 @@ func (j *janitor) step() (err error) {
 }
 
 // finishCreation continues a creation whose request may have ended.
-func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, drained []string) error {
+func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, gone []string) error {
 	if j.faults == nil {
 		j.faults = make(faultTimers)
 	}
-	if !mayGiveUp(e, machines, drained) || !j.roster.atSettingsLevel() {
+	if !mayGiveUp(e, machines, gone) || !j.roster.atSettingsLevel() {
 		delete(j.faults, e.ID)
 	}
 	return j.catalog.advanceCreation(j.ctx, e.ID, machines, j.faults.overdue(e, machines))
@@ -90,9 +90,9 @@ func (j *janitor) relocate(e *Entry, machines []*machineStatus, c *moveCauses) (
 // mayPurge reports whether the time for which a deleted cluster is kept has ended. Every machine
 // with its data must confirm both the entry and the time, so that neither a restored catalog nor
 // one wrong clock erases data.
-func mayPurge(e *Entry, machines []*machineStatus, drained []string) bool {
+func mayPurge(e *Entry, machines []*machineStatus, gone []string) bool {
 	for _, name := range e.holders() { // a restored root may not have all of its members yet
-		if !slices.Contains(drained, name) &&
+		if !slices.Contains(gone, name) &&
 			!slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) {
 			return false
 		}

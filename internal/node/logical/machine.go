@@ -3,14 +3,18 @@ package logical
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -30,6 +34,8 @@ type Config struct {
 	// RebuildAfter, unless it is 0, is how long a machine may be down before autopilot rebuilds its
 	// copies on other machines.
 	RebuildAfter time.Duration
+	// LeftBehind is set if the root has been recovered without this machine.
+	LeftBehind bool
 
 	// Listen opens a client port on the hosts of the root's client URLs. It passes each connection
 	// to divert, as portmux.Config.Divert does.
@@ -107,8 +113,18 @@ func (m *Machine) Start(peers []net.Listener) {
 	for _, l := range peers {
 		m.tasks.spawn(func() { m.forwarder.runPeerPort(l) })
 	}
+	var first sync.WaitGroup
 	for _, u := range m.gate.peersToConsult(m.cfg.Root.DataDir) {
-		m.tasks.spawn(func() { m.gate.consult(u, m.forwarder.requestDismissals) })
+		first.Add(1)
+		m.tasks.spawn(func() {
+			m.gate.consult(u, m.forwarder.queryCatalog)
+			for first.Done(); retry.For(m.tasks.ctx, catalogInterval) && !m.gate.isReady(); {
+				m.gate.consult(u, m.forwarder.queryCatalog)
+			}
+		})
+	}
+	if m.cfg.LeftBehind { // the same recovery may have replaced any of its clusters
+		first.Wait()
 	}
 	m.catalog.replay()
 }
@@ -151,7 +167,7 @@ func (m *Machine) runCatalog() {
 			if root.Local.Leadership().Role != replica.Leader {
 				j = m.newJanitor()
 			} else if err == nil {
-				err = j.step()
+				err = errors.Join(m.catalog.recordMachines(m.tasks.ctx, root.Local), j.step())
 			}
 			if err != nil && m.tasks.ctx.Err() == nil && time.Since(logged) >= time.Minute {
 				logged = time.Now()
@@ -190,6 +206,15 @@ func (m *Machine) HasData() bool { return m.files.hasData() }
 
 // HasTenants reports whether the process serves the clients of any logical cluster.
 func (m *Machine) HasTenants() bool { return !m.runners.isEmpty() }
+
+// HasCurrentCopies reports whether the machine holds an active cluster that, as far as its peers
+// know, has not continued without it.
+func (m *Machine) HasCurrentCopies() bool {
+	return slices.ContainsFunc(m.catalog.view().sorted, func(e *Entry) bool {
+		_, dismissed := m.gate.dismissed.Load(e.ID)
+		return e.Active() && e.isHeldBy(m.name) && !dismissed
+	})
+}
 
 // LocalMembers returns the status of this machine's members, by cluster name.
 func (m *Machine) LocalMembers() map[string]*clusterspb.LogicalMember {

@@ -8,5 +8,6 @@ import (
 
 func TestMain(m *testing.M) {
 	paralleltest.SetDefault(6)
+	panicOnViolation = true
 	m.Run()
 }

@@ -149,9 +149,9 @@ func (h *hosted) perform(task maintenance, result *maintenanceResult) (err error
 			return err
 		}
 	}
-	restricted := len(e.ClientNames) > 0 || in.AuthEnabled()
-	if restricted && !task.Authenticated && task.Task != clearNoSpace {
-		return errOpenRoot
+	direct := bypass{certificates: len(e.ClientNames) > 0, passwords: in.AuthEnabled()}
+	if err := direct.check(task.Authenticated); err != nil && task.Task != clearNoSpace {
+		return err
 	}
 	switch result.Revision = in.Revision(); task.Task {
 	case gatherMetrics:

@@ -38,7 +38,7 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 	current, rival := c.contenders(e.ID)
 	if current != nil {
 		machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID, Lineage: true}, nil)
-		switch chooseHistory(current, e, machines, v.drained, c.roster.hasWitness()) {
+		switch chooseHistory(current, e, machines, v.gone(), c.roster.hasWitness()) {
 		case keepCurrent:
 			c.log.Warn("giving up a recovery or deletion from another root, because this root has "+
 				"a working copy of the logical cluster", "cluster", e.Name)
@@ -127,7 +127,7 @@ const (
 //
 // An entry that most machines already have is not foreign: the root was restored from before it.
 func chooseHistory(
-	current, newer *Entry, machines []*machineStatus, drained []string, witness bool,
+	current, newer *Entry, machines []*machineStatus, gone []string, witness bool,
 ) historyChoice {
 	switch {
 	case slices.Contains(current.Abandoned, newer.Lineage):
@@ -138,7 +138,7 @@ func chooseHistory(
 	var copies, unknown, recoveredCopies, informed int
 	var leads, starting, competes bool
 	isRecovery := newer.replacesHistoryOf(current)
-	voters, absent := len(current.Machines), without(current.holders(), drained...)
+	voters, absent := len(current.Machines), without(current.holders(), gone...)
 	for _, s := range machines {
 		absent = without(absent, s.name)
 		c := s.Clusters[current.ID]
@@ -151,7 +151,7 @@ func chooseHistory(
 				recoveredCopies++
 			}
 		case !current.isHeldBy(s.name):
-		case s.err != nil && slices.Contains(drained, s.name):
+		case s.err != nil && slices.Contains(gone, s.name):
 		case s.err != nil:
 			unknown++
 		case c.Version < current.Version && (c.Member != nil || c.HasCopy):

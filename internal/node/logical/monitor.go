@@ -26,7 +26,7 @@ func (m *Monitor) Facts(
 	// On a new disk, the root's member serves reads before the machine has saved all entries.
 	records, v := m.roster.root().State().Catalog().Records, m.view()
 	for id := range records {
-		if id != drainedRecord && v.entries[id] == nil {
+		if id > machinesRecord && v.entries[id] == nil {
 			observed = []health.Observation{{
 				Code: health.Incomplete, Detail: m.name + " has not loaded the whole catalog",
 			}}

@@ -7,6 +7,8 @@ import (
 	"strings"
 )
 
+const notResponding = "does not respond"
+
 // planner places one cluster on machines. It does no I/O.
 type planner struct {
 	// zones has an element for each machine that responds.
@@ -18,6 +20,8 @@ type planner struct {
 	// members and leaders count the other live clusters that list a machine, and that list it
 	// first.
 	members, leaders map[string]int
+	// allowsDown makes the machines that do not respond usable, as a last resort.
+	allowsDown bool
 }
 
 // newPlanner returns the planner for e, whose database has the given size.
@@ -28,7 +32,7 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 	}
 	for i, s := range machines {
 		if s.err == nil {
-			p.zones[s.name], p.tight[s.name] = s.Zone, isTight(s.Capacity, e)
+			p.zones[s.name], p.tight[s.name] = s.Zone, s.isTight(e)
 		}
 		why := shortage(s.Capacity, s.diskFor(e, sizeBytes))
 		switch {
@@ -41,7 +45,7 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 		case s.Leaving:
 			why = "is being removed by a scale-down"
 		case s.err != nil:
-			why = "does not respond"
+			why = notResponding
 		case s.lacksArchive(machines):
 			why = "runs without the --archive of the other machines"
 		}
@@ -62,7 +66,7 @@ func newPlanner(v *view, machines []*machineStatus, e *Entry, sizeBytes int64) *
 
 func (p *planner) usable(name string) bool {
 	_, responds := p.zones[name]
-	return responds && p.excluded[name] == ""
+	return responds && p.excluded[name] == "" || p.allowsDown && p.excluded[name] == notResponding
 }
 
 // inZone counts the machines that are known to be in the zone of the named one.
@@ -92,7 +96,8 @@ func (p *planner) rank(machines []string) func(a, b string) int {
 
 // free returns the usable machines other than the given ones.
 func (p *planner) free(machines []string) []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(p.zones)), func(name string) bool {
+	all := slices.AppendSeq(slices.Collect(maps.Keys(p.zones)), maps.Keys(p.excluded))
+	return slices.DeleteFunc(all, func(name string) bool {
 		return !p.usable(name) || slices.Contains(machines, name)
 	})
 }
@@ -113,6 +118,19 @@ func (p *planner) choose(keep []string, count int) ([]string, error) {
 	}
 	slices.SortStableFunc(chosen, func(a, b string) int { return p.leaders[a] - p.leaders[b] })
 	return chosen, nil
+}
+
+// deferDown moves the machines of a new cluster that do not respond to Entry.Awaited.
+func (p *planner) deferDown(e *Entry) error {
+	for _, name := range e.Machines {
+		if p.excluded[name] == notResponding {
+			e.Awaited = append(e.Awaited, name)
+		}
+	}
+	if e.Machines = without(e.Machines, e.Awaited...); len(e.Machines) == 0 {
+		return rejected("machine %s %s: choose another one", e.Awaited[0], notResponding)
+	}
+	return nil
 }
 
 // spread returns the machines with one of them exchanged for a machine in a less crowded zone, or

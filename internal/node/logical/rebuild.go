@@ -82,9 +82,11 @@ func (t *causeTracker) observe(v *view) moveCauses {
 		}
 	}
 	for name, since := range absent {
-		delay := removedTimeouts * root.Local.ElectionTimeout()
-		if slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name }) {
-			delay = t.rebuildAfter
+		listed := slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name })
+		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < machinesLevel
+		delay := t.rebuildAfter
+		if removed && !listed {
+			delay = removedTimeouts * root.Local.ElectionTimeout()
 		}
 		if delay != 0 && time.Since(since) >= delay {
 			c.lost = append(c.lost, name)

@@ -91,9 +91,12 @@ func TestPlacementUsesCapacity(t *testing.T) {
 		t.Errorf("two replicas: %s", got)
 	}
 	reserveMove(e, []string{"d"}, machines)
-	want := regexp.MustCompile(`a has .* memory.*b has .* disk space.*c can open 3 .*d has 0`)
-	if got := choose(2); !want.MatchString(got) {
-		t.Errorf("after d has been filled: %s", got)
+	if got := choose(2); got != "[e d] <nil>" || !machines[3].mayLackMemory(1) {
+		t.Errorf("an estimate must warn, but not block: %s", got)
+	}
+	want := regexp.MustCompile(`a has .* memory.*b has .* disk space.*c can open 3 `)
+	if got := choose(3); !want.MatchString(got) {
+		t.Errorf("three replicas: %s", got)
 	}
 }
 

@@ -1,9 +1,11 @@
 package logical_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -125,4 +127,52 @@ func TestReturningClusterYieldsItsPort(t *testing.T) {
 		f.undelete("old")
 	}, health.Displaced)
 	f.expect(port, "k", "old")
+}
+
+func TestRestoresDoNotOpenAccess(t *testing.T) {
+	f := startFleet(t, 1)
+	f.awaitLevel()
+	file := f.snapshot(f.create(f.request("a")))
+	req := f.request("b")
+	req.RootPassword, req.Restore = "new", &clusterspb.ClusterRestorePoint{Cluster: "a"}
+	create := func(want string) {
+		root := f.client(nil, clientPort, 1)
+		defer root.Close()
+		_, err := root.ClusterCreate(t.Context(), req, bytes.NewReader(file[:req.SnapshotBytes]),
+			nil)
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+	}
+	create("enable authentication in the root")
+
+	f.restartWith(1, func(_ int, cfg *node.Config) { cfg.ForbidOpenClusters = true })()
+	req.RootPassword, req.Restore, req.SnapshotBytes = "", nil, int64(len(file))
+	create("--forbid-open-clusters")
+}
+
+// TestRestoreWithAMachineDown also reaches a point from before an earlier restore by name.
+func TestRestoreWithAMachineDown(t *testing.T) {
+	f := startArchivedFleet(t)
+	f.awaitLevel()
+	port := f.create(f.request("a"))
+	revision := f.put(port, "k", "first")
+	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"}) // completes the archive
+	f.await("a", clusterspb.StateDeleted)
+	f.undelete("a")
+	restore := creation(&clusterspb.ClusterCreateRequest{
+		Settings: new(clusterspb.ClusterSettings),
+		Restore: &clusterspb.ClusterRestorePoint{
+			Cluster: "a", Revision: uint64(revision), InPlace: true,
+		},
+	})
+	f.with(clientPort, restore)
+	f.put(port, "k", "second")
+	f.stop(3)
+	f.with(clientPort, restore)
+	f.expect(port, "k", "first")
+	f.start(3)
+	if c := f.await("a", clusterspb.StateHealthy); len(c.Members) != 3 {
+		t.Errorf("the members are %v", c.Members)
+	}
 }

@@ -59,6 +59,8 @@ type machineStatus struct {
 	ReservedQuota int64 `json:",omitempty"`
 	// Capacity is nil unless it was requested from release 0.4.0 or later.
 	Capacity *clusterspb.MachineCapacity `json:",omitempty"`
+	// GrowthBytes, set with Capacity, estimates the memory that its members have yet to take.
+	GrowthBytes int64 `json:",omitempty"`
 	// PortError is why the machine cannot listen on the port of the query.
 	PortError string                   `json:",omitempty"`
 	Problems  []string                 `json:",omitempty"`
@@ -97,6 +99,8 @@ type clusterStatus struct {
 	Kept bool `json:",omitempty"`
 	// HasCopy is set if a member runs, or the machine has one's files; see runner.hasCopy.
 	HasCopy bool `json:",omitempty"`
+	// NoFiles is set if the machine has nothing of a deleted cluster, not even corrupt files.
+	NoFiles bool `json:",omitempty"`
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
@@ -139,7 +143,7 @@ func (r *reporter) serveStatus(query []byte) (any, error) {
 	s.Archives, s.ForbidsOpen = r.cfg.Root.Archive != nil, r.cfg.ForbidOpen
 	s.Leaving, s.ReservedQuota = r.roster.isLeaving(r.name), r.reservedQuota()
 	if q.Capacity {
-		s.Capacity = r.capacity()
+		s.Capacity, s.GrowthBytes = r.capacity()
 	}
 	if q.Port != 0 {
 		if err := r.testPort(q.Port); err != nil {
@@ -236,6 +240,10 @@ func (r *runner) status() clusterStatus {
 	}
 	in := r.current.Load()
 	s.HasCopy = in != nil || e.isKept() && r.hasCopy(e.Entry)
+	if e.Deleted() && !s.HasCopy && e.isHeldBy(r.name) {
+		numbers, err := r.files.numbers(e.Entry)
+		s.NoFiles = err == nil && len(numbers) == 0
+	}
 	if final := r.final.Load(); final != nil {
 		s.Archive = *final
 	} else if in != nil {

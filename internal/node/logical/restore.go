@@ -31,7 +31,7 @@ import (
 func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 	all := slices.Clone(more)
 	for id, record := range records {
-		if id == drainedRecord {
+		if id <= machinesRecord {
 			continue
 		}
 		e, err := decodeEntry([]byte(record))

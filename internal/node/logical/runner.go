@@ -173,6 +173,9 @@ func (r *runner) step(s *stored) (busy bool, err error) {
 			unlessFatal(in.fatal, func() { r.finishArchive(in, s.Entry) })
 		}
 		r.stop()
+		if s.erase && s.Phase != purged {
+			return false, violated(s.Entry, "only a purged cluster is erased")
+		}
 		if s.erase {
 			return false, r.files.remove(r.files.clusterDir(s.Entry))
 		}

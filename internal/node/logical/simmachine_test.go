@@ -309,7 +309,7 @@ func (m *simMachine) deleteOrUndelete() {
 		}
 		e := v.sorted[rng.IntN(min(len(v.sorted), 3))]
 		if e.Deleted() && rng.IntN(2) == 0 {
-			return planUndeletion(m, v, e.hexID())
+			return planUndeletion(ctx, m, v, e.hexID())
 		}
 		return planDeletion(ctx, m, v,
 			&clusterspb.ClusterDeleteRequest{Name: e.hexID(), KeepSeconds: 30})

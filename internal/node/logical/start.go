@@ -78,6 +78,9 @@ func (r *runner) start(e *Entry) error {
 	case startup.Join:
 		return r.join(e, dir, nil)
 	case startup.Bootstrap:
+		if e.Phase != creating || facts.Founding.Pending != "" {
+			return violated(e, "a quorum of the root confirms a creation before a bootstrap")
+		}
 		cfg.InitialCluster, cfg.InitialClusterToken = e.Founders, e.Token
 		cfg.InitialClusterSet = true
 	}

@@ -253,11 +253,15 @@ func (f Facts) decideSuperseded() Plan {
 	return Plan{Action: Retire, Reason: reason, disposal: setAside}
 }
 
-// decideLeftBehind takes the place of "kvorum conflict", which cannot run in a pod that exits. The
-// pod does not wait, because its logical clusters may have been recovered too, and must not serve.
+// decideLeftBehind lets a pod rejoin, in which "kvorum conflict" cannot run. Any other member
+// exits, unless that would stop logical clusters that the recovery has kept.
 func (f Facts) decideLeftBehind() Plan {
 	if c := f.Cluster; c.Quorum && c.Slot == Unused && c.Dismissed && !c.Foreign && !f.Unwanted {
 		return f.replace()
+	}
+	if f.HostsTenants {
+		return wait(f.Disk.Reason+"; serving only logical clusters until it is stopped",
+			f.Disk.Err.Error())
 	}
 	return refuse(f.Disk.Err)
 }

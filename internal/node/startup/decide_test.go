@@ -3,6 +3,7 @@ package startup
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -65,7 +66,7 @@ func enumerate(visit func(*situation)) {
 			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
 			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
 			c.Dismissed && !s.superseded() && d.State != Removed && d.State != LeftBehind ||
-			d.State == LeftBehind && (s.Kind != Pod || s.Repairs) ||
+			d.State == LeftBehind && (s.Kind == Tenant || s.Repairs) ||
 			s.Unwanted && s.Kind == Server || d.State == Empty && s.own != nil ||
 			d.State != Empty && (s.Founding.Allowed || s.Timeout == 0) ||
 			d.State != Removed && d.State != LeftBehind && c.Foreign ||
@@ -74,9 +75,11 @@ func enumerate(visit func(*situation)) {
 		}
 		d.Holdings.History, c.History = s.own, s.cluster
 		d.Holdings.Intact = d.State != Empty && d.State != Damaged
-		s.plan, s.erased, s.setAside = Decide(s.Facts), false, false
-		_ = s.plan.Discard(s)
-		visit(s)
+		for _, s.HostsTenants = range slices.Compact([]bool{false, d.State == LeftBehind}) {
+			s.plan, s.erased, s.setAside = Decide(s.Facts), false, false
+			_ = s.plan.Discard(s)
+			visit(s)
+		}
 	}
 	for _, flag := range []*bool{
 		&s.Repairs, &s.Unwanted, &s.Alone, &d.Retried, &c.Quorum, &c.Foreign, &r.Claimed,
@@ -123,6 +126,9 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		free := c.Slot == Unlisted || c.Slot == Unused || c.Slot == Initial
 		return s.Disk.State == Empty && !s.Unwanted && c.Quorum && free,
 			s.plan.Action != Wait && s.plan.Action != Refuse
+	},
+	"3: a recovery of the root stops no tenant": func(s *situation) (bool, bool) {
+		return s.HostsTenants, s.plan.Action != Refuse
 	},
 	"4: evidence prevents a new cluster": func(s *situation) (bool, bool) {
 		return s.plan.Action == Bootstrap && s.Cluster.Slot != Initial,

@@ -45,7 +45,7 @@ const (
 
 	// Repairable is a directory that seemed usable, until its database turned out to be corrupt.
 	Repairable
-	// LeftBehind is the intact directory of a pod whose cluster was recovered without it.
+	// LeftBehind is the intact directory of a member whose cluster was recovered without it.
 	LeftBehind
 )
 

@@ -16,6 +16,8 @@ type Facts struct {
 	Unwanted bool
 	// Alone is set if the configuration refers to no other member.
 	Alone bool
+	// HostsTenants is set, after LeftBehind, if logical clusters still depend on this process.
+	HostsTenants bool
 	// Superseded is the reason why a tenant's copy can never be part of its cluster again: an
 	// operator has recovered another copy, or a quorum has continued without this member.
 	Superseded string

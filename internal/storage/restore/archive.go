@@ -126,7 +126,10 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 			l.Store, err = a.replay(ctx, opts, a.Point, history)
 		}
 	}
-	if err != nil {
+	noState := errors.Is(err, archive.ErrNoSuchState) || errors.Is(err, errNoRevision)
+	if noState && a.Point != (archive.Point{}) { // without the latest state, the archive is broken
+		return nil, datadir.Declined{Err: err}
+	} else if err != nil {
 		return nil, err
 	}
 	l.Time, l.Cluster = a.Restored.At.Time, a.cluster()

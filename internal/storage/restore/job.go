@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -59,6 +60,8 @@ type Loaded struct {
 	Warnings []string
 	// Salvaged is nil unless the source is corrupt.
 	Salvaged *Salvaged
+	// Reopens is set by the job if Store grants access that a later state had revoked.
+	Reopens bool
 }
 
 // Job is the recovery of one store.
@@ -69,6 +72,8 @@ type Job struct {
 	Revisions Revisions
 	// Highest is the evidence of other sources. The job adds that of Source.
 	Highest Highest
+	// Later lists other copies of the store that may be newer than Source.
+	Later []Evidence
 	// Fencing is nil if the former cluster is not fenced.
 	Fencing *Fencing
 	// Review, if set, is called when the source has been read, and nothing else has changed. It may
@@ -111,27 +116,36 @@ func (j *Job) decide(e Extent) (err error) {
 	return err
 }
 
-// load reads the source and has the plan reviewed. The caller must close the database.
+// load reads the source and has the plan reviewed. The caller must close the database. A
+// plan that is impossible or rejected is datadir.Declined, and so leaves nothing behind.
 func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	opts.StageSyncBytes, opts.ValueCacheBytes = syncBytes, 1 // no reads, so no value cache
+	later, err := j.readEvidence(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
 	l, err := j.Source.Load(ctx, opts, j.Revisions.keepsHistory())
 	if err != nil {
 		return nil, err
 	}
-	if err = j.assess(l); err == nil && j.Revisions.Exact {
+	if err = j.assess(l, later); err == nil && j.Revisions.Exact {
 		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0])
 	}
 	if err == nil && j.Review != nil {
 		err = j.Review(l)
 	}
-	if err != nil {
-		return nil, errors.Join(err, l.Store.Close())
+	if err == nil {
+		return l, nil
 	}
-	return l, nil
+	if ctx.Err() == nil {
+		err = datadir.Declined{Err: err}
+	}
+	return nil, errors.Join(err, l.Store.Close())
 }
 
-// assess fills in the plan from the database.
-func (j *Job) assess(l *Loaded) error {
+// assess fills in the plan from the database. It is the one place that compares the access and the
+// revisions of the result with those that clients have seen.
+func (j *Job) assess(l *Loaded, later []laterAuth) error {
 	own, s := settingsOf(l.Store, l.Cluster), j.Plan.Stores[0]
 	j.Fencing.AddWitness(own.Witness, l.Outside.Witness)
 	l.Revision = l.Store.Revision()
@@ -143,8 +157,19 @@ func (j *Job) assess(l *Loaded) error {
 		Keys: l.Store.Keys(), Leases: l.Store.LeaseCount(), Users: len(own.Auth.Users),
 		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,
 	}
-	for _, warning := range append(l.Warnings, reopenedAccess(own.Auth, l.Outside.Auth)...) {
+	reopened := reopenedAccess(own.Auth, l.Outside.Auth)
+	for _, other := range later {
+		if !other.mayBeOlder || other.Revision >= own.Auth.Revision {
+			reopened = append(reopened, reopenedAccess(own.Auth, other.Table)...)
+		}
+	}
+	l.Reopens = len(reopened) > 0
+	for _, warning := range append(l.Warnings, reopened...) {
 		j.Plan.Warn("%s", warning)
+	}
+	if start := j.Revisions.Start; start != 0 && s.NextRevision != start {
+		j.Plan.Warn("the snapshot's revision is ahead of the clock, so an earlier restore may " +
+			"have used the same revisions; check the clock and restart the clients")
 	}
 	if s.NextRevision < j.Highest.Revision {
 		j.Plan.Warn("the old cluster reached revision %d, so its clients can miss changes and "+

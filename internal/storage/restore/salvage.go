@@ -65,6 +65,9 @@ func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded,
 		return nil, errors.Join(err, l.Store.Close())
 	}
 	r := l.Salvaged
+	if found.LaterAuth {
+		r.Notes = append(r.Notes, "Users and roles come from a newer copy than the keys.")
+	}
 	r.Lost, r.Doubtful = quoteAll(found.Lost), quoteAll(found.Doubtful)
 	r.Uncertain = found.Uncertain
 	return l, nil

@@ -61,6 +61,9 @@ func (log salvagedLog) catchUp(ctx context.Context, l *Loaded, found *store.Salv
 		found.Uncertain, l.Highest.Term = l.Store.Revision(), l.Highest.Term+maxLostTerms
 		note("The Raft log in %s is missing or cannot be applied in full, so any writes after "+
 			"revision %d are lost.", log.Dir, found.Uncertain)
+		if found.CopyErr != nil {
+			l.Warnings = append(l.Warnings, unknownChanges(found.CopyErr))
+		}
 	}
 	return nil
 }

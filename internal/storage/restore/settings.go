@@ -1,12 +1,18 @@
 package restore
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"os"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // Settings is the state that changes without a new revision.
@@ -24,6 +30,58 @@ func settingsOf(s *store.Store, cluster uint64) Settings {
 		s.Auth().Table(), s.Catalog().Records, Witness{cluster, s.MemberTable().Witness},
 		s.Autopilot().HasRun(),
 	}
+}
+
+// Evidence is a Directory or an Archive that a job only compares with its source.
+type Evidence interface {
+	// latestAuth may create a temporary database in opts.Dir.
+	latestAuth(ctx context.Context, opts store.Options) (laterAuth, error)
+}
+
+// laterAuth holds the last users and roles of some Evidence.
+type laterAuth struct {
+	auth.Table
+	mayBeOlder bool
+}
+
+func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
+	opts.Dir = datadir.StatePath(opts.FS, d.Path)
+	table, err := store.ReadAuthCopy(opts)
+	if errors.Is(err, os.ErrNotExist) { // no member of release 0.4.0 or later has run on it
+		err = nil
+	}
+	return laterAuth{table, true}, err
+}
+
+func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth, error) {
+	if empty, err := archive.IsEmpty(ctx, a.Store); empty || err != nil {
+		return laterAuth{}, err
+	}
+	settings, err := a.settingsAt(ctx, opts, archive.Mark{})
+	return laterAuth{Table: settings.Auth}, err
+}
+
+// CompareWithKept adds the data that was moved aside in a data directory to j.Later.
+func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
+	all, _ := datadir.ListKept(fs, dataDir, "") // the job reports an unusable directory
+	for _, kept := range all {
+		j.Later = append(j.Later, Directory{Path: kept.Paths[0]})
+	}
+}
+
+// readEvidence reads j.Later. A copy that is unreadable must not prevent a recovery.
+func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []laterAuth, _ error) {
+	for _, other := range j.Later {
+		if found, err := other.latestAuth(ctx, opts); err != nil {
+			j.Plan.Warn("%s", unknownChanges(err))
+		} else {
+			all = append(all, found)
+		}
+		if err := datadir.Clear(opts.FS, opts.Dir); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // reopenedAccess describes the access that restored grants, and that had been closed by the time of

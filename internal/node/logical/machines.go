@@ -1,0 +1,70 @@
+package logical
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// A restored or recovered root lacks the machines that have yet to join it, so absence does not
+// show a removal. Only the root's list of removed member IDs does, which a restore clears.
+
+// machineRecords has the root's last member on each machine that holds data, by name. The value is
+// removedMachine once that member has been removed without a successor.
+type machineRecords map[string]group.MemberID
+
+const removedMachine group.MemberID = 0
+
+// next returns the records that follow from the entries and the root's members. It does no I/O.
+func (r machineRecords) next(
+	v *view, rows []store.Member, removed []group.MemberID,
+) machineRecords {
+	known, next := make(machineRecords), make(machineRecords)
+	for name, id := range r {
+		if known[name] = id; slices.Contains(removed, id) {
+			known[name] = removedMachine
+		}
+	}
+	for _, row := range rows {
+		known[row.Name] = row.ID
+	}
+	for _, e := range v.sorted {
+		for _, name := range slices.Concat(e.Machines, e.MovingFrom) {
+			if id, found := known[name]; found && e.Phase != purged {
+				next[name] = id
+			}
+		}
+	}
+	return next
+}
+
+func (r machineRecords) removed() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r)), func(name string) bool {
+		return r[name] != removedMachine
+	})
+}
+
+// gone returns the machines for which nothing waits any longer.
+func (v *view) gone() []string { return slices.Concat(v.drained, v.removed) }
+
+// recordMachines brings machinesRecord up to date.
+func (c *catalog) recordMachines(ctx context.Context, root *local.Member) error {
+	edit := func(v *view) (uint64, any, error) {
+		table := root.MemberTable()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		next := c.machines.next(v, table.Rows, table.RemovedIDs())
+		if maps.Equal(next, c.machines) || root.FeatureLevel() < machinesLevel {
+			return 0, nil, nil
+		}
+		return machinesRecord, next, nil
+	}
+	if _, changed, _ := edit(c.view()); changed == nil { // without a round of consensus
+		return nil
+	}
+	return c.changeRecord(ctx, edit)
+}
