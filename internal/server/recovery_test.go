@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -75,12 +76,19 @@ func TestRepairRequiresTheSameHistory(t *testing.T) {
 func TestReadErrorsOnAllMembersPass(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
+	for i, m := range c.members { // empties the caches
+		mustSucceed(t)(nil, m.Close())
+		c.members[i] = c.reopen(m)
+	}
+	c.awaitHealth()
 	for _, m := range c.members {
-		m.store.DropValueCache()
 		m.failReads(".sst")
 	}
 	waitFor(t, "failed databases", func() bool {
-		return c.write(c.members[0], 10) != nil && c.members[0].store.Failure() != nil
+		_ = c.write(c.members[0], 2*c.rng.IntN(trialKeys/2))
+		return !slices.ContainsFunc(c.members, func(m *liveMember) bool {
+			return m.store.Flush() != nil || m.store.Damage().Err == nil
+		})
 	})
 	for _, m := range c.members {
 		m.cfg.FS.(*disk.FS).SetHook(nil)
