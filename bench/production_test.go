@@ -195,22 +195,22 @@ func TestHeadlineEndsWithTheWorstResult(t *testing.T) {
 	slow := cell{cellKey{0, 0, opGet, placeEach, 100}, "", map[string]latency{
 		kvorumName: {P50: ms, P99: 3 * ms}, etcdName: {P50: ms, P99: ms},
 	}}
-	cellRow := slow.String() + " | p99, ms | 3.00×"
+	cellRow := slow.String() + " | p99, ms | 3.0 | 1.0 | 3.00×"
 	for _, c := range []struct {
 		line         line
 		kvorum, etcd float64
 		want         string
 	}{
-		{line{Metric: peakMetric}, 4, 1, "x | " + peakMetric + " | 4.00×"},
+		{line{Metric: peakMetric}, 4, 1, "x | " + peakMetric + " | 4 | 1 | 4.00×"},
 		{line{Metric: peakMetric}, 1, 9, cellRow},
 		{line{Metric: peakMetric}, 9, 0, cellRow},
-		{line{Metric: rateMetric}, 1, 4, "x | " + rateMetric + " | 0.25×"},
+		{line{Metric: rateMetric}, 1, 4, "x | " + rateMetric + " | 1 | 4 | 0.25×"},
 		{line{Metric: rateMetric}, 1, 2, cellRow},
 		{line{Metric: "requests/s"}, 9, 1, cellRow},
 		{line{Metric: "score", AtLeast: 1}, 9, 1, cellRow},
 		{line{Metric: "disk, MB/s", AtMost: 1}, 1, 9, cellRow},
 	} {
-		c.line.Condition = "x"
+		c.line.Condition, c.line.Format = "x", "%.0f"
 		c.line.Values = map[string][]float64{kvorumName: {c.kvorum}, etcdName: {c.etcd}}
 		got := results{Cells: []cell{slow}, Lines: []line{c.line}}.headline()
 		if !strings.HasSuffix(got, "| **Worst:** "+c.want+" |\n") {

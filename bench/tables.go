@@ -31,8 +31,9 @@ var featured = []struct {
 	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
 	{"puts, 1000 clients", rateMetric, true},
 	{mixTitle + ", 500 requests/s", "server CPU, µs per request", false},
-	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", false},
+	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", true},
 	{objectsFootprint.title, anonMetric, true},
+	{lightFootprint.title, anonMetric, true},
 }
 
 // lines returns a cell's metrics with their targets.
@@ -311,13 +312,14 @@ func (r results) worst() (worst line) {
 	return worst
 }
 
-// headline renders the README's table: a fixed selection of ratios, and the worst of all results.
+// headline renders the README's table: a fixed selection of results, and the worst of all.
 func (r results) headline() string {
 	var b strings.Builder
-	b.WriteString("| Workload | Metric | Kvorum relative to etcd |\n|---|---|--:|\n")
+	b.WriteString("| Workload | Metric | Kvorum | etcd | Ratio |\n|---|---|--:|--:|--:|\n")
 	for _, l := range r.featuredLines(true) {
 		if value, known := l.ratio(); known {
-			fmt.Fprintf(&b, "| %s | %s | %.2f× |\n", l.Condition, l.Metric, value)
+			fmt.Fprintf(&b, "| %s | %s | %s | %s | %.2f× |\n", l.Condition, l.Metric,
+				l.value(kvorumName, false), l.value(etcdName, false), value)
 		}
 	}
 	return b.String()
