@@ -56,7 +56,7 @@ func TestFindingsBeforeARestart(t *testing.T) {
 	}
 
 	segments, _ := filepath.Glob(filepath.Join(f.memberDirs(3, "a")[0], "log", "0*"))
-	segment, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
+	segment, err := os.OpenFile(segments[len(segments)-1], os.O_WRONLY, 0)
 	f.must(err)
 	_, err = segment.WriteString("corrupt")
 	f.must(errors.Join(err, segment.Close()))
