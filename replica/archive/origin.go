@@ -13,6 +13,8 @@ type Origin struct {
 	Empty bool
 	// Began is the time of the first run. It is zero if that run has expired or is unreadable.
 	Began time.Time
+	// Unreadable is set if the first run exists, but cannot be read, for example without its key.
+	Unreadable bool
 	// Accepted is the time of the last call of Accept for this archive, or zero.
 	Accepted time.Time
 }
@@ -27,7 +29,7 @@ func ReadOrigin(ctx context.Context, from Store) (o Origin, err error) {
 		}
 		// The first run has either expired, or begun since it was read.
 		if err = readJSON(ctx, from, n, &first); isLost(err) {
-			err = nil
+			o.Unreadable, err = !errors.Is(err, ErrNotExist), nil
 		}
 	}
 	o.Began, o.Accepted = first.Began.Time, first.Accepted

@@ -114,3 +114,13 @@ func TestAcceptRejectsAnUnrelatedDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestOriginWithoutTheKey(t *testing.T) {
+	for run, want := range map[uint32]bool{1: true, 2: false} {
+		s := newMemory()
+		s.objects[name{kind: kindClaim, run: run}.String()] = []byte(agePrefix + "v1")
+		if o, err := ReadOrigin(t.Context(), s); err != nil || o != (Origin{Unreadable: want}) {
+			t.Errorf("with only run %d: got %+v and %v", run, o, err)
+		}
+	}
+}

@@ -39,6 +39,8 @@ type location struct {
 	Disk     string    `json:"disk"`
 	Location string    `json:"location"`
 	Began    time.Time `json:"began"`
+	// BeganUnknown is set if Began is zero only because the first run was unreadable.
+	BeganUnknown bool `json:"began_unknown,omitempty"`
 	// Mount is the result of mountOf for the location.
 	Mount string `json:"mount,omitempty"`
 	// Lost is Began of the last archive that was replaced while its volume was not mounted.
@@ -99,7 +101,8 @@ func (l location) problem(at string, found archive.Origin, emptyChecks int) stri
 
 // recognizes reports whether found can be the current archive, or the lost one that it replaced.
 func (l location) recognizes(found archive.Origin) bool {
-	return found.Began.IsZero() || found.Began.Equal(l.Began) || found.Began.Equal(l.Lost)
+	return l.BeganUnknown || found.Began.IsZero() || found.Began.Equal(l.Began) ||
+		found.Began.Equal(l.Lost)
 }
 
 func (l location) isNewlyAccepted(found archive.Origin) bool {
@@ -144,6 +147,7 @@ func (a *Archiver) remember(ctx context.Context, seen location, found archive.Or
 	if now.Mount = currentMount(ctx, store, now.Mount); now.Mount != seen.Mount {
 		now.Began = found.Began // even if it is zero, because this may be another archive
 	}
+	now.BeganUnknown = now.Began.IsZero() && found.Unreadable
 	if seen.isNewlyAccepted(found) {
 		now.Accepted = append(now.Accepted, found.Accepted)
 	}
@@ -162,6 +166,8 @@ func (a *Archiver) Identity() string {
 	switch found := a.origin.Load(); {
 	case found == nil || found.Empty:
 		return ""
+	case found.Unreadable:
+		return "an archive whose first backups are corrupt or need another key"
 	case found.Began.IsZero():
 		return "an archive whose first backups have expired"
 	default:

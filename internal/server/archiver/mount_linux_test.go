@@ -76,3 +76,24 @@ func TestVolumeReturnsAfterAccept(t *testing.T) {
 		}
 	}
 }
+
+// A first run can become readable once the member has the key, but an expired one cannot return.
+func TestFirstRunBecomesReadable(t *testing.T) {
+	dir, err := archive.OpenDirectory(t.TempDir(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := &Archiver{cfg: Config{Home: "/", Scratch: store.Options{FS: vfs.NewMem()}}}
+	a.cfg.Archive.Store = dir
+	found := archive.Origin{Began: time.Unix(1000, 0)}
+	for _, unreadable := range []bool{true, false} {
+		a.remember(t.Context(), location{}, archive.Origin{Unreadable: unreadable})
+		seen := readAnyLocation(a.cfg.Scratch.FS, "/")
+		if problem := seen.problem(dir.String(), found, 0); (problem == "") != unreadable {
+			t.Errorf("after %+v: %q", seen, problem)
+		}
+		if a.remember(t.Context(), seen, found).recognizes(archive.Origin{Began: time.Unix(1, 0)}) {
+			t.Errorf("after %+v, another archive is not detected", seen)
+		}
+	}
+}
