@@ -109,7 +109,7 @@ func (d *directory) update() error {
 		return err
 	}
 	for _, name := range obsolete {
-		if err := os.RemoveAll(d.path(name)); err != nil {
+		if err := d.remove(name); err != nil {
 			return err
 		}
 	}
@@ -131,6 +131,18 @@ func (d *directory) update() error {
 		}
 	}
 	return d.write("admin.env", d.adminEnv(filepath.ToSlash(d.root), clientsDir+"/root"))
+}
+
+// remove deletes a file or a member's directory. A member that the request adds again loses only
+// its private keys, which its former machine still has, and the script.
+func (d *directory) remove(name string) (err error) {
+	if !slices.ContainsFunc(d.Members, func(m Member) bool { return m.Name == name }) {
+		return os.RemoveAll(d.path(name))
+	}
+	for _, file := range []string{"install.sh", "server.key", "peer.key", "root.key"} {
+		err = cmp.Or(err, os.RemoveAll(d.path(name+"/"+file)))
+	}
+	return err
 }
 
 // loadShared loads or creates the CAs and the archive key. It returns the files for all members.

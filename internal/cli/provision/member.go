@@ -57,22 +57,29 @@ func (d *directory) writeMember(m Member, shared map[string][]byte) error {
 }
 
 // writeConfig creates kvorum.yaml. In an existing file, which the operator may have edited, it
-// changes only the settings of the request.
+// changes only the settings of the request, and the addresses of a member that has moved.
 func (d *directory) writeConfig(m Member) error {
 	name := m.Name + "/kvorum.yaml"
-	text, err := d.readOrCreate(name, func() ([]byte, error) {
-		entry := "initial-cluster: " + d.InitialCluster + "\ninitial-cluster-token: " + d.Token
-		if m.Joins {
-			entry = "join: " + d.urls(peerPort, m.Name)
-		}
-		return withSettings(expand(configTemplate,
-			"@NAME@", m.Name, "@ENTRY@", entry, "@PASSWORD@", strconv.Quote(d.RootPassword),
-			"@CLIENT@", m.url(clientPort), "@LISTEN_CLIENT@", m.listenURL(clientPort),
-			"@PEER@", m.url(peerPort), "@LISTEN_PEER@", m.listenURL(peerPort),
-			"@LISTEN_METRICS@", m.listenURL(metricsPort)), d.Settings), nil
-	})
+	entry := "initial-cluster: " + d.InitialCluster + "\ninitial-cluster-token: " + d.Token
+	if m.Joins {
+		entry = "join: " + d.urls(peerPort, m.Name)
+	}
+	fresh := withSettings(expand(configTemplate,
+		"@NAME@", m.Name, "@ENTRY@", entry, "@PASSWORD@", strconv.Quote(d.RootPassword),
+		"@CLIENT@", m.url(clientPort), "@LISTEN_CLIENT@", m.listenURL(clientPort),
+		"@PEER@", m.url(peerPort), "@LISTEN_PEER@", m.listenURL(peerPort),
+		"@LISTEN_METRICS@", m.listenURL(metricsPort)), d.Settings)
+	text, err := d.readOrCreate(name, func() ([]byte, error) { return fresh, nil })
 	if err != nil {
 		return err
+	}
+	if slices.Contains(d.request.Remove, m.Name) {
+		for key := range strings.FieldsSeq(`listen-client-urls advertise-client-urls
+			listen-peer-urls initial-advertise-peer-urls listen-metrics-urls initial-cluster|join
+			initial-cluster-token`) {
+			lines := regexp.MustCompile(`(?m)^(` + key + `):.*(\n[ -].*)*\n?`)
+			text = lines.ReplaceAllLiteral(text, lines.Find(fresh))
+		}
 	}
 	return d.write(name, withSettings(text, d.request.Settings))
 }

@@ -124,7 +124,10 @@ func TestChangesKeepEdits(t *testing.T) {
 	checkConfig(t, "null", map[string]string{
 		"name": "null", "listen-peer-urls": "https://[fd00::3]:3001", "archive": "/mnt/it's #1/kv",
 	})
-	must(t, os.WriteFile("b/kvorum.yaml", []byte(contents(t)["b/kvorum.yaml"]+"zone: x"), 0o600))
+	before := contents(t)
+	for _, name := range []string{"b/kvorum.yaml", "null/kvorum.yaml"} {
+		must(t, os.WriteFile(name, []byte(before[name]+"zone: x"), 0o600))
+	}
 	r := example()
 	r.Remove, r.Members = []string{"null"}, []string{"null=fd00::9", "d=10.0.0.4"}
 	r.Settings = map[string]string{"witness": "/mnt/w", "memory-budget": "2GiB"}
@@ -137,7 +140,14 @@ func TestChangesKeepEdits(t *testing.T) {
 	checkConfig(t, "null", map[string]string{
 		"join":        "https://10.0.0.1:2380,https://kv.example.com:2380,https://10.0.0.4:2380",
 		"archive-key": "/etc/kvorum/archive.key", "listen-peer-urls": "https://[fd00::9]:2380",
+		"zone": "x",
 	})
+	for name, text := range contents(t) {
+		oldKey := strings.Contains(text, "PRIVATE KEY") && text == before[name]
+		if strings.HasPrefix(name, "null/") && (oldKey || strings.Contains(text, "fd00::3")) {
+			t.Errorf("%s is outdated after the move", name)
+		}
+	}
 	if !verifies(t, "a/server", "ca", "lb", start) {
 		t.Error("the server certificate lacks the new name")
 	}

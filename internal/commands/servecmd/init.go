@@ -107,6 +107,10 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 		}
 		fmt.Fprintf(out, "  scp -r %s %s && ssh root@%s sh %s/install.sh\n", path(m.Name), target,
 			m.Host, m.Name)
+		if slices.Contains(r.Remove, m.Name) {
+			fmt.Fprintf(out, "  # If %s keeps its data, add --force. Otherwise, first run "+
+				"\"kvorum member replace\".\n", m.Name)
+		}
 	}
 	if r.Renew {
 		fmt.Fprintf(out, "Give each client its new certificate from %s.\n", path("clients"))
