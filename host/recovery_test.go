@@ -284,7 +284,8 @@ func TestRestoreIsRejected(t *testing.T) {
 		d.destroy("b", "c")
 		for _, other := range stateKinds {
 			if _, isDisk := other("").(*host.Disk); isDisk != strings.HasSuffix(t.Name(), "disk") {
-				d.wantError("a", host.Config{RestoreSnapshot: file, State: other("")}, "created with")
+				d.wantError("a", host.Config{RestoreSnapshot: file, State: other("")},
+					"created with")
 			}
 		}
 		d.wantError("a", host.Config{RestoreSnapshot: file, ForceNewCluster: true}, "exclusive")
@@ -442,6 +443,25 @@ func TestBackupIsAuthorized(t *testing.T) {
 	}
 }
 
+func TestEmptyArchiveKey(t *testing.T) {
+	location := "--archive=" + t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		d := disaster{newGroup(t)}
+		parse := func(args ...string) host.Config {
+			cfg, flags := host.Config{Bootstrap: true}, flag.NewFlagSet("", flag.ContinueOnError)
+			cfg.AddArchiveFlags(flags, func(dir, _ string, create bool) (archive.Store, error) {
+				return archive.OpenDirectory(dir, create)
+			})
+			d.must(flags.Parse(append(args, "--archive-key=")))
+			return cfg
+		}
+		d.wantError("a", parse(location), "--archive-key is empty")
+		d.mustOpen("a", parse())
+		d.closeMembers("a")
+		d.mustOpen("a", parse(location)) // a member with data only warns
+	})
+}
+
 func TestArchiveFlagsAndMetrics(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -479,7 +499,8 @@ func TestArchiveFlagsAndMetrics(t *testing.T) {
 			}
 		}
 		d.destroy("a")
-		d.mustOpen("a", parse("--restore-archive", dir, "--restore-to", before.Format(time.RFC3339)))
+		d.mustOpen("a", parse("--restore-archive", dir, "--restore-to",
+			before.Format(time.RFC3339)))
 		d.add("a", 2)
 	})
 }

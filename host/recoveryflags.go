@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -24,8 +25,9 @@ func (c *Config) addRecoveryFlags(fs *flag.FlagSet) {
 
 // archiveFlags holds the values of the flags that AddArchiveFlags defines.
 type archiveFlags struct {
-	open                       func(location, keyFile string, create bool) (archive.Store, error)
-	location, keyFile, restore string
+	open              func(location, keyFile string, create bool) (archive.Store, error)
+	location, restore string
+	keyFile           secret.Value
 	// days holds the retention flags that were given: all, daily and weekly.
 	days [3]*time.Duration
 }
@@ -49,7 +51,7 @@ func (c *Config) AddArchiveFlags(
 	if open == nil {
 		f.open, forms = openDirectoryArchive, "a directory"
 	} else {
-		fs.StringVar(&f.keyFile, "archive-key", "",
+		fs.Var(&f.keyFile, "archive-key",
 			"key `file` from age-keygen with which the archive is encrypted")
 	}
 	fs.StringVar(&f.location, "archive", "",
@@ -108,11 +110,19 @@ func (c *Config) applyArchiveFlags(restored bool) (err error) {
 	if f == nil {
 		return nil
 	}
-	if f.keyFile != "" && f.location == "" && f.restore == "" {
+	keyFile, keyErr := f.keyFile.Get()
+	if keyErr != nil && f.location != "" {
+		keyErr = fmt.Errorf("--archive-key %w: specify the key file, or omit the flag", keyErr)
+		if !restored { // an upgrade must not stop a member that has data
+			return keyErr
+		}
+		c.Logger.Warn("the archive is not encrypted", "error", keyErr)
+	}
+	if keyFile != "" && f.location == "" && f.restore == "" {
 		return errors.New("--archive-key requires --archive: set it to the backup location")
 	}
 	if f.restore != "" {
-		if c.RestoreArchive, err = f.open(f.restore, f.keyFile, restored); err != nil {
+		if c.RestoreArchive, err = f.open(f.restore, keyFile, restored); err != nil {
 			return fmt.Errorf("--restore-archive: %w", err)
 		}
 	}
@@ -122,7 +132,7 @@ func (c *Config) applyArchiveFlags(restored bool) (err error) {
 	}
 	cfg := *cmp.Or(c.Archive, &archive.Config{})
 	if f.location != "" {
-		if cfg.Store, err = f.open(f.location, f.keyFile, true); err != nil {
+		if cfg.Store, err = f.open(f.location, keyFile, true); err != nil {
 			return fmt.Errorf("--archive: %w", err)
 		}
 		if data, err := filepath.Abs(filepath.Join(c.DataDir, c.ID)); err == nil {
