@@ -122,6 +122,9 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			"problem, or select a source with --from", strings.Join(unknown, " and "))
 	case s.orSalvage(chosen) != nil:
 		chosen = s.orSalvage(chosen)
+	case s.Empty: // a wrong path and a missing mount look the same as a lost disk
+		return nil, errors.New("no data was found, which does not mean that it is lost: check " +
+			"the data directory, run this command on the other members, or pass --archive")
 	default:
 		return nil, refuse(RestoreSnapshot,
 			"no source has usable data: run this command on another member, "+

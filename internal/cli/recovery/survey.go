@@ -152,7 +152,8 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 	}
 	if s.Empty {
 		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
-			Problem: "the data directory is empty or does not exist"}}
+			Problem: "the data directory is empty or does not exist: check --data-dir or " +
+				"--config-file, and that the volume is mounted"}}
 	} else if err := s.addDirectory(o.DataDir, o.Name); o.MayRun &&
 		errors.Is(err, datadir.ErrInUse) {
 		s.querySelf(ctx)
