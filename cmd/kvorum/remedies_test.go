@@ -50,7 +50,8 @@ initial-cluster: %s
 bcrypt-cost: 4
 client-transport-security: %s
 peer-transport-security: %[6]s
-`, name, c.path(name), m.client, m.peer, strings.Join(initial, ","), security))
+zone: z%[7]d
+`, name, c.path(name), m.client, m.peer, strings.Join(initial, ","), security, i/2))
 		m.args = []string{"serve", "--config-file=" + c.path(name+".yaml")}
 		m.run(t)
 	}
@@ -118,6 +119,28 @@ func TestRemediesOnASecuredCluster(t *testing.T) {
 	expect(t, 0, c.remedy(health.QuorumLost, ""), "Procedure: recover")
 }
 
+func TestRemedyMovesALogicalCluster(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	c := startSecuredCluster(t)
+	expect(t, 0, c.as("root", "cluster create shop --client-name=shop --timeout=1m"))
+	spare := served{args: []string{
+		"serve", "--name=n3", "--zone=z2", "--learner", "--data-dir=" + c.path("n3"),
+		"--join=" + c.members[0].peer, "--join-user=root:pw",
+		"--listen-client-urls=https://" + freeAddress(t),
+		"--listen-peer-urls=https://" + freeAddress(t),
+	}}
+	for _, prefix := range []string{"--", "--peer-"} {
+		spare.args = append(spare.args, prefix+"cert-file="+c.path("member.crt"),
+			prefix+"key-file="+c.path("member.key"), prefix+"trusted-ca-file="+c.ca.File,
+			prefix+"client-cert-auth")
+	}
+	spare.run(t)
+	awaitResult(t, 0, c.as("root", "status"), "kvorum cluster move")
+	expect(t, 0, c.remedy(health.ZoneCritical, "--timeout=1m"), "cluster shop to", "n0", "n2", "n3")
+}
+
 // checkRestart edits the file of a running member.
 func (c *securedCluster) checkRestart() {
 	t, file := c.t, c.path("n1.yaml")
@@ -127,6 +150,7 @@ func (c *securedCluster) checkRestart() {
 		"election-timeout: 1":                                "--election-timeout",
 		"audit-log: missing/audit":                           "--audit-log",
 		"log-outputs: [missing/log]":                         "--log-outputs",
+		"listen-metrics-urls: " + c.members[1].peer:          "two listeners",
 		"wal-dir: elsewhere":                                 "without --wal-dir",
 		"auth-token: jwt,sign-method=RS256,priv-key=missing": "authentication",
 	} {
@@ -138,6 +162,8 @@ func (c *securedCluster) checkRestart() {
 		strings.Contains(r.out, "n1.yaml") || strings.Contains(r.out, "missing") {
 		t.Error("without the root role:", r)
 	}
+	certtest.Replace(t, file, fmt.Appendf(original, "data-dir: %q", c.path("n0")))
+	expect(t, 0, []string{"check", "config", file}, "the data of member n0, not n1")
 	certtest.Replace(t, file, original)
 	awaitResult(t, 0, c.as("root", "status --can-stop=n1"), "n1 can stop")
 	awaitResult(t, 0, c.as("root", "status"), `of the client "CN=app"`)

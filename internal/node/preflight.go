@@ -27,11 +27,15 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	if err := c.checkListeners(&c); err != nil {
 		return nil, err
 	}
-	if _, err := c.Server.CheckOpen(); err != nil {
+	id, err := c.Server.CheckOpen()
+	if err != nil {
 		return nil, openError(c.Server.DataDir, err)
 	}
 	if !Started(c.Server.FS, c.Server.DataDir) {
 		notes = append(notes, c.Server.DataDir+" has no data, so this would be a first start")
+	} else if id.Name != "" && id.Name != c.Server.Name {
+		notes = append(notes, fmt.Sprintf("%s has the data of member %s, not %s",
+			c.Server.DataDir, id.Name, c.Server.Name))
 	}
 	client := bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}
 	peers := c.knownPeers(ctx, client)
@@ -92,9 +96,9 @@ func (c *Config) checkListeners(running *Config) error {
 		err = clients.Options.CheckServing(time.Now())
 	}
 	if err == nil && peers.used() && c.HasPeers {
-		err = peers.Options.CheckServing(time.Now(), c.securePeerHosts()...)
+		err = peers.Options.CheckServing(time.Now(), peers.hosts...)
 	}
-	if err != nil {
+	if err = cmp.Or(err, c.checkDistinctAddresses()); err != nil {
 		return err
 	}
 	for _, u := range c.listenURLs() {
@@ -112,6 +116,22 @@ func (c *Config) checkListeners(running *Config) error {
 	return nil
 }
 
+// checkDistinctAddresses finds the conflicts that a test of one address at a time would miss.
+func (c *Config) checkDistinctAddresses() error {
+	owners := make(map[string]int)
+	for kind, urls := range [][]*url.URL{c.Clients, c.HTTPClients, c.Peers, c.Metrics, c.REST} {
+		for _, u := range urls {
+			exclusive := !c.ReusePort && !address.IsSocket(u) && u.Port() != "0"
+			if owner, used := owners[u.Host]; used && owner != kind && exclusive {
+				return fmt.Errorf("two listeners have the address %s: give each its own port",
+					u.Host)
+			}
+			owners[u.Host] = kind
+		}
+	}
+	return nil
+}
+
 // listenURLs returns the TCP addresses of all listeners.
 func (c *Config) listenURLs() []*url.URL {
 	all := slices.Concat(c.Clients, c.HTTPClients, c.Peers, c.Metrics, c.REST)
@@ -123,7 +143,7 @@ func (c *Config) listenURLs() []*url.URL {
 func (c *Config) securePeerHosts() (hosts []string) {
 	for _, text := range c.Server.InitialCluster[c.Server.Name] {
 		if u, err := url.Parse(text); err == nil && u.Scheme == "https" &&
-			!c.Server.PeerURLsInferred {
+			c.HasPeers && !c.Server.PeerURLsInferred {
 			hosts = append(hosts, u.Hostname())
 		}
 	}

@@ -2,6 +2,8 @@ package node
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -31,6 +33,8 @@ type certificates struct {
 	// rejected is the log message for a failed TLS handshake.
 	rejected string
 	urls     []*url.URL
+	// hosts are the names for which peers verify the certificate, if they are known.
+	hosts []string
 	// server is the TLS configuration of the listeners, or nil if there is no certificate.
 	server *tls.Config
 	// checkCRL is nil unless a revocation list is in use.
@@ -51,6 +55,7 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 		TLS: c.PeerTLS, kind: "peer", certFlag: "peer-cert-file",
 		rejected: "rejected connection on peer endpoint",
 		urls:     slices.Concat(c.Peers, c.PeerTLS.urlsOf(c.PeerListeners)),
+		hosts:    c.securePeerHosts(),
 	}
 	// HTTP/2 on the peer port is for gRPC only; curl and probes need HTTP/1.1 there.
 	peers.Options.PreferHTTP1 = true
@@ -130,7 +135,7 @@ func (t *certificates) invalid(err error) error {
 
 // verify loads the files as a restart would. The listeners keep the last valid content, so they
 // hide a failed rotation.
-func (t *certificates) verify() error {
+func (t *certificates) verify(now time.Time) error {
 	o := t.Options
 	if t.server == nil || !t.used() || o.SelfSigned || t.readsPipe() {
 		return nil
@@ -144,6 +149,10 @@ func (t *certificates) verify() error {
 	o.CRLFile, o.Logger = "", slog.New(slog.DiscardHandler)
 	_, err := o.Server()
 	if err == nil && t.kind == "peer" {
+		// Expiry has its own findings.
+		if err := o.CheckServing(now, t.hosts...); errors.As(err, new(x509.HostnameError)) {
+			return err
+		}
 		_, err = o.Client()
 	}
 	return err
@@ -169,7 +178,7 @@ func (t *certificates) observe(now time.Time) (all []health.Observation) {
 		}
 		all = append(all, o)
 	}
-	if err := t.verify(); err != nil {
+	if err := t.verify(now); err != nil {
 		all = append(all, health.Observation{Code: health.TLSInvalid, Detail: err.Error()})
 	}
 	return all

@@ -194,7 +194,8 @@ const noLeaderHint = ": the member is running, but has no leader: start the othe
 	"certificate does not)"
 
 // NoCluster is the remedy if nothing suggests that a member is running.
-const NoCluster = ": start a cluster with `kvorum up`, or specify other members with --endpoints"
+const NoCluster = ": start the members (or a local cluster with `kvorum up`), or specify " +
+	"other members with --endpoints"
 
 // For returns a remedy for err, starting with ": ", or "" if there is none.
 func For(err error) string {

@@ -1,6 +1,7 @@
 package memberops
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -13,7 +14,7 @@ func (r *Assessment) ScrubLine(now time.Time) string {
 	for _, m := range r.Facts.Root.Members {
 		switch {
 		case m.Scrubbed.IsZero():
-			pending = append(pending, m.Name)
+			pending = append(pending, cmp.Or(m.Name, m.ID))
 		case oldest.IsZero() || m.Scrubbed.Before(oldest):
 			oldest = m.Scrubbed
 		}

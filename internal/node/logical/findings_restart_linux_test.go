@@ -28,7 +28,7 @@ func TestFindingsBeforeARestart(t *testing.T) {
 	}
 	renew := func() { ca.Issue("m3", "m3", hosts...) }
 	f.tune = func(i int, cfg *node.Config) {
-		cfg.Server.FS, cfg.Peers[0].Scheme = disk, "https"
+		cfg.Server.FS, cfg.Peers[0].Scheme, cfg.HasPeers = disk, "https", true
 		for _, urls := range cfg.Server.InitialCluster {
 			urls[0] = "https" + urls[0][len("http"):]
 		}
@@ -46,6 +46,8 @@ func TestFindingsBeforeARestart(t *testing.T) {
 	disk.full.Store(true)
 	f.stopShows(func() { disk.full.Store(false) }, 3, health.RestartFails, "free space")
 
+	ca.Issue("m3", "m3", hosts[0]) // as if it had been copied from another member
+	f.shows(renew, health.TLSInvalid)
 	ca.IssueDue("m3", "m3", hosts...)
 	f.shows(func() { f.awaitCanStop(3); renew() }, health.CertificateExpiring)
 	ca.IssueExpired("m3", "m3", hosts...)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 )
 
 // Facts describes an installation. Members of different releases exchange these types as JSON, so
@@ -174,6 +175,24 @@ func (m *Member) Redact() {
 			m.Observed[i].Detail = hidden
 		}
 	}
+	m.HideLocations(hidden, "a location that requires the root role")
+}
+
+// HideLocations replaces the texts that can show where the archive and the witness are.
+func (m *Member) HideLocations(problem, witnessLocation string) {
+	hide := func(text *string) {
+		if *text != "" && *text != witnessctl.NotAddedYet { // that text selects a code
+			*text = problem
+		}
+	}
+	if m.Archive != nil {
+		hide(&m.Archive.Problem)
+	}
+	if w := m.Witness; w != nil {
+		w.Location = witnessLocation
+		hide(&w.Problem)
+		hide(&w.Note)
+	}
 }
 
 // Redact redacts each member, and removes the names and details of logical clusters.
@@ -195,9 +214,7 @@ func (f Facts) Redact() {
 			if hide(m.Observed); m.ReadError != "" {
 				m.ReadError = hidden
 			}
-			if m.Archive != nil && m.Archive.Problem != "" {
-				m.Archive.Problem = hidden
-			}
+			m.Redact()
 			m.Figures = Figures{}
 		}
 	}

@@ -43,6 +43,9 @@ func (all Findings) Group() []Group {
 	for _, same := range causes.byCode() {
 		// The logical clusters on a machine repeat what its member of the root reports.
 		shown := len(same.Where(func(f Finding) bool { return f.Cluster == "" }))
+		if same[0].Code == ZoneCritical { // each store has its own placement and command
+			shown += maxRepeats
+		}
 		g := same.abridge(cmp.Or(shown, maxRepeats))
 		for _, effect := range consequences[same[0].Code].byCode() {
 			c := effect.abridge(1)

@@ -1,10 +1,14 @@
 package health
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 )
 
 func TestTwoDeadMachinesAreOneCause(t *testing.T) {
@@ -85,5 +89,24 @@ func TestZones(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: got %q, want %q", zones, got, want)
 		}
+	}
+}
+
+func TestRedactHidesLocations(t *testing.T) {
+	f := Facts{Root: healthyStore("", "abc"), Logical: []Store{healthyStore("shop", "abc")}}
+	for _, s := range f.stores() {
+		m := &s.Members[0]
+		m.Archive = &memberspb.Archive{Problem: "/mnt"}
+		m.Witness = &memberspb.Witness{Location: "/mnt", Problem: "/mnt", Note: "/mnt"}
+		s.Members[1].Observe(Observation{Code: WitnessUnusable, Detail: "/mnt"})
+		s.Members[2].Witness = &memberspb.Witness{Problem: witnessctl.NotAddedYet}
+	}
+	want := codesOf(Assess(f).Findings)
+	f.Redact()
+	if text, err := json.Marshal(f); err != nil || strings.Contains(string(text), "/mnt") {
+		t.Errorf("got %s and %v", text, err)
+	}
+	if got := codesOf(Assess(f).Findings); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -97,12 +97,13 @@ var checklist = []row{
 		code: Unchecked, severity: Error, scope: ScopeMember,
 		message: "the configuration of {member} could not be checked",
 		remedy:  "start the member, or upgrade it to Kvorum 0.5.0 or later",
+		causes:  absences,
 	},
 }
 
 // unfinished lists the warnings of a healthy cluster that fail the checklist.
 var unfinished = []Code{
-	SettingsDiffer, AuditMissing, BackupDisabled, Rehearsal, MixedVersions, Migrating,
+	SettingsDiffer, AuditMissing, BackupDisabled, Rehearsal, MixedVersions, Migrating, TLSInvalid,
 }
 
 // Review is a member's check of its own configuration. It is exchanged as JSON.
@@ -136,8 +137,8 @@ func CheckProduction(f Facts, reviews map[string]*Review, observed []Observation
 	for _, s := range f.stores() {
 		n, w := len(s.intendedVoters()), s.Witness()
 		redundant := n >= 3 || n == 2 && w != nil && w.ID != ""
-		add(s, Member{}, when(!redundant && !s.Deleted && !s.Creating, NoRedundancy,
-			strconv.Itoa(n)))
+		known := n > 0 && !s.Deleted && !s.Creating
+		add(s, Member{}, when(known && !redundant, NoRedundancy, strconv.Itoa(n)))
 	}
 	for i := range all {
 		if slices.Contains(unfinished, all[i].Code) && all[i].Severity == Warning {

@@ -42,4 +42,8 @@ func TestChecklistComparesMembers(t *testing.T) {
 	expect(NoRedundancy, true)
 	members[0].Witness = &memberspb.Witness{ID: "w"}
 	expect(NoRedundancy, false)
+	members[0].Observe(Observation{Code: TLSInvalid})
+	expect(TLSInvalid, true)
+	members = members[2:] // no voter is known, as before the bootstrap
+	expect(NoRedundancy, false)
 }

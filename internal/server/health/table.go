@@ -358,9 +358,10 @@ var table = []row{
 	{
 		code: BadEndpoint, severity: Error, scope: ScopeMember,
 		message: "{member} is running, but not reachable at its client URL: {detail}",
-		remedy: "correct --advertise-client-urls or the firewall, or add the member's address " +
-			"to --endpoints",
-		texts: texts{RowErrors: "{detail}"},
+		remedy: "correct --advertise-client-urls, the firewall or the TLS settings, or add the " +
+			"member's address to --endpoints",
+		causes: []Code{CertificateExpired},
+		texts:  texts{RowErrors: "{detail}"},
 	},
 	{
 		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound,
@@ -436,7 +437,7 @@ var table = []row{
 		},
 	},
 	{
-		code: WitnessUnusable, severity: Error, scope: ScopeMember, effects: noWitness,
+		code: WitnessUnusable, severity: Error, scope: ScopeMember, effects: noWitness | private,
 		message: "{member} cannot use the witness: {detail}",
 		remedy:  "restore access to the witness, or replace it",
 		command: "kvorum witness status",

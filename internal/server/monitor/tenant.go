@@ -29,27 +29,14 @@ func (s *Service) forClients(m health.Member) health.Member {
 	if !s.Local.IsLogical() {
 		return m
 	}
-	withhold := func(texts ...*string) {
-		for _, text := range texts {
-			if *text != "" {
-				*text = Withheld
-			}
-		}
-	}
 	for i := range m.Observed {
 		o := &m.Observed[i]
 		if isAlarm := o.Subject != ""; !isAlarm && o.Code != health.QuotaLow &&
-			o.Code != health.PrefixQuota {
-			withhold(&o.Detail)
+			o.Code != health.PrefixQuota && o.Detail != "" {
+			o.Detail = Withheld
 		}
 	}
-	if m.Archive != nil {
-		withhold(&m.Archive.Problem)
-	}
-	if w := m.Witness; w != nil {
-		w.Location = "the root's witness location"
-		withhold(&w.Problem, &w.Note)
-	}
+	m.HideLocations(Withheld, "the root's witness location")
 	return m
 }
 
