@@ -56,7 +56,8 @@ func readLogs(dirs []string) (*mergedLog, error) {
 	for _, dir := range dirs {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			switch parent := filepath.Dir(path); {
-			case filepath.Base(parent) == "log" && strings.HasSuffix(path, ".log"):
+			case filepath.Base(parent) == "log" &&
+				(strings.HasSuffix(path, ".seg") || strings.HasSuffix(path, ".log")):
 				readers[parent] = l.addRaftLog
 			case strings.HasSuffix(path, "-0000000000000000.wal"):
 				readers[parent] = l.addEtcdWAL
