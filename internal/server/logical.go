@@ -48,9 +48,9 @@ type Logical struct {
 // Hosted gives the root's member access to the logical clusters of its machine. Its methods must be
 // safe for concurrent use.
 type Hosted interface {
-	// Member returns the local member of a cluster, or nil. restricted is set if the cluster admits
-	// only certain certificates.
-	Member(cluster uint64) (member *Server, restricted bool)
+	// Member returns the local member of a cluster, or nil. authorize decides whether a client of
+	// the root, who may have been authenticated as its administrator, may read the cluster's data.
+	Member(cluster uint64) (member *Server, authorize func(authenticated bool) error)
 	// Positions returns bootstrap.LogPosition.Clusters.
 	Positions() map[uint64]bootstrap.ClusterPosition
 }

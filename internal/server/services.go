@@ -153,11 +153,11 @@ func (s *Server) newSnapshots() *maintenance.Snapshots {
 		Supported: s.cfg.supportedVersion(), KeptVersions: s.migrator.SnapshotVersions,
 	}
 	if hosted := s.cfg.Hosted; hosted != nil {
-		service.Hosted = func(cluster uint64) (*maintenance.Snapshots, bool) {
-			if member, restricted := hosted.Member(cluster); member != nil {
-				return member.Snapshots, restricted
+		service.Hosted = func(cluster uint64) (*maintenance.Snapshots, func(bool) error) {
+			if member, authorize := hosted.Member(cluster); member != nil {
+				return member.Snapshots, authorize
 			}
-			return nil, false
+			return nil, nil
 		}
 	}
 	return service

@@ -49,6 +49,11 @@ func (b bypass) check(authenticated bool) error {
 	return nil
 }
 
+// directAccess returns what a snapshot or maintenance through the root bypasses.
+func (in *instance) directAccess(e *Entry) bypass {
+	return bypass{certificates: len(e.ClientNames) > 0, passwords: in.AuthEnabled()}
+}
+
 // admitsMoreThan reports whether e admits a certificate that other rejects.
 func (e *Entry) admitsMoreThan(other *Entry) bool {
 	return len(other.ClientNames) > 0 &&

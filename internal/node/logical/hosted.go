@@ -23,12 +23,14 @@ type hosted struct {
 }
 
 // Member implements server.Hosted.
-func (h *hosted) Member(cluster uint64) (member *server.Server, restricted bool) {
+func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
 	in, e := h.serving(cluster), h.view().entries[cluster]
 	if in == nil || e == nil {
-		return nil, false
+		return nil, nil
 	}
-	return in.node.Server(), len(e.ClientNames) > 0
+	return in.node.Server(), func(authenticated bool) error {
+		return in.directAccess(e).check(authenticated)
+	}
 }
 
 // Positions implements server.Hosted. A leader stays in its role for a while after it has lost its

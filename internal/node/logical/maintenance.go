@@ -149,8 +149,8 @@ func (h *hosted) perform(task maintenance, result *maintenanceResult) (err error
 			return err
 		}
 	}
-	direct := bypass{certificates: len(e.ClientNames) > 0, passwords: in.AuthEnabled()}
-	if err := direct.check(task.Authenticated); err != nil && task.Task != clearNoSpace {
+	if err := in.directAccess(e).check(task.Authenticated); err != nil &&
+		task.Task != clearNoSpace {
 		return err
 	}
 	switch result.Revision = in.Revision(); task.Task {

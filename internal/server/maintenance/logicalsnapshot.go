@@ -78,9 +78,9 @@ func (s *Snapshots) hostedSnapshot(
 	ctx context.Context, req hostedRequest, send snapshotSender,
 ) error {
 	var member *Snapshots
-	var restricted bool
+	var authorize func(bool) error
 	if s.Hosted != nil {
-		member, restricted = s.Hosted(req.Cluster)
+		member, authorize = s.Hosted(req.Cluster)
 	}
 	if member == nil {
 		return status.Error(codes.NotFound, "no reachable machine runs the logical cluster")
@@ -88,9 +88,8 @@ func (s *Snapshots) hostedSnapshot(
 	if !req.Stale && (!member.Local.HasLeader() || member.Local.Barrier(ctx) != nil) {
 		return status.Error(codes.FailedPrecondition, "the logical cluster has no quorum")
 	}
-	if !req.Authenticated && (restricted || member.Local.AuthEnabled()) {
-		return status.Error(codes.PermissionDenied, "the logical cluster restricts access, but "+
-			"the root does not: enable authentication in the root")
+	if err := authorize(req.Authenticated); err != nil {
+		return err
 	}
 	return member.ownSnapshot(ctx, send)
 }

@@ -28,7 +28,7 @@ type Snapshots struct {
 	Supported    store.Version
 	KeptVersions func() (cluster, storage string, ok bool)
 	// Hosted is nil in a logical cluster. It is like server.Hosted.Member.
-	Hosted func(cluster uint64) (member *Snapshots, restricted bool)
+	Hosted func(cluster uint64) (member *Snapshots, authorize func(authenticated bool) error)
 }
 
 // Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
