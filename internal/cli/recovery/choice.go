@@ -156,6 +156,9 @@ func (s *Survey) checkFeasible(source *Source) error {
 		local.mark != nil && local.mark != errCorruptLog,
 		s.Empty && source.State == Restorable:
 		return nil
+	case source.State == Restorable && local.isAheadOf(source):
+		return fmt.Errorf("%s is corrupt, but NEWER than the archive: pass --salvage or, to lose "+
+			"those writes, run \"kvorum set-aside %[1]s\" and retry", local.Location)
 	case source.State == Restorable:
 		return fmt.Errorf("%s is unusable: run \"kvorum set-aside %[1]s\" and retry, to restore "+
 			"the archive", local.Location)

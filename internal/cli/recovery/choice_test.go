@@ -110,3 +110,16 @@ func TestSalvageCompetesWithTheArchive(t *testing.T) {
 		}
 	}
 }
+
+// A directory that has been set aside is no source, so the next plan could not show the loss.
+func TestAdviceToSetAsideMentionsNewerWrites(t *testing.T) {
+	for index, newer := range map[uint64]bool{20: true, 9: false} {
+		_, err := (&Survey{Sources: []*Source{
+			{State: Unusable, mark: errCorruptLog, Term: 2, Index: index},
+			{State: Restorable, Term: 2, Index: 9},
+		}}).Choose("")
+		if err == nil || strings.Contains(err.Error(), "--salvage") != newer {
+			t.Errorf("with entry %d: %v", index, err)
+		}
+	}
+}

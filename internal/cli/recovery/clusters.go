@@ -81,7 +81,7 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 				"record of them: pass --all")
 		}
 	}
-	added := make(map[uint64]string)
+	added := logical.Drains(l.Outside.Catalog)
 	for _, e := range later {
 		switch {
 		case records[e.ID] != "":
@@ -103,7 +103,7 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	added := make(map[uint64]string)
+	added := logical.Drains(l.Outside.Catalog)
 	for _, e := range entries {
 		if !c.All || !e.Active() {
 			added[e.ID] = c.reserve(e, "a snapshot file has no data of logical clusters; their "+

@@ -55,6 +55,16 @@ func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 	return all, nil
 }
 
+// Drains returns the part of a catalog that lists the drained machines. It describes machines and
+// not data, so a restore takes the latest one.
+func Drains(records map[uint64]string) map[uint64]string {
+	drains := make(map[uint64]string)
+	if record, found := records[drainedRecord]; found {
+		drains[drainedRecord] = record
+	}
+	return drains
+}
+
 // StoredEntries returns the readable entries that a machine has in its data directory.
 func StoredEntries(fs vfs.FS, dataDir string) (entries []*Entry, err error) {
 	all, _, err := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}.load()
