@@ -37,7 +37,7 @@ func assemble(cfg Config) *Machine {
 	m.forwarder = &forwarder{
 		name: name, log: log, tasks: m.tasks, roster: m.roster, dialer: root.PeerDialer,
 		peerTLS: root.PeerTLS, port: m.resources.port, serving: m.gate.serving,
-		view: m.catalog.view,
+		view: m.catalog.view, firstRevisions: m.gate.firstRevisions,
 	}
 	m.router = &router{
 		log: log, tasks: m.tasks, catalog: m.catalog, roster: m.roster, gate: m.gate,

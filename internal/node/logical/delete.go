@@ -101,7 +101,14 @@ func (s *service) Undelete(
 func planUndeletion(ctx context.Context, roster surveyor, v *view, name string) (*Entry, error) {
 	e, err := v.find(name, deleted)
 	if err == nil {
-		e, _ = e.TenantIn(v.sorted).Restrict(e, v.sorted)
+		tenant := e.TenantIn(v.sorted)
+		if later := tenant.aheadOf(e); later != nil {
+			return nil, rejected("its clients have seen higher revisions since a restore: run "+
+				"\"kvorum cluster restore %x\" instead or, to let the revision decrease, first "+
+				"stop those clients and run \"kvorum cluster delete %x --release-names\"",
+				e.ID, later.ID)
+		}
+		e, _ = tenant.Restrict(e, v.sorted)
 		if other, _ := v.rival(e); other != nil {
 			return nil, rejected("its name, port or TLS names are in use again: delete "+
 				"logical cluster %s (%x) first", other.Name, other.ID)

@@ -68,7 +68,7 @@ type forwardHeader struct {
 	Drain   bool   `json:"drain,omitempty"`
 	// Dismissals requests the result of view.dismissals for Machine, as JSON, in the same way.
 	Dismissals bool `json:"dismissals,omitempty"`
-	// FirstRevisions requests that of view.firstRevisions. Release 0.4.0 closes the connection.
+	// FirstRevisions requests that of gate.firstRevisions. Release 0.4.0 closes the connection.
 	FirstRevisions bool `json:"firstRevisions,omitempty"`
 }
 
@@ -84,6 +84,8 @@ type forwarder struct {
 	port    *transport.SharedPort
 	serving func(cluster uint64) *instance
 	view    func() *view
+	// firstRevisions is that of the gate.
+	firstRevisions func() map[uint64]uint64
 	// drains holds the requests of requestDrain, by peer URL.
 	drains sync.Map
 }
@@ -259,7 +261,7 @@ func (f *forwarder) acceptForward(conn net.Conn, forwards *portmux.Forwards) {
 		dismissals := encode(f.view().dismissals(header.Machine))
 		_, _ = conn.Write(append([]byte{forwardAccepted}, dismissals...))
 	case header.FirstRevisions:
-		_, _ = conn.Write(append([]byte{forwardAccepted}, encode(f.view().firstRevisions())...))
+		_, _ = conn.Write(append([]byte{forwardAccepted}, encode(f.firstRevisions())...))
 	case in != nil:
 		// The sender may request a drain as soon as it has the response.
 		conn = forwards.Add(conn, header.Machine, net.TCPAddrFromAddrPort(header.Client),

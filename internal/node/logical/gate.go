@@ -93,10 +93,14 @@ func (v *view) dismissals(machine string) map[uint64]uint64 {
 	return versions
 }
 
-// firstRevisions returns Entry.FirstRevision by ID. A higher one shows a recovery.
-func (v *view) firstRevisions() map[uint64]uint64 {
+// firstRevisions returns Entry.FirstRevision by ID. A higher one shows a recovery. A machine that
+// was left behind itself has missed that recovery, and reports none.
+func (g *gate) firstRevisions() map[uint64]uint64 {
 	revisions := make(map[uint64]uint64)
-	for id, e := range v.entries {
+	if g.leftBehind && !g.isReady() {
+		return revisions
+	}
+	for id, e := range g.view().entries {
 		revisions[id] = uint64(e.FirstRevision)
 	}
 	return revisions
@@ -126,12 +130,43 @@ func (g *gate) peersToConsult(dataDir string) (urls []string) {
 	return urls
 }
 
-// consult dismisses the members that a peer knows to be replaced. That needs no quorum. The entries
-// stay unchanged, because the peer's root may have another history.
-func (g *gate) consult(peerURL string, query func(string, forwardHeader) map[uint64]uint64) {
+// catalogQuery is forwarder.queryCatalog.
+type catalogQuery func(peerURL string, query forwardHeader) map[uint64]uint64
+
+// dismissUnconfirmed leaves a machine that was left behind with only the clusters that a peer
+// reports as unchanged. A peer that is too old to report a recovery may have recovered any of them.
+func (g *gate) dismissUnconfirmed(peerURLs []string, query catalogQuery) {
+	var reported sync.Map
+	var hasOldPeer atomic.Bool
+	var queries sync.WaitGroup
+	for _, u := range peerURLs {
+		queries.Go(func() {
+			revisions, responds := g.consult(u, query)
+			if responds && revisions == nil {
+				hasOldPeer.Store(true)
+			}
+			for id := range revisions {
+				reported.Store(id, true)
+			}
+		})
+	}
+	queries.Wait()
+	for id, e := range g.view().entries {
+		if _, known := reported.Load(id); g.mayBeReplaced(e) && (!known || hasOldPeer.Load()) {
+			g.dismissed.Store(id, true)
+			g.log.Warn("failed to determine whether the logical cluster has been recovered; this "+
+				"machine's copy admits no clients", "cluster", e.Name)
+		}
+	}
+}
+
+// consult dismisses the members that a peer knows to be replaced, and returns its firstRevisions.
+// That needs no quorum. The entries stay unchanged: the peer's root may have another history.
+func (g *gate) consult(
+	peerURL string, query catalogQuery,
+) (revisions map[uint64]uint64, responds bool) {
 	versions := query(peerURL, forwardHeader{Dismissals: true})
-	var revisions map[uint64]uint64
-	if g.leftBehind && versions != nil {
+	if responds = versions != nil; responds && g.leftBehind {
 		revisions = query(peerURL, forwardHeader{FirstRevisions: true})
 	}
 	for id, e := range g.view().entries {
@@ -148,6 +183,7 @@ func (g *gate) consult(peerURL string, query func(string, forwardHeader) map[uin
 			in.node.StopClients() // no catalog will arrive to stop them
 		}
 	}
+	return revisions, responds
 }
 
 // serving returns the local member of a cluster if it takes client connections, and otherwise nil.

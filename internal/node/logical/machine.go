@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
@@ -113,18 +112,16 @@ func (m *Machine) Start(peers []net.Listener) {
 	for _, l := range peers {
 		m.tasks.spawn(func() { m.forwarder.runPeerPort(l) })
 	}
-	var first sync.WaitGroup
-	for _, u := range m.gate.peersToConsult(m.cfg.Root.DataDir) {
-		first.Add(1)
+	urls := m.gate.peersToConsult(m.cfg.Root.DataDir)
+	if m.cfg.LeftBehind { // the same recovery may have replaced any of its clusters
+		m.gate.dismissUnconfirmed(urls, m.forwarder.queryCatalog)
+	}
+	for _, u := range urls {
 		m.tasks.spawn(func() {
-			m.gate.consult(u, m.forwarder.queryCatalog)
-			for first.Done(); retry.For(m.tasks.ctx, catalogInterval) && !m.gate.isReady(); {
+			for ok := true; ok && !m.gate.isReady(); ok = retry.For(m.tasks.ctx, catalogInterval) {
 				m.gate.consult(u, m.forwarder.queryCatalog)
 			}
 		})
-	}
-	if m.cfg.LeftBehind { // the same recovery may have replaced any of its clusters
-		first.Wait()
 	}
 	m.catalog.replay()
 }

@@ -58,7 +58,7 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 	switch {
 	case rival == nil:
 		c.log.Warn("the catalog is older than this machine's copy; updating it", "cluster", e.Name)
-		return e
+		return c.mergeRetention(ctx, e)
 	case v.entries[rival.ID].Version > rival.Version:
 		// That entry must be merged first, and may free the name.
 		if problem, found := c.contested.Load(rival.ID); found && problem != "" {
@@ -70,6 +70,45 @@ func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
 	c.log.Warn("stopping a logical cluster whose name or port belongs to another one; its data "+
 		"is kept", "cluster", e.Name, "id", e.hexID(), "other-id", rival.hexID())
 	return e.displacedBy(rival)
+}
+
+// mergeRetention is the part of merge that keeps another root's settings from compacting the
+// history. As in chooseHistory, an entry is not foreign if most machines already have it.
+func (c *catalog) mergeRetention(ctx context.Context, e *Entry) *Entry {
+	c.mu.Lock()
+	current := c.recorded[e.ID]
+	c.mu.Unlock()
+	if current == nil || !current.Active() || !e.Active() || e.replacesHistoryOf(current) ||
+		!e.compactsMoreThan(current) {
+		return e
+	}
+	var informed, starting int
+	machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+	for _, s := range machines {
+		if version := s.Clusters[e.ID].Version; version >= e.Version {
+			informed++
+		} else if version == 0 && s.err == nil {
+			starting++
+		}
+	}
+	switch {
+	case 2*informed > len(machines):
+		return e
+	case 2*(informed+starting) > len(machines):
+		return nil
+	}
+	c.log.Warn("ignoring a shorter history retention that may come from another root; to apply "+
+		"it, run \"kvorum cluster update\"", "cluster", e.Name)
+	next := *e
+	next.Version, next.Compaction, next.Autopilot = e.Version+1, current.Compaction,
+		current.Autopilot
+	return &next
+}
+
+// compactsMoreThan reports whether the settings of e may discard history that other keeps.
+func (e *Entry) compactsMoreThan(other *Entry) bool {
+	shorter := e.Compaction != 0 && (other.Compaction == 0 || e.Compaction < other.Compaction)
+	return shorter || e.Autopilot && !other.Autopilot
 }
 
 // contenders returns what keeps a newer entry from being written as it is. current is the catalog's

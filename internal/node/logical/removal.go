@@ -64,6 +64,9 @@ func (g *RemovalGuard) canSpare(e *Entry, machines []*machineStatus, machine str
 	if !e.isKept() {
 		return false
 	}
+	if e.MovingFrom != nil && g.staysEmpty(e, machines, machine) {
+		return true
+	}
 	var handsOver, stuck bool
 	for _, s := range machines {
 		handsOver = handsOver || s.name == machine && s.outgoing && s.err == nil
@@ -74,6 +77,22 @@ func (g *RemovalGuard) canSpare(e *Entry, machines []*machineStatus, machine str
 	staying := without(e.Machines, append(draining(g.view(), machines), machine)...)
 	copies, voters := countCopies(e, machines, staying, machine)
 	return 2*copies > voters && (stuck || !handsOver)
+}
+
+// staysEmpty reports whether a machine confirms that it has no files of a deleted cluster, and will
+// receive none, because the move leads away from it or has lost its quorum.
+func (g *RemovalGuard) staysEmpty(e *Entry, machines []*machineStatus, machine string) bool {
+	empty := false
+	for _, s := range machines { // during a replacement, two have the name
+		if s.name != machine {
+			continue
+		}
+		if empty = s.Clusters[e.ID].NoFiles; !empty {
+			return false
+		}
+	}
+	canCopy := hasLeader(e, machines) || g.keeper.mayElect(e, machines, true)
+	return empty && (!canCopy || !slices.Contains(e.Machines, machine))
 }
 
 // countCopies returns how many voters a deleted cluster can have when the leaving machine stops,

@@ -39,6 +39,7 @@ func copiesOf(states string) (machines []*machineStatus) {
 			voters, role = append(voters, s.id), "follower"
 		}
 		s.Clusters = map[uint64]clusterStatus{1: map[string]clusterStatus{
+			"empty":   {NoFiles: true},
 			"files":   {HasCopy: true},
 			"failing": {Problem: "input/output error", Member: new(clusterspb.LogicalMember)},
 			"up": {HasCopy: true, Member: &clusterspb.LogicalMember{
@@ -82,6 +83,9 @@ func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
 		{"a move off a lost machine", "a b d", "up* up* down* up", "c"},
 		{"a move with a second fault", "a b d", "up* down* up* up", ""},
 		{"a move off two machines", "a d e", "up* up* up* failing failing", ""},
+		{"a source that has been emptied", "a d e", "up* empty up* down* empty", "b"},
+		{"a move without a quorum", "a b d", "files empty empty empty", "bcd"},
+		{"a move that can resume", "a b d", "files down down empty", ""},
 		{"a move to one replica", "a", "up* up* up* none", "d"},
 	} {
 		machines, removable := copiesOf(c.states), ""

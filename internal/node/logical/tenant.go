@@ -44,6 +44,17 @@ func (t Tenant) RevisionFloor() (floor int64) {
 	return floor
 }
 
+// aheadOf returns a cluster that has served higher revisions than e, or nil. By releasing a
+// cluster's names, an operator declares that its clients are gone.
+func (t Tenant) aheadOf(e *Entry) *Entry {
+	for _, other := range t {
+		if !other.Released && other.FirstRevision > max(e.FirstRevision, e.LastRevision) {
+			return other
+		}
+	}
+	return nil
+}
+
 // AddEvidence makes a job that restores source consider the archive of the tenant's latest cluster.
 func (t Tenant) AddEvidence(
 	ctx context.Context, j *restore.Job, source *Entry, root archive.Store,
