@@ -28,11 +28,16 @@ func Main() {
 		}
 		daemon.AbortOnPanic()
 	}
-	ctx := procgroup.SignalContext(os.Interrupt, syscall.SIGTERM)
 	args := slices.Clone(cmdutil.CommandLine(os.Args))
 	daemon.HideSecrets(os.Args)
+	os.Exit(RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
+}
+
+// RunUntilSignal is like Run, and cancels the command on SIGTERM or Ctrl-C.
+func RunUntilSignal(args []string, in io.Reader, out, errOut io.Writer) int {
+	ctx := procgroup.SignalContext(os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, func() { exitAfterTimeout(args) })
-	os.Exit(Run(ctx, args, os.Stdin, os.Stdout, os.Stderr))
+	return Run(ctx, args, in, out, errOut)
 }
 
 // RunsMember reports whether args name a command that runs a member in this process.

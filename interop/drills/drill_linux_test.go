@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,7 +16,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/simos"
 )
+
+const requestTimeout = 30 * time.Second
 
 // environment is what all drills share.
 type environment struct {
@@ -23,6 +27,7 @@ type environment struct {
 	// oldManual is set for release 0.3.0, which is drilled with the steps of its own manual.
 	oldManual bool
 	apiServer certtest.Pair
+	world     *simos.World // nil on real machines
 }
 
 func newEnvironment(t *testing.T) environment {
@@ -41,6 +46,8 @@ type drill struct {
 	environment
 	installation
 	transcript *log.Logger
+	installed  bool
+	faults     faults
 
 	root   *store
 	stores []*store // the root first
@@ -124,17 +131,37 @@ func (d *drill) try(args ...string) (string, error) {
 }
 
 func (d *drill) execute(args ...string) (harness.Output, error) {
-	d.transcript.Println("$ kvorum", strings.Join(args, " "))
-	out, err := d.Run(append([]string{d.binary}, args...)...)
+	d.act("$ kvorum", strings.Join(args, " "))
+	ctx, cancel := context.WithTimeout(d.Ctx, *patience)
+	defer cancel()
+	if d.world != nil {
+		d.faults.interrupt = cancel
+	}
+	out, err := harness.Run(d.Command(ctx, append([]string{d.binary}, args...)...))
 	d.transcript.Printf("succeeded: %t\n%s%s", err == nil, out.Stdout, out.Stderr)
 	return out, err
 }
 
-// run runs a command that must succeed at the first attempt.
+// doneBefore matches the errors of a repeated command whose first attempt has taken effect.
+var doneBefore = regexp.MustCompile(`already|not found|has been compacted`)
+
+// run runs a command that must succeed. If a fault disturbs it, the operator repeats it afterward.
 func (d *drill) run(args ...string) string {
-	out, err := d.try(args...)
+	out, err := d.persist(args...)
 	d.must(err)
 	return out
+}
+
+func (d *drill) persist(args ...string) (string, error) {
+	began := time.Now()
+	out, err := d.execute(args...)
+	if err != nil && d.disturbedSince(began) {
+		defer d.holdFaults()()
+		if out, err = d.execute(args...); doneBefore.MatchString(out.Stderr) {
+			err = nil
+		}
+	}
+	return out.Stdout, err
 }
 
 // runJSON is like run, and decodes the output.
@@ -153,9 +180,9 @@ func (d *drill) at(s *store, args ...string) []string {
 		flags = append(flags, "--cacert="+d.CA.File, "--cert="+pair.Cert, "--key="+pair.Key)
 	}
 	if slices.Contains(args, "--wait") { // it must end in time to print its findings
-		flags = append(flags, fmt.Sprint("--timeout=", *patience*9/10))
+		flags = append(flags, fmt.Sprint("--timeout=", min(*patience*9/10, 2*time.Minute)))
 	} else if args[0] != "status" && args[0] != "conflict" { // these two wait for failed members
-		flags = append(flags, fmt.Sprint("--timeout=", *patience/3))
+		flags = append(flags, fmt.Sprint("--timeout=", requestTimeout))
 	}
 	return slices.Concat(args, flags)
 }
@@ -191,7 +218,7 @@ func (d *drill) awaitHealthy() {
 func (d *drill) begin(args ...string) <-chan error {
 	done := make(chan error, 1)
 	go func() {
-		_, err := d.try(args...)
+		_, err := d.persist(args...)
 		done <- err
 	}()
 	return done

@@ -26,6 +26,9 @@ func (d *drill) newMachine() *harness.Member {
 	m := d.NewMember()
 	m.Dir = filepath.Join(d.path(m.Name), "data")
 	d.must(os.Mkdir(disk(m), 0o700))
+	if d.world != nil {
+		harness.MountMemory(d.T, disk(m), "200000m")
+	}
 	if d.has(pods) {
 		m.Name = fmt.Sprint("kvorum-", len(d.Members))
 	}
@@ -63,6 +66,9 @@ func (d *drill) args(m *harness.Member) []string {
 
 // install starts the installation, creates its stores and records their contents.
 func (d *drill) install() {
+	if d.installed { // by an earlier procedure of the story
+		return
+	}
 	d.root = d.newStore("root", "", "root")
 	if d.has(migrated) {
 		d.runEtcd()
@@ -90,6 +96,7 @@ func (d *drill) install() {
 	}
 	d.awaitHealthy()
 	d.recordContents()
+	d.installed = true
 	d.transcript.Println("the installation is complete")
 }
 
@@ -112,7 +119,7 @@ func (d *drill) runEtcd() {
 func (d *drill) boot(members ...*harness.Member) {
 	for _, m := range members {
 		d.must(m.Start())
-		d.transcript.Println("started", m.Name, m.Command)
+		d.act("started", m.Name, m.Command)
 		d.enabled[m] = time.Now()
 	}
 }
@@ -148,7 +155,8 @@ func (d *drill) awaitRoot(members ...*harness.Member) {
 // supervise restarts the members that have exited, by the rules of the kubelet or the systemd unit.
 func (d *drill) supervise() {
 	for m, started := range d.enabled {
-		if m.Running() || time.Since(started) < restartInterval {
+		if m.Running() || time.Since(started) < restartInterval ||
+			d.world != nil && slices.Contains(d.faults.struck, d.machine(m)) && m.AwaitExit() < 0 {
 			continue
 		}
 		status := m.AwaitExit()
@@ -163,7 +171,7 @@ func (d *drill) supervise() {
 // stop is "systemctl stop".
 func (d *drill) stop(members ...*harness.Member) {
 	for _, m := range members {
-		d.transcript.Println("stopping", m.Name)
+		d.act("stopping", m.Name)
 		delete(d.enabled, m)
 		d.Stop(m)
 	}
@@ -173,6 +181,9 @@ func (d *drill) stop(members ...*harness.Member) {
 func (d *drill) crash(members ...*harness.Member) {
 	for _, m := range members {
 		_ = m.Pause() // none reacts to the loss of another; it may be stopped already
+		if delete(d.enabled, m); d.world != nil {
+			d.machine(m).PowerOff()
+		}
 	}
 	d.Kill(members...)
 	d.stop(members...)
@@ -219,10 +230,16 @@ func (d *drill) join(m *harness.Member, url string) {
 
 // saveImage copies a directory that is not in use. The result reverts the directory to the copy.
 func (d *drill) saveImage(dir string) (revert func()) {
-	_, err := d.Run("cp", "-a", "--sparse=always", dir, dir+".image")
-	d.must(err)
+	copyTree := func(from, to string) {
+		_, err := d.Run("cp", "-a", "--sparse=always", "--no-target-directory", from, to)
+		d.must(err)
+	}
+	copyTree(dir, dir+".image")
 	return func() {
-		d.must(os.RemoveAll(dir))
-		d.must(os.Rename(dir+".image", dir))
+		entries, _ := filepath.Glob(dir + "/*") // dir itself may be a mount point
+		for _, entry := range entries {
+			d.must(os.RemoveAll(entry))
+		}
+		copyTree(dir+".image", dir)
 	}
 }

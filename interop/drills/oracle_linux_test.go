@@ -1,11 +1,13 @@
 package drills
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"hash/crc32"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,6 +19,7 @@ import (
 
 // verify ends every drill.
 func (d *drill) verify() {
+	defer d.holdFaults()()
 	d.awaitHealthy()
 	d.stopClients()
 	d.checkAccess()
@@ -52,6 +55,7 @@ func (d *drill) checkContents(s *store) {
 
 // contents describes everything in a store that no procedure may change, with one item per line.
 func (d *drill) contents(s *store) []string {
+	defer d.holdFaults()()
 	ctx, cancel := context.WithTimeout(d.Ctx, *patience)
 	defer cancel()
 	return slices.Concat(d.keysAndLeases(ctx, s), d.accounts(ctx, s), d.configuration(ctx, s))
@@ -125,6 +129,7 @@ func (d *drill) configuration(ctx context.Context, s *store) []string {
 
 // checkWrites reads a store's acknowledged writes through one machine.
 func (d *drill) checkWrites(s *store, m *harness.Member) {
+	defer d.holdFaults()()
 	ctx, cancel := context.WithTimeout(d.Ctx, *patience)
 	defer cancel()
 	client := d.connect(s.admin, d.endpoint(s, m))
@@ -137,13 +142,44 @@ func (d *drill) checkWrites(s *store, m *harness.Member) {
 	if err != nil {
 		d.T.Fatalf("%s serves no reads on %s: %v", s.name, m.Name, err)
 	}
-	values := make(map[string]string)
+	revisions := make(map[string]int64)
 	for _, kv := range resp.Kvs {
-		values[string(kv.Key)] = string(kv.Value)
+		owner, _, isWrite := strings.Cut(strings.TrimPrefix(string(kv.Key), loadPrefix), "@")
+		if isWrite && (owner != s.name || kv.Version != 1 || !bytes.Equal(kv.Key, kv.Value)) {
+			d.T.Fatalf("%s on %s has a foreign, repeated or changed write: %v", s.name, m.Name, kv)
+		}
+		revisions[string(kv.Key)] = kv.ModRevision
 	}
 	for _, w := range writes {
-		if values[w.Key] != w.Value {
+		if revisions[w.Key] != w.Revision {
 			d.T.Fatalf("%s on %s has lost the write of revision %d", s.name, m.Name, w.Revision)
+		}
+	}
+}
+
+// checkEvents checks that the watcher of a stopped load has received each acknowledged write once
+// and in order, or an error after which a client lists the keys again.
+func (d *drill) checkEvents(s *store) {
+	var last int64
+	for missing := s.load.Acked(); len(missing) > 0; {
+		var resp clientv3.WatchResponse
+		select {
+		case resp = <-s.events:
+		case <-time.After(*patience):
+		}
+		if resp.CompactRevision != 0 {
+			return
+		} else if len(resp.Events) == 0 {
+			d.T.Fatalf("the watcher of %s stops after revision %d: %v", s.name, last, resp.Err())
+		}
+		for _, e := range resp.Events {
+			at := e.Kv.ModRevision
+			if at <= last || len(missing) > 0 && at > missing[0].Revision {
+				d.T.Fatalf("the watcher of %s receives revision %d after %d", s.name, at, last)
+			}
+			if last = at; len(missing) > 0 && at == missing[0].Revision {
+				missing = missing[1:]
+			}
 		}
 	}
 }
@@ -181,6 +217,7 @@ func (d *drill) checkRejected(user string, s *store) {
 // readOwner returns the name of the store that a user reaches. Unlike etcd's client, it does not
 // retry after a rejected connection.
 func (d *drill) readOwner(user, endpoint string) (string, error) {
+	defer d.holdFaults()()
 	ctx, cancel := context.WithTimeout(d.Ctx, *patience)
 	defer cancel()
 	client := d.connect(user, endpoint)

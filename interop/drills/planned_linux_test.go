@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/interop/harness"
@@ -90,6 +91,10 @@ func (d *drill) stopIfSafe(m *harness.Member) bool {
 // checkStop checks that every store has a quorum and a full copy without a machine that was allowed
 // to stop.
 func (d *drill) checkStop(m *harness.Member) {
+	if d.disturbedSince(time.Now()) {
+		return
+	}
+	defer d.holdFaults()()
 	if d.root.load != nil {
 		d.awaitClients("after it was reported safe to stop " + m.Name)
 	}

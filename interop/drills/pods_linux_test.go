@@ -21,10 +21,14 @@ import (
 // mountServiceAccount gives all members the files of a service account, in the test's private mount
 // namespace. It returns the certificate of the API server.
 func mountServiceAccount(t *testing.T) certtest.Pair {
-	const dir = "/var/run/secrets/kubernetes.io/serviceaccount"
 	// The mount can hide resolv.conf, so download the modules of the programs first.
 	harness.Program(t, "3.7")
 	harness.MountMemory(t, "/var/run", "1m")
+	return addServiceAccount(t)
+}
+
+func addServiceAccount(t testing.TB) certtest.Pair {
+	const dir = "/var/run/secrets/kubernetes.io/serviceaccount"
 	harness.Must(t, os.MkdirAll(dir, 0o700))
 	for _, name := range []string{"token", "namespace"} {
 		certtest.Replace(t, filepath.Join(dir, name), []byte("drill"))

@@ -42,7 +42,7 @@ func (d *drill) awaitAdvice(s *store, prefix string) (advice string) {
 
 // beginUntil is like begin, and returns the output so far once it contains a text.
 func (d *drill) beginUntil(text string, args ...string) (output string, _ <-chan error) {
-	d.transcript.Println("$ kvorum", strings.Join(args, " "), "&")
+	d.act("$ kvorum", strings.Join(args, " "), "&")
 	file, err := os.CreateTemp(d.Dir, "command-*.log")
 	d.must(err)
 	read := func() string {

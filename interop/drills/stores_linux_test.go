@@ -28,12 +28,15 @@ const (
 
 // store is the root or a logical cluster, with what the oracle expects of it.
 type store struct {
-	name     string
-	port     string   // empty for the root
-	admin    string   // the common name of its administrator's certificate
-	settings []string // the flags of "kvorum cluster create"
-	client   *clientv3.Client
-	load     *harness.Load // nil while the clients are stopped
+	name      string
+	port      string   // empty for the root
+	admin     string   // the common name of its administrator's certificate
+	settings  []string // the flags of "kvorum cluster create"
+	client    *clientv3.Client
+	load      *harness.Load // nil while the clients are stopped
+	loadBegan time.Time
+	events    clientv3.WatchChan // of the load
+	unwatch   func()
 
 	contents []string        // see drill.contents
 	writes   []harness.Write // those of the stopped loads that must exist
@@ -131,9 +134,14 @@ func (d *drill) awaitWritable() {
 // startClients writes to every store until stopClients.
 func (d *drill) startClients() {
 	for _, s := range d.stores {
+		prefix := loadPrefix + s.name + "@" + rand.Text()
+		ctx, cancel := context.WithCancel(d.Ctx)
+		s.loadBegan, s.unwatch = time.Now(), cancel
+		s.events = s.client.Watch(ctx, prefix, clientv3.WithPrefix(),
+			clientv3.WithRev(s.revision+1))
 		s.load = harness.StartLoad(d.Ctx, d.T, harness.LoadConfig{
-			Writers: 1, Interval: 200 * time.Millisecond, Timeout: *patience / 3, Drain: true,
-			Write: harness.Puts(loadPrefix+rand.Text(), s.client),
+			Writers: 1, Interval: 200 * time.Millisecond, Timeout: requestTimeout, Drain: true,
+			Write: harness.Puts(prefix, s.client),
 		})
 	}
 	d.awaitClients("with all machines running")
@@ -155,9 +163,11 @@ func (d *drill) stopClients() {
 			continue
 		}
 		s.load.Stop()
-		if err := s.load.Err(); err != nil {
+		if err := s.load.Err(); err != nil && !d.disturbedSince(s.loadBegan) {
 			d.T.Fatalf("planned work has failed requests to %s: %v", s.name, err)
 		}
+		d.checkEvents(s)
+		s.unwatch()
 		s.writes = append(s.writes, s.load.Acked()...)
 		s.revision, s.load = max(s.revision, s.load.Newest()), nil
 	}

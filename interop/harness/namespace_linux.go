@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
+	"github.com/kvorum/kvorum/interop/simos"
 )
 
 // mountsVariable identifies the mount namespace that MainWithMounts has left.
@@ -40,10 +41,11 @@ func MainWithMounts(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// CanMount reports whether MainWithMounts has created a namespace, which requires root.
+// CanMount reports whether MainWithMounts has created a namespace, which requires root, or whether
+// the tests run in the simulation.
 func CanMount() bool {
 	parent := os.Getenv(mountsVariable)
-	return parent != "" && parent != mountNamespace()
+	return simos.Available || parent != "" && parent != mountNamespace()
 }
 
 func mountNamespace() string {

@@ -17,7 +17,7 @@ var ErrSkipped = errors.New("skipped")
 // discards the log. It is for runs that are expected to fail.
 func Try(t testing.TB, f func(testing.TB)) error {
 	ctx, cancel := context.WithCancel(t.Context())
-	r := &recorder{TB: t, ctx: ctx}
+	r := &recorder{TB: t, ctx: ctx, cancel: cancel}
 	var wg sync.WaitGroup // FailNow ends the calling goroutine
 	wg.Go(func() { f(r) })
 	wg.Wait()
@@ -36,6 +36,7 @@ func Try(t testing.TB, f func(testing.TB)) error {
 type recorder struct {
 	testing.TB
 	ctx     context.Context
+	cancel  func()
 	skipped error
 
 	mu       sync.Mutex
@@ -72,6 +73,7 @@ func (r *recorder) Error(args ...any) {
 
 func (r *recorder) Fatal(args ...any) {
 	r.Error(args...)
+	r.cancel() // the caller need not be the goroutine of f
 	runtime.Goexit()
 }
 

@@ -3,7 +3,6 @@ package operator
 import (
 	"errors"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -61,26 +60,6 @@ func TestParseNamesTheMistake(t *testing.T) {
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, expected %s", text, err, want)
-		}
-	}
-}
-
-func TestShrink(t *testing.T) {
-	long, err := Parse("store 3: write, kill a, write, snapshot, wipe a, stop b, start a, write")
-	must(t, err)
-	runs := 0
-	fails := func(s Sequence) bool {
-		runs++
-		return slices.Contains(s.Steps, Step{Kill, a}) && slices.Contains(s.Steps, Step{Wipe, a}) &&
-			slices.Contains(s.Steps, Step{Start, a})
-	}
-	if got := Shrink(long, 100, fails).String(); got != "store 3: kill a, wipe a, start a" {
-		t.Errorf("got %s", got)
-	}
-	for _, limit := range []int{0, 4} {
-		runs = 0
-		if short := Shrink(long, limit, fails); runs != limit || !fails(short) {
-			t.Errorf("limit %d: got %v after %d runs", limit, short, runs)
 		}
 	}
 }

@@ -439,7 +439,9 @@ func (r *runner) restore(m int, plain bool) {
 	name, url := r.machines[m].Name, "http://"+r.machines[m].Peer
 	command := []string{r.programs.kvorum, "import", "etcd-snapshot"}
 	if plain { // as with etcdutl's defaults, but with an address that belongs to this test
-		command = []string{r.programs.etcdutl, "snapshot", "restore"}
+		if r.programs.etcdutl != "" { // it is not simulated
+			command = []string{r.programs.etcdutl, "snapshot", "restore"}
+		}
 		name, url = "default", "http://"+harness.Ports(r.cluster.T, 1)[0]
 	}
 	r.misaddressed[r.oracle.mounted[m]] = plain

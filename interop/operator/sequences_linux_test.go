@@ -7,11 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/operator/hostapp/app"
+	"github.com/kvorum/kvorum/interop/simos"
+	"github.com/kvorum/kvorum/interop/simrun"
 )
 
 var (
@@ -29,6 +33,21 @@ var (
 const hostVariable = "HOSTAPP_BIN"
 
 func TestMain(m *testing.M) { harness.MainWithMounts(m) }
+
+func TestSimulatedMistakes(t *testing.T) {
+	simrun.Suite{
+		Generate: func(seed uint64) string { return Generate(seed).String() },
+		Accepts:  func(story string) bool { return !strings.Contains(story, "+") },
+		Run: func(t testing.TB, w *simos.World, story string) {
+			s, err := Parse(story)
+			harness.Must(t, err)
+			hostapp := w.Install("hostapp", simrun.Program(func(p *simos.Process) error {
+				return app.Run(p.Args[1:], p.Stderr)
+			}))
+			harness.Must(t, run(t, s, binaries{kvorum: simrun.Kvorum, hostapp: hostapp}).err)
+		},
+	}.Test(t)
+}
 
 func TestSequences(t *testing.T) {
 	if testing.Short() {
@@ -89,8 +108,8 @@ func runSeed(t *testing.T, seed uint64, programs binaries) outcome {
 	}
 	s.Steps = s.Steps[:o.steps]
 	if rule := broken(o.err); rule != "" {
-		s = Shrink(s, *maxShrink, func(shorter Sequence) bool {
-			again := run(t, shorter, programs)
+		s.Steps = harness.Shrink(s.Steps, *maxShrink, func(fewer []Step) bool {
+			again := run(t, Sequence{s.Config, fewer}, programs)
 			must(t, os.RemoveAll(again.logs))
 			return broken(again.err) == rule
 		})

@@ -83,13 +83,11 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// restarting is never unlocked, so that only the first of several failures restarts the program.
-var restarting sync.Mutex
-
 // restartForRepair handles a fatal error of the database. If the cause is corruption or a missing
 // file, it executes the program again in this process, because the member may hold locks that are
 // never released. It returns if the cause is another, or if the system cannot do that.
-func restartForRepair(cause error, log *slog.Logger) {
+// It never unlocks restarting, so that only the first of several failures restarts the program.
+func restartForRepair(cause error, restarting *sync.Mutex, log *slog.Logger) {
 	if !startup.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -64,11 +65,12 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		// A closed pipe must be a failure of the audit log, not a signal that kills the member.
 		signal.Ignore(syscall.SIGPIPE)
 	}
+	var restarting sync.Mutex
 	cfg.Server.Store.Fatal = func(err error) {
 		// The disk has failed, and the caller may hold locks that will never be released, so a
 		// graceful shutdown is not possible.
 		if cfg.Server.Autopilot {
-			restartForRepair(err, logger)
+			restartForRepair(err, &restarting, logger)
 		}
 		logger.Error("disk failure; exiting (check the disk, then restart or replace this member)",
 			"error", err)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 )
 
 // PortsVariable is the environment variable that sets the usable port range, as "first-last". The
@@ -108,17 +109,16 @@ func parsePorts(value string) (first, last int, err error) {
 // Free reports whether it is possible to listen on addr.
 func Free(addr string) bool {
 	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return false
-	}
-	return release(l.(*net.TCPListener)) == nil
+	return err == nil && release(l) == nil
 }
 
 // release closes a listener. It shuts the socket down first, because a process that another
 // goroutine is starting shares the socket until it calls exec, and would keep the port in use.
-func release(l *net.TCPListener) error {
-	if raw, err := l.SyscallConn(); err == nil {
-		_ = raw.Control(stopListening)
+func release(l net.Listener) error {
+	if socket, ok := l.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(stopListening)
+		}
 	}
 	return l.Close()
 }

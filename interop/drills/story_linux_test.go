@@ -1,0 +1,132 @@
+package drills
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/simos"
+	"github.com/kvorum/kvorum/interop/simrun"
+)
+
+// TestSimulatedDrills runs stories such as this one, in which a fault strikes 40 ms after the third
+// action of the operator in the procedure that follows it:
+//
+//	3+0 autopilot logical: power 2 at 3 +40ms for 5s, new-disks, quorum-loss
+func TestSimulatedDrills(t *testing.T) {
+	simrun.Suite{
+		Generate: generateStory, Run: runStory,
+		Accepts: func(story string) bool { return strings.Contains(story, "+") },
+	}.Test(t)
+}
+
+// featureWords are the features in a story. etcd does not run in the simulation.
+var featureWords = []string{"autopilot", "secured", "logical", "archive", "budget", "", "pods"}
+
+var (
+	// realOnly procedures need another release, or real memory.
+	realOnly = []string{"rolling-upgrade", "full-memory"}
+	// firstOnly procedures adjust the machines before the installation.
+	firstOnly = []string{
+		"revoke-certificates", "repair-database", "corrupt-alarm", "full-disk", "full-quota",
+	}
+	// lastOnly procedures leave settings for which the others have no steps.
+	lastOnly = []string{"enable-tls", "change-settings", "full-quota", "corrupt-alarm"}
+)
+
+func generateStory(seed uint64) string {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	i := installation{topology: pick(rng, []topology{{1, 0}, {2, 0}, {3, 0}, {3, 0}, {3, 1},
+		{3, 1}})}
+	head := fmt.Sprintf("%d+%d", i.voters, i.learners)
+	for bit, word := range featureWords {
+		if word != "" && rng.IntN(2) == 0 && (1<<bit != pods || i.learners == 0) {
+			i.features, head = i.features|1<<bit, head+" "+word
+		}
+	}
+	// A few kinds of fault for each seed find more than all kinds in every seed.
+	kinds := []faultKind{pick(rng, faultKinds), pick(rng, faultKinds)}
+	var steps []string
+	for left := 1 + rng.IntN(3); left > 0; {
+		p := pick(rng, procedures)
+		if !p.applies(i) || slices.Contains(realOnly, p.name) || slices.Contains(steps, p.name) ||
+			len(steps) > 0 && slices.Contains(firstOnly, p.name) ||
+			left > 1 && slices.Contains(lastOnly, p.name) {
+			continue
+		}
+		for range rng.IntN(3) {
+			steps = append(steps, fault{
+				kind: pick(rng, kinds), machine: 1 + rng.IntN(i.voters+i.learners),
+				action:   1 + rng.IntN(1+rng.IntN(20)),
+				delay:    between(rng, 5*time.Millisecond, 3*time.Second),
+				duration: between(rng, 200*time.Millisecond, 30*time.Second),
+			}.String())
+		}
+		steps, left = append(steps, p.name), left-1
+	}
+	return head + ": " + strings.Join(steps, ", ")
+}
+
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
+
+// between returns a duration whose logarithm is distributed evenly.
+func between(rng *rand.Rand, low, high time.Duration) time.Duration {
+	factor := math.Pow(float64(high/low), rng.Float64())
+	return time.Duration(float64(low) * factor).Round(low / 5)
+}
+
+func parseInstallation(text string) (i installation, err error) {
+	if _, err := fmt.Sscanf(text, "%d+%d", &i.voters, &i.learners); err != nil {
+		return i, fmt.Errorf("invalid installation %q: expected VOTERS+LEARNERS FEATURE...", text)
+	}
+	for _, word := range strings.Fields(text)[1:] {
+		bit := slices.Index(featureWords, word)
+		if bit < 0 {
+			return i, fmt.Errorf("unknown feature %q: expected one of %v", word, featureWords)
+		}
+		i.features |= 1 << bit
+	}
+	return i, nil
+}
+
+func runStory(t testing.TB, w *simos.World, story string) {
+	head, steps, _ := strings.Cut(story, ": ")
+	i, err := parseInstallation(head)
+	harness.Must(t, err)
+	*patience = 5 * time.Minute
+	d := newDrill(t, environment{binary: simrun.Kvorum, world: w, apiServer: addServiceAccount(t)},
+		i)
+	for step := range strings.SplitSeq(steps, ", ") {
+		at := slices.IndexFunc(procedures, func(p procedure) bool { return p.name == step })
+		if at < 0 {
+			f, err := parseFault(step)
+			d.must(err)
+			d.faults.armed = append(d.faults.armed, f)
+			continue
+		}
+		d.transcript.Println("procedure", step)
+		procedures[at].run(d)
+		d.verify()
+		d.tidy()
+	}
+}
+
+// tidy prepares for the next procedure.
+func (d *drill) tidy() {
+	d.faults.armed, d.faults.actions = nil, 0
+	d.podsWait.Store(false)
+	d.setMembers(slices.Concat(d.voting(), d.Others(d.voting()...))...)
+	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
+		paths, _ := filepath.Glob(d.path(pattern))
+		for _, path := range paths {
+			d.must(os.RemoveAll(path))
+		}
+	}
+}
