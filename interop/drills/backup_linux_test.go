@@ -24,10 +24,6 @@ const (
 // restoreSnapshot follows backup-and-restore.md#restore-from-a-snapshot after a total loss.
 func restoreSnapshot(d *drill) {
 	d.install()
-	if d.oldManual {
-		d.oldRestoreSnapshot()
-		return
-	}
 	backup := d.path("backup")
 	d.backUpUnderLoad(func() {
 		d.admin("snapshot", "save", "--all", backup)
@@ -73,7 +69,7 @@ func (d *drill) importSnapshot(backup string) {
 
 // vacate prepares machines that still have their data for a restore of all stores.
 func (d *drill) vacate() {
-	if d.has(pods) || d.oldManual { // the restore goes to new volumes or directories
+	if d.has(pods) { // the restore goes to new volumes or directories
 		d.lose(d.Members...)
 	} else {
 		d.setAside(d.Members, "--all")
@@ -138,10 +134,6 @@ func pointInTime(d *drill) {
 }
 
 func (d *drill) restoreFromArchive(point ...string) {
-	if d.oldManual {
-		d.oldRestoreFromArchive(point)
-		return
-	}
 	command := []string{"restore", "--from=" + d.path("archive"), "--all", "--fence"}
 	d.restoreAll(append(command, point...)...)
 }
@@ -161,8 +153,8 @@ func (d *drill) archivePoint() (flag string) {
 // verifyArchive follows backup-and-restore.md#verify-backups.
 func (d *drill) verifyArchive() {
 	d.awaitArchive()
-	d.run(d.allStores("archive", "status", d.path("archive"))...)
-	d.run(d.allStores("archive", "verify", d.path("archive"))...)
+	d.run("archive", "status", d.path("archive"), "--all")
+	d.run("archive", "verify", d.path("archive"), "--all")
 }
 
 // awaitArchive waits until the archive has every change. The clients must be stopped.
@@ -197,13 +189,12 @@ func restoreKeys(d *drill) {
 	d.startClients()
 	scratch := d.newMachine()
 	restore := []string{"restore", "--from=" + d.path("archive"), "--data-dir=" + scratch.Dir}
-	if !d.oldManual {
-		restore = append(restore, "--rehearsal")
-	}
+	restore = append(restore, "--rehearsal")
 	d.run(append(restore, fmt.Sprint("--revision=", revision))...)
 	scratch.Command = []string{
 		d.binary, "serve", "--data-dir=" + scratch.Dir,
-		"--listen-client-urls=http://" + scratch.Client, "--listen-peer-urls=http://" + scratch.Peer,
+		"--listen-client-urls=http://" + scratch.Client, "--listen-peer-urls=http://" +
+			scratch.Peer,
 	}
 	d.must(scratch.Member.Start())
 	scratch.AwaitReady()
@@ -260,7 +251,7 @@ func machineImages(d *drill) {
 		d.awaitHealthy()
 	}
 	// With an archive, the manual prefers that, so the drill only boots the images.
-	raisesRevisions := !d.has(archive) && !d.oldManual
+	raisesRevisions := !d.has(archive)
 	for i := 0; raisesRevisions && i < 5; i++ { // more than the drill writes after the boot
 		for _, s := range d.stores {
 			d.put(s, "after-images", "")

@@ -26,7 +26,7 @@ func quorumLoss(d *drill) {
 		d.stop(survivor)
 		d.put(d.root, loadPrefix+"on-one-disk", "")
 	}
-	if d.lose(lost...); d.has(pods) && !d.oldManual {
+	if d.lose(lost...); d.has(pods) {
 		d.recoverPod(survivor, "--all")
 		d.awaitReady(d.Members...)
 		return
@@ -74,9 +74,7 @@ func (d *drill) replicateWrites() {
 
 // recoverOn runs "kvorum recover" with a member's own settings.
 func (d *drill) recoverOn(m *harness.Member, flags ...string) {
-	if !d.oldManual {
-		flags = append(flags, "--all", "--fence")
-	}
+	flags = append(flags, "--all", "--fence")
 	d.run(slices.Concat([]string{"recover"}, d.args(m), m.Flags, flags)...)
 }
 
@@ -103,10 +101,6 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 // giveUp stops a member, and sets its data aside in favor of another member's.
 func (d *drill) giveUp(m, kept *harness.Member) {
 	d.stop(m)
-	if d.oldManual && isLearner(m) {
-		d.Wipe(m)
-		return
-	}
 	command := d.at(d.root, "conflict", "--keep="+kept.Name, "--data-dir="+m.Dir, "--yes")
 	d.run(append(command, "--endpoints="+kept.ClientURL())...)
 }
@@ -140,7 +134,7 @@ func historyConflict(d *drill) {
 	advice, _ := d.try(d.at(d.root, "conflict")...) // it fails during a conflict
 	source := d.printed(advice, "kvorum recover --from "+kept.Name)[1:]
 
-	if d.has(pods) && !d.oldManual {
+	if d.has(pods) {
 		d.setAside(d.Others(kept))
 		d.recoverPod(kept, append(source, "--all")...)
 		for _, s := range d.tenants() {

@@ -17,23 +17,20 @@ import (
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/interop/harness"
 	"github.com/kvorum/kvorum/interop/simos"
+	"github.com/kvorum/kvorum/interop/simrun"
 )
 
 const requestTimeout = 30 * time.Second
 
 // environment is what all drills share.
 type environment struct {
-	binary string
-	// oldManual is set for release 0.3.0, which is drilled with the steps of its own manual.
-	oldManual bool
+	binary    string
 	apiServer certtest.Pair
 	world     *simos.World // nil on real machines
 }
 
 func newEnvironment(t *testing.T) environment {
 	env := environment{binary: harness.Program(t, "kvorum")}
-	help := harness.RunIn(t, ".", env.binary, "status", "--help")
-	env.oldManual = !strings.Contains(help, "--can-stop")
 	if harness.CanMount() {
 		env.apiServer = mountServiceAccount(t)
 	}
@@ -46,6 +43,7 @@ type drill struct {
 	environment
 	installation
 	transcript *log.Logger
+	usesInit   bool
 	installed  bool
 	faults     faults
 
@@ -58,6 +56,7 @@ type drill struct {
 
 	// enabled has the last start of each member that its supervisor restarts.
 	enabled  map[*harness.Member]time.Time
+	retired  *harness.Member
 	replicas atomic.Int32 // of the StatefulSet
 	// podsWait gives it the annotation with which a terminating pod waits until it can stop.
 	podsWait atomic.Bool
@@ -66,7 +65,7 @@ type drill struct {
 // newDrill configures the machines. A procedure may adjust them before it calls install.
 func newDrill(t testing.TB, env environment, i installation) *drill {
 	d := &drill{environment: env, installation: i, ballastBytes: 4 << 10, tenantQuota: "256MiB"}
-	d.memoryBudget = "256MiB"
+	d.memoryBudget, d.usesInit = "256MiB", i.has(secured)
 	d.enabled = make(map[*harness.Member]time.Time)
 	cfg := harness.Config{
 		Program: []string{env.binary, "serve"}, Args: d.args, SeparateHosts: true, MayExit: true,
@@ -75,12 +74,11 @@ func newDrill(t testing.TB, env environment, i installation) *drill {
 			Timeout: *patience, Attempt: 10 * time.Second, Interval: 250 * time.Millisecond,
 		},
 	}
-	if i.has(secured) {
-		cfg.Security = harness.MutualTLS
-		cfg.Flags = []string{"--peer-cert-allowed-cn=member", "--bcrypt-cost=4"}
-	}
 	if i.has(pods) {
 		cfg.Env = append(cfg.Env, d.serveStatefulSet(t)...)
+	}
+	if i.has(embedded) {
+		cfg.Program[0] = env.world.Install("application", simrun.Program(runEmbedded))
 	}
 	d.Cluster = harness.NewCluster(t, cfg)
 	d.KeepDir = true
@@ -94,9 +92,6 @@ func newDrill(t testing.TB, env environment, i installation) *drill {
 		d.must(os.RemoveAll(d.path("")))
 		d.must(file.Close())
 	})
-	if i.has(secured) {
-		d.issueClientCertificates()
-	}
 	for range i.voters + i.learners {
 		d.Members = append(d.Members, d.newMachine())
 	}
@@ -109,14 +104,6 @@ func newDrill(t testing.TB, env environment, i installation) *drill {
 		}
 	}
 	return d
-}
-
-// redundant is like installation.redundant. In release 0.3.0, a witness protects only the root.
-func (d *drill) redundant() bool {
-	if d.has(logical) && d.oldManual {
-		return d.voters > 2
-	}
-	return d.installation.redundant()
 }
 
 // path returns the location of a disk or a backup. Unlike the logs, those are always deleted.
@@ -157,6 +144,7 @@ func (d *drill) persist(args ...string) (string, error) {
 	out, err := d.execute(args...)
 	if err != nil && d.disturbedSince(began) {
 		defer d.holdFaults()()
+		d.applyRemedies()
 		if out, err = d.execute(args...); doneBefore.MatchString(out.Stderr) {
 			err = nil
 		}
@@ -180,7 +168,7 @@ func (d *drill) at(s *store, args ...string) []string {
 		flags = append(flags, "--cacert="+d.CA.File, "--cert="+pair.Cert, "--key="+pair.Key)
 	}
 	if slices.Contains(args, "--wait") { // it must end in time to print its findings
-		flags = append(flags, fmt.Sprint("--timeout=", min(*patience*9/10, 2*time.Minute)))
+		flags = append(flags, fmt.Sprint("--timeout=", min(*patience*9/10, 80*time.Second)))
 	} else if args[0] != "status" && args[0] != "conflict" { // these two wait for failed members
 		flags = append(flags, fmt.Sprint("--timeout=", requestTimeout))
 	}
@@ -190,8 +178,12 @@ func (d *drill) at(s *store, args ...string) []string {
 // await repeats an attempt until it succeeds. Meanwhile, supervisors restart members that exit.
 func (d *drill) await(what string, attempt func(context.Context) error) {
 	d.transcript.Println("waiting until", what)
+	began := time.Now()
 	d.Until(what, func(ctx context.Context) error {
-		d.supervise()
+		if d.supervise(); d.disturbedSince(began) && !d.disturbedSince(time.Now()) {
+			began = time.Now()
+			d.applyRemedies()
+		}
 		return attempt(ctx)
 	})
 }
@@ -207,10 +199,6 @@ func (d *drill) awaitCommand(args ...string) (out string) {
 
 // awaitHealthy is the last step of every runbook.
 func (d *drill) awaitHealthy() {
-	if d.oldManual {
-		d.oldAwaitHealthy()
-		return
-	}
 	d.finish(d.begin(d.at(d.root, "status", "--wait")...))
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // recoveryTime is how long after the end of a fault requests and commands may still fail.
-const recoveryTime = 20 * time.Second
+const recoveryTime = 12 * time.Second
 
 // fault strikes a simulated machine some time after one of the operator's actions.
 type fault struct {
@@ -25,22 +25,23 @@ type fault struct {
 	delay, duration time.Duration
 }
 
-// faultKind has the function that starts a fault. The fault lasts until end is called.
 type faultKind struct {
 	name  string
-	start func(d *drill, m *simos.Machine) (end func())
+	start startFunc
 }
+
+// startFunc starts a fault, which lasts until end is called.
+type startFunc func(d *drill, m *simos.Machine) (end func())
 
 var faultKinds = []faultKind{
 	{"kill", signals(syscall.SIGKILL, 0)},
 	{"pause", signals(syscall.SIGSTOP, syscall.SIGCONT)},
-	{"power", func(_ *drill, m *simos.Machine) func() {
-		m.PowerOff()
-		return m.PowerOn
-	}},
+	{"power", powerLoss},
 	{"power-at-write", powerLossAt(simos.OpWrite, simos.OpSync)},
 	{"power-at-rename", powerLossAt(simos.OpEntry)},
-	{"blackout", blackout},
+	{"blackout", everywhere(powerLoss)},
+	{"stalled-storage", everywhere(delaySyncs(time.Hour))},
+	{"storage-errors", everywhere(failReads)},
 	{"slow-disk", delaySyncs(400 * time.Millisecond)},
 	{"stalled-disk", delaySyncs(time.Hour)},
 	{"no-space", fillDisk},
@@ -115,13 +116,42 @@ func (d *drill) strike(f fault) {
 	d.transcript.Println("FAULT", f.kind.name, "on", member.Name)
 	d.faults.struck = append(d.faults.struck, m)
 	end := f.kind.start(d, m)
-	retry.For(d.Ctx, f.duration)
+	lasting, cancel := context.WithTimeout(d.Ctx, f.duration)
+	defer cancel()
+	go d.checkStatus(lasting)
+	<-lasting.Done()
 	end()
 	d.faults.struck = slices.DeleteFunc(d.faults.struck,
 		func(s *simos.Machine) bool { return s == m })
 	d.transcript.Println("FAULT", f.kind.name, "on", member.Name, "ends")
 	for d.disturbedSince(time.Now()) && retry.For(d.Ctx, d.Poll.Interval) {
 		d.supervise()
+	}
+}
+
+// checkStatus checks that "kvorum status" fails after ten seconds in which no machine has accepted
+// a write. It gives up when ctx is done.
+func (d *drill) checkStatus(ctx context.Context) {
+	load := d.root.load
+	if load == nil {
+		return // the procedure may depend on the absence of writes
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	status := d.Command(ctx, append([]string{d.binary}, d.at(d.root, "status")...)...)
+	for _, endpoint := range d.endpoints(d.root) {
+		client := d.connect(d.root.admin, endpoint)
+		go func() {
+			defer client.Close()
+			for retry.For(ctx, time.Second/2) {
+				if _, err := client.Delete(ctx, "absent"); err == nil || d.root.load != load {
+					cancel()
+				}
+			}
+		}()
+	}
+	if retry.For(ctx, 10*time.Second) && status.Run() == nil && retry.For(ctx, 2*time.Second) {
+		d.T.Fatal("kvorum status succeeds, although no write has for ten seconds")
 	}
 }
 
@@ -140,26 +170,35 @@ func (d *drill) holdFaults() (release func()) {
 	return func() { d.faults.holds-- }
 }
 
-func signals(first, second syscall.Signal) func(*drill, *simos.Machine) func() {
+func signals(first, second syscall.Signal) startFunc {
 	return func(_ *drill, m *simos.Machine) func() {
 		m.Signal(first)
 		return func() { m.Signal(second) }
 	}
 }
 
-func blackout(d *drill, _ *simos.Machine) (end func()) {
-	for _, m := range d.Created {
-		d.machine(m).PowerOff()
-	}
-	return func() {
-		for _, m := range d.Created {
-			d.machine(m).PowerOn()
+func powerLoss(_ *drill, m *simos.Machine) (end func()) {
+	m.PowerOff()
+	return m.PowerOn
+}
+
+// everywhere starts a fault on all machines at once.
+func everywhere(start startFunc) startFunc {
+	return func(d *drill, _ *simos.Machine) func() {
+		var ends []func()
+		for _, m := range d.Members {
+			ends = append(ends, start(d, d.machine(m)))
+		}
+		return func() {
+			for _, end := range ends {
+				end()
+			}
 		}
 	}
 }
 
 // powerLossAt cuts the power before one of the next operations of some kinds.
-func powerLossAt(kinds ...simos.Op) func(*drill, *simos.Machine) func() {
+func powerLossAt(kinds ...simos.Op) startFunc {
 	return func(d *drill, m *simos.Machine) func() {
 		left := 1 + rand.N(1+rand.N(100))
 		m.BeforeOp = func(op simos.Op, path string) syscall.Errno {
@@ -179,7 +218,7 @@ func powerLossAt(kinds ...simos.Op) func(*drill, *simos.Machine) func() {
 	}
 }
 
-func delaySyncs(limit time.Duration) func(*drill, *simos.Machine) func() {
+func delaySyncs(limit time.Duration) startFunc {
 	return func(d *drill, m *simos.Machine) func() {
 		lasting, end := context.WithCancel(d.Ctx)
 		m.BeforeOp = func(op simos.Op, _ string) syscall.Errno {
@@ -210,7 +249,7 @@ func failReads(_ *drill, m *simos.Machine) (end func()) {
 }
 
 // changeLinks changes the links to all other machines, or to one. Clients are not affected.
-func changeLinks(link simos.Link, all bool) func(*drill, *simos.Machine) func() {
+func changeLinks(link simos.Link, all bool) startFunc {
 	return func(d *drill, m *simos.Machine) func() {
 		others := slices.DeleteFunc(d.Others(), func(o *harness.Member) bool {
 			return d.machine(o) == m

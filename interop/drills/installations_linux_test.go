@@ -20,6 +20,7 @@ const (
 	budget   // a memory budget
 	migrated // the voters' directories were etcd's
 	pods     // the members of a StatefulSet
+	embedded // in an application; only simulated
 )
 
 var featureNames = []string{

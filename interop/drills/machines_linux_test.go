@@ -32,10 +32,15 @@ func (d *drill) newMachine() *harness.Member {
 	if d.has(pods) {
 		m.Name = fmt.Sprint("kvorum-", len(d.Members))
 	}
+	if d.usesInit {
+		d.provision(m)
+	}
 	return m
 }
 
 func disk(m *harness.Member) string { return filepath.Dir(m.Dir) }
+
+func runsEtcd(m *harness.Member) bool { return len(m.Program) == 1 }
 
 func isLearner(m *harness.Member) bool { return slices.Contains(m.Flags, "--learner") }
 
@@ -44,8 +49,11 @@ func (d *drill) voting() []*harness.Member { return slices.DeleteFunc(d.Others()
 // args returns the settings that the installation gives a member.
 func (d *drill) args(m *harness.Member) []string {
 	args := m.EtcdArgs()
-	if len(m.Program) == 1 {
-		return args // etcd, before the migration
+	if d.usesInit {
+		args = append(args, d.initArgs(m)...)
+	}
+	if runsEtcd(m) {
+		return args
 	}
 	args = append(args, fmt.Sprint("--autopilot=", d.has(autopilot)),
 		fmt.Sprint("--snapshot-send-rate=", transferBytesPerSecond))
@@ -160,6 +168,9 @@ func (d *drill) supervise() {
 			continue
 		}
 		status := m.AwaitExit()
+		if m == d.retired && (status == 0 || status == 2) {
+			continue
+		}
 		if (status == 0 || status == 2) && !d.has(pods) {
 			d.T.Fatalf("%s has exited with status %d: %s", m.Name, status, m.LastLine())
 		}
@@ -167,6 +178,9 @@ func (d *drill) supervise() {
 		d.boot(m)
 	}
 }
+
+// retire allows a member to exit, because it is about to be removed.
+func (d *drill) retire(m *harness.Member) { d.retired = m }
 
 // stop is "systemctl stop".
 func (d *drill) stop(members ...*harness.Member) {
@@ -204,11 +218,7 @@ func (d *drill) setAside(members []*harness.Member, flags ...string) {
 		d.stop(members...)
 	}
 	for _, m := range members {
-		if d.oldManual {
-			d.lose(m)
-		} else {
-			d.run(append([]string{"set-aside", m.Dir}, flags...)...)
-		}
+		d.run(append([]string{"set-aside", m.Dir}, flags...)...)
 	}
 }
 

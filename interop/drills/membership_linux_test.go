@@ -70,7 +70,7 @@ func replaceLeader(d *drill) {
 	d.startClients()
 	old, next := d.Leader(), d.newMachine()
 	next.Name = old.Name
-	delete(d.enabled, old)
+	d.retire(old)
 	d.setMembers(append(d.Others(), next)...)
 	d.replaceManually(next)
 	d.awaitRemoval(old)
@@ -78,9 +78,13 @@ func replaceLeader(d *drill) {
 
 // awaitRemoval waits until a removed member has exited, and only then drops it from the endpoints.
 func (d *drill) awaitRemoval(m *harness.Member) {
-	if status := m.AwaitExit(); status != 0 {
-		d.T.Fatalf("%s has exited with status %d: %s", m.Name, status, m.LastLine())
-	}
+	d.await(m.Name+" has exited", func(context.Context) error {
+		if m.Running() || m.AwaitExit() != 0 && !d.disturbedSince(d.root.loadBegan) {
+			return errors.New(m.LastLine())
+		}
+		return nil
+	})
+	d.stop(m)
 	d.awaitClients("after the removal of " + m.Name)
 	d.setMembers(d.Others(m)...)
 }
@@ -116,11 +120,11 @@ func addAndRemoveMachine(d *drill) {
 			to = append(to, m.Name)
 		}
 		d.admin("cluster", "move", "shop", "--to="+strings.Join(to, ","))
-		if !d.has(pods) || d.oldManual { // a scale-down drains its pods
+		if !d.has(pods) { // a scale-down drains its pods
 			d.admin("cluster", "drain", removed.Name)
 		}
 	}
-	delete(d.enabled, removed)
+	d.retire(removed)
 	if d.replicas.Add(-1); d.has(pods) {
 		d.stop(removed)
 	} else {
@@ -145,5 +149,47 @@ func newAddresses(d *drill) {
 		if !strings.Contains(list, m.PeerURL()) || !strings.Contains(list, m.ClientURL()) {
 			d.T.Fatalf("the member list lacks the new URLs of %s:\n%s", m.Name, list)
 		}
+	}
+}
+
+// returnToNewLeader restarts a member that has missed the addition of the current leader.
+func returnToNewLeader(d *drill) {
+	d.install()
+	absent, added := d.Members[0], d.newMachine()
+	d.stopIfSafe(absent)
+	old := d.Members[1]
+	added.Name = old.Name
+	d.setMembers(append(d.Others(), added)...)
+	d.retire(old)
+	d.replaceManually(added)
+	d.setMembers(d.Others(old)...)
+	d.awaitCommand(d.at(d.root, "leader", "transfer", added.Name)...)
+	d.start(absent)
+	d.awaitHealthy()
+	d.stop(old)
+}
+
+// moveTenants follows logical-clusters.md#move-a-cluster, at first away from a failed machine.
+func moveTenants(d *drill) {
+	d.install()
+	failed := d.Members[1]
+	move := func(s *store, to []*harness.Member) {
+		var names []string
+		for _, m := range to {
+			names = append(names, m.Name)
+		}
+		d.admin("cluster", "move", s.name, "--to="+strings.Join(names, ","))
+	}
+	d.crash(failed)
+	d.awaitWritable()
+	for i, s := range d.tenants() {
+		move(s, d.Others(failed)[i:])
+	}
+	d.awaitWritable()
+	d.start(failed)
+	d.awaitHealthy()
+	d.startClients()
+	for _, s := range d.tenants() {
+		move(s, d.Members[d.learners:])
 	}
 }

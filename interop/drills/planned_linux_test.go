@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -30,14 +30,12 @@ func maintenance(d *drill) {
 		d.admin("cluster", "status", s.name)
 		d.admin("cluster", "update", s.name, "--quota="+d.tenantQuota)
 	}
-	if !d.oldManual {
-		d.admin("status", "--bundle="+d.path("bundle.json"))
-		for _, s := range d.tenants() {
-			d.admin("alarm", "disarm", "--cluster="+s.name)
-			d.admin("compact", fmt.Sprint(d.put(s, loadPrefix+"probe", "")), "--cluster="+s.name)
-			d.admin("snapshot", "save", d.path(s.name+".db"), "--cluster="+s.name)
-			d.admin("cluster", "metrics", s.name)
-		}
+	d.admin("status", "--bundle="+d.path("bundle.json"))
+	for _, s := range d.tenants() {
+		d.admin("alarm", "disarm", "--cluster="+s.name)
+		d.admin("compact", fmt.Sprint(d.put(s, loadPrefix+"probe", "")), "--cluster="+s.name)
+		d.admin("snapshot", "save", d.path(s.name+".db"), "--cluster="+s.name)
+		d.admin("cluster", "metrics", s.name)
 	}
 	if d.voters > 1 {
 		d.admin("leader", "transfer", "--any")
@@ -112,11 +110,7 @@ func (d *drill) checkStop(m *harness.Member) {
 }
 
 func (d *drill) canStop(m *harness.Member) bool {
-	switch {
-	case d.oldManual:
-		d.awaitHealthy()
-		return d.redundant()
-	case d.redundant():
+	if d.redundant() {
 		d.admin("status", "--can-stop="+m.Name, "--wait")
 		return true
 	}
@@ -157,33 +151,6 @@ func rollingUpgrade(d *drill) {
 	d.restartEach(func(m *harness.Member) { m.Program[0], m.Env = d.binary, d.Env })
 }
 
-// rotateCertificates follows tls.md#certificate-rotation for a new CA.
-func rotateCertificates(d *drill) {
-	d.install()
-	read := func(path string) []byte {
-		data, err := os.ReadFile(path)
-		d.must(err)
-		return data
-	}
-	d.CA.Issue("former-root", "root")
-	trusted, next := d.CA.File, certtest.NewAuthority(d.T, d.Dir, "next-ca")
-	certtest.Replace(d.T, trusted, slices.Concat(read(trusted), read(next.File)))
-	nextCA := read(next.File)
-	d.CA, next.File = next, trusted
-	d.issueClientCertificates()
-	for _, s := range d.stores {
-		s.client = d.connect(s.admin, d.endpoints(s)...)
-	}
-	d.startClients()
-	next.Issue("member", "member", machineHosts...)
-	certtest.Replace(d.T, trusted, nextCA)
-	d.checkAccess() // new connections use the new files without a restart
-	for _, s := range d.stores {
-		d.checkRejected("former-root", s)
-	}
-	d.restartEach(func(*harness.Member) {})
-}
-
 // enableArchive follows backup-and-restore.md#enable-continuous-backup.
 func enableArchive(d *drill) {
 	d.install()
@@ -216,5 +183,19 @@ func undeleteTenant(d *drill) {
 	for _, s := range d.tenants() {
 		d.admin("cluster", "delete", s.name)
 		d.admin("cluster", "undelete", s.name)
+	}
+}
+
+// routine serves clients for a while, and checks the health as a monitoring system does.
+func routine(d *drill) {
+	d.install()
+	d.startClients()
+	for range 8 {
+		status := d.begin(d.at(d.root, "status")...)
+		if d.voters > 1 {
+			d.admin("leader", "transfer", "--any")
+		}
+		d.finish(status)
+		retry.For(d.Ctx, 2*time.Second)
 	}
 }

@@ -2,10 +2,16 @@ package drills
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/server/health"
 )
 
 // This file lets a drill run the next steps that a command prints.
@@ -42,6 +48,8 @@ func (d *drill) awaitAdvice(s *store, prefix string) (advice string) {
 
 // beginUntil is like begin, and returns the output so far once it contains a text.
 func (d *drill) beginUntil(text string, args ...string) (output string, _ <-chan error) {
+	defer d.holdFaults()()
+	began := time.Now()
 	d.act("$ kvorum", strings.Join(args, " "), "&")
 	file, err := os.CreateTemp(d.Dir, "command-*.log")
 	d.must(err)
@@ -57,7 +65,9 @@ func (d *drill) beginUntil(text string, args ...string) (output string, _ <-chan
 		cmd := d.Command(ctx, append([]string{d.binary}, args...)...)
 		cmd.Stdout, cmd.Stderr = file, file
 		err := cmd.Run()
-		if err != nil {
+		if err != nil && d.disturbedSince(began) {
+			_, err = d.persist(d.at(d.root, "status", "--wait")...) // the cluster completes the change
+		} else if err != nil {
 			err = fmt.Errorf("%s: %w\n%s", cmd, err, read())
 		}
 		done <- err
@@ -72,4 +82,27 @@ func (d *drill) beginUntil(text string, args ...string) (output string, _ <-chan
 		return nil
 	})
 	return output, done
+}
+
+// applyRemedies runs the commands that "kvorum status" prints, word for word. Many of them only
+// investigate, and fail while the problem lasts.
+func (d *drill) applyRemedies() {
+	var rows []struct{ Findings health.Findings }
+	out, _ := d.try(d.at(d.root, "status", "-o=json")...)
+	_ = json.Unmarshal([]byte(out), &rows) // it is empty if no member runs
+	done := make(map[string]bool)
+	for _, row := range rows {
+		for _, f := range row.Findings {
+			if f.Severity == health.Warning || done[f.Command] {
+				continue
+			}
+			done[f.Command] = true
+			for _, c := range f.Commands {
+				_, err := d.try(c.Args[1:]...)
+				if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 2 {
+					d.T.Fatalf("the remedy for %s is a usage error: %v", f.Code, err)
+				}
+			}
+		}
+	}
 }

@@ -9,15 +9,18 @@ type procedure struct {
 }
 
 var procedures = []procedure{
+	{"routine", routine, always},
 	{"maintenance", maintenance, always},
 	{"rolling-restart", rollingRestart, always},
 	{"rolling-upgrade", rollingUpgrade, always},
 	{"change-settings", changeSettings, without(autopilot)},
 	{"delete-pods", deletePods, with(pods)},
 	{"enable-tls", enableTLS, func(i installation) bool {
-		return !i.has(secured) && !i.has(pods) // the chart's TLS is chosen at the installation
+		// The chart's TLS is chosen at the installation.
+		return i.features&(secured|pods|embedded) == 0
 	}},
 	{"rotate-certificates", rotateCertificates, with(secured)},
+	{"expire-certificates", expireCertificates, with(secured)},
 	{"revoke-certificates", revokeCertificates, with(secured)},
 	{"enable-archive", enableArchive, without(archive)},
 	{"rotate-archive-key", rotateArchiveKey, with(archive)},
@@ -27,6 +30,13 @@ var procedures = []procedure{
 		return i.redundant() && !i.has(pods) // a pod keeps its address, as in new-disks
 	}},
 	{"replace-leader", replaceLeader, without(pods)},
+	{"return-to-new-leader", returnToNewLeader, func(i installation) bool {
+		return i.voters > 2 && !i.has(pods)
+	}},
+	{"move-tenants", moveTenants, func(i installation) bool {
+		return i.voters > 2 &&
+			i.has(logical)
+	}},
 	{"add-remove-machine", addAndRemoveMachine, always},
 	{"new-addresses", newAddresses, without(pods)},
 	{"replace-witness", replaceWitness, func(i installation) bool { return i.voters == 2 }},
@@ -46,7 +56,10 @@ var procedures = []procedure{
 	{"merge-keys", mergeKeys, replicated},
 	{"repair-database", repairDatabase, replicated},
 	{"corrupt-alarm", corruptAlarm, replicated},
-	{"crash-loop", crashLoop, func(i installation) bool { return i.has(pods) && !i.has(autopilot) }},
+	{"crash-loop", crashLoop, func(i installation) bool {
+		return i.has(pods) &&
+			!i.has(autopilot)
+	}},
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},
 	{"full-memory", fullMemory, with(budget)},

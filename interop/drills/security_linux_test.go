@@ -15,7 +15,12 @@ import (
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
-var machineHosts = []string{"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"}
+var machineHosts = func() (all []string) {
+	for i := range 16 {
+		all = append(all, fmt.Sprint("127.0.0.", i+1))
+	}
+	return all
+}()
 
 // enableTLS follows tls.md#enable-tls-on-a-running-cluster, and then enables authentication.
 func enableTLS(d *drill) {
@@ -73,13 +78,16 @@ func (d *drill) enableAuthentication() {
 
 // revokeCertificates follows tls.md#certificate-revocation for a client and for a former member.
 func revokeCertificates(d *drill) {
+	peerCA := certtest.LoadAuthority(d.T, d.Dir, d.prod("peer-ca"))
 	for _, m := range d.Members {
-		list := d.CA.Revoke("revoked.crl", false)
-		m.Flags = append(m.Flags, "--client-crl-file="+list, "--peer-crl-file="+list)
+		m.Flags = append(m.Flags, "--client-crl-file="+d.CA.Revoke("revoked.crl", false),
+			"--peer-crl-file="+peerCA.Revoke("peers.crl", false))
 	}
 	d.install()
 	d.startClients()
-	serials := []*big.Int{d.CA.Issue("stolen-peer", "member", machineHosts...).Serial}
+	peerCA.Issue("member", "member", machineHosts...)
+	stolen := peerCA.Issue("stolen-peer", "member", machineHosts...)
+	var serials []*big.Int
 	for _, s := range d.stores {
 		serials = append(serials, d.CA.Issue("stolen-"+s.name, s.admin).Serial)
 		_, err := d.readOwner("stolen-"+s.name, d.endpoints(s)[0])
@@ -87,6 +95,7 @@ func revokeCertificates(d *drill) {
 	}
 	d.must(d.connectAsPeer("stolen-peer", d.Members[0]))
 	d.CA.Revoke("revoked.crl", false, serials...)
+	peerCA.Revoke("peers.crl", false, stolen.Serial)
 	for _, s := range d.stores {
 		d.checkRejected("stolen-"+s.name, s)
 	}
@@ -98,7 +107,9 @@ func revokeCertificates(d *drill) {
 }
 
 func (d *drill) connectAsPeer(certificate string, m *harness.Member) error {
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: d.clientTLS(certificate)}
+	defer d.holdFaults()()
+	cfg := d.tlsConfig(certificate, d.prod("peer-ca.crt"))
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: cfg}
 	client := http.Client{Transport: transport, Timeout: *patience}
 	resp, err := client.Get(m.PeerURL() + "/version")
 	if err != nil {

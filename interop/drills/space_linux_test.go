@@ -75,7 +75,7 @@ func fullQuota(d *drill) {
 		}
 		compact := fmt.Sprint("kvorum compact ", deleted.Header.Revision, " ")
 		advice := compact + "&& kvorum alarm disarm"
-		if !d.oldManual && !d.has(autopilot) { // autopilot may have cleared the alarm
+		if !d.has(autopilot) { // autopilot may have cleared the alarm
 			advice = d.awaitAdvice(s, compact)
 		}
 		d.run(d.at(s, d.printed(advice, "kvorum compact")...)...)

@@ -76,6 +76,9 @@ func (d *drill) createTenants() {
 
 func (d *drill) createTenant(s *store, source ...string) {
 	create := []string{"cluster", "create", s.name, "--port=" + s.port, "--quota=" + d.tenantQuota}
+	if d.has(secured) && s.admin == "root" && source == nil {
+		create = append(create, "--root-password="+rootPassword)
+	}
 	d.admin(slices.Concat(create, s.settings, source)...)
 }
 
@@ -97,7 +100,7 @@ func (d *drill) populate(s *store) {
 		clientv3.PermissionType(clientv3.PermRead)))
 	must(c.UserAddWithOptions(ctx, "reader", "", &clientv3.UserAddOptions{NoPassword: true}))
 	must(c.UserGrantRole(ctx, "reader", "readers"))
-	if d.has(secured) && s.admin == "root" {
+	if d.has(secured|migrated) && s == d.root { // the other stores are closed from the start
 		must(c.UserAdd(ctx, "root", rootPassword))
 		must(c.UserGrantRole(ctx, "root", "root"))
 		must(c.AuthEnable(ctx))
@@ -217,9 +220,11 @@ func (d *drill) certificate(user string) certtest.Pair {
 	return certtest.Pair{Cert: path + ".crt", Key: path + ".key"}
 }
 
-func (d *drill) clientTLS(user string) *tls.Config {
+func (d *drill) clientTLS(user string) *tls.Config { return d.tlsConfig(user, d.CA.File) }
+
+func (d *drill) tlsConfig(user, caFile string) *tls.Config {
 	pair := d.certificate(user)
-	options := tlsconfig.Options{TrustedCAFile: d.CA.File, CertFile: pair.Cert, KeyFile: pair.Key}
+	options := tlsconfig.Options{TrustedCAFile: caFile, CertFile: pair.Cert, KeyFile: pair.Key}
 	config, err := options.Client()
 	d.must(err)
 	return config()

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +29,8 @@ func TestSimulatedDrills(t *testing.T) {
 }
 
 // featureWords are the features in a story. etcd does not run in the simulation.
-var featureWords = []string{"autopilot", "secured", "logical", "archive", "budget", "", "pods"}
+var featureWords = []string{"autopilot", "secured", "logical", "archive", "budget", "", "pods",
+	"embedded"}
 
 var (
 	// realOnly procedures need another release, or real memory.
@@ -47,24 +49,27 @@ func generateStory(seed uint64) string {
 		{3, 1}})}
 	head := fmt.Sprintf("%d+%d", i.voters, i.learners)
 	for bit, word := range featureWords {
-		if word != "" && rng.IntN(2) == 0 && (1<<bit != pods || i.learners == 0) {
-			i.features, head = i.features|1<<bit, head+" "+word
+		f := features(1 << bit)
+		excluded := f == migrated || f >= pods && i.learners > 0 ||
+			f == embedded && i.features&(secured|logical|pods) != 0
+		if rng.IntN(2) == 0 && !excluded {
+			i.features, head = i.features|f, head+" "+word
 		}
 	}
 	// A few kinds of fault for each seed find more than all kinds in every seed.
 	kinds := []faultKind{pick(rng, faultKinds), pick(rng, faultKinds)}
 	var steps []string
-	for left := 1 + rng.IntN(3); left > 0; {
+	for left := 1 + rng.IntN(1+rng.IntN(3)); left > 0; {
 		p := pick(rng, procedures)
 		if !p.applies(i) || slices.Contains(realOnly, p.name) || slices.Contains(steps, p.name) ||
 			len(steps) > 0 && slices.Contains(firstOnly, p.name) ||
 			left > 1 && slices.Contains(lastOnly, p.name) {
 			continue
 		}
-		for range rng.IntN(3) {
+		for range rng.IntN(4) {
 			steps = append(steps, fault{
 				kind: pick(rng, kinds), machine: 1 + rng.IntN(i.voters+i.learners),
-				action:   1 + rng.IntN(1+rng.IntN(20)),
+				action:   1 + rng.IntN(1+rng.IntN(14)),
 				delay:    between(rng, 5*time.Millisecond, 3*time.Second),
 				duration: between(rng, 200*time.Millisecond, 30*time.Second),
 			}.String())
@@ -100,7 +105,7 @@ func runStory(t testing.TB, w *simos.World, story string) {
 	head, steps, _ := strings.Cut(story, ": ")
 	i, err := parseInstallation(head)
 	harness.Must(t, err)
-	*patience = 5 * time.Minute
+	*patience = 3 * time.Minute
 	d := newDrill(t, environment{binary: simrun.Kvorum, world: w, apiServer: addServiceAccount(t)},
 		i)
 	for step := range strings.SplitSeq(steps, ", ") {
@@ -118,11 +123,22 @@ func runStory(t testing.TB, w *simos.World, story string) {
 	}
 }
 
+// joinFlag matches the flags, and their values, with which a member has joined.
+var joinFlag = regexp.MustCompile(`^([^-]|--(name|data-dir|join|initial-|listen-|advertise-))`)
+
 // tidy prepares for the next procedure.
 func (d *drill) tidy() {
 	d.faults.armed, d.faults.actions = nil, 0
 	d.podsWait.Store(false)
 	d.setMembers(slices.Concat(d.voting(), d.Others(d.voting()...))...)
+	for _, m := range d.Members { // the operator updates the machines' configuration
+		m.Flags = slices.DeleteFunc(m.Flags, joinFlag.MatchString)
+		if isLearner(m) {
+			d.setJoin(m, d.Members[0].ClientURL())
+		} else if !d.has(pods) {
+			m.Initial = d.voting()
+		}
+	}
 	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
 		paths, _ := filepath.Glob(d.path(pattern))
 		for _, path := range paths {

@@ -64,6 +64,9 @@ func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 		must(errors.Join(os.Mkdir("/bin", 0o755), os.Mkdir("/tmp", fs.ModeSticky|0o777)))
 		main(w)
 		enterGroup(nil)
+		for _, p := range w.processes {
+			stopGroup(p.group, true, true)
+		}
 		os.Exit(report())
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -125,6 +126,7 @@ func runChild(t *testing.T, seed uint64, story string) (r result) {
 		fmt.Sprint("-sim.seed=", seed), "-sim.story="+story)
 	cmd.Env = []string{"GOMAXPROCS=1", "GOCOVERDIR=" + os.Getenv("GOCOVERDIR")}
 	cmd.SysProcAttr = procs.WithParent()
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	var err error
 	if r.log, err = cmd.CombinedOutput(); cmd.ProcessState != nil {
 		r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()

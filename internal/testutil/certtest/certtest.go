@@ -4,6 +4,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -56,6 +57,17 @@ func NewAuthority(t testing.TB, dir, name string) *Authority {
 	}
 	Write(t, a.File, "CERTIFICATE", der)
 	return a
+}
+
+// LoadAuthority loads the CA in path.crt and path.key, which then issues files in dir.
+func LoadAuthority(t testing.TB, dir, path string) *Authority {
+	t.Helper()
+	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := pair.PrivateKey.(*ecdsa.PrivateKey)
+	return &Authority{t: t, dir: dir, key: key, cert: pair.Leaf, File: path + ".crt"}
 }
 
 // Issue issues a certificate for a common name and for host names or IP addresses. It writes
