@@ -215,10 +215,7 @@ func restoreTenant(d *drill) {
 	} else {
 		d.backUpUnderLoad(d.saveEachStore)
 	}
-	// The root is not restored.
-	d.admin("user", "add", "reader", "--no-password")
-	d.admin("user", "grant-role", "reader", "readers")
-	d.root.contents = d.contents(d.root)
+	d.keepRoot()
 	for _, s := range d.tenants() {
 		if d.admin("cluster", "delete", s.name); d.has(archive) {
 			d.createTenant(s, "--from-archive="+s.name, point)

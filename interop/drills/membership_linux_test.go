@@ -168,28 +168,3 @@ func returnToNewLeader(d *drill) {
 	d.awaitHealthy()
 	d.stop(old)
 }
-
-// moveTenants follows logical-clusters.md#move-a-cluster, at first away from a failed machine.
-func moveTenants(d *drill) {
-	d.install()
-	failed := d.Members[1]
-	move := func(s *store, to []*harness.Member) {
-		var names []string
-		for _, m := range to {
-			names = append(names, m.Name)
-		}
-		d.admin("cluster", "move", s.name, "--to="+strings.Join(names, ","))
-	}
-	d.crash(failed)
-	d.awaitWritable()
-	for i, s := range d.tenants() {
-		move(s, d.Others(failed)[i:])
-	}
-	d.awaitWritable()
-	d.start(failed)
-	d.awaitHealthy()
-	d.startClients()
-	for _, s := range d.tenants() {
-		move(s, d.Members[d.learners:])
-	}
-}

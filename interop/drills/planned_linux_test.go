@@ -177,15 +177,6 @@ func replaceWitness(d *drill) {
 	d.restartEach(func(*harness.Member) {})
 }
 
-// undeleteTenant follows logical-clusters.md#delete-a-cluster.
-func undeleteTenant(d *drill) {
-	d.install()
-	for _, s := range d.tenants() {
-		d.admin("cluster", "delete", s.name)
-		d.admin("cluster", "undelete", s.name)
-	}
-}
-
 // routine serves clients for a while, and checks the health as a monitoring system does.
 func routine(d *drill) {
 	d.install()

@@ -42,6 +42,8 @@ var procedures = []procedure{
 	{"replace-witness", replaceWitness, func(i installation) bool { return i.voters == 2 }},
 	{"undelete-tenant", undeleteTenant, with(logical)},
 	{"restore-tenant", restoreTenant, with(logical)},
+	{"restore-in-place", restoreInPlace, with(logical | archive)},
+	{"purge-tenant", purgeTenant, with(logical)},
 	{"restore-keys", restoreKeys, with(archive)},
 	{"restore-snapshot", restoreSnapshot, always},
 	{"restore-root", restoreRoot, with(logical)},

@@ -75,6 +75,7 @@ func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 // every sync.Pool.
 func (w *World) runCollector() {
 	for range time.Tick(time.Second + 1) {
+		runtime.Gosched() // for goroutines outside of the simulation, such as the profiler
 		if w.work > collectAfterWork {
 			w.work = 0
 			synctest.Wait()

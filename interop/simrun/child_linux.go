@@ -75,6 +75,9 @@ func printLog(path string, data []byte) {
 			text = fmt.Appendf(text, "%s| %s", name, line)
 		}
 		simos.Outside(func() { _, _ = os.Stdout.Write(text) })
+		if bytes.Contains(text, []byte("report this as a bug")) {
+			panic("an assertion has failed: " + string(text))
+		}
 	}
 }
 
