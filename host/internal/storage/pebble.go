@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 const (
@@ -30,7 +31,7 @@ func (m *Disk) openDB(name string, mustExist bool) (*database, error) {
 		progress: make(chan struct{}, 1),
 	}
 	var err error
-	db.DB, err = pebble.Open(m.join(name), &pebble.Options{
+	db.DB, err = pebbledb.Open(m.join(name), &pebble.Options{
 		FS: durable.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
 		Cache: cache, MemTableSize: uint64(db.memTableBytes),
 		MemTableStopWritesThreshold: noStall, L0StopWritesThreshold: noStall, // see database.commit

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
@@ -245,7 +246,7 @@ func (o Options) openPebble(name string, mustExist bool, monitor *diskMonitor) (
 			return nil, fmt.Errorf("failed to open the database in %s: %w", o.join(name), err)
 		}
 	}
-	db, err := pebble.Open(o.join(name), opts)
+	db, err := pebbledb.Open(o.join(name), opts)
 	if err != nil {
 		switch err = (oneLine{err}); {
 		case o.hasNewerFormat(name):
