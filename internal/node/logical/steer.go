@@ -55,6 +55,8 @@ type placement struct {
 	// complete is set if each listed machine has a voter, and connected if all of those are
 	// reachable.
 	complete, connected bool
+	// reached has each listed machine with a voter, and whether that voter is reachable.
+	reached map[string]bool
 	// extra holds the members on other machines.
 	extra []store.Member
 	// learners is set if a listed machine has a learner.
@@ -64,7 +66,7 @@ type placement struct {
 func compare(
 	table store.MemberTable, machines []string, reachable func(group.MemberID) bool,
 ) placement {
-	p, voters := placement{connected: true}, make(map[string]bool)
+	p := placement{connected: true, reached: make(map[string]bool)}
 	for _, row := range table.Rows {
 		switch {
 		case !slices.Contains(machines, row.Name):
@@ -72,18 +74,20 @@ func compare(
 		case row.IsLearner:
 			p.learners = true
 		default:
-			voters[row.Name], p.connected = true, p.connected && reachable(row.ID)
+			p.reached[row.Name] = reachable(row.ID)
+			p.connected = p.connected && p.reached[row.Name]
 		}
 	}
-	p.complete = len(voters) == len(machines) && !table.Config.IsJoint()
+	p.complete = len(p.reached) == len(machines) && !table.Config.IsJoint()
 	return p
 }
 
 func (p placement) settled() bool { return p.complete && !p.learners && len(p.extra) == 0 }
 
-// mayRemove reports whether an extra member is no longer needed.
-func (p placement) mayRemove(m store.Member) bool {
-	return m.IsLearner || p.complete && p.connected
+// mayRemove reports whether an extra member on a machine is no longer needed. A member whose
+// machine was replaced waits only for its successor, and not for other machines that are down.
+func (p placement) mayRemove(m store.Member, machine string) bool {
+	return m.IsLearner || p.complete && (p.connected || p.reached[machine])
 }
 
 // mayLeave reports whether the other voters have a quorum without this member. It may have to keep
@@ -142,8 +146,8 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 		})
 	case !listed && status.Leader != 0 && found &&
 		!e.usesAny(self.Name) && // a renamed machine is listed under its former name
-		p.mayRemove(self) && in.mayLeave(r.ctx):
-		return true, r.leave(in, table)
+		p.mayRemove(self, r.name) && in.mayLeave(r.ctx):
+		return true, r.leave(in, e, table, p)
 	case !listed && len(table.Rows) == 1 && time.Since(r.lastChecked) > idleInterval:
 		// A sole member elects itself, even from a copy of its disk that predates a move.
 		r.lastChecked = time.Now()
@@ -166,9 +170,10 @@ func (r *runner) steer(in *instance, e *Entry) (busy bool, err error) {
 }
 
 // leave sends the clients away, which reconnect through the same endpoints, and removes the member.
-func (r *runner) leave(in *instance, table store.MemberTable) error {
+func (r *runner) leave(in *instance, e *Entry, table store.MemberTable, p placement) error {
 	if in.Leadership().Role == replica.Leader {
-		return r.transfer(in, table)
+		first := slices.IndexFunc(e.Machines, func(name string) bool { return p.reached[name] })
+		return r.transfer(in, table, e.Machines[max(first, 0)])
 	}
 	if !r.leaving {
 		r.log.Info("leaving the logical cluster, which has moved to other machines")
@@ -218,7 +223,8 @@ func (r *runner) retire(reason string) {
 // addresses in the root's member list, and hands over to the preferred machine.
 func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placement) error {
 	for _, row := range p.extra {
-		if !in.reachable(row.ID) && p.mayRemove(row) {
+		recorded, _ := in.MemberTable().Lookup(row.ID) // a replaced member has no name in row
+		if !in.reachable(row.ID) && p.mayRemove(row, recorded.Name) {
 			return r.reconfigure(in, membership.Change{
 				If: table.ConfigIndex, Remove: []group.MemberID{row.ID},
 			})
@@ -244,7 +250,7 @@ func (r *runner) lead(in *instance, e *Entry, table store.MemberTable, p placeme
 		min(time.Since(since), time.Since(r.preferredSince)) > transferWindow {
 		return nil
 	}
-	return r.transfer(in, table)
+	return r.transfer(in, table, r.preferred)
 }
 
 // followWitness gives the cluster a witness wherever the root has one. busy is set while the result
@@ -270,10 +276,10 @@ func (r *runner) witnessModel() (*witnessctl.Controller, int) {
 	return r.roster.root().Witness.Controller, len(r.entry.Load().Machines)
 }
 
-// transfer hands leadership to the preferred machine.
-func (r *runner) transfer(in *instance, table store.MemberTable) error {
+// transfer hands leadership to a machine.
+func (r *runner) transfer(in *instance, table store.MemberTable, machine string) error {
 	i := slices.IndexFunc(table.Rows, func(m store.Member) bool {
-		return m.Name == r.preferred && !m.IsLearner
+		return m.Name == machine && !m.IsLearner
 	})
 	if i < 0 || !r.archiveCatchUp(in) {
 		return nil
@@ -285,7 +291,7 @@ func (r *runner) transfer(in *instance, table store.MemberTable) error {
 		return nil
 	}
 	if err := in.Replica().TransferLeadership(ctx, table.Rows[i].ID); err != nil {
-		return waiting{fmt.Errorf("failed to transfer leadership to %s: %w", r.preferred, err)}
+		return waiting{fmt.Errorf("failed to transfer leadership to %s: %w", machine, err)}
 	}
 	return nil
 }

@@ -66,6 +66,9 @@ func (s Store) finding(m Member, o Observation) Finding {
 		Member: m.label(), MemberID: m.ID, detail: o.Detail,
 	}
 	f.Message = f.expand(r.message)
+	if o.Code == Corrupt && o.Subject == hex(0) { // no majority of the hashes agrees
+		f.Message = strings.Replace(r.message, "{member}", "an unidentified member", 1)
+	}
 	f.Remedy = f.expand(strings.ReplaceAll(r.remedy, "{member}", textutil.ShellWord(f.Member)))
 	f.setCommands(s.commands(cmp.Or(o.Command, r.command), m))
 	if strings.HasSuffix(r.command, "{config}") && s.fill(r.command, m) == nil {
