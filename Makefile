@@ -47,7 +47,7 @@ IMAGE_PLATFORMS = $(or $(filter linux/%,$(subst $(comma), ,$(PLATFORMS))),$(erro
 
 ##@ Build and run
 
-EVERYDAY = build up test-quick test test-e2e lint docs sim drills bench-quick ci help-all
+EVERYDAY = build up test-quick test test-e2e lint docs sim sim-machines drills bench-quick ci help-all
 
 help: ## list the everyday targets
 	@for target in $(EVERYDAY); do awk -F ':.*## ' -v target=$$target \
@@ -184,6 +184,16 @@ test-sim: ## run the simulator's tests with all mutants and SEEDS (2000) seeds
 
 sim-mistakes: ## run SEEDS (2000) simulated sequences of operators' mistakes
 	$(GO) run ./cmd/kvorum sim --mistakes --seed $(or $(SEED),1) --count $(SEEDS)
+
+sim-machines: SEEDS = $(if $(STORY),1,100)
+sim-machines: ## run SEEDS (100) drills and mistakes from SEED (1), or a STORY, on simulated machines
+	cd interop && overlay=$$($(GO) run ./simos/overlay .build/overlay) && \
+	  CGO_ENABLED=0 $(GO) test -c -vet=off -tags simos -overlay "$$overlay" $(BUILD_FLAGS) \
+	  -o .build/ ./simos ./drills ./operator
+	interop/.build/simos.test
+	@for suite in drills operator; do interop/.build/$$suite.test -test.run=TestSimulated \
+	  -sim.seed=$(or $(SEED),1) -sim.seeds=$(SEEDS) -sim.story='$(STORY)' $(ARGS) || status=1; \
+	done; exit $${status:-0}
 
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 	$(GO) test ./internal/migration/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)

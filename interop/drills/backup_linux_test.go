@@ -96,7 +96,8 @@ func (d *drill) backUpUnderLoad(backUp func()) {
 // restoreAll runs a restore command on the empty voters, and starts the cluster. Of pods, only
 // the first is restored: see kubernetes.md#restore-from-a-backup.
 func (d *drill) restoreAll(command ...string) {
-	restored, token := d.voting(), "restored-1"
+	d.restores++
+	restored, token := d.voting(), fmt.Sprint("restored-", d.restores)
 	if d.has(pods) {
 		restored, token = restored[:1], "kvorum"
 	}

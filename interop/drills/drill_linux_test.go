@@ -44,6 +44,7 @@ type drill struct {
 	installation
 	transcript *log.Logger
 	usesInit   bool
+	restores   int
 	installed  bool
 	faults     faults
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -196,7 +197,8 @@ func (d *drill) crash(members ...*harness.Member) {
 	for _, m := range members {
 		_ = m.Pause() // none reacts to the loss of another; it may be stopped already
 		if delete(d.enabled, m); d.world != nil {
-			d.machine(m).PowerOff()
+			d.machine(m).Signal(syscall.SIGKILL) // clients notice at once, as with real processes
+			powerLoss(d, d.machine(m))()
 		}
 	}
 	d.Kill(members...)

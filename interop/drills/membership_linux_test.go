@@ -144,11 +144,11 @@ func newAddresses(d *drill) {
 		d.setMembers(d.Members...)
 	})
 	d.awaitHealthy()
-	list := d.admin("member", "list")
 	for _, m := range d.Members {
-		if !strings.Contains(list, m.PeerURL()) || !strings.Contains(list, m.ClientURL()) {
-			d.T.Fatalf("the member list lacks the new URLs of %s:\n%s", m.Name, list)
-		}
+		d.UntilTrue("the member list has the new URLs of "+m.Name, func() bool {
+			list := d.admin("member", "list")
+			return strings.Contains(list, m.PeerURL()) && strings.Contains(list, m.ClientURL())
+		})
 	}
 }
 

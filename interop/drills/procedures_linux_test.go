@@ -59,19 +59,15 @@ var procedures = []procedure{
 	{"repair-database", repairDatabase, replicated},
 	{"corrupt-alarm", corruptAlarm, replicated},
 	{"crash-loop", crashLoop, func(i installation) bool {
-		return i.has(pods) &&
-			!i.has(autopilot)
+		return i.redundant() && i.has(pods) && !i.has(autopilot)
 	}},
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},
 	{"full-memory", fullMemory, with(budget)},
 }
 
-// shortCells run with -short, and on every commit.
-var shortCells = []string{
-	"new-disks/three", "restore-archive/one", "machine-images/two", "quorum-loss/two",
-	"restore-snapshot/three", "history-conflict/learner-etcd", "rolling-restart/three-pods",
-}
+// shortCells run on real machines with -short. They need etcd, mounts and real signals.
+var shortCells = []string{"restore-archive/one", "rolling-restart/three-pods", "quorum-loss/two"}
 
 func always(installation) bool { return true }
 

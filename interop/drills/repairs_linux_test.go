@@ -24,6 +24,7 @@ func corruptAlarm(d *drill) {
 		m.Flags = append(m.Flags, "--corrupt-check-time=1s")
 	}
 	d.install()
+	release := d.holdFaults() // only a majority of hashes identifies the member
 	revision, wrong := d.put(d.root, "diverges", value), d.Members[d.voters-1]
 	d.recordContents()
 	d.checkWrites(d.root, wrong)
@@ -36,6 +37,7 @@ func corruptAlarm(d *drill) {
 		!strings.Contains(list, fmt.Sprintf("%x", before)) {
 		d.T.Fatalf("the alarm does not name %s:\n%s", wrong.Name, list)
 	}
+	release()
 	expectHashes := func(want int) {
 		var rows []struct{ Hash uint32 }
 		// A new member serves reads before its predecessor has left the member list.

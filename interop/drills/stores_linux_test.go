@@ -199,6 +199,7 @@ func (d *drill) endpoint(s *store, m *harness.Member) string {
 // connect returns a client that presents a user's certificate, if the installation is secured.
 func (d *drill) connect(user string, endpoints ...string) *clientv3.Client {
 	cfg := d.ClientConfig(endpoints...)
+	cfg.DialKeepAliveTime, cfg.DialKeepAliveTimeout = requestTimeout, requestTimeout
 	if cfg.DialTimeout = 0; d.has(secured) {
 		cfg.TLS = d.clientTLS(user)
 	}

@@ -52,6 +52,7 @@ func generateStory(seed uint64) string {
 		f := features(1 << bit)
 		excluded := f == migrated || f >= pods && i.learners > 0 ||
 			f == embedded && i.features&(secured|logical|pods) != 0
+		excluded = excluded || f == secured && rng.IntN(2) == 0 // handshakes double the CPU time
 		if rng.IntN(2) == 0 && !excluded {
 			i.features, head = i.features|f, head+" "+word
 		}

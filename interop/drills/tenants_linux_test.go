@@ -13,20 +13,27 @@ import (
 // moveTenants follows logical-clusters.md#move-a-cluster, at first away from a failed machine.
 func moveTenants(d *drill) {
 	d.install()
-	failed := d.Members[1]
+	all, failed := d.Members, d.Members[1]
 	move := func(s *store, to []*harness.Member) {
 		var names []string
 		for _, m := range to {
 			names = append(names, m.Name)
 		}
-		d.admin("cluster", "move", s.name, "--to="+strings.Join(names, ","))
+		d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--to="+strings.Join(names, ","))...)
 	}
-	d.crash(failed)
-	d.awaitWritable()
+	if d.world != nil {
+		d.machine(failed).PowerOff() // its connections stay open
+		delete(d.enabled, failed)
+		d.Kill(failed)
+	} else {
+		d.crash(failed)
+	}
+	d.setMembers(d.Others(failed)...)
 	for i, s := range d.tenants() {
 		move(s, d.Others(failed)[i:])
 	}
 	d.awaitWritable()
+	d.setMembers(all...)
 	d.start(failed)
 	d.awaitHealthy()
 	d.startClients()

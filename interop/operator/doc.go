@@ -3,8 +3,8 @@
 // If a copy of the data survives, the documented repair must then yield a healthy cluster.
 //
 // The generator, the oracle and the shrinker are deterministic, and do no I/O. TestSequences
-// connects them to processes, on Linux only. A seed fixes the steps but not the timing, so a fault
-// that depends on a race may need several runs.
+// connects them to real processes, for which a seed fixes the steps but not the timing, and
+// TestSimulatedMistakes to simulated ones. Both require Linux.
 //
 // The oracle never reports a violation because the machine is slow. Safety rules compare what
 // members have returned, and liveness rules wait for a long time. A short wait only limits how long

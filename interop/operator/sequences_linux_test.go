@@ -50,7 +50,7 @@ func TestSimulatedMistakes(t *testing.T) {
 }
 
 func TestSequences(t *testing.T) {
-	if testing.Short() {
+	if testing.Short() || *sequences == 0 {
 		t.Skip("starts many processes")
 	}
 	if !harness.CanMount() {

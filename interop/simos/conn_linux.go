@@ -14,7 +14,7 @@ const (
 	// windowBytes is how much a connection buffers before a write blocks.
 	windowBytes = 1 << 20
 	// keepAliveTime is how long an idle connection takes to notice that its peer has rebooted.
-	keepAliveTime = 15 * time.Second
+	keepAliveTime = 10 * time.Second
 )
 
 // conn is one end of a TCP connection.

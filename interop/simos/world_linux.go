@@ -61,7 +61,8 @@ func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 		go w.runCollector()
 		p := w.newProcess(w.newMachine("/", defaultDiskBytes), nil, []string{"PATH=/bin"}, "/")
 		enterGroup(p.group)
-		must(errors.Join(os.Mkdir("/bin", 0o755), os.Mkdir("/tmp", fs.ModeSticky|0o777)))
+		must(errors.Join(os.Mkdir("/bin", 0o755), os.MkdirAll("/proc/self", 0o555),
+			os.Mkdir("/tmp", fs.ModeSticky|0o777)))
 		main(w)
 		enterGroup(nil)
 		for _, p := range w.processes {

@@ -26,7 +26,7 @@ import (
 const Kvorum = "/bin/kvorum"
 
 // maxSimulatedTime ends a story that waits forever.
-const maxSimulatedTime = 20 * time.Minute
+const maxSimulatedTime = 15 * time.Minute
 
 // simulate runs one story, prints all logs in the order of time, and exits.
 func (s Suite) simulate(t *testing.T, seed uint64, story string) {

@@ -124,7 +124,8 @@ func runChild(t *testing.T, seed uint64, story string) (r result) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+t.Name()+"$", "-sim.child",
 		fmt.Sprint("-sim.seed=", seed), "-sim.story="+story)
-	cmd.Env = []string{"GOMAXPROCS=1", "GOCOVERDIR=" + os.Getenv("GOCOVERDIR")}
+	cmd.Env = []string{"GOMAXPROCS=1", "GODEBUG=tlsmlkem=0", "GOCOVERDIR=" +
+		os.Getenv("GOCOVERDIR")}
 	cmd.SysProcAttr = procs.WithParent()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	var err error
