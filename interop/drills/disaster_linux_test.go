@@ -90,9 +90,11 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 			return err
 		})
 	}
+	release := d.holdFaults() // unlike in a pod, a restart changes the process ID
 	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID())}, flags...)
 	d.awaitCommand(append(command, "--dry-run")...) // logical clusters may still be starting
 	d.run(append(command, "--fence", "--at-restart", "--yes")...)
+	release()
 	d.stop(survivor)
 	d.boot(survivor)
 	d.awaitRoot(d.Members...)
