@@ -174,10 +174,11 @@ func TestEveryCommandRejectsUnknownFlag(t *testing.T) {
 // TestUsageErrorSuggestions checks the suggestions for common mistakes on the command line.
 func TestUsageErrorSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
-		"get a -endpoints=h:1": "unknown flag -endpoints, did you mean --endpoints?",
-		"get a -x":             "unknown flag -x (",
-		"restore --rev 7":      "unknown flag --rev, did you mean --revision?",
-		"up --ports 27000":     "unknown flag --ports, did you mean --base-port?",
+		"get a -endpoints=h:1":          "unknown flag -endpoints, did you mean --endpoints?",
+		"get a -x":                      "unknown flag -x (",
+		"restore --rev 7":               "unknown flag --rev, did you mean --revision?",
+		"up --ports 27000":              "unknown flag --ports, did you mean --base-port?",
+		"up --archive b --archive-key=": "--archive-key is empty",
 		"up --name x": "--name: it is a flag of `kvorum serve`, which runs a " +
 			"single member (",
 		"up --max-txn-ops=9": "unknown flag --max-txn-ops: it is a flag of `kvorum " +

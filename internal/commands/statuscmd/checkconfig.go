@@ -52,7 +52,10 @@ Run the command on the member's machine, as the user of the service. The member 
 }
 
 func checkConfig(ctx context.Context, path string) (notes []string, err error) {
-	flags, err := cmdutil.LoadFlags(config.Serve, []string{"--config-file=" + path})
+	// The variables of this shell, such as those of admin.env, are not the service's.
+	flags, err := config.Load(config.Input{
+		Dialect: config.Serve, Arguments: []string{"--config-file=" + path},
+	})
 	if err != nil {
 		return nil, err
 	}

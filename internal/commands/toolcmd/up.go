@@ -103,6 +103,9 @@ func (c *upCommand) validate(cmd *cobra.Command) error {
 		return usage.Errorf("invalid --base-port %d: must be between 1 and %d", c.basePort,
 			65535-2*devcluster.MaxNodes)
 	}
+	if cmd.Flags().Changed("archive-key") && c.archive.KeyFile == "" && c.archive.At != "" {
+		return usage.Errorf("--archive-key is empty: specify a key file, or omit the flag")
+	}
 	return daemon.CheckLog(c.logLevel, c.logFormat)
 }
 
