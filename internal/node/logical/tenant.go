@@ -93,8 +93,8 @@ func (t Tenant) Restrict(e *Entry, others []*Entry) (next *Entry, warning string
 	}
 	if len(names) == 0 {
 		return e, fmt.Sprintf("its later client names %q belong to another cluster, so revoked "+
-			"certificates work again: run \"kvorum cluster update --client-name\"",
-			t[0].ClientNames)
+			"certificates work again: run \"kvorum cluster update %s --client-name NAME\"",
+			t[0].ClientNames, e.Name)
 	}
 	next = new(*e)
 	former := slices.Concat(t[0].FormerClientNames, e.ClientNames)
