@@ -75,6 +75,10 @@ func (m *Member) transferBeforeChange(ctx context.Context, r Reconfiguration,
 		try, cancel := context.WithTimeout(ctx, 2*m.electionTimeout())
 		err = m.TransferLeadership(try, to)
 		cancel()
+		// An earlier transfer can complete late, or another voter can win an election.
+		if next := m.driver.Leadership().Leader; next != 0 && !leaving.Contains(next) {
+			return nil
+		}
 		if err == nil || ctx.Err() != nil {
 			break
 		}
