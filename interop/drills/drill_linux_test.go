@@ -2,7 +2,6 @@ package drills
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log"
 	"os"
@@ -151,11 +150,6 @@ func (d *drill) persist(args ...string) (string, error) {
 		}
 	}
 	return out.Stdout, err
-}
-
-// runJSON is like run, and decodes the output.
-func (d *drill) runJSON(result any, args ...string) {
-	d.must(json.Unmarshal([]byte(d.run(append(args, "-o=json")...)), result))
 }
 
 // admin runs a client command against the root.

@@ -130,7 +130,7 @@ func TestLibrariesDoNotLinkTheServer(t *testing.T) {
 
 func TestOnlyTestsImportTestutil(t *testing.T) {
 	forTests := func(dir string) bool {
-		return within(dir, "internal/testutil") || within(dir, "interop/harness")
+		return within(dir, "internal/testutil") || within(dir, "interop/harness", "interop/simrun")
 	}
 	for dir, targets := range importGraph(t) {
 		for _, target := range targets {

@@ -15,6 +15,7 @@ scp() {
 	local host=${3%:}
 	cp -r "$2" "/machines/${host##*.}/root"
 }
+# shellcheck disable=SC2029 # the arguments are the remote command
 each() { for i in 1 2 3; do ssh $i "$@"; done; }
 
 # block PAGE HEADING prints the first commands of a section.
