@@ -2,4 +2,5 @@
 
 package backupcmd
 
-func ownedByRoot(string) bool { return false }
+// OwnedByRoot is always false on this system.
+func OwnedByRoot(string) bool { return false }
