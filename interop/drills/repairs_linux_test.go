@@ -65,7 +65,7 @@ func corruptAlarm(d *drill) {
 		d.awaitCommand(d.at(d.root, "conflict", "--keep="+d.Members[0].Name,
 			"--data-dir="+wrong.Dir, "--yes")...)
 	}
-	if d.has(pods) && d.has(autopilot) {
+	if d.has(pods|autopilot) && d.voters > 2 { // with two, the alarm also names the correct member
 		d.boot(wrong)
 		d.awaitRoot(wrong)
 	} else {

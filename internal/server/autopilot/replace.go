@@ -174,7 +174,7 @@ func (c Cluster) MayReplace(old store.Member) error {
 	if len(c.Healthy) == 0 {
 		return fmt.Errorf("%w: the cluster has no leader with a quorum. Autopilot never forces a "+
 			"new cluster: start the missing members or, if a majority has lost its data, run "+
-			"\"kvorum recover\"", ErrNoQuorum)
+			"\"kvorum recover\". Under a CORRUPT alarm, replace it manually", ErrNoQuorum)
 	}
 	if c.Table.Config.IsJoint() {
 		return ErrInProgress
