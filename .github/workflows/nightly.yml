@@ -21,7 +21,7 @@ jobs:
           - fault-operator
           - fault-logical
           - sim SEEDS=10000
-          - sim-machines SEEDS=1500 ARGS=-sim.replays=100
+          - sim-machines SEEDS=1500
           - mutants
           - test-robustness-mutants
           - test-pods

@@ -77,8 +77,8 @@ type Monitor struct {
 	cfg    Config
 	member Member
 
-	reportDue, repairDue chan struct{}
-	repairing            chan struct{} // holds a token during a repair
+	reportDue, repairDue, logRecheckDue chan struct{}
+	repairing                           chan struct{} // holds a token during a repair
 
 	scrubbed  atomic.Pointer[time.Time] // the end of the last complete scrub
 	logDamage atomic.Pointer[error]
@@ -93,6 +93,7 @@ func New(cfg Config, member Member) *Monitor {
 	return &Monitor{
 		cfg: cfg, member: member, reportDue: make(chan struct{}, 1),
 		repairDue: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
+		logRecheckDue: make(chan struct{}, 1),
 	}
 }
 
@@ -100,13 +101,14 @@ func New(cfg Config, member Member) *Monitor {
 func (m *Monitor) Start(tasks *supervisor.Supervisor) {
 	m.Notify() // the database may have failed to open
 	tasks.Go(m.runScrubs)
+	tasks.Go(m.runLogRechecks)
 	tasks.Go(m.runReports)
 	tasks.GoAfterCutover(m.runRepairs)
 }
 
 // Notify implements store.Options.OnDamage.
 func (m *Monitor) Notify() {
-	for _, due := range []chan struct{}{m.reportDue, m.repairDue} {
+	for _, due := range []chan struct{}{m.reportDue, m.repairDue, m.logRecheckDue} {
 		select {
 		case due <- struct{}{}:
 		default:

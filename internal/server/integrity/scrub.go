@@ -87,6 +87,19 @@ func (m *Monitor) ScrubLog(pace func(int) error) error {
 	return err
 }
 
+// runLogRechecks reads a corrupt Raft log again until it is intact, because read errors can pass.
+// The next scrub can be a day away if a check before a stop has found them.
+func (m *Monitor) runLogRechecks(ctx context.Context) {
+	for await(ctx, m.logRecheckDue) {
+		for pause := firstScrubDelay; m.LogDamage() != nil && retry.For(ctx, pause); {
+			began := time.Now()
+			p := &pacer{ctx: ctx, resumed: began}
+			_ = m.ScrubLog(p.pace) // it records the result
+			pause = max(firstScrubDelay, 10*time.Since(began))
+		}
+	}
+}
+
 // pacer limits the rate of one scrub.
 type pacer struct {
 	ctx       context.Context
