@@ -130,7 +130,7 @@ func (d *drill) execute(args ...string) (harness.Output, error) {
 }
 
 // doneBefore matches the errors of a repeated command whose first attempt has taken effect.
-var doneBefore = regexp.MustCompile(`already|not found|has been compacted`)
+var doneBefore = regexp.MustCompile(`already|not found|is not deleted|has been compacted`)
 
 // run runs a command that must succeed. If a fault disturbs it, the operator repeats it afterward.
 func (d *drill) run(args ...string) string {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -19,6 +21,8 @@ const DefaultTestInterval = 24 * time.Hour
 const (
 	// retryAfterFailure is the delay after a failed restore test.
 	retryAfterFailure = 10 * time.Minute
+	// retryAfterIOError is shorter, because such errors often pass within seconds.
+	retryAfterIOError = time.Minute
 	// retryAfterUnfinished is the delay after a test without a recorded result. The test may have
 	// crashed the member that ran it, and must not crash the others in quick succession.
 	retryAfterUnfinished = time.Hour
@@ -139,6 +143,8 @@ func (t *tester) nextTestDelay(last Tried) time.Duration {
 	from, step := last.On, t.Interval
 	switch {
 	case last.Begun.IsZero():
+	case strings.Contains(last.Problem, syscall.EIO.Error()):
+		from, step = last.Begun, min(step, retryAfterIOError)
 	case last.Problem != "":
 		from, step = last.Begun, min(step, retryAfterFailure)
 	default:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -38,17 +37,10 @@ func (a *Archiver) restoreTests() archive.RestoreTests {
 			return at, err
 		},
 		Retry: func(ctx context.Context, err error) bool {
-			if errors.Is(err, syscall.EIO) {
-				return retry.For(ctx, retryAfterReadError)
-			}
 			return errors.Is(err, restore.ErrMemory) && awaitMemory(ctx, a.cfg.ShortOfMemory)
 		},
 	}
 }
-
-// retryAfterReadError is short, because a failed test makes the cluster unhealthy, and read errors
-// can pass.
-const retryAfterReadError = 30 * time.Second
 
 // awaitMemory waits until memory has not been short for retryAfterShortage. It returns false if ctx
 // is done first.
