@@ -66,7 +66,8 @@ func (d *drill) beginUntil(text string, args ...string) (output string, _ <-chan
 		cmd.Stdout, cmd.Stderr = file, file
 		err := cmd.Run()
 		if err != nil && d.disturbedSince(began) {
-			_, err = d.persist(d.at(d.root, "status", "--wait")...) // the cluster completes the change
+			// The cluster completes the change.
+			_, err = d.persist(d.at(d.root, "status", "--wait")...)
 		} else if err != nil {
 			err = fmt.Errorf("%s: %w\n%s", cmd, err, read())
 		}

@@ -1,5 +1,5 @@
 // Package simos is a simulated operating system. It runs unchanged Go programs as processes inside
-// one test, under virtual time, and one seed decides everything that happens.
+// one test, under virtual time. A seed decides the order of events.
 //
 // The programs use packages os, net, os/exec and os/signal as usual. An overlay of the standard
 // library (see the directory overlay) sends the calls of each goroutine to its [Process]. A system
