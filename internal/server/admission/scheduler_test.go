@@ -208,6 +208,42 @@ func TestFloodWaitsWithoutRejectionsAndOthersPass(t *testing.T) {
 	})
 }
 
+// The machine executes the admitted requests in order. A tenant's request therefore waits for the
+// part of a neighbor's flood that is in flight, which must be one window, whatever the backlog.
+func TestTenantIsServedBeforeANeighborsBacklog(t *testing.T) {
+	for name, test := range map[string]struct {
+		request Request
+		ahead   int
+	}{
+		"puts":       {put(1), minWindow},
+		"large puts": {Request{Size: traffic.Size{Cost: 1024, Bytes: mib}}, 2},
+		"gets":       {Request{Kind: Read, Size: traffic.Size{Cost: 1}}, minWindow},
+		"lists":      {Request{Kind: Read, Scan: true, Size: traffic.Size{Cost: minWindow}}, 1},
+	} {
+		inBubble(t, Fairness{}, func(t *testing.T, root *Cluster) {
+			neighbor, tenant := root.NewCluster(1, root.member), root.NewCluster(2, root.member)
+			send(tenant, hostA, put(1), 1).done() // only the cluster distinguishes the two clients
+			overload(neighbor, late, late)
+			flood := send(neighbor, hostA, test.request, 4*minWindow)
+			for ; len(flood) > 0; flood = flood[test.ahead:] {
+				own := send(tenant, hostA, test.request, 1)
+				if own.queued() != 0 {
+					t.Fatalf("%s: the tenant waits for admission", name)
+				}
+				if ahead := len(flood) - flood.queued(); ahead != test.ahead {
+					t.Fatalf("%s: %d of the neighbor's %d requests precede the tenant's, want %d",
+						name, ahead, len(flood), test.ahead)
+				}
+				if flood[:test.ahead].queued() != 0 {
+					t.Fatalf("%s: the neighbor's requests start out of order", name)
+				}
+				flood[:test.ahead].done()
+				own.done()
+			}
+		})
+	}
+}
+
 func TestHeartbeatOvertakesItsOwnImport(t *testing.T) {
 	large := Request{Size: traffic.Size{Cost: 1024, Bytes: mib}}
 	for _, from := range []string{hostA, otherConnOfA} {
