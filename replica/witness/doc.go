@@ -4,7 +4,7 @@
 //
 // Provider.Create tests a location and creates a record, once. Nothing else creates one, so a
 // deleted record or an unmounted directory is an error and not a new witness. See
-// docs/internals/formats/witness-store.md for the layout.
+// docs/internals/formats/witness.md for the layout.
 //
 // Operations on a directory run on their own goroutines, because a network file system can block
 // indefinitely. Such a goroutine ends when its system call returns; maxPending limits their number.

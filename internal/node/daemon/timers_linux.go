@@ -15,7 +15,7 @@ import (
 // The Go runtime's sysmon thread wakes every 20 microseconds to check for threads that are blocked
 // in system calls, for as long as it finds any (golang.org/issue/18236). A member constantly writes
 // to sockets and to its Raft log, so sysmon never backs off, and its wakeups accounted for a large
-// part of a busy member's CPU time. See docs/internals/decisions/0012-timer-slack.md for the
+// part of a busy member's CPU time. See docs/internals/decisions/0014-go-runtime-tuning.md for the
 // measurements and the trade-off.
 const timerSlack = time.Millisecond
 
