@@ -44,7 +44,7 @@ func TestArchiveAndRestore(t *testing.T) {
 	to := awaitArchived(t, place, 3)
 	for want, args := range map[string][]string{
 		"restorable to ":    {"status", place},
-		"BASE SNAPSHOTS":    {"ls", place},
+		"BASE SNAPSHOTS":    {"list", place},
 		"no problems found": {"verify", place},
 		"removed 0 objects": {"prune", place},
 		"would remove 0":    {"prune", place, "--dry-run"},
@@ -92,17 +92,17 @@ func restoreFrom(t *testing.T, place, dir string, to time.Time) {
 		args   []string
 	}{
 		{"restored 1 key", 0, nil},
-		{"revision 2\n", 0, []string{"--revision=2", "--keep-revisions"}},
+		{"revision 2\n", 0, []string{"--rev=2", "--keep-revisions"}},
 		{"1000000003", 0, []string{"--at", to.Format(time.RFC3339Nano), "-o", "json"}},
 		{"for the other members, add --at", 0, []string{
 			"--name=a", "--initial-cluster=a=http://h:1,b=http://i:1",
 		}},
-		{"revision 3", 1, []string{"--revision=99"}},
+		{"revision 3", 1, []string{"--rev=99"}},
 		{"the archive begins at", 1, []string{"--at=2001-01-01"}},
 		{"expected a time such as", 2, []string{"--at=yesterday"}},
 		{"--at is empty", 2, []string{"--at="}},
-		{"kvorum import etcd-snapshot archive_test.go", 2, []string{"--from=archive_test.go"}},
-		{"mutually exclusive", 2, []string{"--at=2026-12-20T14:03:07Z", "--revision=2"}},
+		{"kvorum snapshot restore archive_test.go", 2, []string{"--from=archive_test.go"}},
+		{"mutually exclusive", 2, []string{"--at=2026-12-20T14:03:07Z", "--rev=2"}},
 	} {
 		args := append([]string{
 			"restore", "--from", place, "--data-dir",

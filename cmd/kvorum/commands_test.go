@@ -3,8 +3,10 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,12 +56,8 @@ const cliIntro = `# Command-line reference
 This page is generated from the commands by "make docs". "kvorum COMMAND --help" prints the same
 text. For the flags of a member, see [Configuration](configuration.md).
 
-## Command groups
+Spellings from earlier releases, and etcdctl's "move-leader", work but are not listed.
 
-"kvorum --help" lists the following commands under a group. The full name and the alias take the
-same flags and do the same. This page describes each command under its alias.
-
-GROUPS
 ## Shared flags
 
 These flags have the same meaning in every command that accepts them. Each command's section lists
@@ -76,75 +74,74 @@ func sharedFlags() *pflag.FlagSet {
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
-	table := "| Full name | Alias |\n|---|---|\n"
-	fullNames := make(map[*cobra.Command]string) // by alias
-	eachGrouped(root, func(cmd, alias *cobra.Command) {
-		fullNames[alias] = cmd.CommandPath()
-		if alias.Hidden {
-			table += fmt.Sprintf("| `%s` | [`%s`](#%s) |\n", cmd.CommandPath(), alias.CommandPath(),
-				pageName(alias))
-		}
-	})
-	b.WriteString(strings.NewReplacer(`"`, "`", "GROUPS", table).Replace(cliIntro))
+	b.WriteString(strings.ReplaceAll(cliIntro, `"`, "`"))
 	shared := sharedFlags()
 	b.WriteString(flagTableHeader)
 	shared.VisitAll(func(f *pflag.Flag) { b.WriteString(flagRow(f)) })
-	var walk func(cmd *cobra.Command)
-	walk = func(cmd *cobra.Command) {
-		writeCommand(&b, cmd, fullNames[cmd], shared)
-		for _, sub := range cmd.Commands() {
-			if sub.Annotations[commands.AliasAnnotation] == "" {
-				walk(sub)
-			}
-		}
+	visible, _ := splitCommands(root)
+	described := make(map[string]*cobra.Command)
+	for _, cmd := range visible {
+		writeCommand(&b, cmd)
+		writeFlags(&b, cmd, shared, described)
 	}
-	walk(root)
 	return b.String()
 }
 
-// writeCommand writes the section of one command. A flag that is identical to one in shared is
-// only named. Tests in other packages look up a command's flags by name in its section.
-// fullName is empty unless cmd is an alias.
-func writeCommand(b *strings.Builder, cmd *cobra.Command, fullName string, shared *pflag.FlagSet) {
-	fmt.Fprintf(b, "\n## %s\n\n%s.\n", cmd.CommandPath(), cmd.Short)
-	if fullName != "" {
-		fmt.Fprintf(b, "Full name: `%s`.\n", fullName)
+// writeCommand writes the description of a command. It omits a synopsis that only repeats the
+// heading, and the examples of a group, whose commands follow with their own.
+func writeCommand(b *strings.Builder, cmd *cobra.Command) {
+	fmt.Fprintf(b, "\n## %s\n\n```text\n", cmd.CommandPath())
+	if cmd.Use != cmd.Name() {
+		fmt.Fprintf(b, "%s\n\n", cmd.UseLine())
 	}
-	fmt.Fprintf(b, "\n```\n%s\n```\n", cmd.UseLine())
-	fmt.Fprintf(b, "\n```text\n%s\n```\n\nExamples:\n\n```sh\n%s\n```\n",
-		strings.TrimSpace(cmd.Long), unindent(cmd.Example))
+	fmt.Fprintf(b, "%s\n```\n", strings.TrimSpace(cmd.Long))
+	if !cmd.HasSubCommands() || cmd.HasAvailableLocalFlags() {
+		fmt.Fprintf(b, "\n```sh\n%s\n```\n", unindent(cmd.Example))
+	}
+}
+
+// writeFlags writes the flags of a command. A flag that the page has already described is only
+// named: described maps each row to the first command that has it. Tests in other packages look up
+// a command's flags by name in its section.
+func writeFlags(
+	b *strings.Builder, cmd *cobra.Command, shared *pflag.FlagSet,
+	described map[string]*cobra.Command,
+) {
 	if cmd.CommandPath() == "kvorum serve" {
 		b.WriteString("\n[Configuration](configuration.md#all-flags) lists the flags.\n")
 		return
 	}
-	var rows, names []string
+	const sharedLink = "[Shared flags](#shared-flags):"
+	rows, names := "", make(map[string][]string) // by the link to their description
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		switch same := shared.Lookup(f.Name); {
+		row, name := flagRow(f), "`--"+f.Name+"`"
+		switch same, first := shared.Lookup(f.Name), described[row]; {
 		case f.Name == "help" || f.Hidden:
-		case same != nil && flagRow(same) == flagRow(f):
-			names = append(names, "`--"+f.Name+"`")
+		case same != nil && flagRow(same) == row:
+			names[sharedLink] = append(names[sharedLink], name)
+		case first != nil:
+			link := fmt.Sprintf("As for [%s](#%s):",
+				strings.TrimPrefix(first.CommandPath(), "kvorum "), pageName(first))
+			names[link] = append(names[link], name)
 		default:
-			rows = append(rows, flagRow(f))
+			rows, described[row] = rows+row, cmd
 		}
 	})
-	if len(rows) > 0 {
-		b.WriteString(flagTableHeader + strings.Join(rows, ""))
+	if rows != "" {
+		b.WriteString(flagTableHeader + rows)
 	}
 	total := 0
 	shared.VisitAll(func(*pflag.Flag) { total++ })
-	if len(names) == total {
-		b.WriteString("\n[Shared flags](#shared-flags): all\n")
-	} else if len(names) > 0 {
-		line := "[Shared flags](#shared-flags):"
-		for i, name := range names {
-			if len(line)+len(name) > 98 {
+	if len(names[sharedLink]) == total {
+		names[sharedLink] = []string{"all"}
+	}
+	for _, line := range slices.Sorted(maps.Keys(names)) {
+		for name := range strings.FieldsSeq(strings.Join(names[line], ", ")) {
+			if len(line)+len(name) > 99 {
 				b.WriteString("\n" + line)
 				line = name
 			} else {
 				line += " " + name
-			}
-			if i < len(names)-1 {
-				line += ","
 			}
 		}
 		b.WriteString("\n" + line + "\n")
@@ -160,7 +157,7 @@ func flagRow(f *pflag.Flag) string {
 		name = "`-" + f.Shorthand + "`, " + name
 	}
 	value := ""
-	if f.DefValue != "" {
+	if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "[]" {
 		value = "`" + f.DefValue + "`"
 	}
 	return fmt.Sprintf("| %s | %s | %s |\n", name, value, strings.ReplaceAll(f.Usage, "|", "\\|"))

@@ -178,7 +178,7 @@ func TestRestoreKeepsAutopilot(t *testing.T) {
 		for to, command := range map[string]string{
 			t.TempDir():                    "restore --from=" + archive,
 			filepath.Join(dir, "new"):      "restore --from=" + archive,
-			filepath.Join(dir, "imported"): "import etcd-snapshot " + snapshot,
+			filepath.Join(dir, "imported"): "snapshot restore " + snapshot,
 		} {
 			mustRun(t, nil, command+" --data-dir="+to)
 			if _, err := os.Stat(filepath.Join(to, datadir.AutopilotFile)); (err == nil) != want {

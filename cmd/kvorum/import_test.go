@@ -23,7 +23,7 @@ func TestImportBumpsRevision(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "data")
 		r := runLine(t, "", append([]string{
-			"import", "etcd-snapshot", file, "--data-dir", dir, "-o", "json",
+			"snapshot", "restore", file, "--data-dir", dir, "-o", "json",
 		}, strings.Fields(flags)...)...)
 		if want == 0 {
 			if r.status != exitUsage {

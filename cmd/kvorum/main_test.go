@@ -176,7 +176,7 @@ func TestUsageErrorSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"get a -endpoints=h:1":          "unknown flag -endpoints, did you mean --endpoints?",
 		"get a -x":                      "unknown flag -x (",
-		"restore --rev 7":               "unknown flag --rev, did you mean --revision?",
+		"get a --revision 7":            "unknown flag --revision, did you mean --rev?",
 		"up --ports 27000":              "unknown flag --ports, did you mean --base-port?",
 		"up --archive b --archive-key=": "--archive-key is empty",
 		"up --name x": "--name: it is a flag of `kvorum serve`, which runs a " +
@@ -194,8 +194,9 @@ func TestUsageErrorSuggestions(t *testing.T) {
 		"member ls":                  "did you mean list?",
 		"member delete m":            "did you mean remove?",
 		"role grant a b":             "did you mean grant-permission?",
-		"snapshot restore b.db":      "did you mean kvorum import etcd-snapshot?",
-		"snapshot b.db":              `unknown command "b.db": expected one of save, status (`,
+		"transfer a":                 "did you mean kvorum leader transfer?",
+		"archive b.db":               "expected one of accept, list, prune, status, verify (",
+		"snapshot b.db":              `unknown command "b.db": expected one of restore, save, status (`,
 		"status h:1":                 "did you mean kvorum status --endpoints h:1?",
 		"hammer h:1":                 "did you mean kvorum hammer --endpoints h:1?",
 		"get a --host h":             "did you mean --endpoints?",

@@ -51,7 +51,7 @@ func writeManual(t *testing.T, to string) {
 			t.Fatal(err)
 		}
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() || sub.Hidden { // an alias has a page too
+			if sub.IsAvailableCommand() {
 				write(sub)
 			}
 		}

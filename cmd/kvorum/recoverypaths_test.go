@@ -35,7 +35,7 @@ func TestRestoresFence(t *testing.T) {
 				return append(append(args, "--data-dir="+t.TempDir()), flags...)
 			}
 			if command == "import" {
-				args = []string{"import", "etcd-snapshot", file}
+				args = []string{"snapshot", "restore", file}
 				fence = append(fence, "--archive="+place)
 				expect(t, exitUsage, with(fence...), "--bump-revision 1000000000")
 				fence = append(fence, "--mark-compacted")
@@ -178,7 +178,7 @@ func TestClusterCreatePrintsPlan(t *testing.T) {
 	}
 	expect(t, 0, create("--from-snapshot="+file, "-o=json"), "NEXT REVISION", `"next_revision"`)
 	expect(t, exitUsage, []string{
-		"import", "etcd-snapshot", file, "--dry-run", "--mark-compacted", "--fence",
+		"snapshot", "restore", file, "--dry-run", "--mark-compacted", "--fence",
 		"--archive=" + filepath.Join(dir, "archive"),
 	}, "no backup of the snapshot's cluster")
 }
@@ -337,7 +337,7 @@ func TestPlansWeighAllEvidence(t *testing.T) {
 	b, _ := newMember(t, dir, "b")
 	expect(t, 1, b.recoverWith("--yes", "--join="+a.client), "member a has a quorum")
 	expect(t, 1, b.recoverWith("--yes", "--archive="+place), "member a has a quorum")
-	expect(t, 1, []string{"restore", "--from=" + place, "--revision=99", b.args[2]})
+	expect(t, 1, []string{"restore", "--from=" + place, "--rev=99", b.args[2]})
 	if left, _ := filepath.Glob(filepath.Join(dir, "b*")); left != nil {
 		t.Errorf("the rejected plans have left %v", left)
 	}
@@ -348,7 +348,7 @@ func TestPlansWeighAllEvidence(t *testing.T) {
 	expect(t, 0, a.command("auth", "enable"))
 	a.halt()
 	expect(t, 0, []string{"set-aside", filepath.Join(dir, "a"), wal})
-	args := []string{"import", "etcd-snapshot", file, a.args[1], a.args[2], wal,
+	args := []string{"snapshot", "restore", file, a.args[1], a.args[2], wal,
 		"--initial-cluster=a=" + peer}
 	expect(t, 0, append(args, "--dry-run"), "full access")
 	expect(t, 0, args, "full access")

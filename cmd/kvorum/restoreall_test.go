@@ -69,8 +69,8 @@ func TestRestoreAllStores(t *testing.T) {
 	parts, _ := filepath.Glob(filepath.Join(place, "clusters", "shop-*"))
 	awaitArchived(t, parts[0], 3)
 	dryRun := []string{"restore", "--from", place, "--dry-run", "--all"}
-	eventually(t, append(dryRun, "--revision=3"), "authentication on")
-	expect(t, 0, append(dryRun, "--revision=2"), "full access", "shop: created after")
+	eventually(t, append(dryRun, "--rev=3"), "authentication on")
+	expect(t, 0, append(dryRun, "--rev=2"), "full access", "shop: created after")
 
 	rebuild := func(args ...string) {
 		t.Helper()
@@ -86,7 +86,7 @@ func TestRestoreAllStores(t *testing.T) {
 		expect(t, 1, a.command("get", "k"))
 		expect(t, 0, a.command("cluster", "status", "shop", "-o=json", login), "8388608")
 	}
-	rebuild("import", "etcd-snapshot", set, "--mark-compacted", "--rehearsal")
+	rebuild("snapshot", "restore", set, "--mark-compacted", "--rehearsal")
 	if n := strings.Count(a.log.String(), "restored as a rehearsal"); n != 2 {
 		t.Errorf("%d stores of the rehearsal ignore the archive:\n%s", n, a.log)
 	}
@@ -94,14 +94,14 @@ func TestRestoreAllStores(t *testing.T) {
 	a.halt()
 	expect(t, 0, a.recoverWith("--from=a", "--fence", "--yes"), "This is a rehearsal")
 	a.start(t)
-	rebuild("restore", "--from", place, "--all", "--fence", "--revision=3")
+	rebuild("restore", "--from", place, "--all", "--fence", "--rev=3")
 	if r := runLine(t, "", a.command("status", login)...); strings.Contains(r.errOut, "rehearsal") {
 		t.Errorf("the status after a real restore is %v", r)
 	}
 	awaitArchived(t, place, restore.RevisionBump+3)
 	awaitArchived(t, parts[0], restore.RevisionBump+3)
 	a.halt()
-	expect(t, 0, append(dryRun, "--revision=2", "--name=a",
+	expect(t, 0, append(dryRun, "--rev=2", "--name=a",
 		"--initial-cluster=a=http://h:1,b=http://i:1"), "2000000002")
 	expect(t, 0, []string{"archive", "status", place, "--all"}, "shop-")
 	expect(t, 0, []string{"archive", "verify", place, "--all"})

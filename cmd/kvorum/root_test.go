@@ -1,8 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,76 +13,108 @@ import (
 	"github.com/kvorum/kvorum/internal/commands"
 )
 
-// eachGrouped calls f for each command that has a top-level alias, and for its subcommands.
-func eachGrouped(root *cobra.Command, f func(cmd, alias *cobra.Command)) {
-	var walk func(cmd, alias *cobra.Command)
-	walk = func(cmd, alias *cobra.Command) {
-		if name := cmd.Annotations[commands.AliasAnnotation]; name != "" {
-			alias = commands.Subcommand(root, name)
-		} else if alias != nil {
-			alias = commands.Subcommand(alias, cmd.Name())
-		}
-		if alias != nil {
-			f(cmd, alias)
-		}
-		for _, sub := range cmd.Commands() {
-			walk(sub, alias)
-		}
+// findCommand returns the command with exactly this path, such as "kvorum lease list", or nil.
+func findCommand(root *cobra.Command, path string) *cobra.Command {
+	if cmd, _, _ := root.Find(strings.Fields(path)[1:]); cmd.CommandPath() == path {
+		return cmd
 	}
-	walk(root, nil)
+	return nil
+}
+
+// splitCommands returns the commands that the help lists, starting with cmd, and the aliases.
+func splitCommands(cmd *cobra.Command) (visible, aliases []*cobra.Command) {
+	visible = append(visible, cmd)
+	for _, sub := range cmd.Commands() {
+		v, a := splitCommands(sub)
+		visible, aliases = append(visible, v...), append(aliases, a...)
+	}
+	if cmd.Hidden {
+		return nil, append(visible, aliases...)
+	}
+	return visible, aliases
 }
 
 func TestRootHelpFitsOnAScreen(t *testing.T) {
 	const maxLines = 42
 	help := runLine(t, "", "--help").out
 	if n := strings.Count(help, "\n"); n > maxLines {
-		t.Errorf("the help has %d lines, the limit is %d: move a command to a group", n, maxLines)
+		t.Errorf("the help has %d lines, the limit is %d: use otherCommands", n, maxLines)
 	}
 	root := commands.NewRootCommand()
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
-		if listed := strings.Contains(help, "\n  "+cmd.Name()+" "); listed == cmd.Hidden {
+		entry := regexp.MustCompile(fmt.Sprintf(`(?m)^  (%s |\w+:.* %[1]s(,|$))`, cmd.Name()))
+		if listed := entry.MatchString(help); listed == cmd.Hidden {
 			t.Errorf("%s: hidden is %t, listed is %t: update helpSections", cmd.Name(), cmd.Hidden,
 				listed)
 		}
 	}
 }
 
-// TestReleasedCommandsAreInTheHelp checks that each released top-level command is still listed at
-// the top level, or is the alias of a command in a group. TestReleasedSurface checks their flags.
-func TestReleasedCommandsAreInTheHelp(t *testing.T) {
-	root := commands.NewRootCommand()
-	root.InitDefaultCompletionCmd()
-	grouped := make(map[*cobra.Command]bool)
-	eachGrouped(root, func(_, alias *cobra.Command) { grouped[alias] = true })
-	topLevel := regexp.MustCompile(`(?m)^\tkvorum ([a-z-]+)$`)
-	for _, release := range releases(t) {
-		surface := readFile(t, filepath.Join(release, "surface.txt"))
-		names := topLevel.FindAllStringSubmatch(surface, -1)
-		if len(names) == 0 {
-			t.Errorf("%s lists no commands", release)
+// TestAliasesMatchTheirCommands checks that each job has one visible command, and compares its help
+// and a usage error with those of its aliases. TestReleasedSurface checks that no alias is missing.
+func TestAliasesMatchTheirCommands(t *testing.T) {
+	visible, aliases := splitCommands(commands.NewRootCommand())
+	byText := make(map[string]string)
+	for _, cmd := range visible {
+		if other := byText[cmd.Short+cmd.Long]; other != "" {
+			t.Errorf("the help lists both %s and %s", other, cmd.CommandPath())
 		}
-		for _, m := range names {
-			if cmd := commands.Subcommand(root, m[1]); cmd == nil || cmd.Hidden && !grouped[cmd] {
-				t.Errorf("kvorum %s of release %s is missing", m[1], filepath.Base(release))
+		byText[cmd.Short+cmd.Long] = cmd.CommandPath()
+	}
+	for _, cmd := range aliases {
+		// The former groups do nothing. move-leader has its own output; see testdata/maintenance.
+		if slices.Contains([]string{"keys", "tools", "import", "move-leader"},
+			strings.TrimSuffix(cmd.Use, " MEMBER")) {
+			continue
+		}
+		alias, name := cmd.CommandPath(), byText[cmd.Short+cmd.Long]
+		if name == "" {
+			t.Fatalf("%s has no visible name", alias)
+		}
+		for _, flag := range []string{"--help", "--hepl"} {
+			output := func(path string) string {
+				r := runLine(t, "", append(strings.Fields(path)[1:], flag)...)
+				text := strings.Replace(r.String(), "help for "+cmd.Name(),
+					"help for "+name[strings.LastIndex(name, " ")+1:], 1)
+				return strings.ReplaceAll(text, alias, name)
+			}
+			if got, want := output(alias), output(name); got != want {
+				t.Errorf("%s %s:\n%s\nbut %s prints:\n%s", alias, flag, got, name, want)
 			}
 		}
 	}
 }
 
-// TestAliasesMatchTheirCommands compares the help and a usage error under both names.
-func TestAliasesMatchTheirCommands(t *testing.T) {
-	eachGrouped(commands.NewRootCommand(), func(cmd, alias *cobra.Command) {
-		group := "kvorum " + strings.Fields(cmd.CommandPath())[1] + " "
-		for _, flag := range []string{"--help", "--hepl"} {
-			output := func(c *cobra.Command) string {
-				r := runLine(t, "", append(strings.Fields(c.CommandPath())[1:], flag)...)
-				return strings.ReplaceAll(r.String(), group, "kvorum ")
-			}
-			if got, want := output(cmd), output(alias); got != want {
-				t.Errorf("%s %s:\n%s\nbut the alias prints:\n%s",
-					cmd.CommandPath(), flag, got, want)
+// TestTextsUseNoAliases scans the product's strings, the console, the manual and the deployments.
+func TestTextsUseNoAliases(t *testing.T) {
+	_, aliases := splitCommands(commands.NewRootCommand())
+	names := []string{"--revision", "--from-revision"}
+	for _, cmd := range aliases {
+		names = append(names, cmd.CommandPath())
+	}
+	check := func(at, text string) {
+		if strings.HasPrefix(text, "  kvorum move-leader") {
+			return // that command's own example
+		}
+		text = strings.Join(strings.Fields(text), " ")
+		for _, name := range names {
+			if strings.Contains(text, name) {
+				t.Errorf("%s: replace %q with the name that the help shows", at, name)
 			}
 		}
-	})
+	}
+	eachText(t, check)
+	for _, pattern := range []string{
+		"README.md", "docs/*/*.md", "docs/*/*/*.md", "internal/api/console/page/*.js",
+		"deploy/*/*.yaml", "deploy/chart/templates/*.*",
+	} {
+		paths, _ := filepath.Glob(filepath.Join("..", "..", pattern))
+		if len(paths) == 0 {
+			t.Errorf("no file matches %s", pattern)
+		}
+		for _, path := range paths {
+			check(path, readFile(t, path))
+		}
+	}
 }

@@ -25,7 +25,7 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	expect(t, 0, shop.command("put", "later", "kept"))
 	setAside := []string{"set-aside", filepath.Join(dir, "a")}
 	restore := []string{
-		"import", "etcd-snapshot", file, a.args[1], a.args[2], "--initial-cluster=a=" + peer,
+		"snapshot", "restore", file, a.args[1], a.args[2], "--initial-cluster=a=" + peer,
 	}
 	expect(t, exitUsage, setAside, "stop the member")
 	expect(t, exitUsage, []string{"set-aside", dir}, "--data-dir")

@@ -62,7 +62,7 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 		t.Errorf("%+v: %+v, %v", r, status, err)
 	}
 	data := filepath.Join(dir, "data")
-	if r := runLine(t, "", "import", "etcd-snapshot", file, "--data-dir", data); r.status != 0 ||
+	if r := runLine(t, "", "snapshot", "restore", file, "--data-dir", data); r.status != 0 ||
 		!strings.Contains(r.out,
 			"500 revisions, 0 leases, 0 users and 0 roles into "+data+": revision 501") {
 		t.Errorf("%+v", r)
@@ -75,7 +75,7 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 	if info, err := os.Stat(segments[0]); err != nil || info.Size() != replica.DefaultSegmentBytes {
 		t.Errorf("the Raft log segment does not have a member's usual size: %v (%v)", info, err)
 	}
-	if r := runLine(t, "", "import", "etcd-snapshot", file, "--data-dir",
+	if r := runLine(t, "", "snapshot", "restore", file, "--data-dir",
 		data); r.status != exitUsage || !strings.Contains(r.errOut, "directory already exists") {
 		t.Errorf("a second time: %+v", r)
 	}
@@ -96,7 +96,7 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 		}
 		for _, args := range [][]string{
 			{"snapshot", "status", file},
-			{"import", "etcd-snapshot", file, "--data-dir", filepath.Join(dir, "other")},
+			{"snapshot", "restore", file, "--data-dir", filepath.Join(dir, "other")},
 		} {
 			r := runLine(t, "", args...)
 			if r.status != exitFailure || !strings.Contains(r.errOut, c.want) ||

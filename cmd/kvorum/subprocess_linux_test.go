@@ -47,7 +47,7 @@ func TestChangesHidesSecretsFromProcessList(t *testing.T) {
 		received <- r.URL.RawQuery + " " + r.Header.Get("X-Token")
 	}))
 	t.Cleanup(consumer.Close)
-	feed, _ := startProgram(t, "changes", "--endpoints", s.client, "--from-revision=1",
+	feed, _ := startProgram(t, "changes", "--endpoints", s.client, "--rev=1",
 		"--to", consumer.URL+"/?key=secret", "--header=X-Token: secret")
 	if got := <-received; got != "key=secret secret" {
 		t.Errorf("the consumer received %q", got)

@@ -40,14 +40,25 @@ func TestReleasedSurface(t *testing.T) {
 	help := func(command ...string) string {
 		return runLine(t, "", append(command, "--help")...).out
 	}
-	now := surfaceOf(t, help, s.client, peer)
+	now, root := surfaceOf(t, help, s.client, peer), commands.NewRootCommand()
 	for _, release := range releases(t) {
 		heading := ""
 		for line := range strings.Lines(readFile(t, filepath.Join(release, "surface.txt"))) {
 			item, isItem := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "\t")
 			if !isItem {
 				heading = item
-			} else if !slices.Contains(now[heading], item) {
+				continue
+			}
+			// The help does not list aliases, so they are resolved in the command tree.
+			if heading == "commands" && findCommand(root, item) != nil && now[item] == nil {
+				now.commands(help, strings.Fields(item)[1:])
+			} else if cmd := findCommand(root, heading); cmd != nil {
+				name := strings.TrimPrefix(strings.Fields(item)[0], "--")
+				if f := cmd.Flag(name); f != nil {
+					item = strings.Replace(item, name, f.Name, 1)
+				}
+			}
+			if !slices.Contains(now[heading], item) {
 				t.Errorf("present in %s but missing now: %s: %s", filepath.Base(release),
 					heading, item)
 			}
@@ -69,11 +80,6 @@ func surfaceOf(t *testing.T, help func(command ...string) string, client, peer s
 	t.Helper()
 	s := make(surface)
 	s.commands(help, nil)
-	for _, cmd := range commands.NewRootCommand().Commands() {
-		if cmd.Hidden {
-			s.commands(help, []string{cmd.Name()})
-		}
-	}
 	for _, f := range describe(t, client) {
 		s.file(f)
 	}
@@ -94,7 +100,8 @@ func (s surface) String() string {
 }
 
 var (
-	helpCommand = regexp.MustCompile(`^  ([a-z][a-z0-9-]*) +\S`)
+	// helpCommand matches a command with its description, or a topic with its commands.
+	helpCommand = regexp.MustCompile(`^  (?:([a-z][a-z0-9-]*) +\S|[A-Z]\w+: +(.*))`)
 	// helpFlag matches a flag with its value type or, for a member flag, its default.
 	helpFlag = regexp.MustCompile(`^ +(-\w, )?(--[a-z0-9-]+)( \S+)?(?: {3}.*)?$`)
 )
@@ -114,7 +121,9 @@ func (s surface) commands(help func(command ...string) string, command []string)
 		}
 		m := helpCommand.FindStringSubmatch(line)
 		if m != nil && listsCommands(section) && m[1] != "help" {
-			s.commands(help, append(slices.Clone(command), m[1]))
+			for sub := range strings.SplitSeq(m[1]+m[2], ", ") {
+				s.commands(help, append(slices.Clone(command), sub))
+			}
 		}
 		if m = helpFlag.FindStringSubmatch(line); m != nil && section != "Examples:" {
 			s.add(name, "%s%s%s", m[1], m[2], m[3])

@@ -1,7 +1,7 @@
 // Package commands is the command tree of kvorum. Run executes one command line.
 //
-// The top level has the everyday commands and those that etcdctl has. The others are in groups,
-// such as keys, cluster and tools, and have hidden top-level aliases. help.go lists the top level.
+// Each job has one visible name: a verb, or a noun and a verb. "cluster" manages only logical
+// clusters. Other names of earlier releases are hidden aliases. help.go lists the top level.
 //
 // Each command has a constructor, NewXCommand, in a package below this one, and root.go registers
 // it. A command parses its flags, calls a package below internal/ or client/, and prints the

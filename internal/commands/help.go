@@ -7,12 +7,23 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// helpSections lists the visible top-level commands, in the order of kvorum --help.
+// helpSections lists the top-level commands that kvorum --help describes.
 var helpSections = []struct{ title, commands string }{
-	{"Common Commands:", "up init serve etcd status get put del txn watch lease lock elect keys"},
-	{"Administration Commands:", "cluster member move-leader alarm compact defrag snapshot " +
-		"archive migrate user role auth check tools completion version"},
+	{"Common Commands:", "up init serve etcd status get put del txn watch lease lock elect"},
+	{"Administration Commands:",
+		"member leader cluster snapshot archive restore recover migrate check"},
 }
+
+// otherCommands names the remaining visible top-level commands.
+const otherCommands = `
+Other Commands:
+  Keys:        history, changes, subtree, quota
+  Security:    auth, user, role
+  Maintenance: alarm, compact, defrag, hashkv, top, witness
+  Recovery:    conflict, set-aside, inspect
+  Migration:   forget-etcd, rollback-to-etcd
+  Tools:       elector, hammer, raftadmin, raftexample, sim, completion, version
+`
 
 // usageOfRoot is the usage function of the root command, whose help must fit on a screen.
 // Subcommands inherit the function, and get Cobra's default.
@@ -29,7 +40,7 @@ func usageOfRoot(cmd *cobra.Command) error {
 			}
 		}
 	}
-	cmd.Printf("\nFlags:\n%s", cmd.LocalFlags().FlagUsages())
+	cmd.Printf("%s\nFlags:\n%s", otherCommands, cmd.LocalFlags().FlagUsages())
 	return nil
 }
 

@@ -67,71 +67,58 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		leasecmd.NewLockCommand(),
 		leasecmd.NewElectCommand(),
 		admincmd.NewMemberCommand(),
-		admincmd.NewMoveLeaderCommand(),
+		admincmd.NewClusterCommand(),
 		admincmd.NewAlarmCommand(),
 		admincmd.NewCompactCommand(),
 		admincmd.NewDefragCommand(),
 		backupcmd.NewSnapshotCommand(),
+		backupcmd.NewArchiveCommand(),
+		migratecmd.NewMigrateCommand(),
 		admincmd.NewUserCommand(),
 		admincmd.NewRoleCommand(),
 		admincmd.NewAuthCommand(),
 		statuscmd.NewCheckCommand(),
 		newVersionCommand(),
 	)
-	addGroup(root, newKeysCommand(),
-		keycmd.NewHistoryCommand, keycmd.NewChangesCommand, keycmd.NewSubtreeCommand,
-		keycmd.NewQuotaCommand)
-	addGroup(root, admincmd.NewClusterCommand(), statuscmd.NewTopCommand, admincmd.NewLeaderCommand,
-		admincmd.NewWitnessCommand,
-		admincmd.NewHashKVCommand, servecmd.NewRecoverCommand, servecmd.NewSetAsideCommand,
-		servecmd.NewConflictCommand)
-	addGroup(root, backupcmd.NewArchiveCommand(), backupcmd.NewRestoreCommand)
-	addGroup(root, migratecmd.NewMigrateCommand(),
-		backupcmd.NewImportCommand, migratecmd.NewForgetEtcdCommand,
+	addAlsoUnder(root, "keys", keycmd.NewHistoryCommand, keycmd.NewChangesCommand,
+		keycmd.NewSubtreeCommand, keycmd.NewQuotaCommand)
+	addAlsoUnder(root, "cluster", statuscmd.NewTopCommand, admincmd.NewLeaderCommand,
+		admincmd.NewWitnessCommand, admincmd.NewHashKVCommand, servecmd.NewRecoverCommand,
+		servecmd.NewSetAsideCommand, servecmd.NewConflictCommand)
+	addAlsoUnder(root, "archive", backupcmd.NewRestoreCommand)
+	addAlsoUnder(root, "migrate", migratecmd.NewForgetEtcdCommand,
 		migratecmd.NewRollbackToEtcdCommand)
-	addGroup(root, newToolsCommand(), toolcmd.NewInspectCommand, toolcmd.NewHammerCommand,
-		toolcmd.NewSimCommand,
-		leasecmd.NewElectorCommand, toolcmd.NewRaftadminCommand, servecmd.NewRaftexampleCommand)
+	addAlsoUnder(root, cmdutil.ToolsName, toolcmd.NewInspectCommand, toolcmd.NewHammerCommand,
+		toolcmd.NewSimCommand, leasecmd.NewElectorCommand, toolcmd.NewRaftadminCommand,
+		servecmd.NewRaftexampleCommand)
+	addAlias(root, "import etcd-snapshot", backupcmd.NewSnapshotRestoreCommand())
+	addAlias(root, "migrate import etcd-snapshot", backupcmd.NewSnapshotRestoreCommand())
+	addAlias(root, "archive ls", backupcmd.NewArchiveListCommand())
+	addAlias(root, "move-leader", admincmd.NewMoveLeaderCommand())
 	return root
 }
 
-func newKeysCommand() *cobra.Command {
-	return cmdutil.NewParentCommand("keys", "Key history, change data capture, subtrees and quotas",
-		`Show the history of a key, stream changes, and move or limit the keys under a prefix. Each of these
-commands also works without "keys".`,
-		`  kvorum keys history greeting
-  kvorum keys quota list`)
-}
-
-func newToolsCommand() *cobra.Command {
-	return cmdutil.NewParentCommand(cmdutil.ToolsName,
-		"Offline inspection, load tests, the elector and Raft tools",
-		`Inspect a data directory, test a cluster, or run a program that accompanies an application. Each of
-these commands also works without "tools".`,
-		`  kvorum tools inspect /var/lib/kvorum/data
-  kvorum tools hammer`)
-}
-
-// AliasAnnotation is set on a command that addGroup has also added at the top level.
-const AliasAnnotation = "top-level alias"
-
-// addGroup adds group to root, and commands to group. Each command also gets a hidden top-level
-// alias. Cobra's aliases cannot cross levels, so the alias is a second instance.
-func addGroup(root, group *cobra.Command, commands ...func() *cobra.Command) {
-	root.AddCommand(group)
+// addAlsoUnder adds commands to root, each with an alias in the group that earlier releases had.
+func addAlsoUnder(root *cobra.Command, group string, commands ...func() *cobra.Command) {
 	for _, newCommand := range commands {
-		cmd, alias := newCommand(), newCommand()
-		cmd.Annotations, alias.Hidden = map[string]string{AliasAnnotation: alias.Name()}, true
-		group.AddCommand(cmd)
-		root.AddCommand(alias)
-		replaceInExamples(cmd, alias.CommandPath(), cmd.CommandPath())
+		cmd := newCommand()
+		root.AddCommand(cmd)
+		addAlias(root, group+" "+cmd.Name(), newCommand())
 	}
 }
 
-// replaceInExamples replaces a text in the examples of cmd and of all commands below it.
-func replaceInExamples(cmd *cobra.Command, from, to string) {
-	cmd.Example = strings.ReplaceAll(cmd.Example, from, to)
-	for _, sub := range cmd.Commands() {
-		replaceInExamples(sub, from, to)
+// addAlias adds cmd under a released name that the help no longer lists. Cobra's own aliases appear
+// in the help and cannot cross levels, so cmd is a separate instance.
+func addAlias(parent *cobra.Command, path string, cmd *cobra.Command) {
+	name, rest, inGroup := strings.Cut(path, " ")
+	if !inGroup {
+		cmd.Use, cmd.Hidden = name+strings.TrimPrefix(cmd.Use, cmd.Name()), !parent.Hidden
+		parent.AddCommand(cmd)
+		return
 	}
+	if Subcommand(parent, name) == nil {
+		const text = "Command names of earlier releases"
+		addAlias(parent, name, cmdutil.NewParentCommand(name, text, text+".", "  kvorum --help"))
+	}
+	addAlias(Subcommand(parent, name), rest, cmd)
 }

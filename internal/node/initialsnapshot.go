@@ -127,7 +127,7 @@ func (e joiner) withInitialSnapshot(
 
 // checkPlainRestore rejects the cases in which a restore involves more than one database.
 func checkPlainRestore(ctx context.Context, member server.Config, l *restore.Loaded) error {
-	const remedy = `: restore it with "kvorum import etcd-snapshot"`
+	const remedy = `: restore it with "kvorum snapshot restore"`
 	if clusters, err := logical.Entries(l.Outside.Catalog); err != nil || len(clusters) > 0 {
 		return errors.New("the snapshot lists logical clusters" + remedy)
 	}

@@ -85,7 +85,7 @@ func (c Config) CheckForceNewCluster(self group.MemberID, members []store.Member
 	if !slices.ContainsFunc(members, func(m store.Member) bool { return m.ID == self }) {
 		return fmt.Errorf("%w: the member in %s has no data yet or was removed from the cluster: "+
 			"choose another surviving member, or restore a backup with kvorum restore or kvorum "+
-			"import etcd-snapshot", ErrNoData, c.DataDir)
+			"snapshot restore", ErrNoData, c.DataDir)
 	}
 	if c.HasQuorum == nil {
 		return nil

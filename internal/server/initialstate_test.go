@@ -91,7 +91,7 @@ func TestInitialStatesMustMatch(t *testing.T) {
 	second := s.start(1)
 	second.mustStop(t, "m1 started with 1 key at revision 3. Nothing has been written yet")
 	third := s.start(2)
-	third.mustStop(t, "kvorum restore with the same --revision")
+	third.mustStop(t, "kvorum restore with the same --rev")
 	select {
 	case <-first.Ready():
 		t.Error("the first member is serving alone")

@@ -68,7 +68,7 @@ func TestRKE2(t *testing.T) {
 	mounts := []string{backupDir, c.dataDir}
 	for _, m := range c.machines {
 		m.run(container{image: kvorumImage, mounts: mounts, command: []string{
-			"kvorum", "import", "etcd-snapshot", snapshotFile, "--name=" + m.name,
+			"kvorum", "snapshot", "restore", snapshotFile, "--name=" + m.name,
 			"--data-dir=" + c.dataDir, "--initial-cluster=" + initialCluster(c.machines...),
 		}})
 	}

@@ -107,7 +107,7 @@ func moveSnapshot(t *testing.T, from, to []string) {
 	r.Stop(m)
 	r.Wipe(m)
 	harness.RunIn(t, r.Dir,
-		slices.Concat(to, []string{"import", "etcd-snapshot", file}, m.IdentityArgs())...)
+		slices.Concat(to, []string{"snapshot", "restore", file}, m.IdentityArgs())...)
 	m.Program = serve(to)
 	r.Start(m)
 	if got := contents(ctx, t, m, lease.ID); !slices.Equal(got, want) {

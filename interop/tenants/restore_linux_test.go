@@ -23,18 +23,18 @@ func TestRestoreInPlace(t *testing.T) {
 	var plan string
 	r.UntilTrue("the first write is archived", func() bool {
 		var err error
-		plan, err = r.kvorum("cluster restore a --revision=2 --dry-run")
+		plan, err = r.kvorum("cluster restore a --rev=2 --dry-run")
 		return err == nil
 	})
 
 	// A restore that fails leaves the cluster running.
-	r.fails("cluster restore a", "specify --at or --revision")
-	r.fails("cluster restore a --revision=99", "choose another point")
-	r.fails("cluster restore a --revision=2", "specify --root-password")
+	r.fails("cluster restore a", "specify --at or --rev")
+	r.fails("cluster restore a --rev=99", "choose another point")
+	r.fails("cluster restore a --rev=2", "specify --root-password")
 	r.succeeds("get k --user=root:own"+at, "second")
 
 	r.EnableAuth("secret")
-	r.succeeds("cluster restore a --revision=2 --root-password=next", "restored")
+	r.succeeds("cluster restore a --rev=2 --root-password=next", "restored")
 	r.succeeds("get k --user=root:next"+at, "first")
 	r.succeeds("cluster status a -o json", "7340032")
 	earlier := regexp.MustCompile(`running cluster \((\w+)\)`).FindStringSubmatch(plan)[1]
@@ -43,7 +43,7 @@ func TestRestoreInPlace(t *testing.T) {
 
 	// A deleted cluster does not return without its authentication either.
 	r.succeeds("cluster delete a", "")
-	r.fails("cluster restore "+earlier+" --revision=2", "specify --root-password")
+	r.fails("cluster restore "+earlier+" --rev=2", "specify --root-password")
 
 	// Nor does it displace the next owner of its name and its port.
 	r.succeeds("cluster create a --port="+at[strings.LastIndex(at, ":")+1:], "")

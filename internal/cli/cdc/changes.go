@@ -53,7 +53,7 @@ func (f *Flags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.To, "to", "",
 		"destination of the changes: a file, a URL that receives POST requests, or - for "+
 			"standard output")
-	flags.Int64Var(&f.From, "from-revision", 0,
+	flags.Int64Var(&f.From, "rev", 0,
 		"first revision to deliver if no position is stored yet (0: the next change; 1: all "+
 			"available history)")
 	flags.StringVar(&f.Name, "name", "",
@@ -85,7 +85,7 @@ func (f *Flags) check() error {
 		return usage.Errorf("no destination specified: use --to FILE, --to http://HOST/PATH, or " +
 			"--to - for standard output")
 	case f.From < 0:
-		return usage.Errorf("--from-revision %d: must not be negative", f.From)
+		return usage.Errorf("--rev %d: must not be negative", f.From)
 	case f.Progress < 100*time.Millisecond:
 		return usage.Errorf("--progress %v: must be at least 100ms", f.Progress)
 	case f.Batch < 1 || f.Batch > maxDeliveryChunks:
@@ -238,7 +238,7 @@ func (d *delivery) runSession(ctx context.Context) (err error) {
 		d.checkpoint, err = acquireCheckpoint(ctx, d.client, name, owner, d.timeout,
 			func(holder string) {
 				d.note("%s is already delivering the feed %s; waiting until it exits or is "+
-					"unresponsive for %v; to run a separate feed that starts at --from-revision, "+
+					"unresponsive for %v; to run a separate feed that starts at --rev, "+
 					"set "+
 					"--name",
 					holder, name, lockTTL)

@@ -27,9 +27,9 @@ was restored or replaced, the consumer receives the full state between the lines
 and "state_end", followed by all later changes.
 
 The command also works with etcd. See docs/guides/change-data-capture.md for the format and an example.`
-	Examples = `  kvorum changes --to - --from-revision 1
+	Examples = `  kvorum changes --to - --rev 1
   kvorum changes --to changes.jsonl --prefix users/
   kvorum changes --to http://127.0.0.1:8080/changes --name search-index
   kvorum changes --to http://127.0.0.1:8080/changes --header-file /etc/kvorum/headers
-  kvorum changes --to - --from-revision 1 --archive /mnt/backup/kvorum`
+  kvorum changes --to - --rev 1 --archive /mnt/backup/kvorum`
 )

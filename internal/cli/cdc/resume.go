@@ -104,7 +104,7 @@ func (d *delivery) newSource(ctx context.Context) (*source, error) {
 // chooseStart sets the first revision to deliver. stored and f may be nil.
 func (d *delivery) chooseStart(name string, stored *position, f *rotatingFile) error {
 	s := d.source
-	// Without --name, an explicit --from-revision applies to every new file.
+	// Without --name, an explicit --rev applies to every new file.
 	restartsFile := f != nil && d.Name == "" && d.From > 0 && !d.progress.started
 	switch {
 	case f != nil && f.revision > 0:
@@ -118,7 +118,7 @@ func (d *delivery) chooseStart(name string, stored *position, f *rotatingFile) e
 	case d.progress.started:
 		s.next = d.progress.acknowledged + 1
 	case d.From > s.newest+1:
-		return usage.Errorf("--from-revision %d is in the future: the current revision is %d",
+		return usage.Errorf("--rev %d is in the future: the current revision is %d",
 			d.From, s.newest)
 	case d.From > 0:
 		s.next = d.From
@@ -223,10 +223,10 @@ func (d *delivery) status(ctx context.Context) (*pb.StatusResponse, error) {
 	return d.client.Status(ctx)
 }
 
-// ignoredFromNote returns a note that --from-revision is ignored, or "" if the flag is not set.
+// ignoredFromNote returns a note that --rev is ignored, or "" if the flag is not set.
 func (d *delivery) ignoredFromNote() string {
 	if d.From == 0 {
 		return ""
 	}
-	return " (--from-revision is ignored because a position exists)"
+	return " (--rev is ignored because a position exists)"
 }

@@ -128,7 +128,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	default:
 		return nil, refuse(RestoreSnapshot,
 			"no source has usable data: run this command on another member, "+
-				"pass --archive, or restore a snapshot file with \"kvorum import etcd-snapshot\"")
+				"pass --archive, or restore a snapshot file with \"kvorum snapshot restore\"")
 	}
 	return chosen, cmp.Or(s.checkSalvage(chosen), s.checkFeasible(chosen))
 }

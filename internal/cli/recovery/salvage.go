@@ -55,5 +55,5 @@ func (s *Survey) checkSalvage(source *Source) error {
 		return nil
 	}
 	return refuse(ResolveCorruption, "pass --salvage to recover what is readable on %s, or "+
-		"restore a backup with --archive or \"kvorum import etcd-snapshot\"", source.Name)
+		"restore a backup with --archive or \"kvorum snapshot restore\"", source.Name)
 }

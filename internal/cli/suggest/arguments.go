@@ -15,8 +15,8 @@ func Commands(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	var names []string
-	for _, sub := range cmd.Commands() {
-		names = append(names, sub.Name()) // a hidden command is an alias, which users also type
+	for _, sub := range visible(cmd) {
+		names = append(names, sub.Name())
 	}
 	hint := commandHint(cmd, strings.ToLower(args[0]), names)
 	return usage.Errorf("unknown command %q%s (see %s --help)", args[0], hint,

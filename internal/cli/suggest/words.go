@@ -19,9 +19,9 @@ var synonyms = map[string]string{
 	"consistency": "stale", "create": "grant add", "delete": "del remove",
 	"dial-timeout": "timeout", "down": "stop", "endpoint": "endpoints status", "follow": "watch",
 	"health": "status", "host": "endpoints", "join": "add", "keys": "get",
-	"list": "ls get status", "load": "hammer", "ls": "list get status", "members": "nodes",
+	"list": "get status", "load": "hammer", "ls": "list get status", "members": "nodes",
 	"off": "disable", "on": "enable", "port": "base-port endpoints", "ports": "base-port",
-	"ps": "status", "read": "get", "remove": "del delete", "rev": "revision",
+	"ps": "status", "read": "get", "remove": "del delete", "revision": "rev",
 	"rm": "del remove delete", "run": "serve", "server": "serve endpoints", "set": "put",
 	"size": "nodes", "start": "up", "timetolive": "ttl", "w": "output", "write": "put",
 	"write-out": "output",
@@ -67,21 +67,15 @@ func commandHint(cmd *cobra.Command, word string, names []string) string {
 	return ": expected one of " + strings.Join(names, ", ")
 }
 
-// etcdctlEquivalents maps etcdctl commands to Kvorum commands that have a different name.
-var etcdctlEquivalents = map[string]string{"snapshot restore": "import etcd-snapshot"}
-
 // findElsewhere returns the commands with the given name at another level of the tree, or "". For
 // example, it finds kvorum up stop for "kvorum stop", and kvorum inspect for "kvorum snapshot
 // inspect".
 func findElsewhere(cmd *cobra.Command, name string) string {
-	if place := etcdctlEquivalents[cmd.Name()+" "+name]; place != "" {
-		return cmd.Root().Name() + " " + place
-	}
-	others := cmd.Root().Commands()
+	others := visible(cmd.Root())
 	if !cmd.HasParent() {
 		others = nil
-		for _, parent := range cmd.Commands() {
-			others = append(others, parent.Commands()...)
+		for _, parent := range visible(cmd) {
+			others = append(others, visible(parent)...)
 		}
 	}
 	var found []string
@@ -91,6 +85,12 @@ func findElsewhere(cmd *cobra.Command, name string) string {
 		}
 	}
 	return strings.Join(found, " or ")
+}
+
+// visible returns the subcommands of cmd, without the aliases.
+func visible(cmd *cobra.Command) []*cobra.Command {
+	isHidden := func(c *cobra.Command) bool { return c.Hidden }
+	return slices.DeleteFunc(slices.Clone(cmd.Commands()), isHidden)
 }
 
 // synopsis returns the path of cmd, with its arguments if those include flags.

@@ -16,17 +16,14 @@ import (
 )
 
 func NewClusterCommand() *cobra.Command {
-	return cmdutil.NewParentCommand("cluster",
-		"Examine and recover a cluster, and manage logical clusters",
+	return cmdutil.NewParentCommand("cluster", "Manage logical clusters (tenants)",
 		`Manage logical clusters: complete stores, each with its own revisions, users, quota and backup, that
-share the machines of this cluster, the root. These commands require the root role. To maintain a
-logical cluster without its credentials, pass --cluster to alarm, compact or snapshot save.
+share the machines of this cluster, the root. These commands require the root role.
 
-The commands conflict, hashkv, leader, recover, top and witness examine and repair a cluster, and
-also work without "cluster". See also "kvorum status" and "kvorum member".`,
+Other commands select a logical cluster with --cluster NAME if they act with the root's credentials
+(alarm, compact, recover and snapshot save), and otherwise by its address in --endpoints.`,
 		`  kvorum cluster create a --port 24001
-  kvorum cluster list
-  kvorum cluster top`,
+  kvorum cluster list`,
 		newClusterCreateCommand(), newClusterListCommand(), newClusterStatusCommand(),
 		newClusterUpdateCommand(), newClusterDeleteCommand(), newClusterUndeleteCommand(),
 		newClusterMachinesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),

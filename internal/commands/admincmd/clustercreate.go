@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/commands/backupcmd"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -87,7 +88,8 @@ example because you drain a failed machine. "kvorum cluster list" shows the resu
 	f.StringVar(&c.restore, "from-archive", "", "name or ID of a logical cluster, which may be "+
 		"deleted, whose continuous backup to restore; the revision is increased")
 	f.StringVar(&c.at, "at", "", "with --from-archive, the point in time (default: the latest)")
-	f.Uint64Var(&c.revision, "revision", 0, "with --from-archive, the revision (0: the latest)")
+	f.Uint64Var(&c.revision, "rev", 0, "with --from-archive, the revision (0: the latest)")
+	cmdutil.AliasFlag(cmd, "revision", "rev")
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan of the restore, but change nothing")
 	return cmd
 }
@@ -95,7 +97,7 @@ example because you drain a failed machine. "kvorum cluster list" shows the resu
 // readFlags completes the request, except for the size of the snapshot.
 func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err error) {
 	for _, pair := range [][2]string{
-		{"at", "from-archive"}, {"revision", "from-archive"}, {"bump-revision", "from-snapshot"},
+		{"at", "from-archive"}, {"rev", "from-archive"}, {"bump-revision", "from-snapshot"},
 		{"skip-hash-check", "from-snapshot"},
 	} {
 		if cmd.Flags().Changed(pair[0]) && !cmd.Flags().Changed(pair[1]) {

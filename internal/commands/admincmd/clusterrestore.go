@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -26,7 +27,7 @@ background. "kvorum cluster list --deleted" shows the result.
 
 To restore a copy next to the running cluster, use "kvorum cluster create COPY --from-archive NAME".`,
 		Example: `  kvorum cluster restore a --at 2026-12-20T14:03:07Z --dry-run
-  kvorum cluster restore a --revision 1200`,
+  kvorum cluster restore a --rev 1200`,
 		Args: suggest.Exact("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c.restore = args[0]; c.restore == "" {
@@ -43,7 +44,8 @@ To restore a copy next to the running cluster, use "kvorum cluster create COPY -
 	c.output.Add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.at, "at", "", "point in time (default for a deleted cluster: the latest)")
-	f.Uint64Var(&c.revision, "revision", 0, "revision to restore, instead of --at")
+	f.Uint64Var(&c.revision, "rev", 0, "revision to restore, instead of --at")
+	cmdutil.AliasFlag(cmd, "revision", "rev")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the machines that host the cluster, if the placement must change")
 	f.Var(&c.password, "root-password", "enable authentication with this "+

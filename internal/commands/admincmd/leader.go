@@ -18,7 +18,7 @@ import (
 
 func NewLeaderCommand() *cobra.Command {
 	c := &cmdutil.Simple{Do: showLeader}
-	cmd := c.Command("leader", "Show the current leader",
+	cmd := c.Command("leader", "Show the current leader, or transfer leadership",
 		`Query every member for the current leader. FOLLOWED BY is the number of voting members that
 recognize that leader, including the leader itself. The exit status is 1 if no member is recognized
 by a majority. To change the leader, use "kvorum leader transfer".`,

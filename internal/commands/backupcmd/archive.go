@@ -27,16 +27,16 @@ import (
 
 func NewArchiveCommand() *cobra.Command {
 	return cmdutil.NewParentCommand("archive",
-		"Manage a continuous backup (archive), and restore from it",
+		"Manage a continuous backup (archive)",
 		`Manage an archive. An archive is a continuous backup: members that run with --archive record every
 change in it, and "kvorum restore" creates a new cluster from it (point-in-time recovery).
 
 URL is the value of --archive: a directory or s3://BUCKET/PREFIX. The cluster does not need to be
 running.`,
 		`  kvorum serve --archive /mnt/backup/kvorum
-  kvorum archive ls /mnt/backup/kvorum
+  kvorum archive list /mnt/backup/kvorum
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data`,
-		newArchiveListCommand(), newArchiveStatusCommand(), newArchiveVerifyCommand(),
+		NewArchiveListCommand(), newArchiveStatusCommand(), newArchiveVerifyCommand(),
 		newArchivePruneCommand(), newArchiveAcceptCommand())
 }
 
@@ -69,7 +69,7 @@ func openArchive(text, key string) (archive.Store, error) {
 	return store, nil
 }
 
-// archiveSpan is an element of the output of archive ls -o json.
+// archiveSpan is an element of the output of archive list -o json.
 type archiveSpan struct {
 	From         time.Time `json:"from"`
 	To           time.Time `json:"to"`
@@ -81,17 +81,17 @@ type archiveSpan struct {
 	Writer       string    `json:"writer"`
 }
 
-func newArchiveListCommand() *cobra.Command {
+func NewArchiveListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "ls URL",
+		Use:   "list URL",
 		Short: "List the time ranges that can be restored",
 		Long: `List the time ranges that can be restored, oldest first. Any point in time within a range can be
 restored. A gap between two ranges was either never recorded or has been pruned; where history was
 pruned, a range is a single point in time.
 
 REVISIONS shows the first and last revision of a range, and SIZE the total size of its objects.`,
-		Example: "  kvorum archive ls /mnt/backup/kvorum\n" +
-			"  kvorum archive ls s3://backups/kvorum -o json",
+		Example: "  kvorum archive list /mnt/backup/kvorum\n" +
+			"  kvorum archive list s3://backups/kvorum -o json",
 		Args: suggest.Exact("URL"),
 	}
 	var output terminal.OutputFlag

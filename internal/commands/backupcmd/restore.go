@@ -53,10 +53,10 @@ func NewRestoreCommand() *cobra.Command {
 	c := &restoreCommand{}
 	cmd := &cobra.Command{
 		Use:   "restore --from URL --data-dir DIR",
-		Short: "Restore a data directory to a point in time",
+		Short: "Restore a data directory from an archive, to a point in time",
 		Long: `Create the data directory for a member of a new cluster from an archive (the continuous backup that
 members write with --archive). By default, the latest point in time is restored; select an earlier
-one with --revision or --at. Keys, leases, users and roles are restored. With --all, so is every
+one with --rev or --at. Keys, leases, users and roles are restored. With --all, so is every
 logical cluster, with its name, port and quota.
 
 The plan is printed first: what comes back, what does not, and the next revision. --dry-run stops
@@ -73,11 +73,11 @@ becomes usable only when the restore is complete and synced to disk. Then start 
 The revision is increased by at least 1000000000, so that clients that watched the old cluster,
 such as Kubernetes, detect the restore and read their keys again. --keep-revisions disables this.
 
-For a cluster of several members, run the command once per member, with the same --revision or
+For a cluster of several members, run the command once per member, with the same --rev or
 --at, --initial-cluster and --initial-cluster-token, and with that member's --name.`,
 		Example: `  kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --all --fence
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data --at 2026-12-20T14:03:07Z
-  kvorum restore --from s3://backups/kvorum --data-dir /var/lib/kvorum/data --revision 4711 --name a \
+  kvorum restore --from s3://backups/kvorum --data-dir /var/lib/kvorum/data --rev 4711 --name a \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -91,7 +91,8 @@ For a cluster of several members, run the command once per member, with the same
 	c.member, c.open = addNewMemberFlags(cmd), addArchiveKeyFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "", "archive to restore from: a directory or s3://BUCKET/PREFIX")
-	f.Uint64Var(&c.revision, "revision", 0, "revision to restore (0: the latest)")
+	f.Uint64Var(&c.revision, "rev", 0, "revision to restore (0: the latest)")
+	cmdutil.AliasFlag(cmd, "revision", "rev")
 	f.StringVar(&c.at, "at", "",
 		"point in time to restore, such as 2026-12-20T14:03:07Z or 14:03:07")
 	f.BoolVar(&c.keep, "keep-revisions", false,
@@ -218,15 +219,15 @@ func restoreSummary(cfg server.Config, result restoreResult, p archive.Point) st
 	return b.String()
 }
 
-// maxListedHistories limits the earlier histories that restoreSummary lists. kvorum archive ls
+// maxListedHistories limits the earlier histories that restoreSummary lists. kvorum archive list
 // shows all of them.
 const maxListedHistories = 5
 
-// RestorePoint returns the point in time that --revision and --at select.
+// RestorePoint returns the point in time that --rev and --at select.
 func RestorePoint(revision uint64, at string) (p archive.Point, err error) {
 	switch {
 	case revision != 0 && at != "":
-		return p, usage.Errorf("restore: --revision and --at are mutually exclusive: specify " +
+		return p, usage.Errorf("restore: --rev and --at are mutually exclusive: specify " +
 			"only one of them")
 	case at == "":
 		return archive.Point{Label: revision}, nil
@@ -238,7 +239,7 @@ func RestorePoint(revision uint64, at string) (p archive.Point, err error) {
 }
 
 // rejectSnapshot returns an error if path is a regular file or a directory of snapshots, which are
-// restored with kvorum import.
+// restored with kvorum snapshot restore.
 func rejectSnapshot(cmd *cobra.Command, path string) error {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() &&
 		!snapshotfile.IsSet(path) {
@@ -249,7 +250,7 @@ func rejectSnapshot(cmd *cobra.Command, path string) error {
 			"start one member of that application with --restore-snapshot %s", path,
 			cmdutil.ShellWord(path))
 	}
-	command := "kvorum import etcd-snapshot " + cmdutil.ShellWord(path)
+	command := "kvorum snapshot restore " + cmdutil.ShellWord(path)
 	for _, name := range newMemberFlags {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			command += " --" + name + " " + cmdutil.ShellWord(f.Value.String())

@@ -14,21 +14,14 @@ import (
 )
 
 func NewSnapshotCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "snapshot",
-		Short: "Save and check snapshot files",
-		Long: `Save and check snapshot files. A snapshot is a full backup of the cluster's data in etcd's format.
-To restore one, use "kvorum import etcd-snapshot". etcdutl can also read and restore these files.
+	return cmdutil.NewParentCommand("snapshot", "Save, check and restore snapshot files",
+		`A snapshot is a full backup of the cluster's data in etcd's format, which etcdutl also reads.
 
-Both commands also work with an application built on package host. Restore its file by starting one
-member of the application with --restore-snapshot FILE.`,
-		Example: `  kvorum snapshot save backup.db
+"save" and "status" also work with an application built on package host. Restore its file by
+starting one member of the application with --restore-snapshot FILE.`,
+		`  kvorum snapshot save backup.db
   kvorum snapshot status backup.db`,
-		Args: suggest.Commands,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newSnapshotSaveCommand(), newSnapshotStatusCommand())
-	return cmd
+		newSnapshotSaveCommand(), newSnapshotStatusCommand(), NewSnapshotRestoreCommand())
 }
 
 type snapshotStatusCommand struct {

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
 	"github.com/kvorum/kvorum/internal/node/config"
 )
 
@@ -22,7 +25,7 @@ func CommandLine(args []string) []string {
 	return args[1:]
 }
 
-// ToolsName is the name of the group that contains raftexample.
+// ToolsName is the name of the hidden group that contains an alias of raftexample.
 const ToolsName = "tools"
 
 // RaftexampleName is the name of the command that emulates raftexample's command line. The program
@@ -32,4 +35,14 @@ const RaftexampleName = "raftexample"
 // LoadFlags reads a member's flags from args, the environment and the configuration file.
 func LoadFlags(dialect config.Dialect, args []string) (*config.Config, error) {
 	return config.Load(config.Input{Dialect: dialect, Arguments: args, Environment: os.Environ()})
+}
+
+// AliasFlag makes cmd accept the name that a flag had in earlier releases.
+func AliasFlag(cmd *cobra.Command, released, current string) {
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == released {
+			name = current
+		}
+		return pflag.NormalizedName(name)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cdc"
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 )
 
@@ -51,5 +52,6 @@ func NewChangesCommand() *cobra.Command {
 	}
 	at.Add(cmd)
 	flags.Add(cmd.Flags())
+	cmdutil.AliasFlag(cmd, "from-revision", "rev")
 	return cmd
 }

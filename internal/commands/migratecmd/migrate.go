@@ -23,12 +23,10 @@ const (
 )
 
 func NewMigrateCommand() *cobra.Command {
-	return cmdutil.NewParentCommand("migrate",
-		"Check, monitor, finish or roll back a migration from etcd",
+	return cmdutil.NewParentCommand("migrate", "Check and monitor a migration from etcd",
 		`To migrate a running etcd cluster, replace etcd's binary or image with Kvorum's on one member
 at a time. "check" reports what would block that migration, and "status" how far it has progressed.
-Neither changes anything. The other commands work on data directories, and can also be run without
-"migrate".`,
+Neither changes anything.`,
 		`  kvorum migrate check
   kvorum migrate status`,
 		newMigrateCheckCommand(), newMigrateStatusCommand())

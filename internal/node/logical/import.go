@@ -144,7 +144,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		return errOpenRoot
 	}
 	if errors.Is(err, archive.ErrNoSuchState) {
-		return rejected("%v: choose another point, or omit --at and --revision for the latest "+
+		return rejected("%v: choose another point, or omit --at and --rev for the latest "+
 			"state", err)
 	}
 	if err != nil {
@@ -153,13 +153,13 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	if result.Revision < latest {
 		return rejected("the archive of logical cluster %s ends at revision %d, but the cluster "+
 			"reached %d: undelete or repair it so that the archive catches up, or specify "+
-			"--revision %[2]d to restore without the later writes", source.Name, result.Revision,
+			"--rev %[2]d to restore without the later writes", source.Name, result.Revision,
 			latest)
 	}
 	if endUnknown {
 		return rejected("the archive of logical cluster %s ends at revision %d, and no leader has "+
 			"confirmed that as the last one: start its machines and undelete it if necessary, or "+
-			"specify --revision %[2]d to restore without any later writes", source.Name,
+			"specify --rev %[2]d to restore without any later writes", source.Name,
 			result.Revision)
 	}
 	c.draft.FirstRevision = result.NextRevision

@@ -30,7 +30,7 @@ func (c *creation) inherit(ctx context.Context) error {
 	old := source.TenantIn(v.sorted)[0]
 	latest := from.Revision == 0 && from.UnixNanos == 0
 	if source.Active() && latest {
-		return invalid("logical cluster %s is running: specify --at or --revision", old.Name)
+		return invalid("logical cluster %s is running: specify --at or --rev", old.Name)
 	}
 	req.Settings, from.Cluster = old.settings(), source.hexID()
 	if req.Replicas == 0 && len(req.Machines) == 0 {

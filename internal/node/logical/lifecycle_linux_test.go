@@ -691,7 +691,7 @@ func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
 	f.must(errors.Join(os.RemoveAll(old.Archive), os.Rename(behind, old.Archive)))
 	f.startAll()
 	req.Settings.Name = "a"
-	f.rejects(clientPort, codes.FailedPrecondition, fmt.Sprint("--revision ", first), creation(req))
+	f.rejects(clientPort, codes.FailedPrecondition, fmt.Sprint("--rev ", first), creation(req))
 	req.Restore.Revision = uint64(first)
 	f.expect(f.create(req), "k", "first")
 
@@ -750,7 +750,7 @@ func TestRestoreReportsAnUnknownEnd(t *testing.T) {
 
 	req = f.request("b", "m1")
 	req.Restore = &clusterspb.ClusterRestorePoint{Cluster: "a"}
-	remedy := fmt.Sprint("--revision ", revision)
+	remedy := fmt.Sprint("--rev ", revision)
 	f.rejects(clientPort, codes.FailedPrecondition, remedy, creation(req))
 	f.delete(&clusterspb.ClusterDeleteRequest{Name: "a"})
 	f.rejects(clientPort, codes.FailedPrecondition, remedy, creation(req))

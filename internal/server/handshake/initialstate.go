@@ -250,8 +250,8 @@ func (h *Handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 			"again", differ, dir, other)
 	case !theirs.running:
 		return fmt.Sprintf("%s. Nothing has been written yet. Restore the same backup on this "+
-			"member: run \"kvorum set-aside %s\", run kvorum restore with the same --revision or "+
-			"--at (or kvorum import etcd-snapshot with the same FILE) and this member's --name, "+
+			"member: run \"kvorum set-aside %s\", run kvorum restore with the same --rev or "+
+			"--at (or kvorum snapshot restore with the same FILE) and this member's --name, "+
 			"--data-dir and --initial-cluster, then start it again. If member %s used "+
 			"--initial-snapshot, set that flag to the same file instead of running a restore "+
 			"command", differ, dir, other)

@@ -190,7 +190,7 @@ export class Archive {
       connection.logicalCluster
         ? h('p', { class: 'note' }, 'The operator of the root cluster can restore it.')
         : [
-            command(`kvorum archive ls ${place}${key}`),
+            command(`kvorum archive list ${place}${key}`),
             command(`kvorum restore --from ${place}${key} --data-dir DIR --at TIME`),
           ],
     );

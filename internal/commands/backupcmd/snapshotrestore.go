@@ -15,7 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cli/snapshotfile"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
@@ -26,14 +25,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-func NewImportCommand() *cobra.Command {
-	return cmdutil.NewParentCommand("import", "Create a data directory from an etcd snapshot",
-		`Create the data directory for a member of a new cluster from another system's files. See
-docs/getting-started/migrate-from-etcd.md for the complete procedure.`,
-		`  kvorum import etcd-snapshot backup.db --data-dir /var/lib/kvorum/data`, newImportEtcdCommand())
-}
-
-// importResult is the output of import etcd-snapshot -o json.
+// importResult is the output of snapshot restore -o json.
 type importResult struct {
 	DataDir         string `json:"data_dir"`
 	Name            string `json:"name"`
@@ -49,19 +41,19 @@ type importResult struct {
 	Plan *restore.Plan `json:"plan"`
 }
 
-func newImportEtcdCommand() *cobra.Command {
+func NewSnapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "etcd-snapshot FILE",
+		Use:   "restore FILE",
 		Short: "Restore a data directory from an etcd or Kvorum snapshot",
 		Long: `Create the data directory for a member of a new cluster from a snapshot file. FILE is the output of
 "etcdctl snapshot save" or "kvorum snapshot save" or, with --skip-hash-check, the member/snap/db
 file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all DIR", the logical
 clusters are restored too.
 
-Keys with their retained revisions, leases, users and roles are imported. The membership and alarms
+Keys with their retained revisions, leases, users and roles are restored. The membership and alarms
 of the old cluster are not. The data directory must be empty or not exist; "kvorum set-aside"
-prepares one that has data. It becomes usable only when the import is complete and synced to disk.
-If the import fails or is interrupted, run it again.
+prepares one that has data. It becomes usable only when the restore is complete and synced to disk.
+If the restore fails or is interrupted, run it again.
 The plan is printed first; --dry-run stops there, and needs space for the database in $TMPDIR.
 
 For a cluster of several members, run the command once per member, with the same FILE,
@@ -75,9 +67,9 @@ since the snapshot. It also compacts the history, so that watching clients read 
 
 If the new cluster replaces the old one, pass --fence, so that old members can no longer use the
 witness that the snapshot names, or the archive in --archive. For a test, pass --rehearsal instead.`,
-		Example: `  kvorum import etcd-snapshot backup.db --data-dir /var/lib/kvorum/data
-  kvorum import etcd-snapshot backup.db --data-dir /var/lib/kvorum/data --bump-revision 1000000000
-  kvorum import etcd-snapshot backup.db --name a --data-dir /var/lib/kvorum/data --initial-cluster-token moved \
+		Example: `  kvorum snapshot restore backup.db --data-dir /var/lib/kvorum/data
+  kvorum snapshot restore backup.db --data-dir /var/lib/kvorum/data --bump-revision 1000000000
+  kvorum snapshot restore backup.db --name a --data-dir /var/lib/kvorum/data --initial-cluster-token moved \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
 		Args: suggest.Exact("FILE"),
 	}
@@ -99,7 +91,7 @@ witness that the snapshot names, or the archive in --archive. For a test, pass -
 			return err
 		}
 		if err := importSnapshot(run, args[0], *skipHash, bump); err != nil {
-			return fmt.Errorf("import: %w", err)
+			return fmt.Errorf("snapshot restore: %w", err)
 		}
 		return nil
 	}
@@ -115,9 +107,10 @@ func addFenceFlags(cmd *cobra.Command, run *RestoreRun) func() (*restore.Fencing
 	return func() (f *restore.Fencing, err error) {
 		switch {
 		case *fence && run.Rehearsal:
-			return nil, usage.Errorf("import: --fence and --rehearsal are mutually exclusive")
+			return nil, usage.Errorf("snapshot restore: --fence and --rehearsal are mutually " +
+				"exclusive")
 		case !*fence && *location != "":
-			return nil, usage.Errorf("import: --archive requires --fence")
+			return nil, usage.Errorf("snapshot restore: --archive requires --fence")
 		case !*fence:
 			return nil, nil
 		}
@@ -139,12 +132,14 @@ func addBumpFlags(flags *pflag.FlagSet) func() (int64, error) {
 	return func() (int64, error) {
 		switch {
 		case *bump < 0 || *bump >= restore.MaxRevision:
-			return 0, usage.Errorf("import: --bump-revision %d is out of range: use a positive "+
+			return 0, usage.Errorf("snapshot restore: --bump-revision %d is out of range: use a "+
+				"positive "+
 				"number such as %d", *bump, restore.RevisionBump)
 		case *compact && !flags.Changed("bump-revision"):
 			return restore.RevisionBump, nil
 		case flags.Changed("mark-compacted") && *compact != (*bump > 0):
-			return 0, usage.Errorf("import: --bump-revision %d contradicts --mark-compacted=%t: "+
+			return 0, usage.Errorf("snapshot restore: --bump-revision %d contradicts "+
+				"--mark-compacted=%t: "+
 				"omit one of them", *bump, *compact)
 		}
 		return *bump, nil
@@ -163,7 +158,8 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 	if info, err := os.Stat(file.Path); errors.Is(err, os.ErrNotExist) {
 		return err
 	} else if err == nil && info.IsDir() {
-		return fmt.Errorf("%s is a directory without root.db: specify a file", path)
+		return fmt.Errorf("%s is a directory without root.db: specify a file or, for an "+
+			"archive, run \"kvorum restore\"", path)
 	}
 	if _, err := file.Describe(run.Cmd.Context()); errors.Is(err, etcdsnap.ErrNotSnapshot) {
 		return err
@@ -181,7 +177,7 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 		if bump == 0 {
 			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
 				"revisions, their watches can miss changes and fencing tokens go backward. In "+
-				"that case, run \"kvorum set-aside DIR\", and import with --bump-revision %d",
+				"that case, run \"kvorum set-aside DIR\", and restore with --bump-revision %d",
 				root.Revision, restore.RevisionBump)
 		}
 		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
@@ -210,7 +206,7 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 		out.CompactRevision = out.Revision
 	}
 	return run.report(out, fmt.Sprintf(
-		"imported %s, %s, %s and %s into %s: revision %d, compacted at %d\n",
+		"restored %s, %s, %s and %s into %s: revision %d, compacted at %d\n",
 		textutil.Pluralize(out.Revisions, "revision"), textutil.Pluralize(out.Leases, "lease"),
 		textutil.Pluralize(out.Users, "user"), textutil.Pluralize(out.Roles, "role"), out.DataDir,
 		out.Revision, out.CompactRevision))
