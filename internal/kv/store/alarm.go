@@ -149,17 +149,17 @@ func (t *alarmTable) checkAllowed(o command.Operation) error {
 
 // Alarms returns the active alarms of the given type, or of all types for NONE, sorted by type and
 // member.
-func (s *Store) Alarms(kind pb.AlarmType) []*pb.AlarmMember {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Alarms(kind pb.AlarmType) []*pb.AlarmMember {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return alarmsOf(g.alarms.load(), kind)
 }
 
 // AlarmActive reports whether an alarm of the given type is active for the member or for the whole
 // cluster.
-func (s *Store) AlarmActive(kind pb.AlarmType, member group.MemberID) bool {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) AlarmActive(kind pb.AlarmType, member group.MemberID) bool {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return slices.ContainsFunc(g.alarms.load(), func(a Alarm) bool {
 		return a.Type == kind && (a.Member == member || a.Member == 0)
 	})

@@ -506,9 +506,9 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		g.catalog.copyFrom(&a.catalog)
 		s.opts.CatalogChanged()
 	}
-	wake(s.written)
+	wake(s.upkeep.written)
 	if a.changedSettings() {
-		s.triggerMetadataCopy()
+		s.upkeep.triggerMetadataCopy()
 	}
 	if a.hashReset.changed {
 		g.checkpoints.reset()
@@ -521,13 +521,11 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		s.rejections.add(a.rejected)
 	}
 	s.position.Store(&pos)
-	if last := s.staged.Load(); last != nil && pos.Index >= last.index {
-		s.staged.CompareAndSwap(last, nil)
-	}
+	s.stager.dropRecords(pos.Index)
 	if a.compacted || s.opts.Deterministic {
-		s.triggerPrune(g)
+		s.pruner.trigger(g)
 	}
-	s.triggerSummary(g)
+	s.summarizer.trigger(g)
 	return nil
 }
 

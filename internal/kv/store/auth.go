@@ -29,9 +29,9 @@ type Tokens interface {
 func (s *Store) ObserveTokens(t Tokens) { s.tokens = t }
 
 // Auth returns the users and roles as of this member's applied index.
-func (s *Store) Auth() *auth.State {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Auth() *auth.State {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.auth.load()
 }
 
@@ -68,9 +68,9 @@ func (l leaseKeys) AttachedKeys(id int64) []string { return l.Attached(lease.ID(
 
 // AttachedKeys implements auth.Leases. It returns the keys attached to a lease as of this member's
 // applied index.
-func (s *Store) AttachedKeys(id int64) []string {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) AttachedKeys(id int64) []string {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.leases.Attached(lease.ID(id))
 }
 

@@ -171,26 +171,8 @@ func (a *applier) recordReplacement(c *group.ConfigChange) {
 
 // Autopilot returns the state of autopilot. It is at least as new as the result of an earlier call
 // to MemberTable.
-func (s *Store) Autopilot() Autopilot {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Autopilot() Autopilot {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.autopilot.load()
-}
-
-// HistoryBytes returns the logical size of the revisions that a compaction can discard.
-func (s *Store) HistoryBytes() int64 {
-	g := s.generation()
-	defer s.release(g)
-	return g.state.HistoryBytes()
-}
-
-// RevisionKeeping returns the lowest revision whose compaction leaves at most keepBytes of history,
-// or 0 if no compaction would discard anything.
-func (s *Store) RevisionKeeping(keepBytes int64) (int64, error) {
-	g, err := s.acquireDatabase()
-	if err != nil {
-		return 0, err
-	}
-	defer s.release(g)
-	return g.state.RevisionKeeping(keepBytes)
 }

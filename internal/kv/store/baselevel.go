@@ -16,16 +16,16 @@ import (
 const clearBaseLevelTimeout = 250 * time.Millisecond
 
 // prepareForPruning calls clearBaseLevel, unless pruning is needed at once.
-func (s *Store) prepareForPruning() {
-	if !s.Pruning() || s.pruneWaiters.Load() > 0 || s.pruneUrgently() {
+func (p *pruner) prepareForPruning() {
+	if !p.Pruning() || p.waiters.Load() > 0 || p.isUrgent() {
 		return
 	}
-	g := s.generation()
-	defer s.release(g)
+	g := p.db.generation()
+	defer p.db.release(g)
 	ctx, cancel := context.WithTimeout(context.Background(), clearBaseLevelTimeout)
 	defer cancel()
-	if err := s.clearBaseLevel(ctx, g); err != nil && ctx.Err() == nil && !s.isClosed() {
-		s.opts.Logger.Warn("failed to move tables before pruning", "error", err)
+	if err := p.clearBaseLevel(ctx, g); err != nil && ctx.Err() == nil && !p.db.isClosed() {
+		p.db.opts.Logger.Warn("failed to move tables before pruning", "error", err)
 	}
 }
 
@@ -33,7 +33,7 @@ func (s *Store) prepareForPruning() {
 // rewriting them. Every flush is merged into that level at once, and pruning scatters its
 // deletions, so a few of them would cause up to 64 MiB to be rewritten. In a level of their own,
 // deletions accumulate until a merge frees enough space.
-func (s *Store) clearBaseLevel(ctx context.Context, g *generation) error {
+func (p *pruner) clearBaseLevel(ctx context.Context, g *generation) error {
 	levels, err := g.db.SSTables()
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (s *Store) clearBaseLevel(ctx context.Context, g *generation) error {
 			return nil
 		}
 		from = append(slices.Clone(table.Largest.UserKey), 0)
-		if err := s.merge(ctx, g, table.Smallest.UserKey, from); err != nil {
+		if err := p.merge(ctx, g, table.Smallest.UserKey, from); err != nil {
 			return err
 		}
 		if levels, err = g.db.SSTables(); err != nil {

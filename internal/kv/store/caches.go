@@ -40,23 +40,26 @@ func (c *blockCache) resize(sizeBytes int64) {
 	}
 }
 
+// caches measures the memory of the current database, and resizes its caches.
+type caches struct{ db *database }
+
 // ResizeCaches sets the sizes of the value cache and the block cache. Installing a snapshot resets
 // them to the sizes in Options. It does nothing after Close.
-func (s *Store) ResizeCaches(valueBytes, blockBytes int64) {
-	g, err := s.acquireDatabase()
+func (c *caches) ResizeCaches(valueBytes, blockBytes int64) {
+	g, err := c.db.acquireDatabase()
 	if err != nil {
 		return
 	}
-	defer s.release(g)
+	defer c.db.release(g)
 	g.state.ResizeValueCache(valueBytes)
 	g.blocks.resize(blockBytes)
 }
 
 // ValueCacheMisses returns the number of small values that requests have read from Pebble.
 // It restarts from zero when a snapshot is installed.
-func (s *Store) ValueCacheMisses() uint64 {
-	g := s.generation()
-	defer s.release(g)
+func (c *caches) ValueCacheMisses() uint64 {
+	g := c.db.generation()
+	defer c.db.release(g)
 	_, misses := g.state.ValueCache()
 	return misses
 }
@@ -65,12 +68,12 @@ func (s *Store) ValueCacheMisses() uint64 {
 type MemoryUse struct{ Index, ValueCache, BlockCache, MemTables int64 }
 
 // MemoryUse returns the current memory use, which is zero after Close.
-func (s *Store) MemoryUse() MemoryUse {
-	g, err := s.acquireDatabase()
+func (c *caches) MemoryUse() MemoryUse {
+	g, err := c.db.acquireDatabase()
 	if err != nil {
 		return MemoryUse{}
 	}
-	defer s.release(g)
+	defer c.db.release(g)
 	m := g.db.Metrics()
 	values, _ := g.state.ValueCache()
 	return MemoryUse{
@@ -80,19 +83,29 @@ func (s *Store) MemoryUse() MemoryUse {
 }
 
 // IndexBytes is MemoryUse.Index. Unlike MemoryUse, it never waits for the disk.
-func (s *Store) IndexBytes() int64 {
-	g := s.generation()
-	defer s.release(g)
+func (c *caches) IndexBytes() int64 {
+	g := c.db.generation()
+	defer c.db.release(g)
 	return g.state.IndexBytes()
 }
 
 // IndexPressureBytes returns the memory of the key index that can justify a compaction. Once the
 // index of the history can move to disk, a compaction frees only what has stayed in memory.
-func (s *Store) IndexPressureBytes() int64 {
-	g := s.generation()
-	defer s.release(g)
-	if s.level.Load() < summaryLevel {
+func (c *caches) IndexPressureBytes() int64 {
+	g := c.db.generation()
+	defer c.db.release(g)
+	if c.db.level.Load() < summaryLevel {
 		return g.state.IndexBytes()
 	}
 	return g.state.HistoryIndexBytes()
+}
+
+// DropValueCache empties the value cache; see mvcc.State. It does nothing after Close.
+func (c *caches) DropValueCache() {
+	g, err := c.db.acquireDatabase()
+	if err != nil {
+		return
+	}
+	defer c.db.release(g)
+	g.state.DropValueCache()
 }

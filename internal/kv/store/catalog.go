@@ -36,9 +36,9 @@ type Catalog struct {
 }
 
 // Catalog returns the catalog as of this member's applied index.
-func (s *Store) Catalog() Catalog {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Catalog() Catalog {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.catalog.load()
 }
 

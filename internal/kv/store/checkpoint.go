@@ -51,9 +51,9 @@ func (c *checkpoints) reset() {
 }
 
 // Applied returns the applied index and the revision at that index.
-func (s *Store) Applied() (group.Index, int64) {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Applied() (group.Index, int64) {
+	g := r.db.generation()
+	defer r.db.release(g)
 	g.checkpoints.mu.Lock()
 	defer g.checkpoints.mu.Unlock()
 	return g.checkpoints.now.Index, g.checkpoints.revision
@@ -61,9 +61,9 @@ func (s *Store) Applied() (group.Index, int64) {
 
 // Checkpoints returns the retained checkpoints, sorted by index. The last one is at the applied
 // index. It returns nil while AwaitsHashReset is true.
-func (s *Store) Checkpoints() []Checkpoint {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Checkpoints() []Checkpoint {
+	g := r.db.generation()
+	defer r.db.release(g)
 	if g.hashReset.load() {
 		return nil
 	}

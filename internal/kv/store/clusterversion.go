@@ -98,9 +98,9 @@ func readClusterVersion(db pebble.Reader) (*clusterVersionRow, error) {
 }
 
 // ClusterVersion returns the version that all members support, and whether it has been decided.
-func (s *Store) ClusterVersion() (Version, bool) {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) ClusterVersion() (Version, bool) {
+	g := r.db.generation()
+	defer r.db.release(g)
 	v := g.version.load()
 	return v, v != Version{}
 }

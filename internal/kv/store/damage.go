@@ -40,9 +40,9 @@ type damage struct {
 }
 
 // Damage returns the known corruption. It does not block.
-func (s *Store) Damage() Damage {
-	g := s.generation()
-	defer s.release(g)
+func (d *database) Damage() Damage {
+	g := d.generation()
+	defer d.release(g)
 	return g.damage.load()
 }
 
@@ -57,7 +57,7 @@ func (d *damage) load() Damage {
 }
 
 // Failure implements core.Repairable. The error wraps ErrDamaged.
-func (s *Store) Failure() error { return s.damage.Load().failed() }
+func (d *database) Failure() error { return d.damage.Load().failed() }
 
 func (d *damage) failed() error {
 	if err := d.failure.Load(); err != nil {
@@ -81,7 +81,7 @@ func asDamage(err error) error {
 }
 
 // checkRead returns the result of a read of g. Corruption is recorded, and wraps ErrDamaged.
-func (s *Store) checkRead(g *generation, err error) error {
+func (d *database) checkRead(g *generation, err error) error {
 	switch {
 	case err == nil:
 		return g.damage.failed() // the read may have seen a part of a failed Apply
@@ -89,35 +89,35 @@ func (s *Store) checkRead(g *generation, err error) error {
 		return err
 	}
 	damaged := asDamage(err)
-	if g.damage.read.CompareAndSwap(nil, &damaged) && s.opts.OnDamage != nil {
-		s.opts.OnDamage()
+	if g.damage.read.CompareAndSwap(nil, &damaged) && d.opts.OnDamage != nil {
+		d.opts.OnDamage()
 	}
 	return damaged
 }
 
 // endRead applies checkRead to *err, and releases g.
-func (s *Store) endRead(g *generation, err *error) {
-	*err = s.checkRead(g, *err)
-	s.release(g)
+func (d *database) endRead(g *generation, err *error) {
+	*err = d.checkRead(g, *err)
+	d.release(g)
 }
 
 // tolerates reports whether err is corruption with which the store keeps running.
-func (s *Store) tolerates(err error) bool { return s.opts.OnDamage != nil && isDamage(err) }
+func (d *database) tolerates(err error) bool { return d.opts.OnDamage != nil && isDamage(err) }
 
 // checkApply is like checkRead, for an error after which the index of g cannot be used.
-func (s *Store) checkApply(g *generation, err error) error {
-	if err = s.checkRead(g, err); s.tolerates(err) {
+func (d *database) checkApply(g *generation, err error) error {
+	if err = d.checkRead(g, err); d.tolerates(err) {
 		g.damage.halted.CompareAndSwap(nil, &err)
 		g.damage.failure.CompareAndSwap(nil, &err)
-		s.opts.OnDamage()
+		d.opts.OnDamage()
 	}
 	return err
 }
 
 // backgroundFailed handles an error of pruning or of writing summaries, and ends both for g.
-func (s *Store) backgroundFailed(g *generation, err error) {
-	err = s.checkRead(g, err)
-	if g.damage.halted.CompareAndSwap(nil, &err); !s.tolerates(err) {
-		s.opts.Fatal(err)
+func (d *database) backgroundFailed(g *generation, err error) {
+	err = d.checkRead(g, err)
+	if g.damage.halted.CompareAndSwap(nil, &err); !d.tolerates(err) {
+		d.opts.Fatal(err)
 	}
 }

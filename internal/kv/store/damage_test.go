@@ -328,7 +328,7 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := mustCreate(t, tolerantOptions(vfs.NewMem()))
 		defer mustClose(t, s)
-		s.running.Go(s.runUpkeep)
+		s.running.Go(s.upkeep.run)
 		mustApply(t, s, put("key", "value"))
 		if time.Sleep(2 * quietTime); s.DurableIndex() != s.Position().Index {
 			t.Error("the write is only in the Raft log")

@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/statedir"
@@ -174,12 +173,7 @@ func (o Options) makeDir() error {
 // Open opens the database in opts.Dir and removes the remains of any interrupted Install or Stage.
 func Open(opts Options) (*Store, error) {
 	opts = opts.withDefaults()
-	s := &Store{
-		opts: opts, prune: make(chan struct{}, 1), hashing: make(chan struct{}, maxHashes),
-		stop: make(chan struct{}), reader: command.NewReader(), summarize: make(chan struct{}, 1),
-		metadataChanged: make(chan struct{}, 1), tablesChanged: make(chan struct{}, 1),
-		written: make(chan struct{}, 1),
-	}
+	s := newStore(opts)
 	g, pos, err := s.openCurrent()
 	if isDamage(err) && opts.OnCorruptOpen != nil {
 		g, pos, err = s.openPlaceholder(opts.currentName(), err)
@@ -192,31 +186,31 @@ func Open(opts Options) (*Store, error) {
 	s.setCurrent(g, pos)
 	s.rejections.since = pos.Index + 1
 	if !opts.Deterministic {
-		s.running.Go(s.runSummaries)
-		s.triggerSummary(g)
-		s.running.Add(1)
-		go s.runPrune(s.CompactRevision())
-		s.triggerPrune(g)
+		s.running.Go(s.summarizer.run)
+		s.summarizer.trigger(g)
+		compacted := s.CompactRevision()
+		s.running.Go(func() { s.pruner.run(compacted) })
+		s.pruner.trigger(g)
 		if opts.OnDamage != nil {
-			s.running.Go(s.runUpkeep)
-			s.triggerMetadataCopy()
+			s.running.Go(s.upkeep.run)
+			s.upkeep.triggerMetadataCopy()
 		}
 	}
 	return s, nil
 }
 
-func (s *Store) openCurrent() (*generation, group.Position, error) {
-	p, err := s.opts.readPointer(currentFile)
+func (d *database) openCurrent() (*generation, group.Position, error) {
+	p, err := d.opts.readPointer(currentFile)
 	if err == nil {
-		err = s.opts.removeObsolete(p.name)
+		err = d.opts.removeObsolete(p.name)
 	}
-	if err == nil && s.opts.LogTruncated != nil && !s.opts.hasNewerFormat(p.name) {
-		err = s.opts.checkLastRecord(p.name)
+	if err == nil && d.opts.LogTruncated != nil && !d.opts.hasNewerFormat(p.name) {
+		err = d.opts.checkLastRecord(p.name)
 	}
 	if err != nil {
 		return nil, group.Position{}, err
 	}
-	return s.openGeneration(s.opts, p.name, nil)
+	return d.openGeneration(d.opts, p.name, nil)
 }
 
 // currentName returns the name in CURRENT. If that file is corrupt, it returns the oldest database,
@@ -270,14 +264,14 @@ func (o Options) removeObsolete(current string) error {
 
 // openGeneration opens the named database and loads its key index and metadata. keys holds the
 // records of the database, or is nil if they must be read from disk.
-func (s *Store) openGeneration(
+func (d *database) openGeneration(
 	opts Options, name string, keys *mvcc.Collector,
 ) (*generation, group.Position, error) {
 	var none group.Position
-	g := &generation{name: name, blocks: s.opts.newBlockCache(), damage: new(damage)}
+	g := &generation{name: name, blocks: d.opts.newBlockCache(), damage: new(damage)}
 	defer g.blocks.Unref() // the database holds its own reference
 	g.refs.Store(1)
-	monitor := s.monitorOf(g)
+	monitor := d.monitorOf(g)
 	g.monitor = monitor
 	opts.blocks = g.blocks
 	db, err := opts.openPebble(name, true, monitor)
@@ -294,24 +288,24 @@ func (s *Store) openGeneration(
 	if err != nil {
 		monitor.pacer.stop()
 		if closing := db.Close(); closing != nil {
-			s.opts.Logger.Warn("failed to close the database after a load error", "error", closing)
+			d.opts.Logger.Warn("failed to close the database after a load error", "error", closing)
 		}
-		return nil, none, fmt.Errorf("failed to load the database in %s: %w", s.opts.join(name),
+		return nil, none, fmt.Errorf("failed to load the database in %s: %w", d.opts.join(name),
 			err)
 	}
 	g.durable.Store(uint64(pos.Index)) // everything was read from disk
-	g.upgradeFormat(s.opts)
-	s.open.add()
+	g.upgradeFormat(d.opts)
+	d.open.add()
 	return g, pos, nil
 }
 
 // monitorOf returns the monitor for a database that is being opened.
-func (s *Store) monitorOf(g *generation) *diskMonitor {
-	w := &diskMonitor{fatal: s.opts.Fatal, tablesChanged: s.tablesChanged, flushed: func() {
+func (d *database) monitorOf(g *generation) *diskMonitor {
+	w := &diskMonitor{fatal: d.opts.Fatal, tablesChanged: d.tablesChanged, flushed: func() {
 		g.flushed.Store(true)
 	}}
-	if s.opts.OnDamage != nil {
-		w.damaged = func(err error) { _ = s.checkRead(g, err) }
+	if d.opts.OnDamage != nil {
+		w.damaged = func(err error) { _ = d.checkRead(g, err) }
 	}
 	return w
 }

@@ -17,7 +17,7 @@
 //
 // # Goroutines
 //
-// Between Open and Close, runPrune deletes compacted revisions and runSummaries writes key
+// Between Open and Close, pruner.run deletes compacted revisions and summarizer.run writes key
 // summaries. With Options.Deterministic, neither is started and Apply does their work in steps.
-// runUpkeep runs if Options.OnDamage is set. Pebble runs its own goroutines.
+// upkeep.run runs if Options.OnDamage is set. Pebble runs its own goroutines.
 package store

@@ -66,8 +66,8 @@ func readDowngrade(db *pebble.DB) (*downgradeRow, error) {
 }
 
 // Downgrade returns the downgrade status of the cluster.
-func (s *Store) Downgrade() Downgrade {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Downgrade() Downgrade {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.downgrade.load()
 }

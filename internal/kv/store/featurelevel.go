@@ -20,7 +20,7 @@ var ErrMembershipChanged = errors.New("the membership changed while the feature 
 // FeatureLevel returns the cluster's feature level as of this member's applied index. The level
 // never decreases, and it rises only after every member has reported support for it. FeatureLevel
 // is one atomic load, and is safe for concurrent use.
-func (s *Store) FeatureLevel() uint64 { return s.level.Load() }
+func (d *database) FeatureLevel() uint64 { return d.level.Load() }
 
 // featureLevelRow holds the feature level. It is stored as part of the format version, so a release
 // that does not support the level rejects the database and its snapshots.
@@ -70,13 +70,13 @@ func (a *applier) upgrade(u command.Upgrade) error {
 
 // publishLevel makes a raised feature level visible. It also starts a flush, so that an older
 // release rejects the data directory at startup rather than while it replays the Raft log.
-func (s *Store) publishLevel(g *generation) {
-	s.level.Store(g.level.load())
-	if s.opts.Deterministic {
+func (d *database) publishLevel(g *generation) {
+	d.level.Store(g.level.load())
+	if d.opts.Deterministic {
 		return
 	}
 	if _, err := g.db.AsyncFlush(); err != nil {
-		s.opts.Logger.Warn("failed to flush the database after the feature level rose",
+		d.opts.Logger.Warn("failed to flush the database after the feature level rose",
 			"error", err)
 	}
 }

@@ -51,7 +51,7 @@ func (s *Store) InstallFrom(
 	pos group.Position, members []Member, compacted int64, pruned bool, fill func(*Import) error,
 ) (*Import, error) {
 	var i *Import
-	err := s.stage(pos, func(name string) (_ *mvcc.Collector, err error) {
+	err := s.stager.stage(pos, func(name string) (_ *mvcc.Collector, err error) {
 		i, err = s.opts.importInto(name, pos, members, compacted, pruned, fill)
 		return nil, err
 	})

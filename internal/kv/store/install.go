@@ -2,12 +2,10 @@ package store
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
@@ -24,7 +22,7 @@ const (
 func (s *Store) Install(pos group.Position) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	name, keys, err := s.takeStaged(pos)
+	name, keys, err := s.stager.takeStaged(pos)
 	if err != nil {
 		return err
 	}
@@ -38,7 +36,7 @@ func (s *Store) Install(pos group.Position) error {
 func (s *Store) Repair(pos group.Position, catchUp func(group.StateMachine) error) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	name, keys, err := s.takeStaged(pos)
+	name, keys, err := s.stager.takeStaged(pos)
 	if err != nil {
 		return err
 	}
@@ -46,25 +44,6 @@ func (s *Store) Repair(pos group.Position, catchUp func(group.StateMachine) erro
 		return err
 	}
 	return s.replace(name, keys, catchUp)
-}
-
-// takeStaged returns the database that is staged at pos, and its records if they are in memory.
-func (s *Store) takeStaged(pos group.Position) (name string, keys *mvcc.Collector, err error) {
-	p, err := s.opts.readStaged()
-	switch {
-	case err != nil:
-		return "", nil, err
-	case p.name == "":
-		return "", nil, fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
-	case p.index != pos.Index || p.term != pos.Term:
-		return "", nil, fmt.Errorf(
-			"%w %d of term %d: the staged snapshot is at index %d of term %d",
-			group.ErrNotStaged, pos.Index, pos.Term, p.index, p.term)
-	}
-	if last := s.staged.Swap(nil); last != nil && last.name == p.name {
-		keys = last.keys
-	}
-	return p.name, keys, nil
 }
 
 // replace makes the named database the current one. catchUp is nil except in a repair.
@@ -100,8 +79,8 @@ func (s *Store) replace(
 	s.opts.CatalogChanged()
 	old.retired.Store(true)
 	s.release(old)
-	s.triggerPrune(next)
-	s.triggerSummary(next)
+	s.pruner.trigger(next)
+	s.summarizer.trigger(next)
 	return nil
 }
 
@@ -119,7 +98,7 @@ func (s *Store) switchTo(
 		pos = hidden.Position()
 	}
 	if err == nil && s.opts.OnCorruptOpen != nil {
-		err = s.copyMetadata(next)
+		err = s.upkeep.copyMetadata(next)
 	}
 	if err == nil {
 		// Once CURRENT is replaced, a restart opens the new database.
@@ -138,30 +117,23 @@ func (s *Store) switchTo(
 	return next, nil
 }
 
-func (s *Store) setCurrent(g *generation, pos group.Position) {
-	s.current = g
-	s.level.Store(g.level.load())
-	s.position.Store(&pos)
-	s.damage.Store(g.damage)
-}
-
 // unobserved returns a Store that applies entries to g without notifying anyone. The observers of s
 // have seen those entries already. The result must not be closed.
 func (s *Store) unobserved(g *generation, pos group.Position) *Store {
-	hidden := &Store{opts: s.opts, reader: command.NewReader()}
+	hidden := newStore(s.opts)
 	o := &hidden.opts
 	o.Leases, o.Members, o.Now, o.CatalogChanged = nil, nil, nil, func() {}
 	hidden.setCurrent(g, pos)
 	return hidden
 }
 
-func (s *Store) markIfCorrupt(g *generation) error {
+func (d *database) markIfCorrupt(g *generation) error {
 	cause := g.damage.load().Err
 	if cause == nil || g.damage.transient.Load() {
 		return nil
 	}
-	path := s.opts.FS.PathJoin(s.opts.join(g.name), corruptMarker)
-	err := durable.Replace(s.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
+	path := d.opts.FS.PathJoin(d.opts.join(g.name), corruptMarker)
+	err := durable.Replace(d.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
 	if errors.Is(err, fs.ErrNotExist) { // there is nothing to keep
 		return nil
 	}
@@ -181,11 +153,11 @@ func (o Options) discard(name string) error {
 }
 
 // KeptDatabases returns the paths of the corrupt databases that have been replaced.
-func (s *Store) KeptDatabases() (paths []string, err error) {
-	names, err := s.opts.FS.List(s.opts.Dir)
+func (d *database) KeptDatabases() (paths []string, err error) {
+	names, err := d.opts.FS.List(d.opts.Dir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		if strings.HasPrefix(name, keptPrefix) {
-			paths = append(paths, s.opts.join(name))
+			paths = append(paths, d.opts.join(name))
 		}
 	}
 	return paths, err

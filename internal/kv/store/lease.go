@@ -129,9 +129,9 @@ func (a *applier) leaseCheckpoint(
 
 // Lease returns a lease and its attached keys in sorted order. ok is false if the lease does not
 // exist.
-func (s *Store) Lease(id lease.ID) (l lease.Lease, keys []string, ok bool) {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Lease(id lease.ID) (l lease.Lease, keys []string, ok bool) {
+	g := r.db.generation()
+	defer r.db.release(g)
 	if l, ok = g.leases.Get(id); ok {
 		keys = g.leases.Keys(id)
 	}
@@ -139,29 +139,29 @@ func (s *Store) Lease(id lease.ID) (l lease.Lease, keys []string, ok bool) {
 }
 
 // LookUpLease returns a lease without its keys, and whether the lease exists.
-func (s *Store) LookUpLease(id lease.ID) (lease.Lease, bool) {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) LookUpLease(id lease.ID) (lease.Lease, bool) {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.leases.Get(id)
 }
 
 // Leases returns all leases, sorted by ID.
-func (s *Store) Leases() []lease.Lease {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Leases() []lease.Lease {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.leases.List()
 }
 
 // LeaseCount returns the number of leases.
-func (s *Store) LeaseCount() int {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) LeaseCount() int {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.leases.Len()
 }
 
 // LeaseKeyCount returns the number of keys attached to a lease.
-func (s *Store) LeaseKeyCount(id lease.ID) int {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) LeaseKeyCount(id lease.ID) int {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.leases.KeyCount(id)
 }

@@ -279,11 +279,11 @@ func withRow(rows []Member, m Member) []Member {
 }
 
 // Members returns the members, sorted by ID. The caller must not modify the result.
-func (s *Store) Members() []Member { return s.MemberTable().Rows }
+func (r *metadataReader) Members() []Member { return r.MemberTable().Rows }
 
 // MemberTable returns the member table together with the matching Raft configuration.
-func (s *Store) MemberTable() MemberTable {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) MemberTable() MemberTable {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.members.load()
 }

@@ -30,25 +30,25 @@ func (o Options) metadataPath(name string) string {
 	return o.FS.PathJoin(o.join(name), metadataFile)
 }
 
-func (s *Store) triggerMetadataCopy() {
-	if s.opts.OnCorruptOpen != nil {
-		wake(s.metadataChanged)
+func (u *upkeep) triggerMetadataCopy() {
+	if u.db.opts.OnCorruptOpen != nil {
+		wake(u.metadataChanged)
 	}
 }
 
 // CopyMetadata writes the copy of the metadata. Only a deterministic store needs the call.
-func (s *Store) CopyMetadata() (err error) {
-	s.copyingMetadata.Lock()
-	defer s.copyingMetadata.Unlock()
-	g, err := s.acquireOpen()
+func (u *upkeep) CopyMetadata() (err error) {
+	u.copyingMetadata.Lock()
+	defer u.copyingMetadata.Unlock()
+	g, err := u.db.acquireOpen()
 	if err != nil {
 		return err
 	}
-	defer s.endRead(g, &err)
-	return s.copyMetadata(g)
+	defer u.db.endRead(g, &err)
+	return u.copyMetadata(g)
 }
 
-func (s *Store) copyMetadata(g *generation) error {
+func (u *upkeep) copyMetadata(g *generation) error {
 	it, err := g.db.NewIter(&pebble.IterOptions{
 		LowerBound: []byte(metadataStart), UpperBound: []byte(metadataEnd),
 	})
@@ -70,7 +70,7 @@ func (s *Store) copyMetadata(g *generation) error {
 		return err
 	}
 	w.end()
-	return durable.Replace(s.opts.FS, s.opts.metadataPath(g.name), &content)
+	return durable.Replace(u.db.opts.FS, u.db.opts.metadataPath(g.name), &content)
 }
 
 // readMetadataCopy calls visit for each record in the copy of the named database's metadata.
@@ -127,17 +127,17 @@ func (o Options) loadMetadataCopy(name string) (memory Options, err error) {
 }
 
 // openPlaceholder returns a failed generation that stands in for a database that cannot be opened.
-func (s *Store) openPlaceholder(name string, cause error) (*generation, group.Position, error) {
-	memory, err := s.opts.loadMetadataCopy(name)
+func (d *database) openPlaceholder(name string, cause error) (*generation, group.Position, error) {
+	memory, err := d.opts.loadMetadataCopy(name)
 	if err != nil {
 		return nil, group.Position{}, fmt.Errorf("%w: %w", cause, err)
 	}
-	g, pos, err := s.openGeneration(memory, name, new(mvcc.Collector))
+	g, pos, err := d.openGeneration(memory, name, new(mvcc.Collector))
 	if err != nil {
 		return nil, pos, err
 	}
-	if err := s.opts.OnCorruptOpen(cause, pos.Config); err != nil {
-		s.release(g)
+	if err := d.opts.OnCorruptOpen(cause, pos.Config); err != nil {
+		d.release(g)
 		return nil, pos, err
 	}
 	g.placeholder = true

@@ -54,9 +54,9 @@ func (a *applier) resetHash() {
 
 // AwaitsHashReset reports whether the database was migrated from etcd and no MemberChange.ResetHash
 // has been applied since.
-func (s *Store) AwaitsHashReset() bool {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) AwaitsHashReset() bool {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.hashReset.load()
 }
 

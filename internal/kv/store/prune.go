@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -46,57 +47,67 @@ type PruneStep struct {
 	Compaction time.Duration
 }
 
-// triggerPrune wakes the pruning goroutine or, in deterministic mode, runs one step directly.
-func (s *Store) triggerPrune(g *generation) {
-	if s.opts.Deterministic {
-		s.pruneStep(g)
+// pruner removes compacted revisions in the background, and reclaims their disk space.
+type pruner struct {
+	db         *database
+	summarizer *summarizer
+	due        chan struct{} // wakes run
+	// waiters counts the calls of AwaitPruning.
+	waiters atomic.Int32
+	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
+	reclaimAbandoned atomic.Bool
+}
+
+// trigger wakes the pruning goroutine or, in deterministic mode, runs one step directly.
+func (p *pruner) trigger(g *generation) {
+	if p.db.opts.Deterministic {
+		p.step(g)
 	} else {
-		wake(s.prune)
+		wake(p.due)
 	}
 }
 
-// pruneStep runs one step, and reports whether another one is due.
-func (s *Store) pruneStep(g *generation) (more bool) {
+// step runs one step, and reports whether another one is due.
+func (p *pruner) step(g *generation) (more bool) {
 	if g.damage.halted.Load() != nil {
 		return false
 	}
 	more, err := g.state.Prune(pruneStepSize)
 	if err != nil {
-		s.backgroundFailed(g, err)
+		p.db.backgroundFailed(g, err)
 	}
 	return more
 }
 
-// runPrune removes compacted revisions in small steps, so that writes can proceed in between.
+// run removes compacted revisions in small steps, so that writes can proceed in between.
 // reported is the compaction revision at startup. The caller reads it, because a compaction can be
 // applied before this goroutine runs.
-func (s *Store) runPrune(reported int64) {
-	defer s.running.Done()
+func (p *pruner) run(reported int64) {
 	var reclaim <-chan time.Time
 	for {
 		select {
 		case <-reclaim:
 			reclaim = nil
-			s.running.Go(s.reclaimWaste)
+			p.db.running.Go(p.reclaimWaste)
 			continue
-		case <-s.prune:
-		case <-s.stop:
+		case <-p.due:
+		case <-p.db.stop:
 			return
 		}
 		start := time.Now()
-		s.prepareForPruning()
+		p.prepareForPruning()
 		for more, removed := true, false; more; {
-			g := s.generation()
+			g := p.db.generation()
 			began, pruned := time.Now(), g.state.Counts().Pruned
 			g.monitor.pruning.Store(max(g.state.CompactRevision(), 0))
-			more = s.pruneStep(g)
+			more = p.step(g)
 			took := time.Since(began)
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
 			if !more {
-				s.triggerSummary(g) // pruning postpones mvcc.State.Spill
+				p.summarizer.trigger(g) // pruning postpones mvcc.State.Spill
 			}
-			s.release(g)
+			p.db.release(g)
 			if g.damage.halted.Load() != nil {
 				break
 			}
@@ -105,33 +116,34 @@ func (s *Store) runPrune(reported int64) {
 			}
 			if !more && compacted != reported {
 				reported = compacted
-				s.opts.Logger.Info("finished scheduled compaction", "compact-revision", compacted)
+				p.db.opts.Logger.Info("finished scheduled compaction", "compact-revision",
+					compacted)
 				step.Compaction = time.Since(start)
 			}
-			if s.opts.Pruned != nil {
-				s.opts.Pruned(step)
+			if p.db.opts.Pruned != nil {
+				p.db.opts.Pruned(step)
 			}
 			pause := pauseAfterStep(took, time.Since(start))
-			if s.pruneUrgently() {
+			if p.isUrgent() {
 				pause = minPrunePause
 			}
-			if s.pruneWaiters.Load() > 0 {
+			if p.waiters.Load() > 0 {
 				pause = min(pause, took)
 			}
 			select {
 			case <-time.After(pause):
-			case <-s.stop:
+			case <-p.db.stop:
 				return
 			}
 		}
-		if s.reclaimAbandoned.Load() && !s.Pruning() { // a compaction may have begun in the pause
+		if p.reclaimAbandoned.Load() && !p.Pruning() { // a compaction may have begun in the pause
 			reclaim = time.After(0)
 		}
 	}
 }
 
-func (s *Store) pruneUrgently() bool {
-	return s.opts.PruneUrgently != nil && s.opts.PruneUrgently()
+func (p *pruner) isUrgent() bool {
+	return p.db.opts.PruneUrgently != nil && p.db.opts.PruneUrgently()
 }
 
 // pauseAfterStep returns how long to pause after a pruning step, given the duration of the step and
@@ -145,29 +157,29 @@ func pauseAfterStep(took, elapsed time.Duration) time.Duration {
 }
 
 // Pruning reports whether compacted revisions are still being removed.
-func (s *Store) Pruning() bool {
-	g := s.generation()
-	defer s.release(g)
+func (p *pruner) Pruning() bool {
+	g := p.db.generation()
+	defer p.db.release(g)
 	_, done := g.state.Pruned()
 	return !done
 }
 
 // AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
 // contains them. Meanwhile, pruning runs without its long pauses.
-func (s *Store) AwaitPruning(ctx context.Context) error {
-	s.pruneWaiters.Add(1)
-	defer s.pruneWaiters.Add(-1)
+func (p *pruner) AwaitPruning(ctx context.Context) error {
+	p.waiters.Add(1)
+	defer p.waiters.Add(-1)
 	check := time.NewTicker(pruneCheckInterval)
 	defer check.Stop()
-	for s.Pruning() {
-		if err := s.damage.Load().halted.Load(); err != nil {
+	for p.Pruning() {
+		if err := p.db.damage.Load().halted.Load(); err != nil {
 			return *err
 		}
 		select {
 		case <-check.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-s.stop:
+		case <-p.db.stop:
 			return ErrClosed
 		}
 	}
@@ -176,65 +188,65 @@ func (s *Store) AwaitPruning(ctx context.Context) error {
 
 // Reclaim is like AwaitPruning, and then rewrites the tables that still hold removed revisions. It
 // blocks neither reads nor writes. If ctx ends first, the work continues in the background.
-func (s *Store) Reclaim(ctx context.Context) (err error) {
+func (p *pruner) Reclaim(ctx context.Context) (err error) {
 	defer func() {
-		if err != nil && ctx.Err() != nil && !s.opts.Deterministic {
-			s.reclaimAbandoned.Store(true)
-			s.triggerPrune(nil)
+		if err != nil && ctx.Err() != nil && !p.db.opts.Deterministic {
+			p.reclaimAbandoned.Store(true)
+			p.trigger(nil)
 		}
 	}()
-	if err := s.AwaitPruning(ctx); err != nil {
+	if err := p.AwaitPruning(ctx); err != nil {
 		return err
 	}
-	g, err := s.acquireOpen()
+	g, err := p.db.acquireOpen()
 	if err != nil {
 		return err
 	}
-	defer s.endRead(g, &err)
+	defer p.db.endRead(g, &err)
 	g.monitor.pacer.addWaiters(1)
 	defer g.monitor.pacer.addWaiters(-1)
 	from, to := mvcc.DerivedRecords()
-	return cmp.Or(s.mergeCompacted(ctx, g), s.merge(ctx, g, from, to))
+	return cmp.Or(p.mergeCompacted(ctx, g), p.merge(ctx, g, from, to))
 }
 
 // mergeCompacted merges the deletions of compacted revisions with the tables that hold them.
-func (s *Store) mergeCompacted(ctx context.Context, g *generation) error {
+func (p *pruner) mergeCompacted(ctx context.Context, g *generation) error {
 	revision := g.state.CompactRevision()
 	if revision <= 0 {
 		return nil
 	}
 	from, to := mvcc.RecordsUpTo(revision)
-	return s.merge(ctx, g, from, to)
+	return p.merge(ctx, g, from, to)
 }
 
 // merge compacts a range of Pebble keys. The caller holds a reference to g. If ctx ends, only the
 // wait does. Close cancels the compaction, which could otherwise take minutes.
-func (s *Store) merge(ctx context.Context, g *generation, from, to []byte) error {
+func (p *pruner) merge(ctx context.Context, g *generation, from, to []byte) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	s.mu.RLock()
-	if s.closed {
-		s.mu.RUnlock()
+	p.db.mu.RLock()
+	if p.db.closed {
+		p.db.mu.RUnlock()
 		return ErrClosed
 	}
 	untilClose, cancel := context.WithCancel(context.Background())
 	result := make(chan error, 1)
 	g.refs.Add(1)
-	s.running.Go(func() {
+	p.db.running.Go(func() {
 		defer cancel()
 		err := g.db.Compact(untilClose, from, to, false)
-		s.release(g)
+		p.db.release(g)
 		result <- err
 	})
-	s.running.Go(func() {
+	p.db.running.Go(func() {
 		select {
-		case <-s.stop:
+		case <-p.db.stop:
 			cancel()
 		case <-untilClose.Done():
 		}
 	})
-	s.mu.RUnlock()
+	p.db.mu.RUnlock()
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -250,28 +262,18 @@ func (s *Store) merge(ctx context.Context, g *generation, from, to []byte) error
 }
 
 // reclaimWaste frees the space of pruned revisions if writes have not done so.
-func (s *Store) reclaimWaste() {
-	g, err := s.acquireOpen()
+func (p *pruner) reclaimWaste() {
+	g, err := p.db.acquireOpen()
 	if err != nil {
 		return // closed
 	}
-	defer s.release(g)
+	defer p.db.release(g)
 	size := g.state.LogicalBytes()
-	if !s.reclaimAbandoned.Swap(false) &&
+	if !p.reclaimAbandoned.Swap(false) &&
 		g.db.Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
 		return
 	}
-	if err := s.mergeCompacted(context.Background(), g); err != nil && !s.isClosed() {
-		s.opts.Logger.Warn("failed to reclaim disk space", "error", err)
+	if err := p.mergeCompacted(context.Background(), g); err != nil && !p.db.isClosed() {
+		p.db.opts.Logger.Warn("failed to reclaim disk space", "error", err)
 	}
-}
-
-// SampleHistory samples the revisions that a compaction could discard; see mvcc.State.
-func (s *Store) SampleHistory(n int) (keys []string, bytesEach int64, err error) {
-	g, err := s.acquireDatabase()
-	if err != nil {
-		return nil, 0, err
-	}
-	defer s.endRead(g, &err)
-	return g.state.SampleHistory(n)
 }

@@ -6,4 +6,4 @@ const BaseBytes = 20 << 10
 
 // SizeBytes returns the size that counts toward the quota. It is the same on every member at the
 // same index. SizeBytes does not wait for writes.
-func (s *Store) SizeBytes() int64 { return BaseBytes + s.LogicalBytes() }
+func (r *keyReader) SizeBytes() int64 { return BaseBytes + r.LogicalBytes() }

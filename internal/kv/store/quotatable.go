@@ -216,8 +216,8 @@ func (t *quotaTable) list() (all []Quota) {
 }
 
 // Quotas returns the prefix quotas as of this member's applied index, sorted by prefix.
-func (s *Store) Quotas() []Quota {
-	g := s.generation()
-	defer s.release(g)
+func (r *metadataReader) Quotas() []Quota {
+	g := r.db.generation()
+	defer r.db.release(g)
 	return g.quotas.list()
 }

@@ -17,21 +17,21 @@ import (
 //
 // A failed Apply leaves the files intact, but not the key index. Recheck then passes a snapshot of
 // the database itself to repair, which must stage it and call Repair.
-func (s *Store) Recheck(repair func(group.Position, io.Reader) error) error {
-	g, err := s.acquireDatabase()
+func (s *scrubber) Recheck(repair func(group.Position, io.Reader) error) error {
+	g, err := s.db.acquireDatabase()
 	if err != nil {
 		return err
 	}
 	d := g.damage
 	if err = s.verifyAgain(g); err != nil {
-		s.release(g)
+		s.db.release(g)
 		return err
 	}
 	if !g.placeholder && d.halted.Load() == nil {
 		d.scrubbed.Store(nil)
 		d.read.Store(nil)
 		g.monitor.stall.corruption.Store(nil)
-		s.release(g)
+		s.db.release(g)
 		return nil
 	}
 	view, err := s.ownView(g)
@@ -54,7 +54,7 @@ func (s *Store) Recheck(repair func(group.Position, io.Reader) error) error {
 
 // verifyAgain returns nil if the damage of g is a read error that no longer occurs. It begins with
 // the file that has failed, so that a bad sector does not cost a scrub for each attempt.
-func (s *Store) verifyAgain(g *generation) error {
+func (s *scrubber) verifyAgain(g *generation) error {
 	cause := g.damage.load().Err
 	isSystemCall := errors.As(cause, new(interface{ Timeout() bool }))
 	if !isSystemCall || errors.Is(cause, fs.ErrNotExist) {
@@ -62,9 +62,9 @@ func (s *Store) verifyAgain(g *generation) error {
 	}
 	file, named := errors.AsType[*fileError](cause)
 	if named && strings.HasSuffix(file.path, ".sst") {
-		err := verifyTable(&uncached.Reader{FS: s.opts.FS}, file.path)
+		err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, file.path)
 		// A compaction may have rewritten the table since.
-		tables, _ := s.opts.tablesOf(g.db, g.name) // never fails
+		tables, _ := s.db.opts.tablesOf(g.db, g.name) // never fails
 		live := slices.ContainsFunc(tables, func(t table) bool { return t.path == file.path })
 		if err != nil && (live || g.placeholder) {
 			return err
@@ -73,23 +73,23 @@ func (s *Store) verifyAgain(g *generation) error {
 		return cause // the next scrub checks the other files
 	}
 	if g.placeholder {
-		return ScrubClosed(s.opts, nil)
+		return ScrubClosed(s.db.opts, nil)
 	}
 	return nil
 }
 
 // ownView is like viewOf, but opens the files that a placeholder stands in for.
-func (s *Store) ownView(g *generation) (group.View, error) {
+func (s *scrubber) ownView(g *generation) (group.View, error) {
 	if !g.placeholder {
-		return s.viewOf(g)
+		return s.db.viewOf(g)
 	}
-	defer s.release(g)
-	db, err := s.opts.openReadOnly()
+	defer s.db.release(g)
+	db, err := s.db.opts.openReadOnly()
 	if err != nil {
 		return nil, err
 	}
 	files := &generation{db: db, monitor: new(diskMonitor), damage: g.damage}
 	files.refs.Store(1)
-	s.open.add()
-	return s.viewOf(files)
+	s.db.open.add()
+	return s.db.viewOf(files)
 }

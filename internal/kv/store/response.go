@@ -59,14 +59,14 @@ func countReads(req *pb.TxnRequest) (n int) {
 // ReserveResponse reserves memory for the response to a write, using the reservation in ctx. For a
 // transaction, it reserves enough for the larger branch. It returns budget.ErrTooLarge or
 // budget.ErrExhausted if the write should not be proposed.
-func (s *Store) ReserveResponse(ctx context.Context, req proto.Message) error {
-	g, err := s.acquireOpen()
+func (r *keyReader) ReserveResponse(ctx context.Context, req proto.Message) error {
+	g, err := r.db.acquireOpen()
 	if err != nil {
 		return err
 	}
 	memory := budget.FromContext(ctx)
 	memory.Release() // release the reservation of an earlier attempt
-	e := estimator{ctx: ctx, state: g.state, maxBytes: min(memory.Max(), s.opts.ResponseBytes)}
+	e := estimator{ctx: ctx, state: g.state, maxBytes: min(memory.Max(), r.db.opts.ResponseBytes)}
 	var size int64
 	switch req := req.(type) {
 	case *pb.PutRequest:
@@ -77,7 +77,7 @@ func (s *Store) ReserveResponse(ctx context.Context, req proto.Message) error {
 		e.notePuts(req)
 		size = e.txn(req)
 	}
-	s.release(g)
+	r.db.release(g)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

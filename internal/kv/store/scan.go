@@ -23,22 +23,22 @@ type RangeSender func(resp *pb.RangeResponse, scan *mvcc.Scan) error
 
 // RangeOrSend is like Range, but passes a large range to send, and then returns the response
 // without the key-value pairs. A range that does not satisfy mvcc.CanScan is never passed to send.
-func (s *Store) RangeOrSend(
+func (r *keyReader) RangeOrSend(
 	ctx context.Context, req *pb.RangeRequest, send RangeSender,
 ) (_ *pb.RangeResponse, err error) {
 	if !mvcc.CanScan(req) {
-		return s.Range(ctx, req)
+		return r.Range(ctx, req)
 	}
-	g, err := s.acquireOpen()
+	g, err := r.db.acquireOpen()
 	if err != nil {
 		return nil, err
 	}
-	defer s.endRead(g, &err)
+	defer r.db.endRead(g, &err)
 	memory := budget.FromContext(ctx)
 	large := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
 	if g.state.RangeBytes(req, large) <= large {
 		// The estimate does not include superseded values, so the range may still not fit.
-		resp, err := s.Range(ctx, req)
+		resp, err := r.Range(ctx, req)
 		if !errors.Is(err, budget.ErrTooLarge) && !errors.Is(err, budget.ErrExhausted) {
 			return resp, err
 		}

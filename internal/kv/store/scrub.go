@@ -21,12 +21,18 @@ import (
 	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
+// scrubber verifies the files of the current database, and updates its Damage.
+type scrubber struct {
+	db     *database
+	upkeep *upkeep
+}
+
 // Scrub reads the files of the database from the disk and verifies their checksums. It reads files
 // instead of keys, because an iterator skips the blocks of deleted ranges, which a compaction may
 // still read. Corruption is returned as ErrDamaged and appears in Damage, but has no other effect.
 // pace is as in uncached.Reader.
-func (s *Store) Scrub(pace func(bytes int) error) error {
-	r := &uncached.Reader{FS: s.opts.FS, Pace: pace}
+func (s *scrubber) Scrub(pace func(bytes int) error) error {
+	r := &uncached.Reader{FS: s.db.opts.FS, Pace: pace}
 	found, err := s.checkTables(func(path string) error { return verifyTable(r, path) })
 	if err != nil {
 		return err
@@ -37,8 +43,8 @@ func (s *Store) Scrub(pace func(bytes int) error) error {
 			return s.scrubFailed(found, err)
 		}
 	}
-	found.scrubbed.Store(nil) // a compaction may have dropped a corrupt table
-	s.triggerMetadataCopy()   // rewriting it is simpler than verifying it
+	found.scrubbed.Store(nil)      // a compaction may have dropped a corrupt table
+	s.upkeep.triggerMetadataCopy() // rewriting it is simpler than verifying it
 	return nil
 }
 
@@ -66,9 +72,9 @@ func ScrubClosed(opts Options, pace func(bytes int) error) error {
 }
 
 // CheckFiles is like Scrub, but only checks that neither a table nor CURRENT is missing.
-func (s *Store) CheckFiles() error {
+func (s *scrubber) CheckFiles() error {
 	found, err := s.checkTables(func(path string) error {
-		if _, err := s.opts.FS.Stat(path); uncached.IsLost(err) {
+		if _, err := s.db.opts.FS.Stat(path); uncached.IsLost(err) {
 			return corruptFile(path, err)
 		}
 		return nil
@@ -76,7 +82,8 @@ func (s *Store) CheckFiles() error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.opts.readPointer(currentFile); isDamage(err) && errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.db.opts.readPointer(currentFile); isDamage(err) &&
+		errors.Is(err, fs.ErrNotExist) {
 		return s.scrubFailed(found, err)
 	}
 	return nil
@@ -84,7 +91,7 @@ func (s *Store) CheckFiles() error {
 
 // checkTables calls check for each table. It holds no reference meanwhile, and ignores the tables
 // that have become obsolete. It returns the record of their database's corruption.
-func (s *Store) checkTables(check func(path string) error) (*damage, error) {
+func (s *scrubber) checkTables(check func(path string) error) (*damage, error) {
 	found, paths, err := s.liveTables()
 	for _, path := range paths {
 		failed := check(path)
@@ -100,13 +107,13 @@ func (s *Store) checkTables(check func(path string) error) (*damage, error) {
 	return found, err
 }
 
-func (s *Store) liveTables() (*damage, []string, error) {
-	g, err := s.acquireOpen()
+func (s *scrubber) liveTables() (*damage, []string, error) {
+	g, err := s.db.acquireOpen()
 	if err != nil {
 		return nil, nil, err
 	}
-	defer s.release(g)
-	tables, err := s.opts.tablesOf(g.db, g.name)
+	defer s.db.release(g)
+	tables, err := s.db.opts.tablesOf(g.db, g.name)
 	paths := make([]string, len(tables))
 	for i, t := range tables {
 		paths[i] = t.path
@@ -115,26 +122,26 @@ func (s *Store) liveTables() (*damage, []string, error) {
 }
 
 // scrubPointers verifies CURRENT and Pebble's manifest.
-func (s *Store) scrubPointers(r *uncached.Reader) error {
-	g, err := s.acquireOpen()
+func (s *scrubber) scrubPointers(r *uncached.Reader) error {
+	g, err := s.db.acquireOpen()
 	if err != nil {
 		return err
 	}
-	defer s.release(g)
-	if _, err := s.opts.readPointer(currentFile); err != nil {
+	defer s.db.release(g)
+	if _, err := s.db.opts.readPointer(currentFile); err != nil {
 		return err
 	}
 	// Metrics waits for a write to the manifest that is in progress.
-	now, err := s.opts.verifyManifest(r, g.name, func() { g.db.Metrics() })
+	now, err := s.db.opts.verifyManifest(r, g.name, func() { g.db.Metrics() })
 	if err == nil && now.validBytes < now.sizeBytes && now != g.monitor.manifest {
 		err = now.corrupt() // only the end that Open found can be a torn write
 	}
 	return err
 }
 
-func (s *Store) scrubFailed(found *damage, err error) error {
-	if isDamage(err) && found.scrubbed.Swap(&err) == nil && s.opts.OnDamage != nil {
-		s.opts.OnDamage()
+func (s *scrubber) scrubFailed(found *damage, err error) error {
+	if isDamage(err) && found.scrubbed.Swap(&err) == nil && s.db.opts.OnDamage != nil {
+		s.db.opts.OnDamage()
 	}
 	return err
 }

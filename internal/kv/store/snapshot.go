@@ -41,42 +41,42 @@ const (
 )
 
 // View implements group.StateMachine.
-func (s *Store) View() (group.View, error) {
-	g, err := s.acquireOpen()
+func (d *database) View() (group.View, error) {
+	g, err := d.acquireOpen()
 	if err != nil {
 		return nil, err
 	}
-	return s.viewOf(g)
+	return d.viewOf(g)
 }
 
 // viewOf takes over the caller's reference to g.
-func (s *Store) viewOf(g *generation) (group.View, error) {
+func (d *database) viewOf(g *generation) (group.View, error) {
 	snap := g.db.NewSnapshot()
 	value, closer, err := snap.Get([]byte(metaPosition))
 	if err != nil {
 		err = errors.Join(fmt.Errorf("failed to read the applied index: %w", err), snap.Close())
-		s.endRead(g, &err)
+		d.endRead(g, &err)
 		return nil, err
 	}
 	pos, err := group.DecodePosition(value)
 	_ = closer.Close()
 	if err != nil {
 		err = errors.Join(err, snap.Close())
-		s.release(g)
+		d.release(g)
 		return nil, err
 	}
-	return &stateView{s: s, g: g, snap: snap, pos: pos, diskBytes: g.diskBytes()}, nil
+	return &stateView{db: d, g: g, snap: snap, pos: pos, diskBytes: g.diskBytes()}, nil
 }
 
 // SnapshotBytes estimates the size of a snapshot stream. It is below SizeBytes if values are stored
 // compressed.
-func (s *Store) SnapshotBytes() int64 {
-	size := s.SizeBytes()
-	g, err := s.acquireDatabase()
+func (r *keyReader) SnapshotBytes() int64 {
+	size := r.SizeBytes()
+	g, err := r.db.acquireDatabase()
 	if err != nil {
 		return size
 	}
-	defer s.release(g)
+	defer r.db.release(g)
 	stored, err := g.state.StoredBytes()
 	if err != nil {
 		return size // the transfer reports the error
@@ -86,7 +86,7 @@ func (s *Store) SnapshotBytes() int64 {
 
 // stateView implements group.View with a Pebble snapshot.
 type stateView struct {
-	s    *Store
+	db   *database
 	g    *generation
 	snap *pebble.Snapshot
 	pos  group.Position
@@ -98,11 +98,11 @@ func (v *stateView) Position() group.Position { return v.pos }
 
 func (v *stateView) Close() error {
 	err := v.snap.Close()
-	v.s.release(v.g)
+	v.db.release(v.g)
 	return err
 }
 
-func (v *stateView) check(err error) error { return v.s.checkRead(v.g, err) }
+func (v *stateView) check(err error) error { return v.db.checkRead(v.g, err) }
 
 // WriteTo writes the snapshot stream.
 func (v *stateView) WriteTo(to io.Writer) (int64, error) {

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -55,21 +57,30 @@ type stagedRecords struct {
 	keys  *mvcc.Collector
 }
 
+// stager writes a snapshot next to the current database, where it waits for Install or Repair.
+type stager struct {
+	db      *database
+	staging sync.Mutex // serializes Stage and Install
+	staged  atomic.Pointer[stagedRecords]
+}
+
 // Stage implements group.StateMachine. It checks free disk space and writes the received snapshot
 // to a separate database.
-func (s *Store) Stage(pos group.Position, from io.Reader) error {
+func (s *stager) Stage(pos group.Position, from io.Reader) error {
 	return s.stage(pos, func(name string) (*mvcc.Collector, error) {
 		return s.receive(name, pos, from)
 	})
 }
 
 // stage calls create to write a database with the given name, and records it as staged at pos.
-func (s *Store) stage(pos group.Position, create func(name string) (*mvcc.Collector, error)) error {
+func (s *stager) stage(
+	pos group.Position, create func(name string) (*mvcc.Collector, error),
+) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	s.mu.RLock()
-	n, err := dbNumber(s.current.name)
-	s.mu.RUnlock()
+	s.db.mu.RLock()
+	n, err := dbNumber(s.db.current.name)
+	s.db.mu.RUnlock()
 	if err != nil {
 		return err
 	}
@@ -77,7 +88,7 @@ func (s *Store) stage(pos group.Position, create func(name string) (*mvcc.Collec
 	s.staged.Store(nil)
 	staged := &stagedRecords{name: name, index: pos.Index}
 	p := pointer{name: name, index: pos.Index, term: pos.Term}
-	err = s.opts.files().Stage(name, p.encode(), func() (err error) {
+	err = s.db.opts.files().Stage(name, p.encode(), func() (err error) {
 		staged.keys, err = create(name)
 		return err
 	})
@@ -87,7 +98,7 @@ func (s *Store) stage(pos group.Position, create func(name string) (*mvcc.Collec
 	return err
 }
 
-func (s *Store) receive(name string, pos group.Position, from io.Reader) (*mvcc.Collector, error) {
+func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc.Collector, error) {
 	r := &streamReader{from: bufio.NewReaderSize(from, 64<<10)}
 	got, diskBytes, err := r.header()
 	if err != nil {
@@ -98,14 +109,14 @@ func (s *Store) receive(name string, pos group.Position, from io.Reader) (*mvcc.
 			"of term %d",
 			got.Index, got.Term, pos.Index, pos.Term)
 	}
-	if err := s.opts.checkDiskSpace(diskBytes); err != nil {
+	if err := s.db.opts.checkDiskSpace(diskBytes); err != nil {
 		return nil, err
 	}
-	db, err := s.opts.openPebble(name, false, s.opts.newDiskMonitor())
+	db, err := s.db.opts.openPebble(name, false, s.db.opts.newDiskMonitor())
 	if err != nil {
 		return nil, err
 	}
-	w := newTableWriter(s.opts, s.opts.join(name), db.TableFormat())
+	w := newTableWriter(s.db.opts, s.db.opts.join(name), db.TableFormat())
 	keys := s.newCollector()
 	err = receiveInto(w, r, keys)
 	if err == nil {
@@ -121,7 +132,33 @@ func (s *Store) receive(name string, pos group.Position, from io.Reader) (*mvcc.
 	if err := db.Close(); err != nil {
 		return nil, fmt.Errorf("failed to write the received snapshot: %w", err)
 	}
-	return keys, s.opts.syncDir()
+	return keys, s.db.opts.syncDir()
+}
+
+// takeStaged returns the database that is staged at pos, and its records if they are in memory.
+func (s *stager) takeStaged(pos group.Position) (name string, keys *mvcc.Collector, err error) {
+	p, err := s.db.opts.readStaged()
+	switch {
+	case err != nil:
+		return "", nil, err
+	case p.name == "":
+		return "", nil, fmt.Errorf("%w %d of term %d", group.ErrNotStaged, pos.Index, pos.Term)
+	case p.index != pos.Index || p.term != pos.Term:
+		return "", nil, fmt.Errorf(
+			"%w %d of term %d: the staged snapshot is at index %d of term %d",
+			group.ErrNotStaged, pos.Index, pos.Term, p.index, p.term)
+	}
+	if last := s.staged.Swap(nil); last != nil && last.name == p.name {
+		keys = last.keys
+	}
+	return p.name, keys, nil
+}
+
+// dropRecords frees the collected records once the current database has reached their index.
+func (s *stager) dropRecords(applied group.Index) {
+	if last := s.staged.Load(); last != nil && applied >= last.index {
+		s.staged.CompareAndSwap(last, nil)
+	}
 }
 
 // checkDiskSpace returns an error if a snapshot of the given size does not fit on the disk. The

@@ -14,31 +14,37 @@ const (
 	maxSummaryPause    = 50 * time.Millisecond
 )
 
-// triggerSummary wakes the goroutine that writes summaries and the disk index if either is due. In
+// summarizer writes key summaries and the disk index in the background.
+type summarizer struct {
+	db  *database
+	due chan struct{} // wakes run
+}
+
+// trigger wakes the goroutine that writes summaries and the disk index if either is due. In
 // deterministic mode, it runs one step directly.
-func (s *Store) triggerSummary(g *generation) {
+func (s *summarizer) trigger(g *generation) {
 	switch spill, _ := g.state.SpillDue(); {
-	case s.level.Load() < summaryLevel || !spill && !g.state.SummaryDue():
-	case s.opts.Deterministic:
-		s.writeSummary()
+	case s.db.level.Load() < summaryLevel || !spill && !g.state.SummaryDue():
+	case s.db.opts.Deterministic:
+		s.step()
 	default:
-		wake(s.summarize)
+		wake(s.due)
 	}
 }
 
-// runSummaries writes summaries and the disk index until the store is closed.
-func (s *Store) runSummaries() {
+// run writes summaries and the disk index until the store is closed.
+func (s *summarizer) run() {
 	var pause <-chan time.Time
-	for wake := s.summarize; ; {
+	for wake := s.due; ; {
 		select {
 		case <-wake:
 		case <-pause:
-		case <-s.stop:
+		case <-s.db.stop:
 			return
 		}
 		began := time.Now()
-		wrote, lag := s.writeSummary()
-		if wake, pause = s.summarize, nil; wrote {
+		wrote, lag := s.step()
+		if wake, pause = s.due, nil; wrote {
 			var wait time.Duration
 			if !lag {
 				wait = min(summaryPauseFactor*time.Since(began), maxSummaryPause)
@@ -48,12 +54,12 @@ func (s *Store) runSummaries() {
 	}
 }
 
-func (s *Store) writeSummary() (wrote, lag bool) {
-	g := s.generation()
-	defer s.release(g)
+func (s *summarizer) step() (wrote, lag bool) {
+	g := s.db.generation()
+	defer s.db.release(g)
 	// A snapshot may have replaced the database since the trigger. The level is read second, so it
 	// belongs to g unless g is already obsolete.
-	if s.level.Load() < summaryLevel || g.damage.halted.Load() != nil {
+	if s.db.level.Load() < summaryLevel || g.damage.halted.Load() != nil {
 		return false, false
 	}
 	var spilled bool
@@ -65,7 +71,7 @@ func (s *Store) writeSummary() (wrote, lag bool) {
 		spilled, err = g.state.Spill()
 	}
 	if err != nil {
-		s.backgroundFailed(g, err)
+		s.db.backgroundFailed(g, err)
 		return false, false
 	}
 	_, urgent := g.state.SpillDue()

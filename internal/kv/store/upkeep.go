@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
-	// upkeepPause limits the rate of the work of runUpkeep.
+	// upkeepPause limits the rate of the work of upkeep.run.
 	upkeepPause = 200 * time.Millisecond
 	// defaultOpenTables is Pebble's default for Options.OpenTables.
 	defaultOpenTables = 1000
@@ -20,47 +21,55 @@ const (
 	smallTableBytes = 64 << 10
 )
 
-// runUpkeep prepares for the loss of files, until the store is closed.
-func (s *Store) runUpkeep() {
+// upkeep copies the metadata, flushes a quiet store and keeps new tables open.
+type upkeep struct {
+	db                       *database
+	metadataChanged, written chan struct{} // wake run
+	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
+	copyingMetadata sync.Mutex
+}
+
+// run prepares for the loss of files, until the store is closed.
+func (u *upkeep) run() {
 	defer func() { // Close holds its reference until this goroutine has ended
-		g := s.generation()
-		defer s.release(g)
-		if len(s.metadataChanged) > 0 && g.damage.failed() == nil {
-			_ = s.copyMetadata(g) // the next start writes it too
+		g := u.db.generation()
+		defer u.db.release(g)
+		if len(u.metadataChanged) > 0 && g.damage.failed() == nil {
+			_ = u.copyMetadata(g) // the next start writes it too
 		}
 	}()
 	// One of written, quiet and rested is set, so neither idleness nor each write causes a wakeup.
 	var quiet, rested <-chan time.Time
-	for written := s.written; ; {
+	for written := u.written; ; {
 		select {
 		case <-written:
 			written, quiet = nil, time.After(quietTime)
 			continue
 		case <-quiet:
-			if quiet = nil; len(s.written) > 0 {
-				written = s.written
+			if quiet = nil; len(u.written) > 0 {
+				written = u.written
 			} else {
-				s.flushQuietStore()
-				rested = time.After(s.flushInterval())
+				u.flushQuietStore()
+				rested = time.After(u.flushInterval())
 			}
 			continue
 		case <-rested:
-			written, rested = s.written, nil
+			written, rested = u.written, nil
 			continue
-		case <-s.metadataChanged:
-			if err := s.CopyMetadata(); errors.Is(err, ErrClosed) {
-				wake(s.metadataChanged)
+		case <-u.metadataChanged:
+			if err := u.CopyMetadata(); errors.Is(err, ErrClosed) {
+				wake(u.metadataChanged)
 			} else if err != nil && !isDamage(err) {
-				s.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
+				u.db.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
 			}
-		case <-s.tablesChanged:
-			s.openNewTables()
-		case <-s.stop:
+		case <-u.db.tablesChanged:
+			u.openNewTables()
+		case <-u.db.stop:
 			return
 		}
 		select {
 		case <-time.After(upkeepPause):
-		case <-s.stop:
+		case <-u.db.stop:
 			return
 		}
 	}
@@ -68,12 +77,12 @@ func (s *Store) runUpkeep() {
 
 // flushInterval returns the minimum time between two calls of flushQuietStore. Each adds a
 // table that only a compaction of the history removes. The square limits them to 500 in a year.
-func (s *Store) flushInterval() time.Duration {
-	g, err := s.acquireDatabase()
+func (u *upkeep) flushInterval() time.Duration {
+	g, err := u.db.acquireDatabase()
 	if err != nil {
 		return 0
 	}
-	defer s.release(g)
+	defer u.db.release(g)
 	levels, _ := g.db.SSTables() // fails only with options
 	small := len(slices.DeleteFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool {
 		return t.Size >= smallTableBytes
@@ -83,31 +92,31 @@ func (s *Store) flushInterval() time.Duration {
 
 // flushQuietStore starts a flush. A store with few writes would otherwise have them only in the
 // Raft log for months.
-func (s *Store) flushQuietStore() {
-	g, err := s.acquireDatabase()
+func (u *upkeep) flushQuietStore() {
+	g, err := u.db.acquireDatabase()
 	if err != nil {
 		return
 	}
-	defer s.release(g)
+	defer u.db.release(g)
 	// A failed flush stops the member, which could still serve from a full or deleted directory.
-	disk, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
-	full := err == nil && disk.AvailBytes < s.opts.WriteBufferBytes
-	if !full && g.damage.load().Err == nil && s.CopyMetadata() == nil {
+	disk, err := u.db.opts.FS.GetDiskUsage(u.db.opts.Dir)
+	full := err == nil && disk.AvailBytes < u.db.opts.WriteBufferBytes
+	if !full && g.damage.load().Err == nil && u.CopyMetadata() == nil {
 		_, _ = g.db.AsyncFlush() // fails only for a read-only database
 	}
 }
 
 // openNewTables makes Pebble open the tables that it has written, which it otherwise does at their
 // first read. If the data directory is deleted, a snapshot can then still be saved.
-func (s *Store) openNewTables() {
-	g, err := s.acquireOpen()
+func (u *upkeep) openNewTables() {
+	g, err := u.db.acquireOpen()
 	if err != nil {
 		return
 	}
-	defer s.release(g)
+	defer u.db.release(g)
 	levels, _ := g.db.SSTables() // fails only with options
 	tables, known := slices.Concat(levels...), g.openedTables
-	if len(tables) > cmp.Or(s.opts.OpenTables, defaultOpenTables) {
+	if len(tables) > cmp.Or(u.db.opts.OpenTables, defaultOpenTables) {
 		return // they would only displace each other
 	}
 	g.openedTables = make(map[pebble.TableNum]bool, len(tables))
@@ -116,7 +125,7 @@ func (s *Store) openNewTables() {
 			first := t.Smallest.UserKey
 			_, err := g.db.SSTables(pebble.WithProperties(),
 				pebble.WithKeyRangeFilter(first, append(slices.Clone(first), 0)))
-			_ = s.checkRead(g, err)
+			_ = u.db.checkRead(g, err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ type writeStall struct {
 
 // awaitWritable waits until g accepts writes. It returns an error if g has failed, and fails g if
 // corruption keeps it from compacting the flushed tables.
-func (s *Store) awaitWritable(g *generation) error {
+func (d *database) awaitWritable(g *generation) error {
 	stall := &g.monitor.stall
 	for stall.compactionEnded != nil && g.damage.failed() == nil {
 		flushes := stall.flushes.Load()
@@ -39,7 +39,7 @@ func (s *Store) awaitWritable(g *generation) error {
 			break
 		}
 		if cause := cmp.Or(g.monitor.failure.Load(), stall.corruption.Load()); cause != nil {
-			return s.checkApply(g, *cause)
+			return d.checkApply(g, *cause)
 		}
 		<-stall.compactionEnded
 	}

@@ -8,7 +8,8 @@ import (
 )
 
 // corePackages run unchanged in the simulator, so their behavior must depend only on their input.
-var corePackages = []string{"replica/core", "replica/group", "replica/raftlog", "internal/raft/driver",
+var corePackages = []string{"replica/core", "replica/group", "replica/raftlog",
+	"internal/raft/driver",
 	"internal/kv/mvcc", "internal/kv/store"}
 
 // coreForbidden lists, by import path, the names that introduce a clock, randomness or I/O. A nil
@@ -34,9 +35,7 @@ var coreAllowed = map[string]string{
 	"internal/raft/driver/mailbox.go select":   "wakes a goroutine without blocking",
 	"internal/raft/driver/changes.go select":   "polls for a result without blocking",
 	"internal/raft/driver/proposals.go select": "polls for a result without blocking",
-	"internal/kv/store/directory.go go": "starts the pruner, which a deterministic store " +
-		"does not run",
-	"internal/kv/store/store.go select": "limits concurrent checksum computations, which " +
+	"internal/kv/store/read.go select": "limits concurrent checksum computations, which " +
 		"only readers request",
 	"internal/kv/store/prune.go select": "wakes and stops the pruner, which a " +
 		"deterministic store does not run",
