@@ -46,14 +46,7 @@ func (t *alarmTable) active(kind pb.AlarmType) bool {
 
 // write adds the table to the batch if the table has changed.
 func (t *alarmTable) write(b *pebble.Batch) error {
-	if !t.changed {
-		return nil
-	}
-	text, err := json.Marshal(t.load())
-	if err != nil {
-		return fmt.Errorf("failed to encode the alarm table: %w", err)
-	}
-	return b.Set([]byte(metaAlarms), text, nil)
+	return t.writeJSON(b, metaAlarms, "alarm table")
 }
 
 func readAlarms(db pebble.Reader) (*alarmTable, error) {

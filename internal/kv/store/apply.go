@@ -434,14 +434,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		decoded: decoded, responseBytes: s.opts.ResponseBytes, batch: batch, quotas: g.quotas,
 	}
 	a.quotas.trackUsage(a.Writer)
-	a.members.copyFrom(&g.members.cell)
-	a.alarms.copyFrom(&g.alarms.cell)
-	a.downgrade.copyFrom(&g.downgrade.cell)
-	a.version.copyFrom(&g.version.cell)
-	a.level.copyFrom(&g.level.cell)
-	a.hashReset.copyFrom(&g.hashReset.cell)
-	a.autopilot.copyFrom(&g.autopilot.cell)
-	a.catalog.copyFrom(g.catalog)
+	a.copyCells(g)
 	if recording {
 		a.Record(countCommands(entries))
 		if o, ok := s.observer.(PreviousObserver); ok && o.RecordingPrevious() {
@@ -527,6 +520,18 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 	}
 	s.summarizer.trigger(g)
 	return nil
+}
+
+// copyCells initializes the applier's cells from g.
+func (a *applier) copyCells(g *generation) {
+	a.members.copyFrom(&g.members.cell)
+	a.alarms.copyFrom(&g.alarms.cell)
+	a.downgrade.copyFrom(&g.downgrade.cell)
+	a.version.copyFrom(&g.version.cell)
+	a.level.copyFrom(&g.level.cell)
+	a.hashReset.copyFrom(&g.hashReset.cell)
+	a.autopilot.copyFrom(&g.autopilot.cell)
+	a.catalog.copyFrom(g.catalog)
 }
 
 // changedSettings reports whether the copy of the metadata has become outdated.

@@ -1,9 +1,6 @@
 package store
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -97,31 +94,13 @@ type autopilotRow struct{ cell[Autopilot] }
 
 // write adds the row to the batch if it has changed.
 func (r *autopilotRow) write(b *pebble.Batch) error {
-	if !r.changed {
-		return nil
-	}
-	text, err := json.Marshal(r.load())
-	if err != nil {
-		return fmt.Errorf("failed to encode the autopilot state: %w", err)
-	}
-	return b.Set([]byte(metaAutopilot), text, nil)
+	return r.writeJSON(b, metaAutopilot, "autopilot state")
 }
 
 func readAutopilot(db pebble.Reader) (*autopilotRow, error) {
 	r, state := new(autopilotRow), new(Autopilot)
 	r.value.Store(state)
-	text, closer, err := db.Get([]byte(metaAutopilot))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return r, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to read the autopilot state: %w", err)
-	}
-	defer closer.Close()
-	if err := json.Unmarshal(text, state); err != nil {
-		return nil, fmt.Errorf("%w: autopilot state: %w", ErrDamaged, err)
-	}
-	return r, nil
+	return r, readJSON(db, metaAutopilot, "autopilot state", state)
 }
 
 // changeAutopilot executes a command of autopilot. Several members may propose the same compaction

@@ -1,10 +1,6 @@
 package store
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/membershippb"
 )
@@ -38,31 +34,13 @@ func (r *downgradeRow) change(req *membershippb.DowngradeInfoSetRequest) error {
 }
 
 func (r *downgradeRow) write(b *pebble.Batch) error {
-	if !r.changed {
-		return nil
-	}
-	text, err := json.Marshal(r.load())
-	if err != nil {
-		return fmt.Errorf("failed to encode the downgrade status: %w", err)
-	}
-	return b.Set([]byte(metaDowngrade), text, nil)
+	return r.writeJSON(b, metaDowngrade, "downgrade status")
 }
 
 func readDowngrade(db *pebble.DB) (*downgradeRow, error) {
-	text, closer, err := db.Get([]byte(metaDowngrade))
 	r, d := new(downgradeRow), new(Downgrade)
 	r.value.Store(d)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return r, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to read the downgrade status: %w", err)
-	}
-	defer closer.Close()
-	if err := json.Unmarshal(text, d); err != nil {
-		return nil, fmt.Errorf("%w: downgrade status: %w", ErrDamaged, err)
-	}
-	return r, nil
+	return r, readJSON(db, metaDowngrade, "downgrade status", d)
 }
 
 // Downgrade returns the downgrade status of the cluster.

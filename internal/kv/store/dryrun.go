@@ -38,13 +38,7 @@ func OpenDryRun(opts Options) (*DryRun, error) {
 		Writer: g.state.Begin(batch), auth: g.auth.load().Begin(), reader: command.NewReader(),
 		batch: batch, quotas: g.quotas,
 	}
-	a.members.copyFrom(&g.members.cell)
-	a.alarms.copyFrom(&g.alarms.cell)
-	a.downgrade.copyFrom(&g.downgrade.cell)
-	a.version.copyFrom(&g.version.cell)
-	a.level.copyFrom(&g.level.cell)
-	a.autopilot.copyFrom(&g.autopilot.cell)
-	a.catalog.copyFrom(g.catalog)
+	a.copyCells(g)
 	a.leases = newLeaseWriter(g.leases, a.Writer, batch, nil)
 	d.a = a
 	d.close = func() error { return errors.Join(a.Abort(), batch.Close(), db.Close()) }

@@ -32,8 +32,7 @@ type Inspection struct {
 	Rehearsal bool
 	Catalog   Catalog
 	// Version is the cluster version, or the zero value if it has not been decided.
-	Version   Version
-	Downgrade Downgrade
+	Version Version
 	// Auth is true if authentication is enabled. Users, Roles and Leases are counts.
 	Auth         bool
 	Users, Roles int
@@ -97,8 +96,7 @@ func (in *Inspection) load(opts Options, name string) error {
 	if err != nil {
 		return err
 	}
-	in.Position, in.Members, in.Version, in.Downgrade = pos, g.members.list(), g.version.load(),
-		g.downgrade.load()
+	in.Position, in.Members, in.Version = pos, g.members.list(), g.version.load()
 	in.Witness, in.Rehearsal = g.members.load().Witness, g.members.load().IsRehearsal()
 	in.Alarms, in.Catalog = alarmsOf(g.alarms.load(), pb.AlarmType_NONE), g.catalog.load()
 	users := g.auth.current.Load().Table()

@@ -182,11 +182,7 @@ func (t *memberTable) write(b *pebble.Batch) error {
 }
 
 func writeMembers(b *pebble.Batch, rows []Member) error {
-	text, err := json.Marshal(rows)
-	if err != nil {
-		return fmt.Errorf("failed to encode the member table: %w", err)
-	}
-	return b.Set([]byte(metaMembers), text, nil)
+	return writeJSON(b, metaMembers, "member table", rows)
 }
 
 func readMembers(db pebble.Reader) ([]Member, error) {

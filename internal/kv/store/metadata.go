@@ -1,6 +1,13 @@
 package store
 
-import "sync/atomic"
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+)
 
 // metadataReader reads the replicated state other than keys, such as members, leases and alarms.
 // That state is in memory, so reads never fail. It is safe for concurrent use.
@@ -23,3 +30,36 @@ func (c *cell[T]) set(v T) {
 
 // copyFrom copies the value of another cell without marking c as changed.
 func (c *cell[T]) copyFrom(of *cell[T]) { c.value.Store(of.value.Load()) }
+
+// writeJSON adds the value to the batch if it has changed.
+func (c *cell[T]) writeJSON(b *pebble.Batch, key, name string) error {
+	if !c.changed {
+		return nil
+	}
+	return writeJSON(b, key, name, c.load())
+}
+
+// writeJSON adds a metadata record to the batch. name describes the record in errors.
+func writeJSON(b *pebble.Batch, key, name string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("failed to encode the %s: %w", name, err)
+	}
+	return b.Set([]byte(key), text, nil)
+}
+
+// readJSON decodes an optional metadata record. If the key is absent, value is unchanged.
+func readJSON(db pebble.Reader, key, name string, value any) error {
+	text, closer, err := db.Get([]byte(key))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("failed to read the %s: %w", name, err)
+	}
+	defer closer.Close()
+	if err := json.Unmarshal(text, value); err != nil {
+		return fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
+	}
+	return nil
+}

@@ -1,10 +1,6 @@
 package store
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/replica/group"
@@ -38,25 +34,11 @@ func writeWitness(b *pebble.Batch, w *WitnessSetting) error {
 	if w == nil {
 		return nil
 	}
-	text, err := json.Marshal(w)
-	if err != nil {
-		return fmt.Errorf("failed to encode the witness setting: %w", err)
-	}
-	return b.Set([]byte(metaWitness), text, nil)
+	return writeJSON(b, metaWitness, "witness setting", w)
 }
 
 func readWitness(db pebble.Reader) (*WitnessSetting, error) {
-	text, closer, err := db.Get([]byte(metaWitness))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to read the witness setting: %w", err)
-	}
-	defer closer.Close()
-	w := new(WitnessSetting)
-	if err := json.Unmarshal(text, w); err != nil {
-		return nil, fmt.Errorf("%w: witness setting: %w", ErrDamaged, err)
-	}
-	return w, nil
+	var w *WitnessSetting
+	err := readJSON(db, metaWitness, "witness setting", &w)
+	return w, err
 }
