@@ -3,6 +3,8 @@ package memberspb
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // addedNameField is a string field that Kvorum adds to the messages that add or describe a
@@ -16,23 +18,10 @@ func SetAddedName(m proto.Message, name string) {
 	if name == "" {
 		return
 	}
-	b := protowire.AppendTag(m.ProtoReflect().GetUnknown(), addedNameField, protowire.BytesType)
-	m.ProtoReflect().SetUnknown(protowire.AppendString(b, name))
+	protofield.AddUnknown(m, addedNameField, []byte(name))
 }
 
 // AddedName returns the name that SetAddedName recorded, or "".
 func AddedName(m proto.Message) string {
-	for b := m.ProtoReflect().GetUnknown(); len(b) > 0; {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return ""
-		}
-		if number == addedNameField && kind == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(b)
-			name, _ := protowire.ConsumeString(b[tag:])
-			return name
-		}
-		b = b[n:]
-	}
-	return ""
+	return string(protofield.Unknown(m, addedNameField))
 }

@@ -3,6 +3,8 @@ package memberspb
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // disconnectedField is a packed repeated uint64 field that Kvorum adds to etcd's StatusResponse.
@@ -17,13 +19,12 @@ func SetDisconnected(s *pb.StatusResponse, ids []uint64) {
 	for _, id := range ids {
 		packed = protowire.AppendVarint(packed, id)
 	}
-	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), disconnectedField, protowire.BytesType)
-	s.ProtoReflect().SetUnknown(protowire.AppendBytes(b, packed))
+	protofield.AddUnknown(s, disconnectedField, packed)
 }
 
 // DisconnectedOf returns the IDs attached by SetDisconnected.
 func DisconnectedOf(s *pb.StatusResponse) (ids []uint64) {
-	for packed := unknownBytes(s.ProtoReflect(), disconnectedField); ; {
+	for packed := protofield.Unknown(s, disconnectedField); ; {
 		id, n := protowire.ConsumeVarint(packed)
 		if n < 0 {
 			return ids

@@ -3,6 +3,8 @@ package memberspb
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // learnsField is a bool field that Kvorum adds to etcd's Member message. It marks a member that was
@@ -18,18 +20,5 @@ func SetLearns(m *pb.Member) {
 
 // Learns reports whether m is a learner, either explicitly or pending automatic promotion.
 func Learns(m *pb.Member) bool {
-	if m.GetIsLearner() {
-		return true
-	}
-	for b := m.ProtoReflect().GetUnknown(); len(b) > 0; {
-		number, _, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return false
-		}
-		if number == learnsField {
-			return true
-		}
-		b = b[n:]
-	}
-	return false
+	return m.GetIsLearner() || protofield.HasUnknown(m, learnsField)
 }

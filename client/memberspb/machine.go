@@ -3,6 +3,8 @@ package memberspb
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // machineField is a bool field that Kvorum adds to MemberAddRequest. Programs that do not know it
@@ -18,12 +20,5 @@ func SetAddsMachine(req *pb.MemberAddRequest) {
 
 // AddsMachine reports whether SetAddsMachine has marked the request.
 func AddsMachine(req *pb.MemberAddRequest) bool {
-	for b := req.ProtoReflect().GetUnknown(); len(b) > 0; {
-		number, _, n := protowire.ConsumeField(b)
-		if n < 0 || number == machineField {
-			return n > 0
-		}
-		b = b[n:]
-	}
-	return false
+	return protofield.HasUnknown(req, machineField)
 }

@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // migrationField is a field that Kvorum adds to etcd's StatusResponse. It holds Migration as JSON.
@@ -55,13 +57,12 @@ type MigrationMember struct {
 // SetMigration attaches the progress of a migration to a status response.
 func SetMigration(s *pb.StatusResponse, m Migration) {
 	text, _ := json.Marshal(m) // cannot fail for strings and booleans
-	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), migrationField, protowire.BytesType)
-	s.ProtoReflect().SetUnknown(protowire.AppendBytes(b, text))
+	protofield.AddUnknown(s, migrationField, text)
 }
 
 // MigrationOf returns the value attached by SetMigration. ok is false for etcd, and for a Kvorum
 // member that never belonged to an etcd cluster.
 func MigrationOf(s *pb.StatusResponse) (m Migration, ok bool) {
-	err := json.Unmarshal(unknownBytes(s.ProtoReflect(), migrationField), &m)
+	err := json.Unmarshal(protofield.Unknown(s, migrationField), &m)
 	return m, err == nil
 }

@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // transfersField is a field that Kvorum adds to etcd's StatusResponse. It holds a JSON array of
@@ -30,13 +32,12 @@ func SetSnapshotTransfers(s *pb.StatusResponse, transfers []SnapshotTransfer) {
 	if err != nil || len(transfers) == 0 { // only NaN and infinity cannot be encoded
 		return
 	}
-	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), transfersField, protowire.BytesType)
-	s.ProtoReflect().SetUnknown(protowire.AppendBytes(b, text))
+	protofield.AddUnknown(s, transfersField, text)
 }
 
 // SnapshotTransfersOf returns the transfers attached by SetSnapshotTransfers.
 func SnapshotTransfersOf(s *pb.StatusResponse) (transfers []SnapshotTransfer) {
-	if json.Unmarshal(unknownBytes(s.ProtoReflect(), transfersField), &transfers) != nil {
+	if json.Unmarshal(protofield.Unknown(s, transfersField), &transfers) != nil {
 		return nil
 	}
 	return transfers

@@ -3,6 +3,8 @@ package memberspb
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // warningField is a string field that Kvorum adds to etcd's StatusResponse. It is separate from
@@ -11,11 +13,10 @@ const warningField protowire.Number = 103
 
 // SetWarning attaches a problem that does not keep the member from serving requests.
 func SetWarning(s *pb.StatusResponse, text string) {
-	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), warningField, protowire.BytesType)
-	s.ProtoReflect().SetUnknown(protowire.AppendString(b, text))
+	protofield.AddUnknown(s, warningField, []byte(text))
 }
 
 // WarningOf returns the text attached by SetWarning, or "" if there is none.
 func WarningOf(s *pb.StatusResponse) string {
-	return string(unknownBytes(s.ProtoReflect(), warningField))
+	return string(protofield.Unknown(s, warningField))
 }

@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // witnessField is a field that Kvorum adds to etcd's StatusResponse. It holds a Witness as JSON.
@@ -47,12 +49,11 @@ func SetWitness(s *pb.StatusResponse, w Witness) {
 	if err != nil {
 		return // only for times beyond the year 9999
 	}
-	b := protowire.AppendTag(s.ProtoReflect().GetUnknown(), witnessField, protowire.BytesType)
-	s.ProtoReflect().SetUnknown(protowire.AppendBytes(b, text))
+	protofield.AddUnknown(s, witnessField, text)
 }
 
 // WitnessOf returns the status attached by SetWitness. ok is false if there is none.
 func WitnessOf(s *pb.StatusResponse) (w Witness, ok bool) {
-	text := unknownBytes(s.ProtoReflect(), witnessField)
+	text := protofield.Unknown(s, witnessField)
 	return w, text != nil && json.Unmarshal(text, &w) == nil
 }

@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // These types wrap the most frequent responses with handwritten encoders, because the protobuf
@@ -40,8 +42,8 @@ func (a putResponse) AppendTo(b []byte) []byte { return appendHeader(b, a.Header
 
 // AppendTo implements grpcserver.Appender.
 func (a keepAliveResponse) AppendTo(b []byte) []byte {
-	b = appendNumber(appendHeader(b, a.Header), 2, uint64(a.ID))
-	return appendNumber(b, 3, uint64(a.TTL))
+	b = protofield.AppendNumber(appendHeader(b, a.Header), 2, uint64(a.ID))
+	return protofield.AppendNumber(b, 3, uint64(a.TTL))
 }
 
 // AppendTo implements grpcserver.Appender.
@@ -59,8 +61,8 @@ func (a rangeResponse) AppendTo(b []byte) []byte {
 
 // appendRangeTotals appends the fields of a RangeResponse that follow its key-value pairs.
 func appendRangeTotals(b []byte, r *pb.RangeResponse) []byte {
-	b = appendNumber(b, 3, uint64(protowire.EncodeBool(r.More)))
-	return appendNumber(b, 4, uint64(r.Count))
+	b = protofield.AppendNumber(b, 3, uint64(protowire.EncodeBool(r.More)))
+	return protofield.AppendNumber(b, 4, uint64(r.Count))
 }
 
 // appendHeader appends the response header, which is the first field of every response.
@@ -69,61 +71,31 @@ func appendHeader(b []byte, h *pb.ResponseHeader) []byte {
 		return b
 	}
 	leaderID := h.ProtoReflect().GetUnknown() // see package leaderhint
-	size := numberSize(h.ClusterId) + numberSize(h.MemberId) + numberSize(uint64(h.Revision)) +
-		numberSize(h.RaftTerm) + len(leaderID)
+	size := protofield.NumberSize(h.ClusterId) + protofield.NumberSize(h.MemberId) +
+		protofield.NumberSize(uint64(h.Revision)) +
+		protofield.NumberSize(h.RaftTerm) + len(leaderID)
 	b = protowire.AppendTag(b, headerField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(size))
-	b = appendNumber(b, 1, h.ClusterId)
-	b = appendNumber(b, 2, h.MemberId)
-	b = appendNumber(b, 3, uint64(h.Revision))
-	return append(appendNumber(b, 4, h.RaftTerm), leaderID...)
+	b = protofield.AppendNumber(b, 1, h.ClusterId)
+	b = protofield.AppendNumber(b, 2, h.MemberId)
+	b = protofield.AppendNumber(b, 3, uint64(h.Revision))
+	return append(protofield.AppendNumber(b, 4, h.RaftTerm), leaderID...)
 }
 
 // appendKeyValue appends one key-value pair of a RangeResponse.
 func appendKeyValue(b []byte, kv *mvccpb.KeyValue) []byte {
 	b = protowire.AppendTag(b, 2, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(keyValueSize(kv)))
-	b = appendBytes(b, 1, kv.Key)
-	b = appendNumber(b, 2, uint64(kv.CreateRevision))
-	b = appendNumber(b, 3, uint64(kv.ModRevision))
-	b = appendNumber(b, 4, uint64(kv.Version))
-	b = appendBytes(b, 5, kv.Value)
-	return appendNumber(b, 6, uint64(kv.Lease))
+	b = protofield.AppendBytes(b, 1, kv.Key)
+	b = protofield.AppendNumber(b, 2, uint64(kv.CreateRevision))
+	b = protofield.AppendNumber(b, 3, uint64(kv.ModRevision))
+	b = protofield.AppendNumber(b, 4, uint64(kv.Version))
+	b = protofield.AppendBytes(b, 5, kv.Value)
+	return protofield.AppendNumber(b, 6, uint64(kv.Lease))
 }
 
 func keyValueSize(kv *mvccpb.KeyValue) int {
-	return bytesSize(kv.Key) + numberSize(uint64(kv.CreateRevision)) +
-		numberSize(uint64(kv.ModRevision)) + numberSize(uint64(kv.Version)) +
-		bytesSize(kv.Value) + numberSize(uint64(kv.Lease))
-}
-
-// All field numbers here are below 16, so each tag takes one byte. Zero and empty values are
-// omitted.
-
-func numberSize(v uint64) int {
-	if v == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(v)
-}
-
-func appendNumber(b []byte, field protowire.Number, v uint64) []byte {
-	if v == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
-}
-
-func bytesSize(v []byte) int {
-	if len(v) == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeBytes(len(v))
-}
-
-func appendBytes(b []byte, field protowire.Number, v []byte) []byte {
-	if len(v) == 0 {
-		return b
-	}
-	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), v)
+	return protofield.BytesSize(kv.Key) + protofield.NumberSize(uint64(kv.CreateRevision)) +
+		protofield.NumberSize(uint64(kv.ModRevision)) + protofield.NumberSize(uint64(kv.Version)) +
+		protofield.BytesSize(kv.Value) + protofield.NumberSize(uint64(kv.Lease))
 }

@@ -3,6 +3,8 @@ package watch
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // Numbers of the protobuf fields that are encoded by hand.
@@ -27,29 +29,28 @@ type encoding struct {
 // The result may refer to kv.Value.
 func encodePair(field protowire.Number, kv *mvccpb.KeyValue, deleted bool) (e encoding) {
 	numbers := [...]int64{kv.CreateRevision, kv.ModRevision, kv.Version}
-	size := bytesFieldSize(kv.Key) + bytesFieldSize(kv.Value) + numberFieldSize(kv.Lease)
+	size := protofield.BytesSize(kv.Key) + protofield.BytesSize(kv.Value) +
+		protofield.NumberSize(uint64(kv.Lease))
 	for _, n := range numbers {
-		size += numberFieldSize(n)
+		size += protofield.NumberSize(uint64(n))
 	}
 	if len(kv.Value) >= minSharedBytes {
 		e.value = kv.Value
 	}
 	b := make([]byte, 0, 3+protowire.SizeBytes(size)-len(e.value))
 	if deleted {
-		b = appendNumberField(b, typeField, int64(mvccpb.Event_DELETE))
+		b = protofield.AppendNumber(b, typeField, uint64(mvccpb.Event_DELETE))
 	}
 	b = appendLength(b, field, size)
-	if len(kv.Key) > 0 {
-		b = append(appendLength(b, keyField, len(kv.Key)), kv.Key...)
-	}
+	b = protofield.AppendBytes(b, keyField, kv.Key)
 	for i, number := range [...]protowire.Number{createField, modField, versionField} {
-		b = appendNumberField(b, number, numbers[i])
+		b = protofield.AppendNumber(b, number, uint64(numbers[i]))
 	}
 	if len(kv.Value) > 0 {
 		b = append(appendLength(b, valueField, len(kv.Value)), kv.Value[len(e.value):]...)
 	}
 	e.split = len(b)
-	e.own = appendNumberField(b, leaseField, kv.Lease)
+	e.own = protofield.AppendNumber(b, leaseField, uint64(kv.Lease))
 	return e
 }
 
@@ -60,29 +61,6 @@ func (e *encoding) appendTo(b []byte) []byte {
 		return append(b, e.own...)
 	}
 	return append(append(append(b, e.own[:e.split]...), e.value...), e.own[e.split:]...)
-}
-
-// The tag of each field takes one byte. Zero values are omitted, as in proto3.
-
-func bytesFieldSize(b []byte) int {
-	if len(b) == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeBytes(len(b))
-}
-
-func numberFieldSize(n int64) int {
-	if n == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(uint64(n))
-}
-
-func appendNumberField(b []byte, field protowire.Number, n int64) []byte {
-	if n == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(n))
 }
 
 // appendLength appends the tag and the length of a field. The caller appends the content.

@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // A WAL record has this framing:
@@ -59,27 +61,9 @@ func frameSizes(length uint64) (message, padding int64) {
 // eachField calls visit for each field of a protobuf message. value is set for a varint field and
 // data for a bytes field. Both are zero for other wire types.
 func eachField(b []byte, visit func(number protowire.Number, value uint64, data []byte)) error {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return fmt.Errorf("%w: %w", errMalformed, protowire.ParseError(n))
-		}
-		b = b[n:]
-		var value uint64
-		var data []byte
-		switch kind {
-		case protowire.VarintType:
-			value, n = protowire.ConsumeVarint(b)
-		case protowire.BytesType:
-			data, n = protowire.ConsumeBytes(b)
-		default:
-			n = protowire.ConsumeFieldValue(number, kind, b)
-		}
-		if n < 0 {
-			return fmt.Errorf("%w: %w", errMalformed, protowire.ParseError(n))
-		}
-		visit(number, value, data)
-		b = b[n:]
+	err := protofield.Each(b, func(f protofield.Field) { visit(f.Number, f.Varint, f.Bytes) })
+	if err != nil {
+		return fmt.Errorf("%w: %w", errMalformed, err)
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/protofield"
 )
 
 // errMalformed is wrapped by errors for records that etcd could not have written.
@@ -124,65 +126,40 @@ const (
 )
 
 func appendLease(b []byte, l Lease) []byte {
-	b = appendNumber(b, leaseID, l.ID)
-	b = appendNumber(b, leaseTTL, l.TTL)
-	return appendNumber(b, leaseRemaining, l.RemainingTTL)
+	b = protofield.AppendNumber(b, leaseID, uint64(l.ID))
+	b = protofield.AppendNumber(b, leaseTTL, uint64(l.TTL))
+	return protofield.AppendNumber(b, leaseRemaining, uint64(l.RemainingTTL))
 }
 
 // appendKeyValue appends the same bytes as package proto, whose overhead for each message would be
 // a fifth of the time for a snapshot of small values.
 func appendKeyValue(b []byte, kv *mvccpb.KeyValue) []byte {
 	const key, createRevision, modRevision, version, value, lease = 1, 2, 3, 4, 5, 6
-	b = appendBytes(b, key, kv.GetKey())
-	b = appendNumber(b, createRevision, kv.GetCreateRevision())
-	b = appendNumber(b, modRevision, kv.GetModRevision())
-	b = appendNumber(b, version, kv.GetVersion())
-	b = appendBytes(b, value, kv.GetValue())
-	return appendNumber(b, lease, kv.GetLease())
-}
-
-func appendNumber(b []byte, field protowire.Number, n int64) []byte {
-	if n == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(n))
-}
-
-func appendBytes(b []byte, field protowire.Number, data []byte) []byte {
-	if len(data) == 0 {
-		return b
-	}
-	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), data)
+	b = protofield.AppendBytes(b, key, kv.GetKey())
+	b = protofield.AppendNumber(b, createRevision, uint64(kv.GetCreateRevision()))
+	b = protofield.AppendNumber(b, modRevision, uint64(kv.GetModRevision()))
+	b = protofield.AppendNumber(b, version, uint64(kv.GetVersion()))
+	b = protofield.AppendBytes(b, value, kv.GetValue())
+	return protofield.AppendNumber(b, lease, uint64(kv.GetLease()))
 }
 
 func decodeLease(key, value []byte) (Lease, error) {
 	var l Lease
-	for rest := value; len(rest) > 0; {
-		number, kind, n := protowire.ConsumeTag(rest)
-		if n < 0 {
-			return l, fmt.Errorf("%w: lease %x: %w", errMalformed, key, protowire.ParseError(n))
+	err := protofield.Each(value, func(f protofield.Field) {
+		if f.Type != protowire.VarintType {
+			return
 		}
-		rest = rest[n:]
-		if kind != protowire.VarintType {
-			if n = protowire.ConsumeFieldValue(number, kind, rest); n < 0 {
-				return l, fmt.Errorf("%w: lease %x: %w", errMalformed, key, protowire.ParseError(n))
-			}
-			rest = rest[n:]
-			continue
-		}
-		v, n := protowire.ConsumeVarint(rest)
-		if n < 0 {
-			return l, fmt.Errorf("%w: lease %x: %w", errMalformed, key, protowire.ParseError(n))
-		}
-		rest = rest[n:]
-		switch number {
+		switch f.Number {
 		case leaseID:
-			l.ID = int64(v)
+			l.ID = int64(f.Varint)
 		case leaseTTL:
-			l.TTL = int64(v)
+			l.TTL = int64(f.Varint)
 		case leaseRemaining:
-			l.RemainingTTL = int64(v)
+			l.RemainingTTL = int64(f.Varint)
 		}
+	})
+	if err != nil {
+		return l, fmt.Errorf("%w: lease %x: %w", errMalformed, key, err)
 	}
 	if len(key) != 8 || uint64(l.ID) != binary.BigEndian.Uint64(key) || l.ID == 0 || l.TTL <= 0 ||
 		l.RemainingTTL < 0 {
