@@ -127,7 +127,7 @@ func TestForceNewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := l.join(a, group.MemberID(added.Member.ID), listener, url)
-	if _, err := a.Cluster.Manager.WaitVoter(ctx, d.Local.ID()); err != nil {
+	if _, err := waitVoter(ctx, a, d.Local.ID()); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Close(); err != nil {

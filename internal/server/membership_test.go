@@ -257,7 +257,7 @@ func TestR25ReplaceOverServers(t *testing.T) {
 	}
 	a.mustPut(t, "k", "2") // does not wait for the new member
 	b := l.join(a, group.MemberID(added.Member.ID), listener, url)
-	if _, err := a.Cluster.Manager.WaitVoter(ctx, b.Local.ID()); err != nil {
+	if _, err := waitVoter(ctx, a, b.Local.ID()); err != nil {
 		t.Fatal(err)
 	}
 	listener, url = l.listen()
@@ -266,7 +266,7 @@ func TestR25ReplaceOverServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := l.join(a, row.ID, listener, url)
-	table, err := a.Cluster.Manager.WaitVoter(ctx, c.Local.ID())
+	table, err := waitVoter(ctx, a, c.Local.ID())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -317,13 +317,35 @@ func TestReturnUnderALeaderThatWasAddedMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := l.join(a, row.ID, listener, url)
-	if _, err := c.Cluster.Manager.WaitVoter(ctx, row.ID); err != nil {
+	if _, err := waitVoter(ctx, c, row.ID); err != nil {
 		t.Fatal(err)
 	}
 	b.cfg.PeerListeners = []net.Listener{l.listenAt(own.Addr().String())}
 	for b = l.open(b.cfg); b.Local.Barrier(ctx) != nil; {
 		if ctx.Err() != nil {
 			t.Fatal("the member has not caught up")
+		}
+	}
+}
+
+// waitVoter waits until a member is a voter or ctx is done, and returns the member table. It
+// returns store.ErrMemberNotFound if id is not a member.
+func waitVoter(ctx context.Context, s *liveMember, id group.MemberID) (store.MemberTable, error) {
+	for {
+		table := s.Cluster.Manager.MemberTable()
+		m, found := table.Lookup(id)
+		switch {
+		case !found:
+			return table, store.ErrMemberNotFound
+		case !m.IsLearner && !table.Config.IsJoint():
+			return table, nil
+		}
+		select {
+		case <-time.After(s.Cluster.Manager.Tick):
+		case <-ctx.Done():
+			return table, context.Cause(ctx)
+		case <-s.Local.Done():
+			return table, replica.ErrStopped
 		}
 	}
 }

@@ -88,8 +88,8 @@ func leaseText(id int64) string {
 }
 
 // changeLine converts an event to a line.
-func changeLine(e *mvccpb.Event, last bool) line {
-	l := line{Type: linePut, Revision: e.Kv.ModRevision, Last: last}
+func changeLine(e *mvccpb.Event) line {
+	l := line{Type: linePut, Revision: e.Kv.ModRevision}
 	if e.Type == mvccpb.Event_DELETE {
 		l.Type = lineDelete
 	}

@@ -171,7 +171,7 @@ func (s *source) emitRevision(ctx context.Context, events []*mvccpb.Event) error
 	var lines []line
 	for _, e := range events {
 		if !bytes.HasPrefix(e.Kv.Key, []byte(keyPrefix)) {
-			lines = append(lines, changeLine(e, false))
+			lines = append(lines, changeLine(e))
 		}
 	}
 	if len(lines) == 0 {

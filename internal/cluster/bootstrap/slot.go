@@ -12,7 +12,6 @@ var ErrBootstrapped = errors.New("already been bootstrapped")
 
 // Slot is a member's entry in the member list of a running cluster.
 type Slot struct {
-	Cluster *Cluster
 	// ID is the member ID, or 0 if the member has yet to be added.
 	ID uint64
 }
@@ -25,7 +24,7 @@ func FindSlot(c *Cluster, name string, peerURLs []string) (Slot, error) {
 	for _, m := range c.Members { // includes a replacement that has the same URLs as the old member
 		// An unused slot may already have a name.
 		if m.IsAt(want) && (m.Name == "" || m.Name == name && !m.Started()) {
-			return Slot{c, m.ID}, nil
+			return Slot{ID: m.ID}, nil
 		}
 	}
 	for _, m := range c.Members {
@@ -48,7 +47,7 @@ func FindSlot(c *Cluster, name string, peerURLs []string) (Slot, error) {
 				replaceCommand(c, m, want))
 		}
 	}
-	return Slot{Cluster: c}, nil
+	return Slot{}, nil
 }
 
 // IsAt reports whether the member has exactly these peer URLs, in any order.

@@ -34,7 +34,6 @@ type Cluster interface {
 	Progress(ctx context.Context) (leader group.MemberID, all []core.Progress, err error)
 	// Within applies the request timeout to ctx.
 	Within(ctx context.Context) (context.Context, context.CancelFunc)
-	Done() <-chan struct{}
 }
 
 // Manager changes the membership of a cluster. Its methods are safe for concurrent use.
@@ -63,7 +62,7 @@ type Manager struct {
 	Promoted func()
 	// Changed receives a signal after each change of the member table. Only Reconcile uses it.
 	Changed <-chan struct{}
-	// Tick is the polling interval of Reconcile and WaitVoter.
+	// Tick is the polling interval of Reconcile.
 	Tick   time.Duration
 	Logger *slog.Logger
 }

@@ -75,8 +75,7 @@ func (k Manager) Promote(ctx context.Context, id group.MemberID) (store.MemberTa
 }
 
 // Replace starts replacing a member. It adds a learner and returns its entry. Once the learner has
-// caught up, the leader swaps the two in one joint consensus change; use WaitVoter to wait for
-// that. name may be empty.
+// caught up, the leader swaps the two in one joint consensus change. name may be empty.
 func (k Manager) Replace(
 	ctx context.Context, old group.MemberID, peerURLs []string, name string,
 ) (store.Member, store.MemberTable, error) {
@@ -102,28 +101,6 @@ func (k Manager) Replace(
 
 func (k Manager) isRunning(id group.MemberID) bool {
 	return id == k.ID() || !k.ConnectedSince(id).IsZero()
-}
-
-// WaitVoter waits until a member is a voter or ctx is done, and returns the member table. It
-// returns store.ErrMemberNotFound if id is not a member.
-func (k Manager) WaitVoter(ctx context.Context, id group.MemberID) (store.MemberTable, error) {
-	for {
-		table := k.MemberTable()
-		m, found := table.Lookup(id)
-		switch {
-		case !found:
-			return table, store.ErrMemberNotFound
-		case !m.IsLearner && !table.Config.IsJoint():
-			return table, nil
-		}
-		select {
-		case <-time.After(k.Tick):
-		case <-ctx.Done():
-			return table, context.Cause(ctx)
-		case <-k.Done():
-			return table, replica.ErrStopped
-		}
-	}
 }
 
 // Started reports whether a process has ever run as the member.

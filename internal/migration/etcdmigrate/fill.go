@@ -22,16 +22,9 @@ type Contents struct {
 	Leases, Users, Roles int64
 }
 
-// Fill copies the keys, leases, users and roles of an etcd database into a new store. progress, if
-// not nil, is called periodically with the number of changes copied.
-func Fill(
-	into *store.Import, from *etcdsnap.Reader, progress func(changes int64),
-) (Contents, error) {
-	return fill(into, from, fillOptions{progress: progress})
-}
-
 // fillOptions configures fill. All fields are optional.
 type fillOptions struct {
+	// progress is called periodically with the number of changes copied.
 	progress func(changes int64)
 	// sources provides the attribution of the changes.
 	sources *attributionCursor
@@ -39,7 +32,7 @@ type fillOptions struct {
 	dropCheckpoints bool
 }
 
-// fill implements Fill.
+// fill copies the keys, leases, users and roles of an etcd database into a new store.
 func fill(into *store.Import, from *etcdsnap.Reader, opts fillOptions) (Contents, error) {
 	var c Contents
 	if err := from.CheckContents(); err != nil {

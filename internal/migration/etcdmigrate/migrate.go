@@ -54,9 +54,9 @@ type Result struct {
 	// Revision and Index are the latest revision and the applied index of etcd's database.
 	Revision int64
 	Index    uint64
-	// First and Last are the range of entries in the Raft log. Last is at least Index.
-	First, Last uint64
-	Members     int
+	// Last is the last entry in the Raft log. It is at least Index.
+	Last    uint64
+	Members int
 	// DroppedQuotas lists the prefixes whose quotas were not migrated. etcd's database holds quotas
 	// if it was restored from a snapshot of Kvorum.
 	DroppedQuotas []string
@@ -173,7 +173,7 @@ func (t *migrator) createLog() error {
 	if err := convert(from, entries, t.opts); err != nil {
 		return err
 	}
-	t.result.First, t.result.Last = from.Index+1, from.Index+uint64(len(entries))
+	t.result.Last = from.Index + uint64(len(entries))
 	base := raftlog.Snapshot{Index: group.Index(from.Index), Term: group.Term(from.Term)}
 	log, err := raftlog.Create(t.opts.Log, base)
 	if err != nil {

@@ -53,7 +53,8 @@ func TestEveryFlagOfEtcd(t *testing.T) {
 			if !c.Given(name) || c.Text(name) != value {
 				t.Errorf("%v: %q, given %v", args, c.Text(name), c.Given(name))
 			}
-			if warned := len(c.Notices) > 0; warned != (f.NoEffect != "") && deprecated[name] == "" {
+			if warned := len(c.Notices) > 0; warned != (f.NoEffect != "") &&
+				deprecated[name] == "" {
 				t.Errorf("%v: notices %v, reason %q", args, c.Notices, f.NoEffect)
 			}
 		}
@@ -79,9 +80,6 @@ func TestTableIsConsistent(t *testing.T) {
 		}
 		if f.Help == "" || strings.HasSuffix(f.Help, ".") || !slices.Contains(Groups, f.Group) {
 			t.Errorf("--%s: help %q in group %q", f.Name, f.Help, f.Group)
-		}
-		if f.NoEffect != "" && f.Unsupported != "" {
-			t.Errorf("--%s is marked as both ignored and unsupported", f.Name)
 		}
 		if _, etcd := etcdDefault[f.Name]; !etcd && f.Group != Own &&
 			!slices.Contains(own, f.Name) {

@@ -481,7 +481,7 @@ func TestEveryFlagHasATestedEffect(t *testing.T) {
 	}
 	for _, f := range Flags() {
 		e, here := effects[f.Name]
-		if f.Group == Own && !here || f.NoEffect != "" || f.Unsupported != "" {
+		if f.Group == Own && !here || f.NoEffect != "" {
 			if here {
 				t.Errorf("--%s is listed in effects, but is ignored or unsupported", f.Name)
 			}

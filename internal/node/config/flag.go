@@ -72,9 +72,6 @@ type Flag struct {
 	CheckedLate bool
 	// NoEffect explains why Kvorum ignores the flag. It is empty for a flag that has an effect.
 	NoEffect string
-	// Unsupported, if set, rejects any value other than the default, for a flag that would be
-	// harmful to ignore. It describes the alternative.
-	Unsupported string
 	// UsedWith names the boolean flag without which the value is neither used nor validated.
 	UsedWith string
 	// Lenient replaces an invalid value with the default, as etcd does, and warns.

@@ -35,13 +35,10 @@ func (f *Flag) shownDefault() string {
 	return " '" + f.Default + "'"
 }
 
-// explanation returns the help text, followed by the reason if the flag is ignored or unsupported.
+// explanation returns the help text, followed by the reason if the flag is ignored.
 func (f *Flag) explanation() string {
-	switch {
-	case f.NoEffect != "":
+	if f.NoEffect != "" {
 		return f.Help + ". Accepted but ignored: " + f.NoEffect
-	case f.Unsupported != "":
-		return f.Help + ". Not supported: " + f.Unsupported
 	}
 	return f.Help
 }
@@ -61,11 +58,8 @@ func Markdown() string {
 				continue
 			}
 			here, value := "supported", ""
-			switch {
-			case f.NoEffect != "":
+			if f.NoEffect != "" {
 				here = "ignored: " + f.NoEffect
-			case f.Unsupported != "":
-				here = "rejected: " + f.Unsupported
 			}
 			if f.Default != "" {
 				value = "`" + f.Default + "`"

@@ -177,9 +177,6 @@ func (c *Config) finish() error {
 		if v.from == fromDefault {
 			continue
 		}
-		if v.text != f.Default && f.Unsupported != "" {
-			return fmt.Errorf("--%s %s is not supported: %s", f.Name, v.text, f.Unsupported)
-		}
 		if err := f.check(v.text); err != nil { // settings.set skipped this check
 			if f.UsedWith != "" && c.Bool(f.UsedWith) {
 				return fmt.Errorf("invalid value %q for --%s: %w", v.text, f.Name, err)

@@ -31,12 +31,12 @@ func (p *Pipeline) Command(
 		return nil, err
 	}
 	defer end(&err)
-	return p.Wait(ctx, p.beginWrite(auth.CallerFrom(ctx), req, nil))
+	return p.Wait(ctx, p.beginWrite(auth.CallerFrom(ctx), req))
 }
 
 // ProposeAsCaller is like Command, but discards the response and is not audited.
 func (p *Pipeline) ProposeAsCaller(ctx context.Context, req *pb.InternalRaftRequest) error {
-	_, err := p.Wait(ctx, p.beginWrite(auth.CallerFrom(ctx), req, nil))
+	_, err := p.Wait(ctx, p.beginWrite(auth.CallerFrom(ctx), req))
 	return err
 }
 

@@ -42,8 +42,8 @@ type pendingWrite struct {
 }
 
 // beginWrite proposes a request if that is possible without blocking.
-func (p *Pipeline) beginWrite(who auth.Caller, req proto.Message, sent []byte) *pendingWrite {
-	w := &pendingWrite{pipeline: p, who: who, req: req, sent: sent}
+func (p *Pipeline) beginWrite(who auth.Caller, req proto.Message) *pendingWrite {
+	w := &pendingWrite{pipeline: p, who: who, req: req}
 	w.start()
 	return w
 }

@@ -115,9 +115,6 @@ func (r *Reader) damaged(offset int64, format string, args ...any) error {
 // SizeBytes returns the size of the database, excluding the trailer.
 func (r *Reader) SizeBytes() int64 { return r.size }
 
-// HasHash reports whether the file ends with a SHA-256 trailer.
-func (r *Reader) HasHash() bool { return r.hash }
-
 // CheckHash verifies the file against the hash in its trailer, if it has one. progress, if not nil,
 // is called with the number of bytes read.
 func (r *Reader) CheckHash(progress func(doneBytes int64)) error {

@@ -2,8 +2,10 @@ package history
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -421,5 +423,23 @@ func TestIdleDeletesExplainNothing(t *testing.T) {
 	}
 	if left == 0 || verdicts[true] == 0 || verdicts[false] == 0 {
 		t.Errorf("%d deletes left out, verdicts %v", left, verdicts)
+	}
+}
+
+// Read parses a history that was written by Write.
+func Read(r io.Reader) (History, error) {
+	var h History
+	dec := json.NewDecoder(r)
+	dec.DisallowUnknownFields()
+	for {
+		var o Operation
+		err := dec.Decode(&o)
+		if err == io.EOF {
+			return h, nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("failed to read operation %d of the history: %w", len(h), err)
+		}
+		h = append(h, o)
 	}
 }

@@ -168,7 +168,7 @@ func (o *Operation) String() string {
 // History is a list of operations in any order.
 type History []Operation
 
-// Write writes h as one JSON object per line, the format that Read accepts.
+// Write writes h as one JSON object per line.
 func (h History) Write(w io.Writer) error {
 	out := bufio.NewWriter(w)
 	enc := json.NewEncoder(out)
@@ -178,24 +178,6 @@ func (h History) Write(w io.Writer) error {
 		}
 	}
 	return out.Flush()
-}
-
-// Read parses a history that was written by Write.
-func Read(r io.Reader) (History, error) {
-	var h History
-	dec := json.NewDecoder(r)
-	dec.DisallowUnknownFields()
-	for {
-		var o Operation
-		err := dec.Decode(&o)
-		if err == io.EOF {
-			return h, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("failed to read operation %d of the history: %w", len(h), err)
-		}
-		h = append(h, o)
-	}
 }
 
 // validate rejects a malformed history. It returns the index of the operation that wrote each

@@ -27,23 +27,14 @@ type Config struct {
 	Size int
 	// Dir holds the data directories and logs. It is created if it does not exist.
 	Dir string
-	// Token is the value of --initial-cluster-token. Empty means the system's name.
-	Token string
 	// Addresses lists the client address and the peer address of each member, as host:port. If it
 	// is empty, free ports from the test range are used.
 	Addresses []string
-	// Prefix, if set, returns the arguments that precede the command line of the given member,
-	// counted from 0. They name a wrapper that execs the member, for example in another network
-	// namespace.
-	Prefix func(member int) []string
 }
 
 func (c *Config) validate() error {
 	if len(c.System.Command) == 0 || c.Size < 1 || c.Dir == "" {
 		return errors.New("a system, a size of at least 1 and a directory are required")
-	}
-	if c.Token == "" {
-		c.Token = c.System.Name
 	}
 	if len(c.Addresses) == 0 {
 		addrs, err := FreePorts(2 * c.Size)
@@ -67,7 +58,6 @@ type Cluster struct {
 	Members []*Member
 
 	dir, token string
-	prefix     func(member int) []string
 }
 
 // New configures a cluster without starting it.
@@ -82,13 +72,13 @@ func New(cfg Config) (*Cluster, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("failed to configure the cluster: %w", err)
 	}
-	c := &Cluster{System: cfg.System, dir: dir, token: cfg.Token, prefix: cfg.Prefix}
+	c := &Cluster{System: cfg.System, dir: dir, token: cfg.System.Name}
 	for i := range cfg.Size {
 		c.newMember(cfg.Addresses[2*i : 2*i+2])
 	}
 	initial := peersFlag(c.Members)
-	for i, m := range c.Members {
-		m.Command = c.command(i, cfg.System.flags(m, initial, cfg.Token, "new"))
+	for _, m := range c.Members {
+		m.Command = c.command(cfg.System.flags(m, initial, c.token, "new"))
 	}
 	return c, nil
 }
@@ -109,12 +99,8 @@ func (c *Cluster) newMember(addresses []string) *Member {
 }
 
 // command returns a member's command line with the given flags.
-func (c *Cluster) command(member int, flags []string) []string {
-	var line []string
-	if c.prefix != nil {
-		line = append(line, c.prefix(member)...)
-	}
-	return append(append(line, c.System.Command[0]), flags...)
+func (c *Cluster) command(flags []string) []string {
+	return append([]string{c.System.Command[0]}, flags...)
 }
 
 // Add configures a member that will join the given members, using free ports from the test range.
@@ -126,7 +112,7 @@ func (c *Cluster) Add(others []*Member) (*Member, error) {
 	}
 	m := c.newMember(addrs)
 	initial := peersFlag(append(slices.Clone(others), m))
-	m.Command = c.command(len(c.Members)-1, c.System.flags(m, initial, c.token, "existing"))
+	m.Command = c.command(c.System.flags(m, initial, c.token, "existing"))
 	return m, nil
 }
 
