@@ -1,6 +1,7 @@
 package hammer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,12 +67,8 @@ type Load struct {
 
 // Validate fills in the defaults, and returns an error if the load is invalid.
 func (l *Load) Validate() error {
-	if l.Clients == 0 {
-		l.Clients = 1
-	}
-	if l.Timeout == 0 {
-		l.Timeout = DefaultTimeout
-	}
+	l.Clients = cmp.Or(l.Clients, 1)
+	l.Timeout = cmp.Or(l.Timeout, DefaultTimeout)
 	if l.Interval == 0 {
 		l.Interval = defaultInterval(l.Duration)
 	}

@@ -61,12 +61,8 @@ type Config struct {
 }
 
 func (c *Config) validate() error {
-	if c.TTL == 0 {
-		c.TTL = DefaultTTL
-	}
-	if c.RequestTimeout == 0 {
-		c.RequestTimeout = DefaultRequestTimeout
-	}
+	c.TTL = cmp.Or(c.TTL, DefaultTTL)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, DefaultRequestTimeout)
 	switch {
 	case c.TTL < time.Second || c.TTL%time.Second != 0:
 		return fmt.Errorf("invalid TTL %v: must be a whole number of seconds, at least 1s", c.TTL)

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // ErrDeleted is returned when a Turn's key no longer exists, so its queue position is lost.
@@ -106,10 +108,7 @@ func (s *Session) acquire(
 // cleanUpAfter wakes runCleanup if a deletion has failed, and returns the deletion's error.
 func (s *Session) cleanUpAfter(err error) error {
 	if err != nil {
-		select {
-		case s.leaveFailed <- struct{}{}:
-		default:
-		}
+		chans.Signal(s.leaveFailed)
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/addressbook"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -23,10 +24,7 @@ type addressBook struct {
 
 // update sets the transport's peers and their URLs from a new member table.
 func (b *addressBook) update(t store.MemberTable) {
-	select {
-	case b.changed <- struct{}{}:
-	default:
-	}
+	chans.Signal(b.changed)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.book == nil {

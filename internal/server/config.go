@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -253,33 +254,17 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Name == "" {
-		c.Name = DefaultName
-	}
-	if c.DataDir == "" {
-		c.DataDir = c.Name + ".kvorum"
-	}
-	if c.InitialClusterToken == "" {
-		c.InitialClusterToken = DefaultToken
-	}
+	c.Name = cmp.Or(c.Name, DefaultName)
+	c.DataDir = cmp.Or(c.DataDir, c.Name+".kvorum")
+	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultToken)
 	if len(c.InitialCluster) == 0 {
 		c.InitialCluster = map[string][]string{c.Name: {DefaultPeerURL}}
 	}
-	if c.TickInterval == 0 {
-		c.TickInterval = DefaultTickInterval
-	}
-	if c.ElectionTicks == 0 {
-		c.ElectionTicks = DefaultElectionTicks
-	}
-	if c.MaxRequestBytes == 0 {
-		c.MaxRequestBytes = DefaultMaxRequestBytes
-	}
-	if c.MaxTxnOps == 0 {
-		c.MaxTxnOps = DefaultMaxTxnOps
-	}
-	if c.WatchProgressInterval == 0 {
-		c.WatchProgressInterval = DefaultWatchProgressInterval
-	}
+	c.TickInterval = cmp.Or(c.TickInterval, DefaultTickInterval)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, DefaultElectionTicks)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes)
+	c.MaxTxnOps = cmp.Or(c.MaxTxnOps, DefaultMaxTxnOps)
+	c.WatchProgressInterval = cmp.Or(c.WatchProgressInterval, DefaultWatchProgressInterval)
 	c.WatchProgressInterval = max(c.WatchProgressInterval, MinWatchProgressInterval)
 	return c
 }

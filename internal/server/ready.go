@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
@@ -14,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -93,9 +93,7 @@ func (s *Server) publish(ctx context.Context) bool {
 					"set --initial-advertise-peer-urls; if a majority's have, also set "+
 					"--initial-cluster to the new peer URLs")
 		}
-		select {
-		case <-time.After(s.cfg.electionTimeout()):
-		case <-ctx.Done():
+		if !retry.For(ctx, s.cfg.electionTimeout()) {
 			return false
 		}
 	}

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"log/slog"
@@ -8,10 +9,11 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/eintr"
 	"github.com/kvorum/kvorum/replica/group"
-	"go.etcd.io/raft/v3/raftpb"
 )
 
 const (
@@ -88,17 +90,13 @@ func (o Options) validate() (Options, error) {
 	if o.FS == nil || o.Dir == "" {
 		return o, fmt.Errorf("%w: FS and Dir must be set", ErrOptions)
 	}
-	if o.SegmentSizeBytes == 0 {
-		o.SegmentSizeBytes = DefaultSegmentSizeBytes
-	}
+	o.SegmentSizeBytes = cmp.Or(o.SegmentSizeBytes, DefaultSegmentSizeBytes)
 	if o.SegmentSizeBytes < minSegmentSizeBytes || o.SegmentSizeBytes > maxSegmentSizeBytes ||
 		o.SegmentSizeBytes%recordAlign != 0 {
 		return o, fmt.Errorf("%w: segment size is %d bytes, must be a multiple of %d from %d to %d",
 			ErrOptions, o.SegmentSizeBytes, recordAlign, minSegmentSizeBytes, maxSegmentSizeBytes)
 	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = DefaultCacheBytes
-	}
+	o.CacheBytes = cmp.Or(o.CacheBytes, DefaultCacheBytes)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -173,21 +173,15 @@ func NewGRPC(cfg Config) *GRPC {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.Logger = logqueue.Wrap(cfg.Logger) // a blocked log output must not stop reconnections
-	if cfg.QueueMessages == 0 {
-		cfg.QueueMessages = DefaultQueueMessages
-	}
-	if cfg.QueueBytes == 0 {
-		cfg.QueueBytes = DefaultQueueBytes
-	}
+	cfg.QueueMessages = cmp.Or(cfg.QueueMessages, DefaultQueueMessages)
+	cfg.QueueBytes = cmp.Or(cfg.QueueBytes, DefaultQueueBytes)
 	if cfg.Random == nil {
 		cfg.Random = rand.Float64
 	}
 	if cfg.StateRate == nil {
 		cfg.StateRate = func(int) int64 { return DefaultStateRate }
 	}
-	if cfg.StateSends == 0 {
-		cfg.StateSends = DefaultStateSends
-	}
+	cfg.StateSends = cmp.Or(cfg.StateSends, DefaultStateSends)
 	t := &GRPC{
 		cfg: cfg, peers: make(map[group.MemberID]*peer), received: make(map[group.MemberID]uint64),
 		boot: rand.Uint64(), sendSlots: make(chan struct{}, cfg.StateSends),

@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -118,13 +119,6 @@ func sender(frame []byte) group.MemberID {
 	return group.MemberID(id)
 }
 
-func (m *memTransport) address(frame []byte) []byte {
-	for i := range 8 {
-		frame = append(frame, byte(uint64(m.id)>>(56-8*i)))
-	}
-	return frame
-}
-
 func (m *memTransport) Send(to group.MemberID, msgs []*raftpb.Message) {
 	n := m.network
 	n.mu.Lock()
@@ -144,7 +138,7 @@ func (m *memTransport) Send(to group.MemberID, msgs []*raftpb.Message) {
 			kept = append(kept, msg)
 		}
 	}
-	frame, err := appendFrame(m.address(nil), kept)
+	frame, err := appendFrame(binary.BigEndian.AppendUint64(nil, uint64(m.id)), kept)
 	if err != nil {
 		panic(fmt.Sprintf("failed to encode message: %v", err))
 	}

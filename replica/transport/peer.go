@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -85,10 +86,7 @@ func (p *peer) enqueue(msgs []*raftpb.Message) {
 	notify := lost > 0 && !p.overflowed
 	p.overflowed = p.overflowed || notify
 	p.mu.Unlock()
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(p.wake)
 	if notify {
 		p.t.handler.PeerUnreachable(p.id)
 	}
@@ -283,13 +281,13 @@ func (p *peer) url(try int) (string, error) {
 	return p.urls[try%len(p.urls)], nil
 }
 
-// dial creates a connection of its own to one of the peer's URLs. outcome may be nil.
-func (p *peer) dial(try int, outcome *attempt) (*grpc.ClientConn, error) {
+// dial creates a connection of its own to one of the peer's URLs.
+func (p *peer) dial(try int) (*grpc.ClientConn, error) {
 	url, err := p.url(try)
 	if err != nil {
 		return nil, err
 	}
-	return p.t.cfg.dial(url, outcome)
+	return p.t.cfg.dial(url, nil)
 }
 
 // dial creates a connection to a peer URL. It does not block.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // maxBurst is how far a sender may run ahead of schedule without sleeping. It lets a few chunks go
@@ -38,12 +40,8 @@ func (p *rateLimiter) wait(ctx context.Context, n int) error {
 	if pause <= maxBurst {
 		return nil
 	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !retry.For(ctx, pause) {
 		return context.Cause(ctx)
 	}
+	return nil
 }

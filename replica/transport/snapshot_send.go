@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -98,14 +99,8 @@ func (p *peer) supersedeSnapshot(cancel context.CancelCauseFunc) time.Duration {
 
 // acquireSlot sleeps for pause and then acquires a send slot, which the caller must release.
 func (p *peer) acquireSlot(ctx context.Context, pause time.Duration) error {
-	if pause > 0 {
-		timer := time.NewTimer(pause)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	if pause > 0 && !retry.For(ctx, pause) {
+		return context.Cause(ctx)
 	}
 	select {
 	case p.t.sendSlots <- struct{}{}:
@@ -322,14 +317,10 @@ func (s *snapshotSender) waitBackoff() error {
 	if s.opened == 0 || s.tries == 0 {
 		return nil
 	}
-	timer := time.NewTimer(backoff(s.tries, s.p.t.cfg.Random()))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-s.ctx.Done():
+	if !retry.For(s.ctx, backoff(s.tries, s.p.t.cfg.Random())) {
 		return context.Cause(s.ctx)
 	}
+	return nil
 }
 
 // openAt opens a stream to one URL and learns from the first acknowledgment where to resume. The
@@ -339,7 +330,7 @@ func (s *snapshotSender) openAt(try int) error {
 	if err != nil {
 		return err
 	}
-	conn, err := s.p.dial(try, nil)
+	conn, err := s.p.dial(try)
 	if err != nil {
 		return err
 	}

@@ -515,7 +515,7 @@ func TestRemovePeerCancelsSnapshot(t *testing.T) {
 func sendRawFrames(t *testing.T, p *pair, frames ...[]byte) error {
 	t.Helper()
 	peer := newPeer(p.a, 2, []string{"http://b"})
-	conn, err := peer.dial(0, nil)
+	conn, err := peer.dial(0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -627,7 +627,7 @@ func TestHostileFramesDoNotPanic(t *testing.T) {
 			a := member(t, w, Config{Self: 1, Cluster: 9}, one)
 			defer a.Close()
 			p := newPeer(a, 2, []string{"http://b"})
-			conn, err := p.dial(0, nil)
+			conn, err := p.dial(0)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -25,10 +26,7 @@ type earlyProgress struct {
 }
 
 func (e *earlyProgress) request() {
-	select {
-	case e.requested <- struct{}{}:
-	default:
-	}
+	chans.Signal(e.requested)
 }
 
 // notify queues the notifications that are due.

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math"
@@ -58,12 +59,8 @@ type Options struct {
 }
 
 func (o Options) withDefaults(m *Member) Options {
-	if o.MaxStreams == 0 {
-		o.MaxStreams = maxStreams
-	}
-	if o.PingMin == 0 {
-		o.PingMin = keepAliveMinTime
-	}
+	o.MaxStreams = cmp.Or(o.MaxStreams, maxStreams)
+	o.PingMin = cmp.Or(o.PingMin, keepAliveMinTime)
 	if o.PingIdle == 0 {
 		o.PingIdle, o.PingTimeout = keepAliveTime, keepAliveTimeout
 	}

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // Inline starts a unary call, or handles the first message of a stream, without a goroutine.
@@ -98,16 +100,9 @@ func (c *conn) beginInline(st *stream, message []byte) bool {
 		go c.runInline()
 	case len(*lane) == 1 || !p.deadline.IsZero() &&
 		(c.inliner.armed.IsZero() || p.deadline.Before(c.inliner.armed)):
-		c.wakeInline()
+		chans.Signal(c.inliner.wake)
 	}
 	return true
-}
-
-func (c *conn) wakeInline() {
-	select {
-	case c.inliner.wake <- struct{}{}:
-	default:
-	}
 }
 
 // runInline responds to inline calls. Calls that complete together are written in one batch.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -374,7 +376,7 @@ func (c *conn) drop(st *stream, cause error) {
 	st.trailers, st.noTrailers = nil, false
 	c.remove(st)
 	if c.inliner.running {
-		c.wakeInline() // the stream may have an inline call
+		chans.Signal(c.inliner.wake) // the stream may have an inline call
 	}
 }
 

@@ -2,6 +2,7 @@ package portmux
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // Limits.
@@ -99,12 +102,8 @@ type Port struct {
 
 // Split takes ownership of listener and starts accepting connections.
 func Split(listener net.Listener, cfg Config) *Port {
-	if cfg.DecideMax == 0 {
-		cfg.DecideMax = DecideMax
-	}
-	if cfg.MaxUndecided == 0 {
-		cfg.MaxUndecided = MaxUndecided
-	}
+	cfg.DecideMax = cmp.Or(cfg.DecideMax, DecideMax)
+	cfg.MaxUndecided = cmp.Or(cfg.MaxUndecided, MaxUndecided)
 	p := &Port{
 		cfg: cfg, listener: listener, undecided: newPending(cfg.MaxUndecided),
 	}
@@ -188,10 +187,7 @@ func (p *Port) runAccept() {
 		case p.isClosed():
 			return
 		default:
-			select {
-			case <-time.After(acceptRetryDelay):
-			case <-p.ctx.Done():
-			}
+			retry.For(p.ctx, acceptRetryDelay)
 		}
 	}
 }

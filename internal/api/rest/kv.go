@@ -18,6 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -270,7 +271,7 @@ func (c *call) delete() error {
 	}
 	del := &pb.DeleteRangeRequest{Key: c.key}
 	if c.prefix {
-		del.Key, del.RangeEnd = prefixRange(c.key)
+		del.Key, del.RangeEnd = mvcc.PrefixRange(string(c.key))
 	}
 	var revision, deleted int64
 	compares, err := c.compares()
@@ -329,21 +330,6 @@ func (c *call) writeJSON(v any) error {
 	c.Header().Set("Content-Type", "application/json")
 	_ = encodeJSON(c, v) // fails only if the client has disconnected
 	return nil
-}
-
-// prefixRange returns the range of keys that start with prefix. An empty prefix selects all keys.
-func prefixRange(prefix []byte) (key, end []byte) {
-	if len(prefix) == 0 {
-		return []byte{0}, []byte{0}
-	}
-	end = append([]byte(nil), prefix...)
-	for i := len(end) - 1; i >= 0; i-- {
-		if end[i] < 0xff {
-			end[i]++
-			return prefix, end[:i+1]
-		}
-	}
-	return prefix, []byte{0}
 }
 
 // readBody reads a value from the request body, subject to size and time limits.

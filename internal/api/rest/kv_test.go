@@ -19,6 +19,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -309,7 +310,7 @@ func FuzzParse(f *testing.F) {
 		}
 		if c.parse() == nil {
 			c.compares()
-			prefixRange(c.key)
+			mvcc.PrefixRange(string(c.key))
 		}
 	})
 }

@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -47,7 +47,7 @@ type listing struct {
 
 // list responds with the keys that have the prefix, all read at one revision.
 func (c *call) list() error {
-	key, end := prefixRange(c.key)
+	key, end := mvcc.PrefixRange(string(c.key))
 	if c.after != nil {
 		key = append(slices.Clone(c.after), 0)
 	}

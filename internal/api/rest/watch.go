@@ -64,7 +64,7 @@ func (c *call) watch(h *kvHandler) error {
 	defer h.watches.Release(client)
 	spec := watch.Spec{Key: c.key, Start: c.rev}
 	if c.prefix {
-		spec.Key, spec.End = prefixRange(c.key)
+		spec.Key, spec.End = mvcc.PrefixRange(string(c.key))
 	}
 	var resumed int64
 	if last := c.request.Header.Get("Last-Event-ID"); last != "" {
@@ -129,7 +129,7 @@ func (w *watcher) begin() error {
 func (w *watcher) checkRestored() error {
 	key := w.key
 	if w.prefix {
-		key, _ = prefixRange(w.key)
+		key, _ = mvcc.PrefixRange(string(w.key))
 	}
 	now, err := w.member.Keys.Range(w.request.Context(),
 		&pb.RangeRequest{Key: key, CountOnly: true})

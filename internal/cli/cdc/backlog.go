@@ -3,6 +3,8 @@ package cdc
 import (
 	"context"
 	"sync"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -55,7 +57,7 @@ func (b *backlog) put(ctx context.Context, p chunk) error {
 		}
 		b.mu.Unlock()
 		if fits {
-			wake(b.nonEmpty)
+			chans.Signal(b.nonEmpty)
 			return nil
 		}
 		select {
@@ -86,13 +88,6 @@ func (b *backlog) take(limit int) (chunk, bool) {
 	clear(b.chunks[:n])
 	b.chunks = b.chunks[n:]
 	b.bytes -= len(all.lines)
-	wake(b.notFull)
+	chans.Signal(b.notFull)
 	return all, true
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -292,22 +292,6 @@ func (d *delivery) open(ctx context.Context) (target, error) {
 	return &rotatingFile{file: f, firstLine: d.positionLine, note: d.note}, err
 }
 
-// prefixRange returns the range of the keys that have the given prefix.
-func prefixRange(prefix string) (key, end []byte) {
-	if prefix == "" {
-		return []byte{0}, []byte{0}
-	}
-	end = []byte(prefix)
-	for len(end) > 0 && end[len(end)-1] == 0xff {
-		end = end[:len(end)-1]
-	}
-	if len(end) == 0 {
-		return []byte(prefix), []byte{0}
-	}
-	end[len(end)-1]++
-	return []byte(prefix), end
-}
-
 // run delivers what the source reads until either side fails or ctx is canceled, and returns the
 // cause.
 func (d *delivery) run(ctx context.Context) error {

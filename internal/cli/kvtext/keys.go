@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -67,7 +68,8 @@ func (r *Range) addRange(flags *pflag.FlagSet) {
 	flags.BoolVar(&r.Prefix, "prefix", false,
 		"select all keys that start with KEY (all keys if KEY is empty)")
 	flags.BoolVar(&r.FromKey, "from-key", false, "select all keys greater than or equal to KEY")
-	flags.StringVar(&r.End, "range-end", "", "select all keys from KEY up to, but not including, this key")
+	flags.StringVar(&r.End, "range-end", "",
+		"select all keys from KEY up to, but not including, this key")
 }
 
 // IsRange reports whether the flags select a range rather than a single key.
@@ -105,12 +107,6 @@ func (r *Range) Bounds(key string) (start, end []byte, err error) {
 // PrefixEnd returns the smallest key that is greater than all keys with the given prefix, or "\0"
 // (no upper bound) if there is no such key.
 func PrefixEnd(prefix []byte) []byte {
-	end := append([]byte(nil), prefix...)
-	for i := len(end) - 1; i >= 0; i-- {
-		if end[i] < 0xff {
-			end[i]++
-			return end[:i+1]
-		}
-	}
-	return []byte{0}
+	_, end := mvcc.PrefixRange(string(prefix))
+	return end
 }

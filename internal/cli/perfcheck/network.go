@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -93,10 +94,7 @@ func (n Network) measureOne(
 			took = append(took, one)
 		}
 		step()
-		select {
-		case <-time.After(dialInterval):
-		case <-ctx.Done():
-		}
+		retry.For(ctx, dialInterval)
 	}
 	took = took.sorted()
 	a.RoundTrips = took.Summary()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 const (
@@ -100,10 +101,7 @@ func (g *Gateway) Serve(ctx context.Context, l net.Listener) error {
 		if err != nil { // for example, too many open files, which clears as connections close
 			g.log.Warn("failed to accept a client connection; retrying", "error", err)
 			<-slots
-			select {
-			case <-time.After(acceptRetryDelay):
-			case <-ctx.Done():
-			}
+			retry.For(ctx, acceptRetryDelay)
 			continue
 		}
 		open.Go(func() {

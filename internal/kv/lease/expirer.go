@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // Limits of an Expirer.
@@ -102,7 +104,7 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 			e.set(e.items[l.ID], now, seconds(l.Left())+grace)
 		}
 	}
-	e.signalWake()
+	chans.Signal(e.wake)
 }
 
 // Stop stops tracking leases. It is called when this member may no longer be the leader.
@@ -147,7 +149,7 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 		e.items[l.ID] = i
 	}
 	e.set(i, now, seconds(l.TTL))
-	e.signalWake()
+	chans.Signal(e.wake)
 }
 
 // Revoked stops tracking a lease.
@@ -282,13 +284,6 @@ func (e *Expirer) set(i *item, now time.Time, left time.Duration) {
 		heap.Push(&e.queue, i)
 	} else {
 		heap.Fix(&e.queue, i.heapIndex)
-	}
-}
-
-func (e *Expirer) signalWake() {
-	select {
-	case e.wake <- struct{}{}:
-	default:
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -499,7 +500,7 @@ func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decod
 		g.catalog.copyFrom(&a.catalog)
 		s.opts.CatalogChanged()
 	}
-	wake(s.upkeep.written)
+	chans.Signal(s.upkeep.written)
 	if a.changedSettings() {
 		s.upkeep.triggerMetadataCopy()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/util/uncached"
@@ -127,18 +128,18 @@ func (o Options) listener(monitor *diskMonitor) *pebble.EventListener {
 			monitor.compression.flushEnded(i)
 			monitor.stall.flushes.Add(1)
 			monitor.flushed()
-			wake(monitor.tablesChanged)
+			chans.Signal(monitor.tablesChanged)
 		},
 		CompactionEnd: func(i pebble.CompactionInfo) {
 			monitor.pacer.compactionEnded()
-			if wake(monitor.tablesChanged); isDamage(i.Err) {
+			if chans.Signal(monitor.tablesChanged); isDamage(i.Err) {
 				monitor.stall.corruption.Store(&i.Err)
 				monitor.retrying.Store(true)
 			}
 			if i.Err != nil && !errors.Is(i.Err, pebble.ErrCancelledCompaction) {
 				failed("compact", i.Err)
 			}
-			wake(monitor.stall.compactionEnded)
+			chans.Signal(monitor.stall.compactionEnded)
 		},
 		BackgroundError: func(err error) {
 			last := flush.Load()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -32,7 +33,7 @@ func (o Options) metadataPath(name string) string {
 
 func (u *upkeep) triggerMetadataCopy() {
 	if u.db.opts.OnCorruptOpen != nil {
-		wake(u.metadataChanged)
+		chans.Signal(u.metadataChanged)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -63,7 +64,7 @@ func (p *pruner) trigger(g *generation) {
 	if p.db.opts.Deterministic {
 		p.step(g)
 	} else {
-		wake(p.due)
+		chans.Signal(p.due)
 	}
 }
 

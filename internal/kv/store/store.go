@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -122,18 +123,10 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = DefaultMemTableBytes
-	}
-	if o.WriteBufferBytes == 0 {
-		o.WriteBufferBytes = 4 * o.MemTableBytes
-	}
-	if o.BlockCacheBytes == 0 {
-		o.BlockCacheBytes = DefaultBlockCacheBytes
-	}
-	if o.LongKeys == 0 {
-		o.LongKeys = DefaultLongKeys
-	}
+	o.MemTableBytes = cmp.Or(o.MemTableBytes, DefaultMemTableBytes)
+	o.WriteBufferBytes = cmp.Or(o.WriteBufferBytes, 4*o.MemTableBytes)
+	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, DefaultBlockCacheBytes)
+	o.LongKeys = cmp.Or(o.LongKeys, DefaultLongKeys)
 	if o.ResponseBytes == 0 {
 		o.ResponseBytes = sizing.LimitsFor(0, 0).ResponseBytes
 	}

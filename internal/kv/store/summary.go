@@ -1,6 +1,10 @@
 package store
 
-import "time"
+import (
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
+)
 
 const (
 	// summaryLevel is the feature level from which the store writes key summaries and the disk
@@ -28,7 +32,7 @@ func (s *summarizer) trigger(g *generation) {
 	case s.db.opts.Deterministic:
 		s.step()
 	default:
-		wake(s.due)
+		chans.Signal(s.due)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -58,7 +60,7 @@ func (u *upkeep) run() {
 			continue
 		case <-u.metadataChanged:
 			if err := u.CopyMetadata(); errors.Is(err, ErrClosed) {
-				wake(u.metadataChanged)
+				chans.Signal(u.metadataChanged)
 			} else if err != nil && !isDamage(err) {
 				u.db.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
 			}
@@ -127,13 +129,5 @@ func (u *upkeep) openNewTables() {
 				pebble.WithKeyRangeFilter(first, append(slices.Clone(first), 0)))
 			_ = u.db.checkRead(g, err)
 		}
-	}
-}
-
-// wake signals a goroutine without blocking.
-func wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -3,6 +3,8 @@ package watch
 import (
 	"errors"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // roundDeliveries is the maximum number of deliveries in one round.
@@ -197,7 +199,7 @@ func (s *Stream) nextControl() (c control, ok bool) {
 		if s.control = s.control[1:]; len(s.control) == 0 {
 			s.control = nil // free the array, which may never be needed again
 		}
-		signal(s.notFull)
+		chans.Signal(s.notFull)
 		if !c.progress {
 			break
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -21,9 +22,7 @@ func (m *Member) prepare() {
 			return
 		}
 		m.cfg.Target.Logger.Error("failed to prepare the cutover from etcd; retrying", "error", err)
-		select {
-		case <-time.After(prepareRetryTimeouts * m.electionTimeout()):
-		case <-m.ctx.Done():
+		if !retry.For(m.ctx, prepareRetryTimeouts*m.electionTimeout()) {
 			return
 		}
 	}

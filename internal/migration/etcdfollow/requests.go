@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -65,7 +66,7 @@ func (q *requestQueue) add(push func() (fits bool)) error {
 	if !push() {
 		return replica.ErrOverloaded
 	}
-	signal(q.wake)
+	chans.Signal(q.wake)
 	return nil
 }
 
@@ -196,13 +197,5 @@ func (m *Member) Read(ctx context.Context) (group.Index, error) {
 			return 0, fmt.Errorf("%w: %w", replica.ErrNoLeader, context.Cause(ctx))
 		}
 		return 0, context.Cause(ctx)
-	}
-}
-
-// signal wakes the receiver of a channel with a buffer of 1.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
 	}
 }

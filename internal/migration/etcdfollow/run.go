@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	replicacore "github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -202,12 +203,7 @@ func (m *Member) publish(s replicacore.Status) {
 }
 
 func (m *Member) isReady() bool {
-	select {
-	case <-m.ready:
-		return true
-	default:
-		return false
-	}
+	return chans.IsClosed(m.ready)
 }
 
 // runApplier executes jobs until the member stops.

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -68,7 +69,7 @@ func (m *Member) noteApplied(entries []*raftpb.Entry) {
 	}
 	m.noteMaintenance(entries)
 	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() || m.checkpoints.neededForQuota() {
-		signal(m.checkpoints.due)
+		chans.Signal(m.checkpoints.due)
 	}
 }
 

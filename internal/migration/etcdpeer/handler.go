@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/origin"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -249,7 +250,7 @@ func (t *Transport) serveStream(w http.ResponseWriter, r *http.Request) {
 			p.release(frame)
 		}
 	}
-	signal(p.dropped)
+	chans.Signal(p.dropped)
 }
 
 // deadlines limits how long each read and write of a request may take, and interrupts them when a

@@ -11,6 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 const (
@@ -122,13 +125,13 @@ func (p *peer) enqueue(frame []byte) {
 		}
 	}
 	p.queuedBytes.Add(-size)
-	signal(p.dropped)
+	chans.Signal(p.dropped)
 }
 
 // release frees the space of a frame from the queue that has been sent or dropped.
 func (p *peer) release(frame []byte) {
 	if p.queuedBytes.Add(-int64(len(frame))) == 0 {
-		signal(p.emptied)
+		chans.Signal(p.emptied)
 	}
 }
 
@@ -143,13 +146,6 @@ func (p *peer) awaitSent(ctx context.Context) {
 	}
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // attach registers a stream that the peer has opened, and closes the one that it replaces.
 func (p *peer) attach(kind streamType, cancel context.CancelFunc) (detach func()) {
 	s := &outgoingStream{cancel}
@@ -159,13 +155,13 @@ func (p *peer) attach(kind streamType, cancel context.CancelFunc) (detach func()
 		old.cancel()
 	}
 	p.outgoing[kind] = s
-	signal(p.streamChanged)
+	chans.Signal(p.streamChanged)
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.outgoing[kind] == s {
 			delete(p.outgoing, kind)
-			signal(p.streamChanged)
+			chans.Signal(p.streamChanged)
 		}
 	}
 }
@@ -196,7 +192,7 @@ func (p *peer) runPoster() {
 			p.release(frame)
 			if err != nil {
 				p.discardQueue() // otherwise each message would wait for its own timeout
-				signal(p.dropped)
+				chans.Signal(p.dropped)
 			}
 		}
 	}
@@ -257,10 +253,8 @@ func (p *peer) runReader(kind streamType) {
 		if err := p.readStream(ctx, url, kind); ctx.Err() == nil {
 			p.failed(url, err)
 		}
-		select {
-		case <-p.ctx.Done():
+		if !retry.For(p.ctx, redialInterval) {
 			return
-		case <-time.After(redialInterval):
 		}
 	}
 }

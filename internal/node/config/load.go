@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 )
 
@@ -279,13 +280,7 @@ func (c *Config) Duration(name string) time.Duration {
 
 // List returns the nonempty elements of a comma-separated flag.
 func (c *Config) List(name string) []string {
-	var out []string
-	for part := range strings.SplitSeq(c.Text(name), ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			out = append(out, part)
-		}
-	}
-	return out
+	return address.Split(c.Text(name))
 }
 
 // Gate reports whether a feature gate is enabled.

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/handshake"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -52,7 +53,7 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 			probes.member.Store(nil)
 			cause = member.Err()
 		}
-		served := member != nil && isClosed(member.Ready())
+		served := member != nil && chans.IsClosed(member.Ready())
 		if served && cfg.Entry.AutoJoin && errors.Is(cause, server.ErrRemoved) {
 			cfg.Server.Logger.Info("delaying the exit, because a restart would add this member "+
 				"to the cluster again", "delay", removedExitDelay)
@@ -71,15 +72,6 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		}
 		last = startup.Failure{Err: cause, Ran: member != nil, Repeated: last.Err != nil && !served}
 		removed = oldCopy && member != nil
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 

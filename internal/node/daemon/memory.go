@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // containerPercent is the part of a container's memory limit that becomes the budget. The rest is
@@ -181,10 +182,7 @@ func (m *memoryManager) run(
 		now := readHeapUse()
 		release := now.shouldRelease(m.last, past[slot])
 		if m.update(now) {
-			select {
-			case collect <- struct{}{}:
-			default: // already requested
-			}
+			chans.Signal(collect)
 		}
 		if release && m.early.goal == 0 && time.Since(lastRelease) >= memoryHorizon {
 			if member != nil {

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 const (
@@ -105,7 +107,7 @@ func (c *Cluster) scheduleLocked() {
 	if !c.isScheduled {
 		c.isScheduled = true
 		c.setScheduled(c, true)
-		signal(c.wake)
+		chans.Signal(c.wake)
 	}
 }
 
@@ -179,7 +181,7 @@ func (c *Controller) activeIDs(now time.Time) []uint64 {
 	ids := c.local.appendTo(make([]uint64, 0, 2*len(c.local)), now.Add(activeTime/2))
 	if countClients(ids) < 2 && now.Sub(c.queriedAt) >= peerInterval {
 		c.queriedAt = now
-		signal(c.queryPeers)
+		chans.Signal(c.queryPeers)
 	}
 	ids = c.remote.appendTo(c.local.appendTo(ids, now), now)
 	c.shared.Store(countClients(ids) > 1)
@@ -212,12 +214,5 @@ func (c *Controller) RunPeerQueries(ctx context.Context, query func() []uint64) 
 		case <-ctx.Done():
 			return
 		}
-	}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

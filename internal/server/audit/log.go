@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // ErrUnavailable is returned by Check while requests must be rejected.
@@ -151,10 +153,7 @@ func (l *Log) Record(e *Event) {
 		l.appendLocked(body)
 	}
 	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(l.wake)
 	if first {
 		l.logger.Error("audit log buffer is full; dropping events until it can be written",
 			"path", l.cfg.Path)

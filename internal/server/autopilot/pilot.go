@@ -25,6 +25,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -242,12 +243,7 @@ func (p *Pilot) Adopt(create bool) error {
 
 // isReady reports whether the member serves clients.
 func (p *Pilot) isReady() bool {
-	select {
-	case <-p.member.Ready():
-		return true
-	default:
-		return false
-	}
+	return chans.IsClosed(p.member.Ready())
 }
 
 // journalLogger logs the actions of all members that were taken since this member started.

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -125,9 +126,7 @@ func (l *Lessor) retryInTerm(ctx context.Context, f func() error) bool {
 		}
 		l.cfg.Logger.Warn("lease expiry is delayed because a Raft request failed; retrying",
 			"error", err)
-		select {
-		case <-time.After(OrderRetry):
-		case <-ctx.Done():
+		if !retry.For(ctx, OrderRetry) {
 			return false
 		}
 	}

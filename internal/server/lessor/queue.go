@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // renewals batches the keep-alives that this member forwards to the leader. While one RPC is in
@@ -50,18 +51,11 @@ func (r *renewals) enqueue(id int64) (*renewalBatch, int) {
 	if n == 0 || len(r.queue[n-1].leases) == maxRenewals {
 		r.queue = append(r.queue, &renewalBatch{done: make(chan struct{})})
 		n++
-		r.poke()
+		chans.Signal(r.wake)
 	}
 	b := r.queue[n-1]
 	b.leases = append(b.leases, &pb.LeaseCheckpoint{ID: id})
 	return b, len(b.leases) - 1
-}
-
-func (r *renewals) poke() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
 }
 
 // take dequeues the oldest batch, or returns nil.
@@ -74,7 +68,7 @@ func (r *renewals) take() *renewalBatch {
 	b := r.queue[0]
 	r.queue[0] = nil
 	if r.queue = r.queue[1:]; len(r.queue) > 0 {
-		r.poke()
+		chans.Signal(r.wake)
 	}
 	return b
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/server/corruptcheck"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -33,9 +33,7 @@ func (s *Service) AnnouncePeerURLs(ctx context.Context, urls []string) bool {
 				"against another member: kvorum member update "+s.Local.ID().String()+
 				" --peer-urls "+strings.Join(urls, ","), "error", err)
 		}
-		select {
-		case <-time.After(s.Local.ElectionTimeout()):
-		case <-ctx.Done():
+		if !retry.For(ctx, s.Local.ElectionTimeout()) {
 			return false
 		}
 	}

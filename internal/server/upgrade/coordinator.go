@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // Interval is how often the leader polls the members' versions, as in etcd.
@@ -57,9 +58,7 @@ func (c *Coordinator) monitorVersions(ctx context.Context) {
 		c.RaiseClusterVersion(ctx)
 		c.RaiseFeatureLevel(ctx)
 		c.Migration.Settle(ctx)
-		select {
-		case <-time.After(Interval):
-		case <-ctx.Done():
+		if !retry.For(ctx, Interval) {
 			return
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // groupPoll is the interval of checks for whether a process group has exited.
@@ -183,12 +185,7 @@ func (g *group) takeTerminal() {
 // terminate sends SIGTERM to the group and SIGKILL after grace, and waits until it has exited.
 func (g *group) terminate(grace time.Duration) {
 	terminateGroup(g.id, grace, func() bool {
-		select {
-		case <-g.ended:
-			return true
-		default:
-			return false
-		}
+		return chans.IsClosed(g.ended)
 	})
 	<-g.ended
 }

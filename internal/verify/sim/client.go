@@ -35,22 +35,22 @@ func (c *client) think() {
 		if c.w.healing {
 			return
 		}
-		c.call(c.draw(), func(history.Operation) { c.think() })
+		kind := opKind(c.w.drawWeighted(c.w.profile.opWeights[:]))
+		c.call(kind, func(history.Operation) { c.think() })
 	})
 }
 
-func (c *client) draw() opKind {
+// drawWeighted returns a random index, with a probability that is proportional to its weight.
+func (w *world) drawWeighted(weights []int) int {
 	total := 0
-	for _, n := range c.w.profile.opWeights {
+	for _, n := range weights {
 		total += n
 	}
-	at := c.w.rng.IntN(total)
-	for k, n := range c.w.profile.opWeights {
-		if at -= n; at < 0 {
-			return opKind(k)
-		}
+	i := 0
+	for at := w.rng.IntN(total); at >= weights[i]; i++ {
+		at -= weights[i]
 	}
-	return opPut
+	return i
 }
 
 // call issues an operation. It calls done when the operation completes with any outcome or, if

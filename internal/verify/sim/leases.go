@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/server/lessor"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
@@ -223,7 +224,7 @@ func (k *leaseKeeper) collect() {
 	for _, c := range waiting {
 		switch {
 		case c.end == nil:
-		case isClosed(c.reading.Done()):
+		case chans.IsClosed(c.reading.Done()):
 			c.end()
 		default:
 			k.confirming = append(k.confirming, c)

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -102,17 +103,8 @@ func (m *member) collect() {
 	m.reads.collect(m)
 	m.keeper.collect()
 	m.changes.collect(m)
-	if m.settled != nil && isClosed(m.settled) {
+	if m.settled != nil && chans.IsClosed(m.settled) {
 		m.endReceiving(true)
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	rafthistory "github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
@@ -366,7 +367,7 @@ func (s *site) write() {
 func (p *process) collect() {
 	waiting := p.pending[:0]
 	for _, w := range p.pending {
-		if !isClosed(w.proposal.Done()) {
+		if !chans.IsClosed(w.proposal.Done()) {
 			waiting = append(waiting, w)
 		} else if _, err := w.proposal.Result(); err == nil {
 			p.s.oracle.acknowledged(p, w.key)

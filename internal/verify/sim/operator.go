@@ -89,7 +89,8 @@ func (o *operator) request(then func()) *change {
 		return nil
 	}
 	pos := m.driver.Position()
-	c := &change{kind: o.draw(), at: w.now, baseIndex: pos.ConfigIndex}
+	kind := changeKind(w.drawWeighted(w.profile.changeWeights[:]))
+	c := &change{kind: kind, at: w.now, baseIndex: pos.ConfigIndex}
 	if w.rng.IntN(10) == 0 {
 		c.baseIndex = w.olderConfig(pos.ConfigIndex)
 	}
@@ -109,20 +110,6 @@ func (o *operator) request(then func()) *change {
 	}
 	m.changes.add(m, c)
 	return c
-}
-
-func (o *operator) draw() changeKind {
-	total := 0
-	for _, n := range o.w.profile.changeWeights {
-		total += n
-	}
-	at := o.w.rng.IntN(total)
-	for k, n := range o.w.profile.changeWeights {
-		if at -= n; at < 0 {
-			return changeKind(k)
-		}
-	}
-	return changeGrow
 }
 
 // olderConfig returns the index of a random configuration before the one at index, or index if

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/raft/driver"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 )
@@ -101,7 +102,7 @@ func (q *requests) collect(m *member) {
 	q.waiting = nil
 	for _, r := range waiting {
 		switch {
-		case isClosed(r.proposal.Done()):
+		case chans.IsClosed(r.proposal.Done()):
 			result, err := r.proposal.Result()
 			r.respond(m.w, result, err)
 		case !r.finished:
@@ -147,7 +148,7 @@ func (q *reads) collect(m *member) {
 	waiting := q.waiting
 	q.waiting = nil
 	for _, r := range waiting {
-		if !isClosed(r.reading.Done()) {
+		if !chans.IsClosed(r.reading.Done()) {
 			if !r.finished {
 				q.waiting = append(q.waiting, r)
 			}

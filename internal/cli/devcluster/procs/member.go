@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // Errors returned when a member is in the wrong state for a call.
@@ -148,12 +150,7 @@ func (r *run) alive() bool {
 	if r == nil {
 		return false
 	}
-	select {
-	case <-r.done:
-		return false
-	default:
-		return true
-	}
+	return !chans.IsClosed(r.done)
 }
 
 // last returns the latest run, or nil before the first Start.

@@ -1,0 +1,2 @@
+// Package chans provides nonblocking operations on channels that carry no data.
+package chans
