@@ -158,7 +158,7 @@ var mutants = []mutant{
 		name: "replacement-off-by-one", rule: "R25",
 		mistake: "a machine is replaced although a logical cluster needs its vote",
 		file:    "internal/node/logical/removal.go",
-		from:    "others <= max(", to: "others < max(",
+		from:    "Reached(others,", to: "Reached(others+1,",
 		pkg: "internal/node/logical", tests: "TestReplacedMachineIsNeeded.*",
 	},
 	{

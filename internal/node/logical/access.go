@@ -74,16 +74,10 @@ func openWarning(e *Entry) string {
 		e.Name)
 }
 
-// accessPolicy checks the settings that decide which clients reach a cluster.
-type accessPolicy struct {
-	roster                       *roster
-	tls, clientCerts, forbidOpen bool // see Config
-}
-
 // forbidsOpen reports whether any machine that responds has Config.ForbidOpen.
-func (a *accessPolicy) forbidsOpen(ctx context.Context) bool {
-	return a.forbidOpen || a.roster.root() != nil && slices.ContainsFunc(
-		a.roster.survey(ctx, statusQuery{}, nil),
+func (m *env) forbidsOpen(ctx context.Context) bool {
+	return m.cfg.ForbidOpen || m.roster.root() != nil && slices.ContainsFunc(
+		m.roster.survey(ctx, statusQuery{}, nil),
 		func(s *machineStatus) bool { return s.ForbidsOpen })
 }
 
@@ -96,17 +90,17 @@ func (r *runner) checkOpen(ctx context.Context) error {
 }
 
 // checkNames rejects names that cannot work on this root, or that its own clients use.
-func (a *accessPolicy) checkNames(ctx context.Context, e *Entry) error {
+func (s *service) checkNames(ctx context.Context, e *Entry) error {
 	switch {
-	case len(e.ServerNames) > 0 && !a.tls:
+	case len(e.ServerNames) > 0 && !s.cfg.TLS:
 		return rejected("a server name requires TLS: give the members https client URLs, or " +
 			"select the cluster by its port")
-	case len(e.ClientNames) > 0 && !a.clientCerts:
+	case len(e.ClientNames) > 0 && !s.cfg.ClientCerts:
 		return rejected("a client name requires client certificates: start the members with " +
 			"--client-cert-auth, or select the cluster by its port")
 	}
 	var hosts []string
-	for _, row := range a.roster.root().Local.Members() {
+	for _, row := range s.root.Local.Members() {
 		for _, text := range row.ClientURLs {
 			if u, err := url.Parse(text); err == nil {
 				hosts = append(hosts, strings.ToLower(u.Hostname()))
@@ -131,13 +125,13 @@ func (a *accessPolicy) checkNames(ctx context.Context, e *Entry) error {
 }
 
 // checkClientNames decides on a change of the certificates that a cluster admits.
-func (a *accessPolicy) checkClientNames(ctx context.Context, e, next *Entry) error {
+func (s *service) checkClientNames(ctx context.Context, e, next *Entry) error {
 	widens := next.admitsMoreThan(e)
-	err := bypass{certificates: widens}.check(a.roster.root().Local.AuthEnabled())
-	if err != nil || !widens || len(next.ClientNames) > 0 || !a.forbidsOpen(ctx) {
+	err := bypass{certificates: widens}.check(s.root.Local.AuthEnabled())
+	if err != nil || !widens || len(next.ClientNames) > 0 || !s.forbidsOpen(ctx) {
 		return err
 	}
-	machines, ok := a.roster.await(ctx, e, spreadTimeout, hasLeader)
+	machines, ok := s.roster.await(ctx, e, spreadTimeout, hasLeader)
 	if !ok || isOpen(next, machines) {
 		return rejected(forbidden+": enable authentication in %s first", e.Name)
 	}
@@ -159,7 +153,7 @@ func (c *creation) planAccess(ctx context.Context) (err error) {
 			e.RootHash, err = root.Auth.HashPassword(ctx, password)
 		}
 		return err
-	case len(e.ClientNames) > 0 || !c.access.forbidsOpen(ctx):
+	case len(e.ClientNames) > 0 || !c.forbidsOpen(ctx):
 		return nil
 	case c.req.SnapshotBytes == 0 && c.req.Restore == nil:
 		return errOpen
@@ -184,7 +178,7 @@ func (r *runner) setRootPassword(in *instance, e *Entry) error {
 		return nil
 	}
 	// With an outdated entry, the writes would undo a later change by the tenant.
-	if why := r.confirmEntry(r.ctx, e); why != "" {
+	if why := r.catalog.confirmEntry(r.ctx, e); why != "" {
 		return waiting{errors.New(why)}
 	}
 	writes := []*pb.InternalRaftRequest{

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -22,10 +23,10 @@ import (
 const createTimeout = 15 * time.Second
 
 // creationStep returns the next change of the catalog for a new cluster, or nil. fault is a result
-// of firstFault that has lasted for createTimeout, or "". It does no I/O.
-func creationStep(v *view, id uint64, machines []*machineStatus, fault string) *Entry {
-	e := v.entries[id]
-	old := v.entries[e.Replaces]
+// of firstFault that has lasted for createTimeout, or "".
+func (o *observation) creationStep(id uint64, fault string) *Entry {
+	e, machines := o.entries[id], o.machines
+	old := o.entries[e.Replaces]
 	switch {
 	case e.Phase != creating:
 		return nil
@@ -35,7 +36,7 @@ func creationStep(v *view, id uint64, machines []*machineStatus, fault string) *
 		(old == nil || old.Phase != active || !proto.Equal(old.settings(), e.settings())):
 		fault = "another command has updated or deleted the logical cluster during the restore"
 	case isReady(e, machines) && old != nil:
-		next := old.deletion(machines, 0)
+		next := o.deletion(old, 0)
 		next.ReplacedBy = id
 		return next
 	case isReady(e, machines):
@@ -52,12 +53,12 @@ func creationStep(v *view, id uint64, machines []*machineStatus, fault string) *
 
 // advanceCreation takes all steps that are due.
 func (c *catalog) advanceCreation(
-	ctx context.Context, id uint64, machines []*machineStatus, fault string,
+	ctx context.Context, created *Entry, machines []*machineStatus, faults faultTimers,
 ) error {
-	for creationStep(c.view(), id, machines, fault) != nil {
-		e, err := c.change(ctx, func(v *view) (*Entry, error) {
-			return creationStep(v, id, machines, fault), nil
-		})
+	fault := faults.overdue(created, machines)
+	next := func() *Entry { return c.observed(machines).creationStep(created.ID, fault) }
+	for next() != nil {
+		e, err := c.change(ctx, func(*view) (*Entry, error) { return next(), nil })
 		if e == nil || err != nil {
 			return err
 		}
@@ -124,7 +125,7 @@ func isImportLost(e *Entry, machines []*machineStatus) bool {
 				votes++
 			}
 		}
-		if 2*votes > len(voters) {
+		if quorum.Reached(votes, len(voters), false) {
 			return false
 		}
 	}

@@ -47,7 +47,8 @@ func TestRestoreConverges(t *testing.T) {
 			case 'd':
 				old.Phase = deleted
 			}
-			if next := creationStep(newView(entries, nil), e.ID, machines, fault); next != nil {
+			o := &observation{view: newView(entries, nil), machines: machines}
+			if next := o.creationStep(e.ID, fault); next != nil {
 				entries[next.ID] = next
 			}
 			// A backup after any step has exactly one side, unless an operator has deleted it.
@@ -126,5 +127,14 @@ func TestRollbackYieldsToAnActivation(t *testing.T) {
 	}
 	if s := m.catalog.stored[e.ID]; s.Phase != active || s.Version <= e.Version {
 		t.Errorf("the machine has %+v", s.Entry)
+	}
+}
+
+// A crash between the two files must not leave both sides of a restore active.
+func TestDeletionIsSavedBeforeItsSuccessor(t *testing.T) {
+	e := &Entry{ID: 2, Name: "a", Phase: active, Machines: []string{"m"}}
+	records := map[uint64]string{2: encode(e), 3: encode(e.in(deleted)), 4: encode(e)}
+	if order := new(catalog).changedLocked(records); order[0] != 3 {
+		t.Errorf("the order is %v", order)
 	}
 }

@@ -24,30 +24,30 @@ const (
 )
 
 // capacity returns machineStatus.Capacity and GrowthBytes.
-func (r *reporter) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
+func (h *hosted) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
 	c = new(clusterspb.MachineCapacity)
-	left := r.cfg.Root.Controller.Capacity()
+	left := h.cfg.Root.Controller.Capacity()
 	if left.MemoryBytes != 0 {
 		c.MemoryBytes = &left.FreeMemoryBytes
 	}
 	if left.Files != 0 {
 		c.Files = &left.FreeFiles
 	}
-	if disk, err := r.files.fs.GetDiskUsage(r.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
+	if disk, err := h.files.fs.GetDiskUsage(h.cfg.Root.DataDir); err == nil && disk.TotalBytes > 0 {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}
-	own := machineStatus{Capacity: c, ReservedQuota: r.reservedQuota()}
-	for _, e := range r.catalog.view().sorted {
-		switch in, reserved := r.runners.instance(e.ID), own.diskFor(e, 0); {
+	own := machineStatus{Capacity: c, ReservedQuota: h.reservedQuota()}
+	for _, e := range h.catalog.view().sorted {
+		switch in, reserved := h.runners.instance(e.ID), own.diskFor(e, 0); {
 		case in != nil:
 			written := int64(in.server.State().Counts().PutBytes)
 			own.GrowthBytes += max(growthMemoryBytes-written, 0)
 			if reserved > 0 {
 				deduct(c.DiskBytes, max(memberDiskBytes+reserved-in.server.State().SizeBytes(), 0))
 			}
-		case e.usesAny(r.name):
+		case e.usesAny(h.name):
 			own.reserve(reserved)
-		case e.isKept() && e.isHeldBy(r.name): // it may be undeleted
+		case e.isKept() && e.isHeldBy(h.name): // it may be undeleted
 			deduct(c.DiskBytes, reserved)
 		}
 	}
@@ -55,11 +55,11 @@ func (r *reporter) capacity() (c *clusterspb.MachineCapacity, growthBytes int64)
 }
 
 // reservedQuota returns machineStatus.ReservedQuota.
-func (r *reporter) reservedQuota() int64 {
-	if !r.cfg.ReserveQuotas {
+func (h *hosted) reservedQuota() int64 {
+	if !h.cfg.ReserveQuotas {
 		return 0
 	}
-	return cmp.Or(r.spaceOf(new(Entry)).QuotaBytes, space.DefaultQuotaBytes)
+	return cmp.Or(h.cfg.Root.Tuning.Space().QuotaBytes, space.DefaultQuotaBytes)
 }
 
 // maxReservedQuota exceeds any disk, and keeps the sums from overflowing.

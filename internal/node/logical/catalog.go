@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -27,25 +24,9 @@ const (
 	catalogInterval = time.Second
 )
 
-// rootCatalog is the replicated catalog, as the root's member on this machine provides it.
-type rootCatalog interface {
-	// Member returns the ID of that member.
-	Member() group.MemberID
-	// Catalog returns the applied records. After Barrier, they include all completed changes.
-	Catalog() store.Catalog
-	Barrier(context.Context) error
-	// Propose returns once the change is applied. After an error that is not one of package
-	// store's, the change may still take effect.
-	Propose(context.Context, command.CatalogChange) error
-}
-
 // catalog is a machine's copy of the catalog. Its methods are safe for concurrent use.
 type catalog struct {
-	files  files
-	log    *slog.Logger
-	roster surveyor
-	// root is set before roster.root returns a member.
-	root rootCatalog
+	env
 	// published is called with each new view, and then received with each changed entry. Both are
 	// called with mu held.
 	published func(*view)
@@ -116,7 +97,7 @@ func (c *catalog) publishLocked() {
 func (c *catalog) follow() (version uint64, ahead []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	catalog := c.root.Catalog()
+	catalog := c.roster.root().State().Catalog()
 	changed := c.changedLocked(catalog.Records)
 	for _, id := range changed {
 		record := catalog.Records[id]
@@ -217,7 +198,7 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 		if e, err = edit(v); e == nil || err != nil {
 			return 0, nil, err
 		}
-		if current, rival := c.contenders(e.ID); current != nil || rival != nil {
+		if d, ahead := c.divergenceOf(e.ID); ahead && !d.isFastForward() {
 			return 0, nil, rejected("this machine's copy of logical cluster %s comes from another "+
 				"root: retry, or send the request to another machine", e.Name)
 		}
@@ -236,7 +217,7 @@ func (c *catalog) changeRecord(
 	c.changing.Lock()
 	defer c.changing.Unlock()
 	for {
-		if err := c.root.Barrier(ctx); err != nil {
+		if err := c.roster.root().Local.Barrier(ctx); err != nil {
 			return err
 		}
 		version, _ := c.follow()
@@ -244,7 +225,7 @@ func (c *catalog) changeRecord(
 		if record == nil || err != nil {
 			return err
 		}
-		err = c.root.Propose(ctx, command.CatalogChange{
+		err = c.propose(ctx, command.CatalogChange{
 			IfVersion: version, ID: id, Record: []byte(encode(record)),
 		})
 		switch {
@@ -257,21 +238,25 @@ func (c *catalog) changeRecord(
 	}
 }
 
-// advance replaces an entry, unless it has changed in the meantime.
-func (c *catalog) advance(ctx context.Context, from, to *Entry) error {
-	_, err := c.change(ctx, func(v *view) (*Entry, error) {
-		if v.entries[from.ID].Version != from.Version {
+// advance replaces an entry and logs why, unless the entry has changed in the meantime.
+func (c *catalog) advance(from, to *Entry, why string) error {
+	e, err := c.change(c.ctx, func(v *view) (*Entry, error) {
+		starts := to.isCopying() && !from.isCopying()
+		if v.entries[from.ID].Version != from.Version || starts && !v.mayStartCopying(time.Now()) {
 			return nil, nil
 		}
 		return to, nil
 	})
+	if e != nil && err == nil && why != "" {
+		c.log.Info(why, "cluster", e.Name, "from", from.Machines, "to", e.Machines)
+	}
 	return err
 }
 
 // confirmEntry returns the reason why e may be outdated, or "". A machine that has lost its disk
 // sees the entries of past creations while the root catches up.
 func (c *catalog) confirmEntry(ctx context.Context, e *Entry) string {
-	if err := c.root.Barrier(ctx); err != nil {
+	if err := c.roster.root().Local.Barrier(ctx); err != nil {
 		return "the root has no quorum: " + err.Error()
 	}
 	if c.follow(); c.view().entries[e.ID].Version != e.Version {
@@ -280,20 +265,13 @@ func (c *catalog) confirmEntry(ctx context.Context, e *Entry) string {
 	return ""
 }
 
-// serverCatalog implements rootCatalog.
-type serverCatalog struct{ root *server.Server }
-
-func (s serverCatalog) Member() group.MemberID { return s.root.Local.ID() }
-
-func (s serverCatalog) Catalog() store.Catalog { return s.root.State().Catalog() }
-
-func (s serverCatalog) Barrier(ctx context.Context) error { return s.root.Local.Barrier(ctx) }
-
-func (s serverCatalog) Propose(ctx context.Context, c command.CatalogChange) error {
-	if s.root.Local.FeatureLevel() < command.CatalogLevel {
+// propose returns once a change is applied. After an error that is not one of package store's, the
+// change may still take effect.
+func (c *catalog) propose(ctx context.Context, change command.CatalogChange) error {
+	if c.roster.root().Local.FeatureLevel() < command.CatalogLevel {
 		return store.ErrFeatureLevel // an older release would apply it differently
 	}
 	req := new(pb.InternalRaftRequest)
-	command.SetExtension(req, command.Extension{Catalog: &c})
-	return s.root.Requests.Propose(ctx, req)
+	command.SetExtension(req, command.Extension{Catalog: &change})
+	return c.roster.root().Requests.Propose(ctx, req)
 }

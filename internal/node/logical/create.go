@@ -31,15 +31,7 @@ const (
 
 // creation is a Create request in progress.
 type creation struct {
-	name      string // of the machine
-	root      *server.Server
-	files     files
-	catalog   *catalog
-	roster    *roster
-	access    *accessPolicy
-	resources *resources
-	monitor   *Monitor
-
+	*service
 	stream clusterspb.Clusters_CreateServer
 	req    *clusterspb.ClusterCreateRequest
 	// draft is the entry without a placement, and without a port unless the request has one.
@@ -70,10 +62,7 @@ func (s *service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 		return err
 	}
 	defer end(&err)
-	c := &creation{
-		name: s.name, root: s.root, files: s.files, catalog: s.catalog, roster: s.roster,
-		access: s.access, resources: s.resources, monitor: s.monitor, stream: stream, req: req,
-	}
+	c := &creation{service: s, stream: stream, req: req}
 	if req.Restore.GetInPlace() {
 		err = c.inherit(ctx)
 	} else {
@@ -151,7 +140,7 @@ func (c *creation) checkRequest(ctx context.Context) error {
 	if err := c.roster.requireSettingsLevel("--autopilot"); err != nil && c.draft.Autopilot {
 		return err
 	}
-	return cmp.Or(checkReplicas(req.Replicas), c.access.checkNames(ctx, c.draft))
+	return cmp.Or(checkReplicas(req.Replicas), c.checkNames(ctx, c.draft))
 }
 
 func checkReplicas(count uint32) error {
@@ -277,8 +266,7 @@ func (c *creation) activate(ctx context.Context, e *Entry) (*clusterspb.LogicalC
 	}
 	for {
 		machines := c.roster.survey(ctx, query, names)
-		err := c.catalog.advanceCreation(ctx, e.ID, machines, faults.overdue(e, machines))
-		if err != nil {
+		if err := c.catalog.advanceCreation(ctx, e, machines, faults); err != nil {
 			return nil, err
 		}
 		if v := c.catalog.view(); v.entries[e.ID].Phase != creating {

@@ -129,7 +129,7 @@ func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
 		ID: 1, Name: "a", Machines: []string{"m1"}, Phase: deleted, Keep: time.Hour,
 		KeepUntil: now.Add(-time.Hour),
 	}
-	if (&RemovalGuard{roster: new(roster)}).checkKept([]*Entry{e}, "m1") == nil {
+	if new(observation).checkKept([]*Entry{e}, "m1") == nil {
 		t.Error("the machine may be removed before it has received the deletion")
 	}
 	for _, hasData := range []bool{true, false} {
@@ -139,7 +139,7 @@ func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
 			t.Fatal(err)
 		}
 		s = s.receive(e, hasData, now.Add(time.Minute)) // as after --release-names
-		r := &runner{files: disk}
+		r := &runner{env: env{files: disk}}
 		r.entry.Store(&s)
 		r.progress.Store(new(progress))
 		status := &machineStatus{name: "m1", Now: now, Clusters: map[uint64]clusterStatus{}}
@@ -171,7 +171,8 @@ func TestLateWritesRestartTheRetention(t *testing.T) {
 		leader := machines[0].Clusters[e.ID]
 		leader.Archive.Revision = test.revision
 		machines[0].Clusters[e.ID] = leader
-		if until := e.settled(machines).KeepUntil; until.After(e.KeepUntil) != test.restarts {
+		if until := e.settled(machines, time.Now()).KeepUntil; until.After(
+			e.KeepUntil) != test.restarts {
 			t.Errorf("%+v: the data is kept until %v", test, until)
 		}
 	}

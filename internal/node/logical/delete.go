@@ -24,13 +24,13 @@ func (s *service) Delete(
 		return nil, invalid("the time to keep the data is out of range: use at most 10 years")
 	}
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		return planDeletion(ctx, s.roster, v, req)
+		return s.planDeletion(ctx, v, req)
 	})
 }
 
 // planDeletion returns the entry that results from a request.
-func planDeletion(
-	ctx context.Context, roster surveyor, v *view, req *clusterspb.ClusterDeleteRequest,
+func (s *service) planDeletion(
+	ctx context.Context, v *view, req *clusterspb.ClusterDeleteRequest,
 ) (*Entry, error) {
 	phases := []phase{creating, active, deleted}
 	if req.ReleaseNames {
@@ -51,23 +51,23 @@ func planDeletion(
 		return nil, invalid("%s names a running cluster (%x) and a deleted one (%x): specify "+
 			"the ID instead", req.Name, e.ID, v.sorted[i].ID)
 	}
-	next := e.deletion(roster.survey(ctx, statusQuery{Cluster: e.ID}, nil),
-		time.Duration(req.KeepSeconds)*time.Second)
+	o := s.catalog.observe(ctx, statusQuery{Cluster: e.ID})
+	next := o.deletion(e, time.Duration(req.KeepSeconds)*time.Second)
 	next.Released, next.DisplacedBy = next.Released || req.ReleaseNames, 0
 	return next, nil
 }
 
 // deletion returns the entry that deletes a cluster. If keep is 0, the time to keep its data is
 // that of an earlier deletion, or else the default.
-func (e *Entry) deletion(machines []*machineStatus, keep time.Duration) *Entry {
-	next := e.in(e.Phase)
+func (o *observation) deletion(e *Entry, keep time.Duration) *Entry {
+	next, machines := e.in(e.Phase), o.machines
 	switch {
 	case e.Phase == creating: // it has never served a client
 		next = e.in(purged)
-		next.KeepUntil = time.Now().UTC()
+		next.KeepUntil = o.now.UTC()
 	case e.Phase == active || e.Phase == deleted && keep != 0:
 		next.Phase, next.Keep = deleted, cmp.Or(keep, DefaultKeep)
-		next.KeepUntil = time.Now().UTC().Add(next.Keep)
+		next.KeepUntil = o.now.UTC().Add(next.Keep)
 	}
 	next.LastRevision = archiveProgressOf(e, machines).Revision
 	if e.Phase != active {
@@ -76,7 +76,7 @@ func (e *Entry) deletion(machines []*machineStatus, keep time.Duration) *Entry {
 	leader := leaderOf(e, machines)
 	switch next.EndUnknown = leader == nil; {
 	case hasMoved(e, machines):
-		return next.settled(machines)
+		return next.settled(machines, o.now)
 	case leader != nil && e.MovingFrom == nil && !leader.Clusters[e.ID].Member.Settled:
 		return next.movedTo(e.Machines) // a member is being replaced, which must be resumed
 	}
@@ -93,50 +93,42 @@ func (s *service) Undelete(
 	}
 	defer end(&err)
 	return s.changeAndSpread(ctx, func(v *view) (*Entry, error) {
-		return planUndeletion(ctx, s.roster, v, req.Name)
+		e, err := v.find(req.Name, deleted)
+		if err == nil {
+			return s.catalog.observe(ctx, statusQuery{Cluster: e.ID}).undeletion(e)
+		}
+		if e, _ = v.find(req.Name, creating, active); e != nil {
+			return nil, rejected("logical cluster %s is not deleted", e.Name)
+		}
+		return nil, err
 	})
 }
 
-// planUndeletion returns the entry that activates the named cluster again.
-func planUndeletion(ctx context.Context, roster surveyor, v *view, name string) (*Entry, error) {
-	e, err := v.find(name, deleted)
-	if err == nil {
-		tenant := e.TenantIn(v.sorted)
-		if later := tenant.aheadOf(e); later != nil {
-			return nil, rejected("its clients have seen higher revisions since a restore: run "+
-				"\"kvorum cluster restore %x\" instead or, to let the revision decrease, first "+
-				"stop those clients and run \"kvorum cluster delete %x --release-names\"",
-				e.ID, later.ID)
-		}
-		e, _ = tenant.Restrict(e, v.sorted)
-		if other, _ := v.rival(e); other != nil {
-			return nil, rejected("its name, port or TLS names are in use again: delete "+
-				"logical cluster %s (%x) first", other.Name, other.ID)
-		}
-		if err := v.checkFree(e); err != nil {
-			return nil, err
-		}
-		// "kvorum recover" can restore the quorum from one copy.
-		if gone := roster.removedMachines(e); len(gone) == len(e.Machines) {
-			return nil, rejected("its data is on machines that have been removed (%s): add "+
-				"them again with their clusters directories, or create it with --from-archive",
-				strings.Join(gone, ", "))
-		}
-		possible := without(e.holders(), v.removed...)
-		for _, s := range roster.survey(ctx, statusQuery{Cluster: e.ID}, nil) {
-			if !s.Clusters[e.ID].NoFiles && e.isHeldBy(s.name) {
-				return e.in(active), nil
-			}
-			possible = without(possible, s.name)
-		}
-		if len(possible) == 0 {
-			return nil, rejected("no machine has a copy of its data: run \"kvorum cluster restore "+
-				"%x\", or create it with --from-snapshot", e.ID)
-		}
-		return e.in(active), nil
+// undeletion returns the entry that activates a deleted cluster again.
+func (o *observation) undeletion(e *Entry) (*Entry, error) {
+	tenant := e.TenantIn(o.sorted)
+	if later := tenant.aheadOf(e); later != nil {
+		return nil, rejected("its clients have seen higher revisions since a restore: run "+
+			"\"kvorum cluster restore %x\" instead or, to let the revision decrease, first "+
+			"stop those clients and run \"kvorum cluster delete %x --release-names\"",
+			e.ID, later.ID)
 	}
-	if e, _ = v.find(name, creating, active); e != nil {
-		return nil, rejected("logical cluster %s is not deleted", e.Name)
+	e, _ = tenant.Restrict(e, o.sorted)
+	// "kvorum recover" can restore the quorum from one copy.
+	mayHaveCopy := slices.ContainsFunc(o.machines, func(s *machineStatus) bool {
+		return e.isHeldBy(s.name) && !s.Clusters[e.ID].NoFiles
+	}) || len(unlisted(without(e.holders(), o.removed...), o.machines)) > 0
+	switch other, _ := o.rival(e); {
+	case other != nil:
+		return nil, rejected("its name, port or TLS names are in use again: delete "+
+			"logical cluster %s (%x) first", other.Name, other.ID)
+	case slices.Equal(unlisted(e.holders(), o.machines), e.holders()):
+		return nil, rejected("its data is on machines that have been removed (%s): add "+
+			"them again with their clusters directories, or create it with --from-archive",
+			strings.Join(e.holders(), ", "))
+	case !mayHaveCopy:
+		return nil, rejected("no machine has a copy of its data: run \"kvorum cluster restore "+
+			"%x\", or create it with --from-snapshot", e.ID)
 	}
-	return nil, err
+	return e.in(active), o.checkFree(e)
 }

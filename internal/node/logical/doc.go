@@ -10,18 +10,28 @@
 //	    |                                  ^
 //	    +----------------------------------+
 //
+// # Decisions
+//
+// The decisions are functions without I/O. The parts observe their inputs, and execute the results.
+//
+//	step                      what a machine does with its member (step.go, execute.go)
+//	observation.step          the next version of an entry: moves, copies and the purge
+//	observation.creationStep  the activation or rollback of a new cluster
+//	observation.merge         what the catalog takes from a machine's newer entry
+//	observation.checkRemoval  whether the root may remove a machine
+//
 // # Parts
 //
 // assemble.go connects them. Each owns its state, and none refers to the Machine.
 //
 //	roster             the root's members, their addresses, and surveys of them
 //	catalog            the machine's copy of the entries, and every change of them
-//	service, creation  the requests of operators, which accessPolicy checks
+//	service, creation  the requests of operators
 //	janitor            the changes that no request waits for
-//	keeper, renamer    the copies of deleted clusters, and a change of the machine's name
-//	runnerSet, runner  the local members, which share resources and clientPorts
+//	renamer            a change of the machine's name
+//	runnerSet, runner  the local members, which share resources
 //	router             client connections, which gate admits or forwarder passes on
-//	reporter, hosted   the responses to other machines
+//	hosted             the responses to other machines
 //	Monitor            status and health; Readiness and RemovalGuard use the same surveys
 //
 // # Invariants
@@ -37,7 +47,8 @@
 //     runners complete it, or roll it back.
 //   - Of two copies of an entry, the one with the higher version wins. Machines therefore repair a
 //     catalog that was restored from a backup. But a recovery or deletion in another root ends no
-//     cluster that may have a quorum, and a returning cluster takes no other one's name or port.
+//     cluster that may have a quorum, a returning cluster takes no other one's name or port, and
+//     an entry that has missed an update does not undo it.
 //   - A server name or client certificate that has selected a logical cluster does not reach the
 //     root, unless an operator releases it.
 //

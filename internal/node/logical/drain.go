@@ -36,9 +36,7 @@ func planDrain(
 	v *view, machines []*machineStatus, req *clusterspb.ClusterDrainRequest,
 ) ([]string, error) {
 	name := req.Machine
-	drained := slices.DeleteFunc(append([]string{}, v.drained...), func(d string) bool {
-		return d == name
-	})
+	drained := append([]string{}, without(v.drained, name)...)
 	known := len(drained) < len(v.drained) ||
 		slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) ||
 		slices.ContainsFunc(v.sorted, func(e *Entry) bool {
@@ -68,9 +66,9 @@ func planDrain(
 }
 
 // draining returns the names of the machines that are being emptied.
-func draining(v *view, machines []*machineStatus) []string {
-	names := slices.Clone(v.drained)
-	for _, s := range machines {
+func (o *observation) draining() []string {
+	names := slices.Clone(o.drained)
+	for _, s := range o.machines {
 		if s.Leaving {
 			names = append(names, s.name)
 		}
@@ -91,8 +89,9 @@ func (e *Entry) isHeldBy(machines ...string) bool {
 func (m *Machine) Leave(ctx context.Context, gone func(machine string) bool) error {
 	m.roster.scaledDown.Store(&gone)
 	for j, logged := m.newJanitor(), 0; m.HasTenants(); {
-		err := j.step()
-		moving, stuck := j.remainingClusters(m.name)
+		err := j.run()
+		o := m.catalog.observe(m.ctx, statusQuery{All: true, Capacity: true})
+		moving, stuck := o.remainingClusters(m.name)
 		if moving == 0 {
 			return stuck
 		}
@@ -110,16 +109,14 @@ func (m *Machine) Leave(ctx context.Context, gone func(machine string) bool) err
 
 // remainingClusters counts the clusters that can still be moved off a machine. stuck describes
 // one that cannot.
-func (j *janitor) remainingClusters(machine string) (moving int, stuck error) {
-	v := j.catalog.view()
-	machines := j.roster.survey(j.ctx, statusQuery{All: true, Capacity: true}, nil)
-	from := draining(v, machines)
+func (o *observation) remainingClusters(machine string) (moving int, stuck error) {
+	v, machines, from := o.view, o.machines, o.draining()
 	// A machine that does not respond may be restarting.
 	certain := !slices.ContainsFunc(machines, func(s *machineStatus) bool {
 		return s.err != nil && !s.Leaving
 	})
 	for _, e := range v.sorted {
-		if !e.isHeldBy(machine) || !e.runs() && !j.keeper.canVacate(e, machines, 0, from) {
+		if !e.isHeldBy(machine) || !e.runs() && !o.canVacate(e, 0, from) {
 			continue
 		}
 		p := newPlanner(v, machines, e, sizeOf(e, machines))

@@ -33,7 +33,7 @@ const (
 	// settingsLevel is the feature level of the fields of Entry that release 0.3.0 would drop, and
 	// of the automatic changes that it would not follow.
 	settingsLevel = 3
-	// machinesLevel is the feature level of machinesRecord and Entry.Awaited.
+	// machinesLevel is the feature level of machinesRecord, Entry.Awaited and Entry.Ancestry.
 	machinesLevel = 4
 
 	maxSelectors     = 16 // of each kind
@@ -95,6 +95,8 @@ type Entry struct {
 	Compaction time.Duration `json:"compaction,omitempty"`
 	// Autopilot is set if the history is compacted as the database nears its quota.
 	Autopilot bool `json:"autopilot,omitempty"`
+	// Ancestry has a random ID for each of the last updates of the settings, the latest last.
+	Ancestry []uint32 `json:"ancestry,omitempty"`
 
 	// Machines lists where the members should run. The first is the preferred leader.
 	Machines []string `json:"machines,omitempty"`
@@ -194,8 +196,8 @@ func (e *Entry) setNames(servers, clients []string) error {
 				"tenant's certificate, which must not be %s", name, auth.Root)
 		}
 	}
-	e.FormerServerNames = without(slices.Concat(e.FormerServerNames, e.ServerNames), servers...)
-	e.FormerClientNames = without(slices.Concat(e.FormerClientNames, e.ClientNames), clients...)
+	e.FormerServerNames = without(union(e.FormerServerNames, e.ServerNames), servers...)
+	e.FormerClientNames = without(union(e.FormerClientNames, e.ClientNames), clients...)
 	e.ServerNames, e.ClientNames = servers, clients
 	return nil
 }
@@ -287,7 +289,7 @@ func (e *Entry) movedTo(machines []string) *Entry {
 }
 
 // settled returns a copy of e whose move has finished. It requires hasMoved.
-func (e *Entry) settled(machines []*machineStatus) *Entry {
+func (e *Entry) settled(machines []*machineStatus, now time.Time) *Entry {
 	next := *e
 	if next.MovingFrom = nil; e.Phase != deleted {
 		return &next
@@ -297,14 +299,17 @@ func (e *Entry) settled(machines []*machineStatus) *Entry {
 	// longer waits for it, so the time to keep the data starts again.
 	revision := archiveProgressOf(e, machines).Revision
 	if revision > e.LastRevision && len(without(e.MovingFrom, e.Machines...)) > 0 {
-		next.LastRevision, next.KeepUntil = revision, time.Now().UTC().Add(e.Keep)
+		next.LastRevision, next.KeepUntil = revision, now.UTC().Add(e.Keep)
 	}
 	return &next
 }
 
 // holders returns the machines that may have data that the cluster needs.
-func (e *Entry) holders() []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Machines, e.MovingFrom))))
+func (e *Entry) holders() []string { return union(e.Machines, e.MovingFrom) }
+
+// union returns the names of all lists, sorted and without duplicates.
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
 // view is an immutable set of entries, with indexes.

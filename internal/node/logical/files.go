@@ -36,6 +36,10 @@ type files struct {
 	dir string
 }
 
+func filesIn(fs vfs.FS, dataDir string) files {
+	return files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}
+}
+
 const (
 	tempDir = ".tmp"
 	// maxEntryFileBytes limits what is read of an entry's file.

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -26,6 +25,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
 
@@ -68,24 +68,17 @@ type forwardHeader struct {
 	Drain   bool   `json:"drain,omitempty"`
 	// Dismissals requests the result of view.dismissals for Machine, as JSON, in the same way.
 	Dismissals bool `json:"dismissals,omitempty"`
-	// FirstRevisions requests that of gate.firstRevisions. Release 0.4.0 closes the connection.
-	FirstRevisions bool `json:"firstRevisions,omitempty"`
+	// LeftBehind, the sender's member of the root, requests that of gate.firstRevisions. Release
+	// 0.4.0 closes the connection.
+	LeftBehind group.MemberID `json:"leftBehind,omitempty"`
 }
 
 // forwarder carries client connections between machines.
 type forwarder struct {
-	name    string
-	log     *slog.Logger
-	tasks   *tasks
-	roster  *roster
-	dialer  net.Dialer
-	peerTLS func() *tls.Config
+	env
+	gate *gate
 	// port receives the connections of peers that are not forwarded clients.
-	port    *transport.SharedPort
-	serving func(cluster uint64) *instance
-	view    func() *view
-	// firstRevisions is that of the gate.
-	firstRevisions func() map[uint64]uint64
+	port *transport.SharedPort
 	// drains holds the requests of requestDrain, by peer URL.
 	drains sync.Map
 }
@@ -105,7 +98,7 @@ func (f *forwarder) forward(e *Entry, conn net.Conn, state *tls.ConnectionState)
 		slices.Sorted(maps.Keys(urls)))
 	for _, name := range f.roster.connectedFirst(machines) {
 		for _, u := range urls[name] {
-			if peer, err := f.dialForward(f.tasks.ctx, u, header); err == nil {
+			if peer, err := f.dialForward(f.ctx, u, header); err == nil {
 				f.pipe(conn, peer, u)
 				return nil
 			}
@@ -122,7 +115,7 @@ func (f *forwarder) dialForward(
 	if err != nil {
 		return nil, err
 	}
-	if address.Secure(u) && f.peerTLS == nil {
+	if address.Secure(u) && f.cfg.Root.PeerTLS == nil {
 		return nil, errors.New("peer TLS is not configured")
 	}
 	text := encode(header)
@@ -131,14 +124,14 @@ func (f *forwarder) dialForward(
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	raw, err := dialMarked(ctx, f.dialer, u.Host)
+	raw, err := dialMarked(ctx, f.cfg.Root.PeerDialer, u.Host)
 	if err != nil {
 		return nil, err
 	}
 	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	conn := raw
 	if address.Secure(u) {
-		config := f.peerTLS().Clone()
+		config := f.cfg.Root.PeerTLS().Clone()
 		config.ServerName = u.Hostname()
 		conn = tls.Client(raw, config)
 	}
@@ -169,7 +162,7 @@ func dialMarked(ctx context.Context, dialer net.Dialer, address string) (net.Con
 func (f *forwarder) pipe(client, member net.Conn, peerURL string) {
 	closeBoth := func() { _, _ = client.Close(), member.Close() }
 	defer closeBoth()
-	defer context.AfterFunc(f.tasks.ctx, func() {
+	defer context.AfterFunc(f.ctx, func() {
 		time.AfterFunc(f.requestDrain(peerURL), closeBoth)
 	})()
 	var sending sync.WaitGroup
@@ -213,11 +206,11 @@ func (f *forwarder) requestDrain(peerURL string) time.Duration {
 	return request.(func() time.Duration)()
 }
 
-// queryCatalog returns the response to Dismissals or FirstRevisions, or nil if the peer is down or
+// queryCatalog returns the response to Dismissals or LeftBehind, or nil if the peer is down or
 // too old. Unlike a survey, it works while the root's member is not running, or is rejected.
 func (f *forwarder) queryCatalog(peerURL string, query forwardHeader) (byID map[uint64]uint64) {
 	query.Machine = f.name
-	conn, err := f.dialForward(f.tasks.ctx, peerURL, query)
+	conn, err := f.dialForward(f.ctx, peerURL, query)
 	if err != nil {
 		return nil
 	}
@@ -252,16 +245,17 @@ func (f *forwarder) runPeerPort(l net.Listener) {
 func (f *forwarder) acceptForward(conn net.Conn, forwards *portmux.Forwards) {
 	err := conn.SetDeadline(time.Now().Add(forwardTimeout))
 	header, readErr := readForwardHeader(conn)
-	switch in := f.serving(header.Cluster); {
+	switch in := f.gate.serving(header.Cluster); {
 	case err != nil || readErr != nil:
 	case header.Drain:
 		forwards.Drain(header.Machine)
 		_, _ = conn.Write([]byte{forwardAccepted})
 	case header.Dismissals:
-		dismissals := encode(f.view().dismissals(header.Machine))
+		dismissals := encode(f.gate.catalog.view().dismissals(header.Machine))
 		_, _ = conn.Write(append([]byte{forwardAccepted}, dismissals...))
-	case header.FirstRevisions:
-		_, _ = conn.Write(append([]byte{forwardAccepted}, encode(f.firstRevisions())...))
+	case header.LeftBehind != 0:
+		revisions := encode(f.gate.firstRevisions(header.LeftBehind))
+		_, _ = conn.Write(append([]byte{forwardAccepted}, revisions...))
 	case in != nil:
 		// The sender may request a drain as soon as it has the response.
 		conn = forwards.Add(conn, header.Machine, net.TCPAddrFromAddrPort(header.Client),

@@ -1,8 +1,6 @@
 package logical
 
 import (
-	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // catalogWait limits awaitCatalog from the start of the machine, because a logical cluster must
@@ -19,13 +18,9 @@ const catalogWait = 3 * time.Second
 // gate decides whether a local member may take clients, given that the machine's entries may be
 // outdated after a start. Its methods are safe for concurrent use.
 type gate struct {
-	ctx       context.Context
-	name      string
-	log       *slog.Logger
-	files     files
-	view      func() *view
-	instance  func(cluster uint64) *instance
-	contested func(cluster uint64) bool
+	env
+	catalog *catalog
+	runners *runnerSet
 
 	opened time.Time
 	// ready is closed by confirm.
@@ -35,8 +30,6 @@ type gate struct {
 	// dismissed has the IDs of the clusters that a peer has reported as moved or deleted. It counts
 	// only until ready is closed.
 	dismissed sync.Map
-	// leftBehind is Config.LeftBehind.
-	leftBehind bool
 }
 
 // load reads the state of the gate from disk.
@@ -93,30 +86,35 @@ func (v *view) dismissals(machine string) map[uint64]uint64 {
 	return versions
 }
 
-// firstRevisions returns Entry.FirstRevision by ID. A higher one shows a recovery. A machine that
-// was left behind itself has missed that recovery, and reports none.
-func (g *gate) firstRevisions() map[uint64]uint64 {
+// firstRevisions returns Entry.FirstRevision by ID, for a member that a recovery of the root has
+// left behind. A machine outside of the recovered root has outdated entries too, and reports none.
+func (g *gate) firstRevisions(left group.MemberID) map[uint64]uint64 {
 	revisions := make(map[uint64]uint64)
-	if g.leftBehind && !g.isReady() {
-		return revisions
-	}
-	for id, e := range g.view().entries {
-		revisions[id] = uint64(e.FirstRevision)
+	if root := g.roster.root(); root != nil && wasRecoveredWithout(root.Local.MemberTable(), left) {
+		g.catalog.follow()
+		for id, e := range g.catalog.view().entries {
+			revisions[id] = uint64(e.FirstRevision)
+		}
 	}
 	return revisions
+}
+
+func wasRecoveredWithout(root store.MemberTable, id group.MemberID) bool {
+	_, listed := root.Lookup(id)
+	return root.Lineage != "" && !listed
 }
 
 // mayBeReplaced reports whether the local member of a cluster could serve although the cluster
 // continues elsewhere. A sole member elects itself, and so can those that a recovery left behind.
 func (g *gate) mayBeReplaced(e *Entry) bool {
 	return e.Active() &&
-		(slices.Equal(e.Machines, []string{g.name}) || g.leftBehind && e.isHeldBy(g.name))
+		(slices.Equal(e.Machines, []string{g.name}) || g.cfg.LeftBehind && e.isHeldBy(g.name))
 }
 
 // peersToConsult returns the peer URLs of the other machines, if a member here mayBeReplaced. The
 // root's member in dataDir must not be open.
 func (g *gate) peersToConsult(dataDir string) (urls []string) {
-	if !slices.ContainsFunc(g.view().sorted, g.mayBeReplaced) {
+	if !slices.ContainsFunc(g.catalog.view().sorted, g.mayBeReplaced) {
 		return nil
 	}
 	fs := g.files.fs
@@ -151,7 +149,7 @@ func (g *gate) dismissUnconfirmed(peerURLs []string, query catalogQuery) {
 		})
 	}
 	queries.Wait()
-	for id, e := range g.view().entries {
+	for id, e := range g.catalog.view().entries {
 		if _, known := reported.Load(id); g.mayBeReplaced(e) && (!known || hasOldPeer.Load()) {
 			g.dismissed.Store(id, true)
 			g.log.Warn("failed to determine whether the logical cluster has been recovered; this "+
@@ -166,10 +164,11 @@ func (g *gate) consult(
 	peerURL string, query catalogQuery,
 ) (revisions map[uint64]uint64, responds bool) {
 	versions := query(peerURL, forwardHeader{Dismissals: true})
-	if responds = versions != nil; responds && g.leftBehind {
-		revisions = query(peerURL, forwardHeader{FirstRevisions: true})
+	if responds = versions != nil; responds && g.cfg.LeftBehind {
+		own, _ := datadir.ReadIdentity(g.files.fs, g.cfg.Root.DataDir) // no peer confirms ID 0
+		revisions = query(peerURL, forwardHeader{LeftBehind: own.Member})
 	}
-	for id, e := range g.view().entries {
+	for id, e := range g.catalog.view().entries {
 		replaced := versions[id] > e.Version || revisions[id] > uint64(e.FirstRevision)
 		if !replaced || !g.mayBeReplaced(e) {
 			continue
@@ -179,7 +178,7 @@ func (g *gate) consult(
 		}
 		g.log.Warn("a peer reports that the logical cluster has been moved, deleted or recovered; "+
 			"this machine's copy admits no clients", "cluster", e.Name, "peer", peerURL)
-		if in := g.instance(id); in != nil && g.leftBehind && !g.isReady() {
+		if in := g.runners.instance(id); in != nil && g.cfg.LeftBehind && !g.isReady() {
 			in.node.StopClients() // no catalog will arrive to stop them
 		}
 	}
@@ -192,9 +191,9 @@ func (g *gate) serving(id uint64) *instance {
 	if _, dismissed := g.dismissed.Load(id); g.unconfirmed.Load() || dismissed && !g.isReady() {
 		return nil
 	}
-	in, e := g.instance(id), g.view().entries[id]
+	in, e := g.runners.instance(id), g.catalog.view().entries[id]
 	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(g.name) ||
-		in.superseded(e) || g.contested(id) {
+		in.superseded(e) || g.catalog.isContested(id) {
 		return nil
 	}
 	return in

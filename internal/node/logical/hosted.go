@@ -12,19 +12,15 @@ import (
 
 // hosted serves the requests of the root and of other machines for the local members.
 type hosted struct {
-	ctx       context.Context
-	name      string
-	files     files
-	view      func() *view
-	roster    *roster
-	runners   *runnerSet
-	serving   func(cluster uint64) *instance
-	contested func(cluster uint64) bool
+	env
+	catalog *catalog
+	runners *runnerSet
+	gate    *gate
 }
 
 // Member implements server.Hosted.
 func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
-	in, e := h.serving(cluster), h.view().entries[cluster]
+	in, e := h.gate.serving(cluster), h.catalog.view().entries[cluster]
 	if in == nil || e == nil {
 		return nil, nil
 	}
@@ -38,14 +34,14 @@ func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
 func (h *hosted) Positions() map[uint64]bootstrap.ClusterPosition {
 	all := make(map[uint64]bootstrap.ClusterPosition)
 	leaders := make(map[uint64]*instance)
-	for _, e := range h.view().sorted {
+	for _, e := range h.catalog.view().sorted {
 		if in := h.runners.instance(e.ID); in == nil {
 			if dir, err := h.files.memberDir(e); dir != "" || err != nil {
 				all[e.ID] = bootstrap.ClusterPosition{}
 			}
 		} else if p := in.position(); p.Index != 0 {
 			all[e.ID] = p
-			if in.Leadership().Role == replica.Leader && !h.contested(e.ID) {
+			if in.Leadership().Role == replica.Leader && !h.catalog.isContested(e.ID) {
 				leaders[e.ID] = in
 			}
 		}
@@ -83,14 +79,4 @@ func (in *instance) position() bootstrap.ClusterPosition {
 		}
 	}
 	return p
-}
-
-// withHistory adds the member's history, which is too large for a report about all clusters.
-func (r *runner) withHistory(s clusterStatus) clusterStatus {
-	if in := r.current.Load(); in != nil && s.Member != nil {
-		if h := in.node.Server().Monitor.LogPosition().History; h != nil {
-			s.Member.History = h.Encode()
-		}
-	}
-	return s
 }

@@ -2,10 +2,7 @@ package logical
 
 import (
 	"cmp"
-	"context"
-	"log/slog"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -15,96 +12,95 @@ const abandonedTime = 2 * time.Second
 // janitor makes the changes of the catalog that no request waits for. It runs on the root's leader
 // and during Leave, and is safe on any machine. Each term as the leader starts with a new one.
 type janitor struct {
-	ctx     context.Context
-	log     *slog.Logger
+	env
 	catalog *catalog
-	roster  surveyor
-	keeper  *keeper
-	causes  causeSource
 	faults  faultTimers
+	// absentSince has the time from which the root has had no connection to a machine.
+	absentSince map[string]time.Time
+	// zonesChecked is when all clusters were last found to be spread as well as possible.
+	zonesChecked time.Time
 }
 
-// step makes the changes that are due. It queries the machines at most once.
-func (j *janitor) step() (err error) {
-	v := j.catalog.view()
-	survey := sync.OnceValue(func() []*machineStatus {
-		return j.roster.survey(j.ctx, statusQuery{All: true, Capacity: true}, nil)
-	})
-	causes := j.causes.observe(v)
-	for _, e := range v.sorted {
-		var failed error
-		switch {
-		case j.ctx.Err() != nil:
-		case e.Phase == creating && time.Since(e.Created).Abs() > abandonedTime:
-			failed = j.finishCreation(e, survey(), slices.Concat(causes.drained, v.removed))
-		case e.Phase == deleted && time.Now().After(e.KeepUntil) &&
-			mayPurge(e, survey(), v.gone()):
-			j.log.Info("erasing the data of a deleted logical cluster", "cluster", e.Name)
-			failed = j.catalog.advance(j.ctx, e, e.in(purged))
-		case e.isCopying() && !j.keeper.needsCopying(e, survey(), causes.lost...):
-			failed = j.catalog.advance(j.ctx, e, e.in(deleted))
-		case e.MovingFrom == nil && !causes.concern(e):
-		case e.Phase == active || e.isCopying():
-			next, stuck := j.relocate(e, survey(), &causes)
-			if err = cmp.Or(err, stuck); next != nil {
-				failed = j.catalog.advance(j.ctx, e, next)
-			}
-		case j.keeper.maintains(e) && j.keeper.needsCopying(e, survey(), causes.lost...):
-			failed = j.keeper.startCopying(e)
+// run makes the changes that are due. It queries the machines at most once.
+func (j *janitor) run() (err error) {
+	o := j.catalog.observed(nil)
+	causes := j.observeCauses(o.view)
+	for _, e := range o.sorted {
+		if j.ctx.Err() != nil || !o.isDue(e, &causes) {
+			continue
 		}
-		if err = cmp.Or(failed, err); failed != nil && !isRejection(failed) {
+		if o.machines == nil {
+			o.machines = j.roster.survey(j.ctx, statusQuery{All: true, Capacity: true}, nil)
+		}
+		o.view, o.now = j.catalog.view(), time.Now() // a placement counts the earlier ones
+		next, why, stuck := o.step(e, &causes)
+		var failed error
+		if next != nil {
+			reserveMove(e, without(next.Machines, e.Machines...), o.machines)
+			failed = j.catalog.advance(e, next, why)
+		} else if e.Phase == creating { // its request may have ended
+			if !o.upgraded || !mayGiveUp(e, o.machines, slices.Concat(causes.drained, o.removed)) {
+				delete(j.faults, e.ID)
+			}
+			failed = j.catalog.advanceCreation(j.ctx, e, o.machines, j.faults)
+		}
+		if err = cmp.Or(failed, err, stuck); failed != nil && !isRejection(failed) {
 			return err // without a quorum, each further change would wait for its own timeout
 		}
 	}
 	if causes.spreads > 0 {
-		j.causes.zonesSpread()
+		j.zonesChecked = time.Now()
 	}
 	return err
 }
 
-// finishCreation continues a creation whose request may have ended.
-func (j *janitor) finishCreation(e *Entry, machines []*machineStatus, gone []string) error {
-	if j.faults == nil {
-		j.faults = make(faultTimers)
+// isDue reports whether an entry may need a change. An idle cluster thus costs no survey.
+func (o *observation) isDue(e *Entry, c *moveCauses) bool {
+	switch {
+	case e.Phase == creating:
+		return o.now.Sub(e.Created).Abs() > abandonedTime
+	case e.isCopying(), e.Deleted() && o.now.After(e.KeepUntil):
+		return true
 	}
-	if !mayGiveUp(e, machines, gone) || !j.roster.atSettingsLevel() {
-		delete(j.faults, e.ID)
-	}
-	return j.catalog.advanceCreation(j.ctx, e.ID, machines, j.faults.overdue(e, machines))
+	return (e.Active() || o.maintains(e)) && c.concern(e)
 }
 
-// relocate returns the entry that begins or ends a move, or nil.
-func (j *janitor) relocate(e *Entry, machines []*machineStatus, c *moveCauses) (*Entry, error) {
-	next, why, err := c.plan(j.catalog.view(), e, machines)
+// step returns the next version of an entry and a log message, or nil. stuck is why the cluster
+// cannot be moved. creationStep is the equivalent for a new cluster.
+func (o *observation) step(e *Entry, c *moveCauses) (next *Entry, why string, stuck error) {
 	switch {
-	case next != nil:
-		j.log.Info("moving a logical cluster", "cluster", e.Name, "from", e.Machines,
-			"to", next.Machines, "reason", why)
-		reserveMove(e, next.Machines, machines)
-	case e.MovingFrom != nil && hasMoved(e, machines) && (e.live() || !lacksCopies(e, machines)):
-		next = e.settled(machines)
+	case e.Deleted() && o.now.After(e.KeepUntil) && mayPurge(e, o.machines, o.gone()):
+		return e.in(purged), "erasing the data of a deleted logical cluster", nil
+	case e.isCopying() && !o.needsCopying(e, c.lost...):
+		return e.in(deleted), "", nil
+	case e.Phase == creating || !c.concern(e):
+		return nil, "", nil
+	case !e.runs():
+		next, why = o.startCopying(e, c.lost...)
+		return next, why, nil
 	}
-	return next, err
+	if next, why, stuck = c.plan(o.view, e, o.machines); next != nil {
+		return next, "moving a logical cluster, because " + why, nil
+	}
+	if e.MovingFrom != nil && hasMoved(e, o.machines) && (e.live() || !lacksCopies(e, o.machines)) {
+		next = e.settled(o.machines, o.now)
+	}
+	return next, "", stuck
 }
 
 // mayPurge reports whether the time for which a deleted cluster is kept has ended. Every machine
 // with its data must confirm both the entry and the time, so that neither a restored catalog nor
 // one wrong clock erases data.
 func mayPurge(e *Entry, machines []*machineStatus, gone []string) bool {
-	for _, name := range e.holders() { // a restored root may not have all of its members yet
-		if !slices.Contains(gone, name) &&
-			!slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) {
-			return false
-		}
-	}
 	for _, s := range machines {
 		switch c := s.Clusters[e.ID]; {
-		case s.err != nil && !slices.Contains(e.holders(), s.name):
+		case s.err != nil && !e.isHeldBy(s.name):
 		case s.err != nil || c.Version != e.Version || c.Kept || s.Now.Before(e.KeepUntil):
 			return false
 		}
 	}
-	return true
+	// A restored root may not have all of its members yet.
+	return len(unlisted(without(e.holders(), gone...), machines)) == 0
 }
 
 // leaderOf returns the machine whose member leads the cluster in the highest term, or nil.

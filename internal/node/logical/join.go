@@ -80,7 +80,7 @@ func (r *runner) join(e *Entry, dir string, discard func() error) error {
 		return err
 	}
 	timer := time.AfterFunc(maxJoinSlot, release)
-	r.releaseSlot = func() { timer.Stop(); release() }
+	r.current.Load().releaseSlot = func() { timer.Stop(); release() }
 	return nil
 }
 
@@ -120,18 +120,14 @@ func (r *runner) requestMembership(e *Entry, dir string, failed bool) (server.Co
 }
 
 // serveJoin is the Reporter of joinReport.
-func (h *hosted) serveJoin(query []byte) (any, error) {
-	var request joinRequest
-	if err := json.Unmarshal(query, &request); err != nil {
-		return nil, err
-	}
+func (h *hosted) serveJoin(request joinRequest) any {
 	r := h.runners.runner(request.Cluster)
-	if r == nil || h.contested(request.Cluster) {
-		return joinResponse{}, nil
+	if r == nil || h.catalog.isContested(request.Cluster) {
+		return joinResponse{}
 	}
 	in := r.current.Load()
 	if in == nil || in.Leadership().Role != replica.Leader {
-		return joinResponse{}, nil
+		return joinResponse{}
 	}
 	current, replaced := h.roster.currentURLs()
 	if slices.Equal(current[request.Machine], request.PeerURLs) &&
@@ -140,10 +136,10 @@ func (h *hosted) serveJoin(query []byte) (any, error) {
 	}
 	join, err := addLearner(h.ctx, in, r.entry.Load().Entry, request)
 	if err != nil {
-		return joinResponse{Refusal: err.Error()}, nil
+		return joinResponse{Refusal: err.Error()}
 	}
 	signal(r.wake)
-	return joinResponse{Join: join}, nil
+	return joinResponse{Join: join}
 }
 
 // addLearner adds a member for a machine that has none with usable data. Its ID is always new,

@@ -1,12 +1,12 @@
 package logical
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/server/health"
 )
 
@@ -18,14 +18,6 @@ import (
 // maxCopying limits the deleted clusters that run at the same time. Like a learner, each counts for
 // at most maxJoinSlot.
 const maxCopying = 8
-
-// keeper decides when the members of deleted clusters run.
-type keeper struct {
-	ctx     context.Context
-	log     *slog.Logger
-	catalog *catalog
-	roster  surveyor
-}
 
 // lacksCopy reports whether a machine that responds has yet to receive a deleted cluster's data.
 func (s *machineStatus) lacksCopy(e *Entry) bool {
@@ -45,9 +37,9 @@ func lacksCopies(e *Entry, machines []*machineStatus) bool {
 
 // mayElect reports whether the machines have enough copies of a deleted cluster for a quorum.
 // withDown also counts the machines that are down.
-func (k *keeper) mayElect(e *Entry, machines []*machineStatus, withDown bool) bool {
+func (o *observation) mayElect(e *Entry, withDown bool) bool {
 	copies, voters := 0, len(e.Machines)
-	for _, s := range machines {
+	for _, s := range o.machines {
 		if e.isHeldBy(s.name) && (s.Clusters[e.ID].HasCopy || s.slow || withDown && s.err != nil) {
 			copies++
 		}
@@ -55,97 +47,84 @@ func (k *keeper) mayElect(e *Entry, machines []*machineStatus, withDown bool) bo
 	if e.MovingFrom != nil {
 		voters = min(voters, len(e.MovingFrom))
 	}
-	return 2*copies > voters || 2*copies == voters && k.roster.hasWitness()
+	return quorum.Reached(copies, voters, o.witness)
 }
 
 // maintains reports whether e is a deleted cluster whose copies are rebuilt and moved.
-func (k *keeper) maintains(e *Entry) bool {
-	return e.isKept() && k.roster.atSettingsLevel()
-}
+func (o *observation) maintains(e *Entry) bool { return e.isKept() && o.upgraded }
 
 // needsCopying reports whether the members of a deleted cluster should run. They also run while a
 // move waits for a machine, because only a leader can report which copies count. lost is
 // moveCauses.lost.
-func (k *keeper) needsCopying(e *Entry, machines []*machineStatus, lost ...string) bool {
-	if !k.maintains(e) || !k.mayElect(e, machines, false) {
+func (o *observation) needsCopying(e *Entry, lost ...string) bool {
+	if !o.maintains(e) || !o.mayElect(e, false) {
 		return false
 	}
-	from := slices.Concat(lost, draining(k.catalog.view(), machines))
-	for name := range successorNames(k.roster.rootMembers()) {
-		from = append(from, name)
-	}
+	from := slices.Concat(lost, o.draining(), slices.Collect(maps.Keys(o.successors)))
 	// The size is known only while the members run, so it must not decide whether they do.
-	return e.MovingFrom != nil || lacksCopies(e, machines) || k.canVacate(e, machines, 0, from)
+	return e.MovingFrom != nil || lacksCopies(e, o.machines) || o.canVacate(e, 0, from)
 }
 
 // canVacate reports whether a deleted cluster has data on one of the machines in from, and could be
 // moved off them if its database had the given size.
-func (k *keeper) canVacate(
-	e *Entry, machines []*machineStatus, sizeBytes int64, from []string,
-) bool {
-	if !k.maintains(e) || !e.isHeldBy(from...) || !k.mayElect(e, machines, false) {
+func (o *observation) canVacate(e *Entry, sizeBytes int64, from []string) bool {
+	if !o.maintains(e) || !e.isHeldBy(from...) || !o.mayElect(e, false) {
 		return false
 	}
-	p := newPlanner(k.catalog.view(), machines, e, sizeBytes)
+	p := newPlanner(o.view, o.machines, e, sizeBytes)
 	_, err := p.choose(without(e.Machines, from...), len(e.Machines))
 	return err == nil
 }
 
 // mayStartCopying applies maxCopying.
-func (v *view) mayStartCopying() bool {
+func (v *view) mayStartCopying(now time.Time) bool {
 	count := 0
 	for _, e := range v.sorted {
-		if e.isCopying() && time.Since(e.CopyingSince).Abs() < maxJoinSlot {
+		if e.isCopying() && now.Sub(e.CopyingSince).Abs() < maxJoinSlot {
 			count++
 		}
 	}
 	return count < maxCopying
 }
 
-// startCopying starts the members of a deleted cluster. The run counts as a move, so it is resumed
-// after any interruption, and no machine that it may need is removed.
-func (k *keeper) startCopying(e *Entry) error {
-	next, err := k.catalog.change(k.ctx, func(v *view) (*Entry, error) {
-		if v.entries[e.ID].Version != e.Version || !v.mayStartCopying() {
-			return nil, nil
-		}
-		next := new(*e)
-		if e.MovingFrom == nil {
-			next = e.movedTo(e.Machines)
-		}
-		next.CopyingSince = time.Now().UTC()
-		return next, nil
-	})
-	if next != nil && err == nil {
-		k.log.Info("starting a deleted logical cluster to copy its data", "cluster", e.Name)
+// startCopying returns the entry that starts the members of a deleted cluster, or nil. The run
+// counts as a move, so it is resumed after any interruption, and keeps its machines in the root.
+func (o *observation) startCopying(e *Entry, lost ...string) (next *Entry, why string) {
+	if !o.needsCopying(e, lost...) || !o.mayStartCopying(o.now) {
+		return nil, ""
 	}
-	return err
+	if next = new(*e); e.MovingFrom == nil {
+		next = e.movedTo(e.Machines)
+	}
+	next.CopyingSince = o.now.UTC()
+	return next, "starting a deleted logical cluster to copy its data"
 }
 
 // requestCopy starts a deleted cluster whose copy on this machine is missing.
-func (k *keeper) requestCopy(e *Entry) error {
-	if k.maintains(e) && k.catalog.view().mayStartCopying() &&
-		k.needsCopying(e, k.roster.survey(k.ctx, statusQuery{Cluster: e.ID}, nil)) {
-		return k.startCopying(e)
+func (c *catalog) requestCopy(e *Entry) error {
+	if c.roster.atSettingsLevel() && c.view().mayStartCopying(time.Now()) {
+		if next, why := c.observe(c.ctx, statusQuery{Cluster: e.ID}).startCopying(e); next != nil {
+			return c.advance(e, next, why)
+		}
 	}
 	return nil
 }
 
 // keptFacts is factsOf for a deleted cluster. The store is named by its ID, because its name may be
 // in use again.
-func (k *keeper) keptFacts(e *Entry, machines []*machineStatus) health.Store {
+func (o *observation) keptFacts(e *Entry) health.Store {
 	store := health.Store{Name: e.hexID(), Deleted: true}
-	if rival := k.catalog.view().entries[e.DisplacedBy]; rival != nil {
+	if rival := o.entries[e.DisplacedBy]; rival != nil {
 		store.Members = append(store.Members, health.Absent("", health.Displaced, fmt.Sprintf(
 			"%s has returned with the name or the port of %s (%x)", e.Name, rival.Name, rival.ID)))
 	}
-	for _, name := range k.roster.removedMachines(e) {
+	for _, name := range unlisted(e.Machines, o.machines) {
 		store.Members = append(store.Members, health.Absent(name, health.DeletedCopyMissing,
 			"the machine has been removed"))
 	}
 	// After an interrupted move, any of the files may be those of a learner.
-	unverified := e.MovingFrom != nil && !e.isCopying() && k.needsCopying(e, machines)
-	for _, s := range machines {
+	unverified := e.MovingFrom != nil && !e.isCopying() && o.needsCopying(e)
+	for _, s := range o.machines {
 		if s.err != nil && !s.slow || !e.isHeldBy(s.name) {
 			continue
 		}
@@ -155,12 +134,12 @@ func (k *keeper) keptFacts(e *Entry, machines []*machineStatus) health.Store {
 		case s.slow:
 			member = health.Unknown(s.name)
 		case !s.lacksCopy(e) && !unverified:
-		case !k.mayElect(e, machines, true):
+		case !o.mayElect(e, true):
 			member = health.Absent(s.name, health.DeletedCopyMissing,
 				"too few intact copies remain to rebuild it")
 		case c.isFailing():
 			member = health.Absent(s.name, health.CopyFailing, c.Problem)
-		case e.isCopying() && time.Since(e.CopyingSince) > maxJoinSlot && !hasLeader(e, machines):
+		case e.isCopying() && o.now.Sub(e.CopyingSince) > maxJoinSlot && !hasLeader(e, o.machines):
 			member = health.Absent(s.name, health.CopyFailing, "the deleted cluster has no "+
 				"leader: undelete and recover it, or delete it again with --keep 1s")
 		default:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"time"
@@ -69,21 +68,12 @@ type Machine struct {
 	Removals *RemovalGuard
 	Hosted   server.Hosted
 
-	cfg   Config
-	name  string
-	log   *slog.Logger
-	files files
-	wake  chan struct{} // of runCatalog
-
-	tasks     *tasks
-	roster    *roster
+	env
+	wake      chan struct{} // of runCatalog
 	catalog   *catalog
-	keeper    *keeper
 	renamer   *renamer
 	resources *resources
 	runners   *runnerSet
-	access    *accessPolicy
-	ports     *clientPorts
 	gate      *gate
 	forwarder *forwarder
 	router    *router
@@ -118,7 +108,7 @@ func (m *Machine) Start(peers []net.Listener) {
 	}
 	for _, u := range urls {
 		m.tasks.spawn(func() {
-			for ok := true; ok && !m.gate.isReady(); ok = retry.For(m.tasks.ctx, catalogInterval) {
+			for ok := true; ok && !m.gate.isReady(); ok = retry.For(m.ctx, catalogInterval) {
 				m.gate.consult(u, m.forwarder.queryCatalog)
 			}
 		})
@@ -134,7 +124,6 @@ func (m *Machine) Attach(root *server.Server) {
 	for kind, serve := range m.reports {
 		root.Reports.ServeReport(kind, serve)
 	}
-	m.catalog.root = serverCatalog{root}
 	m.roster.member.Store(root)
 	m.tasks.spawn(m.runCatalog)
 	m.tasks.spawn(func() {
@@ -143,7 +132,7 @@ func (m *Machine) Attach(root *server.Server) {
 			_, ahead := m.catalog.follow()
 			m.catalog.holdContested(ahead)
 			m.gate.confirm()
-		case <-m.tasks.ctx.Done():
+		case <-m.ctx.Done():
 		}
 	})
 }
@@ -157,16 +146,16 @@ func (m *Machine) runCatalog() {
 	for chores := time.Now(); ; {
 		_, ahead := m.catalog.follow()
 		if time.Since(chores) >= catalogInterval {
-			err := m.catalog.restoreEntries(m.tasks.ctx, ahead)
+			err := m.catalog.restoreEntries(m.ctx, ahead)
 			if err == nil {
-				err = m.renamer.follow(m.tasks.ctx)
+				err = m.renamer.follow(m.ctx)
 			}
 			if root.Local.Leadership().Role != replica.Leader {
 				j = m.newJanitor()
 			} else if err == nil {
-				err = errors.Join(m.catalog.recordMachines(m.tasks.ctx, root.Local), j.step())
+				err = errors.Join(m.catalog.recordMachines(m.ctx, root.Local), j.run())
 			}
-			if err != nil && m.tasks.ctx.Err() == nil && time.Since(logged) >= time.Minute {
+			if err != nil && m.ctx.Err() == nil && time.Since(logged) >= time.Minute {
 				logged = time.Now()
 				m.log.Warn("failed to update the catalog of logical clusters; retrying",
 					"error", err)
@@ -180,7 +169,7 @@ func (m *Machine) runCatalog() {
 		select {
 		case <-m.wake:
 		case <-again:
-		case <-m.tasks.ctx.Done():
+		case <-m.ctx.Done():
 			return
 		}
 	}

@@ -128,19 +128,15 @@ func (s *service) maintain(
 }
 
 // serveMaintenance is the Reporter of maintenanceReport.
-func (h *hosted) serveMaintenance(query []byte) (any, error) {
-	var task maintenance
-	if err := json.Unmarshal(query, &task); err != nil {
-		return nil, err
-	}
+func (h *hosted) serveMaintenance(task maintenance) any {
 	result := maintenanceResult{Machine: h.name}
 	outcome := status.Convert(etcd.Status(h.perform(task, &result)))
 	result.Code, result.Message = outcome.Code(), outcome.Message()
-	return result, nil
+	return result
 }
 
 func (h *hosted) perform(task maintenance, result *maintenanceResult) (err error) {
-	in, e := h.runners.instance(task.Cluster), h.view().entries[task.Cluster]
+	in, e := h.runners.instance(task.Cluster), h.catalog.view().entries[task.Cluster]
 	if in == nil {
 		return rejected("the member on machine %s has stopped: retry", h.name)
 	}

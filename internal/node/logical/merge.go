@@ -1,28 +1,112 @@
 package logical
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 )
 
-// A machine whose entry is newer than the catalog's writes it there. But versions order only the
-// changes of one root, and the machine may come from a root that an operator has given up. This
-// file keeps such an entry from replacing the data of this root's clusters, or taking their names.
+// A machine whose entry has a higher version than the catalog's writes it there, which repairs a
+// restored catalog. But versions order only the changes of one root, and the machine may come from
+// a root that an operator has given up. Settings therefore follow Entry.Ancestry. A change that
+// discards data must also be confirmed by the other machines: a mistaken recovery descends from the
+// catalog's entry just like one that a restore has lost.
 
-// maxAbandoned limits Entry.Abandoned.
-const maxAbandoned = 8
+// maxAbandoned limits Entry.Abandoned, and maxAncestry Entry.Ancestry.
+const maxAbandoned, maxAncestry = 8, 32
+
+// divergence is a machine's entry that is newer than the catalog's current one, which may be nil.
+type divergence struct {
+	newer, current *Entry
+	// rival is a cluster in the catalog that has the name, the port or a TLS name of newer.
+	rival *Entry
+	// requested is set if an operator has recovered the cluster for this root.
+	requested bool
+}
+
+func (c *catalog) divergenceOf(id uint64) (d divergence, ahead bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.stored[id]
+	d = divergence{newer: s.Entry, current: c.recorded[id]}
+	if s.Entry == nil || d.current != nil && s.Version <= d.current.Version {
+		return d, false
+	}
+	if s.Active() && (d.current == nil || !d.current.live()) {
+		d.rival, _ = newView(c.recorded, nil).rival(s.Entry)
+	}
+	d.requested = s.pending && s.recoveredBy == c.roster.root().Local.ID()
+	return d, true
+}
+
+func (d divergence) bothActive() bool {
+	return d.current != nil && d.current.Active() && d.newer.Active()
+}
+
+func (d divergence) isRecovery() bool {
+	return d.newer.Lineage != "" && d.newer.Lineage != d.current.Lineage
+}
+
+// endsHistory reports whether newer replaces or deletes the data without a request to this root.
+func (d divergence) endsHistory() bool {
+	return d.current != nil && !d.requested &&
+		(d.isRecovery() || d.current.Active() && !d.newer.live())
+}
+
+// compactsMore reports whether the settings of newer may discard history that current keeps.
+func (d divergence) compactsMore() bool {
+	if !d.bothActive() || d.isRecovery() {
+		return false
+	}
+	from, to := d.current.Compaction, d.newer.Compaction
+	return to != 0 && (from == 0 || to < from) || d.newer.Autopilot && !d.current.Autopilot
+}
+
+func (d divergence) lacksUpdates() bool {
+	return d.bothActive() && !d.newer.descendsFrom(d.current)
+}
+
+// isFastForward reports whether newer can be recorded as it is, without a survey.
+func (d divergence) isFastForward() bool {
+	return d.rival == nil && !d.endsHistory() && !d.compactsMore() && !d.lacksUpdates()
+}
+
+// descendsFrom reports whether e has the last update of other, or too many later ones to list it.
+func (e *Entry) descendsFrom(other *Entry) bool {
+	own, theirs := e.Ancestry, other.Ancestry
+	return len(theirs) == 0 || slices.Contains(own, theirs[len(theirs)-1]) ||
+		len(own) == maxAncestry && !slices.Contains(theirs, own[0])
+}
 
 // restoreEntries writes this machine's newer entries to the catalog. A root that is merely catching
 // up has them once a quorum has confirmed its state.
 func (c *catalog) restoreEntries(ctx context.Context, candidates []*Entry) error {
 	for _, e := range candidates {
-		err := c.changeRecord(ctx, func(v *view) (uint64, any, error) {
+		err := c.changeRecord(ctx, func(*view) (uint64, any, error) {
 			if _, ahead := c.follow(); !slices.Contains(ahead, e) {
 				return 0, nil, nil
 			}
-			if next := c.merge(ctx, v, e); next != nil {
+			o := c.observed(nil)
+			d, _ := c.divergenceOf(e.ID)
+			if !d.isFastForward() {
+				o = c.observe(ctx, statusQuery{Cluster: e.ID, Lineage: true})
+			}
+			next, why := o.merge(d)
+			if next != nil {
+				c.log.Warn(why, "cluster", e.Name, "id", e.hexID())
 				return e.ID, next, nil
+			}
+			if why != "" {
+				c.contested.Store(e.ID, why)
+			} else if d.rival != nil {
+				if problem, found := c.contested.Load(d.rival.ID); found && problem != "" {
+					c.contested.Store(e.ID, fmt.Sprintf("its name or port belongs to logical "+
+						"cluster %x: %s", d.rival.ID, problem))
+				}
 			}
 			return 0, nil, nil
 		})
@@ -33,114 +117,11 @@ func (c *catalog) restoreEntries(ctx context.Context, candidates []*Entry) error
 	return nil
 }
 
-// merge returns what the catalog should record for a newer entry, or nil if that is not known yet.
-func (c *catalog) merge(ctx context.Context, v *view, e *Entry) *Entry {
-	current, rival := c.contenders(e.ID)
-	if current != nil {
-		machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID, Lineage: true}, nil)
-		switch chooseHistory(current, e, machines, v.gone(), c.roster.hasWitness()) {
-		case keepCurrent:
-			c.log.Warn("giving up a recovery or deletion from another root, because this root has "+
-				"a working copy of the logical cluster", "cluster", e.Name)
-			return current.abandoning(e)
-		case undecided:
-			problem := "another root has deleted the cluster, which may still have a quorum: " +
-				"start its machines, or delete it again through another machine"
-			if e.replacesHistoryOf(current) {
-				problem = "this copy was recovered in another root: start all machines. If this " +
-					"remains, stop the machine with the right copy, and run \"kvorum recover " +
-					"--config-file FILE --cluster " + e.Name + " --from MACHINE\" there"
-			}
-			c.contested.Store(e.ID, problem)
-			return nil
-		}
-	}
-	switch {
-	case rival == nil:
-		c.log.Warn("the catalog is older than this machine's copy; updating it", "cluster", e.Name)
-		return c.mergeRetention(ctx, e)
-	case v.entries[rival.ID].Version > rival.Version:
-		// That entry must be merged first, and may free the name.
-		if problem, found := c.contested.Load(rival.ID); found && problem != "" {
-			c.contested.Store(e.ID, "its name or port belongs to logical cluster "+rival.hexID()+
-				": "+problem.(string))
-		}
-		return nil
-	}
-	c.log.Warn("stopping a logical cluster whose name or port belongs to another one; its data "+
-		"is kept", "cluster", e.Name, "id", e.hexID(), "other-id", rival.hexID())
-	return e.displacedBy(rival)
-}
-
-// mergeRetention is the part of merge that keeps another root's settings from compacting the
-// history. As in chooseHistory, an entry is not foreign if most machines already have it.
-func (c *catalog) mergeRetention(ctx context.Context, e *Entry) *Entry {
-	c.mu.Lock()
-	current := c.recorded[e.ID]
-	c.mu.Unlock()
-	if current == nil || !current.Active() || !e.Active() || e.replacesHistoryOf(current) ||
-		!e.compactsMoreThan(current) {
-		return e
-	}
-	var informed, starting int
-	machines := c.roster.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-	for _, s := range machines {
-		if version := s.Clusters[e.ID].Version; version >= e.Version {
-			informed++
-		} else if version == 0 && s.err == nil {
-			starting++
-		}
-	}
-	switch {
-	case 2*informed > len(machines):
-		return e
-	case 2*(informed+starting) > len(machines):
-		return nil
-	}
-	c.log.Warn("ignoring a shorter history retention that may come from another root; to apply "+
-		"it, run \"kvorum cluster update\"", "cluster", e.Name)
-	next := *e
-	next.Version, next.Compaction, next.Autopilot = e.Version+1, current.Compaction,
-		current.Autopilot
-	return &next
-}
-
-// compactsMoreThan reports whether the settings of e may discard history that other keeps.
-func (e *Entry) compactsMoreThan(other *Entry) bool {
-	shorter := e.Compaction != 0 && (other.Compaction == 0 || e.Compaction < other.Compaction)
-	return shorter || e.Autopilot && !other.Autopilot
-}
-
-// contenders returns what keeps a newer entry from being written as it is. current is the catalog's
-// version, if the entry would end its history without an operator's decision for this root.
-// rival is a cluster in the catalog that has the entry's name, port or TLS names.
-func (c *catalog) contenders(id uint64) (current, rival *Entry) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s, recorded := c.stored[id], c.recorded[id]
-	if s.Entry == nil || recorded != nil && s.Version <= recorded.Version {
-		return nil, nil
-	}
-	if recorded != nil && (s.replacesHistoryOf(recorded) || recorded.Active() && !s.live()) &&
-		!(s.pending && s.recoveredBy == c.root.Member()) {
-		current = recorded
-	}
-	if s.Active() && (recorded == nil || !recorded.live()) {
-		rival, _ = newView(c.recorded, nil).rival(s.Entry)
-	}
-	return current, rival
-}
-
-// replacesHistoryOf reports whether e stems from a recovery that an older version lacks.
-func (e *Entry) replacesHistoryOf(older *Entry) bool {
-	return e.Lineage != "" && e.Lineage != older.Lineage
-}
-
 // holdContested keeps clients away from the local members that a merge may give up. The root's
 // member must have caught up.
 func (c *catalog) holdContested(ahead []*Entry) {
 	for _, e := range ahead {
-		if current, rival := c.contenders(e.ID); current != nil || rival != nil {
+		if d, ok := c.divergenceOf(e.ID); ok && (d.endsHistory() || d.rival != nil) {
 			c.contested.LoadOrStore(e.ID, "")
 		}
 	}
@@ -151,90 +132,133 @@ func (c *catalog) isContested(id uint64) bool {
 	return found
 }
 
-// historyChoice is a result of chooseHistory.
-type historyChoice int
-
-const (
-	undecided historyChoice = iota
-	keepCurrent
-	takeNewer
-)
-
-// chooseHistory decides between the catalog's cluster and another root's recovery or deletion of
-// it. The former loses only if it cannot have a quorum. A recovery that runs on a minority of its
-// machines may be a mistake, so it must not replace even a single copy.
-//
-// An entry that most machines already have is not foreign: the root was restored from before it.
-func chooseHistory(
-	current, newer *Entry, machines []*machineStatus, gone []string, witness bool,
-) historyChoice {
-	switch {
-	case slices.Contains(current.Abandoned, newer.Lineage):
-		return keepCurrent
-	case !current.Active() && !current.isKept():
-		return takeNewer
-	}
-	var copies, unknown, recoveredCopies, informed int
-	var leads, starting, competes bool
-	isRecovery := newer.replacesHistoryOf(current)
-	voters, absent := len(current.Machines), without(current.holders(), gone...)
-	for _, s := range machines {
-		absent = without(absent, s.name)
-		c := s.Clusters[current.ID]
-		if c.Version == newer.Version {
+// merge returns what the catalog should record, and a log message. While that is undecided, it
+// returns nil and, if the local member must admit no clients meanwhile, the remedy.
+func (o *observation) merge(d divergence) (next *Entry, why string) {
+	var informed, starting int
+	for _, s := range o.machines {
+		if version := s.Clusters[d.newer.ID].Version; version == d.newer.Version ||
+			version > d.newer.Version && !d.endsHistory() {
 			informed++
+		} else if version == 0 && s.err == nil {
+			starting++
 		}
-		switch {
-		case isRecovery && c.Lineage == newer.Lineage:
-			if slices.Contains(newer.Machines, s.name) {
-				recoveredCopies++
+	}
+	// Only a restore of this root leaves most of its machines ahead of the catalog.
+	confirmed, keep, take := quorum.Reached(informed, len(o.machines), false), false, true
+	if d.endsHistory() {
+		keep, take = o.chooseHistory(d, confirmed)
+	}
+	switch next = new(*d.newer); {
+	case keep:
+		if *next = *d.current; d.isRecovery() && !slices.Contains(next.Abandoned, d.newer.Lineage) {
+			next.Abandoned = appendLimited(next.Abandoned, d.newer.Lineage, maxAbandoned)
+		}
+		why = "giving up a recovery or deletion from another root, because this root has a " +
+			"working copy of the logical cluster"
+	case !take && d.isRecovery():
+		return nil, "this copy was recovered in another root: start all machines. If this " +
+			"remains, stop the machine with the right copy, and run \"kvorum recover " +
+			"--config-file FILE --cluster " + next.Name + " --from MACHINE\" there"
+	case !take:
+		return nil, "another root has deleted the cluster, which may still have a quorum: " +
+			"start its machines, or delete it again through another machine"
+	case d.rival != nil && o.entries[d.rival.ID].Version > d.rival.Version:
+		return nil, "" // that entry must be merged first, and may free the name
+	case d.rival != nil:
+		// It keeps its version, so that it yields to later changes that other machines may have.
+		next = (&observation{now: o.now}).deletion(next, maxSeconds*time.Second)
+		next.DisplacedBy = d.rival.ID
+		return next, "stopping a logical cluster whose name or port belongs to another one; its " +
+			"data is kept"
+	case d.lacksUpdates():
+		next.adoptSettings(d.current)
+		why = "this machine's entry has missed an update; keeping the catalog's settings"
+	case !d.compactsMore() || confirmed:
+		return next, "the catalog is older than this machine's copy; updating it"
+	case quorum.Reached(informed+starting, len(o.machines), false):
+		return nil, ""
+	default:
+		next.Compaction, next.Autopilot = d.current.Compaction, d.current.Autopilot
+		why = "ignoring a shorter history retention that may come from another root; to apply " +
+			"it, run \"kvorum cluster update\""
+	}
+	next.Version = d.newer.Version + 1
+	return next, why
+}
+
+// adoptSettings gives e the settings of from. After a fork, the revocations of both sides apply,
+// unless no client name would remain, which would open the cluster.
+func (e *Entry) adoptSettings(from *Entry) {
+	clients := without(from.ClientNames, e.FormerClientNames...)
+	if len(clients) == 0 {
+		clients = without(e.ClientNames, from.FormerClientNames...)
+	}
+	if len(clients) == 0 || from.descendsFrom(e) {
+		clients = from.ClientNames
+	}
+	e.FormerServerNames = union(e.FormerServerNames, from.FormerServerNames)
+	e.FormerClientNames = union(e.FormerClientNames, from.FormerClientNames, from.ClientNames)
+	_ = e.setNames(from.ServerNames, clients) // they have been validated
+	e.QuotaBytes, e.Compaction, e.Autopilot = from.QuotaBytes, from.Compaction, from.Autopilot
+	e.Ancestry = from.Ancestry
+}
+
+// chooseHistory decides whether to keep the catalog's cluster, to take its recovery or deletion, or
+// neither yet. The former loses only if it cannot have a quorum. A recovery that runs on a minority
+// of its machines may be a mistake, so it must not replace even a single copy.
+func (o *observation) chooseHistory(d divergence, confirmed bool) (keep, take bool) {
+	t := o.tally(d)
+	works := t.leads || d.current.isKept() && quorum.Reached(t.copies, t.voters, o.witness)
+	established := quorum.Reached(t.recovered, len(d.newer.Machines), false)
+	switch possible := t.copies + t.unknown; {
+	case slices.Contains(d.current.Abandoned, d.newer.Lineage):
+		return true, false
+	case !d.current.Active() && !d.current.isKept(), confirmed && !(d.isRecovery() && works):
+		return false, true
+	case works:
+		return !established, false
+	case t.starting, quorum.Reached(possible, t.voters, o.witness):
+		return false, false
+	default:
+		return false, !d.isRecovery() || established || possible == 0 && !t.thirdHistory
+	}
+}
+
+// tally counts the copies on both sides of a divergence. All but recovered refer to the catalog's.
+type tally struct {
+	voters, copies, unknown, recovered int
+	leads, starting, thirdHistory      bool
+}
+
+func (o *observation) tally(d divergence) tally {
+	e, expected := d.current, without(d.current.holders(), o.gone()...)
+	t := tally{voters: len(e.Machines), unknown: len(unlisted(expected, o.machines))}
+	for _, s := range o.machines {
+		switch c := s.Clusters[e.ID]; {
+		case d.isRecovery() && c.Lineage == d.newer.Lineage:
+			if slices.Contains(d.newer.Machines, s.name) {
+				t.recovered++
 			}
-		case !current.isHeldBy(s.name):
-		case s.err != nil && slices.Contains(gone, s.name):
-		case s.err != nil:
-			unknown++
-		case c.Version < current.Version && (c.Member != nil || c.HasCopy):
-			starting = true
-		case c.Version > current.Version && c.Lineage != "":
-			competes = true // a third history
-		case c.Version != current.Version, c.Member.GetRole() == roleLearner:
-		case !c.HasCopy && c.Member.GetId() == 0:
-		case current.Active() && c.Voters == nil: // it is stopped, or runs release 0.3.0
-			unknown++
+		case s.err != nil && slices.Contains(expected, s.name):
+			t.unknown++
+		case s.err != nil, !e.isHeldBy(s.name):
+		case c.Version < e.Version:
+			t.starting = t.starting || c.Member != nil || c.HasCopy
+		case c.Version > e.Version:
+			t.thirdHistory = t.thirdHistory || c.Lineage != ""
+		case c.Member.GetRole() == roleLearner, !c.HasCopy && c.Member.GetId() == 0:
+		case e.Active() && c.Voters == nil: // it is stopped, or runs release 0.3.0
+			t.unknown++
 		default:
-			leads = leads || c.Member.GetRole() == roleLeader
-			if copies++; len(c.Voters) > 0 {
-				voters = min(voters, len(c.Voters))
-			}
+			t.leads = t.leads || c.Member.GetRole() == roleLeader
+			t.copies, t.voters = t.copies+1, min(t.voters, cmp.Or(len(c.Voters), t.voters))
 		}
 	}
-	isQuorum := func(n int) bool { return 2*n > voters || n > 0 && 2*n == voters && witness }
-	possible, majority := copies+unknown+len(absent), 2*recoveredCopies > len(newer.Machines)
-	switch works := leads || current.isKept() && isQuorum(copies); {
-	case 2*informed > len(machines) && !(isRecovery && works):
-		return takeNewer
-	case works && !majority:
-		return keepCurrent
-	case works, starting, isQuorum(possible), isRecovery && !majority && (possible > 0 || competes):
-		return undecided
-	}
-	return takeNewer
+	return t
 }
 
-// abandoning returns a copy of e that overrides a newer version, and retires the members of that
-// version's recovery.
-func (e *Entry) abandoning(newer *Entry) *Entry {
-	next, earlier := *e, without(e.Abandoned, newer.Lineage)
-	if next.Version = newer.Version + 1; newer.replacesHistoryOf(e) {
-		next.Abandoned = append(earlier[max(len(earlier)+1-maxAbandoned, 0):], newer.Lineage)
-	}
-	return &next
-}
-
-// displacedBy returns a copy of e that is deleted, and whose data is kept for as long as possible.
-// It has the same version, so that it yields to later changes that other machines may have.
-func (e *Entry) displacedBy(rival *Entry) *Entry {
-	next := e.deletion(nil, maxSeconds*time.Second)
-	next.DisplacedBy = rival.ID
-	return next
+// appendLimited returns a copy of list that ends with last, and has at most limit elements.
+func appendLimited[T any](list []T, last T, limit int) []T {
+	return append(slices.Clone(list[max(len(list)+1-limit, 0):]), last)
 }

@@ -1,11 +1,30 @@
 package logical
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/replica/group"
 )
+
+const undecided, keepCurrent, takeNewer = "undecided", "current", "newer"
+
+// choose returns which entry a merge records, and the record.
+func choose(current, newer *Entry, machines []*machineStatus, gone []string) (string, *Entry) {
+	o := &observation{view: newView(nil, gone), machines: machines}
+	switch next, _ := o.merge(divergence{current: current, newer: newer}); {
+	case next == nil:
+		return undecided, nil
+	case next.Phase == current.Phase && next.Lineage == "" && next.Version > newer.Version:
+		return keepCurrent, next
+	case encode(next) == encode(newer):
+		return takeNewer, next
+	default:
+		return encode(next), next
+	}
+}
 
 func TestWhichHistorySurvives(t *testing.T) {
 	member := func(role, lineage string, voters int) *clusterStatus {
@@ -29,7 +48,7 @@ func TestWhichHistorySurvives(t *testing.T) {
 	for name, c := range map[string]struct {
 		phase phase
 		a, b  *clusterStatus
-		want  historyChoice
+		want  string
 	}{
 		"a leader":                    {active, leader, down, keepCurrent},
 		"deleted":                     {deleted, files, files, keepCurrent},
@@ -69,11 +88,12 @@ func TestWhichHistorySurvives(t *testing.T) {
 				})
 			}
 		}
-		if got := chooseHistory(current, recovered, machines, gone, false); got != c.want {
-			t.Errorf("%s: the choice is %d, want %d", name, got, c.want)
+		got, next := choose(current, recovered, machines, gone)
+		if got != c.want || got == keepCurrent && !slices.Contains(next.Abandoned, "new") {
+			t.Errorf("%s: the choice is %s, want %s", name, got, c.want)
 		}
-		current = current.abandoning(recovered)
-		if chooseHistory(current, recovered, machines, gone, false) != keepCurrent {
+		current.Abandoned = []string{"new"}
+		if got, _ := choose(current, recovered, machines, gone); got != keepCurrent {
 			t.Errorf("%s: an abandoned recovery returns", name)
 		}
 	}
@@ -81,20 +101,59 @@ func TestWhichHistorySurvives(t *testing.T) {
 
 func TestDeletionThatTheOnlyMemberHasMissed(t *testing.T) {
 	current := &Entry{ID: 1, Version: 5, Phase: active, Machines: []string{"a"}}
-	newer := current.deletion(nil, 0)
+	newer := current.in(deleted)
 	newer.Version++
 	leader := clusterStatus{
 		Version: 5, HasCopy: true, Member: &clusterspb.LogicalMember{Role: roleLeader},
 		Voters: []group.MemberID{1},
 	}
-	for versionOfB, want := range map[uint64]historyChoice{5: keepCurrent, 6: takeNewer} {
-		got := chooseHistory(current, newer, []*machineStatus{
+	for versionOfB, want := range map[uint64]string{5: keepCurrent, 6: takeNewer} {
+		got, _ := choose(current, newer, []*machineStatus{
 			{name: "a", Clusters: map[uint64]clusterStatus{1: leader}},
 			{name: "b", Clusters: map[uint64]clusterStatus{1: {Version: versionOfB}}},
 			{name: "c", Clusters: map[uint64]clusterStatus{1: {Version: 6}}},
-		}, nil, false)
+		}, nil)
 		if got != want {
-			t.Errorf("b has version %d: the choice is %d, want %d", versionOfB, got, want)
+			t.Errorf("b has version %d: the choice is %s, want %s", versionOfB, got, want)
+		}
+	}
+}
+
+func TestSettingsFollowTheAncestry(t *testing.T) {
+	var updates uint32
+	update := func(e *Entry, quota int64, clients ...string) *Entry {
+		next := *e
+		updates++
+		next.QuotaBytes, next.Ancestry = quota, appendLimited(e.Ancestry, updates, maxAncestry)
+		if err := next.setNames(nil, clients); err != nil {
+			t.Fatal(err)
+		}
+		return &next
+	}
+	old := &Entry{Phase: active, QuotaBytes: 1, ClientNames: []string{"x", "y"}} // from 0.4.0
+	revoked := update(old, 2, "y")
+	late := revoked
+	for range maxAncestry {
+		late = update(late, 3, "y")
+	}
+	for name, c := range map[string]struct {
+		current, newer *Entry
+		want           string
+	}{
+		"an older catalog":       {old, revoked, "2 [y] [x]"},
+		"a descendant":           {revoked, update(revoked, 3, "x"), "3 [x] [y]"},
+		"a distant descendant":   {revoked, late, "3 [y] [x]"},
+		"a missed revocation":    {revoked, old, "2 [y] [x]"},
+		"a missed readmission":   {update(revoked, 3, "x", "y"), revoked, "3 [x y] []"},
+		"a fork":                 {update(old, 4, "x", "y"), revoked, "4 [y] [x]"},
+		"a fork with a rotation": {revoked, update(old, 4, "z"), "2 [z] [x y]"},
+		"a fork without a name":  {revoked, update(old, 4, "x"), "2 [y] [x]"},
+		"a late fork":            {update(late, 4, "y"), update(late, 5, "y"), "4 [y] [x]"},
+	} {
+		_, e := choose(c.current, c.newer.movedTo([]string{"new"}), nil, nil)
+		got := fmt.Sprint(e.QuotaBytes, e.ClientNames, e.FormerClientNames)
+		if got != c.want || !e.usesAny("new") || !e.descendsFrom(c.current) {
+			t.Errorf("%s: got %s, want %s", name, encode(e), c.want)
 		}
 	}
 }

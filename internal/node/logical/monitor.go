@@ -12,10 +12,8 @@ import (
 // Monitor describes the logical clusters of all machines. Its methods are safe for concurrent use
 // after Machine.Attach.
 type Monitor struct {
-	name      string
-	view      func() *view
-	roster    *roster
-	keeper    *keeper
+	env
+	catalog   *catalog
 	archiveOf func(*Entry) archive.Store
 }
 
@@ -24,7 +22,7 @@ func (m *Monitor) Facts(
 	ctx context.Context, beforeStop bool,
 ) (all []health.Store, observed []health.Observation) {
 	// On a new disk, the root's member serves reads before the machine has saved all entries.
-	records, v := m.roster.root().State().Catalog().Records, m.view()
+	records, v := m.roster.root().State().Catalog().Records, m.catalog.view()
 	for id := range records {
 		if id > machinesRecord && v.entries[id] == nil {
 			observed = []health.Observation{{
@@ -36,20 +34,20 @@ func (m *Monitor) Facts(
 		return nil, observed
 	}
 	query := statusQuery{All: true, Facts: true, SelfTest: true, BeforeStop: beforeStop}
-	machines := m.roster.survey(ctx, query, nil)
+	o := m.catalog.observe(ctx, query)
 	for _, e := range v.sorted {
 		if e.live() {
-			store := factsOf(e, machines)
+			store := factsOf(e, o.machines)
 			store.Drained = v.drained
 			all = append(all, store)
-		} else if m.keeper.maintains(e) {
-			if store := m.keeper.keptFacts(e, machines); len(store.Findings()) > 0 {
+		} else if o.maintains(e) {
+			if store := o.keptFacts(e); len(store.Findings()) > 0 {
 				all = append(all, store)
 			}
 		}
 	}
 	slices.SortFunc(all, func(a, b health.Store) int { return cmp.Compare(a.Name, b.Name) })
-	for _, s := range machines {
+	for _, s := range o.machines {
 		for _, problem := range s.Problems {
 			observed = append(observed, health.Observation{
 				Code: health.StrayFiles, Subject: s.id.String(), Detail: problem,
@@ -62,11 +60,9 @@ func (m *Monitor) Facts(
 // factsOf combines the entry of a live cluster with the responses of all machines.
 func factsOf(e *Entry, machines []*machineStatus) health.Store {
 	store := health.Store{Name: e.Name, Machines: e.Machines, Creating: e.Phase == creating}
-	for _, name := range e.Machines {
-		if !slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name }) {
-			why := `not a member of the root: start it, or run "kvorum cluster drain ` + name + `"`
-			store.Members = append(store.Members, health.Absent(name, health.CopyMissing, why))
-		}
+	for _, name := range unlisted(e.Machines, machines) {
+		why := `not a member of the root: start it, or run "kvorum cluster drain ` + name + `"`
+		store.Members = append(store.Members, health.Absent(name, health.CopyMissing, why))
 	}
 	store.Zones = make(map[string]string)
 	for _, s := range machines {

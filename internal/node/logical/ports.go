@@ -1,8 +1,6 @@
 package logical
 
 import (
-	"context"
-	"io"
 	"net"
 	"slices"
 	"time"
@@ -11,26 +9,16 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
-// clientPorts opens the ports of logical clusters on this machine.
-type clientPorts struct {
-	ctx    context.Context
-	name   string
-	roster *roster
-	// clientURLs are the advertised URLs of the root's member.
-	clientURLs []string
-	listen     func(port int, divert Divert) (io.Closer, error)
-}
-
 // testPort checks that a client port can be opened. It retries briefly, because a machine with the
 // same address tests the port at the same time.
-func (p *clientPorts) testPort(number int) error {
+func (m *env) testPort(number int) error {
 	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: time.Second, Jitter: true}
 	for try := 1; ; try++ {
-		port, err := p.listen(number, closeConnections)
+		port, err := m.cfg.Listen(number, closeConnections)
 		if err == nil {
 			return port.Close()
 		}
-		if try == 8 || !p.sharesAddress(number) || !backoff.Wait(p.ctx) {
+		if try == 8 || !m.sharesAddress(number) || !backoff.Wait(m.ctx) {
 			return err
 		}
 	}
@@ -42,10 +30,10 @@ func closeConnections(net.Conn) func(net.Conn) {
 }
 
 // sharesAddress reports whether another machine has the same URLs for a cluster's port as this one.
-func (p *clientPorts) sharesAddress(port int) bool {
-	root, own := p.roster.root(), atPort(p.clientURLs, port)
+func (m *env) sharesAddress(port int) bool {
+	root, own := m.roster.root(), atPort(m.cfg.Root.AdvertiseClientURLs, port)
 	return root != nil && len(own) > 0 && slices.ContainsFunc(root.Local.Members(),
 		func(row store.Member) bool {
-			return row.Name != p.name && slices.Equal(atPort(row.ClientURLs, port), own)
+			return row.Name != m.name && slices.Equal(atPort(row.ClientURLs, port), own)
 		})
 }

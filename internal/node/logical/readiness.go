@@ -18,11 +18,8 @@ const readinessTimeout = 500 * time.Millisecond
 // Readiness tracks the copies that a machine has to catch up after its start. Once it is ready, no
 // logical cluster takes it out of service. It is safe for concurrent use.
 type Readiness struct {
-	name    string
-	files   files
-	view    func() *view
-	roster  *roster
-	keeper  *keeper
+	env
+	catalog *catalog
 	runners *runnerSet
 	ready   <-chan struct{} // see Machine.Ready
 
@@ -58,12 +55,12 @@ func (r *Readiness) CheckReady(ctx context.Context, deleted bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, readinessTimeout)
 	defer cancel()
-	machines := r.roster.survey(ctx, statusQuery{All: true, Facts: true}, nil)
+	o := r.catalog.observe(ctx, statusQuery{All: true, Facts: true})
 	pending = slices.DeleteFunc(pending, func(e *Entry) bool {
 		if !e.live() {
-			return !r.keeper.keptFacts(e, machines).DelaysReadiness(r.name, stalled)
+			return !o.keptFacts(e).DelaysReadiness(r.name, stalled)
 		}
-		return !factsOf(e, machines).DelaysReadiness(r.name, stalled)
+		return !factsOf(e, o.machines).DelaysReadiness(r.name, stalled)
 	})
 	if len(pending) == 0 {
 		r.mu.Lock()
@@ -78,7 +75,7 @@ func (r *Readiness) CheckReady(ctx context.Context, deleted bool) error {
 
 // awaitsCopy reports whether e is a deleted cluster whose copy may still be on its way.
 func (r *Readiness) awaitsCopy(e *Entry) bool {
-	return r.keeper.maintains(e) && (e.isCopying() || !r.files.hasCopy(e))
+	return e.isKept() && r.roster.atSettingsLevel() && (e.isCopying() || !r.files.hasCopy(e))
 }
 
 // pendingCopies returns the clusters whose copy on this machine has not caught up since the start,
@@ -89,7 +86,7 @@ func (r *Readiness) pendingCopies(
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := make(map[uint64]uint64)
-	for _, e := range r.view().sorted {
+	for _, e := range r.catalog.view().sorted {
 		applied, pending := c.pending[e.ID]
 		if !pending && c.pending != nil || !slices.Contains(e.Machines, r.name) || !covers(e) {
 			continue

@@ -31,40 +31,21 @@ type moveCauses struct {
 	spreads int
 }
 
-// causeSource provides a janitor with the reasons to move clusters.
-type causeSource interface {
-	observe(*view) moveCauses
-	// zonesSpread records that all clusters are spread as well as possible.
-	zonesSpread()
-}
-
-// causeTracker implements causeSource.
-type causeTracker struct {
-	roster       *roster
-	rebuildAfter time.Duration // see Config
-	// absentSince has the time from which the root has had no connection to a machine.
-	absentSince map[string]time.Time
-	// zonesChecked is the time of the last call of zonesSpread.
-	zonesChecked time.Time
-}
-
-func (t *causeTracker) zonesSpread() { t.zonesChecked = time.Now() }
-
-// observe gathers the causes from the root's member.
-func (t *causeTracker) observe(v *view) moveCauses {
-	root := t.roster.root()
+// observeCauses gathers the causes from the root's member.
+func (j *janitor) observeCauses(v *view) moveCauses {
+	root := j.roster.root()
 	rows := root.Local.Members()
 	c := moveCauses{drained: slices.Clone(v.drained), successors: successorNames(rows)}
 	for _, row := range rows {
-		if t.roster.isLeaving(row.Name) {
+		if j.roster.isLeaving(row.Name) {
 			c.drained = append(c.drained, row.Name)
 		}
 	}
 	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() ||
-		t.roster.isLeaving(t.roster.name) {
+		j.roster.isLeaving(j.roster.name) {
 		return c
 	}
-	if time.Since(t.zonesChecked) >= zoneTimeouts*root.Local.ElectionTimeout() {
+	if time.Since(j.zonesChecked) >= zoneTimeouts*root.Local.ElectionTimeout() {
 		c.spreads = maxSpreads
 	}
 	absent := make(map[string]time.Time)
@@ -73,7 +54,7 @@ func (t *causeTracker) observe(v *view) moveCauses {
 			c.spreads--
 		}
 		for _, name := range e.Machines {
-			absent[name] = cmp.Or(t.absentSince[name], time.Now())
+			absent[name] = cmp.Or(j.absentSince[name], time.Now())
 		}
 	}
 	for _, row := range rows {
@@ -84,7 +65,7 @@ func (t *causeTracker) observe(v *view) moveCauses {
 	for name, since := range absent {
 		listed := slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name })
 		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < machinesLevel
-		delay := t.rebuildAfter
+		delay := j.cfg.RebuildAfter
 		if removed && !listed {
 			delay = removedTimeouts * root.Local.ElectionTimeout()
 		}
@@ -92,14 +73,14 @@ func (t *causeTracker) observe(v *view) moveCauses {
 			c.lost = append(c.lost, name)
 		}
 	}
-	t.absentSince = absent
+	j.absentSince = absent
 	return c
 }
 
-// concern reports whether plan may move a cluster.
+// concern reports whether a cluster is moving, or plan may move it.
 func (c *moveCauses) concern(e *Entry) bool {
 	return e.isHeldBy(c.drained...) || e.isHeldBy(c.lost...) || len(c.successors) > 0 ||
-		c.maySpread(e)
+		c.maySpread(e) || e.MovingFrom != nil
 }
 
 func (c *moveCauses) maySpread(e *Entry) bool { return e.Active() && e.Placed && c.spreads > 0 }

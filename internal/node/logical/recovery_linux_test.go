@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/logical"
@@ -69,6 +70,23 @@ func TestRecoveryOutlastsARestoreOfTheRoot(t *testing.T) {
 	f.startAll()
 	f.await("a", clusterspb.StateHealthy)
 	f.expect(port, "k", "v", 1)
+}
+
+func TestRecoveryKeepsAnUpdateThatItsMachineMissed(t *testing.T) {
+	f := startFleet(t, 3)
+	f.awaitLevel()
+	f.create(f.request("a", "m3"))
+	f.stop(3)
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		_, err := root.ClusterUpdate(ctx,
+			&clusterspb.ClusterUpdateRequest{Name: "a", CompactionSeconds: new(int64(3600))})
+		return err
+	})
+	f.recoverOn(3, true)
+	f.start(3)
+	if c := f.await("a", clusterspb.StateHealthy); c.Settings.CompactionSeconds != 3600 {
+		t.Errorf("the settings are %v", c.Settings)
+	}
 }
 
 // TestRecoveryDuringAJoin covers a learner that has no snapshot yet, and so no lineage to compare.

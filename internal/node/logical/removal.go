@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
@@ -21,16 +22,16 @@ const keptStartTime = 3 * time.Second
 // RemovalGuard keeps the root from removing a member whose machine a logical cluster still needs.
 // Its methods are safe for concurrent use.
 type RemovalGuard struct {
-	view   func() *view
-	roster surveyor
-	keeper *keeper
+	view     func() *view
+	observe  func(context.Context, statusQuery) *observation
+	upgraded func() bool
 }
 
 // checkLost rejects the removal of a stopped machine whose data a cluster without a leader may
 // need.
-func checkLost(v *view, machines []*machineStatus, machine string) error {
-	for _, e := range v.sorted {
-		if e.Phase == active && !hasLeader(e, machines) && slices.Contains(e.holders(), machine) {
+func (o *observation) checkLost(machine string) error {
+	for _, e := range o.sorted {
+		if e.Active() && !hasLeader(e, o.machines) && e.isHeldBy(machine) {
 			return rejected("logical cluster %s has no leader, and may need the data of member "+
 				"%s: start the member or, if its data is lost, run \"kvorum recover --all\" on a "+
 				"stopped machine, or give up the cluster with \"kvorum cluster delete %[1]s\"",
@@ -41,13 +42,14 @@ func checkLost(v *view, machines []*machineStatus, machine string) error {
 }
 
 // checkKept rejects the removal of a machine without which a cluster could not be undeleted.
-func (g *RemovalGuard) checkKept(entries []*Entry, machine string) error {
+func (o *observation) checkKept(entries []*Entry, machine string) error {
 	for _, e := range entries {
-		if e.isKept() && slices.Contains(e.holders(), machine) &&
-			(e.MovingFrom != nil || 2*(len(g.roster.removedMachines(e))+1) >= len(e.Machines)) {
+		remaining := len(e.Machines) - len(unlisted(e.Machines, o.machines)) - 1
+		needed := e.MovingFrom != nil || !quorum.Reached(remaining, len(e.Machines), false)
+		if e.isKept() && e.isHeldBy(machine) && needed {
 			remedy := "run \"kvorum cluster drain " + machine + "\" while the cluster's " +
 				"machines and a spare one are running"
-			if !g.roster.atSettingsLevel() {
+			if !o.upgraded {
 				remedy = "undelete it and drain the member"
 			}
 			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
@@ -60,30 +62,30 @@ func (g *RemovalGuard) checkKept(entries []*Entry, machine string) error {
 
 // canSpare reports whether e is a deleted cluster that does not need to hold up the removal of a
 // machine. A running machine that has a successor first hands over its copy, unless that is stuck.
-func (g *RemovalGuard) canSpare(e *Entry, machines []*machineStatus, machine string) bool {
+func (o *observation) canSpare(e *Entry, machine string) bool {
 	if !e.isKept() {
 		return false
 	}
-	if e.MovingFrom != nil && g.staysEmpty(e, machines, machine) {
+	if e.MovingFrom != nil && (o.staysEmpty(e, machine) || o.staysNonVoter(e, machine)) {
 		return true
 	}
 	var handsOver, stuck bool
-	for _, s := range machines {
+	for _, s := range o.machines {
 		handsOver = handsOver || s.name == machine && s.outgoing && s.err == nil
 		stuck = stuck || s.Clusters[e.ID].isFailing() ||
 			s.err != nil && !s.slow && e.usesAny(s.name)
 	}
 	// Other machines that are being emptied may be removed at the same time, so they do not count.
-	staying := without(e.Machines, append(draining(g.view(), machines), machine)...)
-	copies, voters := countCopies(e, machines, staying, machine)
-	return 2*copies > voters && (stuck || !handsOver)
+	staying := without(e.Machines, append(o.draining(), machine)...)
+	copies, voters := countCopies(e, o.machines, staying, machine)
+	return quorum.Reached(copies, voters, false) && (stuck || !handsOver)
 }
 
 // staysEmpty reports whether a machine confirms that it has no files of a deleted cluster, and will
 // receive none, because the move leads away from it or has lost its quorum.
-func (g *RemovalGuard) staysEmpty(e *Entry, machines []*machineStatus, machine string) bool {
+func (o *observation) staysEmpty(e *Entry, machine string) bool {
 	empty := false
-	for _, s := range machines { // during a replacement, two have the name
+	for _, s := range o.machines { // during a replacement, two have the name
 		if s.name != machine {
 			continue
 		}
@@ -91,8 +93,29 @@ func (g *RemovalGuard) staysEmpty(e *Entry, machines []*machineStatus, machine s
 			return false
 		}
 	}
-	canCopy := hasLeader(e, machines) || g.keeper.mayElect(e, machines, true)
+	canCopy := hasLeader(e, o.machines) || o.mayElect(e, true)
 	return empty && (!canCopy || !slices.Contains(e.Machines, machine))
+}
+
+// staysNonVoter reports whether all voters of a deleted cluster run on other machines, and the
+// named one cannot gain a vote, because it is down or its member is failing.
+func (o *observation) staysNonVoter(e *Entry, machine string) bool {
+	voters, elsewhere := votersOfLeader(e, o.machines), 0
+	for _, s := range o.machines {
+		c, down := s.Clusters[e.ID], s.err != nil && !s.slow
+		if s.name == machine && !down && !c.isFailing() {
+			return false
+		}
+		if s.name != machine && slices.Contains(voters, group.MemberID(c.Member.GetId())) {
+			elsewhere++
+		}
+	}
+	return elsewhere > 0 && elsewhere == len(voters)
+}
+
+// votersOfLeader returns the voters that the leader reports, or nil.
+func votersOfLeader(e *Entry, machines []*machineStatus) []group.MemberID {
+	return cmp.Or(leaderOf(e, machines), new(machineStatus)).Clusters[e.ID].Voters
 }
 
 // countCopies returns how many voters a deleted cluster can have when the leaving machine stops,
@@ -100,8 +123,7 @@ func (g *RemovalGuard) staysEmpty(e *Entry, machines []*machineStatus, machine s
 func countCopies(
 	e *Entry, machines []*machineStatus, staying []string, leaving string,
 ) (copies, voters int) {
-	leader := leaderOf(e, machines)
-	if leader == nil {
+	if !hasLeader(e, machines) {
 		for _, s := range machines {
 			// Once a move has begun, files can be those of a learner.
 			c := s.Clusters[e.ID]
@@ -111,7 +133,7 @@ func countCopies(
 		}
 		return copies, len(e.Machines)
 	}
-	ids := leader.Clusters[e.ID].Voters
+	ids := votersOfLeader(e, machines)
 	for _, s := range machines {
 		c := s.Clusters[e.ID]
 		switch votes := slices.Contains(ids, group.MemberID(c.Member.GetId())); {
@@ -130,41 +152,34 @@ func (s *machineStatus) isAmong(names []string) bool {
 	return !s.outgoing && slices.Contains(names, s.name)
 }
 
-// surveyDependents returns the clusters other than those that can spare a machine. It waits briefly
-// while a deleted cluster starts or elects a leader, because its copies are unknown until then.
-func (g *RemovalGuard) surveyDependents(
-	ctx context.Context, machine string,
-) (entries []*Entry, machines []*machineStatus) {
-	isStarting := func(e *Entry) bool {
-		e = g.view().entries[e.ID] // it may have started during the survey
-		return e != nil && e.isHeldBy(machine) && e.isCopying() &&
-			(time.Since(e.CopyingSince).Abs() < keptStartTime || !hasLeader(e, machines))
-	}
-	for began := time.Now(); ; {
-		entries = slices.Clone(g.view().sorted)
-		machines = g.roster.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
-		entries = slices.DeleteFunc(entries, func(e *Entry) bool {
-			return g.canSpare(e, machines, machine)
+// CheckRemoval is the root's server.Hooks.CheckRemoval. It waits briefly while a deleted cluster
+// starts or elects a leader, because its copies are unknown until then.
+func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running bool) error {
+	for began := time.Now(); len(g.view().entries) > 0; {
+		o := g.observe(ctx, statusQuery{All: true, Capacity: true})
+		dependents := slices.DeleteFunc(slices.Clone(o.sorted), func(e *Entry) bool {
+			return o.canSpare(e, machine)
 		})
-		if !slices.ContainsFunc(entries, isStarting) || time.Since(began) > keptStartTime ||
-			!retry.For(ctx, maxPollInterval) {
-			return entries, machines
+		starting := slices.ContainsFunc(dependents, func(e *Entry) bool {
+			e = g.view().entries[e.ID] // it may have started during the survey
+			return e.isHeldBy(machine) && e.isCopying() &&
+				(time.Since(e.CopyingSince).Abs() < keptStartTime || !hasLeader(e, o.machines))
+		})
+		if !starting || time.Since(began) > keptStartTime || !retry.For(ctx, maxPollInterval) {
+			return o.checkRemoval(dependents, machine, running)
 		}
 	}
+	return nil
 }
 
-// CheckRemoval is the root's server.Hooks.CheckRemoval.
-func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running bool) error {
-	if len(g.view().entries) == 0 {
-		return nil
-	}
-	entries, machines := g.surveyDependents(ctx, machine)
+// checkRemoval decides on a removal. entries omits the clusters that can spare the machine.
+func (o *observation) checkRemoval(entries []*Entry, machine string, running bool) error {
 	if !running {
-		return cmp.Or(checkLost(g.view(), machines, machine), g.checkKept(entries, machine))
+		return cmp.Or(o.checkLost(machine), o.checkKept(entries, machine))
 	}
 	// During a move, the machine has members that the entries no longer list.
 	var hosted map[uint64]clusterStatus
-	for _, s := range machines {
+	for _, s := range o.machines {
 		if s.name != machine {
 			continue
 		}
@@ -177,14 +192,14 @@ func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running
 	var notCopied error
 	for _, e := range entries {
 		switch {
-		case e.isHeldBy(machine) && g.keeper.needsCopying(e, machines):
+		case e.isHeldBy(machine) && o.needsCopying(e):
 			notCopied = errNotCopied(e)
 		case e.usesAny(machine) || hosted[e.ID].Member != nil:
 			names = append(names, e.Name)
 		}
 	}
 	if len(names) == 0 {
-		return cmp.Or(notCopied, g.checkKept(entries, machine))
+		return cmp.Or(notCopied, o.checkKept(entries, machine))
 	}
 	return rejected("member %s hosts %s (%s): run \"kvorum cluster drain %s\" first", machine,
 		textutil.Pluralize(len(names), "logical cluster"),
@@ -193,26 +208,22 @@ func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running
 
 // CheckReplacement is the root's server.Hooks.CheckReplacement.
 func (g *RemovalGuard) CheckReplacement(ctx context.Context, leaving store.Member, now bool) error {
-	v := g.view()
-	if len(v.entries) == 0 {
-		return nil
-	}
 	canceled := leaving.IsLearner && leaving.Replaces != 0
-	handsOver := !canceled && g.roster.atSettingsLevel()
-	if handsOver && !now {
+	handsOver := !canceled && g.upgraded()
+	if len(g.view().entries) == 0 || handsOver && !now {
 		return nil
 	}
-	machines := g.roster.survey(ctx, statusQuery{All: true}, nil)
-	for _, e := range v.sorted {
+	o := g.observe(ctx, statusQuery{All: true})
+	for _, e := range o.sorted {
 		if e.isKept() && e.isHeldBy(leaving.Name) {
-			if err := g.checkKeptHandover(e, machines, leaving, canceled); err != nil {
+			if err := o.checkKeptHandover(e, leaving, canceled); err != nil {
 				return err
 			}
 		}
 		if e.Phase != active || !e.isHeldBy(leaving.Name) {
 			continue
 		}
-		switch hosts, needed := dependence(e, machines, leaving.ID); {
+		switch hosts, needed := dependence(e, o.machines, leaving.ID); {
 		case handsOver && (hosts || needed):
 			return rejected("logical cluster %s has not moved to the new machine yet: see "+
 				"\"kvorum cluster status %[1]s\"", e.Name)
@@ -228,31 +239,32 @@ func (g *RemovalGuard) CheckReplacement(ctx context.Context, leaving store.Membe
 }
 
 // checkKeptHandover is CheckReplacement for a deleted cluster.
-func (g *RemovalGuard) checkKeptHandover(
-	e *Entry, machines []*machineStatus, leaving store.Member, canceled bool,
-) error {
-	others := slices.DeleteFunc(slices.Clone(machines), func(s *machineStatus) bool {
+func (o *observation) checkKeptHandover(e *Entry, leaving store.Member, canceled bool) error {
+	others := *o
+	others.machines = slices.DeleteFunc(slices.Clone(o.machines), func(s *machineStatus) bool {
 		return s.id == leaving.ID
 	})
-	copied := e.MovingFrom == nil && slices.ContainsFunc(others, func(s *machineStatus) bool {
+	copied := e.MovingFrom == nil && slices.ContainsFunc(others.machines, func(
+		s *machineStatus,
+	) bool {
 		c := s.Clusters[e.ID]
 		return s.name == leaving.Name && c.HasCopy && c.Member == nil
 	})
-	_, needed := dependence(e, machines, leaving.ID)
+	_, needed := dependence(e, o.machines, leaving.ID)
 	switch {
 	case copied:
 		return nil
-	case canceled && g.keeper.maintains(e) && g.keeper.mayElect(e, machines, true) &&
-		(e.isCopying() && needed || !g.keeper.mayElect(e, others, true)):
+	case canceled && o.maintains(e) && o.mayElect(e, true) &&
+		(e.isCopying() && needed || !others.mayElect(e, true)):
 		return rejected("deleted logical cluster %s has no quorum without the new machine %s: "+
 			"keep it running until the replacement completes, or give up the data with \"kvorum "+
 			"cluster delete %x --keep 1s\"", e.Name, leaving.Name, e.ID)
-	case canceled, g.canSpare(e, machines, leaving.Name):
+	case canceled, o.canSpare(e, leaving.Name):
 		return nil
-	case g.keeper.maintains(e) && g.keeper.mayElect(e, machines, false):
+	case o.maintains(e) && o.mayElect(e, false):
 		return errNotCopied(e)
 	}
-	return g.checkKept([]*Entry{e}, leaving.Name)
+	return o.checkKept([]*Entry{e}, leaving.Name)
 }
 
 func errNotCopied(e *Entry) error {
@@ -276,5 +288,7 @@ func dependence(e *Entry, machines []*machineStatus, id group.MemberID) (hosts, 
 			}
 		}
 	}
-	return hosts, others <= max(voters, len(e.Machines))/2
+	// Only the leader reports a voter that is down. Earlier releases do not.
+	voters = max(voters, len(e.Machines), len(votersOfLeader(e, machines)))
+	return hosts, !quorum.Reached(others, voters, false)
 }

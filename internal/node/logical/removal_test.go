@@ -13,19 +13,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// scriptedRoster returns one survey after another, and then repeats the last.
-type scriptedRoster struct{ surveys [][]*machineStatus }
-
-func (r *scriptedRoster) survey(context.Context, statusQuery, []string) []*machineStatus {
-	next := r.surveys[0]
-	r.surveys = r.surveys[min(1, len(r.surveys)-1):]
-	return next
-}
-
-func (*scriptedRoster) rootMembers() []store.Member     { return nil }
-func (*scriptedRoster) removedMachines(*Entry) []string { return nil }
-func (*scriptedRoster) atSettingsLevel() bool           { return true }
-func (*scriptedRoster) hasWitness() bool                { return false }
+var errUnavailable = errors.New("unavailable")
 
 // copiesOf describes the machines a, b, c and so on by the states of their copies of cluster 1. A
 // star marks a voter. The member on a leads, if it runs.
@@ -47,7 +35,7 @@ func copiesOf(states string) (machines []*machineStatus) {
 			}},
 		}[state]}
 		if state == "down" {
-			s.err = errors.New("connection refused")
+			s.err = errUnavailable
 		}
 		machines = append(machines, s)
 	}
@@ -59,16 +47,23 @@ func copiesOf(states string) (machines []*machineStatus) {
 }
 
 // guardOf returns the guard of a deleted cluster on the machines a, b and c, of which c is drained.
-// If to is not empty, the cluster has been moving to those machines for a minute.
+// If to is not empty, the cluster has been moving to those machines for a minute. The guard
+// receives one survey after another, and then the last one again.
 func guardOf(to string, surveys ...[]*machineStatus) *RemovalGuard {
 	e := &Entry{ID: 1, Name: "shop", Phase: deleted, Machines: []string{"a", "b", "c"}}
 	if to != "" {
 		e = e.movedTo(strings.Fields(to))
 		e.CopyingSince = time.Now().Add(-time.Minute)
 	}
-	c, r := new(catalog), &scriptedRoster{surveys}
-	c.latest.Store(newView(map[uint64]*Entry{1: e}, []string{"c"}))
-	return &RemovalGuard{view: c.view, roster: r, keeper: &keeper{catalog: c, roster: r}}
+	v := newView(map[uint64]*Entry{1: e}, []string{"c"})
+	return &RemovalGuard{
+		view: func() *view { return v }, upgraded: func() bool { return true },
+		observe: func(context.Context, statusQuery) *observation {
+			o := &observation{view: v, machines: surveys[0], upgraded: true, now: time.Now()}
+			surveys = surveys[min(1, len(surveys)-1):]
+			return o
+		},
+	}
 }
 
 func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
@@ -82,7 +77,10 @@ func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
 		{"a failure after the promotion", "a b d", "up* up* up* failing*", ""},
 		{"a move off a lost machine", "a b d", "up* up* down* up", "c"},
 		{"a move with a second fault", "a b d", "up* down* up* up", ""},
-		{"a move off two machines", "a d e", "up* up* up* failing failing", ""},
+		{"a move off two machines", "a d e", "up* up* up* failing failing", "de"},
+		{"a target that is lost", "d", "up* up* up* down", "d"},
+		{"a target that is lost after its promotion", "d", "up* up* up* down*", ""},
+		{"a target that is catching up", "d", "up* up* up* up", ""},
 		{"a source that has been emptied", "a d e", "up* empty up* down* empty", "b"},
 		{"a move without a quorum", "a b d", "files empty empty empty", "bcd"},
 		{"a move that can resume", "a b d", "files down down empty", ""},
@@ -107,7 +105,7 @@ func TestReplacedMachineIsNeededUnlessTheOthersHaveAQuorum(t *testing.T) {
 	e := &Entry{ID: 1, Machines: []string{"a", "b", "c"}}
 	for states, want := range map[string]bool{
 		"up* up* up*": false, "up* down* up*": true, "up* down* up* up": true,
-		"up* up* up* up*": false, "up* up* down*": false,
+		"up* up* up* up*": false, "up* up* down*": false, "up* up* up* down*": true,
 	} {
 		if _, needed := dependence(e, copiesOf(states), 3); needed != want {
 			t.Errorf("%s: machine c is needed: %t, want %t", states, needed, want)

@@ -13,10 +13,8 @@ import (
 // renamer updates the entries after the machine has restarted with another name. It belongs to
 // runCatalog.
 type renamer struct {
-	name    string
-	files   files
+	env
 	catalog *catalog
-	roster  *roster
 	// formerName is the name that follow replaces, or "".
 	formerName string
 }

@@ -1,8 +1,6 @@
 package logical
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -13,7 +11,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -104,8 +101,8 @@ type clusterStatus struct {
 	// A leader reports its members, and the index of that configuration.
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
-	// Voters lists the voters that a member of a new or deleted cluster knows. It is nil in release
-	// 0.3.0.
+	// Voters is reported by a leader, and by any member of a new or deleted cluster. Release 0.4.0
+	// reports only the latter, and 0.3.0 neither.
 	Voters []group.MemberID `json:",omitzero"`
 	// Lineage is the member's lineage ID, if it was requested.
 	Lineage string `json:",omitempty"`
@@ -120,63 +117,42 @@ type clusterStatus struct {
 
 func (c clusterStatus) isFailing() bool { return c.Problem != "" && !c.Waiting }
 
-// reporter responds to the surveys of all machines.
-type reporter struct {
-	ctx      context.Context
-	cfg      *Config
-	name     string
-	files    files
-	catalog  *catalog
-	roster   *roster
-	runners  *runnerSet
-	spaceOf  func(*Entry) space.Limits
-	testPort func(number int) error
-}
-
 // serveStatus is the Reporter of statusReport.
-func (r *reporter) serveStatus(query []byte) (any, error) {
-	var q statusQuery
-	if err := json.Unmarshal(query, &q); err != nil {
-		return nil, err
-	}
-	s := machineStatus{Zone: r.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
-	s.Archives, s.ForbidsOpen = r.cfg.Root.Archive != nil, r.cfg.ForbidOpen
-	s.Leaving, s.ReservedQuota = r.roster.isLeaving(r.name), r.reservedQuota()
+func (h *hosted) serveStatus(q statusQuery) any {
+	s := machineStatus{Zone: h.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
+	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpen
+	s.Leaving, s.ReservedQuota = h.roster.isLeaving(h.name), h.reservedQuota()
 	if q.Capacity {
-		s.Capacity, s.GrowthBytes = r.capacity()
+		s.Capacity, s.GrowthBytes = h.capacity()
 	}
 	if q.Port != 0 {
-		if err := r.testPort(q.Port); err != nil {
+		if err := h.testPort(q.Port); err != nil {
 			s.PortError = err.Error()
 		}
 	}
-	if run := r.runners.runner(q.Cluster); run != nil {
-		c := run.withHistory(run.status())
-		if q.Lineage {
-			run.addLineage(&c)
-		}
-		s.Clusters[q.Cluster] = c
-	} else if e := r.catalog.view().entries[q.Cluster]; e != nil && e.Phase == purged {
+	if run := h.runners.runner(q.Cluster); run != nil {
+		s.Clusters[q.Cluster] = run.details(q)
+	} else if e := h.catalog.view().entries[q.Cluster]; e != nil && e.Phase == purged {
 		s.Clusters[q.Cluster] = clusterStatus{Version: e.Version}
 	}
-	if run := r.runners.runner(q.Replaced); run != nil {
+	if run := h.runners.runner(q.Replaced); run != nil {
 		s.Clusters[q.Replaced] = run.status()
 	}
 	if q.All {
-		for id, run := range r.runners.all {
+		for id, run := range h.runners.all {
 			s.Clusters[id] = run.status()
 		}
-		s.Problems = r.problems()
+		s.Problems = h.problems()
 	}
 	if q.Facts {
-		r.addFacts(s.Clusters, q)
+		h.addFacts(s.Clusters, q)
 	}
-	for key, problem := range r.catalog.contested.Range {
+	for key, problem := range h.catalog.contested.Range {
 		if id := key.(uint64); !q.Lineage && (q.All || q.Cluster == id) {
 			s.Clusters[id] = s.Clusters[id].withheld(problem.(string))
 		}
 	}
-	return s, nil
+	return s
 }
 
 // withheld returns the status of a contested copy, which must not count toward a quorum.
@@ -192,18 +168,18 @@ func (c clusterStatus) withheld(problem string) clusterStatus {
 	}
 }
 
-func (r *reporter) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
+func (h *hosted) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
 	var wait sync.WaitGroup
 	for id, s := range clusters {
-		in := r.runners.instance(id)
+		in := h.runners.instance(id)
 		if in == nil {
 			continue
 		}
 		s.Facts = new(health.Member)
 		if clusters[id] = s; q.BeforeStop {
-			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.TestBeforeStop(r.ctx) })
+			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.TestBeforeStop(h.ctx) })
 		} else if q.SelfTest {
-			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.SelfTest(r.ctx) })
+			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.SelfTest(h.ctx) })
 		} else {
 			*s.Facts = in.server.Monitor.Inspector.Describe()
 		}
@@ -214,12 +190,12 @@ func (r *reporter) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
 // maxProblems limits the problems that a machine reports about its files.
 const maxProblems = 16
 
-func (r *reporter) problems() (all []string) {
-	r.catalog.problems.Range(func(_, err any) bool {
+func (h *hosted) problems() (all []string) {
+	h.catalog.problems.Range(func(_, err any) bool {
 		all = append(all, command.Shorten(err.(error).Error()))
 		return true
 	})
-	paths, err := r.files.unclaimed(r.catalog.view())
+	paths, err := h.files.unclaimed(h.catalog.view())
 	if err != nil {
 		all = append(all, err.Error())
 	}
@@ -235,7 +211,7 @@ func (r *runner) status() clusterStatus {
 	p, e := r.progress.Load(), r.entry.Load()
 	s := clusterStatus{Version: p.version, Kept: time.Now().Before(e.keepUntil)}
 	if p.err != nil {
-		_, s.Waiting = onlyError(p.err).(waiting)
+		_, s.Waiting = p.err.(waiting)
 		s.Problem = command.Shorten(p.err.Error())
 	}
 	in := r.current.Load()
@@ -256,10 +232,11 @@ func (r *runner) status() clusterStatus {
 		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) &&
 			!in.AuthEnabled()
 		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Witness.Healthy()
-		if e.Phase == creating || e.isCopying() && !table.Config.IsJoint() {
+		leads := s.Member.Role == roleLeader
+		if e.Phase == creating || e.Active() && leads || e.isCopying() && !table.Config.IsJoint() {
 			s.Voters = votersOf(table)
 		}
-		if s.Member.Role == roleLeader {
+		if leads {
 			s.ConfigIndex = uint64(table.ConfigIndex)
 			for _, row := range table.Rows {
 				if s.Members = append(s.Members, row.ID); in.reachable(row.ID) {
@@ -278,15 +255,21 @@ func (r *runner) status() clusterStatus {
 	return s
 }
 
-// addLineage implements statusQuery.Lineage.
-func (r *runner) addLineage(s *clusterStatus) {
+// details is status with the history, which is too large for a report about all clusters.
+func (r *runner) details(q statusQuery) clusterStatus {
+	s := r.status()
 	if in := r.current.Load(); in != nil && uint64(in.ID()) == s.Member.GetId() {
-		table := in.MemberTable()
-		s.Lineage, s.Voters = table.Lineage, votersOf(table)
-	} else if e := r.entry.Load(); e.Active() {
+		if h := in.server.Monitor.LogPosition().History; h != nil {
+			s.Member.History = h.Encode()
+		}
+		if table := in.MemberTable(); q.Lineage {
+			s.Lineage, s.Voters = table.Lineage, votersOf(table)
+		}
+	} else if e := r.entry.Load(); e.Active() && q.Lineage {
 		dir, err := r.files.memberDir(e.Entry)
 		s.HasCopy = dir != "" || err != nil
 	}
+	return s
 }
 
 // votersOf returns the voters of a table. The result is not nil.
@@ -298,14 +281,6 @@ func votersOf(table store.MemberTable) []group.MemberID {
 		}
 	}
 	return voters
-}
-
-// onlyError unwraps a result of errors.Join that has a single element.
-func onlyError(err error) error {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok && len(joined.Unwrap()) == 1 {
-		return joined.Unwrap()[0]
-	}
-	return err
 }
 
 func (in *instance) describe(e *Entry, table store.MemberTable) *clusterspb.LogicalMember {

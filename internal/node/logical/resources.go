@@ -6,7 +6,11 @@ import (
 	"maps"
 	"net"
 	"net/url"
+	"runtime"
 	"strconv"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
@@ -14,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -34,20 +39,18 @@ const (
 
 // resources holds what the members of a machine share.
 type resources struct {
-	root      *server.Config
-	rehearsal func() bool
-	retention func(context.Context) (archive.Retention, error)
-	port      *transport.SharedPort
-	archives  *archive.Budget
-	joins     chan struct{} // semaphore
-	tables    sharedTables
+	root     *server.Config
+	roster   *roster
+	port     *transport.SharedPort
+	archives *archive.Budget
+	joins    chan struct{} // semaphore
+	tables   sharedTables
 }
 
 func newResources(root *server.Config, machines *roster) *resources {
 	return &resources{
-		root: root, rehearsal: machines.rehearsal, retention: machines.retention,
+		root: root, roster: machines, port: transport.NewSharedPort(),
 		archives: archive.NewBudget(archiveObjects), joins: make(chan struct{}, maxJoins),
-		port: transport.NewSharedPort(),
 	}
 }
 
@@ -61,7 +64,7 @@ func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
-			Rehearsal: r.rehearsal, WitnessPath: root.Witness,
+			Rehearsal: r.roster.rehearsal, WitnessPath: root.Witness,
 		},
 		Hooks: server.Hooks{
 			PeerTLS: root.PeerTLS, PeerURLsOf: root.PeerURLsOf, ProcessMemory: root.ProcessMemory,
@@ -84,7 +87,7 @@ func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 	if root.Archive != nil {
 		cfg.Archive = new(*root.Archive)
 		cfg.Archive.Store, cfg.Archive.Budget = r.archiveOf(e), r.archives
-		cfg.Archive.SharedRetention = r.retention
+		cfg.Archive.SharedRetention = r.roster.retention
 	}
 	if root.Audit != nil {
 		cfg.Audit = new(*root.Audit)
@@ -147,4 +150,35 @@ func atPort(urls []string, port int) (out []string) {
 		}
 	}
 	return out
+}
+
+// sharedTables is the cache of open database files of all logical clusters. With one cache each,
+// their limits would add up to more files than the process may open.
+type sharedTables struct {
+	mu     sync.Mutex
+	cache  *pebble.FileCache // nil before the first get, and after close
+	closed bool
+}
+
+func (t *sharedTables) get() *pebble.FileCache {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cache == nil && !t.closed {
+		size := pebble.FileCacheSize(fdlimit.SharedTables())
+		t.cache = pebble.NewFileCache(min(runtime.GOMAXPROCS(0), size/minShardTables), size)
+	}
+	return t.cache
+}
+
+// minShardTables is the minimum size of a shard of that cache.
+const minShardTables = 32
+
+// close frees the cache once the databases that use it are closed.
+func (t *sharedTables) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cache != nil {
+		t.cache.Unref()
+	}
+	t.cache, t.closed = nil, true
 }

@@ -67,7 +67,7 @@ func Drains(records map[uint64]string) map[uint64]string {
 
 // StoredEntries returns the readable entries that a machine has in its data directory.
 func StoredEntries(fs vfs.FS, dataDir string) (entries []*Entry, err error) {
-	all, _, err := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}.load()
+	all, _, err := filesIn(fs, dataDir).load()
 	for _, s := range all {
 		entries = append(entries, s.Entry)
 	}
@@ -76,7 +76,7 @@ func StoredEntries(fs vfs.FS, dataDir string) (entries []*Entry, err error) {
 
 // IsStored reports whether a machine has a readable version of the entry in its data directory.
 func (e *Entry) IsStored(fs vfs.FS, dataDir string) bool {
-	f := files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}
+	f := filesIn(fs, dataDir)
 	_, err := f.read(f.clusterDir(e) + ".json")
 	return err == nil
 }
@@ -97,7 +97,7 @@ func (e *Entry) Archive(root archive.Store) archive.Store {
 
 // MemberDir returns the data directory of the cluster's member on a machine, or "" if it has none.
 func (e *Entry) MemberDir(fs vfs.FS, dataDir string) (string, error) {
-	return files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}.memberDir(e)
+	return filesIn(fs, dataDir).memberDir(e)
 }
 
 // Record returns the entry as a record of the catalog.

@@ -201,11 +201,3 @@ func (r *roster) connectedFirst(machines []string) []string {
 	slices.SortStableFunc(machines, func(a, b string) int { return rank[a] - rank[b] })
 	return machines
 }
-
-// removedMachines returns the machines of a cluster that are no longer members of the root.
-func (r *roster) removedMachines(e *Entry) []string {
-	known := r.peerURLs()
-	return slices.DeleteFunc(slices.Clone(e.Machines), func(name string) bool {
-		return known[name] != nil
-	})
-}

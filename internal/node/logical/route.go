@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 // selection returns the logical cluster that a client selects, or nil for the root. port is the
@@ -60,13 +58,10 @@ func (v *view) route(port *Entry, state *tls.ConnectionState) (*Entry, error) {
 
 // router passes each client connection to the cluster that it selects.
 type router struct {
-	log        *slog.Logger
-	tasks      *tasks
-	catalog    *catalog
-	roster     *roster
-	gate       *gate
-	controller *admission.Controller
-	forward    func(*Entry, net.Conn, *tls.ConnectionState) error
+	env
+	catalog   *catalog
+	gate      *gate
+	forwarder *forwarder
 
 	routed   routedConns
 	rejected rateLimit // of warnings about connections
@@ -115,15 +110,15 @@ func (r *router) deliver(e *Entry, conn net.Conn, state *tls.ConnectionState) {
 	r.gate.awaitCatalog(e)
 	if in := r.gate.serving(e.ID); in != nil {
 		in.node.Serve(conn)
-	} else if conn, ok := r.controller.Assign(conn, e.ID); ok {
-		if err := r.forward(e, conn, state); err != nil {
+	} else if conn, ok := r.cfg.Root.Controller.Assign(conn, e.ID); ok {
+		if err := r.forwarder.forward(e, conn, state); err != nil {
 			r.reject(conn, err)
 		}
 	}
 }
 
 func (r *router) reject(conn net.Conn, why error) {
-	if r.tasks.ctx.Err() == nil && r.rejected.allow() {
+	if r.ctx.Err() == nil && r.rejected.allow() {
 		r.log.Warn("rejected a connection to a logical cluster", "remote-addr",
 			conn.RemoteAddr().String(), "reason", why)
 	}

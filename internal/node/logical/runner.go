@@ -27,21 +27,11 @@ const (
 
 // runner runs a machine's part of one logical cluster.
 type runner struct {
-	ctx       context.Context
-	name      string // of the machine
-	log       *slog.Logger
-	files     files
-	roster    *roster
+	env
+	catalog   *catalog
 	resources *resources
-	ports     *clientPorts
-
-	// These are operations of the machine's other parts; see Machine.newRunner.
-	openMember   func(context.Context, server.Config) (Member, error)
-	divert       Divert
-	confirmEntry func(context.Context, *Entry) string
-	forbidsOpen  func(context.Context) bool
-	requestCopy  func(*Entry) error
-	finish       func(*stored) bool
+	set       *runnerSet
+	divert    Divert
 
 	wake chan struct{}
 	done chan struct{}
@@ -70,7 +60,7 @@ type runner struct {
 	logged string
 	// joinToken is joinRequest.Token, or "" if no request is pending.
 	joinToken string
-	steering
+	runState
 }
 
 // progress is what a runner has achieved.
@@ -94,8 +84,8 @@ type instance struct {
 	fatal context.Context
 	// stalled is canceled, with the cause, if the database fails or finds the disk full.
 	stalled context.Context
-	// releaseLeases ends server.Logical.HoldLeases.
-	releaseLeases func()
+	// releaseLeases ends server.Logical.HoldLeases, and releaseSlot a learner's share of maxJoins.
+	releaseLeases, releaseSlot func()
 
 	admissions admissions
 }
@@ -110,9 +100,19 @@ func (r *runner) run() {
 	backoff := retry.Backoff{Min: busyInterval, Max: idleInterval}
 	for r.ctx.Err() == nil {
 		s := r.entry.Load()
-		busy, err := r.step(s)
+		if !s.ownsPort() {
+			r.closePort()
+		}
+		before := r.current.Load()
+		busy, err := r.reconcile(s)
+		if in := r.current.Load(); in != nil && in != before { // it has yet to admit clients
+			busy, err = r.reconcile(s)
+		}
+		if failed := r.openPort(s.Entry); failed != nil {
+			err = errors.Join(err, failed)
+		}
 		r.record(s, err)
-		if s.Phase == purged && err == nil && r.finish(s) {
+		if s.Phase == purged && err == nil && r.set.finish(s) {
 			return
 		}
 		var again <-chan time.Time
@@ -160,50 +160,6 @@ func (r *runner) record(s *stored, err error) {
 // waiting is an error that is expected while a cluster changes.
 type waiting struct{ error }
 
-// step takes the machine one step toward an entry. busy is set if more steps are needed soon.
-func (r *runner) step(s *stored) (busy bool, err error) {
-	if s.runs() || !s.isKept() {
-		r.scrubber.stop()
-	}
-	// A deleted cluster must not continue with a member that may have clients.
-	if !s.runs() || s.isCopying() && r.admitted {
-		r.closePort()
-		in := r.current.Load()
-		if in != nil && r.resources.archiveOf(s.Entry) != nil && r.roster.root() != nil {
-			unlessFatal(in.fatal, func() { r.finishArchive(in, s.Entry) })
-		}
-		r.stop()
-		if s.erase && s.Phase != purged {
-			return false, violated(s.Entry, "only a purged cluster is erased")
-		}
-		if s.erase {
-			return false, r.files.remove(r.files.clusterDir(s.Entry))
-		}
-		if s.isCopying() {
-			return true, nil
-		}
-		if !s.isKept() || !slices.Contains(s.Machines, r.name) {
-			return false, nil
-		}
-		if r.scrubber.start(r.ctx, s.Entry); r.hasCopy(s.Entry) {
-			return false, nil
-		}
-		return false, r.requestCopy(s.Entry)
-	}
-	err = r.reap()
-	if err == nil && r.current.Load() == nil {
-		err = r.start(r.unlessSuccessor(s.Entry))
-	}
-	if in := r.current.Load(); in != nil {
-		busy, err = r.steer(in, s.Entry)
-	}
-	if !s.ownsPort() {
-		r.closePort()
-		return busy, err
-	}
-	return busy, errors.Join(err, r.openPort(s.Entry))
-}
-
 // unlessSuccessor returns e, but without its founders if this machine has taken over the name of
 // one. Two machines would otherwise bootstrap the same member.
 func (r *runner) unlessSuccessor(e *Entry) *Entry {
@@ -217,10 +173,10 @@ func (r *runner) unlessSuccessor(e *Entry) *Entry {
 // openPort opens the cluster's client port. Of several machines with one address, as under "kvorum
 // up", the first has it and forwards.
 func (r *runner) openPort(e *Entry) (err error) {
-	if r.port == nil {
-		r.port, err = r.ports.listen(e.Port, r.divert)
+	if r.port == nil && e.ownsPort() {
+		r.port, err = r.cfg.Listen(e.Port, r.divert)
 	}
-	if err != nil && r.ports.sharesAddress(e.Port) {
+	if err != nil && r.sharesAddress(e.Port) {
 		return nil
 	}
 	return err
@@ -281,7 +237,8 @@ func (r *runner) stop() {
 		return
 	}
 	in.serving.Store(false)
-	r.resetSteering()
+	in.releaseSlot()
+	r.runState = runState{}
 	var err error
 	if !unlessFatal(in.fatal, func() { err = in.node.Close() }) {
 		// A request may be stuck in the database, and would keep the member from ever stopping.
@@ -303,13 +260,13 @@ func (r *runner) open(cfg server.Config) error {
 	cfg.Logical.WitnessModel = r.witnessModel
 	cfg.Store.FileCache = r.resources.tables.get()
 	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
-	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg)}
+	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg), releaseSlot: func() {}}
 	in.stalled = r.outlastFullDisk(in.fatal, &cfg)
 	hold := make(chan struct{})
 	cfg.Logical.HoldLeases, in.releaseLeases = hold, sync.OnceFunc(func() { close(hold) })
 	in.admissions.last = make(map[string]addedLearner)
 	var err error
-	if !unlessFatal(in.fatal, func() { in.node, err = r.openMember(r.ctx, cfg) }) {
+	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {
 		r.fail(context.Cause(in.fatal), false)
 		return r.failure.Err
 	}

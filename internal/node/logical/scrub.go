@@ -3,10 +3,8 @@ package logical
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/integrity"
@@ -14,11 +12,9 @@ import (
 )
 
 // scrubber verifies the files of a deleted cluster, which has no running member to do that. A
-// corrupt copy counts as missing, so the keeper has it rebuilt.
+// corrupt copy counts as missing, and is rebuilt.
 type scrubber struct {
-	files    files
-	log      *slog.Logger
-	interval time.Duration // see integrity.Config.ScrubInterval
+	env
 	// corrupt is the result of the last scrub, until a member is opened.
 	corrupt atomic.Bool
 
@@ -34,7 +30,8 @@ func (s *scrubber) start(ctx context.Context, e *Entry) {
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.running.Go(func() {
-		integrity.Schedule(ctx, s.interval, func(context.Context) error { return s.scrub(ctx, e) })
+		integrity.Schedule(ctx, s.cfg.Root.Tuning.CorruptCheckTime,
+			func(context.Context) error { return s.scrub(ctx, e) })
 	})
 }
 

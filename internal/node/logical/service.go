@@ -31,12 +31,9 @@ type service struct {
 	clusterspb.UnimplementedClustersServer
 	clusterspb.UnimplementedClusterMaintenanceServer
 
-	name      string // of the machine
+	env
 	root      *server.Server
-	files     files
 	catalog   *catalog
-	roster    *roster
-	access    *accessPolicy
 	resources *resources
 	monitor   *Monitor
 }

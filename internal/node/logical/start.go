@@ -104,7 +104,7 @@ func (r *runner) observe(
 	case r.roster.root() == nil:
 		f.Cluster.Err = errors.New("the root's member has not started yet")
 	case empty && e.Founders[r.name] != nil:
-		f.Founding = startup.Founding{Allowed: true, Pending: r.confirmEntry(r.ctx, e)}
+		f.Founding = startup.Founding{Allowed: true, Pending: r.catalog.confirmEntry(r.ctx, e)}
 	case empty:
 		f.Cluster.Slot = startup.Unlisted // the leader gives every request a new ID
 	default:
@@ -141,38 +141,22 @@ func (r *runner) observe(
 
 // observeLeader returns what the cluster's leader reports, if there is one.
 func (r *runner) observeLeader(e *Entry) (p bootstrap.LogPosition, found bool) {
-	machines := r.roster.survey(r.ctx, statusQuery{Cluster: e.ID}, nil)
-	leader := slices.IndexFunc(machines, func(s *machineStatus) bool {
-		return s.Clusters[e.ID].Member.GetRole() == roleLeader
-	})
-	if leader < 0 {
+	leader := leaderOf(e, r.roster.survey(r.ctx, statusQuery{Cluster: e.ID}, nil))
+	if leader == nil {
 		return p, false
 	}
-	query := []byte(encode(e.ID))
-	for _, report := range r.roster.root().Reports.CollectReports(r.ctx, historyReport, query) {
-		switch {
-		case report.Name != machines[leader].name:
-		case errors.Is(report.Err, peerrpc.ErrNoReport): // release 0.3.0
-			return p, true
-		case json.Unmarshal(report.Data, &p) == nil && p.History != nil:
-			return p, true
-		}
-	}
-	return p, false
+	data, err := r.roster.root().Reports.Report(r.ctx, leader.id, historyReport, encode(e.ID))
+	older := errors.Is(err, peerrpc.ErrNoReport) // release 0.3.0
+	found = older || json.Unmarshal(data, &p) == nil && p.History != nil
+	return p, found
 }
 
 // serveHistory is the Reporter of historyReport. The query is the ID of an entry.
-func (h *hosted) serveHistory(query []byte) (any, error) {
-	var id uint64
-	if err := json.Unmarshal(query, &id); err != nil {
-		return nil, err
+func (h *hosted) serveHistory(id uint64) any {
+	if in := h.runners.instance(id); in != nil {
+		return in.server.Monitor.LogPosition()
 	}
-	if r := h.runners.runner(id); r != nil {
-		if in := r.current.Load(); in != nil {
-			return in.server.Monitor.LogPosition(), nil
-		}
-	}
-	return nil, nil
+	return nil
 }
 
 // oldFiles implements startup.Directory.

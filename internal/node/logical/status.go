@@ -12,7 +12,7 @@ import (
 func (m *Monitor) Status(
 	ctx context.Context, req *clusterspb.ClusterListRequest,
 ) (*clusterspb.ClusterListResponse, error) {
-	v, query := m.view(), statusQuery{All: true}
+	v, query := m.catalog.view(), statusQuery{All: true}
 	entries := v.sorted
 	if req.Name != "" {
 		e, err := v.find(req.Name, creating, active, deleted)
@@ -46,13 +46,13 @@ func (m *Monitor) describe(e *Entry, machines []*machineStatus) *clusterspb.Logi
 	}
 	if !e.live() {
 		c.State, c.KeepUntilUnix = clusterspb.StateDeleted, e.KeepUntil.Unix()
-		c.Evacuating = m.keeper.canVacate(e, machines, sizeOf(e, machines),
-			draining(m.view(), machines))
+		o := m.catalog.observed(machines)
+		c.Evacuating = o.canVacate(e, sizeOf(e, machines), o.draining())
 		if e.isCopying() {
 			c.Members = membersOf(e, machines)
 		}
-		if m.keeper.maintains(e) {
-			m.keeper.keptFacts(e, machines).Describe(c)
+		if o.maintains(e) {
+			o.keptFacts(e).Describe(c)
 		}
 		return c
 	}

@@ -8,17 +8,42 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
-// surveyor is the part of a roster on which the automatic changes of the catalog depend.
-type surveyor interface {
-	survey(ctx context.Context, q statusQuery, names []string) []*machineStatus
-	rootMembers() []store.Member
-	removedMachines(*Entry) []string
-	atSettingsLevel() bool
-	hasWitness() bool
+// observation is the input of the decisions that concern several machines. Its methods do no I/O,
+// and do not read the clock.
+type observation struct {
+	*view
+	machines []*machineStatus
+	// successors is the result of successorNames.
+	successors map[string]string
+	// upgraded is set at settingsLevel, and witness if the root has a witness.
+	upgraded, witness bool
+	now               time.Time
+}
+
+// observe surveys all machines. No response is older than the view.
+func (c *catalog) observe(ctx context.Context, q statusQuery) *observation {
+	o := c.observed(nil)
+	o.machines = c.roster.survey(ctx, q, nil)
+	o.now = time.Now()
+	return o
+}
+
+// observed is like observe for an earlier survey.
+func (c *catalog) observed(machines []*machineStatus) *observation {
+	return &observation{
+		view: c.view(), machines: machines, successors: successorNames(c.roster.rootMembers()),
+		upgraded: c.roster.atSettingsLevel(), witness: c.roster.hasWitness(), now: time.Now(),
+	}
+}
+
+// unlisted returns the names that a survey lacks, because they are not members of the root.
+func unlisted(names []string, machines []*machineStatus) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.name == name })
+	})
 }
 
 // disconnectedTimeout limits the query of a machine to which the root's member is not connected.

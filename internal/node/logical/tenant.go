@@ -97,9 +97,8 @@ func (t Tenant) Restrict(e *Entry, others []*Entry) (next *Entry, warning string
 			t[0].ClientNames, e.Name)
 	}
 	next = new(*e)
-	former := slices.Concat(t[0].FormerClientNames, e.ClientNames)
-	slices.Sort(former)
-	next.ClientNames, next.FormerClientNames = names, without(slices.Compact(former), names...)
+	former := union(t[0].FormerClientNames, e.ClientNames)
+	next.ClientNames, next.FormerClientNames = names, without(former, names...)
 	return next, fmt.Sprintf("it keeps its later client names %q, so that revoked certificates "+
 		"stay rejected", names)
 }

@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -50,9 +53,8 @@ func TestUndeleteRequiresACopy(t *testing.T) {
 		for _, s := range machines {
 			s.Clusters[1] = clusterStatus{NoFiles: s.err == nil && !s.Clusters[1].HasCopy}
 		}
-		g := guardOf("", machines)
-		if _, err := planUndeletion(t.Context(), g.roster, g.view(),
-			"shop"); (err == nil) != allowed {
+		o := guardOf("", machines).observe(t.Context(), statusQuery{})
+		if _, err := o.undeletion(o.entries[1]); (err == nil) != allowed {
 			t.Errorf("%s: %v", last, err)
 		}
 	}
@@ -64,18 +66,19 @@ func TestLeftBehindMachineServesOnlyKeptClusters(t *testing.T) {
 	v := newView(map[uint64]*Entry{2: kept, 3: recovered}, nil)
 	for peers, serves := range map[string]bool{
 		"recovered down": true, "recovered left": true,
-		"0.4.0 down": false, "0.4.0 unaware": false, "down left": false, "": false,
+		"0.4.0 down": false, "0.4.0 joined": false, "down left": false, "": false,
 	} {
-		g := &gate{
-			name: "a", log: slog.New(slog.DiscardHandler), leftBehind: true,
-			view: func() *view { return v }, instance: func(uint64) *instance { return nil },
-		}
+		root := server.Config{Name: "a", FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler)}
+		m := assemble(Config{Root: root, LeftBehind: true})
+		t.Cleanup(m.Close)
+		g := m.gate
+		m.catalog.latest.Store(v)
 		query := func(peer string, header forwardHeader) map[uint64]uint64 {
 			if header.Dismissals && peer != "down" {
 				return map[uint64]uint64{}
 			}
 			return map[string]map[uint64]uint64{
-				"recovered": {2: 5, 3: 5}, "unaware": {2: 5, 3: 0}, "left": g.firstRevisions(),
+				"recovered": {2: 5, 3: 5}, "joined": {2: 5, 3: 0}, "left": g.firstRevisions(1),
 			}[peer]
 		}
 		g.dismissUnconfirmed(strings.Fields(peers), query)
@@ -87,17 +90,29 @@ func TestLeftBehindMachineServesOnlyKeptClusters(t *testing.T) {
 	}
 }
 
+func TestOnlyTheRecoveredRootConfirmsACopy(t *testing.T) {
+	for name, root := range map[string]store.MemberTable{
+		"recovered": {Lineage: "new", Rows: []store.Member{{ID: 2}}},
+		"unaware":   {Lineage: "earlier", Rows: []store.Member{{ID: 1}, {ID: 2}}},
+		"outdated":  {Rows: []store.Member{{ID: 2}}},
+	} {
+		if confirms := wasRecoveredWithout(root, 1); confirms != (name == "recovered") {
+			t.Errorf("%s: the peer confirms: %t", name, confirms)
+		}
+	}
+}
+
 func TestUndeleteDoesNotLowerTheRevision(t *testing.T) {
 	first := &Entry{ID: 2, Name: "a", Phase: deleted, Machines: []string{"a"}, LastRevision: 9}
 	later := &Entry{
 		ID: 3, Origin: 2, Name: "a", Phase: deleted, Machines: first.Machines, FirstRevision: 50,
 	}
-	roster := guardOf("", copiesOf("files")).roster
 	for _, later.Released = range []bool{false, true} {
 		v := newView(map[uint64]*Entry{2: first, 3: later}, nil)
-		for id, allowed := range map[string]bool{"2": later.Released, "3": true} {
-			if _, err := planUndeletion(t.Context(), roster, v, id); (err == nil) != allowed {
-				t.Errorf("cluster %s, released %t: %v", id, later.Released, err)
+		o := &observation{view: v, machines: copiesOf("files")}
+		for id, allowed := range map[uint64]bool{2: later.Released, 3: true} {
+			if _, err := o.undeletion(v.entries[id]); (err == nil) != allowed {
+				t.Errorf("cluster %d, released %t: %v", id, later.Released, err)
 			}
 		}
 	}
@@ -119,13 +134,9 @@ func TestForeignEntryDoesNotShortenTheRetention(t *testing.T) {
 			s.Clusters[1] = clusterStatus{Version: c.versions[i]}
 		}
 		e := &Entry{ID: 1, Version: 3, Phase: active, Compaction: c.newer}
-		own := &catalog{
-			log: slog.New(slog.DiscardHandler), roster: guardOf("", machines).roster,
-			recorded: map[uint64]*Entry{1: {Version: 2, Phase: active, Compaction: time.Hour}},
-			stored:   map[uint64]stored{1: {Entry: e}},
-		}
+		d := divergence{newer: e, current: &Entry{Version: 2, Phase: active, Compaction: time.Hour}}
 		got := "undecided"
-		if next := own.merge(t.Context(), nil, e); next != nil {
+		if next, _ := (&observation{machines: machines}).merge(d); next != nil {
 			got = fmt.Sprint(next.Version, next.Compaction)
 		}
 		if got != c.want {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server/space"
@@ -81,13 +82,16 @@ func (s *service) update(
 		}
 		next = e.movedTo(to)
 	}
+	if s.root.Local.FeatureLevel() >= machinesLevel {
+		next.Ancestry = appendLimited(e.Ancestry, rand.Uint32(), maxAncestry)
+	}
 	next.Placed = next.Placed || req.Replicas != 0
 	if req.Autopilot != nil {
 		next.Autopilot = *req.Autopilot
 	}
 	if err = next.setSpace(req.QuotaBytes, req.CompactionSeconds); err == nil && renames {
-		err = cmp.Or(next.rename(req), v.checkFree(next), s.access.checkNames(ctx, next),
-			s.access.checkClientNames(ctx, e, next))
+		err = cmp.Or(next.rename(req), v.checkFree(next), s.checkNames(ctx, next),
+			s.checkClientNames(ctx, e, next))
 	}
 	if err != nil {
 		return nil, err

@@ -104,6 +104,12 @@ func After(now group.Configuration, r group.Reconfiguration) group.Configuration
 	return next
 }
 
+// Reached reports whether votes are a quorum of voters, for a caller that lacks the members' IDs.
+// A witness breaks a tie.
+func Reached(votes, voters int, witness bool) bool {
+	return 2*votes > voters || witness && votes > 0 && 2*votes == voters
+}
+
 // evidence holds the observations of one check.
 type evidence struct {
 	pinged   map[group.MemberID]bool

@@ -1,0 +1,218 @@
+package logical
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// These tests pass random observations to the step functions, and check each result against the
+// invariants. Sequences of steps on whole machines are the subject of interop/drills.
+
+const stepSeeds = 20_000
+
+var (
+	stepMachines = []string{"a", "b", "c", "d"}
+	stepTime     = time.Unix(1e9, 0)
+)
+
+type dice struct{ *rand.Rand }
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+// past returns a time between a second and two minutes before stepTime.
+func (d dice) past() time.Time { return stepTime.Add(-time.Second << d.IntN(8)) }
+
+func (d dice) machines() (names []string) {
+	for _, i := range d.Perm(len(stepMachines))[:1+d.IntN(3)] {
+		names = append(names, stepMachines[i])
+	}
+	return names
+}
+
+func (d dice) entry() *Entry {
+	e := &Entry{ID: 2, Version: 2, Name: "shop", Port: 1, Machines: d.machines(), Created: d.past()}
+	if d.oneIn(2) {
+		e = e.movedTo(d.machines())
+	}
+	switch e.Phase = []phase{creating, active, active, deleted, deleted, purged}[d.IntN(6)]; {
+	case e.Phase == creating && d.oneIn(2):
+		e.RootHash = []byte("hash")
+	case e.Deleted():
+		if e.KeepUntil = d.past().Add(time.Minute); d.oneIn(2) {
+			e.CopyingSince = d.past()
+		}
+	}
+	return e
+}
+
+// member returns the state of member 1, on machine a.
+func (d dice) member(e *Entry) *memberState {
+	m := &memberState{machine: "a", connectedSince: map[group.MemberID]time.Time{}}
+	if d.oneIn(10) {
+		return m
+	}
+	m.id, m.role, m.hasLeader, m.superseded = 1, replica.Follower, !d.oneIn(3), d.oneIn(20)
+	m.runState = runState{d.oneIn(2), d.oneIn(4), e.Machines[0], d.past(), d.past(), d.past()}
+	for i, name := range stepMachines {
+		row := store.Member{ID: group.MemberID(i + 1), Name: name, IsLearner: d.oneIn(6)}
+		if i > 0 && d.oneIn(2) {
+			continue
+		}
+		if m.table.Rows = append(m.table.Rows, row); i > 0 && !d.oneIn(4) {
+			m.connectedSince[row.ID] = d.past()
+		}
+		if row.PeerURLs = []string{"new"}; d.oneIn(5) {
+			m.located = append(m.located, row)
+		}
+	}
+	if m.hasLeader && m.isVoter() && d.oneIn(2) {
+		m.role = replica.Leader
+	}
+	m.recorded, m.dispensable = m.table, m.shouldLeave(e) && !d.oneIn(4)
+	return m
+}
+
+func TestStepsOfAMachine(t *testing.T) {
+	reached := make(map[operation]bool)
+	for seed := range uint64(stepSeeds) {
+		d := dice{rand.New(rand.NewPCG(seed, 0))}
+		e := d.entry()
+		s, m := &stored{Entry: e, erase: e.Phase == purged && d.oneIn(2)}, d.member(e)
+		actions, busy := step(s, m, stepTime)
+		require := func(holds bool, rule string) {
+			if !holds {
+				t.Fatalf("seed %d: expected that %s\n%s\n%+v\n%+v", seed, rule, encode(e), m,
+					actions)
+			}
+		}
+		missing := e.Machines // without a connected voter
+		for _, row := range m.table.Rows {
+			if !row.IsLearner && m.reachable(row.ID) {
+				missing = without(missing, row.Name)
+			}
+		}
+		done, leads := make(map[operation]bool), m.role == replica.Leader
+		for _, a := range actions {
+			switch done[a.op], reached[a.op] = true, true; a.op {
+			case startMember:
+				require(e.runs() && m.id == 0, "one member runs, and only if needed")
+			case eraseFiles:
+				require(s.erase && done[stopMember], "only files that were given up are erased")
+			case admitClients:
+				require(e.Active() && m.isVoter() && !m.superseded && !m.leaving,
+					"only a current voter of an active cluster serves")
+			case dismissClients:
+				require(done[holdClients] && m.dispensable, "clients stay with a needed member")
+			case transferLeadership:
+				require(leads && slices.Contains(without(e.Machines, missing...), a.member.Name),
+					"leadership passes to a connected voter that stays")
+			case removeMember:
+				require(!e.usesAny(a.member.Name) && (a.member.IsLearner || len(missing) == 0),
+					"a move adds first and removes last")
+				require(a.member.ID == m.id && m.leaving && m.dispensable && !leads ||
+					leads && !m.reachable(a.member.ID), "a removal fails no request")
+			}
+		}
+		if !e.live() && (m.admitted || !e.isCopying()) {
+			require(done[finishArchive] && done[stopMember], "a deletion stops the clients")
+		} else if m.id != 0 && m.hasLeader && !m.superseded && !m.leaving {
+			require(e.usesAny("a") || busy, "a move continues")
+			require(!e.Active() || !e.usesAny("a") || !m.isVoter() || done[admitClients],
+				"a listed voter serves")
+		}
+	}
+	if len(reached) != int(followWitness)+1 {
+		t.Errorf("the seeds reach only %v", reached)
+	}
+}
+
+// observation returns a survey in which only machine a can lead.
+func (d dice) observation(e *Entry) *observation {
+	v := newView(map[uint64]*Entry{e.ID: e}, d.machines()[:d.IntN(2)])
+	o := &observation{view: v, upgraded: !d.oneIn(5), now: stepTime}
+	for _, name := range stepMachines[:3+d.IntN(2)] {
+		s := &machineStatus{name: name, Now: stepTime}
+		if o.machines = append(o.machines, s); d.oneIn(8) {
+			s.err = errUnavailable
+			continue
+		}
+		c := clusterStatus{Version: e.Version, HasCopy: !d.oneIn(4), Kept: d.oneIn(8)}
+		if d.oneIn(8) {
+			c.Version--
+		}
+		if c.HasCopy && e.runs() {
+			c.Member = &clusterspb.LogicalMember{Ready: !d.oneIn(8), Settled: !d.oneIn(4)}
+			if name == "a" {
+				c.Member.Role = roleLeader
+			}
+		}
+		s.Clusters = map[uint64]clusterStatus{e.ID: c}
+	}
+	return o
+}
+
+func TestStepsOfTheCatalog(t *testing.T) {
+	reached := make(map[string]bool)
+	for seed := range uint64(stepSeeds) {
+		d := dice{rand.New(rand.NewPCG(seed, 0))}
+		e := d.entry()
+		o := d.observation(e)
+		causes, fault := &moveCauses{drained: o.drained}, []string{"", "down"}[d.IntN(2)]
+		next, _, _ := o.step(e, causes)
+		require := func(holds bool, rule string) {
+			if !holds {
+				t.Fatalf("seed %d: expected that %s\n%s\n%s", seed, rule, encode(e), encode(next))
+			}
+		}
+		if require(next == nil || o.isDue(e, causes), "no change is missed"); e.Phase == creating {
+			next = o.creationStep(e.ID, fault)
+		}
+		if next == nil {
+			continue
+		}
+		require(checkChange(o.view, next) == nil, "the change is valid")
+		confirm := func(names []string, holds func(clusterStatus) bool) bool {
+			for _, s := range o.machines {
+				if c := s.Clusters[e.ID]; c.Version == e.Version && holds(c) {
+					names = without(names, s.name)
+				}
+			}
+			return len(names) == 0
+		}
+		settled := func(c clusterStatus) bool { return c.Member.GetSettled() }
+		expired := func(c clusterStatus) bool { return !c.Kept && stepTime.After(e.KeepUntil) }
+		var rule string
+		var holds bool
+		switch {
+		case e.Phase == creating && next.Active():
+			rule, holds = "an activation waits for all members", confirm(e.Machines, settled)
+		case e.Phase == creating:
+			rule, holds = "a rollback has a cause", fault != ""
+		case next.Phase != e.Phase:
+			rule = "all holders confirm a purge"
+			holds = next.Phase == purged && confirm(without(e.holders(), o.drained...), expired)
+		case next.isCopying() != e.isCopying():
+			rule = fmt.Sprintf("copying becomes %t with the same holders", next.isCopying())
+			holds = slices.Equal(next.holders(), e.holders()) && (o.upgraded || e.isCopying())
+		case next.MovingFrom == nil:
+			rule, holds = "the leader confirms the end of a move", confirm([]string{"a"}, settled)
+		default:
+			rule = "a drain has a leader, and keeps the number of replicas"
+			holds = hasLeader(e, o.machines) && e.usesAny(o.drained...) &&
+				!next.usesAny(o.drained...) && len(next.Machines) == len(e.Machines)
+		}
+		require(holds, rule)
+		reached[rule] = true
+	}
+	if len(reached) != 7 {
+		t.Errorf("the seeds reach only %v", reached)
+	}
+}
