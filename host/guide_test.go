@@ -114,13 +114,9 @@ func TestGuide(t *testing.T) {
 	}
 	names := []string{"a", "b", "c"}
 	start := func(i int) *exec.Cmd {
-		args := []string{"--raft_id", names[i], "--address", addresses[i]}
-		if i == 0 {
-			args = append(args, "--raft_bootstrap")
-		} else {
-			args = append(args, "--join", addresses[0])
-		}
-		cmd := exec.CommandContext(t.Context(), "./counter", args...)
+		cmd := exec.CommandContext(t.Context(), "./counter", "--raft_id", names[i],
+			"--address", addresses[i], "--bootstrap-expect", "3",
+			"--join", strings.Join(addresses, ","))
 		cmd.Dir = dir
 		cmd.Stderr = testLog{t}
 		cmd.SysProcAttr = procs.WithParent()

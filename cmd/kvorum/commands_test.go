@@ -87,16 +87,29 @@ func commandsPage(root *cobra.Command) string {
 	return b.String()
 }
 
-// writeCommand writes the description of a command. It omits a synopsis that only repeats the
-// heading, and the examples of a group, whose commands follow with their own.
+// writeCommand writes the description of a command. It omits a synopsis or an example that only
+// repeats the heading or an earlier example, and the examples of subcommands, which follow.
 func writeCommand(b *strings.Builder, cmd *cobra.Command) {
 	fmt.Fprintf(b, "\n## %s\n\n```text\n", cmd.CommandPath())
 	if cmd.Use != cmd.Name() {
-		fmt.Fprintf(b, "%s\n\n", cmd.UseLine())
+		fmt.Fprintf(b, "%s\n\n", strings.TrimSuffix(cmd.UseLine(), " [flags]"))
 	}
 	fmt.Fprintf(b, "%s\n```\n", strings.TrimSpace(cmd.Long))
-	if !cmd.HasSubCommands() || cmd.HasAvailableLocalFlags() {
-		fmt.Fprintf(b, "\n```sh\n%s\n```\n", unindent(cmd.Example))
+	if cmd.HasSubCommands() && !cmd.HasAvailableLocalFlags() {
+		return
+	}
+	var examples []string
+	for line := range strings.SplitSeq(unindent(cmd.Example), "\n") {
+		plain := strings.TrimSuffix(line, " -o json")
+		ofSubcommand := slices.ContainsFunc(cmd.Commands(), func(sub *cobra.Command) bool {
+			return strings.HasPrefix(line, sub.CommandPath())
+		})
+		if plain != cmd.CommandPath() && !slices.Contains(examples, plain) && !ofSubcommand {
+			examples = append(examples, line)
+		}
+	}
+	if len(examples) > 0 {
+		fmt.Fprintf(b, "\n```sh\n%s\n```\n", strings.Join(examples, "\n"))
 	}
 }
 

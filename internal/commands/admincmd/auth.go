@@ -90,12 +90,7 @@ type jsonAuthStatus struct {
 func NewAuthCommand() *cobra.Command {
 	return cmdutil.NewParentCommand("auth", "Enable or disable authentication",
 		`Enable or disable authentication. With authentication enabled, every client must authenticate as a
-user and is limited to the permissions of that user's roles (role-based access control).
-
-Before you enable it, create the user root and grant it the role root:
-
-  kvorum user add root
-  kvorum user grant-role root root`,
+user and is limited to the permissions of that user's roles (role-based access control).`,
 		"  kvorum auth enable\n  kvorum auth status",
 		newAuthCall("enable", "Enable authentication",
 			`Enable authentication. The user root must exist and have the role root. Its password is required

@@ -126,11 +126,7 @@ func newClusterDeleteCommand() *cobra.Command {
 	cmd = c.Command("delete NAME", "Stop a logical cluster, and erase its data later",
 		`Stop a logical cluster and close its port. Its data is erased after --keep; until then,
 "kvorum cluster undelete" starts it again. To change that time, repeat this command with --keep. The
-cluster's continuous backup is never erased.
-
-The name can be reused at once, and a new cluster never gets the old data. The port is reserved for
-a cluster with the same name, or one that is restored from this one. Clients with the cluster's
-server names or certificates are rejected, so that they do not reach the root.`,
+cluster's continuous backup is never erased. Its port and TLS names stay reserved.`,
 		"  kvorum cluster delete a\n  kvorum cluster delete a --keep 1h", "NAME")
 	cmd.Flags().DurationVar(&keep, "keep", 7*24*time.Hour, "how long to keep the data")
 	cmd.Flags().BoolVar(&req.ReleaseNames, "release-names", false,

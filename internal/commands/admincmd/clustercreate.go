@@ -49,14 +49,8 @@ cluster's port, with the hosts and the TLS settings of the root's client URLs. W
 --root-password or --client-name, anyone who can connect has full access until you enable
 authentication in it.
 
-The members are placed on the least loaded machines that have enough memory, disk space and files
-left, in different zones; see "kvorum cluster machines". The cluster starts empty, with the contents
-of a snapshot file, or as another logical cluster was at a point in time. The plan
-of such a restore is printed first; --dry-run stops there.
-
 --timeout limits the wait for the first response. An interrupted creation continues in the
-background, provided that its data has arrived. It is rolled back if it can no longer complete, for
-example because you drain a failed machine. "kvorum cluster list" shows the result.`,
+background, provided that its data has arrived. "kvorum cluster list" shows the result.`,
 		Example: `  kvorum cluster create a --port 24001 --root-password - --autopilot
   kvorum cluster create b --server-name b.kv.example.com --client-name tenant-b --quota 4GiB
   kvorum cluster create c --from-snapshot backup.db

@@ -74,8 +74,7 @@ func newClusterMetricsCommand() *cobra.Command {
 		return &cmdutil.Result{Object: resp, Lines: []string{strings.TrimSpace(resp.Text)}}, nil
 	}}
 	cmd := c.Command("metrics NAME", "Print the metrics of a logical cluster",
-		`Print the metrics of one member of a logical cluster, in the text format of Prometheus.
-The root also serves them at /console/v1/clusters/NAME/metrics.`,
+		`Print the metrics of one member of a logical cluster, in the text format of Prometheus.`,
 		"  kvorum cluster metrics a\n  kvorum cluster metrics a --machine m2", "NAME")
 	cmd.Flags().StringVar(&req.Machine, "machine", "",
 		"machine whose member reports (default: the leader's)")

@@ -82,9 +82,7 @@ func newClusterDrainCommand() *cobra.Command {
 	cmd = c.Command("drain MACHINE", "Move all logical clusters off a machine",
 		`Move all logical clusters off a machine, which may be down, and place no new ones there. The machine
 still accepts their clients and forwards them. Afterward, you can remove it with
-"kvorum member remove". The drain continues if this command is interrupted.
-
-The data of deleted clusters is moved too, if another machine has room for it.`,
+"kvorum member remove". The drain continues if this command is interrupted.`,
 		"  kvorum cluster drain m2\n  kvorum cluster drain m2 --undo", "MACHINE")
 	cmd.Flags().BoolVar(&req.Undo, "undo", false, "make the machine available for placement again")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, noWaitHelp)

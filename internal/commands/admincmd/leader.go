@@ -21,7 +21,7 @@ func NewLeaderCommand() *cobra.Command {
 	cmd := c.Command("leader", "Show the current leader, or transfer leadership",
 		`Query every member for the current leader. FOLLOWED BY is the number of voting members that
 recognize that leader, including the leader itself. The exit status is 1 if no member is recognized
-by a majority. To change the leader, use "kvorum leader transfer".`,
+by a majority.`,
 		"  kvorum leader\n  kvorum leader -o json\n  kvorum leader transfer --any")
 	cmd.AddCommand(newLeaderTransferCommand())
 	return cmd
@@ -58,8 +58,8 @@ func newLeaderTransferCommand() *cobra.Command {
 		},
 	}
 	cmd := c.Command("transfer MEMBER|--any", "Transfer leadership to another member",
-		`Transfer leadership to a voting member and wait until that member is the leader. MEMBER is a name
-or ID from "kvorum member list". With --any, the most up-to-date voting member is chosen.
+		`Transfer leadership to a voting member and wait until that member is the leader. MEMBER is a name or
+ID from "kvorum member list".
 
 The transfer takes a few milliseconds. No data is lost and no request fails.`,
 		"  kvorum leader transfer node2\n  kvorum leader transfer 8e9e05c52164694d\n  kvorum "+

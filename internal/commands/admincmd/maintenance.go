@@ -49,7 +49,7 @@ func NewCompactCommand() *cobra.Command {
 	}
 	return cluster.Add(c.Command("compact REVISION", "Compact the history before a revision",
 		`Discard the history before REVISION. Older revisions can no longer be read; the current value of
-every key is kept. "kvorum status" shows the reduced database size immediately.
+every key is kept.
 
 To find the current revision, run "kvorum status -o json".`,
 		"  kvorum compact 1000\n  kvorum compact 1000 --cluster a", "REVISION"))

@@ -50,9 +50,7 @@ func newMemberRepairCommand() *cobra.Command {
 		`Make a running member, given by name or ID, fetch a new database from another member. Use it if
 "kvorum status" reports a corrupt database. With --autopilot, members do this automatically.
 
-The member keeps its ID, its Raft log and its vote, so two of three members can be repaired at the
-same time. It keeps the corrupt files in its state directory, as corrupt-db-NUMBER. A database
-without known corruption is left unchanged.
+A database without known corruption is left unchanged.
 
 The repair continues if the command is interrupted.`,
 		"  kvorum member repair b", "MEMBER")

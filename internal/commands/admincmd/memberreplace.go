@@ -30,8 +30,7 @@ The leader then swaps the two members atomically, so the number of voting member
 The old member's process, if it is running, exits automatically. The new member is always a voter:
 to replace a learner with a learner, remove it and add it again.
 
-The command prints the command line that starts the new member, and then its progress. If you
-interrupt the wait, the swap still takes place; run the same command again to resume waiting.
+If you interrupt the wait, the swap still takes place; run the same command again to resume waiting.
 
 NEW-URL may be the old member's URL if that member has lost its data directory and is not running.`,
 		Example: `  kvorum member replace node3 http://10.0.0.9:2380

@@ -384,10 +384,7 @@ func newArchivePruneCommand() *cobra.Command {
 day for --daily-days, and one snapshot per week for --weekly-days. Delete everything else. The
 complete history is kept back to the last base snapshot before the --all-days period.
 
-Members prune automatically after each new base snapshot, according to the highest
---archive-all-days, --archive-daily-days and --archive-weekly-days of any member. They count the
-time between two base snapshots as at most 36 hours, so a cluster with few writes keeps more
-history.`,
+Members prune automatically, according to their own retention flags.`,
 		Example: "  kvorum archive prune /mnt/backup/kvorum --dry-run\n" +
 			"  kvorum archive prune /mnt/backup/kvorum --all-days 2 --daily-days 14",
 		Args: suggest.Exact("URL"),

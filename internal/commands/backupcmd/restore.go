@@ -59,8 +59,8 @@ members write with --archive). By default, the latest point in time is restored;
 one with --rev or --at. Keys, leases, users and roles are restored. With --all, so is every
 logical cluster, with its name, port and quota.
 
-The plan is printed first: what comes back, what does not, and the next revision. --dry-run stops
-there, and needs space for the root's database in $TMPDIR.
+The plan is printed first. --dry-run stops there, and needs space for the root's database in
+$TMPDIR.
 
 The command only reads the archive. If the new cluster replaces the old one, pass --fence, so that
 old members can no longer use the archive or the witness. For a test, pass --rehearsal instead.
@@ -70,8 +70,7 @@ The data directory must be empty or not exist; "kvorum set-aside" prepares one t
 becomes usable only when the restore is complete and synced to disk. Then start the member with
 "kvorum serve". If the restore fails or is interrupted, run it again.
 
-The revision is increased by at least 1000000000, so that clients that watched the old cluster,
-such as Kubernetes, detect the restore and read their keys again. --keep-revisions disables this.
+The revision increases by at least 1000000000.
 
 For a cluster of several members, run the command once per member, with the same --rev or
 --at, --initial-cluster and --initial-cluster-token, and with that member's --name.`,

@@ -49,9 +49,8 @@ the command saves what a member has, and warns that the snapshot may be stale.
 FILE has no data of logical clusters. With --all, FILE is a new directory that receives one snapshot
 of the root and one of each logical cluster. The exit status is then 1 if any of them is missing.
 
-The snapshot is written to a temporary file next to FILE, verified against the hash that the member
-sends, synced, and renamed. FILE is therefore never incomplete, and an existing FILE is kept until
-it is replaced. If the process is killed, it leaves a FILE.part-... file, which you can delete.
+FILE is verified and never incomplete, and an existing FILE is kept until it is replaced. If the
+process is killed, it leaves a FILE.part-... file, which you can delete.
 
 --timeout limits the wait for the member's first response, not the whole transfer.`,
 		Example: `  kvorum snapshot save backup.db

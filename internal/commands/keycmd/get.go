@@ -51,9 +51,8 @@ key_base64 or value_base64 instead of key or value.
 
 The exit status is 1 if a single key does not exist. An empty range is not an error.
 
-Reads are linearizable on every member: a read reflects every write that was acknowledged before
-it started. With --stale, the member responds from its local data (a serializable read), which
-also works without a quorum.`,
+Reads are linearizable on every member: a read reflects every write that was acknowledged before it
+started. With --stale, a read is serializable, and also works without a quorum.`,
 		Example: `  kvorum get greeting
   kvorum get --prefix users/ --limit 10 -o json
   kvorum get --prefix --keys-only

@@ -45,11 +45,6 @@ environment variable KVORUM_ELECTOR_TOKEN. It is sent SIGTERM when leadership mu
 is killed before another instance can become leader. If COMMAND exits, the elector exits with the
 same status.
 
-An elector that is interrupted resigns immediately. If it crashes or is partitioned, the other
-instances wait for --ttl to expire. An instance that fails --health-failures consecutive health
-checks (--health) resigns and stops campaigning while it is unhealthy. An instance with a higher
---priority takes over as soon as it is available.
-
 The election is stored in the Kvorum or etcd cluster at --endpoints. With --use-cluster-credentials
 or --kubeconfig, it is stored in Kubernetes instead, by the separate program kvorum-elector, which
 accepts the same flags.`,

@@ -158,9 +158,8 @@ func newLeaseTTLCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ttl ID",
 		Short: "Show the remaining time of a lease",
-		Long: `Show the remaining and granted TTL of a lease in seconds, as tracked by the leader. With --keys,
-also list the attached keys, one per line. The command fails if the lease does not exist or has
-expired.`,
+		Long: `Show the remaining and granted TTL of a lease in seconds, as tracked by the leader. The command
+fails if the lease does not exist or has expired.`,
 		Example: `  kvorum lease ttl 7587862094606155
   kvorum lease ttl 7587862094606155 --keys`,
 		Args: suggest.Exact("ID"),
@@ -267,9 +266,8 @@ func newLeaseKeepAliveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keep-alive ID",
 		Short: "Keep a lease alive",
-		Long: `Renew a lease three times per TTL until interrupted, and print a line for each renewal. With --once,
-renew it once and exit. The command fails if the lease does not exist, or if no member responds
-for a full TTL.`,
+		Long: `Renew a lease three times per TTL until interrupted, and print a line for each renewal. The command
+fails if the lease does not exist, or if no member responds for a full TTL.`,
 		Example: `  kvorum lease keep-alive 7587862094606155
   kvorum lease keep-alive 7587862094606155 --once`,
 		Args: suggest.Exact("ID"),

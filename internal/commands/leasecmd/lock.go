@@ -101,8 +101,7 @@ a job of an interactive shell) is neither terminated nor waited for. The same ap
 processes that remain after COMMAND exits on its own.
 
 Locks are compatible with "etcdctl lock". Do not nest names: the lock "a" waits for every key under
-"a/", including the holders of the lock "a/b" (which does not wait for "a") and ordinary keys. The
-command reports such a key when it waits for one.`,
+"a/", including the holders of the lock "a/b" (which does not wait for "a") and ordinary keys.`,
 		Example: `  kvorum lock nightly-backup ./backup.sh
   kvorum lock jobs --wait 10s -- sh -c 'echo "the token is $KVORUM_LOCK_REV"'
   kvorum lock jobs -o json`,

@@ -72,9 +72,7 @@ func newMigrateCheckCommand() *cobra.Command {
 		Long: `Check a running etcd cluster and the member on this machine, without changing anything. Run the
 command on each member's machine, as root or as etcd's user.
 
-The cluster is checked for its health, versions, alarms and a downgrade in progress. The member is
-checked for its flags, v2 data, free disk space and memory. Its flags are read from the running
-process named etcd, unless you specify another source.
+The member's flags are read from the running process named etcd, unless you specify another source.
 
 Exit status: 0 if nothing blocks the migration, 3 if something does, and 4 if no blocker was found
 but some items could not be checked.`,

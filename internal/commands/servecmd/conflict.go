@@ -48,10 +48,6 @@ func NewConflictCommand() *cobra.Command {
 		Short: "Show members with conflicting histories, and choose a side",
 		Long: `Show which data each side of a history conflict has, and the steps that keep either side.
 
-Members have conflicting histories if they belong to separate installations, or if one continued
-from a reverted or copied disk. They do not replicate to each other, and each keeps its data. A side
-that has a quorum keeps serving, but may lack acknowledged writes that the other side has.
-
 To choose a side that has a leader, stop each member of the other side, and run this command on its
 machine with --keep and --data-dir. That moves the member's files into a subdirectory, and deletes
 nothing. A side without a leader needs "kvorum recover" first.

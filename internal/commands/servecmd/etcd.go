@@ -45,10 +45,6 @@ func NewEtcdCommand() *cobra.Command {
 		Long: `Run a member with etcd's flags, defaults, environment variables and configuration file. Invoking
 the binary under the name "etcd", for example through a symbolic link, has the same effect.
 
-The flags of etcd 3.5, 3.6 and 3.7 are accepted. A flag that does not apply to Kvorum is ignored
-with a warning. Kvorum's own options, such as --archive and --join, can be set as flags, as KVORUM_
-variables or in the configuration file. The default data directory is NAME.etcd.
-
 With --force-new-cluster, --dry-run prints the recovery plan and exits. It accepts -o json.
 
 The exit status is 2 for an unknown flag or an invalid flag value, and 1 for any other failure.`,

@@ -42,15 +42,7 @@ func NewRaftexampleCommand() *cobra.Command {
 ID to add a member, and DELETE on an ID to remove one. Invoking the binary under the name
 "raftexample", for example through a symbolic link, has the same effect.
 
---cluster lists the peer URLs of all members, and a member's ID is its position in that list,
-starting at 1. To add a member, POST its URL to a running member, and then start it with --join and
-the full list. Removed members keep their positions in the list.
-
-Data is stored in the directory raftexample-<id>. A restarted member resumes from that directory,
-regardless of --cluster. A member that is removed exits with status 0.
-
-Unlike the original, Kvorum acknowledges a write only after it is committed, serves linearizable
-reads, and returns 503 if it cannot do so. See docs/reference/raftexample.md.`,
+See docs/reference/raftexample.md.`,
 		Example: `  kvorum raftexample --id 1 --cluster http://127.0.0.1:12379 --port 12380
   curl -L http://127.0.0.1:12380/my-key -XPUT -d foo
   curl -L http://127.0.0.1:12380/my-key

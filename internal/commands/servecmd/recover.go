@@ -36,29 +36,21 @@ started with their data, do that instead: the cluster then resumes without data 
 With --dry-run, the command works out which recovery applies, even while the member is running.
 
 Stop one surviving member, and run this command on its machine with the flags or the configuration
-file of "kvorum serve". Leave the other survivors running. The command inspects the data directory,
-the other members, the witness and the archive, and reports which has the newest data and what may
-be lost.
+file of "kvorum serve". Leave the other survivors running.
 
 After your confirmation, the member becomes a single-member cluster with the newest data, and its
 previous data is kept in a subdirectory. The revision increases by 1000000000, so revisions and
-fencing tokens never go back, and watching clients read their keys again. Start the member as
-usual, or with --start, and add the other members with --join. A witness is fenced, so that the
-former members cannot form a quorum with it. If the witness shows that another member has already
-been recovered, the command fails: join that member's cluster instead.
+fencing tokens never go back, and watching clients read their keys again. Start the member as usual,
+or with --start, and add the other members with --join. A witness is fenced, so that the former
+members cannot form a quorum with it.
 
-With --all, the logical clusters that have lost their quorum are recovered too, even if the root
-needs no recovery. With --fence, which --all, --cluster and --at-restart imply, the archive is fenced
-too. To test a recovery on a copy of a data directory, pass --rehearsal, which fences nothing.
+With --fence, which --all, --cluster and --at-restart imply, the archive is fenced too. To test a
+recovery on a copy of a data directory, pass --rehearsal, which fences nothing.
 
-If the only remaining copy has corrupt files, --salvage recovers the values that are readable,
-and lists the keys that are lost or may be outdated. Add --dry-run to see only that list.
-
-In a pod, pass --pid 1 and --at-restart while the member is running, and then delete the pod.
-
-If no data directory survives, run the command with an empty one to restore the archive.`,
+If no data directory survives, run the command with an empty one to restore the archive. See
+docs/operations/disaster-recovery.md for the procedures.`,
 		Example: `  kvorum recover --config-file /etc/kvorum/kvorum.yaml --all --dry-run
-  kvorum recover --config-file /etc/kvorum/kvorum.yaml --all --fence
+  kvorum recover --config-file /etc/kvorum/kvorum.yaml --all
   kvorum recover --pid 1 --all --at-restart
   kvorum recover --data-dir /var/lib/kvorum/data --survivor /mnt/disk-of-b --archive /mnt/backup`,
 		Args: func(cmd *cobra.Command, args []string) error {

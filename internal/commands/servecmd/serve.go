@@ -22,20 +22,12 @@ cluster.
 
 The flags are those of etcd. This help shows the common ones; "kvorum etcd --help" and
 docs/reference/configuration.md list all of them. You can also set flags as environment variables
-(KVORUM_NAME or ETCD_NAME) or in a YAML file (--config-file). Without --advertise-client-urls and
---initial-advertise-peer-urls, the member advertises its listen URLs.
+(KVORUM_NAME or ETCD_NAME) or in a YAML file (--config-file).
 
 To bootstrap a cluster, pass the same --initial-cluster to every member, or use --bootstrap-expect
 with --discover. To join a running cluster, pass the URL of any member to --join. After the first
 start, the membership is read from the data directory; --initial-cluster is then ignored, and the
 member logs a message if the two differ.
-
-The client URLs serve both gRPC and the REST API (/kv/, see docs/reference/http-api.md). Logs go to
-standard error.
-
-On SIGTERM, the member transfers leadership, redirects its clients, completes in-flight requests,
-and exits within 1.5 s. Slow requests that can still succeed, and logical clusters, get up to 5 s
-more. A second signal, at least one second later, exits immediately.
 
 With --force-new-cluster, --dry-run prints the recovery plan and exits. It accepts -o json.
 

@@ -27,9 +27,8 @@ func newCheckDiskCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "disk DIRECTORY",
 		Short: "Measure disk sync (fsync) latency",
-		Long: `Write to a file in DIRECTORY the way a member writes its Raft log, with a sync after each write,
-and report the sync latency. Every acknowledged write waits for such a sync on a majority of the
-members, and a leader whose disk stalls for an election timeout is replaced.
+		Long: `Write to a file in DIRECTORY the way a member writes its Raft log, with a sync after each write, and
+report the sync latency.
 
 The exit status is 1 if the 99th percentile latency exceeds --limit. The file is deleted
 afterward. Run the check on the disk that will hold --data-dir, while no important workload is

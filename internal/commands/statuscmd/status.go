@@ -50,10 +50,6 @@ func NewStatusCommand() *cobra.Command {
   IN USE    part of DB SIZE that is in use (all of it on Kvorum members)
   LAG       number of entries by which the member's applied index trails the highest one
 
-The line below the table shows the feature level, and which members keep it from rising.
-During a migration from etcd, it shows the phase and which members still run etcd.
-A snapshot transfer to a lagging member is shown with its progress and time remaining.
-
 Each problem is a finding with a code, a severity and a remedy; docs/reference/health.md lists them.
 Standard error groups the findings by cause, and the JSON output lists all. The exit status is 0 if
 there are at most warnings: the cluster and each of its logical clusters then have all their

@@ -38,8 +38,8 @@ func NewTopCommand() *cobra.Command {
 the REST API. Rows are sorted by cost: a small put costs 1, and large values and ranges cost more.
 THROTTLED counts the requests that fair scheduling or a rate limit delayed or rejected.
 
-Each member keeps one hour of history in memory, in intervals of 10 seconds. A user without the root
-role sees only that user's own clients, and the prefixes that the user may read.`,
+Each member keeps one hour of history. A user without the root role sees only that user's own
+clients, and the prefixes that the user may read.`,
 		Example: `  kvorum top
   kvorum top --watch
   kvorum top --ago 10m --last 1m

@@ -16,19 +16,14 @@ func NewHammerCommand() *cobra.Command {
 		Short: "Load-test a cluster and verify its consistency guarantees",
 		Long: `Run a workload against Kvorum or etcd and report throughput and latency.
 
-Without --rate, each client sends its next request when it receives a response (closed loop). With
---rate, requests are scheduled at fixed intervals, and latency is measured from the scheduled time.
-The keys of a run are written under hammer/ and deleted afterward. --report writes an HTML report
-that can be viewed offline.
+The keys of a run are written under hammer/ and deleted afterward.
 
 With --verify, every response is recorded and checked: revisions, reads, transactions, watches,
 leases and locks. The exit status is then 0 if all guarantees held and 3 if one was violated. For a
 violation, the command prints the smallest part of the history that shows it, and a command line
 that repeats the run.
 
-With --profile kubernetes, the workload is the traffic of a Kubernetes cluster with --nodes nodes.
-The command reports write latency, watch lag, and whether the cluster sustains that size. It does
-not compact the cluster unless you pass --compact-every or --lab.`,
+See docs/reference/hammer.md for the workloads, checks and faults.`,
 		Example: `  kvorum hammer
   kvorum hammer --clients 100 --duration 10s --verify --report report.html
   kvorum hammer --rate 5000 --mix put=20,get=80

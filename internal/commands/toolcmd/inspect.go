@@ -35,10 +35,7 @@ modified.
 
 The command also reads an etcd data directory that has not been migrated yet, and reports its
 members, revision, keys and log. For an application built on package host, DIRECTORY is the member's
-subdirectory of --raft_data_dir.
-
-"kvorum inspect log" lists the records of the Raft log, and "kvorum inspect state" lists the
-contents of the database.`,
+subdirectory of --raft_data_dir.`,
 		Example: `  kvorum inspect /var/lib/kvorum/data
   kvorum inspect /var/lib/kvorum/data -o json
   kvorum inspect log /var/lib/kvorum/data --from 1000`,
@@ -103,10 +100,9 @@ func newInspectLogCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log DIRECTORY",
 		Short: "List the records of a member's Raft log",
-		Long: `List the entries in the Raft log of a stopped member, with the requests they contain. With --all,
-also list the other records. Entries that were superseded by later ones are included, because they
-are still in the files. Values and password data are not shown. With -o json, each record is one
-line.`,
+		Long: `List the entries in the Raft log of a stopped member, with the requests they contain. Entries that
+were superseded by later ones are included, because they are still in the files. Values and password
+data are not shown. With -o json, each record is one line.`,
 		Example: `  kvorum inspect log /var/lib/kvorum/data
   kvorum inspect log /var/lib/kvorum/data --from 1000 --to 1010 -o json
   kvorum inspect log /var/lib/kvorum/data --all`,

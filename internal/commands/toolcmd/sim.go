@@ -39,10 +39,8 @@ func NewSimCommand() *cobra.Command {
 seed. The simulator checks that no acknowledged write is lost, that every read is correct, that the
 members agree, and that the cluster makes progress once all faults are healed.
 
-The code under test is the code that "kvorum serve" runs: the Raft core, the log and the store.
-Each seed selects faults at random: crashes, torn writes, failing and stalling disks, pauses,
-partitions, lost, duplicated and reordered messages, and clock drift. For a failing seed, the output
-includes a command that reproduces the run exactly. See docs/internals/simulator.md for details.
+For a failing seed, the output includes a command that reproduces the run exactly. See
+docs/internals/simulator.md for details.
 
 --mutant injects a deliberate bug that the simulator must detect; "--mutant list" lists the bugs.`,
 		Example: `  kvorum sim --count 2000

@@ -42,9 +42,6 @@ As in etcd's Procfile, the client addresses are 127.0.0.1:2379, :22379 and :3237
 port is the client port plus one. If a port is in use, a free one is chosen. Names, ports and data
 are stored in --dir, so running the command again restarts the same cluster.
 
-Member logs go to standard error, prefixed with the member's name. Once all members are ready, a
-summary is printed to standard output.
-
 While the cluster is running, use the subcommands from another terminal to stop, start, restart,
 kill, pause, resume, add or remove members.`,
 		Example: `  kvorum up
@@ -213,15 +210,10 @@ func newUpActionCommand(action, short, long string, dir *string) *cobra.Command 
 	var output terminal.OutputFlag
 	var force bool
 	cmd := &cobra.Command{
-		Use:   action + " NODE...",
-		Short: short,
-		Long: long +
-			"\n\n" +
-			"NODE is a name such as node2, a node number, or \"all\". The command acts on the " +
-			"local cluster that is\n" +
-			"running in --dir.",
-		Example: fmt.Sprintf(`  kvorum up %s node2
-  kvorum up %s all --dir five`, action, action),
+		Use:     action + " NODE...",
+		Short:   short,
+		Long:    long + "\n\nNODE is a name, a number, or \"all\".",
+		Example: "  kvorum up " + action + " node2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return usage.Errorf("%s requires a node name or \"all\"", cmd.CommandPath())

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -47,29 +48,20 @@ func (f *Flag) explanation() string {
 func Markdown() string {
 	var b strings.Builder
 	for _, group := range Groups {
-		fmt.Fprintf(&b, "\n"+
-			"### %s\n\n"+
-			"| Flag | Default | Description | In Kvorum |\n"+
-			"|---|---|---|---|\n",
-			group)
+		fmt.Fprintf(&b, "\n### %s\n\n| Flag | Default | Description |\n|---|---|---|\n", group)
 		for i := range table {
 			f := &table[i]
 			if f.Group != group {
 				continue
 			}
-			here, value := "supported", ""
+			help, value := f.Help, strings.Join(quoted([]string{f.Default}), "")
+			isUnlisted := func(choice string) bool { return !strings.Contains(help, choice) }
 			if f.NoEffect != "" {
-				here = "ignored: " + f.NoEffect
-			}
-			if f.Default != "" {
-				value = "`" + f.Default + "`"
-			}
-			help := f.Help
-			if len(f.Choices) > 0 && f.NoEffect == "" {
+				help, value = "Ignored: "+f.NoEffect, ""
+			} else if slices.ContainsFunc(f.Choices, isUnlisted) {
 				help += fmt.Sprintf(" (%s)", orList(quoted(f.Choices)))
 			}
-			fmt.Fprintf(&b, "| `--%s` | %s | %s | %s |\n", f.Name, escaped(value), escaped(help),
-				escaped(here))
+			fmt.Fprintf(&b, "| `--%s` | %s | %s |\n", f.Name, escaped(value), escaped(help))
 		}
 	}
 	b.WriteString("\n" +
