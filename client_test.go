@@ -28,7 +28,7 @@ func TestClients(t *testing.T) {
 		urls = append(urls, "https://"+clients.Addr().String())
 		cfg.ClientListeners, cfg.AdvertiseClientURLs = []net.Listener{clients}, urls[len(members):]
 		cfg.ClientTLS = kvorum.TLS{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}
-		cfg.MaxRequestBytes = 3 << 20
+		cfg.MaxRequestBytes, cfg.ElectionTimeout = 3<<20, 10*time.Second // no election fails a put
 		members = append(members, openReady(t, cfg))
 	}
 	enableAuth(t, members[0])

@@ -2,6 +2,7 @@ package kvorum_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"net"
 	"os"
@@ -160,16 +161,15 @@ func TestCorruptDatabase(t *testing.T) {
 		data, err := os.ReadFile(path)
 		must(nil, errors.Join(err, os.WriteFile(path, bytes.Repeat([]byte{1}, len(data)), 0o600)))
 	}
-	alone, fatal := relisten(t, second), make(chan error, 1)
-	alone.HeartbeatInterval, alone.Fatal = 5*time.Millisecond, func(err error) { fatal <- err }
+	// Fatal is also called for the last start if the repair takes long.
+	failed, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	second.Fatal = fail
+	alone := relisten(t, second)
+	alone.HeartbeatInterval = 5 * time.Millisecond
 	b = openMember(t, alone)
-	select {
-	case err := <-fatal:
-		if !strings.Contains(err.Error(), "failed to repair") {
-			t.Error(err)
-		}
-	case <-ctx.Done():
-		t.Fatal("Fatal was not called")
+	if <-failed.Done(); !strings.Contains(context.Cause(failed).Error(), "failed to repair") {
+		t.Fatal("waiting for Fatal:", context.Cause(failed))
 	}
 	_ = b.Close()
 	openMember(t, relisten(t, first))

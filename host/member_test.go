@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kvorum/kvorum/host"
@@ -293,7 +294,10 @@ func TestPromotingAVoterChangesNothing(t *testing.T) {
 }
 
 func TestRemovalKeepsTheQuorum(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testRemovalKeepsTheQuorum)
+}
+
+func testRemovalKeepsTheQuorum(t *testing.T) {
 	g := newGroup(t)
 	g.three()
 	a, ctx := g.members["a"], within(t)
@@ -310,7 +314,10 @@ func TestRemovalKeepsTheQuorum(t *testing.T) {
 }
 
 func TestReturnUnderALeaderThatWasAddedMeanwhile(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testReturnUnderALeaderThatWasAddedMeanwhile)
+}
+
+func testReturnUnderALeaderThatWasAddedMeanwhile(t *testing.T) {
 	g := newGroup(t)
 	g.three()
 	g.start("d", host.Config{})

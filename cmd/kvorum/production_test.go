@@ -15,21 +15,19 @@ func TestCheckProduction(t *testing.T) {
 	c := startExampleCluster(t, true)
 	fails := func(codes string) {
 		t.Helper()
-		c.await("kvorum status")
-		out, err := c.run("a", "kvorum check production")
-		for code := range strings.FieldsSeq(codes) {
-			if err == nil || !strings.Contains(string(out), " "+code+": ") {
-				t.Errorf("no failure with %s: %v\n%s", code, err, out)
-			}
-		}
+		// On a busy machine, a member's report can be too late for one run.
+		c.await(`kvorum status
+			if kvorum check production >report 2>&1; then exit 1; fi
+			cat report
+			for code in ` + codes + `; do grep -q " $code: " report; done`)
 	}
 	c.await("kvorum check production")
 
 	// A member joins with its certificate, because its file has an outdated password.
 	c.mustRun("c", `kvorum user passwd root --new-password changed
 		systemctl stop kvorum
-		kvorum member remove c
 		kvorum set-aside /var/lib/kvorum/data`)
+	c.await("kvorum member remove c") // rejected until the disconnection is noticed
 	fails("too_few_members")
 	c.mustRun("c", `printf '%s\n' 'join: https://10.0.0.1:2380' 'auto-compaction-retention: 0' \
 			>>/etc/kvorum/kvorum.yaml

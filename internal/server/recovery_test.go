@@ -85,7 +85,12 @@ func TestReadErrorsOnAllMembersPass(t *testing.T) {
 		m.failReads(".sst")
 	}
 	waitFor(t, "failed databases", func() bool {
-		_ = c.write(c.members[0], 2*c.rng.IntN(trialKeys/2))
+		// A member that has failed proposes nothing that could make the others read their tables.
+		for _, m := range c.members {
+			if m.store.Damage().Err == nil {
+				_ = c.write(m, 2*c.rng.IntN(trialKeys/2))
+			}
+		}
 		return !slices.ContainsFunc(c.members, func(m *liveMember) bool {
 			return m.store.Flush() != nil || m.store.Damage().Err == nil
 		})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -154,13 +153,15 @@ func TestRestoresDoNotOpenAccess(t *testing.T) {
 	req := f.request("b")
 	req.RootPassword, req.Restore = "new", &clusterspb.ClusterRestorePoint{Cluster: "a"}
 	create := func(want string) {
-		root := f.client(nil, clientPort, 1)
-		defer root.Close()
-		_, err := root.ClusterCreate(t.Context(), req, bytes.NewReader(file[:req.SnapshotBytes]),
-			nil)
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Fatalf("got %v, want %q", err, want)
-		}
+		f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterCreate(ctx, req, bytes.NewReader(file[:req.SnapshotBytes]), nil)
+			if err == nil {
+				t.Fatalf("the cluster was created; want %q", want)
+			} else if !strings.Contains(err.Error(), want) { // the machine may still be starting
+				return err
+			}
+			return nil
+		})
 	}
 	create("enable authentication in the root")
 
