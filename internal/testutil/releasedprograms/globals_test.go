@@ -5,6 +5,8 @@ import (
 	"flag"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -47,11 +49,8 @@ func TestImportsHaveNoGlobalEffects(t *testing.T) {
 		}
 	}
 	expect := func(kind, name string, prefixes ...string) {
-		if !slices.ContainsFunc(prefixes, func(
-			p string,
-		) bool {
-			return strings.HasPrefix(name, p)
-		}) {
+		matches := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+		if !slices.ContainsFunc(prefixes, matches) {
 			t.Errorf("the %s %s is registered globally", kind, name)
 		}
 	}
@@ -69,6 +68,31 @@ func TestImportsHaveNoGlobalEffects(t *testing.T) {
 		if strings.Contains(goPackage, "/kvorum/") && !strings.Contains(goPackage, "/examples/") {
 			expect("file", f.Path(), "kvorum_")
 			expect("package", string(f.Package()), "kvorum.")
+		}
+	}
+}
+
+// TestDefaultMuxHasOnlyUnavoidablePages checks that the packages that register debug pages are
+// linked only where gRPC, Pebble and Prometheus link them anyway. A ServeMux cannot drop a route,
+// and replacing the default one would also drop the routes of the program.
+func TestDefaultMuxHasOnlyUnavoidablePages(t *testing.T) {
+	debugPackages := func(args string) []string {
+		cmd := exec.Command("go", strings.Fields("list -deps "+args)...)
+		cmd.Dir = "../../.."
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatal(cmd, err)
+		}
+		debug := regexp.MustCompile(`(?m)^(expvar|net/http/pprof|golang.org/x/net/trace)$`)
+		return debug.FindAllString(string(out), -1)
+	}
+	for packages, want := range map[string][]string{
+		"./client/... ./replica ./hammer":  nil,
+		". ./host/... ./replica/...":       {"expvar"},
+		"github.com/cockroachdb/pebble/v2": {"expvar"},
+	} {
+		if got := debugPackages("-tags=grpcnotrace " + packages); !slices.Equal(got, want) {
+			t.Errorf("%s link %v, but docs/guides/embedding.md assumes %v", packages, got, want)
 		}
 	}
 }
