@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // configDir is where install.sh puts a member's files.
@@ -43,16 +44,19 @@ func (d *directory) writeMember(m Member, shared map[string][]byte) error {
 	for name, data := range shared {
 		err = cmp.Or(err, d.write(dir+name, data))
 	}
-	if err != nil {
+	peer, peerErr := d.loadPair(dir + "peer")
+	if err = cmp.Or(err, peerErr); err != nil {
 		return err
 	}
 	var shares string
 	for _, key := range []string{"archive", "witness"} {
 		if location := d.Settings[key]; path.IsAbs(location) {
-			shares += "\tprepare_share " + key + " " + shellQuote(path.Clean(location)) + "\n"
+			shares += "\tprepare_share " + key + " " + textutil.ShellWord(path.Clean(location)) +
+				"\n"
 		}
 	}
 	return d.write(dir+"install.sh", expand(installTemplate,
+		"@EXPIRES@", fmt.Sprint(peer.Leaf.NotAfter.Unix()),
 		"@NAME@", m.Name, "@TOKEN@", d.Token, "@SHARES@\n", shares))
 }
 
@@ -104,7 +108,7 @@ func withSettings(text []byte, settings map[string]string) []byte {
 func (d *directory) adminEnv(dir, pair string) []byte {
 	text := []byte("# Load this file with \".\" to administer the cluster as the user root.\n")
 	export := func(name, value string) {
-		text = fmt.Appendf(text, "export %s=%s\n", name, shellQuote(value))
+		text = fmt.Appendf(text, "export %s=%s\n", name, textutil.ShellWord(value))
 	}
 	for _, prefix := range []string{"KVORUM_", "ETCDCTL_"} {
 		export(prefix+"ENDPOINTS", d.urls(clientPort, ""))
@@ -133,5 +137,3 @@ func expand(template string, pairs ...string) []byte {
 	template = strings.ReplaceAll(template, "\r\n", "\n") // from a checkout on Windows
 	return []byte(strings.NewReplacer(pairs...).Replace(template))
 }
-
-func shellQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

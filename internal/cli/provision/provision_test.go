@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -160,6 +161,12 @@ func TestRenewalChangesOnlyCertificates(t *testing.T) {
 	}
 	for _, now := range []time.Time{start.Add(time.Minute), start.AddDate(3, 0, 0)} {
 		written := apply(t, Request{Renew: true, Now: now, ValidFor: time.Hour})
+		if !strings.Contains(contents(t)["a/install.sh"], fmt.Sprint(now.Add(time.Hour).Unix())) {
+			t.Error("install.sh lacks the new expiry time")
+		}
+		written = slices.DeleteFunc(written, func(name string) bool {
+			return strings.HasSuffix(name, "/install.sh")
+		})
 		if len(written) != 3*3+2 || slices.ContainsFunc(written, func(name string) bool {
 			return !strings.HasSuffix(name, ".crt") || strings.HasSuffix(name, "ca.crt")
 		}) {

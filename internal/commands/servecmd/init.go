@@ -81,8 +81,10 @@ the certificates. It never replaces a CA or a private key, and keeps your edits 
 func printInitSteps(out io.Writer, dir string, r provision.Request, result provision.Result) {
 	path := func(name string) string { return cmdutil.ShellWord(filepath.Join(dir, name)) }
 	state := "is up to date"
-	if len(result.Written) > 0 {
-		state = "was written"
+	if slices.Contains(result.Written, "ca.key") {
+		state = "was created for a new cluster"
+	} else if len(result.Written) > 0 {
+		state = "was updated"
 	}
 	fmt.Fprintf(out, "%s %s. Keep it private, and back it up.\n", path(""), state)
 	fmt.Fprintf(out, "Before %s, run: kvorum init %s --renew\n",
