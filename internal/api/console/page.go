@@ -83,7 +83,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // policy returns the Content Security Policy. It allows only the console's own files, no inline
-// code, and connections only to cluster members.
+// code, and connections only to cluster members. clientflags.HTTP.Probe reads their URLs from it.
 func (p *page) policy() string {
 	sources := []string{"'self'"}
 	for _, m := range p.member.Local.Members() {

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/health"
 )
 
@@ -39,22 +38,11 @@ func (h *probes) serveHealth(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, healthResponse{Health: "true"})
 		return
 	}
-	if reason == rangeError+textOf(store.ErrDamaged) {
-		var others []string
-		for _, m := range h.member.Members() {
-			if m.ID != h.member.ID() && !m.IsLearner {
-				others = append(others, m.ClientURLs...)
-			}
-		}
-		w.Header().Set(health.CorruptHeader, strings.Join(others, ","))
-	}
 	h.log.Warn("/health error", "reason", reason, "status-code", http.StatusServiceUnavailable)
 	// As in etcd, http.Error appends a newline and sets the content type to text/plain.
 	http.Error(w, `{"health":"false","reason":`+jsonString(reason)+`}`,
 		http.StatusServiceUnavailable)
 }
-
-const rangeError = "RANGE ERROR:"
 
 // unhealthyReason returns why the member is unhealthy, or "" if it is healthy.
 func (h *probes) unhealthyReason(ctx context.Context, excluded []string, serializable bool) string {
@@ -62,7 +50,7 @@ func (h *probes) unhealthyReason(ctx context.Context, excluded []string, seriali
 		return reason
 	}
 	if err := h.member.Healthy(ctx, serializable); err != nil {
-		return rangeError + textOf(err)
+		return "RANGE ERROR:" + textOf(err)
 	}
 	return ""
 }

@@ -9,18 +9,18 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/util/address"
 )
 
 // maxHTTPResponseBytes limits a response of HTTP.Get.
 const maxHTTPResponseBytes = 16 << 20
 
-// probeTimeout limits HTTP.Probe.
+// probeTimeout limits each request of HTTP.Probe.
 const probeTimeout = time.Second
 
 // HTTP is a client of the members' JSON endpoints.
@@ -87,34 +87,42 @@ func (h *HTTP) get(ctx context.Context, endpoint, target string, out any) (final
 }
 
 // Probe returns why the member at an endpoint serves no request, or the zero value. For a corrupt
-// member, it also returns the endpoints of the other members. It sends no credentials, because
-// signing in requires a leader and a database.
+// member, it also returns the cluster's endpoints, except for IPv6 addresses. It sends no
+// credentials, because signing in requires a leader and a database.
 func (h *HTTP) Probe(ctx context.Context, endpoint string) (o health.Observation, others []string) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	base, transport := h.route(endpoint)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
-		base+"/health?exclude=NOSPACE&exclude=CORRUPT", nil)
-	if err != nil {
-		return o, nil
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return o, nil
-	}
-	defer resp.Body.Close()
-	var body struct{ Reason string }
-	switch {
-	case json.NewDecoder(io.LimitReader(resp.Body, maxHTTPResponseBytes)).Decode(&body) != nil:
-	case resp.Header.Get(health.WaitingHeader) != "":
-		o.Code, o.Detail = health.Waiting, body.Reason
-	case resp.Header.Values(health.CorruptHeader) != nil:
+	switch header, reason := h.peek(ctx, endpoint, "/health?exclude=NOSPACE&exclude=CORRUPT"); {
+	case header.Get(health.WaitingHeader) != "":
+		o.Code, o.Detail = health.Waiting, reason
+	case strings.Contains(reason, "database is corrupt or unreadable"):
 		o.Code, o.Detail = health.DatabaseUnreadable, "its database is corrupt"
-		others = address.Split(resp.Header.Get(health.CorruptHeader))
-	case body.Reason == health.Findings{{Code: health.NoLeader}}.First(health.HealthReason):
+		// The member list requires credentials, but the console's policy names the same URLs.
+		header, _ = h.peek(ctx, endpoint, "/console/")
+		others = policyURL.FindAllString(header.Get("Content-Security-Policy"), -1)
+	case reason == health.Findings{{Code: health.NoLeader}}.First(health.HealthReason):
 		o.Code = health.NoLeader
 	}
 	return o, others
+}
+
+var policyURL = regexp.MustCompile(`https?://[^ ;]+`)
+
+// peek sends an anonymous request. It returns zero values for the parts that it does not receive.
+func (h *HTTP) peek(ctx context.Context, endpoint, target string) (_ http.Header, reason string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	base, transport := h.route(endpoint)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+target, nil)
+	if err != nil {
+		return nil, ""
+	}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return nil, ""
+	}
+	defer resp.Body.Close()
+	var body struct{ Reason string }
+	_ = json.NewDecoder(io.LimitReader(resp.Body, maxHTTPResponseBytes)).Decode(&body)
+	return resp.Header, body.Reason
 }
 
 // route returns the base URL of an endpoint, and a transport for one request to it.

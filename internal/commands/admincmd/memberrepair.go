@@ -59,7 +59,7 @@ The repair continues if the command is interrupted.`,
 		web, err := c.Connect.HTTP()
 		if endpoints := c.Connect.List(); err == nil && len(endpoints) == 1 {
 			if _, others := web.Probe(cmd.Context(), endpoints[0]); len(others) > 0 {
-				c.Connect.Endpoints = strings.Join(append(others, endpoints[0]), ",")
+				c.Connect.Endpoints = strings.Join(append(endpoints, others...), ",")
 			}
 		}
 		return err

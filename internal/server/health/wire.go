@@ -28,11 +28,6 @@ const (
 // then has only the failures. It is nil if a member's release lacks the checks.
 const RequestPreflight Request = "preflight:"
 
-// CorruptHeader is set on the response to /health while a member's database is unreadable. Such a
-// member cannot authenticate a request for the member list, so the header has the client URLs of
-// the other members, separated by commas.
-const CorruptHeader = "Kvorum-Corrupt"
-
 // WaitingHeader is set on the response to /health while a member has not started.
 const WaitingHeader = "Kvorum-Waiting"
 
