@@ -1,12 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +31,7 @@ type securedCluster struct {
 }
 
 func startSecuredCluster(t *testing.T) *securedCluster {
+	installKvorum(t)
 	c := &securedCluster{t: t, dir: filepath.Join(t.TempDir(), "it's here")}
 	must(t)(nil, os.Mkdir(c.dir, 0o700))
 	c.ca = certtest.NewAuthority(t, c.dir, "ca")
@@ -48,6 +54,7 @@ listen-client-urls: %s
 listen-peer-urls: %s
 initial-cluster: %s
 bcrypt-cost: 4
+quota-backend-bytes: 1000000
 client-transport-security: %s
 peer-transport-security: %[6]s
 zone: z%[7]d
@@ -72,8 +79,8 @@ func (c *securedCluster) as(user, line string) []string {
 		"--cert="+c.path(user+".crt"), "--key="+c.path(user+".key"))
 }
 
-// remedy waits for a finding that has a command, and returns the command's arguments.
-func (c *securedCluster) remedy(code health.Code, flags string) []string {
+// remedy waits for a finding that has a command, and returns the command.
+func (c *securedCluster) remedy(code health.Code, flags string) string {
 	for deadline := time.Now().Add(2 * time.Minute); ; retry.For(c.t.Context(), time.Second/10) {
 		r := runLine(c.t, "", c.as("root", "status -o json "+flags)...)
 		var rows []memberops.Status
@@ -81,7 +88,7 @@ func (c *securedCluster) remedy(code health.Code, flags string) []string {
 		for _, row := range rows {
 			for _, f := range row.Findings {
 				if f.Code == code && f.Commands != nil {
-					return f.Commands[0].Args[1:]
+					return f.Command
 				}
 			}
 		}
@@ -91,17 +98,37 @@ func (c *securedCluster) remedy(code health.Code, flags string) []string {
 	}
 }
 
+// paste runs a printed command in a shell until its output, followed by "exit N", matches a
+// pattern. On a busy machine, an election can fail an attempt.
+func (c *securedCluster) paste(line, pattern string) {
+	c.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; retry.For(c.t.Context(), time.Second/2) {
+		cmd := exec.CommandContext(c.t.Context(), "sh", "-c", line+"; echo exit $?")
+		cmd.Dir, cmd.Stdin = c.t.TempDir(), strings.NewReader("pw\n")
+		out, err := cmd.CombinedOutput()
+		if regexp.MustCompile("(?s)" + pattern).Match(out) {
+			c.t.Log(line)
+			return
+		}
+		if err != nil || bytes.HasSuffix(out, []byte("exit 2\n")) || time.Now().After(deadline) {
+			c.t.Fatalf("%s: want %q, but got %v:\n%s", line, pattern, err, out)
+		}
+	}
+}
+
 func TestRemediesOnASecuredCluster(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}
-	reference, err := os.ReadFile("../../docs/reference/health.md")
-	must(t)(nil, err)
-	t.Chdir(t.TempDir()) // for the snapshots
 	c := startSecuredCluster(t)
 	c.checkRestart()
 	c.checkNetwork()
-	c.runAllCommands(string(reference))
+	c.runAllCommands()
+
+	awaitResult(t, 0, c.as("root", "put k v"), "")
+	awaitResult(t, 1, c.as("root", "put k "+strings.Repeat("x", 1<<20)), "space exceeded")
+	c.paste(c.remedy(health.NoSpace, ""), "compacted.*exit 0")
+	awaitResult(t, 0, c.as("root", "put k v"), "")
 
 	c.members[0].halt()
 	manifests, _ := filepath.Glob(c.path("n0/state/db-*/MANIFEST-*"))
@@ -110,13 +137,11 @@ func TestRemediesOnASecuredCluster(t *testing.T) {
 	}
 	c.members[0].run(t)
 	repair := c.remedy(health.DatabaseUnreadable, "--user=root:pw --timeout=2s")
-	if r := runLine(t, "pw\n", repair...); !strings.Contains(r.out, "n0 is repaired") {
-		t.Fatal(repair, r)
-	}
+	c.paste(repair, "n0 is repaired.*exit 0")
 
 	c.members[1].halt()
 	c.members[2].halt()
-	expect(t, 0, c.remedy(health.QuorumLost, ""), "Procedure: recover")
+	c.paste(c.remedy(health.QuorumLost, "--timeout=5s"), "Procedure: recover.*exit 0")
 }
 
 func TestRemedyMovesALogicalCluster(t *testing.T) {
@@ -138,7 +163,7 @@ func TestRemedyMovesALogicalCluster(t *testing.T) {
 	}
 	spare.run(t)
 	awaitResult(t, 0, c.as("root", "status"), "kvorum cluster move")
-	expect(t, 0, c.remedy(health.ZoneCritical, "--timeout=1m"), "cluster shop to", "n0", "n2", "n3")
+	c.paste(c.remedy(health.ZoneCritical, ""), "cluster shop to( n[023],?){3}.*exit 0")
 }
 
 // checkRestart edits the file of a running member.
@@ -162,8 +187,24 @@ func (c *securedCluster) checkRestart() {
 		strings.Contains(r.out, "n1.yaml") || strings.Contains(r.out, "missing") {
 		t.Error("without the root role:", r)
 	}
-	certtest.Replace(t, file, fmt.Appendf(original, "data-dir: %q", c.path("n0")))
-	expect(t, 0, []string{"check", "config", file}, "the data of member n0, not n1")
+	own := c.members[1].client
+	plaintext := "advertise-client-urls: " + own + "\nlisten-client-urls: http" + own[len("https"):]
+	for _, edit := range [][2]string{
+		{fmt.Sprintf("data-dir: %q", c.path("n0")), "the data of member n0, not n1"},
+		{"force-new-cluster: true", "removes all other members"},
+		{"advertise-client-urls: " + strings.Replace(own, ".1:", ".2:", 1), "would reject"},
+		{plaintext, "no listener has the scheme and port of " + own},
+	} {
+		certtest.Replace(t, file, []byte(string(original)+edit[0]))
+		expect(t, 0, []string{"check", "config", file}, edit[1])
+	}
+	awaitResult(t, 1, c.as("root", "status --can-stop=n1"), "would have no listener")
+	certtest.Replace(t, file, fmt.Appendf(original, "archive: %q", c.path("backup")))
+	expect(t, 0, []string{"check", "config", file}, "backup does not exist")
+	must(t)(nil, os.Mkdir(c.path("backup"), 0o700)) // fails if the check has created it
+	certtest.Replace(t, c.path("n1/.archive"),
+		fmt.Appendf(nil, `{"location": %q, "mount": %[1]q}`, c.path("backup")))
+	expect(t, 1, []string{"check", "config", file}, "not mounted")
 	certtest.Replace(t, file, original)
 	awaitResult(t, 0, c.as("root", "status --can-stop=n1"), "n1 can stop")
 	awaitResult(t, 0, c.as("root", "status"), `of the client "CN=app"`)
@@ -174,41 +215,66 @@ func (c *securedCluster) checkNetwork() {
 	check := func(args ...string) []string {
 		return append([]string{"check", "network", "--count=1", "--limit=1h"}, args...)
 	}
-	expect(t, 0, check(peer), "pass --config-file")
-	expect(t, 1, check(peer, "--peer-trusted-ca-file="+c.ca.File), "would fail to connect")
-	expect(t, 1, check(strings.Replace(peer, "https", "http", 1)), "requires TLS")
+	// This server ends the handshake before it presents a certificate.
+	broken := httptest.NewUnstartedServer(nil)
+	broken.TLS = &tls.Config{MaxVersion: tls.VersionTLS10}
+	broken.StartTLS()
+	defer broken.Close()
+	expect(t, 1, check(broken.URL, "--config-file="+c.path("n0.yaml")), "would fail to connect")
+	awaitResult(t, 0, check(peer), "pass --config-file")
+	awaitResult(t, 1, check(peer, "--peer-trusted-ca-file="+c.ca.File), "would fail to connect")
+	awaitResult(t, 1, check(strings.Replace(peer, "https", "http", 1)), "requires TLS")
 	c.ca.IssueExpired("member", "member", "127.0.0.1")
-	expect(t, 1, check(peer), "expired")
+	awaitResult(t, 1, check(peer), "expired")
 	c.ca.Issue("member", "member", "127.0.0.1")
 }
 
-// runAllCommands adds each documented finding to the cluster's real facts, and runs
-// each distinct command.
-func (c *securedCluster) runAllCommands(reference string) {
+// runAllCommands adds every finding to the real facts of the root and of a logical cluster. It runs
+// each distinct command that a user with or without the root role then sees, also within a remedy.
+func (c *securedCluster) runAllCommands() {
 	t := c.t
-	expect(t, 0, c.as("root", "status --bundle=bundle.json"))
+	expect(t, 0, c.as("root", "cluster create shop --client-name=shop --machines=n0"))
 	var bundle struct{ Facts health.Facts }
-	text, err := os.ReadFile("bundle.json")
-	must(t)(nil, cmp.Or(err, json.Unmarshal(text, &bundle)))
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)`").FindAllStringSubmatch(reference,
-		-1) {
-		bundle.Facts.Root.Members[1].Observe(health.Observation{Code: health.Code(row[1])})
+	facts := &bundle.Facts
+	for try := 0; facts.Logical == nil || facts.Root.Members[1].Setup == nil; try++ {
+		if try == 10 { // on a busy machine, a member's report can be late
+			t.Fatalf("incomplete facts: %+v", facts)
+		}
+		file := filepath.Join(t.TempDir(), "bundle.json")
+		awaitResult(t, 0, c.as("root", "status"), "")
+		runLine(t, "", append(c.as("root", "status"), "--bundle="+file)...)
+		text, err := os.ReadFile(file)
+		must(t)(nil, cmp.Or(err, json.Unmarshal(text, &bundle)))
 	}
-	all, ran := health.Assess(bundle.Facts).Findings, make(map[string]bool)
+	observed := []health.Observation{{Code: "from_a_later_release"}}
+	sources, _ := filepath.Glob("../../internal/server/health/*.go")
+	for _, path := range sources {
+		text, err := os.ReadFile(path)
+		must(t)(nil, err)
+		for _, code := range regexp.MustCompile(` Code = "(\w+)"`).FindAllSubmatch(text, -1) {
+			observed = append(observed, health.Observation{Code: health.Code(code[1])})
+		}
+	}
+	facts.Root.Members[1].Observe(observed...)
+	shop := &facts.Logical[0]
+	shop.Members = append(shop.Members, health.Member{Name: "n1", Observed: observed})
+	all := health.Assess(*facts).Findings
+	facts.Redact()
+	all = append(all, health.Assess(*facts).Findings...)
 	all.AddClientFlags(c.as("root", ""))
+	var lines []string
 	for _, f := range all {
-		if f.Command == "" || ran[f.Command] {
-			continue
-		}
-		ran[f.Command] = true
-		r := runLine(t, "", f.Commands[0].Args[1:]...)
-		// These commands also fail if the machine is slow, or if there is nothing to do.
-		harmless := regexp.MustCompile(`\(limit |Procedure: none|reports a witness`).MatchString(r.out)
-		if r.status != 0 && !harmless {
-			t.Errorf("%s: %s: %v", f.Code, f.Command, r)
-		}
+		lines = append(lines, f.Command)
+		lines = append(lines, remedyCommand.FindAllString(f.Message+`"`+f.Remedy, -1)...)
 	}
-	if len(ran) < 10 {
-		t.Errorf("too few commands: %v", ran)
+	slices.Sort(lines)
+	if lines = slices.Compact(lines)[1:]; len(lines) < 20 { // the first one is empty
+		t.Errorf("too few commands: %q", lines)
+	}
+	for _, line := range lines {
+		// Some commands also fail if the machine is slow, or if there is nothing to do.
+		c.paste(line, `exit 0|\(limit |Procedure: none|reports a witness`)
 	}
 }
+
+var remedyCommand = regexp.MustCompile(`kvorum [^"]+`)

@@ -10,14 +10,18 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // Preflight runs the checks of a start that need no exclusive access to the data directory or the
@@ -37,6 +41,25 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 		notes = append(notes, fmt.Sprintf("%s has the data of member %s, not %s",
 			c.Server.DataDir, id.Name, c.Server.Name))
 	}
+	if c.Server.ForceNewCluster {
+		notes = append(notes, "--force-new-cluster is set, which removes all other members")
+	}
+	var hosts []string
+	for _, u := range c.advertisedURLs() {
+		if !c.listensFor(u) {
+			notes = append(notes, fmt.Sprintf("no listener has the scheme and port of %s", u))
+		} else if u.Scheme == "https" && slices.Contains(c.Server.AdvertiseClientURLs, u.String()) {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	if err := c.ClientTLS.Options.CheckServing(time.Now(), hosts...); err != nil && hosts != nil {
+		notes = append(notes, fmt.Sprintf("clients of the advertised URLs would reject %v", err))
+	}
+	if note, err := c.checkArchive(ctx); err != nil {
+		return nil, fmt.Errorf("the backup to --archive would fail: %w", err)
+	} else if note != "" {
+		notes = append(notes, fmt.Sprintf("--archive %s %s", c.Server.Archive.Store, note))
+	}
 	client := bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}
 	peers := c.knownPeers(ctx, client)
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
@@ -50,6 +73,39 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 		}
 	}
 	return notes, ctx.Err()
+}
+
+// checkArchive goes beyond a start, which does not wait for the archive.
+func (c *Config) checkArchive(ctx context.Context) (note string, _ error) {
+	a := c.guardedArchive()
+	if a == nil {
+		return "", nil
+	}
+	if dir := a.Store.String(); filepath.IsAbs(dir) {
+		err := cmp.Or(a.CheckStore(), datadir.CheckCreate(c.Server.FS, dir))
+		if found, _ := durable.Exists(c.Server.FS, dir); !found || err != nil {
+			return "does not exist, so a start would create it: check its volume", err
+		}
+	}
+	origin, err := archive.ReadOrigin(ctx, a.Store)
+	if origin.Unreadable {
+		note = "has backups that are corrupt or need another --archive-key"
+	}
+	return note, err
+}
+
+// advertisedURLs returns the TCP URLs at which clients and peers expect the member.
+func (c *Config) advertisedURLs() []*url.URL {
+	all := slices.Concat(c.Server.AdvertiseClientURLs, c.Server.InitialCluster[c.Server.Name])
+	urls, _ := address.ParseURLs(strings.Join(all, ",")) // the flags have been validated
+	return slices.DeleteFunc(urls, address.IsSocket)
+}
+
+// listensFor reports whether an advertised URL needs no proxy or port mapping.
+func (c *Config) listensFor(u *url.URL) bool {
+	return slices.ContainsFunc(c.listenURLs(), func(l *url.URL) bool {
+		return l.Scheme == u.Scheme && l.Port() == u.Port()
+	})
 }
 
 // knownPeers returns the URLs of the other members, by name. It prefers the list of the running
@@ -80,6 +136,11 @@ func (c Config) next() (server.Config, error) {
 	}
 	if next.ClientTLS.readsPipe() || next.PeerTLS.readsPipe() {
 		return c.Server, nil
+	}
+	for _, u := range next.advertisedURLs() {
+		if c.listensFor(u) && !next.listensFor(u) {
+			return c.Server, fmt.Errorf("%s is still advertised, but would have no listener", u)
+		}
 	}
 	err := next.checkListeners(&c)
 	return next.Server, err

@@ -1,6 +1,7 @@
 package memberops
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -22,10 +23,7 @@ func FeatureLine(rows []Status) string {
 	}
 	var reasons []string
 	for _, row := range rows {
-		name := row.ID
-		if row.Name != "" {
-			name = Name(row.Name)
-		}
+		name := Name(cmp.Or(row.Name, row.ID, row.Endpoint))
 		switch f := row.Features; {
 		case row.Role == "unknown":
 			reasons = append(reasons, name+" is unreachable")

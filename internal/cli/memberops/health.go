@@ -266,8 +266,8 @@ func (r *Assessment) addEndpoint(v, entry *visit) {
 			entry.address, entry.cluster, v.address, suffix))
 	case known == nil || known.Disk != v.facts.Disk:
 		observe(health.SeparateClusters, fmt.Sprintf("%s has the same cluster ID as %s, but is "+
-			"not one of its members; compare them with \"kvorum conflict\"", v.address,
-			entry.address))
+			"not one of its members", v.address, entry.address))
+		root.Observed[len(root.Observed)-1].Command = "kvorum conflict"
 	}
 }
 

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // synonyms maps names that users commonly try to space-separated candidates. The first candidate
@@ -115,19 +115,8 @@ func quotingHint(cmd *cobra.Command, args, names []string) string {
 	if !found {
 		return ""
 	}
-	return fmt.Sprintf(", did you mean %s %s %s?", cmd.CommandPath(), shellWord(key),
-		shellWord(value))
-}
-
-// shellWord quotes a word if a shell requires it.
-func shellWord(word string) string {
-	isOdd := func(r rune) bool {
-		return !strings.ContainsRune("-./:_", r) && !unicode.IsLetter(r) && !unicode.IsDigit(r)
-	}
-	if word != "" && !strings.ContainsFunc(word, isOdd) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return fmt.Sprintf(", did you mean %s %s %s?", cmd.CommandPath(), textutil.ShellWord(key),
+		textutil.ShellWord(value))
 }
 
 // AsFlags returns ", did you mean COMMAND --FLAG ARGUMENT?" for a command that received more than n

@@ -34,8 +34,6 @@ const (
 // The rules in this file reproduce etcd's errors, on which scripts and etcd's tests depend. They
 // trust open connections, so it is Cluster.CheckQuorum that protects the quorum.
 
-func majority(voters int) int { return voters/2 + 1 }
-
 // votersOf counts the voters, including auto-promote learners, and how many of them have started.
 // The member whose ID is except is not counted.
 func votersOf(rows []store.Member, except group.MemberID) (voters, started int) {
@@ -73,10 +71,10 @@ func (k Manager) mayAdd(learner bool) error {
 		return nil
 	}
 	voters, started := votersOf(k.MemberTable().Rows, 0)
-	if !learner && started < majority(voters+1) && (started != 1 || voters != 1) {
+	if !learner && started < quorum.Size(voters+1) && (started != 1 || voters != 1) {
 		return ErrNotEnoughStarted
 	}
-	if voters > 1 && k.connected() < majority(voters+1) {
+	if voters > 1 && k.connected() < quorum.Size(voters+1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -90,14 +88,14 @@ func (k Manager) mayRemove(id group.MemberID) error {
 		return nil
 	}
 	voters, started := votersOf(table.Rows, id)
-	if started < majority(voters) {
+	if started < quorum.Size(voters) {
 		return ErrNotEnoughStarted
 	}
 	if id != k.ID() && k.ConnectedSince(id).IsZero() {
 		return nil // the member is down, so it is not part of the active quorum
 	}
 	all, _ := votersOf(table.Rows, 0)
-	if k.connected()-1 < majority(all-1) {
+	if k.connected()-1 < quorum.Size(all-1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -128,7 +126,7 @@ func (k Manager) mayPromote(ctx context.Context, id group.MemberID) error {
 		return ErrLearnerNotReady
 	case found && !m.IsManualLearner():
 		return store.ErrMemberNotLearner // it is listed as a voter, and is promoted automatically
-	case k.Strict && started+1 < majority(voters+1):
+	case k.Strict && started+1 < quorum.Size(voters+1):
 		return ErrNotEnoughStarted
 	}
 	return nil

@@ -3,6 +3,7 @@ package statuscmd
 import (
 	"context"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -62,6 +63,10 @@ func checkConfig(ctx context.Context, path string) (notes []string, err error) {
 	member, err := daemon.Prepare(flags)
 	if err == nil {
 		notes, err = member.Preflight(ctx)
+	}
+	if os.Geteuid() == 0 {
+		notes = append(notes, "root can access every file: if the service has another user, "+
+			`repeat the command after "runuser -u USER --"`)
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {

@@ -167,16 +167,18 @@ func (c *checkNetworkCommand) handshake(
 			return "", failure
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
+	brief, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
 	defer cancel()
-	conn, err := c.Dial(ctx, hostPort)
+	conn, err := c.Dial(brief, hostPort)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	switch secure, err := tlsconfig.Sniff(ctx, conn); {
-	case !secure: // the port may belong to --listen
+	switch secure, err := tlsconfig.Sniff(brief, conn); {
+	case !secure && peers.TLS == nil: // the port may belong to --listen
 		return "", nil
+	case !secure && !https: // a frozen member accepts connections too
+		return "", peers.Connect(ctx, "http://"+hostPort)
 	case plain && peers.Connect(ctx, "http://"+hostPort) == nil: // it serves both schemes
 		return "", nil
 	case plain:

@@ -18,7 +18,8 @@ func Prepare(flags *config.Config) (*node.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	testFile := func(path string) (io.WriteCloser, error) { return discard{}, checkAppend(path) }
+	_, unused := io.Pipe() // the logger is discarded
+	testFile := func(path string) (io.WriteCloser, error) { return unused, checkAppend(path) }
 	_, closeLogs, err := openLogsWith(flags, Streams{}, testFile)
 	if err != nil {
 		return nil, err
@@ -59,9 +60,3 @@ func checkAppend(path string) error {
 	}
 	return f.Close()
 }
-
-type discard struct{}
-
-func (discard) Write(p []byte) (int, error) { return len(p), nil }
-
-func (discard) Close() error { return nil }

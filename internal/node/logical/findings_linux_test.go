@@ -204,7 +204,7 @@ func TestFindingsOfOneMember(t *testing.T) {
 		disk.full.Store(false)
 		f.disarm(clientPort)
 		send(f, clientPort, (*client.Client).MemberRemove, added.Member.ID)
-	}, health.MemoryExceeded, health.DiskLow, health.UnknownAlarm,
+	}, health.MemoryExceeded, health.DiskLow, health.DiskFull, health.UnknownAlarm,
 		health.NotStarted, health.MemoryLow)
 
 	f.shows(f.restartWith(1, func(_ int, cfg *node.Config) { cfg.Server.ForceNewCluster = true }),

@@ -28,7 +28,9 @@ func TestFindingsBeforeARestart(t *testing.T) {
 	}
 	renew := func() { ca.Issue("m3", "m3", hosts...) }
 	f.tune = func(i int, cfg *node.Config) {
-		cfg.Server.FS, cfg.Peers[0].Scheme, cfg.HasPeers = disk, "https", true
+		if cfg.Peers[0].Scheme, cfg.HasPeers = "https", true; i == 3 {
+			cfg.Server.FS = disk
+		}
 		for _, urls := range cfg.Server.InitialCluster {
 			urls[0] = "https" + urls[0][len("http"):]
 		}

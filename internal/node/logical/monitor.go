@@ -61,7 +61,7 @@ func (m *Monitor) Facts(
 func factsOf(e *Entry, machines []*machineStatus) health.Store {
 	store := health.Store{Name: e.Name, Machines: e.Machines, Creating: e.Phase == creating}
 	for _, name := range unlisted(e.Machines, machines) {
-		why := `not a member of the root: start it, or run "kvorum cluster drain ` + name + `"`
+		why := "not a member of the root"
 		store.Members = append(store.Members, health.Absent(name, health.CopyMissing, why))
 	}
 	store.Zones = make(map[string]string)

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -93,8 +94,8 @@ func (l location) problem(at string, found archive.Origin, emptyChecks int) stri
 			"members have the same --archive"
 	case known && !l.recognizes(found) && !l.isNewlyAccepted(found):
 		return fmt.Sprintf("%s holds another archive, begun at %s, and the previous backups are "+
-			"missing: mount their volume or, if they are lost, run \"kvorum archive accept %[1]s\"",
-			at, found.Began.UTC().Format(time.RFC3339))
+			"missing: mount their volume or, if they are lost, run \"kvorum archive accept %s\"",
+			at, found.Began.UTC().Format(time.RFC3339), textutil.ShellWord(at))
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -19,7 +20,8 @@ func CheckMount(fs vfs.FS, home string, store archive.Store) error {
 		return nil
 	}
 	return fmt.Errorf("the archive's volume is not mounted at %s: mount it or, if it is lost, "+
-		"create the directory and run \"kvorum archive accept %s\"", l.Mount, l.Location)
+		"create the directory and run \"kvorum archive accept %s\"", l.Mount,
+		textutil.ShellWord(l.Location))
 }
 
 // isUnmounted reports whether the archive was on a volume that is not mounted now.

@@ -31,6 +31,14 @@ func (c Command) String() string {
 	return strings.Join(words, " ")
 }
 
+// quote formats the command as part of a sentence.
+func (c Command) quote() string {
+	if c.Machine != "" {
+		return `"` + c.String() + `" on ` + c.Machine
+	}
+	return `"` + c.String() + `"`
+}
+
 // Setup is what a command on a member's machine needs. It has paths, but no credentials.
 type Setup struct {
 	// Flags select the member's data, backup and peer certificates. They are nil if it is embedded.
@@ -63,6 +71,14 @@ func (s Store) commands(template string, m Member) []Command {
 		return []Command{{Args: []string{"kvorum", "cluster", "status", s.Name}}}
 	}
 	return all
+}
+
+// fillOrHelp fills in the template of one command. If a fact is unknown, it shows the help instead.
+func (s Store) fillOrHelp(template string, m Member) Command {
+	if all := s.fill(template, m); all != nil {
+		return all[0]
+	}
+	return Command{Args: strings.Fields(template[:strings.IndexAny(template, "-{")] + "--help")}
 }
 
 func (s Store) fill(template string, m Member) (all []Command) {
@@ -128,15 +144,23 @@ func (f *Finding) setCommands(all []Command) {
 // AddClientFlags appends flags of the form --NAME=VALUE to the client commands that lack them.
 func (all Findings) AddClientFlags(flags []string) {
 	for i := range all {
-		commands := slices.Clone(all[i].Commands)
+		f, commands := &all[i], slices.Clone(all[i].Commands)
 		for j, c := range commands {
-			for _, flag := range flags {
-				name, _, _ := strings.Cut(flag, "=")
-				if c.Machine == "" && !slices.Contains(c.Args, name) {
-					commands[j].Args = append(slices.Clip(commands[j].Args), flag)
-				}
-			}
+			commands[j] = c.withClientFlags(flags)
 		}
-		all[i].setCommands(commands)
+		f.setCommands(commands)
+		for _, c := range f.quoted {
+			f.Remedy = strings.Replace(f.Remedy, c.quote(), c.withClientFlags(flags).quote(), 1)
+		}
 	}
+}
+
+func (c Command) withClientFlags(flags []string) Command {
+	for _, flag := range flags {
+		name, _, _ := strings.Cut(flag, "=")
+		if c.Machine == "" && !slices.Contains(c.Args, name) && !slices.Contains(c.Args, "--help") {
+			c.Args = append(slices.Clip(c.Args), flag)
+		}
+	}
+	return c
 }

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Severity is the urgency of a finding.
@@ -51,6 +49,7 @@ type Finding struct {
 	Command  string    `json:"command,omitempty"`
 
 	detail string
+	quoted []Command // those in Remedy
 }
 
 // finding describes an observation by m.
@@ -69,11 +68,17 @@ func (s Store) finding(m Member, o Observation) Finding {
 	if o.Code == Corrupt && o.Subject == hex(0) { // no majority of the hashes agrees
 		f.Message = strings.Replace(r.message, "{member}", "an unidentified member", 1)
 	}
-	f.Remedy = f.expand(strings.ReplaceAll(r.remedy, "{member}", textutil.ShellWord(f.Member)))
 	f.setCommands(s.commands(cmp.Or(o.Command, r.command), m))
 	if strings.HasSuffix(r.command, "{config}") && s.fill(r.command, m) == nil {
-		generic := strings.NewReplacer("{config}", "--config-file FILE", "{peers}", "PEER-URLS")
-		f.Remedy += ` ("` + generic.Replace(r.command) + `")`
+		r.remedy += ` (see "` + r.command + `")`
+	}
+	for i, part := range strings.Split(r.remedy, `"`) {
+		if isQuoted := i%2 == 1; isQuoted {
+			c := s.fillOrHelp(part, m)
+			f.quoted, f.Remedy = append(f.quoted, c), f.Remedy+c.quote()
+		} else {
+			f.Remedy += f.expand(part)
+		}
 	}
 	if s.Name != "" && f.has(tenantsOwn) {
 		f.Severity = Warning

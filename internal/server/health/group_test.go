@@ -51,7 +51,7 @@ func TestTwoDeadMachinesAreOneCause(t *testing.T) {
 	}
 	f.Redact()
 	if lost := Assess(f).Findings[0]; lost.Commands != nil ||
-		!strings.Contains(lost.Remedy, "--config-file FILE") {
+		!strings.Contains(lost.Remedy, `"kvorum recover --help"`) {
 		t.Errorf("without the root role: %s", lost.Command)
 	}
 }
@@ -108,5 +108,30 @@ func TestRedactHidesLocations(t *testing.T) {
 	}
 	if got := codesOf(Assess(f).Findings); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestStopNeedsMembersThatKeepServing(t *testing.T) {
+	badCertificate := Observation{Code: BadEndpoint,
+		Detail: "the server certificate is valid for x"}
+	for _, c := range []struct {
+		fault             Observation
+		affected, canStop string
+	}{
+		{Observation{Code: DiskLow}, "c", "abc"},
+		{Observation{Code: DiskFull}, "c", "c"}, // its startup checks reject that
+		{badCertificate, "c", "abc"},
+		{badCertificate, "bc", "bc"},
+		{Observation{Code: BadEndpoint, Detail: "connection refused"}, "bc", "abc"},
+	} {
+		f := Facts{Root: healthyStore("", "abc")}
+		for _, id := range c.affected {
+			f.Root.Member(string(id)).Observe(c.fault)
+		}
+		for _, m := range f.Root.Members {
+			if all := CanStop(f, m); all == nil != strings.Contains(c.canStop, m.ID) {
+				t.Errorf("%v on %s: the obstacles for %s are %v", c.fault, c.affected, m.ID, all)
+			}
+		}
 	}
 }

@@ -337,7 +337,8 @@ func TestFindingsAreDocumented(t *testing.T) {
 	want, _, _ := strings.Cut(page, heading)
 	want += heading + "\n| Code | Severity | Scope | Message | Remedy |\n|---|---|---|---|---|\n"
 	markdown := func(text string) string {
-		text = strings.NewReplacer("{member}", "MEMBER", "{detail}", "…", `"`, "`").Replace(text)
+		text = strings.NewReplacer("{member}", "MEMBER", "{detail}", "…", `"`, "`",
+			" {config}", "").Replace(text)
 		return regexp.MustCompile("`(.*?)`|(--[a-z-]+)").ReplaceAllString(text, "`$1$2`")
 	}
 	for _, r := range table {

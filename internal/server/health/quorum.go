@@ -3,8 +3,11 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 )
 
 // Obstacle is a reason not to stop a machine.
@@ -48,6 +51,8 @@ func CanStop(f Facts, member Member) (all []Obstacle) {
 	return all
 }
 
+var tlsFailure = regexp.MustCompile(`TLS|tls:|certificate`)
+
 func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes Findings) {
 	all := s.Findings()
 	if causes := all.with(blocksAll); len(causes) > 0 {
@@ -70,6 +75,14 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 		return target.label() + " does not respond, so its files cannot be checked", own
 	case len(own.with(noRestart)) > 0:
 		return target.label() + " would not restart intact", own.with(noRestart)
+	}
+	// Other connection failures may affect only the observer, as behind a firewall.
+	rejecting := all.Where(func(f Finding) bool {
+		return f.Code == BadEndpoint && tlsFailure.MatchString(f.detail)
+	})
+	serves := func(m Member) bool { return m.votes() && len(rejecting.about(m)) == 0 }
+	if len(rejecting) > 0 && serves(target) && s.count(serves) == 1 {
+		return target.label() + " is the last voter to which clients can connect", rejecting
 	}
 	configurations := s.configurations()
 	if target.Joining { // it may be promoted just before it stops
@@ -164,7 +177,7 @@ func (s Store) withWitness(votes, voters int, usable bool) (have, need int) {
 			votes++
 		}
 	}
-	return votes, voters/2 + 1
+	return votes, quorum.Size(voters)
 }
 
 // reachableVotes counts the votes that the store has now.

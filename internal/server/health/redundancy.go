@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 )
 
@@ -22,7 +23,7 @@ func (s Store) checkRedundancy() []Observation {
 	}
 	n := s.count(Member.votes)
 	return append(s.checkZones(), when(n > 0 && n%2 == 0, EvenVoters,
-		fmt.Sprintf("the quorum is %d of %d", n/2+1, n))...)
+		fmt.Sprintf("the quorum is %d of %d", quorum.Size(n), n))...)
 }
 
 func (s Store) checkZones() []Observation {
@@ -32,15 +33,15 @@ func (s Store) checkZones() []Observation {
 	for _, m := range s.Members {
 		zone := cmp.Or(m.Zone, zones[m.Name])
 		if zones[m.Name] = zone; zone != "" && m.votes() {
-			if voters[zone] = append(voters[zone],
-				m.Name); len(voters[zone]) > len(voters[crowded]) {
+			voters[zone] = append(voters[zone], m.Name)
+			if len(voters[zone]) > len(voters[crowded]) {
 				crowded = zone
 			}
 		}
 	}
 	maps.DeleteFunc(zones, func(_, zone string) bool { return zone == "" })
 	available := len(slices.Compact(slices.Sorted(maps.Values(zones))))
-	if min(available, total) < minZones || total-len(voters[crowded]) > total/2 {
+	if min(available, total) < minZones || total-len(voters[crowded]) >= quorum.Size(total) {
 		return nil
 	}
 	slices.Sort(voters[crowded])

@@ -90,6 +90,7 @@ const (
 	CertificateExpired  Code = "certificate_expired"
 	CertificateExpiring Code = "certificate_expiring"
 	DiskStalled         Code = "disk_stalled"
+	DiskFull            Code = "disk_full"
 	WritesStalled       Code = "writes_stalled"
 	RestartFails        Code = "restart_would_fail"
 	EvenVoters          Code = "even_voter_count"
@@ -101,8 +102,10 @@ const (
 const (
 	repairRemedy = "repair the member unless autopilot is on, and check the disk; without " +
 		"another intact copy, restore a backup or recover with --salvage"
+	renewRemedy    = `overwrite the file with a renewed certificate (see "kvorum init --help")`
 	repairCommand  = "kvorum member repair {member}"
 	rescueCommand  = "kvorum snapshot save --all {rescue}"
+	recoverCommand = "kvorum recover --all --dry-run {config}"
 	networkCommand = "kvorum check network {peers} {config}"
 	diskCommand    = "kvorum check disk {log}"
 )
@@ -141,6 +144,7 @@ type row struct {
 	effects         effect
 	message, remedy string
 	// command, if set, applies the remedy or investigates; see Store.commands for its syntax.
+	// A command that needs the operator's decision goes into remedy instead, in double quotes.
 	command string
 	// causes lists the codes of which this one can be a consequence; see Findings.Group.
 	causes []Code
@@ -165,7 +169,7 @@ var table = []row{
 		effects: blocksAll | transient,
 		message: "the endpoints belong to different clusters: {detail}",
 		remedy: "correct --endpoints; if they should be one cluster, keep one of them, and join " +
-			"the other machines to it after \"kvorum set-aside DIR\"",
+			"the other machines to it without their data (see \"kvorum set-aside --help\")",
 	},
 	{
 		code: HistoryConflict, severity: Critical, scope: ScopeStore, effects: blocksAll,
@@ -183,7 +187,7 @@ var table = []row{
 		message: "no quorum: {detail}",
 		remedy: "start the missing members, and check the network; if their data is lost, plan a " +
 			"recovery on a surviving member",
-		command: "kvorum recover --all --dry-run {config}",
+		command: recoverCommand,
 		causes:  absences,
 	},
 	{
@@ -309,7 +313,7 @@ var table = []row{
 	{
 		code: CannotLead, severity: Critical, scope: ScopeMember, effects: unsound | noWitness,
 		message: "{member} may have missed acknowledged writes and cannot lead",
-		remedy:  "start member {detail} or, if its data is lost, run \"kvorum recover\"",
+		remedy:  `start member {detail} or, if its data is lost, run "` + recoverCommand + `"`,
 		command: "kvorum witness status",
 		texts: texts{
 			WitnessProblems: "member {member} may have missed acknowledged writes and cannot " +
@@ -324,12 +328,12 @@ var table = []row{
 	{
 		code: CertificateExpired, severity: Error, scope: ScopeMachine, effects: unsound | private,
 		message: "{member} uses an expired certificate, so new connections fail: {detail}",
-		remedy:  "overwrite the file with a renewed certificate; do not restart a member before",
+		remedy:  renewRemedy + "; do not restart a member before",
 	},
 	{
 		code: RestartFails, severity: Error, scope: ScopeMachine, effects: noRestart | private,
 		message: "{member} failed its startup checks: {detail}",
-		remedy:  "correct the problem before you stop the member",
+		remedy:  "correct the problem before you stop the member; check as the service's user",
 		command: "kvorum check config {file}",
 	},
 	{
@@ -395,7 +399,7 @@ var table = []row{
 	{
 		code: CopyFailing, severity: Error, scope: ScopeStore,
 		message: "{member} fails to run its part of the cluster: {detail}",
-		remedy:  "resolve the cause, or use another machine with \"kvorum cluster move\"",
+		remedy:  "resolve the cause, or use another machine (see \"kvorum cluster move --help\")",
 		texts:   texts{ClusterProblems: "{detail}"},
 	},
 	{
@@ -511,7 +515,7 @@ var table = []row{
 	{
 		code: CertificateExpiring, severity: Warning, scope: ScopeMachine, effects: private,
 		message: "a certificate in use on {member} is due for renewal: {detail}",
-		remedy:  "overwrite the file with a renewed certificate; a client must then reconnect",
+		remedy:  renewRemedy + "; a client must then reconnect",
 	},
 	{
 		code: ZoneCritical, severity: Warning, scope: ScopeStore,
@@ -571,9 +575,15 @@ var table = []row{
 		command: "kvorum top",
 	},
 	{
+		code: DiskFull, severity: Warning, scope: ScopeMachine, effects: unsound,
+		message: "the disk of {member} is full, so a write can stop the member",
+		remedy:  "free up or add disk space before you stop any member",
+	},
+	{
 		code: DiskLow, severity: Warning, scope: ScopeMachine,
 		message: "the disk of {member} is short of space: {detail}",
 		remedy:  "free up or add disk space, or lower --quota-backend-bytes",
+		causes:  []Code{DiskFull},
 	},
 	{
 		code: OldCopies, severity: Warning, scope: ScopeMachine, effects: private,

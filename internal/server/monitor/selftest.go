@@ -125,7 +125,11 @@ func (in *Inspector) checkDisk() {
 	if in.Machine.ObserveTLS != nil {
 		found = append(found, in.Machine.ObserveTLS()...)
 	}
-	// The disk is the root's to report. The database can grow to its quota, and a snapshot from
+	setup := in.Machine.Setup
+	if datadir.IsFull(in.FS, in.DataDir) || setup != nil && datadir.IsFull(in.FS, setup.LogDir) {
+		found = append(found, health.Observation{Code: health.DiskFull})
+	}
+	// Only the root reports low space. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.
 	if usage, err := in.FS.GetDiskUsage(in.DataDir); err == nil && !in.Local.IsLogical() {
 		need := cmp.Or(2*max(in.Quota(), 0), minFreeBytes) - in.Store.PhysicalBytes()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -33,7 +34,6 @@ type Member interface {
 	ID() group.MemberID
 	Ready() <-chan struct{}
 	MemberTable() store.MemberTable
-	Members() []store.Member
 	IsCorrupt(id group.MemberID) bool
 	// Connected reports whether a peer is reachable.
 	Connected(id group.MemberID) bool
@@ -113,24 +113,18 @@ func (a *Agent) runOffers(ctx context.Context) {
 	}
 }
 
-// fitToLead reports whether this member has no local problem, and is connected to a majority of the
-// voting members.
+// fitToLead reports whether this member has no local problem, and is connected to a quorum without
+// the witness. It sends no pings, because an idle member calls it once per election timeout.
 func (a *Agent) fitToLead() bool {
 	self := a.Member.ID()
 	if a.ShortOfMemory() || a.Member.IsCorrupt(self) ||
 		a.SyncTime() > a.ElectionTimeout/2 || a.Damage() != nil {
 		return false
 	}
-	voters, connected := 0, 0
-	for _, m := range a.Member.Members() {
-		if m.IsLearner {
-			continue
-		}
-		if voters++; m.ID == self || a.Member.Connected(m.ID) {
-			connected++
-		}
-	}
-	return 2*connected > voters
+	config := a.Member.MemberTable().Config
+	return config.IsQuorum(slices.DeleteFunc(config.Members(), func(id group.MemberID) bool {
+		return id != self && !a.Member.Connected(id)
+	})...)
 }
 
 // HandleOffer handles an offer on the leader.

@@ -94,7 +94,7 @@ func CheckUsable(fs vfs.FS, path, walDir string) error {
 			return fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)
 		}
 	}
-	if err := d.checkWritable(d.home); err != nil {
+	if err := checkWritable(d.fs, d.home); err != nil {
 		return fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)
 	}
 	return nil
@@ -144,16 +144,17 @@ func (d *Dir) checkAccess(path string, depth int) error {
 			return err
 		}
 	}
-	return d.checkWritable(path)
+	return checkWritable(d.fs, path)
 }
 
 // checkWritable writes and deletes a small file in dir.
-func (d *Dir) checkWritable(dir string) error {
-	path := d.fs.PathJoin(dir, ".write-test")
-	f, err := d.fs.Create(path, vfs.WriteCategoryUnspecified)
+func checkWritable(fs vfs.FS, dir string) error {
+	path := fs.PathJoin(dir, ".write-test")
+	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(make([]byte, 4096))
-	return errors.Join(err, f.Sync(), f.Close(), d.fs.Remove(path))
+	// Unlike Remove, RemoveAll succeeds if a concurrent "kvorum check config" has deleted the file.
+	return errors.Join(err, f.Sync(), f.Close(), fs.RemoveAll(path))
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -27,18 +28,27 @@ func Preflight(fs vfs.FS, path, walDir string) (Identity, error) {
 		return id, err
 	}
 	d.SetLogDir(walDir)
-	for _, dir := range []string{d.home, d.StatePath(), d.LogPath()} {
-		for absent(fs, dir) && fs.PathDir(dir) != dir { // the start creates it
-			dir = fs.PathDir(dir)
-		}
-		if err := d.checkWritable(dir); err != nil {
-			return id, fmt.Errorf("a test write failed: %w", err)
-		}
-		disk, err := fs.GetDiskUsage(dir)
-		if err == nil && disk.TotalBytes > 0 && disk.AvailBytes < minStartBytes {
-			return id, fmt.Errorf("the disk of %s has less than %d MiB of free space", dir,
-				minStartBytes>>20)
-		}
+	return id, cmp.Or(CheckCreate(fs, d.home), CheckCreate(fs, d.StatePath()),
+		CheckCreate(fs, d.LogPath()))
+}
+
+// CheckCreate tests that files can be written in dir or, if it is missing, that it can be created.
+func CheckCreate(fs vfs.FS, dir string) error {
+	for absent(fs, dir) && fs.PathDir(dir) != dir {
+		dir = fs.PathDir(dir)
 	}
-	return id, nil
+	if err := checkWritable(fs, dir); err != nil {
+		return fmt.Errorf("a test write failed: %w", err)
+	}
+	if IsFull(fs, dir) {
+		return fmt.Errorf("the disk of %s has less than %d MiB of free space", dir,
+			minStartBytes>>20)
+	}
+	return nil
+}
+
+// IsFull reports whether the disk of dir is known to lack the space for a segment of the Raft log.
+func IsFull(fs vfs.FS, dir string) bool {
+	disk, err := fs.GetDiskUsage(dir)
+	return err == nil && disk.TotalBytes > 0 && disk.AvailBytes < minStartBytes
 }
