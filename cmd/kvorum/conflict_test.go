@@ -92,7 +92,7 @@ func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
 			keep := a.command("conflict", "--keep=a", "--data-dir="+dirC)
 			expect(t, exitUsage, append(keep, "--yes"), "stop the member first")
 			c.halt()
-			expect(t, exitUsage, keep, "pass --yes")
+			expect(t, exitUsage, keep, "pass --yes", "reached revision 4")
 			expect(t, exitUsage, a.command("conflict", "--keep=a", "--yes",
 				"--data-dir="+filepath.Join(shelf, "new-c")), "has no conflict with it")
 			expect(t, 0, append(keep, "--yes"), "kvorum member replace")

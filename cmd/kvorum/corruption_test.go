@@ -88,14 +88,26 @@ func TestSalvageWithMissingFiles(t *testing.T) {
 	a, _ := newMember(t, dir, "a")
 	a.start(t)
 	expect(t, 0, a.command("put", "key", "value"))
-	a.halt()
-	for _, name := range []string{"log", "state/CURRENT"} {
-		must(t)(nil, os.RemoveAll(filepath.Join(dir, "a", name)))
+	lose := func(names string) {
+		a.halt()
+		for name := range strings.FieldsSeq(names) {
+			must(t)(nil, os.RemoveAll(filepath.Join(dir, "a", name)))
+		}
 	}
-	expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
-	expect(t, 0, a.recoverWith("--salvage", "--yes"), "MAY BE LOST", "is missing")
-	a.start(t)
-	expect(t, 0, a.command("get", "key"), "value")
+	for _, c := range []struct{ lost, problem, plan string }{
+		{"state", "database is missing", "No current value is lost"},
+		{"IDENTITY", "IDENTITY file", "No current value is lost"},
+		{"log state/CURRENT", "is missing", "MAY BE LOST"},
+	} {
+		lose(c.lost)
+		expect(t, exitUsage, a.recoverWith("--salvage"), "pass --yes") // it must repair nothing
+		expect(t, 1, a.recoverWith("--yes"), "pass --salvage")
+		expect(t, 0, a.recoverWith("--salvage", "--yes"), c.problem, c.plan)
+		a.start(t)
+		expect(t, 0, a.command("get", "key"), "value")
+	}
+	lose("state") // the log now begins at a recovery
+	expect(t, 1, a.recoverWith("--salvage", "--yes"), "requires the whole Raft log")
 }
 
 func TestSalvageOfRootAndLogicalCluster(t *testing.T) {
@@ -114,6 +126,8 @@ func TestSalvageOfRootAndLogicalCluster(t *testing.T) {
 	for _, pattern := range []string{"state/db-*/*.sst", "clusters/*/*/state/db-*/*.sst"} {
 		corruptFiles(t, filepath.Join(dir, "a"), pattern, value[1000:1012])
 	}
+	identities, _ := filepath.Glob(filepath.Join(dir, "a", "clusters/*/*/IDENTITY"))
+	must(t)(nil, os.Remove(identities[0]))
 	expect(t, 0, a.recoverWith("--all", "--salvage", "--dry-run"), "shop is salvaged")
 	expect(t, 0, a.recoverWith("--all", "--salvage", "--yes"), "No current value is lost")
 	a.start(t)

@@ -60,6 +60,8 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "a", "clusters", "UNCONFIRMED")); err == nil {
 		t.Error("the tenant would wait for the root after every restart")
 	}
-	expect(t, 0, append(setAside, "--all"))
+	expect(t, 0, append(setAside, "--all", "--dry-run"),
+		"shop: this machine gives up its copy, at revision")
+	expect(t, 0, append(setAside, "--all"), "Moved")
 	expect(t, 0, restore, "shop: set aside with --all")
 }

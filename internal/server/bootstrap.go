@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -81,9 +82,9 @@ func (s *Server) bootstrap(members []store.Member) error {
 	}
 	var err error
 	if create := s.cfg.CreateDatabase; create != nil {
-		err = create(s.dir.StatePath(), firstPosition(members), members)
+		err = create(s.dir.StatePath(), restore.FirstPosition(members), members)
 	} else {
-		err = store.Create(s.storeOptions(), firstPosition(members), members)
+		err = store.Create(s.storeOptions(), restore.FirstPosition(members), members)
 	}
 	if err != nil {
 		return fmt.Errorf("failed to create database: %w", err)
@@ -92,15 +93,6 @@ func (s *Server) bootstrap(members []store.Member) error {
 		fmt.Sprintf("%x", s.Local.ClusterID()),
 		"members", len(members))
 	return nil
-}
-
-// firstPosition returns the Raft position of a new cluster's initial state.
-func firstPosition(members []store.Member) group.Position {
-	pos := group.Position{Index: 1, Term: 1, ConfigIndex: 1}
-	for _, m := range members {
-		pos.Config.Voters = append(pos.Config.Voters, m.ID)
-	}
-	return pos
 }
 
 // newDiskID returns a random ID for a data directory.

@@ -13,8 +13,9 @@ func RestoreTarget(cfg Config) (restore.Member, error) {
 	}
 	members := cfg.members()
 	return restore.Member{
-		DataDir: cfg.DataDir, Name: cfg.Name, Members: members, Position: firstPosition(members),
-		Store: cfg.RestoreOptions(), SegmentBytes: cfg.Limits.SegmentBytes,
+		DataDir: cfg.DataDir, Name: cfg.Name, Members: members,
+		Position: restore.FirstPosition(members),
+		Store:    cfg.RestoreOptions(), SegmentBytes: cfg.Limits.SegmentBytes,
 	}, nil
 }
 

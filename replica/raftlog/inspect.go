@@ -24,6 +24,8 @@ type Record struct {
 	// Config reports whether the entry is a configuration change.
 	Config bool
 	Data   []byte // entry data; valid until visit returns
+	// Identity is that of the log.
+	Identity Identity
 }
 
 // Inspect calls visit for every record of the log in dir, in order. It is read-only and accepts a

@@ -98,7 +98,7 @@ func (r *replay) record(rec record) error {
 	}
 	info := Record{
 		Segment: r.path, Offset: rec.offset, Bytes: rec.end() - rec.offset, Type: rec.typ.String(),
-		Boot: rec.boot,
+		Boot: rec.boot, Identity: r.head.identity,
 	}
 	ok := true
 	switch rec.typ {

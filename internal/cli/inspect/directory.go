@@ -32,16 +32,20 @@ type Directory struct {
 // at once. It returns a wrapped datadir.ErrInUse while a member is running on the directory, and
 // any error from datadir.ReadIdentity.
 func Open(path string) (*Directory, error) {
-	fs := vfs.Default
-	id, err := datadir.ReadIdentity(fs, path)
+	id, err := datadir.ReadIdentity(vfs.Default, path)
 	if err != nil {
 		return nil, err
 	}
+	return OpenAs(path, id)
+}
+
+// OpenAs is like Open, with an identity that the caller has read.
+func OpenAs(path string, id datadir.Identity) (*Directory, error) {
 	lock, err := datadir.LockToRead(path)
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
-	d := &Directory{Path: path, Identity: id, fs: fs, lock: lock}
+	d := &Directory{Path: path, Identity: id, fs: vfs.Default, lock: lock}
 	d.isHost = d.detectHost()
 	return d, nil
 }

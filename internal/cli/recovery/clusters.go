@@ -242,7 +242,24 @@ func (c Clusters) estimate(ctx context.Context, job *restore.Job, preview bool) 
 }
 
 func (c Clusters) note(e *logical.Entry, a restore.Action, reason string) *restore.Store {
-	s := &restore.Store{Name: e.Name, Action: a, Reason: reason}
-	c.Job.Plan.Stores = append(c.Job.Plan.Stores, s)
-	return s
+	return c.Job.Plan.Add(e.Name, a, reason)
+}
+
+// Copy is the data directory of a logical cluster's member.
+type Copy struct {
+	*logical.Entry
+	Dir string
+}
+
+// Copies returns the copies in a machine's data directory.
+func Copies(dataDir string) (all []Copy, err error) {
+	stored, err := logical.StoredEntries(vfs.Default, dataDir)
+	entries, _ := logical.Entries(nil, stored...) // it only sorts them
+	for _, e := range entries {
+		dir, failed := e.MemberDir(vfs.Default, dataDir)
+		if err = cmp.Or(err, failed); dir != "" {
+			all = append(all, Copy{e, dir})
+		}
+	}
+	return all, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/logical"
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -25,7 +26,10 @@ func OptionsOf(member *node.Config) (o Options, err error) {
 	cfg := &member.Server
 	o = Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Members: cfg.InitialCluster, Witness: cfg.Witness,
-		FindCluster: member.FindCluster,
+		FindCluster: member.FindCluster, LogDir: cfg.LogDir,
+	}
+	if initial, err := server.RestoreTarget(*cfg); err == nil {
+		o.Founders = initial.Members
 	}
 	if cfg.Archive != nil {
 		o.Archive = cfg.Archive.Store

@@ -3,6 +3,12 @@ package recovery
 import (
 	"errors"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/cli/inspect"
+	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/handshake"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 // errCorruptDatabase marks a member whose Raft log is intact, and which can therefore vote.
@@ -10,10 +16,28 @@ var errCorruptDatabase = errors.New("its database is corrupt")
 
 func (s *Source) isCorrupt() bool { return s.mark == errCorruptDatabase }
 
-// errCorruptLog marks a stopped member that cannot vote. Its database may be corrupt too.
+// errCorruptLog marks a stopped member that cannot vote. It also stands for a lost identity file or
+// database directory.
 var errCorruptLog = errors.New("its Raft log is corrupt or missing")
 
 func (s *Source) needsSalvage() bool { return s.isCorrupt() || s.mark == errCorruptLog }
+
+func (s *Source) setLost(problem string) {
+	s.mark, s.State, s.Problem = errCorruptLog, Unusable, problem
+}
+
+// setLostDatabase describes a member that has only its Raft log. Entries are requests, so they
+// yield the data only if all of them are applied to the initial state.
+func (s *Source) setLostDatabase(r *inspect.Report, id datadir.Identity, founders []store.Member) {
+	whole := r.Log.First == 2 && uint64(r.Log.Entries)+1 >= r.Log.Last && !r.LogLost
+	if !whole || !handshake.BeganBlank(id) || membership.ClusterID(founders) != id.Cluster {
+		s.fail(Unusable, errors.New("its database is missing, and a salvage requires the whole "+
+			"Raft log of a cluster that began empty, and its original --initial-cluster and token"))
+		return
+	}
+	s.setLost("its database is missing")
+	s.salvage.Founders, s.Term, s.Index, s.Revision = founders, r.Log.LastTerm, r.Log.Last, 1
+}
 
 // setCorrupt records the error of a database.
 func (s *Source) setCorrupt(cause error) {

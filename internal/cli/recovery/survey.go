@@ -79,6 +79,7 @@ type Source struct {
 	witness      *store.WitnessSetting
 	witnessVotes bool
 	catalog      store.Catalog
+	salvage      restore.Salvage
 }
 
 func (s *Source) usable() bool {
@@ -96,8 +97,10 @@ func (s *Source) setMark(state State, mark error) {
 
 // Options specify what Inspect examines.
 type Options struct {
-	// Name and DataDir describe the member to recover.
-	Name, DataDir string
+	// Name, DataDir and LogDir describe the member to recover.
+	Name, DataDir, LogDir string
+	// Founders are the initial members that follow from its flags.
+	Founders []store.Member
 	// Survivors are the data directories of other stopped members.
 	Survivors []string
 	// Members maps names to peer URLs. It is used if no data directory has a member list.
@@ -200,7 +203,8 @@ func (s *Survey) Data(source *Source, progress archive.Progress) restore.Source 
 	}
 	dir := restore.Directory{Path: source.Location, Revision: source.Revision}
 	if source.needsSalvage() {
-		return restore.Salvage{Directory: dir, Progress: progress}
+		source.salvage.Directory, source.salvage.Progress = dir, progress
+		return source.salvage
 	}
 	return dir
 }
@@ -227,7 +231,7 @@ func (s *Survey) Self() (name string, peerURLs []string) {
 	switch id, _ := datadir.ReadIdentity(vfs.Default, o.DataDir); {
 	case o.Rehearsal || self.ID == "":
 	case i >= 0:
-		return self.Name, s.members[i].PeerURLs
+		return cmp.Or(id.Name, s.members[i].Name, self.Name), s.members[i].PeerURLs
 	case id.PeerURLs != "": // the member was removed
 		return self.Name, strings.Split(id.PeerURLs, ",")
 	}
@@ -293,7 +297,17 @@ func (s *Survey) addDirectory(path, name string) error {
 // readDirectory fills in the state of a stopped member.
 func (s *Survey) readDirectory(source *Source, path string) error {
 	source.Location, source.State = path, Stopped
+	if path == s.options.DataDir {
+		source.salvage.LogDir = s.options.LogDir
+	}
 	dir, err := inspect.Open(path)
+	lostIdentity := err
+	if err != nil && !etcdmigrate.HasEtcdData(vfs.Default, path) {
+		if id, failed := datadir.SalvageIdentity(vfs.Default, path,
+			source.salvage.LogDir); failed == nil {
+			dir, err = inspect.OpenAs(path, id)
+		}
+	}
 	switch {
 	case errors.Is(err, datadir.ErrInUse):
 		return usage.Errorf("%w: check with \"kvorum status\" that the quorum is lost, then stop "+
@@ -318,15 +332,19 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 			"etcd: %s", path, forceNewAdvice)
 	}
 	r := inspect.Check(dir)
-	source.Name, source.ID = r.Name, r.Member
+	source.Name, source.ID = cmp.Or(r.Name, source.Name, r.Member), r.Member
 	if !s.sameCluster(r.Cluster, source) {
 		return nil
 	}
 	switch {
+	case r.Log != nil && !dir.Identity.Removed && datadir.LacksDatabase(vfs.Default, path):
+		source.setLostDatabase(r, dir.Identity, s.options.Founders)
+	case lostIdentity != nil && len(r.Damage) == 0 && r.State.Index > 0:
+		source.setLost("its IDENTITY file is corrupt or missing")
 	case r.Salvageable != nil && !dir.Identity.Removed:
 		r.State = r.Salvageable
-		if source.setCorrupt(errors.New(r.Damage[0])); r.LogLost {
-			source.setMark(Unusable, errCorruptLog)
+		if source.setCorrupt(errors.New(r.Damage[0])); r.LogLost || lostIdentity != nil {
+			source.setLost(cmp.Or(lostIdentity, errCorruptLog).Error())
 			r.Log.Last = max(r.Log.Last, r.State.Index)
 			r.Log.LastTerm = max(r.Log.LastTerm, r.State.Term)
 		}

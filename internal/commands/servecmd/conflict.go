@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -136,10 +135,10 @@ func (c *conflictCommand) run(cmd *cobra.Command, _ []string) error {
 	return err
 }
 
-func (r *conflictResult) sideOf(name string) *memberops.Side {
-	for i := range r.Sides {
-		if slices.Contains(r.Sides[i].Members, name) {
-			return &r.Sides[i]
+func sideOf(sides []memberops.Side, name string) *memberops.Side {
+	for i := range sides {
+		if slices.Contains(sides[i].Members, name) {
+			return &sides[i]
 		}
 	}
 	return nil
@@ -150,7 +149,7 @@ func (r *conflictResult) findUnchecked(rows []memberops.Status) {
 	r.Unchecked = []string{}
 	for _, row := range rows {
 		name := memberops.Name(row.Name)
-		if r.sideOf(name) == nil && (row.Name == "" || !slices.Contains(r.Unchecked, name)) {
+		if sideOf(r.Sides, name) == nil && (row.Name == "" || !slices.Contains(r.Unchecked, name)) {
 			r.Unchecked = append(r.Unchecked, name)
 		}
 		if row.Displaced {
@@ -231,7 +230,7 @@ func (r *conflictResult) print(out io.Writer) {
 func (c *conflictCommand) setAside(
 	cmd *cobra.Command, conn *client.Client, out io.Writer, r *conflictResult, members []*pb.Member,
 ) error {
-	side := r.sideOf(c.keep)
+	side := sideOf(r.Sides, c.keep)
 	switch {
 	case side == nil:
 		return usage.Errorf("member %s did not respond, or is not in the cluster at --endpoints: "+
@@ -256,12 +255,12 @@ func (c *conflictCommand) setAside(
 		return usage.Errorf("%s belongs to an application built on package host: see --help",
 			c.dataDir)
 	}
-	copies, err := c.conflictingCopies(cmd.Context(), conn)
+	r.Plan = c.planRoot(dir.Identity, side, members, c.hasDiverged(cmd.Context(), conn))
+	copies, err := c.planClusters(cmd.Context(), conn, r.Plan)
 	if err != nil {
 		return err
 	}
-	diverged := c.hasDiverged(cmd.Context(), conn)
-	if r.Plan = c.plan(dir.Identity, side, members, copies, diverged); len(r.Plan.Losses) == 0 {
+	if len(r.Plan.Losses) == 0 {
 		return usage.Errorf("%s is on the side of member %s, and has no conflict with it: check "+
 			"--data-dir and --keep", c.dataDir, c.keep)
 	}
@@ -273,12 +272,12 @@ func (c *conflictCommand) setAside(
 	if err := cmdutil.Confirm(cmd, c.yes, "The files are moved, not deleted."); err != nil {
 		return err
 	}
-	for _, name := range r.Plan.Names(restore.Restore) {
-		former, err := logical.SetAside(vfs.Default, copies[name])
+	for _, e := range copies {
+		former, err := logical.SetAside(vfs.Default, e.Dir)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "Moved the data of logical cluster %s to %s.\n", name, former)
+		fmt.Fprintf(out, "Moved the data of logical cluster %s to %s.\n", e.Name, former)
 	}
 	if r.Plan.Stores[0].Action == restore.Keep {
 		fmt.Fprintln(out, "Start the member as usual.")
@@ -301,12 +300,11 @@ func (c *conflictCommand) hasDiverged(ctx context.Context, conn *client.Client) 
 	})
 }
 
-// plan lists the stores that the stopped machine gives up, and will receive from the other side.
-func (c *conflictCommand) plan(
-	id datadir.Identity, side *memberops.Side, members []*pb.Member, copies map[string]string,
-	diverged bool,
+// planRoot decides whether the stopped machine gives up its copy of the root.
+func (c *conflictCommand) planRoot(
+	id datadir.Identity, side *memberops.Side, members []*pb.Member, diverged bool,
 ) *restore.Plan {
-	p, source := restore.NewPlan(), "member "+c.keep
+	p := new(restore.Plan)
 	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		p.Warn("the history of %s is unreadable: %v", c.dataDir, err)
@@ -315,27 +313,26 @@ func (c *conflictCommand) plan(
 	listed := slices.ContainsFunc(members, func(m *pb.Member) bool {
 		return m.ID == uint64(id.Member)
 	})
-	if root := p.Stores[0]; listed && !diverged && own.ID() != 0 && side.History.Contains(own) {
-		root.Action = restore.Keep
+	if listed && !diverged && own.ID() != 0 && side.History.Contains(own) {
+		p.Add(restore.RootName, restore.Keep, "")
 	} else {
-		root.Source, root.Revision, root.NextRevision = source, side.Revision, side.Revision
-		p.Losses = []string{fmt.Sprintf("Member %s gives up its data (%s) for that of %s (%s).",
-			id.Name, own, source, side.History)}
-	}
-	for _, name := range slices.Sorted(maps.Keys(copies)) {
-		p.Stores = append(p.Stores,
-			&restore.Store{Name: name, Action: restore.Restore, Source: source})
-		p.Losses = append(p.Losses,
-			fmt.Sprintf("Member %s gives up its copy of logical cluster %s.", id.Name, name))
+		c.giveUp(p, restore.RootName, c.dataDir, side)
 	}
 	return p
+}
+
+// giveUp plans to replace the copy in dir with the data of a side.
+func (c *conflictCommand) giveUp(p *restore.Plan, name, dir string, side *memberops.Side) {
+	s := p.Add(name, restore.Restore, "")
+	s.Source, s.Revision, s.NextRevision = "member "+c.keep, side.Revision, side.Revision
+	p.GiveUp(s, vfs.Default, dir)
 }
 
 // setRootAside moves the files of the root's member, and prints how to start it again.
 func (c *conflictCommand) setRootAside(
 	out io.Writer, r *conflictResult, id datadir.Identity, members []*pb.Member,
 ) (err error) {
-	side := r.sideOf(c.keep)
+	side := sideOf(r.Sides, c.keep)
 	name := "conflict-" + time.Now().UTC().Format("20060102T150405Z")
 	if r.SetAside, err = datadir.Keep(vfs.Default, c.dataDir, id.LogDir, name); err != nil {
 		return err

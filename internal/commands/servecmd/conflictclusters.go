@@ -14,10 +14,11 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
+	"github.com/kvorum/kvorum/internal/cli/recovery"
 	"github.com/kvorum/kvorum/internal/commands/cmdutil"
-	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 )
 
 // clusterConflict is a logical cluster whose members have conflicting histories.
@@ -80,31 +81,23 @@ func (c clusterConflict) print(out io.Writer) {
 	}
 }
 
-// conflictingCopies returns the directories of the logical clusters on the stopped machine that
-// conflict with the side that is kept, by name. That side must have a leader.
-func (c *conflictCommand) conflictingCopies(
-	ctx context.Context, conn *client.Client,
-) (map[string]string, error) {
-	fs, dirs := vfs.Default, make(map[string]string)
-	entries, err := logical.StoredEntries(fs, c.dataDir)
-	for _, e := range entries {
-		dir, err := e.MemberDir(fs, c.dataDir)
-		if err != nil {
-			return nil, err
-		}
-		if dir == "" || !e.Active() {
-			continue
-		}
+// planClusters adds the copies on the stopped machine that conflict with the side that is kept, and
+// returns them. That side must have a leader.
+func (c *conflictCommand) planClusters(
+	ctx context.Context, conn *client.Client, p *restore.Plan,
+) (conflicting []recovery.Copy, err error) {
+	copies, err := recovery.Copies(c.dataDir)
+	for _, e := range slices.DeleteFunc(copies, func(e recovery.Copy) bool { return !e.Active() }) {
 		sides, err := c.clusterSides(ctx, conn, e.ID)
 		if err != nil {
 			return nil, fmt.Errorf("failed to check logical cluster %s: %w", e.Name, err)
 		}
-		own, _ := history.ReadStopped(fs, datadir.LogPath(fs, dir)) // unknown is no conflict
-		if i := slices.IndexFunc(sides, func(s memberops.Side) bool {
-			return slices.Contains(s.Members, c.keep)
-		}); i >= 0 && sides[i].Leader != "" && sides[i].History.Conflicts(own) {
-			dirs[e.Name] = dir
+		// An unknown history is no conflict.
+		own, _ := history.ReadStopped(vfs.Default, datadir.LogPath(vfs.Default, e.Dir))
+		if s := sideOf(sides, c.keep); s != nil && s.Leader != "" && s.History.Conflicts(own) {
+			c.giveUp(p, e.Name, e.Dir, s)
+			conflicting = append(conflicting, e)
 		}
 	}
-	return dirs, err
+	return conflicting, err
 }

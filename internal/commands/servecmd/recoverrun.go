@@ -200,7 +200,7 @@ func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
 	c.Bar.Show("recovering the data")
 	c.result.Kept, err = restore.Survivor{
 		DataDir: c.Cfg.DataDir, PeerURLs: c.Cfg.InitialCluster[c.Cfg.Name],
-		Store: c.Cfg.RestoreOptions(),
+		Name: c.Cfg.Name, Store: c.Cfg.RestoreOptions(),
 	}.Recover(c.Cmd.Context(), c.Job)
 	return err
 }

@@ -13,20 +13,21 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/inspect"
+	"github.com/kvorum/kvorum/internal/cli/recovery"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 type setAsideCommand struct {
-	output         terminal.OutputFlag
-	dir, walDir    string
-	all, atRestart bool
+	output                 terminal.OutputFlag
+	dir, walDir            string
+	all, atRestart, dryRun bool
 }
 
 // setAsideResult is the output of set-aside -o json.
@@ -36,7 +37,8 @@ type setAsideResult struct {
 	Kept      string `json:"previous_data,omitempty"`
 	AtRestart bool   `json:"at_restart,omitempty"`
 	// Clusters is the number of logical clusters whose data stays in place.
-	Clusters int `json:"remaining_clusters"`
+	Clusters int           `json:"remaining_clusters"`
+	Plan     *restore.Plan `json:"plan,omitempty"`
 }
 
 func NewSetAsideCommand() *cobra.Command {
@@ -64,6 +66,7 @@ keeps exiting, use "kubectl debug"; see docs/operations/kubernetes.md.`,
 	f := cmd.Flags()
 	f.BoolVar(&c.all, "all", false, "also move the logical clusters, for a restore of all stores")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member move its data when it next starts")
+	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan, but change nothing")
 	f.StringVar(&c.walDir, "wal-dir", "", "the member's --wal-dir, if it has one")
 	return cmd
 }
@@ -92,6 +95,11 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 		return cmdutil.HintedError{Err: fmt.Errorf("set-aside: %w", err)} // without client hints
 	case c.output.JSON():
 		return terminal.PrintJSON(cmd.OutOrStdout(), result)
+	case c.dryRun:
+		result.Plan.Print(cmd.OutOrStdout())
+		return nil
+	case result.Kept != "":
+		result.Plan.Print(cmd.ErrOrStderr())
 	}
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), result)
 	return err
@@ -99,14 +107,14 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 
 // request implements --at-restart.
 func (c *setAsideCommand) request() (r setAsideResult, err error) {
-	if c.all || c.walDir != "" {
-		return r, usage.Errorf("--at-restart excludes --all and --wal-dir")
+	if c.all || c.dryRun || c.walDir != "" {
+		return r, usage.Errorf("--at-restart excludes --all, --dry-run and --wal-dir")
 	}
 	if _, err := datadir.ReadIdentity(vfs.Default, c.dir); err != nil &&
 		!errors.Is(err, datadir.ErrDamaged) {
 		return r, err
 	}
-	copies, err := c.copies()
+	copies, err := recovery.Copies(c.dir)
 	if err != nil {
 		return r, err
 	}
@@ -115,19 +123,20 @@ func (c *setAsideCommand) request() (r setAsideResult, err error) {
 }
 
 func (c *setAsideCommand) move() (r setAsideResult, err error) {
-	copies, err := c.copies()
+	copies, err := recovery.Copies(c.dir)
 	if err = cmp.Or(err, c.checkRoot()); err != nil {
 		return r, err
 	}
-	for _, dir := range copies { // they run even while the root's member waits, without its lock
-		if lock, err := datadir.LockToRead(dir); errors.Is(err, datadir.ErrInUse) {
+	for _, e := range copies { // they run even while the root's member waits, without its lock
+		if lock, err := datadir.LockToRead(e.Dir); errors.Is(err, datadir.ErrInUse) {
 			return r, err
 		} else if err == nil {
 			_ = lock.Close()
 		}
 	}
-	if r.DataDir = c.dir; !c.all {
-		r.Clusters = len(copies)
+	r.DataDir, r.Plan = c.dir, c.plan(copies)
+	if r.Clusters = len(r.Plan.Names(restore.Keep)); c.dryRun {
+		return r, nil
 	}
 	if r.Kept, err = datadir.SetAside(vfs.Default, c.dir, c.walDir, c.all, time.Now()); err != nil {
 		return r, fmt.Errorf("%w: correct that, and run the command again", err)
@@ -135,16 +144,19 @@ func (c *setAsideCommand) move() (r setAsideResult, err error) {
 	return r, removeRestartRequest(c.dir) // it would apply to the next data
 }
 
-// copies returns the data directories of the machine's logical clusters.
-func (c *setAsideCommand) copies() (dirs []string, err error) {
-	entries, err := logical.StoredEntries(vfs.Default, c.dir)
-	for _, e := range entries {
-		dir, failed := e.MemberDir(vfs.Default, c.dir)
-		if err = cmp.Or(err, failed); dir != "" {
-			dirs = append(dirs, dir)
+func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
+	p := new(restore.Plan)
+	add := func(name, dir string, moves bool) {
+		if s := p.Add(name, restore.Keep, ""); moves {
+			s.Action = restore.SetAside
+			p.GiveUp(s, vfs.Default, dir)
 		}
 	}
-	return dirs, err
+	add(restore.RootName, c.dir, datadir.HasMember(vfs.Default, c.dir))
+	for _, e := range copies {
+		add(e.Name, e.Dir, c.all)
+	}
+	return p
 }
 
 // checkRoot rejects the directories of other programs, and a wrong --wal-dir.

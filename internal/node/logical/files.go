@@ -181,7 +181,7 @@ func (f files) numbers(e *Entry) ([]int, error) {
 // memberDir is Entry.MemberDir.
 func (f files) memberDir(e *Entry) (string, error) {
 	numbers, err := f.numbers(e)
-	if len(numbers) == 0 || !datadir.Started(f.fs, f.dataDir(e, slices.Max(numbers))) {
+	if len(numbers) == 0 || !datadir.HasMember(f.fs, f.dataDir(e, slices.Max(numbers))) {
 		return "", err
 	}
 	return f.dataDir(e, slices.Max(numbers)), err

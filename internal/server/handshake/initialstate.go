@@ -79,6 +79,12 @@ func BeganEmpty(id datadir.Identity) (empty, known bool) {
 	return b.describe() == "empty", known
 }
 
+// BeganBlank is like BeganEmpty, but also rules out users, leases and settings.
+func BeganBlank(id datadir.Identity) bool {
+	b, _ := parseInitialState(id.InitialState)
+	return b == initialState{revision: 1, running: b.running}
+}
+
 // compare decides which of two members must stop. It returns 0 if both may continue, a negative
 // number if b must stop, and a positive number if other must stop. A running cluster always wins.
 // Otherwise the member with less data stops, so that the one with the keys stays up to report the

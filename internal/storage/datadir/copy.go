@@ -17,11 +17,17 @@ import (
 // from. The caller must hold the lock of from, and must not have opened its database, because
 // Pebble deletes files in the background. Database tables never change, so they become hard links
 // where possible.
-func Copy(fs vfs.FS, from, to string) error { return copier{fs: fs}.member(from, to) }
+func Copy(fs vfs.FS, from, to string) error {
+	id, err := ReadIdentity(fs, from)
+	if err != nil {
+		return err
+	}
+	return copier{fs: fs}.member(id, from, to)
+}
 
 // CopyReadable is like Copy, but omits files that are lost, and fills unreadable pages with zeros.
-func CopyReadable(fs vfs.FS, from, to string) error {
-	return copier{fs: fs, tolerant: true}.member(from, to)
+func CopyReadable(fs vfs.FS, id Identity, from, to string) error {
+	return copier{fs: fs, tolerant: true}.member(id, from, to)
 }
 
 type copier struct {
@@ -29,13 +35,9 @@ type copier struct {
 	tolerant bool
 }
 
-func (c copier) member(from, to string) error {
+func (c copier) member(id Identity, from, to string) error {
 	fs := c.fs
-	id, err := ReadIdentity(fs, from)
-	if err != nil {
-		return err
-	}
-	err = Make(fs, to, func(d *Dir) error {
+	err := Make(fs, to, func(d *Dir) error {
 		if err := c.tree(StatePath(fs, from), d.StatePath()); err != nil {
 			return err
 		}
@@ -127,11 +129,7 @@ func (d *Dir) RemoveRecoveryLeftovers() error {
 
 // ClearMarks lets a member start that has been recovered. The marks that it removes describe the
 // member's part in the former cluster.
-func (d *Dir) ClearMarks() error {
-	id, err := d.Read()
-	if err != nil {
-		return err
-	}
+func (d *Dir) ClearMarks(id Identity) error {
 	if id.Removed, id.PeerURLs = false, ""; id.ForceNew == ForceNewStarted {
 		id.ForceNew = ForceNewDone
 	}
@@ -146,9 +144,13 @@ func (d *Dir) ClearMarks() error {
 // file, who runs the member. kept is the copy of the previous data, or "".
 func (d *Dir) RestoreOwner(kept string) {
 	paths := []string{kept, d.LogPath(), d.StatePath(), d.ClustersPath(), d.join(lockFile)}
+	like := d.join(identityFile)
+	if absent(d.fs, like) {
+		like = d.home
+	}
 	for _, path := range paths {
 		if path != "" {
-			chownLike(d.fs, d.join(identityFile), d.fs.PathDir(path), d.fs.PathBase(path))
+			chownLike(d.fs, like, d.fs.PathDir(path), d.fs.PathBase(path))
 		}
 	}
 }

@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -47,6 +48,33 @@ func Verify(fs vfs.FS, path, walDir string) (Identity, error) {
 	return id, missing("the Raft log in " + d.LogPath())
 }
 
+// HasMember is like Started, but also covers a member that has lost its identity file.
+func HasMember(fs vfs.FS, path string) bool {
+	id, err := Verify(fs, path, "")
+	return id.Complete || err != nil
+}
+
+// SalvageIdentity is like ReadIdentity. If the file is corrupt or missing, it takes the IDs from
+// the Raft log, and returns an identity without a name. walDir is --wal-dir, or empty.
+func SalvageIdentity(fs vfs.FS, path, walDir string) (Identity, error) {
+	id, err := ReadIdentity(fs, path)
+	lost := errors.Is(err, ErrDamaged) || errors.Is(err, ErrForeign)
+	if d := locate(fs, path); lost && d.hasDatabase() && d.unfinished() == nil {
+		id = Identity{Complete: true, Joined: true, LogDir: walDir}
+		_ = raftlog.Inspect(fs, id.LogPath(fs, path), func(r raftlog.Record) error {
+			id.Cluster, id.Member, err = r.Identity.Cluster, r.Identity.Member, nil
+			return io.EOF
+		})
+	}
+	return id, err
+}
+
+// LacksDatabase reports whether the directory of a member's database is known to be missing.
+func LacksDatabase(fs vfs.FS, path string) bool {
+	_, err := fs.List(StatePath(fs, path))
+	return isAbsent(err) || err == nil && !locate(fs, path).hasDatabase()
+}
+
 // hasDatabase reports whether a database directory exists. The store handles its corruption.
 func (d *Dir) hasDatabase() bool {
 	names, _ := d.fs.List(d.StatePath())
@@ -84,7 +112,7 @@ func (d *Dir) hasMemberFiles() bool {
 // Raft log can be opened for writing. It distinguishes corruption from problems that a new member
 // would have too, such as wrong permissions, or a full or read-only disk.
 func CheckUsable(fs vfs.FS, path, walDir string) error {
-	d, err := lockDamaged(fs, path, walDir)
+	d, err := OpenDamaged(fs, path, walDir)
 	if err != nil {
 		return err
 	}
@@ -100,8 +128,8 @@ func CheckUsable(fs vfs.FS, path, walDir string) error {
 	return nil
 }
 
-// lockDamaged locks a directory regardless of its contents.
-func lockDamaged(fs vfs.FS, path, walDir string) (*Dir, error) {
+// OpenDamaged locks a directory regardless of its contents.
+func OpenDamaged(fs vfs.FS, path, walDir string) (*Dir, error) {
 	d := locate(fs, path)
 	d.SetLogDir(walDir)
 	err := durable.MakeDir(fs, d.home)

@@ -26,7 +26,7 @@ const keptDir = ".autopilot"
 // reports damage, the old member cannot start with part of its Raft log, and a second call with the
 // same name completes the move.
 func Keep(fs vfs.FS, path, walDir, name string) (kept string, err error) {
-	d, err := lockDamaged(fs, path, walDir)
+	d, err := OpenDamaged(fs, path, walDir)
 	if err != nil {
 		return "", err
 	}

@@ -39,73 +39,56 @@ func (d Directory) Describe(context.Context) (Extent, error) {
 // Load implements Source. It applies the entire Raft log to a copy. That includes entries that are
 // not known to be committed, because any of them may have been acknowledged.
 func (d Directory) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
-	scratch, remove, err := d.copyBeside(opts)
+	fs := opts.FS
+	scratch := fs.PathJoin(fs.PathDir(opts.Dir), datadir.RecoveryScratch)
+	defer func() { _ = fs.RemoveAll(scratch) }() // or the next recovery deletes it
+	id, err := datadir.ReadIdentity(fs, d.Path)
+	if err = errors.Join(err, fs.RemoveAll(scratch), fs.RemoveAll(opts.Dir)); err == nil {
+		err = datadir.Copy(fs, d.Path, scratch)
+	}
+	if err == nil {
+		err = durable.Rename(fs, datadir.StatePath(fs, scratch), opts.Dir)
+	}
 	if err != nil {
 		return nil, err
 	}
-	defer remove()
-	if err := opts.FS.RemoveAll(opts.Dir); err != nil {
-		return nil, err
-	}
-	if err := durable.Rename(opts.FS, datadir.StatePath(opts.FS, scratch), opts.Dir); err != nil {
-		return nil, err
-	}
-	source, err := openStopped(opts, scratch)
+	id.LogDir = "" // the copy contains its Raft log
+	source, err := openStopped(opts, scratch, id)
 	if err != nil {
 		return nil, err
 	}
-	l := &Loaded{Store: source.store, Cluster: source.id.Cluster}
-	l.Highest = source.highest()
+	l := &Loaded{Store: source.store, Cluster: id.Cluster,
+		Extent: Extent{Highest: source.highest()}}
 	if err := errors.Join(source.replay(ctx), source.log.Close()); err != nil {
 		return nil, errors.Join(err, source.store.Close())
 	}
 	return l, nil
 }
 
-// copyBeside copies the data directory to a temporary one next to opts.Dir.
-func (d Directory) copyBeside(opts store.Options) (scratch string, remove func(), err error) {
-	fs := opts.FS
-	scratch = fs.PathJoin(fs.PathDir(opts.Dir), datadir.RecoveryScratch)
-	if err = fs.RemoveAll(scratch); err == nil {
-		err = datadir.Copy(fs, d.Path, scratch)
-	}
-	return scratch, func() { _ = fs.RemoveAll(scratch) }, err // or the next recovery deletes it
-}
-
 // stopped is the database and the Raft log of a member that is not running.
 type stopped struct {
-	id    datadir.Identity
 	store *store.Store
 	log   *raftlog.Log // nil if it is corrupt
 }
 
 // openStopped opens the database in opts.Dir with the Raft log of a data directory, and completes
 // the installation of a snapshot if one was interrupted.
-func openStopped(opts store.Options, dir string) (m stopped, err error) {
-	database, err := store.Open(opts)
-	if err != nil {
+func openStopped(opts store.Options, dir string, id datadir.Identity) (m stopped, err error) {
+	if m.store, err = store.Open(opts); err != nil {
 		return m, err
 	}
-	if m, err = openLog(opts.FS, dir); err != nil {
-		return m, errors.Join(err, database.Close())
+	if m.log, err = raftlog.Open(logOptions(opts.FS, dir, id)); err != nil {
+		return m, errors.Join(err, m.store.Close())
 	}
-	m.store = database
-	if _, err := core.NewApplier(m.id.Member, m.log, m.store); err != nil {
+	if _, err := core.NewApplier(id.Member, m.log, m.store); err != nil {
 		return m, errors.Join(err, m.close())
 	}
 	return m, nil
 }
 
-// openLog is like openStopped, without the database.
-func openLog(fs vfs.FS, dir string) (m stopped, err error) {
-	if m.id, err = datadir.ReadIdentity(fs, dir); err != nil {
-		return m, err
-	}
-	m.log, err = raftlog.Open(raftlog.Options{
-		FS: fs, Dir: m.id.LogPath(fs, dir),
-		Identity: raftlog.Identity{Cluster: m.id.Cluster, Member: m.id.Member},
-	})
-	return m, err
+func logOptions(fs vfs.FS, dir string, id datadir.Identity) raftlog.Options {
+	owner := raftlog.Identity{Cluster: id.Cluster, Member: id.Member}
+	return raftlog.Options{FS: fs, Dir: id.LogPath(fs, dir), Identity: owner}
 }
 
 // replay applies the rest of the Raft log to the database.

@@ -171,11 +171,8 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 		j.Plan.Warn("the snapshot's revision is ahead of the clock, so an earlier restore may " +
 			"have used the same revisions; check the clock and restart the clients")
 	}
-	if s.NextRevision < j.Highest.Revision {
-		j.Plan.Warn("the old cluster reached revision %d, so its clients can miss changes and "+
-			"fencing tokens go backward; let the revision increase if this cluster replaces it",
-			j.Highest.Revision)
-	}
+	j.Plan.checkRevision(s, j.Highest.Revision,
+		"let the revision increase if this cluster replaces it")
 	return nil
 }
 

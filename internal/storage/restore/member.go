@@ -97,3 +97,12 @@ func (m Member) createLog(dir string, id datadir.Identity, pos group.Position) e
 func hardStateAt(pos group.Position) *raftpb.HardState {
 	return &raftpb.HardState{Term: new(uint64(pos.Term)), Commit: new(uint64(pos.Index))}
 }
+
+// FirstPosition returns the Raft position of a new cluster's initial state.
+func FirstPosition(members []store.Member) group.Position {
+	pos := group.Position{Index: 1, Term: 1, ConfigIndex: 1}
+	for _, m := range members {
+		pos.Config.Voters = append(pos.Config.Voters, m.ID)
+	}
+	return pos
+}

@@ -10,6 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -36,6 +40,8 @@ const (
 	// Restore brings the store back on this machine, and Elsewhere on another one.
 	Restore   Action = "restore"
 	Elsewhere Action = "elsewhere"
+	// SetAside moves the store's files away, and brings nothing back yet.
+	SetAside Action = "set-aside"
 	// Keep leaves a store alone that needs no recovery.
 	Keep Action = "keep"
 	// Skip leaves out a store that was not requested.
@@ -79,6 +85,35 @@ type Contents struct {
 
 // NewPlan returns the plan of a recovery of the root.
 func NewPlan() *Plan { return &Plan{Stores: []*Store{{Name: RootName, Action: Restore}}} }
+
+// Add adds a store to the plan.
+func (p *Plan) Add(name string, a Action, reason string) *Store {
+	p.Stores = append(p.Stores, &Store{Name: name, Action: a, Reason: reason})
+	return p.Stores[len(p.Stores)-1]
+}
+
+// GiveUp records what is lost with the copy of s in a stopped member's data directory. It reads
+// only metadata, and accepts a corrupt copy.
+func (p *Plan) GiveUp(s *Store, fs vfs.FS, dir string) {
+	opts, extent := store.Options{FS: fs, Dir: datadir.StatePath(fs, dir)}, "an unknown revision"
+	if own, err := store.InspectCorrupt(opts); err == nil && own.Position.Index > 0 {
+		extent = fmt.Sprintf("revision %d or later", own.Revision)
+		p.checkRevision(s, own.Revision, "restart the clients of "+s.Name)
+	}
+	loss := fmt.Sprintf("%s: this machine gives up its copy, at %s", s.Name, extent)
+	if table, _ := store.ReadAuthCopy(opts); table.Enabled {
+		loss += ", with its users and roles: check that revoked access stays revoked"
+	}
+	p.Losses = append(p.Losses, loss+".")
+}
+
+// checkRevision warns if a store resumes below a revision that its clients may have seen.
+func (p *Plan) checkRevision(s *Store, reached int64, remedy string) {
+	if s.NextRevision != 0 && s.NextRevision < reached {
+		p.Warn("the old cluster reached revision %d, so its clients can miss changes and fencing "+
+			"tokens go backward; %s", reached, remedy)
+	}
+}
 
 // Warn adds a warning, unless the plan already has it.
 func (p *Plan) Warn(format string, args ...any) {

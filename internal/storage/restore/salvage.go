@@ -11,13 +11,17 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Salvage is like Directory, for a member with a corrupt database, a corrupt Raft log, or both. It
 // brings back the current values that are readable, and no history.
 type Salvage struct {
 	Directory
+	// LogDir is the member's --wal-dir, in case the identity file is lost.
+	LogDir string
+	// Founders, if set, are the initial members of a cluster that began empty. The database is then
+	// missing, and is rebuilt from the complete Raft log.
+	Founders []store.Member
 	// Progress, if set, receives the number of bytes read and their total.
 	Progress func(done, all int64)
 }
@@ -37,17 +41,18 @@ type Salvaged struct {
 
 // Load implements Source.
 func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
-	id, err := datadir.ReadIdentity(opts.FS, s.Path)
+	id, err := datadir.SalvageIdentity(opts.FS, s.Path, s.LogDir)
 	if err = errors.Join(err, opts.FS.RemoveAll(opts.Dir)); err != nil {
 		return nil, err
 	}
-	found, err := store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
+	found, log := new(store.Salvaged), salvagedLog(logOptions(opts.FS, s.Path, id))
+	if s.Founders != nil {
+		err = store.Create(opts, FirstPosition(s.Founders), s.Founders)
+	} else {
+		found, err = store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
+	}
 	if err != nil {
 		return nil, err
-	}
-	log := salvagedLog{
-		FS: opts.FS, Dir: id.LogPath(opts.FS, s.Path),
-		Identity: raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
 	}
 	if hasLosses(found) && !found.OldMetadata {
 		if err := log.rebuild(ctx, opts, found); err != nil {
@@ -58,8 +63,10 @@ func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded,
 	if l.Store, err = store.Open(opts); err != nil {
 		return nil, err
 	}
-	if err = log.catchUp(ctx, l, found); err == nil {
+	if err = log.catchUp(ctx, l, found); err == nil && s.Founders == nil {
 		err = found.Finish(ctx, l.Store)
+	} else if err == nil && hasLosses(found) { // the missing entries may enable authentication
+		err = errors.New("the database is missing, and the Raft log has a gap: restore a backup")
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Store.Close())

@@ -101,8 +101,8 @@ func (log salvagedLog) reproduce(
 	if pos.ConfigIndex != 1 { // the initial members are unknown
 		return false, nil
 	}
-	first := group.Position{Index: 1, Term: 1, ConfigIndex: 1, Config: pos.Config}
-	if err := store.Create(opts, first, salvaged.Members()); err != nil {
+	if err := store.Create(opts, FirstPosition(salvaged.Members()),
+		salvaged.Members()); err != nil {
 		return false, err
 	}
 	s, err := store.Open(opts)

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,6 +22,8 @@ import (
 type Survivor struct {
 	DataDir  string
 	PeerURLs []string
+	// Name replaces that of a lost identity file.
+	Name string
 	// Store holds the file system, the logger and the memory limits.
 	Store store.Options
 }
@@ -28,7 +31,8 @@ type Survivor struct {
 // Recover runs a job, and returns a data directory with the member's previous data.
 func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) {
 	fs := s.Store.FS
-	dir, err := datadir.Open(fs, s.DataDir)
+	salvage, _ := j.Source.(Salvage)
+	dir, err := datadir.OpenDamaged(fs, s.DataDir, "")
 	if err != nil {
 		return "", err
 	}
@@ -38,12 +42,12 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 		dir.RestoreOwner(kept)
 		err = errors.Join(err, fs.RemoveAll(scratch), dir.Close())
 	}()
-	id, err := dir.Read()
+	id, err := datadir.SalvageIdentity(fs, s.DataDir, salvage.LogDir)
 	if err != nil {
 		return "", err
 	}
 	dir.SetLogDir(id.LogDir)
-	j.Member = id.Member
+	j.Member, id.Name = id.Member, cmp.Or(id.Name, s.Name)
 	if j.Plan.Stores[0].Action != Restore {
 		return "", j.Plan.CreateClusters(ctx, dir.ClustersPath())
 	}
@@ -52,7 +56,7 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	}
 	kept = fs.PathJoin(home,
 		datadir.RecoveryCopyPrefix+time.Now().UTC().Format("20060102T150405.000Z"))
-	if err := datadir.CopyReadable(fs, s.DataDir, kept); err != nil {
+	if err := datadir.CopyReadable(fs, id, s.DataDir, kept); err != nil {
 		return "", err
 	}
 	own, built := s.Store, s.Store
@@ -61,11 +65,18 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	own.OnDamage = func() {}
 	own.LogTruncated = func() group.Index { return raftlog.LastTruncated(fs, dir.LogPath()) }
 	own.OnCorruptOpen = func(error, group.Configuration) error { return nil }
-	pos, err := s.build(ctx, j, own, built, dir.ClustersPath())
+	pos, err := s.build(ctx, j, id, own, built, dir.ClustersPath())
 	if err != nil {
 		return "", errors.Join(err, fs.RemoveAll(kept)) // the original is unchanged
 	}
-	member, err := s.open(own)
+	if members := salvage.Founders; members != nil { // the directory is complete again after this
+		err := errors.Join(datadir.Clear(fs, own.Dir),
+			store.Create(own, FirstPosition(members), members))
+		if err != nil {
+			return kept, err
+		}
+	}
+	member, err := s.open(own, id)
 	if err != nil {
 		return kept, err
 	}
@@ -77,12 +88,12 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 			return kept, err
 		}
 	}
-	return kept, dir.ClearMarks()
+	return kept, dir.ClearMarks(id)
 }
 
 // open opens the member, without its Raft log if that is corrupt or missing.
-func (s Survivor) open(own store.Options) (stopped, error) {
-	m, err := openStopped(own, s.DataDir)
+func (s Survivor) open(own store.Options, id datadir.Identity) (stopped, error) {
+	m, err := openStopped(own, s.DataDir, id)
 	if datadir.IsLogLost(err) {
 		m.log = nil
 		m.store, err = store.Open(own)
@@ -106,20 +117,21 @@ func (s Survivor) replaceLog(dir string, id datadir.Identity, pos group.Position
 
 // build creates the recovered database in built.Dir, and returns its position.
 func (s Survivor) build(
-	ctx context.Context, j *Job, own, built store.Options, clustersDir string,
+	ctx context.Context, j *Job, id datadir.Identity, own, built store.Options, clustersDir string,
 ) (pos group.Position, err error) {
-	member, err := s.open(own)
-	if err != nil {
-		return pos, err
-	}
-	id := member.id
 	self := store.Member{ID: id.Member, Name: id.Name, Disk: id.Disk, PeerURLs: s.PeerURLs}
-	if row, _ := member.store.MemberTable().Lookup(id.Member); !j.Plan.Rehearsal {
-		self.ClientURLs = row.ClientURLs
-	}
-	j.Highest.Raise(Highest{Term: member.term()})
-	if err := member.close(); err != nil { // it may be the source, and holds a key index
-		return pos, err
+	if !datadir.LacksDatabase(own.FS, s.DataDir) {
+		member, err := s.open(own, id)
+		if err != nil {
+			return pos, err
+		}
+		if row, _ := member.store.MemberTable().Lookup(id.Member); !j.Plan.Rehearsal {
+			self.ClientURLs = row.ClientURLs
+		}
+		j.Highest.Raise(Highest{Term: member.term()})
+		if err := member.close(); err != nil { // it may be the source, and holds a key index
+			return pos, err
+		}
 	}
 	loaded, err := j.load(ctx, built)
 	if err != nil {
