@@ -286,20 +286,25 @@ func stateReportOf(in *store.Inspection) *StateReport {
 		Hash: fmt.Sprintf("%016x", in.Hash),
 
 		Witness: in.Witness, WitnessVotes: in.Position.Config.Witness != 0,
-		Rehearsal: in.Rehearsal, Catalog: in.Catalog,
+		Rehearsal: in.Rehearsal, Catalog: in.Catalog, Members: MembersOf(in.Members),
 	}
 	if in.Version != (store.Version{}) {
 		s.Version = in.Version.String()
-	}
-	for _, m := range in.Members {
-		s.Members = append(s.Members, memberops.Member{
-			ID: m.ID.String(), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
-			Learner: m.IsLearner,
-		})
 	}
 	for _, a := range in.Alarms {
 		s.Alarms = append(s.Alarms, fmt.Sprintf("%s of member %s", a.Alarm,
 			memberops.ID(a.MemberID)))
 	}
 	return s
+}
+
+// MembersOf converts the rows of a member table.
+func MembersOf(rows []store.Member) (all []memberops.Member) {
+	for _, m := range rows {
+		all = append(all, memberops.Member{
+			ID: m.ID.String(), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
+			Learner: m.IsLearner,
+		})
+	}
+	return all
 }

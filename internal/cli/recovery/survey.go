@@ -439,15 +439,11 @@ func (s *Survey) Reconsider(ctx context.Context, l *restore.Loaded) error {
 	if o.Rehearsal {
 		return nil
 	}
-	more := &Survey{ClusterID: s.ClusterID}
-	for _, m := range l.Store.Members() {
-		if !slices.ContainsFunc(s.members, func(known memberops.Member) bool {
+	more := &Survey{ClusterID: s.ClusterID, members: inspect.MembersOf(l.Store.Members())}
+	for _, known := range s.members {
+		more.members = slices.DeleteFunc(more.members, func(m memberops.Member) bool {
 			return slices.Equal(known.PeerURLs, m.PeerURLs)
-		}) {
-			more.members = append(more.members, memberops.Member{
-				ID: m.ID.String(), Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.IsLearner,
-			})
-		}
+		})
 	}
 	if len(more.members) > 0 {
 		more.addPeers(ctx, o)

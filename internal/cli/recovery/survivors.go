@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/cli/inspect"
 	"github.com/kvorum/kvorum/internal/cli/memberops"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/logical"
@@ -32,11 +33,7 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 	if c.Job.Plan.Stores[0].Action == restore.Keep { // it may not have run since its own recovery
 		records = root.Sources[0].catalog.Records
 	} else if len(records) > 0 {
-		var members []memberops.Member
-		for _, m := range l.Store.Members() {
-			members = append(members, memberops.Member{Name: m.Name, PeerURLs: m.PeerURLs})
-		}
-		root.addMachines(ctx, members)
+		root.addMachines(ctx, inspect.MembersOf(l.Store.Members()))
 	}
 	stored, err1 := logical.StoredEntries(vfs.Default, o.DataDir)
 	entries, err2 := logical.Entries(records, stored...)

@@ -88,7 +88,7 @@ func isReady(e *Entry, machines []*machineStatus) bool {
 func firstFault(e *Entry, machines []*machineStatus) string {
 	for _, name := range e.holders() {
 		i := slices.IndexFunc(machines, func(s *machineStatus) bool { return s.name == name })
-		if !e.usesAny(name) && hasLeader(e, machines) {
+		if !e.uses(name) && hasLeader(e, machines) {
 			continue // the importing machine is needed only as a source
 		}
 		if i < 0 || machines[i].err != nil {

@@ -2,7 +2,6 @@ package logical
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
@@ -78,21 +77,13 @@ func (r *runner) finishArchive(in *instance, e *Entry) {
 // awaitArchive returns the revision that a restore of a cluster's latest state must reach. While
 // the cluster's members run, it waits up to archiveTimeout for them to archive that revision.
 func (r *roster) awaitArchive(ctx context.Context, e *Entry) int64 {
-	limited, cancel := context.WithTimeout(ctx, archiveTimeout)
-	defer cancel()
-	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
 	var want archiveProgress
-	for {
-		machines := r.survey(ctx, statusQuery{Cluster: e.ID}, nil)
+	r.await(ctx, e, archiveTimeout, func(e *Entry, machines []*machineStatus) bool {
 		now := archiveProgressOf(e, machines)
 		if want.Applied == 0 || !e.live() { // a live cluster may never stop writing
 			want = now
 		}
-		running := slices.ContainsFunc(machines, func(s *machineStatus) bool {
-			return s.Clusters[e.ID].Member != nil
-		})
-		if !running || e.live() && now.Archived >= want.Applied || !backoff.Wait(limited) {
-			return want.Revision
-		}
-	}
+		return membersOf(e, machines) == nil || e.live() && now.Archived >= want.Applied
+	})
+	return want.Revision
 }

@@ -45,7 +45,7 @@ func (h *hosted) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
 			if reserved > 0 {
 				deduct(c.DiskBytes, max(memberDiskBytes+reserved-in.server.State().SizeBytes(), 0))
 			}
-		case e.usesAny(h.name):
+		case e.uses(h.name):
 			own.reserve(reserved)
 		case e.isKept() && e.isHeldBy(h.name): // it may be undeleted
 			deduct(c.DiskBytes, reserved)
@@ -78,10 +78,10 @@ func (s *machineStatus) diskFor(e *Entry, sizeBytes int64) int64 {
 func checkReservations(e, next *Entry, machines []*machineStatus) error {
 	for _, s := range machines {
 		more := s.diskFor(next, 0)
-		if e.usesAny(s.name) {
+		if e.uses(s.name) {
 			more -= s.diskFor(e, 0)
 		}
-		if next.usesAny(s.name) && s.Capacity != nil && lacks(s.Capacity.DiskBytes, more) {
+		if next.uses(s.name) && s.Capacity != nil && lacks(s.Capacity.DiskBytes, more) {
 			return rejected("machine %s has %s of disk space left, but --reserve-quotas requires "+
 				"%s more for this quota: choose a lower one, or move the cluster", s.name,
 				budget.FormatSize(*s.Capacity.DiskBytes), budget.FormatSize(more))
@@ -107,7 +107,7 @@ func deduct(left *int64, amount int64) {
 // that several moves can be planned with it.
 func reserveMove(e *Entry, to []string, machines []*machineStatus) {
 	for _, s := range machines {
-		if slices.Contains(to, s.name) && !e.usesAny(s.name) {
+		if slices.Contains(to, s.name) && !e.uses(s.name) {
 			s.reserve(s.diskFor(e, sizeOf(e, machines)))
 		}
 	}

@@ -105,7 +105,7 @@ func (c *creation) awaitWitness(ctx context.Context, e *Entry) (ok bool) {
 	if witnessctl.IsUseful(len(e.Machines)) && c.roster.hasWitness() && c.roster.atSettingsLevel() {
 		_, ok = c.roster.await(ctx, e, witnessTimeout, func(e *Entry, all []*machineStatus) bool {
 			return !slices.ContainsFunc(all, func(s *machineStatus) bool {
-				return e.usesAny(s.name) && !s.Clusters[e.ID].Witnessed
+				return e.uses(s.name) && !s.Clusters[e.ID].Witnessed
 			})
 		})
 	}
@@ -216,7 +216,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	c.warnings = nil
 	for _, s := range machines {
 		switch {
-		case !e.usesAny(s.name):
+		case !e.uses(s.name):
 		case s.err != nil:
 			c.warnings = append(c.warnings, "machine "+s.name+" does not respond, and receives "+
 				"its copy when it returns")

@@ -51,7 +51,7 @@ func planDrain(
 	}
 	drained = append(drained, name)
 	for _, e := range v.sorted {
-		if !e.live() || !e.usesAny(name) {
+		if !e.live() || !e.uses(name) {
 			continue
 		}
 		p := newPlanner(v, machines, e, sizeOf(e, machines))

@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -85,7 +86,7 @@ func (r *runner) observeMember(m *memberState, e *Entry) {
 func (r *runner) execute(a action, e *Entry, m *memberState) error {
 	switch in, index := r.current.Load(), m.table.ConfigIndex; a.op {
 	case startMember:
-		return r.start(r.unlessSuccessor(e))
+		return r.start(e)
 	case stopMember:
 		r.stop()
 	case retireMember:
@@ -158,7 +159,7 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 func (r *runner) retire(reason string) {
 	r.stop()
 	r.superseded = reason
-	signal(r.wake)
+	chans.Signal(r.wake)
 }
 
 // errWitnessPending is returned by followWitness while its result is expected soon.

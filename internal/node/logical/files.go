@@ -1,7 +1,6 @@
 package logical
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -138,20 +138,15 @@ func decodeEntryFile(data []byte) (stored, error) {
 }
 
 // save durably replaces the file of an entry.
-func (f files) save(s stored) error {
-	entry, err := json.Marshal(s.Entry)
-	if err != nil {
-		return err
-	}
-	data, err := json.Marshal(entryFile{
-		entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending, s.recoveredBy,
-	})
-	path := f.clusterDir(s.Entry) + ".json"
-	if _, missing := f.fs.Stat(path); err == nil && missing != nil { // only for the first save
+func (f files) save(s stored) (err error) {
+	entry, path := []byte(encode(s.Entry)), f.clusterDir(s.Entry)+".json"
+	if _, missing := f.fs.Stat(path); missing != nil { // only for the first save
 		err = durable.MakeDir(f.fs, f.dir)
 	}
 	if err == nil {
-		err = durable.Replace(f.fs, path, bytes.NewReader(data))
+		err = durable.Replace(f.fs, path, strings.NewReader(encode(entryFile{
+			entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending, s.recoveredBy,
+		})))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to save the entry of logical cluster %s: %w", s.Name, err)

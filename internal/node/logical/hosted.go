@@ -24,9 +24,7 @@ func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
 	if in == nil || e == nil {
 		return nil, nil
 	}
-	return in.node.Server(), func(authenticated bool) error {
-		return in.directAccess(e).check(authenticated)
-	}
+	return in.server, func(admin bool) error { return in.directAccess(e).check(admin) }
 }
 
 // Positions implements server.Hosted. A leader stays in its role for a while after it has lost its

@@ -2,8 +2,11 @@ package logical
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
 // abandonedTime is the age at which the janitor takes over a creation from its request.
@@ -122,4 +125,125 @@ func hasMoved(e *Entry, machines []*machineStatus) bool {
 		c := s.Clusters[e.ID]
 		return c.Version == e.Version && c.Member.GetRole() == roleLeader && c.Member.Settled
 	})
+}
+
+// The rest of this file decides which clusters the janitor moves. Each is an ordinary move, which
+// adds a member before it removes one, so a wrong decision costs a copy of the data and nothing
+// else.
+
+const (
+	// removedTimeouts is the number of election timeouts for which a machine must have been absent
+	// before its removal counts. An operator may be adding it again under the same name.
+	removedTimeouts = 10
+	// zoneTimeouts is the number of election timeouts between two checks of the zones.
+	zoneTimeouts = 10
+	// maxSpreads limits the moves in progress while another is started for the sake of zones.
+	maxSpreads = 4
+)
+
+// moveCauses holds the reasons to move clusters.
+type moveCauses struct {
+	// successors maps a machine that is being replaced under another name to that name.
+	successors    map[string]string
+	drained, lost []string
+	// spreads is the number of moves that may be started for the sake of zones.
+	spreads int
+}
+
+// observeCauses gathers the causes from the root's member.
+func (j *janitor) observeCauses(v *view) moveCauses {
+	root := j.roster.root()
+	rows := root.Local.Members()
+	c := moveCauses{drained: slices.Clone(v.drained), successors: successorNames(rows)}
+	for _, row := range rows {
+		if j.roster.isLeaving(row.Name) {
+			c.drained = append(c.drained, row.Name)
+		}
+	}
+	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() ||
+		j.roster.isLeaving(j.roster.name) {
+		return c
+	}
+	if time.Since(j.zonesChecked) >= zoneTimeouts*root.Local.ElectionTimeout() {
+		c.spreads = maxSpreads
+	}
+	absent := make(map[string]time.Time)
+	for _, e := range v.sorted {
+		if e.Phase == active && e.MovingFrom != nil {
+			c.spreads--
+		}
+		for _, name := range e.Machines {
+			absent[name] = cmp.Or(j.absentSince[name], time.Now())
+		}
+	}
+	for _, row := range rows {
+		if row.ID == root.Local.ID() || root.Local.Connected(row.ID) {
+			delete(absent, row.Name)
+		}
+	}
+	for name, since := range absent {
+		listed := slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name })
+		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < machinesLevel
+		delay := j.cfg.RebuildAfter
+		if removed && !listed {
+			delay = removedTimeouts * root.Local.ElectionTimeout()
+		}
+		if delay != 0 && time.Since(since) >= delay {
+			c.lost = append(c.lost, name)
+		}
+	}
+	j.absentSince = absent
+	return c
+}
+
+// concern reports whether a cluster is moving, or plan may move it.
+func (c *moveCauses) concern(e *Entry) bool {
+	return e.isHeldBy(c.drained...) || e.isHeldBy(c.lost...) || len(c.successors) > 0 ||
+		c.maySpread(e) || e.MovingFrom != nil
+}
+
+func (c *moveCauses) maySpread(e *Entry) bool { return e.Active() && e.Placed && c.spreads > 0 }
+
+// plan returns the entry with which a cluster moves and the reason, or nil. It does no I/O.
+func (c *moveCauses) plan(
+	v *view, e *Entry, machines []*machineStatus,
+) (next *Entry, why string, err error) {
+	leader := leaderOf(e, machines)
+	if leader == nil { // the entry must keep naming the machines that have the data
+		return nil, "", nil
+	}
+	p := newPlanner(v, machines, e, sizeOf(e, machines))
+	for _, name := range e.Machines {
+		heir := c.successors[name]
+		// A machine that only the root has lost, as after a restore, still has a working copy.
+		lost := slices.Contains(c.lost, name) &&
+			!slices.Contains(leader.Clusters[e.ID].Reachable, name)
+		switch {
+		case p.usable(heir) && !e.uses(heir):
+			return e.movedTo(exchange(e.Machines, name, heir)), heir + " replaces " + name, nil
+		case heir != "":
+			why = "machine " + name + " is being replaced"
+		case slices.Contains(c.drained, name):
+			why = "machine " + name + " is drained"
+		case lost:
+			why = "machine " + name + " is lost"
+		default:
+			continue
+		}
+		to, err := p.choose(without(e.Machines, append([]string{name}, c.drained...)...),
+			len(e.Machines))
+		if err != nil {
+			return nil, "", fmt.Errorf("%s, but logical cluster %s cannot be moved: %s", why,
+				e.Name, message(err))
+		}
+		if next = e.movedTo(to); lost {
+			next.Lost = append([]string{name}, e.Lost[:min(len(e.Lost), MaxReplicas)]...)
+		}
+		return next, why, nil
+	}
+	if to := p.spread(e.Machines); to != nil && c.maySpread(e) && hasMoved(e, machines) {
+		c.spreads--
+		return e.movedTo(to), "its members can be spread over more zones", nil
+	}
+	return nil, "", nil
 }

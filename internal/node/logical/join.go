@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -121,12 +122,9 @@ func (r *runner) requestMembership(e *Entry, dir string, failed bool) (server.Co
 
 // serveJoin is the Reporter of joinReport.
 func (h *hosted) serveJoin(request joinRequest) any {
-	r := h.runners.runner(request.Cluster)
-	if r == nil || h.catalog.isContested(request.Cluster) {
-		return joinResponse{}
-	}
-	in := r.current.Load()
-	if in == nil || in.Leadership().Role != replica.Leader {
+	r, in := h.runners.runner(request.Cluster), h.runners.instance(request.Cluster)
+	if r == nil || in == nil || in.Leadership().Role != replica.Leader ||
+		h.catalog.isContested(request.Cluster) {
 		return joinResponse{}
 	}
 	current, replaced := h.roster.currentURLs()
@@ -138,7 +136,7 @@ func (h *hosted) serveJoin(request joinRequest) any {
 	if err != nil {
 		return joinResponse{Refusal: err.Error()}
 	}
-	signal(r.wake)
+	chans.Signal(r.wake)
 	return joinResponse{Join: join}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -138,7 +139,7 @@ func (m *Machine) Attach(root *server.Server) {
 }
 
 // CatalogChanged is the root's store.Options.CatalogChanged.
-func (m *Machine) CatalogChanged() { signal(m.wake) }
+func (m *Machine) CatalogChanged() { chans.Signal(m.wake) }
 
 // runCatalog follows the catalog. Without logical clusters, it never wakes up.
 func (m *Machine) runCatalog() {

@@ -152,7 +152,7 @@ func TestSettingsFollowTheAncestry(t *testing.T) {
 	} {
 		_, e := choose(c.current, c.newer.movedTo([]string{"new"}), nil, nil)
 		got := fmt.Sprint(e.QuotaBytes, e.ClientNames, e.FormerClientNames)
-		if got != c.want || !e.usesAny("new") || !e.descendsFrom(c.current) {
+		if got != c.want || !e.uses("new") || !e.descendsFrom(c.current) {
 			t.Errorf("%s: got %s, want %s", name, encode(e), c.want)
 		}
 	}

@@ -188,9 +188,5 @@ func (p *planner) check(machines, current []string) error {
 	return nil
 }
 
-// usesAny reports whether a running cluster is placed on one of the machines.
-func (e *Entry) usesAny(machines ...string) bool {
-	return e.runs() && slices.ContainsFunc(e.Machines, func(name string) bool {
-		return slices.Contains(machines, name)
-	})
-}
+// uses reports whether a running cluster is placed on a machine.
+func (e *Entry) uses(name string) bool { return e.runs() && slices.Contains(e.Machines, name) }

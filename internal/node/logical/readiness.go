@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -40,9 +41,7 @@ func (r *Readiness) HasTenants() bool { return !r.runners.isEmpty() }
 // CheckReady returns an error while the machine should not be reported as ready; see
 // health.Store.DelaysReadiness. It covers either the deleted clusters or the active ones.
 func (r *Readiness) CheckReady(ctx context.Context, deleted bool) error {
-	select {
-	case <-r.ready:
-	default:
+	if !chans.IsClosed(r.ready) {
 		return errors.New("waiting for the catalog of logical clusters")
 	}
 	c, covers := &r.active, (*Entry).Active

@@ -73,7 +73,7 @@ func (o *observation) canSpare(e *Entry, machine string) bool {
 	for _, s := range o.machines {
 		handsOver = handsOver || s.name == machine && s.outgoing && s.err == nil
 		stuck = stuck || s.Clusters[e.ID].isFailing() ||
-			s.err != nil && !s.slow && e.usesAny(s.name)
+			s.err != nil && !s.slow && e.uses(s.name)
 	}
 	// Other machines that are being emptied may be removed at the same time, so they do not count.
 	staying := without(e.Machines, append(o.draining(), machine)...)
@@ -194,7 +194,7 @@ func (o *observation) checkRemoval(entries []*Entry, machine string, running boo
 		switch {
 		case e.isHeldBy(machine) && o.needsCopying(e):
 			notCopied = errNotCopied(e)
-		case e.usesAny(machine) || hosted[e.ID].Member != nil:
+		case e.uses(machine) || hosted[e.ID].Member != nil:
 			names = append(names, e.Name)
 		}
 	}

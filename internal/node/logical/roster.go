@@ -191,11 +191,9 @@ func (r *roster) located(table store.MemberTable) (rows []store.Member) {
 // each of them may take forwardTimeout.
 func (r *roster) connectedFirst(machines []string) []string {
 	rank := make(map[string]int)
-	if root := r.root(); root != nil {
-		for _, row := range root.Local.Members() {
-			if root.Local.Connected(row.ID) {
-				rank[row.Name] = -1
-			}
+	for _, row := range r.rootMembers() {
+		if r.root().Local.Connected(row.ID) {
+			rank[row.Name] = -1
 		}
 	}
 	slices.SortStableFunc(machines, func(a, b string) int { return rank[a] - rank[b] })

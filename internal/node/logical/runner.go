@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/space"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/ticker"
 )
@@ -160,16 +160,6 @@ func (r *runner) record(s *stored, err error) {
 // waiting is an error that is expected while a cluster changes.
 type waiting struct{ error }
 
-// unlessSuccessor returns e, but without its founders if this machine has taken over the name of
-// one. Two machines would otherwise bootstrap the same member.
-func (r *runner) unlessSuccessor(e *Entry) *Entry {
-	if e.Founders != nil && !slices.Equal(e.Founders[r.name], r.roster.peerURLs()[r.name]) {
-		e = new(*e)
-		e.Founders = nil
-	}
-	return e
-}
-
 // openPort opens the cluster's client port. Of several machines with one address, as under "kvorum
 // up", the first has it and forwards.
 func (r *runner) openPort(e *Entry) (err error) {
@@ -192,24 +182,14 @@ func (r *runner) closePort() {
 // reap handles a member that has stopped on its own.
 func (r *runner) reap() error {
 	in := r.current.Load()
-	if in == nil {
-		return nil
-	}
-	select {
-	case <-in.node.Done():
-	case <-in.stalled.Done():
-	default:
+	if in == nil || !chans.IsClosed(in.node.Done()) && in.stalled.Err() == nil {
 		return nil
 	}
 	r.stop()
 	if in.fatal.Err() != nil {
 		return nil // stop has recorded the failure
 	}
-	select {
-	case <-in.Ready():
-		r.resumed = false
-	default:
-	}
+	r.resumed = r.resumed && !chans.IsClosed(in.Ready())
 	return r.handle(in.node.Err(), true)
 }
 

@@ -2,6 +2,8 @@ package logical
 
 import (
 	"sync"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // runnerSet has a runner for each entry on which the machine has to act. Its methods are safe for
@@ -20,8 +22,8 @@ func (set *runnerSet) notify(s stored) {
 	defer set.mu.Unlock()
 	if r := set.runner(s.ID); r != nil {
 		r.entry.Store(&s)
-		signal(r.wake)
-		signal(r.changed)
+		chans.Signal(r.wake)
+		chans.Signal(r.changed)
 		return
 	}
 	if s.Phase == purged && !s.erase {

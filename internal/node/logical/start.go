@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -70,7 +71,7 @@ func (r *runner) start(e *Entry) error {
 	case startup.Retire:
 		r.failure, r.superseded = startup.Failure{}, ""
 		if err = plan.Discard(old); err == nil {
-			signal(r.wake) // the entry may list this machine
+			chans.Signal(r.wake) // the entry may list this machine
 		}
 		return err
 	case startup.Replace:
@@ -103,7 +104,9 @@ func (r *runner) observe(
 		empty && f.Unwanted:
 	case r.roster.root() == nil:
 		f.Cluster.Err = errors.New("the root's member has not started yet")
-	case empty && e.Founders[r.name] != nil:
+	case empty && e.Founders[r.name] != nil &&
+		// The successor of a founder has its name, but must not bootstrap the same member.
+		slices.Equal(e.Founders[r.name], r.roster.peerURLs()[r.name]):
 		f.Founding = startup.Founding{Allowed: true, Pending: r.catalog.confirmEntry(r.ctx, e)}
 	case empty:
 		f.Cluster.Slot = startup.Unlisted // the leader gives every request a new ID

@@ -184,7 +184,7 @@ func (m *memberState) lead(e *Entry, p placement, now time.Time) []action {
 // shouldLeave reports whether the cluster has moved away from the member.
 func (m *memberState) shouldLeave(e *Entry) bool {
 	self, found := m.table.Lookup(m.id)
-	listed := m.isListed(e) || e.usesAny(self.Name) // a renamed machine has its former name
+	listed := m.isListed(e) || e.uses(self.Name) // a renamed machine has its former name
 	return found && !listed && m.hasLeader &&
 		compare(m.table, e.Machines, m.reachable).mayRemove(self, m.machine)
 }

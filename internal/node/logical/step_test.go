@@ -115,7 +115,7 @@ func TestStepsOfAMachine(t *testing.T) {
 				require(leads && slices.Contains(without(e.Machines, missing...), a.member.Name),
 					"leadership passes to a connected voter that stays")
 			case removeMember:
-				require(!e.usesAny(a.member.Name) && (a.member.IsLearner || len(missing) == 0),
+				require(!e.uses(a.member.Name) && (a.member.IsLearner || len(missing) == 0),
 					"a move adds first and removes last")
 				require(a.member.ID == m.id && m.leaving && m.dispensable && !leads ||
 					leads && !m.reachable(a.member.ID), "a removal fails no request")
@@ -124,8 +124,8 @@ func TestStepsOfAMachine(t *testing.T) {
 		if !e.live() && (m.admitted || !e.isCopying()) {
 			require(done[finishArchive] && done[stopMember], "a deletion stops the clients")
 		} else if m.id != 0 && m.hasLeader && !m.superseded && !m.leaving {
-			require(e.usesAny("a") || busy, "a move continues")
-			require(!e.Active() || !e.usesAny("a") || !m.isVoter() || done[admitClients],
+			require(e.uses("a") || busy, "a move continues")
+			require(!e.Active() || !e.uses("a") || !m.isVoter() || done[admitClients],
 				"a listed voter serves")
 		}
 	}
@@ -206,8 +206,8 @@ func TestStepsOfTheCatalog(t *testing.T) {
 			rule, holds = "the leader confirms the end of a move", confirm([]string{"a"}, settled)
 		default:
 			rule = "a drain has a leader, and keeps the number of replicas"
-			holds = hasLeader(e, o.machines) && e.usesAny(o.drained...) &&
-				!next.usesAny(o.drained...) && len(next.Machines) == len(e.Machines)
+			holds = hasLeader(e, o.machines) && slices.ContainsFunc(o.drained, e.uses) &&
+				!slices.ContainsFunc(o.drained, next.uses) && len(next.Machines) == len(e.Machines)
 		}
 		require(holds, rule)
 		reached[rule] = true
