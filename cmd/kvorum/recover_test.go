@@ -108,6 +108,8 @@ func TestRecover(t *testing.T) {
 	expect(t, 1, c.command("get", "first", "--rev=2"), "compacted")
 
 	// A former member is rejected until it has an empty directory.
+	awaitResult(t, 1, a.recoverWith("--all", "--dry-run"), "Procedure: join")
+	awaitResult(t, 1, c.recoverWith("--all", "--dry-run"), "needs no recovery")
 	a.run(t)
 	if status := <-a.result; status == 0 || !strings.Contains(a.log.String(), "re-created") {
 		t.Fatalf("a former member exited with status %d:\n%s", status, a.log)

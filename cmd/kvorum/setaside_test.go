@@ -63,5 +63,12 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	expect(t, 0, append(setAside, "--all", "--dry-run"),
 		"shop: this machine gives up its copy, at revision")
 	expect(t, 0, append(setAside, "--all"), "Moved")
-	expect(t, 0, restore, "shop: set aside with --all")
+	expect(t, 0, append(restore, "--bump-revision=4000000000"), "shop: set aside with --all")
+	expect(t, 0, setAside, "Moved")
+	expect(t, 0, append(restore, "--bump-revision=1000000000", "--dry-run"),
+		"reached revision 4000000002", "--bump-revision 5000000000")
+	r := expect(t, 0, append(restore, "--bump-revision=5000000000"))
+	if strings.Contains(r.errOut, "reached revision") {
+		t.Error("with the suggested bump:", r)
+	}
 }

@@ -70,6 +70,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 				"that the cluster has lost: \"kvorum status\" shows how to restore them, or to "+
 				"accept the loss", source.Name)
 		}
+		if s.isLeftBehindBy(source) { // its logical clusters may still need a recovery
+			return nil, refuse(NoRecovery, "member %s has a quorum in a cluster that was "+
+				"recovered without this member: to give up this member's later writes, run "+
+				"\"kvorum set-aside DIR\", and start it with --join", source.Name)
+		}
 		// The operator may choose a side of a logical cluster's conflict while the other one runs.
 		if source.hasQuorum && !(s.logical && from != "") {
 			return nil, refuse(NoRecovery, "member %s has a quorum, so the cluster needs no "+

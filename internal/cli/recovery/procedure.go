@@ -52,6 +52,8 @@ func (s *Survey) Diagnose(chosen error) Procedure {
 		return p
 	case has(func(m *Source) bool { return len(s.conflicting(m)) > 0 }):
 		return ResolveConflict
+	case has(s.isLeftBehindBy):
+		return JoinRecovered
 	case has(func(m *Source) bool {
 		return m.mark == errCorruptAlarm || m.isCorrupt() || m.cannotRestart
 	}):
@@ -64,6 +66,12 @@ func (s *Survey) Diagnose(chosen error) Procedure {
 		return StartMembers
 	}
 	return NoRecovery
+}
+
+// isLeftBehindBy reports whether peer serves a recovered cluster that lacks the member to recover.
+func (s *Survey) isLeftBehindBy(peer *Source) bool {
+	return peer.hasQuorum && peer.recovered != nil &&
+		!slices.ContainsFunc(peer.recovered, s.Sources[0].is)
 }
 
 // trailsArchive reports whether a store on a running machine has lost entries that its archive has.

@@ -68,6 +68,8 @@ type Source struct {
 	// cannotRestart is set if a running member has found corruption in its Raft log.
 	cannotRestart bool
 	history       *history.History // nil if unknown
+	// recovered lists the members of a running cluster that stems from a recovery.
+	recovered []memberops.Member
 	// archiveAhead is bootstrap.LogPosition.ArchiveAhead.
 	archiveAhead bool
 	// mark is why an intact copy is used only if the operator selects it, or nil.
@@ -500,7 +502,10 @@ func (s *Source) query(
 			} else if p.Index == 0 {
 				s.fail(Unusable, errors.New("the member has not received any data yet"))
 			}
-			s.hasQuorum = hasQuorum(ctx, peers, m)
+			if s.hasQuorum = hasQuorum(ctx, peers, m); s.hasQuorum && p.Lineage != "" {
+				found, _ := peers.Probe(ctx, bootstrap.Address{URL: u})
+				s.recovered = membersOf(found.Cluster)
+			}
 			return fmt.Sprintf("%x", p.Cluster)
 		case s.State == Unknown:
 		case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -158,7 +159,9 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,
 	}
 	reopened := reopenedAccess(own.Auth, l.Outside.Auth)
+	reached := j.Highest.Revision
 	for _, other := range later {
+		reached = max(reached, other.reached) // only to warn: each member has other evidence
 		if !other.mayBeOlder || other.Revision >= own.Auth.Revision {
 			reopened = append(reopened, reopenedAccess(own.Auth, other.Table)...)
 		}
@@ -171,8 +174,9 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 		j.Plan.Warn("the snapshot's revision is ahead of the clock, so an earlier restore may " +
 			"have used the same revisions; check the clock and restart the clients")
 	}
-	j.Plan.checkRevision(s, j.Highest.Revision,
-		"let the revision increase if this cluster replaces it")
+	safe, _ := Revisions{}.next(s.Revision, reached) // 0 if there is none
+	j.Plan.checkRevision(s, reached, fmt.Sprintf("if this cluster replaces it, raise the revision "+
+		"on every member (for a snapshot, with --bump-revision %d)", max(safe-s.Revision, 0)))
 	return nil
 }
 

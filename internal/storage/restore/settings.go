@@ -42,6 +42,7 @@ type Evidence interface {
 type laterAuth struct {
 	auth.Table
 	mayBeOlder bool
+	reached    int64 // a revision of the keys that a Directory has reached, or 0
 }
 
 func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
@@ -50,7 +51,11 @@ func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth,
 	if errors.Is(err, os.ErrNotExist) { // no member of release 0.4.0 or later has run on it
 		err = nil
 	}
-	return laterAuth{table, true}, err
+	found := laterAuth{Table: table, mayBeOlder: true}
+	if in, err := store.InspectCorrupt(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
+		found.reached = in.Revision
+	}
+	return found, err
 }
 
 func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth, error) {
