@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // securedCluster has three members with configuration files, mutual TLS and authentication.
@@ -30,7 +32,7 @@ type securedCluster struct {
 	members [3]served
 }
 
-func startSecuredCluster(t *testing.T) *securedCluster {
+func startSecuredCluster(t *testing.T, flags ...string) *securedCluster {
 	installKvorum(t)
 	c := &securedCluster{t: t, dir: filepath.Join(t.TempDir(), "it's here")}
 	must(t)(nil, os.Mkdir(c.dir, 0o700))
@@ -59,7 +61,7 @@ client-transport-security: %s
 peer-transport-security: %[6]s
 zone: z%[7]d
 `, name, c.path(name), m.client, m.peer, strings.Join(initial, ","), security, i/2))
-		m.args = []string{"serve", "--config-file=" + c.path(name+".yaml")}
+		m.args = append([]string{"serve", "--config-file=" + c.path(name+".yaml")}, flags...)
 		m.run(t)
 	}
 	for _, line := range []string{
@@ -187,6 +189,7 @@ func (c *securedCluster) checkRestart() {
 		strings.Contains(r.out, "n1.yaml") || strings.Contains(r.out, "missing") {
 		t.Error("without the root role:", r)
 	}
+	awaitResult(t, 1, c.as("root", "check production"), "restart_would_fail: n1")
 	own := c.members[1].client
 	plaintext := "advertise-client-urls: " + own + "\nlisten-client-urls: http" + own[len("https"):]
 	for _, edit := range [][2]string{
@@ -226,6 +229,10 @@ func (c *securedCluster) checkNetwork() {
 	awaitResult(t, 1, check(strings.Replace(peer, "https", "http", 1)), "requires TLS")
 	c.ca.IssueExpired("member", "member", "127.0.0.1")
 	awaitResult(t, 1, check(peer), "expired")
+	certtest.NewAuthority(t, c.dir, "other").Issue("member", "member", "127.0.0.1")
+	// Only a new connection fails, so the member must notice the file itself.
+	status := append(c.as("root", "status"), "--cacert="+c.path("other.crt"))
+	c.paste("kvorum "+health.Command{Args: status}.String(), "is not signed by a CA in")
 	c.ca.Issue("member", "member", "127.0.0.1")
 }
 
@@ -234,18 +241,7 @@ func (c *securedCluster) checkNetwork() {
 func (c *securedCluster) runAllCommands() {
 	t := c.t
 	expect(t, 0, c.as("root", "cluster create shop --client-name=shop --machines=n0"))
-	var bundle struct{ Facts health.Facts }
-	facts := &bundle.Facts
-	for try := 0; facts.Logical == nil || facts.Root.Members[1].Setup == nil; try++ {
-		if try == 10 { // on a busy machine, a member's report can be late
-			t.Fatalf("incomplete facts: %+v", facts)
-		}
-		file := filepath.Join(t.TempDir(), "bundle.json")
-		awaitResult(t, 0, c.as("root", "status"), "")
-		runLine(t, "", append(c.as("root", "status"), "--bundle="+file)...)
-		text, err := os.ReadFile(file)
-		must(t)(nil, cmp.Or(err, json.Unmarshal(text, &bundle)))
-	}
+	facts := c.facts(1)
 	observed := []health.Observation{{Code: "from_a_later_release"}}
 	sources, _ := filepath.Glob("../../internal/server/health/*.go")
 	for _, path := range sources {
@@ -278,3 +274,89 @@ func (c *securedCluster) runAllCommands() {
 }
 
 var remedyCommand = regexp.MustCompile(`kvorum [^"]+`)
+
+// facts returns the facts of the cluster, once they cover a number of logical clusters.
+func (c *securedCluster) facts(logical int) *health.Facts {
+	t := c.t
+	var bundle struct{ Facts health.Facts }
+	facts := &bundle.Facts
+	for try := 0; try == 0 || len(facts.Logical) < logical ||
+		facts.Root.Members[1].Setup == nil; try++ {
+		if try == 10 { // on a busy machine, a member's report can be late
+			t.Fatalf("incomplete facts: %+v", facts)
+		}
+		file := filepath.Join(t.TempDir(), "bundle.json")
+		awaitResult(t, 0, c.as("root", "status"), "")
+		runLine(t, "", append(c.as("root", "status"), "--bundle="+file)...)
+		text, err := os.ReadFile(file)
+		must(t)(nil, cmp.Or(err, json.Unmarshal(text, &bundle)))
+	}
+	return facts
+}
+
+// relayedCommands returns the formats of the commands in the errors that findings relay.
+func relayedCommands(t *testing.T) (all []string) {
+	// This joins the lines of a string, and drops the errors with which a member exits.
+	skipped := regexp.MustCompile(`(?s)" ?\+\s+"|return refuse\(.*?\)\s*\n`)
+	for _, name := range []string{
+		"node/startup/decide", "server/handshake/lineage", "server/autopilot/replace",
+		"server/archiver/archiver", "server/archiver/location", "server/archiver/mount",
+	} {
+		text, err := os.ReadFile("../../internal/" + name + ".go")
+		must(t)(nil, err)
+		found := regexp.MustCompile(`\\"kvorum [^"]+"`).FindAll(skipped.ReplaceAll(text, nil), -1)
+		if found == nil {
+			t.Errorf("%s has no command", name)
+		}
+		for _, quoted := range found {
+			all = append(all, strings.Trim(string(quoted), `\"`))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func TestRelayedCommandsOnASecuredCluster(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	prod, backup := t.TempDir(), filepath.Join(t.TempDir(), "it's a backup")
+	expect(t, 0, []string{"init", prod, "a=127.0.0.1", "--archive=/mnt/backup/kvorum"})
+	key := "--archive-key=" + filepath.Join(prod, "archive.key")
+	c := startSecuredCluster(t, "--archive="+backup, key)
+	awaitResult(t, 0, []string{"archive", "status", backup, key}, "")
+	root := c.facts(0).Root
+	printed := func(code health.Code, format string, args ...any) string {
+		root.Members[1].Observed = []health.Observation{
+			{Code: code, Detail: `"` + fmt.Sprintf(format, args...) + `"`},
+		}
+		all := root.Findings().Where(func(f health.Finding) bool { return f.Code == code })
+		all.AddClientFlags(c.as("root", ""))
+		return remedyCommand.FindString(fmt.Sprint(all))
+	}
+	var replace, remove string
+	for _, format := range relayedCommands(t) {
+		switch format {
+		case "kvorum archive accept %s":
+			c.paste(printed(health.BackupFailing, format, textutil.ShellWord(backup)), "exit 0")
+		case "kvorum member replace %s %s":
+			replace = printed(health.Waiting, format, root.Members[2].ID, c.members[2].peer)
+		case "kvorum member remove %[2]s":
+			remove = printed(health.RepairBlocked, format, nil, root.Members[1].ID)
+		default:
+			c.paste(printed(health.Waiting, "%s", format), "Usage:.*exit 0|Procedure: none")
+		}
+	}
+
+	lost := &c.members[2]
+	lost.halt()
+	must(t)(nil, os.RemoveAll(c.path("n2")))
+	var replacing sync.WaitGroup
+	defer replacing.Wait()
+	replacing.Go(func() { c.paste(replace, ".exit 0") })
+	awaitResult(t, 0, c.as("root", "member list"), "not started")
+	lost.args = append(lost.args, "--join="+c.members[0].peer)
+	lost.run(t)
+	replacing.Wait()
+	c.paste(remove, ".exit 0")
+}

@@ -136,7 +136,7 @@ func (e joiner) observeFounders(ctx context.Context, f *startup.Founding, all bo
 		}
 		probes.Go(func() {
 			if used, responded := e.queryFounder(ctx, all[name]); !responded {
-				silent[i] = name
+				silent[i] = name + " at " + strings.Join(all[name], ",")
 			} else if used {
 				earlier[i] = name
 			}

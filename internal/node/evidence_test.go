@@ -54,7 +54,8 @@ func TestRunningFoundersAreNotReportedAsDown(t *testing.T) {
 	plan := startup.Decide(startup.Facts{
 		Repairs: true, Founding: f, Cluster: startup.Cluster{Slot: startup.Initial},
 	})
-	if f.Silent != "down" || f.Earlier != "crashed, used, wiped" ||
+	if f.Silent != "down at "+cfg.Server.InitialCluster["down"][0] ||
+		f.Earlier != "crashed, used, wiped" ||
 		!strings.Contains(plan.Remedy, "kvorum recover") {
 		t.Errorf("%+v: %v", f, plan)
 	}

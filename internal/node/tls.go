@@ -41,6 +41,8 @@ type certificates struct {
 	checkCRL func() error
 	// expiries is nil unless a listener uses TLS.
 	expiries *tlsconfig.Expiries
+	// commonCA is set if the member trusted its own certificate at the start, as its peers then do.
+	commonCA bool
 }
 
 // loadTLS loads the client and peer certificates, and generates self-signed ones where requested.
@@ -153,9 +155,17 @@ func (t *certificates) verify(now time.Time) error {
 		if err := o.CheckServing(now, t.hosts...); errors.As(err, new(x509.HostnameError)) {
 			return err
 		}
-		_, err = o.Client()
+		if _, err = o.Client(); err == nil && t.commonCA && !t.trustsItself() {
+			return fmt.Errorf("%s is not signed by a CA in %s", o.CertFile, o.TrustedCAFile)
+		}
 	}
 	return err
+}
+
+// trustsItself reports whether a trusted CA has signed the certificate's chain, even if expired.
+func (t TLS) trustsItself() bool {
+	chain := tlsconfig.Options{TrustedCAFile: t.Options.CertFile}
+	return tlsconfig.Options{TrustedCAFile: t.Options.TrustedCAFile}.TrustsClientsOf(chain)
 }
 
 // maxDueCertificates limits the findings about the certificates of one kind of port.
@@ -270,7 +280,7 @@ func (t *certificates) load(c *Config, now time.Time) error {
 	if err != nil {
 		return t.invalid(err)
 	}
-	t.server = server
+	t.server, t.commonCA = server, t.kind == "peer" && !t.readsPipe() && t.trustsItself()
 	if crl := t.Options.CRLFile; crl != "" && !tlsconfig.IsPipe(crl) &&
 		(t.Options.RequiresCertificates() || t.kind == "peer") { // members also verify servers
 		t.checkCRL = tlsconfig.RevocationCheck(crl)

@@ -40,7 +40,8 @@ var requestHints = []struct {
 		rpctypes.ErrGRPCNoSpace,
 		"the storage quota is exhausted: delete keys or raise --quota-backend-bytes, then run " +
 			"kvorum compact REVISION (kvorum status -o json shows the current revision), then " +
-			"kvorum alarm disarm; kvorum cluster update raises a logical cluster's quota",
+			"kvorum alarm disarm if status shows an alarm; kvorum cluster update raises a " +
+			"logical cluster's quota",
 	},
 	{rpctypes.ErrGRPCRootUserNotExist, "create the user with kvorum user add root"},
 	{rpctypes.ErrGRPCRootRoleNotExist, "grant the role with kvorum user grant-role root root"},
@@ -114,7 +115,8 @@ var handshakeHints = []struct {
 	matches func(error) bool
 	hint    string
 }{
-	{is(tlsconfig.ErrExpired), "renew the certificate, or pass a valid one with --cert and --key"},
+	{is(tlsconfig.ErrExpired), "renew the certificate, or pass a valid one with --cert and --key" +
+		renewHint},
 	{
 		as(func(e x509.HostnameError) bool {
 			return len(e.Certificate.DNSNames)+len(e.Certificate.IPAddresses) == 0
@@ -125,7 +127,7 @@ var handshakeHints = []struct {
 	{as[x509.HostnameError](nil), "use a name from the member's certificate in --endpoints"},
 	{
 		as(func(e x509.CertificateInvalidError) bool { return e.Reason == x509.Expired }),
-		"renew the member's certificate, or correct this machine's clock",
+		"renew the member's certificate, or correct this machine's clock" + renewHint,
 	},
 	{
 		as[*tls.CertificateVerificationError](nil),
@@ -170,9 +172,11 @@ var transportHints = []struct {
 }
 
 const (
+	renewHint      = "; kvorum init can renew the ones that it issued; do not restart the members"
 	plaintextHint  = "this endpoint does not use TLS: use http://"
-	clientCertHint = "the member may have rejected the client certificate: pass one from a CA " +
-		"that it trusts with --cert FILE and --key FILE; if this is a peer URL, use one of the " +
+	clientCertHint = "unless it is still starting, the member may have rejected the client " +
+		"certificate: pass one from a CA that it trusts with --cert FILE and --key FILE; " +
+		"if this is a peer URL, use one of the " +
 		"member's --listen-client-urls instead. A trusted certificate is also rejected if its " +
 		"extended key usage lacks clientAuth, if it is revoked or if the member's revocation " +
 		"list is unusable; the member logs the reason (" + connectionLimitHint + ")"
@@ -194,8 +198,8 @@ const noLeaderHint = ": the member is running, but has no leader: start the othe
 	"certificate does not)"
 
 // NoCluster is the remedy if nothing suggests that a member is running.
-const NoCluster = ": start the members (or a local cluster with `kvorum up`), or specify " +
-	"other members with --endpoints"
+const NoCluster = ": start the members, or specify them with --endpoints or by loading " +
+	"admin.env (for development, `kvorum up` starts a local cluster)"
 
 // For returns a remedy for err, starting with ": ", or "" if there is none.
 func For(err error) string {

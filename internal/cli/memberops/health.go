@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -42,8 +44,8 @@ type Checker struct {
 	// Probe is clientflags.HTTP.Probe, and Flags the result of clientflags.Flags.Given.
 	Probe func(ctx context.Context, endpoint string) (health.Observation, []string)
 	Flags []string
-	// Bundle requests Assessment.Bundle.
-	Bundle bool
+	// Bundle requests Assessment.Bundle, and Preflight the startup checks of every member.
+	Bundle, Preflight bool
 	// Stop is the name or ID of a member that is about to stop, or "". That member runs its startup
 	// checks, and all members test the witness.
 	Stop string
@@ -137,7 +139,7 @@ func (s *survey) addCluster(r *Assessment, entry *visit, given []*visit, used ma
 			visits[i] = given[found]
 		} else if len(m.ClientURLs) > 0 {
 			visits[i] = s.advertised(m)
-		} else {
+		} else if visits[i] = waitingOnHostOf(m, members, given); visits[i] == nil {
 			continue
 		}
 		v := visits[i]
@@ -162,10 +164,26 @@ func (s *survey) addCluster(r *Assessment, entry *visit, given []*visit, used ma
 	s.addDetails(r, reached)
 	for i := range r.Facts.Root.Members {
 		// The checks read the Raft logs, so they run only if nothing else prevents the stop.
-		if m := &r.Facts.Root.Members[i]; m.Is(s.Stop) && health.CanStop(r.Facts, *m) == nil {
+		m := &r.Facts.Root.Members[i]
+		if s.Preflight && m.Running || m.Is(s.Stop) && health.CanStop(r.Facts, *m) == nil {
 			r.Preflighted = s.preflight(m, reached)
 		}
 	}
+}
+
+// waitingOnHostOf finds the endpoint of a member that has published no client URL yet, or returns
+// nil. The member must be the only one on its host.
+func waitingOnHostOf(m *pb.Member, members []*pb.Member, given []*visit) *visit {
+	for _, v := range given {
+		host, _, _ := net.SplitHostPort(path.Base(v.address))
+		onHost := slices.DeleteFunc(slices.Clone(members), func(other *pb.Member) bool {
+			return !strings.Contains(cmp.Or(other.PeerURLs...), "//"+net.JoinHostPort(host, ""))
+		})
+		if v.probed.Code == health.Waiting && len(onHost) == 1 && onHost[0] == m {
+			return v
+		}
+	}
+	return nil
 }
 
 // preflight adds the failures of a member's startup checks to its facts. It returns false if the

@@ -49,7 +49,7 @@ the command saves what a member has, and warns that the snapshot may be stale.
 FILE has no data of logical clusters. With --all, FILE is a new directory that receives one snapshot
 of the root and one of each logical cluster. The exit status is then 1 if any of them is missing.
 
-FILE is verified and never incomplete, and an existing FILE is kept until it is replaced. If the
+FILE is verified and never incomplete. Without --all, it then replaces an existing FILE. If the
 process is killed, it leaves a FILE.part-... file, which you can delete.
 
 --timeout limits the wait for the member's first response, not the whole transfer.`,

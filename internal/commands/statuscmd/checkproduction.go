@@ -26,7 +26,8 @@ func newCheckProductionCommand() *cobra.Command {
 		Use:   "production",
 		Short: "Apply the production checklist to a running cluster",
 		Long: `Check TLS, authentication, logical clusters, redundancy, backups, compaction, memory budgets and
-autopilot, and compare the members' settings. The findings of "kvorum status" are included.
+autopilot, and compare the members' settings. The findings of "kvorum status", and of every member's
+startup checks, are included.
 
 The command requires the root role, and changes nothing. The exit status is 0 if there are at most
 warnings.`,
@@ -60,7 +61,7 @@ func checkProduction(ctx context.Context, connect *clientflags.Flags) (health.Fi
 	if err != nil {
 		return nil, err
 	}
-	checker.Bundle = true
+	checker.Bundle, checker.Preflight = true, true
 	r, err := checker.Check(ctx)
 	switch {
 	case err != nil:

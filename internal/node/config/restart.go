@@ -35,7 +35,7 @@ var (
 
 // Setup returns the flags with which a command on this machine acts for a member.
 func (c *Config) Setup(member *node.Config) health.Setup {
-	s, cfg := health.Setup{File: c.Path}, &member.Server
+	s, cfg := health.Setup{File: c.Path, ArchiveKey: c.Text("archive-key")}, &member.Server
 	if tlsconfig.IsPipe(c.Path) || c.dialect == Etcd { // commands read a file as Serve does
 		s.File = ""
 	}

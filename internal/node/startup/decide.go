@@ -21,8 +21,8 @@ const (
 	setAsideReason = "this member's data was set aside, and no member with a quorum has responded"
 
 	lostQuorumRemedy = "start the other members or, if their data is lost, run \"kvorum recover\""
-	lastCopyRemedy   = "to bring this data back, run \"kvorum recover\" on it; if it is no " +
-		"longer needed, run \"kvorum set-aside DIR\" on it (in a pod, with --at-restart)"
+	lastCopyRemedy   = "to bring this data back, see \"kvorum recover --help\"; if it is no " +
+		"longer needed, see \"kvorum set-aside --help\" (in a pod, use --at-restart)"
 	autopilotQuorumRemedy = "no member with a quorum has responded. Autopilot never forces a new " +
 		"cluster: check that every member's volume is mounted, restart those that started " +
 		"without it, and start the others. Only if a majority has permanently lost its data, " +
@@ -169,7 +169,7 @@ func (f Facts) decideCorruptDatabase() Plan {
 	}
 	return Plan{
 		Action: Repair, Reason: "the database is corrupt; voting without it until it is repaired",
-		Remedy: "run \"kvorum member repair\" unless autopilot is on",
+		Remedy: "unless autopilot is on, see \"kvorum member repair --help\"",
 	}
 }
 
@@ -194,8 +194,8 @@ func (f Facts) awaitReplacement() Plan {
 		return wait(reason, unproven.Error())
 	case c.Quorum && (c.Slot == Unlisted || c.Slot == Mismatch):
 		return wait(reason, "it is no longer in the cluster, because it was removed or the "+
-			"cluster was recovered: stop it, run \"kvorum set-aside DIR\", and start it with "+
-			"--join, or run \"kvorum member add\"")
+			"cluster was recovered: stop it, set its data aside (see \"kvorum set-aside "+
+			"--help\"), and start it with --join")
 	case f.Waited < 2*PollWindow:
 		return wait(reason, "")
 	case !c.Quorum:
@@ -203,7 +203,7 @@ func (f Facts) awaitReplacement() Plan {
 	}
 	return wait(reason, "the cluster is running, but has not responded: its members must run with "+
 		"--autopilot, be at feature level 1, and reach this member's peer URL. To replace this "+
-		"member manually, run \"kvorum member replace\"")
+		"member manually, see \"kvorum member replace --help\"")
 }
 
 // decideRemoved handles the directory that a scale-down or a move has left. It was redundant then,

@@ -26,7 +26,7 @@ const (
 	flushTimeout = 300 * time.Millisecond
 	// paused is the status of the archive before the cutover from etcd.
 	paused = "continuous backup starts after the cutover from etcd; until then, back up " +
-		`with "kvorum snapshot save"`
+		"with snapshots (see \"kvorum snapshot save --help\")"
 )
 
 // Member is the source of the archived entries. *replica.Member implements it.

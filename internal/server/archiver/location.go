@@ -168,7 +168,7 @@ func (a *Archiver) Identity() string {
 	case found == nil || found.Empty:
 		return ""
 	case found.Unreadable:
-		return "an archive whose first backups are corrupt or need another key"
+		return health.LockedArchive
 	case found.Began.IsZero():
 		return "an archive whose first backups have expired"
 	default:

@@ -43,11 +43,10 @@ func (h *Handshaker) checkLineage(t store.MemberTable, g transport.Greeting) err
 	if len(h.AdvertiseClientURLs) > 0 {
 		at = h.AdvertiseClientURLs[0]
 	}
-	return fmt.Errorf("%w: member %s was not part of \"kvorum recover\" or "+
-		"--force-new-cluster, and may have writes that the new cluster lacks: to rejoin, set its "+
-		"data aside with \"kvorum conflict --endpoints %s --keep %s --data-dir DIR\", and start "+
-		"it with --join %[3]s (with authentication, also --join-user)",
-		transport.ErrLeftBehind, g.From, at, h.Local.Name())
+	return fmt.Errorf("%w: member %s was not part of a recovery or of --force-new-cluster, and "+
+		"may have writes that the new cluster lacks: to rejoin, set its data aside (see "+
+		"\"kvorum set-aside --help\"), and start it with --join %s",
+		transport.ErrLeftBehind, g.From, at)
 }
 
 // joinedFormerCluster reports whether an unknown peer without data was added before a recovery.

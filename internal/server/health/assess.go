@@ -100,7 +100,8 @@ func (s Store) Findings() Findings {
 	add(Member{}, s.checkWrites(), s.checkRedundancy())
 	for _, m := range s.Members {
 		if add(m, m.observations()); m.Running {
-			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m))
+			add(m, m.checkCopy(), s.checkPeers(m), s.checkSettings(m), s.checkWitnessUse(m),
+				s.checkArchiveKey(m))
 		}
 	}
 	if s.any(func(m Member) bool { return m.Archive != nil && m.Archive.Writes }) { // a stand-in

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -45,8 +46,8 @@ type Setup struct {
 	Flags []string `json:",omitempty"`
 	// File is the configuration file, if any. Dir is the working directory if a path is relative.
 	File, Dir string `json:",omitempty"`
-	// LogDir is on the disk of the Raft log.
-	LogDir string `json:",omitempty"`
+	// LogDir is on the disk of the Raft log. ArchiveKey is the path of the key file, if any.
+	LogDir, ArchiveKey string `json:",omitempty"`
 	// Peers has a peer URL of each other member.
 	Peers []string `json:",omitempty"`
 }
@@ -116,6 +117,36 @@ func (s Store) fill(template string, m Member) (all []Command) {
 	return all
 }
 
+// relaying lists the codes whose detail is a member's error, and relayedCommand matches the
+// commands in it that lack flags. Such an error refers to --help for any other command.
+var (
+	relaying       = []Code{Waiting, RepairBlocked, BackupFailing, CopyMissing, CopyFailing}
+	relayedCommand = regexp.MustCompile(
+		`"kvorum (recover|member (replace|remove) [0-9a-f][^"]*|archive accept ([^"]+))"`)
+)
+
+// completeRelayed adds the flags to the commands in the message of a finding about m.
+func (s Store) completeRelayed(f *Finding, m Member) {
+	for _, match := range relayedCommand.FindAllStringSubmatch(f.Message, -1) {
+		c := Command{Args: strings.Fields("kvorum " + match[1])}
+		switch location := match[3]; {
+		case match[1] == "recover":
+			c = s.fillOrHelp(recoverCommand, Member{})
+		case location != "":
+			_, setup := s.machineFor(m)
+			location = strings.NewReplacer(`'\''`, "'", "'", "").Replace(location)
+			c = Command{Args: append(c.Args[:3], location), Machine: m.label(), Dir: setup.Dir}
+			if setup.ArchiveKey != "" {
+				c.Args = append(c.Args, "--archive-key="+setup.ArchiveKey)
+			}
+		case s.Name != "": // the client flags would select the root
+			continue
+		}
+		f.quoted = append(f.quoted, c)
+		f.Message = strings.Replace(f.Message, match[0], c.quote(), 1)
+	}
+}
+
 // machineFor returns the machine of m or, if m is zero, of the member that has the newest data.
 func (s Store) machineFor(m Member) (name string, setup Setup) {
 	if m.label() == "" {
@@ -150,7 +181,8 @@ func (all Findings) AddClientFlags(flags []string) {
 		}
 		f.setCommands(commands)
 		for _, c := range f.quoted {
-			f.Remedy = strings.Replace(f.Remedy, c.quote(), c.withClientFlags(flags).quote(), 1)
+			r := strings.NewReplacer(c.quote(), c.withClientFlags(flags).quote())
+			f.Message, f.Remedy = r.Replace(f.Message), r.Replace(f.Remedy)
 		}
 	}
 }

@@ -49,7 +49,7 @@ type Finding struct {
 	Command  string    `json:"command,omitempty"`
 
 	detail string
-	quoted []Command // those in Remedy
+	quoted []Command // those in Message and Remedy
 }
 
 // finding describes an observation by m.
@@ -64,7 +64,12 @@ func (s Store) finding(m Member, o Observation) Finding {
 		Code: o.Code, Severity: cmp.Or(o.Severity, r.severity), Scope: r.scope, Cluster: s.Name,
 		Member: m.label(), MemberID: m.ID, detail: o.Detail,
 	}
-	f.Message = f.expand(r.message)
+	if o.Code == Unreachable && strings.Contains(o.Detail, "certificate") { // so it is running
+		r.message, r.remedy = r.message+": {detail}", renewRemedy+", or correct the trusted CAs"
+	}
+	if f.Message = f.expand(r.message); slices.Contains(relaying, o.Code) {
+		s.completeRelayed(&f, m)
+	}
 	if o.Code == Corrupt && o.Subject == hex(0) { // no majority of the hashes agrees
 		f.Message = strings.Replace(r.message, "{member}", "an unidentified member", 1)
 	}

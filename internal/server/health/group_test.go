@@ -135,3 +135,13 @@ func TestStopNeedsMembersThatKeepServing(t *testing.T) {
 		}
 	}
 }
+
+func TestBadCertificateIsNoReasonToReplaceAMember(t *testing.T) {
+	for detail, want := range map[string]string{
+		"the server certificate has expired": "--renew", "connection refused": "replace it",
+	} {
+		if f := Absent("a", Unreachable, detail).Findings()[0]; !strings.Contains(f.Remedy, want) {
+			t.Errorf("%s: %s", detail, f.Remedy)
+		}
+	}
+}

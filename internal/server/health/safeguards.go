@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -8,6 +9,18 @@ import (
 
 // NotSet is the value in Member.Safeguards of a flag that is off.
 const NotSet = "not set"
+
+// LockedArchive is the value for --archive of a member that cannot read the archive's first run.
+const LockedArchive = "an archive whose first backups are corrupt or need another --archive-key"
+
+// checkArchiveKey names a member whose key differs. If it leads, only the others notice a problem.
+func (s Store) checkArchiveKey(m Member) []Observation {
+	return when(m.Safeguards["archive"] == LockedArchive && s.any(func(o Member) bool {
+		return cmp.Or(o.Safeguards["archive"], LockedArchive) != LockedArchive &&
+			o.Archive != nil && o.Archive.Problem != ""
+	}), BackupFailing, "its --archive-key differs from that of other members: put both keys into "+
+		"the file on every member, and do a rolling restart")
+}
 
 // checkSafeguards reports each flag whose value differs between the members that report one.
 func (s Store) checkSafeguards() (all []Observation) {

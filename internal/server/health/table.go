@@ -102,7 +102,7 @@ const (
 const (
 	repairRemedy = "repair the member unless autopilot is on, and check the disk; without " +
 		"another intact copy, restore a backup or recover with --salvage"
-	renewRemedy    = `overwrite the file with a renewed certificate (see "kvorum init --help")`
+	renewRemedy    = `install a new certificate (see --renew in "kvorum init --help")`
 	repairCommand  = "kvorum member repair {member}"
 	rescueCommand  = "kvorum snapshot save --all {rescue}"
 	recoverCommand = "kvorum recover --all --dry-run {config}"
@@ -550,7 +550,7 @@ var table = []row{
 	{
 		code: EndpointDown, severity: Warning, scope: ScopeMachine,
 		message: "no member responds at {detail}",
-		remedy:  "correct --endpoints",
+		remedy:  "correct --endpoints or, after a recovery, rejoin that machine with --join",
 	},
 	{
 		code: Changing, severity: Warning, scope: ScopeStore,
@@ -606,8 +606,8 @@ var table = []row{
 	{
 		code: Elections, severity: Warning, scope: ScopeMember,
 		message: "{member} has seen {detail}",
-		remedy: "check the disks and the network for stalls, or restart the members with a " +
-			"higher --election-timeout",
+		remedy: "unless restarts or leadership transfers explain them, check the disks and the " +
+			"network for stalls, or raise --election-timeout",
 	},
 	{
 		code: MemoryLow, severity: Warning, scope: ScopeMachine,
