@@ -51,6 +51,7 @@ func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 	time.Local = time.UTC
 	debug.SetGCPercent(-1)
 	runtime.GC()
+	runtime.GC() // a sync.Pool outlasts one collection
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
 		setSeed(seed)

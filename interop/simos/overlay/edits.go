@@ -23,6 +23,10 @@ var seeded = []edit{
 		"if getg().bubble != nil { return simRand() }"),
 	{"runtime/select.go", "cheaprandn(", "randn("},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(simRand())"},
+	// A select starts its timers in the order of this key, and addresses differ between runs.
+	{"runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.serial"},
+	after("runtime/chan.go", "bubble   *synctestBubble", "; serial uintptr"),
+	after("runtime/chan.go", "c.elemtype = elem", "; c.serial = simChannels.Add(1)"),
 	after("runtime/proc.go", "func retake(now int64) uint32 {", "if simOn { return 0 }"),
 	after("runtime/proc.go", "if pp.schedtick%61 == 0 &&", "!simOn &&"),
 	after("runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {",
@@ -50,6 +54,9 @@ const inProcess = "if getg().process != nil "
 
 // collector hides the garbage collector, which all processes share, from each of them.
 var collector = []edit{
+	// Rare collections make the heap large, and its page faults would take a fifth of the time.
+	{"runtime/mem_linux.go", "if debug.disablethp != 0 {",
+		"if simOn { sysHugePageOS(v, n) } else if debug.disablethp != 0 {"},
 	after("runtime/mgc.go", "func GC() {", inProcess+"{ return }"),
 	after("runtime/mheap.go", "func runtime_debug_freeOSMemory() {", inProcess+"{ return }"),
 	after("runtime/mstats.go", "func ReadMemStats(m *MemStats) {", inProcess+"{ return }"),
