@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server/archiver"
 	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -35,6 +36,7 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		Following:     func() bool { return s.Local.Etcd() != nil },
 		UniqueCluster: s.cfg.Logical != nil, TryInterval: s.cfg.Tuning.ArchiveTryInterval,
 		Home: home, Rehearsal: s.Rehearsal,
+		History: func() *history.History { return s.handshaker.Histories.Own() },
 		Group: archiver.Group{
 			Self: s.Local.ID(), Voters: s.archivingVoters,
 			Leadership: func() core.Status { return s.Local.Leadership() }, // not open yet

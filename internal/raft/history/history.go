@@ -71,6 +71,16 @@ func (h History) ID() uint64 {
 	return 0
 }
 
+// Installation returns the ID of the first committed epoch that has one, or 0.
+func (h History) Installation() uint64 {
+	for _, e := range h.committed().Epochs {
+		if e.ID != 0 {
+			return e.ID
+		}
+	}
+	return 0
+}
+
 // Conflicts reports whether the two logs cannot both belong to one run of Raft. Replicating in
 // either direction would then overwrite committed entries, or mix the entries of both.
 func (h History) Conflicts(other History) bool {

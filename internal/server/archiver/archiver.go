@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -57,6 +58,8 @@ type Config struct {
 	// UniqueCluster is set if the cluster ID is random. The archive then identifies the cluster by
 	// the ID alone, and continues after all disks have been replaced.
 	UniqueCluster bool
+	// History returns the history of the member's log, or nil if it has none yet.
+	History func() *history.History
 	// Following reports whether the member still follows an etcd leader.
 	Following func() bool
 	// Rehearsal reports whether the archive must not be used. A member that joins learns this with
@@ -107,7 +110,7 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	a := cfg.Archive
 	a.Source = source{cfg.Member, cfg.State}
-	disks := &disks{own: cfg.Disk, members: cfg.State.Members}
+	disks := &disks{own: cfg.Disk, members: cfg.State.Members, history: cfg.History}
 	if a.Signs = disks.signs; cfg.UniqueCluster {
 		// Lost writes are reported only with signs. The empty one has the same fingerprint as none.
 		a.Signs = func() []string { return []string{""} }

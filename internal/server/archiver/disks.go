@@ -2,11 +2,14 @@ package archiver
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -18,12 +21,14 @@ const joinInterval = 5 * time.Millisecond
 type disks struct {
 	own     string
 	members func() []store.Member
+	history func() *history.History
 	// joined is the disk of the single member that this one has joined. That member can be removed
 	// before it has recorded this one's disk in the archive.
 	joined atomic.Pointer[string]
 }
 
-// signs returns the members' disk IDs, this member's first.
+// signs returns the members' disk IDs, this member's first. It adds the ID of the installation,
+// which outlasts all disks, but is missing from the archives of releases up to 0.4.0.
 func (d *disks) signs() []string {
 	out := []string{d.own}
 	for _, m := range d.members() {
@@ -33,6 +38,9 @@ func (d *disks) signs() []string {
 	}
 	if joined := d.joined.Load(); joined != nil && len(out) == 1 {
 		out = append(out, *joined)
+	}
+	if h := d.history(); h != nil && h.Installation() != 0 {
+		out = append(out, fmt.Sprintf("%s%x", restore.InstallationSign, h.Installation()))
 	}
 	return out
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -23,6 +24,7 @@ func TestSuccessionSurvivesARestart(t *testing.T) {
 		run := func(members ...store.Member) []string {
 			list := func() []store.Member { return members }
 			a := &Archiver{cfg: cfg, disks: &disks{own: cfg.Disk, members: list}}
+			a.disks.history = func() *history.History { return nil }
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			a.runLocationChecks(ctx, a.loadLocation())

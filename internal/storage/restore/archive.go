@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -91,13 +93,19 @@ func (a *Archive) locate(c *archive.Catalog) (s selection) {
 	return s
 }
 
+// InstallationSign starts the only sign of a cluster in its archive that is not a member's disk ID.
+const InstallationSign = "installation-"
+
 // awaitsTarget reports whether h was written by the cluster that is being restored, before all of
 // its members had started. A late member must get the same revision as the others did.
 func (a *Archive) awaitsTarget(h *archive.History) bool {
 	from, _ := h.From()
 	precedes := a.Point.Label != 0 && a.Point.Label < from.Label ||
 		!a.Point.Time.IsZero() && a.Point.Time.Before(from.Time)
-	return precedes && len(h.Signs()) > 0 && len(h.Signs()) < len(a.Target.Members) &&
+	disks := slices.DeleteFunc(slices.Clone(h.Signs()), func(sign string) bool {
+		return strings.HasPrefix(sign, InstallationSign)
+	})
+	return precedes && len(disks) > 0 && len(disks) < len(a.Target.Members) &&
 		h.Group == strconv.FormatUint(a.Target.Identity().Cluster, 16)
 }
 
