@@ -74,7 +74,7 @@ func (c *caches) MemoryUse() MemoryUse {
 		return MemoryUse{}
 	}
 	defer c.db.release(g)
-	m := g.db.Metrics()
+	m := c.db.metrics(g)
 	values, _ := g.state.ValueCache()
 	return MemoryUse{
 		Index: g.state.IndexBytes(), ValueCache: values, BlockCache: m.BlockCache.Size,

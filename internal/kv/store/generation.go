@@ -39,6 +39,7 @@ type generation struct {
 	db      *pebble.DB
 	blocks  *blockCache // valid while db is open
 	monitor *diskMonitor
+	metrics recentMetrics
 	state   *mvcc.State
 	members *memberTable
 	leases  *lease.Table
@@ -230,6 +231,6 @@ func (d *database) PhysicalBytes() int64 {
 		return 0
 	}
 	defer d.release(g)
-	m := g.db.Metrics()
+	m := d.metrics(g)
 	return int64(m.DiskSpaceUsage()) + int64(m.MemTable.Size)
 }

@@ -77,6 +77,9 @@ func (s *Store) replace(
 		s.opts.Members(next.members.load())
 	}
 	s.opts.CatalogChanged()
+	if s.tolerates(next.damage.load().Err) {
+		s.opts.OnDamage() // at the earlier call, Damage still described the old database
+	}
 	old.retired.Store(true)
 	s.release(old)
 	s.pruner.trigger(next)
