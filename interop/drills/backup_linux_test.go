@@ -1,8 +1,10 @@
 package drills
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -57,6 +59,48 @@ func restoreRoot(d *drill) {
 		d.awaitWritable()
 		d.verifyArchive() // the root's fence must not end the tenants' backups
 	}
+}
+
+// initialSnapshot rebuilds a lost cluster with --initial-snapshot.
+func initialSnapshot(d *drill) {
+	d.install()
+	d.backUpUnderLoad(func() { d.admin("snapshot", "save", d.path("initial.db")) })
+	d.lose(d.Members...)
+	for _, m := range d.voting() {
+		m.Flags = append(m.Flags, "--initial-snapshot="+d.path("initial.db"))
+	}
+	d.start(d.voting()...)
+	d.start(d.Members[d.voters:]...)
+}
+
+// followChanges follows change-data-capture.md for changes that only the archive still has.
+func followChanges(d *drill) {
+	d.install()
+	d.awaitArchive()
+	from := d.put(d.root, loadPrefix+"before", "")
+	d.writeToAll()
+	d.awaitArchive()
+	d.admin("compact", fmt.Sprint(d.root.revision))
+	ctx, cancel := context.WithCancel(d.Ctx)
+	defer cancel()
+	go func() {
+		for retry.For(ctx, restartInterval) {
+			_, err := harness.Run(d.Command(ctx, append([]string{d.binary}, d.at(d.root, "changes",
+				"--to="+d.path("changes"), fmt.Sprint("--from-revision=", from),
+				"--archive="+d.path("archive"))...)...))
+			d.transcript.Println("the feed has ended:", err)
+		}
+	}()
+	d.writeToAll()
+	d.await("the feed has every write", func(context.Context) error {
+		feed, err := os.ReadFile(d.path("changes"))
+		for _, w := range d.root.writes {
+			if !bytes.Contains(feed, fmt.Appendf(nil, `"put","revision":%d,`, w.Revision)) {
+				return fmt.Errorf("it lacks revision %d", w.Revision)
+			}
+		}
+		return err
+	})
 }
 
 func (d *drill) importSnapshot(backup string) {

@@ -4,12 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -36,10 +41,81 @@ func quorumLoss(d *drill) {
 	d.recoverOn(survivor, "--yes")
 	clear(d.enabled) // a learner exits when it finds that it was left out
 	d.start(survivor)
+	d.rejoin(survivor)
+}
+
+// rejoin adds all other machines to one that was recovered.
+func (d *drill) rejoin(survivor *harness.Member) {
 	for _, m := range d.Others(survivor) {
 		d.setAside([]*harness.Member{m})
-		d.join(m, survivor.ClientURL())
+		d.join(m, oneOf(survivor.ClientURL(), survivor.PeerURL()))
 	}
+}
+
+// oneOf varies a procedure. In the simulation, the seed decides.
+func oneOf[T any](choices ...T) T { return choices[rand.N(len(choices))] }
+
+// salvage follows disaster-recovery.md#salvage-the-last-copy. Either the database or the Raft log
+// is damaged, and the other one has every write.
+func salvage(d *drill) {
+	d.install()
+	survivor := d.Members[d.voters-1]
+	d.replicateWrites()
+	release := d.holdFaults() // only a graceful stop flushes the database
+	d.lose(d.Others(survivor)...)
+	d.stop(survivor)
+	release()
+	files := filepath.Join(survivor.Dir, oneOf("log/[0-9]*", "state/db-*/*.sst"))
+	d.transcript.Println("damaging", files)
+	if d.corrupt(files); oneOf(false, true) {
+		paths, _ := filepath.Glob(files)
+		d.must(os.Remove(oneOf(paths...)))
+	}
+	d.recoverOn(survivor, "--salvage", "--dry-run")
+	d.recoverOn(survivor, "--salvage", "--yes")
+	d.start(survivor)
+	d.rejoin(survivor)
+}
+
+// recoverDuringJoin loses the quorum while a machine with a new disk receives its first snapshots.
+func recoverDuringJoin(d *drill) {
+	d.ballastBytes = 3 * transferBytesPerSecond
+	d.install()
+	joiner, survivor := d.Members[0], d.Members[2]
+	d.replicateWrites()
+	release := d.holdFaults()
+	d.lose(joiner)
+	d.boot(joiner)
+	d.UntilTrue(joiner.Name+" joins", func() bool {
+		return strings.Contains(joiner.Logged(), `"action":"join"`)
+	})
+	retry.For(d.Ctx, rand.N(6*time.Second))
+	d.crash(d.Others(joiner)...)
+	d.Wipe(d.Others(joiner, survivor)...)
+	delete(d.enabled, joiner)
+	d.recoverOn(survivor, "--from="+survivor.Name, "--yes")
+	release()
+	d.start(survivor)
+	d.UntilTrue(joiner.Name+" has noticed the recovery", func() bool {
+		d.supervise()
+		return !joiner.Running() || strings.Contains(joiner.Logged(), "re-created without")
+	})
+	d.rejoin(survivor)
+}
+
+// oldMembersReturn follows disaster-recovery.md#old-members-after-a-recovery.
+func oldMembersReturn(d *drill) {
+	d.install()
+	survivor := d.Members[d.voters-1]
+	d.replicateWrites()
+	d.crash(d.Members...)
+	d.recoverOn(survivor, "--from="+survivor.Name, "--yes")
+	d.start(survivor)
+	d.writeToAll()
+	for _, m := range d.Others(survivor) {
+		d.runByMistake(m)
+	}
+	d.rejoin(survivor)
 }
 
 // secondRecovery follows disaster-recovery.md#old-members-after-a-recovery after a second machine
@@ -52,13 +128,19 @@ func secondRecovery(d *drill) {
 	d.recoverOn(kept, "--yes")
 	d.recoverOn(mistaken, "--yes")
 	d.start(kept)
+	d.writeToAll()
+	if oneOf(false, true) {
+		d.setAside([]*harness.Member{mistaken})
+		d.runByMistake(mistaken, "--join="+d.Members[0].ClientURL()) // that machine is down
+	}
+	d.rejoin(kept)
+}
+
+// writeToAll adds acknowledged writes to every store.
+func (d *drill) writeToAll() {
 	d.awaitWritable()
 	d.startClients()
 	d.stopClients()
-	for _, m := range d.Others(kept) {
-		d.setAside([]*harness.Member{m})
-		d.join(m, kept.ClientURL())
-	}
 }
 
 // replicateWrites writes to every store, and waits until every machine has the writes.

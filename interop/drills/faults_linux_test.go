@@ -2,17 +2,16 @@ package drills
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 	"github.com/kvorum/kvorum/interop/simos"
+	"github.com/kvorum/kvorum/interop/simrun"
 )
 
 // recoveryTime is how long after the end of a fault requests and commands may still fail.
@@ -20,46 +19,20 @@ const recoveryTime = 12 * time.Second
 
 // fault strikes a simulated machine some time after one of the operator's actions.
 type fault struct {
-	kind            faultKind
+	kind            simrun.Fault
 	machine, action int // both count from 1
 	delay, duration time.Duration
 }
 
-type faultKind struct {
-	name  string
-	start startFunc
-}
+// interrupt is the fault that kills the operator's latest command.
+const interrupt = "interrupt"
 
-// startFunc starts a fault, which lasts until end is called.
-type startFunc func(d *drill, m *simos.Machine) (end func())
-
-var faultKinds = []faultKind{
-	{"kill", signals(syscall.SIGKILL, 0)},
-	{"pause", signals(syscall.SIGSTOP, syscall.SIGCONT)},
-	{"power", powerLoss},
-	{"power-at-write", powerLossAt(simos.OpWrite, simos.OpSync)},
-	{"power-at-rename", powerLossAt(simos.OpEntry)},
-	{"blackout", everywhere(powerLoss)},
-	{"stalled-storage", everywhere(delaySyncs(time.Hour))},
-	{"storage-errors", everywhere(failReads)},
-	{"slow-disk", delaySyncs(400 * time.Millisecond)},
-	{"stalled-disk", delaySyncs(time.Hour)},
-	{"no-space", fillDisk},
-	{"read-errors", failReads},
-	{"isolate", changeLinks(simos.Link{Silent: true}, true)},
-	{"silent-link", changeLinks(simos.Link{Silent: true}, false)},
-	{"cut-link", changeLinks(simos.Link{Cut: true}, false)},
-	{"slow-links", changeLinks(simos.Link{Delay: 200 * time.Millisecond}, true)},
-	{"interrupt", func(d *drill, _ *simos.Machine) func() {
-		d.faults.interrupt()
-		return func() {}
-	}},
-}
+var faultKinds = slices.Concat(simrun.Faults, []simrun.Fault{{Name: interrupt}})
 
 const faultFormat = "%s %d at %d +%v for %v"
 
 func (f fault) String() string {
-	return fmt.Sprintf(faultFormat, f.kind.name, f.machine, f.action, f.delay, f.duration)
+	return fmt.Sprintf(faultFormat, f.kind.Name, f.machine, f.action, f.delay, f.duration)
 }
 
 func parseFault(text string) (f fault, err error) {
@@ -67,7 +40,7 @@ func parseFault(text string) (f fault, err error) {
 	_, _ = fmt.Sscanf(text, faultFormat, &name, &f.machine, &f.action, &delay, &duration)
 	f.delay, _ = time.ParseDuration(delay)
 	f.duration, err = time.ParseDuration(duration)
-	at := slices.IndexFunc(faultKinds, func(k faultKind) bool { return k.name == name })
+	at := slices.IndexFunc(faultKinds, func(k simrun.Fault) bool { return k.Name == name })
 	if err != nil || at < 0 || f.machine < 1 {
 		return f, fmt.Errorf("invalid step %q: expected a procedure, or a fault such as %q", text,
 			"power 2 at 3 +40ms for 5s")
@@ -113,19 +86,50 @@ func (d *drill) strike(f fault) {
 	if calm := time.Now().Add(f.duration + recoveryTime); calm.After(d.faults.calmAt) {
 		d.faults.calmAt = calm
 	}
-	d.transcript.Println("FAULT", f.kind.name, "on", member.Name)
+	d.transcript.Println("FAULT", f.kind.Name, "on", member.Name)
 	d.faults.struck = append(d.faults.struck, m)
-	end := f.kind.start(d, m)
+	end := d.startFault(f.kind, m)
 	lasting, cancel := context.WithTimeout(d.Ctx, f.duration)
 	defer cancel()
 	go d.checkStatus(lasting)
+	if strings.HasPrefix(f.kind.Name, "stalled") {
+		go d.checkResponds(lasting, member)
+	}
 	<-lasting.Done()
 	end()
 	d.faults.struck = slices.DeleteFunc(d.faults.struck,
 		func(s *simos.Machine) bool { return s == m })
-	d.transcript.Println("FAULT", f.kind.name, "on", member.Name, "ends")
+	d.transcript.Println("FAULT", f.kind.Name, "on", member.Name, "ends")
 	for d.disturbedSince(time.Now()) && retry.For(d.Ctx, d.Poll.Interval) {
 		d.supervise()
+	}
+}
+
+func (d *drill) startFault(kind simrun.Fault, m *simos.Machine) (end func()) {
+	if kind.Name == interrupt {
+		d.faults.interrupt()
+		return func() {}
+	}
+	target := simrun.Target{Machine: m, World: d.world}
+	for _, member := range d.Members {
+		target.All = append(target.All, d.machine(member))
+	}
+	return kind.Start(target)
+}
+
+// checkResponds checks that a member that serves HTTP reports its health without its disk.
+func (d *drill) checkResponds(ctx context.Context, m *harness.Member) {
+	get := func(path string) error {
+		ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
+		defer cancel()
+		_, err := m.Get(ctx, path)
+		return err
+	}
+	for pid := m.PID(); retry.For(ctx, 2*time.Second); {
+		if get("/version") == nil && errors.Is(get("/metrics"), context.DeadlineExceeded) &&
+			get("/version") == nil && m.PID() == pid {
+			panic(m.Name + " serves no metrics while its disk hangs") // the stacks show why
+		}
 	}
 }
 
@@ -168,101 +172,4 @@ func (d *drill) holdFaults() (release func()) {
 	d.faults.holds++
 	retry.For(d.Ctx, time.Until(d.faults.calmAt))
 	return func() { d.faults.holds-- }
-}
-
-func signals(first, second syscall.Signal) startFunc {
-	return func(_ *drill, m *simos.Machine) func() {
-		m.Signal(first)
-		return func() { m.Signal(second) }
-	}
-}
-
-func powerLoss(_ *drill, m *simos.Machine) (end func()) {
-	m.PowerOff()
-	return m.PowerOn
-}
-
-// everywhere starts a fault on all machines at once.
-func everywhere(start startFunc) startFunc {
-	return func(d *drill, _ *simos.Machine) func() {
-		var ends []func()
-		for _, m := range d.Members {
-			ends = append(ends, start(d, d.machine(m)))
-		}
-		return func() {
-			for _, end := range ends {
-				end()
-			}
-		}
-	}
-}
-
-// powerLossAt cuts the power before one of the next operations of some kinds.
-func powerLossAt(kinds ...simos.Op) startFunc {
-	return func(d *drill, m *simos.Machine) func() {
-		left := 1 + rand.N(1+rand.N(100))
-		m.BeforeOp = func(op simos.Op, path string) syscall.Errno {
-			// Package datadir opens a lock file under a mutex that the simulated processes share.
-			if slices.Contains(kinds, op) && !strings.EqualFold(filepath.Base(path), "lock") {
-				if left--; left == 0 {
-					m.PowerOff()
-					d.world.Go(func() { d.transcript.Println("FAULT power loss before", path) })
-				}
-			}
-			return 0
-		}
-		return func() {
-			m.BeforeOp = nil
-			m.PowerOn()
-		}
-	}
-}
-
-func delaySyncs(limit time.Duration) startFunc {
-	return func(d *drill, m *simos.Machine) func() {
-		lasting, end := context.WithCancel(d.Ctx)
-		m.BeforeOp = func(op simos.Op, _ string) syscall.Errno {
-			if op == simos.OpSync {
-				retry.For(lasting, rand.N(limit))
-			}
-			return 0
-		}
-		return end
-	}
-}
-
-func fillDisk(_ *drill, m *simos.Machine) (end func()) {
-	capacity := m.CapacityBytes
-	m.CapacityBytes = m.UsedBytes()
-	return func() { m.CapacityBytes = capacity }
-}
-
-func failReads(_ *drill, m *simos.Machine) (end func()) {
-	oneIn := 1 + rand.N(2)*rand.N(20)
-	m.BeforeOp = func(op simos.Op, _ string) syscall.Errno {
-		if op == simos.OpRead && rand.N(oneIn) == 0 {
-			return syscall.EIO
-		}
-		return 0
-	}
-	return func() { m.BeforeOp = nil }
-}
-
-// changeLinks changes the links to all other machines, or to one. Clients are not affected.
-func changeLinks(link simos.Link, all bool) startFunc {
-	return func(d *drill, m *simos.Machine) func() {
-		others := slices.DeleteFunc(d.Others(), func(o *harness.Member) bool {
-			return d.machine(o) == m
-		})
-		if !all && len(others) > 1 {
-			others = others[rand.N(len(others)):][:1]
-		}
-		set := func(l simos.Link) {
-			for _, other := range others {
-				d.world.SetLink(m, d.machine(other), l)
-			}
-		}
-		set(link)
-		return func() { set(simos.Link{}) }
-	}
 }

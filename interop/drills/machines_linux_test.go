@@ -198,7 +198,8 @@ func (d *drill) crash(members ...*harness.Member) {
 		_ = m.Pause() // none reacts to the loss of another; it may be stopped already
 		if delete(d.enabled, m); d.world != nil {
 			d.machine(m).Signal(syscall.SIGKILL) // clients notice at once, as with real processes
-			powerLoss(d, d.machine(m))()
+			d.machine(m).PowerOff()
+			d.machine(m).PowerOn()
 		}
 	}
 	d.Kill(members...)
@@ -236,6 +237,7 @@ func (d *drill) setJoin(m *harness.Member, url string) {
 }
 
 func (d *drill) join(m *harness.Member, url string) {
+	defer d.watchReads(m)()
 	d.setJoin(m, url)
 	d.start(m)
 }

@@ -168,3 +168,45 @@ func returnToNewLeader(d *drill) {
 	d.awaitHealthy()
 	d.stop(old)
 }
+
+// demoteMember takes a member's vote away and gives it back, as raftadmin.md does.
+func demoteMember(d *drill) {
+	d.install()
+	m := oneOf(d.voting()...)
+	call := func(args ...string) string {
+		return d.awaitCommand(append([]string{"raftadmin", "--leader",
+			strings.Join(d.endpoints(d.root), ",")}, args...)...)
+	}
+	for _, method := range strings.Fields("state barrier verify_leader leadership_transfer") {
+		call(method)
+	}
+	call("demote_voter", m.Name)
+	if list := call("get_configuration"); strings.Count(list, "NONVOTER") != d.learners+1 {
+		d.T.Fatalf("%s still votes:\n%s", m.Name, list)
+	}
+	d.writeToAll()
+	call("snapshot")
+	call("add_voter", m.Name, m.PeerURL())
+}
+
+// discoverCluster uses the cluster as the discovery service of a new one, which has generated
+// certificates for its peers.
+func discoverCluster(d *drill) {
+	d.install()
+	d.put(d.root, "/_etcd/registry/new/_config/size", "2")
+	pair := []*harness.Member{d.newMachine(), d.newMachine()}
+	for _, m := range pair {
+		m.Command = []string{
+			d.binary, "serve", "--name=" + m.Name, "--data-dir=" + m.Dir, "--peer-auto-tls",
+			"--listen-client-urls=" + m.ClientURL(), "--listen-peer-urls=https://" + m.Peer,
+			"--initial-advertise-peer-urls=https://" + m.Peer, "--discovery-token=new",
+			"--discovery-endpoints=" + strings.Join(d.endpoints(d.root), ","),
+		}
+		d.must(m.Member.Start())
+		d.act("started", m.Name)
+	}
+	d.awaitCommand("put", "key", "found", "--endpoints="+pair[0].Client)
+	d.awaitCommand("get", "key", "--endpoints="+pair[1].Client)
+	d.stop(pair...)
+	d.admin("del", "--prefix", "/_etcd/")
+}

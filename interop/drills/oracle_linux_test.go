@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
 )
 
@@ -154,6 +156,33 @@ func (d *drill) checkWrites(s *store, m *harness.Member) {
 		if revisions[w.Key] != w.Revision {
 			d.T.Fatalf("%s on %s has lost the write of revision %d", s.name, m.Name, w.Revision)
 		}
+	}
+}
+
+// watchReads checks until stop is called that a machine never serves a store without its last
+// acknowledged write. The machine may be down, or reject the reads.
+func (d *drill) watchReads(m *harness.Member) (stop func()) {
+	ctx, cancel := context.WithCancel(d.Ctx)
+	var readers sync.WaitGroup
+	for _, s := range d.stores {
+		if len(s.writes) == 0 {
+			continue
+		}
+		last, client := s.writes[len(s.writes)-1], d.connect(s.admin, d.endpoint(s, m))
+		readers.Go(func() {
+			defer client.Close()
+			for retry.For(ctx, d.Poll.Interval) {
+				if resp, err := client.Get(ctx, last.Key); err == nil && resp.Count == 0 {
+					d.T.Errorf("%s serves %s at revision %d, without the write of revision %d",
+						m.Name, s.name, resp.Header.Revision, last.Revision)
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		readers.Wait()
 	}
 }
 

@@ -1,8 +1,10 @@
 package drills
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -31,6 +33,7 @@ func maintenance(d *drill) {
 		d.admin("cluster", "update", s.name, "--quota="+d.tenantQuota)
 	}
 	d.admin("status", "--bundle="+d.path("bundle.json"))
+	d.checkSettings(d.Members[0])
 	for _, s := range d.tenants() {
 		d.admin("alarm", "disarm", "--cluster="+s.name)
 		d.admin("compact", fmt.Sprint(d.put(s, loadPrefix+"probe", "")), "--cluster="+s.name)
@@ -42,11 +45,36 @@ func maintenance(d *drill) {
 	}
 }
 
+// checkSettings follows production-checklist.md, and checks a file before its installation.
+func (d *drill) checkSettings(m *harness.Member) {
+	if d.has(secured) {
+		d.run(d.at(&store{admin: "reader"}, "status")...)
+	}
+	if !d.has(secured | archive) {
+		d.expectRefusal(d.at(d.root, "check", "production")...)
+	}
+	if d.has(secured) || d.has(pods) {
+		return
+	}
+	var file []byte
+	for _, flag := range d.args(m) {
+		file = fmt.Appendln(file, strings.Replace(flag[len("--"):], "=", ": ", 1))
+	}
+	d.must(os.WriteFile(d.path("new.yaml"), file, 0o600))
+	d.run("check", "config", d.path("new.yaml"))
+	d.must(os.WriteFile(d.path("new.yaml"), bytes.ReplaceAll(file, []byte("http:"),
+		[]byte("https:")), 0o600))
+	d.expectRefusal("check", "config", d.path("new.yaml"))
+}
+
 // rollingRestart follows upgrades.md#rolling-restart.
 func rollingRestart(d *drill) {
 	d.install()
 	d.startClients()
 	d.restartEach(func(*harness.Member) {})
+	if !d.has(logical) {
+		d.admin("status") // the root is whole as soon as its members are ready
+	}
 }
 
 // restartEach restarts one machine at a time, and changes it while it is stopped.
@@ -182,11 +210,14 @@ func routine(d *drill) {
 	d.install()
 	d.startClients()
 	for range 8 {
-		status := d.begin(d.at(d.root, "status")...)
+		work := []string{"member", "list"}
 		if d.voters > 1 {
-			d.admin("leader", "transfer", "--any")
+			work = []string{"leader", "transfer", "--any"}
 		}
-		d.finish(status)
+		done := d.begin(d.at(d.root, work...)...)
+		retry.For(d.Ctx, rand.N(1+rand.N(40*time.Millisecond)))
+		d.admin("status")
+		d.finish(done)
 		retry.For(d.Ctx, 2*time.Second)
 	}
 }

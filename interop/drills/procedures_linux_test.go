@@ -30,13 +30,8 @@ var procedures = []procedure{
 		return i.redundant() && !i.has(pods) // a pod keeps its address, as in new-disks
 	}},
 	{"replace-leader", replaceLeader, without(pods)},
-	{"return-to-new-leader", returnToNewLeader, func(i installation) bool {
-		return i.voters > 2 && !i.has(pods)
-	}},
-	{"move-tenants", moveTenants, func(i installation) bool {
-		return i.voters > 2 &&
-			i.has(logical)
-	}},
+	{"return-to-new-leader", returnToNewLeader, three(0, pods)},
+	{"move-tenants", moveTenants, three(logical, 0)},
 	{"add-remove-machine", addAndRemoveMachine, always},
 	{"new-addresses", newAddresses, without(pods)},
 	{"replace-witness", replaceWitness, func(i installation) bool { return i.voters == 2 }},
@@ -51,9 +46,7 @@ var procedures = []procedure{
 	{"point-in-time", pointInTime, with(archive)},
 	{"machine-images", machineImages, always},
 	{"quorum-loss", quorumLoss, replicated},
-	{"second-recovery", secondRecovery, func(i installation) bool {
-		return i.voters > 2 && i.has(logical) && !i.has(pods) // a witness would reject it
-	}},
+	{"second-recovery", secondRecovery, three(logical, pods)}, // a witness would reject it
 	{"history-conflict", historyConflict, replicated},
 	{"merge-keys", mergeKeys, replicated},
 	{"repair-database", repairDatabase, replicated},
@@ -64,6 +57,22 @@ var procedures = []procedure{
 	{"full-disk", fullDisk, always},
 	{"full-quota", fullQuota, always},
 	{"full-memory", fullMemory, with(budget)},
+	{"salvage", salvage, without(pods)},
+	{"recover-during-join", recoverDuringJoin, three(autopilot, pods|embedded)},
+	{"old-members-return", oldMembersReturn, three(0, pods)},
+	{"initial-snapshot", initialSnapshot, three(0, logical|archive|pods|embedded)},
+	{"follow-changes", followChanges, with(archive)},
+	{"demote-member", demoteMember, three(0, secured|pods)},
+	{"discover-cluster", discoverCluster, without(secured)},
+	{"shrink-tenants", shrinkTenants, three(logical, 0)},
+	{"retire-machine", retireMachine, three(logical, pods)},
+
+	{"wrong-machine", wrongMachine, without(pods)},
+	{"wrong-settings", wrongSettings, without(pods | embedded)},
+	{"old-disk", oldDisk, three(0, pods)},
+	{"two-roots", twoRoots, three(logical, pods|archive)},
+	{"mixed-backups", mixedBackups, three(0, logical|archive|pods)},
+	{"busy-port", busyPort, with(logical)},
 }
 
 // shortCells run on real machines with -short. They need etcd, mounts and real signals.
@@ -78,5 +87,10 @@ func with(f features) func(installation) bool {
 }
 
 func without(f features) func(installation) bool {
-	return func(i installation) bool { return !i.has(f) }
+	return func(i installation) bool { return i.features&f == 0 }
+}
+
+// three selects the installations with three voters, all of some features and none of others.
+func three(all, none features) func(installation) bool {
+	return func(i installation) bool { return i.voters == 3 && i.has(all) && i.features&none == 0 }
 }

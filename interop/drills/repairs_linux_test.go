@@ -121,10 +121,21 @@ func tenantMembers(m *harness.Member) (ids string) {
 // repairDatabase follows disaster-recovery.md#repair-a-corrupt-database for a running member.
 func repairDatabase(d *drill) {
 	m := d.Members[d.voters-1]
-	m.Flags = append(m.Flags, "--corrupt-check-time=1s")
+	damaged := []*harness.Member{m}
+	if d.has(autopilot) {
+		damaged = oneOf(damaged, d.Members)
+	}
+	for _, m := range damaged {
+		m.Flags = append(m.Flags, "--corrupt-check-time=1s")
+	}
 	d.install()
 	id, state := m.Header().MemberId, datadir.StatePath(vfs.Default, m.Dir)
-	d.corrupt(filepath.Join(state, "db-*", "MANIFEST-*"))
+	if len(damaged) > 1 {
+		defer d.holdFaults()() // no member could restart
+	}
+	for _, m := range damaged {
+		d.corrupt(filepath.Join(datadir.StatePath(vfs.Default, m.Dir), "db-*", "MANIFEST-*"))
+	}
 	if !d.has(autopilot) {
 		advice := d.awaitAdvice(d.root, "kvorum member repair")
 		for _, voter := range d.voting() {

@@ -38,9 +38,11 @@ var (
 	// firstOnly procedures adjust the machines before the installation.
 	firstOnly = []string{
 		"revoke-certificates", "repair-database", "corrupt-alarm", "full-disk", "full-quota",
+		"salvage", "follow-changes", "recover-during-join",
 	}
 	// lastOnly procedures leave settings for which the others have no steps.
-	lastOnly = []string{"enable-tls", "change-settings", "full-quota", "corrupt-alarm"}
+	lastOnly = []string{"enable-tls", "change-settings", "full-quota", "corrupt-alarm",
+		"initial-snapshot"}
 )
 
 func generateStory(seed uint64) string {
@@ -58,7 +60,7 @@ func generateStory(seed uint64) string {
 		}
 	}
 	// A few kinds of fault for each seed find more than all kinds in every seed.
-	kinds := []faultKind{pick(rng, faultKinds), pick(rng, faultKinds)}
+	kinds := []simrun.Fault{pick(rng, faultKinds), pick(rng, faultKinds)}
 	var steps []string
 	for left := 1 + rng.IntN(1+rng.IntN(3)); left > 0; {
 		p := pick(rng, procedures)
@@ -131,19 +133,24 @@ var joinFlag = regexp.MustCompile(`^([^-]|--(name|data-dir|join|initial-|listen-
 func (d *drill) tidy() {
 	d.faults.armed, d.faults.actions = nil, 0
 	d.podsWait.Store(false)
+	d.updateConfiguration()
+	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
+		paths, _ := filepath.Glob(d.path(pattern))
+		for _, path := range paths {
+			d.must(os.RemoveAll(path))
+		}
+	}
+}
+
+// updateConfiguration gives every machine the current list of members.
+func (d *drill) updateConfiguration() {
 	d.setMembers(slices.Concat(d.voting(), d.Others(d.voting()...))...)
-	for _, m := range d.Members { // the operator updates the machines' configuration
+	for _, m := range d.Members {
 		m.Flags = slices.DeleteFunc(m.Flags, joinFlag.MatchString)
 		if isLearner(m) {
 			d.setJoin(m, d.Members[0].ClientURL())
 		} else if !d.has(pods) {
 			m.Initial = d.voting()
-		}
-	}
-	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
-		paths, _ := filepath.Glob(d.path(pattern))
-		for _, path := range paths {
-			d.must(os.RemoveAll(path))
 		}
 	}
 }

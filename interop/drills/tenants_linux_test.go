@@ -8,19 +8,13 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/simos"
 )
 
 // moveTenants follows logical-clusters.md#move-a-cluster, at first away from a failed machine.
 func moveTenants(d *drill) {
 	d.install()
 	all, failed := d.Members, d.Members[1]
-	move := func(s *store, to []*harness.Member) {
-		var names []string
-		for _, m := range to {
-			names = append(names, m.Name)
-		}
-		d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--to="+strings.Join(names, ","))...)
-	}
 	if d.world != nil {
 		d.machine(failed).PowerOff() // its connections stay open
 		delete(d.enabled, failed)
@@ -30,7 +24,7 @@ func moveTenants(d *drill) {
 	}
 	d.setMembers(d.Others(failed)...)
 	for i, s := range d.tenants() {
-		move(s, d.Others(failed)[i:])
+		d.move(s, d.Others(failed)[i:]...)
 	}
 	d.awaitWritable()
 	d.setMembers(all...)
@@ -38,8 +32,64 @@ func moveTenants(d *drill) {
 	d.awaitHealthy()
 	d.startClients()
 	for _, s := range d.tenants() {
-		move(s, d.Members[d.learners:])
+		d.move(s, d.Members[d.learners:]...)
 	}
+}
+
+func (d *drill) move(s *store, to ...*harness.Member) {
+	var names []string
+	for _, m := range to {
+		names = append(names, m.Name)
+	}
+	d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--to="+strings.Join(names, ","))...)
+}
+
+// shrinkTenants moves the tenants to one machine and back. In the simulation, two of the machines
+// that they leave cannot reach each other.
+func shrinkTenants(d *drill) {
+	d.install()
+	d.writeToAll()
+	target := d.Leader()
+	setLink := func(l simos.Link) {
+		if others := d.Others(target); d.world != nil {
+			d.world.SetLink(d.machine(others[0]), d.machine(others[1]), l)
+		}
+	}
+	setLink(simos.Link{Cut: true})
+	for _, s := range d.tenants() {
+		d.move(s, target)
+	}
+	setLink(simos.Link{})
+	for _, s := range d.tenants() {
+		d.move(s, d.Members[d.learners:]...)
+	}
+}
+
+// retireMachine replaces a machine by one with another name while a tenant is deleted. The root may
+// then be restored from before all that.
+func retireMachine(d *drill) {
+	d.install()
+	d.writeToAll()
+	d.admin("snapshot", "save", d.path("root.db"))
+	d.admin("cluster", "delete", "shop")
+	old, added := d.Members[0], d.newMachine()
+	d.setMembers(append(d.Others(), added)...)
+	d.join(added, old.PeerURL())
+	if d.awaitHealthy(); oneOf(false, true) {
+		d.lose(old)
+	}
+	d.setMembers(d.Others(old)...)
+	d.admin("cluster", "drain", old.Name)
+	d.retire(old)
+	d.awaitCommand(d.at(d.root, "member", "remove", old.Name)...)
+	d.stop(old)
+	if d.awaitHealthy(); oneOf(false, true) {
+		d.updateConfiguration()
+		d.setAside(d.Members)
+		d.importSnapshot(d.path("root.db"))
+		d.awaitHealthy()
+	}
+	d.admin("cluster", "undelete", "shop")
 }
 
 // undeleteTenant follows logical-clusters.md#delete-a-cluster.

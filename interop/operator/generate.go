@@ -27,6 +27,9 @@ func Generate(seed uint64) Sequence {
 	if g.down != 0 {
 		g.start(g.down)
 	}
+	if g.Bucket == "" && g.chance(30) || g.Host {
+		g.Steps = slices.Insert(g.Steps, 0, Step{Disturb, g.some(g.production())})
+	}
 	return g.Sequence
 }
 

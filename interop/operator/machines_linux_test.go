@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/devcluster/procs"
 	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/simos"
 )
 
 // shareLocation is the same on every machine, as a mount point is. Each process runs in its
@@ -42,7 +43,10 @@ type site struct {
 	asideLast int
 }
 
-type binaries struct{ kvorum, hostapp, etcdutl string }
+type binaries struct {
+	kvorum, hostapp, etcdutl string
+	world                    *simos.World // in which they are installed, or nil
+}
 
 func newSite(t testing.TB, cfg Config, programs binaries) *site {
 	s := &site{Config: cfg, programs: programs, paths: make(map[*Disk]string)}
@@ -89,7 +93,7 @@ func (s *site) flags(m int) (flags []string) {
 			peers = append(peers, peer.Peer)
 		}
 		flags = []string{
-			"--raft_id=" + member.Name, "--raft_data_dir=" + s.home(m),
+			"--raft_id=" + member.Name, "--raft_data_dir=" + s.home(m) + "/",
 			"--address=" + member.Peer, "--http=" + member.Client,
 			"--join=" + strings.Join(peers, ","), fmt.Sprint("--bootstrap-expect=", s.Size),
 		}

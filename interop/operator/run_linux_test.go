@@ -93,6 +93,9 @@ func (r *runner) install(steps []Step) {
 			return s.Action == Fill && s.On.has(m)
 		}) {
 			harness.MountMemory(r.cluster.T, r.home(m), "512m")
+		} else if r.programs.world != nil &&
+			slices.ContainsFunc(steps, func(s Step) bool { return s.Action == Disturb }) {
+			harness.MountMemory(r.cluster.T, r.home(m), "2048m") // a mount is a machine
 		}
 		d := r.oracle.mounted[m]
 		r.paths[d] = r.newAside("")
@@ -123,6 +126,8 @@ func (r *runner) apply(step Step) {
 		r.saveBackup()
 	case Clone:
 		r.clone()
+	case Disturb:
+		r.disturb(step.On)
 	case Fill:
 		r.fillDisks(step.On)
 	case EmptyWitness, RevertWitness, ProtectWitness, CopyWitness:

@@ -83,6 +83,7 @@ const (
 	Backup   Action = "backup"   // kvorum snapshot save
 	Clone    Action = "clone"    // start copies of all disks at other addresses
 	Fill     Action = "fill"     // another program almost fills the disk; needs mounts
+	Disturb  Action = "disturb"  // faults strike a healthy cluster during writes; only simulated
 
 	EmptyWitness   Action = "empty-witness"
 	RevertWitness  Action = "revert-witness"  // back to the last Snapshot
@@ -110,7 +111,7 @@ const (
 var actions = []Action{
 	Write, Grow, Stop, Kill, Snapshot, Backup, Clone, Fill, EmptyWitness, RevertWitness,
 	ProtectWitness, Start, Revert, Wipe, Unmount, Mount, Swap, Recover, Force, Restore, Join,
-	Preload, RestorePlain, CopyWitness,
+	Preload, RestorePlain, CopyWitness, Disturb,
 }
 
 // Step applies an action to machines. Machines in the wrong state for the action are left out, so

@@ -44,7 +44,8 @@ func TestSimulatedMistakes(t *testing.T) {
 			hostapp := w.Install("hostapp", simrun.Program(func(p *simos.Process) error {
 				return app.Run(p.Args[1:], p.Stderr)
 			}))
-			harness.Must(t, run(t, s, binaries{kvorum: simrun.Kvorum, hostapp: hostapp}).err)
+			harness.Must(t, run(t, s, binaries{kvorum: simrun.Kvorum, hostapp: hostapp,
+				world: w}).err)
 		},
 	}.Test(t)
 }

@@ -96,12 +96,6 @@ func (w *World) Install(name string, main Program) string {
 	return path
 }
 
-// Go runs f in a new goroutine of the first process.
-func (w *World) Go(f func()) {
-	defer enterGroup(enterGroup(w.processes[0].group))
-	go f()
-}
-
 // Fingerprint identifies the run so far. Every wakeup of a goroutine changes it.
 func Fingerprint() uint64 {
 	state := setSeed(0)

@@ -1,0 +1,191 @@
+package drills
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/interop/harness"
+)
+
+// This file has the mistakes that must cost no data. Package operator has those that may.
+
+// mistakeTime is how long the operator takes to notice a mistake.
+const mistakeTime = 7 * time.Second
+
+// runByMistake runs a member for a while, which may exit, but must not serve outdated data.
+func (d *drill) runByMistake(m *harness.Member, flags ...string) {
+	defer d.holdFaults()() // a machine without peers cannot notice
+	defer d.watchReads(m)()
+	d.must(m.Start(flags...))
+	d.act("started by mistake", m.Name, m.Command)
+	ctx, cancel := context.WithTimeout(d.Ctx, mistakeTime)
+	defer cancel()
+	_, _ = m.ExitStatus(ctx)
+	d.stop(m)
+}
+
+// expectRefusal runs a command that would do harm.
+func (d *drill) expectRefusal(args ...string) {
+	defer d.holdFaults()()
+	if out, err := d.try(args...); err == nil {
+		d.T.Fatalf("kvorum %s succeeds:\n%s", args[0], out)
+	}
+}
+
+// wrongMachine runs the commands of a recovery next to a healthy cluster.
+func wrongMachine(d *drill) {
+	d.install()
+	d.replicateWrites()
+	m := oneOf(d.Members...)
+	recovery := slices.Concat([]string{"recover", "--fence", "--yes"}, d.args(m), m.Flags)
+	d.expectRefusal(recovery...)
+	d.expectRefusal("set-aside", m.Dir)
+	d.expectRefusal(slices.Concat([]string{"serve"}, d.args(m), m.Flags)...)
+	if !d.stopIfSafe(m) {
+		return
+	}
+	d.writeToAll()
+	d.expectRefusal(recovery...)
+	defer d.holdFaults()()
+	mount := d.saveImage(disk(m))
+	d.Wipe(m)
+	if d.expectRefusal(recovery...); !d.has(autopilot) && !isLearner(m) {
+		d.runByMistake(m)
+	}
+	mount()
+	d.start(m)
+}
+
+// wrongSettings starts a new machine that nobody has added, with the settings of a member.
+func wrongSettings(d *drill) {
+	d.install()
+	d.replicateWrites()
+	d.startClients()
+	m := d.newMachine()
+	m.Initial = append(d.voting(), m)
+	d.runByMistake(m, "--initial-cluster-state=existing")
+	m.Name, m.Initial = d.Members[0].Name, append(d.voting()[1:], m)
+	d.runByMistake(m, "--initial-cluster-state=existing")
+	d.runByMistake(m, "--join="+d.Members[0].PeerURL())
+}
+
+// oldDisk starts a machine from an image that was taken while it alone had the tenants.
+func oldDisk(d *drill) {
+	d.install()
+	m := d.Members[0]
+	for _, s := range d.tenants() {
+		d.move(s, m)
+	}
+	d.awaitHealthy()
+	d.stop(m)
+	revert := d.saveImage(disk(m))
+	d.start(m)
+	for _, s := range d.tenants() {
+		d.move(s, d.Members[d.learners:]...)
+	}
+	d.awaitHealthy()
+	d.replicateWrites()
+	d.stopIfSafe(m)
+	revert()
+	d.runByMistake(m)
+	d.setAside([]*harness.Member{m})
+	if d.has(autopilot) {
+		d.start(m)
+	} else {
+		d.replaceManually(m)
+	}
+}
+
+// twoRoots recovers a machine while the others are only switched off. Both sides then change the
+// tenants, and the operator keeps the larger one.
+func twoRoots(d *drill) {
+	d.install()
+	all, mistaken := d.Members, d.Members[2]
+	d.replicateWrites()
+	d.crash(all...)
+	d.recoverOn(mistaken, "--yes")
+	d.start(mistaken)
+	d.admin(oneOf([]string{"cluster", "delete", "shop", "--keep=1s"},
+		[]string{"cluster", "update", "blog", "--auto-compaction-retention=1s"})...)
+	retry.For(d.Ctx, mistakeTime)
+	d.stop(mistaken)
+	d.start(d.Others(mistaken)...)
+	d.writeToAll()
+	if oneOf(false, true) {
+		d.admin("cluster", "update", "shop", "--quota=1GiB")
+		d.admin("cluster", "update", "shop", "--quota="+d.tenantQuota)
+	}
+	d.setAside([]*harness.Member{mistaken})
+	defer d.watchReads(mistaken)()
+	d.replaceManually(mistaken)
+}
+
+// mixedBackups restores one member from an older snapshot than the others.
+func mixedBackups(d *drill) {
+	d.install()
+	d.admin("snapshot", "save", d.path("older.db"))
+	d.writeToAll()
+	d.admin("snapshot", "save", d.path("newer.db"))
+	d.lose(d.Members...)
+	d.restores++
+	wrong := d.Members[0]
+	restore := func(m *harness.Member, file string) {
+		d.run("import", "etcd-snapshot", d.path(file), bumpRevision, "--name="+m.Name,
+			"--data-dir="+m.Dir, "--initial-cluster="+harness.InitialCluster(d.voting()...),
+			fmt.Sprint("--initial-cluster-token=restored-", d.restores))
+	}
+	for _, m := range d.voting()[1:] {
+		restore(m, "newer.db")
+	}
+	restore(wrong, "older.db")
+	d.start(d.voting()[1:]...)
+	d.runByMistake(wrong)
+	d.setAside([]*harness.Member{wrong})
+	restore(wrong, "newer.db")
+	d.start(append([]*harness.Member{wrong}, d.Members[d.voters:]...)...)
+}
+
+// busyPort interrupts the import of a tenant whose port another program uses on one machine. The
+// import must complete once the port is free.
+func busyPort(d *drill) {
+	d.install()
+	s, port := d.tenants()[1], harness.Port(d.T)
+	d.run(d.at(s, "snapshot", "save", d.path("copy.db"))...)
+	release := d.holdFaults()
+	ctx, interrupt := context.WithCancel(d.Ctx)
+	defer interrupt()
+	create := d.Command(ctx, append([]string{d.binary}, d.at(d.root, "cluster", "create", "copy",
+		"--port="+port, "--quota="+d.tenantQuota, "--from-snapshot="+d.path("copy.db"))...)...)
+	d.must(create.Start())
+	quickly := harness.Poll{Timeout: *patience, Interval: 2 * time.Millisecond}
+	d.must(quickly.Until(d.Ctx, "the catalog has the copy", func(ctx context.Context) error {
+		for _, m := range d.Members {
+			if found, _ := filepath.Glob(m.Dir + "/clusters/copy-*.json"); found != nil {
+				return nil
+			}
+		}
+		return os.ErrNotExist
+	}))
+	d.crash(d.Members...)
+	interrupt()
+	_ = create.Wait()
+	release()
+	_, host := hostName(oneOf(d.voting()...))
+	other, err := net.Listen("tcp", net.JoinHostPort(host, port))
+	d.must(err)
+	d.boot(d.Members...)
+	retry.For(d.Ctx, oneOf(0, time.Minute))
+	d.must(other.Close())
+	copied := &store{port: port, admin: s.admin}
+	if owner := d.awaitCommand(d.at(copied, "get", ownerKey)...); !strings.Contains(owner, s.name) {
+		d.T.Fatalf("the copy has the data of %q", owner)
+	}
+	d.admin("cluster", "delete", "copy", "--keep=1s")
+}
