@@ -42,7 +42,7 @@ func restoreRoot(d *drill) {
 	restore := func() { d.importSnapshot(d.path("root.db")) }
 	if d.has(pods | archive) {
 		d.awaitArchive()
-		point := fmt.Sprint("--revision=", d.put(d.root, loadPrefix+"before", ""))
+		point := fmt.Sprint("--rev=", d.put(d.root, loadPrefix+"before", ""))
 		d.awaitArchive()
 		restore = func() { d.restoreAll("restore", "--from="+d.path("archive"), "--fence", point) }
 	} else {
@@ -86,7 +86,7 @@ func followChanges(d *drill) {
 	go func() {
 		for retry.For(ctx, restartInterval) {
 			_, err := harness.Run(d.Command(ctx, append([]string{d.binary}, d.at(d.root, "changes",
-				"--to="+d.path("changes"), fmt.Sprint("--from-revision=", from),
+				"--to="+d.path("changes"), fmt.Sprint("--rev=", from),
 				"--archive="+d.path("archive"))...)...))
 			d.transcript.Println("the feed has ended:", err)
 		}
@@ -104,7 +104,7 @@ func followChanges(d *drill) {
 }
 
 func (d *drill) importSnapshot(backup string) {
-	command := []string{"import", "etcd-snapshot", backup, bumpRevision, "--fence"}
+	command := []string{"snapshot", "restore", backup, bumpRevision, "--fence"}
 	if d.has(archive) {
 		command = append(command, "--archive="+d.path("archive"))
 	}
@@ -173,7 +173,7 @@ func restoreArchive(d *drill) {
 func pointInTime(d *drill) {
 	d.install()
 	point := d.archivePoint()
-	d.run("archive", "ls", d.path("archive"))
+	d.run("archive", "list", d.path("archive"))
 	d.vacate()
 	d.restoreFromArchive(point)
 }
@@ -235,7 +235,7 @@ func restoreKeys(d *drill) {
 	scratch := d.newMachine()
 	restore := []string{"restore", "--from=" + d.path("archive"), "--data-dir=" + scratch.Dir}
 	restore = append(restore, "--rehearsal")
-	d.run(append(restore, fmt.Sprint("--revision=", revision))...)
+	d.run(append(restore, fmt.Sprint("--rev=", revision))...)
 	scratch.Command = []string{
 		d.binary, "serve", "--data-dir=" + scratch.Dir,
 		"--listen-client-urls=http://" + scratch.Client, "--listen-peer-urls=http://" +

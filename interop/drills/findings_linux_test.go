@@ -131,7 +131,7 @@ func findingsOfAMigration(d *drill) {
 func findingsOfARehearsal(d *drill) {
 	d.install()
 	d.admin("snapshot", "save", d.path("backup.db"))
-	restore := []string{"import", "etcd-snapshot", d.path("backup.db"), bumpRevision}
+	restore := []string{"snapshot", "restore", d.path("backup.db"), bumpRevision}
 	d.lose(d.Members...)
 	d.restoreAll(append(restore, "--rehearsal")...)
 	d.shows(func() {
@@ -148,7 +148,7 @@ func findingsOfAnUnfinishedRestore(d *drill) {
 		d.setAside(members)
 		for _, m := range members {
 			m.Flags = append(m.Flags, "--election-timeout=4000") // it waits for 60 of these
-			d.run("import", "etcd-snapshot", d.path("backup.db"), bumpRevision, "--name="+m.Name,
+			d.run("snapshot", "restore", d.path("backup.db"), bumpRevision, "--name="+m.Name,
 				"--data-dir="+m.Dir, "--initial-cluster-token=restored-1",
 				"--initial-cluster="+harness.InitialCluster(d.Members...))
 		}

@@ -137,7 +137,7 @@ func mixedBackups(d *drill) {
 	d.restores++
 	wrong := d.Members[0]
 	restore := func(m *harness.Member, file string) {
-		d.run("import", "etcd-snapshot", d.path(file), bumpRevision, "--name="+m.Name,
+		d.run("snapshot", "restore", d.path(file), bumpRevision, "--name="+m.Name,
 			"--data-dir="+m.Dir, "--initial-cluster="+harness.InitialCluster(d.voting()...),
 			fmt.Sprint("--initial-cluster-token=restored-", d.restores))
 	}

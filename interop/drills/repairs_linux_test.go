@@ -186,7 +186,7 @@ func mergeKeys(d *drill) {
 	d.admin("del", ownerKey)
 	d.startClients()
 	other := d.newMachine()
-	d.run("import", "etcd-snapshot", d.path("other.db"), "--data-dir="+other.Dir, bumpRevision)
+	d.run("snapshot", "restore", d.path("other.db"), "--data-dir="+other.Dir, bumpRevision)
 	other.Command = []string{d.binary, "serve", "--data-dir=" + other.Dir}
 	d.must(other.Member.Start("--listen-client-urls=http://"+other.Client,
 		"--listen-peer-urls=http://"+other.Peer))

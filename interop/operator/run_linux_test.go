@@ -442,7 +442,7 @@ func (r *runner) restore(m int, plain bool) {
 		return
 	}
 	name, url := r.machines[m].Name, "http://"+r.machines[m].Peer
-	command := []string{r.programs.kvorum, "import", "etcd-snapshot"}
+	command := []string{r.programs.kvorum, "snapshot", "restore"}
 	if plain { // as with etcdutl's defaults, but with an address that belongs to this test
 		if r.programs.etcdutl != "" { // it is not simulated
 			command = []string{r.programs.etcdutl, "snapshot", "restore"}
