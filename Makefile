@@ -402,10 +402,6 @@ fault-operator: ## run SEQUENCES (200) of operators' mistakes from SEED, PARALLE
 	cd interop && $(GO) test -count=1 -timeout 240m -run TestSequences -v ./operator -args -seed=$(or $(SEED),1) \
 	  -sequences=$(or $(SEQUENCES),$(if $(STEPS),1,200)) -workers=$(or $(PARALLEL),12) -shrink=$(or $(SHRINK),12) -steps='$(STEPS)'
 
-fault-logical: ## run SEQUENCES (20) of operators' mistakes with logical clusters, from SEED
-	$(GO) test ./internal/node/logical -count=1 -timeout 120m -run TestMistakes -v -args \
-	  -seed=$(or $(SEED),1) -sequences=$(or $(SEQUENCES),20) -steps=20
-
 faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 	cd interop && $(GO) test -count=1 -timeout 60m -run TestFaultLab -v ./fault -args -lab=$(or $(DURATION),1m) -seed=$(or $(SEED),1) -reports=$(CURDIR)/bin -bounds
 

@@ -19,9 +19,8 @@ jobs:
           - vulncheck
           - drills
           - fault-operator
-          - fault-logical
           - sim SEEDS=10000
-          - sim-machines SEEDS=1500
+          - sim-machines SEEDS=1500 ARGS=-sim.replays=100
           - mutants
           - test-robustness-mutants
           - test-pods

@@ -101,6 +101,11 @@ func followChanges(d *drill) {
 		}
 		return err
 	})
+	cancel()
+	d.admin("del", "--prefix", "kvorum/changes/")
+	d.UntilTrue("the feed's lease has expired", func() bool {
+		return len(d.contents(d.root)) <= len(d.root.contents)
+	})
 }
 
 func (d *drill) importSnapshot(backup string) {

@@ -71,7 +71,12 @@ func salvage(d *drill) {
 		paths, _ := filepath.Glob(files)
 		d.must(os.Remove(oneOf(paths...)))
 	}
-	d.recoverOn(survivor, "--salvage", "--dry-run")
+	release = d.holdFaults()
+	plan, _ := d.execute(append([]string{"recover", "--salvage", "--dry-run"},
+		d.args(survivor)...)...)
+	if release(); strings.Contains(plan.Stderr, "to restore the archive") {
+		d.run(d.printed(plan.Stderr, "kvorum set-aside")...)
+	}
 	d.recoverOn(survivor, "--salvage", "--yes")
 	d.start(survivor)
 	d.rejoin(survivor)

@@ -3,6 +3,7 @@ package drills
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -88,7 +89,7 @@ func oldDisk(d *drill) {
 	revert := d.saveImage(disk(m))
 	d.start(m)
 	for _, s := range d.tenants() {
-		d.move(s, d.Members[d.learners:]...)
+		d.move(s, d.Others(m)...)
 	}
 	d.awaitHealthy()
 	d.replicateWrites()
@@ -100,6 +101,9 @@ func oldDisk(d *drill) {
 		d.start(m)
 	} else {
 		d.replaceManually(m)
+	}
+	for _, s := range d.tenants() {
+		d.move(s, d.Members[d.learners:]...)
 	}
 }
 
@@ -188,4 +192,49 @@ func busyPort(d *drill) {
 		d.T.Fatalf("the copy has the data of %q", owner)
 	}
 	d.admin("cluster", "delete", "copy", "--keep=1s")
+}
+
+// churnTenants mixes moves and deletions with restarts, lost copies and restores of the root. A
+// move does not wait, so the next action interrupts it.
+func churnTenants(d *drill) {
+	d.install()
+	d.writeToAll()
+	d.admin("snapshot", "save", d.path("root.db"))
+	deleted := make(map[*store]bool)
+	for range 6 {
+		s, m := oneOf(d.tenants()...), oneOf(d.Members...)
+		switch n := rand.N(8); {
+		case n < 4 && deleted[s]:
+			d.admin("cluster", "undelete", s.name)
+			delete(deleted, s)
+		case n < 3:
+			d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--no-wait",
+				"--to="+names(d.Others(m)))...)
+		case n < 4:
+			d.admin("cluster", "delete", s.name)
+			deleted[s] = true
+		case n < 6:
+			d.crash(m)
+			d.start(m)
+		case n < 7:
+			if _, err := d.try(d.at(d.root, "status", "--can-stop="+m.Name)...); err == nil &&
+				len(deleted) == 0 {
+				d.stop(m)
+				d.must(os.RemoveAll(filepath.Join(m.Dir, "clusters")))
+				d.start(m)
+			}
+		default:
+			d.setAside(d.Members)
+			d.importSnapshot(d.path("root.db"))
+		}
+		if key := loadPrefix + fmt.Sprint(rand.Uint64()); !deleted[s] {
+			s.writes = append(s.writes, harness.Write{Key: key, Revision: d.put(s, key, "")})
+		}
+	}
+	for _, s := range d.tenants() {
+		if deleted[s] {
+			d.admin("cluster", "undelete", s.name)
+		}
+		d.move(s, d.Members[d.learners:]...)
+	}
 }

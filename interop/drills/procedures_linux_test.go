@@ -72,6 +72,7 @@ var procedures = []procedure{
 	{"old-disk", oldDisk, three(0, pods)},
 	{"two-roots", twoRoots, three(logical, pods|archive)},
 	{"mixed-backups", mixedBackups, three(0, logical|archive|pods)},
+	{"churn-tenants", churnTenants, three(logical, pods|archive)},
 	{"busy-port", busyPort, with(logical)},
 }
 

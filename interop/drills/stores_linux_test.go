@@ -8,7 +8,6 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -55,15 +54,11 @@ func (d *drill) tenants() []*store { return d.stores[1:] }
 // createTenants creates shop on the first machines, and blog on the last. In a secured
 // installation, shop belongs to a certificate, and blog has authentication.
 func (d *drill) createTenants() {
-	var names []string
-	for _, m := range d.Members {
-		names = append(names, m.Name)
-	}
 	shop := d.newStore("shop", harness.Port(d.T), "shop")
 	blog := d.newStore("blog", harness.Port(d.T), "root")
-	shop.settings = []string{"--machines=" + strings.Join(names[:d.voters], ",")}
+	shop.settings = []string{"--machines=" + names(d.Members[:d.voters])}
 	blog.settings = []string{
-		"--auto-compaction-retention=2h", "--machines=" + strings.Join(names[d.learners:], ","),
+		"--auto-compaction-retention=2h", "--machines=" + names(d.Members[d.learners:]),
 	}
 	if d.has(secured) {
 		shop.settings = append(shop.settings, "--client-name=shop")

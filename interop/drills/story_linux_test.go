@@ -45,7 +45,16 @@ var (
 		"initial-snapshot"}
 )
 
+// firstStories have failed whatever the timing. They belong to the first seeds, which CI runs.
+var firstStories = []string{
+	"1+0 autopilot archive: replace-leader, add-remove-machine",
+	"3+0: return-to-new-leader",
+}
+
 func generateStory(seed uint64) string {
+	if seed-1 < uint64(len(firstStories)) {
+		return firstStories[seed-1]
+	}
 	rng := rand.New(rand.NewPCG(seed, 0))
 	i := installation{topology: pick(rng, []topology{{1, 0}, {2, 0}, {3, 0}, {3, 0}, {3, 1},
 		{3, 1}})}

@@ -37,11 +37,15 @@ func moveTenants(d *drill) {
 }
 
 func (d *drill) move(s *store, to ...*harness.Member) {
-	var names []string
-	for _, m := range to {
-		names = append(names, m.Name)
+	d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--to="+names(to))...)
+}
+
+func names(members []*harness.Member) string {
+	var all []string
+	for _, m := range members {
+		all = append(all, m.Name)
 	}
-	d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--to="+strings.Join(names, ","))...)
+	return strings.Join(all, ",")
 }
 
 // shrinkTenants moves the tenants to one machine and back. In the simulation, two of the machines
