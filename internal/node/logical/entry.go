@@ -485,3 +485,8 @@ func (v *view) unusedPort(first int) int {
 	}
 	return 0
 }
+
+// isReplicated reports whether the cluster has had a voter on each of several machines.
+func (e *Entry) isReplicated() bool {
+	return e.Active() && len(e.Machines) > 1 && e.MovingFrom == nil
+}

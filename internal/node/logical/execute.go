@@ -131,10 +131,11 @@ func (r *runner) execute(a action, e *Entry, m *memberState) error {
 
 func (in *instance) reachable(id group.MemberID) bool { return id == in.ID() || in.Connected(id) }
 
-// checkStranded retires the member if its cluster has removed it, and none of the peers that it
+// checkStranded retires the member if its cluster has moved on without it, and no peer that it
 // knows is left to report that. Its files are kept, under a name that is never opened.
 func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) {
-	if r.lastChecked = time.Now(); r.roster.root() == nil {
+	defer func() { r.lastChecked = time.Now() }()
+	if r.roster.root() == nil {
 		return
 	}
 	query := statusQuery{Cluster: e.ID, Lineage: true}
@@ -142,14 +143,18 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 		c := machine.Clusters[e.ID]
 		// Only the catalog decides whether a recovery replaces this member's data.
 		foreign := table.ConfigIndex != 0 && c.Voters != nil && c.Lineage != table.Lineage
-		if foreign || c.ConfigIndex <= uint64(table.ConfigIndex) ||
-			slices.Contains(c.Members, in.ID()) {
+		switch listed := slices.Contains(c.Members, in.ID()); {
+		case foreign || c.ConfigIndex <= uint64(table.ConfigIndex):
 			continue
-		}
-		if table.ConfigIndex == 0 {
+		case !listed && table.ConfigIndex == 0:
 			r.retire(neverJoined)
-		} else {
+		case !listed:
 			r.retire("the logical cluster has removed this member")
+		case len(table.Rows) == 1 && in.MemberTable().ConfigIndex == table.ConfigIndex:
+			// Only this member could have made the next change.
+			r.retire("this copy is from before the logical cluster had other members")
+		default:
+			continue
 		}
 		return
 	}

@@ -67,7 +67,9 @@ type forwardHeader struct {
 	Machine string `json:"machine,omitempty"`
 	Drain   bool   `json:"drain,omitempty"`
 	// Dismissals requests the result of view.dismissals for Machine, as JSON, in the same way.
+	// With Sole, it concerns only the clusters that the sender believes to run alone.
 	Dismissals bool `json:"dismissals,omitempty"`
+	Sole       bool `json:"sole,omitempty"`
 	// LeftBehind, the sender's member of the root, requests that of gate.firstRevisions. Release
 	// 0.4.0 closes the connection.
 	LeftBehind group.MemberID `json:"leftBehind,omitempty"`
@@ -251,7 +253,7 @@ func (f *forwarder) acceptForward(conn net.Conn, forwards *portmux.Forwards) {
 		forwards.Drain(header.Machine)
 		_, _ = conn.Write([]byte{forwardAccepted})
 	case header.Dismissals:
-		dismissals := encode(f.gate.catalog.view().dismissals(header.Machine))
+		dismissals := encode(f.gate.catalog.view().dismissals(header.Machine, header.Sole))
 		_, _ = conn.Write(append([]byte{forwardAccepted}, dismissals...))
 	case header.LeftBehind != 0:
 		revisions := encode(f.gate.firstRevisions(header.LeftBehind))

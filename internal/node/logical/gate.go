@@ -29,7 +29,7 @@ type gate struct {
 	// unconfirmed is set while the machine has datadir.UnconfirmedFile.
 	unconfirmed atomic.Bool
 	// dismissed has the IDs of the clusters that a peer has reported as moved or deleted. It counts
-	// only until ready is closed.
+	// until ready is closed, and afterward only for a sole member that should have peers.
 	dismissed sync.Map
 }
 
@@ -70,10 +70,10 @@ func (g *gate) awaitCatalog(e *Entry) {
 func (g *gate) isReady() bool { return chans.IsClosed(g.ready) }
 
 // dismissals returns the versions of the entries whose clients a machine must not serve, by ID.
-func (v *view) dismissals(machine string) map[uint64]uint64 {
+func (v *view) dismissals(machine string, sole bool) map[uint64]uint64 {
 	versions := make(map[uint64]uint64)
 	for id, e := range v.entries {
-		if !e.isRolledBack() && (!e.live() || !e.isHeldBy(machine)) {
+		if !e.isRolledBack() && (!e.live() || !e.isHeldBy(machine) || sole && e.isReplicated()) {
 			versions[id] = e.Version
 		}
 	}
@@ -157,7 +157,7 @@ func (g *gate) dismissUnconfirmed(peerURLs []string, query catalogQuery) {
 func (g *gate) consult(
 	peerURL string, query catalogQuery,
 ) (revisions map[uint64]uint64, responds bool) {
-	versions := query(peerURL, forwardHeader{Dismissals: true})
+	versions := query(peerURL, forwardHeader{Dismissals: true, Sole: !g.cfg.LeftBehind})
 	if responds = versions != nil; responds && g.cfg.LeftBehind {
 		own, _ := datadir.ReadIdentity(g.files.fs, g.cfg.Root.DataDir) // no peer confirms ID 0
 		revisions = query(peerURL, forwardHeader{LeftBehind: own.Member})
@@ -182,12 +182,14 @@ func (g *gate) consult(
 // serving returns the local member of a cluster if it takes client connections, and otherwise nil.
 // It also checks the entry, on which the runner may not have acted yet.
 func (g *gate) serving(id uint64) *instance {
-	if _, dismissed := g.dismissed.Load(id); g.unconfirmed.Load() || dismissed && !g.isReady() {
+	_, dismissed := g.dismissed.Load(id)
+	if g.unconfirmed.Load() || dismissed && !g.isReady() {
 		return nil
 	}
 	in, e := g.runners.instance(id), g.catalog.view().entries[id]
 	if in == nil || !in.serving.Load() || e.Phase != active || !e.isHeldBy(g.name) ||
-		in.superseded(e) || g.catalog.isContested(id) {
+		in.superseded(e) || g.catalog.isContested(id) ||
+		dismissed && e.isReplicated() && len(in.MemberTable().Rows) == 1 {
 		return nil
 	}
 	return in

@@ -137,7 +137,8 @@ func (m *memberState) steer(e *Entry, now time.Time) (actions []action, busy boo
 		return do(holdClients, dismissClients), true
 	case m.dispensable:
 		return []action{{removeMember, self}}, true
-	case !listed && len(m.table.Rows) == 1 && now.Sub(m.lastChecked) > idleInterval:
+	case (!listed || e.isReplicated()) && len(m.table.Rows) == 1 &&
+		now.Sub(m.lastChecked) > idleInterval:
 		// A sole member elects itself, even from a copy of its disk that predates a move.
 		return do(checkStranded), true
 	}
