@@ -120,7 +120,7 @@ func (n *Node) leave() bool {
 	n.drainClients(drainDeadline, term)
 	if err := n.member.Cluster.Leave(ctx, n.member.Done()); err != nil {
 		log.Warn("failed to leave the cluster; the leader will remove this member once its pod "+
-			"is gone", "error", err)
+			"is gone. If there is no quorum without it, scale up again", "error", err)
 		return false
 	}
 	n.servers.close(0)

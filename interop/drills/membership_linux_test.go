@@ -3,6 +3,7 @@ package drills
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -124,7 +125,9 @@ func addAndRemoveMachine(d *drill) {
 			d.admin("cluster", "drain", removed.Name)
 		}
 	}
-	d.retire(removed)
+	if d.retire(removed); d.has(pods) && !d.redundant() {
+		defer d.holdFaults()() // the manual forbids a scale-down without a quorum
+	}
 	if d.replicas.Add(-1); d.has(pods) {
 		d.stop(removed)
 	} else {
@@ -195,9 +198,9 @@ func discoverCluster(d *drill) {
 	d.install()
 	d.put(d.root, "/_etcd/registry/new/_config/size", "2")
 	pair := []*harness.Member{d.newMachine(), d.newMachine()}
-	for _, m := range pair {
+	for i, m := range pair {
 		m.Command = []string{
-			d.binary, "serve", "--name=" + m.Name, "--data-dir=" + m.Dir, "--peer-auto-tls",
+			d.binary, "serve", fmt.Sprint("--name=", i), "--data-dir=" + m.Dir, "--peer-auto-tls",
 			"--listen-client-urls=" + m.ClientURL(), "--listen-peer-urls=https://" + m.Peer,
 			"--initial-advertise-peer-urls=https://" + m.Peer, "--discovery-token=new",
 			"--discovery-endpoints=" + strings.Join(d.endpoints(d.root), ","),

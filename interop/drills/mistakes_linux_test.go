@@ -89,14 +89,14 @@ func oldDisk(d *drill) {
 	revert := d.saveImage(disk(m))
 	d.start(m)
 	for _, s := range d.tenants() {
-		d.move(s, d.Others(m)...)
+		d.move(s, oneOf(d.Others(m), d.voting())...)
 	}
 	d.awaitHealthy()
 	d.replicateWrites()
 	d.stopIfSafe(m)
 	revert()
 	d.runByMistake(m)
-	d.setAside([]*harness.Member{m})
+	d.setAside([]*harness.Member{m}, "--all")
 	if d.has(autopilot) {
 		d.start(m)
 	} else {

@@ -26,17 +26,22 @@ func (s *Source) setLost(problem string) {
 	s.mark, s.State, s.Problem = errCorruptLog, Unusable, problem
 }
 
-// setLostDatabase describes a member that has only its Raft log. Entries are requests, so they
-// yield the data only if all of them are applied to the initial state.
-func (s *Source) setLostDatabase(r *inspect.Report, id datadir.Identity, founders []store.Member) {
-	whole := r.Log.First == 2 && uint64(r.Log.Entries)+1 >= r.Log.Last && !r.LogLost
-	if !whole || !handshake.BeganBlank(id) || membership.ClusterID(founders) != id.Cluster {
+// hasWholeLog reports whether a member's Raft log can replace its database. Entries are requests,
+// so they yield the data only if all of them are applied to the initial state.
+func hasWholeLog(r *inspect.Report, id datadir.Identity, founders []store.Member) bool {
+	return r.Log != nil && r.Log.First == 2 && uint64(r.Log.Entries)+1 >= r.Log.Last &&
+		!r.LogLost && handshake.BeganBlank(id) && membership.ClusterID(founders) == id.Cluster
+}
+
+// setLostDatabase describes a member that has only its Raft log.
+func (s *Source) setLostDatabase(r *inspect.Report) {
+	if s.salvage.Founders == nil {
 		s.fail(Unusable, errors.New("its database is missing, and a salvage requires the whole "+
 			"Raft log of a cluster that began empty, and its original --initial-cluster and token"))
 		return
 	}
 	s.setLost("its database is missing")
-	s.salvage.Founders, s.Term, s.Index, s.Revision = founders, r.Log.LastTerm, r.Log.Last, 1
+	s.Term, s.Index, s.Revision = r.Log.LastTerm, r.Log.Last, 1
 }
 
 // setCorrupt records the error of a database.

@@ -338,9 +338,12 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	if !s.sameCluster(r.Cluster, source) {
 		return nil
 	}
+	if hasWholeLog(r, dir.Identity, s.options.Founders) {
+		source.salvage.Founders = s.options.Founders
+	}
 	switch {
 	case r.Log != nil && !dir.Identity.Removed && datadir.LacksDatabase(vfs.Default, path):
-		source.setLostDatabase(r, dir.Identity, s.options.Founders)
+		source.setLostDatabase(r)
 	case lostIdentity != nil && len(r.Damage) == 0 && r.State.Index > 0:
 		source.setLost("its IDENTITY file is corrupt or missing")
 	case r.Salvageable != nil && !dir.Identity.Removed:

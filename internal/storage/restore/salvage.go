@@ -19,8 +19,8 @@ type Salvage struct {
 	Directory
 	// LogDir is the member's --wal-dir, in case the identity file is lost.
 	LogDir string
-	// Founders, if set, are the initial members of a cluster that began empty. The database is then
-	// missing, and is rebuilt from the complete Raft log.
+	// Founders, if set, are the initial members of a cluster that began empty. Its complete Raft
+	// log then replaces a database that is missing or has losses.
 	Founders []store.Member
 	// Progress, if set, receives the number of bytes read and their total.
 	Progress func(done, all int64)
@@ -46,10 +46,16 @@ func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded,
 		return nil, err
 	}
 	found, log := new(store.Salvaged), salvagedLog(logOptions(opts.FS, s.Path, id))
-	if s.Founders != nil {
-		err = store.Create(opts, FirstPosition(s.Founders), s.Founders)
-	} else {
+	fromLog := s.Founders != nil && datadir.LacksDatabase(opts.FS, s.Path)
+	if !fromLog {
 		found, err = store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
+		fromLog = s.Founders != nil && err == nil && (hasLosses(found) || found.OldMetadata)
+	}
+	if fromLog {
+		found = &store.Salvaged{Files: found.Files}
+		if err = opts.FS.RemoveAll(opts.Dir); err == nil {
+			err = store.Create(opts, FirstPosition(s.Founders), s.Founders)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -63,10 +69,10 @@ func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded,
 	if l.Store, err = store.Open(opts); err != nil {
 		return nil, err
 	}
-	if err = log.catchUp(ctx, l, found); err == nil && s.Founders == nil {
+	if err = log.catchUp(ctx, l, found); err == nil && !fromLog {
 		err = found.Finish(ctx, l.Store)
 	} else if err == nil && hasLosses(found) { // the missing entries may enable authentication
-		err = errors.New("the database is missing, and the Raft log has a gap: restore a backup")
+		err = errors.New("the database is lost, and the Raft log has a gap: restore a backup")
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Store.Close())
