@@ -182,9 +182,11 @@ func (h *Handshaker) checkPeerLevel(g transport.Greeting) error {
 // cluster, and must not stop this member (invariant R63). disputesDisk reports whether that is so.
 //
 // The entries of a sole member prove nothing: the first member of a cluster that has grown elects
-// itself as soon as it starts with an empty directory.
+// itself as soon as it starts with an empty directory. That does not apply after a recovery.
 func (h *Handshaker) disputesDisk(by group.MemberID) bool {
-	if own := h.Histories.Own(); own == nil || !own.HasEntries() || len(h.Local.Members()) < 2 {
+	own, table := h.Histories.Own(), h.Local.MemberTable()
+	recovered := table.Lineage != "" && !table.IsRehearsal()
+	if own == nil || !own.HasEntries() || len(table.Rows) < 2 && !recovered {
 		return false
 	}
 	if h.Histories.dispute(by) {
