@@ -292,8 +292,10 @@ func machineImages(d *drill) {
 		if d.voters > 1 && !isLearner(m) && d.Leader() != m {
 			d.admin("leader", "transfer", m.Name) // each image is then from another term
 		}
+		release := d.holdFaults() // only after a clean stop does an image show that others are older
 		d.stopForMaintenance(m)
 		reverts = append(reverts, d.saveImage(disk(m)))
+		release()
 		d.start(m)
 		d.awaitHealthy()
 	}
