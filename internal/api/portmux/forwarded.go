@@ -10,7 +10,8 @@ import (
 // Forwards tracks the connections that proxies have opened on behalf of clients. The zero value is
 // ready, and safe for concurrent use.
 type Forwards struct {
-	proxies sync.Map // the name of the proxy, by open *forwardedConn
+	mu      sync.Mutex
+	proxies map[*forwardedConn]string // the name of the proxy, by open connection
 }
 
 // Add returns a connection that reports the address and the TLS state of the client on whose behalf
@@ -20,15 +21,22 @@ func (f *Forwards) Add(
 ) net.Conn {
 	c := &forwardedConn{replayConn: replayConn{Conn: conn}, in: f, client: client, state: state}
 	c.draining, c.drain = context.WithCancel(context.Background())
-	f.proxies.Store(c, proxy)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.proxies == nil {
+		f.proxies = make(map[*forwardedConn]string)
+	}
+	f.proxies[c] = proxy
 	return c
 }
 
 // Drain signals the servers of a proxy's current connections to close them gracefully.
 func (f *Forwards) Drain(proxy string) {
-	for c, name := range f.proxies.Range {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for c, name := range f.proxies {
 		if name == proxy {
-			c.(*forwardedConn).drain()
+			c.drain()
 		}
 	}
 }
@@ -47,7 +55,9 @@ func (c *forwardedConn) RemoteAddr() net.Addr { return c.client }
 
 // Close closes the connection and stops tracking it.
 func (c *forwardedConn) Close() error {
-	c.in.proxies.Delete(c)
+	c.in.mu.Lock()
+	delete(c.in.proxies, c)
+	c.in.mu.Unlock()
 	return c.Conn.Close()
 }
 
