@@ -91,9 +91,7 @@ func recoverDuringJoin(d *drill) {
 	release := d.holdFaults()
 	d.lose(joiner)
 	d.boot(joiner)
-	d.UntilTrue(joiner.Name+" joins", func() bool {
-		return strings.Contains(joiner.Logged(), `"action":"join"`)
-	})
+	joiner.AwaitLog("joining an existing cluster")
 	retry.For(d.Ctx, rand.N(6*time.Second))
 	d.crash(d.Others(joiner)...)
 	d.Wipe(d.Others(joiner, survivor)...)
@@ -183,7 +181,19 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 	d.run(append(command, "--fence", "--at-restart", "--yes")...)
 	release()
 	d.stop(survivor)
+	began := time.Now()
 	d.boot(survivor)
+	failed := false
+	d.await("the recovery has ended", func(context.Context) (err error) {
+		if failed = strings.Contains(survivor.Logged(), "requested recovery failed"); !failed {
+			_, err = d.try(append(d.at(d.root, "get", ownerKey),
+				"--endpoints="+survivor.ClientURL())...)
+		}
+		return err
+	})
+	if failed && d.disturbedSince(began) {
+		d.recoverPod(survivor, flags...)
+	}
 	d.awaitRoot(d.Members...)
 }
 
@@ -217,6 +227,14 @@ func historyConflict(d *drill) {
 		if s == d.root || d.redundant() {
 			d.put(s, wrongSideKey, "")
 		}
+	}
+	if all := d.Members; d.has(archive) && oneOf(false, true) { // the wrong side is backed up
+		d.Members = d.Others(kept)
+		for range 20 {
+			d.awaitWritable()
+		}
+		d.awaitArchive()
+		d.Members = all
 	}
 	d.boot(kept)
 	d.awaitConflict()

@@ -127,6 +127,7 @@ func twoRoots(d *drill) {
 		d.admin("cluster", "update", "shop", "--quota="+d.tenantQuota)
 	}
 	d.setAside([]*harness.Member{mistaken})
+	d.runByMistake(mistaken, "--join="+d.newMachine().ClientURL())
 	defer d.watchReads(mistaken)()
 	d.replaceManually(mistaken)
 }

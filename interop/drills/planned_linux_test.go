@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
+	"github.com/kvorum/kvorum/interop/simrun"
 )
 
 // previousRelease is the release from which rollingUpgrade starts.
@@ -70,10 +71,16 @@ func (d *drill) checkSettings(m *harness.Member) {
 // rollingRestart follows upgrades.md#rolling-restart.
 func rollingRestart(d *drill) {
 	d.install()
+	slow := d.world != nil && len(d.faults.armed) == 0 && oneOf(false, true)
+	if slow { // unlike a fault, that excuses no failed request
+		for _, m := range d.Members {
+			defer simrun.DelaySyncs(300 * time.Millisecond)(simrun.Target{Machine: d.machine(m)})()
+		}
+	}
 	d.startClients()
 	d.restartEach(func(*harness.Member) {})
-	if !d.has(logical) {
-		d.admin("status") // the root is whole as soon as its members are ready
+	if !d.has(logical) && !slow {
+		d.expectHealthy() // the root is whole as soon as its members are ready
 	}
 }
 
@@ -216,8 +223,15 @@ func routine(d *drill) {
 		}
 		done := d.begin(d.at(d.root, work...)...)
 		retry.For(d.Ctx, rand.N(1+rand.N(40*time.Millisecond)))
-		d.admin("status")
+		d.expectHealthy()
 		d.finish(done)
 		retry.For(d.Ctx, 2*time.Second)
+	}
+}
+
+// expectHealthy does not wait. The restore test reports a fault for longer than anything else.
+func (d *drill) expectHealthy() {
+	if _, err := d.try(d.at(d.root, "status")...); !d.disturbedSince(time.Now().Add(-time.Minute)) {
+		d.must(err)
 	}
 }

@@ -121,10 +121,7 @@ func tenantMembers(m *harness.Member) (ids string) {
 // repairDatabase follows disaster-recovery.md#repair-a-corrupt-database for a running member.
 func repairDatabase(d *drill) {
 	m := d.Members[d.voters-1]
-	damaged := []*harness.Member{m}
-	if d.has(autopilot) {
-		damaged = oneOf(damaged, d.Members)
-	}
+	damaged := oneOf([]*harness.Member{m}, d.Members)
 	for _, m := range damaged {
 		m.Flags = append(m.Flags, "--corrupt-check-time=1s")
 	}
@@ -137,13 +134,19 @@ func repairDatabase(d *drill) {
 		d.corrupt(filepath.Join(datadir.StatePath(vfs.Default, m.Dir), "db-*", "MANIFEST-*"))
 	}
 	if !d.has(autopilot) {
-		advice := d.awaitAdvice(d.root, "kvorum member repair")
+		var repairs [][]string
+		for _, m := range damaged {
+			command := "kvorum member repair " + m.Name
+			repairs = append(repairs, d.printed(d.awaitAdvice(d.root, command), command))
+		}
 		for _, voter := range d.voting() {
 			if _, err := d.try(d.at(d.root, "status", "--can-stop="+voter.Name)...); err == nil {
 				d.T.Fatalf("%s can stop, although %s is corrupt", voter.Name, m.Name)
 			}
 		}
-		d.admin(d.printed(advice, "kvorum member repair")...)
+		for _, repair := range repairs {
+			d.admin(repair...)
+		}
 	}
 	d.UntilTrue("the corrupt database is set aside", func() bool {
 		kept, _ := filepath.Glob(filepath.Join(state, "corrupt-db-*"))

@@ -131,7 +131,10 @@ func runStory(t testing.TB, w *simos.World, story string) {
 		d.transcript.Println("procedure", step)
 		procedures[at].run(d)
 		d.verify()
-		d.tidy()
+		if !strings.HasSuffix(steps, step) {
+			d.tidy()
+			d.faults.actions = 0
+		}
 	}
 }
 
@@ -140,9 +143,13 @@ var joinFlag = regexp.MustCompile(`^([^-]|--(name|data-dir|join|initial-|listen-
 
 // tidy prepares for the next procedure.
 func (d *drill) tidy() {
-	d.faults.armed, d.faults.actions = nil, 0
+	d.faults.armed = nil
 	d.podsWait.Store(false)
-	d.updateConfiguration()
+	if d.updateConfiguration(); d.has(logical) && d.learners > 0 { // the last voter needs copies
+		d.move(d.tenants()[0], d.voting()...)
+		d.move(d.tenants()[1], d.Members[d.learners:]...)
+		d.awaitHealthy()
+	}
 	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
 		paths, _ := filepath.Glob(d.path(pattern))
 		for _, path := range paths {

@@ -23,8 +23,8 @@ func moveTenants(d *drill) {
 		d.crash(failed)
 	}
 	d.setMembers(d.Others(failed)...)
-	for i, s := range d.tenants() {
-		d.move(s, d.Others(failed)[i:]...)
+	for _, s := range d.tenants() {
+		d.move(s, oneOf(d.Members, d.Members[1:], d.Members[:1])...)
 	}
 	d.awaitWritable()
 	d.setMembers(all...)

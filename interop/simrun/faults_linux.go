@@ -37,10 +37,10 @@ var Faults = []Fault{
 	{"power-at-write", powerLossAt(simos.OpWrite, simos.OpSync)},
 	{"power-at-rename", powerLossAt(simos.OpEntry)},
 	{"blackout", everywhere(powerLoss)},
-	{"stalled-storage", everywhere(delaySyncs(time.Hour))},
+	{"stalled-storage", everywhere(DelaySyncs(time.Hour))},
 	{"storage-errors", everywhere(failReads)},
-	{"slow-disk", delaySyncs(400 * time.Millisecond)},
-	{"stalled-disk", delaySyncs(time.Hour)},
+	{"slow-disk", DelaySyncs(400 * time.Millisecond)},
+	{"stalled-disk", DelaySyncs(time.Hour)},
 	{"stalled-file", stallFile},
 	{"no-space", fillDisk},
 	{"read-errors", failReads},
@@ -98,7 +98,8 @@ func powerLossAt(kinds ...simos.Op) startFunc {
 	}
 }
 
-func delaySyncs(limit time.Duration) startFunc {
+// DelaySyncs makes each sync take a random time up to a limit.
+func DelaySyncs(limit time.Duration) startFunc {
 	return func(m Target) func() {
 		lasting, end := context.WithCancel(context.Background())
 		m.BeforeOp = func(op simos.Op, _ string) syscall.Errno {
