@@ -1,6 +1,7 @@
 package drills
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -48,6 +49,9 @@ func quorumLoss(d *drill) {
 func (d *drill) rejoin(survivor *harness.Member) {
 	for _, m := range d.Others(survivor) {
 		d.setAside([]*harness.Member{m})
+		if d.world != nil && oneOf(false, false, true) && survivor.Pause() == nil { // it is busy
+			time.AfterFunc(rand.N(6*time.Second), func() { _ = survivor.Resume() })
+		}
 		d.join(m, oneOf(survivor.ClientURL(), survivor.PeerURL()))
 	}
 }
@@ -185,14 +189,19 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 	d.boot(survivor)
 	failed := false
 	d.await("the recovery has ended", func(context.Context) (err error) {
-		if failed = strings.Contains(survivor.Logged(), "requested recovery failed"); !failed {
-			_, err = d.try(append(d.at(d.root, "get", ownerKey),
-				"--endpoints="+survivor.ClientURL())...)
+		_, err = d.try(append(d.at(d.root, "get", ownerKey),
+			"--endpoints="+survivor.ClientURL())...)
+		log, _ := os.ReadFile(survivor.Log)
+		if failed = err != nil && bytes.Contains(log, []byte("requested recovery failed")); failed {
+			return nil
 		}
 		return err
 	})
 	if failed && d.disturbedSince(began) {
-		d.recoverPod(survivor, flags...)
+		defer d.holdFaults()()
+		if _, err := d.try(d.at(d.root, "get", ownerKey)...); err != nil {
+			d.recoverPod(survivor, flags...)
+		}
 	}
 	d.awaitRoot(d.Members...)
 }

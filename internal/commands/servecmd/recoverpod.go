@@ -28,7 +28,8 @@ import (
 
 const (
 	// recoverRequestFile is in the data directory, which ignores names that start with a dot.
-	recoverRequestFile = ".recover"
+	// It becomes recoveringFile while the recovery runs, so that a crash does not repeat it.
+	recoverRequestFile, recoveringFile = ".recover", ".recovering"
 	// recoverRequestLife keeps a forgotten request from taking effect during a later outage.
 	recoverRequestLife = 15 * time.Minute
 	// maxRecoverInputBytes limits the request and a command line.
@@ -107,8 +108,12 @@ func recoverIfRequested(
 	cmd *cobra.Command, flags *config.Config, member *node.Config,
 ) (found bool, err error) {
 	dir := member.Server.DataDir
-	data, err := bounded.ReadFile(filepath.Join(dir, recoverRequestFile), maxRecoverInputBytes)
-	if err != nil {
+	path := filepath.Join(dir, recoverRequestFile)
+	if os.Remove(filepath.Join(dir, recoveringFile)) == nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "kvorum: the requested recovery failed: it was "+
+			"interrupted; request it again unless \"kvorum status\" shows a leader")
+	}
+	if _, err := os.Stat(path); err != nil {
 		return false, nil //nolint:nilerr // the member reports an unusable data directory
 	}
 	stop, err := member.ServeProbes("the member is recovering its data and is not ready yet")
@@ -117,7 +122,9 @@ func recoverIfRequested(
 	}
 	defer stop()
 	var request restartRequest
-	if err = json.Unmarshal(data, &request); time.Since(request.Time).Abs() > recoverRequestLife {
+	data, err := bounded.ReadFile(path, maxRecoverInputBytes)
+	err = cmp.Or(err, json.Unmarshal(data, &request))
+	if time.Since(request.Time).Abs() > recoverRequestLife {
 		err = cmp.Or(err, errors.New("the request has expired"))
 	}
 	if err == nil {
@@ -140,12 +147,15 @@ func (r restartRequest) execute(
 		}
 		return err
 	}
-	if err := removeRestartRequest(cfg.DataDir); err != nil {
+	begun := filepath.Join(cfg.DataDir, recoveringFile)
+	if err := durable.Rename(vfs.Default, filepath.Join(cfg.DataDir, recoverRequestFile),
+		begun); err != nil {
 		return err
 	}
 	c := &recoverCommand{
 		recoverChoices: r.recoverChoices, yes: true, start: true, out: cmd.ErrOrStderr(),
 		confirmed: r.Confirmed,
 	}
-	return c.recover(cmd, flags, member)
+	return errors.Join(c.recover(cmd, flags, member), os.Remove(begun),
+		durable.SyncDir(vfs.Default, cfg.DataDir))
 }
