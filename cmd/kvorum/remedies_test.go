@@ -301,6 +301,8 @@ func relayedCommands(t *testing.T) (all []string) {
 	for _, name := range []string{
 		"node/startup/decide", "server/handshake/lineage", "server/autopilot/replace",
 		"server/archiver/archiver", "server/archiver/location", "server/archiver/mount",
+		"node/logical/merge", "raft/witnessctl/status", "../replica/archive/diverged",
+		"../replica/archive/recorder", "../replica/archive/catalog",
 	} {
 		text, err := os.ReadFile("../../internal/" + name + ".go")
 		must(t)(nil, err)

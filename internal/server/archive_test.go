@@ -488,7 +488,7 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 		<-poll.C
 	}
 	s.mustPut(t, "b", "2")
-	if got := s.Archiver.Status(); !strings.Contains(got.Problem, "kvorum restore --from "+
+	if got := s.Archiver.Status(); !strings.Contains(got.Problem, "restore each with --from "+
 		to.String()) ||
 		!got.Latest().Time.IsZero() {
 		t.Errorf("%+v", got)

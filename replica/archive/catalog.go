@@ -501,7 +501,7 @@ func (c *Catalog) checkNewest(h *History) error {
 		}
 		if r.broken != nil {
 			return fmt.Errorf("%w: cannot determine the newest state: %w: specify a point in "+
-				"time, or run \"kvorum archive verify\"", ErrNoSuchState, r.broken)
+				"time, or see \"kvorum archive verify --help\"", ErrNoSuchState, r.broken)
 		}
 		if r.end == nil {
 			continue

@@ -494,8 +494,8 @@ func (r *Recorder) checkSuccession(c *Catalog, now Mark) error {
 	advice := r.cfg.Advice
 	if advice == "" {
 		advice = fmt.Sprintf("to keep this cluster's data, restart its members with a different "+
-			"--archive; to recover the archived data instead, stop the members and run \"kvorum "+
-			"restore --from %s --data-dir NEW-DIRECTORY\" for each", r.cfg.Store)
+			"--archive; to recover the archived data instead, stop the members and restore each "+
+			"with --from %s (see \"kvorum restore --help\")", r.cfg.Store)
 	}
 	return fmt.Errorf("%w, with data up to %s (%s); this cluster, at %s, was not restored from "+
 		"it or has since replaced all its disks: %s", errOtherCluster, formatTime(h.Until.Time),

@@ -50,7 +50,7 @@ func TestEmptyGroupDoesNotHideArchive(t *testing.T) {
 		after := &member{first: 1, boot: 1}
 		for _, entries := range []int{5, 50} {
 			got := run(signed(store, after, "disk3"), entries)
-			if !strings.Contains(got.Problem, "kvorum restore --from memory") ||
+			if !strings.Contains(got.Problem, "restore each with --from memory") ||
 				got.Base.Index != 0 {
 				t.Errorf("with %d entries: %+v", len(after.entries), got)
 			}

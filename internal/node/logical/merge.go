@@ -158,8 +158,8 @@ func (o *observation) merge(d divergence) (next *Entry, why string) {
 			"working copy of the logical cluster"
 	case !take && d.isRecovery():
 		return nil, "this copy was recovered in another root: start all machines. If this " +
-			"remains, stop the machine with the right copy, and run \"kvorum recover " +
-			"--config-file FILE --cluster " + next.Name + " --from MACHINE\" there"
+			"remains, stop the machine with the right copy, and recover it there with --cluster " +
+			next.Name + " and --from (see \"kvorum recover --help\")"
 	case !take:
 		return nil, "another root has deleted the cluster, which may still have a quorum: " +
 			"start its machines, or delete it again through another machine"
@@ -181,7 +181,7 @@ func (o *observation) merge(d divergence) (next *Entry, why string) {
 	default:
 		next.Compaction, next.Autopilot = d.current.Compaction, d.current.Autopilot
 		why = "ignoring a shorter history retention that may come from another root; to apply " +
-			"it, run \"kvorum cluster update\""
+			"it, see \"kvorum cluster update --help\""
 	}
 	next.Version = d.newer.Version + 1
 	return next, why

@@ -92,7 +92,7 @@ func problem(w replica.WitnessStatus) string {
 			"space of the location, or replace the witness", w.Err)
 	}
 	if errors.Is(w.Err, core.ErrWitnessRolledBack) { // the directory may hold logical clusters
-		return w.Err.Error() + ` (on a Kvorum server, empty it with "kvorum set-aside DIR")`
+		return w.Err.Error() + " (on a Kvorum server, see \"kvorum set-aside --help\")"
 	}
 	return w.Err.Error()
 }

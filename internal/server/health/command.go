@@ -140,7 +140,7 @@ func (s Store) completeRelayed(f *Finding, m Member) {
 				c.Args = append(c.Args, "--archive-key="+setup.ArchiveKey)
 			}
 		case s.Name != "": // the client flags would select the root
-			continue
+			c.Args = []string{"kvorum", "cluster", "status", s.Name}
 		}
 		f.quoted = append(f.quoted, c)
 		f.Message = strings.Replace(f.Message, match[0], c.quote(), 1)
