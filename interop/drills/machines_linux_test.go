@@ -239,7 +239,11 @@ func (d *drill) setJoin(m *harness.Member, url string) {
 func (d *drill) join(m *harness.Member, url string) {
 	defer d.watchReads(m)()
 	d.setJoin(m, url)
-	d.start(m)
+	d.boot(m)
+	began := d.enabled[m]
+	if d.awaitReady(m); !d.enabled[m].Equal(began) && !d.disturbedSince(began) {
+		d.T.Fatalf("%s has exited while it was joining", m.Name)
+	}
 }
 
 // saveImage copies a directory that is not in use. The result reverts the directory to the copy.
