@@ -292,7 +292,7 @@ func machineImages(d *drill) {
 		if d.voters > 1 && !isLearner(m) && d.Leader() != m {
 			d.admin("leader", "transfer", m.Name) // each image is then from another term
 		}
-		release := d.holdFaults() // only after a clean stop does an image show that others are older
+		release := d.holdFaults() // only an image after a clean stop shows that others are older
 		d.stopForMaintenance(m)
 		reverts = append(reverts, d.saveImage(disk(m)))
 		release()

@@ -125,8 +125,12 @@ func TestStepsOfAMachine(t *testing.T) {
 			require(done[finishArchive] && done[stopMember], "a deletion stops the clients")
 		} else if m.id != 0 && m.hasLeader && !m.superseded && !m.leaving {
 			require(e.uses("a") || busy, "a move continues")
-			require(!e.Active() || !e.uses("a") || !m.isVoter() || done[admitClients],
-				"a listed voter serves")
+			doubtful := e.isReplicated() && len(m.table.Rows) == 1 &&
+				stepTime.Sub(m.lastChecked) > idleInterval
+			if e.Active() && e.uses("a") && m.isVoter() {
+				require(done[admitClients] != doubtful && done[checkStranded] == doubtful,
+					"a listed voter serves, after a check if it lacks its peers")
+			}
 		}
 	}
 	if len(reached) != int(followWitness)+1 {

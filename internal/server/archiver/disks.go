@@ -39,7 +39,10 @@ func (d *disks) signs() []string {
 	if joined := d.joined.Load(); joined != nil && len(out) == 1 {
 		out = append(out, *joined)
 	}
-	if h := d.history(); h != nil && h.Installation() != 0 {
+	// A restore of 0.4.0 counts all signs, to find out whether an initial member has yet to start.
+	awaited := func(m store.Member) bool { return m.Disk == "" && !m.IsLearner }
+	if h := d.history(); h != nil && h.Installation() != 0 &&
+		!slices.ContainsFunc(d.members(), awaited) {
 		out = append(out, fmt.Sprintf("%s%x", restore.InstallationSign, h.Installation()))
 	}
 	return out

@@ -69,7 +69,7 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	if err != nil {
 		return "", errors.Join(err, fs.RemoveAll(kept)) // the original is unchanged
 	}
-	if members := salvage.Founders; members != nil { // the directory is complete again after this
+	if members := salvage.Founders; members != nil && datadir.LacksDatabase(fs, s.DataDir) {
 		err := errors.Join(datadir.Clear(fs, own.Dir),
 			store.Create(own, FirstPosition(members), members))
 		if err != nil {

@@ -50,8 +50,10 @@ var coreAllowed = map[string]string{
 	"internal/kv/store/summary.go time.After": "paces the summary writer",
 	"internal/kv/store/upkeep.go select": "wakes and stops the upkeep, which a deterministic " +
 		"store does not run",
-	"internal/kv/store/upkeep.go time.After":   "paces the upkeep",
-	"internal/kv/store/salvage.go crypto/rand": "marks lost values during an offline salvage",
+	"internal/kv/store/metrics.go go":             "reads sizes, which no applied entry depends on",
+	"internal/kv/store/metrics.go time.AfterFunc": "limits the wait for those sizes",
+	"internal/kv/store/upkeep.go time.After":      "paces the upkeep",
+	"internal/kv/store/salvage.go crypto/rand":    "marks lost values during an offline salvage",
 }
 
 // violation is one use of a forbidden construct.
