@@ -45,10 +45,11 @@ var (
 		"initial-snapshot"}
 )
 
-// firstStories have failed whatever the timing. They belong to the first seeds, which CI runs.
+// firstStories have found faults. They belong to the first seeds, which CI runs.
 var firstStories = []string{
 	"1+0 autopilot archive: replace-leader, add-remove-machine",
 	"3+0: return-to-new-leader",
+	"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
 }
 
 func generateStory(seed uint64) string {

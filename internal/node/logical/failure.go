@@ -57,8 +57,10 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *server.Config) cont
 		}
 		for stall(err); ; {
 			r.record(r.entry.Load(), fmt.Errorf("waiting for free disk space: %w", err))
-			// The runner waits for the member, and must not miss a deletion that frees space.
-			if !retry.For(r.ctx, spaceInterval) || !r.entry.Load().live() {
+			// The runner waits for the member, and must not miss an erasure that frees space.
+			e := r.entry.Load()
+			needed := e.live() || e.isKept() && time.Now().Before(e.KeepUntil)
+			if !retry.For(r.ctx, spaceInterval) || !needed {
 				abandon(err)
 			}
 			disk, unknown := r.files.fs.GetDiskUsage(r.files.dir)
