@@ -26,6 +26,11 @@ func TestFindingsBeforeARestart(t *testing.T) {
 	pairs := map[bool]certtest.Pair{
 		false: ca.Issue("rest", "rest", hosts...), true: ca.Issue("m3", "m3", hosts...),
 	}
+	// Only m3 trusts the other CA, so that only a handshake shows what its peers reject.
+	trusted := map[bool]string{false: ca.File, true: filepath.Join(f.dir, "both.crt")}
+	first, err1 := os.ReadFile(ca.File)
+	second, err2 := os.ReadFile(other.File)
+	f.must(errors.Join(err1, err2, os.WriteFile(trusted[true], append(first, second...), 0o600)))
 	renew := func() { ca.Issue("m3", "m3", hosts...) }
 	f.tune = func(i int, cfg *node.Config) {
 		if cfg.Peers[0].Scheme, cfg.HasPeers = "https", true; i == 3 {
@@ -36,7 +41,7 @@ func TestFindingsBeforeARestart(t *testing.T) {
 		}
 		own := pairs[i == 3]
 		cfg.PeerTLS.Options = tlsconfig.Options{
-			CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File,
+			CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: trusted[i == 3],
 		}
 	}
 	f.startAll()
