@@ -249,6 +249,7 @@ func (d *drill) join(m *harness.Member, url string) {
 // saveImage copies a directory that is not in use. The result reverts the directory to the copy.
 func (d *drill) saveImage(dir string) (revert func()) {
 	copyTree := func(from, to string) {
+		defer d.holdFaults()()
 		_, err := d.Run("cp", "-a", "--sparse=always", "--no-target-directory", from, to)
 		d.must(err)
 	}

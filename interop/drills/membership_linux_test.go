@@ -20,11 +20,17 @@ func newDisks(d *drill) {
 		if !d.stopIfSafe(m) {
 			return
 		}
-		if d.Wipe(m); d.has(autopilot) {
-			d.start(m)
-		} else {
-			d.replaceManually(m)
-		}
+		d.Wipe(m)
+		d.replace(m)
+	}
+}
+
+// replace starts an empty machine in the place of a member.
+func (d *drill) replace(m *harness.Member) {
+	if d.has(autopilot) {
+		d.start(m)
+	} else {
+		d.replaceManually(m)
 	}
 }
 

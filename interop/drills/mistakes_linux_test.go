@@ -97,11 +97,7 @@ func oldDisk(d *drill) {
 	revert()
 	d.runByMistake(m)
 	d.setAside([]*harness.Member{m}, "--all")
-	if d.has(autopilot) {
-		d.start(m)
-	} else {
-		d.replaceManually(m)
-	}
+	d.replace(m)
 	for _, s := range d.tenants() {
 		d.move(s, d.Members[d.learners:]...)
 	}
@@ -129,7 +125,7 @@ func twoRoots(d *drill) {
 	d.setAside([]*harness.Member{mistaken})
 	d.runByMistake(mistaken, "--join="+d.newMachine().ClientURL())
 	defer d.watchReads(mistaken)()
-	d.replaceManually(mistaken)
+	d.replace(mistaken)
 }
 
 // mixedBackups restores one member from an older snapshot than the others.
@@ -206,7 +202,7 @@ func churnTenants(d *drill) {
 		s, m := oneOf(d.tenants()...), oneOf(d.Members...)
 		switch n := rand.N(8); {
 		case n < 4 && deleted[s]:
-			d.admin("cluster", "undelete", s.name)
+			d.admin("cluster", "undelete", s.id)
 			delete(deleted, s)
 		case n < 3:
 			d.awaitCommand(d.at(d.root, "cluster", "move", s.name, "--no-wait",
@@ -234,7 +230,7 @@ func churnTenants(d *drill) {
 	}
 	for _, s := range d.tenants() {
 		if deleted[s] {
-			d.admin("cluster", "undelete", s.name)
+			d.admin("cluster", "undelete", s.id)
 		}
 		d.move(s, d.Members[d.learners:]...)
 	}

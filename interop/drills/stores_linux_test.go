@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,7 @@ const (
 // store is the root or a logical cluster, with what the oracle expects of it.
 type store struct {
 	name      string
+	id        string   // as of the last put; deleted clusters can share a name
 	port      string   // empty for the root
 	admin     string   // the common name of its administrator's certificate
 	settings  []string // the flags of "kvorum cluster create"
@@ -56,10 +58,7 @@ func (d *drill) tenants() []*store { return d.stores[1:] }
 func (d *drill) createTenants() {
 	shop := d.newStore("shop", harness.Port(d.T), "shop")
 	blog := d.newStore("blog", harness.Port(d.T), "root")
-	shop.settings = []string{"--machines=" + names(d.Members[:d.voters])}
-	blog.settings = []string{
-		"--auto-compaction-retention=2h", "--machines=" + names(d.Members[d.learners:]),
-	}
+	blog.settings = []string{"--auto-compaction-retention=2h"}
 	if d.has(secured) {
 		shop.settings = append(shop.settings, "--client-name=shop")
 	}
@@ -73,6 +72,12 @@ func (d *drill) createTenant(s *store, source ...string) {
 	create := []string{"cluster", "create", s.name, "--port=" + s.port, "--quota=" + d.tenantQuota}
 	if d.has(secured) && s.admin == "root" && source == nil {
 		create = append(create, "--root-password="+rootPassword)
+	}
+	switch s.name {
+	case "shop":
+		create = append(create, "--machines="+names(d.Members[:d.voters]))
+	case "blog":
+		create = append(create, "--machines="+names(d.Members[d.learners:]))
 	}
 	d.admin(slices.Concat(create, s.settings, source)...)
 }
@@ -114,7 +119,7 @@ func (d *drill) put(s *store, key, value string) (revision int64) {
 	d.await(s.name+" accepts a write", func(ctx context.Context) error {
 		resp, err := s.client.Put(ctx, key, value)
 		if err == nil {
-			revision = resp.Header.Revision
+			revision, s.id = resp.Header.Revision, fmt.Sprintf("%x", resp.Header.ClusterId)
 		}
 		return err
 	})

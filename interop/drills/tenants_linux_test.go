@@ -93,7 +93,7 @@ func retireMachine(d *drill) {
 		d.importSnapshot(d.path("root.db"))
 		d.awaitHealthy()
 	}
-	d.admin("cluster", "undelete", "shop")
+	d.admin("cluster", "undelete", d.tenants()[0].id)
 }
 
 // undeleteTenant follows logical-clusters.md#delete-a-cluster.
@@ -101,7 +101,7 @@ func undeleteTenant(d *drill) {
 	d.install()
 	for _, s := range d.tenants() {
 		d.admin("cluster", "delete", s.name)
-		d.admin("cluster", "undelete", s.name)
+		d.admin("cluster", "undelete", s.id)
 	}
 }
 

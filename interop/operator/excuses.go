@@ -38,4 +38,8 @@ const (
 
 	// While a member is down, a copy of it at another address looks like the member after a move.
 	CopyLooksLikeMove Excuse = "a copy ran while its original was down"
+	// TokenReused applies to a single member that was restored with the token of an earlier
+	// restore. A member of that cluster stops it, as if the restore were incomplete (invariant
+	// R63).
+	TokenReused Excuse = "a restore has reused the token of a cluster that still has members"
 )

@@ -77,6 +77,8 @@ func (o *Oracle) setUp(up Machines) {
 	switch {
 	case up&o.cfg.staging() != 0 && up&g.intact != g.members:
 		o.void(CopyLooksLikeMove)
+	case g.members.count() == 1 && o.restores[g.members.list()[0]] > 1 && up&^g.members != 0:
+		o.void(TokenReused)
 	case o.Quorum() != 0:
 	case up&^g.intact != 0:
 		o.void(NoIntactQuorum)
@@ -101,6 +103,9 @@ func (o *Oracle) Recover(machine int) error {
 	o.void(NoIntactQuorum)
 	return nil
 }
+
+// Restore records that a backup was restored on a machine.
+func (o *Oracle) Restore(machine int) { o.restores[machine]++ }
 
 // ChangeWitness records an action on the witness's share.
 func (o *Oracle) ChangeWitness(action Action) {

@@ -82,14 +82,15 @@ type Oracle struct {
 	// Excused has the excuses that were needed so far.
 	Excused map[Excuse]bool
 
-	cfg     Config
-	sent    WriteID
-	acked   map[WriteID]int // the machine that acknowledged each write
-	initial []WriteID       // those that are part of a machine's initial data
-	disks   []*Disk         // all that exist
-	mounted [2 * maxSize]*Disk
-	up      Machines // started and not stopped by the operator; the process may have exited
-	group   group
+	cfg      Config
+	sent     WriteID
+	acked    map[WriteID]int // the machine that acknowledged each write
+	initial  []WriteID       // those that are part of a machine's initial data
+	disks    []*Disk         // all that exist
+	mounted  [2 * maxSize]*Disk
+	up       Machines // started and not stopped by the operator; the process may have exited
+	group    group
+	restores [2 * maxSize]int // on each machine, all with one token
 	// sharesDiffer is set once some machine mounts a copy of the witness's share.
 	sharesDiffer, shareReadOnly bool
 	shareTouched                bool // by any action

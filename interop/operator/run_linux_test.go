@@ -293,6 +293,7 @@ func (r *runner) write() {
 		// The oracle has requirements again once a cluster is complete and healthy.
 		if holders != 0 && holders&r.staging() == 0 && holders != r.oracle.Healthy() &&
 			holders.count() == v.voters && v.learners == 0 && !r.oracle.WitnessUnusable(false) &&
+			len(r.fillers) == 0 &&
 			poll(r.ctx, r.settle/2, func() error { return r.status(r.ctx, holders) }) == nil {
 			r.oracle.Adopt(holders)
 		}
@@ -450,6 +451,7 @@ func (r *runner) restore(m int, plain bool) {
 		name, url = "default", "http://"+harness.Ports(r.cluster.T, 1)[0]
 	}
 	r.misaddressed[r.oracle.mounted[m]] = plain
+	r.oracle.Restore(m)
 	check(r.execute(r.ctx, m, append(command, r.backup, "--data-dir="+r.dataDir(m),
 		"--name="+name, "--initial-cluster="+name+"="+url, "--initial-advertise-peer-urls="+url)))
 }
