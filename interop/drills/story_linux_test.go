@@ -23,6 +23,11 @@ import (
 //	3+0 autopilot logical: power 2 at 3 +40ms for 5s, new-disks, quorum-loss
 func TestSimulatedDrills(t *testing.T) {
 	simrun.Suite{
+		First: []string{
+			"1+0 autopilot archive: replace-leader, add-remove-machine",
+			"3+0: return-to-new-leader",
+			"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
+		},
 		Generate: generateStory, Run: runStory,
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },
 	}.Test(t)
@@ -45,17 +50,7 @@ var (
 		"initial-snapshot"}
 )
 
-// firstStories have found faults. They belong to the first seeds, which CI runs.
-var firstStories = []string{
-	"1+0 autopilot archive: replace-leader, add-remove-machine",
-	"3+0: return-to-new-leader",
-	"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
-}
-
 func generateStory(seed uint64) string {
-	if seed-1 < uint64(len(firstStories)) {
-		return firstStories[seed-1]
-	}
 	rng := rand.New(rand.NewPCG(seed, 0))
 	i := installation{topology: pick(rng, []topology{{1, 0}, {2, 0}, {3, 0}, {3, 0}, {3, 1},
 		{3, 1}})}

@@ -32,6 +32,7 @@ func (o *Oracle) Adopt(members Machines) {
 	if o.up&o.cfg.staging() != 0 {
 		o.void(CopyLooksLikeMove) // an earlier outage may have let a copy in
 	}
+	o.setUp(o.up)
 }
 
 // Start records that machines start together.

@@ -40,7 +40,9 @@ const (
 
 // Suite is a search for faults.
 type Suite struct {
-	// Generate returns the story of a seed.
+	// First has stories that have found faults. They belong to the seeds from 1, which CI runs.
+	First []string
+	// Generate returns the story of any other seed.
 	Generate func(seed uint64) string
 	// Accepts reports whether a story is one of this suite.
 	Accepts func(story string) bool
@@ -64,7 +66,9 @@ func (s Suite) Test(t *testing.T) {
 	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for i := range *seeds {
 		seed, story := *firstSeed+i, *onlyStory
-		if story == "" {
+		if story == "" && seed-1 < uint64(len(s.First)) {
+			story = s.First[seed-1]
+		} else if story == "" {
 			story = s.Generate(seed)
 		}
 		if pattern.MatchString(story) {

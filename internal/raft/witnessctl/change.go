@@ -154,6 +154,10 @@ func (c *Controller) install(
 	ctx context.Context, state State, location, local string,
 ) (Setting, error) {
 	next := state.successor(replica.NewWitnessID(), location)
+	if state.Config.Witness == 0 && c.isFenced(ctx, next.PreviousID) {
+		// The next recovery would take the fence of this group's own start for that of a rival.
+		next.PreviousID, next.Previous = 0, ""
+	}
 	if err := c.cfg.Provider.Create(ctx, c.cfg.Cluster, next.ID, local); err != nil {
 		return Setting{}, rejected("%w", err)
 	}

@@ -99,6 +99,22 @@ func (c Config) fence(s *Setting) error {
 	return Fence(ctx, c.Provider, c.Cluster, *s, c.Location, c.Self)
 }
 
+// isFenced reports whether a witness is known to be fenced.
+func (c *Controller) isFenced(ctx context.Context, id group.MemberID) bool {
+	if id == 0 {
+		return false
+	}
+	store, err := c.Store(id)
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	record, _, err := Load(ctx, store, id)
+	by, _ := record.FencedBy()
+	return err == nil && by != 0
+}
+
 func invalidate(ctx context.Context, store group.WitnessStore, id, by group.MemberID) error {
 	for attempt := 1; ; attempt++ {
 		record, version, err := Load(ctx, store, id)
