@@ -64,7 +64,7 @@ func wrongMachine(d *drill) {
 	d.start(m)
 }
 
-// wrongSettings starts a new machine that nobody has added, with the settings of a member.
+// wrongSettings gives the settings of a member to a machine that is not in the member list.
 func wrongSettings(d *drill) {
 	d.install()
 	d.replicateWrites()
