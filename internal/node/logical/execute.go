@@ -65,6 +65,7 @@ func (r *runner) observeMember(m *memberState, e *Entry) {
 			m.connectedSince[row.ID] = in.ConnectedSince(row.ID)
 		}
 	}
+	m.alone = len(m.table.Rows) == 1 && root != nil && !e.isHeldBy(r.roster.connected()...)
 	// Only a leader can record a new address, and its election may depend on that address.
 	for _, row := range m.located {
 		in.server.LearnAddress(row.ID, row.PeerURLs[0])
@@ -138,8 +139,12 @@ func (r *runner) checkStranded(in *instance, e *Entry, table store.MemberTable) 
 	if r.roster.root() == nil {
 		return
 	}
-	query := statusQuery{Cluster: e.ID, Lineage: true}
-	for _, machine := range r.roster.survey(r.ctx, query, nil) {
+	var names []string // all, because the entry of a member without a leader may be outdated
+	if in.HasLeader() && !r.lastChecked.IsZero() {
+		names = e.holders()
+	}
+	for _, machine := range r.roster.survey(r.ctx, statusQuery{Cluster: e.ID, Lineage: true},
+		names) {
 		c := machine.Clusters[e.ID]
 		// Only the catalog decides whether a recovery replaces this member's data.
 		foreign := table.ConfigIndex != 0 && c.Voters != nil && c.Lineage != table.Lineage

@@ -187,15 +187,18 @@ func (r *roster) located(table store.MemberTable) (rows []store.Member) {
 	return rows
 }
 
-// connectedFirst moves the machines to which the root's member is not connected to the end, because
-// each of them may take forwardTimeout.
-func (r *roster) connectedFirst(machines []string) []string {
-	rank := make(map[string]int)
+// connected returns the other machines to which the root's member is connected.
+func (r *roster) connected() (names []string) {
 	for _, row := range r.rootMembers() {
-		if r.root().Local.Connected(row.ID) {
-			rank[row.Name] = -1
+		if root := r.root().Local; row.ID != root.ID() && root.Connected(row.ID) {
+			names = append(names, row.Name)
 		}
 	}
-	slices.SortStableFunc(machines, func(a, b string) int { return rank[a] - rank[b] })
-	return machines
+	return names
+}
+
+// connectedFirst moves the other machines to the end, because each may take forwardTimeout.
+func (r *roster) connectedFirst(machines []string) []string {
+	last := without(machines, r.connected()...)
+	return append(without(machines, last...), last...)
 }

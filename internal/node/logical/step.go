@@ -72,6 +72,8 @@ type memberState struct {
 	// connectedSince has an element for each peer to which the member is connected.
 	connectedSince           map[group.MemberID]time.Time
 	hasLeader, rootHasLeader bool
+	// alone is set for a sole member if the root is connected to no other machine of the entry.
+	alone bool
 	// superseded is set if a recovery has replaced the member's history.
 	superseded bool
 	// dispensable is set if shouldLeave holds, and the other voters have confirmed their quorum.
@@ -138,7 +140,7 @@ func (m *memberState) steer(e *Entry, now time.Time) (actions []action, busy boo
 	case m.dispensable:
 		return []action{{removeMember, self}}, true
 	case (!listed || e.isReplicated()) && len(m.table.Rows) == 1 &&
-		now.Sub(m.lastChecked) > idleInterval:
+		(m.lastChecked.IsZero() || !m.alone && now.Sub(m.lastChecked) > idleInterval):
 		// A sole member elects itself, even from a copy of its disk that predates a move.
 		return do(checkStranded), true
 	}
@@ -155,7 +157,7 @@ func (m *memberState) steer(e *Entry, now time.Time) (actions []action, busy boo
 	if p.settled() {
 		actions = append(actions, action{op: followWitness})
 	}
-	return actions, !p.settled() || e.Phase == creating
+	return actions, !p.settled() && !(m.alone && clients == admitClients) || e.Phase == creating
 }
 
 // lead returns the leader's share: it removes members that cannot leave on their own, follows the

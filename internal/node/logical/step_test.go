@@ -220,3 +220,22 @@ func TestStepsOfTheCatalog(t *testing.T) {
 		t.Errorf("the seeds reach only %v", reached)
 	}
 }
+
+// After a recovery, every cluster of a machine may be in this state for days.
+func TestSoleMemberIsIdleUntilAMachineReturns(t *testing.T) {
+	s := &stored{Entry: &Entry{Phase: active, Machines: stepMachines}}
+	m := &memberState{machine: "a", id: 1, role: replica.Leader, hasLeader: true}
+	m.table.Rows = []store.Member{{ID: 1, Name: "a"}}
+	for _, m.lastChecked = range []time.Time{{}, stepTime.Add(-time.Hour)} {
+		for _, m.alone = range []bool{false, true} {
+			want := checkStranded
+			if m.alone && !m.lastChecked.IsZero() {
+				want = admitClients
+			}
+			if got, busy := step(s, m, stepTime); got[0].op != want ||
+				busy != (want == checkStranded) {
+				t.Errorf("alone %t, checked at %v: %v, busy %t", m.alone, m.lastChecked, got, busy)
+			}
+		}
+	}
+}
