@@ -110,6 +110,21 @@ func TestSalvageWithMissingFiles(t *testing.T) {
 	expect(t, 1, a.recoverWith("--salvage", "--yes"), "requires the whole Raft log")
 }
 
+func TestSalvageFromAWholeRaftLog(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	expect(t, 0, a.command("put", "key", "value"))
+	a.halt()
+	corruptFiles(t, filepath.Join(dir, "a"), "state/db-*/*.sst", "") // one block has all records
+	expect(t, 0, a.recoverWith("--salvage", "--yes"), "No current value is lost")
+	a.start(t)
+	expect(t, 0, a.command("get", "key"), "value")
+}
+
 func TestSalvageOfRootAndLogicalCluster(t *testing.T) {
 	if runInSubprocess(t) {
 		return

@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -36,5 +40,46 @@ func TestFeatureLevelWaitsForTheRoot(t *testing.T) {
 	r.entry.Store(&stored{Entry: e})
 	if err := r.open(cfg); level != command.CatalogLevel {
 		t.Errorf("the feature level is %d (%v)", level, err)
+	}
+}
+
+// fillingDisk is full for a number of checks.
+type fillingDisk struct {
+	vfs.FS
+	fullChecks int
+}
+
+func (d *fillingDisk) GetDiskUsage(string) (usage vfs.DiskUsage, _ error) {
+	if d.fullChecks--; d.fullChecks < 0 {
+		usage.AvailBytes = memberDiskBytes
+	}
+	return usage, nil
+}
+
+// An abandoned database stays locked, so the cluster could not run again after an undelete.
+func TestFullDiskLeavesADeletedClusterReadyForAnUndelete(t *testing.T) {
+	for keep, resumes := range map[time.Duration]bool{DefaultKeep: true, time.Second: false,
+		2 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := &fillingDisk{vfs.NewMem(), 100}
+			r := &runner{env: env{ctx: t.Context(), log: slog.New(slog.DiscardHandler),
+				files: files{fs: disk}}}
+			e := (&observation{now: time.Now()}).deletion(&Entry{Phase: active}, keep)
+			r.entry.Store(&stored{Entry: e})
+			r.progress.Store(new(progress))
+			cfg, resumed := server.Config{Logical: new(server.Logical)}, make(chan bool, 1)
+			cfg.Store.Fatal = func(error) {
+				resumed <- false
+				runtime.Goexit()
+			}
+			r.outlastFullDisk(t.Context(), &cfg)
+			go func() {
+				cfg.Store.Fatal(syscall.ENOSPC)
+				resumed <- disk.fullChecks < 0
+			}()
+			if got := <-resumed; got != resumes {
+				t.Errorf("kept for %v: the database resumes: %t", keep, got)
+			}
+		})
 	}
 }
