@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -202,8 +203,10 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 			return 0, nil, rejected("this machine's copy of logical cluster %s comes from another "+
 				"root: retry, or send the request to another machine", e.Name)
 		}
-		if e.Version = 1; v.entries[e.ID] != nil {
-			e.Version = v.entries[e.ID].Version + 1
+		old, root := cmp.Or(v.entries[e.ID], new(Entry)), c.roster.root().Local
+		if e.Version = old.Version + 1; root.FeatureLevel() >= machinesLevel {
+			e.recordDecision(old, fmt.Sprintf("%x/%s", root.ClusterID(),
+				root.MemberTable().Lineage))
 		}
 		return e.ID, e, checkChange(v, e)
 	})

@@ -48,7 +48,7 @@
 //   - Of two copies of an entry, the one with the higher version wins. Machines therefore repair a
 //     catalog that was restored from a backup. But a recovery or deletion in another root ends no
 //     cluster that may have a quorum, a returning cluster takes no other one's name or port, and
-//     an entry that has missed an update does not undo it.
+//     a fork undoes no update, move or deletion.
 //   - A server name or client certificate that has selected a logical cluster does not reach the
 //     root, unless an operator releases it.
 //

@@ -70,8 +70,8 @@ type Entry struct {
 	// created. ReplacedBy is set in the former's entry once the restore has deleted it.
 	Replaces   uint64 `json:"replaces,omitempty,string"`
 	ReplacedBy uint64 `json:"replacedBy,omitempty,string"`
-	// DisplacedBy is the cluster that had this one's name or port when it returned to the catalog.
-	// It is set until an operator deletes or undeletes this cluster.
+	// DisplacedBy is the cluster that had this one's name or port when it returned to the catalog,
+	// or ID if only one side of a fork deleted it. A deletion or an undelete clears it.
 	DisplacedBy uint64 `json:"displacedBy,omitempty,string"`
 	// Failure is why the creation was rolled back.
 	Failure string `json:"failure,omitempty"`
@@ -95,8 +95,10 @@ type Entry struct {
 	Compaction time.Duration `json:"compaction,omitempty"`
 	// Autopilot is set if the history is compacted as the database nears its quota.
 	Autopilot bool `json:"autopilot,omitempty"`
-	// Ancestry has a random ID for each of the last updates of the settings, the latest last.
+	// Ancestry has a random ID for each of the last decisions; see recordDecision. Root has the
+	// cluster ID and the lineage ID of the root that made the last one.
 	Ancestry []uint32 `json:"ancestry,omitempty"`
+	Root     string   `json:"root,omitempty"`
 
 	// Machines lists where the members should run. The first is the preferred leader.
 	Machines []string `json:"machines,omitempty"`

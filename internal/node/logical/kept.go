@@ -122,8 +122,12 @@ func (c *catalog) requestCopy(e *Entry) error {
 func (o *observation) keptFacts(e *Entry) health.Store {
 	store := health.Store{Name: e.hexID(), Deleted: true}
 	if rival := o.entries[e.DisplacedBy]; rival != nil {
-		store.Members = append(store.Members, health.Absent("", health.Displaced, fmt.Sprintf(
-			"%s has returned with the name or the port of %s (%x)", e.Name, rival.Name, rival.ID)))
+		why := fmt.Sprintf("with the name or the port of %s (%x)", rival.Name, rival.ID)
+		if rival.ID == e.ID {
+			why = "from another root, after this root deleted it; there is no other cluster"
+		}
+		store.Members = []health.Member{health.Absent("", health.Displaced, e.Name+" has returned "+
+			why)}
 	}
 	for _, name := range unlisted(e.Machines, o.machines) {
 		store.Members = append(store.Members, health.Absent(name, health.DeletedCopyMissing,

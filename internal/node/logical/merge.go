@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -12,9 +13,10 @@ import (
 
 // A machine whose entry has a higher version than the catalog's writes it there, which repairs a
 // restored catalog. But versions order only the changes of one root, and the machine may come from
-// a root that an operator has given up. Settings therefore follow Entry.Ancestry. A change that
-// discards data must also be confirmed by the other machines: a mistaken recovery descends from the
-// catalog's entry just like one that a restore has lost.
+// a root that an operator has given up. Its decisions therefore count only if they descend from the
+// catalog's, and were made in the same root or have reached most machines. Anything else is a fork.
+// A change that discards data also requires a count of the copies: a mistaken recovery descends
+// from the catalog's entry just like one that a restore has lost.
 
 // maxAbandoned limits Entry.Abandoned, and maxAncestry Entry.Ancestry.
 const maxAbandoned, maxAncestry = 8, 32
@@ -43,10 +45,6 @@ func (c *catalog) divergenceOf(id uint64) (d divergence, ahead bool) {
 	return d, true
 }
 
-func (d divergence) bothActive() bool {
-	return d.current != nil && d.current.Active() && d.newer.Active()
-}
-
 func (d divergence) isRecovery() bool {
 	return d.newer.Lineage != "" && d.newer.Lineage != d.current.Lineage
 }
@@ -57,25 +55,30 @@ func (d divergence) endsHistory() bool {
 		(d.isRecovery() || d.current.Active() && !d.newer.live())
 }
 
-// compactsMore reports whether the settings of newer may discard history that current keeps.
-func (d divergence) compactsMore() bool {
-	if !d.bothActive() || d.isRecovery() {
-		return false
-	}
-	from, to := d.current.Compaction, d.newer.Compaction
-	return to != 0 && (from == 0 || to < from) || d.newer.Autopilot && !d.current.Autopilot
-}
-
-func (d divergence) lacksUpdates() bool {
-	return d.bothActive() && !d.newer.descendsFrom(d.current)
+// mayFork reports whether newer lacks a decision of the catalog, or has one from another root. A
+// reserved entry or an unfinished creation has no decision to defend.
+func (d divergence) mayFork() bool {
+	return d.current != nil && d.current.Version != 0 && d.current.hasServed() &&
+		(!d.newer.descendsFrom(d.current) || d.newer.Root != d.current.Root && !d.isRecovery())
 }
 
 // isFastForward reports whether newer can be recorded as it is, without a survey.
 func (d divergence) isFastForward() bool {
-	return d.rival == nil && !d.endsHistory() && !d.compactsMore() && !d.lacksUpdates()
+	return d.rival == nil && !d.endsHistory() && !d.mayFork()
 }
 
-// descendsFrom reports whether e has the last update of other, or too many later ones to list it.
+// recordDecision extends the ancestry if e has other settings or machines than old, or activates or
+// deletes it. The progress of a move or a deletion is no decision, because any root can repeat it.
+func (e *Entry) recordDecision(old *Entry, root string) {
+	decisions := func(e *Entry) string {
+		return encode([]any{e.Active(), e.Keep, e.Released, e.Machines, e.Placed, e.settings()})
+	}
+	if decisions(e) != decisions(old) {
+		e.Ancestry, e.Root = appendLimited(old.Ancestry, rand.Uint32(), maxAncestry), root
+	}
+}
+
+// descendsFrom reports whether e has the last decision of other, or too many later ones to list it.
 func (e *Entry) descendsFrom(other *Entry) bool {
 	own, theirs := e.Ancestry, other.Ancestry
 	return len(theirs) == 0 || slices.Contains(own, theirs[len(theirs)-1]) ||
@@ -135,19 +138,20 @@ func (c *catalog) isContested(id uint64) bool {
 // merge returns what the catalog should record, and a log message. While that is undecided, it
 // returns nil and, if the local member must admit no clients meanwhile, the remedy.
 func (o *observation) merge(d divergence) (next *Entry, why string) {
-	var informed, starting int
+	var informed, unknown int
 	for _, s := range o.machines {
 		if version := s.Clusters[d.newer.ID].Version; version == d.newer.Version ||
 			version > d.newer.Version && !d.endsHistory() {
 			informed++
-		} else if version == 0 && s.err == nil {
-			starting++
+		} else if version == 0 {
+			unknown++
 		}
 	}
 	// Only a restore of this root leaves most of its machines ahead of the catalog.
 	confirmed, keep, take := quorum.Reached(informed, len(o.machines), false), false, true
+	descends := !d.mayFork() || d.newer.descendsFrom(d.current)
 	if d.endsHistory() {
-		keep, take = o.chooseHistory(d, confirmed)
+		keep, take = o.chooseHistory(d, confirmed && (descends || d.isRecovery()))
 	}
 	switch next = new(*d.newer); {
 	case keep:
@@ -167,41 +171,57 @@ func (o *observation) merge(d divergence) (next *Entry, why string) {
 		return nil, "" // that entry must be merged first, and may free the name
 	case d.rival != nil:
 		// It keeps its version, so that it yields to later changes that other machines may have.
-		next = (&observation{now: o.now}).deletion(next, maxSeconds*time.Second)
-		next.DisplacedBy = d.rival.ID
-		return next, "stopping a logical cluster whose name or port belongs to another one; its " +
-			"data is kept"
-	case d.lacksUpdates():
-		next.adoptSettings(d.current)
-		why = "this machine's entry has missed an update; keeping the catalog's settings"
-	case !d.compactsMore() || confirmed:
+		return o.displace(next, d.rival.ID), "stopping a logical cluster whose name or port " +
+			"belongs to another one; its data is kept"
+	case !d.mayFork(), descends && confirmed, d.current.Active() && !next.live():
 		return next, "the catalog is older than this machine's copy; updating it"
-	case quorum.Reached(informed+starting, len(o.machines), false):
+	case descends && quorum.Reached(informed+unknown, len(o.machines), false):
 		return nil, ""
 	default:
-		next.Compaction, next.Autopilot = d.current.Compaction, d.current.Autopilot
-		why = "ignoring a shorter history retention that may come from another root; to apply " +
-			"it, see \"kvorum cluster update --help\""
+		next = o.mergeFork(d)
+		why = "keeping the catalog's settings, machines and deletion; repeat any change that was " +
+			"made in another root and is still needed"
 	}
 	next.Version = d.newer.Version + 1
 	return next, why
 }
 
-// adoptSettings gives e the settings of from. After a fork, the revocations of both sides apply,
-// unless no client name would remain, which would open the cluster.
-func (e *Entry) adoptSettings(from *Entry) {
-	clients := without(from.ClientNames, e.FormerClientNames...)
+// displace stops a cluster, and keeps its data until an operator deletes or undeletes it.
+func (o *observation) displace(e *Entry, by uint64) *Entry {
+	next := (&observation{now: o.now}).deletion(e, maxSeconds*time.Second)
+	next.DisplacedBy = by
+	return next
+}
+
+// mergeFork returns the catalog's decisions, with the data and the revocations of both sides.
+func (o *observation) mergeFork(d divergence) *Entry {
+	next, other := new(*d.current), d.newer
+	if d.isRecovery() {
+		next.Lineage, next.FirstRevision = other.Lineage, other.FirstRevision
+	}
+	next.Abandoned = without(union(next.Abandoned, other.Abandoned), next.Lineage)
+	next.LastRevision, next.Voters = max(next.LastRevision, other.LastRevision), nil
+	if !slices.Equal(next.holders(), other.holders()) {
+		next.MovingFrom = union(next.holders(), other.holders())
+	}
+	clients := without(next.ClientNames, other.FormerClientNames...)
 	if len(clients) == 0 {
-		clients = without(e.ClientNames, from.FormerClientNames...)
+		clients = without(other.ClientNames, next.FormerClientNames...)
 	}
-	if len(clients) == 0 || from.descendsFrom(e) {
-		clients = from.ClientNames
+	if len(clients) == 0 || next.descendsFrom(other) { // without a name, the cluster would be open
+		clients = next.ClientNames
 	}
-	e.FormerServerNames = union(e.FormerServerNames, from.FormerServerNames)
-	e.FormerClientNames = union(e.FormerClientNames, from.FormerClientNames, from.ClientNames)
-	_ = e.setNames(from.ServerNames, clients) // they have been validated
-	e.QuotaBytes, e.Compaction, e.Autopilot = from.QuotaBytes, from.Compaction, from.Autopilot
-	e.Ancestry = from.Ancestry
+	next.FormerServerNames = union(next.FormerServerNames, other.FormerServerNames,
+		other.ServerNames)
+	next.FormerClientNames = union(next.FormerClientNames, other.FormerClientNames,
+		other.ClientNames)
+	_ = next.setNames(next.ServerNames, clients) // they have been validated
+	if other.Active() && !next.Active() {        // it may have accepted writes since the deletion
+		if next = next.in(active); !d.requested {
+			return o.displace(next, next.ID)
+		}
+	}
+	return next
 }
 
 // chooseHistory decides whether to keep the catalog's cluster, to take its recovery or deletion, or

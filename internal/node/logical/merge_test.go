@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/replica/group"
@@ -120,21 +121,21 @@ func TestDeletionThatTheOnlyMemberHasMissed(t *testing.T) {
 }
 
 func TestSettingsFollowTheAncestry(t *testing.T) {
-	var updates uint32
 	update := func(e *Entry, quota int64, clients ...string) *Entry {
 		next := *e
-		updates++
-		next.QuotaBytes, next.Ancestry = quota, appendLimited(e.Ancestry, updates, maxAncestry)
+		next.QuotaBytes = quota
 		if err := next.setNames(nil, clients); err != nil {
 			t.Fatal(err)
 		}
+		next.recordDecision(e, "")
 		return &next
 	}
-	old := &Entry{Phase: active, QuotaBytes: 1, ClientNames: []string{"x", "y"}} // from 0.4.0
+	// Release 0.4.0 records no ancestry.
+	old := &Entry{Version: 1, Phase: active, QuotaBytes: 1, ClientNames: []string{"x", "y"}}
 	revoked := update(old, 2, "y")
 	late := revoked
 	for range maxAncestry {
-		late = update(late, 3, "y")
+		late = update(update(late, 9, "y"), 3, "y")
 	}
 	for name, c := range map[string]struct {
 		current, newer *Entry
@@ -152,8 +153,80 @@ func TestSettingsFollowTheAncestry(t *testing.T) {
 	} {
 		_, e := choose(c.current, c.newer.movedTo([]string{"new"}), nil, nil)
 		got := fmt.Sprint(e.QuotaBytes, e.ClientNames, e.FormerClientNames)
-		if got != c.want || !e.uses("new") || !e.descendsFrom(c.current) {
+		if got != c.want || !e.isHeldBy("new") || !e.descendsFrom(c.current) {
 			t.Errorf("%s: got %s, want %s", name, encode(e), c.want)
+		}
+	}
+}
+
+func TestForkUndoesNoDecision(t *testing.T) {
+	decide := func(e *Entry, root string, edit func(*Entry)) *Entry {
+		next := *e
+		edit(&next)
+		next.recordDecision(e, root)
+		return &next
+	}
+	shorten := func(e *Entry) { e.Compaction = time.Second }
+	move := func(e *Entry) { e.Machines = []string{"b"} }
+	remove, undelete := func(e *Entry) { e.Phase = deleted }, func(e *Entry) { e.Phase = active }
+	released := &Entry{ID: 1, Version: 2, Port: 1, Phase: active, Machines: []string{"a"}}
+	base := decide(released, "own", func(e *Entry) { e.Compaction = time.Hour })
+	moved, removed := decide(base, "own", move), decide(base, "own", remove)
+	foreign, recovered := decide(base, "other", shorten), new(*base)
+	recovered.Lineage = "new"
+	const lacks, has, down = 2, 3, 0 // the version on a second of three machines
+	const kept, taken, waits = "active 1h0m0s [a] []", "active 1s [a] []", "displaced 1h0m0s [a] []"
+	for name, c := range map[string]struct {
+		current, newer *Entry
+		second         uint64
+		want           string
+	}{
+		"an update that a restore lost":   {base, decide(base, "own", shorten), lacks, taken},
+		"an undelete that a restore lost": {removed, decide(removed, "own", undelete), lacks, kept},
+		"an update between two restores":  {base, foreign, has, taken},
+		"the same, with a machine down":   {base, foreign, down, undecided},
+		"a reserved entry":                {moved.Reserved(), foreign, lacks, taken},
+		"a restored catalog of 0.4.0":     {released, foreign, has, taken},
+		"a running catalog of 0.4.0":      {released, foreign, lacks, "active 0s [a] []"},
+		"a foreign retention":             {base, foreign, lacks, kept},
+		"a foreign move": {base, decide(base, "other", move), lacks,
+			"active 1h0m0s [a] [a b]"},
+		"a foreign undelete": {removed, decide(removed, "other", undelete), lacks,
+			waits},
+		"a missed move":                  {moved, foreign, has, "active 1h0m0s [b] [a b]"},
+		"a missed deletion":              {removed, foreign, has, waits},
+		"a recovery that missed a purge": {removed.in(purged), recovered, lacks, waits},
+	} {
+		newer, machines := *c.newer, copiesOf("none none none")
+		newer.Version = has
+		for i, version := range []uint64{has, c.second, lacks} {
+			machines[i].Clusters[1] = clusterStatus{Version: version}
+		}
+		got, e := choose(c.current, &newer, machines, nil)
+		if e != nil {
+			if e.Deleted() && e.DisplacedBy == e.ID && e.Keep > DefaultKeep {
+				e.Phase = "displaced"
+			}
+			got = fmt.Sprintf("%s %v %v %v", e.Phase, e.Compaction, e.Machines, e.MovingFrom)
+		}
+		if got != c.want || e != nil && (e.Lineage != newer.Lineage || e.Version < has) {
+			t.Errorf("%s: got %s, want %s: %s", name, got, c.want, encode(e))
+		}
+	}
+}
+
+func TestRootGovernsWithMostMachinesOrVoters(t *testing.T) {
+	e := &Entry{ID: 1, Machines: []string{"a", "b", "c"}}
+	for _, c := range []struct {
+		states string
+		inRoot int
+		want   bool
+	}{
+		{"down down down", 2, true}, {"up* none none", 1, true},
+		{"up* up* up*", 1, false}, {"up* up* none", 1, false}, {"files down down", 1, false},
+	} {
+		if governs(e, copiesOf(c.states)[:c.inRoot]) != c.want {
+			t.Errorf("%+v: got the opposite", c)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/grpc/codes"
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
@@ -86,6 +87,37 @@ func TestRecoveryKeepsAnUpdateThatItsMachineMissed(t *testing.T) {
 	if c := f.await("a", clusterspb.StateHealthy); c.Settings.CompactionSeconds != 3600 {
 		t.Errorf("the settings are %v", c.Settings)
 	}
+}
+
+// TestAnotherRootDoesNotChangeASharedCluster gives m3 a root of its own, and then returns it.
+func TestAnotherRootDoesNotChangeASharedCluster(t *testing.T) {
+	f := startFleet(t, 3)
+	f.awaitLevel()
+	req := f.request("a")
+	req.Settings.CompactionSeconds = 3600
+	f.create(req)
+	f.stopAll()
+	f.saveRoot("-backup")
+	f.tune = func(_ int, cfg *node.Config) { cfg.Server.ForceNewCluster = true }
+	f.start(3)
+	f.rejects(clientPort, codes.FailedPrecondition, "may belong to another root",
+		func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterUpdate(ctx,
+				&clusterspb.ClusterUpdateRequest{Name: "a", CompactionSeconds: new(int64(1))})
+			return err
+		})
+	f.update(&clusterspb.ClusterUpdateRequest{Name: "a", CompactionSeconds: new(int64(7200))})
+	f.stopAll()
+	f.replaceRoot("-backup")
+	f.tune = nil
+	f.startAll()
+	f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+		list, err := root.ClusterList(ctx, new(clusterspb.ClusterListRequest))
+		if err == nil && list.Clusters[0].Settings.CompactionSeconds != 3600 {
+			err = errors.New("the other root's retention applies")
+		}
+		return err
+	}, 3)
 }
 
 // TestRecoveryDuringAJoin covers a learner that has no snapshot yet, and so no lineage to compare.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -114,33 +113,6 @@ func TestUndeleteDoesNotLowerTheRevision(t *testing.T) {
 			if _, err := o.undeletion(v.entries[id]); (err == nil) != allowed {
 				t.Errorf("cluster %d, released %t: %v", id, later.Released, err)
 			}
-		}
-	}
-}
-
-func TestForeignEntryDoesNotShortenTheRetention(t *testing.T) {
-	for _, c := range []struct {
-		versions []uint64
-		newer    time.Duration
-		want     string
-	}{
-		{[]uint64{3, 2, 2}, time.Second, "4 1h0m0s"},
-		{[]uint64{3, 2, 2}, 2 * time.Hour, "3 2h0m0s"},
-		{[]uint64{3, 3, 2}, time.Second, "3 1s"},
-		{[]uint64{3, 0, 2}, time.Second, "undecided"},
-	} {
-		machines := copiesOf("none none none")
-		for i, s := range machines {
-			s.Clusters[1] = clusterStatus{Version: c.versions[i]}
-		}
-		e := &Entry{ID: 1, Version: 3, Phase: active, Compaction: c.newer}
-		d := divergence{newer: e, current: &Entry{Version: 2, Phase: active, Compaction: time.Hour}}
-		got := "undecided"
-		if next, _ := (&observation{machines: machines}).merge(d); next != nil {
-			got = fmt.Sprint(next.Version, next.Compaction)
-		}
-		if got != c.want {
-			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }

@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
+	"slices"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Update implements clusterspb.ClustersServer.
@@ -20,6 +21,13 @@ func (s *service) Update(
 		return nil, err
 	}
 	defer end(&err)
+	if e, _ := s.catalog.view().find(req.Name, active); e != nil && compactsMore(e, req) {
+		if machines, ok := s.roster.await(ctx, e, spreadTimeout, governs); !ok {
+			return nil, rejected("logical cluster %s may belong to another root: before you "+
+				"shorten its history, let machines %v join this root, or recover the cluster",
+				e.Name, unlisted(e.holders(), machines))
+		}
+	}
 	e, err := s.catalog.change(ctx, func(v *view) (*Entry, error) { return s.update(ctx, v, req) })
 	if err != nil {
 		return nil, err
@@ -43,6 +51,25 @@ func (s *service) Update(
 	c := s.monitor.describe(e, machines)
 	c.Warnings = warnings
 	return c, nil
+}
+
+// compactsMore reports whether a request may discard history that the cluster keeps so far.
+func compactsMore(e *Entry, req *clusterspb.ClusterUpdateRequest) bool {
+	from, to := e.settings().CompactionSeconds, req.CompactionSeconds
+	return to != nil && *to != from && (from == 0 || *to < from) || req.GetAutopilot() &&
+		!e.Autopilot
+}
+
+// governs reports whether the root has most of a cluster's machines or voters. After a recovery of
+// the root, the others may follow another root, and any member compacts for all while it leads.
+func governs(e *Entry, machines []*machineStatus) bool {
+	voters, own := votersOfLeader(e, machines), 0
+	for _, s := range machines {
+		if slices.Contains(voters, group.MemberID(s.Clusters[e.ID].Member.GetId())) {
+			own++
+		}
+	}
+	return 2*own > len(voters) || 2*len(unlisted(e.holders(), machines)) < len(e.holders())
 }
 
 func auditedUpdate(req *clusterspb.ClusterUpdateRequest) []any {
@@ -81,9 +108,6 @@ func (s *service) update(
 			return nil, err
 		}
 		next = e.movedTo(to)
-	}
-	if s.root.Local.FeatureLevel() >= machinesLevel {
-		next.Ancestry = appendLimited(e.Ancestry, rand.Uint32(), maxAncestry)
 	}
 	next.Placed = next.Placed || req.Replicas != 0
 	if req.Autopilot != nil {
