@@ -93,6 +93,9 @@ func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
 			expect(t, exitUsage, append(keep, "--yes"), "stop the member first")
 			c.halt()
 			expect(t, exitUsage, keep, "pass --yes", "reached revision 4")
+			for _, args := range [][]string{keep, {"set-aside", dirC}} {
+				awaitResult(t, 0, append(args, "--dry-run"), "this copy conflicts with a, b")
+			}
 			expect(t, exitUsage, a.command("conflict", "--keep=a", "--yes",
 				"--data-dir="+filepath.Join(shelf, "new-c")), "has no conflict with it")
 			expect(t, 0, append(keep, "--yes"), "kvorum member replace")

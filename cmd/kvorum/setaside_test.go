@@ -61,7 +61,11 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 		t.Error("the tenant would wait for the root after every restart")
 	}
 	expect(t, 0, append(setAside, "--all", "--dry-run"),
-		"shop: this machine gives up its copy, at revision")
+		"shop: this machine gives up its copy, at revision", "shop: this may be the newest copy")
+	config := filepath.Join(dir, "kvorum.yaml")
+	expect(t, exitUsage, append(setAside, "--config-file="+config), "kvorum.yaml")
+	must(t)(nil, os.WriteFile(config, []byte("name: a\n"), 0o600))
+	expect(t, 0, append(setAside, "--config-file="+config, "--dry-run"), "(root): this may be")
 	expect(t, 0, append(setAside, "--all"), "Moved")
 	expect(t, 0, append(restore, "--bump-revision=4000000000"), "shop: set aside with --all")
 	expect(t, 0, setAside, "Moved")

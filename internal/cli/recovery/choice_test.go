@@ -123,3 +123,24 @@ func TestAdviceToSetAsideMentionsNewerWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestRiskOfGivingUpACopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		own   uint64
+		other Source
+		warns bool
+	}{
+		"a quorum":            {9, Source{State: Running, Index: 8, hasQuorum: true}, false},
+		"an equal copy":       {9, Source{State: Running, Index: 9}, false},
+		"a newer archive":     {9, Source{State: Restorable, Index: 10}, false},
+		"an older copy":       {9, Source{State: Running, Index: 8}, true},
+		"a corrupt copy":      {9, Source{State: Unusable, Index: 10}, true},
+		"no response":         {9, Source{State: Unreachable}, true},
+		"an unknown position": {0, Source{State: Running, Index: 8}, true},
+	} {
+		s := &Survey{Sources: []*Source{{State: Stopped, Index: c.own}, &c.other}}
+		if risk := s.riskOfGivingUp(); (risk != "") != c.warns {
+			t.Errorf("%s: the risk is %q", name, risk)
+		}
+	}
+}

@@ -108,7 +108,7 @@ type Options struct {
 	// Members maps names to peer URLs. It is used if no data directory has a member list.
 	Members map[string][]string
 	Peers   bootstrap.PeerClient
-	// FindCluster follows --join and the other bootstrap flags in that case.
+	// FindCluster, if set, follows --join and the other bootstrap flags in that case.
 	FindCluster func(context.Context) *bootstrap.Cluster
 	// Archive is nil if there is none.
 	Archive archive.Store
@@ -388,7 +388,7 @@ var errCorruptAlarm = errors.New("a CORRUPT alarm names this member, so its data
 
 // addPeers queries the members whose data directories were not inspected.
 func (s *Survey) addPeers(ctx context.Context, o Options) {
-	if len(s.members) == 0 {
+	if len(s.members) == 0 && o.FindCluster != nil {
 		s.members = membersOf(o.FindCluster(ctx))
 	}
 	if len(s.members) == 0 {

@@ -234,3 +234,42 @@ func (s *Survey) addMachines(ctx context.Context, members []memberops.Member) {
 	}
 	wait.Wait()
 }
+
+// CheckGivenUp surveys the stores of which a plan gives up this machine's copy, and adds warnings.
+// copies belong to the stores that follow the root.
+func CheckGivenUp(ctx context.Context, o Options, p *restore.Plan, copies []Copy) error {
+	root, err := Inspect(ctx, o)
+	if err != nil { // it must remain possible to move a broken directory
+		p.Warn("failed to inspect the other members: %v", err)
+		return context.Cause(ctx)
+	}
+	for i, store := range p.Stores {
+		s := root
+		if store.Action == restore.Keep {
+			continue
+		} else if i > 0 {
+			s = root.surveyCluster(ctx, copies[i-1].Entry, true)
+		}
+		if risk := s.riskOfGivingUp(); risk != "" {
+			p.Warn("%s: %s", store.Name, risk)
+		}
+		s.Close()
+	}
+	return context.Cause(ctx)
+}
+
+// riskOfGivingUp returns "" if another source has the acknowledged writes of this machine's copy.
+func (s *Survey) riskOfGivingUp() string {
+	own, others := s.Sources[0], s.Sources[1:]
+	switch names := s.conflicting(own); {
+	case len(names) > 0:
+		return "this copy conflicts with " + strings.Join(names, ", ") + ": keep its files " +
+			"until you have merged the keys that you need"
+	case slices.ContainsFunc(others, func(m *Source) bool {
+		return m.hasQuorum || m.usable() && own.Index != 0 && compare(own, m) <= 0
+	}):
+		return ""
+	}
+	return "this may be the newest copy, because no quorum and no source with its writes was " +
+		"found: keep its files. To inspect the archive and peers that use TLS, pass --config-file"
+}

@@ -34,10 +34,10 @@ import (
 )
 
 type conflictCommand struct {
-	connect       clientflags.Flags
-	output        terminal.OutputFlag
-	keep, dataDir string
-	yes, dryRun   bool
+	giveUpFlags
+	connect clientflags.Flags
+	keep    string
+	yes     bool
 }
 
 func NewConflictCommand() *cobra.Command {
@@ -63,12 +63,11 @@ move its data directory away, remove it from the group, and let it join again.`,
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
-	c.output.Add(cmd)
+	c.add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.keep, "keep", "", "name of a member whose data the cluster keeps")
 	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the stopped member that gives way")
 	f.BoolVar(&c.yes, "yes", false, "skip the confirmation prompt; required without a terminal")
-	f.BoolVar(&c.dryRun, "dry-run", false, "with --keep, print the plan, but change nothing")
 	return cmd
 }
 
@@ -263,6 +262,9 @@ func (c *conflictCommand) setAside(
 	if len(r.Plan.Losses) == 0 {
 		return usage.Errorf("%s is on the side of member %s, and has no conflict with it: check "+
 			"--data-dir and --keep", c.dataDir, c.keep)
+	}
+	if err := c.survey(cmd.Context(), r.Plan, copies); err != nil {
+		return err
 	}
 	if c.dryRun {
 		r.Plan.Print(out)

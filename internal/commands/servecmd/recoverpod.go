@@ -141,7 +141,9 @@ func (r restartRequest) execute(
 ) error {
 	cfg := &member.Server
 	if r.SetAside { // after a crash, the request is still there to complete the move
-		result, err := (&setAsideCommand{dir: cfg.DataDir, walDir: cfg.LogDir}).move()
+		c := setAsideCommand{walDir: cfg.LogDir, atRestart: true}
+		c.dataDir = cfg.DataDir
+		result, err := c.move(cmd.Context())
 		if err == nil {
 			fmt.Fprintln(cmd.ErrOrStderr(), result)
 		}

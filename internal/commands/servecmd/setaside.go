@@ -2,6 +2,7 @@ package servecmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -24,10 +26,44 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
+// giveUpFlags are the flags of the commands that give up the data of a stopped member.
+type giveUpFlags struct {
+	output              terminal.OutputFlag
+	dataDir, configFile string
+	dryRun              bool
+}
+
+func (f *giveUpFlags) add(cmd *cobra.Command) {
+	f.output.Add(cmd)
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the plan, but change nothing")
+	cmd.Flags().StringVar(&f.configFile, "config-file", "",
+		"the member's configuration file, for its peer TLS and archive")
+}
+
+// survey completes a plan with the evidence that kvorum recover uses.
+func (f *giveUpFlags) survey(ctx context.Context, p *restore.Plan, copies []recovery.Copy) error {
+	var o recovery.Options
+	if f.configFile != "" {
+		flags, err := cmdutil.LoadFlags(config.Serve, []string{"--config-file=" + f.configFile})
+		if err != nil {
+			return usage.Errorf("%w", err)
+		}
+		member, err := config.NodeConfig(flags)
+		if err == nil {
+			o, err = recovery.OptionsOf(member)
+		}
+		if err != nil {
+			return flags.Explain(err)
+		}
+	}
+	o.DataDir = f.dataDir
+	return recovery.CheckGivenUp(ctx, o, p, copies)
+}
+
 type setAsideCommand struct {
-	output                 terminal.OutputFlag
-	dir, walDir            string
-	all, atRestart, dryRun bool
+	giveUpFlags
+	walDir         string
+	all, atRestart bool
 }
 
 // setAsideResult is the output of set-aside -o json.
@@ -62,24 +98,23 @@ keeps exiting, use "kubectl debug"; see docs/operations/kubernetes.md.`,
 		Args: suggest.Exact("DIRECTORY"),
 		RunE: c.run,
 	}
-	c.output.Add(cmd)
+	c.add(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&c.all, "all", false, "also move the logical clusters, for a restore of all stores")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member move its data when it next starts")
-	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan, but change nothing")
 	f.StringVar(&c.walDir, "wal-dir", "", "the member's --wal-dir, if it has one")
 	return cmd
 }
 
 func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
-	c.dir = args[0]
+	c.dataDir = args[0]
 	inner := filepath.Join("member", "snap", "kvorum") // has the identity in the nested layout
-	if abs, _ := filepath.Abs(c.dir); c.dir == "" || strings.HasSuffix(abs, inner) {
+	if abs, _ := filepath.Abs(c.dataDir); c.dataDir == "" || strings.HasSuffix(abs, inner) {
 		return usage.Errorf("set-aside: %q is not a data directory: specify the member's "+
 			"--data-dir",
-			c.dir)
+			c.dataDir)
 	}
-	do := c.move
+	do := func() (setAsideResult, error) { return c.move(cmd.Context()) }
 	if c.atRestart {
 		do = c.request
 	}
@@ -87,10 +122,10 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 	switch {
 	case errors.Is(err, datadir.ErrInUse):
 		return usage.Errorf("set-aside: %s is in use: stop the member or, in a pod, pass "+
-			"--at-restart", c.dir)
+			"--at-restart", c.dataDir)
 	case errors.Is(err, datadir.ErrForeign):
 		return usage.Errorf("set-aside: %s holds no member's data: specify the member's --data-dir",
-			c.dir)
+			c.dataDir)
 	case err != nil:
 		return cmdutil.HintedError{Err: fmt.Errorf("set-aside: %w", err)} // without client hints
 	case c.output.JSON():
@@ -110,20 +145,20 @@ func (c *setAsideCommand) request() (r setAsideResult, err error) {
 	if c.all || c.dryRun || c.walDir != "" {
 		return r, usage.Errorf("--at-restart excludes --all, --dry-run and --wal-dir")
 	}
-	if _, err := datadir.ReadIdentity(vfs.Default, c.dir); err != nil &&
+	if _, err := datadir.ReadIdentity(vfs.Default, c.dataDir); err != nil &&
 		!errors.Is(err, datadir.ErrDamaged) {
 		return r, err
 	}
-	copies, err := recovery.Copies(c.dir)
+	copies, err := recovery.Copies(c.dataDir)
 	if err != nil {
 		return r, err
 	}
-	r = setAsideResult{DataDir: c.dir, AtRestart: true, Clusters: len(copies)}
-	return r, restartRequest{SetAside: true}.save(c.dir)
+	r = setAsideResult{DataDir: c.dataDir, AtRestart: true, Clusters: len(copies)}
+	return r, restartRequest{SetAside: true}.save(c.dataDir)
 }
 
-func (c *setAsideCommand) move() (r setAsideResult, err error) {
-	copies, err := recovery.Copies(c.dir)
+func (c *setAsideCommand) move(ctx context.Context) (r setAsideResult, err error) {
+	copies, err := recovery.Copies(c.dataDir)
 	if err = cmp.Or(err, c.checkRoot()); err != nil {
 		return r, err
 	}
@@ -134,14 +169,18 @@ func (c *setAsideCommand) move() (r setAsideResult, err error) {
 			_ = lock.Close()
 		}
 	}
-	r.DataDir, r.Plan = c.dir, c.plan(copies)
-	if r.Clusters = len(r.Plan.Names(restore.Keep)); c.dryRun {
-		return r, nil
+	r.DataDir, r.Plan = c.dataDir, c.plan(copies)
+	if !c.atRestart { // a member that is starting prints no plan
+		err = c.survey(ctx, r.Plan, copies)
 	}
-	if r.Kept, err = datadir.SetAside(vfs.Default, c.dir, c.walDir, c.all, time.Now()); err != nil {
+	if r.Clusters = len(r.Plan.Names(restore.Keep)); c.dryRun || err != nil {
+		return r, err
+	}
+	if r.Kept, err = datadir.SetAside(vfs.Default, c.dataDir, c.walDir, c.all,
+		time.Now()); err != nil {
 		return r, fmt.Errorf("%w: correct that, and run the command again", err)
 	}
-	return r, removeRestartRequest(c.dir) // it would apply to the next data
+	return r, removeRestartRequest(c.dataDir) // it would apply to the next data
 }
 
 func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
@@ -152,7 +191,7 @@ func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
 			p.GiveUp(s, vfs.Default, dir)
 		}
 	}
-	add(restore.RootName, c.dir, datadir.HasMember(vfs.Default, c.dir))
+	add(restore.RootName, c.dataDir, datadir.HasMember(vfs.Default, c.dataDir))
 	for _, e := range copies {
 		add(e.Name, e.Dir, c.all)
 	}
@@ -161,11 +200,11 @@ func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
 
 // checkRoot rejects the directories of other programs, and a wrong --wal-dir.
 func (c *setAsideCommand) checkRoot() error {
-	if etcdmigrate.HasEtcdData(vfs.Default, c.dir) {
+	if etcdmigrate.HasEtcdData(vfs.Default, c.dataDir) {
 		return usage.Errorf("%s holds etcd's data: move its subdirectory member away instead",
-			c.dir)
+			c.dataDir)
 	}
-	dir, err := inspect.Open(c.dir)
+	dir, err := inspect.Open(c.dataDir)
 	if errors.Is(err, datadir.ErrForeign) || errors.Is(err, datadir.ErrDamaged) ||
 		errors.Is(err, os.ErrNotExist) {
 		return nil // datadir.SetAside examines a directory without an identity
@@ -176,12 +215,13 @@ func (c *setAsideCommand) checkRoot() error {
 	switch recorded := dir.Identity.LogDir; {
 	case dir.IsHost():
 		return usage.Errorf("%s belongs to an application built on package host: move it away "+
-			"instead", c.dir)
+			"instead", c.dataDir)
 	case recorded == "" && c.walDir != "":
-		return usage.Errorf("the Raft log is inside %s: omit --wal-dir", c.dir)
+		return usage.Errorf("the Raft log is inside %s: omit --wal-dir", c.dataDir)
 	case filepath.Clean(recorded) != filepath.Clean(c.walDir):
 		// The identity in a copy of a data directory names the Raft log of the original.
-		return usage.Errorf("the Raft log is outside %s: to move it too, pass --wal-dir %s", c.dir,
+		return usage.Errorf("the Raft log is outside %s: to move it too, pass --wal-dir %s",
+			c.dataDir,
 			cmdutil.ShellWord(recorded))
 	}
 	c.walDir = dir.Identity.LogDir // in the recorded spelling
